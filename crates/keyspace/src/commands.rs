@@ -7,7 +7,7 @@ use crate::applying::Applying;
 use crate::reading::Reading;
 use crate::stop::Outcome;
 use crate::types::{bitmap, hash, hyperloglog, list, set, sorted_set, stream, string};
-use crate::{events, generic, kv, scripts, users};
+use crate::{events, generic, kv, scripts, staging, users};
 
 /// Carries out a write.
 pub(crate) fn write(on: &mut Applying<'_>, id: Id, args: Args<'_>) -> Outcome {
@@ -41,6 +41,10 @@ pub(crate) fn write(on: &mut Applying<'_>, id: Id, args: Args<'_>) -> Outcome {
         Id::AclPut => users::put(on, args),
         Id::AclDelete => users::delete(on, args),
         Id::KeyEvents => events::choose(on, args),
+        Id::StageBegin => staging::begin(on),
+        Id::StagePut => staging::put(on, args),
+        Id::StagePublish => staging::publish(on, args),
+        Id::StageDrop => staging::drop_object(on, args),
         Id::KvPut => kv::put(on, args),
         Id::KvDelete => kv::delete(on, args),
         Id::KvRestore => generic::content::restore(on, args),

@@ -12,7 +12,7 @@ use quorate_api::{Args, CommandId as Id, KeyEvents, Reply, Spec, command};
 
 use crate::applying::Applying;
 use crate::stop::Outcome;
-use crate::system;
+use crate::{staging, system};
 
 #[cfg(test)]
 mod tests;
@@ -57,6 +57,7 @@ pub(crate) fn of_command(
     changes: &[Change],
     told: KeyEvents,
 ) -> Vec<KeyEvent> {
+    let spec = staging::published(spec, args).unwrap_or(spec);
     let (mut events, mut seen) = (Vec::new(), BTreeSet::new());
     for (db, key, fate) in changes {
         for (class, name) in names(spec, args, key, *fate) {

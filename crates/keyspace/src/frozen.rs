@@ -1,6 +1,7 @@
 //! Reads and rehearsals on a frozen state, on a thread that may wait for a disk.
 
 use std::cell::Cell;
+use std::ops::ControlFlow;
 use std::sync::{Arc, Mutex, PoisonError};
 
 use bytes::Bytes;
@@ -14,8 +15,8 @@ use crate::database::Databases;
 use crate::keyspace::{Keyspace, Read, refusal};
 use crate::reading::{Met, Reading};
 use crate::revision::{Moment, revision_after};
-use crate::scripts;
 use crate::stop::settle;
+use crate::{scripts, space};
 
 /// A state that is read between entries.
 pub(crate) struct StateRead<'a> {
@@ -155,6 +156,26 @@ impl Frozen {
     /// The engine failed.
     pub fn script(&self, sha: &[u8]) -> Result<Option<Bytes>, EngineError> {
         scripts::body(&*self.view, sha)
+    }
+
+    /// The keys of up to `count` hashes, of all databases, with fields that have expired at
+    /// `now_ms`.
+    ///
+    /// # Errors
+    /// The engine failed.
+    pub fn hashes_with_expired_fields(
+        &self,
+        now_ms: u64,
+        count: usize,
+    ) -> Result<Vec<Vec<u8>>, EngineError> {
+        let [from, to] =
+            [0, now_ms.saturating_add(1)].map(|ms| space::expiry_from(space::FIELDS, ms));
+        let mut keys = Vec::new();
+        self.view.visit(from.as_slice(), to.as_slice(), &mut |index, _| {
+            keys.push(space::parts_of_expiry(index).map(|(.., key)| key.to_vec()));
+            if keys.len() < count { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
+        })?;
+        keys.into_iter().collect()
     }
 
     /// Ends the reads; returns what the keyspace should know.

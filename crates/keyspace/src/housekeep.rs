@@ -9,7 +9,7 @@ use crate::codec::Decoder;
 use crate::record::Brief;
 use crate::store::Store;
 use crate::types::hash::expiry;
-use crate::{once, slot, space, system, watch};
+use crate::{once, slot, space, staging, system, watch};
 
 /// The most idempotency records that one entry removes.
 const ONCE_EVICTED_MAX: usize = 1024;
@@ -224,6 +224,7 @@ pub(crate) fn run(
 ) -> Result<Housekept, EngineError> {
     let expired = expire(store, now_ms, expire_max)?;
     let fields = expiry::remove_due(store, now_ms, revision, expire_max.saturating_sub(expired))?;
+    staging::drop_forsaken(store, now_ms)?;
     let cleared = clear(store, clear_max)?;
     let forgotten = once::evict(store, now_ms, ONCE_EVICTED_MAX)?;
     sweep(store, now_ms, revision)?;
@@ -280,6 +281,7 @@ pub(crate) fn due(store: &Store, now_ms: u64) -> Result<bool, EngineError> {
         || memory.sweep.is_some()
         || expiry_due(store, now_ms)?
         || once::due(store, now_ms)?
+        || !staging::forsaken(store, now_ms)?.is_empty()
         || (floor_due && store.first_of(&system::tombstone_prefix())?.is_some()))
 }
 

@@ -30,7 +30,7 @@ fn last_number(args: Args<'_>) -> u64 {
 impl Keyspace {
     /// How many elements the collection at `key` has that are records of their own; 0 where only a
     /// device can tell.
-    fn elements_in_records(&self, db: u8, key: &[u8]) -> u64 {
+    pub(crate) fn elements_in_records(&self, db: u8, key: &[u8]) -> u64 {
         self.record_in_memory(db, key).map_or(0, |record| record.elements_in_records())
     }
 

@@ -11,6 +11,7 @@
 //! [01][12][object id u64]         -> empty; a deleted collection with elements left
 //! [01][13][len u8][client][sequence u64]  -> fingerprint, stamp, number, reply; see `once`
 //! [01][14][number u64]            -> stamp u64, then the key of the [13] record
+//! [01][15][object id u64]         -> pieces u64, stamp u64; see `staging`
 //! [01][20][name]                  -> the node's own
 //! [01][21]...                     scripts, see `scripts`
 //! [01][22][name]                  -> a user, see `users`
@@ -32,6 +33,7 @@ const GARBAGE: u8 = 0x11;
 const ORPHAN: u8 = 0x12;
 const ONCE: u8 = 0x13;
 const ONCE_ORDER: u8 = 0x14;
+const STAGED: u8 = 0x15;
 const NODE: u8 = 0x20;
 const SCRIPTS: u8 = 0x21;
 const USERS: u8 = 0x22;
@@ -115,6 +117,24 @@ pub(crate) fn parts_of_orphan_key(key: &[u8]) -> Result<(u64, &[u8]), EngineErro
     let mut decoder = Decoder::new(key);
     let object = decoder.u16().and_then(|_| decoder.u64());
     object.map(|object| (object, decoder.rest())).ok_or_else(|| damaged("orphan key"))
+}
+
+/// Prefix of all collections that are being written and have no key yet.
+pub(crate) fn staged_prefix() -> KeyBuf {
+    kind(STAGED)
+}
+
+/// Key of one of them.
+pub(crate) fn staged_key(object: u64) -> KeyBuf {
+    let mut key = kind(STAGED);
+    key.push(&object.to_be_bytes());
+    key
+}
+
+/// The object id in that key.
+pub(crate) fn object_of_staged_key(key: &[u8]) -> Result<u64, EngineError> {
+    let mut decoder = Decoder::new(key);
+    decoder.u16().and_then(|_| decoder.u64()).ok_or_else(|| damaged("key of a staged object"))
 }
 
 /// Key of a request's stored reply.
@@ -223,7 +243,7 @@ mod tests {
 
     #[test]
     fn keys_have_their_documented_bytes() {
-        let keys: [(KeyBuf, &[u8]); 14] = [
+        let keys: [(KeyBuf, &[u8]); 15] = [
             (state_key(), b"\x01\x01"),
             (databases_key(), b"\x01\x02"),
             (housekeeping_key(), b"\x01\x03"),
@@ -233,6 +253,7 @@ mod tests {
             (orphan_key(5), b"\x01\x12\0\0\0\0\0\0\0\x05"),
             (once_key(b"me", 5), b"\x01\x13\x02me\0\0\0\0\0\0\0\x05"),
             (once_order_key(5), b"\x01\x14\0\0\0\0\0\0\0\x05"),
+            (staged_key(5), b"\x01\x15\0\0\0\0\0\0\0\x05"),
             (node_key(b"members"), b"\x01\x20members"),
             (scripts_key(), b"\x01\x21"),
             (script_key(b"sha"), b"\x01\x21\x01sha"),

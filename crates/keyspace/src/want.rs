@@ -11,7 +11,7 @@ use quorate_engine::Need;
 use crate::database::Databases;
 use crate::generic::transfer;
 use crate::types::string::set;
-use crate::{space, system, watch};
+use crate::{space, staging, system, watch};
 
 /// Something that an entry will read.
 #[derive(Clone, Copy, Debug)]
@@ -26,6 +26,13 @@ pub enum Want<'a> {
         args: Args<'a>,
         /// The index of the argument with the key.
         at: usize,
+    },
+    /// The system record that an internal command works on.
+    Internal {
+        /// The command.
+        command: Id,
+        /// Its arguments.
+        args: Args<'a>,
     },
     /// A key that is only read.
     Read {
@@ -71,7 +78,7 @@ pub fn leaves_keys_known(command: Id, args: Args<'_>) -> bool {
         Id::Setex | Id::Psetex | Id::Mset | Id::KvPut => true,
         Id::Set if set::is_unconditional(args) => true,
         // Its destination may be in another database.
-        Id::Copy => false,
+        Id::Copy | Id::StagePublish => false,
         _ => !only_replaces(command, args),
     }
 }
@@ -84,6 +91,9 @@ fn databases_of(db: u8, command: Id, args: Args<'_>, at: usize) -> (u8, Option<u
         Id::Copy if at == transfer::COPY_DESTINATION => {
             let chosen = transfer::CopyOptions::parse(args).ok().and_then(|options| options.db);
             (chosen.unwrap_or(db), None)
+        }
+        Id::StagePublish if at == staging::DESTINATION => {
+            (staging::database_of(args).unwrap_or(db), None)
         }
         _ => (db, None),
     }
@@ -104,6 +114,11 @@ pub(crate) fn needs_of(want: &Want<'_>, databases: &Databases, needs: &mut Vec<N
                     read(watch::tombstone_key(db, key), false);
                 }
                 read(space::meta(databases.row(db).physical, key), only_replaced);
+            }
+        }
+        Want::Internal { command, args } => {
+            if let Some(object) = staging::object_of(command, args) {
+                read(system::staged_key(object), false);
             }
         }
         Want::Read { db, key } if db < DATABASES => {

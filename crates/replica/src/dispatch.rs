@@ -34,7 +34,7 @@ impl Replica {
             return pipeline.refuse(refusal);
         }
         let kind = if call.spec.asked_for(call.args).is_write() {
-            Kind::Write
+            if self.is_staged(call) { Kind::Staged } else { Kind::Write }
         } else {
             let reach = match self.reach(call.spec, call.args, call.args.len()) {
                 Reach::Keys if pipeline.is_remaking() && self.is_large(call) => Reach::Wide,
@@ -80,7 +80,7 @@ impl Replica {
         }
         let mark = self.mark(pipeline);
         let encode = |out: &mut Vec<u8>| match kind {
-            Kind::Write => encode_transaction(out, &mark, transaction),
+            Kind::Write | Kind::Staged => encode_transaction(out, &mark, transaction),
             Kind::Read(..) => {
                 entry::put_grade(out, mark.grade);
                 entry::put_transaction(out, transaction);
@@ -102,6 +102,11 @@ impl Replica {
             (Turn::Go(waiter), Kind::Write) => {
                 let Self { env, writes, .. } = self;
                 writes.push(|| env.clock.now(), commands, waiter, encode);
+            }
+            (Turn::Go(waiter), Kind::Staged) => {
+                let mut part = Vec::new();
+                encode(&mut part);
+                self.stage(waiter, &part);
             }
             (Turn::Go(waiter), Kind::Read(consistency, _)) => {
                 self.take_read(consistency, waiter, encode);
@@ -309,6 +314,7 @@ impl Replica {
                 let Self { env, writes, .. } = self;
                 writes.push(|| env.clock.now(), entry::commands_in(&part), waiter, encode);
             }
+            Kind::Staged => self.stage(waiter, &part),
             Kind::Read(consistency, _) => self.take_read(consistency, waiter, encode),
         }
         self.wake();

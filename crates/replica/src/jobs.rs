@@ -7,11 +7,12 @@ use quorate_consensus::snapshot::{Arrival, SnapshotError};
 use quorate_consensus::{Fetch, Index, NodeId, SnapshotMark};
 use quorate_engine::EngineError;
 use quorate_env::Lane;
-use quorate_keyspace::Thawed;
+use quorate_keyspace::{Plan, Thawed};
 
 use crate::apply::long_entries::Returned;
 use crate::apply::storage::Answered;
 use crate::effects::Effect;
+use crate::read::overtaking::WriteSet;
 use crate::replica::{Replica, Stop};
 use crate::scrub::Walk;
 use crate::snapshots::{Measured, NotTaken, ReadPiece, Restored, Unreadable};
@@ -67,6 +68,10 @@ pub(crate) enum Job {
     },
     /// A long entry is applied.
     AppliedAway(Box<Returned>),
+    /// The keys of entries that wait to be applied.
+    WriteSet(Result<Box<WriteSet>, EngineError>),
+    /// The plan for the staged object with this id.
+    Planned(u64, Result<Option<Box<Plan>>, EngineError>),
     /// A part of the content was read again; whether more is left.
     ContentScrubbed(Box<Walk>, Result<bool, EngineError>),
     /// A part of the log was read again.
@@ -131,6 +136,8 @@ impl Replica {
             Job::HousekeepingDue(due, thawed) => self.told_whether_due(due, thawed)?,
             Job::Tried { number, made, thawed } => self.tried(number, made, thawed)?,
             Job::AppliedAway(returned) => self.applied_away(*returned)?,
+            Job::WriteSet(set) => self.write_set_known(set)?,
+            Job::Planned(object, plan) => self.planned(object, plan)?,
             Job::ContentScrubbed(walk, more) => self.content_scrubbed(walk, more),
             Job::LogScrubbed(read) => self.log_scrubbed(read),
             Job::PieceTaken(bytes) => self.effects.push(Effect::PieceTaken(bytes)),

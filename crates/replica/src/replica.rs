@@ -32,6 +32,7 @@ use crate::jobs::Jobs;
 use crate::listeners::Listeners;
 use crate::observer::Observer;
 use crate::read::forwarded_reads::ForwardedReads;
+use crate::read::overtaking::Overtaking;
 use crate::read::reads::Reads;
 use crate::scrub::Scrub;
 use crate::session::{Owned, Pipeline, Waiter};
@@ -44,6 +45,7 @@ use crate::write::batch::Writes;
 use crate::write::cleaning::{Allowance, Rounds};
 use crate::write::group_commit::GroupCommit;
 use crate::write::scripts::Scripts;
+use crate::write::staging::Staging;
 
 /// The disk engine's directory, below the data directory.
 pub const ENGINE_DIR: &str = "engine";
@@ -101,12 +103,14 @@ pub struct Replica {
     pub(crate) out: Output,
     pub(crate) writes: Writes,
     pub(crate) scripts: Scripts,
+    pub(crate) staging: Staging,
     /// Clients of this node that wait for what others do.
     pub(crate) clients: Clients,
     /// On the leader: the commands of all clients that wait.
     pub(crate) queue: Queue,
     pub(crate) group_commit: GroupCommit,
     pub(crate) reads: Reads,
+    pub(crate) overtaking: Overtaking,
     pub(crate) forwarded_reads: ForwardedReads,
     pub(crate) stamp: StampClock,
     /// A read waits for a stamp of at least this; 0: none does.
@@ -242,10 +246,12 @@ impl Replica {
             out: Output::default(),
             writes: Writes::default(),
             scripts: Scripts::new(&*env.tasks),
+            staging: Staging::default(),
             clients: Clients::default(),
             queue: Queue::default(),
             group_commit: GroupCommit::default(),
             reads: Reads::default(),
+            overtaking: Overtaking::default(),
             forwarded_reads: ForwardedReads::default(),
             stamp: StampClock::default(),
             stamp_wanted_ms: 0,
@@ -327,6 +333,7 @@ impl Replica {
             && self.writes.proposed.is_empty()
             && !self.writes.any_sent(|_| true)
             && self.clients.is_empty()
+            && self.staging.is_idle()
     }
 
     /// Ends the scripts that only read; false: there are none.
@@ -478,6 +485,7 @@ impl Replica {
             self.answer_all(sent.batch.waiters, unknown);
         }
         self.fail_tickets(stopped, unknown);
+        self.end_staging(stopped, unknown);
         self.end_users();
         // A read that gets no answer has changed nothing.
         let mut reads = self.reads.take_overdue(Mono(Duration::MAX));

@@ -75,6 +75,8 @@ impl Drop for Load {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Kind {
     Write,
+    /// A write of many steps. No other command of its session runs beside it.
+    Staged,
     Read(Consistency, Reach),
 }
 
@@ -89,7 +91,7 @@ pub(crate) enum Reach {
 
 impl Kind {
     pub(crate) fn is_write(self) -> bool {
-        self == Self::Write
+        matches!(self, Self::Write | Self::Staged)
     }
 
     fn is_placeable(self) -> bool {
@@ -138,10 +140,14 @@ struct State {
     base: u64,
     /// Unfinished writes.
     writes: usize,
+    /// The unfinished write is staged.
+    is_staging: bool,
     /// Unfinished reads that were placed between them.
     placed: usize,
     /// Unfinished reads that go by themselves.
     reads: usize,
+    /// Those of them that may not overtake entries, see [`crate::read::overtaking`].
+    held_back: usize,
     /// Behind the last write that was begun.
     last_begun: u64,
     /// Behind the last write that took effect, or may have.
@@ -227,7 +233,7 @@ impl Pipeline {
         let mut state = self.0.borrow_mut();
         let next = state.held.front()?;
         let (kind, number) = (next.kind, next.number);
-        let is_placed = kind.is_placeable() && takes_reads && state.writes > 0;
+        let is_placed = kind.is_placeable() && takes_reads && state.writes > 0 && !state.is_staging;
         if is_placed {
             state.placed += 1;
         } else if !state.begin(kind, number) {
@@ -245,7 +251,8 @@ impl Pipeline {
         let count = state.held.len().checked_sub(1).filter(|count| *count <= TAKEN_ALONG_MAX)?;
         let fits = state.reads == 0
             && state.held.iter().take(count).all(|held| held.kind.is_placeable())
-            && state.held.back()?.kind.is_write();
+            && !state.is_staging
+            && state.held.back()?.kind == Kind::Write;
         if !fits {
             return None;
         }
@@ -345,6 +352,7 @@ impl Pipeline {
         state.seen = state.seen.max(index);
         if kind.is_write() {
             state.writes -= 1;
+            state.is_staging = false;
             if matches!(answer, Ok(_) | Err(Error::Unknown { .. })) {
                 state.last_effect = state.last_effect.max(number + 1);
             }
@@ -352,6 +360,7 @@ impl Pipeline {
             state.placed -= 1;
         } else {
             state.reads -= 1;
+            state.held_back -= usize::from(waiter.is_held_back);
         }
         let at = usize::try_from(number - state.base).unwrap_or(usize::MAX);
         let weighed = state.weigh(waiter, answer);
@@ -398,12 +407,17 @@ impl State {
 
     /// Counts a command as begun, unless it has to wait for those of the other kind.
     fn begin(&mut self, kind: Kind, number: u64) -> bool {
-        let blocked = if kind.is_write() { self.reads > 0 } else { self.writes + self.placed > 0 };
+        let blocked = match kind {
+            Kind::Write => self.reads > 0 || self.is_staging,
+            Kind::Staged => !self.is_idle(),
+            Kind::Read(..) => self.writes + self.placed > 0,
+        };
         if blocked {
             return false;
         }
         if kind.is_write() {
             self.writes += 1;
+            self.is_staging = kind == Kind::Staged;
             self.last_begun = number + 1;
         } else {
             self.reads += 1;
@@ -433,13 +447,22 @@ pub(crate) struct Waiter {
     load: Option<Load>,
     /// What its answer weighs, where somebody has found out.
     weight: Option<usize>,
+    is_held_back: bool,
     answered: bool,
 }
 
 impl Waiter {
     /// For a command that has begun.
     fn new(pipeline: &Pipeline, number: u64, kind: Kind, load: Option<Load>) -> Self {
-        Self { pipeline: pipeline.clone(), number, kind, load, weight: None, answered: false }
+        Self {
+            pipeline: pipeline.clone(),
+            number,
+            kind,
+            load,
+            weight: None,
+            is_held_back: false,
+            answered: false,
+        }
     }
 
     /// Whoever answers it need not look at all of the answer.
@@ -455,6 +478,29 @@ impl Waiter {
     /// True for a read that lies between writes.
     pub(crate) fn is_placed(&self) -> bool {
         self.load.is_some()
+    }
+
+    /// This read waits until its index is applied, and so do the later reads of its session.
+    pub(crate) fn hold_back(&mut self) {
+        if !std::mem::replace(&mut self.is_held_back, true) {
+            self.pipeline.0.borrow_mut().held_back += 1;
+        }
+    }
+
+    /// True after [`Waiter::hold_back`].
+    pub(crate) fn is_held_back(&self) -> bool {
+        self.is_held_back
+    }
+
+    /// True while a read of its session is held back.
+    pub(crate) fn follows_held_back(&self) -> bool {
+        self.pipeline.0.borrow().held_back > 0
+    }
+
+    /// Its answer is true at `index`, which is not applied here yet.
+    pub(crate) fn sees(&self, index: u64) {
+        let mut state = self.pipeline.0.borrow_mut();
+        state.seen = state.seen.max(index);
     }
 
     fn weight_of(&self, reply: &Reply) -> usize {

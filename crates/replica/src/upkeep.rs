@@ -36,6 +36,7 @@ impl Replica {
             }
         }
         self.tend_scripts();
+        self.tend_staging();
         self.expire_writes();
         self.expire_reads();
         self.tend_long_reads();

@@ -7,6 +7,7 @@ pub(crate) mod group_commit;
 pub(crate) mod growth;
 pub(crate) mod placed;
 pub(crate) mod scripts;
+pub(crate) mod staging;
 pub(crate) mod surroundings;
 pub(crate) mod trial;
 pub(crate) mod writes;

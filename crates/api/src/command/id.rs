@@ -194,6 +194,14 @@ pub enum CommandId {
     AclDelete = 247,
     /// KEY.EVENTS.
     KeyEvents = 248,
+    /// STAGE.BEGIN.
+    StageBegin = 252,
+    /// STAGE.PUT.
+    StagePut = 253,
+    /// STAGE.PUBLISH.
+    StagePublish = 254,
+    /// STAGE.DROP.
+    StageDrop = 255,
     /// HSET.
     Hset = 256,
     /// HMSET.

@@ -58,6 +58,34 @@ pub(super) const COMMANDS: &[Spec] = &[
             "Makes a collection of its elements, unless the key exists, for RESTORE.",
             "key ttl [REPLACE] [ABSTTL] type name value [name value ...]",
         ),
+    Spec::new(Id::StageBegin, "STAGE.BEGIN", 1, Family::Internal)
+        .grow()
+        .from_format(2)
+        .flags(Flags::INTERNAL)
+        .doc("0.2.0", "O(1)", "Begins a collection that has no key yet.", ""),
+    Spec::new(Id::StagePut, "STAGE.PUT", 4, Family::Internal)
+        .grow()
+        .from_format(2)
+        .flags(Flags::INTERNAL)
+        .doc("0.2.0", "O(N)", "Adds a piece to a staged collection.", "object number records"),
+    Spec::new(Id::StagePublish, "STAGE.PUBLISH", -11, Family::Internal)
+        .write()
+        .from_format(2)
+        .keys(8, 8, 1)
+        .counted_keys(9)
+        .uses(&["OW update", "RO access"])
+        .flags(Flags::INTERNAL)
+        .doc(
+            "0.2.0",
+            "O(N) where N is the number of sources.",
+            "Gives a staged collection its key, unless a source has changed.",
+            "object pieces command db replace record versions destination numkeys key [key ...]",
+        ),
+    Spec::new(Id::StageDrop, "STAGE.DROP", 2, Family::Internal)
+        .write()
+        .from_format(2)
+        .flags(Flags::INTERNAL)
+        .doc("0.2.0", "O(1)", "Gives up a staged collection.", "object"),
     Spec::new(Id::AclPut, "ACL.PUT", 5, Family::Internal)
         .write()
         .flags(Flags::INTERNAL)

@@ -67,7 +67,8 @@ pub(crate) const COPY_DESTINATION: usize = 2;
 pub(crate) struct CopyOptions {
     /// The destination's database, if it is given.
     pub(crate) db: Option<u8>,
-    replace: bool,
+    /// The destination may exist.
+    pub(crate) replace: bool,
 }
 
 impl CopyOptions {

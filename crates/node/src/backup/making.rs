@@ -90,7 +90,8 @@ pub(crate) async fn back_up(node: Node, consistency: Consistency) -> Result<Back
 
 /// A read of nothing in particular: when it is answered, this node's state is what was asked for.
 async fn barrier(node: &Node, consistency: Consistency) -> Result<(), Error> {
-    let call = OwnedCall::new(["GET", ""]).ok_or_else(|| Error::not_applied("no such command"))?;
+    // A read of one key may be answered before entries about other keys are applied.
+    let call = OwnedCall::new(["DBSIZE"]).ok_or_else(|| Error::not_applied("no such command"))?;
     let mut session = node.open();
     session.submit(OwnedCall { consistency, ..call }.as_call());
     std::future::poll_fn(|cx| session.poll_answer(cx)).await?;

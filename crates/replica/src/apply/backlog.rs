@@ -5,6 +5,7 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
+use quorate_api::command::Flags;
 use quorate_api::limits::DATABASES;
 use quorate_consensus::{Body, Committed, Index};
 use quorate_engine::Need;
@@ -61,6 +62,13 @@ pub(crate) struct Backlog {
     crowded: bool,
 }
 
+impl Backlog {
+    /// The entries, in order.
+    pub(crate) fn unapplied(&self) -> impl DoubleEndedIterator<Item = &Committed> {
+        self.entries.iter().map(|waiting| &waiting.entry)
+    }
+}
+
 /// What an entry will look at, with the reads that were `placed` between its parts. Malformed parts
 /// are found when it is applied.
 fn wants_of(
@@ -76,6 +84,9 @@ fn wants_of(
     while let Ok(Some(part)) = parts.next() {
         let mut wants = |command: &entry::Command| {
             let args = parts.args(command);
+            if command.spec.flags.has(Flags::INTERNAL) {
+                want(Want::Internal { command: command.spec.id, args });
+            }
             for at in command.spec.key_positions(args) {
                 let (db, command) = (command.db, command.spec.id);
                 want(Want::Key { db, command, args, at });
@@ -288,6 +299,12 @@ impl Replica {
     fn takes_committed(&self) -> bool {
         let engine = self.machine.keyspace().engine();
         engine.has_room() || engine.stats().disk_full
+    }
+
+    /// True when committed entries wait for a long one, or for a flush.
+    pub(crate) fn is_apply_stalled(&self) -> bool {
+        let backlog = &self.storage.backlog;
+        self.long_entries.is_busy() || (backlog.crowded && !backlog.entries.is_empty())
     }
 
     pub(crate) fn judge_crowd(&mut self) {

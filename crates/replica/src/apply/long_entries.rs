@@ -10,7 +10,7 @@
 
 use std::collections::VecDeque;
 
-use quorate_consensus::{Body, Committed, Index};
+use quorate_consensus::{Body, Committed};
 use quorate_env::{Lane, Tasks};
 
 use crate::apply::backlog::{BACKLOG_BYTES_MAX, bytes_of};
@@ -32,7 +32,7 @@ pub(crate) struct LongEntries {
     lane: Box<dyn Lane>,
     /// The entry that is applied there. Another one, or none, when the machine was replaced
     /// meanwhile.
-    under_way: Option<Index>,
+    under_way: Option<Committed>,
     queue: VecDeque<Committed>,
     queued_bytes: usize,
 }
@@ -46,6 +46,11 @@ impl LongEntries {
     /// True while an entry is applied there.
     pub(crate) fn is_busy(&self) -> bool {
         self.under_way.is_some()
+    }
+
+    /// That entry, and those that wait here behind it.
+    pub(crate) fn unapplied(&self) -> impl DoubleEndedIterator<Item = &Committed> {
+        self.under_way.iter().chain(&self.queue)
     }
 }
 
@@ -79,7 +84,7 @@ impl Replica {
         let Some(twin) = self.machine.twin() else { return self.apply(&entry) };
         let mut machine = std::mem::replace(&mut self.machine, twin);
         self.machine.keyspace_mut().take_listeners(machine.keyspace_mut());
-        self.long_entries.under_way = Some(entry.index);
+        self.long_entries.under_way = Some(entry.clone());
         let placed = self.placed_in(&entry);
         self.jobs.run(&*self.long_entries.lane, move || {
             let mut answers = Vec::new();
@@ -93,7 +98,7 @@ impl Replica {
     /// The machine comes back.
     pub(crate) fn applied_away(&mut self, returned: Returned) -> Result<(), Stop> {
         let Returned { mut machine, entry, answers, applied } = returned;
-        if self.long_entries.under_way.take_if(|index| *index == entry.index).is_none() {
+        if self.long_entries.under_way.take_if(|it| it.index == entry.index).is_none() {
             // Freeing a large state takes long: not on this thread.
             self.long_entries.lane.submit(Box::new(move || drop(machine)));
             return Ok(());

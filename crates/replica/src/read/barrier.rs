@@ -248,7 +248,9 @@ impl Replica {
             #[cfg(feature = "planted-bugs")]
             let applied =
                 if planted::is(Planted::ReadBeforeApplied) { Index(u64::MAX) } else { applied };
-            let Some(ready) = self.reads.pop_ready(applied, stamp_ms) else { return Ok(any) };
+            let Some(ready) = self.reads.pop_ready(applied, stamp_ms) else {
+                return Ok(self.serve_overtaking()? || any);
+            };
             any = true;
             self.execute_reads(ready)?;
         }
@@ -287,7 +289,7 @@ impl Replica {
         self.group.as_ref().is_some_and(|group| group.is_alone() || group.lease_holds(now()))
     }
 
-    fn execute_reads(&mut self, ready: Indexed) -> Result<(), Stop> {
+    pub(crate) fn execute_reads(&mut self, ready: Indexed) -> Result<(), Stop> {
         let Indexed { now_ms, mut batch, .. } = ready;
         let bytes = std::mem::take(&mut batch.parts);
         let mut parts = Parts::bare(&bytes, std::mem::take(&mut self.reads.spans));

@@ -25,6 +25,7 @@ const BROKEN: &str = "the way to the leader broke; retry";
 impl Replica {
     /// Sends what waits, where it can be sent.
     pub fn send_writes(&mut self, cx: &mut Context<'_>) -> Result<bool, Stop> {
+        self.advance_staging(cx);
         let Some(group) = &self.group else { return Ok(false) };
         if group.role() == GroupRole::Leader {
             let any = self.propose(cx);

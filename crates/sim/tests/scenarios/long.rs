@@ -13,21 +13,21 @@ use quorate_sim::resp::Frame;
 use crate::gym::{Gym, ok};
 
 /// Longer than commands wait for a leader, and many election timeouts.
-const TAKES: Duration = Duration::from_secs(5);
-const SOON: Duration = Duration::from_millis(500);
+pub(crate) const TAKES: Duration = Duration::from_secs(5);
+pub(crate) const SOON: Duration = Duration::from_millis(500);
 
 /// Makes long work on other threads take this long: long entries, and reads of many records.
 struct SlowTasks(Env, Duration);
 
-/// Makes only long entries take this long.
-struct SlowEntries(SlowTasks);
+/// Makes only the work on the lanes with these names take this long.
+struct SlowLanes(SlowTasks, &'static [&'static str]);
 
-impl Tasks for SlowEntries {
+impl Tasks for SlowLanes {
     fn spawn(&self, task: Task) {
         self.0.spawn(task);
     }
     fn lane(&self, name: &str) -> Box<dyn Lane> {
-        if name == "long-entries" { self.0.lane(name) } else { self.0.0.tasks.lane(name) }
+        if self.1.contains(&name) { self.0.lane(name) } else { self.0.0.tasks.lane(name) }
     }
 }
 
@@ -37,7 +37,7 @@ impl Tasks for SlowTasks {
     }
     fn lane(&self, name: &str) -> Box<dyn Lane> {
         let lane = self.0.tasks.lane(name);
-        if !name.starts_with("long-") && name != "reads" {
+        if !name.starts_with("long-") && !["reads", "staging"].contains(&name) {
             return lane;
         }
         Box::new(SlowLane(Arc::new(Mutex::new(lane)), self.0.clone(), self.1))
@@ -66,17 +66,23 @@ fn gym() -> (Gym, u64, u64) {
     (gym, leader, leader % 3 + 1)
 }
 
-const ENGINES: [EngineKind; 2] = [EngineKind::Memory, EngineKind::Disk];
+pub(crate) const ENGINES: [EngineKind; 2] = [EngineKind::Memory, EngineKind::Disk];
+
+/// Three nodes whose `lanes` are slow; their leader, and a follower.
+pub(crate) fn slow_gym(engine: EngineKind, lanes: &'static [&'static str]) -> (Gym, u64, u64) {
+    let look = move |spec: &mut NodeSpec| {
+        spec.engine = engine;
+        spec.env.tasks = Arc::new(SlowLanes(SlowTasks(spec.env.clone(), TAKES), lanes));
+    };
+    let gym = Gym::with(1, 3, look, |_, _| (), |_| ());
+    let leader = gym.leader().unwrap();
+    (gym, leader, leader % 3 + 1)
+}
 
 /// Only long entries take long here. There is a key k0, which a disk engine can find only on its
 /// disk.
 fn gym_on(engine: EngineKind) -> (Gym, u64, u64) {
-    let look = move |spec: &mut NodeSpec| {
-        spec.engine = engine;
-        spec.env.tasks = Arc::new(SlowEntries(SlowTasks(spec.env.clone(), TAKES)));
-    };
-    let mut gym = Gym::with(1, 3, look, |_, _| (), |_| ());
-    let leader = gym.leader().unwrap();
+    let (mut gym, leader, _) = slow_gym(engine, &["long-entries"]);
     assert_eq!(gym.ask(leader, &["SET", "k0", "cold"]).0, ok());
     for _ in 0..50 {
         assert_eq!(gym.ask(leader, &["SET", "k1", "old"]).0, ok());
@@ -89,12 +95,12 @@ fn gym_on(engine: EngineKind) -> (Gym, u64, u64) {
     (gym, leader, leader % 3 + 1)
 }
 
-fn bulk(text: &str) -> Frame {
+pub(crate) fn bulk(text: &str) -> Frame {
     Frame::Bulk(text.into())
 }
 
 /// MSET of so many keys that it takes long.
-fn many() -> Vec<String> {
+pub(crate) fn many() -> Vec<String> {
     let pairs = (0..5000).flat_map(|n| [format!("k{n}"), "new".to_owned()]);
     std::iter::once("MSET".to_owned()).chain(pairs).collect()
 }
@@ -287,7 +293,7 @@ fn a_read_of_a_large_collection_between_writes_holds_nobody_up() {
 fn a_read_that_looks_at_much_does_not_wait_for_one_that_looks_at_everything() {
     let look = |spec: &mut NodeSpec| {
         let env = spec.env.clone();
-        spec.env.tasks = Arc::new(SlowLongReads(SlowTasks(env, TAKES)));
+        spec.env.tasks = Arc::new(SlowLanes(SlowTasks(env, TAKES), &["long-reads"]));
     };
     let mut gym = Gym::with(1, 1, look, |_, _| (), |_| ());
     let leader = gym.leader().unwrap();
@@ -300,19 +306,6 @@ fn a_read_that_looks_at_much_does_not_wait_for_one_that_looks_at_everything() {
     let all = gym.answers(all);
     assert!(all[0].1 >= TAKES);
     assert_eq!(count(&all[0].0), 36_000, "all that there was when it was asked");
-}
-
-/// Only the thread for long reads that others must not wait for is slow.
-struct SlowLongReads(SlowTasks);
-
-impl Tasks for SlowLongReads {
-    fn spawn(&self, task: Task) {
-        self.0.spawn(task);
-    }
-    fn lane(&self, name: &str) -> Box<dyn Lane> {
-        let SlowTasks(env, _) = &self.0;
-        if name == "long-reads" { self.0.lane(name) } else { env.tasks.lane(name) }
-    }
 }
 
 #[test]

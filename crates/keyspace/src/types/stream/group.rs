@@ -321,3 +321,8 @@ impl Groups<'_> {
         if malformed { Err(damaged("key of a pending entry")) } else { Ok(()) }
     }
 }
+
+/// True if the stream with this object id has groups, or had any.
+pub(crate) fn has_had_groups(reader: &dyn Reader, object: u64) -> Result<bool, EngineError> {
+    Ok(reader.get(Groups::next_key(object).as_slice())?.is_some())
+}

@@ -1,0 +1,127 @@
+//! A large STORE or COPY is written in pieces, between the commands of other clients.
+
+use std::time::Duration;
+
+use quorate_engine::EngineKind;
+use quorate_sim::resp::Frame;
+use quorate_sim::world::Kill;
+
+use crate::gym::{Asked, Gym, is_not_applied, ok};
+use crate::long::{ENGINES, SOON, TAKES, slow_gym};
+
+const COUNT: i64 = 9000;
+const STORE: &[&str] = &["SUNIONSTORE", "to", "s"];
+
+/// A cluster with a large set, where plans and long entries take long; its leader and a follower.
+fn filled(engine: EngineKind) -> (Gym, u64, u64) {
+    let (mut gym, leader, follower) = slow_gym(engine, &["staging", "long-entries"]);
+    let members: Vec<String> = (0..COUNT).map(|n| n.to_string()).collect();
+    for members in members.chunks(3000) {
+        let words = ["SADD", "s"].into_iter().chain(members.iter().map(String::as_str));
+        assert_eq!(gym.ask(leader, &words.collect::<Vec<_>>()).0, Frame::Int(3000));
+    }
+    (gym, leader, follower)
+}
+
+/// Sends `commands` when the node knows that the set is large.
+fn begin(gym: &mut Gym, number: u64, commands: &[&[&str]]) -> Asked {
+    assert!(matches!(gym.ask(number, &["SCARD", "s"]).0, Frame::Int(COUNT..)));
+    gym.begin(number, commands)
+}
+
+fn frames(gym: &mut Gym, asked: Asked) -> Vec<Frame> {
+    gym.answers(asked).into_iter().map(|answer| answer.0).collect()
+}
+
+/// Lets time pass until `count` entries were applied after the plan.
+fn until_pieces(gym: &mut Gym, number: u64, count: u64) {
+    gym.run_for(TAKES);
+    let (before, limit) = (gym.status(number).applied, gym.world.now() + TAKES);
+    while gym.status(number).applied < before + count {
+        assert!(gym.world.now() < limit, "no pieces are written");
+        gym.run_for(Duration::from_micros(50));
+    }
+}
+
+fn assert_stored(gym: &mut Gym, number: u64, count: i64) {
+    let Frame::Array(members) = gym.ask(number, &["SMEMBERS", "to"]).0 else { panic!("no set") };
+    assert_eq!(i64::try_from(members.len()), Ok(count));
+    gym.until("all have the same state", |gym| {
+        gym.statuses().iter().all(|status| status.digest == gym.status(number).digest)
+    });
+}
+
+#[test]
+fn other_clients_go_on_during_a_large_store_and_its_own_client_keeps_its_order() {
+    for (engine, is_at_leader) in ENGINES.into_iter().zip([true, false]) {
+        let (mut gym, leader, follower) = filled(engine);
+        let number = if is_at_leader { leader } else { follower };
+        let pipeline: [&[&str]; 6] = [
+            &["SADD", "s", "before"],
+            &["SCARD", "to"],
+            STORE,
+            &["SCARD", "to"],
+            &["SADD", "s", "after"],
+            &["SREM", "to", "before", "after"],
+        ];
+        let pipeline = begin(&mut gym, number, &pipeline);
+        gym.run_for(TAKES / 2);
+        for other in [leader, follower] {
+            let answers = gym.ask_all(other, &[&["SET", "k", "v"], &["SCARD", "to"]]);
+            assert_eq!([&answers[0].0, &answers[1].0], [&ok(), &Frame::Int(0)]);
+            assert!(answers[1].1 < SOON, "{engine:?}: {answers:?}");
+        }
+        let began = gym.world.now();
+        assert_eq!(frames(&mut gym, pipeline), [1, 0, COUNT + 1, COUNT + 1, 1, 1].map(Frame::Int));
+        assert!(gym.world.now() - began < TAKES, "{engine:?}: there was a long entry");
+        assert_stored(&mut gym, number, COUNT);
+    }
+}
+
+#[test]
+fn a_store_has_what_was_written_to_its_source_while_it_was_staged() {
+    let (mut gym, leader, follower) = filled(EngineKind::Memory);
+    let store = begin(&mut gym, follower, &[STORE]);
+    gym.run_for(TAKES / 2);
+    assert_eq!(gym.ask(leader, &["SADD", "s", "late"]).0, Frame::Int(1));
+    assert_eq!(frames(&mut gym, store), [Frame::Int(COUNT + 1)]);
+    // Only the last step notices that a source is gone.
+    let store = begin(&mut gym, follower, &[STORE]);
+    until_pieces(&mut gym, follower, 1);
+    assert_eq!(gym.ask(leader, &["DEL", "s"]).0, Frame::Int(1));
+    assert_eq!(frames(&mut gym, store), [Frame::Int(0)]);
+    assert_stored(&mut gym, leader, 0);
+}
+
+#[test]
+fn a_store_through_a_follower_goes_on_under_the_next_leader() {
+    for engine in ENGINES {
+        let (mut gym, leader, follower) = filled(engine);
+        let store = begin(&mut gym, follower, &[STORE]);
+        until_pieces(&mut gym, follower, 2);
+        gym.stop(leader, Kill::Process);
+        let (answer, took) = gym.answers(store).remove(0);
+        assert_eq!(answer, Frame::Int(COUNT));
+        assert!(took < 2 * TAKES, "{engine:?}: it began anew");
+        gym.start(leader);
+        gym.until("it is back", |gym| gym.statuses().len() == 3);
+        assert_stored(&mut gym, follower, COUNT);
+    }
+}
+
+#[test]
+fn a_store_whose_node_is_cut_off_is_not_applied_and_its_pieces_are_removed() {
+    let (mut gym, leader, follower) = filled(EngineKind::Memory);
+    let before = gym.status(leader).engine_payload_bytes;
+    let store = begin(&mut gym, leader, &[STORE]);
+    until_pieces(&mut gym, follower, 2);
+    (1..=3).filter(|other| *other != leader).for_each(|other| gym.cut_both_ways(leader, other));
+    let answer = frames(&mut gym, store).remove(0);
+    assert!(is_not_applied(&answer), "{answer:?}");
+    gym.stop(leader, Kill::Process);
+    assert_stored(&mut gym, follower, 0);
+    let has_pieces = |gym: &Gym| gym.status(follower).engine_payload_bytes > before + 10_000;
+    assert!(has_pieces(&gym));
+    gym.run_for(Duration::from_secs(110));
+    gym.until("housekeeping has removed them", |gym| !has_pieces(gym));
+}
