@@ -1,77 +1,130 @@
 //! Glob patterns, exactly as in Redis' `stringmatchlen`, including its special cases.
 //!
 //! `*` any bytes, `?` one byte, `[abc]`, `[a-c]`, `[^a]`, `\x` a literal byte. Redis tries every
-//! `*` again for each one before it. Here only the last `*` is tried again. That gives the same
-//! answers, in a time of at most pattern times text.
+//! `*` again for each one before it. Here only the last `*` is tried again, which gives the same
+//! answers. If even that takes long, the pattern is compiled.
+
+mod automaton;
+
+use std::cell::OnceCell;
+
+use self::automaton::{Automaton, ELEMENTS_MAX};
+
+/// Backtracking may read this many bytes of the pattern for each byte of the text ...
+const STEPS_PER_BYTE: usize = 8;
+/// ... and this many besides, which cost as much as compiling a short pattern.
+const STEPS_FREE: usize = 512;
 
 /// True when all of `text` matches all of `pattern`.
 pub fn matches(pattern: &[u8], text: &[u8]) -> bool {
-    let (mut rest_pattern, mut rest_text) = (pattern, text);
+    Pattern::new(pattern).matches(text)
+}
+
+/// A pattern for many texts. It is compiled at most once.
+#[derive(Debug)]
+pub struct Pattern<'a> {
+    bytes: &'a [u8],
+    compiled: OnceCell<Option<Automaton>>,
+}
+
+impl<'a> Pattern<'a> {
+    /// The pattern with these bytes.
+    pub fn new(bytes: &'a [u8]) -> Self {
+        Self { bytes, compiled: OnceCell::new() }
+    }
+
+    /// True when all of `text` matches.
+    pub fn matches(&self, text: &[u8]) -> bool {
+        // As in Redis, an empty text matches nothing but an empty pattern.
+        if text.is_empty() {
+            return self.bytes.is_empty();
+        }
+        if self.compiled.get().is_none()
+            && let Some(found) =
+                backtrack(self.bytes, text, STEPS_FREE + STEPS_PER_BYTE * text.len())
+        {
+            return found;
+        }
+        match self.compiled.get_or_init(|| Automaton::new(self.bytes)) {
+            Some(automaton) => automaton.matches(text),
+            None => backtrack(self.bytes, text, usize::MAX) == Some(true),
+        }
+    }
+
+    /// About how many steps, of a few nanoseconds each, matching `text` takes at worst.
+    pub fn cost(&self, text: &[u8]) -> usize {
+        let length = self.bytes.len();
+        let compiling = if self.compiled.get().is_none() { length } else { 0 };
+        let per_byte = if length > ELEMENTS_MAX { length } else { 1 + length.min(text.len()) / 64 };
+        text.len().saturating_mul(per_byte).saturating_add(compiling)
+    }
+}
+
+/// Whether `text` matches; `None` after reading more than `steps` bytes of the pattern.
+fn backtrack(mut pattern: &[u8], mut text: &[u8], mut steps: usize) -> Option<bool> {
     // The pattern after the last `*`, and the text from which it was last tried.
     let mut retry: Option<(&[u8], &[u8])> = None;
-    while let Some((byte, text_tail)) = rest_text.split_first() {
-        if let [b'*', tail @ ..] = rest_pattern {
-            retry = Some((tail, rest_text));
-            rest_pattern = tail;
-            continue;
+    loop {
+        while let [b'*', tail @ ..] = pattern {
+            steps = steps.checked_sub(1)?;
+            (retry, pattern) = (Some((tail, text)), tail);
         }
-        if let Some(tail) = element(rest_pattern, *byte) {
-            (rest_pattern, rest_text) = (tail, text_tail);
-            continue;
+        let Some((byte, text_tail)) = text.split_first() else { return Some(pattern.is_empty()) };
+        let mut is_listed = false;
+        if let Some((next, tail)) =
+            element(pattern, |low, high| is_listed |= (low..=high).contains(byte))
+        {
+            steps = steps.checked_sub(pattern.len() - tail.len())?;
+            let is_taken = match next {
+                Element::Any => true,
+                Element::Byte(literal) => literal == *byte,
+                Element::Class { is_negated } => is_listed != is_negated,
+            };
+            if is_taken {
+                (pattern, text) = (tail, text_tail);
+                continue;
+            }
         }
         // The last `*` takes one more byte. Earlier ones need not be tried again: if an earlier `*`
         // took more, the last one would only find the same text later.
-        let Some((tail, tried)) = retry else { return false };
-        let Some((_, next)) = tried.split_first() else { return false };
-        retry = Some((tail, next));
-        (rest_pattern, rest_text) = (tail, next);
-    }
-    // As in Redis, an empty text matches nothing but an empty pattern.
-    if text.is_empty() {
-        return pattern.is_empty();
-    }
-    rest_pattern.iter().all(|byte| *byte == b'*')
-}
-
-/// Matches `byte` with the first element of `pattern`, which is not a `*`, and returns the rest of
-/// the pattern.
-fn element(pattern: &[u8], byte: u8) -> Option<&[u8]> {
-    match pattern {
-        [] => None,
-        [b'?', tail @ ..] => Some(tail),
-        [b'[', tail @ ..] => class(tail, byte),
-        [b'\\', literal, tail @ ..] | [literal, tail @ ..] => (*literal == byte).then_some(tail),
+        let Some((tail, [_, next @ ..])) = retry else { return Some(false) };
+        (retry, pattern, text) = (Some((tail, next)), tail, next);
     }
 }
 
-/// Matches `byte` with a class after its `[`. A class without an end continues to the end of the
-/// pattern.
-fn class(pattern: &[u8], byte: u8) -> Option<&[u8]> {
-    let (negated, mut rest) = match pattern {
-        [b'^', tail @ ..] => (true, tail),
-        tail => (false, tail),
-    };
-    let mut found = false;
-    let tail = loop {
-        rest = match rest {
-            [] => break rest,
-            [b'\\', literal, tail @ ..] => {
-                found |= *literal == byte;
-                tail
-            }
-            [b']', tail @ ..] => break tail,
-            [first, b'-', last, tail @ ..] => {
-                let (low, high) = (first.min(last), first.max(last));
-                found |= (low..=high).contains(&&byte);
-                tail
-            }
-            [literal, tail @ ..] => {
-                found |= *literal == byte;
-                tail
-            }
+/// A part of a pattern that takes one byte.
+enum Element {
+    Any,
+    Byte(u8),
+    Class { is_negated: bool },
+}
+
+/// The first element of `pattern`, which is not a `*`, and the rest. `list` gets the ranges of a
+/// class.
+fn element(pattern: &[u8], list: impl FnMut(u8, u8)) -> Option<(Element, &[u8])> {
+    Some(match pattern {
+        [] => return None,
+        [b'?', tail @ ..] => (Element::Any, tail),
+        [b'[', b'^', tail @ ..] => (Element::Class { is_negated: true }, class(tail, list)),
+        [b'[', tail @ ..] => (Element::Class { is_negated: false }, class(tail, list)),
+        [b'\\', literal, tail @ ..] | [literal, tail @ ..] => (Element::Byte(*literal), tail),
+    })
+}
+
+/// Lists the ranges of a class, and returns the pattern after it. A class without an end continues
+/// to the end of the pattern.
+fn class(mut rest: &[u8], mut list: impl FnMut(u8, u8)) -> &[u8] {
+    loop {
+        let (first, last, tail) = match rest {
+            [] => return rest,
+            [b'\\', literal, tail @ ..] => (literal, literal, tail),
+            [b']', tail @ ..] => return tail,
+            [first, b'-', last, tail @ ..] => (first, last, tail),
+            [literal, tail @ ..] => (literal, literal, tail),
         };
-    };
-    (found != negated).then_some(tail)
+        list(*first.min(last), *first.max(last));
+        rest = tail;
+    }
 }
 
 /// The beginning of every text that matches `pattern`: the pattern up to its first special byte.
@@ -204,10 +257,11 @@ mod tests {
             });
             patterns = longer.collect();
             for pattern in &patterns {
+                let compiled = Pattern { bytes: pattern, compiled: Automaton::new(pattern).into() };
                 for text in texts {
                     assert_eq!(
-                        matches(pattern, text),
-                        reference(pattern, text),
+                        [matches(pattern, text), compiled.matches(text)],
+                        [reference(pattern, text); 2],
                         "{:?} {:?}",
                         String::from_utf8_lossy(pattern),
                         String::from_utf8_lossy(text)
@@ -215,6 +269,24 @@ mod tests {
                 }
             }
         }
+    }
+
+    #[test]
+    fn a_pattern_that_backtracks_much_is_compiled_and_has_the_same_answers() {
+        let long_class = format!("*[{}b]", "z".repeat(2000));
+        let runs = [62, 63, 64, 127, 200].map(|count| format!("*{}b*[^a]?", "a".repeat(count)));
+        for bytes in runs.iter().chain([&long_class]).map(String::as_bytes) {
+            let pattern = Pattern::new(bytes);
+            for count in [400, 200, 199, 127, 126, 64, 63, 62, 61] {
+                for end in ["", "b", "bcb", "baac", "baacc"] {
+                    let text = ("a".repeat(count) + end).into_bytes();
+                    assert_eq!(pattern.matches(&text), reference(bytes, &text), "{count} {end}");
+                }
+            }
+            assert!(pattern.compiled.get().is_some());
+        }
+        let usual = Pattern::new(b"user:*:[a-f]*");
+        assert!(usual.matches(b"user:1234567890:cart") && usual.compiled.get().is_none());
     }
 
     #[test]

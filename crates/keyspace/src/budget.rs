@@ -15,6 +15,8 @@ use quorate_engine::{EngineError, Found, Reader};
 const FREE: usize = 64;
 /// Bytes of a record that count as one more.
 const BYTES: usize = 2048;
+/// Steps of matching a pattern that count as one record.
+const STEPS: usize = 128;
 
 /// A number of records for reads that are executed one after the other.
 #[derive(Debug)]
@@ -76,6 +78,11 @@ impl<'a> Budgeted<'a> {
     pub(crate) fn new(reader: &'a dyn Reader, budget: &'a Budget) -> Self {
         let left = budget.left.get().max(FREE).min(budget.each);
         Self { reader, budget, left: Cell::new(left) }
+    }
+
+    /// Counts the steps of matching a pattern, before they are done.
+    pub(crate) fn spend_steps(&self, steps: usize) -> Result<(), EngineError> {
+        self.spend(steps / STEPS)
     }
 
     fn spend(&self, records: usize) -> Result<(), EngineError> {
@@ -157,6 +164,24 @@ mod tests {
         assert!(!is_answered(&["KEYS", "*"]), "100 are left");
         for _ in 0..100 {
             assert!(is_answered(&["GET", "k1"]) && is_answered(&["SCAN", "0", "COUNT", "60"]));
+        }
+    }
+
+    #[test]
+    fn matching_long_names_with_a_long_pattern_counts_as_many_records() {
+        let mut play = Play::default();
+        let (name, long) = ("a".repeat(20_000), format!("*{}b", "a".repeat(10_000)));
+        play.run(&format!("SET {name} v"));
+        play.run(&format!("SADD s {name}"));
+        for command in [&["KEYS"][..], &["SCAN", "0", "MATCH"], &["SSCAN", "s", "0", "MATCH"]] {
+            for (pattern, is_quick) in [("*b", true), (&long, false)] {
+                let words = [command, &[pattern]].concat();
+                let answer = read(&play.keyspace, &Budget::of_a_turn(), &words);
+                assert_eq!(answer.is_ok(), is_quick, "{command:?}");
+                let spec = command::lookup(words[0].as_bytes()).unwrap();
+                let reach = play.keyspace.reach(0, spec, OwnedArgs::new(&words).as_args());
+                assert_eq!(reach < 8192, is_quick, "{command:?} in an entry");
+            }
         }
     }
 

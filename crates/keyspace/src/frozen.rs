@@ -67,6 +67,7 @@ impl StateRead<'_> {
         let reader = Budgeted::new(self.reader, self.budget);
         look(&Reading {
             reader: &reader,
+            budgeted: Some(&reader),
             copies: self.copies,
             databases: self.databases,
             db,

@@ -177,7 +177,7 @@ impl Keyspace {
             self.store.tell_events(|changes, told| events::of_command(spec, args, &changes, told));
             return reply;
         }
-        self.read_within(self.store.engine(), db, spec, args, [revision, 0])
+        self.read_within(None, db, spec, args, [revision, 0])
     }
 
     /// Applies a write as [`Keyspace::apply`] does, and says whether it has changed anything. One
@@ -231,7 +231,7 @@ impl Keyspace {
     /// # Panics
     /// Outside of an entry.
     pub fn look(&self, db: u8, spec: &'static Spec, args: Args<'_>) -> Result<Reply, EngineError> {
-        self.look_at(self.store.engine(), db, spec, args, 0)
+        self.look_at(None, db, spec, args, 0)
     }
 
     /// As [`Keyspace::look`], with another chance for each `draw`, and no further than `budget`
@@ -244,12 +244,12 @@ impl Keyspace {
         args: Args<'_>,
         draw: u64,
     ) -> Result<Reply, EngineError> {
-        self.look_at(&Budgeted::new(self.store.engine(), budget), db, spec, args, draw)
+        self.look_at(Some(&Budgeted::new(self.store.engine(), budget)), db, spec, args, draw)
     }
 
     fn look_at(
         &self,
-        reader: &dyn Reader,
+        budgeted: Option<&Budgeted<'_>>,
         db: u8,
         spec: &'static Spec,
         args: Args<'_>,
@@ -263,14 +263,14 @@ impl Keyspace {
             Some(last) => revision(moment.index, last),
             None => revision_after(moment.index - 1),
         };
-        self.read_within(reader, db, spec, args, [seen, draw])
+        self.read_within(budgeted, db, spec, args, [seen, draw])
     }
 
     /// Answers a read from the state within the entry under way, which is that of the revision
     /// `seen`.
     fn read_within(
         &self,
-        reader: &dyn Reader,
+        budgeted: Option<&Budgeted<'_>>,
         db: u8,
         spec: &'static Spec,
         args: Args<'_>,
@@ -278,7 +278,8 @@ impl Keyspace {
     ) -> Result<Reply, EngineError> {
         let Moment { stamp_ms: now_ms, seed, .. } = self.entry().moment;
         let reading = Reading {
-            reader,
+            reader: budgeted.map_or(self.store.engine() as &dyn Reader, |reader| reader),
+            budgeted,
             copies: &self.copies,
             databases: self.store.databases.get(),
             db,

@@ -2,7 +2,6 @@
 //! long one is applied where it holds up nobody. Reads are there in blocks: one that takes all of a
 //! list and empties it begins with a long LRANGE.
 
-use quorate_api::limits::DATABASES;
 use quorate_api::{Args, CommandId as Id, Spec};
 use quorate_engine::EngineError;
 
@@ -32,6 +31,12 @@ impl Keyspace {
     /// device can tell.
     pub(crate) fn elements_in_records(&self, db: u8, key: &[u8]) -> u64 {
         self.record_in_memory(db, key).map_or(0, |record| record.elements_in_records())
+    }
+
+    /// Tries a read out: 0 if it is short, and enough for a long entry otherwise.
+    fn tried_reach(&self, db: u8, spec: &'static Spec, args: Args<'_>) -> u64 {
+        let read = self.read_quietly(&Budget::of_one(TRIED), db, spec, args);
+        if matches!(read, Err(EngineError::Cold)) { 2 * TRIED as u64 } else { 0 }
     }
 
     /// About how many elements a command goes through that is flagged as one that
@@ -82,7 +87,9 @@ impl Keyspace {
                 strings.map(|string| string.payload().len() as u64).sum::<u64>() / ELEMENT_BYTES
             }
             Id::Bitfield => bitmap::reach(args) / ELEMENT_BYTES,
-            Id::Keys if db < DATABASES => self.store.databases.get().row(db).keys,
+            Id::Keys | Id::Scan | Id::Hscan | Id::Sscan | Id::Zscan => {
+                self.tried_reach(db, spec, args)
+            }
             Id::Lrange
             | Id::Lpos
             | Id::Zrange
@@ -98,9 +105,7 @@ impl Keyspace {
             | Id::Srandmember => {
                 // Most ask for a few: to try that out costs little.
                 let is_large = spec.key_positions(args).any(|at| elements(at) > FEW);
-                let read = || self.read_quietly(&Budget::of_one(TRIED), db, spec, args);
-                let is_long = is_large && matches!(read(), Err(EngineError::Cold));
-                if is_long { 2 * TRIED as u64 } else { 0 }
+                if is_large { self.tried_reach(db, spec, args) } else { 0 }
             }
             _ => spec.key_positions(args).map(elements).sum(),
         }

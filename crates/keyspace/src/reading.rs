@@ -3,9 +3,11 @@
 use std::cell::Cell;
 
 use quorate_api::Args;
+use quorate_api::glob::Pattern;
 use quorate_engine::{EngineError, Reader};
 use xxhash_rust::xxh3::xxh3_64;
 
+use crate::budget::Budgeted;
 use crate::copies::Copies;
 use crate::database::{Database, Databases};
 use crate::hint;
@@ -18,6 +20,8 @@ use crate::types::Kind;
 pub(crate) struct Reading<'a> {
     /// The records.
     pub(crate) reader: &'a dyn Reader,
+    /// The same reader, if the read has a budget.
+    pub(crate) budgeted: Option<&'a Budgeted<'a>>,
     /// Copies of small values for the reply.
     pub(crate) copies: &'a Copies,
     /// The logical databases.
@@ -59,6 +63,14 @@ impl<'a> Reading<'a> {
             room.copy_from_slice(&word.to_le_bytes());
         }
         xxh3_64(&bytes)
+    }
+
+    /// True when `name` matches `pattern`. The work counts towards the read's budget.
+    pub(crate) fn matches(&self, pattern: &Pattern<'_>, name: &[u8]) -> Result<bool, EngineError> {
+        if let Some(budgeted) = self.budgeted {
+            budgeted.spend_steps(pattern.cost(name))?;
+        }
+        Ok(pattern.matches(name))
     }
 
     /// The row of the database that is read.

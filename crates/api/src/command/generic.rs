@@ -188,7 +188,7 @@ pub(super) const COMMANDS: &[Spec] = &[
             "pattern",
         ),
     Spec::new(Id::Scan, "SCAN", -2, Family::Generic)
-        .read()
+        .read().walks()
         .tips(&["nondeterministic_output", "request_policy:special"])
         .doc(
             "2.8.0",

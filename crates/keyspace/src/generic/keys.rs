@@ -50,12 +50,12 @@ pub(crate) fn type_of(on: &Reading<'_>, args: Args<'_>) -> Outcome {
 pub(crate) fn keys(on: &Reading<'_>, args: Args<'_>) -> Outcome {
     let pattern = args.at(1);
     let prefix = space::meta(on.row().physical, glob::literal_prefix(pattern));
-    let all = pattern == b"*";
+    let (all, pattern) = (pattern == b"*", glob::Pattern::new(pattern));
     let (mut found, mut failed) = (Vec::new(), None);
     on.reader.visit(prefix.as_slice(), &prefix.end(), &mut |meta, value| {
         let mut take = || {
             let key = space::user_key_of_meta(meta)?;
-            if (all || glob::matches(pattern, key)) && on.visible(&Record::decode(value.lend())?) {
+            if (all || on.matches(&pattern, key)?) && on.visible(&Record::decode(value.lend())?) {
                 found.push(on.copies.reply(key));
             }
             Ok::<_, EngineError>(())

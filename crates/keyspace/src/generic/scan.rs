@@ -32,7 +32,7 @@ const FINE_BITS: u32 = POSITION_BITS - f64::MANTISSA_DIGITS;
 /// The options of SCAN.
 struct Options<'a> {
     count: usize,
-    pattern: Option<&'a [u8]>,
+    pattern: Option<glob::Pattern<'a>>,
     kind: Option<Wanted>,
 }
 
@@ -58,7 +58,7 @@ impl<'a> Options<'a> {
                 }
                 options.count = usize::try_from(count).unwrap_or(usize::MAX);
             } else if is("MATCH") {
-                options.pattern = (value != b"*").then_some(value);
+                options.pattern = (value != b"*").then(|| glob::Pattern::new(value));
             } else if types && is("TYPE") {
                 let kind = Kind::from_name(value);
                 options.kind = Some(kind.map_or(Wanted::Unknown, Wanted::Kind));
@@ -69,9 +69,14 @@ impl<'a> Options<'a> {
         Ok(options)
     }
 
+    /// True when `name` matches the pattern, or there is none.
+    fn matches(&self, on: &Reading<'_>, name: &[u8]) -> Result<bool, EngineError> {
+        self.pattern.as_ref().map_or(Ok(true), |pattern| on.matches(pattern, name))
+    }
+
     /// True when `key` matches the options.
     fn admits(&self, on: &Reading<'_>, key: &[u8]) -> Result<bool, EngineError> {
-        if self.pattern.is_some_and(|pattern| !glob::matches(pattern, key)) {
+        if !self.matches(on, key)? {
             return Ok(false);
         }
         // If there are no expiries and no TYPE option, the index has enough information.
@@ -144,11 +149,14 @@ pub(crate) fn elements(on: &Reading<'_>, args: Args<'_>, kind: Kind, take: Telli
     let (mut found, mut next) = (Vec::new(), 0);
     if let Some(record) = on.find_kind(args.at(1), kind)? {
         let all = Dictionary::of(on.reader, &record)?;
-        next = all.page(cursor, options.count, &mut |name, value| {
-            if options.pattern.is_none_or(|pattern| glob::matches(pattern, name)) {
-                take(name, value, &mut found);
-            }
-        })?;
+        let mut matched = Ok(());
+        next =
+            all.page(cursor, options.count, &mut |name, value| match options.matches(on, name) {
+                Ok(true) => take(name, value, &mut found),
+                Ok(false) => {}
+                Err(error) => matched = Err(error),
+            })?;
+        matched?;
     }
     Ok(Reply::Array(vec![Reply::Bulk(next.to_string().into()), Reply::Array(found)]))
 }

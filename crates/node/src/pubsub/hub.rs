@@ -242,7 +242,8 @@ impl Hub {
 
     pub(super) fn topics(&self, kind: TopicKind, pattern: Option<&[u8]>) -> Vec<Bytes> {
         let state = self.0.borrow();
-        let fits = |name: &Bytes| pattern.is_none_or(|pattern| glob::matches(pattern, name));
+        let pattern = pattern.map(glob::Pattern::new);
+        let fits = |name: &Bytes| pattern.as_ref().is_none_or(|pattern| pattern.matches(name));
         let heard = state.of_kind(kind).filter(|(_, audience)| audience.len(&state.absent) > 0);
         heard.map(|(topic, _)| &topic.name).filter(|name| fits(name)).cloned().collect()
     }
