@@ -17,6 +17,7 @@ mod redis_benchmark;
 mod resp;
 mod round;
 mod sample;
+mod stalls;
 mod table;
 mod target;
 mod tools;
@@ -27,8 +28,13 @@ use fault::Fault;
 use flags::{Flags, Wish};
 
 fn main() -> ExitCode {
-    if std::env::args().nth(1).as_deref() == Some("engines") {
-        return match engines::run(std::env::args().skip(2)) {
+    let measured = match std::env::args().nth(1).as_deref() {
+        Some("engines") => Some(engines::run(std::env::args().skip(2))),
+        Some("stalls") => Some(stalls::run(std::env::args().skip(2))),
+        _ => None,
+    };
+    if let Some(measured) = measured {
+        return match measured {
             Ok(()) => ExitCode::SUCCESS,
             Err(fault) => {
                 eprintln!("quorate-bench: {fault}");

@@ -90,3 +90,14 @@ fn engines_are_measured_side_by_side_and_compared() {
     }
     assert_eq!(said.matches("the first read").count(), 2, "{said}");
 }
+
+#[test]
+fn waits_are_measured_beside_each_large_command() {
+    let quorate = quorate().display().to_string();
+    let output = bench(&["stalls", "--elements", "10000", "--quorate", &quorate]);
+    let said = String::from_utf8_lossy(&output.stdout);
+    assert!(output.status.success(), "{said}\n{}", String::from_utf8_lossy(&output.stderr));
+    for row in ["idle", "ZUNIONSTORE", "HGETALL", "XRANGE", "DEL"] {
+        assert!(said.contains(&format!("| {row}")), "{row}: {said}");
+    }
+}

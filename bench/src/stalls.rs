@@ -1,0 +1,141 @@
+//! `stalls`: how long other clients wait while one client works on a very large collection.
+
+mod options;
+mod probe;
+
+use std::io::{Read, Write};
+use std::net::TcpStream;
+use std::thread;
+use std::time::{Duration, Instant};
+
+use self::options::{HELP, Options};
+use crate::fault::{Context, Fault};
+use crate::fleet::quorate;
+use crate::place::Place;
+use crate::resp::Connection;
+
+/// Elements that are sent at once while a collection is filled.
+const BATCH: u32 = 4000;
+/// Single elements that are added to a full collection.
+const ADDED: u32 = 200;
+/// For each element, housekeeping is given this long after a DEL.
+const CLEANING: Duration = Duration::from_micros(3);
+
+/// The commands of one type. The collection is `large`, and a result is `to`.
+struct Type {
+    name: &'static str,
+    add: &'static str,
+    element: fn(u32) -> String,
+    read: &'static str,
+    store: &'static str,
+}
+
+const TYPES: [Type; 5] = [
+    Type {
+        name: "zset",
+        add: "ZADD",
+        element: |n| format!("{n} member:{n}"),
+        read: "ZRANGE large 0 -1 WITHSCORES",
+        store: "ZUNIONSTORE to 1 large",
+    },
+    Type {
+        name: "hash",
+        add: "HSET",
+        element: |n| format!("field:{n} value:{n}"),
+        read: "HGETALL large",
+        store: "COPY large to",
+    },
+    Type {
+        name: "set",
+        add: "SADD",
+        element: |n| format!("member:{n}"),
+        read: "SMEMBERS large",
+        store: "SUNIONSTORE to large",
+    },
+    Type {
+        name: "list",
+        add: "RPUSH",
+        element: |n| format!("element:{n}"),
+        read: "LRANGE large 0 -1",
+        store: "COPY large to",
+    },
+    Type {
+        name: "stream",
+        add: "XADD",
+        element: |n| format!("* field value:{n}"),
+        read: "XRANGE large - +",
+        store: "COPY large to",
+    },
+];
+
+pub(crate) fn run(args: impl Iterator<Item = String>) -> Result<(), Fault> {
+    let Some(options) = Options::parse(args)? else {
+        println!("{HELP}");
+        return Ok(());
+    };
+    let place = Place::new(options.dir.as_deref())?;
+    let flags = ["--engine".to_owned(), options.engine.clone()];
+    let nodes = quorate::start_with(&options.quorate, place.path(), 3, &flags)?;
+    let mut ports = nodes.iter().map(|node| node.port);
+    let port = ports.find(|port| quorate::is_leader(*port) == options.is_through_leader);
+    let port = port.ok_or_else(|| Fault::new("no node leads"))?;
+    Connection::open(port)?.ask(&["SET read value".to_owned()])?;
+    println!("{} engine, {} elements, times in ms\n", options.engine, options.elements);
+    println!("| {:37} |   takes | GET max | GET p99 | SET max | SET p99 |", "beside");
+    println!("| {:-<37} |{}", "", " ------: |".repeat(5));
+    row(port, "idle", || {
+        thread::sleep(CLEANING * options.elements);
+        Ok(())
+    })?;
+    let mut types = TYPES.iter().filter(|kind| options.types.iter().any(|name| name == kind.name));
+    types.try_for_each(|kind| measure(port, kind, options.elements))
+}
+
+fn measure(port: u16, kind: &Type, elements: u32) -> Result<(), Fault> {
+    let mut client = Connection::open(port)?;
+    let add = |elements: &str| format!("{} large {elements}", kind.add);
+    for first in (0..elements).step_by(BATCH as usize) {
+        let batch: Vec<_> = (first..elements.min(first + BATCH)).map(kind.element).collect();
+        // XADD takes one element.
+        let each = if kind.name == "stream" { 1 } else { batch.len() };
+        client.ask(&batch.chunks(each).map(|some| add(&some.join(" "))).collect::<Vec<_>>())?;
+    }
+    let name = |command: &str| format!("{command} ({})", kind.name);
+    row(port, &name(&format!("{} of one, {ADDED} times", kind.add)), || {
+        (0..ADDED).try_for_each(|n| client.ask(&[add(&(kind.element)(elements + n))]).map(drop))
+    })?;
+    row(port, &name(kind.read), || read_all(port, kind.read, elements))?;
+    row(port, &name(kind.store), || client.ask(&[kind.store.to_owned()]).map(drop))?;
+    row(port, &name("DEL large to"), || {
+        let deleted = client.ask(&["DEL large to".to_owned()])?;
+        thread::sleep(CLEANING * elements);
+        if deleted == "2" { Ok(()) } else { Err(Fault::new(format!("{deleted} keys of 2 exist"))) }
+    })
+}
+
+/// Receives a large reply without parsing it, which would take a processor from the nodes.
+fn read_all(port: u16, command: &str, elements: u32) -> Result<(), Fault> {
+    let mut stream = TcpStream::connect(("127.0.0.1", port)).context("connect")?;
+    stream.set_read_timeout(Some(Duration::from_secs(30))).context("set a timeout")?;
+    stream.write_all(format!("{command}\r\nQUIT\r\n").as_bytes()).context(command)?;
+    let mut start = String::new();
+    (&stream).take(200).read_to_string(&mut start).context(command)?;
+    let bytes = std::io::copy(&mut stream, &mut std::io::sink()).context(command)?;
+    if start.starts_with('*') && bytes > u64::from(elements) {
+        return Ok(());
+    }
+    Err(Fault::new(format!("{command}: {start}")))
+}
+
+/// Does `work`, and prints the waits of the other clients.
+fn row(port: u16, name: &str, work: impl FnOnce() -> Result<(), Fault>) -> Result<(), Fault> {
+    let timed = || {
+        let began = Instant::now();
+        work().map(|()| began.elapsed())
+    };
+    let (took, [get, set]) = probe::beside(port, ["GET read", "SET written value"], timed)?;
+    let times = [took, get.longest, get.p99, set.longest, set.p99];
+    let cells = times.map(|time| format!("{:7.1}", time.as_secs_f64() * 1000.0));
+    println!("| {name:37} | {} |", cells.join(" | "));
+    Ok(())
+}

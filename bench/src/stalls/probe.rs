@@ -1,0 +1,45 @@
+//! Clients that repeat one small command, and note how long each reply takes.
+
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::thread;
+use std::time::{Duration, Instant};
+
+use crate::fault::Fault;
+use crate::resp::Connection;
+
+/// Between a reply and the next command. A stall is seen at most this much shorter than it was.
+const PAUSE: Duration = Duration::from_millis(1);
+
+pub(super) struct Waits {
+    pub(super) longest: Duration,
+    pub(super) p99: Duration,
+}
+
+/// Does `work` while each of `commands` is repeated on a connection of its own.
+pub(super) fn beside<T>(
+    port: u16,
+    commands: [&str; 2],
+    work: impl FnOnce() -> Result<T, Fault>,
+) -> Result<(T, [Waits; 2]), Fault> {
+    let is_over = &AtomicBool::new(false);
+    thread::scope(|scope| {
+        let probes = commands.map(|command| scope.spawn(move || repeat(port, command, is_over)));
+        let done = work();
+        is_over.store(true, Ordering::Relaxed);
+        let [first, second] = probes.map(|probe| probe.join().expect("a probe does not panic"));
+        Ok((done?, [first?, second?]))
+    })
+}
+
+fn repeat(port: u16, command: &str, is_over: &AtomicBool) -> Result<Waits, Fault> {
+    let (mut client, command) = (Connection::open(port)?, [command.to_owned()]);
+    let mut waits = Vec::new();
+    while waits.is_empty() || !is_over.load(Ordering::Relaxed) {
+        let began = Instant::now();
+        client.ask(&command)?;
+        waits.push(began.elapsed());
+        thread::sleep(PAUSE);
+    }
+    waits.sort_unstable();
+    Ok(Waits { longest: waits[waits.len() - 1], p99: waits[waits.len() * 99 / 100] })
+}
