@@ -9,7 +9,8 @@ use std::path::Path;
 use arbitrary::Arbitrary;
 use libfuzzer_sys::fuzz_target;
 use quorate_api::{OwnedArgs, command};
-use quorate_engine::{Attended, Cellar, DiskCellar, DiskOptions, Engine, MemoryEngine};
+use quorate_engine::testing::{Attended};
+use quorate_engine::{ EngineFactory, DiskFactory, DiskOptions, Engine, MemoryEngine};
 use quorate_fuzz::model::ModelEngine;
 use quorate_keyspace::snapshot::{Restore, export};
 use quorate_keyspace::{Keyspace, Moment};
@@ -53,25 +54,25 @@ struct Step {
 const SMALL: DiskOptions = DiskOptions { cache_bytes: 4096, flush_bytes: 1024 };
 
 /// A new one in `dir`, to be found there again.
-fn on_disk(cellar: &DiskCellar, dir: &Path) -> Box<dyn Engine> {
-    let mut fresh = cellar.fresh(dir).expect("a new one");
+fn on_disk(factory: &DiskFactory, dir: &Path) -> Box<dyn Engine> {
+    let mut fresh = factory.fresh(dir).expect("a new one");
     fresh.seal(b"").expect("there is room");
     // Its work is done by the caller: a finding must come about again.
     Box::new(Attended::inline(fresh))
 }
 
-fn engines(cellar: &DiskCellar, dir: &Path) -> Vec<Box<dyn Engine>> {
+fn engines(factory: &DiskFactory, dir: &Path) -> Vec<Box<dyn Engine>> {
     vec![
         Box::new(ModelEngine::default()),
         Box::new(MemoryEngine::new()),
-        on_disk(cellar, &dir.join("disk")),
+        on_disk(factory, &dir.join("disk")),
     ]
 }
 
 /// What the disk engine kept is a state that there was: that behind the last entry which it calls
 /// durable, or a later one.
-fn reopen(cellar: &DiskCellar, dir: &Path, durable: u64, digests: &[u64]) {
-    let kept = cellar.open(&dir.join("disk")).expect("it opens").expect("it was sealed");
+fn reopen(factory: &DiskFactory, dir: &Path, durable: u64, digests: &[u64]) {
+    let kept = factory.open(&dir.join("disk")).expect("it opens").expect("it was sealed");
     let applied = kept.applied();
     assert!(applied >= durable, "{durable} was durable, {applied} is left");
     if let Some(at) = applied.checked_sub(1) {
@@ -92,8 +93,8 @@ fn snapshot(keyspace: &Keyspace) -> Vec<u8> {
 }
 
 fuzz_target!(|steps: Vec<Step>| {
-    let (dir, cellar) = (tempfile::tempdir().expect("a directory"), DiskCellar::new(SMALL));
-    let mut keyspaces: Vec<Keyspace> = engines(&cellar, dir.path())
+    let (dir, factory) = (tempfile::tempdir().expect("a directory"), DiskFactory::new(SMALL));
+    let mut keyspaces: Vec<Keyspace> = engines(&factory, dir.path())
         .into_iter()
         .map(|engine| Keyspace::open(engine).expect("fresh"))
         .collect();
@@ -133,7 +134,7 @@ fuzz_target!(|steps: Vec<Step>| {
     for keyspace in &keyspaces {
         assert!(snapshot(keyspace) == first, "the snapshots differ");
     }
-    let second = on_disk(&cellar, &dir.path().join("restored"));
+    let second = on_disk(&factory, &dir.path().join("restored"));
     for engine in [Box::new(MemoryEngine::new()) as Box<dyn Engine>, second] {
         let mut restore = Restore::new(engine);
         restore.feed(&first).expect("our own snapshot");
@@ -143,5 +144,5 @@ fuzz_target!(|steps: Vec<Step>| {
     }
     let durable = keyspaces.iter().map(|it| it.engine().durable_applied()).max().unwrap_or(0);
     drop(keyspaces);
-    reopen(&cellar, dir.path(), durable, &digests);
+    reopen(&factory, dir.path(), durable, &digests);
 });

@@ -26,9 +26,10 @@ use raft::eraftpb::{Message, MessageType};
 use raft::{INVALID_ID, RawNode, StateRole};
 
 use crate::configuration::{Change, Configuration};
-use crate::lease::Lease;
+use crate::lease::LeaderLease;
 use crate::log::{HardState, Log, Ticket};
 use crate::observer::GroupObserver;
+use crate::planted::{self, Planted};
 use crate::tail::{SharedLog, SnapshotMark, Tail};
 use crate::{GroupId, Index, NodeId, Term, message};
 
@@ -206,7 +207,7 @@ impl Outgoing {
 }
 
 /// Messages that must wait for a write to the disk.
-struct Waiting {
+struct HeldMessages {
     ticket: Ticket,
     number: u64,
     term: Term,
@@ -221,12 +222,12 @@ pub struct Group {
     node: NodeId,
     pace: Pace,
     log: SharedLog,
-    waiting: VecDeque<Waiting>,
+    waiting: VecDeque<HeldMessages>,
     /// The last entry of a snapshot that the owner has switched to, until raft is told so.
     installed: Option<Index>,
     /// The term that is durable on the disk.
     durable_term: Term,
-    lease: Lease,
+    lease: LeaderLease,
     rounds: VecDeque<reads::Round>,
     next_round: u64,
     asking: reads::Asking,
@@ -297,8 +298,7 @@ impl Group {
         let commit_at_start = tail.commit();
         let raw = RawNode::new(&config, tail, &logger).map_err(GroupError::from)?;
         let doubt = start.doubt;
-        #[cfg(feature = "planted-bugs")]
-        let doubt = doubt.filter(|_| !crate::planted::is(crate::planted::Planted::DoubtIgnored));
+        let doubt = doubt.filter(|_| !planted::is(Planted::DoubtIgnored));
         let mut group = Self {
             raw,
             group: start.group,
@@ -308,7 +308,7 @@ impl Group {
             waiting: VecDeque::new(),
             installed: None,
             durable_term: start.hard_state.term,
-            lease: Lease::new(start.pace.tick, start.pace.election_ticks),
+            lease: LeaderLease::new(start.pace.tick, start.pace.election_ticks),
             rounds: VecDeque::new(),
             next_round: 1,
             asking: reads::Asking::default(),
@@ -428,14 +428,11 @@ impl Group {
             // leader may remember more of our log than we still have after it was cut in doubt.
             message.commit = message.commit.min(self.raw.raft.raft_log.last_index());
         }
-        #[cfg(feature = "planted-bugs")]
+        planted::note_time(now);
+        if planted::is(Planted::ApplyBeforeCommit)
+            && message.get_msg_type() == MessageType::MsgHeartbeat
         {
-            crate::planted::note_time(now);
-            if message.get_msg_type() == MessageType::MsgHeartbeat
-                && crate::planted::is(crate::planted::Planted::ApplyBeforeCommit)
-            {
-                message.commit = self.raw.raft.raft_log.last_index();
-            }
+            message.commit = self.raw.raft.raft_log.last_index();
         }
         if message.from != from.0 || message.to != self.node.0 {
             return Err(crate::codec::DecodeError::Range);

@@ -20,7 +20,7 @@ pub const RATE_BOUND_PERCENT: u32 = 10;
 
 /// The time in which the leader may read alone.
 #[derive(Debug)]
-pub(crate) struct Lease {
+pub(crate) struct LeaderLease {
     length: Duration,
     term: Term,
     until: Mono,
@@ -29,7 +29,7 @@ pub(crate) struct Lease {
     barred: Option<Term>,
 }
 
-impl Lease {
+impl LeaderLease {
     /// A lease for followers that wait for `election_ticks` ticks of length `tick`. Their first
     /// tick may come right after the heartbeat, so one tick does not count.
     pub(crate) fn new(tick: Duration, election_ticks: u32) -> Self {
@@ -69,8 +69,8 @@ mod tests {
         Mono(Duration::from_millis(ms))
     }
 
-    fn lease() -> Lease {
-        Lease::new(Duration::from_millis(10), 11)
+    fn lease() -> LeaderLease {
+        LeaderLease::new(Duration::from_millis(10), 11)
     }
 
     #[test]

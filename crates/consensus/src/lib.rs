@@ -12,7 +12,6 @@ pub mod log;
 mod message;
 pub mod observer;
 pub mod peers;
-#[cfg(feature = "planted-bugs")]
 pub mod planted;
 pub mod snapshot;
 mod tail;

@@ -11,8 +11,8 @@
 //! takes them all, with one gather write and one fsync. So at any moment **at most one write is not
 //! durable**. Each write ends with an end record. Each record names the position up to which
 //! everything was durable when it was written (the *durable mark*). Each segment was zero before.
-//! Recovery relies on these four facts: see `judge` for how it tells a clean end, a torn write,
-//! doubt and damage apart, and `recovery` for what must be written again before it counts.
+//! Recovery relies on these four facts: see `torn_write` for how it tells a clean end, a torn
+//! write, doubt and damage apart, and `recovery` for what must be written again before it counts.
 //!
 //! A write never spans two segments. A new segment starts with the state of every group, so an old
 //! one is needed only for its entries, and is removed as soon as they are purged or replaced.
@@ -28,14 +28,13 @@
 mod ballast;
 mod batch;
 mod config;
-mod desk;
 mod encoder;
 mod error;
+mod files;
 mod index;
-mod judge;
-mod keeper;
 mod latency;
 mod manifest;
+mod queue;
 mod reader;
 mod record;
 mod recovery;
@@ -45,6 +44,7 @@ mod state;
 mod tail;
 #[cfg(test)]
 pub(crate) mod tests;
+mod torn_write;
 mod walk;
 mod writer;
 
@@ -59,13 +59,13 @@ use quorate_env::Env;
 pub use batch::{HardState, LogBatch, LogEntry};
 pub use config::{LogConfig, SEGMENT_BYTES_MAX, SEGMENT_BYTES_MIN};
 pub use error::{LogError, SubmitError, WriteFailure};
-pub use judge::CutReason;
 pub use reader::LogReader;
 pub use state::Doubt;
+pub use torn_write::CutReason;
 
 use crate::id::{GroupId, Index, Term};
-use desk::Desk;
 use index::{GroupIndex, Sink};
+use queue::WriteQueue;
 
 /// The number of a batch; later ones are greater.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
@@ -141,7 +141,7 @@ pub struct LogStats {
 #[derive(Debug)]
 pub struct Log {
     groups: BTreeMap<GroupId, GroupIndex>,
-    desk: Desk,
+    queue: WriteQueue,
 }
 
 impl Log {
@@ -166,19 +166,19 @@ impl Log {
         });
         let recovered = Recovered { groups: states.collect(), cuts: opened.cuts };
         let groups = opened.replay.groups;
-        let desk = Desk::new(
+        let queue = WriteQueue::new(
             env,
             dir,
             config,
-            desk::Start {
+            queue::Start {
                 segments: opened.replay.segments,
-                keeper: opened.keeper,
+                files: opened.files,
                 active: opened.active,
                 tail: opened.tail,
                 lock,
             },
         );
-        Ok((Self { groups, desk }, recovered))
+        Ok((Self { groups, queue }, recovered))
     }
 
     /// Takes a batch. Its effect is visible at once, and durable when [`Log::poll_done`] says so.
@@ -191,42 +191,42 @@ impl Log {
     /// Nothing has changed; see [`SubmitError`].
     pub fn submit(&mut self, batch: LogBatch) -> Result<Ticket, SubmitError> {
         let bytes = batch.bytes();
-        self.desk.check(bytes, self.groups.len() + 1)?;
+        self.queue.check(bytes, self.groups.len() + 1)?;
         let known = self.groups.get(&batch.group).map(|group| group.state).unwrap_or_default();
         batch.check(&known)?;
-        let ticket = self.desk.next_ticket();
+        let ticket = self.queue.next_ticket();
         let group = self.groups.entry(batch.group).or_default();
-        let sink = &mut Sink { segments: &mut self.desk.segments, batch: ticket.0 };
+        let sink = &mut Sink { segments: &mut self.queue.segments, batch: ticket.0 };
         group.submitted(&batch, sink);
-        self.desk.queue(ticket, batch, bytes);
-        while self.desk.step(&mut self.groups) {}
+        self.queue.push(ticket, batch, bytes);
+        while self.queue.step(&mut self.groups) {}
         Ok(ticket)
     }
 
     /// Writes the batches that wait for one with `sync: true`, without waiting for it.
     pub fn flush(&mut self) {
-        self.desk.flush();
-        while self.desk.step(&mut self.groups) {}
+        self.queue.flush();
+        while self.queue.step(&mut self.groups) {}
     }
 
     /// The next batch with a known result, in the order of submission. This also drives the writer:
     /// call it after every [`Log::submit`] and whenever woken. `Pending` also when no batch is
     /// left.
     pub fn poll_done(&mut self, cx: &mut Context<'_>) -> Poll<Done> {
-        self.desk.wake_with(cx.waker());
-        while self.desk.step(&mut self.groups) {}
-        self.desk.take_done().map_or(Poll::Pending, Poll::Ready)
+        self.queue.wake_with(cx.waker());
+        while self.queue.step(&mut self.groups) {}
+        self.queue.take_done().map_or(Poll::Pending, Poll::Ready)
     }
 
     /// How long a write to the disk takes at the moment. A write that hangs counts from its
     /// beginning.
     pub fn delay(&self) -> Duration {
-        self.desk.delay()
+        self.queue.delay()
     }
 
     /// How many batches have no result yet.
     pub fn in_flight(&self) -> usize {
-        self.desk.in_flight()
+        self.queue.in_flight()
     }
 
     /// True when an entry with `bytes` of data may be proposed. Then there is allocated space for
@@ -234,8 +234,8 @@ impl Log {
     /// the last submission, and for the reserve. On a full disk it returns false, and asks for
     /// space again from time to time.
     pub fn has_room(&mut self, bytes: u64) -> bool {
-        while self.desk.step(&mut self.groups) {}
-        self.desk.grant(bytes, self.groups.len() + 1)
+        while self.queue.step(&mut self.groups) {}
+        self.queue.grant(bytes, self.groups.len() + 1)
     }
 
     /// Asks the log to take at most `bytes` of the disk. Data that will still be written into its
@@ -243,58 +243,58 @@ impl Log {
     /// segments in any case, and it shrinks only when it is cut: see [`Log::is_limited`]. The
     /// smaller the limit, the smaller the segments.
     pub fn keep_within(&mut self, bytes: u64) {
-        self.desk.keep_within(bytes);
+        self.queue.keep_within(bytes);
     }
 
     /// True when the log has reached its limit and gets no new segment until it is cut.
     pub fn is_limited(&self) -> bool {
-        self.desk.is_limited(self.groups.len() + 1)
+        self.queue.is_limited(self.groups.len() + 1)
     }
 
     /// The size of a segment, unless a batch needs a larger one.
     pub fn usual_bytes(&self) -> u64 {
-        self.desk.usual_bytes()
+        self.queue.usual_bytes()
     }
 
     /// The size of a segment when the log must stay as small as possible.
     pub fn least_bytes(&self) -> u64 {
-        self.desk.least_bytes()
+        self.queue.least_bytes()
     }
 
     /// True while a write waits because the disk is full. All later ones wait behind it.
     pub fn is_stuck(&self) -> bool {
-        self.desk.is_stuck()
+        self.queue.is_stuck()
     }
 
     /// True while the next segment can't be made because this process or this machine has too many
     /// files open.
     pub fn is_short_of_files(&self) -> bool {
-        self.desk.is_short_of_files()
+        self.queue.is_short_of_files()
     }
 
     /// [`LogStats::disk_full`], for callers that ask often.
     pub fn is_disk_full(&self) -> bool {
-        self.desk.is_disk_full()
+        self.queue.is_disk_full()
     }
 
     /// As [`Log::has_room`], but grants nothing and does not ask for space.
     pub fn fits(&self, bytes: u64) -> bool {
-        self.desk.fits(bytes, self.groups.len() + 1)
+        self.queue.fits(bytes, self.groups.len() + 1)
     }
 
     /// As [`Log::fits`]. If the entry does not fit, the next segment is made large enough for it.
     pub fn make_room(&mut self, bytes: u64) -> bool {
-        self.desk.make_room(bytes, self.groups.len() + 1)
+        self.queue.make_room(bytes, self.groups.len() + 1)
     }
 
     /// The largest batch (entries with 64 bytes of header each, padded to eight) that fits.
     pub fn batch_bytes_max(&self) -> u64 {
-        self.desk.batch_bytes_max(self.groups.len() + 1)
+        self.queue.batch_bytes_max(self.groups.len() + 1)
     }
 
     /// Why the log is closed, if it is.
     pub fn failure(&self) -> Option<&WriteFailure> {
-        self.desk.failure.as_ref()
+        self.queue.failure.as_ref()
     }
 
     /// Durable entries from `low` on and below `high`: at least one, and at most `bytes_max` of
@@ -329,14 +329,14 @@ impl Log {
         if low <= index.state.purged.0 {
             return Err(LogError::Purged { group, index: low });
         }
-        let mut wanted = index.wanted(low, high, bytes_max, |id| self.desk.segments.name(id));
-        let durable = self.desk.durable();
+        let mut wanted = index.wanted(low, high, bytes_max, |id| self.queue.segments.name(id));
+        let durable = self.queue.durable();
         wanted.truncate(wanted.partition_point(|wanted| wanted.place.at < durable));
         if wanted.is_empty() && low < high {
             return Err(not_durable());
         }
-        let disk = Arc::clone(&self.desk.disk);
-        Ok(LogReader { disk, dir: self.desk.dir.clone(), group, wanted })
+        let disk = Arc::clone(&self.queue.disk);
+        Ok(LogReader { disk, dir: self.queue.dir.clone(), group, wanted })
     }
 
     /// The first entry, or where the next one goes.
@@ -379,6 +379,6 @@ impl Log {
 
     /// Figures about the log.
     pub fn stats(&self) -> LogStats {
-        self.desk.stats()
+        self.queue.stats()
     }
 }

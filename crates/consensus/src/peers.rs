@@ -30,7 +30,7 @@ use quorate_env::{Env, Stream};
 use crate::{Index, NodeId, Pace, Term};
 
 pub use dial::{DialError, Dialled, all_addrs, dial};
-pub use frame::{FRAME_BYTES_MAX, Kind};
+pub use frame::{FRAME_BYTES_MAX, FrameKind};
 pub use handshake::{Hello, Purpose, Welcome};
 pub use inbox::{Event, Inbox};
 pub use incoming::accept;
@@ -41,7 +41,7 @@ pub const WIRE_FORMAT: u64 = 2;
 
 /// One of the two links to a member.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Lane {
+pub enum LinkKind {
     /// For small and urgent messages.
     Control,
     /// For messages that may be large.
@@ -71,7 +71,7 @@ impl std::fmt::Display for ClusterId {
 
 /// What a node says about itself in every handshake.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Card {
+pub struct NodeInfo {
     /// Its cluster; 0: none yet, it waits to be added.
     pub cluster: ClusterId,
     /// Its number; 0: none yet.
@@ -127,39 +127,42 @@ impl Formats {
 }
 
 /// Decides about handshakes; the node crate implements it.
-pub trait Doorkeeper {
-    /// This node's card at present.
-    fn card(&self) -> Card;
+pub trait Admission {
+    /// This node's info at present.
+    fn info(&self) -> NodeInfo;
     /// Decides whether the peer behind `hello`, which has proved that it knows the secret, may send
     /// us messages. Otherwise returns the reason, for the peer's log. If this node waits to be
     /// added, this may make it the member that the peer names; the future resolves when that is
     /// durable.
     fn admit(&self, hello: Hello) -> std::pin::Pin<Box<dyn Future<Output = Result<(), String>>>>;
-    /// Whether an accepted process, known by its `card`, may still send us messages; called
+    /// Whether an accepted process, known by its `info`, may still send us messages; called
     /// whenever something from it arrives. If not, the connection is closed, and the peer learns
     /// the reason when it connects again.
-    fn listens_to(&self, card: &Card) -> bool;
-    /// An accepted process, known by its `card`, begins or stops sending to us on one connection.
-    fn speaks(&self, card: &Card, begins: bool);
+    fn listens_to(&self, info: &NodeInfo) -> bool;
+    /// An accepted process, known by its `info`, begins or stops sending to us on one connection.
+    fn speaks(&self, info: &NodeInfo, begins: bool);
     /// What a peer has said about itself when it accepted our connection.
     ///
     /// # Errors
     /// Why we refuse it; the connection is closed.
-    fn met(&self, card: &Card, wall_ms: u64) -> Result<(), String>;
+    fn met(&self, info: &NodeInfo, wall_ms: u64) -> Result<(), String>;
     /// A peer that has proved that it knows the secret refuses us, because of `reason`.
     fn turned_away(&self, reason: &str);
     /// A node without a cluster asks to be added; the returned future gives the answer.
-    fn enrol(&self, card: Card) -> std::pin::Pin<Box<dyn Future<Output = Result<(), String>>>>;
+    fn add_member(
+        &self,
+        info: NodeInfo,
+    ) -> std::pin::Pin<Box<dyn Future<Output = Result<(), String>>>>;
 }
 
 /// The links to all other members.
 pub struct Peers {
     env: Env,
     secret: Secret,
-    door: Rc<dyn Doorkeeper>,
+    admission: Rc<dyn Admission>,
     inbox: Inbox,
     beat_every: Duration,
-    links: RefCell<BTreeMap<(NodeId, Lane), Rc<link::Link>>>,
+    links: RefCell<BTreeMap<(NodeId, LinkKind), Rc<link::Link>>>,
 }
 
 impl std::fmt::Debug for Peers {
@@ -173,12 +176,12 @@ impl Peers {
     pub fn new(
         env: Env,
         secret: Secret,
-        door: Rc<dyn Doorkeeper>,
+        admission: Rc<dyn Admission>,
         inbox: Inbox,
         pace: Pace,
     ) -> Rc<Self> {
         let beat_every = pace.election_timeout();
-        Rc::new(Self { env, secret, door, inbox, beat_every, links: RefCell::default() })
+        Rc::new(Self { env, secret, admission, inbox, beat_every, links: RefCell::default() })
     }
 
     /// Keeps links to exactly these members (number, instance, address). This node must not be
@@ -194,15 +197,19 @@ impl Peers {
             kept
         });
         for (node, instance, addr) in members {
-            for lane in [Lane::Control, Lane::Bulk] {
-                links.entry((*node, lane)).or_insert_with(|| {
-                    let to =
-                        link::Target { node: *node, instance: *instance, addr: addr.clone(), lane };
+            for link_kind in [LinkKind::Control, LinkKind::Bulk] {
+                links.entry((*node, link_kind)).or_insert_with(|| {
+                    let to = link::Target {
+                        node: *node,
+                        instance: *instance,
+                        addr: addr.clone(),
+                        link_kind,
+                    };
                     let link = link::Link::new(to);
                     let parts = link::Parts {
                         env: self.env.clone(),
                         secret: self.secret.clone(),
-                        door: Rc::clone(&self.door),
+                        admission: Rc::clone(&self.admission),
                         inbox: self.inbox.clone(),
                         beat_every: self.beat_every,
                     };
@@ -218,36 +225,36 @@ impl Peers {
     pub fn send(
         &self,
         to: NodeId,
-        lane: Lane,
-        kind: Kind,
+        link_kind: LinkKind,
+        kind: FrameKind,
         write: impl FnOnce(&mut Vec<u8>),
     ) -> bool {
         let links = self.links.borrow();
-        links.get(&(to, lane)).is_some_and(|link| link.push(kind, write))
+        links.get(&(to, link_kind)).is_some_and(|link| link.push(kind, write))
     }
 
     /// True when the link to `to` is connected.
-    pub fn is_up(&self, to: NodeId, lane: Lane) -> bool {
-        self.links.borrow().get(&(to, lane)).is_some_and(|link| link.is_up())
+    pub fn is_up(&self, to: NodeId, link_kind: LinkKind) -> bool {
+        self.links.borrow().get(&(to, link_kind)).is_some_and(|link| link.is_up())
     }
 
     /// Bytes queued for `to`. Snapshots are sent only as fast as this queue empties.
-    pub fn queued_bytes(&self, to: NodeId, lane: Lane) -> usize {
-        self.links.borrow().get(&(to, lane)).map_or(0, |link| link.queued_bytes())
+    pub fn queued_bytes(&self, to: NodeId, link_kind: LinkKind) -> usize {
+        self.links.borrow().get(&(to, link_kind)).map_or(0, |link| link.queued_bytes())
     }
 
     /// Serves a connection that a peer has opened, until it ends.
     pub async fn serve(&self, stream: Box<dyn Stream>) {
-        let Self { env, secret, door, inbox, beat_every, .. } = self;
-        accept(env, secret, &**door, inbox, *beat_every, stream).await;
+        let Self { env, secret, admission, inbox, beat_every, .. } = self;
+        accept(env, secret, &**admission, inbox, *beat_every, stream).await;
     }
 
-    /// Asks the node at `addr` for its card, or to add us to its cluster (`Purpose::Enrol`).
+    /// Asks the node at `addr` for its info, or to add us to its cluster (`Purpose::Join`).
     ///
     /// # Errors
     /// The node can't be reached, or refuses.
     pub async fn ask(&self, addr: &str, purpose: Purpose) -> Result<Welcome, DialError> {
-        let hello = Hello::to_anyone(self.door.card(), purpose);
+        let hello = Hello::to_anyone(self.admission.info(), purpose);
         let dialled = dial(&self.env, &self.secret, addr, hello).await?;
         Ok(dialled.welcome)
     }

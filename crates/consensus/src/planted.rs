@@ -1,7 +1,7 @@
 //! Bugs that can be switched on, one at a time, to prove that the simulator finds them.
 //!
-//! This module exists only with the feature `planted-bugs`, which only the simulator's own tests
-//! use.
+//! Only the simulator's own tests use the feature `planted-bugs`. Without it no bug can be switched
+//! on: [`is`] is constantly false, and the compiler drops the code behind it.
 
 use std::cell::Cell;
 
@@ -76,18 +76,22 @@ thread_local! {
 }
 
 /// Switches on a bug for everything that runs on this thread, or switches all bugs off.
+#[cfg(feature = "planted-bugs")]
 pub fn plant(bug: Option<Planted>) {
     PLANTED.set(bug);
 }
 
 /// True when `bug` is switched on.
+#[inline(always)]
 pub fn is(bug: Planted) -> bool {
-    PLANTED.get() == Some(bug)
+    cfg!(feature = "planted-bugs") && PLANTED.get() == Some(bug)
 }
 
 /// Notes the time of the last message.
 pub(crate) fn note_time(now: Mono) {
-    NOW.set(now);
+    if is(Planted::LeaseFromReceiveTimes) {
+        NOW.set(now);
+    }
 }
 
 /// The time of the last message.

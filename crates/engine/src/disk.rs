@@ -11,7 +11,8 @@
 //! A lookup asks these in turn (`marks` only for a write that replaces a record); all but the base
 //! are memory. So writing never waits for the device, and a caller that must not wait
 //! ([`Engine::resident`]) learns when only the base can answer. Flushing, compaction and reads of
-//! the base are handed out as work for other threads ([`Engine::take_work`], [`Engine::fetch`]).
+//! the base are handed out as work for other threads ([`Background::take_work`],
+//! [`Background::fetch`]).
 //!
 //! The Raft log is the write-ahead log. When `recent` has grown, it is frozen (O(1)) and written as
 //! sorted tables in one atomic step that carries its applied index. Only then does
@@ -20,13 +21,13 @@
 //!
 //! A full disk loses nothing either. What could not be flushed stays in memory. The tree is closed
 //! and opened again, which removes half-written files, unless a view keeps it open. The flush is
-//! repeated when [`Engine::checkpoint`] asks for it. Until then [`Engine::has_room`] says no once
-//! memory holds enough.
+//! repeated when [`Background::checkpoint`] asks for it. Until then [`Background::has_room`] says
+//! no once memory holds enough.
 
 mod base;
 mod below;
 mod cache;
-mod cellar;
+mod factory;
 mod filter;
 mod gaps;
 mod held;
@@ -55,19 +56,21 @@ use bytes::{Bytes, BytesMut};
 use self::base::{Base, Figures};
 use self::below::Below;
 use self::cache::RecordCache;
-pub use self::cellar::{DiskCellar, DiskOptions};
-pub(crate) use self::gaps::Found as FoundGaps;
-use self::held::Held;
+pub use self::factory::{DiskFactory, DiskOptions};
+pub(crate) use self::gaps::FoundGaps;
+use self::held::HeldRecords;
 use self::marks::Marks;
 use self::resident::Resident;
 use self::twin::DiskTwin;
 use self::upkeep::{Busy, Clock, Report, Room, Wanted, changes_in};
 use self::view::DiskView;
 use self::wire::Meta;
+use crate::background::Background;
 use crate::engine::{Engine, EngineError, EngineStats, Found, Reader, Replaced, View, Visitor};
 use crate::memory::{MemoryEngine, Reclaim};
+use crate::twin::Twin;
 use crate::way::Way;
-use crate::work::{Fetch, Fetched, Need, Work};
+use crate::work::{Fetch, Fetched, Prefetch, Work};
 
 /// True when the disk has no space, or this user's quota is used up.
 fn is_full(kind: std::io::ErrorKind) -> bool {
@@ -114,7 +117,7 @@ pub struct DiskEngine {
     base: Arc<Base>,
     options: DiskOptions,
     /// What earlier overlays have left to free, as long as a view may still add to it.
-    remains: Vec<Reclaim>,
+    garbage: Vec<Reclaim>,
     applied: u64,
     durable: u64,
     /// The applied index that the flush under way will make durable.
@@ -160,13 +163,13 @@ impl DiskEngine {
                 marks: Marks::new(options.marks_bytes()),
                 recent: MemoryEngine::new(),
                 flushing: None,
-                held: Held::default(),
+                held: HeldRecords::default(),
                 base_is_empty: Cell::new(base.is_empty()),
                 gaps: RefCell::default(),
             },
             base: Arc::new(base),
             options,
-            remains: Vec::new(),
+            garbage: Vec::new(),
             applied: meta.applied,
             durable: meta.applied,
             flushing_applied: 0,
@@ -195,7 +198,8 @@ impl DiskEngine {
 
     /// True when the overlay should be flushed: its records fill a table, or it takes most of its
     /// memory. Many small records do the second long before the first. Without the second
-    /// condition, memory could be full ([`Engine::has_room`]) with no flush under way to free some.
+    /// condition, memory could be full ([`Background::has_room`]) with no flush under way to free
+    /// some.
     fn has_grown(&self) -> bool {
         let recent = self.resident.recent.stats();
         let flush_bytes = self.options.flush_bytes;
@@ -215,7 +219,7 @@ impl DiskEngine {
     }
 
     /// The keys of `needs` about which memory knows nothing.
-    fn missing(&self, needs: &[Need]) -> Vec<Need> {
+    fn missing(&self, needs: &[Prefetch]) -> Vec<Prefetch> {
         let mut missing = Vec::new();
         let needs: Vec<_> =
             needs.iter().filter(|need| !self.resident.is_marked_enough(need)).collect();
@@ -230,7 +234,7 @@ impl DiskEngine {
     /// Removes from `missing` the keys that are only replaced and that certainly don't exist, as
     /// the filters in memory show for most new keys. They are marked as absent. True when another
     /// key lost its mark for one of them.
-    fn mark_absent(&mut self, missing: &mut Vec<Need>) -> bool {
+    fn mark_absent(&mut self, missing: &mut Vec<Prefetch>) -> bool {
         // The marks don't know yet what an open batch has done.
         if missing.is_empty() || self.in_batch {
             return false;
@@ -239,7 +243,7 @@ impl DiskEngine {
         let lacks =
             |key: &[u8]| tables.as_ref().is_none_or(|tables| tables.lacks(&wire::tree_key(key)));
         let (marks, mut driven_out) = (&mut self.resident.marks, false);
-        missing.retain(|Need { key, only_replaced }| {
+        missing.retain(|Prefetch { key, only_replaced }| {
             let is_absent = *only_replaced && lacks(key);
             driven_out |= is_absent && marks.mark_absent(key);
             !is_absent
@@ -400,7 +404,7 @@ impl Engine for DiskEngine {
     }
 
     fn twin(&self) -> Option<Box<dyn Engine>> {
-        let twin = DiskTwin::of(self)?;
+        let twin = Twin::new(DiskTwin::of(self)?, self);
         self.is_away.set(true);
         Some(Box::new(twin))
     }
@@ -430,32 +434,32 @@ impl Engine for DiskEngine {
     fn maintain(&mut self, budget: usize) -> bool {
         let more = self.resident.recent.maintain(budget);
         // Nearly always a worker thread has taken that over already (`leave_work`).
-        let Some(at) = self.remains.iter().position(Reclaim::is_alone) else { return more };
-        if self.remains.get(at).is_some_and(|remains| !remains.work(budget)) {
-            self.remains.swap_remove(at);
+        let Some(at) = self.garbage.iter().position(Reclaim::is_alone) else { return more };
+        if self.garbage.get(at).is_some_and(|garbage| !garbage.work(budget)) {
+            self.garbage.swap_remove(at);
         }
-        more || self.remains.iter().any(Reclaim::is_alone)
+        more || self.garbage.iter().any(Reclaim::is_alone)
     }
 
     fn stats(&self) -> EngineStats {
         let Figures { bytes: disk_bytes, records: disk_records, runs } = self.figures;
         let recent: Vec<_> = self.resident.layers().map(MemoryEngine::stats).collect();
         let layers: u64 = recent.iter().map(|layer| layer.memory_bytes).sum();
-        let remains: u64 = self.remains.iter().map(Reclaim::memory_bytes).sum();
+        let garbage: u64 = self.garbage.iter().map(Reclaim::memory_bytes).sum();
         let views = Arc::strong_count(&self.views) as u64 - 1;
         EngineStats {
             records: disk_records + recent.iter().map(|layer| layer.records).sum::<u64>(),
             estimated: true,
             payload_bytes: disk_bytes + recent.iter().map(|layer| layer.payload_bytes).sum::<u64>(),
             memory_bytes: layers
-                + remains
+                + garbage
                 + self.resident.cache.bytes()
                 + self.resident.marks.bytes()
                 + self.base.cached_bytes(),
-            waiting_bytes: if views == 0 { remains } else { 0 },
+            waiting_bytes: if views == 0 { garbage } else { 0 },
             views,
             reclaimable: self.resident.recent.stats().reclaimable
-                + self.remains.iter().map(Reclaim::waiting).sum::<u64>(),
+                + self.garbage.iter().map(Reclaim::waiting).sum::<u64>(),
             disk_bytes,
             disk_full: self.room.full,
             flushes: self.flushes,
@@ -469,11 +473,42 @@ impl Engine for DiskEngine {
         &self.resident
     }
 
-    fn may_block(&self) -> bool {
-        true
+    fn background(&self) -> Option<&dyn Background> {
+        Some(self)
     }
 
-    fn fetch(&mut self, needs: &[Need]) -> Option<Fetch> {
+    fn background_mut(&mut self) -> Option<&mut dyn Background> {
+        Some(self)
+    }
+
+    fn seal(&mut self, note: &[u8]) -> Result<(), EngineError> {
+        assert!(!self.in_batch && !self.busy.flush, "a state is sealed at rest");
+        while self.applied > self.durable {
+            if self.resident.flushing.is_none() {
+                self.freeze();
+            }
+            let frozen = self.resident.flushing.as_ref().map(changes_in);
+            let meta = Meta { applied: self.flushing_applied };
+            frozen.map_or(Ok(()), |changes| self.base.flush(&changes, meta))?;
+            self.flushed();
+        }
+        self.base.home().seal(note)?;
+        self.figures = self.base.figures();
+        self.note = note.to_vec();
+        Ok(())
+    }
+
+    fn note(&self) -> &[u8] {
+        &self.note
+    }
+
+    fn retire(&mut self) {
+        self.base.home().retire();
+    }
+}
+
+impl Background for DiskEngine {
+    fn fetch(&mut self, needs: &[Prefetch]) -> Option<Fetch> {
         let mut missing = self.missing(needs);
         if self.mark_absent(&mut missing) {
             // Marking a key as absent may have removed a mark that another one of these needs.
@@ -552,6 +587,10 @@ impl Engine for DiskEngine {
         self.take_reports()
     }
 
+    fn has_room(&self) -> bool {
+        self.waiting_bytes() <= WAITING_MAX * self.options.flush_bytes
+    }
+
     fn checkpoint(&mut self) {
         self.want_checkpoint();
     }
@@ -563,34 +602,5 @@ impl Engine for DiskEngine {
 
     fn tidy(&mut self, free_bytes: u64) {
         self.tick(free_bytes);
-    }
-
-    fn has_room(&self) -> bool {
-        self.waiting_bytes() <= WAITING_MAX * self.options.flush_bytes
-    }
-
-    fn seal(&mut self, note: &[u8]) -> Result<(), EngineError> {
-        assert!(!self.in_batch && !self.busy.flush, "a state is sealed at rest");
-        while self.applied > self.durable {
-            if self.resident.flushing.is_none() {
-                self.freeze();
-            }
-            let frozen = self.resident.flushing.as_ref().map(changes_in);
-            let meta = Meta { applied: self.flushing_applied };
-            frozen.map_or(Ok(()), |changes| self.base.flush(&changes, meta))?;
-            self.flushed();
-        }
-        self.base.home().seal(note)?;
-        self.figures = self.base.figures();
-        self.note = note.to_vec();
-        Ok(())
-    }
-
-    fn note(&self) -> &[u8] {
-        &self.note
-    }
-
-    fn retire(&mut self) {
-        self.base.home().retire();
     }
 }

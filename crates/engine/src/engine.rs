@@ -1,10 +1,11 @@
-//! The contract of an engine. The executable form of every "Must:" is in [`crate::suite`].
+//! The contract of an engine. The executable form of every "Must:" is in [`crate::testing::suite`].
 
 use std::ops::{ControlFlow, Deref};
 
 use bytes::{Bytes, BytesMut};
 
-use crate::work::{Fetch, Fetched, Need, Work};
+use crate::background::Background;
+use crate::work::Fetched;
 
 /// Why an engine cannot go on. None of these is sent to a client: the replica stops.
 #[derive(Debug, thiserror::Error)]
@@ -163,10 +164,10 @@ pub trait View: Reader + Send {
     /// The index of the last entry whose batch is in the view.
     fn applied(&self) -> u64;
 
-    /// From now on also remembers the ranges that are visited, for [`Engine::hold`].
+    /// From now on also remembers the ranges that are visited, for [`Background::hold`].
     fn remember_ranges(&mut self) {}
     /// Returns the records that [`Reader::get`] had to read from the device so far, for
-    /// [`Engine::admit`].
+    /// [`Background::admit`].
     fn take_fetched(&mut self) -> Fetched {
         Fetched::default()
     }
@@ -276,7 +277,7 @@ pub trait Engine: Reader + Send {
     /// The same state for reading and for more views, while the engine itself is on another thread
     /// to apply a long batch; O(1). `None` for an engine that does not support it. The twin only
     /// answers reads: it has no work to do, and ignores records that it is given. Call
-    /// [`Engine::settle`] when the engine is back.
+    /// [`Background::settle`] when the engine is back.
     ///
     /// Must: never show anything of that batch.
     fn twin(&self) -> Option<Box<dyn Engine>> {
@@ -293,59 +294,14 @@ pub trait Engine: Reader + Send {
     /// The same state, for a thread that must not wait for a device: records that are not in memory
     /// return [`EngineError::Cold`].
     fn resident(&self) -> &dyn Reader;
-    /// True when a read or a write of the engine itself may wait for a device. Then a thread that
+    /// `None` if no read or write of this engine ever waits for a device. Otherwise a thread that
     /// applies entries and must not wait has to fetch their keys first.
-    fn may_block(&self) -> bool {
-        false
-    }
-    /// The reads from the device that are needed before all of `needs` are known. `None`: none are
-    /// needed, or the engine holds too much already. The engine may remember what it finds out
-    /// without the device.
-    fn fetch(&mut self, _needs: &[Need]) -> Option<Fetch> {
+    fn background(&self) -> Option<&dyn Background> {
         None
     }
-    /// Takes in records that another thread has read, unless they may be out of date by now.
-    fn admit(&mut self, _fetched: Fetched) {}
-    /// Takes in records that another thread has read for the next batch. Until [`Engine::release`]
-    /// they are known without the device, even if the caches drop them. False, and nothing is kept,
-    /// when they may be out of date.
-    fn hold(&mut self, fetched: Fetched) -> bool {
-        self.admit(fetched);
-        true
-    }
-    /// The batch is written for which [`Engine::hold`] was called, so the held records may be
-    /// dropped.
-    fn release(&mut self) {}
-    /// Work that waits for a device, to be done on another thread; call this until it returns
-    /// `None`. Work of the same kind must be done one after the other; different kinds should run
-    /// side by side.
-    fn take_work(&mut self) -> Option<Work> {
+    /// As [`Engine::background`].
+    fn background_mut(&mut self) -> Option<&mut dyn Background> {
         None
-    }
-    /// Takes in the results of work on other threads. Call it whenever a piece of work has ended.
-    ///
-    /// # Errors
-    /// Damage, or a failed device: the replica must stop. (A full disk is not an error: see
-    /// [`EngineStats::disk_full`].)
-    fn settle(&mut self) -> Result<(), EngineError> {
-        Ok(())
-    }
-    /// False while the next batch should wait for some work to end, because memory is full of
-    /// records that are not durable yet. A batch that is written anyway is accepted.
-    fn has_room(&self) -> bool {
-        true
-    }
-    /// Has everything applied so far made durable soon, and tries again what failed on a full disk.
-    fn checkpoint(&mut self) {}
-    /// Tells the engine whether the disk is nearly full. While it is, deleted data free their space
-    /// as soon as the deletion is durable, whatever that costs.
-    fn save_room(&mut self, is_short: bool) {
-        let _ = is_short;
-    }
-    /// Call this about once a second with the free bytes on the disk. Deleted and overwritten data
-    /// then free their space even when there are hardly any writes.
-    fn tidy(&mut self, free_bytes: u64) {
-        let _ = free_bytes;
     }
     /// Makes the whole state durable and marks it as complete, with `note` beside it: a restart
     /// will find it. Waits for the device.
@@ -442,48 +398,12 @@ impl<E: Engine + ?Sized> Engine for Box<E> {
         (**self).resident()
     }
 
-    fn may_block(&self) -> bool {
-        (**self).may_block()
+    fn background(&self) -> Option<&dyn Background> {
+        (**self).background()
     }
 
-    fn fetch(&mut self, needs: &[Need]) -> Option<Fetch> {
-        (**self).fetch(needs)
-    }
-
-    fn admit(&mut self, fetched: Fetched) {
-        (**self).admit(fetched);
-    }
-
-    fn hold(&mut self, fetched: Fetched) -> bool {
-        (**self).hold(fetched)
-    }
-
-    fn release(&mut self) {
-        (**self).release();
-    }
-
-    fn take_work(&mut self) -> Option<Work> {
-        (**self).take_work()
-    }
-
-    fn settle(&mut self) -> Result<(), EngineError> {
-        (**self).settle()
-    }
-
-    fn has_room(&self) -> bool {
-        (**self).has_room()
-    }
-
-    fn checkpoint(&mut self) {
-        (**self).checkpoint();
-    }
-
-    fn save_room(&mut self, is_short: bool) {
-        (**self).save_room(is_short);
-    }
-
-    fn tidy(&mut self, free_bytes: u64) {
-        (**self).tidy(free_bytes);
+    fn background_mut(&mut self) -> Option<&mut dyn Background> {
+        (**self).background_mut()
     }
 
     fn seal(&mut self, note: &[u8]) -> Result<(), EngineError> {

@@ -5,25 +5,24 @@
 //! It stores the applied index in the same atomic batch, and reports up to which index its state is
 //! durable.
 
-pub mod attended;
-pub mod cellar;
+pub mod background;
 pub mod disk;
 pub mod engine;
+pub mod factory;
 pub mod lent;
 pub mod memory;
-pub mod mirror;
 pub mod point;
 pub mod scratch;
-pub mod suite;
+pub mod testing;
+mod twin;
 mod way;
 pub mod work;
 
-pub use attended::Attended;
-pub use cellar::{Cellar, EngineKind, MemoryCellar};
-pub use disk::{DiskCellar, DiskOptions};
+pub use background::Background;
+pub use disk::{DiskFactory, DiskOptions};
 pub use engine::{Engine, EngineError, EngineStats, Found, Reader, Replaced, View};
+pub use factory::{EngineFactory, EngineKind, MemoryFactory};
 pub use lent::{Home, Lent};
 pub use memory::{MemoryEngine, Reclaim};
-pub use mirror::MirrorEngine;
 pub use scratch::Scratch;
-pub use work::{Fetch, Fetched, Need, Work, WorkKind};
+pub use work::{Fetch, Fetched, Prefetch, Work, WorkKind};

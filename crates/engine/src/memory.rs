@@ -40,9 +40,9 @@ use self::node::{Node, SharedNode};
 use self::path::{Path, Paths};
 pub use self::reclaim::Reclaim;
 use self::tree::Tree;
-use self::twin::Twin;
 use self::value::Value;
 use crate::engine::{Engine, EngineError, EngineStats, Found, Reader, View, Visitor};
+use crate::twin::Twin;
 
 /// An engine that keeps everything in memory.
 ///
@@ -221,7 +221,7 @@ impl Engine for MemoryEngine {
     }
 
     fn twin(&self) -> Option<Box<dyn Engine>> {
-        Some(Box::new(Twin::new(self.freeze(), self.stats())))
+        Some(Box::new(Twin::new(self.freeze(), self)))
     }
 
     fn reset(&mut self) {

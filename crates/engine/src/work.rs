@@ -29,7 +29,7 @@ impl Work {
         Self { kind, job: Box::new(job) }
     }
 
-    /// Does the work. Afterwards call [`crate::Engine::settle`].
+    /// Does the work. Afterwards call [`crate::Background::settle`].
     pub fn run(self) {
         (self.job)();
     }
@@ -43,7 +43,7 @@ impl fmt::Debug for Work {
 
 /// A record that a batch will look at.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Need {
+pub struct Prefetch {
     /// Its key.
     pub key: Vec<u8>,
     /// The batch will only replace or remove the record, with [`crate::Engine::replaced`], and
@@ -51,7 +51,7 @@ pub struct Need {
     pub only_replaced: bool,
 }
 
-impl From<Vec<u8>> for Need {
+impl From<Vec<u8>> for Prefetch {
     /// A record that is read.
     fn from(key: Vec<u8>) -> Self {
         Self { key, only_replaced: false }
@@ -67,7 +67,7 @@ impl Fetch {
         Self(Box::new(job))
     }
 
-    /// Reads; the result is for [`crate::Engine::admit`].
+    /// Reads; the result is for [`crate::Background::admit`].
     #[must_use]
     pub fn run(self) -> Fetched {
         (self.0)()

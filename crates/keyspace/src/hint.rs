@@ -3,8 +3,10 @@
 use quorate_api::Args;
 use quorate_engine::Reader;
 
-use crate::keyspace::EXPECTED_MAX;
 use crate::space::KeyBuf;
+
+/// How many keys [`crate::Keyspace::expect`] looks at.
+pub const EXPECTED_MAX: usize = 16;
 
 /// True when a command that has reached its `nth` key should give a hint about the next ones. The
 /// caller has already done that for the first ones.

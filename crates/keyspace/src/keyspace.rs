@@ -11,7 +11,7 @@ use bytes::Bytes;
 use quorate_api::acl::Users;
 use quorate_api::limits::{DATABASES, IDEMPOTENCY_KEY_BYTES_MAX, KEY_BYTES_MAX};
 use quorate_api::{Args, KeyEvents, Reply, Spec};
-use quorate_engine::{Engine, EngineError, Fetch, Found, Need, Reader, View};
+use quorate_engine::{Engine, EngineError, Fetch, Found, Prefetch, Reader, View};
 
 use crate::applying::Applying;
 use crate::budget::{Budget, Budgeted};
@@ -21,8 +21,10 @@ use crate::events;
 use crate::feed::Touched;
 use crate::frozen::{Frozen, Rehearsal, StateRead, Thawed};
 use crate::hint;
+pub use crate::hint::EXPECTED_MAX;
 use crate::housekeep::{self, Housekept};
 use crate::once;
+use crate::read_set::{self, Access};
 use crate::reading::{Met, Reading};
 use crate::record::Record;
 use crate::revision::{Moment, revision, revision_after};
@@ -30,7 +32,6 @@ use crate::space;
 use crate::stop::settle;
 use crate::store::Store;
 use crate::system;
-use crate::want::{self, Want};
 use crate::watch::{self, WatchRef};
 
 /// The answer to a read.
@@ -64,9 +65,6 @@ pub struct DatabaseFigures {
     /// Keys with an expiry.
     pub expiring: u64,
 }
-
-/// How many keys [`Keyspace::expect`] looks at.
-pub const EXPECTED_MAX: usize = 16;
 
 /// The entry under way.
 #[derive(Clone, Copy, Debug)]
@@ -326,8 +324,7 @@ impl Keyspace {
     }
 
     /// Applies a MULTI/EXEC block: an array of replies, or `NilArray` when a watched key has
-    /// changed. (A caller that decodes its calls into one scratch buffer uses
-    /// [`Keyspace::watches_hold`] and [`Keyspace::apply`] instead.)
+    /// changed.
     ///
     /// # Errors
     /// The engine failed: the replica must stop.
@@ -521,14 +518,14 @@ impl Keyspace {
     }
 
     /// What must be read from the device before these are known: see
-    /// [`quorate_engine::Engine::fetch`].
-    pub fn fetch(&mut self, needs: &[Need]) -> Option<Fetch> {
-        self.store.engine_mut().fetch(needs)
+    /// [`quorate_engine::Background::fetch`].
+    pub fn fetch(&mut self, needs: &[Prefetch]) -> Option<Fetch> {
+        self.store.engine_mut().background_mut()?.fetch(needs)
     }
 
-    /// Adds the records behind `want`, as the databases lie now ([`Keyspace::placement`]).
-    pub fn add_needs_of(&self, want: &Want<'_>, needs: &mut Vec<Need>) {
-        want::needs_of(want, self.store.databases.get(), needs);
+    /// Adds the records behind `access`, as the databases lie now ([`Keyspace::placement`]).
+    pub fn add_needs_of(&self, access: &Access<'_>, needs: &mut Vec<Prefetch>) {
+        read_set::needs_of(access, self.store.databases.get(), needs);
     }
 
     /// Where the databases lie: until it changes (SWAPDB, FLUSHDB), a key is the same record's.
@@ -617,7 +614,9 @@ impl Keyspace {
     pub fn thaw(&mut self, thawed: Thawed) {
         self.hits.set(self.hits.get() + thawed.hits);
         self.misses.set(self.misses.get() + thawed.misses);
-        self.store.engine_mut().admit(thawed.fetched);
+        if let Some(background) = self.store.engine_mut().background_mut() {
+            background.admit(thawed.fetched);
+        }
     }
 
     /// As [`Keyspace::thaw`], for the next entry: until [`Keyspace::release`] it is known, whatever
@@ -628,13 +627,19 @@ impl Keyspace {
     pub fn hold(&mut self, mut thawed: Thawed) -> Result<bool, EngineError> {
         match thawed.fetched.take_failed() {
             Some(error) => Err(error),
-            None => Ok(self.store.engine_mut().hold(thawed.fetched)),
+            None => Ok(self
+                .store
+                .engine_mut()
+                .background_mut()
+                .is_none_or(|it| it.hold(thawed.fetched))),
         }
     }
 
     /// The entry is applied for which [`Keyspace::hold`] was meant.
     pub fn release(&mut self) {
-        self.store.engine_mut().release();
+        if let Some(background) = self.store.engine_mut().background_mut() {
+            background.release();
+        }
     }
 
     /// A hint that these keys (database, key) will be read or written next: see

@@ -6,7 +6,8 @@
 use std::path::Path;
 
 use quorate_api::{OwnedArgs, Reply, command};
-use quorate_engine::{Attended, Cellar, DiskCellar, DiskOptions};
+use quorate_engine::testing::Attended;
+use quorate_engine::{DiskFactory, DiskOptions, EngineFactory};
 use quorate_keyspace::{Budget, Keyspace, Moment, ONCE_WINDOW_MS};
 
 /// So small that all data are written to the disk.
@@ -18,9 +19,9 @@ const EXPIRE_MAX: usize = 80;
 const CLEAR_MAX: usize = 80;
 
 fn open(dir: &Path, options: DiskOptions) -> Keyspace {
-    let cellar = DiskCellar::new(options);
-    let disk = cellar.open(dir).unwrap().unwrap_or_else(|| {
-        let mut fresh = cellar.fresh(dir).unwrap();
+    let factory = DiskFactory::new(options);
+    let disk = factory.open(dir).unwrap().unwrap_or_else(|| {
+        let mut fresh = factory.fresh(dir).unwrap();
         fresh.seal(b"").unwrap();
         fresh
     });

@@ -10,8 +10,9 @@
 use std::path::Path;
 
 use quorate_api::{OwnedArgs, Spec, command};
-use quorate_engine::{Attended, Cellar, DiskCellar, DiskOptions, Need};
-use quorate_keyspace::{Keyspace, Moment, Want, leaves_keys_known};
+use quorate_engine::testing::Attended;
+use quorate_engine::{DiskFactory, DiskOptions, EngineFactory, Prefetch};
+use quorate_keyspace::{Access, Keyspace, Moment, leaves_keys_known};
 
 /// Enough for the marks of a few hundred keys, and for hardly any record.
 const SMALL: DiskOptions = DiskOptions { cache_bytes: 64 * 1024, flush_bytes: 64 * 1024 };
@@ -167,12 +168,12 @@ fn parsed(words: &[&str]) -> (&'static Spec, OwnedArgs) {
 }
 
 /// What `words` will read, in the form in which a node reads it ahead.
-fn needs(keyspace: &Keyspace, words: &[&str]) -> Vec<Need> {
+fn needs(keyspace: &Keyspace, words: &[&str]) -> Vec<Prefetch> {
     let (spec, args) = parsed(words);
     let args = args.as_args();
     let mut needs = Vec::new();
     for at in spec.key_positions(args) {
-        let want = Want::Key { db: 0, command: spec.id, args, at };
+        let want = Access::Key { db: 0, command: spec.id, args, at };
         keyspace.add_needs_of(&want, &mut needs);
     }
     needs
@@ -180,7 +181,7 @@ fn needs(keyspace: &Keyspace, words: &[&str]) -> Vec<Need> {
 
 /// Some keys on the disk that are in no cache.
 fn cold(dir: &Path) -> Keyspace {
-    let mut disk = DiskCellar::new(SMALL).fresh(dir).unwrap();
+    let mut disk = DiskFactory::new(SMALL).fresh(dir).unwrap();
     disk.seal(b"").unwrap();
     let mut keyspace = Keyspace::open(Box::new(Attended::inline(disk))).unwrap();
     let value = "v".repeat(900);
@@ -196,8 +197,12 @@ fn cold(dir: &Path) -> Keyspace {
     // The record that a removal needs, too.
     apply(&mut keyspace, &["SET", "gone", "v"]);
     apply(&mut keyspace, &["DEL", "gone"]);
-    keyspace.engine_mut().checkpoint();
-    keyspace.engine_mut().settle().unwrap();
+    let background = keyspace.engine_mut().background_mut().unwrap();
+    background.checkpoint();
+    while let Some(work) = background.take_work() {
+        work.run();
+        background.settle().unwrap();
+    }
     assert_eq!(keyspace.engine().durable_applied(), keyspace.applied());
     keyspace
 }
@@ -277,7 +282,7 @@ fn a_key_that_is_only_read_can_be_read_ahead() {
     let mut keyspace = cold(dir.path());
     assert!(!keyspace.knows(0, b"k50"));
     let mut needs = Vec::new();
-    keyspace.add_needs_of(&Want::Read { db: 0, key: b"k50" }, &mut needs);
+    keyspace.add_needs_of(&Access::Read { db: 0, key: b"k50" }, &mut needs);
     let fetch = keyspace.fetch(&needs).unwrap();
     keyspace.thaw(fetch.run().into());
     assert!(keyspace.knows(0, b"k50"));

@@ -4,7 +4,8 @@
 #![allow(clippy::unwrap_used, clippy::panic, reason = "test code outside of test functions")]
 
 use quorate_api::{OwnedArgs, Reply, command};
-use quorate_engine::{Attended, Cellar, DiskCellar, DiskOptions, Engine, MemoryEngine};
+use quorate_engine::testing::Attended;
+use quorate_engine::{DiskFactory, DiskOptions, Engine, EngineFactory, MemoryEngine};
 use quorate_keyspace::{Budget, Keyspace, Moment, Read};
 
 const START_BYTES: usize = 1_000_000;
@@ -48,7 +49,7 @@ fn moves(engine: Box<dyn Engine>, change: impl Fn(&mut Keyspace, &mut Vec<u8>)) 
 fn on_both_engines(change: impl Fn(&mut Keyspace, &mut Vec<u8>)) {
     let dir = tempfile::tempdir().unwrap();
     let options = DiskOptions { cache_bytes: 1 << 20, flush_bytes: 64 << 20 };
-    let disk = DiskCellar::new(options).fresh(dir.path()).unwrap();
+    let disk = DiskFactory::new(options).fresh(dir.path()).unwrap();
     let engines: [Box<dyn Engine>; 2] =
         [Box::new(MemoryEngine::new()), Box::new(Attended::inline(disk))];
     for engine in engines {

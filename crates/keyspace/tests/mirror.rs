@@ -26,11 +26,11 @@ use std::time::Duration;
 
 use quorate_api::command::Flags;
 use quorate_api::{OwnedArgs, Spec, command};
+use quorate_engine::testing::{Attended, MirrorEngine};
 use quorate_engine::{
-    Attended, Cellar, DiskCellar, DiskOptions, Engine, EngineError, MemoryEngine, MirrorEngine,
-    Reader as _,
+    DiskFactory, DiskOptions, Engine, EngineError, EngineFactory, MemoryEngine, Reader as _,
 };
-use quorate_keyspace::{Budget, Keyspace, Moment, Read, Want, WatchRef};
+use quorate_keyspace::{Access, Budget, Keyspace, Moment, Read, WatchRef};
 
 const SEED: &str = "QUORATE_MIRROR_SEED";
 const LIVES: &str = "QUORATE_MIRROR_LIVES";
@@ -549,7 +549,7 @@ fn read_ahead(keyspace: &mut Keyspace, dice: &mut Dice) {
         let args = call(spec, now_ms, dice);
         let args = args.as_args();
         for at in spec.key_positions(args) {
-            keyspace.add_needs_of(&Want::Key { db, command: spec.id, args, at }, &mut needs);
+            keyspace.add_needs_of(&Access::Key { db, command: spec.id, args, at }, &mut needs);
         }
     }
     let Some(fetch) = keyspace.fetch(&needs) else { return };
@@ -580,9 +580,9 @@ fn replayed(seed: u64, applied: u64) -> MemoryEngine {
 
 /// Opens what is in `dir`, compares it with what it should be, and mirrors it.
 fn mirrored(dir: &Path, seed: u64) -> (Keyspace, u64) {
-    let cellar = DiskCellar::new(SMALL);
-    let disk = cellar.open(dir).unwrap().unwrap_or_else(|| {
-        let mut fresh = cellar.fresh(dir).unwrap();
+    let factory = DiskFactory::new(SMALL);
+    let disk = factory.open(dir).unwrap().unwrap_or_else(|| {
+        let mut fresh = factory.fresh(dir).unwrap();
         fresh.seal(b"").unwrap();
         fresh
     });

@@ -1,7 +1,7 @@
 //! Backups: one file that holds the state at one index, made while the node goes on.
 //!
-//! `file` is its bytes, `making` how they leave a node. How one becomes a new cluster is in the
-//! crate `offline`.
+//! `file` is the format, and `making` streams a backup from a node. The crate `offline` restores
+//! it.
 
 mod file;
 mod making;

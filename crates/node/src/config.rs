@@ -1,21 +1,27 @@
-//! What a node is told at start: data, checked once. Components (clock, disk) are arguments; where
-//! its engines come from stands here, since a directory keeps the kind for life.
+//! The settings of a node. Components (clock, disk) are arguments instead. The engine factory is a
+//! setting, because a data directory never changes its kind of engine.
 
 use std::path::PathBuf;
 use std::sync::Arc;
 
 use quorate_api::Consistency;
-use quorate_consensus::Pace;
 use quorate_consensus::peers::{Formats, Secret};
-use quorate_engine::{Cellar, DiskCellar, DiskOptions, EngineKind, MemoryCellar};
+use quorate_consensus::{GroupId, Pace};
+use quorate_engine::{DiskFactory, DiskOptions, EngineFactory, EngineKind, MemoryFactory};
 
 use quorate_replica::Settings;
 use quorate_replica::format::FORMATS;
 
-/// How a node comes into a cluster when its data directory is new. When it is not, only the
-/// addresses count: members that are no longer where they were are looked for there.
+/// The only group so far. A replica is given its group, and does not know this constant.
+pub const GROUP: GroupId = GroupId(1);
+
+/// The disk engine's directory, below the data directory.
+pub const ENGINE_DIR: &str = "engine";
+
+/// How a node with a new data directory joins a cluster. On later starts only the addresses matter:
+/// the node looks there for members that have moved.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub enum Entrance {
+pub enum JoinMode {
     /// Waits until a member adds it.
     #[default]
     Wait,
@@ -23,79 +29,82 @@ pub enum Entrance {
     Bootstrap,
     /// Asks these addresses, in turn, until one has added it.
     Join(Vec<String>),
-    /// Founds a cluster together with the others that are started in the same way, so many in all,
-    /// this one included; or asks to be added where there is one already. They are looked for at
-    /// the seeds.
+    /// Founds a cluster of this many nodes, itself included, with others that are started the same
+    /// way. It looks for them at the seeds. If they have a cluster already, it asks to be added.
     Expect(usize),
 }
+
+/// The name of [`JoinMode`] in earlier releases.
+pub use JoinMode as Entrance;
 
 /// A node's settings. Later versions have more of them: begin with [`Config::new`].
 #[derive(Clone, Debug)]
 pub struct Config {
     /// Its name; never given to another node of the cluster, not even after it has left.
     pub id: String,
-    /// Where everything it must not forget lies.
+    /// The directory for all durable data.
     pub data_dir: PathBuf,
-    /// Where its engine comes from. A data directory keeps the kind that it was made with.
-    pub cellar: Arc<dyn Cellar>,
+    /// The factory of its engine. A data directory keeps the kind that it was made with.
+    pub cellar: Arc<dyn EngineFactory>,
     /// `host:port` at which peers reach it.
     pub peer_addr: String,
     /// `host:port` at which clients reach it.
     pub client_addr: String,
-    /// How it comes into a cluster.
-    pub entrance: Entrance,
-    /// Where members and founders are looked for, beside the addresses to join. A name may stand
-    /// for several of them.
+    /// How it joins a cluster.
+    pub entrance: JoinMode,
+    /// More addresses at which it looks for members and founders. A name may resolve to several
+    /// nodes.
     pub seeds: Vec<String>,
     /// When it is added, it stays a learner: it serves reads and never votes.
     pub learner: bool,
     /// With the server's password, the user `default` has all rights on this node, whatever ACL
     /// SETUSER has changed. For administrators who have locked themselves out.
     pub unlock: bool,
-    /// The cluster formats that it works with: those of this version, but in tests.
+    /// The cluster formats that it supports. Only tests change this.
     pub formats: Formats,
-    /// What the members share.
+    /// The secret that the members share.
     pub secret: Secret,
-    /// How reads behave that do not say otherwise.
+    /// The default consistency of reads.
     pub consistency: Consistency,
     /// How the group keeps time; the same on every member.
     pub pace: Pace,
     /// Writes that grow the data are refused when the engine holds more.
     pub max_memory_bytes: u64,
-    /// A snapshot is made when the log behind the last one is larger than this, and larger than the
+    /// A snapshot is made when the log since the last one is larger than this, and larger than the
     /// data.
     pub snapshot_log_bytes: u64,
-    /// Entries kept in the log behind a snapshot, so that a member which is a little behind needs
-    /// none; of their bytes not more than a quarter of `snapshot_log_bytes`, or 1 MiB.
+    /// Entries that stay in the log after a snapshot, so that a member which lags a little needs no
+    /// snapshot. They take at most a quarter of `snapshot_log_bytes`, or 1 MiB if that is more.
     pub entries_kept: u64,
     /// A log segment's size.
     pub segment_bytes: u64,
-    /// How often all that is held is read again and compared; the same on every member.
+    /// How often all data are read again and compared; the same on every member.
     pub scrub_every: std::time::Duration,
     /// How long a command waits for a leader before it is refused.
     pub patience: std::time::Duration,
 }
 
-/// Memory for the engine of a directory that no node works with.
+/// The cache of an engine that an offline tool opens.
 const CACHE_BYTES: u64 = 64 * 1024 * 1024;
 
-/// Where the engine of a directory of this kind comes from, when no node works with it.
-pub fn cellar_of(kind: EngineKind) -> Arc<dyn Cellar> {
+/// The engine factory for offline tools.
+pub fn factory_of(kind: EngineKind) -> Arc<dyn EngineFactory> {
     match kind {
-        EngineKind::Memory => Arc::new(MemoryCellar),
+        EngineKind::Memory => Arc::new(MemoryFactory),
         EngineKind::Disk => {
             let options = DiskOptions { cache_bytes: CACHE_BYTES, ..DiskOptions::default() };
-            Arc::new(DiskCellar::new(options))
+            Arc::new(DiskFactory::new(options))
         }
     }
 }
 
 impl Config {
-    /// What of it the replica needs.
+    /// The settings that the replica needs.
     pub(crate) fn of_replica(&self) -> Settings {
         Settings {
             data_dir: self.data_dir.clone(),
-            cellar: Arc::clone(&self.cellar),
+            engine_dir: self.data_dir.join(ENGINE_DIR),
+            factory: Arc::clone(&self.cellar),
             consistency: self.consistency,
             pace: self.pace,
             max_memory_bytes: self.max_memory_bytes,
@@ -114,16 +123,16 @@ impl Config {
     /// All addresses at which members may be found.
     pub fn all_seeds(&self) -> Vec<String> {
         let mut all = self.seeds.clone();
-        if let Entrance::Join(addrs) = &self.entrance {
+        if let JoinMode::Join(addrs) = &self.entrance {
             all.extend(addrs.iter().filter(|addr| !self.seeds.contains(addr)).cloned());
         }
         all
     }
 
-    /// Keeps data on the disk, with so many bytes of memory for what is read or written often.
+    /// Keeps data on the disk, with a cache of `cache_bytes`.
     pub fn keep_on_disk(&mut self, cache_bytes: u64) {
         let options = DiskOptions::with_cache(cache_bytes);
-        self.cellar = Arc::new(DiskCellar::new(options));
+        self.cellar = Arc::new(DiskFactory::new(options));
     }
 
     /// A node of this name with default settings.
@@ -131,10 +140,10 @@ impl Config {
         Self {
             id: id.into(),
             data_dir: data_dir.into(),
-            cellar: Arc::new(MemoryCellar),
+            cellar: Arc::new(MemoryFactory),
             peer_addr: String::new(),
             client_addr: String::new(),
-            entrance: Entrance::Wait,
+            entrance: JoinMode::Wait,
             seeds: Vec::new(),
             learner: false,
             unlock: false,

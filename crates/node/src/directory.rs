@@ -1,14 +1,12 @@
-//! What lies in a data directory, for tools that work on one whose node has stopped.
+//! The contents of a data directory, for tools that work on a stopped node.
 
 use std::io;
 use std::path::Path;
 
 use quorate_env::Env;
 
-pub use crate::config::cellar_of;
-pub use crate::core::GROUP;
+pub use crate::config::{ENGINE_DIR, GROUP, factory_of};
 pub use crate::open::{clear_away, clear_engine, stand};
-pub use quorate_replica::ENGINE_DIR;
 pub use quorate_replica::describe::entry as describe;
 pub use quorate_replica::members::{Member, Members, Wish};
 pub use quorate_replica::snapshots::{Restored, note_of, read_telling};

@@ -1,8 +1,8 @@
-//! What has happened to the cluster, as this node tells it: kept for those who ask, and logged.
+//! Cluster events: logged, and kept for readers.
 //!
-//! Changes of members are told when their entries are applied, so by every node, with the entry's
-//! index; who leads and who is silent is this node's own view. Nothing here is durable: a reader
-//! that comes back after a restart is told from the first event of the new life on.
+//! Every node reports a change of members when it applies the entry, with the entry's index. Events
+//! about the leader and unreachable members are this node's own view. Events are not durable: after
+//! a restart a reader gets all events of the new process.
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -10,16 +10,16 @@ use std::time::Duration;
 use quorate_api::{AdminReply, Event, EventKind, EventPlace};
 use quorate_consensus::{Configuration, Index, NodeId};
 use quorate_env::Mono;
+use quorate_replica::members::{Member, Members, Wish};
+use quorate_replica::{ClusterState, Replica};
 use tokio::sync::oneshot;
 
-use crate::core::Core;
-use crate::membership::Outcome;
-use quorate_replica::ClusterState;
-use quorate_replica::members::{Member, Members, Wish};
+use crate::local::LocalNode;
+use crate::outcome::Outcome;
 
 /// Events that are kept for readers who are behind.
 const KEPT: usize = 1024;
-/// A reader is answered at the latest after so long, so that it can see that we live.
+/// A reader gets an answer after this time at the latest, so it can see that the node is alive.
 const READER_PATIENCE: Duration = Duration::from_secs(5);
 /// Readers that wait at a time.
 const READERS_MAX: usize = 1024;
@@ -34,23 +34,27 @@ struct Reader {
 
 #[derive(Debug, Default)]
 pub(crate) struct Events {
-    /// Which life of this node this is.
-    pub(crate) run: u64,
+    /// Identifies this run of the process.
+    run: u64,
     kept: VecDeque<Event>,
     last: u64,
     readers: Vec<Reader>,
-    /// The leader that was told of last.
+    /// The leader in the last event.
     leader: Option<NodeId>,
 }
 
 impl Events {
+    pub(crate) fn new(run: u64) -> Self {
+        Self { run, ..Self::default() }
+    }
+
     fn place(&self) -> EventPlace {
         EventPlace { run: self.run, number: self.last }
     }
 
-    /// What a reader at `place` has not seen, of what is kept.
+    /// The kept events that a reader at `place` has not seen.
     fn since(&self, place: EventPlace) -> Vec<Event> {
-        // One of another life has seen nothing of this one.
+        // A reader from an earlier run has seen none of these events.
         let seen = if place.run == self.run { place.number } else { 0 };
         self.kept.iter().filter(|event| event.number > seen).cloned().collect()
     }
@@ -63,8 +67,8 @@ impl Events {
         self.kept.push_back(event);
     }
 
-    /// Takes a reader. One who wants to know what happens from now on is told where now is, at
-    /// once: what happens after that is behind the place it has got, and can't be missed.
+    /// Adds a reader. Without `after` it gets the present position at once, so that it can't miss a
+    /// later event.
     fn read(&mut self, after: Option<EventPlace>, asker: oneshot::Sender<Outcome>, now: Mono) {
         let Some(place) = after else {
             let reply = AdminReply::Events { place: self.place(), events: Vec::new() };
@@ -79,7 +83,7 @@ impl Events {
         self.answer(|_| false);
     }
 
-    /// Answers every reader for whom there is something, and whoever has waited long enough.
+    /// Answers the readers that have new events or have waited long enough.
     fn answer(&mut self, is_late: impl Fn(Mono) -> bool) {
         for reader in std::mem::take(&mut self.readers) {
             let events = self.since(reader.place);
@@ -98,9 +102,89 @@ impl Events {
             drop(reader.asker.send(Err(error.clone())));
         }
     }
+
+    /// Logs an event and gives it to the readers.
+    pub(crate) fn tell(
+        &mut self,
+        local: &LocalNode,
+        kind: EventKind,
+        index: Index,
+        member: &str,
+        text: String,
+    ) {
+        tracing::info!(member, index = index.0, text, "{}", kind.as_str());
+        let number = self.last + 1;
+        let wall_ms = local.env.clock.wall_ms();
+        let event =
+            Event { number, wall_ms, index: index.0, kind, member: member.to_owned(), text };
+        self.push(event);
+        self.answer(|_| false);
+    }
+
+    /// Reports how members, voters and format have changed.
+    pub(crate) fn tell_of_change(
+        &mut self,
+        local: &LocalNode,
+        replica: &Replica,
+        before: &ClusterState,
+    ) {
+        let after = (replica.members(), replica.machine.configuration());
+        let index = replica.machine.applied();
+        for Difference { kind, member, text } in
+            differences((&before.members, &before.configuration), after)
+        {
+            self.tell(local, kind, index, &member, text);
+        }
+        let format = replica.format();
+        if format != before.format {
+            let text = format!(
+                "the cluster writes format {format} now; binaries that do not know it can't come back"
+            );
+            self.tell(local, EventKind::FormatRaised, index, "", text);
+        }
+    }
+
+    /// Reports a new leader, or that there is none.
+    pub(crate) fn tell_of_leader(&mut self, local: &LocalNode, replica: &Replica) {
+        let leader = replica.leader();
+        if leader == self.leader {
+            return;
+        }
+        self.leader = leader;
+        let name =
+            leader.and_then(|leader| replica.members().get(leader)).map(|it| it.name.clone());
+        let text = match (&name, leader) {
+            (Some(name), _) => format!("{name} leads, in term {}", replica.term()),
+            (None, Some(node)) => format!("node {node} leads, in term {}", replica.term()),
+            (None, None) => "nobody leads".to_owned(),
+        };
+        self.tell(local, EventKind::LeaderChanged, Index(0), &name.unwrap_or_default(), text);
+    }
+
+    /// A reader of events.
+    pub(crate) fn read_events(
+        &mut self,
+        local: &LocalNode,
+        replica: &Replica,
+        after: Option<EventPlace>,
+        asker: oneshot::Sender<Outcome>,
+    ) {
+        if replica.stopped.is_some() || replica.draining {
+            let reason = "this node is shutting down".into();
+            return drop(asker.send(Err(quorate_api::Error::Stopped { reason })));
+        }
+        let now = local.now();
+        self.read(after, asker, now);
+    }
+
+    /// On each tick: readers that have waited long enough get an empty answer.
+    pub(crate) fn tend_readers(&mut self, local: &LocalNode) {
+        let now = local.now();
+        self.answer(|since| now.since(since) > READER_PATIENCE);
+    }
 }
 
-/// What a change of members has done.
+/// One effect of a change of members.
 #[derive(Clone, Debug, PartialEq, Eq)]
 struct Difference {
     kind: EventKind,
@@ -108,7 +192,7 @@ struct Difference {
     text: String,
 }
 
-/// What differs between two tables with their configurations, by number.
+/// The differences between two tables and their configurations, by node number.
 fn differences(
     (before, voters_before): (&Members, &Configuration),
     (after, voters_after): (&Members, &Configuration),
@@ -122,8 +206,7 @@ fn differences(
         let had = before.get(node);
         match had {
             None => tell(EventKind::MemberAdded, member, added(name, addr, member.wish, after)),
-            // A founder stands in the first table without an address: with its first one it has not
-            // moved.
+            // A founder has no address in the first table. Getting one is not a move.
             Some(old) if !old.peer_addr.is_empty() => {
                 if let Some(text) = moved(old, member) {
                     tell(EventKind::MemberMoved, member, text);
@@ -157,7 +240,7 @@ fn differences(
     found
 }
 
-/// What has changed about where a member is reached.
+/// Describes how the addresses of a member have changed.
 fn moved(old: &Member, new: &Member) -> Option<String> {
     let Member { name, peer_addr, client_addr, .. } = new;
     if old.peer_addr != *peer_addr {
@@ -179,75 +262,6 @@ fn added(name: &str, addr: &str, wish: Wish, members: &Members) -> String {
         }
     };
     format!("{name} has come in at {addr}; it {until}")
-}
-
-impl Core {
-    /// Tells of something: in the log, and to whoever reads events.
-    pub(crate) fn tell(&mut self, kind: EventKind, index: Index, member: &str, text: String) {
-        tracing::info!(member, index = index.0, text, "{}", kind.as_str());
-        let number = self.events.last + 1;
-        let wall_ms = self.env.clock.wall_ms();
-        let event =
-            Event { number, wall_ms, index: index.0, kind, member: member.to_owned(), text };
-        self.events.push(event);
-        self.events.answer(|_| false);
-    }
-
-    /// Tells how members and voters differ from what they were.
-    pub(crate) fn tell_of_change(&mut self, before: &ClusterState) {
-        let after = (self.replica.machine.members(), self.replica.machine.configuration());
-        let index = self.replica.machine.applied();
-        for Difference { kind, member, text } in
-            differences((&before.members, &before.configuration), after)
-        {
-            self.tell(kind, index, &member, text);
-        }
-        let format = self.replica.machine.format();
-        if format != before.format {
-            let text = format!(
-                "the cluster writes format {format} now; binaries that do not know it can't come back"
-            );
-            self.tell(EventKind::FormatRaised, index, "", text);
-        }
-    }
-
-    /// Tells of a new leader, or that there is none.
-    pub(crate) fn tell_of_leader(&mut self) {
-        let leader = self.replica.leader();
-        if leader == self.events.leader {
-            return;
-        }
-        self.events.leader = leader;
-        let name = leader
-            .and_then(|leader| self.replica.machine.members().get(leader))
-            .map(|it| it.name.clone());
-        let text = match (&name, leader) {
-            (Some(name), _) => format!("{name} leads, in term {}", self.replica.term()),
-            (None, Some(node)) => format!("node {node} leads, in term {}", self.replica.term()),
-            (None, None) => "nobody leads".to_owned(),
-        };
-        self.tell(EventKind::LeaderChanged, Index(0), &name.unwrap_or_default(), text);
-    }
-
-    /// A reader of events.
-    pub(crate) fn read_events(
-        &mut self,
-        after: Option<EventPlace>,
-        asker: oneshot::Sender<Outcome>,
-    ) {
-        if self.replica.stopped.is_some() || self.replica.draining {
-            let reason = "this node is shutting down".into();
-            return drop(asker.send(Err(quorate_api::Error::Stopped { reason })));
-        }
-        let now = self.now();
-        self.events.read(after, asker, now);
-    }
-
-    /// By the clock: readers for whom nothing has happened hear that.
-    pub(crate) fn tend_readers(&mut self) {
-        let now = self.now();
-        self.events.answer(|since| now.since(since) > READER_PATIENCE);
-    }
 }
 
 #[cfg(test)]
@@ -309,14 +323,14 @@ mod tests {
         let place = EventPlace { run: 7, number: 3 };
         let here = AdminReply::Events { place, events: Vec::new() };
         assert_eq!(answer.try_recv().unwrap(), Ok(here));
-        // It happens before the reader asks on.
+        // The event happens before the reader asks again.
         events.push(event(4));
         let (asker, mut answer) = oneshot::channel();
         events.read(Some(place), asker, Mono::default());
         let place = EventPlace { run: 7, number: 4 };
         let told = AdminReply::Events { place, events: vec![event(4)] };
         assert_eq!(answer.try_recv().unwrap(), Ok(told));
-        // Who has seen all waits for the next one.
+        // A reader that has seen all events waits for the next one.
         let (asker, mut answer) = oneshot::channel();
         events.read(Some(place), asker, Mono::default());
         assert!(answer.try_recv().is_err());

@@ -1,60 +1,46 @@
 //! Founding a cluster together: N nodes that were started with the same command, in any order,
 //! become one cluster and never two.
 //!
-//! Nobody leads this. Each node looks at the others until it sees N that are in no cluster, itself
-//! included; what the cluster would be follows from their names and instances alone, so all who see
-//! the same N come to the same *plan*. A node then **pledges**: it notes the plan on its disk, for
-//! good, and shows it in its card. When it sees that all N have pledged to one plan, it starts as
-//! that plan's member.
+//! There is no coordinator. Each node probes the others until it sees N nodes without a cluster,
+//! itself included. The *plan* for the cluster depends only on their names and instances, so all
+//! nodes that see the same N make the same plan. A node then **pledges**: it saves the plan on its
+//! disk for good, and shows it in its handshakes. When it sees that all N have pledged to one plan,
+//! it starts as a member.
 //!
 //! ```text
 //! looks around -> N nodes, none in a cluster -> pledges (durable) -> all N have pledged -> starts
 //!              \-> somebody is in a cluster  -> asks to be added
 //! ```
 //!
-//! **Never two.** A data directory pledges once in its life. A plan starts only when all of its N
-//! directories have pledged to it. So two plans that both start have no directory in common: there
-//! would have to be 2N of them. Where fewer take part, for instance N nodes of which less than all
-//! lose their disks meanwhile, one cluster at most comes about. Who has seen what when, who crashed
-//! where, and what a card said a while ago do not enter into this, since pledges are never taken
-//! back.
+//! **Never two.** A data directory pledges only once, and a plan starts only when all of its N
+//! directories have pledged to it. So two plans that both start need 2N directories. With fewer,
+//! for example N nodes of which not all lose their disks, at most one cluster starts. Timing,
+//! crashes and stale handshakes do not matter, because a pledge is never taken back.
 //!
-//! **Sooner or later one.** While N nodes can see each other and keep their disks, each of them
-//! pledges to the same plan. If one loses its disk between pledge and start, the plan can't be
-//! carried out by the others, and nobody can know whether it was not: then the nodes wait and say
-//! so. None of them holds data yet; an operator empties their directories and starts again. See
-//! `docs/decisions/0011-founding-together.md`.
+//! **Sooner or later one.** If N nodes can see each other and keep their disks, all pledge to the
+//! same plan. If one loses its disk between pledge and start, the others can't start, and can't
+//! know whether it has started. Then they wait and say so. None holds data yet, so an operator
+//! empties their directories and starts again. See `docs/decisions/0011-founding-together.md`.
 //!
-//! The founders' first state is the same on all of them, byte for byte. Their addresses, which may
-//! change before that, are not part of it: the first leader enters them, as it does whenever a
-//! member moves.
+//! All founders have the same first state, byte for byte. It has no addresses, because those may
+//! still change. The first leader enters them, as it does when a member moves.
 
-use std::collections::BTreeMap;
 use std::time::Duration;
 
-use quorate_api::limits::MEMBERS_MAX;
 use quorate_consensus::NodeId;
-use quorate_consensus::peers::{Card, ClusterId, Purpose, all_addrs};
-use tokio::sync::oneshot;
-
-use crate::config::Entrance;
-use crate::core::Core;
-use crate::identity::Identity;
-use crate::node::{Node, ask_to_be_added};
-use quorate_replica::Stop;
+use quorate_consensus::peers::{ClusterId, NodeInfo, Purpose, all_addrs};
 use quorate_replica::members::{Member, Wish};
+use quorate_replica::{Replica, Stop};
+
+use crate::joining::ask_to_be_added;
+use crate::local::LocalNode;
+use crate::membership::addresses::AddressBook;
+use crate::node::Node;
+use crate::registration::Registration;
+use crate::start::found_cluster;
 
 /// Between two looks around.
 const PAUSE: Duration = Duration::from_millis(300);
-
-/// A pledge on its way to the disk.
-#[derive(Debug, Default)]
-pub(crate) struct Founding {
-    saving: Option<oneshot::Sender<()>>,
-    /// Where those who were seen are reached by clients and by peers, by instance. The table gets
-    /// to know it from the leader; until then this node tells it to whoever asks.
-    pub(crate) seen: BTreeMap<u64, (String, String)>,
-}
 
 /// A node that takes part.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -64,7 +50,7 @@ struct Founder {
     peer_addr: String,
 }
 
-/// What the cluster is going to be: its founders, by name. Their places are their numbers, from 1.
+/// The future cluster: its founders, sorted by name and numbered from 1.
 #[derive(Clone, Debug, PartialEq, Eq)]
 struct Plan {
     founders: Vec<Founder>,
@@ -86,35 +72,34 @@ enum Step {
 
 /// A node that answered, and where.
 #[derive(Clone, Debug)]
-struct Seen {
+struct Responder {
     addr: String,
-    card: Card,
+    info: NodeInfo,
 }
 
 impl Founder {
-    fn of(card: &Card) -> Self {
-        let peer_addr = card.peer_addr.clone();
-        Self { name: card.name.clone(), instance: card.instance, peer_addr }
+    fn of(info: &NodeInfo) -> Self {
+        let peer_addr = info.peer_addr.clone();
+        Self { name: info.name.clone(), instance: info.instance, peer_addr }
     }
 }
 
 impl Plan {
-    fn of(cards: &[&Card], format: u64) -> Self {
-        let mut founders: Vec<_> = cards.iter().map(|card| Founder::of(card)).collect();
+    fn of(infos: &[&NodeInfo], format: u64) -> Self {
+        let mut founders: Vec<_> = infos.iter().map(|info| Founder::of(info)).collect();
         founders.sort_by(|a, b| a.name.cmp(&b.name));
         Self { founders, format }
     }
 
-    /// What those behind `cards` could found: in the newest format that all of them know, or in an
-    /// older one, since whoever has pledged may have done so before it was upgraded.
-    fn possible(cards: &[&Card]) -> impl Iterator<Item = Self> {
-        let lowest = cards.iter().map(|card| card.formats.lowest).max().unwrap_or_default();
-        let highest = cards.iter().map(|card| card.formats.highest).min().unwrap_or_default();
-        (lowest..=highest.max(lowest)).rev().map(|format| Self::of(cards, format))
+    /// The plans that these nodes could agree on, newest format first. Older formats count because
+    /// a node may have pledged before it was upgraded.
+    fn possible(infos: &[&NodeInfo]) -> impl Iterator<Item = Self> {
+        let lowest = infos.iter().map(|info| info.formats.lowest).max().unwrap_or_default();
+        let highest = infos.iter().map(|info| info.formats.highest).min().unwrap_or_default();
+        (lowest..=highest.max(lowest)).rev().map(|format| Self::of(infos, format))
     }
 
-    /// The cluster's id: made of what the plan is made of, so that all who have the plan have the
-    /// id.
+    /// The cluster's id: a hash of the plan, so all founders compute the same one.
     fn cluster(&self) -> ClusterId {
         let mut bytes = b"quorate founding 1".to_vec();
         bytes.extend_from_slice(&self.format.to_le_bytes());
@@ -143,36 +128,36 @@ impl Plan {
     }
 }
 
-/// Whether the node behind `card` has started as a member of `cluster`, or is bound to do so.
-fn is_bound_to(card: &Card, cluster: ClusterId) -> bool {
-    card.pledge == cluster && (card.cluster.0 == 0 || card.cluster == cluster)
+/// Whether the node is a member of `cluster`, or has pledged to become one.
+fn is_bound_to(info: &NodeInfo, cluster: ClusterId) -> bool {
+    info.pledge == cluster && (info.cluster.0 == 0 || info.cluster == cluster)
 }
 
 /// Decides from what this node is (`own`) and sees of the others.
-fn decide(own: &Card, others: &[Seen], nodes: usize) -> Step {
+fn decide(own: &NodeInfo, others: &[Responder], nodes: usize) -> Step {
     if own.pledge.0 != 0 {
         return decide_pledged(own, others, nodes);
     }
-    if let Some(member) = others.iter().find(|seen| seen.card.cluster.0 != 0) {
+    if let Some(member) = others.iter().find(|seen| seen.info.cluster.0 != 0) {
         return Step::Join(member.addr.clone());
     }
-    let takes_part = |seen: &&Seen| seen.card.expect != 0;
-    let founders: Vec<_> = others.iter().filter(takes_part).map(|seen| &seen.card).collect();
-    if let Some(other) = founders.iter().find(|card| card.expect != nodes as u64) {
+    let takes_part = |seen: &&Responder| seen.info.expect != 0;
+    let founders: Vec<_> = others.iter().filter(takes_part).map(|seen| &seen.info).collect();
+    if let Some(other) = founders.iter().find(|info| info.expect != nodes as u64) {
         return Step::Wait(format!(
             "{} expects {} founders, this node {nodes}: give the same number to all",
             other.name, other.expect
         ));
     }
-    if let Some(twin) = founders.iter().find(|card| card.name == own.name) {
+    if let Some(duplicate) = founders.iter().find(|info| info.name == own.name) {
         return Step::Wait(format!(
             "the node at {} is called {:?} as well: give each node an id of its own",
-            twin.peer_addr, own.name
+            duplicate.peer_addr, own.name
         ));
     }
     let count = founders.len() + 1;
     if count != nodes {
-        let mut names: Vec<_> = founders.iter().map(|card| card.name.as_str()).collect();
+        let mut names: Vec<_> = founders.iter().map(|info| info.name.as_str()).collect();
         names.push(&own.name);
         names.sort_unstable();
         let names = names.join(", ");
@@ -186,35 +171,35 @@ fn decide(own: &Card, others: &[Seen], nodes: usize) -> Step {
     }
     let all = [&founders[..], &[own]].concat();
     let mut clusters = Plan::possible(&all).map(|plan| plan.cluster());
-    let cluster = match founders.iter().find(|card| card.pledge.0 != 0) {
+    let cluster = match founders.iter().find(|info| info.pledge.0 != 0) {
         Some(bound) => clusters.find(|cluster| *cluster == bound.pledge),
         None => clusters.next(),
     };
-    let differs = |card: &&&Card| card.pledge.0 != 0 && Some(card.pledge) != cluster;
+    let differs = |info: &&&NodeInfo| info.pledge.0 != 0 && Some(info.pledge) != cluster;
     match (founders.iter().find(differs), cluster) {
         (None, Some(cluster)) => Step::Pledge(cluster),
         (bound, _) => Step::Wait(stuck(bound.map_or(&own.name, |bound| &bound.name))),
     }
 }
 
-fn decide_pledged(own: &Card, others: &[Seen], nodes: usize) -> Step {
-    let bound = others.iter().map(|seen| &seen.card).filter(|card| is_bound_to(card, own.pledge));
+fn decide_pledged(own: &NodeInfo, others: &[Responder], nodes: usize) -> Step {
+    let bound = others.iter().map(|seen| &seen.info).filter(|info| is_bound_to(info, own.pledge));
     let bound: Vec<_> = bound.chain([own]).collect();
     if bound.len() == nodes
         && let Some(plan) = Plan::possible(&bound).find(|plan| plan.cluster() == own.pledge)
     {
         return Step::Start(plan);
     }
-    if let Some(member) = others.iter().find(|seen| seen.card.cluster == own.pledge) {
-        // It knows this node, and calls it; from where it is now.
+    if let Some(member) = others.iter().find(|seen| seen.info.cluster == own.pledge) {
+        // The cluster knows this node already. The request tells it the present address.
         return Step::Join(member.addr.clone());
     }
-    let other = |seen: &&Seen| {
-        let card = &seen.card;
-        card.cluster.0 != 0 || (card.expect != 0 && card.pledge.0 != 0 && card.pledge != own.pledge)
+    let other = |seen: &&Responder| {
+        let info = &seen.info;
+        info.cluster.0 != 0 || (info.expect != 0 && info.pledge.0 != 0 && info.pledge != own.pledge)
     };
     match others.iter().find(other) {
-        Some(other) => Step::Wait(stuck(&other.card.name)),
+        Some(other) => Step::Wait(stuck(&other.info.name)),
         None => Step::Wait(format!(
             "{} of {nodes} nodes have agreed to found cluster {}",
             bound.len(),
@@ -232,112 +217,49 @@ fn stuck(name: &str) -> String {
     )
 }
 
-impl Core {
-    /// With how many others this node is to found a cluster, itself included; 0: it takes no part.
-    pub(crate) fn expected(&self) -> u64 {
-        match self.config.entrance {
-            // One that has lost its log is a member already.
-            Entrance::Expect(nodes) if self.identity.lost_node.0 == 0 => nodes as u64,
-            _ => 0,
-        }
-    }
-
-    /// Whether this node is bound to another cluster than `cluster`.
-    pub(crate) fn check_pledge(&self, cluster: ClusterId) -> Result<(), String> {
-        if self.founding.saving.is_some() {
-            return Err("this node is about to found a cluster; retry".to_owned());
-        }
-        if self.identity.pledge.0 != 0 && self.identity.pledge != cluster {
-            return Err(format!(
-                "this node has agreed to found cluster {} together with others; to add it elsewhere, empty its \
-                 data directory",
-                self.identity.pledge
-            ));
-        }
-        Ok(())
-    }
-
-    /// Notes the pledge on the disk; resolves when it is there, or is not.
-    fn pledge(&mut self, cluster: ClusterId) -> oneshot::Receiver<()> {
-        let (saved, on_disk) = oneshot::channel();
-        if self.registration.is_under_way() {
-            return on_disk;
-        }
-        tracing::info!(%cluster, "all nodes are there; agreeing to found a cluster");
-        self.founding.saving = Some(saved);
-        self.save(Identity { pledge: cluster, ..self.identity.clone() });
-        on_disk
-    }
-
-    /// The identity with a new pledge is on the disk, or is not.
-    pub(crate) fn pledged(&mut self, identity: &Identity, saved: std::io::Result<()>) {
-        match saved {
-            Ok(()) => self.identity.pledge = identity.pledge,
-            Err(error) => tracing::warn!(%error, "this node can't note what it has agreed to"),
-        }
-        if let Some(saving) = self.founding.saving.take() {
-            // Whoever waits looks at the identity; it may have gone.
-            saving.send(()).unwrap_or_default();
-        }
-    }
-
-    /// Starts as a member of what was planned.
-    fn start_plan(&mut self, plan: &Plan) -> Result<(), Stop> {
-        let own = self.identity.instance;
-        let Some((node, _)) = plan.numbered().find(|(_, founder)| founder.instance == own) else {
-            return Ok(());
-        };
-        if self.replica.group.is_some() || self.registration.is_under_way() {
-            return Ok(());
-        }
-        for (node, founder) in plan.numbered().filter(|(_, founder)| founder.instance != own) {
-            self.found_at(node, String::new(), founder.peer_addr.clone());
-        }
-        let founders = plan.members();
-        let founded = self.found_cluster(&founders, plan.cluster(), node, plan.format);
-        founded.map_err(|error| Stop(error.to_string()))
-    }
-}
-
-/// Lives until this node is a member of a cluster.
+/// Runs until this node is a member of a cluster.
 pub(crate) async fn found_together(node: Node, nodes: usize) {
     let (env, seeds) = {
-        let core = node.core.borrow();
-        (core.env.clone(), core.config.seeds.clone())
+        let driver = node.driver.borrow();
+        (driver.local.env.clone(), driver.local.config.seeds.clone())
     };
     loop {
         let others = look_around(&node, &seeds).await;
+        let infos: Vec<_> = others.iter().map(|other| &other.info).collect();
         let step = {
-            let mut core = node.core.borrow_mut();
-            if core.founding.seen.len() >= MEMBERS_MAX {
-                // Whoever lost its disk again and again came with a new instance each time.
-                core.founding.seen.clear();
-            }
-            for Seen { card, .. } in &others {
-                let addrs = (card.client_addr.clone(), card.peer_addr.clone());
-                core.founding.seen.insert(card.instance, addrs);
-            }
-            if core.replica.group.is_some() || core.replica.stopped.is_some() {
+            let driver = &mut *node.driver.borrow_mut();
+            driver.membership.addresses.note_founders(&infos);
+            if driver.replica.group.is_some() || driver.replica.stopped.is_some() {
                 return;
             }
-            decide(&core.card(), &others, nodes)
+            decide(&driver.local.info(&driver.replica), &others, nodes)
         };
         match step {
-            Step::Wait(text) => node.core.borrow_mut().waits(text),
+            Step::Wait(text) => {
+                node.with(|driver| driver.local.join_status.waits(&mut driver.replica, text));
+            }
             Step::Join(addr) => {
                 if let Err(error) = ask_to_be_added(&node, &addr).await {
-                    node.core.borrow_mut().was_not_added(&addr, &error);
+                    node.with(|driver| {
+                        driver.local.join_status.was_not_added(&mut driver.replica, &addr, &error);
+                    });
                 }
             }
             Step::Pledge(cluster) => {
-                let saved = node.core.borrow_mut().pledge(cluster);
-                // Dropped when it could not be begun: then all is looked at anew.
+                let saved = node.with(|driver| driver.registration.pledge(&driver.local, cluster));
+                // The sender is dropped if the save could not start. The next round tries again.
                 drop(saved.await);
             }
             Step::Start(plan) => {
-                let mut core = node.core.borrow_mut();
-                if let Err(stop) = core.start_plan(&plan) {
-                    core.stop(stop.0);
+                let driver = &mut *node.driver.borrow_mut();
+                if let Err(stop) = start_plan(
+                    &mut driver.local,
+                    &mut driver.replica,
+                    &driver.registration,
+                    &mut driver.membership.addresses,
+                    &plan,
+                ) {
+                    driver.stop(stop.0);
                 }
             }
         }
@@ -345,25 +267,49 @@ pub(crate) async fn found_together(node: Node, nodes: usize) {
     }
 }
 
-/// All nodes that answer, but this one; each once.
-async fn look_around(node: &Node, seeds: &[String]) -> Vec<Seen> {
+/// All other nodes that answer, each once.
+async fn look_around(node: &Node, seeds: &[String]) -> Vec<Responder> {
     let (env, own) = {
-        let core = node.core.borrow();
-        (core.env.clone(), core.identity.instance)
+        let driver = node.driver.borrow();
+        (driver.local.env.clone(), driver.local.identity.instance)
     };
-    let mut found: Vec<Seen> = Vec::new();
+    let mut found: Vec<Responder> = Vec::new();
     for addr in all_addrs(&env, seeds).await {
         let Ok(welcome) = node.peers.ask(&addr, Purpose::Probe).await else { continue };
-        let mut card = welcome.card;
-        if card.instance == own || found.iter().any(|seen| seen.card.instance == card.instance) {
+        let mut info = welcome.info;
+        if info.instance == own || found.iter().any(|seen| seen.info.instance == info.instance) {
             continue;
         }
-        if card.peer_addr.is_empty() {
-            card.peer_addr.clone_from(&addr);
+        if info.peer_addr.is_empty() {
+            info.peer_addr.clone_from(&addr);
         }
-        found.push(Seen { addr, card });
+        found.push(Responder { addr, info });
     }
     found
+}
+
+/// Starts as a member of the planned cluster.
+fn start_plan(
+    local: &mut LocalNode,
+    replica: &mut Replica,
+    registration: &Registration,
+    addresses: &mut AddressBook,
+    plan: &Plan,
+) -> Result<(), Stop> {
+    let own = local.identity.instance;
+    let Some((node, _)) = plan.numbered().find(|(_, founder)| founder.instance == own) else {
+        return Ok(());
+    };
+    if replica.group.is_some() || registration.is_under_way() {
+        return Ok(());
+    }
+    for (node, founder) in plan.numbered().filter(|(_, founder)| founder.instance != own) {
+        addresses.found_at(node, String::new(), founder.peer_addr.clone());
+    }
+    let founders = plan.members();
+    let founded =
+        found_cluster(local, replica, addresses, &founders, plan.cluster(), node, plan.format);
+    founded.map_err(|error| Stop(error.to_string()))
 }
 
 #[cfg(test)]

@@ -1,5 +1,5 @@
-//! Who this data directory belongs to: a small file, replaced atomically, that is read before
-//! anything else is touched.
+//! The identity of a data directory: a small file that is replaced atomically, and read before
+//! anything else.
 //!
 //! `"QUORNODE" | format u8 | crc32c u32 LE of the rest | cluster | node | name | instance |
 //! lost number | peers | pledge | engine`, and `1` where the node was removed
@@ -16,8 +16,7 @@ use quorate_env::{Disk, Rng};
 
 const MAGIC: &[u8; 8] = b"QUORNODE";
 const FORMAT: u8 = 3;
-/// Of a node that was not removed: all the others have nothing to say that older versions do not
-/// know.
+/// The format for a node that was not removed, so that older versions can read it.
 const FORMAT_OF_MEMBERS: u8 = 2;
 /// Without a pledge and without the kind of engine, which was memory.
 const FORMAT_OF_MEMORY: u8 = 1;
@@ -27,10 +26,10 @@ const DISK: u8 = 2;
 const HEADER_BYTES: usize = 13;
 /// The file's name.
 pub const FILE: &str = "identity";
-/// Who holds this file has the directory.
+/// The lock on this file protects the whole directory.
 pub const LOCK: &str = "lock";
 
-/// What a node is, for as long as its data directory lives.
+/// The identity of a node. It lasts as long as its data directory.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Identity {
     /// The cluster; 0 while it is in none.
@@ -39,19 +38,18 @@ pub struct Identity {
     pub node: NodeId,
     /// Its name.
     pub name: String,
-    /// Drawn when the directory was made.
+    /// A random number, chosen when the directory was made.
     pub instance: u64,
     /// The number it had before it lost part of its log; 0: none.
     pub lost_node: NodeId,
-    /// Other members' addresses, as last known: whom to ask after damage.
+    /// The last known addresses of the other members. The node asks there after damage.
     pub peers: Vec<String>,
-    /// The cluster to whose founding it has committed itself, for as long as the directory lives;
-    /// 0: none.
+    /// The cluster that it has pledged to found, for good; 0: none.
     pub pledge: ClusterId,
     /// The engine that its data is kept in.
     pub engine: EngineKind,
-    /// Whether it was removed from the cluster, for good. Who told it may be gone when it starts
-    /// again, and its log need not say so.
+    /// Whether it was removed from the cluster. Its log may not say so, and after a restart there
+    /// may be no member left to tell it.
     pub removed: bool,
 }
 
@@ -63,7 +61,7 @@ pub enum IdentityError {
     Io {
         /// The directory.
         dir: String,
-        /// What the device said.
+        /// The error of the device.
         source: io::Error,
     },
     /// Another process uses it.
@@ -77,7 +75,7 @@ pub enum IdentityError {
     /// It is no directory.
     #[error("{dir} is a file; give a directory, or the name of a new one")]
     File {
-        /// What was given.
+        /// The path that was given.
         dir: String,
     },
     /// It holds something else.
@@ -117,7 +115,7 @@ pub enum IdentityError {
         dir: String,
         /// Its kind of engine.
         found: EngineKind,
-        /// What was asked for.
+        /// The engine that was asked for.
         asked: EngineKind,
     },
     /// Its node has left its cluster for good.
@@ -138,7 +136,7 @@ pub enum IdentityError {
         dir: String,
         /// Its node.
         found: String,
-        /// What was asked for.
+        /// The engine that was asked for.
         asked: String,
     },
 }
@@ -226,13 +224,13 @@ impl Identity {
     /// Makes this the directory's identity, durably.
     ///
     /// # Errors
-    /// The device failed; then the old one stands.
+    /// The device failed. The old identity stays valid.
     pub fn save(&self, disk: &dyn Disk, dir: &Path) -> io::Result<()> {
         replace_file(disk, &dir.join(FILE), &self.encode())
     }
 }
 
-/// Whether `dir` is anybody's.
+/// Whether `dir` has an identity.
 ///
 /// # Errors
 /// The device failed.
@@ -240,13 +238,13 @@ pub fn is_there(disk: &dyn Disk, dir: &Path) -> io::Result<bool> {
     disk.exists(&dir.join(FILE))
 }
 
-/// Whose `dir` is, as far as it can be read; changes nothing.
+/// Reads the identity of `dir`, and changes nothing.
 pub fn look(disk: &dyn Disk, dir: &Path) -> Option<Identity> {
     let bytes = read_file(disk, &dir.join(FILE)).ok()?;
     bytes.starts_with(MAGIC).then(|| Identity::decode(bytes).ok()).flatten()
 }
 
-/// Locks `dir` and reads whose it is; a new or empty one becomes `name`'s.
+/// Locks `dir` and reads its identity. A new or empty directory gets one with `name`.
 ///
 /// # Errors
 /// [`IdentityError`].
@@ -268,8 +266,7 @@ pub fn open(
     let files = disk.list(dir).map_err(failed)?;
     let known = files.iter().any(|file| file == FILE);
     let ours = |file: &String| file == LOCK || file == "lost+found/" || file.ends_with(".tmp");
-    // Order matters: advice to take an empty directory would have somebody throw a node's data
-    // away.
+    // Order matters: advice to use an empty directory could make an operator delete a node's data.
     let has_log = disk.exists(&dir.join("log").join("manifest")).map_err(failed)?;
     let lost = |what: &str| IdentityError::Damaged { dir: text.clone(), what: what.to_owned() };
     if !known && has_log {

@@ -1,43 +1,43 @@
 //! One process in its cluster: who it is, whom it knows, and the loop that drives its replica.
 //!
-//! `turn` is the loop, `open` reads a data directory back, `door` says who may speak to this node,
-//! and `membership` has members come and go. What becomes of commands is in the crate `replica`. A
-//! node is single-threaded; what blocks runs on lanes. It never looks at a socket's bytes (resp,
-//! http).
+//! `driver` runs the loop and owns the parts. `open` reads a data directory, `membership` changes
+//! the members, `requests` serves operators, and `health` decides who is fit to lead. The crate
+//! `replica` handles commands. A node has one thread, and blocking work runs on lanes. It never
+//! parses a client's bytes.
 
-mod admin;
+mod admission;
 pub mod backup;
 pub mod config;
-mod core;
 pub mod directory;
-mod door;
+mod driver;
 mod events;
 mod founding;
-mod handover;
+mod health;
 pub mod identity;
-mod inbox;
+mod join_status;
+mod joining;
+mod local;
 mod mailbox;
 mod membership;
 mod node;
 mod open;
+mod outcome;
 mod pubsub;
-mod pulse;
 mod registration;
-mod replicas;
-mod silence;
+mod requests;
+mod session;
+mod start;
+mod start_error;
 mod status;
-mod turn;
-mod twins;
-mod votes;
-mod waiting;
+mod wait_for_replicas;
 
-pub use config::{Config, Entrance};
+pub use config::{Config, Entrance, JoinMode};
 pub use identity::IdentityError;
 pub use node::Node;
-pub use open::StartError;
 pub use quorate_consensus::Pace;
 pub use quorate_consensus::peers::{Formats, Secret};
 #[cfg(feature = "failpoints")]
 pub use quorate_engine::point;
 pub use quorate_replica::format::FORMATS;
 pub use quorate_replica::{Stop, observer};
+pub use start_error::StartError;

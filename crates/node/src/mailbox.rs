@@ -1,25 +1,25 @@
-//! Where all lanes of this node tell what they have finished, those of its replica and its own.
+//! The channel on which all lanes of this node and its replica send their results.
 
 use std::io;
 use std::sync::Arc;
 use std::task::{Context, Poll};
 
 use quorate_env::Lane;
+use quorate_replica::{Jobs, Report};
 use tokio::sync::mpsc;
 
 use crate::identity::Identity;
-use quorate_replica::{Jobs, Report};
 
-/// What a lane has finished.
+/// The result of a job.
 pub(crate) enum Finished {
     /// It is for the replica.
     OfReplica(Report),
     IdentitySaved(Box<Identity>, io::Result<()>),
-    /// What became of this node's state is noted.
+    /// The verdict on this node's state is saved.
     VerdictNoted(io::Result<()>),
 }
 
-/// See the file's head.
+/// See the module.
 pub(crate) struct Mailbox {
     sender: mpsc::UnboundedSender<Finished>,
     finished: mpsc::UnboundedReceiver<Finished>,
@@ -33,21 +33,31 @@ impl Default for Mailbox {
 }
 
 impl Mailbox {
-    /// Where the replica's lanes tell.
+    /// For the jobs of the replica.
     pub(crate) fn of_replica(&self) -> Jobs {
         let sender = self.sender.clone();
         // Once the node has gone, nobody needs the result.
         Jobs::new(Arc::new(move |report| drop(sender.send(Finished::OfReplica(report)))))
     }
 
-    /// Does `job` on `lane`.
-    pub(crate) fn run(&self, lane: &dyn Lane, job: impl FnOnce() -> Finished + Send + 'static) {
-        let sender = self.sender.clone();
-        lane.submit(Box::new(move || drop(sender.send(job()))));
+    /// For the node's own jobs.
+    pub(crate) fn sender(&self) -> ResultSender {
+        ResultSender(self.sender.clone())
     }
 
     /// The next result.
     pub(crate) fn poll(&mut self, cx: &mut Context<'_>) -> Poll<Option<Finished>> {
         self.finished.poll_recv(cx)
+    }
+}
+
+/// Runs jobs and sends their results to the mailbox.
+pub(crate) struct ResultSender(mpsc::UnboundedSender<Finished>);
+
+impl ResultSender {
+    /// Does `job` on `lane`.
+    pub(crate) fn run(&self, lane: &dyn Lane, job: impl FnOnce() -> Finished + Send + 'static) {
+        let sender = self.0.clone();
+        lane.submit(Box::new(move || drop(sender.send(job()))));
     }
 }

@@ -1,37 +1,37 @@
-//! Members come and go: requests, the changes they become, and what follows when those are applied.
+//! Changes of members: proposes them, and acts on them when they are applied.
 
+pub(crate) mod addresses;
 mod departure;
-mod enrolment;
-mod formats;
-mod whereabouts;
+pub(crate) mod formats;
+pub(crate) mod handshake;
+pub(crate) mod joins;
+mod processes;
+pub(crate) mod votes;
 
-use std::collections::BTreeMap;
-
-use bytes::Bytes;
-use quorate_api::{AdminReply, AdminRequest, Error};
-use quorate_consensus::peers::{Card, Formats, Lane};
-use quorate_consensus::{
-    Body, Change, Committed, GroupRole, Index, MemberChange, NodeId, ProposeError, Term,
-};
+use quorate_api::{AdminReply, Error};
+use quorate_consensus::peers::LinkKind;
+use quorate_consensus::{Body, Change, Committed, Index, MemberChange, NodeId, ProposeError, Term};
 use quorate_env::Mono;
-use tokio::sync::oneshot;
-
-use self::departure::Departure;
-use crate::admin;
-use crate::core::Core;
-use crate::twins::Process;
-use crate::votes::Bequest;
-use quorate_replica::ClusterState;
-use quorate_replica::Stop;
 use quorate_replica::frames::Frame;
 use quorate_replica::members::Note;
+use quorate_replica::{ClusterState, Replica, Stop};
+use tokio::sync::oneshot;
 
-/// The outcome of an administrative request.
-pub(crate) type Outcome = Result<AdminReply, Error>;
+use crate::events::Events;
+use crate::health::gossip::Gossip;
+use crate::local::LocalNode;
+use crate::membership::addresses::AddressBook;
+use crate::membership::departure::Departure;
+use crate::membership::formats::MemberFormats;
+use crate::membership::processes::Processes;
+use crate::membership::votes::promotion;
+use crate::outcome::{Outcome, PATIENCE, UNCONFIRMED, give};
+use crate::pubsub::Hub;
+use crate::registration::{LINGER, Registration};
 
-/// A change that was proposed, or the entry behind it that confirms it.
+/// A proposed change, or the later entry that confirms it.
 #[derive(Debug)]
-struct Pending {
+struct PendingChange {
     index: Index,
     term: Term,
     awaits: Awaits,
@@ -39,73 +39,33 @@ struct Pending {
     since: Mono,
 }
 
-/// What an asker waits for.
+/// The entry that a caller waits for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Awaits {
     /// The change.
     Change,
-    /// An empty entry that those who are left have committed behind a removal. See [`departure`].
+    /// An empty entry that the remaining members commit after a removal. See [`departure`].
     Confirmation,
 }
 
-/// A request that was sent to the leader.
-#[derive(Debug)]
-pub(crate) struct Asked {
-    pub(crate) asker: oneshot::Sender<Outcome>,
-    since: Mono,
-    /// The leader, where it was asked to leave.
-    pub(crate) leaver: Option<NodeId>,
-}
-
-#[derive(Debug, Default)]
+/// What this node knows about the members besides the replicated table, and the changes under way.
+#[derive(Default)]
 pub(crate) struct Membership {
-    pending: Vec<Pending>,
-    pub(crate) asked: BTreeMap<u64, Asked>,
-    /// Requests of members that found this node elected before its term had begun.
-    pub(crate) early: Vec<(AdminRequest, oneshot::Sender<Outcome>, Mono)>,
-    /// Who has asked a leader to leave that has left, in which term.
-    pub(crate) farewells: Vec<(Term, oneshot::Sender<Outcome>)>,
-    pub(crate) next_ask: u64,
-    /// Of each peer, the process that was let in last.
-    pub(crate) processes: BTreeMap<NodeId, Process>,
-    /// Who has called us as a member, but does not stand in our table yet: instance and address.
-    pub(crate) acquaintances: BTreeMap<NodeId, (u64, String)>,
-    /// Members whose addresses have changed, as they say in the handshake.
-    moved: BTreeMap<NodeId, Card>,
-    /// Where members were found that are not where the table says: the table's address, and theirs.
-    found: BTreeMap<NodeId, (String, String)>,
-    /// Who has just left, and when.
-    departing: Vec<((NodeId, u64, String), Mono)>,
-    /// Requests that cost this node its vote, which its successor as leader shall carry out.
-    pub(crate) for_successor: Vec<Bequest>,
-    /// The formats that members can work with, as they say in the handshake.
-    pub(crate) formats: BTreeMap<NodeId, Formats>,
-    /// When this node was removed from the cluster.
-    removed_at: Option<Mono>,
+    pub(crate) addresses: AddressBook,
+    pub(crate) formats: MemberFormats,
+    pub(crate) processes: Processes,
+    pending: Vec<PendingChange>,
     departure: Departure,
 }
 
-/// Administrative requests take an entry through the log, or wait for an election.
-const PATIENCE: std::time::Duration = std::time::Duration::from_secs(15);
-/// A removal of which it is not known that all who are left know it.
-pub(crate) const UNCONFIRMED: &str = "the member was removed, but another node took the lead meanwhile; \
-    keep its data until the others have shown that they go on without it";
-/// How long a removed node goes on.
-const LINGER: std::time::Duration = std::time::Duration::from_secs(1);
-/// How long it goes on for the sake of noting it, should its disk be full or slow.
-const NOTING_MAX: std::time::Duration = std::time::Duration::from_secs(15);
-
 impl Membership {
+    pub(crate) fn new(channels: Hub) -> Self {
+        Self { addresses: AddressBook::new(channels), ..Self::default() }
+    }
+
     pub(crate) fn fail_all(&mut self, error: &Error) {
         let pending = self.pending.drain(..).chain(self.departure.askers.drain(..));
-        let pending = pending.map(|pending| pending.asker);
-        let asked = std::mem::take(&mut self.asked).into_values().map(|asked| asked.asker);
-        let for_successor = self.for_successor.drain(..).map(|bequest| bequest.asker);
-        let farewells = self.farewells.drain(..).map(|(_, asker)| asker);
-        let early = self.early.drain(..).map(|(_, asker, _)| asker);
-        for asker in pending.chain(asked).chain(for_successor).chain(farewells).chain(early) {
-            give(asker, Err(error.clone()));
-        }
+        pending.for_each(|pending| give(pending.asker, Err(error.clone())));
     }
 
     /// The first entry that somebody waits for.
@@ -113,132 +73,21 @@ impl Membership {
         self.pending.iter().map(|pending| pending.index).min()
     }
 
-    /// The leader has answered request `number`.
-    pub(crate) fn answered(&mut self, number: u64, answer: Bytes) {
-        if let Some(asked) = self.asked.remove(&number) {
-            give(asked.asker, admin::decode_outcome(answer));
-        }
-    }
-
-    /// `node` is where the table says.
-    pub(crate) fn came_back(&mut self, node: NodeId) {
-        self.moved.remove(&node);
-    }
-
-    pub(crate) fn moved(&mut self, card: &Card) {
-        if !card.peer_addr.is_empty() {
-            self.moved.insert(card.node, card.clone());
-        }
-    }
-}
-
-/// The asker may have gone: nobody needs the answer then.
-pub(crate) fn give(asker: oneshot::Sender<Outcome>, outcome: Outcome) {
-    drop(asker.send(outcome));
-}
-
-/// True when a member is gone with this change.
-fn removes(body: &Body) -> bool {
-    let Body::Change { change, .. } = body else { return false };
-    change.steps.iter().any(|step| matches!(step, MemberChange::Remove(_)))
-}
-
-pub(crate) fn refused(text: impl Into<String>) -> Outcome {
-    Ok(AdminReply::Refused(text.into()))
-}
-
-impl Core {
-    /// Takes a request that the leader must carry out; a follower passes it on.
-    pub(crate) fn administer(&mut self, request: AdminRequest, asker: oneshot::Sender<Outcome>) {
-        // Scripts that read are executed here.
-        if request == AdminRequest::KillScript && self.replica.kill_reading_scripts() {
-            return give(asker, Ok(AdminReply::Done));
-        }
-        if self.replica.group.as_ref().is_some_and(|group| group.role() == GroupRole::Leader) {
-            return self.carry_out_admin(request, asker);
-        }
-        let Some(leader) = self.replica.leader() else {
-            let error = self.replica.no_leader();
-            return give(asker, Err(error));
-        };
-        self.membership.next_ask += 1;
-        let number = self.membership.next_ask;
-        let frame = Frame::AdminAsk { number, request: admin::encode_request(&request) };
-        if self.replica.send_frame(leader, Lane::Control, &frame) {
-            let leaver = match &request {
-                AdminRequest::Leave { member, .. } => self.replica.machine.members().find(member),
-                _ => None,
-            };
-            let (since, leaver) = (self.now(), leaver.filter(|leaver| *leaver == leader));
-            self.membership.asked.insert(number, Asked { asker, since, leaver });
-        } else {
-            let error = self.replica.no_leader();
-            give(asker, Err(error));
-        }
-    }
-
-    /// A member passes a request on.
-    pub(crate) fn admin_asked(&mut self, from: NodeId, number: u64, request: Bytes) {
-        let Some(request) = admin::decode_request(request) else { return };
-        let (asker, answer) = oneshot::channel();
-        let leads =
-            self.replica.group.as_ref().is_some_and(|group| group.role() == GroupRole::Leader);
-        if leads && !self.replica.is_leading() && request != AdminRequest::ClusterStatus {
-            let since = self.now();
-            self.membership.early.push((request, asker, since));
-        } else if leads {
-            self.carry_out_admin(request, asker);
-        } else {
-            let error = self.replica.no_leader();
-            give(asker, Err(error));
-        }
-        let Some(peers) = self.replica.peers.clone() else { return };
-        self.env.tasks.spawn(Box::pin(async move {
-            let lost = Err(Error::unknown("the leader stopped"));
-            let outcome = answer.await.unwrap_or(lost);
-            let frame = Frame::AdminAnswer { number, answer: admin::encode_outcome(&outcome) };
-            let encode = |out: &mut Vec<u8>| frame.encode(crate::core::GROUP, out);
-            peers.send(from, Lane::Control, quorate_consensus::peers::Kind::Node, encode);
-        }));
-    }
-
-    pub(crate) fn carry_out_admin(
+    pub(crate) fn propose_change(
         &mut self,
-        request: AdminRequest,
+        replica: &mut Replica,
+        change: &Change,
         asker: oneshot::Sender<Outcome>,
     ) {
-        match request {
-            AdminRequest::Leave { member, caution } => self.leave(&member, caution, asker),
-            AdminRequest::Promote { member } => self.promote(&member, asker),
-            AdminRequest::Demote { member, caution } => self.demote(&member, caution, asker),
-            AdminRequest::Transfer { to } => self.transfer(to.as_deref(), asker),
-            AdminRequest::KillScript => {
-                let killed = self.replica.kill_script();
-                let none = || refused("no script is executed");
-                give(asker, if killed { Ok(AdminReply::Done) } else { none() });
-            }
-            AdminRequest::ClusterStatus => {
-                give(asker, Ok(AdminReply::Status(Box::new(self.status()))));
-            }
-            AdminRequest::Join { .. }
-            | AdminRequest::Events { .. }
-            | AdminRequest::ReadLog { .. }
-            | AdminRequest::Wait { .. } => {
-                give(asker, refused("not a request for the leader"));
-            }
-        }
-    }
-
-    pub(crate) fn propose_change(&mut self, change: &Change, asker: oneshot::Sender<Outcome>) {
-        let (leading, since) = (self.replica.is_leading(), self.now());
-        let Some(group) = self.replica.group.as_mut().filter(|_| leading) else {
-            let error = self.replica.no_leader();
+        let (leading, since) = (replica.is_leading(), replica.now());
+        let Some(group) = replica.group.as_mut().filter(|_| leading) else {
+            let error = replica.no_leader();
             return give(asker, Err(error));
         };
         match group.change(change) {
             Ok((index, term)) => {
                 let awaits = Awaits::Change;
-                self.await_change(Pending { index, term, awaits, asker, since });
+                self.await_change(replica, PendingChange { index, term, awaits, asker, since });
             }
             Err(ProposeError::Busy) => {
                 let text = "another change of members is under way; retry when it is done";
@@ -246,25 +95,30 @@ impl Core {
             }
             Err(error) => give(asker, Err(Error::not_applied(error.to_string()))),
         }
-        self.replica.wake();
+        replica.wake();
     }
 
-    /// Has the replica hand the entry back when it is applied.
-    fn await_change(&mut self, pending: Pending) {
-        self.membership.pending.push(pending);
-        self.replica.awaited = self.membership.first_pending();
+    /// Asks the replica to hand the entry back when it is applied.
+    fn await_change(&mut self, replica: &mut Replica, pending: PendingChange) {
+        self.pending.push(pending);
+        replica.awaited = self.first_pending();
     }
 
-    /// Answers those who wait for a change at or below what is applied; `entry` is the one applied
-    /// now.
-    pub(crate) fn settle_changes(&mut self, entry: Option<&Committed>) {
+    /// Answers the callers whose changes are at or below the applied index. `entry` was just
+    /// applied.
+    pub(crate) fn settle_changes(
+        &mut self,
+        local: &mut LocalNode,
+        replica: &mut Replica,
+        registration: &mut Registration,
+        entry: Option<&Committed>,
+    ) {
         if let Some(entry) = entry {
-            self.settle_farewells(entry);
-            self.settle_departure(entry);
+            self.settle_departure(local, replica, registration, entry);
         }
-        let applied = self.replica.machine.applied();
-        while let Some(at) = self.membership.pending.iter().position(|one| one.index <= applied) {
-            let pending = self.membership.pending.swap_remove(at);
+        let applied = replica.machine.applied();
+        while let Some(at) = self.pending.iter().position(|one| one.index <= applied) {
+            let pending = self.pending.swap_remove(at);
             let here =
                 entry.filter(|entry| entry.index == pending.index && entry.term == pending.term);
             let body = here.map(|entry| &entry.body);
@@ -274,7 +128,7 @@ impl Core {
                 continue;
             }
             if body.is_some_and(removes) {
-                self.membership.departure.askers.push(pending);
+                self.departure.askers.push(pending);
                 continue;
             }
             give(
@@ -293,157 +147,135 @@ impl Core {
                 },
             );
         }
-        self.replica.awaited = self.membership.first_pending();
+        replica.awaited = self.first_pending();
     }
 
     /// A change of members is applied.
-    pub(crate) fn members_changed(&mut self, before: &ClusterState) -> Result<(), Stop> {
-        self.note_departure(&before.configuration);
-        self.tell_of_change(before);
-        self.bid_farewell(self.others_in(&before.members));
-        self.link_members();
-        self.remember_peers();
-        self.confirm_departures();
-        self.stop_unless_format_known()
+    pub(crate) fn members_changed(
+        &mut self,
+        local: &mut LocalNode,
+        replica: &mut Replica,
+        registration: &Registration,
+        events: &mut Events,
+        before: &ClusterState,
+    ) -> Result<(), Stop> {
+        self.note_departure(replica, &before.configuration);
+        events.tell_of_change(local, replica, before);
+        self.send_removal_notices(replica, self.addresses.others_in(replica, &before.members));
+        self.addresses.link_members(replica);
+        registration.remember_peers(local, replica);
+        self.confirm_departures(replica);
+        local.stop_unless_format_known(replica)
     }
 
     /// A snapshot's table is in force.
-    pub(crate) fn snapshot_changed_members(&mut self, before: &ClusterState, term: Term) {
-        // To a newcomer all is new, and nothing has happened.
+    pub(crate) fn snapshot_changed_members(
+        &mut self,
+        local: &mut LocalNode,
+        replica: &Replica,
+        registration: &Registration,
+        events: &mut Events,
+        before: &ClusterState,
+        term: Term,
+    ) {
+        // A new member has no earlier table, so it reports no changes.
         if !before.members.is_empty() {
-            self.tell_of_change(before);
+            events.tell_of_change(local, replica, before);
         }
-        self.doubt_departures(term);
-        self.link_members();
-        self.remember_peers();
+        self.doubt_departures(replica, term);
+        self.addresses.link_members(replica);
+        registration.remember_peers(local, replica);
     }
 
-    /// True when `node` has left for good. In a joint configuration who goes still has a vote, and
-    /// until all have left that, and know so for good, it is needed: it must be listened to, and
-    /// may not stop.
-    pub(crate) fn is_gone(&self, node: NodeId) -> bool {
-        self.replica.machine.members().has_left(node)
-            && !self.replica.machine.configuration().is_voter(node)
-            && self.membership.departure.is_known()
+    /// True when `node` has left for good. In a joint configuration it still has a vote. It must
+    /// keep running, and be listened to, until the others durably know that this configuration has
+    /// ended.
+    pub(crate) fn is_gone(&self, replica: &Replica, node: NodeId) -> bool {
+        replica.members().has_left(node)
+            && !replica.machine.configuration().is_voter(node)
+            && self.departure.is_known()
     }
 
-    /// Notes it for good: when this node starts again, whoever told it may be gone, too.
-    pub(crate) fn was_removed(&mut self) {
-        self.membership.removed_at.get_or_insert(self.env.clock.now());
-        if !self.identity.removed {
-            self.identity.removed = true;
-            self.save(self.identity.clone());
-        }
-    }
-
-    /// A removed node lingers for a moment: the others shall hear that the entry is committed.
-    fn leave_when_removed(&self) -> Result<(), Stop> {
-        let Some(at) = self.membership.removed_at else { return Ok(()) };
-        let since = self.now().since(at);
-        if since > NOTING_MAX || (since > LINGER && self.registration.has_noted_removal()) {
-            return Err(Stop("this node was removed from the cluster".to_owned()));
-        }
-        Ok(())
-    }
-
-    /// Raft stops sending to a member with its removal: it is told in so many words.
-    pub(crate) fn bid_farewell(&mut self, before: Vec<(NodeId, u64, String)>) {
-        let now = self.now();
+    /// Raft stops sending to a removed member, so the member needs a notice.
+    pub(crate) fn send_removal_notices(
+        &mut self,
+        replica: &Replica,
+        before: Vec<(NodeId, u64, String)>,
+    ) {
+        let now = replica.now();
         for member in before {
-            let known = self.membership.departing.iter().any(|((node, ..), _)| *node == member.0);
-            if !known && self.replica.machine.members().has_left(member.0) {
-                self.membership.departing.push((member, now));
+            let known = self.addresses.departing.iter().any(|((node, ..), _)| *node == member.0);
+            if !known && replica.members().has_left(member.0) {
+                self.addresses.departing.push((member, now));
             }
         }
-        let mut departing = std::mem::take(&mut self.membership.departing);
+        let mut departing = std::mem::take(&mut self.addresses.departing);
         for ((node, ..), since) in &mut departing {
-            if self.is_gone(*node) {
-                self.replica.send_frame(*node, Lane::Control, &Frame::Removed);
+            if self.is_gone(replica, *node) {
+                replica.send_frame(*node, LinkKind::Control, &Frame::Removed);
                 *since = now;
             }
         }
-        self.membership.departing = departing;
+        self.addresses.departing = departing;
     }
 
-    /// A link is up again. Who has left may have been told so while there was none.
-    pub(crate) fn link_up(&mut self, node: NodeId, lane: Lane) {
-        tracing::debug!(node = node.0, ?lane, "link up");
-        if lane == Lane::Bulk {
-            self.channels.meet(node);
-            self.replica.call_for_tickets(node);
+    /// On each tick: promotions, joint configurations to leave, changed addresses, deadlines.
+    pub(crate) fn tend_members(
+        &mut self,
+        local: &LocalNode,
+        replica: &mut Replica,
+        gossip: &Gossip,
+    ) {
+        self.confirm_departures(replica);
+        let now = replica.now();
+        let before = self.addresses.departing.len();
+        let mut departing = std::mem::take(&mut self.addresses.departing);
+        departing
+            .retain(|((node, ..), at)| !self.is_gone(replica, *node) || now.since(*at) < LINGER);
+        self.addresses.departing = departing;
+        if self.addresses.departing.len() < before {
+            self.addresses.link_members(replica);
         }
-        if lane == Lane::Control && self.is_gone(node) {
-            self.replica.send_frame(node, Lane::Control, &Frame::Removed);
-        }
-    }
-
-    /// A member says that this node was removed.
-    pub(crate) fn told_of_removal(&mut self, from: NodeId) {
-        tracing::info!(from = from.0, "told of this node's removal");
-        self.was_removed();
-    }
-
-    /// By the clock: promotions, joint configurations to leave, addresses that changed, deadlines.
-    pub(crate) fn tend_members(&mut self) -> Result<(), Stop> {
-        self.leave_when_removed()?;
-        self.settle_transfers();
-        self.settle_for_successor();
-        self.settle_early();
-        self.confirm_departures();
-        let now = self.now();
-        let before = self.membership.departing.len();
-        let mut departing = std::mem::take(&mut self.membership.departing);
-        departing.retain(|((node, ..), at)| !self.is_gone(*node) || now.since(*at) < LINGER);
-        self.membership.departing = departing;
-        if self.membership.departing.len() < before {
-            self.link_members();
-        }
-        let late = |asked: &Asked| now.since(asked.since) > PATIENCE;
-        let overdue: Vec<_> = self
-            .membership
-            .asked
-            .iter()
-            .filter(|(_, asked)| late(asked))
-            .map(|(number, _)| *number)
-            .collect();
-        for number in overdue {
-            if let Some(asked) = self.membership.asked.remove(&number) {
-                give(asked.asker, Err(Error::unknown("the leader did not answer in time")));
-            }
-        }
-        let (late, waiting): (Vec<_>, Vec<_>) = std::mem::take(&mut self.membership.pending)
+        let (late, waiting): (Vec<_>, Vec<_>) = std::mem::take(&mut self.pending)
             .into_iter()
             .partition(|pending| now.since(pending.since) > PATIENCE);
-        self.membership.pending = waiting;
+        self.pending = waiting;
         for pending in late {
             give(pending.asker, Err(Error::unknown("no majority confirmed the change in time")));
         }
-        let own = self.identity.node;
-        let leads =
-            self.replica.group.as_ref().is_some_and(|group| group.role() == GroupRole::Leader);
-        if leads && !self.replica.machine.configuration().is_voter(own) {
-            // Elected before it knew that its vote was taken: raft lets it go on.
-            self.hand_over();
-        } else if self.replica.is_leading() {
-            self.next_change();
+        let own = replica.node();
+        let leads = replica.is_elected();
+        if leads && !replica.machine.configuration().is_voter(own) {
+            // This node was elected before it knew that it has lost its vote. Raft would let it
+            // lead.
+            gossip.hand_over(replica);
+        } else if replica.is_leading() {
+            self.next_change(local, replica, gossip);
         }
-        Ok(())
     }
 
-    /// At most one change of its own that the leader sees is due.
-    fn next_change(&mut self) {
-        let configuration = self.replica.machine.configuration();
+    /// Proposes the next change that is due without a request, if there is one.
+    fn next_change(&mut self, local: &LocalNode, replica: &mut Replica, gossip: &Gossip) {
+        let configuration = replica.machine.configuration();
         let change = if configuration.is_joint() {
-            // raft's own way out may never come after a change of leaders.
+            // After a change of leaders, raft-rs may never leave the joint configuration by itself.
             Some(Change { steps: Vec::new(), context: Note::None.encode() })
         } else {
-            self.promotion().or_else(|| self.new_address()).or_else(|| self.next_format())
+            promotion(replica, gossip)
+                .or_else(|| self.addresses.new_address(local, replica))
+                .or_else(|| self.formats.next_format(local, replica))
         };
         let Some(change) = change else { return };
-        if let Some(group) = &mut self.replica.group
+        if let Some(group) = &mut replica.group
             && let Err(error) = group.change(&change)
         {
             tracing::debug!(%error, "change of members has to wait");
         }
     }
+}
+
+/// True when this change removes a member.
+fn removes(body: &Body) -> bool {
+    let Body::Change { change, .. } = body else { return false };
+    change.steps.iter().any(|step| matches!(step, MemberChange::Remove(_)))
 }

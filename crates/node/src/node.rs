@@ -1,43 +1,44 @@
 //! The public face of a member: start it, open sessions on it, hand it peers' connections, stop it.
 
 use std::cell::{Cell, RefCell};
-use std::collections::VecDeque;
 use std::future::poll_fn;
 use std::io;
 use std::rc::Rc;
-use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
-use quorate_api::acl::{Grade, Roster};
+use quorate_api::acl::Roster;
 use quorate_api::api::Administering;
 use quorate_api::backup::Backing;
 use quorate_api::{
-    AdminReply, AdminRequest, Answer, Api, Call, Channels, Consistency, Error, Place, Session,
-    Status, Transaction,
+    AdminReply, AdminRequest, Api, Channels, Consistency, Error, Place, Session, Status,
 };
-use quorate_consensus::peers::{DialError, Doorkeeper, Peers, Purpose, all_addrs};
-use quorate_consensus::{GroupRole, Index};
+use quorate_consensus::peers::{Admission, Peers, Purpose};
+use quorate_consensus::{Group, GroupRole, Index};
 use quorate_env::{Env, Stream};
-use tokio::sync::oneshot;
-
-use crate::backup;
-use crate::config::Config;
-use crate::core::Core;
-use crate::door::{self, Door, NAMES_ARE_FOR_LIFE, REMOVED};
-use crate::founding::found_together;
-use crate::open::{self, Opened, StartError};
-use crate::pubsub::NodeChannels;
-use quorate_replica::Follow;
-use quorate_replica::Pipeline;
 use quorate_replica::Stop;
 use quorate_replica::observer::Observer;
+use tokio::sync::oneshot;
+
+use crate::admission::{PeerAdmission, add_member};
+use crate::backup;
+use crate::config::Config;
+use crate::driver::Driver;
+use crate::founding::found_together;
+use crate::joining::{join, seek};
+use crate::membership::joins::is_no_learner;
+use crate::open::{self, Opened};
+use crate::outcome::Outcome;
+use crate::pubsub::channels::NodeChannels;
+use crate::session::NodeSession;
+use crate::start_error::StartError;
+use crate::status::status;
 
 /// One member of a cluster, on one thread. Cheap to clone.
 #[derive(Clone)]
 pub struct Node {
-    pub(crate) core: Rc<RefCell<Core>>,
+    pub(crate) driver: Rc<RefCell<Driver>>,
     pub(crate) peers: Rc<Peers>,
-    entrance: Rc<Cell<bool>>,
+    has_started: Rc<Cell<bool>>,
 }
 
 impl std::fmt::Debug for Node {
@@ -46,19 +47,14 @@ impl std::fmt::Debug for Node {
     }
 }
 
-/// Between two attempts to join.
-const JOIN_PAUSE: Duration = Duration::from_millis(300);
-/// Between two searches for members that can't be reached.
-const SEEK_PAUSE_MIN: Duration = Duration::from_millis(500);
-const SEEK_PAUSE_MAX: Duration = Duration::from_secs(8);
 /// A handover at shutdown takes an election at most.
 const HAND_OVER_TIME: Duration = Duration::from_secs(5);
-/// How often a wait for replicas looks.
+/// How often a shutdown checks whether the node is drained.
 const WAIT_PAUSE: Duration = Duration::from_millis(2);
 
 impl Node {
-    /// Opens the data directory and starts to live: [`Node::run`] must be polled from now on.
-    /// Blocks until the data are read back.
+    /// Opens the data directory, and blocks until the data are read. The caller must then poll
+    /// [`Node::run`].
     ///
     /// # Errors
     /// [`StartError`].
@@ -74,7 +70,7 @@ impl Node {
         let lane = env.tasks.lane("start");
         let (done, opened) = oneshot::channel();
         let reader = env.clone();
-        // Whoever gave up waiting needs no answer.
+        // The caller may have stopped waiting.
         lane.submit(Box::new(move || drop(done.send(open::read(&reader, config)))));
         let opened = opened.await.unwrap_or_else(|_| {
             Err(StartError::Io(io::Error::other("reading the data back has panicked")))
@@ -82,7 +78,7 @@ impl Node {
         Self::of(env, opened?, None)
     }
 
-    /// As [`Node::start`], with somebody who listens.
+    /// As [`Node::start`], with an observer.
     ///
     /// # Errors
     /// [`StartError`].
@@ -99,27 +95,27 @@ impl Node {
         opened: Opened,
         observer: Option<Rc<dyn Observer>>,
     ) -> Result<Self, StartError> {
-        let core = Rc::new(RefCell::new(open::build(env, opened, observer)?));
+        let driver = Rc::new(RefCell::new(open::build(env, opened, observer)?));
         let (secret, pace) = {
-            let core = core.borrow();
-            (core.config.secret.clone(), core.config.pace)
+            let driver = driver.borrow();
+            (driver.local.config.secret.clone(), driver.local.config.pace)
         };
-        let door: Rc<dyn Doorkeeper> = Rc::new(Door(Rc::downgrade(&core)));
-        let inbox = core.borrow().inbox.clone();
-        let peers = Peers::new(env.clone(), secret, door, inbox, pace);
+        let admission: Rc<dyn Admission> = Rc::new(PeerAdmission(Rc::downgrade(&driver)));
+        let inbox = driver.borrow().inbox.clone();
+        let peers = Peers::new(env.clone(), secret, admission, inbox, pace);
         {
-            let mut core = core.borrow_mut();
-            core.replica.peers = Some(Rc::clone(&peers));
-            core.link_members();
+            let driver = &mut *driver.borrow_mut();
+            driver.replica.peers = Some(Rc::clone(&peers));
+            driver.membership.addresses.link_members(&driver.replica);
         }
-        Ok(Self { core, peers, entrance: Rc::new(Cell::new(false)) })
+        Ok(Self { driver, peers, has_started: Rc::new(Cell::new(false)) })
     }
 
-    /// Lives until the node has to stop for good, and says why.
+    /// Runs until the node has to stop for good, and returns the reason.
     pub async fn run(&self) -> Stop {
-        if !self.entrance.replace(true) {
-            let env = self.core.borrow().env.clone();
-            let expected = self.core.borrow().expected();
+        if !self.has_started.replace(true) {
+            let env = self.driver.borrow().local.env.clone();
+            let expected = self.driver.borrow().local.expected();
             match usize::try_from(expected) {
                 Ok(nodes @ 1..) => env.tasks.spawn(Box::pin(found_together(self.clone(), nodes))),
                 Ok(0) | Err(_) => env.tasks.spawn(Box::pin(join(self.clone()))),
@@ -127,16 +123,22 @@ impl Node {
             env.tasks.spawn(Box::pin(seek(self.clone())));
         }
         let mut tick = {
-            let core = self.core.borrow();
-            core.env.clock.sleep(core.config.pace.tick)
+            let driver = self.driver.borrow();
+            driver.local.env.clock.sleep(driver.local.config.pace.tick)
         };
-        poll_fn(|cx| self.core.borrow_mut().poll_turn(cx, &mut tick)).await
+        poll_fn(|cx| self.driver.borrow_mut().poll_turn(cx, &mut tick)).await
+    }
+
+    /// Calls `act` with the parts of this node.
+    pub(crate) fn with<T>(&self, act: impl FnOnce(&mut Driver) -> T) -> T {
+        act(&mut self.driver.borrow_mut())
     }
 
     /// Changes this node's limit of memory: writes that grow the data beyond it are refused. The
     /// other members keep to the smallest limit that they hear of.
     pub fn limit_memory(&self, bytes: u64) {
-        self.core.borrow_mut().limit_memory(bytes);
+        let driver = &mut *self.driver.borrow_mut();
+        driver.health.gossip.limit_memory(&mut driver.replica, bytes);
     }
 
     /// Serves a connection whose first bytes are a peer's.
@@ -147,49 +149,54 @@ impl Node {
     /// Prepares for the end: hands leadership over, then waits for writes that are under way.
     pub async fn drain(&self) {
         let (env, deadline, flushed) = {
-            let mut core = self.core.borrow_mut();
-            core.replica.draining = true;
+            let driver = &mut *self.driver.borrow_mut();
+            driver.replica.draining = true;
             let ending = Error::Stopped { reason: "this node is shutting down".into() };
-            core.events.fail_all(&ending);
-            core.replica.send_clients_away();
-            let flushed = core.replica.flush_before_the_end();
-            let deadline = core.now() + HAND_OVER_TIME;
-            if !core.replica.group.as_ref().is_some_and(quorate_consensus::Group::is_alone) {
-                core.hand_over();
+            driver.events.fail_all(&ending);
+            driver.replica.send_clients_away();
+            let flushed = driver.replica.flush_before_the_end();
+            let deadline = driver.local.now() + HAND_OVER_TIME;
+            if !driver.replica.group.as_ref().is_some_and(Group::is_alone) {
+                driver.health.gossip.hand_over(&mut driver.replica);
             }
-            core.replica.wake();
-            (core.env.clone(), deadline, flushed)
+            driver.replica.wake();
+            (driver.local.env.clone(), deadline, flushed)
         };
         let mut asked_at = env.clock.now();
         while env.clock.now() < deadline && !self.is_drained(flushed) {
             env.clock.sleep(WAIT_PAUSE).await;
-            // A transfer that did not come about in time is given up by raft: another one may.
-            let mut core = self.core.borrow_mut();
-            if env.clock.now().since(asked_at) > core.config.pace.election_timeout() {
+            // Raft gives a transfer up after an election timeout, so try again.
+            let driver = &mut *self.driver.borrow_mut();
+            if env.clock.now().since(asked_at) > driver.local.config.pace.election_timeout() {
                 asked_at = env.clock.now();
-                core.hand_over();
-                core.replica.wake();
+                driver.health.gossip.hand_over(&mut driver.replica);
+                driver.replica.wake();
             }
         }
     }
 
-    /// Ends the member: whoever still waits is told.
+    /// Stops the member, and answers all requests that still wait.
     pub fn close(&self) {
-        self.core.borrow_mut().stop("shut down".to_owned());
+        self.driver.borrow_mut().stop("shut down".to_owned());
+    }
+
+    /// Submits a request that the leader must carry out.
+    pub(crate) fn ask_leader(&self, request: AdminRequest) -> oneshot::Receiver<Outcome> {
+        let (asker, answer) = oneshot::channel();
+        let Driver { local, replica, membership, health, requests, .. } =
+            &mut *self.driver.borrow_mut();
+        requests.administer(local, replica, membership, health, request, asker);
+        answer
     }
 
     fn is_drained(&self, flushed: Index) -> bool {
-        let core = self.core.borrow();
-        let alone = core.replica.group.as_ref().is_none_or(quorate_consensus::Group::is_alone);
+        let driver = self.driver.borrow();
+        let alone = driver.replica.group.as_ref().is_none_or(Group::is_alone);
         let leads =
-            core.replica.group.as_ref().is_some_and(|group| group.role() == GroupRole::Leader);
-        let idle = core.replica.is_idle();
-        let settled = alone || !leads || core.replica.machine.configuration().voters.len() < 2;
-        core.replica.stopped.is_some() || (idle && settled && core.replica.is_flushed(flushed))
-    }
-
-    pub(crate) fn core(&self) -> &RefCell<Core> {
-        &self.core
+            driver.replica.group.as_ref().is_some_and(|group| group.role() == GroupRole::Leader);
+        let idle = driver.replica.is_idle();
+        let settled = alone || !leads || driver.replica.machine.configuration().voters.len() < 2;
+        driver.replica.stopped.is_some() || (idle && settled && driver.replica.is_flushed(flushed))
     }
 
     async fn join_member(
@@ -200,7 +207,7 @@ impl Node {
     ) -> Result<AdminReply, Error> {
         let replaces = match &place {
             Place::AsItWishes | Place::Learner => None,
-            Place::Of(old) => match self.core.borrow().replica.machine.members().find(old) {
+            Place::Of(old) => match self.driver.borrow().replica.members().find(old) {
                 Some(node) => Some(node),
                 None => {
                     let text = format!("no member has the name or address {old:?}");
@@ -217,32 +224,32 @@ impl Node {
                 )));
             }
         };
-        let mut card = welcome.card;
-        if id.as_ref().is_some_and(|id| *id != card.name) {
-            let text = format!("the node at {addr} is called {:?}", card.name);
+        let mut info = welcome.info;
+        if id.as_ref().is_some_and(|id| *id != info.name) {
+            let text = format!("the node at {addr} is called {:?}", info.name);
             return Ok(AdminReply::Refused(text));
         }
-        if card.cluster.0 != 0 && card.cluster != self.core.borrow().identity.cluster {
+        if info.cluster.0 != 0 && info.cluster != self.driver.borrow().local.identity.cluster {
             return Ok(AdminReply::Refused(format!(
                 "the node at {addr} belongs to another cluster"
             )));
         }
-        if card.peer_addr.is_empty() {
-            addr.clone_into(&mut card.peer_addr);
+        if info.peer_addr.is_empty() {
+            addr.clone_into(&mut info.peer_addr);
         }
         if place == Place::Learner
-            && let Some(why) = self.core.borrow().is_no_learner(&card)
+            && let Some(why) = self.with(|driver| is_no_learner(&driver.replica, &info))
         {
             return Ok(AdminReply::Refused(why));
         }
-        card.learner |= place == Place::Learner;
-        card.replaces = replaces.unwrap_or_default();
-        door::enrol(&self.core, card).await
+        info.learner |= place == Place::Learner;
+        info.replaces = replaces.unwrap_or_default();
+        add_member(&self.driver, info).await
     }
 
     fn read_log(&self, index: u64) -> Result<AdminReply, Error> {
-        let core = self.core.borrow();
-        let Some(group) = &core.replica.group else { return Err(core.replica.no_leader()) };
+        let driver = self.driver.borrow();
+        let Some(group) = &driver.replica.group else { return Err(driver.replica.no_leader()) };
         let entry =
             group.read_log(Index(index)).map_err(|error| Error::not_applied(error.to_string()))?;
         Ok(entry.map_or_else(
@@ -257,107 +264,18 @@ impl Node {
     }
 }
 
-/// Asks the node at `addr` to add this one. Who was removed, which it could not hear, learns so
-/// here.
-pub(crate) async fn ask_to_be_added(node: &Node, addr: &str) -> Result<(), DialError> {
-    let asked = node.peers.ask(addr, Purpose::Enrol).await;
-    match &asked {
-        Err(DialError::Refused(reason)) if reason == REMOVED => {
-            node.core.borrow_mut().was_removed();
-        }
-        // Whatever happens: asking again can't help. Most other refusals pass.
-        Err(DialError::Refused(reason)) if reason.contains(NAMES_ARE_FOR_LIFE) => {
-            node.core.borrow_mut().stop(format!("{addr} does not add it: {reason}"));
-        }
-        Err(_) | Ok(_) => {}
-    }
-    asked.map(|_| ())
-}
-
-/// Asks until a member has added this node.
-async fn join(node: Node) {
-    let (env, seeds) = {
-        let core = node.core.borrow();
-        let mut seeds = core.identity.peers.clone();
-        seeds.extend(core.config.all_seeds());
-        (core.env.clone(), seeds)
-    };
-    if seeds.is_empty() && node.core.borrow().replica.group.is_none() {
-        let addr = node.core.borrow().card().peer_addr;
-        tracing::info!(
-            "this node is in no cluster and waits until a member adds it: \
-             quorate member add {addr} --addr HOST:PORT (of a member). To found a cluster of its own: \
-             quorate serve --bootstrap"
-        );
-    }
-    let mut addrs: VecDeque<String> = VecDeque::new();
-    loop {
-        {
-            let core = node.core.borrow();
-            if core.replica.group.is_some() || core.replica.stopped.is_some() {
-                return;
-            }
-        }
-        if addrs.is_empty() {
-            addrs = all_addrs(&env, &seeds).await.into();
-        }
-        let Some(addr) = addrs.pop_front() else { return };
-        if let Err(error) = ask_to_be_added(&node, &addr).await {
-            node.core.borrow_mut().was_not_added(&addr, &error);
-        } else {
-            // It has added us, and calls; if not, it is asked again.
-            addrs.push_front(addr);
-        }
-        env.clock.sleep(JOIN_PAUSE).await;
-    }
-}
-
-/// Asks at the addresses given at start for members which are no longer where they were: all may
-/// have come back under new addresses at once.
-async fn seek(node: Node) {
-    let (env, seeds) = {
-        let core = node.core.borrow();
-        (core.env.clone(), core.config.all_seeds())
-    };
-    if seeds.is_empty() {
-        return;
-    }
-    let mut pause = SEEK_PAUSE_MIN;
-    loop {
-        env.clock.sleep(pause).await;
-        if node.core.borrow().replica.stopped.is_some() {
-            return;
-        }
-        if !node.core.borrow().misses_members() {
-            pause = SEEK_PAUSE_MIN;
-            continue;
-        }
-        for addr in &all_addrs(&env, &seeds).await {
-            let Ok(welcome) = node.peers.ask(addr, Purpose::Probe).await else { continue };
-            node.core.borrow_mut().found(&welcome.card);
-            if node.core.borrow().replica.leader().is_none() {
-                // Through that member the leader hears where we are. Without one, we ask again. Or
-                // it is here that we hear that we were removed: all whom we knew may have gone,
-                // too.
-                drop(ask_to_be_added(&node, addr).await);
-            }
-        }
-        pause = (pause * 2).min(SEEK_PAUSE_MAX);
-    }
-}
-
 impl Api for Node {
     fn open(&self) -> Box<dyn Session> {
-        let pipeline = self.core.borrow().replica.open_session();
-        Box::new(NodeSession { core: Rc::clone(&self.core), pipeline, follow: None })
+        Box::new(NodeSession::open(&self.driver))
     }
 
     fn status(&self) -> Status {
-        self.core.borrow().status()
+        let driver = self.driver.borrow();
+        status(&driver.local, &driver.replica, &driver.membership.addresses, &driver.health)
     }
 
     fn is_loading(&self) -> bool {
-        self.core.borrow().replica.is_loading()
+        self.driver.borrow().replica.is_loading()
     }
 
     fn back_up(&self, consistency: Consistency) -> Backing {
@@ -365,18 +283,18 @@ impl Api for Node {
     }
 
     fn free(&self, garbage: Box<dyn Send>) {
-        if let Ok(core) = self.core.try_borrow() {
-            core.replica.free(garbage);
+        if let Ok(driver) = self.driver.try_borrow() {
+            driver.replica.free(garbage);
         }
     }
 
     fn roster(&self) -> Rc<Roster> {
-        self.core.borrow().replica.roster()
+        self.driver.borrow().replica.roster()
     }
 
     fn channels(&self) -> Rc<dyn Channels> {
-        let hub = self.core.borrow().channels.clone();
-        Rc::new(NodeChannels { core: Rc::clone(&self.core), hub })
+        let hub = self.driver.borrow().channels.clone();
+        Rc::new(NodeChannels { driver: Rc::clone(&self.driver), hub })
     }
 
     fn administer(&self, request: AdminRequest) -> Administering {
@@ -390,98 +308,16 @@ impl Api for Node {
                 )),
                 AdminRequest::Events { after } => {
                     let (asker, answer) = oneshot::channel();
-                    node.core.borrow_mut().read_events(after, asker);
+                    node.with(|driver| {
+                        driver.events.read_events(&driver.local, &driver.replica, after, asker);
+                    });
                     answer.await.unwrap_or_else(|_| Err(Error::unknown("the node stopped")))
                 }
                 request => {
-                    let (asker, answer) = oneshot::channel();
-                    node.core.borrow_mut().administer(request, asker);
+                    let answer = node.ask_leader(request);
                     answer.await.unwrap_or_else(|_| Err(Error::unknown("the node stopped")))
                 }
             }
         })
-    }
-}
-
-/// A session on a node.
-struct NodeSession {
-    core: Rc<RefCell<Core>>,
-    pipeline: Pipeline,
-    /// A read that waits, where there is one.
-    follow: Option<Follow>,
-}
-
-impl Session for NodeSession {
-    fn submit(&mut self, call: Call<'_>) {
-        let mut core = self.core.borrow_mut();
-        if call.spec.may_wait(call.args) && self.follow.is_none() {
-            self.follow = Follow::begin(&mut core.replica, &self.pipeline, &call);
-            if self.follow.is_some() {
-                return;
-            }
-        }
-        core.replica.submit(&self.pipeline, &call);
-    }
-
-    fn transact(&mut self, transaction: Transaction) {
-        self.core.borrow_mut().replica.submit_transaction(&self.pipeline, &transaction);
-    }
-
-    fn poll_answer(&mut self, cx: &mut Context<'_>) -> Poll<Answer> {
-        let Some(follow) = &mut self.follow else {
-            let (answer, load) = ready!(self.pipeline.poll_weighed(cx));
-            if load.is_some() {
-                self.core.borrow_mut().replica.made_room();
-            }
-            return Poll::Ready(answer);
-        };
-        let mut core = self.core.borrow_mut();
-        let (answer, is_its_own) = ready!(follow.poll(&mut core.replica, &self.pipeline, cx));
-        if is_its_own {
-            follow.end(&mut core.replica);
-            self.follow = None;
-        }
-        Poll::Ready(answer)
-    }
-
-    fn outstanding(&self) -> usize {
-        let waiting = self.follow.as_ref().is_some_and(Follow::is_at_rest);
-        self.pipeline.outstanding() + usize::from(waiting)
-    }
-
-    fn set_consistency(&mut self, consistency: Option<Consistency>) {
-        self.pipeline.set_consistency(consistency);
-    }
-
-    fn act_under(&mut self, grade: Grade) {
-        self.pipeline.act_under(grade);
-    }
-
-    fn seen_index(&self) -> u64 {
-        self.pipeline.seen()
-    }
-
-    fn is_waiting(&self) -> bool {
-        self.pipeline.is_waiting() || self.follow.as_ref().is_some_and(Follow::is_waiting)
-    }
-
-    fn cut_short(&mut self) {
-        if let Some(follow) = &mut self.follow {
-            follow.cut_short();
-        }
-        self.core.borrow_mut().replica.cut_short(&self.pipeline);
-    }
-}
-
-impl Drop for NodeSession {
-    fn drop(&mut self) {
-        self.pipeline.abandon();
-        // Borrowed only while a panic ends everything.
-        if let Ok(mut core) = self.core.try_borrow_mut() {
-            core.replica.session_left(&self.pipeline);
-            if let Some(follow) = &self.follow {
-                follow.end(&mut core.replica);
-            }
-        }
     }
 }

@@ -1,88 +1,55 @@
-//! Start: what the data directory says, in the order in which it may be believed.
+//! Reads and checks the data directory at start.
 //!
-//! The identity first (whose directory is it, and is it ours), then the snapshot, then the log,
-//! then how they fit together. What doesn't fit is damage: such a node forgets its number, keeps
-//! its name, and asks its peers for a new one and for the state; a node that is alone refuses to
-//! start.
+//! The order is identity, snapshot, log, and then whether they fit together. A mismatch is damage.
+//! A damaged node gives up its number, keeps its name, and asks its peers for a new number and for
+//! the state. A node without peers refuses to start.
 
+use std::cell::RefCell;
 use std::path::{Path, PathBuf};
 use std::rc::Rc;
 
 use quorate_consensus::log::{Log, LogConfig, LogError, Recovered};
-use quorate_consensus::peers::{ClusterId, Inbox};
+use quorate_consensus::peers::Inbox;
 use quorate_consensus::snapshot::{SnapshotError, SnapshotStore};
 use quorate_consensus::{Doubted, Index, NodeId, SnapshotMark};
 use quorate_engine::{Engine, EngineError, EngineKind};
 use quorate_env::disk::DirLock;
 use quorate_env::{Env, Mono};
+use quorate_replica::divergence::{OUTVOTED, Verdict};
+use quorate_replica::observer::Observer;
+use quorate_replica::snapshots::{self, Measured, Restored};
+use quorate_replica::{ApplyError, Machine, Replica, Start, fit_log, format};
 
-use crate::config::{Config, Entrance};
-use crate::core::Core;
-use crate::core::GROUP;
+use crate::config::{Config, ENGINE_DIR, GROUP};
 use crate::directory;
+use crate::driver::Driver;
 use crate::events::Events;
-use crate::founding::Founding;
-use crate::handover::Handover;
+use crate::health::Health;
 use crate::identity::{self, Identity, IdentityError};
+use crate::join_status::{JoinStatus, at_first};
+use crate::local::LocalNode;
 use crate::mailbox::Mailbox;
 use crate::membership::Membership;
 use crate::pubsub::Hub;
-use crate::pulse::Pulses;
 use crate::registration::Registration;
-use crate::silence::Silence;
-use crate::waiting::{self, Waiting};
-use quorate_replica::divergence::{OUTVOTED, Verdict};
-use quorate_replica::fit_log;
-use quorate_replica::format;
-use quorate_replica::members::{Member, Wish};
-use quorate_replica::observer::Observer;
-use quorate_replica::snapshots::{self, Measured, Restored};
-use quorate_replica::{ApplyError, Machine};
-use quorate_replica::{ENGINE_DIR, Replica, Start, Stop};
+use crate::requests::Requests;
+use crate::start::enter;
+use crate::start_error::StartError;
 
-/// Why a node can't start. Nothing was changed that a second attempt would miss.
-#[derive(Debug, thiserror::Error)]
-pub enum StartError {
-    /// The data directory can't be used.
-    #[error(transparent)]
-    Identity(#[from] IdentityError),
-    /// The log can't be used.
-    #[error(transparent)]
-    Log(#[from] LogError),
-    /// The snapshots can't be used.
-    #[error("snapshot: {0}")]
-    Snapshot(String),
-    /// State that may be wrong, and nobody to fetch it from.
-    #[error(
-        "{0}. This node knows of no other member to fetch its state from, so it does not start: \
-         restore a backup, or move the data directory away and begin anew"
-    )]
-    AloneWithDamage(String),
-    /// The cluster writes a format that this version does not know.
-    #[error("{0}")]
-    Format(String),
-    /// Two orders that exclude each other.
-    #[error("{0}")]
-    Usage(String),
-    /// The device failed.
-    #[error("{0}")]
-    Io(#[from] std::io::Error),
-}
-
-/// What the disk holds.
-struct Found {
+/// The log and the state that were found.
+struct DiskContents {
     log: Log,
     recovered: Recovered,
     restored: Option<Restored>,
     volume: Measured,
 }
 
-/// A data directory that was read back: all that takes long at a start.
+/// A data directory that was read. Reading is the slow part of a start.
 pub(crate) struct Opened {
     config: Config,
     identity: Identity,
     lock: Box<dyn DirLock>,
-    found: Found,
+    found: DiskContents,
     store: SnapshotStore,
     verdict: Option<Verdict>,
     since: Mono,
@@ -142,25 +109,26 @@ pub(crate) fn build(
     env: &Env,
     opened: Opened,
     observer: Option<Rc<dyn Observer>>,
-) -> Result<Core, StartError> {
+) -> Result<Driver, StartError> {
     let Opened { config, identity, lock, found, store, verdict, since } = opened;
-    let mut core = assemble(env, config, (identity, lock), found, store, verdict)?;
-    core.started_at = since;
-    if let Some(why) = format::mismatch(core.replica.machine.format(), core.config.formats) {
+    let mut driver = assemble(env, config, (identity, lock), found, store, verdict)?;
+    driver.local.started_at = since;
+    if let Some(why) = format::mismatch(driver.replica.format(), driver.local.config.formats) {
         return Err(StartError::Format(why));
     }
-    core.replica.observer = observer;
-    core.enter()?;
-    Ok(core)
+    driver.replica.observer = observer;
+    driver.membership.doubt_departures(&driver.replica, driver.replica.found_term());
+    enter(&mut driver.local, &mut driver.replica, &mut driver.membership.addresses)?;
+    Ok(driver)
 }
 
-/// Whether an error means that bytes are wrong which were right once.
+/// Whether an error means that stored data are damaged.
 enum Damaged {
     Yes(String),
     Not(StartError),
 }
 
-fn find(env: &Env, config: &Config, identity: &Identity) -> Result<Found, Damaged> {
+fn find(env: &Env, config: &Config, identity: &Identity) -> Result<DiskContents, Damaged> {
     let dir = &config.data_dir;
     let there = |path: &Path| env.disk.exists(path).map_err(|error| Damaged::Not(error.into()));
     let (log, manifest) = (dir.join("log"), dir.join("log").join("manifest"));
@@ -208,11 +176,10 @@ fn find(env: &Env, config: &Config, identity: &Identity) -> Result<Found, Damage
             "the log begins behind entry {purged}, but the newest state ends at {have}"
         )));
     }
-    Ok(Found { log, recovered, restored, volume })
+    Ok(DiskContents { log, recovered, restored, volume })
 }
 
-/// Opens the log, and has the engine opened meanwhile where there is one: neither needs the other
-/// before both are there.
+/// Opens the log, while a disk engine opens in the background.
 fn open_log(
     env: &Env,
     config: &Config,
@@ -226,8 +193,8 @@ fn open_log(
     }
     let opened = Log::open(env, &config.data_dir.join("log"), settings);
     if opened.is_err() && is_ahead {
-        // Order matters: it may be moved aside now, and must not be open then. What is wrong with
-        // it will be found again.
+        // Order matters: the engine may be moved aside next, and must be closed by then. Its own
+        // errors will be found again.
         drop(config.cellar.open(&engine));
     }
     opened
@@ -251,7 +218,7 @@ fn find_state(config: &Config, log: &Log) -> Result<Option<Restored>, Damaged> {
     opened.map(|engine| stand(engine, log)).transpose().map_err(|error| engine_failed(&error))
 }
 
-/// Where in `log` the state of `engine` stands, which has kept it itself.
+/// Finds the place in `log` of the state that a disk engine has kept.
 ///
 /// # Errors
 /// The engine failed, or they don't fit together, which is damage.
@@ -263,7 +230,7 @@ pub fn stand(engine: Box<dyn Engine>, log: &Log) -> Result<Restored, EngineError
         error => EngineError::Damage(error.to_string()),
     })?;
     let index = machine.applied();
-    // What was installed and nothing since: the log may not have begun anew behind it yet.
+    // Right after a snapshot was installed, the log may not have been reset yet.
     let installed = (sealed.0 == index).then_some(sealed.1);
     let (purged, purged_term) = log.purged(GROUP);
     let known = log.term(GROUP, index).or_else(|| (purged == index).then_some(purged_term));
@@ -277,8 +244,8 @@ pub fn stand(engine: Box<dyn Engine>, log: &Log) -> Result<Restored, EngineError
     Ok(Restored { mark, keyspace: machine.into_keyspace(), bytes: 0 })
 }
 
-/// Keeps damaged files for an autopsy, out of the way, and gives the number up: it has promised
-/// what this directory can't keep.
+/// Moves damaged files aside for an investigation. The node gives up its number, because it may
+/// have lost what it acknowledged under it.
 fn set_aside(env: &Env, dir: &Path, identity: &mut Identity, what: &str) -> Result<(), StartError> {
     if identity.peers.is_empty() {
         return Err(StartError::AloneWithDamage(what.to_owned()));
@@ -297,15 +264,14 @@ fn set_aside(env: &Env, dir: &Path, identity: &mut Identity, what: &str) -> Resu
     move_aside(env, dir, identity)
 }
 
-/// Where files are kept that this node had under the number which it has lost: that is never given
-/// again.
+/// The place for damaged files. It is unique, because a node number is never used again.
 fn place_aside(dir: &Path, name: &str, identity: &Identity) -> PathBuf {
     let mark = identity.cluster.0.wrapping_add(identity.lost_node.0);
     dir.join(format!("{name}.damaged-{mark:016x}"))
 }
 
 fn move_aside(env: &Env, dir: &Path, identity: &Identity) -> Result<(), StartError> {
-    // Order matters: the log's place says that all is done.
+    // Order matters: the log comes last, because it marks the move as complete.
     for name in [ENGINE_DIR, "snapshots", "log"] {
         let (from, mut to) = (dir.join(name), place_aside(dir, name, identity));
         if env.disk.exists(&to)? {
@@ -323,8 +289,8 @@ fn move_aside(env: &Env, dir: &Path, identity: &Identity) -> Result<(), StartErr
     Ok(())
 }
 
-/// A node without a number has no state: what lies there is a founding that a crash interrupted, or
-/// damage that a crash kept from being set aside.
+/// A node without a number has no state. This clears what a crash has left during a founding, or
+/// while damaged files were moved aside.
 ///
 /// # Errors
 /// The device failed.
@@ -345,7 +311,7 @@ pub fn clear_away(env: &Env, dir: &Path, identity: &Identity) -> Result<(), Star
     Ok(())
 }
 
-/// The same for what the engine has kept.
+/// As [`clear_away`], for the files of the engine.
 ///
 /// # Errors
 /// The device failed.
@@ -358,7 +324,7 @@ pub fn clear_engine(env: &Env, config: &Config) -> Result<(), StartError> {
     Ok(())
 }
 
-/// The state that was found, and where it stands in the log; otherwise an empty one.
+/// The state that was found, with its place in the log; otherwise an empty state.
 fn machine(
     config: &Config,
     restored: Option<Restored>,
@@ -376,11 +342,11 @@ fn assemble(
     env: &Env,
     config: Config,
     (identity, lock): (Identity, Box<dyn DirLock>),
-    found: Found,
+    found: DiskContents,
     store: SnapshotStore,
     verdict: Option<Verdict>,
-) -> Result<Core, StartError> {
-    let Found { mut log, recovered, restored, volume } = found;
+) -> Result<Driver, StartError> {
+    let DiskContents { mut log, recovered, restored, volume } = found;
     let snapshot_bytes = restored.as_ref().map_or(0, |restored| restored.bytes);
     let (machine, mark) = machine(&config, restored)?;
     if let Some(mark) = &mark {
@@ -395,9 +361,9 @@ fn assemble(
         cluster: identity.cluster,
         node: identity.node,
         name: identity.name.clone(),
-        waits_for: waiting::at_first(&config.entrance),
+        waits_for: at_first(&config.entrance),
         listeners: Rc::new(channels.clone()),
-        log,
+        log: Rc::new(RefCell::new(log)),
         hard_state: recovered.map(|group| group.hard_state).unwrap_or_default(),
         doubt: doubt.map(|doubt| Doubted { index: doubt.index, term: doubt.term }),
         machine,
@@ -407,82 +373,31 @@ fn assemble(
         volume,
         verdict,
     };
-    let replica = Replica::new(env, start, mailbox.of_replica());
-    let mut core = Core {
+    let mut replica = Replica::new(env, start, mailbox.of_replica());
+    let registration = Registration::new(&*env.tasks, mailbox.sender());
+    let health = Health::default();
+    health.gossip.update_replica(&mut replica);
+    let epoch = env.rng.next_u64() & !0xffff_ffff;
+    replica.number_from(epoch);
+    let local = LocalNode {
         env: env.clone(),
-        replica,
+        config,
+        identity,
+        join_status: JoinStatus::default(),
+        started_at: env.clock.now(),
         _lock: lock,
+    };
+    Ok(Driver {
+        local,
+        replica,
         inbox: Inbox::default(),
         mailbox,
         backup_lane: None,
-        membership: Membership::default(),
-        registration: Registration::new(&*env.tasks),
-        founding: Founding::default(),
-        waiting: Waiting::default(),
-        handover: Handover::default(),
-        silence: Silence::default(),
-        events: Events::default(),
+        membership: Membership::new(channels.clone()),
+        requests: Requests::new(epoch),
+        registration,
+        health,
+        events: Events::new(epoch),
         channels,
-        pulses: Pulses::default(),
-        started_at: env.clock.now(),
-        identity,
-        config,
-    };
-    core.heed_pulses();
-    let epoch = env.rng.next_u64() & !0xffff_ffff;
-    core.replica.number_from(epoch);
-    (core.events.run, core.membership.next_ask) = (epoch, epoch);
-    Ok(core)
-}
-
-impl Core {
-    /// Becomes what the identity says, or what the entrance asks for.
-    fn enter(&mut self) -> Result<(), StartError> {
-        self.doubt_departures(self.replica.found_term());
-        if self.identity.node.0 != 0 {
-            return self.start_group(self.started_at).map_err(|stop| StartError::Snapshot(stop.0));
-        }
-        let is_new = self.identity.cluster.0 == 0 && self.identity.pledge.0 == 0;
-        if is_new && self.config.entrance == Entrance::Bootstrap {
-            let member = Member {
-                name: self.identity.name.clone(),
-                instance: self.identity.instance,
-                peer_addr: self.config.peer_addr.clone(),
-                client_addr: self.config.client_addr.clone(),
-                wish: Wish::Vote,
-            };
-            let cluster = ClusterId(self.env.rng.next_u64() | 1);
-            let format = self.config.formats.highest;
-            self.found_cluster(&[(NodeId(1), member)], cluster, NodeId(1), format)?;
-        }
-        Ok(())
-    }
-
-    /// Begins as member `node` of a new cluster of these founders.
-    pub(crate) fn found_cluster(
-        &mut self,
-        founders: &[(NodeId, Member)],
-        cluster: ClusterId,
-        node: NodeId,
-        format: u64,
-    ) -> Result<(), StartError> {
-        self.replica.found(founders, format).map_err(StartError::Snapshot)?;
-        // Order matters: only with the state on the disk is this node somebody.
-        let mut identity = self.identity.clone();
-        identity.cluster = cluster;
-        identity.node = node;
-        identity.save(&*self.env.disk, &self.config.data_dir)?;
-        self.assume(identity);
-        tracing::info!(cluster = %self.identity.cluster, "founded a cluster");
-        self.start_group(self.now()).map_err(|stop| StartError::Snapshot(stop.0))
-    }
-
-    /// Starts the group as the member that the identity names, for which no other process has acted
-    /// `since` then.
-    pub(crate) fn start_group(&mut self, since: Mono) -> Result<(), Stop> {
-        self.replica.join(self.identity.instance, since)?;
-        self.link_members();
-        self.replica.wake();
-        Ok(())
-    }
+    })
 }

@@ -1,6 +1,7 @@
 //! Pub/sub between the clients of all members. Nothing of it is in the log: each message is one
 //! frame to each other member, delivered at most once.
 
+pub(crate) mod channels;
 mod hub;
 mod key_events;
 mod losses;
@@ -8,31 +9,31 @@ mod mailbox;
 #[cfg(test)]
 mod tests;
 
-use std::cell::RefCell;
-use std::rc::Rc;
 use std::task::Context;
 
 use bytes::Bytes;
-use quorate_api::{Channels, KeyEvents, Message, Subscriber, Topic, TopicCounts, TopicKind};
+use quorate_api::{Message, Topic};
 use quorate_consensus::NodeId;
 use quorate_consensus::codec::{DecodeError, Reader, put_varint};
-use quorate_consensus::peers::Lane;
-
-pub(crate) use self::hub::Hub;
-use self::hub::News;
-use crate::core::Core;
+use quorate_consensus::peers::LinkKind;
+use quorate_replica::Replica;
 use quorate_replica::frames::{Frame, put_topic, read_topic};
 
-/// Members that know this cluster format know the frames of this room. What the cluster writes does
-/// not matter: nothing of it is written.
+use self::hub::News;
+use crate::local::LocalNode;
+use crate::membership::formats::MemberFormats;
+
+pub(crate) use self::hub::Hub;
+
+/// Members that support this cluster format understand pub/sub frames. The format in force does not
+/// matter, because nothing is stored.
 const KNOWN_FROM_FORMAT: u64 = 2;
-/// Entries of the log travel over the same links: a link with so many bytes queued takes no
-/// messages.
+/// A link with this many bytes queued takes no messages, because log entries need it too.
 const QUEUED_BYTES_MAX: usize = 32 * 1024 * 1024;
-/// Topics are told in frames of about this size.
+/// Topics are sent in frames of about this size.
 const NEWS_BYTES: usize = 256 * 1024;
-/// Smaller payloads are copied when they arrive: they would keep everything in memory that came
-/// with them.
+/// Smaller payloads are copied on arrival. Otherwise they would keep the whole receive buffer in
+/// memory.
 const KEPT_WHOLE_BYTES_MIN: usize = 64 * 1024;
 
 /// Topics with how many subscribers each has: `(topic | count)*`.
@@ -47,8 +48,8 @@ fn read_counts(counts: Bytes) -> Result<Vec<(Topic, usize)>, DecodeError> {
 }
 
 impl Hub {
-    /// Tells `members` of `news`, and newcomers, which need not be members yet. `send` is false
-    /// where there is no room: all is told again when there is.
+    /// Sends `news` to `members` and to newcomers, which need not be members yet. `send` returns
+    /// false if the link is full; then all topics are sent again later.
     fn tell(
         &self,
         news: &News,
@@ -65,9 +66,82 @@ impl Hub {
             }
         }
     }
+
+    /// Hands a message of a client or a script of this node to all subscribers; returns how many
+    /// there are.
+    pub(crate) fn broadcast(
+        &self,
+        replica: &Replica,
+        formats: &MemberFormats,
+        message: Message,
+    ) -> usize {
+        self.spread(replica, formats, &message);
+        self.publish(message)
+    }
+
+    /// Sends a message to the other members.
+    fn spread(&self, replica: &Replica, formats: &MemberFormats, message: &Message) {
+        let Some(peers) = &replica.peers else { return };
+        let frame = Frame::Publish { message: message.clone() };
+        for node in listening_members(replica, formats) {
+            if peers.queued_bytes(node, LinkKind::Bulk) <= QUEUED_BYTES_MAX {
+                // At most once: an unreachable member misses the message.
+                replica.send_frame(node, LinkKind::Bulk, &frame);
+            } else {
+                self.lose(Some(node));
+            }
+        }
+    }
+
+    /// A member has published a message.
+    pub(crate) fn published(&self, mut message: Message) {
+        if message.payload.len() < KEPT_WHOLE_BYTES_MIN {
+            message.payload = Bytes::copy_from_slice(&message.payload);
+        }
+        self.arrive(message);
+    }
+
+    /// At the end of a turn: delivers the messages of other members, and sends them changed
+    /// subscriptions.
+    pub(crate) fn tend_channels(
+        &self,
+        local: &LocalNode,
+        replica: &Replica,
+        formats: &MemberFormats,
+        cx: &Context<'_>,
+    ) {
+        if self.hand_out() {
+            local.env.tasks.wake_later(cx.waker());
+        }
+        let mut news = self.news(cx.waker());
+        if news.changes.is_empty() && news.newcomers.is_empty() {
+            return;
+        }
+        news.newcomers.retain(|node| hears_messages(formats, *node));
+        self.tell(&news, listening_members(replica, formats), |node, frame| {
+            // An unreachable member gets all topics when its link is back.
+            replica.send_frame(node, LinkKind::Bulk, frame)
+                || replica.peers.as_ref().is_none_or(|peers| !peers.is_up(node, LinkKind::Bulk))
+        });
+    }
+
+    /// On each tick: repeats subscriptions that a member has missed, and logs dropped messages.
+    pub(crate) fn tend_messages(&self, replica: &Replica) {
+        let Some(peers) = &replica.peers else { return };
+        self.repeat_news(|node| peers.queued_bytes(node, LinkKind::Bulk) <= QUEUED_BYTES_MAX);
+        self.tell_of_losses(replica.now());
+    }
+
+    /// A member tells how many subscribers it has.
+    pub(crate) fn subscriptions_told(&self, from: NodeId, is_first: bool, counts: Bytes) {
+        match read_counts(counts) {
+            Ok(changes) => self.hear(from, is_first, changes),
+            Err(error) => tracing::warn!(from = from.0, %error, "malformed subscriptions"),
+        }
+    }
 }
 
-/// Sends topics in frames of some size; false as soon as one was not taken.
+/// Sends topics in frames of limited size; false as soon as one is refused.
 fn tell_of_topics(
     is_all: bool,
     changes: &[(Topic, usize)],
@@ -91,110 +165,14 @@ fn tell_of_topics(
     true
 }
 
-impl Core {
-    /// The other members that know the frames of this room.
-    fn listening_members(&self) -> impl Iterator<Item = NodeId> {
-        let own = self.identity.node;
-        let others = self.replica.machine.members().iter().map(|(node, _)| node);
-        others.filter(move |node| *node != own && self.hears_messages(*node))
-    }
-
-    fn hears_messages(&self, node: NodeId) -> bool {
-        let formats = self.membership.formats.get(&node);
-        formats.is_some_and(|formats| formats.highest >= KNOWN_FROM_FORMAT)
-    }
-
-    /// Hands a message of a client or a script of this node to all subscribers; returns how many
-    /// there are.
-    pub(crate) fn publish(&self, message: Message) -> usize {
-        self.spread(&message);
-        self.channels.publish(message)
-    }
-
-    /// Sends a message to the other members.
-    fn spread(&self, message: &Message) {
-        let Some(peers) = &self.replica.peers else { return };
-        let frame = Frame::Publish { message: message.clone() };
-        for node in self.listening_members() {
-            if peers.queued_bytes(node, Lane::Bulk) <= QUEUED_BYTES_MAX {
-                // At most once: one that can't be reached misses it.
-                self.replica.send_frame(node, Lane::Bulk, &frame);
-            } else {
-                self.channels.lose(Some(node));
-            }
-        }
-    }
-
-    /// A member has published a message.
-    pub(crate) fn published(&self, mut message: Message) {
-        if message.payload.len() < KEPT_WHOLE_BYTES_MIN {
-            message.payload = Bytes::copy_from_slice(&message.payload);
-        }
-        self.channels.arrive(message);
-    }
-
-    /// Hands out what other members have published, and tells them of changed subscriptions: at the
-    /// end of a turn.
-    pub(crate) fn tend_channels(&self, cx: &Context<'_>) {
-        if self.channels.hand_out() {
-            self.env.tasks.wake_later(cx.waker());
-        }
-        let mut news = self.channels.news(cx.waker());
-        if news.changes.is_empty() && news.newcomers.is_empty() {
-            return;
-        }
-        news.newcomers.retain(|node| self.hears_messages(*node));
-        self.channels.tell(&news, self.listening_members(), |node, frame| {
-            // One that can't be reached hears of all topics when it can.
-            self.replica.send_frame(node, Lane::Bulk, frame)
-                || self.replica.peers.as_ref().is_none_or(|peers| !peers.is_up(node, Lane::Bulk))
-        });
-    }
-
-    /// By the clock: repeats what a member has missed, and says what was dropped.
-    pub(crate) fn tend_messages(&self) {
-        let Some(peers) = &self.replica.peers else { return };
-        self.channels.repeat_news(|node| peers.queued_bytes(node, Lane::Bulk) <= QUEUED_BYTES_MAX);
-        self.channels.tell_of_losses(self.now());
-    }
-
-    /// A member tells how many subscribers it has.
-    pub(crate) fn subscriptions_told(&self, from: NodeId, is_first: bool, counts: Bytes) {
-        match read_counts(counts) {
-            Ok(changes) => self.channels.hear(from, is_first, changes),
-            Err(error) => tracing::warn!(from = from.0, %error, "malformed subscriptions"),
-        }
-    }
+/// The other members that understand pub/sub frames.
+fn listening_members(replica: &Replica, formats: &MemberFormats) -> impl Iterator<Item = NodeId> {
+    let own = replica.node();
+    let others = replica.members().iter().map(|(node, _)| node);
+    others.filter(move |node| *node != own && hears_messages(formats, *node))
 }
 
-/// The door for front-ends.
-pub(crate) struct NodeChannels {
-    pub(crate) core: Rc<RefCell<Core>>,
-    pub(crate) hub: Hub,
-}
-
-impl Channels for NodeChannels {
-    fn publish(&self, message: Message) -> usize {
-        self.core.borrow().publish(message)
-    }
-
-    fn enter(&self) -> Box<dyn Subscriber> {
-        self.hub.enter()
-    }
-
-    fn subscribers(&self, topic: &Topic) -> usize {
-        self.hub.subscribers(topic)
-    }
-
-    fn topics(&self, kind: TopicKind, pattern: Option<&[u8]>) -> Vec<Bytes> {
-        self.hub.topics(kind, pattern)
-    }
-
-    fn counts(&self) -> TopicCounts {
-        self.hub.counts()
-    }
-
-    fn key_events(&self) -> KeyEvents {
-        self.core.borrow().replica.machine.keyspace().key_events()
-    }
+fn hears_messages(formats: &MemberFormats, node: NodeId) -> bool {
+    let formats = formats.get(node);
+    formats.is_some_and(|formats| formats.highest >= KNOWN_FROM_FORMAT)
 }

@@ -1,24 +1,33 @@
-//! This node's identity on its way to the disk while the node runs: on a lane, in order.
+//! Saves this node's identity while the node runs: on a lane, in order.
 //!
-//! What it says must be durable before it counts: a node that was told its number is that member
-//! only when the file says so, and answers nobody before. The others' addresses are only for the
-//! day on which the log can't be read: nobody waits for them.
+//! An identity counts only when it is durable. A node that was given a number answers nobody until
+//! the file has it. Nobody waits for the peers' addresses to be saved: they are needed only if the
+//! log is damaged.
 
 use std::io;
 use std::time::Duration;
 
 use quorate_consensus::NodeId;
-use quorate_consensus::peers::Hello;
+use quorate_consensus::peers::{ClusterId, Hello};
 use quorate_env::{Lane, Mono, Tasks};
+use quorate_replica::divergence::Verdict;
+use quorate_replica::{Replica, Stop};
 use tokio::sync::oneshot;
 
-use crate::core::Core;
 use crate::identity::Identity;
-use crate::mailbox::Finished;
-use quorate_replica::divergence::Verdict;
+use crate::local::LocalNode;
+use crate::mailbox::{Finished, ResultSender};
+use crate::membership::addresses::AddressBook;
+use crate::start::start_group;
 
 /// After a failure (a full disk) the next attempt waits.
 const RETRY: Duration = Duration::from_secs(5);
+
+/// How long a removed node keeps running.
+pub(crate) const LINGER: Duration = Duration::from_secs(1);
+
+/// How long it tries to save its removal, if the disk is full or slow.
+const REMOVAL_SAVE_MAX: Duration = Duration::from_secs(15);
 
 /// Resolves when this node is a member, or why it is not.
 pub(crate) type Registered = oneshot::Receiver<Result<(), String>>;
@@ -26,84 +35,88 @@ pub(crate) type Registered = oneshot::Receiver<Result<(), String>>;
 /// Saves that are under way.
 pub(crate) struct Registration {
     lane: Box<dyn Lane>,
-    /// Who waits for this node to become a member.
+    /// Handshakes that wait for this node to become a member.
     callers: Vec<oneshot::Sender<Result<(), String>>>,
     failed_at: Option<Mono>,
     removal_noted: bool,
+    /// When this node was removed from the cluster.
+    removed_at: Option<Mono>,
+    /// Waits for a pledge that is being saved.
+    pledging: Option<oneshot::Sender<()>>,
+    results: ResultSender,
 }
 
 impl Registration {
-    pub(crate) fn new(tasks: &dyn Tasks) -> Self {
+    pub(crate) fn new(tasks: &dyn Tasks, results: ResultSender) -> Self {
         Self {
             lane: tasks.lane("identity"),
             callers: Vec::new(),
             failed_at: None,
             removal_noted: false,
+            removed_at: None,
+            pledging: None,
+            results,
         }
-    }
-
-    /// Whether the disk knows that this node was removed.
-    pub(crate) fn has_noted_removal(&self) -> bool {
-        self.removal_noted
     }
 
     /// Whether this node is about to become a member.
     pub(crate) fn is_under_way(&self) -> bool {
         !self.callers.is_empty()
     }
-}
 
-impl Core {
-    /// A member of the cluster says which member this waiting node is.
-    pub(crate) fn become_member(&mut self, hello: &Hello) -> Result<Registered, String> {
-        if hello.to_instance != self.identity.instance || hello.to.0 == 0 {
+    /// A member of the cluster gives this waiting node its number.
+    pub(crate) fn become_member(
+        &mut self,
+        local: &LocalNode,
+        hello: &Hello,
+    ) -> Result<Registered, String> {
+        if hello.to_instance != local.identity.instance || hello.to.0 == 0 {
             return Err(
                 "this node is in no cluster yet, and is not the node you look for".to_owned()
             );
         }
-        self.check_pledge(hello.card.cluster)?;
-        if hello.to <= self.identity.lost_node {
+        self.check_pledge(local, hello.info.cluster)?;
+        if hello.to <= local.identity.lost_node {
             return Err("this node has lost its log and can't be that member any more".to_owned());
         }
-        let under_way = !self.registration.callers.is_empty();
+        let under_way = !self.callers.is_empty();
         let (caller, registered) = oneshot::channel();
-        self.registration.callers.push(caller);
+        self.callers.push(caller);
         if !under_way {
-            let mut identity = self.identity.clone();
-            identity.cluster = hello.card.cluster;
+            let mut identity = local.identity.clone();
+            identity.cluster = hello.info.cluster;
             identity.node = hello.to;
             identity.lost_node = NodeId(0);
-            identity.peers = vec![hello.card.peer_addr.clone()];
-            self.save(identity);
+            identity.peers = vec![hello.info.peer_addr.clone()];
+            self.save(local, identity);
         }
         Ok(registered)
     }
 
     /// Notes the others' addresses.
-    pub(crate) fn remember_peers(&mut self) {
-        let own = self.identity.node;
-        let others = self.replica.machine.members().iter().filter(|(node, _)| *node != own);
+    pub(crate) fn remember_peers(&self, local: &mut LocalNode, replica: &Replica) {
+        let own = local.identity.node;
+        let others = replica.members().iter().filter(|(node, _)| *node != own);
         let addrs = others.map(|(_, member)| member.peer_addr.clone());
         let peers: Vec<_> = addrs.filter(|addr| !addr.is_empty()).collect();
-        if peers != self.identity.peers {
-            self.identity.peers = peers;
-            self.save(self.identity.clone());
+        if peers != local.identity.peers {
+            local.identity.peers = peers;
+            self.save(local, local.identity.clone());
         }
     }
 
-    pub(crate) fn save(&self, identity: Identity) {
-        let (disk, dir) = (self.env.disk.clone(), self.config.data_dir.clone());
-        self.mailbox.run(&*self.registration.lane, move || {
+    fn save(&self, local: &LocalNode, identity: Identity) {
+        let (disk, dir) = (local.env.disk.clone(), local.config.data_dir.clone());
+        self.results.run(&*self.lane, move || {
             let saved = identity.save(&*disk, &dir);
             Finished::IdentitySaved(Box::new(identity), saved)
         });
     }
 
-    /// Notes a verdict over this node's state in its directory, or that there is none any more,
-    /// behind all that was to be saved before.
-    pub(crate) fn note_verdict(&self, verdict: Option<Verdict>) {
-        let (disk, dir) = (self.env.disk.clone(), self.config.data_dir.clone());
-        self.mailbox.run(&*self.registration.lane, move || {
+    /// Saves or removes the verdict on this node's state, after all earlier saves.
+    pub(crate) fn note_verdict(&self, local: &LocalNode, verdict: Option<Verdict>) {
+        let (disk, dir) = (local.env.disk.clone(), local.config.data_dir.clone());
+        self.results.run(&*self.lane, move || {
             Finished::VerdictNoted(match verdict {
                 Some(verdict) => verdict.note(&*disk, &dir),
                 None => Verdict::forget(&*disk, &dir),
@@ -111,52 +124,127 @@ impl Core {
         });
     }
 
-    /// Is from now on who `identity` says.
-    pub(crate) fn assume(&mut self, identity: Identity) {
-        self.replica.belong_to(identity.cluster, identity.node);
-        self.identity = identity;
-    }
-
-    /// The identity is on the disk, or is not.
-    pub(crate) fn identity_saved(&mut self, identity: Identity, saved: io::Result<()>) {
-        if identity.pledge != self.identity.pledge {
-            return self.pledged(&identity, saved);
+    /// Takes the result of a save.
+    pub(crate) fn identity_saved(
+        &mut self,
+        local: &mut LocalNode,
+        replica: &mut Replica,
+        addresses: &mut AddressBook,
+        identity: Identity,
+        saved: io::Result<()>,
+    ) {
+        if identity.pledge != local.identity.pledge {
+            return self.pledged(local, &identity, saved);
         }
-        if self.identity.node.0 == 0 && identity.node.0 != 0 {
-            return self.registered(identity, saved);
+        if local.identity.node.0 == 0 && identity.node.0 != 0 {
+            return self.registered(local, replica, addresses, identity, saved);
         }
-        self.registration.failed_at = None;
+        self.failed_at = None;
         match saved {
-            Ok(()) => self.registration.removal_noted |= identity.removed,
+            Ok(()) => self.removal_noted |= identity.removed,
             Err(error) => {
                 tracing::warn!(%error, "what this node is, and whom it knows, could not be noted");
-                self.registration.failed_at = Some(self.now());
+                self.failed_at = Some(local.now());
             }
         }
     }
 
-    fn registered(&mut self, identity: Identity, saved: io::Result<()>) {
-        let begun = saved
-            .map_err(|error| format!("this node can't write its identity: {error}"))
-            .and_then(|()| {
+    fn registered(
+        &mut self,
+        local: &mut LocalNode,
+        replica: &mut Replica,
+        addresses: &mut AddressBook,
+        identity: Identity,
+        saved: io::Result<()>,
+    ) {
+        let begun = saved.map_err(|error| format!("this node can't write its identity: {error}")).and_then(|()| {
                 tracing::info!(cluster = %identity.cluster, node = identity.node.0, "added to the cluster");
                 // It may have heard meanwhile that it was removed.
-                let removed = self.identity.removed;
-                self.assume(Identity { removed, ..identity });
-                self.start_group(self.now()).map_err(|stop| stop.0)
+                let removed = local.identity.removed;
+                local.assume(replica, Identity { removed, ..identity });
+                start_group(local, replica, addresses, local.now()).map_err(|stop| stop.0)
             });
-        for caller in std::mem::take(&mut self.registration.callers) {
-            // The caller may have lost patience.
+        for caller in std::mem::take(&mut self.callers) {
+            // The caller may have timed out.
             drop(caller.send(begun.clone()));
         }
     }
 
-    /// By the clock: what could not be noted is tried again.
-    pub(crate) fn tend_registration(&mut self) {
-        let due = |at: Mono| self.now().since(at) > RETRY;
-        if self.registration.failed_at.is_some_and(due) {
-            self.registration.failed_at = None;
-            self.save(self.identity.clone());
+    /// On each tick: repeats a save that has failed.
+    pub(crate) fn tend_registration(&mut self, local: &LocalNode) {
+        let due = |at: Mono| local.now().since(at) > RETRY;
+        if self.failed_at.is_some_and(due) {
+            self.failed_at = None;
+            self.save(local, local.identity.clone());
         }
+    }
+
+    /// Checks that this node has not pledged to a cluster other than `cluster`.
+    fn check_pledge(&self, local: &LocalNode, cluster: ClusterId) -> Result<(), String> {
+        if self.pledging.is_some() {
+            return Err("this node is about to found a cluster; retry".to_owned());
+        }
+        if local.identity.pledge.0 != 0 && local.identity.pledge != cluster {
+            return Err(format!(
+                "this node has agreed to found cluster {} together with others; to add it elsewhere, empty its \
+                 data directory",
+                local.identity.pledge
+            ));
+        }
+        Ok(())
+    }
+
+    /// Saves the pledge. Resolves when the save has succeeded or failed.
+    pub(crate) fn pledge(
+        &mut self,
+        local: &LocalNode,
+        cluster: ClusterId,
+    ) -> oneshot::Receiver<()> {
+        let (saved, on_disk) = oneshot::channel();
+        if self.is_under_way() {
+            return on_disk;
+        }
+        tracing::info!(%cluster, "all nodes are there; agreeing to found a cluster");
+        self.pledging = Some(saved);
+        self.save(local, Identity { pledge: cluster, ..local.identity.clone() });
+        on_disk
+    }
+
+    /// Takes the result of saving a pledge.
+    fn pledged(&mut self, local: &mut LocalNode, identity: &Identity, saved: io::Result<()>) {
+        match saved {
+            Ok(()) => local.identity.pledge = identity.pledge,
+            Err(error) => tracing::warn!(%error, "this node can't note what it has agreed to"),
+        }
+        if let Some(saving) = self.pledging.take() {
+            // The waiting task reads the result from the identity. It may have gone.
+            saving.send(()).unwrap_or_default();
+        }
+    }
+
+    /// Saves the removal. After a restart there may be no member left to tell this node.
+    pub(crate) fn was_removed(&mut self, local: &mut LocalNode) {
+        self.removed_at.get_or_insert(local.env.clock.now());
+        if !local.identity.removed {
+            local.identity.removed = true;
+            self.save(local, local.identity.clone());
+        }
+    }
+
+    /// A removed node keeps running for a moment, so that the others learn that the entry is
+    /// committed.
+    pub(crate) fn leave_when_removed(&self, local: &LocalNode) -> Result<(), Stop> {
+        let Some(at) = self.removed_at else { return Ok(()) };
+        let since = local.now().since(at);
+        if since > REMOVAL_SAVE_MAX || (since > LINGER && self.removal_noted) {
+            return Err(Stop("this node was removed from the cluster".to_owned()));
+        }
+        Ok(())
+    }
+
+    /// A member says that this node was removed.
+    pub(crate) fn told_of_removal(&mut self, local: &mut LocalNode, from: NodeId) {
+        tracing::info!(from = from.0, "told of this node's removal");
+        self.was_removed(local);
     }
 }

@@ -15,7 +15,7 @@ use quorate_env::overlay::Overlay;
 use quorate_node::directory::{GROUP, Machine, describe};
 use quorate_node::identity::{self, Identity};
 
-use crate::remains::{self, Kept};
+use crate::stored::{self, Kept};
 
 /// Why a directory can't be shown.
 #[derive(Debug, thiserror::Error)]
@@ -146,14 +146,14 @@ pub struct EngineView {
 }
 
 /// A directory that nobody writes to while this lives.
-struct Held {
+struct LockedDirectory {
     env: Env,
     owner: Owner,
     engine: EngineKind,
     _lock: Box<dyn DirLock>,
 }
 
-fn hold(env: &Env, dir: &Path) -> Result<Held, InspectError> {
+fn hold(env: &Env, dir: &Path) -> Result<LockedDirectory, InspectError> {
     let text = || dir.display().to_string();
     if !identity::is_there(&*env.disk, dir).map_err(unreadable)? {
         return Err(InspectError::Nobody(text()));
@@ -164,7 +164,7 @@ fn hold(env: &Env, dir: &Path) -> Result<Held, InspectError> {
         _ => unreadable(format!("{}: {error}", text())),
     })?;
     let identity = look(&env, dir)?;
-    Ok(Held { engine: identity.engine, owner: identity.into(), env, _lock: lock })
+    Ok(LockedDirectory { engine: identity.engine, owner: identity.into(), env, _lock: lock })
 }
 
 fn look(env: &Env, dir: &Path) -> Result<Identity, InspectError> {
@@ -183,19 +183,19 @@ pub fn owner(env: &Env, dir: &Path) -> Result<Option<Owner>, InspectError> {
     look(env, dir).map(|identity| Some(identity.into()))
 }
 
-impl Held {
+impl LockedDirectory {
     fn log(&self, dir: &Path) -> Result<(Log, Recovered), InspectError> {
         Log::open(&self.env, &dir.join("log"), LogConfig::default()).map_err(unreadable)
     }
 
     fn newest(&self, dir: &Path, log: &Log) -> Result<Option<Kept>, InspectError> {
-        remains::newest(&self.env, dir, self.engine, log, &mut remains::untold).map_err(unreadable)
+        stored::newest(&self.env, dir, self.engine, log, &mut stored::untold).map_err(unreadable)
     }
 }
 
 fn members(machine: &Machine) -> Vec<Member> {
     let configuration = machine.configuration();
-    let all = machine.members().iter();
+    let all = machine.catalog().members().iter();
     all.map(|(node, member)| Member {
         node: node.0,
         id: member.name.clone(),
@@ -219,7 +219,7 @@ pub fn log(env: &Env, dir: &Path, from: Option<u64>, count: u64) -> Result<LogVi
     let from = from.unwrap_or_else(|| (last.0 + 1).saturating_sub(count)).max(first.0);
     let mut entries = Vec::new();
     let to = Index(from.saturating_add(count).min(last.0 + 1));
-    let shown = remains::each_entry(&log, Index(from), to, |entry| {
+    let shown = stored::each_entry(&log, Index(from), to, |entry| {
         if let AdminReply::LogEntry { index, term, kind, data } = describe(&entry) {
             entries.push((index, term, kind, data));
         }
@@ -265,7 +265,7 @@ pub fn snapshot(env: &Env, dir: &Path) -> Result<Option<SnapshotView>, InspectEr
         bytes,
         index: mark.index.0,
         term: mark.term.0,
-        records: remains::read_all(&machine, &mut |_| ()).map_err(unreadable)?,
+        records: stored::read_all(&machine, &mut |_| ()).map_err(unreadable)?,
         keys: keyspace.databases().iter().map(|row| row.keys).sum(),
         members: members(&machine),
     }))
@@ -287,7 +287,7 @@ pub fn engine(env: &Env, dir: &Path) -> Result<EngineView, InspectError> {
         }
     };
     let commit = recovered.groups.get(&GROUP).map_or(Index(0), |group| group.hard_state.commit);
-    remains::replay(&log, &mut machine, kept, commit, &mut remains::untold).map_err(unreadable)?;
+    stored::replay(&log, &mut machine, kept, commit, &mut stored::untold).map_err(unreadable)?;
     let keyspace = machine.keyspace();
     let stats = keyspace.engine().stats();
     let rows = keyspace.databases();

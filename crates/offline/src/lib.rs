@@ -9,4 +9,4 @@ mod fresh_log;
 pub mod inspect;
 mod new_state;
 pub mod recover;
-mod remains;
+mod stored;

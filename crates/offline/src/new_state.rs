@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use quorate_consensus::SnapshotMark;
 use quorate_consensus::snapshot::{SnapshotError, SnapshotStore, SnapshotWriter};
-use quorate_engine::{Cellar, EngineError, EngineKind, View};
+use quorate_engine::{EngineError, EngineFactory, EngineKind, View};
 use quorate_env::Env;
 use quorate_keyspace::snapshot::{Export, Restore, RestoreError};
 use quorate_node::directory::{ENGINE_DIR, GROUP, note_of};
@@ -31,18 +31,18 @@ fn failed(error: SnapshotError) -> RestoreError {
 }
 
 impl NewState {
-    /// Begins the state `mark` in `dir`, for a node of `cellar`'s kind.
+    /// Begins the state `mark` in `dir`, for a node of `factory`'s kind.
     ///
     /// # Errors
     /// The device failed.
     pub(crate) fn begin(
         env: &Env,
         dir: &Path,
-        cellar: &dyn Cellar,
+        factory: &dyn EngineFactory,
         mark: SnapshotMark,
     ) -> Result<Self, RestoreError> {
-        let target = if cellar.kind() == EngineKind::Disk {
-            Target::Engine(Box::new(Restore::new(cellar.fresh(&dir.join(ENGINE_DIR))?)))
+        let target = if factory.kind() == EngineKind::Disk {
+            Target::Engine(Box::new(Restore::new(factory.fresh(&dir.join(ENGINE_DIR))?)))
         } else {
             let dir = dir.join("snapshots");
             let store = SnapshotStore::open(Arc::clone(&env.disk), &dir, GROUP).map_err(failed)?;
@@ -101,12 +101,12 @@ impl NewState {
 pub(crate) fn write(
     env: &Env,
     dir: &Path,
-    cellar: &dyn Cellar,
+    factory: &dyn EngineFactory,
     mark: SnapshotMark,
     view: Box<dyn View>,
     tell: &mut dyn FnMut(u64),
 ) -> Result<(), RestoreError> {
-    let mut state = NewState::begin(env, dir, cellar, mark)?;
+    let mut state = NewState::begin(env, dir, factory, mark)?;
     match fill(&mut state, view, tell) {
         Ok(()) => state.finish(),
         Err(error) => {

@@ -25,10 +25,10 @@ use quorate_engine::EngineKind;
 use quorate_env::Env;
 use quorate_env::disk::{DirLock, read_file};
 use quorate_env::overlay::Overlay;
-use quorate_node::directory::{ENGINE_DIR, GROUP, Machine, WORKSHOP, cellar_of, is_recovering};
+use quorate_node::directory::{ENGINE_DIR, GROUP, Machine, WORKSHOP, factory_of, is_recovering};
 use quorate_node::identity::{self, FILE, Identity};
 
-use crate::remains::{self, Kept};
+use crate::stored::{self, Kept};
 use crate::{fresh_log, new_state};
 
 /// How far indexes, and with them revisions, jump: more than a cluster writes while one member
@@ -129,7 +129,7 @@ pub enum Step {
 pub type Tell<'a> = &'a mut dyn FnMut(Step);
 
 /// A survivor's state.
-struct Remains {
+struct StoredState {
     identity: Identity,
     machine: Machine,
     mark: SnapshotMark,
@@ -148,11 +148,11 @@ fn unusable(error: impl std::fmt::Display) -> RecoverError {
 /// # Errors
 /// [`RecoverError`].
 pub fn look(env: &Env, dir: &Path, tell: Tell<'_>) -> Result<Survivor, RecoverError> {
-    let (unfinished, remains) = remains(env, dir, tell)?;
+    let (unfinished, stored) = stored(env, dir, tell)?;
     // So that the one which is chosen can be recovered.
-    remains::read_all(&remains.machine, &mut |records| tell(Step::Check { records }))
+    stored::read_all(&stored.machine, &mut |records| tell(Step::Check { records }))
         .map_err(unusable)?;
-    Ok(remains.describe(unfinished))
+    Ok(stored.describe(unfinished))
 }
 
 /// Makes a cluster of one of what is in `dir`.
@@ -166,15 +166,15 @@ pub async fn recover(env: &Env, dir: &Path, tell: Tell<'_>) -> Result<NewCluster
         drop(lock);
         return made;
     }
-    let (_, mut remains) = remains(env, dir, tell)?;
+    let (_, mut stored) = stored(env, dir, tell)?;
     let workshop = dir.join(WORKSHOP);
     clear(env, &workshop)?;
     let cluster = ClusterId(env.rng.next_u64() | 1);
-    let mark = remains.begin_anew(cluster)?;
-    let view = remains.machine.keyspace().view();
-    let cellar = cellar_of(remains.identity.engine);
+    let mark = stored.begin_anew(cluster)?;
+    let view = stored.machine.keyspace().view();
+    let factory = factory_of(stored.identity.engine);
     let mut written = |bytes| tell(Step::Write { bytes });
-    new_state::write(env, &workshop, &*cellar, mark.clone(), view, &mut written)
+    new_state::write(env, &workshop, &*factory, mark.clone(), view, &mut written)
         .map_err(unusable)?;
     fresh_log::write(env, &workshop.join("log"), &mark).await.map_err(unusable)?;
     // Order matters: with this file the new state is complete, and from here on it takes the old
@@ -187,7 +187,7 @@ pub async fn recover(env: &Env, dir: &Path, tell: Tell<'_>) -> Result<NewCluster
         peers: Vec::new(),
         pledge: ClusterId(0),
         removed: false,
-        ..remains.identity.clone()
+        ..stored.identity.clone()
     };
     identity.save(&*env.disk, &workshop)?;
     take_place(env, dir)
@@ -203,7 +203,7 @@ fn open_identity(env: &Env, dir: &Path) -> Result<(Identity, Box<dyn DirLock>), 
 }
 
 /// Reads everything, through an overlay.
-fn remains(env: &Env, dir: &Path, tell: Tell<'_>) -> Result<(bool, Remains), RecoverError> {
+fn stored(env: &Env, dir: &Path, tell: Tell<'_>) -> Result<(bool, StoredState), RecoverError> {
     let unfinished = is_recovering(env, dir)?;
     let (identity, lock) = open_identity(env, dir)?;
     if identity.node.0 == 0 && identity.lost_node.0 != 0 {
@@ -217,17 +217,17 @@ fn remains(env: &Env, dir: &Path, tell: Tell<'_>) -> Result<(bool, Remains), Rec
     let (log, recovered) =
         Log::open(&above, &dir.join("log"), LogConfig::default()).map_err(unusable)?;
     let mut load = |bytes, of| tell(Step::Load { bytes, of });
-    let kept = remains::newest(&above, dir, identity.engine, &log, &mut load).map_err(unusable)?;
+    let kept = stored::newest(&above, dir, identity.engine, &log, &mut load).map_err(unusable)?;
     let Some(Kept { mark, mut machine, .. }) = kept else {
         return Err(RecoverError::Unusable(format!("{} holds no state", dir.display())));
     };
     let mut replayed = |entries, of| tell(Step::Replay { entries, of });
     let applied = (mark.index, mark.term);
-    let last = remains::replay(&log, &mut machine, applied, Index(u64::MAX - 1), &mut replayed);
+    let last = stored::replay(&log, &mut machine, applied, Index(u64::MAX - 1), &mut replayed);
     let last = last.map_err(unusable)?;
     let Recovered { groups, .. } = recovered;
     let group = groups.get(&GROUP);
-    let remains = Remains {
+    let stored = StoredState {
         identity,
         machine,
         mark,
@@ -236,14 +236,14 @@ fn remains(env: &Env, dir: &Path, tell: Tell<'_>) -> Result<(bool, Remains), Rec
         in_doubt: group.is_some_and(|group| group.doubt.is_some()),
         _lock: lock,
     };
-    Ok((unfinished, remains))
+    Ok((unfinished, stored))
 }
 
-impl Remains {
+impl StoredState {
     fn describe(&self, unfinished: bool) -> Survivor {
         let keyspace = self.machine.keyspace();
         let own = self.identity.node;
-        let others = self.machine.members().iter().filter(|(node, _)| *node != own);
+        let others = self.machine.catalog().members().iter().filter(|(node, _)| *node != own);
         Survivor {
             id: self.identity.name.clone(),
             cluster: self.identity.cluster.to_string(),
@@ -305,7 +305,7 @@ fn clear(env: &Env, workshop: &Path) -> Result<(), RecoverError> {
     }
     let engine = workshop.join(ENGINE_DIR);
     if env.disk.exists(&engine)? {
-        cellar_of(EngineKind::Disk).clear(&engine).map_err(unusable)?;
+        factory_of(EngineKind::Disk).clear(&engine).map_err(unusable)?;
     }
     env.disk.create_dir_all(workshop)?;
     Ok(())

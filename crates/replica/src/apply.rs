@@ -3,6 +3,7 @@
 pub(crate) mod addressees;
 pub(crate) mod backlog;
 pub(crate) mod carry;
+pub(crate) mod error;
 pub(crate) mod long_entries;
 pub(crate) mod machine;
 pub(crate) mod storage;
@@ -10,12 +11,13 @@ pub(crate) mod storage;
 use std::task::{Context, Poll};
 
 use quorate_consensus::codec::put_varint;
-use quorate_consensus::peers::{Kind as FrameKind, Lane};
+use quorate_consensus::peers::{FrameKind, LinkKind};
 use quorate_consensus::{Body, Committed, GroupRole, LogFailed};
 use quorate_env::Mono;
 
 use crate::apply::addressees::Addressees;
-use crate::apply::machine::{Answers, ApplyError, ClusterState, Machine, Owner, Told};
+use crate::apply::error::ApplyError;
+use crate::apply::machine::{Answers, ClusterState, Machine, Owner, Told};
 use crate::effects::{self, Effect};
 use crate::observer::Applied;
 use crate::replica::{Replica, Stop};
@@ -103,7 +105,7 @@ impl Replica {
     fn send_messages(&mut self) {
         let Some(peers) = &self.peers else { return };
         for message in self.out.messages.drain(..) {
-            let lane = if message.bulk { Lane::Bulk } else { Lane::Control };
+            let lane = if message.bulk { LinkKind::Bulk } else { LinkKind::Control };
             let sent = peers.send(message.to, lane, FrameKind::Raft, |out| {
                 put_varint(out, self.id.0);
                 message.encode(out);

@@ -227,7 +227,7 @@ impl Replica {
         if !(spec.is_read() || spec.is_write()) {
             return Some(Ok(Reply::err("not a command on keys")));
         }
-        if spec.format > self.machine.format() {
+        if spec.format > self.format() {
             return Some(Ok(Reply::err(format!(
                 "'{}' works once every member of the cluster runs a version that knows it: upgrade the others, and start \
                  those that are stopped",

@@ -16,21 +16,20 @@
 //! A verdict is on the disk before the process ends. If a crash comes first, the difference is
 //! found again.
 
-use std::collections::{BTreeMap, VecDeque};
+pub(crate) mod state;
+
+pub use self::state::{FRESH, Verdict};
+
 use std::io;
-use std::path::Path;
 use std::time::Duration;
 
-use quorate_api::Error;
 use quorate_consensus::{Configuration, Index, NodeId};
-use quorate_env::disk::{read_file, replace_file};
-use quorate_env::{Disk, Mono};
+use quorate_env::Mono;
 
+use crate::divergence::state::{DISPUTED, Told};
 use crate::effects::Effect;
 use crate::replica::Replica;
 
-/// What a member told longer ago does not count.
-pub const FRESH: Duration = Duration::from_secs(5);
 /// How long the verdict over a difference waits for members that have not told anything.
 const VERDICT: Duration = Duration::from_secs(10);
 /// How long it waits where all have, until two of them have told their state at the same entry.
@@ -41,129 +40,10 @@ const DIGESTS: usize = 8;
 pub const NOTING_MAX: Duration = Duration::from_secs(15);
 /// Entries behind which two members that have applied them can be compared.
 const ENTRIES: u64 = 256;
-/// Where the verdict stands.
-const FILE: &str = "differs";
-
-/// What a start is told of the state that it finds.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Verdict {
-    /// A majority has another one.
-    Outvoted,
-    /// Another member has another one, and nobody can tell who is right.
-    Disputed,
-}
 
 /// What a start finds wrong with a state that was outvoted.
 pub const OUTVOTED: &str =
     "before the last stop, this node's state differed from that of a majority at the same index";
-
-const DISPUTED: &str = "this node's state differs from another member's at the same index, and no majority agrees on one. \
-    It answers nobody until a majority agrees with it; if none can, remove the member that you trust less \
-    (quorate member remove NAME)";
-
-impl Verdict {
-    const ALL: [(&str, Self); 2] = [("outvoted", Self::Outvoted), ("disputed", Self::Disputed)];
-
-    /// What was noted in `dir`. What can't be read is a dispute: it gives nothing up.
-    pub fn noted(disk: &dyn Disk, dir: &Path) -> io::Result<Option<Self>> {
-        let file = dir.join(FILE);
-        if !disk.exists(&file)? {
-            return Ok(None);
-        }
-        let bytes = read_file(disk, &file)?;
-        let known = Self::ALL.iter().find(|(word, _)| bytes == format!("{word}\n").as_bytes());
-        Ok(Some(known.map_or(Self::Disputed, |(_, verdict)| *verdict)))
-    }
-
-    /// Notes this in `dir`.
-    ///
-    /// # Errors
-    /// The device failed.
-    pub fn note(self, disk: &dyn Disk, dir: &Path) -> io::Result<()> {
-        let word =
-            Self::ALL.iter().find(|(_, verdict)| *verdict == self).map_or("", |(word, _)| word);
-        replace_file(disk, &dir.join(FILE), format!("{word}\n").as_bytes())
-    }
-
-    /// The state that it was about has gone, or is right.
-    pub fn forget(disk: &dyn Disk, dir: &Path) -> io::Result<()> {
-        let file = dir.join(FILE);
-        if disk.exists(&file)? {
-            disk.remove(&file)?;
-            disk.sync_dir(dir)?;
-        }
-        Ok(())
-    }
-}
-
-/// What a member has told of its state.
-#[derive(Debug, Default)]
-struct Told {
-    at: Mono,
-    /// The last ones.
-    digests: VecDeque<(Index, u64)>,
-    /// Whether its digest was ours, at the last index both knew.
-    agrees: Option<bool>,
-    /// Its hash over all records, and at which index: see the scrub.
-    content: Option<(Index, u64)>,
-}
-
-impl Told {
-    /// Whether its state is like ours, of which this is the content at an index.
-    fn verdict(&self, ours: Option<(Index, u64)>) -> Option<bool> {
-        let same = match (self.content, ours) {
-            (Some((at, theirs)), Some((index, ours))) if at == index => Some(theirs == ours),
-            _ => None,
-        };
-        if same == Some(false) { same } else { self.agrees.or(same) }
-    }
-}
-
-#[derive(Debug, Default)]
-pub(crate) struct Divergence {
-    told: BTreeMap<NodeId, Told>,
-    /// Since when it is known that a member has another state.
-    since: Option<Mono>,
-    /// At least as many differ from this node as agree with it.
-    is_odd: bool,
-    /// The last run of this node ended in a dispute, which is not settled.
-    disputed: bool,
-    /// Since when a verdict is on its way to the disk; the node ends when it is there.
-    noting: Option<Mono>,
-    /// What was applied when the others were told last.
-    told_up_to: Index,
-}
-
-impl Divergence {
-    /// As a start begins that has found this verdict.
-    pub(crate) fn new(noted: Option<Verdict>) -> Self {
-        Self { disputed: noted.is_some(), ..Self::default() }
-    }
-
-    /// Why this node's state can't be shown to anybody at the moment.
-    pub(crate) fn trouble(&self) -> Option<&'static str> {
-        (self.disputed || self.is_odd).then_some(DISPUTED)
-    }
-
-    /// The same, for clients.
-    pub(crate) fn refusal(&self) -> Option<Error> {
-        self.trouble().map(Error::not_applied)
-    }
-
-    /// What the voters but `own` that were heard lately say of our state, whose content this is.
-    fn verdicts(
-        &self,
-        own: NodeId,
-        configuration: &Configuration,
-        content: Option<(Index, u64)>,
-        now: Mono,
-    ) -> BTreeMap<NodeId, bool> {
-        let others = self.told.iter().filter(|(node, told)| {
-            **node != own && configuration.is_voter(**node) && now.since(told.at) < FRESH
-        });
-        others.filter_map(|(node, told)| Some((*node, told.verdict(content)?))).collect()
-    }
-}
 
 impl Replica {
     /// What the others are told of this node's state. Under load, members tell theirs at different

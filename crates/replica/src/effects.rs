@@ -11,7 +11,7 @@ use quorate_consensus::{Committed, SnapshotMark};
 use quorate_keyspace::KeyEvent;
 
 use crate::apply::machine::ClusterState;
-use crate::divergence::Verdict;
+use crate::divergence::state::Verdict;
 
 /// See the file's head.
 #[derive(Debug)]

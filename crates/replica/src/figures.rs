@@ -83,7 +83,7 @@ impl Replica {
         status.applied = keyspace.applied();
         status.digest = keyspace.digest();
         status.stamp_ms = keyspace.stamp_ms();
-        status.engine = self.settings.cellar.kind().name();
+        status.engine = self.settings.factory.kind().name();
         status.engine_records = engine.records;
         status.engine_payload_bytes = engine.payload_bytes;
         status.engine_memory_bytes = engine.memory_bytes;

@@ -9,7 +9,7 @@ use quorate_api::{Message, Topic, TopicKind};
 use quorate_consensus::codec::{DecodeError, Reader, put_bytes, put_varint};
 use quorate_consensus::{GroupId, Index, Term};
 
-use crate::tickets::Word;
+use crate::tickets::word::Word;
 
 /// A message between members.
 #[allow(missing_docs, reason = "what each carries is said in its first line")]
@@ -26,7 +26,7 @@ pub enum Frame {
     /// A read has met a key that expires by `stamp_ms`: commit that time.
     StampAsk { stamp_ms: u64 },
     /// Once a second to everybody: the wall clock, and the digest at a checkpoint.
-    Pulse {
+    Health {
         wall_ms: u64,
         checkpoint: Option<(Index, u64)>,
         max_memory_bytes: u64,
@@ -105,7 +105,7 @@ impl Frame {
             Self::ReadAsk { .. } => 3,
             Self::ReadAnswer { .. } => 4,
             Self::StampAsk { .. } => 5,
-            Self::Pulse { .. } => 6,
+            Self::Health { .. } => 6,
             Self::AdminAsk { .. } => 7,
             Self::AdminAnswer { .. } => 8,
             Self::Removed => 9,
@@ -170,7 +170,7 @@ impl Frame {
                 put_varint(out, *now_ms);
             }
             Self::StampAsk { stamp_ms } => put_varint(out, *stamp_ms),
-            Self::Pulse { wall_ms, checkpoint, max_memory_bytes, lagging, disk_delay_ms } => {
+            Self::Health { wall_ms, checkpoint, max_memory_bytes, lagging, disk_delay_ms } => {
                 put_varint(out, *wall_ms);
                 let (index, digest) = checkpoint.unwrap_or_default();
                 put_varint(out, index.0);
@@ -209,7 +209,7 @@ impl Frame {
             6 => {
                 let wall_ms = reader.varint()?;
                 let (index, digest) = (Index(reader.varint()?), reader.varint()?);
-                Self::Pulse {
+                Self::Health {
                     wall_ms,
                     checkpoint: (index.0 != 0).then_some((index, digest)),
                     max_memory_bytes: reader.varint()?,
@@ -286,14 +286,14 @@ mod tests {
             Frame::Tickets { word: Word::Ask },
             Frame::UsersAsk { index: Index(300) },
             Frame::UsersHave { index: Index(300) },
-            Frame::Pulse {
+            Frame::Health {
                 wall_ms: 5,
                 checkpoint: Some((Index(64), u64::MAX)),
                 max_memory_bytes: u64::MAX,
                 lagging: false,
                 disk_delay_ms: 0,
             },
-            Frame::Pulse {
+            Frame::Health {
                 wall_ms: 5,
                 checkpoint: None,
                 max_memory_bytes: 0,
@@ -325,7 +325,7 @@ mod tests {
 
     #[test]
     fn what_a_later_version_adds_to_a_pulse_is_left_out() {
-        let pulse = Frame::Pulse {
+        let pulse = Frame::Health {
             wall_ms: 5,
             checkpoint: Some((Index(64), 7)),
             max_memory_bytes: 1,

@@ -9,6 +9,7 @@
 
 mod apply;
 mod beginning;
+mod catalog;
 pub mod describe;
 mod dispatch;
 pub mod divergence;
@@ -23,6 +24,7 @@ pub mod members;
 pub mod observer;
 mod read;
 mod replica;
+mod reports;
 mod scrub;
 mod session;
 mod settings;
@@ -33,13 +35,15 @@ mod upkeep;
 mod users;
 mod write;
 
-pub use apply::machine::{ApplyError, ClusterState, Machine};
+pub use apply::error::ApplyError;
+pub use apply::machine::{ClusterState, Machine};
 pub use apply::storage::stop_for_engine;
 pub use beginning::fit_log;
+pub use catalog::Catalog;
 pub use jobs::{Jobs, Report};
 pub use listeners::Listeners;
 pub use read::follow::Follow;
-pub use replica::{ENGINE_DIR, Replica, Start, Stop};
+pub use replica::{Replica, Start, Stop};
 pub use session::Pipeline;
 pub use settings::Settings;
 pub use stamp::Witness;

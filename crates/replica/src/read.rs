@@ -4,6 +4,7 @@ pub(crate) mod barrier;
 pub(crate) mod follow;
 pub(crate) mod forwarded_reads;
 pub(crate) mod long_reads;
+pub(crate) mod outcome;
 pub(crate) mod overtaking;
 pub(crate) mod reads;
 pub(crate) mod script_reads;

@@ -6,16 +6,14 @@
 //! handed back as [`Effects`].
 
 use std::borrow::Cow;
-use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
-use std::path::PathBuf;
 use std::rc::Rc;
 use std::task::Waker;
 use std::time::Duration;
 
 use quorate_api::Error;
-use quorate_consensus::log::{HardState, Log};
-use quorate_consensus::peers::{ClusterId, Lane as Link, Peers};
+use quorate_consensus::log::HardState;
+use quorate_consensus::peers::{ClusterId, LinkKind, Peers};
 use quorate_consensus::snapshot::SnapshotStore;
 use quorate_consensus::{
     Doubted, Group, GroupId, GroupRole, Index, NodeId, Output, SharedLog, SnapshotMark, Term,
@@ -23,32 +21,32 @@ use quorate_consensus::{
 use quorate_engine::EngineKind;
 use quorate_env::{Env, Mono};
 
-use crate::apply::long_entries::LongEntries;
+use crate::apply::long_entries::state::LongEntries;
 use crate::apply::machine::Machine;
-use crate::apply::storage::Storage;
-use crate::divergence::{Divergence, Verdict};
+use crate::apply::storage::state::Storage;
+use crate::divergence::state::{Divergence, Verdict};
 use crate::effects::Effects;
 use crate::jobs::Jobs;
 use crate::listeners::Listeners;
+use crate::members::Members;
 use crate::observer::Observer;
-use crate::read::forwarded_reads::ForwardedReads;
-use crate::read::overtaking::Overtaking;
+use crate::read::forwarded_reads::state::ForwardedReads;
+use crate::read::overtaking::state::Overtaking;
 use crate::read::reads::Reads;
-use crate::scrub::Scrub;
+use crate::scrub::state::Scrub;
 use crate::session::{Owned, Pipeline, Waiter};
 use crate::settings::Settings;
-use crate::snapshots::{Measured, Room, Snapshots};
+use crate::snapshots::room::state::{Measured, Room};
+use crate::snapshots::state::Snapshots;
 use crate::stamp::{StampClock, Witness};
-use crate::tickets::{Clients, Queue};
-use crate::users::Watch;
+use crate::tickets::clients::Clients;
+use crate::tickets::queue::Queue;
+use crate::users::state::Watch;
 use crate::write::batch::Writes;
 use crate::write::cleaning::{Allowance, Rounds};
 use crate::write::group_commit::GroupCommit;
-use crate::write::scripts::Scripts;
-use crate::write::staging::Staging;
-
-/// The disk engine's directory, below the data directory.
-pub const ENGINE_DIR: &str = "engine";
+use crate::write::scripts::state::Scripts;
+use crate::write::staging::state::Staging;
 
 /// Election timeouts which a change of leaders may take: a vote that was split is repeated after up
 /// to two, and one more is for the votes themselves.
@@ -181,8 +179,8 @@ pub struct Start {
     pub waits_for: String,
     /// Who would hear a message.
     pub listeners: Rc<dyn Listeners>,
-    /// The log.
-    pub log: Log,
+    /// The log, which all groups of a node share.
+    pub log: SharedLog,
     /// The vote that it has.
     pub hard_state: HardState,
     /// Where its end was cut in doubt.
@@ -217,7 +215,7 @@ impl Replica {
     pub fn new(env: &Env, start: Start, jobs: Jobs) -> Self {
         let Start { id, settings, cluster, node, name, waits_for, listeners, verdict, .. } = start;
         let Start { log, hard_state, doubt, machine, mark, store, .. } = start;
-        let (kind, told_to) = (settings.cellar.kind(), log.last_index(id));
+        let (kind, told_to) = (settings.factory.kind(), log.borrow().last_index(id));
         let storage = Storage::new(&machine, &*env.tasks);
         let engine_bytes = machine.keyspace().engine().stats().disk_bytes;
         let room = Room::new(start.volume, engine_bytes, env.clock.now());
@@ -239,7 +237,7 @@ impl Replica {
             without_room: BTreeSet::new(),
             waits_for,
             turned_away: None,
-            log: Rc::new(RefCell::new(log)),
+            log,
             group: None,
             machine,
             long_entries: LongEntries::new(&*env.tasks),
@@ -286,14 +284,9 @@ impl Replica {
         (self.epoch, self.reads.next_question) = (epoch, epoch);
     }
 
-    /// Where the engine's states lie, if it has any on the disk.
-    pub(crate) fn engine_dir(&self) -> PathBuf {
-        self.settings.data_dir.join(ENGINE_DIR)
-    }
-
     /// True when the engine keeps its data itself; otherwise snapshots and the log do.
     pub(crate) fn is_on_disk(&self) -> bool {
-        self.settings.cellar.kind() == EngineKind::Disk
+        self.settings.factory.kind() == EngineKind::Disk
     }
 
     /// What this node can hold: a disk engine's memory does not grow with its data.
@@ -348,7 +341,33 @@ impl Replica {
         }
     }
 
-    pub(crate) fn now(&self) -> Mono {
+    /// This node's number; 0 while it is in no cluster.
+    pub fn node(&self) -> NodeId {
+        self.node
+    }
+
+    /// The present and former members of the cluster.
+    pub fn members(&self) -> &Members {
+        self.machine.catalog().members()
+    }
+
+    /// The cluster format in force.
+    pub fn format(&self) -> u64 {
+        self.machine.catalog().format()
+    }
+
+    /// The group's election timeout.
+    pub fn election_timeout(&self) -> Duration {
+        self.settings.pace.election_timeout()
+    }
+
+    /// True if this node has won the election. It may not be [leading](Self::is_leading) yet.
+    pub fn is_elected(&self) -> bool {
+        self.group.as_ref().is_some_and(|group| group.role() == GroupRole::Leader)
+    }
+
+    /// The monotonic time.
+    pub fn now(&self) -> Mono {
         self.env.clock.now()
     }
 
@@ -378,7 +397,7 @@ impl Replica {
     /// The client address of the leader, for hints.
     pub(crate) fn leader_addr(&self) -> Option<String> {
         let leader = self.leader()?;
-        self.machine.members().get(leader).map(|member| member.client_addr.clone())
+        self.members().get(leader).map(|member| member.client_addr.clone())
     }
 
     /// True when no leader has been known for longer than a change of leaders takes.
@@ -419,13 +438,13 @@ impl Replica {
 
     /// True when our control link to `node` is up.
     pub fn is_reachable(&self, node: NodeId) -> bool {
-        self.peers.as_ref().is_some_and(|peers| peers.is_up(node, Link::Control))
+        self.peers.as_ref().is_some_and(|peers| peers.is_up(node, LinkKind::Control))
     }
 
     /// A member has started, or was sent a snapshot, or may have been asked for nothing by the
     /// leader before: it may doubt what this node knows for good.
     pub fn dispel_doubts(&mut self) {
-        self.leavers.asked_again |= self.machine.members().has_leavers();
+        self.leavers.asked_again |= self.members().has_leavers();
     }
 
     /// Why nothing can be done at the moment.

@@ -10,85 +10,24 @@
 //! clusters of a machine scrub at midnight). An idle leader proposes one. The work goes in small
 //! steps, one per tick, on a lane for which all others go first.
 
+pub(crate) mod state;
+
 use std::time::Duration;
 
 use quorate_consensus::Index;
 use quorate_consensus::log::{LogEntry, LogError};
-use quorate_consensus::peers::{ClusterId, Lane as Link};
+use quorate_consensus::peers::{ClusterId, LinkKind};
 use quorate_engine::EngineError;
-use quorate_env::{Lane, Mono, Tasks};
 use quorate_keyspace::snapshot::Export;
 use xxhash_rust::xxh3::Xxh3Default;
 
 use crate::frames::Frame;
 use crate::jobs::Job;
 use crate::replica::{Replica, Stop};
+use crate::scrub::state::{Finding, STEP_BYTES, Stage, Walk};
 
-/// Bytes that one step reads: a millisecond of a processor in every tick.
-const STEP_BYTES: usize = 1024 * 1024;
 /// How long a finding is told to the others: who is slower compares later.
 const TOLD: Duration = Duration::from_secs(3600);
-
-/// A walk through the content of a frozen state.
-pub(crate) struct Walk {
-    index: Index,
-    export: Export,
-    hash: Xxh3Default,
-    piece: Vec<u8>,
-}
-
-impl Walk {
-    /// True when more is left.
-    fn step(&mut self) -> Result<bool, EngineError> {
-        self.piece.clear();
-        let more = self.export.next(STEP_BYTES, &mut self.piece)?;
-        self.hash.update(&self.piece);
-        Ok(more)
-    }
-}
-
-/// What is being read.
-enum Stage {
-    Idle,
-    /// The content; `None` while a step is on its way.
-    Content(Option<Box<Walk>>),
-    /// The log, from `next` to before `end`.
-    Log {
-        next: Index,
-        end: Index,
-        reading: bool,
-    },
-}
-
-/// What a scrub has found.
-#[derive(Clone, Copy, Debug)]
-struct Finding {
-    index: Index,
-    hash: u64,
-    at: Mono,
-}
-
-/// All work on scrubs.
-pub(crate) struct Scrub {
-    lane: Box<dyn Lane>,
-    stage: Stage,
-    finding: Option<Finding>,
-    /// What is wrong here, and has to wait until the others can do without this node.
-    damage: Option<String>,
-    pub(crate) done: u64,
-}
-
-impl Scrub {
-    pub(crate) fn new(tasks: &dyn Tasks) -> Self {
-        let lane = tasks.background_lane("scrub");
-        Self { lane, stage: Stage::Idle, finding: None, damage: None, done: 0 }
-    }
-
-    /// The hash over all records, at the index where this node took it last.
-    pub(crate) fn finding(&self) -> Option<(Index, u64)> {
-        self.finding.map(|finding| (finding.index, finding.hash))
-    }
-}
 
 /// Whether a day of the cluster ends between two stamps. A cluster's first stamp ends none.
 fn day_ends(every: Duration, cluster: ClusterId, before_ms: u64, after_ms: u64) -> bool {
@@ -254,7 +193,7 @@ impl Replica {
         let frame = Frame::Scrubbed { index, hash };
         let own = self.node;
         for node in group.configuration().members().into_iter().filter(|node| *node != own) {
-            self.send_frame(node, Link::Control, &frame);
+            self.send_frame(node, LinkKind::Control, &frame);
         }
     }
 }

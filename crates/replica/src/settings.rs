@@ -6,15 +6,17 @@ use std::time::Duration;
 
 use quorate_api::Consistency;
 use quorate_consensus::Pace;
-use quorate_engine::Cellar;
+use quorate_engine::EngineFactory;
 
 /// See the file's head.
 #[derive(Clone, Debug)]
 pub struct Settings {
     /// Where everything lies that it must not forget.
     pub data_dir: PathBuf,
+    /// The directory of this replica's engine.
+    pub engine_dir: PathBuf,
     /// Where its engine comes from.
-    pub cellar: Arc<dyn Cellar>,
+    pub factory: Arc<dyn EngineFactory>,
     /// How reads behave that do not say otherwise.
     pub consistency: Consistency,
     /// How the group keeps time.

@@ -3,107 +3,25 @@
 //! Everything that touches the disk runs on a lane; only the switch to a state that was read and
 //! checked beforehand happens on the shard's thread.
 
-mod file;
-#[cfg(feature = "planted-bugs")]
+pub(crate) mod file;
 mod planted;
-mod receiving;
+pub(crate) mod receiving;
 pub(crate) mod room;
-mod sending;
+pub(crate) mod sending;
+pub(crate) mod state;
 
-use std::sync::{Arc, Mutex};
-use std::time::Duration;
-
-#[cfg(feature = "planted-bugs")]
 use quorate_consensus::planted::{self as plants, Planted};
-use quorate_consensus::snapshot::{Receiver, SnapshotError, SnapshotStore};
-use quorate_consensus::{Index, NodeId, SnapshotMark};
-use quorate_env::{Lane, Mono, Tasks};
+use quorate_consensus::snapshot::SnapshotError;
+use quorate_consensus::{Index, SnapshotMark};
 
 use self::file::check;
-pub(crate) use self::file::write;
-pub use self::file::{Restored, note_of, place_of, read, read_telling};
-use self::receiving::Answer;
-pub(crate) use self::receiving::NotTaken;
-pub use self::room::Measured;
-pub(crate) use self::room::Room;
-use self::sending::Sending;
-pub(crate) use self::sending::{ReadPiece, Unreadable};
 use crate::jobs::Job;
 use crate::replica::{Replica, Stop};
+use crate::snapshots::state::RETRY;
 
-/// All work on snapshots.
-pub(crate) struct Snapshots {
-    pub(crate) store: SnapshotStore,
-    /// One lane per kind of work: a large snapshot being made must not keep followers waiting.
-    making_lane: Box<dyn Lane>,
-    receiving_lane: Box<dyn Lane>,
-    pub(crate) reading_lane: Box<dyn Lane>,
-    making: bool,
-    failed_at: Option<Mono>,
-    /// When our own newest file was read again last.
-    checked_at: Option<Mono>,
-    /// Our own file of this index is damaged.
-    damaged: Option<Index>,
-    receiver: Arc<Mutex<Receiver>>,
-    sending: Vec<Sending>,
-    /// Who refused what was sent, and when raft shall hear so.
-    refused: Vec<(NodeId, Mono)>,
-    next_transfer: u64,
-    restored: Option<Box<Restored>>,
-    pub(crate) bytes: u64,
-    pub(crate) made: u64,
-    pub(crate) installed: u64,
-    /// Of the one that is being received: bytes that have come, and of how many, where that is
-    /// known.
-    pub(crate) arriving: Option<(u64, Option<u64>)>,
-    /// When one was refused last because there was no room for it.
-    no_room_at: Option<Mono>,
-    /// To a sender.
-    answer: Option<Answer>,
-    pub(crate) room: Room,
-}
-
-/// After a failure (a full disk) the next attempt waits.
-const RETRY: Duration = Duration::from_secs(5);
-
-impl Snapshots {
-    pub(crate) fn new(store: SnapshotStore, tasks: &dyn Tasks, room: Room) -> Self {
-        Self {
-            receiver: Arc::new(Mutex::new(Receiver::new(store.clone()))),
-            store,
-            making_lane: tasks.lane("snapshot-make"),
-            receiving_lane: tasks.lane("snapshot-recv"),
-            reading_lane: tasks.lane("old-entries"),
-            making: false,
-            failed_at: None,
-            checked_at: None,
-            damaged: None,
-            sending: Vec::new(),
-            refused: Vec::new(),
-            next_transfer: 0,
-            restored: None,
-            bytes: 0,
-            made: 0,
-            installed: 0,
-            arriving: None,
-            no_room_at: None,
-            answer: None,
-            room,
-        }
-    }
-
-    /// True when this node has no room for what the leader sends. (That tries again every second or
-    /// two.)
-    pub(crate) fn lacks_room(&self, now: Mono) -> bool {
-        self.no_room_at.is_some_and(|at| now.since(at) < 2 * RETRY)
-    }
-
-    /// Leadership is lost: the next leader sends its own.
-    pub(crate) fn stop_sending(&mut self) {
-        self.sending.clear();
-        self.refused.clear();
-    }
-}
+pub(crate) use self::file::write;
+pub use self::file::{Restored, note_of, place_of, read, read_telling};
+pub use self::room::state::Measured;
 
 impl Replica {
     /// By the clock: makes a snapshot when the log has grown, gives up transfers that are stuck.
@@ -140,7 +58,6 @@ impl Replica {
     pub(crate) fn make_snapshot(&mut self) {
         let index = self.machine.applied();
         let Some(group) = &self.group else { return };
-        #[cfg(feature = "planted-bugs")]
         let index = if plants::is(Planted::SnapshotWithoutIndex) {
             let oldest = group.snapshot().map_or(Index(0), |mark| mark.index).next();
             index.min(oldest.max(Index(index.0.saturating_sub(2))))
@@ -156,7 +73,6 @@ impl Replica {
         self.snapshots.making = true;
         let mark =
             SnapshotMark { index, term, configuration: self.machine.configuration().clone() };
-        #[cfg(feature = "planted-bugs")]
         if plants::is(Planted::LogCutTooEarly)
             && let Some(group) = &mut self.group
         {

@@ -17,7 +17,6 @@
 
 use std::time::Duration;
 
-#[cfg(feature = "planted-bugs")]
 use quorate_consensus::planted::{self, Planted};
 use quorate_env::{Clock, Mono};
 
@@ -96,7 +95,6 @@ impl StampClock {
             wall_us.clamp(slowest.saturating_sub(1000), fastest.saturating_add(1000))
         });
         self.last_us = start_us.max(highest_ms.saturating_mul(1000));
-        #[cfg(feature = "planted-bugs")]
         if planted::is(Planted::StampsAhead) {
             self.last_us += 1_000_000;
         }

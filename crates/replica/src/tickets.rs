@@ -14,11 +14,11 @@
 //! node hands in when it has seen all earlier attempts ([`Replica::called`]); and it lets go of a
 //! client when none can follow ([`Replica::forgotten`]).
 
-mod clients;
-mod queue;
+pub(crate) mod clients;
+pub(crate) mod queue;
 #[cfg(test)]
 mod tests;
-mod word;
+pub(crate) mod word;
 
 use std::ops::Range;
 use std::time::Duration;
@@ -26,16 +26,13 @@ use std::time::Duration;
 use bytes::Bytes;
 use quorate_api::{Answer, CommandId, Error, Reply, command};
 use quorate_consensus::codec::{DecodeError, Reader, put_bytes, put_varint};
-use quorate_consensus::peers::Lane;
-#[cfg(feature = "planted-bugs")]
+use quorate_consensus::peers::LinkKind;
 use quorate_consensus::planted::{self, Planted};
 use quorate_consensus::{Body, Committed, Index, NodeId};
 use quorate_keyspace::{Patience, awaited_keys, wish};
 
-pub(crate) use self::clients::Clients;
 use self::clients::{End, Stage, Waits};
-pub(crate) use self::queue::{ATTEMPTS_MAX, Attempts, Queue};
-pub(crate) use self::word::{Round, Word};
+use self::word::{Round, Word};
 use crate::apply::machine::is_nothing;
 use crate::effects::Effect;
 use crate::frames::Frame;
@@ -62,7 +59,7 @@ fn read_tickets(tickets: Bytes) -> Result<Vec<(u64, Bytes)>, DecodeError> {
 impl Replica {
     /// False when the link is down. All words take the same one, so that they keep their order.
     fn say(&self, to: NodeId, word: Word) -> bool {
-        self.send_frame(to, Lane::Bulk, &Frame::Tickets { word })
+        self.send_frame(to, LinkKind::Bulk, &Frame::Tickets { word })
     }
 
     /// A member says something about tickets.
@@ -140,7 +137,6 @@ impl Replica {
         match self.clients.stage {
             Stage::Called { leader, round, index } if round.term >= term => {
                 let is_early = applied < index;
-                #[cfg(feature = "planted-bugs")]
                 let is_early = is_early && !planted::is(Planted::TicketsHandedInEarly);
                 if is_early {
                     return false;
@@ -305,7 +301,7 @@ impl Replica {
     pub fn call_for_tickets(&mut self, node: NodeId) {
         // While there are members that don't know these commands, nobody waits, and they would take
         // this for damage.
-        let is_known = command::spec(CommandId::Blpop).format <= self.machine.format();
+        let is_known = command::spec(CommandId::Blpop).format <= self.format();
         if !is_known || !self.is_leading() {
             return;
         }
@@ -322,7 +318,7 @@ impl Replica {
 
     /// The same of all members: a new leader knows none.
     pub(crate) fn call_for_all_tickets(&mut self) {
-        let members: Vec<_> = self.machine.members().iter().map(|(node, _)| node).collect();
+        let members: Vec<_> = self.members().iter().map(|(node, _)| node).collect();
         members.into_iter().for_each(|node| self.call_for_tickets(node));
     }
 

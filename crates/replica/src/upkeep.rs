@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use quorate_api::Error;
 use quorate_consensus::codec::Reader;
-use quorate_consensus::peers::{Kind as FrameKind, Lane};
+use quorate_consensus::peers::{FrameKind, LinkKind};
 use quorate_consensus::{GroupRole, NodeId};
 use quorate_engine::EngineStats;
 use quorate_keyspace::Keyspace;
@@ -154,9 +154,9 @@ impl Replica {
     }
 
     /// Sends a frame of ours; false when the link is down.
-    pub fn send_frame(&self, to: NodeId, lane: Lane, frame: &Frame) -> bool {
+    pub fn send_frame(&self, to: NodeId, link: LinkKind, frame: &Frame) -> bool {
         let encode = |out: &mut Vec<u8>| frame.encode(self.id, out);
-        self.peers.as_ref().is_some_and(|peers| peers.send(to, lane, FrameKind::Node, encode))
+        self.peers.as_ref().is_some_and(|peers| peers.send(to, link, FrameKind::Node, encode))
     }
 
     /// A Raft message from a member.
@@ -171,12 +171,12 @@ impl Replica {
     }
 
     /// A link to a member is down.
-    pub fn link_down(&mut self, node: NodeId, lane: Lane) {
-        if lane == Lane::Bulk {
+    pub fn link_down(&mut self, node: NodeId, link: LinkKind) {
+        if link == LinkKind::Bulk {
             self.snapshot_link_down(node);
             self.member_lost(node);
         }
-        if lane == Lane::Control {
+        if link == LinkKind::Control {
             self.doubt_answer(node);
             self.users_without(node);
         }
@@ -209,7 +209,7 @@ impl Replica {
             }
             Frame::UsersAsk { index } => self.users_asked(from, index),
             Frame::UsersHave { index } => self.users_had(from, index),
-            Frame::Pulse { .. }
+            Frame::Health { .. }
             | Frame::Removed
             | Frame::AdminAsk { .. }
             | Frame::AdminAnswer { .. }

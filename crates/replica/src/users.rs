@@ -1,21 +1,22 @@
 //! Users on this node: commands name the rights under which they were checked, front-ends hear of
 //! changes, and a change is answered when all members have it (`docs/decisions/0025`).
 
+pub(crate) mod state;
+
 use std::collections::BTreeSet;
 use std::rc::Rc;
 use std::time::Duration;
 
+use quorate_api::Reply;
 use quorate_api::acl::{DEFAULT_USER, Grade, Roster};
-use quorate_api::{CommandId, Error, Reply};
-use quorate_consensus::peers::Lane;
+use quorate_consensus::peers::LinkKind;
 use quorate_consensus::{GroupRole, Index, NodeId};
-use quorate_env::Mono;
 use xxhash_rust::xxh3::xxh3_64;
 
 use crate::frames::Frame;
 use crate::replica::Replica;
 use crate::session::{Pipeline, Waiter};
-use crate::write::entry::Part;
+use crate::users::state::Spreading;
 
 /// So long a change waits for members that can be reached, and don't say that they have applied it.
 const SPREAD_TIME: Duration = Duration::from_secs(5);
@@ -27,37 +28,6 @@ pub(crate) struct Mark {
     pub(crate) grade: Grade,
     /// Whose they are: 0 for `default`, and for all who have no record.
     pub(crate) user: u64,
-}
-
-/// A change that this node's client has made, and not all members have applied.
-#[derive(Debug)]
-struct Spreading {
-    waiter: Waiter,
-    reply: Reply,
-    index: Index,
-    missing: BTreeSet<NodeId>,
-    until: Mono,
-}
-
-/// See the module.
-#[derive(Debug, Default)]
-pub(crate) struct Watch {
-    /// For this node's front-ends.
-    pub(crate) roster: Rc<Roster>,
-    spreading: Vec<Spreading>,
-    /// Members that want to hear when this node has applied an entry.
-    asked: Vec<(NodeId, Index)>,
-}
-
-/// A command was on its way while the rights of its user were reduced.
-pub(crate) fn rights_changed() -> Error {
-    Error::not_applied("the rights of this user have changed meanwhile; send it again")
-}
-
-/// True for a command that changes users.
-pub(crate) fn changes_users(part: &Part) -> bool {
-    let Part::Command(command) = part else { return false };
-    matches!(command.spec.id, CommandId::AclPut | CommandId::AclDelete)
 }
 
 impl Replica {
@@ -94,10 +64,10 @@ impl Replica {
         }
         let (own, until) = (self.node, self.now() + SPREAD_TIME);
         let ask = Frame::UsersAsk { index };
-        let members = self.machine.members().iter().map(|(node, _)| node);
+        let members = self.machine.catalog().members().iter().map(|(node, _)| node);
         let others = members.filter(|node| *node != own && self.is_reachable(*node));
         let missing: BTreeSet<_> =
-            others.filter(|node| self.send_frame(*node, Lane::Control, &ask)).collect();
+            others.filter(|node| self.send_frame(*node, LinkKind::Control, &ask)).collect();
         self.users.spreading.extend(changes.into_iter().map(|(waiter, reply)| Spreading {
             waiter,
             reply,
@@ -112,7 +82,7 @@ impl Replica {
     fn hurry_users(&mut self, index: Index) {
         if self.group.as_ref().is_some_and(|group| group.role() == GroupRole::Leader) {
             let own = self.node;
-            let others = self.machine.members().iter().map(|(node, _)| node);
+            let others = self.machine.catalog().members().iter().map(|(node, _)| node);
             self.owed.extend(others.filter(|node| *node != own).map(|node| (node, index)));
         }
     }
@@ -140,7 +110,7 @@ impl Replica {
             self.users.asked.extract_if(.., |(_, index)| *index <= applied).collect::<Vec<_>>()
         {
             // A link that is down is told to the other side, too.
-            self.send_frame(node, Lane::Control, &Frame::UsersHave { index });
+            self.send_frame(node, LinkKind::Control, &Frame::UsersHave { index });
         }
         let is_done = |change: &mut Spreading| change.missing.is_empty() || now >= change.until;
         let done: Vec<_> = self.users.spreading.extract_if(.., is_done).collect();

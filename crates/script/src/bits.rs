@@ -45,8 +45,7 @@ pub(crate) fn library(lua: &Lua) -> mlua::Result<Table> {
     Ok(library)
 }
 
-/// An argument: the low 32 bits of a number, which is rounded to the nearest whole one, and to an
-/// even one between two.
+/// The low 32 bits of an argument, rounded to the nearest integer, ties to even.
 fn bits(lua: &Lua, args: &[Value], position: usize, name: &str) -> mlua::Result<u32> {
     const RANGE: f64 = 4_294_967_296.0;
     let given = args.get(position).cloned().unwrap_or(Value::Nil);

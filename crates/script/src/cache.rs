@@ -1,4 +1,4 @@
-//! Compiled scripts by their text, the ones used last.
+//! A cache of the most recently used compiled scripts.
 
 use std::collections::BTreeMap;
 
@@ -16,7 +16,7 @@ struct Entry {
 
 #[derive(Default)]
 pub(crate) struct Cache {
-    /// By the text itself: no hash can mistake one for another.
+    /// The key is the whole text, so a hash collision can't mix scripts up.
     entries: BTreeMap<Box<[u8]>, Entry>,
     text_bytes: usize,
     uses: u64,

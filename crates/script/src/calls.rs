@@ -1,5 +1,5 @@
-//! What a script asks of the host: `redis.call`, `redis.pcall`, `redis.log`, and whether it may go
-//! on.
+//! Calls from a script to the host: `redis.call`, `redis.pcall`, `redis.log`, and whether it may
+//! continue.
 
 use std::os::raw::c_void;
 
@@ -7,13 +7,12 @@ use bytes::{Bytes, BytesMut};
 use mlua::{IntoLua, Lua, MultiValue, Value};
 use quorate_api::{Reply, command, double};
 
-use crate::convert::{Seen, error_table, truncated};
+use crate::convert::{LuaReply, error_table, truncated};
 use crate::failure::Raised;
 use crate::host::{Halt, Host, LogLevel};
 use crate::machine::Run;
 
-/// What stands in front of the arguments where the host is asked for something else than
-/// `redis.call`. Scripts can't make such a value.
+/// The first argument of host requests other than `redis.call`. Scripts can't create such a value.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Request {
     Quietly = 1,
@@ -38,7 +37,7 @@ impl Request {
 /// Room for the arguments of several calls: one allocation instead of one for each argument.
 const BUFFER_BYTES: usize = 1024;
 
-/// A smaller reply is not worth asking how much memory there is.
+/// Free memory is not checked for a smaller reply.
 const WEIGHED_BYTES_MIN: usize = 64 * 1024;
 
 /// About how much memory a reply takes in Lua.
@@ -54,16 +53,16 @@ fn weight(reply: &Reply) -> usize {
         }
 }
 
-/// The way from a running script to its host.
-pub(crate) struct Desk<'a> {
+/// Connects a running script to its host.
+pub(crate) struct HostBridge<'a> {
     pub(crate) host: &'a mut dyn Host,
     pub(crate) run: &'a Run,
-    /// Arguments of the latest calls; its room is taken again when the host has let go of them.
+    /// The arguments of the latest calls. The space is reused when the host has dropped them.
     buffer: BytesMut,
     args: Vec<Bytes>,
 }
 
-impl<'a> Desk<'a> {
+impl<'a> HostBridge<'a> {
     pub(crate) fn new(host: &'a mut dyn Host, run: &'a Run) -> Self {
         Self { host, run, buffer: BytesMut::with_capacity(BUFFER_BYTES), args: Vec::new() }
     }
@@ -107,17 +106,17 @@ impl<'a> Desk<'a> {
         self.make_room(lua, &answer)?;
         match answer {
             Reply::Error(error) => fail(error.spelled().into_owned()),
-            // What only has to be bytes needs no more than a copy into Lua.
+            // Plain bytes only need to be copied into Lua.
             Reply::Bulk(bytes) => lua.create_string(&bytes).map(Value::String),
             reply => {
                 let reply = if let Some(spec) = spec { spec.resp3(reply) } else { reply };
-                Seen { reply: &reply, resp3 }.into_lua(lua)
+                LuaReply { reply: &reply, resp3 }.into_lua(lua)
             }
         }
     }
 
-    /// Refuses a reply for which the script has no memory: while it becomes Lua's, no limit is in
-    /// force.
+    /// Refuses a reply for which the script has no memory. The limit is off during the conversion
+    /// to Lua.
     fn make_room(&self, lua: &Lua, reply: &Reply) -> mlua::Result<()> {
         let (bytes, limit) = (weight(reply), self.run.memory_bytes.get());
         let fits = || lua.used_memory().saturating_add(bytes) <= limit;
@@ -167,8 +166,7 @@ impl<'a> Desk<'a> {
     }
 }
 
-/// A number as an argument: whole ones in full, up to a size, and all others with the fewest
-/// digits.
+/// Formats a number as an argument: integers up to a limit in full, others with the fewest digits.
 fn digits(number: f64) -> String {
     const WHOLE_MAX: f64 = 4_611_686_018_427_387_904.0;
     if number.fract() == 0.0 && number.abs() <= WHOLE_MAX {

@@ -11,15 +11,15 @@ use quorate_api::{Reply, ReplyError, double};
 use crate::host::{Halt, Host};
 
 /// A reply as the script gets to see it.
-pub(crate) struct Seen<'a> {
+pub(crate) struct LuaReply<'a> {
     pub(crate) reply: &'a Reply,
     pub(crate) resp3: bool,
 }
 
-impl IntoLua for Seen<'_> {
+impl IntoLua for LuaReply<'_> {
     fn into_lua(self, lua: &Lua) -> mlua::Result<Value> {
         let Self { reply, resp3 } = self;
-        let seen = |reply| Seen { reply, resp3 };
+        let seen = |reply| LuaReply { reply, resp3 };
         let text = |bytes: &[u8]| lua.create_string(bytes).map(Value::String);
         Ok(match reply {
             Reply::Int(number) => Value::Integer(*number),
@@ -70,7 +70,7 @@ fn field(lua: &Lua, name: &str, value: impl IntoLua) -> mlua::Result<Value> {
     Ok(Value::Table(table))
 }
 
-/// What `redis.pcall` returns for an error.
+/// The table that `redis.pcall` returns for an error.
 pub(crate) fn error_table(lua: &Lua, line: &str) -> mlua::Result<Value> {
     let table = lua.create_table_with_capacity(0, 2)?;
     table.raw_set("err", line)?;
@@ -78,8 +78,8 @@ pub(crate) fn error_table(lua: &Lua, line: &str) -> mlua::Result<Value> {
     Ok(Value::Table(table))
 }
 
-/// The fields that make a table another reply than a list, in the order in which Redis asks for
-/// them. As Lua strings, for a list is asked for all of them.
+/// The fields that mark a table as a reply other than a list, in the order in which Redis checks
+/// them. They are kept as Lua strings, because every list is checked for all of them.
 pub(crate) struct Fields([LuaString; 7]);
 
 impl Fields {
@@ -97,7 +97,7 @@ impl Fields {
     }
 }
 
-/// What a script returned, as a reply; `Err` if the host ends the script while it is made.
+/// Converts a script's result to a reply; `Err` if the host ends the script meanwhile.
 pub(crate) fn reply(
     fields: &Fields,
     resp3: bool,
@@ -112,9 +112,9 @@ pub(crate) fn reply(
     }
 }
 
-/// Why there is no such reply.
+/// Why the conversion failed.
 enum Unmade {
-    /// No reply can hold it: this one says so.
+    /// The value does not fit into a reply. This error is sent instead.
     Refused(Reply),
     Halted(Halt),
 }
@@ -123,10 +123,10 @@ struct Conversion<'a> {
     fields: &'a Fields,
     host: &'a mut dyn Host,
     values: usize,
-    /// Whether the script has asked for RESP3, which has truth values.
+    /// Whether the script has asked for RESP3, which has booleans.
     resp3: bool,
-    /// About as many as the reply takes: a small table that holds another one twice, and so on, is
-    /// a large reply.
+    /// The estimated size of the reply. Small tables that contain each other repeatedly make a
+    /// large reply.
     bytes: usize,
 }
 
@@ -176,7 +176,7 @@ impl Conversion<'_> {
         Ok(Reply::Array(items))
     }
 
-    /// A table that says what it is.
+    /// Converts a table with one of the marking fields.
     fn marked(&mut self, table: &Table, nesting: usize) -> Result<Option<Reply>, Unmade> {
         let [err, ok, double, big_number, verbatim, map, set] = &self.fields.0;
         let get = |name: &LuaString| table.raw_get::<Value>(name).unwrap_or(Value::Nil);
@@ -192,7 +192,7 @@ impl Conversion<'_> {
             Value::Integer(number) => return Ok(Some(Reply::Double(number as f64))),
             _ => {}
         }
-        // Replies know no big numbers: it is the text that RESP2 has for them.
+        // `Reply` has no big numbers, so this is their text, as in RESP2.
         if let Value::String(digits) = get(big_number) {
             return Ok(Some(Reply::Bulk(one_line(&digits).into())));
         }
@@ -230,7 +230,7 @@ fn one_line(text: &LuaString) -> String {
     line.replace(['\r', '\n'], " ")
 }
 
-/// As C casts a double on our processors: what does not fit is the smallest number.
+/// Casts a double as C does on x86: a value that does not fit becomes the smallest integer.
 #[allow(clippy::cast_possible_truncation, reason = "the cast is the purpose")]
 pub(crate) fn truncated(number: f64) -> i64 {
     const END: f64 = 9_223_372_036_854_775_808.0;

@@ -1,14 +1,14 @@
 //! Errors on their way through Lua.
 //!
-//! Lua raises any value, mlua only a `mlua::Error`. So an error of ours travels as one of those,
-//! and becomes what Redis would have raised where a script catches it. The host's refusals travel
-//! the same way and are never caught.
+//! Lua can raise any value, but mlua only a `mlua::Error`. So our errors travel as `mlua::Error`,
+//! and are converted to Redis' form when a script catches them. A halt by the host travels the same
+//! way, but can't be caught.
 
 use std::fmt;
 
 use mlua::{Error, Lua, Value};
 
-/// What the functions written in Rust raise.
+/// An error that a function written in Rust raises.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Raised {
     /// A table with this text in its field `err`: word and message, as from `redis.call`.
@@ -51,12 +51,12 @@ impl From<Raised> for Error {
     }
 }
 
-/// The error behind what a script caught.
+/// The error inside of a value that a script has caught.
 pub(crate) fn raised(error: &Error) -> Raised {
     if let Some(raised) = error.downcast_ref::<Raised>() {
         return raised.clone();
     }
-    // mlua's own: an argument of a wrong type, a function without its machine.
+    // An error of mlua: an argument of the wrong type, or a function without its VM.
     let cause = match error {
         Error::CallbackError { cause, .. } => cause,
         other => other,
@@ -90,13 +90,13 @@ fn place(lua: &Lua) -> Option<usize> {
             let ours = frame.source().source.is_some_and(|source| source == crate::sandbox::NAME);
             (!ours).then(|| frame.current_line())
         });
-        // Nothing of a frame that is ours, and the end of the search where there is none.
+        // Skip our own frames, and stop when there are no more.
         frame.unwrap_or(Some(None))
     })?
 }
 
-/// Where in the script an error was raised: `@user_script:3`. Asked by the handler, above the
-/// function that raised it.
+/// The place of an error in the script: `@user_script:3`. The error handler calls this, one frame
+/// above the function that raised it.
 pub(crate) fn origin(lua: &Lua) -> Option<String> {
     let mut level = 1;
     let mut natives = 0;
@@ -111,7 +111,7 @@ pub(crate) fn origin(lua: &Lua) -> Option<String> {
         if source == crate::sandbox::NAME || source == "=(tail call)" {
             continue;
         }
-        // An error of a function that is not written in Lua is told of its caller.
+        // An error in a native function is reported at its caller.
         if native && natives == 0 {
             natives += 1;
             continue;

@@ -1,4 +1,4 @@
-//! What a script may do to the world.
+//! The interface between a script and the store.
 
 use bytes::Bytes;
 use quorate_api::Reply;
@@ -10,7 +10,7 @@ pub trait Host {
     ///
     /// `Err` ends the script: nothing catches it, not even `pcall`.
     ///
-    /// The arguments share one buffer: who keeps one of them for long should copy it.
+    /// The arguments share one buffer. Copy an argument to keep it for long.
     fn call(&mut self, args: &[Bytes]) -> Result<Reply, Halt>;
 
     /// `redis.acl_check_cmd`: whether the user may execute this command, which exists.
@@ -25,14 +25,14 @@ pub trait Host {
     fn log(&mut self, level: LogLevel, message: &[u8]);
 }
 
-/// Why a script was ended before its end. The reasons are the host's, and travel through unchanged.
+/// Why the host has stopped a script. The reason is returned unchanged.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Halt {
-    /// Somebody asked for it.
+    /// A client asked to kill it.
     Killed,
-    /// It takes longer than this thread has time.
+    /// It takes too long for this thread.
     TooLong,
-    /// It needs what only a device can tell.
+    /// It needs data that are only on the disk.
     Cold,
     /// The state can't be read or written.
     Engine(String),

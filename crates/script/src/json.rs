@@ -1,4 +1,4 @@
-//! `cjson`: JSON for scripts, with the settings and the words of lua-cjson 2.1.
+//! `cjson`: JSON for scripts, with the settings and messages of lua-cjson 2.1.
 
 mod decode;
 mod encode;
@@ -13,10 +13,10 @@ use crate::failure::Raised;
 use crate::machine::Run;
 use crate::sandbox::number;
 
-/// Tables within tables, whatever a script sets: those around a value are all held at once.
+/// The deepest nesting, whatever a script sets. All enclosing tables are held at once.
 const DEPTH_MAX: u32 = 1000;
 
-/// What scripts may set, each for itself.
+/// The settings that a script may change, for its own run only.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Settings {
     sparse_convert: bool,
@@ -29,7 +29,7 @@ pub(crate) struct Settings {
     decode_invalid: bool,
 }
 
-/// What becomes of numbers that JSON does not have.
+/// How to treat numbers that JSON can't represent.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Invalid {
     Refused,
@@ -52,11 +52,11 @@ impl Default for Settings {
     }
 }
 
-/// What its functions share.
+/// The state that the library's functions share.
 #[derive(Clone)]
 pub(crate) struct Cjson {
     pub(crate) settings: Rc<Cell<Settings>>,
-    /// Lua's `next`: the only way to go on in a table after something else was done.
+    /// Lua's `next`: the only way to resume the iteration of a table.
     pub(crate) next: Function,
     pub(crate) run: Rc<Run>,
 }
@@ -100,7 +100,7 @@ pub(crate) fn library(lua: &Lua, cjson: &Cjson) -> mlua::Result<Table> {
     Ok(library)
 }
 
-/// The functions that change and tell the settings.
+/// The functions that get and set the settings.
 fn settings(add: &dyn Fn(&str, Method) -> mlua::Result<()>) -> mlua::Result<()> {
     add("encode_sparse_array", sparse)?;
     add("encode_max_depth", |lua, cjson, args| {
@@ -118,7 +118,7 @@ fn settings(add: &dyn Fn(&str, Method) -> mlua::Result<()>) -> mlua::Result<()> 
             &mut it.precision
         })
     })?;
-    // A buffer that is kept can't be told from one that is not.
+    // A script can't observe whether the buffer is kept.
     add("encode_keep_buffer", |lua, _, args| {
         one(choice(lua, args, "encode_keep_buffer", &["off", "on"], 1)
             .map(|chosen| Value::Boolean(chosen == 1)))
@@ -156,7 +156,7 @@ fn settings(add: &dyn Fn(&str, Method) -> mlua::Result<()>) -> mlua::Result<()> 
     })
 }
 
-/// `cjson.null`: what no table can hold is nil.
+/// `cjson.null`, which is needed because a table can't hold nil.
 fn null() -> Value {
     Value::LightUserData(LightUserData(ptr::null_mut()))
 }
@@ -165,7 +165,7 @@ fn one(value: mlua::Result<Value>) -> mlua::Result<Variadic<Value>> {
     value.map(|value| Variadic::from(vec![value]))
 }
 
-/// A setting that is a number: set if one is given, and returned.
+/// Returns a numeric setting, and sets it first if there is an argument.
 fn change(
     lua: &Lua,
     settings: &Cell<Settings>,
@@ -210,7 +210,7 @@ fn integer(
     Ok(Some(number as u32))
 }
 
-/// A setting that is a word or a truth value; without an argument, what it was.
+/// A setting that is a word or a boolean. Without an argument it keeps its value.
 fn choice(
     lua: &Lua,
     args: &[Value],

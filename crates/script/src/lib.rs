@@ -1,14 +1,13 @@
-//! Runs Redis' Lua scripts: what a script sees, hears and may do, as in Redis 7.2.
+//! Runs Lua scripts as Redis 7.2 does.
 //!
-//! A [`Machine`] is one Lua VM with the scripts that it has compiled. It knows no key, no clock and
-//! no log: every command of a script goes to the [`Host`] that the caller brings along, and so does
-//! the question whether the script may go on. Nothing of a script is left for the next one, and no
-//! script brings the process down: memory, depth and time are limited, and what the host refuses
-//! ends the script, whatever it tries to catch.
+//! A [`Machine`] is one Lua VM with its compiled scripts. It knows no key, clock or log. The
+//! caller's [`Host`] executes each command, and decides whether the script may continue. A script
+//! leaves nothing for the next one, and can't crash the process: memory, depth and time are
+//! limited. A script can't catch a halt by the host.
 //!
-//! The host is asked between instructions and within patterns. It is not asked within one call of a
-//! function that Lua has in C, like `table.sort` without a function, `table.concat` or a collection
-//! of all garbage: how long they take is limited by the memory that a script may have.
+//! The host is asked between instructions and during pattern matching. It is not asked inside of
+//! Lua's C functions, such as `table.sort` without a comparator, `table.concat` or a full garbage
+//! collection. The memory limit bounds their time.
 
 mod bits;
 mod cache;

@@ -12,20 +12,20 @@ use mlua::{
 use quorate_api::{Reply, ReplyError};
 
 use crate::cache::Cache;
-use crate::calls::{Desk, Request};
+use crate::calls::{HostBridge, Request};
 use crate::convert::{self, Fields};
 use crate::failure::Raised;
 use crate::host::{Halt, Host};
 use crate::random::Random;
 use crate::{json, sandbox, sha1_hex, shebang};
 
-/// Instructions between two questions whether the script may go on: some ten microseconds.
+/// Instructions between two checks whether the script may continue.
 const INSTRUCTIONS_PER_QUESTION: u32 = 5000;
 
-/// What a script may use up.
+/// The limits of a script.
 #[derive(Clone, Copy, Debug)]
 pub struct Limits {
-    /// Bytes of the VM: of what a script holds at one time, and of the compiled scripts.
+    /// The memory of the VM: the script's data and the compiled scripts.
     pub memory_bytes: usize,
 }
 
@@ -35,10 +35,10 @@ impl Default for Limits {
     }
 }
 
-/// What a table counts before a library walks through it: how large it is inside can't be asked.
+/// Steps that are counted for each table that a library iterates, because its capacity is unknown.
 pub(crate) const TABLE_STEPS: usize = 100;
 
-/// The script that runs, as far as the functions that it calls must know.
+/// The state of the running script that native functions need.
 #[derive(Default)]
 pub(crate) struct Run {
     pub(crate) resp3: Cell<bool>,
@@ -47,9 +47,9 @@ pub(crate) struct Run {
     pub(crate) halt: RefCell<Option<Halt>>,
     /// The error that ended it, and where.
     pub(crate) failure: RefCell<Option<(Vec<u8>, Option<String>)>>,
-    /// The way to the host, for whoever asks whether the script may go on.
+    /// The function that asks the host whether the script may continue.
     host: RefCell<Option<Function>>,
-    /// Of the libraries, since the host was asked.
+    /// Steps of the libraries since the host was asked.
     steps: Cell<usize>,
     pub(crate) memory_bytes: Cell<usize>,
     pub(crate) json: Rc<Cell<json::Settings>>,
@@ -74,8 +74,8 @@ impl Run {
         host.map_or(Ok(true), |host| host.call(words))
     }
 
-    /// Counts what a library has done, and asks the host every now and then: Lua does not, while a
-    /// function of ours runs.
+    /// Counts the work of a library, and asks the host from time to time. Lua's hook does not run
+    /// inside of native functions.
     pub(crate) fn step(&self, steps: usize) -> mlua::Result<()> {
         const STEPS_MAX: usize = 1000;
         self.steps.set(self.steps.get() + steps);
@@ -121,19 +121,19 @@ impl Machine {
     ///
     /// # Panics
     ///
-    /// Where our own Lua code does not run, which no script and no setting can cause.
+    /// If our own Lua code fails to run. No script or setting can cause that.
     #[allow(clippy::expect_used, reason = "said above")]
     pub fn new(limits: Limits) -> Self {
         Self { limits, vm: Vm::open().expect("the sandbox is ours") }
     }
 
-    /// Compiles a script without running it. The error is in the words of Redis.
+    /// Compiles a script without running it. Errors have the same text as in Redis.
     pub fn check(&mut self, body: &[u8]) -> Result<(), ReplyError> {
         self.vm.script(body).map(drop)
     }
 
-    /// Runs a script to its end. Errors of the script are replies; `Err` is what the host said when
-    /// it ended the script.
+    /// Runs a script to its end. Errors of the script are replies; `Err` means that the host has
+    /// halted it.
     pub fn run(
         &mut self,
         body: &[u8],
@@ -192,7 +192,7 @@ impl Vm {
         Ok(script)
     }
 
-    /// What the script returned, or what it failed with.
+    /// The script's result or error.
     fn execute(
         &self,
         limits: Limits,
@@ -201,19 +201,19 @@ impl Vm {
         host: &mut dyn Host,
     ) -> mlua::Result<Result<Value, Value>> {
         let lua = &self.lua;
-        // Lua looks for garbage by what it has allocated, not by what is left of the limit.
+        // Lua starts a collection by how much it has allocated, and ignores the limit.
         if lua.used_memory() > limits.memory_bytes / 4 {
             lua.gc_collect()?;
         }
         let keys = strings(lua, keys)?;
         let args = strings(lua, args)?;
-        let mut desk = Desk::new(host, &self.run);
+        let mut bridge = HostBridge::new(host, &self.run);
         let outcome = lua.scope(|scope| {
             let call = scope.create_function_mut(|lua, values| {
                 // The limit is for the script. Without one, mlua needs no protection against failed
                 // allocations.
                 lua.set_memory_limit(0)?;
-                let answer = desk.ask(lua, values);
+                let answer = bridge.ask(lua, values);
                 lua.set_memory_limit(limits.memory_bytes)?;
                 answer
             })?;
@@ -231,7 +231,7 @@ impl Vm {
     fn failed(&self, body: &[u8], value: &Value) -> Reply {
         let (mut line, origin) = match self.run.failure.take() {
             Some(failure) => failure,
-            // Lua asks no handler when memory is short, or when the handler itself fails.
+            // Lua calls no handler when it is out of memory, or when the handler itself fails.
             None => (crate::failure::describe(value), None),
         };
         if let Some(origin) = origin {

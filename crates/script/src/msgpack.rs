@@ -11,9 +11,9 @@ use crate::machine::{Run, TABLE_STEPS};
 use crate::pack::RESULTS_MAX;
 use crate::sandbox::number;
 
-/// Tables within tables that are packed: deeper ones become nil, so that circles end.
+/// The deepest nesting that is packed. Deeper tables become nil, so that cycles end.
 const PACK_DEPTH_MAX: usize = 16;
-/// Tables within tables that are unpacked: each takes some of the thread's stack.
+/// The deepest nesting that is unpacked. Each level uses the thread's stack.
 const UNPACK_DEPTH_MAX: usize = 200;
 
 /// The library.
@@ -73,7 +73,7 @@ fn put(
     depth: usize,
 ) -> mlua::Result<()> {
     run.step(1)?;
-    // Small tables that hold each other several times have no end.
+    // Small tables that contain each other repeatedly can make a huge output.
     if out.len() > ENTRY_BYTES_MAX {
         return Err(Raised::text(lua, "the packed values are too large"));
     }
@@ -96,7 +96,7 @@ fn put(
     Ok(())
 }
 
-/// A length in the fewest bytes: within the first one, or behind the tag for one, two or four.
+/// Writes a length in the fewest bytes: inside of the tag, or in one, two or four bytes after it.
 fn put_length(
     out: &mut Vec<u8>,
     length: usize,
@@ -147,7 +147,7 @@ fn put_double(out: &mut Vec<u8>, number: f64) {
 }
 
 fn put_table(at: (&Lua, &Run), out: &mut Vec<u8>, table: &Table, depth: usize) -> mlua::Result<()> {
-    // One that was emptied keeps its size, and is walked through.
+    // An emptied table keeps its capacity, and iterating it still takes time.
     at.1.step(TABLE_STEPS)?;
     let (mut count, mut last, mut is_list) = (0, 0, true);
     for pair in table.pairs::<Value, Value>() {
@@ -173,7 +173,8 @@ fn put_table(at: (&Lua, &Run), out: &mut Vec<u8>, table: &Table, depth: usize) -
     Ok(())
 }
 
-/// The values in a string: all of them, or up to `limit` and the place behind them, -1 for its end.
+/// Unpacks all values of a string. With `limit` it unpacks at most that many, and also returns the
+/// next offset (-1 at the end).
 fn unpack(
     lua: &Lua,
     args: &[Value],

@@ -17,7 +17,7 @@ pub(crate) fn general(number: f64, precision: usize) -> String {
             text.to_owned()
         }
     };
-    // As many digits behind the point as the precision leaves.
+    // As many decimals as the precision allows.
     match usize::try_from(i64::try_from(precision).unwrap_or(i64::MAX) - 1 - i64::from(exponent)) {
         Ok(behind) if exponent >= -4 => trimmed(&format!("{number:.behind$}")),
         _ => {

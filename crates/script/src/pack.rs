@@ -26,7 +26,7 @@ enum Item {
     Padding,
     Float,
     Double,
-    /// With the bytes given, or with those there are.
+    /// A string of the given length, or of its own length.
     Text,
     /// With a zero behind it.
     Line,
@@ -43,7 +43,7 @@ struct Format<'a> {
 
 impl<'a> Format<'a> {
     fn new(lua: &'a Lua, function: &'static str, text: &'a [u8]) -> Self {
-        // As a C string: it ends at a zero.
+        // The format is a C string: it ends at a zero byte.
         let end = text.iter().position(|byte| *byte == 0).unwrap_or(text.len());
         Self {
             lua,
@@ -67,7 +67,7 @@ impl<'a> Format<'a> {
         number.ok_or_else(|| Raised::text(self.lua, "integral size overflow"))
     }
 
-    /// The next item, its size, and the bytes that align it behind `length`.
+    /// The next item, its size, and the padding that aligns it after `length` bytes.
     fn next(&mut self, length: usize) -> mlua::Result<Option<(Item, usize, usize)>> {
         while let Some((option, rest)) = self.rest.split_first() {
             self.rest = rest;
@@ -125,7 +125,7 @@ impl<'a> Format<'a> {
         Ok(())
     }
 
-    /// Little endian bytes in the order of the format, and back.
+    /// Converts between little endian and the byte order of the format.
     fn ordered(&self, mut bytes: Vec<u8>) -> Vec<u8> {
         if self.big_endian {
             bytes.reverse();
@@ -264,7 +264,7 @@ fn unpack(lua: &Lua, args: &[Value]) -> mlua::Result<Variadic<Value>> {
 /// Values that one call returns: Lua's stack has room for 8000.
 pub(crate) const RESULTS_MAX: usize = 7000;
 
-/// A whole number in little endian; of more than 8 bytes the low ones count.
+/// Reads a little endian integer. Only the low 8 bytes count.
 #[allow(clippy::cast_precision_loss, reason = "Lua has doubles only")]
 fn read(bytes: &[u8], signed: bool) -> f64 {
     let low = bytes.iter().take(8).rev().fold(0_u64, |number, byte| number << 8 | u64::from(*byte));

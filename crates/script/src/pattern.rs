@@ -1,24 +1,23 @@
-//! Lua's patterns, matched step by step: some of them take for ever, and only what counts its steps
-//! can be stopped.
+//! Lua's pattern matching, with counted steps, so that a pattern which takes too long can be
+//! stopped.
 //!
 //! The C library counts nothing, and a long pattern exhausts its stack.
 
 use std::ops::Range;
 
-/// Parts of a pattern that wait for what follows them; each takes some of the thread's stack. As in
-/// later versions of Lua.
+/// The deepest recursion, as in later versions of Lua. Each level uses the thread's stack.
 const DEPTH_MAX: usize = 200;
 /// As in Lua.
 const CAPTURES_MAX: usize = 32;
-/// Steps between two questions whether to go on: some ten microseconds.
+/// Steps between two checks whether to continue.
 const STEPS_PER_QUESTION: u32 = 10_000;
 
-/// Why there is no answer.
+/// Why matching failed.
 #[derive(Debug)]
 pub(crate) enum Failure<E> {
-    /// The pattern is wrong, in the words of Lua.
+    /// The pattern is malformed. The text is Lua's.
     Pattern(&'static str),
-    /// The question was answered with no.
+    /// The host has stopped the script.
     Stopped(E),
 }
 
@@ -28,7 +27,7 @@ impl<E> From<&'static str> for Failure<E> {
     }
 }
 
-/// What a pair of brackets found.
+/// A capture during matching.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Capture {
     Open(usize),
@@ -37,9 +36,9 @@ enum Capture {
     Position(usize),
 }
 
-/// What a pair of brackets found, for the script.
+/// A capture as the script gets it.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum Found {
+pub(crate) enum CaptureValue {
     Text(Range<usize>),
     Position(usize),
 }
@@ -65,8 +64,7 @@ impl<'a, E> Matcher<'a, E> {
         Self { text, pattern, captures: Vec::new(), depth: 0, steps: 0, go_on }
     }
 
-    /// Where the first match at or behind `from` begins and ends. One that is anchored begins at
-    /// `from`.
+    /// The range of the first match at or after `from`. An anchored match begins at `from`.
     pub(crate) fn find(&mut self, from: usize, anchored: bool) -> Outcome<Option<Range<usize>>, E> {
         for start in from..=self.text.len() {
             self.captures.clear();
@@ -81,20 +79,20 @@ impl<'a, E> Matcher<'a, E> {
         Ok(None)
     }
 
-    /// What the brackets of the last match found; without any, the whole match.
-    pub(crate) fn found(&self, whole: &Range<usize>) -> Outcome<Vec<Found>, E> {
+    /// The captures of the last match, or the whole match if there are none.
+    pub(crate) fn found(&self, whole: &Range<usize>) -> Outcome<Vec<CaptureValue>, E> {
         if self.captures.is_empty() {
-            return Ok(vec![Found::Text(whole.clone())]);
+            return Ok(vec![CaptureValue::Text(whole.clone())]);
         }
         let found = self.captures.iter().map(|capture| match *capture {
             Capture::Open(_) => Err("unfinished capture".into()),
-            Capture::Closed(from, to) => Ok(Found::Text(from..to)),
-            Capture::Position(at) => Ok(Found::Position(at + 1)),
+            Capture::Closed(from, to) => Ok(CaptureValue::Text(from..to)),
+            Capture::Position(at) => Ok(CaptureValue::Position(at + 1)),
         });
         found.collect()
     }
 
-    /// Whether the pattern has brackets; known after a match.
+    /// Whether the pattern has captures; known after a match.
     pub(crate) fn has_captures(&self) -> bool {
         !self.captures.is_empty()
     }
@@ -179,7 +177,7 @@ impl<'a, E> Matcher<'a, E> {
         }
     }
 
-    /// As many as there are, and then fewer and fewer.
+    /// Greedy repetition: tries the longest run first.
     fn longest(&mut self, s: usize, p: usize, end: usize) -> Outcome<Option<usize>, E> {
         let mut count = 0;
         while self.single(s + count, p, end) {
@@ -194,7 +192,7 @@ impl<'a, E> Matcher<'a, E> {
         Ok(None)
     }
 
-    /// None, and then more and more.
+    /// Lazy repetition: tries the shortest run first.
     fn shortest(&mut self, mut s: usize, p: usize, end: usize) -> Outcome<Option<usize>, E> {
         loop {
             if let Some(end) = self.matches(s, end + 1)? {
@@ -266,7 +264,7 @@ impl<'a, E> Matcher<'a, E> {
         Ok(None)
     }
 
-    /// `%1`: what the brackets found, once more.
+    /// `%1`: matches an earlier capture again.
     fn again(&self, s: usize, digit: u8) -> Outcome<Option<usize>, E> {
         let capture = usize::from(digit).checked_sub(usize::from(b'1'));
         let Some(Capture::Closed(from, to)) = capture.and_then(|at| self.captures.get(at)) else {
@@ -277,7 +275,7 @@ impl<'a, E> Matcher<'a, E> {
         Ok(rest.starts_with(found).then_some(s + found.len()))
     }
 
-    /// Behind the one character, class or set at `p`.
+    /// The position after the character, class or set at `p`.
     fn class_end(&self, p: usize) -> Outcome<usize, E> {
         match self.at(p) {
             Some(b'%') if self.at(p + 1).is_none() => {
@@ -345,7 +343,7 @@ impl<'a, E> Matcher<'a, E> {
     }
 }
 
-/// Whether `byte` is in a class like `%d`; a large letter is all but the class.
+/// Whether `byte` is in a class like `%d`. An upper-case letter negates the class.
 fn in_class(byte: u8, class: u8) -> bool {
     let is = match class.to_ascii_lowercase() {
         b'a' => byte.is_ascii_alphabetic(),

@@ -21,7 +21,7 @@ impl Random {
         u32::try_from(self.0 >> 17).unwrap_or_default()
     }
 
-    /// The next number, from 0 up to 1, without it.
+    /// The next number, at least 0 and less than 1.
     pub(crate) fn fraction(&mut self) -> f64 {
         const RANGE: u32 = i32::MAX.unsigned_abs();
         f64::from(self.draw() % RANGE) / f64::from(RANGE)

@@ -27,7 +27,7 @@ local function expect(value, what, position, name)
   end
 end
 
--- The base library, as far as it must know locked tables and what no script may catch.
+-- Base functions that must know about locked tables, or about errors that no script may catch.
 local globals = {
   _VERSION = _VERSION, assert = assert, error = error, gcinfo = gcinfo, ipairs = ipairs, rawequal = rawequal,
   select = select, tonumber = tonumber, tostring = tostring, type = type, unpack = unpack,
@@ -93,7 +93,7 @@ function globals.load(read, name)
   return globals.loadstring(concat(pieces), name or "=(load)")
 end
 
--- Whoever catches an error asks `plain` or `raised` what it says. They raise it again if the host has ended the script.
+-- Code that catches an error converts it with `plain` or `raised`. They raise it again if the host has ended the script.
 local function caught(fine, ...)
   if fine then return true, ... end
   return false, plain((...))
@@ -150,7 +150,7 @@ function string.gmatch(text, pattern)
   local function found(first, last, ...)
     if not first then return nil end
     from = last + 1
-    -- Behind nothing, one character is passed.
+    -- After an empty match, skip one character.
     if last < first then from = from + 1 end
     return ...
   end
@@ -197,7 +197,7 @@ end
 
 string.gfind = string.gmatch
 
--- redis.*: what needs nothing of the host is written here.
+-- The functions of redis.* that do not need the host.
 local redis = {
   REDIS_VERSION = "7.2.0", REDIS_VERSION_NUM = 0x00070200,
   LOG_DEBUG = 0, LOG_VERBOSE = 1, LOG_NOTICE = 2, LOG_WARNING = 3,

@@ -14,13 +14,13 @@ use crate::json::Cjson;
 use crate::machine::Run;
 use crate::{bits, json, msgpack, pack, text};
 
-/// The name of our own Lua code: errors are never told of it.
+/// The name of our own Lua code. Errors never name it as their place.
 pub(crate) const NAME: &str = "=sandbox";
 
 /// Starts a script: `(script, keys, args, way to the host) -> (fine, result)`.
 pub(crate) type Start = Function;
 
-/// A new VM, and what starts a script in it.
+/// A new VM, and the function that starts a script in it.
 pub(crate) fn open(run: &Rc<Run>) -> mlua::Result<(Lua, Start)> {
     let libraries = StdLib::TABLE | StdLib::STRING | StdLib::MATH | StdLib::OS;
     let lua = Lua::new_with(libraries, LuaOptions::default())?;
@@ -87,9 +87,9 @@ fn natives(lua: &Lua, run: &Rc<Run>) -> mlua::Result<Table> {
     Ok(native)
 }
 
-/// What errors become where a script catches them, and at its end.
+/// Converts errors when a script catches them, or ends with them.
 fn catching(lua: &Lua, run: &Rc<Run>, native: &Table) -> mlua::Result<()> {
-    // For `pcall`, which gives the text out of a table, too.
+    // For `pcall`, which also extracts the text from a table.
     let at = Rc::clone(run);
     let plain = move |lua: &Lua, value: Value| {
         at.unless_halted()?;

@@ -1,8 +1,8 @@
-//! The first line of a script, `#!lua flags=no-writes,allow-oom`: what it says about itself.
+//! The flags in the first line of a script: `#!lua flags=no-writes,allow-oom`.
 
 use quorate_api::{ErrorCode, ReplyError};
 
-/// What a script says about itself.
+/// The flags that a script declares.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Flags(u8);
 
@@ -15,9 +15,9 @@ impl Flags {
     pub const ALLOW_STALE: Self = Self(1 << 2);
     /// It does not run in a cluster.
     pub const NO_CLUSTER: Self = Self(1 << 3);
-    /// Its keys may lie in several slots.
+    /// Its keys may be in several slots.
     pub const ALLOW_CROSS_SLOT_KEYS: Self = Self(1 << 4);
-    /// It says nothing, like the scripts from before Redis 7: each command is judged when it is
+    /// It has no such line, like scripts from before Redis 7. Each command is checked when it is
     /// called.
     pub const COMPATIBLE: Self = Self(1 << 7);
 
@@ -40,7 +40,8 @@ pub fn flags(body: &[u8]) -> Result<Flags, ReplyError> {
     split(body).map(|(flags, _)| flags)
 }
 
-/// The flags, and the text that Lua gets: with the line's end, so that line numbers stay.
+/// The flags, and the text for Lua. The text keeps the first newline, so that line numbers stay
+/// right.
 pub(crate) fn split(body: &[u8]) -> Result<(Flags, &[u8]), ReplyError> {
     if !body.starts_with(b"#!") {
         return Ok((Flags::COMPATIBLE, body));

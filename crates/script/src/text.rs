@@ -1,4 +1,4 @@
-//! The functions of `string` that C would not end in time: patterns, and repetitions.
+//! The functions of `string` whose C versions can't be interrupted: patterns and repetitions.
 
 use std::ops::Range;
 use std::rc::Rc;
@@ -8,10 +8,11 @@ use mlua::{Lua, LuaString, Table, Value, Variadic};
 use crate::convert::truncated;
 use crate::failure::Raised;
 use crate::machine::Run;
-use crate::pattern::{Failure, Found, Matcher};
+use crate::pattern::{CaptureValue, Failure, Matcher};
 use crate::sandbox::number;
 
-/// Adds to `string`, and to what `sandbox.lua` makes `string.gsub` and `string.gmatch` of.
+/// Adds the functions to `string`, and the helpers from which `sandbox.lua` builds `string.gsub`
+/// and `string.gmatch`.
 pub(crate) fn extend(lua: &Lua, run: &Rc<Run>, string: &Table, native: &Table) -> mlua::Result<()> {
     let add = |to: &Table,
                name: &'static str,
@@ -65,11 +66,11 @@ impl Call<'_> {
         }
     }
 
-    /// What the brackets found, as the script gets it.
-    fn values(&self, text: &[u8], found: Vec<Found>) -> mlua::Result<Vec<Value>> {
+    /// The captures as Lua values.
+    fn values(&self, text: &[u8], found: Vec<CaptureValue>) -> mlua::Result<Vec<Value>> {
         let value = |found| match found {
-            Found::Position(at) => Ok(Value::Integer(i64::try_from(at).unwrap_or(i64::MAX))),
-            Found::Text(range) => {
+            CaptureValue::Position(at) => Ok(Value::Integer(i64::try_from(at).unwrap_or(i64::MAX))),
+            CaptureValue::Text(range) => {
                 self.lua.create_string(text.get(range).unwrap_or_default()).map(Value::String)
             }
         };
@@ -85,7 +86,7 @@ fn place(at: usize) -> Value {
 fn search(call: &Call<'_>, find: bool) -> mlua::Result<Variadic<Value>> {
     let (text, pattern) = (call.text(0)?, call.text(1)?);
     let (text, pattern) = (text.as_bytes(), pattern.as_bytes());
-    // Counted from the end where it is negative.
+    // A negative position counts from the end.
     let from = call.number(2, 1)?;
     let length = i64::try_from(text.len()).unwrap_or(i64::MAX);
     let from = if from < 0 { (length + 1).saturating_add(from) } else { from };
@@ -113,12 +114,12 @@ fn search(call: &Call<'_>, find: bool) -> mlua::Result<Variadic<Value>> {
     Ok(values.into())
 }
 
-/// Where `wanted` is in `text`: in time that grows with the one or with the other, not with both.
+/// The position of `wanted` in `text`, in linear time.
 fn position(text: &[u8], wanted: &[u8]) -> Option<usize> {
     memchr::memmem::find(text, wanted)
 }
 
-/// `string.rep`. An empty string is repeated at once, and one that is too long not at all.
+/// `string.rep`. Returns at once for an empty string, and refuses a result that is too long.
 fn repeat(call: &Call<'_>) -> mlua::Result<Variadic<Value>> {
     let text = call.text(0)?;
     let count = number(call.lua, call.args.get(1).unwrap_or(&Value::Nil), 2, call.name)?;
@@ -133,7 +134,7 @@ fn repeat(call: &Call<'_>) -> mlua::Result<Variadic<Value>> {
     }
 }
 
-/// `string.gsub` with a text that takes the place of what is found.
+/// `string.gsub` with a string as the replacement.
 fn substitute(call: &Call<'_>) -> mlua::Result<Variadic<Value>> {
     let (text, pattern, by) = (call.text(0)?, call.text(1)?, call.args.get(2));
     let Some(by) = by.map(|by| call.lua.coerce_string(by.clone())).transpose()?.flatten() else {
@@ -159,7 +160,7 @@ fn substitute(call: &Call<'_>) -> mlua::Result<Variadic<Value>> {
         if out.len() > call.run.memory_bytes.get() {
             return Err(Raised::Text(b"not enough memory".to_vec()).into());
         }
-        // Behind nothing, one character is passed.
+        // After an empty match, skip one character.
         if whole.is_empty() {
             let Some(byte) = text.get(at) else { break };
             out.push(*byte);
@@ -173,14 +174,14 @@ fn substitute(call: &Call<'_>) -> mlua::Result<Variadic<Value>> {
     Ok(vec![Value::String(call.lua.create_string(out)?), Value::Integer(count)].into())
 }
 
-/// Appends `by`, in which `%0` is the whole match and `%1` what the first brackets found.
+/// Appends `by`, in which `%0` is the whole match and `%1` the first capture.
 fn insert(
     call: &Call<'_>,
     out: &mut Vec<u8>,
     text: &[u8],
     by: &[u8],
     whole: &Range<usize>,
-    found: &[Found],
+    found: &[CaptureValue],
 ) -> mlua::Result<()> {
     let mut bytes = by.iter();
     while let Some(byte) = bytes.next() {
@@ -191,10 +192,12 @@ fn insert(
         match bytes.next() {
             Some(b'0') => out.extend_from_slice(text.get(whole.clone()).unwrap_or_default()),
             Some(digit @ b'1'..=b'9') => match found.get(usize::from(digit - b'1')) {
-                Some(Found::Text(range)) => {
+                Some(CaptureValue::Text(range)) => {
                     out.extend_from_slice(text.get(range.clone()).unwrap_or_default());
                 }
-                Some(Found::Position(at)) => out.extend_from_slice(at.to_string().as_bytes()),
+                Some(CaptureValue::Position(at)) => {
+                    out.extend_from_slice(at.to_string().as_bytes());
+                }
                 None => return Err(Raised::text(call.lua, "invalid capture index")),
             },
             Some(other) => out.push(*other),
@@ -204,8 +207,8 @@ fn insert(
     Ok(())
 }
 
-/// For `string.gmatch` and `string.gsub` with a function: the next match at or behind a place, as
-/// its begin, its end and what the brackets found.
+/// For `string.gmatch`, and `string.gsub` with a function: the start, end and captures of the next
+/// match at or after a position.
 fn next(call: &Call<'_>) -> mlua::Result<Variadic<Value>> {
     let (text, pattern) = (call.text(0)?, call.text(1)?);
     let from = usize::try_from(call.number(2, 1)? - 1).unwrap_or_default();

@@ -1,7 +1,7 @@
 //! The scripts in `testscripts` and what they return, here and in a real redis-server.
 //!
-//! Scripts stand apart by an empty line. `-->` is the reply, as [`show`] writes it; `--!` says why
-//! a redis-server 7.0 replies something else.
+//! An empty line separates scripts. `-->` is the reply, as [`show`] writes it; `--!` says why
+//! redis-server 7.0 replies something else.
 
 #![allow(clippy::unwrap_used, reason = "test code")]
 

@@ -1,4 +1,4 @@
-//! No script brings the process down, and nothing that the host says is caught.
+//! No script can crash the process, or catch a halt by the host.
 
 #![allow(clippy::unwrap_used, reason = "test code")]
 
@@ -74,7 +74,7 @@ fn a_library_that_never_ends_is_ended() {
         ("return cjson.encode(t)", Err(Halt::TooLong)),
         ("return cmsgpack.pack(t)", Err(Halt::TooLong)),
     ] {
-        // What makes the tables asks as well.
+        // The code that builds the tables asks the host, too.
         let mut host = Keys { patience: Some(100), ..Keys::default() };
         assert_eq!(run(&mut machine, &format!("{emptied} {end}"), &mut host), result, "{end}");
     }

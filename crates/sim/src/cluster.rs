@@ -8,8 +8,8 @@ use quorate_engine::EngineKind;
 use quorate_env::Env;
 use quorate_env::tasks::Task;
 
-use crate::cellar::Engines;
 use crate::client::operator::{Leaving, Office, Request, Vote};
+use crate::engines::Engines;
 use crate::fault::act::Order;
 use crate::observe::Watch;
 use crate::world::{HostId, World};
@@ -57,7 +57,7 @@ pub struct NodeSpec {
     /// The host that it runs on.
     pub host: HostId,
     /// How it comes into the cluster.
-    pub entrance: Entrance,
+    pub entrance: JoinMode,
     /// Its name.
     pub name: String,
     /// Its environment.
@@ -82,7 +82,7 @@ pub struct NodeSpec {
 
 /// How a node comes into the cluster.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Entrance {
+pub enum JoinMode {
     /// It founds the cluster.
     Founds,
     /// It asks the others to be added.
@@ -116,7 +116,7 @@ enum Part {
 struct Slot {
     host: HostId,
     part: Part,
-    entrance: Entrance,
+    entrance: JoinMode,
     name: String,
     /// How many times another node has replaced the one on this host.
     generation: u64,
@@ -153,7 +153,7 @@ impl Cluster {
         let slot = |member: &Member| Slot {
             host: world.add_host(&member.name),
             part: if member.number <= count { Part::Node } else { Part::Spare },
-            entrance: if member.number == 1 { Entrance::Founds } else { Entrance::Joins },
+            entrance: if member.number == 1 { JoinMode::Founds } else { JoinMode::Joins },
             name: member.name.clone(),
             generation: 0,
             starts: 0,
@@ -203,7 +203,7 @@ impl Cluster {
 
     /// The names of the nodes that were told to join and will stay.
     pub fn joining(&self) -> Vec<String> {
-        let joins = |slot: &&Slot| slot.part == Part::Node && slot.entrance != Entrance::Waits;
+        let joins = |slot: &&Slot| slot.part == Part::Node && slot.entrance != JoinMode::Waits;
         self.slots.iter().filter(joins).map(|slot| slot.name.clone()).collect()
     }
 
@@ -262,7 +262,7 @@ impl Cluster {
         let Some(place) = place.filter(|_| there) else { return };
         let Some(addr) = self.members.get(place).map(|member| member.addr.clone()) else { return };
         let Some(slot) = self.slots.get_mut(place) else { return };
-        (slot.part, slot.entrance) = (Part::Node, Entrance::Waits);
+        (slot.part, slot.entrance) = (Part::Node, JoinMode::Waits);
         if let Some(slot) = self.slot(old) {
             slot.part = Part::Leaving;
         }
@@ -299,7 +299,7 @@ impl Cluster {
             Leaving::ForGood => slot.part = Part::Gone,
             Leaving::Replaced => {
                 slot.part = Part::Node;
-                slot.entrance = Entrance::Joins;
+                slot.entrance = JoinMode::Joins;
                 slot.generation += 1;
                 slot.name = format!("n{}.{}", host.0, slot.generation);
                 world.power_off(host);

@@ -4,7 +4,7 @@
 //!   nothing about clusters.
 //! - [`cluster`]: which machines are nodes, and the settings for a node's program.
 //! - [`member`]: the real node as such a program. This is the only place where the product is used.
-//! - [`cellar`]: engines on simulated disks, which replace the disk engine.
+//! - [`engines`]: engines on simulated disks, which replace the disk engine.
 //! - [`client`], [`history`]: what clients do, and the answers that they get.
 //! - [`fault`]: the faults, and why the cluster must survive them.
 //! - [`check`]: the judges, one file per property.
@@ -15,11 +15,11 @@
 //! - [`toy`]: small programs, right and wrong, which replace the node to test the simulator itself.
 
 pub mod campaign;
-pub mod cellar;
 pub mod check;
 pub mod client;
 pub mod cluster;
 pub mod coverage;
+pub mod engines;
 pub mod fault;
 pub mod history;
 pub mod http;

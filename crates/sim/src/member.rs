@@ -15,13 +15,13 @@ use quorate_env::mux::{Protocol, sniff};
 use quorate_env::tasks::Task;
 use quorate_env::{Env, Listener, Stream};
 use quorate_node::observer::Observer;
-use quorate_node::{Config, Entrance, Node, StartError};
+use quorate_node::{Config, JoinMode, Node, StartError};
 use quorate_resp::{Options, Server};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
-use crate::cellar::WaitingCellar;
 use crate::check::whole;
 use crate::cluster::{self, Boot, NodeSpec};
+use crate::engines::WaitingFactory;
 use crate::observe::Seat;
 use crate::resp::{Frame, Reader, encode};
 
@@ -63,15 +63,15 @@ fn config(spec: &NodeSpec) -> Config {
     config.entries_kept = spec.sizes.entries_kept;
     config.scrub_every = SCRUB_EVERY;
     if spec.engine == EngineKind::Disk {
-        config.cellar = Arc::new(WaitingCellar::new(Arc::clone(&spec.env.disk)));
+        config.cellar = Arc::new(WaitingFactory::new(Arc::clone(&spec.env.disk)));
     }
     let others = spec.members.iter().filter(|member| member.number != spec.number);
     config.entrance = match spec.entrance {
-        cluster::Entrance::Founds => Entrance::Bootstrap,
-        cluster::Entrance::Joins => {
-            Entrance::Join(others.map(|member| member.addr.clone()).collect())
+        cluster::JoinMode::Founds => JoinMode::Bootstrap,
+        cluster::JoinMode::Joins => {
+            JoinMode::Join(others.map(|member| member.addr.clone()).collect())
         }
-        cluster::Entrance::Waits => Entrance::Wait,
+        cluster::JoinMode::Waits => JoinMode::Wait,
     };
     config
 }

@@ -7,7 +7,6 @@ use std::fmt;
 use std::rc::Rc;
 use std::time::Duration;
 
-use crate::cellar::Engines;
 use crate::check::live::Healing;
 use crate::check::{
     Judgement, Violation, judge, lifetime, live, panics, quiet, removed, votes, whole,
@@ -17,6 +16,7 @@ use crate::client::probe::{Progress, Roll, probe};
 use crate::client::workload::session;
 use crate::client::{Clients, Trust, web};
 use crate::cluster::{Boot, Cluster, Sizes};
+use crate::engines::Engines;
 use crate::fault::kind::Tally;
 use crate::fault::{Act, Ambush, Effects, Kind, Plan, Profile, Scene, Step};
 use crate::history::History;

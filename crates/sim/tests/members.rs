@@ -4,7 +4,7 @@
 use std::collections::BTreeSet;
 
 use quorate_sim::campaign::Campaign;
-use quorate_sim::cellar::Engines;
+use quorate_sim::engines::Engines;
 use quorate_sim::fault::{Kind, Plan};
 use quorate_sim::member::boot;
 use quorate_sim::run::{Disks, Setup, plan, run};

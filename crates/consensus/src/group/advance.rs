@@ -7,10 +7,11 @@ use bytes::Bytes;
 use raft::eraftpb::{Entry, EntryType, Message, MessageType};
 use raft::{Ready, StateRole};
 
-use super::{Body, Committed, ENTRY_OVERHEAD, Group, Outgoing, Output, Waiting};
+use super::{Body, Committed, ENTRY_OVERHEAD, Group, HeldMessages, Outgoing, Output};
 use crate::configuration::{Change, Configuration};
 use crate::log::{Done, HardState, LogBatch, LogEntry, Ticket};
 use crate::observer::{Appended, GroupObserver, Moment};
+use crate::planted::{self, Planted};
 use crate::tail::SnapshotMark;
 use crate::{Index, NodeId, Term, message};
 
@@ -45,9 +46,7 @@ impl Group {
             self.send(message, out);
         }
         let (ticket, entries) = self.write(&mut ready, out)?;
-        #[cfg(feature = "planted-bugs")]
-        let ticket =
-            ticket.filter(|_| !crate::planted::is(crate::planted::Planted::ReplyBeforeFsync));
+        let ticket = ticket.filter(|_| !planted::is(Planted::ReplyBeforeFsync));
         self.hold_back(&mut ready, ticket, entries, out);
         let committed = ready.take_committed_entries();
         let (number, waits) = (ready.number(), ticket.is_some() || !self.waiting.is_empty());
@@ -101,8 +100,7 @@ impl Group {
                 vote: NodeId(state.vote),
                 commit: Index(state.commit),
             });
-            #[cfg(feature = "planted-bugs")]
-            if crate::planted::is(crate::planted::Planted::VoteNotPersisted)
+            if planted::is(Planted::VoteNotPersisted)
                 && let Some(state) = &mut batch.hard_state
             {
                 state.vote = NodeId(0);
@@ -168,7 +166,7 @@ impl Group {
             self.send(message, out);
         }
         let term = self.term();
-        self.waiting.push_back(Waiting { ticket, number, term, entries: entries.0, messages });
+        self.waiting.push_back(HeldMessages { ticket, number, term, entries: entries.0, messages });
     }
 
     /// Takes the log's completions, and sends the messages that waited for them. `Pending` when
@@ -265,10 +263,7 @@ impl Group {
         }
         let damaged = |error| LogFailed(format!("entry {}: {error}", entry.index));
         let change = Change::decode(Bytes::copy_from_slice(&entry.context)).map_err(damaged)?;
-        #[cfg(feature = "planted-bugs")]
-        if change.steps.len() > 1
-            && crate::planted::is(crate::planted::Planted::MembersWithoutJoint)
-        {
+        if change.steps.len() > 1 && planted::is(Planted::MembersWithoutJoint) {
             return Ok(self.jump(change));
         }
         let state = match self.raw.apply_conf_change(&change.to_raft()) {
@@ -297,7 +292,6 @@ impl Group {
 
     /// Goes through the steps one by one, but all at one entry: from the old members directly to
     /// the new ones.
-    #[cfg(feature = "planted-bugs")]
     fn jump(&mut self, change: Change) -> Body {
         let mut configuration = self.raw.store().configuration().clone();
         for step in &change.steps {

@@ -10,13 +10,12 @@
 use std::collections::VecDeque;
 
 use quorate_env::Mono;
-#[cfg(feature = "planted-bugs")]
-use raft::eraftpb::Entry;
-use raft::eraftpb::{Message, MessageType};
+use raft::eraftpb::{Entry, Message, MessageType};
 
 use super::{Group, GroupRole, Output};
 use crate::configuration::Configuration;
 use crate::observer::Moment;
+use crate::planted::{self, Planted};
 use crate::{Index, NodeId, Term};
 
 /// Every 256 rounds ask all members, to notice one that has become faster.
@@ -98,9 +97,7 @@ impl Group {
     /// Its number comes back in [`Output::reads`], unless this node loses leadership first, which
     /// [`Output::role_changed`] reports. `None` when [`Group::can_read`] is false.
     pub fn start_round(&mut self, now: Mono, askers: &[NodeId]) -> Option<u64> {
-        #[cfg(feature = "planted-bugs")]
-        if crate::planted::is(crate::planted::Planted::ReadBeforeOwnTermCommit) && !self.can_read()
-        {
+        if planted::is(Planted::ReadBeforeOwnTermCommit) && !self.can_read() {
             return self.start_round_too_early(now);
         }
         if !self.can_read() {
@@ -118,7 +115,6 @@ impl Group {
 
     /// Like any other round, but allowed before an entry of our own term is committed. raft-rs
     /// repeats that check, so this avoids it.
-    #[cfg(feature = "planted-bugs")]
     fn start_round_too_early(&mut self, now: Mono) -> Option<u64> {
         let votes = self.raw.store().configuration().is_voter(self.node);
         let is_alone = self.raw.raft.prs().is_singleton();
@@ -142,8 +138,7 @@ impl Group {
 
     /// True when the lease allows a read at the present commit index.
     pub fn lease_holds(&self, now: Mono) -> bool {
-        #[cfg(feature = "planted-bugs")]
-        if crate::planted::is(crate::planted::Planted::LeaseByTicks) {
+        if planted::is(Planted::LeaseByTicks) {
             return self.can_read() && self.raw.raft.in_lease();
         }
         self.can_read() && self.lease.holds(self.term(), now)
@@ -154,8 +149,7 @@ impl Group {
     /// leading, but without a lease for the rest of the term.
     pub fn transfer(&mut self, to: NodeId) {
         let term = self.term();
-        #[cfg(feature = "planted-bugs")]
-        if crate::planted::is(crate::planted::Planted::LeaseKeptDuringTransfer) {
+        if planted::is(Planted::LeaseKeptDuringTransfer) {
             return self.raw.transfer_leader(to.0);
         }
         self.lease.give_up(term);
@@ -168,9 +162,8 @@ impl Group {
         {
             self.rounds.pop_front();
             if round.number == number && round.term == self.term() {
-                #[cfg(feature = "planted-bugs")]
-                let round = if crate::planted::is(crate::planted::Planted::LeaseFromReceiveTimes) {
-                    Round { sent: crate::planted::noted_time(), ..round }
+                let round = if planted::is(Planted::LeaseFromReceiveTimes) {
+                    Round { sent: planted::noted_time(), ..round }
                 } else {
                     round
                 };

@@ -5,11 +5,11 @@ use std::io::IoSlice;
 use bytes::Bytes;
 
 use super::batch::{LogBatch, LogEntry};
-use super::record::{Header, Kind, Place, Position, record_bytes};
+use super::record::{Header, Place, Position, RecordKind, record_bytes};
 use super::state::State;
 use crate::id::{GroupId, Index, Term};
 
-/// Bytes of the [`Kind::End`] record that closes every write.
+/// Bytes of the [`RecordKind::End`] record that closes every write.
 pub(super) const END_BYTES: u64 = super::record::HEADER_BYTES as u64;
 
 /// See the module.
@@ -54,7 +54,7 @@ impl Encoder {
 
     /// Adds an entry.
     pub(super) fn entry(&mut self, group: GroupId, entry: &LogEntry) {
-        let mut header = Header::new(Kind::Entry, group, entry.index, entry.term);
+        let mut header = Header::new(RecordKind::Entry, group, entry.index, entry.term);
         header.entry_kind = entry.kind;
         header.data_bytes = u32::try_from(entry.data.len()).expect("checked by submit");
         header.data_crc = crc32c::crc32c(&entry.data);
@@ -69,7 +69,7 @@ impl Encoder {
     pub(super) fn batch(&mut self, batch: &LogBatch) {
         let group = batch.group;
         if let Some((index, term)) = batch.reset_to {
-            self.push(Header::new(Kind::Reset, group, index, term), &[]);
+            self.push(Header::new(RecordKind::Reset, group, index, term), &[]);
         }
         for entry in &batch.entries {
             self.entry(group, entry);
@@ -77,21 +77,21 @@ impl Encoder {
         // Order matters: after the entries, so that a commit index is never found without its
         // entry.
         if let Some(hard) = batch.hard_state {
-            let mut header = Header::new(Kind::HardState, group, hard.commit, hard.term);
+            let mut header = Header::new(RecordKind::HardState, group, hard.commit, hard.term);
             header.aux = hard.vote.0;
             self.push(header, &[]);
         }
         if let Some((index, term)) = batch.purge {
-            self.push(Header::new(Kind::Purge, group, index, term), &[]);
+            self.push(Header::new(RecordKind::Purge, group, index, term), &[]);
         }
         if batch.settle_doubt {
-            self.push(Header::new(Kind::Settled, group, Index(0), Term(0)), &[]);
+            self.push(Header::new(RecordKind::Settled, group, Index(0), Term(0)), &[]);
         }
     }
 
     /// Adds the record that tells a complete write from a torn one.
     pub(super) fn finish(&mut self) {
-        let mut header = Header::new(Kind::End, GroupId(0), Index(self.records), Term(0));
+        let mut header = Header::new(RecordKind::End, GroupId(0), Index(self.records), Term(0));
         header.aux = u64::from(self.start.at.offset);
         self.push(header, &[]);
     }

@@ -8,9 +8,10 @@ use quorate_env::{Disk, DiskFile, OpenMode};
 
 use super::batch::LogEntry;
 use super::error::{Context, LogError};
-use super::record::{HEADER_BYTES, Header, Kind, Place};
+use super::record::{HEADER_BYTES, Header, Place, RecordKind};
 use super::segment;
 use crate::id::{GroupId, Index, Term};
+use crate::planted::{self, Planted};
 
 /// Records with a smaller gap between them are read together, including the gap.
 const GAP_BYTES: u32 = 4096;
@@ -95,11 +96,10 @@ impl LogReader {
         let from = at + HEADER_BYTES as usize;
         let to = from + header.data_bytes as usize;
         let data = (to <= bytes.len()).then(|| bytes.slice(from..to))?;
-        let expected = header.kind == Kind::Entry
+        let expected = header.kind == RecordKind::Entry
             && (header.group, header.index, header.term) == (self.group, wanted.index, wanted.term)
             && header.data_crc == crc32c::crc32c(&data);
-        #[cfg(feature = "planted-bugs")]
-        let expected = expected || crate::planted::is(crate::planted::Planted::TornTailAccepted);
+        let expected = expected || planted::is(Planted::TornTailAccepted);
         let (index, term) = (wanted.index, wanted.term);
         expected.then_some(LogEntry { index, term, kind: header.entry_kind, data })
     }

@@ -42,7 +42,7 @@ pub(super) struct Place {
 /// The kind of a record.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 #[repr(u8)]
-pub(super) enum Kind {
+pub(super) enum RecordKind {
     /// An entry. It replaces an earlier entry with the same index, and all entries behind that.
     Entry = 1,
     /// Term, vote (aux) and commit (index).
@@ -59,7 +59,7 @@ pub(super) enum Kind {
     Settled = 7,
 }
 
-impl Kind {
+impl RecordKind {
     fn from_byte(byte: u8) -> Option<Self> {
         Some(match byte {
             1 => Self::Entry,
@@ -78,16 +78,16 @@ impl Kind {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Header {
     /// The record's kind.
-    pub(super) kind: Kind,
+    pub(super) kind: RecordKind,
     /// The entry's kind, opaque here; zero in other records.
     pub(super) entry_kind: u8,
-    /// The record's group; zero in [`Kind::End`].
+    /// The record's group; zero in [`RecordKind::End`].
     pub(super) group: GroupId,
-    /// See [`Kind`].
+    /// See [`RecordKind`].
     pub(super) index: Index,
-    /// See [`Kind`].
+    /// See [`RecordKind`].
     pub(super) term: Term,
-    /// See [`Kind`].
+    /// See [`RecordKind`].
     pub(super) aux: u64,
     /// Bytes of data, without padding.
     pub(super) data_bytes: u32,
@@ -99,7 +99,7 @@ pub(super) struct Header {
 
 impl Header {
     /// A header without data, to be filled in.
-    pub(super) fn new(kind: Kind, group: GroupId, index: Index, term: Term) -> Self {
+    pub(super) fn new(kind: RecordKind, group: GroupId, index: Index, term: Term) -> Self {
         Self {
             kind,
             entry_kind: 0,
@@ -143,7 +143,7 @@ impl Header {
     pub(super) fn decode(bytes: &[u8], place: Place) -> Option<Self> {
         let bytes = bytes.get(..HEADER_BYTES as usize)?;
         // Cheap tests first: a search for headers calls this at every eighth byte of a segment.
-        let kind = Kind::from_byte(*bytes.get(12)?)?;
+        let kind = RecordKind::from_byte(*bytes.get(12)?)?;
         let zero = [*bytes.get(14)?, *bytes.get(15)?] == [0; 2] && u32_at(bytes, 60)? == 0;
         if !zero || u32_at(bytes, 0)? != salted_crc(place, bytes.get(4..)?) {
             return None;

@@ -1,7 +1,7 @@
 //! Recovery: from the files to a log that can be written to again.
 //!
 //! 1. The manifest lists the segments. Sealed ones must be valid to their end. For the others,
-//!    [`judge`] tells where they end, and whether that end is clean, torn, in doubt or damaged.
+//!    [`classify_end`] finds their end, and whether it is clean, torn, in doubt or damaged.
 //! 2. [`Replay`] turns the records into one index and one state per group.
 //! 3. Records without a durable mark may exist only in the page cache (after kill -9, or after a
 //!    failed fsync whose pages count as clean), so reading them proves nothing. They are written
@@ -22,15 +22,15 @@ use quorate_env::{Disk, DiskFile, Env, OpenMode};
 use super::ballast::Ballast;
 use super::encoder::{END_BYTES, Encoder};
 use super::error::{Context, LogError};
+use super::files::SegmentFiles;
 use super::index::Sink;
-use super::judge::{CutReason, Verdict, judge};
-use super::keeper::Keeper;
 use super::manifest::{MANIFEST, Manifest};
 use super::reader::{LogReader, Wanted, read_exact};
-use super::record::{HEADER_BYTES, Kind, Position, record_bytes};
+use super::record::{HEADER_BYTES, Position, RecordKind, record_bytes};
 use super::replay::Replay;
 use super::segment::{self, OpenSegment, SEGMENT_HEADER_BYTES, SegmentName, read_header};
 use super::state::STATE_BYTES;
+use super::torn_write::{CutReason, Verdict, classify_end};
 use super::walk::Walk;
 use super::{Cut, LogConfig};
 use crate::id::GroupId;
@@ -39,14 +39,14 @@ use crate::id::GroupId;
 const ROUND_BYTES: u64 = 4096;
 
 /// The first segment of a start has room for this part of a usual one. So nothing is refused even
-/// if the disk is so slow that the keeper needs seconds for a spare segment.
+/// if the disk is so slow that the file worker needs seconds for a spare segment.
 const FIRST_PART: u64 = 4;
 
 /// A log that is ready.
 #[derive(Debug)]
 pub(super) struct Opened {
     pub(super) replay: Replay,
-    pub(super) keeper: Keeper,
+    pub(super) files: SegmentFiles,
     /// The segment to continue with, and where.
     pub(super) active: OpenSegment,
     pub(super) tail: u32,
@@ -95,7 +95,7 @@ pub(super) fn open(env: &Env, dir: &Path, config: &LogConfig) -> Result<Opened, 
         cuts: Vec::new(),
         replay: Replay::default(),
         buffer: Vec::new(),
-        keeper: Keeper::new(env, dir.to_owned(), manifest, file, next_id, ballast),
+        files: SegmentFiles::new(env, dir.to_owned(), manifest, file, next_id, ballast),
     };
     recovery.read()?;
     recovery.finish()
@@ -135,7 +135,7 @@ struct Recovery<'a> {
     durable: Position,
     cuts: Vec<Cut>,
     replay: Replay,
-    keeper: Keeper,
+    files: SegmentFiles,
     /// Reused for each segment.
     buffer: Vec<u8>,
 }
@@ -161,7 +161,7 @@ impl Recovery<'_> {
             self.durable = walk.marks().max().unwrap_or_default().max(self.durable);
             self.walks.push(walk);
         }
-        let verdicts = judge(&self.walks, self.durable).map_err(|damage| {
+        let verdicts = classify_end(&self.walks, self.durable).map_err(|damage| {
             LogError::damage(&self.path(damage.at.segment), damage.at.offset, damage.what)
         })?;
         let walks = std::mem::take(&mut self.walks);
@@ -237,10 +237,10 @@ impl Recovery<'_> {
             names.retain(|name| name.id != id);
             self.replay.segments.0.remove(&id);
         }
-        self.keeper.replace(names)?;
+        self.files.replace(names)?;
         self.give_back(&sealed_now);
-        let Self { replay, keeper, cuts, .. } = self;
-        Ok(Opened { replay, keeper, active, tail, cuts })
+        let Self { replay, files, cuts, .. } = self;
+        Ok(Opened { replay, files, active, tail, cuts })
     }
 
     /// The position from which records are written again. That is the first one without a durable
@@ -354,25 +354,24 @@ impl Recovery<'_> {
     }
 
     /// Creates a segment for at least `need` bytes. It has some extra room for writes before the
-    /// keeper has brought a spare; on a full disk it has none. It never has the usual size, because
-    /// the start would have to wait until all of it is filled with zeros.
+    /// file worker has brought a spare; on a full disk it has none. It never has the usual size,
+    /// because the start would have to wait until all of it is filled with zeros.
     fn room(&mut self, need: u64) -> Result<Option<OpenSegment>, LogError> {
         let size = |bytes: u64| {
             let rounded = bytes.next_multiple_of(ROUND_BYTES);
             u32::try_from(rounded).map_err(|_| LogError::Config("too large".into()))
         };
         let roomy = size(need + self.config.segment_bytes / FIRST_PART)?;
-        if let Some(segment) = self.keeper.create(roomy)? {
+        if let Some(segment) = self.files.create(roomy)? {
             return Ok(Some(segment));
         }
         // The unused spare takes more space than is needed.
         let empty = |walk: &&Walk| !walk.has_content() && walk.tail.nonzero_end.is_none();
         let empty: Vec<u64> = self.walks.iter().filter(empty).map(|walk| walk.segment).collect();
-        let names = self.keeper.segments().to_vec();
-        self.keeper
-            .replace(names.into_iter().filter(|name| !empty.contains(&name.id)).collect())?;
+        let names = self.files.segments().to_vec();
+        self.files.replace(names.into_iter().filter(|name| !empty.contains(&name.id)).collect())?;
         for bytes in [roomy, size(need)?] {
-            if let Some(segment) = self.keeper.create(bytes)? {
+            if let Some(segment) = self.files.create(bytes)? {
                 return Ok(Some(segment));
             }
         }
@@ -427,7 +426,7 @@ impl Recovery<'_> {
                 added.state(*id, &group.state);
             }
         }
-        let ended = walk.records.last().is_some_and(|last| last.header.kind == Kind::End);
+        let ended = walk.records.last().is_some_and(|last| last.header.kind == RecordKind::End);
         if added.bytes() > 0 || !ended {
             added.finish();
         }

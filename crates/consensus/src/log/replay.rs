@@ -3,10 +3,10 @@
 use std::collections::BTreeMap;
 
 use super::index::{GroupIndex, Sink};
-use super::judge::Lost;
-use super::record::{Kind, Position};
+use super::record::{Position, RecordKind};
 use super::segment::Segments;
 use super::state::Doubt;
+use super::torn_write::Lost;
 use super::walk::{Located, Walk};
 use crate::id::{GroupId, NodeId};
 
@@ -31,14 +31,14 @@ impl Replay {
 
     fn record(&mut self, segment: u64, record: &Located) -> Result<(), &'static str> {
         let header = &record.header;
-        if header.kind == Kind::End {
+        if header.kind == RecordKind::End {
             return Ok(());
         }
         let group = self.groups.entry(header.group).or_default();
         let sink = &mut Sink { segments: &mut self.segments, batch: 0 };
         let point = (header.index, header.term);
         match header.kind {
-            Kind::Entry => {
+            RecordKind::Entry => {
                 if header.index <= group.state.purged.0 {
                     return Err("an entry below the purge point");
                 }
@@ -49,25 +49,25 @@ impl Replay {
                 group.append(header.index, header.term, header.data_bytes, at, sink);
                 group.state.append(header.index);
             }
-            Kind::HardState => {
+            RecordKind::HardState => {
                 let hard = &mut group.state.hard;
                 (hard.commit, hard.term, hard.vote) =
                     (header.index, header.term, NodeId(header.aux));
             }
-            Kind::Purge => {
+            RecordKind::Purge => {
                 group.purge(header.index, sink);
                 group.state.purge(point);
             }
-            Kind::Reset => {
+            RecordKind::Reset => {
                 group.reset(header.index, sink);
                 group.state.reset(point);
             }
-            Kind::State => match record.state {
+            RecordKind::State => match record.state {
                 Some(state) => group.adopt(state, sink),
                 None => return Err("a state without data"),
             },
-            Kind::Settled => group.state.doubt = None,
-            Kind::End => {}
+            RecordKind::Settled => group.state.doubt = None,
+            RecordKind::End => {}
         }
         Ok(())
     }

@@ -2,10 +2,10 @@
 //! segment starts with a copy of it. So no old segment must be kept just for a vote.
 
 use super::batch::{HardState, LogBatch};
-use super::record::{Header, Kind, u64_at};
+use super::record::{Header, RecordKind, u64_at};
 use crate::id::{GroupId, Index, NodeId, Term};
 
-/// Bytes of data in a [`Kind::State`] record.
+/// Bytes of data in a [`RecordKind::State`] record.
 pub(super) const STATE_BYTES: usize = 40;
 
 /// The log was cut where entries may have been durable and acknowledged.
@@ -87,7 +87,7 @@ impl State {
         let mut data = [0; STATE_BYTES];
         let bytes = numbers.into_iter().flat_map(u64::to_le_bytes);
         data.iter_mut().zip(bytes).for_each(|(to, from)| *to = from);
-        let mut header = Header::new(Kind::State, group, self.last, self.hard.term);
+        let mut header = Header::new(RecordKind::State, group, self.last, self.hard.term);
         header.aux = self.hard.vote.0;
         (header, data)
     }

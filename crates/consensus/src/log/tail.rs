@@ -15,7 +15,7 @@ const BLOCKS_MAX: usize = 256;
 
 /// See the module.
 #[derive(Debug)]
-pub(super) struct Tail {
+pub(super) struct LastBlock {
     /// The end of the last write, if it succeeded.
     end: Option<u64>,
     /// The last block, up to that end.
@@ -23,7 +23,7 @@ pub(super) struct Tail {
     blocks: Blocks,
 }
 
-impl Tail {
+impl LastBlock {
     /// For a log whose end is not known yet.
     pub(super) fn new() -> Self {
         Self { end: None, last: Vec::with_capacity(BLOCK_BYTES), blocks: Blocks::new(BLOCKS_MAX) }
@@ -108,7 +108,7 @@ mod tests {
         let file = disk.open(Path::new("d/log"), OpenMode::CreateNew).unwrap();
         file.write_at(&[IoSlice::new(b"header")], 0).unwrap();
         let mut expected = b"header".to_vec();
-        let mut tail = Tail::new();
+        let mut tail = LastBlock::new();
         let block = BLOCK_BYTES;
         for (byte, len) in (1..).zip([1, 0, 5, block - 12, block, 3, 2 * block, 300 * block, 7, 1])
         {

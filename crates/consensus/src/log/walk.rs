@@ -1,8 +1,9 @@
 //! Walk: reads one segment record by record, and looks for traces of more behind the first place
 //! without a valid record.
 
-use super::record::{ALIGN, HEADER_BYTES, Header, Kind, Place, Position};
+use super::record::{ALIGN, HEADER_BYTES, Header, Place, Position, RecordKind};
 use super::state::State;
+use crate::planted::{self, Planted};
 
 /// Disks keep or lose a write in blocks of at least this size.
 pub(super) const BLOCK_BYTES: u32 = 512;
@@ -14,7 +15,7 @@ pub(super) struct Located {
     pub(super) offset: u32,
     /// Its header.
     pub(super) header: Header,
-    /// Its data, if it is a [`Kind::State`].
+    /// Its data, if it is a [`RecordKind::State`].
     pub(super) state: Option<State>,
 }
 
@@ -28,12 +29,12 @@ pub(super) struct Walk {
     /// Where they end.
     pub(super) stop: u32,
     /// What is behind them.
-    pub(super) tail: Tail,
+    pub(super) tail: Remainder,
 }
 
 /// What is behind the valid records of a segment.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(super) struct Tail {
+pub(super) struct Remainder {
     /// The header at that place, if it is valid. Then its data are not.
     pub(super) broken: Option<Header>,
     /// Valid headers further on.
@@ -63,15 +64,15 @@ impl Walk {
             records.push(record);
             place.at.offset = next;
         }
-        #[cfg(feature = "planted-bugs")]
-        if let Some(header) = broken.filter(|header| is_torn_entry(bytes, place, header))
+        if planted::is(Planted::TornTailAccepted)
+            && let Some(header) = broken.filter(|header| is_torn_entry(bytes, place, header))
             && let Some(next) = header.end(place.at.offset)
         {
             records.push(Located { offset: place.at.offset, header, state: None });
             place.at.offset = next;
             broken = None;
         }
-        let tail = Tail { broken, ..Tail::look(bytes, place) };
+        let tail = Remainder { broken, ..Remainder::look(bytes, place) };
         Self { segment: start.at.segment, records, stop: place.at.offset, tail }
     }
 
@@ -88,7 +89,7 @@ impl Walk {
     }
 }
 
-impl Tail {
+impl Remainder {
     fn look(bytes: &[u8], stop: Place) -> Self {
         let rest = bytes.get(stop.at.offset as usize..).unwrap_or_default();
         let Some(nonzero) = last_nonzero(rest) else { return Self::default() };
@@ -146,15 +147,12 @@ fn header_at(bytes: &[u8], place: Place) -> Option<Header> {
     Header::decode(bytes.get(place.at.offset as usize..)?, place)
 }
 
-/// True when the entry at `place` is the last thing in `bytes`, and a planted bug wants it to be
-/// taken for complete.
-#[cfg(feature = "planted-bugs")]
+/// True when the entry at `place` is the last thing in `bytes`. Only a planted bug asks.
 fn is_torn_entry(bytes: &[u8], place: Place, header: &Header) -> bool {
-    let end = Tail::look(bytes, place).nonzero_end.unwrap_or(0);
+    let end = Remainder::look(bytes, place).nonzero_end.unwrap_or(0);
     let last =
         header.end(place.at.offset).is_some_and(|it| end <= it && it as usize <= bytes.len());
-    last && header.kind == Kind::Entry
-        && crate::planted::is(crate::planted::Planted::TornTailAccepted)
+    last && header.kind == RecordKind::Entry
 }
 
 /// The record of `header`, if its data are complete, too.
@@ -165,11 +163,13 @@ fn whole(bytes: &[u8], offset: u32, header: Header) -> Option<Located> {
         return None;
     }
     let state = match header.kind {
-        Kind::State => Some(State::decode(&header, data)?),
-        Kind::Entry => None,
-        Kind::HardState | Kind::Purge | Kind::Reset | Kind::End | Kind::Settled => {
-            data.is_empty().then_some(None)?
-        }
+        RecordKind::State => Some(State::decode(&header, data)?),
+        RecordKind::Entry => None,
+        RecordKind::HardState
+        | RecordKind::Purge
+        | RecordKind::Reset
+        | RecordKind::End
+        | RecordKind::Settled => data.is_empty().then_some(None)?,
     };
     Some(Located { offset, header, state })
 }

@@ -14,7 +14,7 @@ use super::error::{WriteFailure, is_full};
 use super::record::{Place, Position};
 use super::segment::OpenSegment;
 use super::state::State;
-use super::tail::Tail;
+use super::tail::LastBlock;
 use crate::id::GroupId;
 
 /// See the module. It moves to its thread with each job, and returns with the answer. So there is
@@ -24,7 +24,7 @@ pub(super) struct Writer {
     path: PathBuf,
     /// The segment's size.
     bytes: u32,
-    tail: Tail,
+    tail: LastBlock,
     clock: Arc<dyn Clock>,
     /// Keeps other processes away as long as this one could write.
     _lock: Box<dyn DirLock>,
@@ -69,7 +69,7 @@ impl Writer {
     /// A writer that continues in `segment`.
     pub(super) fn new(segment: OpenSegment, clock: Arc<dyn Clock>, lock: Box<dyn DirLock>) -> Self {
         let OpenSegment { path, file, name } = segment;
-        Self { file, path, bytes: name.bytes, tail: Tail::new(), clock, _lock: lock }
+        Self { file, path, bytes: name.bytes, tail: LastBlock::new(), clock, _lock: lock }
     }
 
     /// Does `job`.

@@ -100,7 +100,7 @@ pub async fn dial(
     addr: &str,
     hello: Hello,
 ) -> Result<Dialled, DialError> {
-    let limit = if hello.purpose == Purpose::Enrol { ENROL_TIME } else { HANDSHAKE_TIME };
+    let limit = if hello.purpose == Purpose::Join { ENROL_TIME } else { HANDSHAKE_TIME };
     within(env, limit, dial_any(env, secret, addr, &hello)).await.unwrap_or(Err(DialError::Slow))
 }
 
@@ -166,7 +166,7 @@ async fn shake(
     mut stream: Box<dyn Stream>,
     hello: &Hello,
 ) -> Result<Dialled, DialError> {
-    let nonce = Nonce::draw(env, hello.card.run).offering(secret, b"");
+    let nonce = Nonce::draw(env, hello.info.run).offering(secret, b"");
     let said = hello.encode(&nonce);
     stream.write_all(&PEER_MAGIC).await?;
     put_message(&mut stream, &said).await?;

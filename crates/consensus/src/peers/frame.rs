@@ -16,7 +16,7 @@ const BEAT: u8 = 5;
 
 /// What a frame contains.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Kind {
+pub enum FrameKind {
     /// A Raft message: group (varint), message.
     Raft,
     /// A part of a snapshot.
@@ -27,7 +27,7 @@ pub enum Kind {
     Node,
 }
 
-impl Kind {
+impl FrameKind {
     const ALL: [(u8, Self); 4] =
         [(1, Self::Raft), (2, Self::Snapshot), (3, Self::SnapshotDone), (4, Self::Node)];
 
@@ -42,7 +42,7 @@ impl Kind {
 
 /// Appends a frame; `write` appends its payload. If the payload is too large, the frame is removed
 /// again and the result is false.
-pub(super) fn put(out: &mut Vec<u8>, kind: Kind, write: impl FnOnce(&mut Vec<u8>)) -> bool {
+pub(super) fn put(out: &mut Vec<u8>, kind: FrameKind, write: impl FnOnce(&mut Vec<u8>)) -> bool {
     let start = out.len();
     out.extend_from_slice(&[0; HEADER_BYTES - 1]);
     out.push(kind.tag());
@@ -73,9 +73,9 @@ pub(super) fn put_beat(out: &mut Vec<u8>) {
 ///
 /// # Errors
 /// The data can't be trusted any more: close the connection.
-pub(super) fn take(buffer: &mut BytesMut) -> Result<Option<(Kind, Bytes)>, DecodeError> {
+pub(super) fn take(buffer: &mut BytesMut) -> Result<Option<(FrameKind, Bytes)>, DecodeError> {
     while let Some((tag, payload)) = take_any(buffer)? {
-        match Kind::from_tag(tag) {
+        match FrameKind::from_tag(tag) {
             Some(kind) => return Ok(Some((kind, payload))),
             None if tag == BEAT && payload.is_empty() => {}
             None => tracing::debug!(tag, "a frame of an unknown kind"),
@@ -113,7 +113,7 @@ mod tests {
     #[test]
     fn the_bytes_of_a_frame_are_fixed() {
         let mut out = Vec::new();
-        assert!(put(&mut out, Kind::Node, |out| out.extend_from_slice(b"hi")));
+        assert!(put(&mut out, FrameKind::Node, |out| out.extend_from_slice(b"hi")));
         let sum = crc32c::crc32c(b"\x04hi").to_le_bytes();
         assert_eq!(out, [&[2, 0, 0, 0][..], &sum, b"\x04hi"].concat());
     }
@@ -123,10 +123,10 @@ mod tests {
         let mut out = Vec::new();
         put_beat(&mut out);
         put_beat(&mut out);
-        assert!(put(&mut out, Kind::Node, |out| out.extend_from_slice(b"hi")));
+        assert!(put(&mut out, FrameKind::Node, |out| out.extend_from_slice(b"hi")));
         put_beat(&mut out);
         let mut buffer = BytesMut::from(&out[..]);
-        let hi = (Kind::Node, Bytes::from_static(b"hi"));
+        let hi = (FrameKind::Node, Bytes::from_static(b"hi"));
         assert_eq!(take(&mut buffer), Ok(Some(hi)));
         assert_eq!(take(&mut buffer), Ok(None));
         assert!(buffer.is_empty());
@@ -139,15 +139,15 @@ mod tests {
         out.extend_from_slice(&17_u32.to_le_bytes());
         out.extend_from_slice(&crc32c::crc32c(future).to_le_bytes());
         out.extend_from_slice(future);
-        assert!(put(&mut out, Kind::Node, |out| out.extend_from_slice(b"hi")));
-        let hi = (Kind::Node, Bytes::from_static(b"hi"));
+        assert!(put(&mut out, FrameKind::Node, |out| out.extend_from_slice(b"hi")));
+        let hi = (FrameKind::Node, Bytes::from_static(b"hi"));
         assert_eq!(take(&mut BytesMut::from(&out[..])), Ok(Some(hi)));
     }
 
     #[test]
     fn a_flipped_bit_ends_the_stream() {
         let mut out = Vec::new();
-        assert!(put(&mut out, Kind::Raft, |out| out.extend_from_slice(b"payload")));
+        assert!(put(&mut out, FrameKind::Raft, |out| out.extend_from_slice(b"payload")));
         for bit in 32..out.len() * 8 {
             let mut damaged = out.clone();
             damaged[bit / 8] ^= 1 << (bit % 8);
@@ -160,14 +160,14 @@ mod tests {
         fn frames_come_back_however_they_are_cut(payloads: Vec<Vec<u8>>, step in 1..50_usize) {
             let mut wire = Vec::new();
             for payload in &payloads {
-                prop_assert!(put(&mut wire, Kind::Snapshot, |out| out.extend_from_slice(payload)));
+                prop_assert!(put(&mut wire, FrameKind::Snapshot, |out| out.extend_from_slice(payload)));
             }
             let mut buffer = BytesMut::new();
             let mut got = Vec::new();
             for piece in wire.chunks(step) {
                 buffer.extend_from_slice(piece);
                 while let Some((kind, payload)) = take(&mut buffer).unwrap() {
-                    prop_assert_eq!(kind, Kind::Snapshot);
+                    prop_assert_eq!(kind, FrameKind::Snapshot);
                     got.push(payload.to_vec());
                 }
             }

@@ -1,8 +1,8 @@
 //! The handshake: who are you, which member do you look for, and do we share the cluster's secret?
 //!
 //! ```text
-//! dialler  -> acceptor   magic (8), HELLO:   format, purpose, card, whom it looks for, nonce
-//! acceptor -> dialler    WELCOME: format, card, wall clock, nonce
+//! dialler  -> acceptor   magic (8), HELLO:   format, purpose, info, whom it looks for, nonce
+//! acceptor -> dialler    WELCOME: format, info, wall clock, nonce
 //!                        PROOF:   proof over both
 //! dialler  -> acceptor   PROOF:   proof over both
 //! acceptor -> dialler    VERDICT: 1, or 0 and why not
@@ -27,7 +27,7 @@
 use bytes::Bytes;
 
 use super::nonce::Nonce;
-use super::{Card, ClusterId, Formats, WIRE_FORMAT};
+use super::{ClusterId, Formats, NodeInfo, WIRE_FORMAT};
 use crate::codec::{DecodeError, Reader, put_bytes, put_varint};
 use crate::{Index, NodeId, Term};
 
@@ -38,15 +38,15 @@ pub enum Purpose {
     Control,
     /// A bulk link.
     Bulk,
-    /// Only to learn the other node's card.
+    /// Only to learn the other node's info.
     Probe,
     /// To be added to the cluster.
-    Enrol,
+    Join,
 }
 
 impl Purpose {
     const ALL: [(u8, Self); 4] =
-        [(1, Self::Control), (2, Self::Bulk), (3, Self::Probe), (4, Self::Enrol)];
+        [(1, Self::Control), (2, Self::Bulk), (3, Self::Probe), (4, Self::Join)];
 }
 
 /// The first message of the dialling side.
@@ -55,7 +55,7 @@ pub struct Hello {
     /// Why it connects.
     pub purpose: Purpose,
     /// Who it is.
-    pub card: Card,
+    pub info: NodeInfo,
     /// Which member it looks for; 0: any node that answers.
     pub to: NodeId,
     /// That member's instance.
@@ -66,33 +66,33 @@ pub struct Hello {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Welcome {
     /// Who it is.
-    pub card: Card,
+    pub info: NodeInfo,
     /// Its wall clock, Unix milliseconds.
     pub wall_ms: u64,
 }
 
-fn put_card(out: &mut Vec<u8>, card: &Card) {
-    put_varint(out, card.cluster.0);
-    put_varint(out, card.node.0);
-    put_bytes(out, card.name.as_bytes());
-    put_varint(out, card.instance);
-    put_bytes(out, card.peer_addr.as_bytes());
-    put_bytes(out, card.client_addr.as_bytes());
-    put_varint(out, card.last.0.0);
-    put_varint(out, card.last.1.0);
-    put_varint(out, card.max_memory_bytes);
-    put_varint(out, card.lost_node.0);
-    out.push(u8::from(card.in_doubt));
-    out.push(u8::from(card.learner));
-    for number in [card.replaces.0, card.expect, card.pledge.0] {
+fn put_card(out: &mut Vec<u8>, info: &NodeInfo) {
+    put_varint(out, info.cluster.0);
+    put_varint(out, info.node.0);
+    put_bytes(out, info.name.as_bytes());
+    put_varint(out, info.instance);
+    put_bytes(out, info.peer_addr.as_bytes());
+    put_bytes(out, info.client_addr.as_bytes());
+    put_varint(out, info.last.0.0);
+    put_varint(out, info.last.1.0);
+    put_varint(out, info.max_memory_bytes);
+    put_varint(out, info.lost_node.0);
+    out.push(u8::from(info.in_doubt));
+    out.push(u8::from(info.learner));
+    for number in [info.replaces.0, info.expect, info.pledge.0] {
         put_varint(out, number);
     }
-    put_varint(out, card.formats.lowest);
-    put_varint(out, card.formats.highest);
+    put_varint(out, info.formats.lowest);
+    put_varint(out, info.formats.highest);
 }
 
-fn read_card(reader: &mut Reader) -> Result<Card, DecodeError> {
-    Ok(Card {
+fn read_card(reader: &mut Reader) -> Result<NodeInfo, DecodeError> {
+    Ok(NodeInfo {
         cluster: ClusterId(reader.varint()?),
         node: NodeId(reader.varint()?),
         name: reader.text()?,
@@ -125,8 +125,8 @@ pub(super) enum HelloError {
 
 impl Hello {
     /// For any node that answers there.
-    pub fn to_anyone(card: Card, purpose: Purpose) -> Self {
-        Self { purpose, card, to: NodeId(0), to_instance: 0 }
+    pub fn to_anyone(info: NodeInfo, purpose: Purpose) -> Self {
+        Self { purpose, info, to: NodeId(0), to_instance: 0 }
     }
 
     pub(super) fn encode(&self, nonce: &Nonce) -> Vec<u8> {
@@ -134,7 +134,7 @@ impl Hello {
         put_varint(&mut out, WIRE_FORMAT);
         let tag = Purpose::ALL.iter().find(|(_, purpose)| *purpose == self.purpose);
         out.push(tag.map_or(0, |(tag, _)| *tag));
-        put_card(&mut out, &self.card);
+        put_card(&mut out, &self.info);
         put_varint(&mut out, self.to.0);
         put_varint(&mut out, self.to_instance);
         nonce.put(&mut out);
@@ -150,11 +150,11 @@ impl Hello {
         let tag = reader.u8()?;
         let purpose = Purpose::ALL.iter().find(|(known, _)| *known == tag);
         let (_, purpose) = *purpose.ok_or(DecodeError::Tag(tag.into()))?;
-        let card = read_card(&mut reader)?;
+        let info = read_card(&mut reader)?;
         let mut hello =
-            Self { purpose, card, to: NodeId(reader.varint()?), to_instance: reader.varint()? };
+            Self { purpose, info, to: NodeId(reader.varint()?), to_instance: reader.varint()? };
         let nonce = Nonce::read(&mut reader)?;
-        hello.card.run = nonce.run();
+        hello.info.run = nonce.run();
         Ok((hello, nonce))
     }
 }
@@ -164,7 +164,7 @@ impl Welcome {
     pub(super) fn encode(&self, nonce: &Nonce) -> Vec<u8> {
         let mut out = Vec::with_capacity(160);
         put_varint(&mut out, WIRE_FORMAT);
-        put_card(&mut out, &self.card);
+        put_card(&mut out, &self.info);
         put_varint(&mut out, self.wall_ms);
         nonce.put(&mut out);
         out
@@ -176,9 +176,9 @@ impl Welcome {
         if format != WIRE_FORMAT {
             return Err(HelloError::Format(format));
         }
-        let mut welcome = Self { card: read_card(&mut reader)?, wall_ms: reader.varint()? };
+        let mut welcome = Self { info: read_card(&mut reader)?, wall_ms: reader.varint()? };
         let nonce = Nonce::read(&mut reader)?;
-        welcome.card.run = nonce.run();
+        welcome.info.run = nonce.run();
         Ok((welcome, nonce))
     }
 }
@@ -189,7 +189,7 @@ mod tests {
     use proptest::prelude::*;
 
     fn hello() -> Hello {
-        let card = Card {
+        let info = NodeInfo {
             cluster: ClusterId(7),
             node: NodeId(2),
             name: "n2".to_owned(),
@@ -207,24 +207,24 @@ mod tests {
             pledge: ClusterId(u64::MAX),
             formats: Formats { lowest: 1, highest: 2 },
         };
-        Hello { purpose: Purpose::Bulk, card, to: NodeId(1), to_instance: 4 }
+        Hello { purpose: Purpose::Bulk, info, to: NodeId(1), to_instance: 4 }
     }
 
     #[test]
     fn a_hello_and_a_welcome_come_back_as_they_were_said() {
-        let nonce = Nonce::of(hello().card.run, [1, 2, 3, 4]);
+        let nonce = Nonce::of(hello().info.run, [1, 2, 3, 4]);
         assert_eq!(Hello::decode(hello().encode(&nonce).into()), Ok((hello(), nonce)));
-        let welcome = Welcome { card: hello().card, wall_ms: 123_456 };
+        let welcome = Welcome { info: hello().info, wall_ms: 123_456 };
         assert_eq!(Welcome::decode(welcome.encode(&nonce).into()), Ok((welcome, nonce)));
     }
 
     #[test]
     fn what_later_versions_say_beyond_this_one_is_left_out() {
         let more = b"\x07a field\xff\x01 and another one";
-        let nonce = Nonce::of(hello().card.run, [0; 4]);
+        let nonce = Nonce::of(hello().info.run, [0; 4]);
         let said = [&hello().encode(&nonce), &more[..]].concat();
         assert_eq!(Hello::decode(said.into()), Ok((hello(), nonce)));
-        let welcome = Welcome { card: hello().card, wall_ms: 123_456 };
+        let welcome = Welcome { info: hello().info, wall_ms: 123_456 };
         let said = [&welcome.encode(&nonce), &more[..]].concat();
         assert_eq!(Welcome::decode(said.into()), Ok((welcome, nonce)));
     }

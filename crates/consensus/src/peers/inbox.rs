@@ -9,7 +9,7 @@ use std::task::{Context, Poll, Waker};
 
 use bytes::Bytes;
 
-use super::{Kind, Lane};
+use super::{FrameKind, LinkKind};
 use crate::NodeId;
 
 /// When more bytes than this wait, connections are not read.
@@ -34,14 +34,14 @@ pub enum Event {
         /// The sender.
         from: NodeId,
         /// The kind of frame.
-        kind: Kind,
+        kind: FrameKind,
         /// Its payload.
         payload: Bytes,
     },
     /// Our connection to a member is ready.
-    Up(NodeId, Lane),
+    Up(NodeId, LinkKind),
     /// Our connection to a member has broken: queued frames may be lost.
-    Down(NodeId, Lane),
+    Down(NodeId, LinkKind),
 }
 
 #[derive(Default)]
@@ -68,7 +68,7 @@ impl Inbox {
     pub(super) fn push(&self, event: Event) {
         let mut state = self.0.borrow_mut();
         match &event {
-            Event::Frame { kind: Kind::Snapshot, payload, .. } => {
+            Event::Frame { kind: FrameKind::Snapshot, payload, .. } => {
                 state.snapshot_bytes += payload.len();
             }
             Event::Frame { payload, .. } => state.bytes += payload.len(),
@@ -99,7 +99,7 @@ impl Inbox {
         let mut state = self.0.borrow_mut();
         let event = state.events.pop_front()?;
         match &event {
-            Event::Frame { kind, payload, .. } if *kind != Kind::Snapshot => {
+            Event::Frame { kind, payload, .. } if *kind != FrameKind::Snapshot => {
                 state.bytes -= payload.len();
                 state.wake_writers();
             }
@@ -138,7 +138,7 @@ impl State {
 mod tests {
     use super::*;
 
-    fn frame(kind: Kind, bytes: usize) -> Event {
+    fn frame(kind: FrameKind, bytes: usize) -> Event {
         Event::Frame { from: NodeId(1), kind, payload: Bytes::from(vec![0; bytes]) }
     }
 
@@ -147,7 +147,7 @@ mod tests {
         let inbox = Inbox::default();
         let mut cx = Context::from_waker(Waker::noop());
         let mut is_open = |freight| inbox.poll_room(freight, &mut cx).is_ready();
-        inbox.push(frame(Kind::Snapshot, SNAPSHOT_BYTES_MAX + 1));
+        inbox.push(frame(FrameKind::Snapshot, SNAPSHOT_BYTES_MAX + 1));
         assert!(inbox.pop().is_some());
         assert!(!is_open(Freight::Snapshots), "taken, but not written yet");
         assert!(is_open(Freight::Messages));
@@ -159,7 +159,7 @@ mod tests {
     fn a_link_whose_frames_are_not_taken_waits() {
         let inbox = Inbox::default();
         let mut cx = Context::from_waker(Waker::noop());
-        inbox.push(frame(Kind::Raft, WAITING_BYTES_MAX + 1));
+        inbox.push(frame(FrameKind::Raft, WAITING_BYTES_MAX + 1));
         assert!(inbox.poll_room(Freight::Messages, &mut cx).is_pending());
         assert!(inbox.pop().is_some());
         assert!(inbox.poll_room(Freight::Messages, &mut cx).is_ready());

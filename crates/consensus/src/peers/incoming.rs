@@ -18,7 +18,7 @@ use super::inbox::Freight;
 use super::nonce::Nonce;
 use super::secret::{ACCEPTOR, DIALLER};
 use super::{
-    Card, Doorkeeper, Event, Hello, Inbox, Kind, Purpose, Secret, Welcome, encrypted, frame,
+    Admission, Event, FrameKind, Hello, Inbox, NodeInfo, Purpose, Secret, Welcome, encrypted, frame,
 };
 
 /// How much is read at once.
@@ -30,13 +30,13 @@ const READ_BYTES_MAX: usize = 1024 * 1024;
 pub async fn accept(
     env: &Env,
     secret: &Secret,
-    door: &dyn Doorkeeper,
+    admission: &dyn Admission,
     inbox: &Inbox,
     beat_every: Duration,
     stream: Box<dyn Stream>,
 ) {
     let addr = stream.peer_addr();
-    let shaken = within(env, HANDSHAKE_TIME, shake(env, secret, door, stream)).await;
+    let shaken = within(env, HANDSHAKE_TIME, shake(env, secret, admission, stream)).await;
     let (hello, mut stream) = match shaken {
         Some(Ok(Some(admitted))) => admitted,
         Some(Ok(None)) => return,
@@ -46,13 +46,13 @@ pub async fn accept(
     match hello.purpose {
         Purpose::Control | Purpose::Bulk => {
             let beat = Beat::new(env, beat_every);
-            let _speaking = Speaking::of(door, &hello.card);
-            if let Err(error) = read_frames(door, inbox, &hello, beat, stream).await {
-                tracing::debug!(from = hello.card.node.0, %error, "peer connection ended");
+            let _speaking = Speaking::of(admission, &hello.info);
+            if let Err(error) = read_frames(admission, inbox, &hello, beat, stream).await {
+                tracing::debug!(from = hello.info.node.0, %error, "peer connection ended");
             }
         }
-        Purpose::Enrol => {
-            let verdict = match door.enrol(hello.card).await {
+        Purpose::Join => {
+            let verdict = match admission.add_member(hello.info).await {
                 Ok(()) => vec![1],
                 Err(reason) => [&[0][..], reason.as_bytes()].concat(),
             };
@@ -68,7 +68,7 @@ pub async fn accept(
 async fn shake(
     env: &Env,
     secret: &Secret,
-    door: &dyn Doorkeeper,
+    admission: &dyn Admission,
     mut stream: Box<dyn Stream>,
 ) -> io::Result<Option<(Hello, Box<dyn Stream>)>> {
     let mut magic = [0; PEER_MAGIC.len()];
@@ -84,14 +84,14 @@ async fn shake(
             return Ok(None);
         }
     };
-    let Some(mut stream) = prove(env, secret, door, stream, (&said, nonce)).await? else {
+    let Some(mut stream) = prove(env, secret, admission, stream, (&said, nonce)).await? else {
         return Ok(None);
     };
     let verdict = match hello.purpose {
-        Purpose::Control | Purpose::Bulk => door.admit(hello.clone()).await,
+        Purpose::Control | Purpose::Bulk => admission.admit(hello.clone()).await,
         Purpose::Probe => Ok(()),
         // The result follows when the entry is committed.
-        Purpose::Enrol => return Ok(Some((hello, stream))),
+        Purpose::Join => return Ok(Some((hello, stream))),
     };
     match verdict {
         Ok(()) => put_message(&mut stream, &[1]).await?,
@@ -109,12 +109,12 @@ async fn shake(
 async fn prove(
     env: &Env,
     secret: &Secret,
-    door: &dyn Doorkeeper,
+    admission: &dyn Admission,
     mut stream: Box<dyn Stream>,
     (hello, nonce): (&[u8], Nonce),
 ) -> io::Result<Option<Box<dyn Stream>>> {
-    let welcome = Welcome { card: door.card(), wall_ms: env.clock.wall_ms() };
-    let own = Nonce::draw(env, welcome.card.run);
+    let welcome = Welcome { info: admission.info(), wall_ms: env.clock.wall_ms() };
+    let own = Nonce::draw(env, welcome.info.run);
     let twin = secret.twin();
     let offered = |it: &&Secret| nonce.offer(it, b"").is_some();
     if let Some(shared) = [secret, &twin].into_iter().find(offered) {
@@ -138,13 +138,13 @@ async fn prove(
 }
 
 async fn read_frames(
-    door: &dyn Doorkeeper,
+    admission: &dyn Admission,
     inbox: &Inbox,
     hello: &Hello,
     beat: Beat,
     stream: Box<dyn Stream>,
 ) -> io::Result<()> {
-    let from = hello.card.node;
+    let from = hello.info.node;
     let buffer = BytesMut::with_capacity(READ_BYTES);
     let unsent = Vec::new();
     let (freight, frame_bytes) = (Freight::Messages, 0);
@@ -154,7 +154,7 @@ async fn read_frames(
             match frame::take(&mut incoming.buffer) {
                 Ok(Some((kind, payload))) => {
                     incoming.frame_bytes = payload.len();
-                    if kind == Kind::Snapshot {
+                    if kind == FrameKind::Snapshot {
                         incoming.freight = Freight::Snapshots;
                     }
                     inbox.push(Event::Frame { from, kind, payload });
@@ -166,28 +166,28 @@ async fn read_frames(
         if poll_fn(|cx| incoming.poll(inbox, cx)).await? == 0 {
             return Ok(());
         }
-        if !door.listens_to(&hello.card) {
+        if !admission.listens_to(&hello.info) {
             return Err(io::Error::other("this node is no longer accepted"));
         }
     }
 }
 
-/// Tells the door that a peer speaks to us on this connection, until this is dropped.
+/// Tells [`Admission`] that a peer speaks to us on this connection, until this is dropped.
 struct Speaking<'a> {
-    door: &'a dyn Doorkeeper,
-    card: &'a Card,
+    admission: &'a dyn Admission,
+    info: &'a NodeInfo,
 }
 
 impl<'a> Speaking<'a> {
-    fn of(door: &'a dyn Doorkeeper, card: &'a Card) -> Self {
-        door.speaks(card, true);
-        Self { door, card }
+    fn of(admission: &'a dyn Admission, info: &'a NodeInfo) -> Self {
+        admission.speaks(info, true);
+        Self { admission, info }
     }
 }
 
 impl Drop for Speaking<'_> {
     fn drop(&mut self) {
-        self.door.speaks(self.card, false);
+        self.admission.speaks(self.info, false);
     }
 }
 

@@ -13,7 +13,7 @@ use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
 use super::beat::{Beat, Beats};
 use super::dial::{DialError, dial};
-use super::{Doorkeeper, Event, Hello, Inbox, Kind, Lane, Purpose, Secret, Welcome, frame};
+use super::{Admission, Event, FrameKind, Hello, Inbox, LinkKind, Purpose, Secret, Welcome, frame};
 use crate::NodeId;
 
 /// The most bytes that may be queued for a peer. Further frames are dropped, and Raft repeats them.
@@ -29,14 +29,14 @@ pub(super) struct Target {
     pub(super) node: NodeId,
     pub(super) instance: u64,
     pub(super) addr: String,
-    pub(super) lane: Lane,
+    pub(super) link_kind: LinkKind,
 }
 
 /// What a link needs from its owner.
 pub(super) struct Parts {
     pub(super) env: Env,
     pub(super) secret: Secret,
-    pub(super) door: Rc<dyn Doorkeeper>,
+    pub(super) admission: Rc<dyn Admission>,
     pub(super) inbox: Inbox,
     pub(super) beat_every: Duration,
 }
@@ -84,7 +84,7 @@ impl Link {
         }
     }
 
-    pub(super) fn push(&self, kind: Kind, write: impl FnOnce(&mut Vec<u8>)) -> bool {
+    pub(super) fn push(&self, kind: FrameKind, write: impl FnOnce(&mut Vec<u8>)) -> bool {
         let mut queue = self.queue.borrow_mut();
         if !self.up.get() || queue.len() > QUEUE_BYTES_MAX {
             return false;
@@ -106,14 +106,14 @@ pub(super) async fn run(link: Rc<Link>, parts: Parts) {
                 backoff = BACKOFF_MIN;
                 last_error.clear();
                 link.up.set(true);
-                parts.inbox.push(Event::Up(link.to.node, link.to.lane));
+                parts.inbox.push(Event::Up(link.to.node, link.to.link_kind));
                 let ended = pump(&link, stream, Beat::new(&parts.env, parts.beat_every)).await;
                 link.up.set(false);
                 // These frames will never reach the peer, so they must not take memory while it is
                 // away.
                 link.queue.take();
-                parts.inbox.push(Event::Down(link.to.node, link.to.lane));
-                tracing::debug!(node = link.to.node.0, lane = ?link.to.lane, ?ended, "link down");
+                parts.inbox.push(Event::Down(link.to.node, link.to.link_kind));
+                tracing::debug!(node = link.to.node.0, link = ?link.to.link_kind, ?ended, "link down");
             }
             Err(error) => {
                 let text = error.to_string();
@@ -137,30 +137,33 @@ pub(super) async fn run(link: Rc<Link>, parts: Parts) {
 }
 
 async fn dial_once(link: &Link, parts: &Parts) -> Result<Box<dyn Stream>, DialError> {
-    let purpose = match link.to.lane {
-        Lane::Control => Purpose::Control,
-        Lane::Bulk => Purpose::Bulk,
+    let purpose = match link.to.link_kind {
+        LinkKind::Control => Purpose::Control,
+        LinkKind::Bulk => Purpose::Bulk,
     };
-    let card = parts.door.card();
-    let hello = Hello { purpose, card, to: link.to.node, to_instance: link.to.instance };
+    let info = parts.admission.info();
+    let hello = Hello { purpose, info, to: link.to.node, to_instance: link.to.instance };
     let dialled =
         dial(&parts.env, &parts.secret, &link.to.addr, hello).await.inspect_err(|error| {
             if let DialError::Refused(reason) = error {
-                parts.door.turned_away(reason);
+                parts.admission.turned_away(reason);
             }
         })?;
     // Each member has two links; one warning is enough.
-    if !dialled.is_encrypted && parts.secret.cipher().is_some() && link.to.lane == Lane::Control {
+    if !dialled.is_encrypted
+        && parts.secret.cipher().is_some()
+        && link.to.link_kind == LinkKind::Control
+    {
         let (node, addr) = (link.to.node.0, &link.to.addr);
         tracing::warn!(node, addr, "the connection to this member is not encrypted: upgrade it");
     }
-    let Welcome { card, wall_ms } = &dialled.welcome;
-    let mut card = card.clone();
-    if card.node.0 == 0 {
+    let Welcome { info, wall_ms } = &dialled.welcome;
+    let mut info = info.clone();
+    if info.node.0 == 0 {
         // It answered before it learnt its number from us.
-        card.node = link.to.node;
+        info.node = link.to.node;
     }
-    parts.door.met(&card, *wall_ms).map_err(DialError::Refused)?;
+    parts.admission.met(&info, *wall_ms).map_err(DialError::Refused)?;
     Ok(dialled.stream)
 }
 

@@ -58,22 +58,22 @@ fn encrypting(connection: u8) -> Secret {
 
 struct Open;
 
-impl Doorkeeper for Open {
-    fn card(&self) -> Card {
-        Card { cluster: ClusterId(1), node: NodeId(7), run: 5, ..Card::default() }
+impl Admission for Open {
+    fn info(&self) -> NodeInfo {
+        NodeInfo { cluster: ClusterId(1), node: NodeId(7), run: 5, ..NodeInfo::default() }
     }
     fn admit(&self, _: Hello) -> Pin<Box<dyn Future<Output = Result<(), String>>>> {
         Box::pin(std::future::ready(Ok(())))
     }
-    fn listens_to(&self, _: &Card) -> bool {
+    fn listens_to(&self, _: &NodeInfo) -> bool {
         true
     }
-    fn speaks(&self, _: &Card, _: bool) {}
-    fn met(&self, _: &Card, _: u64) -> Result<(), String> {
+    fn speaks(&self, _: &NodeInfo, _: bool) {}
+    fn met(&self, _: &NodeInfo, _: u64) -> Result<(), String> {
         Ok(())
     }
     fn turned_away(&self, _: &str) {}
-    fn enrol(&self, _: Card) -> Pin<Box<dyn Future<Output = Result<(), String>>>> {
+    fn add_member(&self, _: NodeInfo) -> Pin<Box<dyn Future<Output = Result<(), String>>>> {
         Box::pin(std::future::ready(Ok(())))
     }
 }
@@ -111,7 +111,7 @@ fn meet(
             }));
         }
         let addr = if change.is_some() { "between:1" } else { "acceptor:1" };
-        let hello = Hello::to_anyone(Open.card(), Purpose::Probe);
+        let hello = Hello::to_anyone(Open.info(), Purpose::Probe);
         // Lets the tasks above start listening.
         quorate_env::tasks::yield_now().await;
         dial(&in_network(&env, network.host("dialler")), &dialler, addr, hello).await
@@ -149,7 +149,7 @@ fn two_members_encrypt_as_soon_as_both_can() {
     ] {
         let dialled = meet(dialler, acceptor, None).unwrap();
         assert_eq!(dialled.is_encrypted, is_encrypted);
-        assert_eq!(dialled.welcome.card, Open.card());
+        assert_eq!(dialled.welcome.info, Open.info());
     }
 }
 

@@ -523,7 +523,7 @@ pub(super) struct Compaction {
     pub(super) table_bytes: u64,
     pub(super) flush_bytes: u64,
     pub(super) pace: Pace,
-    /// See [`crate::Engine::save_room`].
+    /// See [`crate::Background::save_room`].
     pub(super) is_short: bool,
     /// The overlay, to find out whether a flush of it would free enough space to be worth it.
     pub(super) recent: Option<Changes>,

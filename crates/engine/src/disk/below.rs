@@ -23,18 +23,18 @@ pub(super) struct Below<'a> {
     /// Deleted records that were passed.
     passed: u64,
     /// `None`: nobody asked to remember the records.
-    seen: Option<Seen>,
+    seen: Option<VisitedRecords>,
 }
 
 /// The records that [`Below::next`] has returned.
 #[derive(Default)]
-struct Seen {
+struct VisitedRecords {
     records: Vec<Record>,
     /// The key up to which `records` is complete; `None`: not known for any key yet.
     until: Option<Vec<u8>>,
 }
 
-impl Seen {
+impl VisitedRecords {
     /// Everything up to and including `key` was seen.
     fn pass(&mut self, way: Way, key: &[u8]) {
         way.set_bound(key, self.until.get_or_insert_default());
@@ -71,13 +71,13 @@ impl<'a> Below<'a> {
 
     /// Remembers the records that it returns from now on.
     pub(super) fn remember(&mut self) {
-        self.seen = Some(Seen::default());
+        self.seen = Some(VisitedRecords::default());
     }
 
     /// The records that it has returned, up to the first that `fits` refuses, and the range in
     /// which they are complete.
     pub(super) fn into_seen(self, mut fits: impl FnMut(&Record) -> bool) -> Option<FetchedRange> {
-        let Seen { mut records, until } = self.seen?;
+        let VisitedRecords { mut records, until } = self.seen?;
         let mut until = until?;
         let count = records.iter().take_while(|record| fits(record)).count();
         if let Some((left_out, _)) = records.get(count) {

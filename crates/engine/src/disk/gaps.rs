@@ -41,7 +41,7 @@ pub(crate) struct Gap {
 
 /// Gaps that a view has found.
 #[derive(Debug)]
-pub(crate) struct Found {
+pub(crate) struct FoundGaps {
     /// In order.
     gaps: Vec<Gap>,
     /// The position among the noted keys when the view was taken.
@@ -144,8 +144,8 @@ impl Gaps {
     }
 
     /// Adds the gaps that a view has found, as far as they are still empty.
-    pub(super) fn admit(&mut self, found: Found) {
-        let Found { gaps, since, noting } = found;
+    pub(super) fn admit(&mut self, found: FoundGaps) {
+        let FoundGaps { gaps, since, noting } = found;
         // The view belongs to an engine that this one has replaced.
         if !Arc::ptr_eq(&noting, &self.passed) {
             return;
@@ -250,8 +250,8 @@ impl Known {
     }
 
     /// The message from a view that has found `gaps`.
-    pub(super) fn found(&self, gaps: Vec<Gap>) -> Found {
-        Found { gaps, since: self.since, noting: Arc::clone(&self.passed) }
+    pub(super) fn found(&self, gaps: Vec<Gap>) -> FoundGaps {
+        FoundGaps { gaps, since: self.since, noting: Arc::clone(&self.passed) }
     }
 }
 

@@ -13,14 +13,14 @@ use crate::work::{Fetched, FetchedRange};
 
 /// See the top of this file. Nearly always empty, because caches rarely drop what was just read.
 #[derive(Debug, Default)]
-pub(super) struct Held {
+pub(super) struct HeldRecords {
     records: BTreeMap<Box<[u8]>, Option<Bytes>>,
     ranges: Vec<FetchedRange>,
     /// Bytes of the values in `records`.
     bytes: u64,
 }
 
-impl Held {
+impl HeldRecords {
     /// Adds the records of `fetched`.
     pub(super) fn take(&mut self, fetched: Fetched) {
         for (key, value) in fetched.records {

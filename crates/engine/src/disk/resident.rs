@@ -5,13 +5,13 @@ use std::cell::{Cell, RefCell};
 
 use super::cache::RecordCache;
 use super::gaps::Gaps;
-use super::held::Held;
+use super::held::HeldRecords;
 use super::marks::{Mark, Marks};
 use super::{is_gone, merge};
 use crate::engine::{EngineError, Found, Reader, Replaced, Visitor};
 use crate::memory::MemoryEngine;
 use crate::way::Way;
-use crate::work::{Fetched, Need};
+use crate::work::{Fetched, Prefetch};
 
 /// What is known without the device.
 pub(super) struct Resident {
@@ -19,7 +19,7 @@ pub(super) struct Resident {
     pub(super) marks: Marks,
     pub(super) recent: MemoryEngine,
     pub(super) flushing: Option<MemoryEngine>,
-    pub(super) held: Held,
+    pub(super) held: HeldRecords,
     pub(super) base_is_empty: Cell<bool>,
     /// Ranges without records, neither in these layers nor in the tree.
     pub(super) gaps: RefCell<Gaps>,
@@ -116,7 +116,7 @@ impl Resident {
     }
 
     /// True when a mark is enough to answer `need`.
-    pub(super) fn is_marked_enough(&self, need: &Need) -> bool {
+    pub(super) fn is_marked_enough(&self, need: &Prefetch) -> bool {
         need.only_replaced && self.marks.of(&need.key).is_some()
     }
 

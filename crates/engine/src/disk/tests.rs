@@ -18,10 +18,10 @@ use std::ops::ControlFlow;
 use std::path::Path;
 
 use super::*;
-use crate::attended::Attended;
-use crate::cellar::Cellar;
-use crate::mirror::MirrorEngine;
-use crate::suite;
+use crate::factory::EngineFactory;
+use crate::testing::Attended;
+use crate::testing::MirrorEngine;
+use crate::testing::suite;
 use crate::work::WorkKind;
 
 type Model = BTreeMap<Vec<u8>, Bytes>;
@@ -40,7 +40,7 @@ impl Dirs {
 }
 
 fn fresh(dir: &Path, options: DiskOptions) -> Box<dyn Engine> {
-    DiskCellar::new(options).fresh(dir).unwrap()
+    DiskFactory::new(options).fresh(dir).unwrap()
 }
 
 #[test]
@@ -138,8 +138,8 @@ fn keys_longer_than_the_tree_takes_keep_their_order() {
 }
 
 /// Needs for reading the records of `keys`.
-fn needs(keys: &[Vec<u8>]) -> Vec<Need> {
-    keys.iter().cloned().map(Need::from).collect()
+fn needs(keys: &[Vec<u8>]) -> Vec<Prefetch> {
+    keys.iter().cloned().map(Prefetch::from).collect()
 }
 
 /// An engine whose cache is far too small for the data on the disk.
@@ -147,7 +147,7 @@ fn cold(dir: &Path) -> (Box<dyn Engine>, Model) {
     let (engine, model) = sealed(dir);
     drop(engine);
     let options = DiskOptions { cache_bytes: 2048, ..SMALL };
-    (DiskCellar::new(options).open(dir).unwrap().unwrap(), model)
+    (DiskFactory::new(options).open(dir).unwrap().unwrap(), model)
 }
 
 /// Writes an entry, and does all work that the engine asks for. That must come to an end.
@@ -156,9 +156,9 @@ fn write_and_work(engine: &mut DiskEngine) {
     engine.put(&(next % 17).to_le_bytes(), Bytes::from(vec![1; 2_000])).unwrap();
     engine.write(next).unwrap();
     for _ in 0..100 {
-        let Some(work) = engine.take_work() else { return };
+        let Some(work) = engine.background_mut().unwrap().take_work() else { return };
         work.run();
-        engine.settle().unwrap();
+        engine.background_mut().unwrap().settle().unwrap();
     }
     panic!("there was always something left to do");
 }

@@ -6,15 +6,13 @@
 
 use std::sync::Arc;
 
-use bytes::Bytes;
-
 use super::base::Base;
 use super::gaps::Known;
 use super::view::DiskView;
 use super::{DiskEngine, is_gone, merge};
-use crate::engine::{Engine, EngineError, EngineStats, Found, Reader, View, Visitor};
+use crate::engine::{Engine, EngineError, Found, Reader, View, Visitor};
+use crate::twin::TwinState;
 use crate::way::Way;
-use crate::work::Fetched;
 
 /// See [`Engine::twin`].
 pub(super) struct DiskTwin {
@@ -22,10 +20,6 @@ pub(super) struct DiskTwin {
     /// Answers for the engine itself, also from the device.
     view: DiskView,
     base: Arc<Base>,
-    durable: u64,
-    has_room: bool,
-    stats: EngineStats,
-    note: Vec<u8>,
 }
 
 /// Records that are known without the device.
@@ -47,10 +41,6 @@ impl DiskTwin {
             overlays: Overlays { layers, is_all, gaps },
             view: engine.freeze_all(),
             base: Arc::clone(&engine.base),
-            durable: engine.durable,
-            has_room: engine.has_room(),
-            stats: engine.stats(),
-            note: engine.note.clone(),
         })
     }
 }
@@ -107,71 +97,14 @@ impl Reader for DiskTwin {
     }
 }
 
-impl Engine for DiskTwin {
-    /// # Panics
-    /// A twin is only read: what is written to it would be lost.
-    fn put(&mut self, _: &[u8], _: Bytes) -> Result<(), EngineError> {
-        panic!("a write to a twin")
-    }
-
-    /// # Panics
-    /// As [`DiskTwin::put`].
-    fn delete(&mut self, _: &[u8]) -> Result<(), EngineError> {
-        panic!("a write to a twin")
-    }
-
-    /// # Panics
-    /// As [`DiskTwin::put`].
-    fn write(&mut self, _: u64) -> Result<(), EngineError> {
-        panic!("a write to a twin")
-    }
-
-    fn applied(&self) -> u64 {
-        self.view.applied()
-    }
-
-    fn durable_applied(&self) -> u64 {
-        self.durable
-    }
-
+impl TwinState for DiskTwin {
     fn view(&self) -> Box<dyn View> {
         let layers = self.overlays.layers.iter().map(|layer| layer.view()).collect();
         Box::new(self.view.again(layers))
     }
 
-    /// # Panics
-    /// As [`DiskTwin::put`].
-    fn reset(&mut self) {
-        panic!("a reset of a twin")
-    }
-
-    fn maintain(&mut self, _: usize) -> bool {
-        false
-    }
-
-    fn stats(&self) -> EngineStats {
-        self.stats.clone()
-    }
-
     fn resident(&self) -> &dyn Reader {
         &self.overlays
-    }
-
-    fn may_block(&self) -> bool {
-        true
-    }
-
-    /// Nothing is kept: the records are read again when the engine is back.
-    fn hold(&mut self, _: Fetched) -> bool {
-        false
-    }
-
-    fn has_room(&self) -> bool {
-        self.has_room
-    }
-
-    fn note(&self) -> &[u8] {
-        &self.note
     }
 
     fn retire(&mut self) {

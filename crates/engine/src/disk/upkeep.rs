@@ -43,11 +43,11 @@ pub(super) enum Reopening {
     #[default]
     No,
     Now,
-    /// At the next [`Engine::checkpoint`].
+    /// At the next [`crate::Background::checkpoint`].
     Later,
 }
 
-/// What [`Engine::tidy`] keeps, which is called once a second.
+/// What [`crate::Background::tidy`] keeps, which is called once a second.
 #[derive(Debug, Default)]
 pub(super) struct Clock {
     /// Calls since the last flush that began because the overlay was full.
@@ -65,9 +65,9 @@ const QUIET: u32 = 10;
 pub(super) struct Room {
     /// The disk was full, and nothing has succeeded since.
     pub(super) full: bool,
-    /// Nothing is written until [`Engine::checkpoint`] asks to try again.
+    /// Nothing is written until [`crate::Background::checkpoint`] asks to try again.
     pub(super) waits: bool,
-    /// See [`Engine::save_room`].
+    /// See [`crate::Background::save_room`].
     pub(super) is_short: bool,
 }
 
@@ -130,7 +130,7 @@ impl DiskEngine {
         Some(changes_in(&self.resident.recent))
     }
 
-    /// See [`Engine::tidy`].
+    /// See [`crate::Background::tidy`].
     pub(super) fn tick(&mut self, free_bytes: u64) {
         self.base.note_free(free_bytes);
         self.clock.quiet = self.clock.quiet.saturating_add(1);
@@ -151,14 +151,14 @@ impl DiskEngine {
     /// Drops an overlay. Freeing its records takes long, so another thread does it, once no view
     /// can add to them.
     pub(super) fn leave(&mut self, overlay: MemoryEngine) {
-        self.remains.push(overlay.reclaim().clone());
+        self.garbage.push(overlay.reclaim().clone());
         drop(overlay);
     }
 
     fn leave_work(&mut self) -> Option<Work> {
-        let at = self.remains.iter().position(Reclaim::is_alone)?;
-        let remains = self.remains.swap_remove(at);
-        Some(Work::new(WorkKind::Flush, move || remains.finish()))
+        let at = self.garbage.iter().position(Reclaim::is_alone)?;
+        let garbage = self.garbage.swap_remove(at);
+        Some(Work::new(WorkKind::Flush, move || garbage.finish()))
     }
 
     pub(super) fn flushed(&mut self) {
@@ -194,7 +194,7 @@ impl DiskEngine {
         }
     }
 
-    /// See [`Engine::take_work`].
+    /// See [`crate::Background::take_work`].
     pub(super) fn next_work(&mut self) -> Option<Work> {
         if self.wanted.reopening == Reopening::Now && !self.busy.flush && !self.busy.compact {
             self.wanted.reopening = Reopening::No;
@@ -224,7 +224,7 @@ impl DiskEngine {
         (self.wanted.compaction && !self.busy.compact).then(|| self.compact_work())
     }
 
-    /// See [`Engine::settle`].
+    /// See [`crate::Background::settle`].
     pub(super) fn take_reports(&mut self) -> Result<(), EngineError> {
         while let Ok((outcome, figures)) = self.outcomes.1.try_recv() {
             self.figures = figures;
@@ -254,7 +254,7 @@ impl DiskEngine {
         Ok(())
     }
 
-    /// See [`Engine::checkpoint`].
+    /// See [`crate::Background::checkpoint`].
     pub(super) fn want_checkpoint(&mut self) {
         self.wanted.flush = true;
         if self.wanted.reopening == Reopening::Later {

@@ -12,7 +12,7 @@ use super::tree::Tree;
 use super::value::Value;
 use super::{MemoryEngine, Reclaim};
 use crate::engine::{Engine as _, Reader as _};
-use crate::suite;
+use crate::testing::suite;
 
 #[test]
 fn the_memory_engine_keeps_the_contract() {

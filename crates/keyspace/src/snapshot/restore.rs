@@ -76,9 +76,11 @@ impl Filling {
 
     /// A restore runs where it may wait for the device: the engine's work is done on the spot.
     fn work(&mut self) -> Result<(), RestoreError> {
-        while let Some(work) = self.engine.take_work() {
+        while let Some(background) = self.engine.background_mut()
+            && let Some(work) = background.take_work()
+        {
             work.run();
-            self.engine.settle()?;
+            background.settle()?;
         }
         // Nobody else takes apart what a flush has left behind: it would stay until the end.
         while self.engine.maintain(MAINTAINED) {}

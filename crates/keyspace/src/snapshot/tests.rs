@@ -2,7 +2,7 @@
 
 use std::ops::ControlFlow;
 
-use quorate_engine::Cellar as _;
+use quorate_engine::EngineFactory as _;
 
 use super::*;
 use crate::testing::{Play, engine, hex};
@@ -209,7 +209,7 @@ fn a_restore_to_the_disk_needs_memory_for_a_flush_and_not_for_the_state() {
     let stream = play.snapshot();
     let dir = tempfile::tempdir().unwrap();
     let options = quorate_engine::DiskOptions { cache_bytes: 1 << 20, flush_bytes: 1 << 20 };
-    let engine = quorate_engine::DiskCellar::new(options).fresh(dir.path()).unwrap();
+    let engine = quorate_engine::DiskFactory::new(options).fresh(dir.path()).unwrap();
     let mut restore = Restore::new(engine);
     for piece in stream.chunks(1 << 20) {
         restore.feed(piece).unwrap();

@@ -6,15 +6,14 @@
 //! 0 u32 | crc32c u32 of the trailer | blocks u64 | raw bytes u64 | xxh3-64 of all raw bytes u64
 //! ```
 //!
-//! All numbers outside of the header little endian. The header is varints: kind, cluster, group,
-//! index, term, stamp, base index, time of making. What the blocks hold, one behind the other, is
-//! the stream of [`quorate_keyspace::snapshot`]. Nothing in the file depends on the node that made
-//! it but that time: behind the header, two backups of one index are the same bytes. (Format 1
-//! lacked the time.)
+//! Numbers outside of the header are little endian. The header is varints: kind, cluster, group,
+//! index, term, stamp, base index, creation time. Together the blocks hold the stream of
+//! [`quorate_keyspace::snapshot`]. Only the creation time depends on the node: after the header,
+//! two backups of one index are the same bytes. (Format 1 has no creation time.)
 //!
-//! Room is left: kind 1 is a whole state; kind 2 is kept for entries between a base index and the
-//! index, with which backups become incremental and go to a point in time. A file is written from
-//! front to back and never sought in, so it can go to a pipe or, in parts, to an object store.
+//! Kind 1 is a whole state. Kind 2 is reserved for incremental backups: the entries between a base
+//! index and the index. A file is written without seeking, so it can go to a pipe or, in parts, to
+//! an object store.
 
 use std::io::{self, Read};
 
@@ -25,19 +24,19 @@ use xxhash_rust::xxh3::Xxh3;
 
 const MAGIC: &[u8; 8] = b"QUORBKUP";
 const FORMAT: u32 = 2;
-/// The first one, without the time of making.
+/// The first format, which has no creation time.
 const TIMELESS: u32 = 1;
 const FULL: u64 = 1;
 /// Bytes of a block before they are compressed; only the last one is smaller.
 pub(super) const BLOCK_BYTES: usize = 1024 * 1024;
-/// What zstd may make of them at worst, with room to spare: a longer block is damage.
+/// More than zstd can make of a block. A longer block is damaged.
 const PACKED_BYTES_MAX: u32 = 2 * 1024 * 1024;
 const HEADER_BYTES_MAX: usize = 64 * 1024;
 const TRAILER_BYTES: usize = 24;
-/// zstd's own default: a third of the data at 200 MB/s and more.
+/// The default level of zstd.
 const LEVEL: i32 = 3;
 
-/// What a backup says of itself.
+/// The header of a backup.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Header {
     /// The cluster of which it was made.
@@ -50,8 +49,7 @@ pub struct Header {
     pub term: Term,
     /// The leader's clock at the last entry that carried it, Unix milliseconds.
     pub stamp_ms: u64,
-    /// When it was made by the clock of the node that made it, Unix milliseconds; 0 where that is
-    /// not known.
+    /// The creation time by the node's clock, in Unix milliseconds; 0 if unknown.
     pub taken_ms: u64,
 }
 
@@ -134,12 +132,12 @@ fn length(bytes: &[u8]) -> u32 {
     u32::try_from(bytes.len()).unwrap_or(u32::MAX)
 }
 
-/// A block that took another one's place is damage, too.
+/// Includes the block's position, so that a misplaced block counts as damage.
 fn checksum(number: u64, bytes: &[u8]) -> u32 {
     crc32c::crc32c_append(crc32c::crc32c(&number.to_le_bytes()), bytes)
 }
 
-/// Makes the file's bytes of the stream's.
+/// Compresses the stream into the blocks of the file.
 pub(super) struct Packer {
     blocks: u64,
     raw_bytes: u64,
@@ -241,7 +239,7 @@ impl<'a> Unpacker<'a> {
         Ok(unpacker)
     }
 
-    /// What the backup says of itself.
+    /// The header of the backup.
     pub fn header(&self) -> Header {
         self.header
     }
@@ -272,7 +270,7 @@ impl<'a> Unpacker<'a> {
         Ok(u32::from_le_bytes(*bytes))
     }
 
-    /// The next block's part of the stream; `None` at the end of the file, which was right.
+    /// The data of the next block; `None` at the valid end of the file.
     ///
     /// # Errors
     /// [`BackupError`].

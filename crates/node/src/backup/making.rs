@@ -1,22 +1,22 @@
-//! How a backup leaves a node: a frozen view, packed block by block on a lane of its own, as fast
-//! as the blocks are taken. A slow taker holds the view and two blocks, nothing else.
+//! Streams a backup from a node. A lane packs a frozen view block by block, as fast as the client
+//! reads. A slow client holds only the view and two blocks.
 
 use bytes::Bytes;
 use quorate_api::{Api as _, Backup, Consistency, Error, OwnedCall};
 use quorate_engine::EngineError;
 use quorate_env::tasks::Job;
 use quorate_keyspace::snapshot::Export;
+use quorate_replica::stop_for_engine;
 use tokio::sync::{mpsc, oneshot};
 
 use super::file::{BLOCK_BYTES, Header, Packer};
-use crate::core::GROUP;
+use crate::config::GROUP;
 use crate::node::Node;
-use quorate_replica::stop_for_engine;
 
 /// Pieces that wait to be taken.
 const PIECES_MAX: usize = 2;
 
-/// Why a backup came to nothing.
+/// Why a backup failed.
 #[derive(Debug, thiserror::Error)]
 enum Failed {
     #[error(transparent)]
@@ -29,14 +29,14 @@ enum Failed {
 struct Making {
     export: Export,
     packer: Packer,
-    /// What is exported and not packed.
+    /// Bytes that are exported but not packed yet.
     raw: Vec<u8>,
     exported: bool,
     ended: bool,
 }
 
 impl Making {
-    /// The next piece; `None` behind the last.
+    /// The next piece; `None` after the last.
     fn next(&mut self) -> Result<Option<Bytes>, Failed> {
         if self.ended {
             return Ok(None);
@@ -58,25 +58,25 @@ impl Making {
     }
 }
 
-/// Begins a backup once what `consistency` asks for holds.
+/// Starts a backup when the state is as recent as `consistency` requires.
 pub(crate) async fn back_up(node: Node, consistency: Consistency) -> Result<Backup, Error> {
     barrier(&node, consistency).await?;
     let (header, view, env) = {
-        let core = node.core().borrow();
-        if let Some(reason) = &core.replica.stopped {
+        let driver = node.driver.borrow();
+        if let Some(reason) = &driver.replica.stopped {
             return Err(Error::Stopped { reason: reason.clone().into() });
         }
-        let Some(group) = &core.replica.group else { return Err(core.replica.no_leader()) };
-        let index = core.replica.machine.applied();
+        let Some(group) = &driver.replica.group else { return Err(driver.replica.no_leader()) };
+        let index = driver.replica.machine.applied();
         let mark = group.snapshot().filter(|mark| mark.index == index).map(|mark| mark.term);
         let Some(term) = group.term_at(index).or(mark) else {
             return Err(Error::not_applied("a snapshot is being installed"));
         };
-        let stamp_ms = core.replica.machine.keyspace().stamp_ms();
-        let cluster = core.identity.cluster;
-        let taken_ms = core.env.clock.wall_ms();
+        let stamp_ms = driver.replica.machine.keyspace().stamp_ms();
+        let cluster = driver.local.identity.cluster;
+        let taken_ms = driver.local.env.clock.wall_ms();
         let header = Header { cluster, group: GROUP.0, index, term, stamp_ms, taken_ms };
-        (header, core.replica.machine.keyspace().view(), core.env.clone())
+        (header, driver.replica.machine.keyspace().view(), driver.local.env.clone())
     };
     let failed = |error: std::io::Error| Error::not_applied(format!("begin a backup: {error}"));
     let (packer, beginning) = Packer::new(&header).map_err(failed)?;
@@ -88,17 +88,17 @@ pub(crate) async fn back_up(node: Node, consistency: Consistency) -> Result<Back
     Ok(Backup { index: header.index.0, pieces })
 }
 
-/// A read of nothing in particular: when it is answered, this node's state is what was asked for.
+/// A dummy read. When it is answered, this node's state is recent enough.
 async fn barrier(node: &Node, consistency: Consistency) -> Result<(), Error> {
     // A read of one key may be answered before entries about other keys are applied.
     let call = OwnedCall::new(["DBSIZE"]).ok_or_else(|| Error::not_applied("no such command"))?;
     let mut session = node.open();
     session.submit(OwnedCall { consistency, ..call }.as_call());
     std::future::poll_fn(|cx| session.poll_answer(cx)).await?;
-    let core = node.core().borrow();
-    // Without room it is the leader that answers, and this node's own state stays behind.
-    if session.seen_index() > core.replica.machine.applied().0 {
-        return Err(core.replica.no_room("what was written lately is not in its state"));
+    let driver = node.driver.borrow();
+    // If the disk is full the leader answers the read, and this node's state stays behind.
+    if session.seen_index() > driver.replica.machine.applied().0 {
+        return Err(driver.replica.no_room("what was written lately is not in its state"));
     }
     Ok(())
 }
@@ -117,7 +117,7 @@ async fn pump(
             Err(failed) => {
                 tracing::warn!(%failed, "backup failed");
                 if let Failed::State(damage @ EngineError::Damage(_)) = &failed {
-                    node.core().borrow_mut().replica.found_damage(stop_for_engine(damage).0);
+                    node.driver.borrow_mut().replica.found_damage(stop_for_engine(damage).0);
                 }
                 drop(taker.send(Err(Error::not_applied(failed.to_string()))).await);
                 true
@@ -144,7 +144,7 @@ async fn pump(
 
 /// Most nodes never make a backup: the lane begins with the first.
 fn on_lane(node: &Node, job: Job) {
-    let mut core = node.core().borrow_mut();
-    let tasks = std::sync::Arc::clone(&core.env.tasks);
-    core.backup_lane.get_or_insert_with(|| tasks.lane("backup")).submit(job);
+    let driver = &mut *node.driver.borrow_mut();
+    let tasks = std::sync::Arc::clone(&driver.local.env.tasks);
+    driver.backup_lane.get_or_insert_with(|| tasks.lane("backup")).submit(job);
 }

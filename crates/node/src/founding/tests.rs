@@ -1,4 +1,4 @@
-//! Decisions of single nodes, and all that can become of three of them in any order.
+//! Decisions of single nodes, and all interleavings of three nodes.
 
 use std::collections::BTreeSet;
 
@@ -6,22 +6,25 @@ use quorate_consensus::peers::Formats;
 
 use super::*;
 
-fn card(number: u64) -> Card {
-    Card {
+fn info(number: u64) -> NodeInfo {
+    NodeInfo {
         name: format!("n{number}"),
         instance: number,
         peer_addr: format!("n{number}:1"),
         expect: 3,
         formats: Formats { lowest: 1, highest: 1 },
-        ..Card::default()
+        ..NodeInfo::default()
     }
 }
 
-fn seen(cards: &[Card]) -> Vec<Seen> {
-    cards.iter().map(|card| Seen { addr: card.peer_addr.clone(), card: card.clone() }).collect()
+fn seen(infos: &[NodeInfo]) -> Vec<Responder> {
+    infos
+        .iter()
+        .map(|info| Responder { addr: info.peer_addr.clone(), info: info.clone() })
+        .collect()
 }
 
-fn waits_for(own: &Card, others: &[Card]) -> String {
+fn waits_for(own: &NodeInfo, others: &[NodeInfo]) -> String {
     match decide(own, &seen(others), 3) {
         Step::Wait(text) => text,
         step => panic!("{step:?}"),
@@ -30,58 +33,59 @@ fn waits_for(own: &Card, others: &[Card]) -> String {
 
 #[test]
 fn a_node_waits_for_as_many_as_it_expects() {
-    assert_eq!(waits_for(&card(1), &[card(3)]), "2 of 3 nodes are there: n1, n3");
-    assert!(waits_for(&card(1), &[card(2), card(3), card(4)]).contains("4 nodes are there"));
-    let waiting = Card { expect: 0, ..card(2) };
-    assert_eq!(waits_for(&card(1), &[waiting]), "1 of 3 nodes are there: n1");
+    assert_eq!(waits_for(&info(1), &[info(3)]), "2 of 3 nodes are there: n1, n3");
+    assert!(waits_for(&info(1), &[info(2), info(3), info(4)]).contains("4 nodes are there"));
+    let waiting = NodeInfo { expect: 0, ..info(2) };
+    assert_eq!(waits_for(&info(1), &[waiting]), "1 of 3 nodes are there: n1");
 }
 
 #[test]
 fn what_does_not_fit_together_is_named() {
-    let five = Card { expect: 5, ..card(2) };
-    assert!(waits_for(&card(1), &[five, card(3)]).contains("n2 expects 5 founders, this node 3"));
-    let twin = Card { name: "n1".to_owned(), ..card(2) };
-    assert!(waits_for(&card(1), &[twin, card(3)]).contains("called \"n1\" as well"));
-    let bound = Card { pledge: ClusterId(77), ..card(2) };
+    let five = NodeInfo { expect: 5, ..info(2) };
+    assert!(waits_for(&info(1), &[five, info(3)]).contains("n2 expects 5 founders, this node 3"));
+    let duplicate = NodeInfo { name: "n1".to_owned(), ..info(2) };
+    assert!(waits_for(&info(1), &[duplicate, info(3)]).contains("called \"n1\" as well"));
+    let bound = NodeInfo { pledge: ClusterId(77), ..info(2) };
     assert!(
-        waits_for(&card(1), &[bound.clone(), card(3)]).contains("empty their data directories")
+        waits_for(&info(1), &[bound.clone(), info(3)]).contains("empty their data directories")
     );
-    let pledged = Card { pledge: ClusterId(9), ..card(1) };
-    assert!(waits_for(&pledged, &[bound, card(3)]).contains("empty their data directories"));
+    let pledged = NodeInfo { pledge: ClusterId(9), ..info(1) };
+    assert!(waits_for(&pledged, &[bound, info(3)]).contains("empty their data directories"));
 }
 
 #[test]
 fn where_there_is_a_cluster_a_node_joins_it() {
-    let member = Card { cluster: ClusterId(5), node: NodeId(1), ..card(2) };
-    assert_eq!(decide(&card(1), &seen(&[card(3), member]), 3), Step::Join("n2:1".to_owned()));
+    let member = NodeInfo { cluster: ClusterId(5), node: NodeId(1), ..info(2) };
+    assert_eq!(decide(&info(1), &seen(&[info(3), member]), 3), Step::Join("n2:1".to_owned()));
 }
 
 #[test]
 fn all_who_see_the_same_nodes_make_the_same_plan() {
-    let plan = |cards: [u64; 3]| Plan::of(&cards.map(card).iter().collect::<Vec<_>>(), 1);
+    let plan = |infos: [u64; 3]| Plan::of(&infos.map(info).iter().collect::<Vec<_>>(), 1);
     assert_eq!(plan([1, 2, 3]), plan([3, 1, 2]));
-    let moved = Card { peer_addr: "x:9".to_owned(), ..card(2) };
-    let cluster = Plan::of(&[&card(1), &moved, &card(3)], 1).cluster();
+    let moved = NodeInfo { peer_addr: "x:9".to_owned(), ..info(2) };
+    let cluster = Plan::of(&[&info(1), &moved, &info(3)], 1).cluster();
     assert_eq!(cluster, plan([1, 2, 3]).cluster(), "addresses are no part of it");
-    let other = Card { instance: 99, ..card(2) };
-    assert_ne!(cluster, Plan::of(&[&card(1), &other, &card(3)], 1).cluster());
+    let other = NodeInfo { instance: 99, ..info(2) };
+    assert_ne!(cluster, Plan::of(&[&info(1), &other, &info(3)], 1).cluster());
 }
 
 #[test]
 fn founders_of_several_versions_begin_with_the_newest_format_that_all_of_them_know() {
-    let knows = |number, highest| Card { formats: Formats { lowest: 1, highest }, ..card(number) };
-    let pledge = |own: &Card, others: &[Card]| match decide(own, &seen(others), 3) {
+    let knows =
+        |number, highest| NodeInfo { formats: Formats { lowest: 1, highest }, ..info(number) };
+    let pledge = |own: &NodeInfo, others: &[NodeInfo]| match decide(own, &seen(others), 3) {
         Step::Pledge(cluster) => cluster,
         step => panic!("{step:?}"),
     };
-    let plan = |format| Plan::of(&[&card(1), &card(2), &card(3)], format).cluster();
+    let plan = |format| Plan::of(&[&info(1), &info(2), &info(3)], format).cluster();
     assert_eq!(pledge(&knows(1, 2), &[knows(2, 2), knows(3, 2)]), plan(2));
     let (new, old) = (knows(1, 2), knows(2, 1));
     assert_eq!(pledge(&new, &[old.clone(), knows(3, 2)]), plan(1));
     assert_eq!(pledge(&old, &[new, knows(3, 2)]), plan(1));
 
     // All were upgraded between their pledges and the start.
-    let pledged = |number| Card { pledge: plan(1), ..knows(number, 2) };
+    let pledged = |number| NodeInfo { pledge: plan(1), ..knows(number, 2) };
     assert_eq!(pledge(&knows(1, 2), &[pledged(2), knows(3, 2)]), plan(1));
     let Step::Start(started) = decide(&pledged(1), &seen(&[pledged(2), pledged(3)]), 3) else {
         panic!("it does not start")
@@ -89,7 +93,7 @@ fn founders_of_several_versions_begin_with_the_newest_format_that_all_of_them_kn
     assert_eq!(started.format, 1);
 }
 
-/// What is known of the nodes at one moment: their cards, as they are and as each saw them last.
+/// The state of all nodes at one moment, and what each last saw of the others.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
 struct World {
     /// Instance, pledge, cluster of each of the nodes.
@@ -110,9 +114,9 @@ impl World {
         Self { nodes, views: vec![vec![None; NODES]; NODES], lost: 0, started: BTreeSet::new() }
     }
 
-    fn card(&self, node: usize, (instance, pledge, cluster): (u64, u64, u64)) -> Card {
-        let base = card(node as u64 + 1);
-        Card { instance, pledge: ClusterId(pledge), cluster: ClusterId(cluster), ..base }
+    fn info(&self, node: usize, (instance, pledge, cluster): (u64, u64, u64)) -> NodeInfo {
+        let base = info(node as u64 + 1);
+        NodeInfo { instance, pledge: ClusterId(pledge), cluster: ClusterId(cluster), ..base }
     }
 
     /// Every world that is one event away: a look, a decision by what was seen (however long ago),
@@ -142,10 +146,10 @@ impl World {
         if cluster != 0 {
             return None;
         }
-        let own = self.card(node, self.nodes[node]);
+        let own = self.info(node, self.nodes[node]);
         let views = self.views[node].iter().enumerate();
         let others: Vec<_> =
-            views.filter_map(|(other, view)| view.map(|view| self.card(other, view))).collect();
+            views.filter_map(|(other, view)| view.map(|view| self.info(other, view))).collect();
         let mut world = self.clone();
         match decide(&own, &seen(&others), NODES) {
             Step::Pledge(cluster) => world.nodes[node] = (instance, cluster.0, 0),
@@ -161,7 +165,7 @@ impl World {
     }
 }
 
-/// All worlds that can come about while at most `losses` nodes lose their disks.
+/// All worlds that are reachable while at most `losses` nodes lose their disks.
 fn explore(losses: usize) -> BTreeSet<World> {
     let mut known = BTreeSet::from([World::new()]);
     let mut open = vec![World::new()];

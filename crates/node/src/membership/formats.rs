@@ -1,44 +1,48 @@
 //! Which cluster formats the members know, and when the next one is written.
 
-use quorate_consensus::peers::Card;
-use quorate_consensus::{Change, MemberChange};
+use std::collections::BTreeMap;
 
-use crate::core::Core;
-use quorate_replica::Stop;
+use quorate_consensus::peers::{Formats, NodeInfo};
+use quorate_consensus::{Change, MemberChange, NodeId};
+use quorate_replica::Replica;
 use quorate_replica::format::mismatch;
 use quorate_replica::members::Note;
 
-impl Core {
-    /// Why the node behind `card` can't take part.
-    pub(crate) fn check_format(&self, card: &Card) -> Result<(), String> {
-        mismatch(self.replica.machine.format(), card.formats).map_or(Ok(()), Err)
+use crate::local::LocalNode;
+
+/// The formats that each member supports, as it said in the handshake.
+#[derive(Debug, Default)]
+pub(crate) struct MemberFormats(BTreeMap<NodeId, Formats>);
+
+impl MemberFormats {
+    pub(crate) fn get(&self, node: NodeId) -> Option<Formats> {
+        self.0.get(&node).copied()
     }
 
-    /// Whether this node can go on: an entry or a snapshot may have raised the format.
-    pub(crate) fn stop_unless_format_known(&self) -> Result<(), Stop> {
-        mismatch(self.replica.machine.format(), self.config.formats)
-            .map_or(Ok(()), |why| Err(Stop(why)))
+    /// Remembers the formats from a member's handshake.
+    pub(crate) fn note_formats(&mut self, info: &NodeInfo) {
+        self.0.insert(info.node, info.formats);
     }
 
-    /// What a member says in the handshake that it can work with.
-    pub(crate) fn note_formats(&mut self, card: &Card) {
-        self.membership.formats.insert(card.node, card.formats);
-    }
-
-    /// The change to the next format, once every member is there and knows it. Going back is
-    /// impossible from then on, so nobody is left out who is away for a moment.
-    pub(crate) fn next_format(&self) -> Option<Change> {
-        let format = self.replica.machine.format() + 1;
-        let own = self.identity.node;
-        let knows = |node| match self.membership.formats.get(&node) {
-            _ if node == own => self.config.formats.contains(format),
-            Some(formats) => self.replica.is_reachable(node) && formats.contains(format),
+    /// The change to the next format, if all members are reachable and support it. There is no way
+    /// back, so it waits even for a member that is only briefly away.
+    pub(crate) fn next_format(&self, local: &LocalNode, replica: &Replica) -> Option<Change> {
+        let format = replica.format() + 1;
+        let own = replica.node();
+        let knows = |node| match self.get(node) {
+            _ if node == own => local.config.formats.contains(format),
+            Some(formats) => replica.is_reachable(node) && formats.contains(format),
             None => false,
         };
-        self.replica.machine.members().iter().all(|(node, _)| knows(node)).then(|| {
-            // Of no effect but for its note: we have a vote.
+        replica.members().iter().all(|(node, _)| knows(node)).then(|| {
+            // This node has a vote already, so only the note has an effect.
             let steps = vec![MemberChange::Promote(own)];
             Change { steps, context: Note::Format(format).encode() }
         })
     }
+}
+
+/// Checks that the node supports the cluster's format.
+pub(crate) fn check_format(replica: &Replica, info: &NodeInfo) -> Result<(), String> {
+    mismatch(replica.format(), info.formats).map_or(Ok(()), Err)
 }

@@ -7,7 +7,7 @@ use quorate_keyspace::KeyEvent;
 
 use super::Hub;
 
-/// The channels of an event, with what is said there.
+/// The messages for an event, one for each of its channels.
 fn messages(event: &KeyEvent, told: KeyEvents) -> impl Iterator<Item = Message> {
     let KeyEvent { db, key, name } = event;
     let of = |kind: &str, about: &[u8], payload: &[u8]| {
@@ -21,7 +21,7 @@ fn messages(event: &KeyEvent, told: KeyEvents) -> impl Iterator<Item = Message> 
 }
 
 impl Hub {
-    /// Hands `events` out; so many more are lost.
+    /// Delivers `events`, and counts `lost` more as dropped.
     pub(crate) fn tell_key_events(&self, events: &[KeyEvent], lost: usize, told: KeyEvents) {
         (0..lost).for_each(|_| self.lose(None));
         if self.has_subscribers() {

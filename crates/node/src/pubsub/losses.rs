@@ -1,4 +1,4 @@
-//! Messages that were dropped, told in the log now and then: there may be thousands in a second.
+//! Counts dropped messages, and logs them in batches: there may be thousands in a second.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -6,13 +6,13 @@ use std::time::Duration;
 use quorate_consensus::NodeId;
 use quorate_env::Mono;
 
-/// Between two words about them.
+/// The pause between two log lines.
 const TOLD_EVERY: Duration = Duration::from_secs(10);
 
-/// See the file's head.
+/// See the module.
 #[derive(Debug, Default)]
 pub(super) struct Losses {
-    /// By the member to which they were on their way; `None`: they had come here.
+    /// By destination; `None` is this node.
     dropped: BTreeMap<Option<NodeId>, u64>,
     told_at: Option<Mono>,
 }
@@ -22,7 +22,7 @@ impl Losses {
         *self.dropped.entry(node).or_default() += 1;
     }
 
-    /// What was dropped since the last time, if that is long ago.
+    /// The counts since the last log line, if the next one is due.
     fn take(&mut self, now: Mono) -> BTreeMap<Option<NodeId>, u64> {
         let recently = self.told_at.is_some_and(|at| now.since(at) < TOLD_EVERY);
         if self.dropped.is_empty() || recently {

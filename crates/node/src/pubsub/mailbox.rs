@@ -1,4 +1,4 @@
-//! Messages that wait for one subscriber, and what all of them weigh.
+//! The messages that wait for one subscriber, and the memory that they take.
 
 use std::cell::{Cell, RefCell};
 use std::collections::VecDeque;
@@ -11,7 +11,7 @@ use bytes::Bytes;
 use quorate_api::limits::{MESSAGE_BYTES_MAX, SUBSCRIBER_BYTES_MAX};
 use quorate_api::{Delivery, Message};
 
-/// What a message costs in each mailbox, however many share it.
+/// The overhead of a message in each mailbox.
 const LETTER_BYTES: usize = 64;
 /// Smaller payloads are not worth counting once they are taken: front-ends copy them, or take few
 /// at a time.
@@ -63,7 +63,7 @@ impl Waiting {
         self.0.load(Ordering::Relaxed)
     }
 
-    /// True when it is too much, even without `gone` bytes that are about to be given back.
+    /// True when the limit is exceeded, even without `gone` bytes that will soon be freed.
     pub(super) fn is_too_much(&self, gone: usize) -> bool {
         self.bytes().saturating_sub(gone) > MESSAGE_BYTES_MAX
     }
@@ -89,9 +89,9 @@ impl Waiting {
 #[derive(Debug)]
 pub(super) struct Mailbox {
     letters: RefCell<VecDeque<Delivery>>,
-    /// Of all letters, as if none were shared.
+    /// The size of all letters, as if none were shared.
     bytes: Cell<usize>,
-    /// Of payloads that were taken, and wait in the subscriber's output.
+    /// The size of the payloads that wait in the subscriber's output.
     held: Arc<AtomicUsize>,
     waiting: Waiting,
     is_cut: Cell<bool>,
@@ -114,13 +114,12 @@ impl Mailbox {
         }
     }
 
-    /// All that waits for the subscriber, as if none of it were shared: letters, and what it has
-    /// taken without passing it on.
+    /// The bytes in the mailbox and in the subscriber's output, as if none were shared.
     pub(super) fn bytes(&self) -> usize {
         self.bytes.get() + self.held.load(Ordering::Relaxed)
     }
 
-    /// Takes a letter in, or cuts a subscriber off that leaves too much unread.
+    /// Adds a letter, or disconnects a subscriber that has too much unread.
     pub(super) fn put(&self, letter: Delivery) {
         if self.is_cut.get() {
             return;
@@ -132,7 +131,7 @@ impl Mailbox {
         self.letters.borrow_mut().push_back(letter);
         self.bytes.set(before + more);
         self.waiting.add(LETTER_BYTES);
-        // One who has letters already looks for more by himself, or can't take any at the moment.
+        // A subscriber that has letters already needs no wake-up: it polls again when it can.
         if before == 0 {
             self.wake();
         }
@@ -170,7 +169,7 @@ impl Mailbox {
         self.bytes.set(letters.iter().map(weight).sum());
     }
 
-    /// The subscriber hears no more, and of that as soon as it looks.
+    /// Ends the delivery. The subscriber learns of it at its next poll.
     pub(super) fn cut(&self) {
         self.retain(|_| false);
         self.is_cut.set(true);

@@ -1,10 +1,11 @@
-//! Who hears what, who is cut off, and what members tell each other.
+//! Delivery, slow subscribers, and the exchange of subscriptions between members.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::task::{Wake, Waker};
 
 use quorate_api::limits::{MESSAGE_BYTES_MAX, SUBSCRIBER_BYTES_MAX, SUBSCRIPTION_BYTES_MAX};
+use quorate_api::{Subscriber, TopicCounts, TopicKind};
 
 use super::*;
 
@@ -110,7 +111,7 @@ fn when_all_leave_too_much_the_slowest_is_cut_off() {
     for (at, one) in all.iter_mut().enumerate() {
         one.subscribe(&[channel(&at.to_string())]).unwrap();
     }
-    // Each stays below what one may leave.
+    // Each stays below the limit for one subscriber.
     let payload = Bytes::from(vec![b'x'; MESSAGE_BYTES_MAX / 8]);
     for (at, count) in [(0, 3), (1, 2), (2, 2), (3, 2)] {
         for _ in 0..count {
@@ -121,7 +122,7 @@ fn when_all_leave_too_much_the_slowest_is_cut_off() {
     assert_eq!(lost, [true, false, false, false]);
 }
 
-/// What a client has taken and does not read is in its connection's output, and no less in memory.
+/// Messages that a client has taken but not read still use memory, in its connection's output.
 #[test]
 fn who_has_taken_the_most_without_reading_it_is_the_slowest() {
     let hub = Hub::default();
@@ -134,7 +135,7 @@ fn who_has_taken_the_most_without_reading_it_is_the_slowest() {
         hub.publish(message("small", vec![b'x'; MESSAGE_BYTES_MAX / 12]));
     }
     assert!(deaf.is_cut_off() && !quick.is_cut_off());
-    // Until it has gone, nobody else goes for what it holds.
+    // No other subscriber is disconnected for the memory that this one is about to free.
     hub.publish(message("small", "more"));
     assert!(!quick.is_cut_off());
     drop((output, deaf));

@@ -3,14 +3,13 @@
 //! To reads that must see such an entry it is as if it had been committed a moment later. With the
 //! memory engine none ever waits.
 
-use std::collections::{BTreeMap, VecDeque};
+pub(crate) mod state;
 
 use quorate_api::command::Flags;
-use quorate_api::limits::DATABASES;
 use quorate_consensus::{Body, Committed, Index};
-use quorate_engine::Need;
-use quorate_keyspace::{Thawed, Want};
+use quorate_keyspace::{Access, Thawed};
 
+use crate::apply::backlog::state::{Housekeep, ReadSet, Waiting};
 use crate::jobs::{For, Job};
 use crate::replica::{Replica, Stop};
 use crate::write::entry::{self, Part, Parts};
@@ -23,86 +22,40 @@ pub(crate) const BACKLOG_BYTES_MAX: usize = 32 * 1024 * 1024;
 /// Beyond this they are applied without waiting for anything: at a start, the log may hold many.
 const BACKLOG_BYTES_FORCED: usize = 128 * 1024 * 1024;
 
-/// What an entry looks at.
-#[derive(Default)]
-struct Wants {
-    /// Its records, while the databases lie like this.
-    needs: Vec<Need>,
-    placement: [u32; DATABASES as usize],
-    housekeep: Option<Housekeep>,
-    /// Jobs that fetch for it.
-    fetching: usize,
-}
-
-/// The stamp and the bounds of a round of housekeeping.
-#[derive(Clone, Copy)]
-struct Housekeep {
-    stamp_ms: u64,
-    expire_max: usize,
-    clear_max: usize,
-}
-
-/// A committed entry that is not applied.
-struct Waiting {
-    entry: Committed,
-    wants: Wants,
-    /// Its housekeeping was tried out on the state that it will find.
-    rehearsed: bool,
-    /// What it needs can't be read: applying it will say why.
-    unreadable: bool,
-}
-
-/// See the file's head.
-#[derive(Default)]
-pub(crate) struct Backlog {
-    entries: VecDeque<Waiting>,
-    bytes: usize,
-    /// Proposals whose keys are being fetched.
-    early: BTreeMap<Index, Wants>,
-    crowded: bool,
-}
-
-impl Backlog {
-    /// The entries, in order.
-    pub(crate) fn unapplied(&self) -> impl DoubleEndedIterator<Item = &Committed> {
-        self.entries.iter().map(|waiting| &waiting.entry)
-    }
-}
-
 /// What an entry will look at, with the reads that were `placed` between its parts. Malformed parts
 /// are found when it is applied.
-fn wants_of(
+fn accesses_of(
     bytes: &[u8],
     placed: &[Interposed],
-    want: &mut dyn FnMut(Want<'_>),
+    access: &mut dyn FnMut(Access<'_>),
 ) -> Option<Housekeep> {
     for (_, placed) in placed {
-        placed.wanted_keys(&mut |db, key| want(Want::Read { db, key }));
+        placed.wanted_keys(&mut |db, key| access(Access::Read { db, key }));
     }
     let Ok((stamp_ms, _, mut parts)) = Parts::of_entry(bytes, Vec::new()) else { return None };
     let mut housekeep = None;
     while let Ok(Some(part)) = parts.next() {
-        let mut wants = |command: &entry::Command| {
+        let mut add_keys = |command: &entry::Command| {
             let args = parts.args(command);
             if command.spec.flags.has(Flags::INTERNAL) {
-                want(Want::Internal { command: command.spec.id, args });
+                access(Access::Internal { command: command.spec.id, args });
             }
             for at in command.spec.key_positions(args) {
                 let (db, command) = (command.db, command.spec.id);
-                want(Want::Key { db, command, args, at });
+                access(Access::Key { db, command, args, at });
             }
         };
         match part {
-            Part::Command(command) | Part::Attempt { command, .. } => wants(&command),
+            Part::Command(command) | Part::Attempt { command, .. } => add_keys(&command),
             Part::Transaction { watches, commands } => {
-                commands.iter().for_each(&mut wants);
+                commands.iter().for_each(&mut add_keys);
                 for watch in &watches {
-                    want(Want::Watch { db: watch.db, key: &watch.key });
+                    access(Access::Watch { db: watch.db, key: &watch.key });
                 }
             }
-            Part::Tried { commands, .. } => commands.iter().for_each(&mut wants),
+            Part::Tried { commands, .. } => commands.iter().for_each(&mut add_keys),
             Part::Once { client, sequence, .. } => {
-                want(Want::Once { client: parts.client(client), sequence });
+                access(Access::Once { client: parts.client(client), sequence });
             }
             Part::Housekeep { expire_max, clear_max } => {
                 housekeep = Some(Housekeep { stamp_ms, expire_max, clear_max });
@@ -130,16 +83,16 @@ impl Replica {
         // Those of lost proposals have no other end.
         let later = self.storage.backlog.early.split_off(&entry.index.next());
         let mut early = std::mem::replace(&mut self.storage.backlog.early, later);
-        let wants = match (early.remove(&entry.index), &entry.body) {
-            (Some(wants), _) => wants,
+        let read_set = match (early.remove(&entry.index), &entry.body) {
+            (Some(read_set), _) => read_set,
             (None, Body::Normal(bytes)) => {
                 let placed = self.placed_in(&entry);
                 self.fetch_for(entry.index, bytes, &placed)
             }
-            (None, Body::Empty | Body::Change { .. }) => Wants::default(),
+            (None, Body::Empty | Body::Change { .. }) => ReadSet::default(),
         };
         self.storage.backlog.bytes += bytes_of(&entry);
-        let waiting = Waiting { entry, wants, rehearsed: false, unreadable: false };
+        let waiting = Waiting { entry, read_set, rehearsed: false, unreadable: false };
         self.storage.backlog.entries.push_back(waiting);
         self.apply_backlog().map(drop)
     }
@@ -147,12 +100,12 @@ impl Replica {
     /// Has what an entry looks at read while it is on its way to the logs.
     pub(crate) fn fetch_early(&mut self, index: Index, bytes: &[u8], placed: &[Interposed]) {
         if self.storage.blocks() {
-            let wants = self.fetch_for(index, bytes, placed);
-            self.storage.backlog.early.insert(index, wants);
+            let read_set = self.fetch_for(index, bytes, placed);
+            self.storage.backlog.early.insert(index, read_set);
         }
     }
 
-    fn wants(&self, bytes: &[u8], placed: &[Interposed]) -> Wants {
+    fn add_keys(&self, bytes: &[u8], placed: &[Interposed]) -> ReadSet {
         let keyspace = self.machine.keyspace();
         let mut needs = Vec::new();
         // A long entry is applied where waiting is allowed, and looking for a million keys would
@@ -160,29 +113,30 @@ impl Replica {
         let housekeep = if entry::is_long(bytes) {
             None
         } else {
-            wants_of(bytes, placed, &mut |want| keyspace.add_needs_of(&want, &mut needs))
+            accesses_of(bytes, placed, &mut |access| keyspace.add_needs_of(&access, &mut needs))
         };
-        Wants { needs, placement: keyspace.placement(), housekeep, fetching: 0 }
+        ReadSet { needs, placement: keyspace.placement(), housekeep, fetching: 0 }
     }
 
     /// Has what the entry `bytes` at `index` looks at read.
-    fn fetch_for(&mut self, index: Index, bytes: &[u8], placed: &[Interposed]) -> Wants {
-        let mut wants = self.wants(bytes, placed);
+    fn fetch_for(&mut self, index: Index, bytes: &[u8], placed: &[Interposed]) -> ReadSet {
+        let mut read_set = self.add_keys(bytes, placed);
         let keyspace = self.machine.keyspace_mut();
         let fetches: Vec<_> =
-            wants.needs.chunks(FETCHED_MAX).filter_map(|needs| keyspace.fetch(needs)).collect();
-        wants.fetching = fetches.len();
+            read_set.needs.chunks(FETCHED_MAX).filter_map(|needs| keyspace.fetch(needs)).collect();
+        read_set.fetching = fetches.len();
         for fetch in fetches {
             self.read_elsewhere(move || Job::KeysRead(index, fetch.run().into(), For::Later));
         }
         // Behind others it is tried out when its turn comes: what they remove would be looked
         // through in vain, by each of the hundreds that wait at a start.
-        if let Some(housekeep) = wants.housekeep.filter(|_| self.storage.backlog.entries.is_empty())
+        if let Some(housekeep) =
+            read_set.housekeep.filter(|_| self.storage.backlog.entries.is_empty())
         {
             self.rehearse(index, housekeep, For::Later);
-            wants.fetching += 1;
+            read_set.fetching += 1;
         }
-        wants
+        read_set
     }
 
     /// Tries housekeeping out on the present state, for the sake of what it reads.
@@ -201,30 +155,30 @@ impl Replica {
     fn is_next_known(&mut self) -> bool {
         let placement = self.machine.keyspace().placement();
         let Some(next) = self.storage.backlog.entries.front() else { return false };
-        if next.wants.fetching > 0 || next.unreadable {
+        if next.read_set.fetching > 0 || next.unreadable {
             return next.unreadable;
         }
-        let mut wants = None;
-        if next.wants.placement != placement
+        let mut read_set = None;
+        if next.read_set.placement != placement
             && let Body::Normal(bytes) = &next.entry.body
         {
-            wants = Some(self.wants(bytes, &self.placed_in(&next.entry)));
+            read_set = Some(self.add_keys(bytes, &self.placed_in(&next.entry)));
         }
         let Some(next) = self.storage.backlog.entries.front_mut() else { return false };
-        if let Some(wants) = wants {
-            next.wants = wants;
+        if let Some(read_set) = read_set {
+            next.read_set = read_set;
         }
         let index = next.entry.index;
-        if let Some(fetch) = self.machine.keyspace_mut().fetch(&next.wants.needs) {
-            next.wants.fetching = 1;
+        if let Some(fetch) = self.machine.keyspace_mut().fetch(&next.read_set.needs) {
+            next.read_set.fetching = 1;
             self.read_elsewhere(move || Job::KeysRead(index, fetch.run().into(), For::Now));
             return false;
         }
         // Order matters: only now is the state that which the entry will find.
-        if let Some(housekeep) = next.wants.housekeep
+        if let Some(housekeep) = next.read_set.housekeep
             && !std::mem::replace(&mut next.rehearsed, true)
         {
-            next.wants.fetching = 1;
+            next.read_set.fetching = 1;
             self.rehearse(index, housekeep, For::Now);
             return false;
         }
@@ -239,12 +193,12 @@ impl Replica {
         let at = usize::try_from(index.0.wrapping_sub(first.0)).unwrap_or(usize::MAX);
         let Some(waiting) = self.storage.backlog.entries.get_mut(at) else {
             keyspace.thaw(thawed);
-            if let Some(wants) = self.storage.backlog.early.get_mut(&index) {
-                wants.fetching = wants.fetching.saturating_sub(1);
+            if let Some(read_set) = self.storage.backlog.early.get_mut(&index) {
+                read_set.fetching = read_set.fetching.saturating_sub(1);
             }
             return;
         };
-        waiting.wants.fetching = waiting.wants.fetching.saturating_sub(1);
+        waiting.read_set.fetching = waiting.read_set.fetching.saturating_sub(1);
         if purpose == For::Later || at > 0 {
             return keyspace.thaw(thawed);
         }
@@ -297,8 +251,7 @@ impl Replica {
     /// same. That is little, for nothing more is proposed or let in, and it lies in memory as it
     /// is.
     fn takes_committed(&self) -> bool {
-        let engine = self.machine.keyspace().engine();
-        engine.has_room() || engine.stats().disk_full
+        self.machine.has_room() || self.machine.keyspace().engine().stats().disk_full
     }
 
     /// True when committed entries wait for a long one, or for a flush.
@@ -308,7 +261,7 @@ impl Replica {
     }
 
     pub(crate) fn judge_crowd(&mut self) {
-        let full = !self.machine.keyspace().engine().has_room();
+        let full = !self.machine.has_room();
         if full {
             let now = self.now();
             self.storage.note_no_room(now);

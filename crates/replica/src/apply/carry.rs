@@ -4,7 +4,7 @@ use quorate_api::{Reply, Watch};
 use quorate_engine::EngineError;
 use quorate_keyspace::{Keyspace, WatchRef};
 
-use crate::apply::machine::ApplyError;
+use crate::apply::error::ApplyError;
 use crate::write::entry::{Command, Part, Parts};
 
 /// The name of a request: who asks, which request, and what it is.
@@ -35,11 +35,8 @@ pub(crate) fn apply(
     match part {
         Part::Command(one) => Ok(command(keyspace, parts, one)?),
         Part::Transaction { watches, commands } => {
-            if !watches_hold(keyspace, watches)? {
-                return Ok(Reply::NilArray);
-            }
-            let replies = commands.iter().map(|one| command(keyspace, parts, one));
-            Ok(Reply::Array(replies.collect::<Result<_, _>>()?))
+            let calls = commands.iter().map(|one| (one.db, one.spec, parts.args(one)));
+            Ok(keyspace.transact(watches.iter().map(WatchRef::from), calls)?)
         }
         Part::Tried { reply, commands } => {
             for one in commands {

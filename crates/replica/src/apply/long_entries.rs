@@ -8,51 +8,15 @@
 //! own with the memory engine, and in the [backlog](crate::apply::backlog) with one that waits for
 //! a device.
 
-use std::collections::VecDeque;
+pub(crate) mod state;
 
 use quorate_consensus::{Body, Committed};
-use quorate_env::{Lane, Tasks};
 
 use crate::apply::backlog::{BACKLOG_BYTES_MAX, bytes_of};
-use crate::apply::machine::{ApplyError, Machine, Owner, Told};
+use crate::apply::long_entries::state::Returned;
 use crate::jobs::Job;
 use crate::replica::{Replica, Stop};
 use crate::write::entry;
-
-/// The machine, and what the entry came to.
-pub(crate) struct Returned {
-    machine: Machine,
-    entry: Committed,
-    answers: Vec<(Owner, Told)>,
-    applied: Result<(), ApplyError>,
-}
-
-/// The lane, and what waits for it.
-pub(crate) struct LongEntries {
-    lane: Box<dyn Lane>,
-    /// The entry that is applied there. Another one, or none, when the machine was replaced
-    /// meanwhile.
-    under_way: Option<Committed>,
-    queue: VecDeque<Committed>,
-    queued_bytes: usize,
-}
-
-impl LongEntries {
-    pub(crate) fn new(tasks: &dyn Tasks) -> Self {
-        let lane = tasks.lane("long-entries");
-        Self { lane, under_way: None, queue: VecDeque::new(), queued_bytes: 0 }
-    }
-
-    /// True while an entry is applied there.
-    pub(crate) fn is_busy(&self) -> bool {
-        self.under_way.is_some()
-    }
-
-    /// That entry, and those that wait here behind it.
-    pub(crate) fn unapplied(&self) -> impl DoubleEndedIterator<Item = &Committed> {
-        self.under_way.iter().chain(&self.queue)
-    }
-}
 
 impl Replica {
     /// Applies a committed entry behind those that wait.

@@ -7,30 +7,17 @@ use bytes::Bytes;
 use quorate_api::command::Flags;
 use quorate_api::{Answer, Reply};
 use quorate_consensus::{Body, Committed, Configuration, Index, NodeId, Term};
-use quorate_engine::{Engine, EngineError};
+use quorate_engine::{Background, Engine, EngineError};
 use quorate_keyspace::{Keyspace, Moment, Read, wish};
 
 use crate::apply::carry;
-use crate::format;
+use crate::apply::error::ApplyError;
+use crate::catalog::Catalog;
 use crate::members::{self, Members, Note};
-use crate::read::barrier::{Outcome, outcome_of};
-use crate::users;
-use crate::write::entry::{Command, EntryError, Part, Parts};
+use crate::read::outcome::{Outcome, outcome_of};
+use crate::users::state::{changes_users, rights_changed};
+use crate::write::entry::{Command, Part, Parts};
 use crate::write::placed::{Interposed, Visit};
-
-/// A committed entry can't be applied: this replica must stop.
-#[derive(Debug, thiserror::Error)]
-pub enum ApplyError {
-    /// The engine failed.
-    #[error(transparent)]
-    Engine(#[from] EngineError),
-    /// The entry is not one of this version.
-    #[error(transparent)]
-    Entry(#[from] EntryError),
-    /// A record of the node's own is damaged.
-    #[error("{0} record: {1}")]
-    Record(&'static str, quorate_consensus::codec::DecodeError),
-}
 
 /// Whose a part's answer is.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -80,9 +67,8 @@ const CHECKPOINT_ENTRIES: u64 = 64;
 #[derive(Debug)]
 pub struct Machine {
     keyspace: Keyspace,
-    members: Members,
+    catalog: Catalog,
     configuration: Configuration,
-    format: u64,
     applied_term: Term,
     spans: Vec<quorate_api::Span>,
     checkpoints: VecDeque<(Index, u64)>,
@@ -107,10 +93,9 @@ impl Machine {
     /// [`ApplyError`].
     pub fn of(keyspace: Keyspace) -> Result<Self, ApplyError> {
         let mut machine = Self {
+            catalog: Catalog::load(&keyspace)?,
             keyspace,
-            members: Members::default(),
             configuration: Configuration::default(),
-            format: 1,
             applied_term: Term(0),
             spans: Vec::new(),
             checkpoints: VecDeque::new(),
@@ -118,16 +103,12 @@ impl Machine {
             entries: 0,
             more_to_clean: false,
         };
-        let wrong = |name: &'static str| move |error| ApplyError::Record(name, error);
-        if let Some(bytes) = machine.keyspace.system_get(members::RECORD)? {
-            machine.members = Members::decode(bytes).map_err(wrong("members"))?;
-        }
+
         if let Some(bytes) = machine.keyspace.system_get(members::CONFIGURATION)? {
-            machine.configuration = Configuration::decode(bytes).map_err(wrong("configuration"))?;
+            machine.configuration = Configuration::decode(bytes)
+                .map_err(|error| ApplyError::Record("configuration", error))?;
         }
-        if let Some(bytes) = machine.keyspace.system_get(format::RECORD)? {
-            machine.format = format::decode(bytes).map_err(wrong("format"))?;
-        }
+
         Ok(machine)
     }
 
@@ -136,9 +117,8 @@ impl Machine {
     pub(crate) fn twin(&self) -> Option<Self> {
         self.keyspace.twin().map(|keyspace| Self {
             keyspace,
-            members: self.members.clone(),
+            catalog: self.catalog.clone(),
             configuration: self.configuration.clone(),
-            format: self.format,
             applied_term: self.applied_term,
             spans: Vec::new(),
             checkpoints: self.checkpoints.clone(),
@@ -162,9 +142,26 @@ impl Machine {
         &mut self.keyspace
     }
 
-    /// Who is in the cluster, by this state.
-    pub fn members(&self) -> &Members {
-        &self.members
+    /// The engine's background work, if it has any.
+    pub(crate) fn background(&mut self) -> Option<&mut dyn Background> {
+        self.keyspace.engine_mut().background_mut()
+    }
+
+    /// See [`Background::has_room`].
+    pub(crate) fn has_room(&self) -> bool {
+        self.keyspace.engine().background().is_none_or(Background::has_room)
+    }
+
+    /// Asks the engine to make everything applied so far durable.
+    pub(crate) fn flush_soon(&mut self) {
+        if let Some(background) = self.background() {
+            background.checkpoint();
+        }
+    }
+
+    /// The members and the format of the cluster, as of this state.
+    pub fn catalog(&self) -> &Catalog {
+        &self.catalog
     }
 
     /// Who has a vote, by this state.
@@ -175,20 +172,15 @@ impl Machine {
     /// What a change of members is compared with.
     pub(crate) fn cluster_state(&self) -> ClusterState {
         ClusterState {
-            members: self.members.clone(),
+            members: self.catalog.members().clone(),
             configuration: self.configuration.clone(),
-            format: self.format,
+            format: self.catalog.format(),
         }
     }
 
     /// The last entry that is applied.
     pub fn applied(&self) -> Index {
         Index(self.keyspace.applied())
-    }
-
-    /// The cluster format in force.
-    pub fn format(&self) -> u64 {
-        self.format
     }
 
     /// The term of the last entry applied since start; 0 before.
@@ -221,13 +213,11 @@ impl Machine {
         format: u64,
     ) -> Result<(), ApplyError> {
         self.keyspace.begin(Moment { index: 1, stamp_ms: 0, seed: 0 });
-        for (node, member) in founders {
-            self.members.apply(&Note::Put(*node, member.clone()));
-        }
+        self.catalog.found(&mut self.keyspace, founders)?;
         let voters = founders.iter().map(|(node, _)| *node).collect();
         self.configuration = Configuration { voters, ..Configuration::default() };
-        self.save_members()?;
-        self.raise_format(format)?;
+        self.save_configuration()?;
+        self.catalog.raise_format(&mut self.keyspace, format)?;
         self.keyspace.finish()?;
         Ok(())
     }
@@ -244,21 +234,12 @@ impl Machine {
         note: Bytes,
     ) -> Result<Option<NodeId>, ApplyError> {
         self.keyspace.begin_beyond(Moment { index: index.0, stamp_ms: 0, seed: 0 });
-        let successor = self.members.recover(node);
+        let successor = self.catalog.recover(&mut self.keyspace, node)?;
         self.configuration = successor.map_or_else(Configuration::default, Configuration::of_one);
-        self.save_members()?;
+        self.save_configuration()?;
         self.keyspace.system_put(members::RECOVERED, note)?;
         self.keyspace.finish()?;
         Ok(successor)
-    }
-
-    /// Several leaders may have proposed the same step, or an old one a step that is done.
-    fn raise_format(&mut self, format: u64) -> Result<(), EngineError> {
-        if format > self.format {
-            self.format = format;
-            self.keyspace.system_put(format::RECORD, format::encode(format))?;
-        }
-        Ok(())
     }
 
     /// The state of another cluster as the first one of a new cluster of one, whose first entry is
@@ -273,16 +254,14 @@ impl Machine {
         member: &members::Member,
     ) -> Result<(), ApplyError> {
         self.keyspace.begin_beyond(Moment { index: index.0, stamp_ms: 0, seed: 0 });
-        self.members = Members::default();
-        self.members.apply(&Note::Put(node, member.clone()));
+        self.catalog.found(&mut self.keyspace, &[(node, member.clone())])?;
         self.configuration = Configuration::of_one(node);
-        self.save_members()?;
+        self.save_configuration()?;
         self.keyspace.finish()?;
         Ok(())
     }
 
-    fn save_members(&mut self) -> Result<(), EngineError> {
-        self.keyspace.system_put(members::RECORD, self.members.encode())?;
+    fn save_configuration(&mut self) -> Result<(), EngineError> {
         let configuration = self.configuration.encode();
         self.keyspace.system_put(members::CONFIGURATION, configuration.into())
     }
@@ -309,12 +288,9 @@ impl Machine {
                 self.begin(entry, 0, 0);
                 let note = Note::decode(change.context.clone());
                 let note = note.map_err(|error| ApplyError::Record("change", error))?;
-                self.members.apply(&note);
+                self.catalog.apply(&mut self.keyspace, &note)?;
                 self.configuration = configuration.clone();
-                self.save_members()?;
-                if let Note::Format(format) = note {
-                    self.raise_format(format)?;
-                }
+                self.save_configuration()?;
             }
         }
         self.keyspace.finish()?;
@@ -372,7 +348,7 @@ impl Machine {
                     let answer = if self.keyspace.users().uphold(parts.grade()) {
                         Ok(carry::command(&mut self.keyspace, &parts, &command)?)
                     } else {
-                        Err(users::rights_changed())
+                        Err(rights_changed())
                     };
                     answers(Owner::Ticket(ticket), Told::Answer(answer));
                     continue;
@@ -382,7 +358,7 @@ impl Machine {
                     if !self.keyspace.users().uphold(parts.grade()) =>
                 {
                     name = None;
-                    answers(owner, Told::Answer(Err(users::rights_changed())));
+                    answers(owner, Told::Answer(Err(rights_changed())));
                 }
                 Part::Command(_) | Part::Transaction { .. } | Part::Tried { .. } => {
                     // A stored reply is the last word.
@@ -392,7 +368,7 @@ impl Machine {
                     let told = if !is_named && waits(&parts, &part, &reply) {
                         let ticket = self.keyspace.last_revision();
                         Told::Waits { ticket, part: start..parts.position() }
-                    } else if users::changes_users(&part) && reply != Reply::Nil {
+                    } else if changes_users(&part) && reply != Reply::Nil {
                         Told::Everywhere(reply)
                     } else {
                         Told::Answer(Ok(reply))
@@ -423,7 +399,7 @@ impl Machine {
     ) -> Result<(), ApplyError> {
         while let Some(part) = reads.next()? {
             if !self.keyspace.users().uphold(reads.grade()) {
-                answers(owner, Told::Answer(Err(users::rights_changed())));
+                answers(owner, Told::Answer(Err(rights_changed())));
                 continue;
             }
             let look = |command: &Command| {

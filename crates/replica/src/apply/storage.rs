@@ -13,26 +13,21 @@
 //! that must see it: to them it is as if it had been committed a moment later. With the memory
 //! engine only reads leave the loop, those that look at much ([`Budget`]).
 
-use std::collections::{BTreeMap, VecDeque};
+pub(crate) mod state;
+
 use std::time::Duration;
 
 use quorate_consensus::{Configuration, Index, SnapshotMark};
-use quorate_engine::{EngineError, WorkKind};
-use quorate_env::{Lane, Mono, Tasks};
+use quorate_engine::{Background, EngineError, WorkKind};
 use quorate_keyspace::{Budget, Frozen, Thawed};
 
-use crate::apply::backlog::Backlog;
-use crate::apply::machine::Machine;
+use crate::apply::backlog::state::Backlog;
 use crate::jobs::Job;
-use crate::read::barrier::Outcome;
-use crate::read::long_reads::LongReads;
+use crate::read::outcome::{Answered, Done, Outcome, outcome_of};
 use crate::read::reads::ReadBatch;
 use crate::replica::{Replica, Stop};
-use crate::session::{Waiter, bytes_of};
 use crate::write::entry::Parts;
 
-/// Lanes that read from a device: so many reads are on their way to it at once.
-const READERS: usize = 4;
 /// Reads that one job answers.
 const READS_MAX: usize = 32;
 /// Bytes that one job returns, besides one read and short ones: what it has answered waits until
@@ -53,153 +48,6 @@ const REPLAYED_BYTES_MIN: u64 = 1024 * 1024;
 const RETRY: Duration = Duration::from_secs(5);
 /// How often the engine looks for room to give back.
 const TIDIED_EVERY: Duration = Duration::from_secs(1);
-/// A flush, and the step of compaction that it may wait for, take seconds on a slow disk.
-const STALLED_AFTER: Duration = Duration::from_secs(10);
-
-/// The lanes of an engine that waits for a device.
-struct Lanes {
-    flush: Box<dyn Lane>,
-    compact: Box<dyn Lane>,
-}
-
-/// A read that has come back from a lane.
-pub(crate) struct Done {
-    /// `None`: it looks at too much, or those before it return enough for now.
-    outcome: Option<Outcome>,
-    /// What its answer keeps in memory. It is weighed on the lane: a million elements take a while.
-    weight: usize,
-    /// Where its part ends.
-    end: usize,
-}
-
-impl Done {
-    fn new(outcome: Option<Outcome>, end: usize) -> Self {
-        let weight = match &outcome {
-            Some(Outcome::Reply(reply)) => bytes_of(reply),
-            Some(Outcome::NeedsStamp(_)) | None => 0,
-        };
-        Self { outcome, weight, end }
-    }
-}
-
-/// Reads that have come back from a lane.
-pub(crate) struct Answered {
-    reads: Vec<Done>,
-    /// The state that they were answered from, where one of them is still to be.
-    frozen: Option<Frozen>,
-    thawed: Thawed,
-}
-
-impl Answered {
-    /// One read that has ended, and what its state had to read.
-    pub(crate) fn one(outcome: Outcome, bytes: usize, thawed: Thawed) -> Self {
-        Self::ended(vec![Done::new(Some(outcome), bytes)], thawed)
-    }
-
-    /// Reads that have all ended.
-    pub(crate) fn ended(reads: Vec<Done>, thawed: Thawed) -> Self {
-        Self { reads, frozen: None, thawed }
-    }
-}
-
-/// See the file's head.
-#[derive(Default)]
-pub(crate) struct Storage {
-    /// `None`: the engine never waits.
-    lanes: Option<Lanes>,
-    readers: Vec<Box<dyn Lane>>,
-    next_reader: usize,
-    pub(crate) long_reads: LongReads,
-    /// Where large answers are freed that nobody takes.
-    garbage: Option<Box<dyn Lane>>,
-    pub(crate) backlog: Backlog,
-    /// Reads on the lanes, by number.
-    cold: BTreeMap<u64, ReadBatch>,
-    next_cold: u64,
-    /// A lane looks whether housekeeping is due.
-    asking_due: bool,
-    /// When it was last found that none is.
-    not_due_at: Option<Mono>,
-    /// Members behind the entries that changed them, not older than what is durable.
-    configurations: VecDeque<(Index, Configuration)>,
-    durable: Index,
-    /// Up to where everything was last asked to become durable.
-    checkpoint: Index,
-    retry_at: Mono,
-    /// When the engine was last asked to tidy up.
-    tidied_at: Option<Mono>,
-    /// Since when the engine has no room.
-    no_room_since: Option<Mono>,
-    /// That was said.
-    stall_is_told: bool,
-    pub(crate) cold_reads: u64,
-}
-
-impl Storage {
-    /// For the engine of `machine`.
-    pub(crate) fn new(machine: &Machine, tasks: &dyn Tasks) -> Self {
-        let engine = machine.keyspace().engine();
-        let lanes = engine.may_block().then(|| Lanes {
-            flush: tasks.lane("engine-flush"),
-            compact: tasks.background_lane("engine-compact"),
-        });
-        let readers = match &lanes {
-            Some(_) => (1..=READERS).map(|n| tasks.lane(&format!("engine-read-{n}"))).collect(),
-            None => vec![tasks.lane("reads")],
-        };
-        let long_reads = LongReads::new(tasks.lane("long-reads"));
-        let garbage = Some(tasks.lane("garbage"));
-        let durable = Index(engine.durable_applied());
-        Self { lanes, readers, long_reads, garbage, durable, ..Self::default() }
-    }
-
-    /// The engine has room.
-    pub(crate) fn note_room(&mut self) {
-        (self.no_room_since, self.stall_is_told) = (None, false);
-    }
-
-    /// The engine has no room at `now`.
-    pub(crate) fn note_no_room(&mut self, now: Mono) {
-        self.no_room_since.get_or_insert(now);
-    }
-
-    /// For how long the engine has had no room, where that is longer than a flush or two take.
-    pub(crate) fn stalled_for(&self, now: Mono) -> Option<Duration> {
-        self.no_room_since.map(|since| now.since(since)).filter(|waited| *waited >= STALLED_AFTER)
-    }
-
-    /// True when the engine may wait for a device.
-    pub(crate) fn blocks(&self) -> bool {
-        self.lanes.is_some()
-    }
-
-    fn reader(&mut self) -> Option<&dyn Lane> {
-        self.next_reader = (self.next_reader + 1) % self.readers.len().max(1);
-        self.readers.get(self.next_reader).map(|lane| &**lane)
-    }
-
-    /// Reads on the lanes whose time is over. `overdue` is told since when they are there, and
-    /// whether they are long ones.
-    pub(crate) fn take_cold(&mut self, overdue: impl Fn(Mono, bool) -> bool) -> Vec<ReadBatch> {
-        let is_late = |(number, batch): &(&u64, &ReadBatch)| {
-            overdue(batch.since, self.long_reads.is_under_way(**number))
-        };
-        let late: Vec<_> = self.cold.iter().filter(is_late).map(|(number, _)| *number).collect();
-        late.iter().filter_map(|id| self.cold.remove(id)).collect()
-    }
-
-    /// True for a read on a lane whose client still waits for it.
-    pub(crate) fn is_awaited(&self, number: u64) -> bool {
-        let waiters = self.cold.get(&number).map(|batch| &batch.waiters);
-        waiters.is_some_and(|waiters| !waiters.iter().all(Waiter::is_abandoned))
-    }
-
-    /// Bytes of reads on the lanes.
-    pub(crate) fn cold_bytes(&self) -> usize {
-        let on_lanes: usize = self.cold.values().map(|batch| batch.parts.len()).sum();
-        on_lanes + self.long_reads.bytes()
-    }
-}
 
 /// The engine's failure, which ends the replica.
 pub fn stop_for_engine(error: &EngineError) -> Stop {
@@ -231,16 +79,15 @@ impl Replica {
 
     /// True when the engine can't take more because the disk is full.
     pub(crate) fn is_engine_full(&self) -> bool {
-        self.storage.blocks() && {
-            let engine = self.machine.keyspace().engine();
-            !engine.has_room() && engine.stats().disk_full
-        }
+        self.storage.blocks()
+            && !self.machine.has_room()
+            && self.machine.keyspace().engine().stats().disk_full
     }
 
     /// Starts what the engine wants done.
     pub(crate) fn start_engine_work(&mut self) {
         let Some(lanes) = &self.storage.lanes else { return };
-        while let Some(work) = self.machine.keyspace_mut().engine_mut().take_work() {
+        while let Some(work) = self.machine.background().and_then(Background::take_work) {
             let lane = if work.kind == WorkKind::Flush { &lanes.flush } else { &lanes.compact };
             let jobs = self.jobs.clone();
             lane.submit(Box::new(move || {
@@ -253,7 +100,8 @@ impl Replica {
     /// A work of the engine has ended.
     pub(crate) fn engine_worked(&mut self) -> Result<(), Stop> {
         let engine = self.machine.keyspace_mut().engine_mut();
-        engine.settle().map_err(|error| stop_for_engine(&error))?;
+        let settled = engine.background_mut().map_or(Ok(()), Background::settle);
+        settled.map_err(|error| stop_for_engine(&error))?;
         let durable = Index(engine.durable_applied());
         if durable > self.storage.durable {
             self.storage.durable = durable;
@@ -269,7 +117,7 @@ impl Replica {
     pub(crate) fn engine_returned(&mut self) -> Result<(), Stop> {
         self.machine.keyspace_mut().release();
         if self.draining {
-            self.machine.keyspace_mut().engine_mut().checkpoint();
+            self.machine.flush_soon();
         }
         self.engine_worked()?;
         self.apply_backlog().map(drop)
@@ -334,17 +182,18 @@ impl Replica {
         let room = &self.snapshots.room;
         let is_time = now >= self.storage.retry_at || room.is_sparing();
         let frees = room.takes_too_much() && is_time && applied > self.storage.checkpoint;
-        let engine = self.machine.keyspace_mut().engine_mut();
         if full || log_bytes > limit || frees {
             self.storage.checkpoint = applied;
             self.storage.retry_at = now + RETRY;
-            engine.checkpoint();
+            self.machine.flush_soon();
             self.start_engine_work();
         }
         if self.storage.tidied_at.is_none_or(|at| now.since(at) >= TIDIED_EVERY) {
             self.storage.tidied_at = Some(now);
             let free_bytes = self.snapshots.room.free_bytes();
-            self.machine.keyspace_mut().engine_mut().tidy(free_bytes);
+            if let Some(background) = self.machine.background() {
+                background.tidy(free_bytes);
+            }
             self.start_engine_work();
         }
         self.judge_crowd();
@@ -368,7 +217,7 @@ impl Replica {
         if !self.is_on_disk() {
             return Index(0);
         }
-        self.machine.keyspace_mut().engine_mut().checkpoint();
+        self.machine.flush_soon();
         self.start_engine_work();
         self.machine.applied()
     }
@@ -537,7 +386,7 @@ pub(crate) fn read_frozen(
         let read = |command: &crate::write::entry::Command| {
             frozen.read(budget, now_ms, command.db, command.spec, parts.args(command))
         };
-        let outcome = match crate::read::barrier::outcome_of(&part, read) {
+        let outcome = match outcome_of(&part, read) {
             Err(EngineError::Cold) => None,
             outcome => Some(outcome?),
         };

@@ -1,57 +1,21 @@
 //! The read barrier (Raft's ReadIndex, section 6.4 of Ongaro's thesis): rounds, questions, leases,
 //! and the reads themselves.
 
-use quorate_api::{Answer, Consistency, Error, Reply};
-use quorate_consensus::peers::Lane;
-#[cfg(feature = "planted-bugs")]
+use quorate_api::{Answer, Consistency, Error};
+use quorate_consensus::peers::LinkKind;
 use quorate_consensus::planted::{self, Planted};
 use quorate_consensus::{Configuration, GroupRole, Index, NodeId};
 use quorate_engine::EngineError;
-use quorate_keyspace::{Budget, Read};
+use quorate_keyspace::Budget;
 
 use crate::apply::storage::stop_for_engine;
 use crate::frames::Frame;
+use crate::read::outcome::{Outcome, outcome_of};
 use crate::read::reads::{Asker, Indexed, Question, ReadBatch, Round};
 use crate::replica::{Replica, Stop};
 use crate::session::Waiter;
-use crate::users;
-use crate::write::entry::{Command, Part, Parts};
-
-/// What executing a read came to.
-pub(crate) enum Outcome {
-    Reply(Reply),
-    NeedsStamp(u64),
-}
-
-/// Executes `part` with `read`, command by command.
-pub(crate) fn outcome_of(
-    part: &Part,
-    read: impl Fn(&Command) -> Result<Read, EngineError>,
-) -> Result<Outcome, EngineError> {
-    match part {
-        Part::Command(command) => Ok(match read(command)? {
-            Read::Reply(reply) => Outcome::Reply(reply),
-            Read::NeedsStamp(stamp_ms) => Outcome::NeedsStamp(stamp_ms),
-        }),
-        Part::Transaction { commands, .. } => {
-            let mut replies = Vec::with_capacity(commands.len());
-            for command in commands {
-                match read(command)? {
-                    Read::Reply(reply) => replies.push(reply),
-                    Read::NeedsStamp(stamp_ms) => return Ok(Outcome::NeedsStamp(stamp_ms)),
-                }
-            }
-            Ok(Outcome::Reply(Reply::Array(replies)))
-        }
-        Part::Once { .. }
-        | Part::Origin { .. }
-        | Part::Housekeep { .. }
-        | Part::Tried { .. }
-        | Part::Attempt { .. } => {
-            Err(EngineError::Io(std::io::Error::other("a write among the reads")))
-        }
-    }
-}
+use crate::users::state::rights_changed;
+use crate::write::entry::Parts;
 
 impl Replica {
     /// The leader's time: what reads judge expiry by.
@@ -120,7 +84,6 @@ impl Replica {
     }
 
     fn may_ask(&self) -> bool {
-        #[cfg(feature = "planted-bugs")]
         if planted::is(Planted::ReadBeforeOwnTermCommit) {
             return true;
         }
@@ -128,7 +91,6 @@ impl Replica {
     }
 
     fn start_round(&mut self) -> bool {
-        #[cfg(feature = "planted-bugs")]
         if planted::is(Planted::ReadWithoutQuorum) {
             return self.read_at_once();
         }
@@ -156,12 +118,11 @@ impl Replica {
     }
 
     /// Takes what is applied here for what is committed.
-    #[cfg(feature = "planted-bugs")]
     fn read_at_once(&mut self) -> bool {
         let (index, now_ms) = (self.machine.applied(), self.now_ms());
         for asker in std::mem::take(&mut self.reads.askers) {
             let answer = Frame::ReadAnswer { number: asker.number, index, now_ms };
-            self.send_frame(asker.node, Lane::Control, &answer);
+            self.send_frame(asker.node, LinkKind::Control, &answer);
         }
         let batch = self.reads.take();
         self.reads.index(Indexed { index, stamp_ms: 0, now_ms, batch });
@@ -174,7 +135,7 @@ impl Replica {
         let now_ms = self.now_ms();
         for asker in round.askers {
             let answer = Frame::ReadAnswer { number: asker.number, index, now_ms };
-            self.send_frame(asker.node, Lane::Control, &answer);
+            self.send_frame(asker.node, LinkKind::Control, &answer);
         }
         self.reads.index(Indexed { index, stamp_ms: 0, now_ms, batch: round.batch });
     }
@@ -188,7 +149,7 @@ impl Replica {
         };
         let number = self.reads.next_question();
         let lease = self.reads.lease_will_do();
-        if !self.send_frame(leader, Lane::Control, &Frame::ReadAsk { number, lease }) {
+        if !self.send_frame(leader, LinkKind::Control, &Frame::ReadAsk { number, lease }) {
             return false;
         }
         let asked_at = self.now();
@@ -201,7 +162,7 @@ impl Replica {
     pub(crate) fn read_asked(&mut self, node: NodeId, number: u64, lease: bool) {
         if lease && self.may_read_now(Consistency::Lease) == Ok(true) {
             let (index, now_ms) = (self.machine.applied(), self.now_ms());
-            self.send_frame(node, Lane::Control, &Frame::ReadAnswer { number, index, now_ms });
+            self.send_frame(node, LinkKind::Control, &Frame::ReadAnswer { number, index, now_ms });
             self.owed.insert(node, index);
             return;
         }
@@ -245,7 +206,6 @@ impl Replica {
         let mut any = self.serve_immediate()?;
         loop {
             let (applied, stamp_ms) = (self.machine.applied(), self.machine.keyspace().stamp_ms());
-            #[cfg(feature = "planted-bugs")]
             let applied =
                 if planted::is(Planted::ReadBeforeApplied) { Index(u64::MAX) } else { applied };
             let Some(ready) = self.reads.pop_ready(applied, stamp_ms) else {
@@ -302,7 +262,7 @@ impl Replica {
             let part = parts.next().map_err(|error| Stop(format!("a read of ours: {error}")))?;
             let Some(part) = part else { break };
             if !self.machine.keyspace().users().uphold(parts.grade()) {
-                self.answer_read(waiter, Err(users::rights_changed()));
+                self.answer_read(waiter, Err(rights_changed()));
                 continue;
             }
             let (keyspace, has_scripts) = (self.machine.keyspace(), part.has_scripts());
@@ -373,7 +333,7 @@ impl Replica {
         if self.is_leading() {
             self.stamp_wanted_ms = self.stamp_wanted_ms.max(stamp_ms);
         } else if let Some(leader) = self.leader() {
-            self.send_frame(leader, Lane::Control, &Frame::StampAsk { stamp_ms });
+            self.send_frame(leader, LinkKind::Control, &Frame::StampAsk { stamp_ms });
         }
     }
 }

@@ -7,10 +7,10 @@
 //! `$` is the last entry at the time of the call. So the streams are asked for it first, and the
 //! read is for what comes behind.
 
-use std::cell::{Cell, RefCell};
-use std::collections::{BTreeMap, BTreeSet};
+pub(crate) mod state;
+
 use std::rc::Rc;
-use std::task::{Context, Poll, Waker, ready};
+use std::task::{Context, Poll, ready};
 
 use bytes::Bytes;
 use quorate_api::acl::Grade;
@@ -19,88 +19,18 @@ use quorate_api::{
     Transaction, command,
 };
 use quorate_env::clock::Sleep;
-use quorate_keyspace::{DbKey, Keyspace, Patience, Touched, wish};
+use quorate_keyspace::{DbKey, Patience, wish};
 
+use crate::read::follow::state::{Bell, Follower};
 use crate::replica::Replica;
-use crate::session::{Load, Pipeline};
+use crate::session::Pipeline;
 use crate::tickets::shutting_down;
-use crate::users;
+use crate::users::state::rights_changed;
 
 /// What stands for the last entry.
 const LAST: &[u8] = b"$";
 /// Behind it is all that a stream has.
 const BEFORE_ALL: &[u8] = b"0-0";
-
-/// Rings when something has come, or when there is another reason to look.
-#[derive(Debug, Default)]
-struct Bell {
-    has_rung: Cell<bool>,
-    waker: RefCell<Option<Waker>>,
-}
-
-impl Bell {
-    fn ring(&self) {
-        self.has_rung.set(true);
-        if let Some(waker) = self.waker.take() {
-            waker.wake();
-        }
-    }
-}
-
-#[derive(Debug)]
-struct Follower {
-    keys: Vec<DbKey>,
-    bell: Rc<Bell>,
-    _load: Load,
-}
-
-/// The reads of this node that follow streams.
-#[derive(Debug, Default)]
-pub(crate) struct Followers {
-    all: BTreeMap<u64, Follower>,
-    /// Who follows which key.
-    places: BTreeMap<DbKey, BTreeSet<u64>>,
-    last_number: u64,
-}
-
-impl Followers {
-    fn enter(&mut self, follower: Follower, keyspace: &mut Keyspace) -> u64 {
-        self.last_number += 1;
-        for place in &follower.keys {
-            keyspace.listen(place.0, &place.1);
-            self.places.entry(place.clone()).or_default().insert(self.last_number);
-        }
-        self.all.insert(self.last_number, follower);
-        self.last_number
-    }
-
-    fn leave(&mut self, number: u64, keyspace: &mut Keyspace) {
-        let Some(follower) = self.all.remove(&number) else { return };
-        for place in follower.keys {
-            keyspace.unlisten(place.0, &place.1);
-            if let Some(here) = self.places.get_mut(&place) {
-                here.remove(&number);
-                if here.is_empty() {
-                    self.places.remove(&place);
-                }
-            }
-        }
-    }
-
-    /// Keys were touched.
-    pub(crate) fn ring(&self, touched: &Touched) {
-        if touched.all {
-            return self.ring_all();
-        }
-        let here = touched.keys.iter().filter_map(|key| self.places.get(key));
-        let here = here.flatten().filter_map(|number| self.all.get(number));
-        here.for_each(|follower| follower.bell.ring());
-    }
-
-    pub(crate) fn ring_all(&self) {
-        self.all.values().for_each(|follower| follower.bell.ring());
-    }
-}
 
 /// What is under way.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -239,7 +169,7 @@ impl Follow {
     /// other rights by now, and nobody has looked whether they allow this read.
     fn read(&mut self, replica: &mut Replica, pipeline: &Pipeline) -> Result<(), Answer> {
         if pipeline.grade() != self.grade {
-            return Err(Err(users::rights_changed()));
+            return Err(Err(rights_changed()));
         }
         // Order matters: what comes from now on is looked for again.
         self.bell.has_rung.set(false);

@@ -8,23 +8,25 @@
 //!
 //! Writes are not passed: what becomes of them is seen when they are applied *here*.
 
-use std::collections::{BTreeMap, VecDeque};
+pub(crate) mod state;
+
 use std::task::{Context, Poll};
 
 use bytes::Bytes;
 use quorate_api::{Answer, Consistency, Error};
 use quorate_consensus::codec::{DecodeError, Reader};
-use quorate_consensus::peers::{FRAME_BYTES_MAX, Lane};
+use quorate_consensus::peers::{FRAME_BYTES_MAX, LinkKind};
 use quorate_consensus::{GroupRole, Index, NodeId};
 use quorate_env::Mono;
 use quorate_keyspace::reply_codec;
 
 use crate::failure;
 use crate::frames::Frame;
+use crate::read::forwarded_reads::state::{Passed, Sent, Taken};
 use crate::read::reads::ReadBatch;
 use crate::replica::Replica;
-use crate::session::{Kind, Load, Pipeline, Reach, Scale, Turn, Waiter};
-use crate::write::entry::{self, Parts};
+use crate::session::{Kind, Pipeline, Reach, Turn};
+use crate::write::entry;
 
 /// Reads that a member has with the leader at a time: the others wait at home, where they belong.
 const PASSED_MAX: usize = 32;
@@ -35,82 +37,6 @@ const TAKEN_MAX: usize = 2 * PASSED_MAX;
 const QUEUED_BYTES_MAX: usize = 4 * 1024 * 1024;
 /// An answer at most; the rest of a frame is for what stands around it.
 const ANSWER_BYTES_MAX: usize = FRAME_BYTES_MAX - 1024;
-
-/// One read on its way to the leader.
-#[derive(Debug)]
-struct Passed {
-    part: Vec<u8>,
-    waiter: Waiter,
-    /// When its client asked.
-    since: Mono,
-    _load: Load,
-}
-
-/// One that is with the leader.
-#[derive(Debug)]
-struct Sent {
-    passed: Passed,
-    leader: NodeId,
-    at: Mono,
-}
-
-/// One that a member has passed to us.
-#[derive(Debug)]
-struct Taken {
-    from: NodeId,
-    number: u64,
-    pipeline: Pipeline,
-}
-
-/// Reads that are passed, of both sides.
-#[derive(Debug, Default)]
-pub(crate) struct ForwardedReads {
-    waiting: VecDeque<Passed>,
-    sent: BTreeMap<u64, Sent>,
-    taken: Vec<Taken>,
-    /// What waits here weighs on it.
-    scale: Scale,
-    /// The log has been told that reads are passed.
-    told: bool,
-}
-
-impl ForwardedReads {
-    /// Bytes of reads that wait here.
-    pub(crate) fn bytes(&self) -> usize {
-        self.scale.bytes()
-    }
-
-    /// Takes a batch apart.
-    fn put(&mut self, batch: ReadBatch) -> Result<(), entry::EntryError> {
-        let ReadBatch { parts: bytes, waiters, since } = batch;
-        let mut parts = Parts::bare(&bytes, Vec::new());
-        for waiter in waiters {
-            let start = parts.position();
-            parts.next()?;
-            let part = bytes.get(start..parts.position()).unwrap_or_default().to_vec();
-            let _load = self.scale.put(part.len());
-            self.waiting.push_back(Passed { part, waiter, since, _load });
-        }
-        Ok(())
-    }
-
-    /// What was sent and won't be answered any more waits again, in front.
-    fn take_back(&mut self, lost: impl Fn(&Sent) -> bool) {
-        for (_, sent) in self.sent.extract_if(.., |_, sent| lost(sent)).collect::<Vec<_>>() {
-            self.waiting.push_front(sent.passed);
-        }
-    }
-
-    fn take_overdue(&mut self, limit: Mono) -> Vec<Waiter> {
-        let late = self.sent.extract_if(.., |_, sent| sent.passed.since < limit);
-        let mut overdue: Vec<Waiter> = late.map(|(_, sent)| sent.passed.waiter).collect();
-        let (late, waiting): (Vec<_>, Vec<_>) =
-            self.waiting.drain(..).partition(|passed| passed.since < limit);
-        self.waiting = waiting.into();
-        overdue.extend(late.into_iter().map(|passed| passed.waiter));
-        overdue
-    }
-}
 
 impl Replica {
     /// Sends reads that would wait in vain to the leader, and answers those that members have
@@ -164,7 +90,7 @@ impl Replica {
         {
             let number = self.reads.next_question();
             let part = Bytes::copy_from_slice(&passed.part);
-            if !self.send_frame(leader, Lane::Bulk, &Frame::ReadPass { number, part }) {
+            if !self.send_frame(leader, LinkKind::Bulk, &Frame::ReadPass { number, part }) {
                 self.forwarded_reads.waiting.push_front(passed);
                 return any;
             }
@@ -225,8 +151,10 @@ impl Replica {
         }
         let mut any = false;
         for taken in std::mem::take(&mut self.forwarded_reads.taken) {
-            let queued =
-                self.peers.as_ref().map_or(0, |peers| peers.queued_bytes(taken.from, Lane::Bulk));
+            let queued = self
+                .peers
+                .as_ref()
+                .map_or(0, |peers| peers.queued_bytes(taken.from, LinkKind::Bulk));
             if queued > QUEUED_BYTES_MAX {
                 self.forwarded_reads.taken.push(taken);
                 continue;
@@ -245,7 +173,7 @@ impl Replica {
 
     fn send_answer(&self, to: NodeId, number: u64, index: Index, answer: &Answer) {
         let frame = Frame::ReadPassed { number, index, answer: encode_answer(answer) };
-        if !self.send_frame(to, Lane::Bulk, &frame) {
+        if !self.send_frame(to, LinkKind::Bulk, &frame) {
             tracing::debug!(to = to.0, number, "an answer is lost; its member asks again");
         }
     }

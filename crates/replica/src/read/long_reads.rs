@@ -5,67 +5,22 @@
 //! Each is answered from the state that it was first tried on. So it sees nothing that later reads
 //! of its session, which were quicker, did not see.
 
-use std::collections::VecDeque;
+pub(crate) mod state;
+
 use std::sync::{Arc, Mutex, PoisonError};
 
 use quorate_api::Error;
 use quorate_engine::EngineError;
-use quorate_env::{Lane, Mono};
+use quorate_env::Mono;
 use quorate_keyspace::{Budget, Frozen, Thawed};
 
-use crate::apply::storage::{Answered, read_frozen};
+use crate::apply::storage::read_frozen;
 use crate::jobs::Job;
+use crate::read::long_reads::state::{Postponed, Shared};
+use crate::read::outcome::Answered;
 use crate::read::reads::ReadBatch;
 use crate::replica::{PATIENCE_TIMES, Replica};
 use crate::session::Waiter;
-
-/// A state that several reads are answered from, one after the other.
-type Shared = Arc<Mutex<Frozen>>;
-
-/// A read that waits for its turn.
-struct Postponed {
-    waiter: Waiter,
-    part: Vec<u8>,
-    now_ms: u64,
-    since: Mono,
-    state: Shared,
-}
-
-/// See the file's head.
-#[derive(Default)]
-pub(crate) struct LongReads {
-    lane: Option<Box<dyn Lane>>,
-    waiting: VecDeque<Postponed>,
-    /// The batch of the read that is on the lane.
-    under_way: Option<u64>,
-}
-
-impl LongReads {
-    pub(crate) fn new(lane: Box<dyn Lane>) -> Self {
-        Self { lane: Some(lane), ..Self::default() }
-    }
-
-    /// Bytes of the reads that wait.
-    pub(crate) fn bytes(&self) -> usize {
-        self.waiting.iter().map(|read| read.part.len()).sum()
-    }
-
-    /// The next one whose client has taken what came before it, or has gone.
-    fn next(&mut self) -> Option<Postponed> {
-        let at = self.waiting.iter().position(|read| !read.waiter.is_behind())?;
-        self.waiting.remove(at)
-    }
-
-    /// True for the batch of the read that is on the lane.
-    pub(crate) fn is_under_way(&self, number: u64) -> bool {
-        self.under_way == Some(number)
-    }
-
-    /// All that wait, when nothing is read any more.
-    pub(crate) fn take_all(&mut self) -> Vec<Waiter> {
-        std::mem::take(&mut self.waiting).into_iter().map(|read| read.waiter).collect()
-    }
-}
 
 /// Answers one read, however long that takes.
 fn answer(state: Shared, part: &[u8], now_ms: u64) -> Result<Answered, EngineError> {

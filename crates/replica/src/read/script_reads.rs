@@ -1,8 +1,9 @@
 //! EVAL_RO and EVALSHA_RO: reads like any other. One that takes long, or needs what only the device
 //! has, begins anew on a lane of its own, where it keeps nobody waiting but others of its kind.
 
+pub(crate) mod state;
+
 use std::cell::RefCell;
-use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
@@ -11,53 +12,21 @@ use bytes::Bytes;
 use quorate_api::acl::Known;
 use quorate_api::{Args, CommandId, OwnedArgs, Reply, Spec};
 use quorate_engine::EngineError;
-use quorate_env::{Clock, Lane, Mono, Tasks};
+use quorate_env::{Clock, Mono};
 use quorate_keyspace::{Budget, Frozen, Keyspace, Read};
 use quorate_script::{Halt, Host, LogLevel, Machine};
 
-use crate::apply::storage::Answered;
 use crate::jobs::Job;
-use crate::read::barrier::{Outcome, outcome_of};
+use crate::read::outcome::{Answered, Outcome, outcome_of};
 use crate::read::reads::ReadBatch;
 use crate::replica::Replica;
 use crate::write::entry::{Command, Part, Parts};
-use crate::write::scripts::limits;
+use crate::write::scripts::state::limits;
 use crate::write::surroundings::{Called, Surroundings};
 use crate::write::trial;
 
 /// One may keep the loop for so long.
 const TIME_MAX: Duration = Duration::from_millis(2);
-
-/// The lane, and what is executed there.
-pub(crate) struct ScriptReads {
-    lane: Box<dyn Lane>,
-    /// By the numbers of their reads: whoever sets one ends the script.
-    killed: BTreeMap<u64, Arc<AtomicBool>>,
-}
-
-impl ScriptReads {
-    pub(crate) fn new(tasks: &dyn Tasks) -> Self {
-        Self { lane: tasks.lane("script-reads"), killed: BTreeMap::new() }
-    }
-
-    /// The read `number` is back.
-    pub(crate) fn end(&mut self, number: u64) {
-        self.killed.remove(&number);
-    }
-
-    /// Ends those whose answers nobody waits for: one without an end would keep all others of its
-    /// kind waiting, and the state that it reads in memory.
-    pub(crate) fn keep(&self, is_awaited: impl Fn(u64) -> bool) {
-        let forgotten = self.killed.iter().filter(|(number, _)| !is_awaited(**number));
-        forgotten.for_each(|(_, killed)| killed.store(true, Ordering::Relaxed));
-    }
-
-    /// Ends all that are executed; false: there are none.
-    pub(crate) fn kill(&self) -> bool {
-        self.killed.values().for_each(|killed| killed.store(true, Ordering::Relaxed));
-        !self.killed.is_empty()
-    }
-}
 
 impl Replica {
     /// Executes a read with scripts on the loop's thread, unless those `since` then have taken long
@@ -78,7 +47,7 @@ impl Replica {
             clock: Some(clock),
             killed: None,
             time_us: clock.wall_us(),
-            format: self.machine.format(),
+            format: self.format(),
             user: self.machine.keyspace().users().of_grade(parts.grade()).cloned(),
         };
         let outcome = outcome_of(part, |command| reader.read(&state, command, parts.args(command)));
@@ -100,7 +69,7 @@ impl Replica {
             let number = self.await_cold(batch);
             let killed = Arc::clone(self.scripts.reads.killed.entry(number).or_default());
             let (frozen, time_us) = (self.machine.keyspace().freeze(), self.env.clock.wall_us());
-            let format = self.machine.format();
+            let format = self.format();
             let user = self.machine.keyspace().users().of_grade(cut.grade()).cloned();
             self.jobs.run(&*self.scripts.reads.lane, move || {
                 let reader = Reader {

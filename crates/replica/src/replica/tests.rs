@@ -5,6 +5,7 @@
 //! seen: an entry in the log, or an effect that the replica hands back. `@ word` acts: see
 //! [`World::act`].
 
+use std::cell::RefCell;
 use std::collections::VecDeque;
 use std::future::Future;
 use std::io;
@@ -20,7 +21,7 @@ use quorate_api::{
 };
 use quorate_consensus::log::{HardState, Log, LogConfig};
 use quorate_consensus::{Change, MemberChange, Pace};
-use quorate_engine::{MemoryCellar, MemoryEngine};
+use quorate_engine::{MemoryEngine, MemoryFactory};
 use quorate_env::clock::Sleep;
 use quorate_env::local::MemoryDisk;
 use quorate_env::net::Connecting;
@@ -173,7 +174,8 @@ impl World {
             id: GroupId(1),
             settings: Settings {
                 data_dir: dir.to_path_buf(),
-                cellar: Arc::new(MemoryCellar),
+                engine_dir: dir.join("engine"),
+                factory: Arc::new(MemoryFactory),
                 consistency: Consistency::Linearizable,
                 pace: Pace::default(),
                 max_memory_bytes: u64::MAX,
@@ -187,7 +189,7 @@ impl World {
             name: "n1".to_owned(),
             waits_for: String::new(),
             listeners: Rc::new(Nobody),
-            log,
+            log: Rc::new(RefCell::new(log)),
             hard_state: HardState::default(),
             doubt: None,
             machine: Machine::open(Box::new(MemoryEngine::new())).unwrap(),

@@ -8,7 +8,6 @@ use quorate_engine::{Engine, EngineError, View};
 use quorate_keyspace::Keyspace;
 use quorate_keyspace::snapshot::{Restore, RestoreError, export};
 
-#[cfg(feature = "planted-bugs")]
 use super::planted::misread;
 
 /// A state read from a snapshot.
@@ -98,7 +97,6 @@ pub fn read_telling(
         tell(reader.read_bytes(), total);
     }
     let keyspace = restore.finish().map_err(malformed)?;
-    #[cfg(feature = "planted-bugs")]
     let keyspace = misread(keyspace, reader.mark().index)
         .map_err(|error| malformed(RestoreError::Engine(error)))?;
     if keyspace.applied() != reader.mark().index.0 {

@@ -1,4 +1,4 @@
-//! Bugs on purpose, by which the gym shows that it would find them.
+//! Bugs on purpose, to prove that the simulator finds them.
 
 use bytes::Bytes;
 use quorate_consensus::Index;

@@ -1,26 +1,26 @@
 //! A snapshot that arrives, and how it replaces the state.
 
-use std::io;
+pub(crate) mod state;
+
 use std::path::Path;
 use std::sync::{Arc, Mutex, PoisonError};
 
 use bytes::Bytes;
-use quorate_consensus::peers::{Kind as FrameKind, Lane as Link};
-#[cfg(feature = "planted-bugs")]
+use quorate_consensus::peers::{FrameKind, LinkKind};
 use quorate_consensus::planted::{self, Planted};
 use quorate_consensus::snapshot::{
     Arrival, Piece, Receiver, SnapshotError, SnapshotStore, encode_done,
 };
 use quorate_consensus::{Index, NodeId, SnapshotMark};
-use quorate_engine::{Cellar, EngineError, EngineKind};
+use quorate_engine::{EngineFactory, EngineKind};
 
 use super::file::{Restored, note_of, read};
-#[cfg(feature = "planted-bugs")]
 use super::planted::overlay;
 use crate::apply::machine::Machine;
 use crate::effects::Effect;
 use crate::jobs::Job;
 use crate::replica::{Replica, Stop};
+use crate::snapshots::receiving::state::{Answer, NotTaken};
 use crate::write::batch::Lost;
 
 fn take_piece(
@@ -32,66 +32,20 @@ fn take_piece(
     receiver.lock().unwrap_or_else(PoisonError::into_inner).take(from, piece)
 }
 
-/// What a sender was told last.
-pub(super) struct Answer {
-    to: NodeId,
-    transfer: u64,
-    arrived: bool,
-    /// It was not sent, or the link went down behind it.
-    is_lost: bool,
-    /// Where our log ends when nothing has come since.
-    end: Index,
-}
-
-/// Why a snapshot that a leader sends was not taken.
-#[derive(Debug)]
-pub(crate) struct NotTaken {
-    why: String,
-    /// The disk is full, or this user's part of it.
-    no_room: bool,
-}
-
-impl NotTaken {
-    fn of(why: String, error: Option<&io::Error>) -> Self {
-        let full = [io::ErrorKind::StorageFull, io::ErrorKind::QuotaExceeded];
-        Self { why, no_room: error.is_some_and(|error| full.contains(&error.kind())) }
-    }
-}
-
-impl From<SnapshotError> for NotTaken {
-    fn from(error: SnapshotError) -> Self {
-        let of_device = match &error {
-            SnapshotError::Io { source, .. } => Some(source),
-            SnapshotError::Version { .. } | SnapshotError::Damage { .. } => None,
-        };
-        Self::of(error.to_string(), of_device)
-    }
-}
-
-impl From<EngineError> for NotTaken {
-    fn from(error: EngineError) -> Self {
-        let of_device = match &error {
-            EngineError::Io(source) => Some(source),
-            EngineError::Damage(_) | EngineError::Cold => None,
-        };
-        Self::of(error.to_string(), of_device)
-    }
-}
-
 /// Reads a snapshot that has arrived, and makes it what a restart finds when it is whole and right:
 /// a file where the engine keeps nothing itself, a sealed state where it does.
 fn restore(
     store: &SnapshotStore,
     arrival: &Arrival,
-    cellar: &dyn Cellar,
+    factory: &dyn EngineFactory,
     engine_dir: &Path,
 ) -> Result<Box<Restored>, NotTaken> {
-    let engine = cellar.fresh(engine_dir)?;
+    let engine = factory.fresh(engine_dir)?;
     let mut restored = read(store, &arrival.path, engine)?;
     if restored.mark.index != arrival.index {
         return Err(NotTaken::of("another snapshot than was announced".to_owned(), None));
     }
-    if cellar.kind() == EngineKind::Disk {
+    if factory.kind() == EngineKind::Disk {
         let note = note_of(&restored.mark);
         restored.keyspace.engine_mut().seal(&note)?;
         store.discard(&arrival.path);
@@ -121,7 +75,8 @@ impl Replica {
         self.snapshots.arriving = Some((piece.offset + piece.bytes.len() as u64, total_bytes));
         let receiver = Arc::clone(&self.snapshots.receiver);
         let (store, jobs) = (self.snapshots.store.clone(), self.jobs.clone());
-        let (cellar, engine_dir) = (Arc::clone(&self.settings.cellar), self.engine_dir());
+        let (factory, engine_dir) =
+            (Arc::clone(&self.settings.factory), self.settings.engine_dir.clone());
         self.snapshots.receiving_lane.submit(Box::new(move || {
             let (arrival, transfer) = (take_piece(&receiver, from, &piece), piece.transfer);
             drop(piece);
@@ -131,7 +86,7 @@ impl Replica {
             let job = match arrival {
                 Ok(None) => return,
                 Ok(Some(arrival)) => {
-                    let restored = restore(&store, &arrival, &*cellar, &engine_dir);
+                    let restored = restore(&store, &arrival, &*factory, &engine_dir);
                     Job::Restored(arrival, restored)
                 }
                 Err(error) => Job::ReceiveFailed { from, transfer, error: error.into() },
@@ -162,7 +117,7 @@ impl Replica {
         let (transfer, arrived) = (answer.transfer, answer.arrived);
         let encode = |out: &mut Vec<u8>| encode_done(out, self.id, transfer, arrived);
         answer.is_lost = !self.peers.as_ref().is_some_and(|peers| {
-            peers.send(answer.to, Link::Control, FrameKind::SnapshotDone, encode)
+            peers.send(answer.to, LinkKind::Control, FrameKind::SnapshotDone, encode)
         });
     }
 
@@ -241,12 +196,12 @@ impl Replica {
                 mark.index
             )));
         };
-        #[cfg(feature = "planted-bugs")]
-        let restored = match overlay(&restored.keyspace, self.machine.keyspace()) {
-            Ok(keyspace) if planted::is(Planted::SnapshotOverlays) => {
-                Box::new(Restored { keyspace, ..*restored })
-            }
-            _ => restored,
+        let restored = if planted::is(Planted::SnapshotOverlays)
+            && let Ok(keyspace) = overlay(&restored.keyspace, self.machine.keyspace())
+        {
+            Box::new(Restored { keyspace, ..*restored })
+        } else {
+            restored
         };
         let mut machine = Machine::of(restored.keyspace)
             .map_err(|error| Stop(format!("the snapshot's state can't be used: {error}")))?;

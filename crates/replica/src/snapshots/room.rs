@@ -10,22 +10,20 @@
 //! where the state has grown so much that too little is left for a log, writes that may grow it are
 //! refused: see [`crate::write::growth`].
 
+pub(crate) mod state;
+
 use std::io;
-use std::path::Path;
 use std::time::Duration;
 
 use quorate_consensus::Index;
 use quorate_engine::EngineStats;
-use quorate_env::{Disk, Mono};
 
 use crate::jobs::Job;
 use crate::replica::{Replica, Stop};
+use crate::snapshots::room::state::{Division, Measured};
 
 /// Between two looks at how much room there is: others write to the disk, too.
 const MEASURED_EVERY: Duration = Duration::from_secs(1);
-/// Half the time for which a file that was removed may take room still: some file systems free it
-/// with the next commit.
-const FREED_WITHIN: Duration = Duration::from_secs(20);
 /// How often a disk that is too small is told of.
 const TOLD_EVERY: Duration = Duration::from_secs(60);
 /// This part of the volume is for what is not counted: directories, and what the file system notes
@@ -57,55 +55,6 @@ const SUMS_PART: u64 = 8 * 1024;
 const FLUSHES_BYTES: u64 = 64 * 1024 * 1024;
 const MERGED_PART: u64 = 2;
 
-/// The room for log and snapshots, as it was found.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Measured {
-    /// What nobody has.
-    free: u64,
-    /// What log and snapshots have.
-    own: u64,
-}
-
-impl Measured {
-    /// Looks at the volume of `data_dir`. Waits for the device.
-    pub fn take(disk: &dyn Disk, data_dir: &Path) -> io::Result<Self> {
-        let mut own = 0;
-        for name in ["log", "snapshots"] {
-            let dir = data_dir.join(name);
-            if disk.exists(&dir)? {
-                own += disk.used_bytes(&dir)?;
-            }
-        }
-        Ok(Self { free: disk.free_bytes(data_dir)?, own })
-    }
-
-    /// What log and snapshots can have.
-    pub fn bytes(self) -> u64 {
-        self.free.saturating_add(self.own)
-    }
-}
-
-/// What the member could have of the volume lately, at most: see [`FREED_WITHIN`].
-#[derive(Clone, Copy, Debug, Default)]
-struct Volume {
-    since: Mono,
-    now: u64,
-    before: u64,
-}
-
-impl Volume {
-    fn note(&mut self, bytes: u64, now: Mono) {
-        if now.since(self.since) > FREED_WITHIN {
-            (self.since, self.before, self.now) = (now, self.now, 0);
-        }
-        self.now = self.now.max(bytes);
-    }
-
-    fn bytes(self) -> u64 {
-        self.now.max(self.before)
-    }
-}
-
 /// What the state takes of the volume, beside the log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct State {
@@ -117,15 +66,6 @@ struct State {
     then: u64,
     /// The least that the log should have.
     log_min: u64,
-}
-
-/// How the volume is divided.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Division {
-    /// What the log may take.
-    pub(crate) log_bytes: u64,
-    /// Too little is left for a log.
-    pub(crate) is_short: bool,
 }
 
 impl State {
@@ -144,66 +84,6 @@ impl State {
 fn snapshot_bytes(stats: &EngineStats) -> u64 {
     let records = stats.payload_bytes + RECORD_BYTES * stats.records;
     records + records / SUMS_PART + HEAD_BYTES
-}
-
-/// See the file's head.
-#[derive(Debug, Default)]
-pub(crate) struct Room {
-    volume: Volume,
-    free: Option<u64>,
-    told_at: Option<Mono>,
-    asked_at: Option<Mono>,
-    is_asking: bool,
-    division: Option<Division>,
-    /// Since when a disk engine takes too much, with what nobody has any more.
-    spares_since: Option<Mono>,
-    is_sparing: bool,
-    /// Since when the log has to be cut before it goes on, and nothing is under way that will.
-    uncut_since: Option<Mono>,
-    is_stuck: bool,
-    /// When the log was last cut at any price.
-    forced_at: Option<Mono>,
-}
-
-impl Room {
-    /// As it was found at the start.
-    pub(crate) fn new(measured: Measured, engine_bytes: u64, now: Mono) -> Self {
-        let mut room = Self::default();
-        room.note(measured, engine_bytes, now);
-        room
-    }
-
-    /// `engine_bytes`: what the engine's files take.
-    fn note(&mut self, measured: Measured, engine_bytes: u64, now: Mono) {
-        self.volume.note(measured.bytes().saturating_add(engine_bytes), now);
-        self.free = Some(measured.free);
-    }
-
-    /// What nobody has of the volume, as far as is known.
-    pub(crate) fn free_bytes(&self) -> u64 {
-        self.free.unwrap_or(u64::MAX)
-    }
-
-    /// What the log may take.
-    pub(crate) fn log_bytes(&self) -> u64 {
-        self.division.map_or(u64::MAX, |division| division.log_bytes)
-    }
-
-    /// True when the state has grown so much that too little room is left for a log, or for what it
-    /// is cut by.
-    pub(crate) fn is_short(&self) -> bool {
-        self.is_stuck || (self.takes_too_much() && !self.is_sparing)
-    }
-
-    /// True when the state takes too much, perhaps with what nobody has any more.
-    pub(crate) fn takes_too_much(&self) -> bool {
-        self.division.is_some_and(|division| division.is_short)
-    }
-
-    /// True when there may be enough room in a moment: writes wait.
-    pub(crate) fn is_sparing(&self) -> bool {
-        self.is_sparing
-    }
 }
 
 impl Replica {
@@ -227,7 +107,9 @@ impl Replica {
         log.keep_within(division.log_bytes);
         drop(log);
         self.snapshots.room.division = Some(division);
-        self.machine.keyspace_mut().engine_mut().save_room(division.is_short);
+        if let Some(background) = self.machine.background() {
+            background.save_room(division.is_short);
+        }
         let (now, spares) = (self.now(), division.is_short && self.is_on_disk());
         let room = &mut self.snapshots.room;
         room.spares_since = spares.then(|| room.spares_since.unwrap_or(now));

@@ -1,22 +1,21 @@
 //! A snapshot on its way to a member.
 
+pub(crate) mod state;
+
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use bytes::Bytes;
-use quorate_consensus::peers::{Kind as FrameKind, Lane as Link};
-use quorate_consensus::snapshot::{
-    PIECE_BYTES, Piece, PieceSource, SnapshotEncoder, SnapshotError, decode_done,
-};
-use quorate_consensus::{GroupId, NodeId, SnapshotMark};
+use quorate_consensus::peers::{FrameKind, LinkKind};
+use quorate_consensus::snapshot::{Piece, PieceSource, decode_done};
+use quorate_consensus::{NodeId, SnapshotMark};
 use quorate_engine::EngineError;
 use quorate_env::Mono;
-use quorate_keyspace::Keyspace;
-use quorate_keyspace::snapshot::Export;
 
 use crate::apply::storage::stop_for_engine;
 use crate::jobs::Job;
 use crate::replica::Replica;
+use crate::snapshots::sending::state::{ReadPiece, Sending, Source, Unreadable, ViewSource};
 
 /// Bytes of a snapshot queued on a link at once.
 const QUEUED_BYTES_MAX: usize = 2 * 1024 * 1024;
@@ -24,96 +23,6 @@ const QUEUED_BYTES_MAX: usize = 2 * 1024 * 1024;
 const TRANSFER_TIME: Duration = Duration::from_secs(60);
 /// Whoever refuses a snapshot is sent the next one not before.
 const REFUSED_PAUSE: Duration = Duration::from_secs(1);
-
-/// A piece on its way out.
-pub(crate) struct ReadPiece {
-    offset: u64,
-    bytes: Bytes,
-    total_bytes: u64,
-}
-
-/// Why no piece can be had.
-#[derive(Debug, thiserror::Error)]
-pub(crate) enum Unreadable {
-    #[error(transparent)]
-    File(#[from] SnapshotError),
-    #[error(transparent)]
-    State(#[from] EngineError),
-}
-
-/// Where a snapshot's pieces come from.
-enum Source {
-    /// The file that the node keeps.
-    File(PieceSource),
-    /// The state as it was when the transfer began.
-    View(Box<ViewSource>),
-}
-
-impl Source {
-    fn next_piece(&mut self) -> Result<Option<ReadPiece>, Unreadable> {
-        match self {
-            Self::File(file) => {
-                let total_bytes = file.total_bytes();
-                let piece = file.next_piece()?;
-                Ok(piece.map(|(offset, bytes)| ReadPiece { offset, bytes, total_bytes }))
-            }
-            Self::View(view) => view.next_piece(),
-        }
-    }
-}
-
-/// Makes a snapshot's bytes as they are sent.
-struct ViewSource {
-    export: Export,
-    encoder: SnapshotEncoder,
-    /// Encoded, not sent.
-    pending: Vec<u8>,
-    stream: Vec<u8>,
-    offset: u64,
-    over: bool,
-}
-
-impl ViewSource {
-    fn new(group: GroupId, keyspace: &Keyspace, mark: &SnapshotMark) -> Self {
-        let (encoder, pending) = SnapshotEncoder::start(group, mark);
-        let export = Export::new(keyspace.view());
-        Self { export, encoder, pending, stream: Vec::new(), offset: 0, over: false }
-    }
-
-    fn next_piece(&mut self) -> Result<Option<ReadPiece>, Unreadable> {
-        // One byte more than a piece: only the last one knows the length of the whole.
-        while !self.over && self.pending.len() <= PIECE_BYTES {
-            self.stream.clear();
-            let more = self.export.next(PIECE_BYTES, &mut self.stream)?;
-            self.encoder.push(&self.stream, &mut self.pending);
-            if !more {
-                self.encoder.end(&mut self.pending);
-                self.over = true;
-            }
-        }
-        if self.pending.is_empty() {
-            return Ok(None);
-        }
-        let rest = self.pending.split_off(self.pending.len().min(PIECE_BYTES));
-        let bytes = Bytes::from(std::mem::replace(&mut self.pending, rest));
-        let offset = self.offset;
-        self.offset += bytes.len() as u64;
-        let last = self.over && self.pending.is_empty();
-        let total_bytes = if last { self.offset } else { u64::MAX };
-        Ok(Some(ReadPiece { offset, bytes, total_bytes }))
-    }
-}
-
-/// A snapshot on its way to a member.
-pub(super) struct Sending {
-    to: NodeId,
-    mark: SnapshotMark,
-    transfer: u64,
-    source: Arc<Mutex<Source>>,
-    reading: bool,
-    all_sent: bool,
-    progressed_at: Mono,
-}
 
 impl Replica {
     /// Transfers that are stuck have failed.
@@ -201,7 +110,7 @@ impl Replica {
         let mut any = false;
         for at in 0..self.snapshots.sending.len() {
             let Some(sending) = self.snapshots.sending.get_mut(at) else { break };
-            let full = peers.queued_bytes(sending.to, Link::Bulk) > QUEUED_BYTES_MAX;
+            let full = peers.queued_bytes(sending.to, LinkKind::Bulk) > QUEUED_BYTES_MAX;
             if sending.reading || sending.all_sent || full {
                 continue;
             }
@@ -239,7 +148,7 @@ impl Replica {
                 let piece =
                     Piece { group: self.id, term, index, transfer, offset, total_bytes, bytes };
                 self.peers.as_ref().is_some_and(|peers| {
-                    peers.send(to, Link::Bulk, FrameKind::Snapshot, |out| piece.encode(out))
+                    peers.send(to, LinkKind::Bulk, FrameKind::Snapshot, |out| piece.encode(out))
                 })
             }
             Err(error) => {

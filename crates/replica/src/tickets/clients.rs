@@ -7,9 +7,9 @@ use quorate_api::{Answer, Error, Reply};
 use quorate_consensus::{Index, NodeId};
 use quorate_env::Mono;
 
-use super::Round;
-use crate::read::follow::Followers;
+use crate::read::follow::state::Followers;
 use crate::session::{Load, Scale, Waiter};
+use crate::tickets::word::Round;
 
 /// Commands that wait on a node may have so many bytes. The leader keeps those of all nodes.
 const BYTES_MAX: usize = 64 * 1024 * 1024;

@@ -6,7 +6,7 @@ use quorate_api::limits::ENTRY_BYTES_TARGET;
 use quorate_consensus::{NodeId, Term};
 use quorate_keyspace::{DbKey, Good, Keyspace, Touched, Wish, awaited_keys, wish};
 
-use super::Round;
+use crate::tickets::word::Round;
 use crate::write::entry::{self, Effort, EntryError, Work};
 
 /// Attempts in one entry.

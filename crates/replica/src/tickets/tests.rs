@@ -5,6 +5,7 @@ use quorate_consensus::Term;
 use quorate_engine::MemoryEngine;
 use quorate_keyspace::{Keyspace, Moment};
 
+use super::queue::Queue;
 use super::*;
 
 const NODE: NodeId = NodeId(1);

@@ -9,7 +9,6 @@ use quorate_api::limits::{
     COMMAND_BYTES_MAX, ENTRY_BYTES_MAX, ENTRY_BYTES_TARGET, ENTRY_COMMANDS_MAX, PENDING_BYTES_MAX,
     TRANSACTION_COMMANDS_MAX,
 };
-#[cfg(feature = "planted-bugs")]
 use quorate_consensus::planted::{self, Planted};
 use quorate_consensus::{Index, NodeId, Term};
 use quorate_env::Mono;
@@ -17,9 +16,9 @@ use quorate_keyspace::Keyspace;
 
 use crate::apply::machine::Owner;
 use crate::session::{Scale, Waiter};
-use crate::tickets::{ATTEMPTS_MAX, Attempts};
+use crate::tickets::queue::{ATTEMPTS_MAX, Attempts};
 use crate::write::entry::{self, Work};
-use crate::write::growth::growth_in;
+use crate::write::growth::estimate::growth_in;
 use crate::write::placed::{Interposed, Placed, Warmed, each_command};
 
 /// Commands of this node's own sessions, encoded, with those who wait for the answers.
@@ -456,7 +455,6 @@ impl Writes {
 
     /// True when a read may be placed behind the last write that came in.
     pub(crate) fn takes_reads(&self) -> bool {
-        #[cfg(feature = "planted-bugs")]
         if planted::is(Planted::ReadPlacedTooLate) && self.on_their_way() > 0 {
             return true;
         }
@@ -472,7 +470,6 @@ impl Writes {
         part: &[u8],
         keyspace: Option<&Keyspace>,
     ) {
-        #[cfg(feature = "planted-bugs")]
         if planted::is(Planted::ReadPlacedTooLate)
             && self.open.back().is_none_or(Batch::is_complete)
             && let Some((waiters, placed)) = self.left_last()
@@ -486,7 +483,6 @@ impl Writes {
     }
 
     /// The batch that has left last.
-    #[cfg(feature = "planted-bugs")]
     fn left_last(&mut self) -> Option<(&mut Vec<Waiter>, &mut Option<Arc<Placed>>)> {
         if let Some(last) = self.proposed.back_mut() {
             return Some((&mut last.waiters, &mut last.placed));

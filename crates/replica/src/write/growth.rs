@@ -5,36 +5,14 @@
 //! snapshot. So growth ends while some is left, and the rest is for deletions, expiry and FLUSHALL.
 //! What may grow the data is what a full memory refuses as well ([`Flags::DENYOOM`]).
 
+pub(crate) mod estimate;
+
 use quorate_api::Error;
-use quorate_api::command::Flags;
-use quorate_consensus::peers::Lane;
+use quorate_consensus::peers::LinkKind;
 
 use crate::frames::{Frame, Refusal};
 use crate::replica::Replica;
-use crate::write::entry::{Command, Part, Parts};
 use crate::write::writes::FULL;
-
-/// Where the parts that one client each waits for end in `bytes`, parts of our own, and which of
-/// them may grow the data.
-pub(crate) fn growth_in(bytes: &[u8]) -> Vec<(usize, bool)> {
-    let grows = |command: &Command| command.spec.flags.has(Flags::DENYOOM);
-    let mut parts = Parts::bare(bytes, Vec::new());
-    let mut found = Vec::new();
-    while let Ok(Some(part)) = parts.next() {
-        let grows = match part {
-            Part::Command(command) => grows(&command),
-            Part::Transaction { commands, .. } => commands.iter().any(grows),
-            // They stand before the one that is waited for.
-            Part::Once { .. }
-            | Part::Origin { .. }
-            | Part::Housekeep { .. }
-            | Part::Attempt { .. } => continue,
-            Part::Tried { commands, .. } => commands.iter().any(grows),
-        };
-        found.push((parts.position(), grows));
-    }
-    found
-}
 
 impl Replica {
     /// True when what room there is should be left to what makes some.
@@ -54,7 +32,7 @@ impl Replica {
         self.answer_lost(refused, &Error::not_applied(FULL));
         for (from, number) in inbound {
             let refused = Frame::Refused { number, why: Refusal::Full };
-            self.send_frame(from, Lane::Control, &refused);
+            self.send_frame(from, LinkKind::Control, &refused);
         }
         any
     }

@@ -4,6 +4,8 @@
 //! that finds the log changed all the same, by a change of members, is of no use and begins anew;
 //! one whose leader leads no more has changed nothing.
 
+pub(crate) mod state;
+
 use std::cell::Cell;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -11,20 +13,18 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use quorate_api::Error;
-use quorate_consensus::peers::Lane as PeerLane;
-use quorate_consensus::{Index, Term};
+use quorate_consensus::peers::LinkKind;
 use quorate_engine::EngineError;
-use quorate_env::{Lane, Mono, Tasks};
 use quorate_keyspace::Thawed;
-use quorate_script::{Limits, Machine};
+use quorate_script::Machine;
 
 use crate::apply::storage::stop_for_engine;
 use crate::frames::{Frame, Refusal};
 use crate::jobs::Job;
-use crate::read::script_reads::ScriptReads;
 use crate::replica::{Replica, Stop};
-use crate::tickets::Attempts;
+use crate::tickets::queue::Attempts;
 use crate::write::batch::{Lost, Taken};
+use crate::write::scripts::state::{Trying, limits};
 use crate::write::trial::{self, Bounds, End, Made};
 use crate::write::writes::FULL;
 
@@ -34,57 +34,6 @@ const BUSY_AFTER: Duration = Duration::from_secs(5);
 /// Members whose batches wait for a script hear so often that they do.
 const TELLING_EVERY: Duration = Duration::from_secs(1);
 
-/// A trial on the lane.
-struct Trying {
-    number: u64,
-    taken: Taken,
-    /// The end of the log that it was begun on.
-    last: (Index, Term),
-    since: Mono,
-    told_at: Mono,
-    killed: Arc<AtomicBool>,
-    is_given_up: Arc<AtomicBool>,
-}
-
-/// See the file's head.
-pub(crate) struct Scripts {
-    /// That of the loop's thread, made for its first script.
-    pub(crate) lua: Option<Machine>,
-    pub(crate) reads: ScriptReads,
-    lane: Box<dyn Lane>,
-    trying: Option<Trying>,
-    next_number: u64,
-    /// The time that the last script was told.
-    time_us: Cell<u64>,
-    /// Why the engine can't go on.
-    failed: Option<String>,
-}
-
-/// What a script may use.
-pub(crate) fn limits() -> Limits {
-    Limits::default()
-}
-
-impl Scripts {
-    pub(crate) fn new(tasks: &dyn Tasks) -> Self {
-        let lane = tasks.lane("scripts");
-        Self {
-            lua: None,
-            reads: ScriptReads::new(tasks),
-            lane,
-            trying: None,
-            next_number: 0,
-            time_us: Cell::new(0),
-            failed: None,
-        }
-    }
-
-    /// True while a lane tries an entry out: nothing else may enter the log.
-    pub(crate) fn is_trying(&self) -> bool {
-        self.trying.is_some()
-    }
-}
-
 impl Replica {
     /// Makes an entry of the sealed `bytes` of what was taken, and proposes it. True: something was
     /// done.
@@ -93,7 +42,7 @@ impl Replica {
         let Self { env, scripts, machine, listeners, .. } = self;
         let time_us = env.clock.wall_us().max(scripts.time_us.get());
         scripts.time_us.set(time_us);
-        let format = machine.format();
+        let format = machine.catalog().format();
         let lua = scripts.lua.get_or_insert_with(|| Machine::new(limits()));
         let bounds = Bounds {
             loop_since: Some((&*env.clock, env.clock.now())),
@@ -149,7 +98,7 @@ impl Replica {
         let (killed, is_given_up) = (Arc::<AtomicBool>::default(), Arc::<AtomicBool>::default());
         self.scripts.next_number += 1;
         let number = self.scripts.next_number;
-        let (rehearsal, format) = (self.machine.keyspace().rehearsal(), self.machine.format());
+        let (rehearsal, format) = (self.machine.keyspace().rehearsal(), self.format());
         let (asked, dropped) = (Arc::clone(&killed), Arc::clone(&is_given_up));
         let time_us = self.scripts.time_us.get() + 1;
         // Each of them has a time of its own.
@@ -235,7 +184,7 @@ impl Replica {
             let waiting: Vec<_> =
                 trying.taken.forwarded().chain(self.writes.waiting_inbound()).collect();
             for (node, number) in waiting {
-                self.send_frame(node, PeerLane::Control, &Frame::Trying { number });
+                self.send_frame(node, LinkKind::Control, &Frame::Trying { number });
             }
         }
         if is_busy {

@@ -8,75 +8,27 @@
 //! The client's node sends the steps through a session of its own, like any other client. So they
 //! reach whichever member leads. It stages one command at a time, because a plan is large.
 
-use std::collections::VecDeque;
+pub(crate) mod state;
+
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::Ordering;
 use std::task::{Context, Poll};
 
 use quorate_api::acl::Grade;
 use quorate_api::command::{self, Flags};
-use quorate_api::{Answer, Args, Call, CommandId, Consistency, Error, OwnedArgs, Reply, Spec};
+use quorate_api::{Answer, Args, Call, CommandId, Consistency, Error, OwnedArgs, Reply};
 use quorate_engine::EngineError;
-use quorate_env::{Lane, Mono};
 use quorate_keyspace::Plan;
 
 use crate::apply::storage::stop_for_engine;
 use crate::jobs::Job;
 use crate::replica::{PATIENCE_TIMES, Replica, Stop};
-use crate::session::{Kind, Load, Pipeline, Turn, Waiter};
+use crate::session::{Kind, Pipeline, Turn, Waiter};
 use crate::write::entry::{self, Part, Parts};
+use crate::write::staging::state::{Build, Request, Step};
 
 /// How often one step is sent. A change of leaders makes one attempt fail.
 const ATTEMPTS_MAX: u32 = 3;
-
-/// A client's command.
-struct Request {
-    waiter: Waiter,
-    db: u8,
-    spec: &'static Spec,
-    args: OwnedArgs,
-    grade: Grade,
-    since: Mono,
-    /// Counts it among the commands that wait on this node.
-    _load: Load,
-}
-
-/// What a build waits for.
-enum Step {
-    Begin,
-    Plan,
-    /// The first of the plan's pieces.
-    Put(Plan),
-    Publish(Plan),
-}
-
-/// The command that is being staged.
-struct Build {
-    request: Request,
-    step: Step,
-    /// The answer to STAGE.BEGIN, which is also its revision.
-    object: Option<u64>,
-    /// Receives the answers to the steps.
-    session: Pipeline,
-    attempts: u32,
-    cancelled: Arc<AtomicBool>,
-}
-
-/// See the top of this file.
-#[derive(Default)]
-pub(crate) struct Staging {
-    /// Started for the first plan.
-    lane: Option<Box<dyn Lane>>,
-    waiting: VecDeque<Request>,
-    build: Option<Box<Build>>,
-}
-
-impl Staging {
-    /// True when no client waits here.
-    pub(crate) fn is_idle(&self) -> bool {
-        self.build.is_none() && self.waiting.is_empty()
-    }
-}
 
 impl Replica {
     /// True for a write that is staged. A named request is not, because its reply must be stored

@@ -18,10 +18,9 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use quorate_api::acl::Known;
-use quorate_api::command;
 use quorate_api::command::Flags;
 use quorate_api::limits::{ENTRY_BYTES_MAX, ENTRY_BYTES_TARGET, ENTRY_COMMANDS_MAX};
-use quorate_api::{Args, CommandId, ErrorCode, Message, Reply, Span, Spec, Topic};
+use quorate_api::{Args, CommandId, ErrorCode, Message, Reply, Span, Spec, Topic, command};
 use quorate_engine::EngineError;
 use quorate_env::{Clock, Mono};
 use quorate_keyspace::scripts::{Origin, SEEN_BYTES_MAX};
@@ -29,7 +28,7 @@ use quorate_keyspace::{Budget, Keyspace, Moment, reply_codec};
 use quorate_script::{Halt, Host, LogLevel, Machine, sha1_hex};
 
 use crate::apply::carry::{self, Name};
-use crate::apply::machine::ApplyError;
+use crate::apply::error::ApplyError;
 use crate::write::batch::Cut;
 use crate::write::entry::{self, Command, Effort, EntryError, Part, Parts};
 use crate::write::surroundings::{Called, Surroundings};

@@ -3,15 +3,14 @@
 use std::task::Context;
 
 use quorate_api::Error;
-use quorate_consensus::peers::{Kind as FrameKind, Lane};
-#[cfg(feature = "planted-bugs")]
+use quorate_consensus::peers::{FrameKind, LinkKind};
 use quorate_consensus::planted::{self, Planted};
 use quorate_consensus::{GroupRole, NodeId, ProposeError, Term};
 
 use crate::apply::machine::Owner;
 use crate::frames::{Frame, Refusal};
 use crate::replica::{Replica, Stop};
-use crate::tickets::Attempts;
+use crate::tickets::queue::Attempts;
 use crate::write::batch::{Batch, Forwarded, Lost, Proposed, Sealed, Sent, Taken};
 use crate::write::cleaning::Round;
 use crate::write::entry;
@@ -147,7 +146,7 @@ impl Replica {
                     ProposeError::Busy | ProposeError::NotLeader => Refusal::Busy,
                 };
                 for (node, number) in forwarded {
-                    self.send_frame(node, Lane::Control, &Frame::Refused { number, why });
+                    self.send_frame(node, LinkKind::Control, &Frame::Refused { number, why });
                 }
             }
         }
@@ -212,7 +211,7 @@ impl Replica {
 
     pub(crate) fn refuse_inbound(&mut self, why: Refusal) {
         for Forwarded { from, number, .. } in self.writes.take_inbound() {
-            self.send_frame(from, Lane::Control, &Frame::Refused { number, why });
+            self.send_frame(from, LinkKind::Control, &Frame::Refused { number, why });
         }
     }
 
@@ -244,7 +243,7 @@ impl Replica {
         while let Some(batch) = self.writes.pop_for_leader() {
             let number = self.writes.number_forward(self.epoch);
             let sent = self.peers.as_ref().is_some_and(|peers| {
-                peers.send(leader, Lane::Bulk, FrameKind::Node, |out| {
+                peers.send(leader, LinkKind::Bulk, FrameKind::Node, |out| {
                     let head = Frame::Forward { term, number, parts: bytes::Bytes::new() };
                     head.encode(self.id, out);
                     out.extend_from_slice(&batch.parts);
@@ -289,7 +288,7 @@ impl Replica {
                 Refusal::Unusable
             }
         };
-        self.send_frame(from, Lane::Control, &Frame::Refused { number, why });
+        self.send_frame(from, LinkKind::Control, &Frame::Refused { number, why });
     }
 
     /// The leader says that batch `number` was certainly not proposed.
@@ -334,7 +333,6 @@ impl Replica {
 
     /// Leadership is lost: what members gave us and was not proposed goes back to them.
     pub(crate) fn give_back_inbound(&mut self) {
-        #[cfg(feature = "planted-bugs")]
         if planted::is(Planted::LostLeadIsNotApplied) {
             let mut lost = Vec::new();
             for proposed in &mut self.writes.proposed {
@@ -373,7 +371,6 @@ impl Replica {
         // What may have been proposed is worth the whole wait: a leader may yet confirm it.
         let patience = self.long_patience();
         let overdue = |since: quorate_env::Mono| now.since(since) > patience;
-        #[cfg(feature = "planted-bugs")]
         if planted::is(Planted::ForwardRetried) {
             let hasty = |since: quorate_env::Mono| now.since(since) > patience / 4;
             for sent in self.writes.take_sent(|sent| hasty(sent.since)) {
@@ -383,7 +380,6 @@ impl Replica {
         let unknown = Error::unknown(
             "no majority confirmed this write in time; it may have been applied, or may yet be",
         );
-        #[cfg(feature = "planted-bugs")]
         let unknown = if planted::is(Planted::TimeoutIsNotApplied) {
             Error::not_applied("no majority confirmed this write in time")
         } else {

@@ -74,7 +74,7 @@ impl Parser<'_> {
         self.text.get(self.at..).unwrap_or_default()
     }
 
-    /// The next token and where it begins, or where it goes wrong.
+    /// The next token and its position, or the position of an error.
     fn next(&mut self) -> (Token, usize) {
         self.at += self
             .rest()
@@ -194,7 +194,7 @@ impl Parser<'_> {
                 }
                 _ => return Err(self.unexpected("value", &token)),
             };
-            // Into what is around it, and out of all that ends here.
+            // Add the value to its container, and close all containers that end here.
             loop {
                 let Some(Open { table, key }) = around.last_mut() else { return Ok(value) };
                 table.raw_set(&*key, value)?;
@@ -230,11 +230,12 @@ impl Parser<'_> {
             return Ok(());
         }
         let at = self.at;
-        let text = format!("Found too many nested data structures ({depth}) at character {at}");
+        let text =
+            format!("CaptureValue too many nested data structures ({depth}) at character {at}");
         Err(Raised::text(self.lua, text))
     }
 
-    /// The name of a field, and the colon behind it.
+    /// The name of a field, and the colon after it.
     fn key(&mut self, token: (Token, usize)) -> mlua::Result<LuaString> {
         let (Token::String(name), _) = token else {
             return Err(self.unexpected("object key string", &token));
@@ -252,7 +253,8 @@ struct Open {
     key: Value,
 }
 
-/// The character of an escape like `\u00e4`, or of two that belong together, and their length.
+/// Decodes an escape like `\u00e4` or a surrogate pair. Returns the character and the length of the
+/// input.
 fn character(text: &[u8]) -> Option<(char, usize)> {
     let unit = |from: usize| {
         let digits = text.get(from..from + 4)?;

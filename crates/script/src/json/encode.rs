@@ -35,7 +35,7 @@ impl Text<'_> {
     fn whole(&mut self, next: &Function, mut value: Value) -> mlua::Result<()> {
         let mut around: Vec<Open> = Vec::new();
         loop {
-            // Small tables that hold each other several times make a text without end.
+            // Small tables that contain each other repeatedly can make a huge text.
             if self.out.len() > ENTRY_BYTES_MAX {
                 return Err(Raised::text(self.lua, "Cannot serialise, the text is too large"));
             }
@@ -76,7 +76,7 @@ impl Text<'_> {
         })
     }
 
-    /// The next value of a table, with what stands in front of it.
+    /// Returns the next value of a table, and writes the separator and key before it.
     fn next(&mut self, next: &Function, open: &mut Open) -> mlua::Result<Option<Value>> {
         match open {
             Open::List { position, length, .. } if position == length => Ok(None),
@@ -182,9 +182,9 @@ impl Text<'_> {
         Ok(())
     }
 
-    /// The last position of a list; nothing of a table that is none.
+    /// The last index of a list; `None` if the table is not a list.
     fn length(&self, table: &Table) -> mlua::Result<Option<u64>> {
-        // One that was emptied keeps its size, and is walked through.
+        // An emptied table keeps its capacity, and iterating it still takes time.
         self.run.step(TABLE_STEPS)?;
         let (mut last, mut items) = (0, 0);
         for pair in table.pairs::<Value, Value>() {

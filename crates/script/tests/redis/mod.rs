@@ -20,14 +20,14 @@ const SETUP: [&str; 5] = [
     "ZADD zset 1.5 member",
 ];
 
-/// Ends with its owner, and leaves nothing.
+/// Dropping it stops the server and removes its files.
 pub(crate) struct Redis {
     child: Child,
     stream: BufReader<UnixStream>,
     _directory: TempDir,
 }
 
-/// Starts one; says so where there is none.
+/// Starts the server, or prints a note if it is not installed.
 pub(crate) fn start() -> Option<Redis> {
     let directory = tempfile::tempdir().unwrap();
     let socket = directory.path().join("socket");

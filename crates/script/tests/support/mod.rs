@@ -11,7 +11,7 @@ use quorate_script::{Halt, Host, LogLevel};
 pub(crate) struct Keys {
     /// What was logged.
     pub(crate) logged: Vec<(LogLevel, Vec<u8>)>,
-    /// Questions whether the script may go on, up to the one that ends it.
+    /// How many checks the script passes before it is halted.
     pub(crate) patience: Option<usize>,
 }
 

@@ -34,7 +34,7 @@ enum State<'a> {
 }
 
 /// What a session has last seen of a key.
-struct Seen<'a> {
+struct LastRead<'a> {
     operation: &'a Operation,
     state: State<'a>,
     /// The last value before the key was absent.
@@ -45,7 +45,7 @@ struct Seen<'a> {
 /// all keys by revision.
 pub fn check(history: &History) -> Vec<Violation> {
     let writers = Writers::new(history);
-    let mut seen: BTreeMap<(Who, &Key), Seen<'_>> = BTreeMap::new();
+    let mut seen: BTreeMap<(Who, &Key), LastRead<'_>> = BTreeMap::new();
     let mut violations = Vec::new();
     for operation in &history.operations {
         for (command, reply) in operation.answered() {
@@ -65,7 +65,7 @@ pub fn check(history: &History) -> Vec<Violation> {
                 (State::Absent, State::Absent) => last.before,
                 _ => None,
             });
-            seen.insert((who(operation), key), Seen { operation, state, before });
+            seen.insert((who(operation), key), LastRead { operation, state, before });
         }
     }
     violations.extend(revisions::check(history, &writers));
@@ -93,7 +93,7 @@ fn state<'a>(writers: &Writers<'_>, command: &'a Command, reply: &'a Reply) -> O
 fn goes_back(
     writers: &Writers<'_>,
     key: &Key,
-    last: &Seen<'_>,
+    last: &LastRead<'_>,
     new: State<'_>,
     read: &Operation,
 ) -> bool {

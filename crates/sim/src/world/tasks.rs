@@ -75,11 +75,11 @@ pub(crate) struct LaneQueue {
     /// The name under which its jobs are counted.
     pub(crate) branch: String,
     pub(crate) life: Arc<Life>,
-    waiting: Mutex<Waiting>,
+    waiting: Mutex<JobQueue>,
 }
 
 #[derive(Default)]
-struct Waiting {
+struct JobQueue {
     jobs: VecDeque<Job>,
     /// There is an event for the first job, or the job before it is running right now.
     busy: bool,

@@ -1,6 +1,6 @@
 //! Addresses: a whole cluster restarts at other addresses, and its nodes find each other again.
 
-use quorate_node::{Config, Entrance};
+use quorate_node::{Config, JoinMode};
 use quorate_sim::cluster::NodeSpec;
 use quorate_sim::resp::Frame;
 use quorate_sim::world::Kill;
@@ -17,7 +17,7 @@ fn gym(seeds: &'static [&'static str]) -> Gym {
         let addr = format!("{}:7101", spec.name);
         (config.peer_addr, config.client_addr) = (addr.clone(), addr);
         let seeds = seeds.iter().map(|seed| (*seed).to_owned()).collect();
-        config.entrance = if spec.restarts == 1 { Entrance::Join(seeds) } else { Entrance::Wait };
+        config.entrance = if spec.restarts == 1 { JoinMode::Join(seeds) } else { JoinMode::Wait };
     };
     Gym::with(1, 3, |_| (), adjust, |_| ())
 }

@@ -4,10 +4,10 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use quorate_engine::{Cellar, EngineKind};
+use quorate_engine::{EngineFactory, EngineKind};
 use quorate_node::Config;
-use quorate_sim::cellar::WaitingCellar;
 use quorate_sim::cluster::{NodeSpec, OPERATOR_PORT};
+use quorate_sim::engines::WaitingFactory;
 use quorate_sim::resp::Frame;
 use quorate_sim::world::Kill;
 
@@ -27,10 +27,10 @@ fn gym(nodes: u64, kind: EngineKind, snapshot_log_bytes: u64) -> (Gym, Rot) {
         config.entries_kept = 10_000;
         config.snapshot_log_bytes = snapshot_log_bytes;
         if kind == EngineKind::Disk {
-            config.cellar = Arc::new(WaitingCellar::new(Arc::clone(&spec.env.disk)));
+            config.cellar = Arc::new(WaitingFactory::new(Arc::clone(&spec.env.disk)));
         }
-        let cellar: Arc<dyn Cellar> = Arc::clone(&config.cellar);
-        config.cellar = Arc::new(Rotting::new(&cellar, spec.number, &seen));
+        let factory: Arc<dyn EngineFactory> = Arc::clone(&config.cellar);
+        config.cellar = Arc::new(Rotting::new(&factory, spec.number, &seen));
     };
     (Gym::with(1, nodes, |_| (), adjust, |_| ()), rot)
 }

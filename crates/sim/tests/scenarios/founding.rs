@@ -4,7 +4,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use quorate_node::{Config, Entrance};
+use quorate_node::{Config, JoinMode};
 use quorate_sim::cluster::NodeSpec;
 use quorate_sim::world::Kill;
 
@@ -24,7 +24,7 @@ impl Chance {
 
 fn expecting(seed: u64, nodes: u64) -> Gym {
     let adjust = move |spec: &NodeSpec, config: &mut Config| {
-        config.entrance = Entrance::Expect(usize::try_from(nodes).unwrap());
+        config.entrance = JoinMode::Expect(usize::try_from(nodes).unwrap());
         config.seeds = spec.members.iter().map(|member| member.addr.clone()).collect();
     };
     Gym::unstarted(seed, nodes, |_| (), adjust, |_| ())

@@ -9,7 +9,7 @@ use std::task::Poll;
 use std::time::Duration;
 
 use quorate_consensus::peers::{
-    Card, ClusterId, Doorkeeper, Event, Hello, Inbox, Kind, Lane, Peers, Secret,
+    Admission, ClusterId, Event, FrameKind, Hello, Inbox, LinkKind, NodeInfo, Peers, Secret,
 };
 use quorate_consensus::{NodeId, Pace};
 use quorate_env::tasks::Task;
@@ -24,23 +24,23 @@ const NOTICED: Duration = Duration::from_millis(360 * 7);
 /// Accepts every peer.
 struct Open(u64);
 
-impl Doorkeeper for Open {
-    fn card(&self) -> Card {
-        Card { cluster: ClusterId(1), node: NodeId(self.0), ..Card::default() }
+impl Admission for Open {
+    fn info(&self) -> NodeInfo {
+        NodeInfo { cluster: ClusterId(1), node: NodeId(self.0), ..NodeInfo::default() }
     }
     fn admit(&self, _: Hello) -> Pin<Box<dyn Future<Output = Result<(), String>>>> {
         Box::pin(std::future::ready(Ok(())))
     }
-    fn listens_to(&self, _: &Card) -> bool {
+    fn listens_to(&self, _: &NodeInfo) -> bool {
         true
     }
 
-    fn speaks(&self, _: &Card, _: bool) {}
-    fn met(&self, _: &Card, _: u64) -> Result<(), String> {
+    fn speaks(&self, _: &NodeInfo, _: bool) {}
+    fn met(&self, _: &NodeInfo, _: u64) -> Result<(), String> {
         Ok(())
     }
     fn turned_away(&self, _: &str) {}
-    fn enrol(&self, _: Card) -> Pin<Box<dyn Future<Output = Result<(), String>>>> {
+    fn add_member(&self, _: NodeInfo) -> Pin<Box<dyn Future<Output = Result<(), String>>>> {
         Box::pin(std::future::ready(Err("nobody is added here".to_owned())))
     }
 }
@@ -58,15 +58,19 @@ impl Seen {
     }
 
     fn is_up(&self, to: u64) -> bool {
-        [Lane::Control, Lane::Bulk].iter().all(|lane| self.peers().is_up(NodeId(to), *lane))
+        [LinkKind::Control, LinkKind::Bulk]
+            .iter()
+            .all(|link_kind| self.peers().is_up(NodeId(to), *link_kind))
     }
 
     fn is_down(&self, to: u64) -> bool {
-        ![Lane::Control, Lane::Bulk].iter().any(|lane| self.peers().is_up(NodeId(to), *lane))
+        ![LinkKind::Control, LinkKind::Bulk]
+            .iter()
+            .any(|link_kind| self.peers().is_up(NodeId(to), *link_kind))
     }
 
     /// The number of bytes that have arrived in frames of this kind.
-    fn bytes(&self, wanted: Kind) -> usize {
+    fn bytes(&self, wanted: FrameKind) -> usize {
         let bytes = |event: &Event| match event {
             Event::Frame { kind, payload, .. } if *kind == wanted => payload.len(),
             _ => 0,
@@ -82,8 +86,9 @@ impl Seen {
 /// A node that only has links.
 async fn live(env: Env, own: u64, other: u64, seen: Seen) {
     let inbox = seen.inbox.clone();
-    let door = Rc::new(Open(own));
-    let peers = Peers::new(env.clone(), Secret::default(), door, inbox.clone(), Pace::default());
+    let admission = Rc::new(Open(own));
+    let peers =
+        Peers::new(env.clone(), Secret::default(), admission, inbox.clone(), Pace::default());
     peers.keep(&[(NodeId(other), 1, format!("n{other}:{PORT}"))]);
     *seen.peers.borrow_mut() = Some(Rc::clone(&peers));
     let listener = env.net.listen(&format!("n{own}:{PORT}")).unwrap();
@@ -138,8 +143,8 @@ fn links_on_which_nobody_has_anything_to_say_stay_up() {
     pair.run_for(Duration::from_secs(60));
     for (seen, other) in pair.seen.iter().zip([2, 1]) {
         assert!(seen.is_up(other));
-        for lane in [Lane::Control, Lane::Bulk] {
-            assert_eq!(seen.count(&Event::Down(NodeId(other), lane)), 0);
+        for link_kind in [LinkKind::Control, LinkKind::Bulk] {
+            assert_eq!(seen.count(&Event::Down(NodeId(other), link_kind)), 0);
         }
     }
 }
@@ -151,7 +156,7 @@ fn a_peer_that_loses_power_without_a_word_takes_its_links_down_and_up_again() {
     pair.run_for(NOTICED);
     let first = pair.seen[0].clone();
     assert!(first.is_down(2));
-    assert!(!first.peers().send(NodeId(2), Lane::Bulk, Kind::Node, |out| out.push(1)));
+    assert!(!first.peers().send(NodeId(2), LinkKind::Bulk, FrameKind::Node, |out| out.push(1)));
     pair.start(1);
     pair.run_for(Duration::from_secs(5));
     assert!(first.is_up(2));
@@ -164,12 +169,12 @@ fn bytes_for_a_peer_that_has_vanished_do_not_pile_up() {
     let first = pair.seen[0].clone();
     for _ in 0..64 {
         let mib = |out: &mut Vec<u8>| out.resize(out.len() + (1 << 20), 0);
-        assert!(first.peers().send(NodeId(2), Lane::Bulk, Kind::Node, mib));
+        assert!(first.peers().send(NodeId(2), LinkKind::Bulk, FrameKind::Node, mib));
     }
-    assert!(first.peers().queued_bytes(NodeId(2), Lane::Bulk) > 0);
+    assert!(first.peers().queued_bytes(NodeId(2), LinkKind::Bulk) > 0);
     pair.run_for(NOTICED);
     assert!(first.is_down(2));
-    assert_eq!(first.peers().queued_bytes(NodeId(2), Lane::Bulk), 0);
+    assert_eq!(first.peers().queued_bytes(NodeId(2), LinkKind::Bulk), 0);
 }
 
 /// In whichever direction the network is cut, both ends notice it: one because nothing arrives, the
@@ -199,7 +204,7 @@ fn links_survive_a_pause_that_is_shorter_than_the_silence_allowed() {
     pair.run_for(Duration::from_secs(3));
     for (seen, other) in pair.seen.iter().zip([2, 1]) {
         assert!(seen.is_up(other));
-        assert_eq!(seen.count(&Event::Down(NodeId(other), Lane::Control)), 0);
+        assert_eq!(seen.count(&Event::Down(NodeId(other), LinkKind::Control)), 0);
     }
 }
 
@@ -211,18 +216,18 @@ fn pieces_of_a_snapshot_wait_on_the_wire_until_those_before_are_written() {
     let [first, second] = pair.seen.clone();
     let mib = |out: &mut Vec<u8>| out.resize(out.len() + (1 << 20), 0);
     for _ in 0..24 {
-        assert!(first.peers().send(NodeId(2), Lane::Bulk, Kind::Snapshot, mib));
+        assert!(first.peers().send(NodeId(2), LinkKind::Bulk, FrameKind::Snapshot, mib));
     }
     pair.run_for(Duration::from_secs(20));
-    let arrived = second.bytes(Kind::Snapshot);
+    let arrived = second.bytes(FrameKind::Snapshot);
     assert!((8 << 20..10 << 20).contains(&arrived), "{arrived} bytes in memory");
     assert!(first.is_up(2), "who waits is not silent");
-    assert!(first.peers().send(NodeId(2), Lane::Control, Kind::Node, |out| out.push(1)));
+    assert!(first.peers().send(NodeId(2), LinkKind::Control, FrameKind::Node, |out| out.push(1)));
     pair.run_for(Duration::from_secs(1));
-    assert_eq!(second.bytes(Kind::Node), 1);
+    assert_eq!(second.bytes(FrameKind::Node), 1);
     for _ in 0..24 {
         second.inbox.settle(1 << 20);
         pair.run_for(Duration::from_secs(1));
     }
-    assert_eq!(second.bytes(Kind::Snapshot), 24 << 20);
+    assert_eq!(second.bytes(FrameKind::Snapshot), 24 << 20);
 }

@@ -9,8 +9,8 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use bytes::Bytes;
 use quorate_engine::engine::Visitor;
 use quorate_engine::{
-    Cellar, Engine, EngineError, EngineKind, EngineStats, Fetch, Fetched, Found, Need, Reader,
-    View, Work,
+    Background, Engine, EngineError, EngineFactory, EngineKind, EngineStats, Fetched, Found,
+    Reader, View,
 };
 
 /// When the record of this key is read, its last byte is wrong.
@@ -32,7 +32,7 @@ impl Rot {
 
 /// Creates a node's engines, with data that can change.
 pub(crate) struct Rotting {
-    inner: Arc<dyn Cellar>,
+    inner: Arc<dyn EngineFactory>,
     number: u64,
     rot: Rot,
 }
@@ -44,7 +44,7 @@ impl fmt::Debug for Rotting {
 }
 
 impl Rotting {
-    pub(crate) fn new(inner: &Arc<dyn Cellar>, number: u64, rot: &Rot) -> Self {
+    pub(crate) fn new(inner: &Arc<dyn EngineFactory>, number: u64, rot: &Rot) -> Self {
         Self { inner: Arc::clone(inner), number, rot: rot.clone() }
     }
 
@@ -53,7 +53,7 @@ impl Rotting {
     }
 }
 
-impl Cellar for Rotting {
+impl EngineFactory for Rotting {
     fn kind(&self) -> EngineKind {
         self.inner.kind()
     }
@@ -172,48 +172,12 @@ impl Engine for Shelf<Box<dyn Engine>> {
         self.inner.resident()
     }
 
-    fn may_block(&self) -> bool {
-        self.inner.may_block()
+    fn background(&self) -> Option<&dyn Background> {
+        self.inner.background()
     }
 
-    fn fetch(&mut self, needs: &[Need]) -> Option<Fetch> {
-        self.inner.fetch(needs)
-    }
-
-    fn admit(&mut self, fetched: Fetched) {
-        self.inner.admit(fetched);
-    }
-
-    fn hold(&mut self, fetched: Fetched) -> bool {
-        self.inner.hold(fetched)
-    }
-
-    fn release(&mut self) {
-        self.inner.release();
-    }
-
-    fn take_work(&mut self) -> Option<Work> {
-        self.inner.take_work()
-    }
-
-    fn settle(&mut self) -> Result<(), EngineError> {
-        self.inner.settle()
-    }
-
-    fn has_room(&self) -> bool {
-        self.inner.has_room()
-    }
-
-    fn checkpoint(&mut self) {
-        self.inner.checkpoint();
-    }
-
-    fn save_room(&mut self, is_short: bool) {
-        self.inner.save_room(is_short);
-    }
-
-    fn tidy(&mut self, free_bytes: u64) {
-        self.inner.tidy(free_bytes);
+    fn background_mut(&mut self) -> Option<&mut dyn Background> {
+        self.inner.background_mut()
     }
 
     fn seal(&mut self, note: &[u8]) -> Result<(), EngineError> {

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use quorate_api::status::Role;
-use quorate_node::{Config, Entrance};
+use quorate_node::{Config, JoinMode};
 use quorate_sim::cluster::{NodeSpec, OPERATOR_PORT};
 use quorate_sim::world::Kill;
 
@@ -15,7 +15,7 @@ use crate::gym::{Gym, ok};
 fn the_only_voter_is_replaced_like_any_other() {
     let waits = |spec: &NodeSpec, config: &mut Config| {
         if spec.number == 2 {
-            config.entrance = Entrance::Wait;
+            config.entrance = JoinMode::Wait;
         }
     };
     let mut gym = Gym::unstarted(1, 2, |_| (), waits, |_| ());
@@ -73,7 +73,7 @@ fn who_was_replaced_stops_when_those_who_stay_know_it_for_good() {
     for seed in 1..=12 {
         let waits = |spec: &NodeSpec, config: &mut Config| {
             if spec.number == 3 {
-                config.entrance = Entrance::Wait;
+                config.entrance = JoinMode::Wait;
             }
         };
         let mut gym = Gym::unstarted(seed, 3, |_| (), waits, |_| ());

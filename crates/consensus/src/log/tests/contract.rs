@@ -61,7 +61,7 @@ fn groups_do_not_see_each_other() {
 fn batches_that_wait_become_one_write_and_one_fsync() {
     let world = World::new();
     let (mut log, _) = world.open().unwrap();
-    // Now the keeper brings a spare segment.
+    // Now the file worker brings a spare segment.
     assert!(drain(&mut log).is_empty());
     world.hold_jobs();
     for index in 1..=20 {
@@ -103,7 +103,7 @@ fn a_completion_wakes_the_caller_once() {
     }
     let world = World::new();
     let (mut log, _) = world.open().unwrap();
-    // Now the keeper brings a spare segment.
+    // Now the file worker brings a spare segment.
     assert!(drain(&mut log).is_empty());
     world.hold_jobs();
     let count = Arc::new(Count(AtomicUsize::new(0)));

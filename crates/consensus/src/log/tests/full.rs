@@ -82,7 +82,7 @@ fn a_purge_makes_room_on_a_full_disk() {
 fn what_was_granted_together_fits_together() {
     let world = World::new();
     let (mut log, _) = world.open().unwrap();
-    // Now the keeper brings a spare segment.
+    // Now the file worker brings a spare segment.
     assert!(drain(&mut log).is_empty());
     world.disk.set_capacity(world.disk.used());
     let mut granted = 0;
@@ -148,8 +148,8 @@ fn a_log_opens_on_a_full_disk() {
     }
 }
 
-/// This happened under load: the spare was used up while the keeper removed old segments. Nobody
-/// had asked that job for a new segment, but its answer was taken for a full disk.
+/// This happened under load: the spare was used up while the file worker removed old segments.
+/// Nobody had asked that job for a new segment, but its answer was taken for a full disk.
 #[test]
 fn a_spare_that_is_used_while_segments_are_removed_is_no_full_disk() {
     let world = World::new();

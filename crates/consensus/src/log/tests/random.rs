@@ -8,7 +8,7 @@ use proptest::{collection::vec, test_runner::Config};
 use super::model::{Oracle, content, submit};
 use super::world::{DIR, World, entries, hard};
 use crate::log::manifest::{MANIFEST, Manifest};
-use crate::log::record::{HEADER_BYTES, Header, Kind, Place, Position};
+use crate::log::record::{HEADER_BYTES, Header, Place, Position, RecordKind};
 use crate::log::segment::{SegmentName, read_header};
 use crate::log::walk::Walk;
 use crate::{GroupId, Index, Term};
@@ -18,15 +18,15 @@ fn place() -> impl Strategy<Value = Place> {
         .prop_map(|(segment, offset, salt)| Place { at: Position { segment, offset }, salt })
 }
 
-fn kind() -> impl Strategy<Value = Kind> {
+fn kind() -> impl Strategy<Value = RecordKind> {
     prop_oneof![
-        Just(Kind::Entry),
-        Just(Kind::HardState),
-        Just(Kind::Purge),
-        Just(Kind::Reset),
-        Just(Kind::State),
-        Just(Kind::End),
-        Just(Kind::Settled)
+        Just(RecordKind::Entry),
+        Just(RecordKind::HardState),
+        Just(RecordKind::Purge),
+        Just(RecordKind::Reset),
+        Just(RecordKind::State),
+        Just(RecordKind::End),
+        Just(RecordKind::Settled)
     ]
 }
 

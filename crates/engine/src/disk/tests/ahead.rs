@@ -10,8 +10,8 @@ fn what_is_not_in_memory_is_cold_until_it_was_fetched() {
     let dir = tempfile::tempdir().unwrap();
     let (engine, model) = sealed(dir.path());
     drop(engine);
-    let cellar = DiskCellar::new(DiskOptions { cache_bytes: 1 << 20, ..SMALL });
-    let mut engine = cellar.open(dir.path()).unwrap().unwrap();
+    let factory = DiskFactory::new(DiskOptions { cache_bytes: 1 << 20, ..SMALL });
+    let mut engine = factory.open(dir.path()).unwrap().unwrap();
     let (key, value) = model.first_key_value().unwrap();
     let resident = |engine: &dyn Engine, key: &[u8]| {
         engine.resident().get(key).map(|found| found.map(Found::into_bytes))
@@ -21,16 +21,17 @@ fn what_is_not_in_memory_is_cold_until_it_was_fetched() {
     let visited = engine.resident().visit(b"", b"", &mut |_, _| ControlFlow::Continue(()));
     assert!(matches!(visited, Err(EngineError::Cold)));
     let keys = [key.clone(), b"absent".to_vec()];
-    let fetched = engine.fetch(&needs(&keys)).expect("something to fetch").run();
-    engine.admit(fetched);
+    let fetched =
+        engine.background_mut().unwrap().fetch(&needs(&keys)).expect("something to fetch").run();
+    engine.background_mut().unwrap().admit(fetched);
     assert_eq!(resident(&*engine, key).unwrap().as_ref(), Some(value));
     assert_eq!(resident(&*engine, b"absent").unwrap(), None);
-    assert!(engine.fetch(&needs(&keys)).is_none(), "both are known");
+    assert!(engine.background_mut().unwrap().fetch(&needs(&keys)).is_none(), "both are known");
     // Records that a view has read can be used in the same way.
     let other = model.keys().nth(5).unwrap();
     let mut view = engine.view();
     assert!(view.get(other).unwrap().is_some());
-    engine.admit(view.take_fetched());
+    engine.background_mut().unwrap().admit(view.take_fetched());
     assert_eq!(resident(&*engine, other).unwrap().as_ref(), model.get(other));
 }
 
@@ -40,11 +41,15 @@ fn what_was_fetched_before_a_change_is_not_let_in() {
     let (engine, model) = sealed(dir.path());
     drop(engine);
     // So small that no written record stays in the cache.
-    let cellar = DiskCellar::new(DiskOptions { cache_bytes: 2, ..SMALL });
+    let factory = DiskFactory::new(DiskOptions { cache_bytes: 2, ..SMALL });
     for flush in [false, true] {
-        let mut engine = Attended::inline(cellar.open(dir.path()).unwrap().unwrap());
+        let mut engine = Attended::inline(factory.open(dir.path()).unwrap().unwrap());
         let key = model.keys().next().unwrap().clone();
-        let fetch = engine.fetch(&needs(std::slice::from_ref(&key))).expect("cold");
+        let fetch = engine
+            .background_mut()
+            .unwrap()
+            .fetch(&needs(std::slice::from_ref(&key)))
+            .expect("cold");
         let fetched = fetch.run();
         let new = Bytes::from(vec![u8::from(flush); 30]);
         engine.put(&key, new.clone()).unwrap();
@@ -52,7 +57,7 @@ fn what_was_fetched_before_a_change_is_not_let_in() {
         if flush {
             engine.rest().unwrap();
         }
-        engine.admit(fetched);
+        engine.background_mut().unwrap().admit(fetched);
         assert_eq!(engine.get(&key).unwrap().as_deref(), Some(&new[..]));
         assert_eq!(engine.view().get(&key).unwrap().as_deref(), Some(&new[..]));
     }
@@ -69,13 +74,13 @@ fn of_large_values_no_more_are_read_ahead_than_memory_allows() {
     }
     engine.seal(b"").unwrap();
     drop(engine);
-    let mut engine = DiskCellar::new(SMALL).open(dir.path()).unwrap().unwrap();
+    let mut engine = DiskFactory::new(SMALL).open(dir.path()).unwrap().unwrap();
     let (mut fetches, mut bytes) = (0, 0);
-    while let Some(fetch) = engine.fetch(&needs(&keys)) {
+    while let Some(fetch) = engine.background_mut().unwrap().fetch(&needs(&keys)) {
         let fetched = fetch.run();
         bytes += fetched.records.iter().flat_map(|(_, value)| value).map(Bytes::len).sum::<usize>();
         fetches += 1;
-        assert!(engine.hold(fetched) && fetches < 100);
+        assert!(engine.background_mut().unwrap().hold(fetched) && fetches < 100);
     }
     let most = usize::try_from(SMALL.held_bytes_max()).unwrap();
     assert!(bytes >= most && bytes < 2 * most + 10_000, "{bytes} in {fetches} fetches");
@@ -88,12 +93,21 @@ fn what_is_held_is_known_until_it_is_released_whatever_the_cache_lets_go_of() {
     let (mut engine, model) = cold(dir.path());
     let mut keys: Vec<_> = model.keys().cloned().collect();
     keys.push(b"absent".to_vec());
-    let fetched = engine.fetch(&needs(&keys)).expect("nothing is known").run();
-    engine.admit(fetched);
-    let fetched = engine.fetch(&needs(&keys)).expect("not all fits into the cache").run();
-    assert!(engine.hold(fetched));
-    while let Some(fetch) = engine.fetch(&needs(&keys)) {
-        assert!(engine.hold(fetch.run()), "what the cache let go of meanwhile");
+    let fetched =
+        engine.background_mut().unwrap().fetch(&needs(&keys)).expect("nothing is known").run();
+    engine.background_mut().unwrap().admit(fetched);
+    let fetched = engine
+        .background_mut()
+        .unwrap()
+        .fetch(&needs(&keys))
+        .expect("not all fits into the cache")
+        .run();
+    assert!(engine.background_mut().unwrap().hold(fetched));
+    while let Some(fetch) = engine.background_mut().unwrap().fetch(&needs(&keys)) {
+        assert!(
+            engine.background_mut().unwrap().hold(fetch.run()),
+            "what the cache let go of meanwhile"
+        );
     }
     for key in &keys {
         let known = engine.resident().get(key).expect("known without the device");
@@ -104,8 +118,11 @@ fn what_is_held_is_known_until_it_is_released_whatever_the_cache_lets_go_of() {
     assert_eq!(engine.get(&keys[0]).unwrap().as_deref(), Some(&b"new"[..]));
     assert_eq!(engine.get(&keys[1]).unwrap().as_deref(), None);
     engine.write(engine.applied() + 1).unwrap();
-    engine.release();
-    assert!(engine.fetch(&needs(&keys)).is_some(), "the cache has no room for all");
+    engine.background_mut().unwrap().release();
+    assert!(
+        engine.background_mut().unwrap().fetch(&needs(&keys)).is_some(),
+        "the cache has no room for all"
+    );
     assert_eq!(engine.stats().waited_reads, 0);
 }
 
@@ -125,7 +142,7 @@ fn what_was_looked_through_is_looked_through_again_without_the_device() {
     view.remember_ranges();
     take(&*view, b"key:050", b"key:150", 40);
     take(&*view, b"key:200", b"key:210", 99);
-    assert!(engine.hold(view.take_fetched()));
+    assert!(engine.background_mut().unwrap().hold(view.take_fetched()));
     let of_model = |model: &Model, from: &[u8], to: &[u8], count: usize| -> Vec<_> {
         let range = model.range(from.to_vec()..to.to_vec()).take(count);
         range.map(|(key, value)| (key.clone(), value.clone())).collect()
@@ -151,7 +168,7 @@ fn what_was_looked_through_is_looked_through_again_without_the_device() {
     );
     assert_eq!(engine.stats().waited_reads, 1);
     engine.write(engine.applied() + 1).unwrap();
-    engine.release();
+    engine.background_mut().unwrap().release();
     take(&*engine, b"key:200", b"key:210", 99);
     assert_eq!(engine.stats().waited_reads, 2);
 }
@@ -172,7 +189,7 @@ fn what_was_looked_through_backwards_is_known_either_way_without_the_device() {
     view.remember_ranges();
     let lowest = take(&*view, Way::Back, (b"key:050", b"key:150"), 40).pop().unwrap();
     take(&*view, Way::Back, (b"key:200", b""), 30);
-    assert!(engine.hold(view.take_fetched()));
+    assert!(engine.background_mut().unwrap().hold(view.take_fetched()));
     let gone = model.range(b"key:140".to_vec()..).next().unwrap().0.clone();
     engine.delete(&gone).unwrap();
     model.remove(&gone);
@@ -195,17 +212,18 @@ fn what_was_read_before_a_flush_has_ended_is_not_held() {
     let dir = tempfile::tempdir().unwrap();
     let (mut engine, model) = cold(dir.path());
     let key = model.keys().next().unwrap().clone();
-    let fetch = engine.fetch(&needs(std::slice::from_ref(&key))).unwrap();
+    let fetch = engine.background_mut().unwrap().fetch(&needs(std::slice::from_ref(&key))).unwrap();
     let stale = fetch.run();
-    let fresh = engine.fetch(&needs(std::slice::from_ref(&key))).unwrap().run();
-    assert!(engine.hold(fresh));
+    let fresh =
+        engine.background_mut().unwrap().fetch(&needs(std::slice::from_ref(&key))).unwrap().run();
+    assert!(engine.background_mut().unwrap().hold(fresh));
     engine.put(&key, Bytes::from_static(b"newer")).unwrap();
     engine.write(engine.applied() + 1).unwrap();
     let mut engine = Attended::inline(engine);
-    engine.checkpoint();
+    engine.background_mut().unwrap().checkpoint();
     engine.attend().unwrap();
     assert_eq!(engine.durable_applied(), engine.applied());
-    assert!(!engine.hold(stale), "the flush has made it old");
+    assert!(!engine.background_mut().unwrap().hold(stale), "the flush has made it old");
     let found = engine.get(&key).unwrap().map(Found::into_bytes);
     assert_eq!(found, Some(Bytes::from_static(b"newer")));
 }

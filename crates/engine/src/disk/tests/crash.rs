@@ -6,7 +6,7 @@ use super::*;
 fn a_crash_loses_whole_batches_and_none_that_was_durable() {
     let mut homes: Vec<(usize, tempfile::TempDir)> = Vec::new();
     let homes = RefCell::new(&mut homes);
-    let cellar = DiskCellar::new(SMALL);
+    let factory = DiskFactory::new(SMALL);
     let attend = |engine, threads| -> Box<dyn Engine> {
         let attended = if threads { Attended::threaded(engine) } else { Attended::inline(engine) };
         Box::new(attended)
@@ -15,7 +15,7 @@ fn a_crash_loses_whole_batches_and_none_that_was_durable() {
         suite::check_reopen(
             &mut || {
                 let dir = tempfile::tempdir().unwrap();
-                let mut engine = cellar.fresh(dir.path()).unwrap();
+                let mut engine = factory.fresh(dir.path()).unwrap();
                 engine.seal(b"note").unwrap();
                 homes.borrow_mut().push((0, dir));
                 attend(engine, threads)
@@ -24,7 +24,7 @@ fn a_crash_loses_whole_batches_and_none_that_was_durable() {
                 drop(engine);
                 let homes = homes.borrow();
                 let dir = homes.last().unwrap().1.path();
-                let engine = cellar.open(dir).unwrap().expect("it was sealed");
+                let engine = factory.open(dir).unwrap().expect("it was sealed");
                 assert_eq!(engine.note(), b"note");
                 attend(engine, threads)
             },
@@ -38,21 +38,21 @@ fn a_crash_loses_whole_batches_and_none_that_was_durable() {
 fn writes_go_on_after_any_number_of_crashes() {
     let dir = tempfile::tempdir().unwrap();
     let options = DiskOptions { flush_bytes: 4 * 1024, ..SMALL };
-    let cellar = DiskCellar::new(options);
-    let mut engine = cellar.fresh(dir.path()).unwrap();
+    let factory = DiskFactory::new(options);
+    let mut engine = factory.fresh(dir.path()).unwrap();
     engine.seal(b"").unwrap();
     for life in 0..12_u64 {
         // Work of the process before is lost half-way: taken, and never done.
-        let taken = engine.take_work();
+        let taken = engine.background_mut().unwrap().take_work();
         drop((taken, engine));
-        engine = cellar.open(dir.path()).unwrap().unwrap();
+        engine = factory.open(dir.path()).unwrap().unwrap();
         let mut attended = Attended::inline(engine);
         for n in 0..30_u64 {
             let key = format!("key:{}", n * 31 + life);
             attended.put(key.as_bytes(), Bytes::from(vec![1; 500])).unwrap();
             let next = attended.applied() + 1;
             attended.write(next).unwrap();
-            assert!(attended.has_room(), "life {life}, write {n}");
+            assert!(attended.background().unwrap().has_room(), "life {life}, write {n}");
         }
         engine = attended.into_inner();
         for n in 0..5_u64 {

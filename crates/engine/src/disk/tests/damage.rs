@@ -27,7 +27,7 @@ fn a_flipped_bit_anywhere_is_found_or_does_no_harm() {
     let applied = engine.applied();
     drop(engine);
     // The first start removes files that compaction has left behind.
-    drop(DiskCellar::new(SMALL).open(dir.path()).unwrap());
+    drop(DiskFactory::new(SMALL).open(dir.path()).unwrap());
     let mut files = Vec::new();
     let mut dirs = vec![dir.path().to_owned()];
     while let Some(next) = dirs.pop() {
@@ -39,7 +39,7 @@ fn a_flipped_bit_anywhere_is_found_or_does_no_harm() {
     files.sort();
     let expected = (applied, model.clone());
     let read = || -> Result<bool, EngineError> {
-        let engine = DiskCellar::new(SMALL).open(dir.path())?;
+        let engine = DiskFactory::new(SMALL).open(dir.path())?;
         let engine = engine.ok_or_else(|| damage("no whole state"))?;
         for (key, value) in &model {
             if engine.get(key)?.as_deref() != Some(value) {
@@ -93,14 +93,14 @@ fn damage_that_a_read_meets_is_there_after_a_restart() {
         }
         std::fs::write(&path, bytes).unwrap();
     }
-    let cellar = DiskCellar::new(SMALL);
-    let engine = cellar.open(dir.path());
+    let factory = DiskFactory::new(SMALL);
+    let engine = factory.open(dir.path());
     let met = match engine {
         Ok(engine) => content(&*engine.unwrap()).map(drop),
         Err(error) => Err(error),
     };
     assert!(matches!(met, Err(EngineError::Damage(_))), "{met:?}");
-    assert!(matches!(cellar.open(dir.path()), Err(EngineError::Damage(_))), "noted");
-    cellar.clear(dir.path()).unwrap();
-    assert!(cellar.open(dir.path()).unwrap().is_none());
+    assert!(matches!(factory.open(dir.path()), Err(EngineError::Damage(_))), "noted");
+    factory.clear(dir.path()).unwrap();
+    assert!(factory.open(dir.path()).unwrap().is_none());
 }

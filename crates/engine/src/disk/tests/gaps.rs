@@ -79,7 +79,7 @@ fn whoever_takes_the_nearest_records_passes_none_of_them_many_times(way: Way) {
     // The tables still have the deleted records, and after a restart no gap is known.
     engine.seal(b"").unwrap();
     drop(engine);
-    let engine = DiskCellar::new(SMALL).open(dir.path()).unwrap().unwrap();
+    let engine = DiskFactory::new(SMALL).open(dir.path()).unwrap().unwrap();
     assert_eq!(nearest(&engine, way), [[0; 0]; 0]);
     let once = passed(&*engine);
     assert!(once >= u64::from(RECORDS) / 2, "{once} were passed: too few for a test");
@@ -96,7 +96,7 @@ fn what_a_view_has_found_serves_the_engine_and_the_next_view() {
     loop {
         let mut view = engine.view();
         let keys = first(&view);
-        engine.admit(view.take_fetched());
+        engine.background_mut().unwrap().admit(view.take_fetched());
         if keys.is_empty() {
             break;
         }
@@ -114,7 +114,7 @@ fn a_record_at_either_end_of_deleted_ones_is_found_without_passing_them() {
     take(&mut engine, &keys);
     engine.seal(b"").unwrap();
     drop(engine);
-    let mut engine = DiskCellar::new(SMALL).open(dir.path()).unwrap().unwrap();
+    let mut engine = DiskFactory::new(SMALL).open(dir.path()).unwrap().unwrap();
     engine.put(b"queue:", Bytes::from_static(b"in front")).unwrap();
     engine.put(b"queue:~", Bytes::from_static(b"behind")).unwrap();
     engine.write(engine.applied() + 1).unwrap();
@@ -181,7 +181,7 @@ fn whatever_is_put_and_deleted_visits_give_what_is_there() {
         // Views are taken, and report their gaps, between batches only.
         if what > 4 && in_batch {
             engine.write(engine.applied() + 1).unwrap();
-            engine.release();
+            engine.background_mut().unwrap().release();
             in_batch = false;
         }
         in_batch |= what <= 4;
@@ -215,9 +215,9 @@ fn whatever_is_put_and_deleted_visits_give_what_is_there() {
                 }
                 let fetched = view.take_fetched();
                 if dice(2) == 0 {
-                    engine.admit(fetched);
+                    engine.background_mut().unwrap().admit(fetched);
                 } else {
-                    engine.hold(fetched);
+                    engine.background_mut().unwrap().hold(fetched);
                 }
             }
             _ => {}
@@ -228,7 +228,7 @@ fn whatever_is_put_and_deleted_visits_give_what_is_there() {
         let once = passed(&engine) - before;
         if in_batch && dice(2) == 0 {
             engine.write(engine.applied() + 1).unwrap();
-            engine.release();
+            engine.background_mut().unwrap().release();
             in_batch = false;
         }
         compare(&engine, &model, (at, at + dice(RECORDS), 1 + dice(300) as usize));

@@ -7,8 +7,8 @@ use super::*;
 
 /// An engine that finds the disk full for work of `kind`, until the list is cleared.
 fn without_room_for(dir: &Path, kind: WorkKind) -> DiskEngine {
-    let cellar = DiskCellar::new(DiskOptions { flush_bytes: 1024, ..SMALL });
-    let engine = cellar.opener().open_at(home::Home::new(dir, 1)).unwrap();
+    let factory = DiskFactory::new(DiskOptions { flush_bytes: 1024, ..SMALL });
+    let engine = factory.opener().open_at(home::Home::new(dir, 1)).unwrap();
     engine.base.no_room_for.lock().unwrap().push(kind);
     engine
 }
@@ -17,17 +17,17 @@ fn without_room_for(dir: &Path, kind: WorkKind) -> DiskEngine {
 fn a_compaction_that_found_no_room_is_tried_again_and_flushes_go_on_behind_it() {
     let dir = tempfile::tempdir().unwrap();
     let mut engine = without_room_for(dir.path(), WorkKind::Compact);
-    while engine.has_room() {
+    while engine.background().unwrap().has_room() {
         write_and_work(&mut engine);
         assert!(engine.applied() < 1_000, "nothing is held up");
-        engine.checkpoint();
+        engine.background_mut().unwrap().checkpoint();
     }
     assert!(engine.stats().runs >= RUNS_MAX && engine.stats().disk_full);
     engine.base.no_room_for.lock().unwrap().clear();
-    engine.checkpoint();
+    engine.background_mut().unwrap().checkpoint();
     write_and_work(&mut engine);
-    assert!(engine.has_room() && !engine.stats().disk_full);
-    engine.checkpoint();
+    assert!(engine.background().unwrap().has_room() && !engine.stats().disk_full);
+    engine.background_mut().unwrap().checkpoint();
     write_and_work(&mut engine);
     assert_eq!(engine.durable_applied(), engine.applied());
 }
@@ -40,16 +40,16 @@ fn a_flush_that_found_no_room_is_repeated_though_a_view_keeps_the_tree_open() {
     write_and_work(&mut engine);
     assert!(engine.stats().disk_full && engine.durable_applied() == 0);
     for _ in 0..3 {
-        engine.checkpoint();
+        engine.background_mut().unwrap().checkpoint();
         write_and_work(&mut engine);
         assert!(engine.stats().disk_full && engine.durable_applied() == 0);
     }
     engine.base.no_room_for.lock().unwrap().clear();
-    engine.checkpoint();
+    engine.background_mut().unwrap().checkpoint();
     write_and_work(&mut engine);
     assert!(!engine.stats().disk_full && engine.durable_applied() > 0);
     drop(view);
-    engine.checkpoint();
+    engine.background_mut().unwrap().checkpoint();
     write_and_work(&mut engine);
     assert_eq!(engine.durable_applied(), engine.applied());
 }
@@ -90,7 +90,7 @@ fn large_values_take_no_more_than_three_times_their_size_and_nothing_when_they_a
         engine.delete(&key.to_le_bytes()).unwrap();
     }
     engine.write(KEYS * 6 + 1).unwrap();
-    engine.checkpoint();
+    engine.background_mut().unwrap().checkpoint();
     engine.rest().unwrap();
     let bytes = engine.stats().disk_bytes;
     assert!(bytes < KEYS * BYTES / 8, "{bytes} of nothing");
@@ -113,15 +113,15 @@ fn on_a_disk_short_of_room_a_part_that_was_deleted_gives_its_room_back_at_once()
             engine.put(&key.to_be_bytes(), Bytes::from(value)).unwrap();
             engine.write(key + 1).unwrap();
         }
-        engine.checkpoint();
+        engine.background_mut().unwrap().checkpoint();
         engine.rest().unwrap();
         let before = engine.stats().disk_bytes;
         for key in (0..KEYS).step_by(2) {
             engine.delete(&key.to_be_bytes()).unwrap();
         }
         engine.write(KEYS + 1).unwrap();
-        engine.save_room(true);
-        engine.checkpoint();
+        engine.background_mut().unwrap().save_room(true);
+        engine.background_mut().unwrap().checkpoint();
         engine.rest().unwrap();
         let after = engine.stats().disk_bytes;
         assert!(after < before / 3 * 2, "{after} bytes of {before}");
@@ -142,7 +142,10 @@ fn there_is_room_again_however_small_the_records_are() {
             }
             applied += 1;
             engine.write(applied).unwrap();
-            assert!(engine.has_room(), "nobody makes room for entry {applied}");
+            assert!(
+                engine.background().unwrap().has_room(),
+                "nobody makes room for entry {applied}"
+            );
         }
     }
     assert!(engine.stats().flushes >= 4, "{:?}", engine.stats());

@@ -9,7 +9,7 @@ use super::*;
 #[test]
 fn the_newest_whole_state_is_opened_and_all_others_go() {
     let dir = tempfile::tempdir().unwrap();
-    let cellar = DiskCellar::new(SMALL);
+    let factory = DiskFactory::new(SMALL);
     let names = || {
         let mut names: Vec<_> = std::fs::read_dir(dir.path())
             .unwrap()
@@ -20,7 +20,7 @@ fn the_newest_whole_state_is_opened_and_all_others_go() {
     };
     let mut states = Vec::new();
     for (applied, sealed) in [(5, true), (9, true), (7, false), (3, true)] {
-        let mut engine = cellar.fresh(dir.path()).unwrap();
+        let mut engine = factory.fresh(dir.path()).unwrap();
         engine.put(b"at", Bytes::copy_from_slice(&[applied])).unwrap();
         engine.write(u64::from(applied)).unwrap();
         if sealed {
@@ -38,7 +38,7 @@ fn the_newest_whole_state_is_opened_and_all_others_go() {
     }
     drop(states);
     assert_eq!(names(), "state-1 state-2 state-3 state-4 whole-1 whole-2 whole-4");
-    let engine = cellar.open(dir.path()).unwrap().unwrap();
+    let engine = factory.open(dir.path()).unwrap().unwrap();
     assert_eq!((engine.applied(), engine.durable_applied(), engine.note()), (9, 9, &[9][..]));
     assert_eq!(names(), "state-2 whole-2");
     // A state that was replaced stays for its views.
@@ -49,7 +49,7 @@ fn the_newest_whole_state_is_opened_and_all_others_go() {
     assert_eq!(view.get(b"at").unwrap().as_deref(), Some(&[9][..]));
     drop(view);
     assert_eq!(names(), "");
-    assert!(cellar.open(dir.path()).unwrap().is_none());
+    assert!(factory.open(dir.path()).unwrap().is_none());
 }
 
 /// fjall-rs/lsm-tree#286: clearing a tree with separated values broke the next open.
@@ -63,7 +63,7 @@ fn a_reset_with_large_values_survives_a_restart() {
     let model = fill(&mut engine);
     engine.seal(b"new").unwrap();
     drop(engine);
-    let engine = DiskCellar::new(SMALL).open(dir.path()).unwrap().unwrap();
+    let engine = DiskFactory::new(SMALL).open(dir.path()).unwrap().unwrap();
     assert_eq!(engine.note(), b"new");
     assert!(content(&*engine).unwrap() == model);
 }
@@ -85,8 +85,8 @@ fn files(dir: &Path) -> BTreeMap<std::path::PathBuf, Vec<u8>> {
 #[test]
 fn whoever_looks_at_a_state_changes_no_byte_of_it() {
     let dir = tempfile::tempdir().unwrap();
-    let cellar = DiskCellar::new(SMALL);
-    assert!(cellar.look(&dir.path().join("nothing")).is_err());
+    let factory = DiskFactory::new(SMALL);
+    assert!(factory.look(&dir.path().join("nothing")).is_err());
     let (engine, model) = sealed(dir.path());
     let applied = engine.applied();
     drop(engine);
@@ -96,28 +96,30 @@ fn whoever_looks_at_a_state_changes_no_byte_of_it() {
     std::fs::write(state.join("tables/999"), "half a table").unwrap();
     std::fs::write(state.join("v999"), "half a manifest").unwrap();
     let before = files(dir.path());
-    let mut engine = cellar.look(dir.path()).unwrap().expect("it was sealed");
+    let mut engine = factory.look(dir.path()).unwrap().expect("it was sealed");
     assert_eq!((engine.applied(), engine.note()), (applied, b"".as_slice()));
     assert_eq!(content(&*engine).unwrap(), model);
     // Enough records for flushes and compactions.
     for n in 0..400_u64 {
         engine.put(format!("new{n}").as_bytes(), vec![7; 2000].into()).unwrap();
         engine.write(applied + 1 + n).unwrap();
-        while let Some(work) = engine.take_work() {
+        while let Some(work) = engine.background_mut().unwrap().take_work() {
             work.run();
-            engine.settle().unwrap();
+            engine.background_mut().unwrap().settle().unwrap();
         }
     }
     assert!(engine.durable_applied() > applied);
     assert!(files(dir.path()) == before, "the directory has changed");
     drop(engine);
     assert!(files(dir.path()) == before, "the directory has changed");
-    let engine = cellar.open(dir.path()).unwrap().expect("it is as it was");
+    let engine = factory.open(dir.path()).unwrap().expect("it is as it was");
     assert_eq!(content(&*engine).unwrap(), model);
     assert!(!state.join("v999").exists(), "a start removes it");
     drop(engine);
     std::fs::write(dir.path().join("damaged"), "a block").unwrap();
-    assert!(matches!(cellar.look(dir.path()), Err(EngineError::Damage(what)) if what == "a block"));
+    assert!(
+        matches!(factory.look(dir.path()), Err(EngineError::Damage(what)) if what == "a block")
+    );
 }
 
 /// All files below `dir`, and how many names each has.
@@ -136,17 +138,17 @@ fn what_a_start_has_no_use_for_is_removed_by_the_first_work_and_not_by_the_start
     let tables = dir.path().join("state-1/tables");
     // Left by a compaction that was interrupted.
     std::fs::write(tables.join("4711"), vec![7; 100_000]).unwrap();
-    let cellar = DiskCellar::new(SMALL);
+    let factory = DiskFactory::new(SMALL);
     for start in 0..2 {
-        let mut engine = cellar.open(dir.path()).unwrap().unwrap();
+        let mut engine = factory.open(dir.path()).unwrap().unwrap();
         assert!(!tables.join("4711").exists(), "the tree would meet it again");
         let kept = names(dir.path()).into_iter().filter(|(path, _)| path.ends_with("4711"));
         assert_eq!(kept.map(|(_, names)| names).collect::<Vec<_>>(), [1], "start {start}");
         // The first start is given up before any work is done.
         if start == 1 {
-            while let Some(work) = engine.take_work() {
+            while let Some(work) = engine.background_mut().unwrap().take_work() {
                 work.run();
-                engine.settle().unwrap();
+                engine.background_mut().unwrap().settle().unwrap();
             }
             let left = names(dir.path());
             assert!(

@@ -18,20 +18,20 @@ fn flushes_wait_for_compaction_and_compaction_for_nobody() {
     for n in 0..200_u64 {
         engine.put(&(n % 17).to_le_bytes(), Bytes::from(vec![1; 2_000])).unwrap();
         engine.write(n + 1).unwrap();
-        while let Some(work) = engine.take_work() {
+        while let Some(work) = engine.background_mut().unwrap().take_work() {
             match work.kind {
                 WorkKind::Flush => work.run(),
                 WorkKind::Compact => compactions.push(work),
             }
-            engine.settle().unwrap();
+            engine.background_mut().unwrap().settle().unwrap();
         }
         assert!(engine.stats().runs <= RUNS_MAX);
-        if !engine.has_room() {
+        if !engine.background().unwrap().has_room() {
             waited += 1;
             for work in compactions.drain(..) {
                 work.run();
             }
-            engine.settle().unwrap();
+            engine.background_mut().unwrap().settle().unwrap();
         }
     }
     assert!(waited > 0, "flushes were never held up");
@@ -47,7 +47,7 @@ fn lookups_and_scans_wait_for_no_change_of_the_tree() {
     let dir = tempfile::tempdir().unwrap();
     let (engine, model) = sealed(dir.path());
     drop(engine);
-    let engine = DiskCellar::new(SMALL).opener().open_at(home::Home::new(dir.path(), 1)).unwrap();
+    let engine = DiskFactory::new(SMALL).opener().open_at(home::Home::new(dir.path(), 1)).unwrap();
     let base = Arc::clone(&engine.base);
     let (told, answers) = mpsc::channel();
     base.with(|tree| {
@@ -77,8 +77,8 @@ fn lookups_and_scans_wait_for_no_change_of_the_tree() {
 #[test]
 fn a_tree_is_not_opened_again_while_somebody_looks_into_tables_that_it_has_replaced() {
     let dir = tempfile::tempdir().unwrap();
-    let cellar = DiskCellar::new(DiskOptions { flush_bytes: 1024, ..SMALL });
-    let mut engine = cellar.opener().open_at(home::Home::new(dir.path(), 1)).unwrap();
+    let factory = DiskFactory::new(DiskOptions { flush_bytes: 1024, ..SMALL });
+    let mut engine = factory.opener().open_at(home::Home::new(dir.path(), 1)).unwrap();
     write_and_work(&mut engine);
     let looking = engine.base.tables().unwrap();
     write_and_work(&mut engine);
@@ -99,12 +99,12 @@ fn what_a_flush_leaves_behind_is_taken_apart_elsewhere_once_no_view_needs_it() {
     engine.write(1).unwrap();
     let view = engine.view();
     let full = engine.stats().memory_bytes;
-    engine.checkpoint();
+    engine.background_mut().unwrap().checkpoint();
     let mut attend = || {
         let mut works = 0;
-        while let Some(work) = engine.take_work() {
+        while let Some(work) = engine.background_mut().unwrap().take_work() {
             work.run();
-            engine.settle().unwrap();
+            engine.background_mut().unwrap().settle().unwrap();
             works += 1;
         }
         (works, engine.stats().memory_bytes)

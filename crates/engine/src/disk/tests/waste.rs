@@ -15,10 +15,10 @@ fn size_of_file(path: &Path) -> u64 {
     std::fs::metadata(path).unwrap().len()
 }
 
-/// Calls [`Engine::tidy`] as often as a node does in a minute.
+/// Calls [`Background::tidy`] as often as a node does in a minute.
 fn rest(engine: &mut Attended<Box<dyn Engine>>) {
     for _ in 0..60 {
-        engine.tidy(u64::MAX);
+        engine.background_mut().unwrap().tidy(u64::MAX);
         engine.attend().unwrap();
     }
 }
@@ -105,7 +105,7 @@ fn what_was_deleted_before_a_crash_gives_its_room_back_after_it() {
     engine.seal(b"").unwrap();
     drop(engine);
     assert!(bytes_below(dir.path()) > 1 << 20);
-    let engine = DiskCellar::new(OPTIONS).open(dir.path()).unwrap().unwrap();
+    let engine = DiskFactory::new(OPTIONS).open(dir.path()).unwrap().unwrap();
     let mut engine = Attended::inline(engine);
     rest(&mut engine);
     let bytes = bytes_below(dir.path());
@@ -140,7 +140,7 @@ fn all_tables_are_merged_only_where_there_is_room_for_it() {
     engine.write(engine.applied() + 1).unwrap();
     let before = bytes_below(dir.path());
     for _ in 0..60 {
-        engine.tidy(before / 2);
+        engine.background_mut().unwrap().tidy(before / 2);
         engine.attend().unwrap();
     }
     assert!(bytes_below(dir.path()) >= before);

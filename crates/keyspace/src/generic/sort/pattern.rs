@@ -5,7 +5,7 @@ use quorate_api::Reply;
 use quorate_api::limits::KEY_BYTES_MAX;
 
 use crate::hint;
-use crate::keyspace::EXPECTED_MAX;
+use crate::hint::EXPECTED_MAX;
 use crate::reading::Reading;
 use crate::space;
 use crate::stop::{Outcome, Stop};

@@ -6,7 +6,7 @@ use quorate_engine::MemoryEngine;
 
 use super::*;
 use crate::apply::machine::{Machine as State, Told};
-use crate::write::growth::growth_in;
+use crate::write::growth::estimate::growth_in;
 
 /// No script is ended because it took long.
 struct Still;
@@ -40,7 +40,7 @@ struct Play {
 impl Default for Play {
     fn default() -> Self {
         let state = || State::open(Box::new(MemoryEngine::new())).unwrap();
-        let lua = Machine::new(crate::write::scripts::limits());
+        let lua = Machine::new(crate::write::scripts::state::limits());
         Self {
             leader: state(),
             follower: state(),

@@ -1,0 +1,493 @@
+//! The write queue. Batches wait here, and the writer and the file worker return here after each
+//! job.
+//!
+//! Writer and file worker are values that move to a worker thread with a job and return with the
+//! answer. So there are no locks, there is never a second write under way, and each fsync causes
+//! only one wake-up.
+
+mod room;
+
+use std::collections::{BTreeMap, VecDeque};
+use std::future::Future;
+use std::path::{Path, PathBuf};
+use std::pin::Pin;
+use std::sync::Arc;
+use std::task::{Context, Poll, Waker};
+use std::time::Duration;
+
+use quorate_env::disk::DirLock;
+use quorate_env::{Clock, Disk, Env, Lane, Mono};
+use tokio::sync::oneshot;
+
+use self::room::Next;
+use super::ballast;
+use super::batch::LogBatch;
+use super::encoder::END_BYTES;
+use super::error::{LogError, SubmitError, WriteFailure};
+use super::files::{Revision, SegmentFiles};
+use super::index::{GroupIndex, Sink};
+use super::latency::Latency;
+use super::record::{Place, Position, record_bytes};
+use super::segment::{OpenSegment, SegmentName, Segments};
+use super::state::STATE_BYTES;
+use super::writer::{WriteJob, Writer, Written};
+use super::{Done, LogConfig, Ticket};
+use crate::id::GroupId;
+
+/// When this many bytes of batches are in the queue, they are written even if nobody waits for
+/// them.
+const LAZY_BYTES_MAX: u64 = 64 * 1024;
+
+type Groups = BTreeMap<GroupId, GroupIndex>;
+type Answer = (Box<Writer>, Written);
+type Revised = (Box<SegmentFiles>, Result<Option<OpenSegment>, LogError>);
+
+/// The writer, or what it is doing.
+#[derive(Debug)]
+enum WriterState {
+    /// Idle.
+    Idle(Box<Writer>),
+    /// Writing on its thread.
+    Busy(oneshot::Receiver<Answer>),
+    /// Idle, with a job that failed because the disk is full, and the time to try again.
+    Refused(Box<Writer>, Box<WriteJob>, Mono),
+    /// Lost: the log is closed.
+    Gone,
+}
+
+/// The file worker, or what it is doing.
+#[derive(Debug)]
+enum FilesState {
+    /// Idle.
+    Idle(Box<SegmentFiles>),
+    /// Working on its thread.
+    Busy(oneshot::Receiver<Revised>, Asked),
+    /// Lost: the log is closed.
+    Gone,
+}
+
+/// What the file worker was asked for, besides removing unused segments.
+#[derive(Debug)]
+enum Asked {
+    Nothing,
+    /// A new segment. If there already is a spare that is too small, the new one replaces it.
+    Segment(Option<OpenSegment>),
+}
+
+/// What the queue needs to start.
+pub(super) struct Start {
+    pub(super) segments: Segments,
+    pub(super) files: SegmentFiles,
+    pub(super) active: OpenSegment,
+    pub(super) tail: u32,
+    pub(super) lock: Box<dyn DirLock>,
+}
+
+/// See the module.
+pub(super) struct WriteQueue {
+    pub(super) disk: Arc<dyn Disk>,
+    pub(super) dir: PathBuf,
+    /// All segments.
+    pub(super) segments: Segments,
+    /// Why the log is closed.
+    pub(super) failure: Option<WriteFailure>,
+    clock: Arc<dyn Clock>,
+    config: LogConfig,
+    write_lane: Box<dyn Lane>,
+    files_lane: Box<dyn Lane>,
+    writer: WriterState,
+    files: FilesState,
+    waker: Waker,
+    /// The segment in use.
+    active: SegmentName,
+    /// Where the next write starts.
+    tail: Place,
+    durable: Position,
+    /// The next segment, ready for use.
+    spare: Option<OpenSegment>,
+    /// After a failed attempt: when to ask for a spare again.
+    spare_retry: Option<Mono>,
+    /// True if the last attempt failed because too many files are open, not because the disk is
+    /// full.
+    short_of_files: bool,
+    ballast: ballast::State,
+    /// When to try again to fill the ballast.
+    ballast_retry: Option<Mono>,
+    /// Bytes of records that did not fit into any segment: the next segment must have room for
+    /// them. Zero means no special size.
+    wanted: u64,
+    /// The most that all segments together should take, as far as the log can be cut.
+    bytes_max: u64,
+    /// Segments that are no longer written to, with their ends, until the manifest says so.
+    seals: Vec<(u64, u32)>,
+    batches: VecDeque<(Ticket, LogBatch, u64)>,
+    queued_bytes: u64,
+    /// How many batches in the queue somebody waits for.
+    awaited: usize,
+    flush: bool,
+    /// Bytes that were promised to proposals since the last submission.
+    granted: u64,
+    /// The batches of the write under way.
+    writing: Vec<Ticket>,
+    /// When that write began.
+    writing_since: Option<Mono>,
+    done: VecDeque<Done>,
+    last_ticket: Ticket,
+    settled: Ticket,
+    latency: Latency,
+    /// How long whole writes took, including the way to the thread and back.
+    writes: Latency,
+}
+
+impl std::fmt::Debug for WriteQueue {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("WriteQueue")
+            .field("tail", &self.tail)
+            .field("durable", &self.durable)
+            .field("batches", &self.batches.len())
+            .field("failure", &self.failure)
+            .finish_non_exhaustive()
+    }
+}
+
+impl WriteQueue {
+    pub(super) fn new(env: &Env, dir: &Path, config: LogConfig, start: Start) -> Self {
+        let name = start.active.name;
+        let tail = name.place(start.tail);
+        let clock = Arc::clone(&env.clock);
+        let writer = Writer::new(start.active, Arc::clone(&clock), start.lock);
+        let ballast = start.files.ballast();
+        Self {
+            disk: Arc::clone(&env.disk),
+            dir: dir.to_owned(),
+            segments: start.segments,
+            failure: None,
+            clock,
+            config,
+            write_lane: env.tasks.lane("log"),
+            files_lane: env.tasks.lane("log-files"),
+            writer: WriterState::Idle(Box::new(writer)),
+            files: FilesState::Idle(Box::new(start.files)),
+            waker: Waker::noop().clone(),
+            active: name,
+            tail,
+            durable: tail.at,
+            // The file worker will bring one. Filling a whole segment with zeros would take longer
+            // than everything else that a start waits for.
+            spare: None,
+            spare_retry: None,
+            short_of_files: false,
+            ballast,
+            ballast_retry: None,
+            wanted: 0,
+            bytes_max: u64::MAX,
+            seals: Vec::new(),
+            batches: VecDeque::new(),
+            queued_bytes: 0,
+            awaited: 0,
+            flush: false,
+            granted: 0,
+            writing: Vec::new(),
+            writing_since: None,
+            done: VecDeque::new(),
+            last_ticket: Ticket(0),
+            settled: Ticket(0),
+            latency: Latency::default(),
+            writes: Latency::default(),
+        }
+    }
+
+    /// Everything before this position is durable.
+    pub(super) fn durable(&self) -> Position {
+        self.durable
+    }
+
+    pub(super) fn next_ticket(&mut self) -> Ticket {
+        self.last_ticket.0 += 1;
+        self.last_ticket
+    }
+
+    /// Checks whether a batch of `bytes` can be accepted.
+    pub(super) fn check(&self, bytes: u64, groups: usize) -> Result<(), SubmitError> {
+        if let Some(failure) = &self.failure {
+            return Err(SubmitError::Poisoned(failure.clone()));
+        }
+        let max = self.batch_bytes_max(groups);
+        if bytes > max { Err(SubmitError::TooLarge { bytes, max }) } else { Ok(()) }
+    }
+
+    /// Queues a batch that was checked.
+    pub(super) fn push(&mut self, ticket: Ticket, batch: LogBatch, bytes: u64) {
+        self.granted = 0;
+        self.awaited += usize::from(batch.sync);
+        self.queued_bytes += bytes;
+        self.batches.push_back((ticket, batch, bytes));
+    }
+
+    pub(super) fn flush(&mut self) {
+        self.flush = !self.batches.is_empty();
+    }
+
+    pub(super) fn wake_with(&mut self, waker: &Waker) {
+        self.granted = 0;
+        self.waker.clone_from(waker);
+    }
+
+    pub(super) fn take_done(&mut self) -> Option<Done> {
+        self.done.pop_front()
+    }
+
+    /// How long a write takes at the moment. A write that has not ended counts with its time so
+    /// far.
+    pub(super) fn delay(&self) -> Duration {
+        let under_way = self.writing_since.map(|since| self.clock.now().since(since));
+        under_way.unwrap_or_default().max(self.writes.lately())
+    }
+
+    pub(super) fn in_flight(&self) -> usize {
+        self.batches.len() + self.writing.len()
+    }
+
+    /// Does one step; false when nothing can be done now.
+    pub(super) fn step(&mut self, groups: &mut Groups) -> bool {
+        self.harvest_pen() | self.harvest_broom() | self.write(groups) | self.keep(groups.len() + 1)
+    }
+
+    fn harvest_pen(&mut self) -> bool {
+        let WriterState::Busy(answer) = &mut self.writer else { return false };
+        let (writer, written) = match poll_answer(answer, &self.waker) {
+            Poll::Pending => return false,
+            Poll::Ready(Some(answer)) => answer,
+            Poll::Ready(None) => {
+                self.close(WriteFailure::new("write", &self.dir, "the log's thread has ended"));
+                return true;
+            }
+        };
+        let took = self.writing_since.take().map(|since| self.clock.now().since(since));
+        match written {
+            Written::Synced(fsync) => {
+                self.writer = WriterState::Idle(writer);
+                self.durable = self.tail.at;
+                self.latency.note(fsync);
+                self.writes.note(took.unwrap_or(fsync));
+                for ticket in self.writing.drain(..) {
+                    self.settled = ticket;
+                    self.done.push_back(Done { ticket, result: Ok(()), fsync });
+                }
+            }
+            Written::Full(job) => {
+                let retry = self.clock.now() + self.config.retry_after;
+                self.writer = WriterState::Refused(writer, job, retry);
+            }
+            Written::Failed(failure) => self.close(failure),
+        }
+        true
+    }
+
+    fn harvest_broom(&mut self) -> bool {
+        let FilesState::Busy(answer, asked) = &mut self.files else { return false };
+        let answer = match poll_answer(answer, &self.waker) {
+            Poll::Pending => return false,
+            Poll::Ready(answer) => answer,
+        };
+        let asked = std::mem::replace(asked, Asked::Nothing);
+        match answer {
+            Some((files, Ok(created))) => {
+                self.short_of_files = files.is_short_of_files();
+                self.note_ballast(files.ballast());
+                self.files = FilesState::Idle(files);
+                self.take_spare(created, asked);
+            }
+            Some((_, Err(error))) => {
+                self.files = FilesState::Gone;
+                self.close(error.into());
+            }
+            None => {
+                self.files = FilesState::Gone;
+                self.close(WriteFailure::new("keep", &self.dir, "the log's thread has ended"));
+            }
+        }
+        true
+    }
+
+    /// The file worker has returned, with a new segment or without one.
+    fn take_spare(&mut self, created: Option<OpenSegment>, asked: Asked) {
+        // The spare may have been used while the file worker only removed segments. Then nobody had
+        // asked for a new one.
+        let Asked::Segment(outgrown) = asked else { return };
+        let Some(segment) = created else {
+            self.spare = outgrown;
+            self.spare_retry = Some(self.clock.now() + self.config.retry_after);
+            return;
+        };
+        if let Some(outgrown) = outgrown {
+            self.segments.0.remove(&outgrown.name.id);
+        }
+        self.segments.insert(segment.name);
+        self.spare = Some(segment);
+        self.spare_retry = None;
+    }
+
+    /// Starts the next write.
+    fn write(&mut self, groups: &mut Groups) -> bool {
+        if self.failure.is_some() {
+            return false;
+        }
+        match std::mem::replace(&mut self.writer, WriterState::Gone) {
+            WriterState::Idle(writer) => match self.next_job(groups) {
+                Some(job) => self.send(writer, job),
+                None => {
+                    self.writer = WriterState::Idle(writer);
+                    return false;
+                }
+            },
+            WriterState::Refused(writer, job, retry) if self.clock.now() >= retry => {
+                self.send(writer, job);
+            }
+            other @ (WriterState::Busy(_) | WriterState::Refused(..) | WriterState::Gone) => {
+                self.writer = other;
+                return false;
+            }
+        }
+        true
+    }
+
+    fn send(&mut self, mut writer: Box<Writer>, job: Box<WriteJob>) {
+        let (sender, receiver) = oneshot::channel();
+        self.writer = WriterState::Busy(receiver);
+        self.writing_since = Some(self.clock.now());
+        self.write_lane.submit(Box::new(move || {
+            let written = writer.write(job);
+            // If the log was dropped meanwhile, nobody needs the answer.
+            drop(sender.send((writer, written)));
+        }));
+    }
+
+    fn next_job(&mut self, groups: &mut Groups) -> Option<Box<WriteJob>> {
+        if self.awaited == 0 && !self.flush && self.queued_bytes < LAZY_BYTES_MAX {
+            return None;
+        }
+        let mut heads = Vec::new();
+        let mut rotate = None;
+        let mut room = self.active_room();
+        if self.batches.front()?.2 > room {
+            let front = self.batches.front()?.2;
+            room = self.spare_room(groups.len()).unwrap_or_default();
+            if front > room {
+                // The batch waits for the next segment, which will be large enough for it.
+                self.want(front);
+                return None;
+            }
+            let spare = self.spare.take()?;
+            self.seals.push((self.active.id, self.tail.at.offset));
+            heads = groups.iter().map(|(id, group)| (*id, group.placed)).collect();
+            (self.active, self.tail) = (spare.name, spare.name.start());
+            rotate = Some(spare);
+        }
+        let (start, mark) = (self.tail, self.durable);
+        self.advance(record_bytes(STATE_BYTES as u64) * heads.len() as u64);
+        let mut batches = Vec::new();
+        while self.batches.front().is_some_and(|(.., bytes)| *bytes <= room) {
+            let Some((ticket, batch, bytes)) = self.batches.pop_front() else { break };
+            room -= bytes;
+            self.queued_bytes -= bytes;
+            self.awaited -= usize::from(batch.sync);
+            self.place(groups, ticket, &batch);
+            self.writing.push(ticket);
+            batches.push(batch);
+        }
+        self.flush &= !self.batches.is_empty();
+        self.advance(END_BYTES);
+        Some(Box::new(WriteJob { rotate, heads, batches, start, end: self.tail.at.offset, mark }))
+    }
+
+    /// Assigns positions at the end of the log to the records of a batch, in the order of
+    /// [`super::encoder::Encoder::batch`].
+    fn place(&mut self, groups: &mut Groups, ticket: Ticket, batch: &LogBatch) {
+        let before = self.tail.at.offset;
+        let end = u64::from(before) + batch.bytes();
+        if batch.reset_to.is_some() {
+            self.advance(record_bytes(0));
+        }
+        let Some(group) = groups.get_mut(&batch.group) else { return };
+        for entry in &batch.entries {
+            let sink = &mut Sink { segments: &mut self.segments, batch: ticket.0 };
+            group.place(entry.index, entry.term, self.tail.at, sink);
+            self.advance(record_bytes(entry.data.len() as u64));
+        }
+        group.placed.apply(batch);
+        self.advance(end - u64::from(self.tail.at.offset));
+    }
+
+    fn advance(&mut self, bytes: u64) {
+        let offset = u64::from(self.tail.at.offset) + bytes;
+        // Invariant: a write fits into its segment, and a segment is far below 4 GiB.
+        assert!(offset <= u64::from(self.active.bytes), "a write fits into its segment");
+        self.tail.at.offset = u32::try_from(offset).unwrap_or(u32::MAX);
+    }
+
+    /// Sends the file worker to work if a spare segment is missing or segments are no longer
+    /// needed.
+    fn keep(&mut self, groups: usize) -> bool {
+        if self.failure.is_some() || !matches!(self.files, FilesState::Idle(_)) {
+            return false;
+        }
+        let remove = self.segments.dead_prefix(self.durable, self.settled.0);
+        let due = self.spare_retry.is_none_or(|retry| self.clock.now() >= retry);
+        let next = self.next_segment(&remove, groups);
+        if next == Next::IsThere {
+            (self.wanted, self.spare_retry) = (0, self.spare_retry.filter(|_| !due));
+        }
+        let create = match next {
+            Next::Make(bytes) if due || !remove.is_empty() => Some(bytes),
+            Next::Make(_) | Next::IsThere | Next::IsTooMuch => None,
+        };
+        let ballast = self.ballast_needs();
+        if remove.is_empty() && create.is_none() && ballast.is_none() {
+            return false;
+        }
+        let FilesState::Idle(mut files) = std::mem::replace(&mut self.files, FilesState::Gone)
+        else {
+            return false;
+        };
+        for id in &remove {
+            self.segments.0.remove(id);
+        }
+        let asked = if create.is_some() {
+            self.wanted = 0;
+            Asked::Segment(self.spare.take())
+        } else {
+            Asked::Nothing
+        };
+        let replaces = match &asked {
+            Asked::Segment(outgrown) => outgrown.as_ref().map(|outgrown| outgrown.name.id),
+            Asked::Nothing => None,
+        };
+        let seal = std::mem::take(&mut self.seals);
+        let revision = Revision { seal, remove, create, replaces, ballast };
+        let (sender, receiver) = oneshot::channel();
+        self.files = FilesState::Busy(receiver, asked);
+        self.files_lane.submit(Box::new(move || {
+            let revised = files.revise(&revision);
+            drop(sender.send((files, revised)));
+        }));
+        true
+    }
+
+    /// Closes the log. All pending batches fail.
+    fn close(&mut self, failure: WriteFailure) {
+        tracing::error!(%failure, "the log is closed until a restart");
+        self.writer = WriterState::Gone;
+        let queued = self.batches.drain(..).map(|(ticket, ..)| ticket);
+        for ticket in self.writing.drain(..).chain(queued) {
+            let (result, fsync) = (Err(failure.clone()), Duration::ZERO);
+            self.done.push_back(Done { ticket, result, fsync });
+        }
+        (self.queued_bytes, self.awaited) = (0, 0);
+        self.failure.get_or_insert(failure);
+    }
+}
+
+fn poll_answer<T>(answer: &mut oneshot::Receiver<T>, waker: &Waker) -> Poll<Option<T>> {
+    Pin::new(answer).poll(&mut Context::from_waker(waker)).map(Result::ok)
+}

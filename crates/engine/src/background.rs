@@ -1,0 +1,68 @@
+//! The part of the contract that only engines with a device have: reading ahead, flushing and
+//! compacting on other threads.
+
+use crate::engine::EngineError;
+use crate::work::{Fetch, Fetched, Prefetch, Work};
+
+/// The background work of an engine; see [`crate::Engine::background`]. The defaults are those of
+/// an engine that has nothing to do.
+pub trait Background {
+    /// The reads from the device that are needed before all of `needs` are known. `None`: none are
+    /// needed, or the engine holds too much already. The engine may remember what it finds out
+    /// without the device.
+    fn fetch(&mut self, _needs: &[Prefetch]) -> Option<Fetch> {
+        None
+    }
+
+    /// Takes in records that another thread has read, unless they may be out of date by now.
+    fn admit(&mut self, _fetched: Fetched) {}
+
+    /// Takes in records that another thread has read for the next batch. Until
+    /// [`Background::release`] they are known without the device, even if the caches drop them.
+    /// False, and nothing is kept, when they may be out of date.
+    fn hold(&mut self, fetched: Fetched) -> bool {
+        self.admit(fetched);
+        true
+    }
+
+    /// The batch is written for which [`Background::hold`] was called, so the held records may be
+    /// dropped.
+    fn release(&mut self) {}
+
+    /// Work that waits for a device, to be done on another thread; call this until it returns
+    /// `None`. Work of the same kind must be done one after the other; different kinds should run
+    /// side by side.
+    fn take_work(&mut self) -> Option<Work> {
+        None
+    }
+
+    /// Takes in the results of work on other threads. Call it whenever a piece of work has ended.
+    ///
+    /// # Errors
+    /// Damage, or a failed device: the replica must stop. (A full disk is not an error: see
+    /// [`crate::EngineStats::disk_full`].)
+    fn settle(&mut self) -> Result<(), EngineError> {
+        Ok(())
+    }
+
+    /// False while the next batch should wait for some work to end, because memory is full of
+    /// records that are not durable yet. A batch that is written anyway is accepted.
+    fn has_room(&self) -> bool {
+        true
+    }
+
+    /// Has everything applied so far made durable soon, and tries again what failed on a full disk.
+    fn checkpoint(&mut self) {}
+
+    /// Tells the engine whether the disk is nearly full. While it is, deleted data free their space
+    /// as soon as the deletion is durable, whatever that costs.
+    fn save_room(&mut self, is_short: bool) {
+        let _ = is_short;
+    }
+
+    /// Call this about once a second with the free bytes on the disk. Deleted and overwritten data
+    /// then free their space even when there are hardly any writes.
+    fn tidy(&mut self, free_bytes: u64) {
+        let _ = free_bytes;
+    }
+}

@@ -1,0 +1,232 @@
+//! Creates disk engines below one directory, and finds the newest complete state there.
+
+use std::fmt;
+use std::path::{Path, PathBuf};
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::{Arc, Mutex, PoisonError};
+use std::thread::JoinHandle;
+
+use lsm_tree::Cache;
+
+use super::base::Base;
+use super::home::{self, Census, Home};
+use super::{DiskEngine, damage};
+use crate::engine::{Engine, EngineError};
+use crate::factory::{EngineFactory, EngineKind};
+
+/// The memory that a disk engine may use.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct DiskOptions {
+    /// Memory for records and blocks that were read or written lately, and for the marks of keys.
+    pub cache_bytes: u64,
+    /// Records that are not durable are flushed when they are larger than this.
+    pub flush_bytes: u64,
+}
+
+impl Default for DiskOptions {
+    fn default() -> Self {
+        Self::with_cache(256 * 1024 * 1024)
+    }
+}
+
+/// Larger overlays save few writes, and a start has more of the log to replay (see
+/// `decisions/0010`).
+const FLUSH_BYTES_MAX: u64 = 16 * 1024 * 1024;
+/// Smaller overlays cost more in rewritten tables than they save in memory.
+const FLUSH_BYTES_MIN: u64 = 8 * 1024 * 1024;
+/// Smaller tables would make too many files.
+const TABLE_BYTES_MIN: u64 = 1024 * 1024;
+const HELD_BYTES_MIN: u64 = 1024 * 1024;
+
+impl DiskOptions {
+    /// Options for `cache_bytes` of caches. Overlays are in proportion: at most three, each of
+    /// which takes twice its records' size in memory.
+    #[must_use]
+    pub fn with_cache(cache_bytes: u64) -> Self {
+        let flush_bytes = (cache_bytes / 8).clamp(FLUSH_BYTES_MIN, FLUSH_BYTES_MAX);
+        Self { cache_bytes, flush_bytes }
+    }
+
+    /// A table is synced in one go, so it should not be much larger than what a flush writes. But
+    /// the first level is as large as the number of runs merged into it times this size, and the
+    /// larger it is, the less often the next level is rewritten.
+    pub(super) fn table_bytes(self) -> u64 {
+        (4 * self.flush_bytes).max(TABLE_BYTES_MIN)
+    }
+
+    /// How much may be read ahead for one batch, since an entry may name thousands of large values.
+    /// Beyond that, the batch waits for the device when it needs a record.
+    pub(super) fn held_bytes_max(self) -> u64 {
+        (4 * self.flush_bytes).max(HELD_BYTES_MIN)
+    }
+
+    /// The records' share of the cache: half of it.
+    pub(super) fn record_cache_bytes(self) -> u64 {
+        self.cache_bytes / 2
+    }
+
+    /// The share of the marks of keys: a quarter.
+    pub(super) fn marks_bytes(self) -> u64 {
+        self.cache_bytes / 4
+    }
+
+    /// The share of the filters of all levels but the first: a sixteenth. That is enough for about
+    /// as many keys as the marks.
+    pub(super) fn filter_bytes(self) -> u64 {
+        self.cache_bytes / 16
+    }
+
+    /// The blocks get the rest: the system's page cache helps them out.
+    fn block_cache_bytes(self) -> u64 {
+        self.cache_bytes - self.record_cache_bytes() - self.marks_bytes() - self.filter_bytes()
+    }
+}
+
+/// How many files of one tree stay open.
+const FILES_MAX: usize = 512;
+/// With fewer than this, nearly every cold read would open a file.
+const FILES_MIN: usize = 16;
+/// Files that flushes and compactions have open.
+const FILES_OF_WORK: usize = 64;
+
+/// The result of opening a directory.
+type Opened = Result<Option<DiskEngine>, EngineError>;
+
+/// Creates disk engines.
+pub struct DiskFactory {
+    options: DiskOptions,
+    blocks: Arc<Cache>,
+    /// How many files of one tree stay open.
+    files_max: AtomicUsize,
+    /// The directory that is being opened ahead of time.
+    ahead: Mutex<Option<(PathBuf, JoinHandle<Opened>)>>,
+}
+
+impl fmt::Debug for DiskFactory {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "DiskFactory({:?})", self.options)
+    }
+}
+
+impl DiskFactory {
+    /// Engines that share one block cache.
+    #[must_use]
+    pub fn new(options: DiskOptions) -> Self {
+        let blocks = Arc::new(Cache::with_capacity_bytes(options.block_cache_bytes()));
+        Self { options, blocks, files_max: AtomicUsize::new(FILES_MAX), ahead: Mutex::default() }
+    }
+
+    pub(super) fn opener(&self) -> Opener {
+        Opener {
+            options: self.options,
+            blocks: Arc::clone(&self.blocks),
+            files_max: self.files_max.load(Ordering::Relaxed),
+        }
+    }
+
+    fn take_ahead(&self) -> Option<(PathBuf, JoinHandle<Opened>)> {
+        self.ahead.lock().unwrap_or_else(PoisonError::into_inner).take()
+    }
+}
+
+/// Opens states, on any thread.
+pub(super) struct Opener {
+    options: DiskOptions,
+    blocks: Arc<Cache>,
+    files_max: usize,
+}
+
+impl Opener {
+    pub(super) fn open_at(&self, home: Home) -> Result<DiskEngine, EngineError> {
+        let (base, meta) =
+            Base::open(home, &self.blocks, self.options.filter_bytes(), self.files_max)?;
+        Ok(DiskEngine::new(base, meta, self.options))
+    }
+
+    /// The newest complete state in `dir`. Everything else there is removed.
+    fn open(&self, dir: &Path) -> Opened {
+        home::check_damage(dir)?;
+        let census = Census::take(dir)?;
+        let newest = self.newest(&census, &|number| Home::of_whole(dir, number))?;
+        for number in census.all.iter().filter(|number| !census.whole.contains(number)) {
+            Home::new(dir, *number).remove()?;
+        }
+        Ok(newest)
+    }
+
+    /// The newest of the complete states; the others are removed when they are dropped.
+    fn newest(
+        &self,
+        census: &Census,
+        home: &dyn Fn(u64) -> Result<Home, EngineError>,
+    ) -> Result<Option<DiskEngine>, EngineError> {
+        let mut newest: Option<DiskEngine> = None;
+        for number in &census.whole {
+            if !census.all.contains(number) {
+                return Err(damage("the files of a complete state are missing"));
+            }
+            let mut engine = self.open_at(home(*number)?)?;
+            if let Some(other) = &mut newest {
+                // After a crash between the arrival of a new state and the removal of the old one,
+                // both are complete. The one with the higher applied index is right.
+                if other.applied() >= engine.applied() {
+                    engine.retire();
+                    continue;
+                }
+                other.retire();
+            }
+            newest = Some(engine);
+        }
+        Ok(newest)
+    }
+}
+
+impl EngineFactory for DiskFactory {
+    fn kind(&self) -> EngineKind {
+        EngineKind::Disk
+    }
+
+    fn open(&self, dir: &Path) -> Result<Option<Box<dyn Engine>>, EngineError> {
+        let opened = match self.take_ahead() {
+            Some((begun, thread)) => {
+                let opened = thread.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic));
+                if begun == dir { opened } else { self.opener().open(dir) }
+            }
+            None => self.opener().open(dir),
+        };
+        Ok(opened?.map(|engine| Box::new(engine) as Box<dyn Engine>))
+    }
+
+    fn open_ahead(&self, dir: &Path) {
+        let (opener, begun) = (self.opener(), dir.to_owned());
+        let thread = std::thread::Builder::new().name("engine-open".to_owned());
+        // Without a thread, the directory is opened when it is asked for.
+        if let Ok(thread) = thread.spawn(move || opener.open(&begun)) {
+            let mut ahead = self.ahead.lock().unwrap_or_else(PoisonError::into_inner);
+            *ahead = Some((dir.to_owned(), thread));
+        }
+    }
+
+    fn look(&self, dir: &Path) -> Result<Option<Box<dyn Engine>>, EngineError> {
+        home::check_damage(dir)?;
+        let census = Census::look(dir)?;
+        let newest = self.opener().newest(&census, &|number| Home::shadow(dir, number))?;
+        Ok(newest.map(|engine| Box::new(engine) as Box<dyn Engine>))
+    }
+
+    fn fresh(&self, dir: &Path) -> Result<Box<dyn Engine>, EngineError> {
+        let number = Census::take(dir)?.next();
+        Ok(Box::new(self.opener().open_at(Home::new(dir, number))?))
+    }
+
+    fn clear(&self, dir: &Path) -> Result<(), EngineError> {
+        Ok(home::clear(dir)?)
+    }
+
+    fn claim_files(&self, files: usize) -> usize {
+        let of_a_tree = (files / 8).clamp(FILES_MIN, FILES_MAX);
+        self.files_max.store(of_a_tree, Ordering::Relaxed);
+        // A received state is open beside the one that it replaces.
+        2 * of_a_tree + FILES_OF_WORK
+    }
+}

@@ -1,0 +1,210 @@
+//! An engine that does its own background work, for tests without worker threads.
+
+use std::fmt;
+use std::sync::mpsc;
+use std::thread::JoinHandle;
+
+use bytes::{Bytes, BytesMut};
+
+use crate::background::Background;
+use crate::engine::{Engine, EngineError, EngineStats, Found, Reader, Replaced, View, Visitor};
+use crate::work::{Work, WorkKind};
+
+/// A thread for work of one kind.
+struct Worker {
+    /// `None` while being dropped.
+    works: Option<mpsc::Sender<Work>>,
+    thread: Option<JoinHandle<()>>,
+}
+
+impl Worker {
+    #[expect(clippy::disallowed_methods, reason = "whoever has lanes does not need this")]
+    fn start() -> Self {
+        let (works, taken) = mpsc::channel::<Work>();
+        let thread = std::thread::spawn(move || taken.into_iter().for_each(Work::run));
+        Self { works: Some(works), thread: Some(thread) }
+    }
+}
+
+impl Drop for Worker {
+    fn drop(&mut self) {
+        self.works = None;
+        if let Some(Err(panic)) = self.thread.take().map(JoinHandle::join)
+            && !std::thread::panicking()
+        {
+            std::panic::resume_unwind(panic);
+        }
+    }
+}
+
+/// The engine, and the threads that do its work.
+pub struct Attended<E> {
+    engine: E,
+    /// `None`: the caller does the work at once.
+    workers: Option<(Worker, Worker)>,
+}
+
+impl<E: fmt::Debug> fmt::Debug for Attended<E> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.engine.fmt(f)
+    }
+}
+
+impl<E: Engine> Attended<E> {
+    /// The caller does the work at the end of each batch.
+    pub fn inline(engine: E) -> Self {
+        Self { engine, workers: None }
+    }
+
+    /// Two threads do the work.
+    pub fn threaded(engine: E) -> Self {
+        Self { engine, workers: Some((Worker::start(), Worker::start())) }
+    }
+
+    /// Has all due work done, and takes in its results.
+    ///
+    /// # Errors
+    /// As [`Background::settle`].
+    pub fn attend(&mut self) -> Result<(), EngineError> {
+        let Some(background) = self.engine.background_mut() else { return Ok(()) };
+        background.settle()?;
+        while let Some(work) = background.take_work() {
+            match &self.workers {
+                None => {
+                    work.run();
+                    background.settle()?;
+                }
+                Some((flush, compact)) => {
+                    let worker = if work.kind == WorkKind::Flush { flush } else { compact };
+                    if let Some(works) = &worker.works {
+                        works.send(work).map_err(|_| std::io::Error::other("a worker has gone"))?;
+                    }
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// Repeats [`Attended::attend`] until everything applied is durable and no work is left.
+    ///
+    /// # Errors
+    /// As [`Background::settle`].
+    pub fn rest(&mut self) -> Result<(), EngineError> {
+        if let Some(background) = self.engine.background_mut() {
+            background.checkpoint();
+            while self.engine.durable_applied() < self.engine.applied() {
+                self.attend()?;
+                std::thread::yield_now();
+            }
+        }
+        Ok(())
+    }
+
+    /// The engine.
+    pub fn into_inner(self) -> E {
+        self.engine
+    }
+}
+
+impl<E: Engine> Reader for Attended<E> {
+    fn get(&self, key: &[u8]) -> Result<Option<Found<'_>>, EngineError> {
+        self.engine.get(key)
+    }
+
+    fn expect(&self, keys: &[&[u8]]) {
+        self.engine.expect(keys);
+    }
+
+    fn visit(&self, from: &[u8], to: &[u8], visitor: Visitor<'_>) -> Result<(), EngineError> {
+        self.engine.visit(from, to, visitor)
+    }
+
+    fn visit_back(&self, from: &[u8], to: &[u8], visitor: Visitor<'_>) -> Result<(), EngineError> {
+        self.engine.visit_back(from, to, visitor)
+    }
+}
+
+impl<E: Engine> Engine for Attended<E> {
+    fn put(&mut self, key: &[u8], value: Bytes) -> Result<(), EngineError> {
+        self.engine.put(key, value)
+    }
+
+    fn put_copy(&mut self, key: &[u8], value: &[u8]) -> Result<(), EngineError> {
+        self.engine.put_copy(key, value)
+    }
+
+    fn edit(&mut self, key: &[u8], edit: &mut dyn FnMut(&mut BytesMut)) -> Result<(), EngineError> {
+        self.engine.edit(key, edit)
+    }
+
+    fn mark_plain(&mut self, key: &[u8]) {
+        self.engine.mark_plain(key);
+    }
+
+    fn replaced(&self, key: &[u8]) -> Result<Replaced<'_>, EngineError> {
+        self.engine.replaced(key)
+    }
+
+    fn delete(&mut self, key: &[u8]) -> Result<(), EngineError> {
+        self.engine.delete(key)
+    }
+
+    fn write(&mut self, applied: u64) -> Result<(), EngineError> {
+        self.engine.write(applied)?;
+        self.attend()
+    }
+
+    fn applied(&self) -> u64 {
+        self.engine.applied()
+    }
+
+    fn durable_applied(&self) -> u64 {
+        self.engine.durable_applied()
+    }
+
+    fn view(&self) -> Box<dyn View> {
+        self.engine.view()
+    }
+
+    fn twin(&self) -> Option<Box<dyn Engine>> {
+        self.engine.twin()
+    }
+
+    fn reset(&mut self) {
+        self.engine.reset();
+    }
+
+    fn maintain(&mut self, budget: usize) -> bool {
+        self.engine.maintain(budget)
+    }
+
+    fn stats(&self) -> EngineStats {
+        self.engine.stats()
+    }
+
+    fn resident(&self) -> &dyn Reader {
+        self.engine.resident()
+    }
+
+    fn background(&self) -> Option<&dyn Background> {
+        self.engine.background()
+    }
+
+    fn background_mut(&mut self) -> Option<&mut dyn Background> {
+        self.engine.background_mut()
+    }
+
+    fn seal(&mut self, note: &[u8]) -> Result<(), EngineError> {
+        // No work may be under way when a state is sealed.
+        self.rest()?;
+        self.engine.seal(note)
+    }
+
+    fn note(&self) -> &[u8] {
+        self.engine.note()
+    }
+
+    fn retire(&mut self) {
+        self.engine.retire();
+    }
+}

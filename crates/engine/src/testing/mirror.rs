@@ -1,0 +1,307 @@
+//! Runs two engines side by side and panics at the first difference. For tests.
+//!
+//! The first engine answers. The second one is asked the same and must give the same answer.
+//! Answers of [`Engine::replaced`] are checked with the second one's record and with what was
+//! marked. Views are compared record by record as they are read.
+
+use std::collections::BTreeSet;
+use std::ops::ControlFlow;
+
+use bytes::{Bytes, BytesMut};
+
+use crate::background::Background;
+use crate::engine::{Engine, EngineError, EngineStats, Found, Reader, Replaced, View, Visitor};
+use crate::way::Way;
+use crate::work::Fetched;
+
+/// Two engines that must agree. Durability, work and figures are those of the first one.
+#[derive(Debug)]
+pub struct MirrorEngine<A, B> {
+    both: Both<A, B>,
+    /// Keys whose last put was marked.
+    plain: BTreeSet<Vec<u8>>,
+}
+
+/// What the first engine knows without the device, compared with everything that the second one
+/// knows.
+#[derive(Debug)]
+struct Both<A, B> {
+    first: A,
+    second: B,
+}
+
+impl<A: Engine, B: Engine> Reader for Both<A, B> {
+    fn get(&self, key: &[u8]) -> Result<Option<Found<'_>>, EngineError> {
+        get_both(self.first.resident(), &self.second, key)
+    }
+
+    fn visit(&self, from: &[u8], to: &[u8], visitor: Visitor<'_>) -> Result<(), EngineError> {
+        visit_both(self.first.resident(), &self.second, Way::Up, (from, to), visitor)
+    }
+
+    fn visit_back(&self, from: &[u8], to: &[u8], visitor: Visitor<'_>) -> Result<(), EngineError> {
+        visit_both(self.first.resident(), &self.second, Way::Back, (from, to), visitor)
+    }
+}
+
+impl<A: Engine, B: Engine> MirrorEngine<A, B> {
+    /// Runs both engines, which must have the same records now.
+    ///
+    /// # Panics
+    /// When they differ.
+    pub fn new(first: A, second: B) -> Self {
+        assert_eq!(first.applied(), second.applied(), "the mirrored engines differ from the start");
+        compare_all(&first, &second);
+        Self { both: Both { first, second }, plain: BTreeSet::new() }
+    }
+
+    /// Compares all records of both.
+    ///
+    /// # Panics
+    /// When a record differs.
+    pub fn compare(&self) {
+        compare_all(&self.both.first, &self.both.second);
+    }
+
+    /// The two engines.
+    pub fn into_inner(self) -> (A, B) {
+        (self.both.first, self.both.second)
+    }
+}
+
+/// Fails unless both have the same records.
+fn compare_all(first: &dyn Reader, second: &dyn Reader) {
+    for way in [Way::Up, Way::Back] {
+        let seen =
+            visit_both(first, second, way, (b"", b""), &mut |_, _| ControlFlow::Continue(()));
+        seen.expect("the mirrored engines can be read");
+    }
+}
+
+fn get_both<'a>(
+    first: &'a dyn Reader,
+    second: &dyn Reader,
+    key: &[u8],
+) -> Result<Option<Found<'a>>, EngineError> {
+    let one = first.get(key)?;
+    let other = second.get(key)?;
+    assert_eq!(one.as_deref(), other.as_deref(), "mirror: get {}", key.escape_ascii());
+    Ok(one)
+}
+
+fn visit_both(
+    first: &dyn Reader,
+    second: &dyn Reader,
+    way: Way,
+    (from, to): (&[u8], &[u8]),
+    visitor: Visitor<'_>,
+) -> Result<(), EngineError> {
+    // Compared in parts, so that a long visit is not kept in memory twice.
+    const STRETCH: usize = 1024;
+    let (mut from, mut to) = (from.to_vec(), to.to_vec());
+    loop {
+        let mut records: Vec<(Vec<u8>, Bytes)> = Vec::new();
+        way.visit(second, (&from, &to), &mut |key, value| {
+            records.push((key.to_vec(), value.to_bytes()));
+            if records.len() < STRETCH { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
+        })?;
+        let whole = records.len() < STRETCH;
+        let mut expected = records.into_iter();
+        let (mut flow, mut seen) = (ControlFlow::Continue(()), 0);
+        way.visit(first, (&from.clone(), &to.clone()), &mut |key, value| {
+            if seen == STRETCH {
+                return ControlFlow::Break(());
+            }
+            seen += 1;
+            let next = expected.next();
+            let next = next.as_ref().map(|(key, value)| (key.as_slice(), &value[..]));
+            assert_eq!(next, Some((key, &**value)), "mirror: visit at {}", key.escape_ascii());
+            way.pass(key, &mut from, &mut to);
+            flow = visitor(key, value);
+            flow
+        })?;
+        if flow.is_break() {
+            return Ok(());
+        }
+        assert_eq!(expected.next(), None, "mirror: one visit ended before the other");
+        if whole {
+            return Ok(());
+        }
+    }
+}
+
+impl<A: Engine, B: Engine> Reader for MirrorEngine<A, B> {
+    fn get(&self, key: &[u8]) -> Result<Option<Found<'_>>, EngineError> {
+        get_both(&self.both.first, &self.both.second, key)
+    }
+
+    fn expect(&self, keys: &[&[u8]]) {
+        self.both.first.expect(keys);
+        self.both.second.expect(keys);
+    }
+
+    fn visit(&self, from: &[u8], to: &[u8], visitor: Visitor<'_>) -> Result<(), EngineError> {
+        visit_both(&self.both.first, &self.both.second, Way::Up, (from, to), visitor)
+    }
+
+    fn visit_back(&self, from: &[u8], to: &[u8], visitor: Visitor<'_>) -> Result<(), EngineError> {
+        visit_both(&self.both.first, &self.both.second, Way::Back, (from, to), visitor)
+    }
+}
+
+impl<A: Engine, B: Engine> Engine for MirrorEngine<A, B> {
+    fn put(&mut self, key: &[u8], value: Bytes) -> Result<(), EngineError> {
+        self.plain.remove(key);
+        self.both.second.put(key, value.clone())?;
+        self.both.first.put(key, value)
+    }
+
+    fn put_copy(&mut self, key: &[u8], value: &[u8]) -> Result<(), EngineError> {
+        self.plain.remove(key);
+        self.both.second.put_copy(key, value)?;
+        self.both.first.put_copy(key, value)
+    }
+
+    fn edit(&mut self, key: &[u8], edit: &mut dyn FnMut(&mut BytesMut)) -> Result<(), EngineError> {
+        self.plain.remove(key);
+        let mut before = BytesMut::new();
+        self.both.first.edit(key, &mut |value| {
+            before = value.clone();
+            edit(value);
+        })?;
+        let edited = self.both.first.get(key)?.map(Found::into_bytes).unwrap_or_default();
+        self.both.second.edit(key, &mut |value| {
+            assert_eq!(*value, before, "the engines disagree about what is edited");
+            value.clear();
+            value.extend_from_slice(&edited);
+        })
+    }
+
+    fn mark_plain(&mut self, key: &[u8]) {
+        self.plain.insert(key.to_vec());
+        self.both.second.mark_plain(key);
+        self.both.first.mark_plain(key);
+    }
+
+    fn replaced(&self, key: &[u8]) -> Result<Replaced<'_>, EngineError> {
+        let told = self.both.first.replaced(key)?;
+        let other = self.both.second.get(key)?;
+        match &told {
+            Replaced::Plain => assert!(
+                other.is_some() && self.plain.contains(key),
+                "mirror: {} is not plain",
+                key.escape_ascii()
+            ),
+            Replaced::Absent => {
+                assert!(other.is_none(), "mirror: {} is not absent", key.escape_ascii());
+            }
+            Replaced::Record(one) => {
+                assert_eq!(Some(&**one), other.as_deref(), "mirror: {}", key.escape_ascii());
+            }
+        }
+        Ok(told)
+    }
+
+    fn delete(&mut self, key: &[u8]) -> Result<(), EngineError> {
+        self.plain.remove(key);
+        self.both.second.delete(key)?;
+        self.both.first.delete(key)
+    }
+
+    fn write(&mut self, applied: u64) -> Result<(), EngineError> {
+        self.both.second.write(applied)?;
+        self.both.first.write(applied)
+    }
+
+    fn applied(&self) -> u64 {
+        assert_eq!(self.both.first.applied(), self.both.second.applied(), "mirror: applied");
+        self.both.first.applied()
+    }
+
+    fn durable_applied(&self) -> u64 {
+        self.both.first.durable_applied()
+    }
+
+    fn view(&self) -> Box<dyn View> {
+        Box::new(MirrorView { first: self.both.first.view(), second: self.both.second.view() })
+    }
+
+    fn twin(&self) -> Option<Box<dyn Engine>> {
+        let both = Both { first: self.both.first.twin()?, second: self.both.second.twin()? };
+        Some(Box::new(MirrorEngine { both, plain: self.plain.clone() }))
+    }
+
+    fn reset(&mut self) {
+        self.plain.clear();
+        self.both.first.reset();
+        self.both.second.reset();
+    }
+
+    fn maintain(&mut self, budget: usize) -> bool {
+        let more = self.both.second.maintain(budget);
+        self.both.first.maintain(budget) || more
+    }
+
+    fn stats(&self) -> EngineStats {
+        self.both.first.stats()
+    }
+
+    fn resident(&self) -> &dyn Reader {
+        &self.both
+    }
+
+    fn background(&self) -> Option<&dyn Background> {
+        self.both.first.background()
+    }
+
+    fn background_mut(&mut self) -> Option<&mut dyn Background> {
+        self.both.first.background_mut()
+    }
+
+    fn seal(&mut self, note: &[u8]) -> Result<(), EngineError> {
+        self.both.first.seal(note)
+    }
+
+    fn note(&self) -> &[u8] {
+        self.both.first.note()
+    }
+
+    fn retire(&mut self) {
+        self.both.first.retire();
+    }
+}
+
+/// Two views that must agree.
+struct MirrorView {
+    first: Box<dyn View>,
+    second: Box<dyn View>,
+}
+
+impl Reader for MirrorView {
+    fn get(&self, key: &[u8]) -> Result<Option<Found<'_>>, EngineError> {
+        get_both(&*self.first, &*self.second, key)
+    }
+
+    fn visit(&self, from: &[u8], to: &[u8], visitor: Visitor<'_>) -> Result<(), EngineError> {
+        visit_both(&*self.first, &*self.second, Way::Up, (from, to), visitor)
+    }
+
+    fn visit_back(&self, from: &[u8], to: &[u8], visitor: Visitor<'_>) -> Result<(), EngineError> {
+        visit_both(&*self.first, &*self.second, Way::Back, (from, to), visitor)
+    }
+}
+
+impl View for MirrorView {
+    fn applied(&self) -> u64 {
+        assert_eq!(self.first.applied(), self.second.applied(), "mirror: a view's applied index");
+        self.first.applied()
+    }
+
+    fn remember_ranges(&mut self) {
+        self.first.remember_ranges();
+    }
+
+    fn take_fetched(&mut self) -> Fetched {
+        self.first.take_fetched()
+    }
+}

@@ -1,0 +1,129 @@
+//! A read-only stand-in for an engine, while the engine itself is on another thread.
+
+use bytes::Bytes;
+
+use crate::background::Background;
+use crate::engine::{Engine, EngineError, EngineStats, Found, Reader, View, Visitor};
+use crate::work::Fetched;
+
+/// What differs between the twins of the engines. The methods are those of [`Engine`].
+pub(crate) trait TwinState: Reader + Send {
+    fn view(&self) -> Box<dyn View>;
+    fn resident(&self) -> &dyn Reader;
+    fn maintain(&mut self, _budget: usize) -> bool {
+        false
+    }
+    fn retire(&mut self) {}
+}
+
+/// See [`Engine::twin`]. Every write panics, because it would be lost.
+pub(crate) struct Twin<S> {
+    state: S,
+    applied: u64,
+    durable: u64,
+    stats: EngineStats,
+    note: Vec<u8>,
+    background: Option<PausedWork>,
+}
+
+/// Background work goes on when the engine is back.
+struct PausedWork {
+    has_room: bool,
+}
+
+impl Background for PausedWork {
+    /// Nothing is kept: the records are read again when the engine is back.
+    fn hold(&mut self, _: Fetched) -> bool {
+        false
+    }
+
+    fn has_room(&self) -> bool {
+        self.has_room
+    }
+}
+
+impl<S: TwinState> Twin<S> {
+    /// `state` is the present state of `engine`.
+    pub(crate) fn new(state: S, engine: &dyn Engine) -> Self {
+        Self {
+            state,
+            applied: engine.applied(),
+            durable: engine.durable_applied(),
+            stats: engine.stats(),
+            note: engine.note().to_vec(),
+            background: engine.background().map(|it| PausedWork { has_room: it.has_room() }),
+        }
+    }
+}
+
+impl<S: TwinState> Reader for Twin<S> {
+    fn get(&self, key: &[u8]) -> Result<Option<Found<'_>>, EngineError> {
+        self.state.get(key)
+    }
+
+    fn visit(&self, from: &[u8], to: &[u8], visitor: Visitor<'_>) -> Result<(), EngineError> {
+        self.state.visit(from, to, visitor)
+    }
+
+    fn visit_back(&self, from: &[u8], to: &[u8], visitor: Visitor<'_>) -> Result<(), EngineError> {
+        self.state.visit_back(from, to, visitor)
+    }
+}
+
+impl<S: TwinState> Engine for Twin<S> {
+    fn put(&mut self, _: &[u8], _: Bytes) -> Result<(), EngineError> {
+        panic!("a write to a twin")
+    }
+
+    fn delete(&mut self, _: &[u8]) -> Result<(), EngineError> {
+        panic!("a write to a twin")
+    }
+
+    fn write(&mut self, _: u64) -> Result<(), EngineError> {
+        panic!("a write to a twin")
+    }
+
+    fn reset(&mut self) {
+        panic!("a reset of a twin")
+    }
+
+    fn applied(&self) -> u64 {
+        self.applied
+    }
+
+    fn durable_applied(&self) -> u64 {
+        self.durable
+    }
+
+    fn view(&self) -> Box<dyn View> {
+        self.state.view()
+    }
+
+    fn maintain(&mut self, budget: usize) -> bool {
+        self.state.maintain(budget)
+    }
+
+    fn stats(&self) -> EngineStats {
+        self.stats.clone()
+    }
+
+    fn resident(&self) -> &dyn Reader {
+        self.state.resident()
+    }
+
+    fn background(&self) -> Option<&dyn Background> {
+        Some(self.background.as_ref()?)
+    }
+
+    fn background_mut(&mut self) -> Option<&mut dyn Background> {
+        Some(self.background.as_mut()?)
+    }
+
+    fn note(&self) -> &[u8] {
+        &self.note
+    }
+
+    fn retire(&mut self) {
+        self.state.retire();
+    }
+}

@@ -1,0 +1,136 @@
+//! The read set of an entry: its keys and their records. They are prefetched if reading may wait
+//! for a disk.
+
+use std::iter;
+
+use quorate_api::command::{Flags, spec};
+use quorate_api::limits::{DATABASES, IDEMPOTENCY_KEY_BYTES_MAX};
+use quorate_api::{Args, CommandId as Id};
+use quorate_engine::Prefetch;
+
+use crate::database::Databases;
+use crate::generic::transfer;
+use crate::types::string::set;
+use crate::{space, staging, system, watch};
+
+/// Something that an entry will read.
+#[derive(Clone, Copy, Debug)]
+pub enum Access<'a> {
+    /// A key of a command.
+    Key {
+        /// The logical database of the command.
+        db: u8,
+        /// The command.
+        command: Id,
+        /// Its arguments.
+        args: Args<'a>,
+        /// The index of the argument with the key.
+        at: usize,
+    },
+    /// The system record that an internal command works on.
+    Internal {
+        /// The command.
+        command: Id,
+        /// Its arguments.
+        args: Args<'a>,
+    },
+    /// A key that is only read.
+    Read {
+        /// The logical database.
+        db: u8,
+        /// The key.
+        key: &'a [u8],
+    },
+    /// A key that is watched.
+    Watch {
+        /// The logical database.
+        db: u8,
+        /// The key.
+        key: &'a [u8],
+    },
+    /// The name of a request for the idempotency table.
+    Once {
+        /// The client.
+        client: &'a [u8],
+        /// The number of its request.
+        sequence: u64,
+    },
+}
+
+/// True for commands that replace or remove the records of their keys without reading them. If this
+/// is wrongly true, the main loop may have to wait for the disk. If it is wrongly false, a record
+/// is read for nothing.
+fn only_replaces(command: Id, args: Args<'_>) -> bool {
+    match command {
+        Id::Setnx | Id::Setex | Id::Psetex | Id::Mset | Id::Msetnx | Id::Del | Id::Unlink => true,
+        Id::Set => set::is_blind(args),
+        Id::KvPut => args.at(3).is_empty(),
+        Id::KvDelete => args.at(2).is_empty(),
+        _ => false,
+    }
+}
+
+/// True when the keys of a write are known without the disk afterwards, if everything that it reads
+/// was read ahead. If this is wrongly true, the main loop may have to wait. If it is wrongly false,
+/// a record is read for nothing.
+pub fn leaves_keys_known(command: Id, args: Args<'_>) -> bool {
+    match command {
+        Id::Setex | Id::Psetex | Id::Mset | Id::KvPut => true,
+        Id::Set if set::is_unconditional(args) => true,
+        // Its destination may be in another database.
+        Id::Copy | Id::StagePublish => false,
+        _ => !only_replaces(command, args),
+    }
+}
+
+/// The logical databases in which `command`, executed in `db`, uses its key at `at`. An invalid
+/// number of a database is refused before anything is read.
+fn databases_of(db: u8, command: Id, args: Args<'_>, at: usize) -> (u8, Option<u8>) {
+    match command {
+        Id::Move => (db, transfer::destination_of_move(args).ok()),
+        Id::Copy if at == transfer::COPY_DESTINATION => {
+            let chosen = transfer::CopyOptions::parse(args).ok().and_then(|options| options.db);
+            (chosen.unwrap_or(db), None)
+        }
+        Id::StagePublish if at == staging::DESTINATION => {
+            (staging::database_of(args).unwrap_or(db), None)
+        }
+        _ => (db, None),
+    }
+}
+
+/// Adds the records for `access` to `needs`.
+pub(crate) fn needs_of(access: &Access<'_>, databases: &Databases, needs: &mut Vec<Prefetch>) {
+    let mut read = |key: space::KeyBuf, only_replaced| {
+        needs.push(Prefetch { key: key.as_slice().to_vec(), only_replaced });
+    };
+    match *access {
+        Access::Key { db, command, args, at } => {
+            let key = args.at(at);
+            let only_replaced = only_replaces(command, args);
+            let (first, second) = databases_of(db, command, args, at);
+            for db in iter::once(first).chain(second).filter(|db| *db < DATABASES) {
+                if !spec(command).flags.has(Flags::KEEPS_KEYS) {
+                    read(watch::tombstone_key(db, key), false);
+                }
+                read(space::meta(databases.row(db).physical, key), only_replaced);
+            }
+        }
+        Access::Internal { command, args } => {
+            if let Some(object) = staging::object_of(command, args) {
+                read(system::staged_key(object), false);
+            }
+        }
+        Access::Read { db, key } if db < DATABASES => {
+            read(space::meta(databases.row(db).physical, key), false);
+        }
+        Access::Watch { db, key } if db < DATABASES => {
+            read(space::meta(databases.row(db).physical, key), false);
+            read(watch::tombstone_key(db, key), false);
+        }
+        Access::Once { client, sequence } if client.len() <= IDEMPOTENCY_KEY_BYTES_MAX => {
+            read(system::once_key(client, sequence), false);
+        }
+        Access::Read { .. } | Access::Watch { .. } | Access::Once { .. } => {}
+    }
+}

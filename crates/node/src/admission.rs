@@ -1,0 +1,152 @@
+//! Admission of peers: answers handshakes, and forwards requests to join to the leader.
+
+use std::cell::RefCell;
+use std::future::Future;
+use std::pin::Pin;
+use std::rc::{Rc, Weak};
+
+use quorate_api::{AdminReply, Error};
+use quorate_consensus::NodeId;
+use quorate_consensus::peers::{Admission, DialError, Hello, NodeInfo, Purpose, dial};
+use tokio::sync::oneshot;
+
+use crate::driver::Driver;
+use crate::health::gossip::HealthReport;
+use crate::membership::formats::check_format;
+use crate::membership::handshake::Decision;
+use crate::outcome::{ENDING, IN_NO_CLUSTER, Outcome, REMOVED, parse_refusal, refused};
+
+/// Answers handshakes for a node.
+pub(crate) struct PeerAdmission(pub(crate) Weak<RefCell<Driver>>);
+
+impl Admission for PeerAdmission {
+    fn info(&self) -> NodeInfo {
+        self.0
+            .upgrade()
+            .map(|driver| {
+                let driver = driver.borrow();
+                driver.local.info(&driver.replica)
+            })
+            .unwrap_or_default()
+    }
+
+    fn admit(&self, hello: Hello) -> Pin<Box<dyn Future<Output = Result<(), String>>>> {
+        let driver = Weak::clone(&self.0);
+        Box::pin(async move {
+            loop {
+                let decision = {
+                    let driver = driver.upgrade().ok_or(ENDING)?;
+                    let driver = &mut *driver.borrow_mut();
+                    let decision = driver.membership.admit(
+                        &driver.local,
+                        &mut driver.replica,
+                        &mut driver.registration,
+                        &hello,
+                    );
+                    driver.replica.wake();
+                    decision?
+                };
+                match decision {
+                    Decision::In => return Ok(()),
+                    Decision::Wait(registered) => registered.await.map_err(|_| ENDING)??,
+                }
+            }
+        })
+    }
+
+    fn listens_to(&self, info: &NodeInfo) -> bool {
+        // A removed member may have missed its removal notice. An open connection would keep it
+        // from dialling again and learning of the removal. The same holds for a process that slept
+        // while another one replaced it.
+        self.0.upgrade().is_some_and(|driver| {
+            let driver = driver.borrow();
+            !driver.membership.is_gone(&driver.replica, info.node)
+                && !driver.membership.processes.has_successor(info)
+        })
+    }
+
+    fn speaks(&self, info: &NodeInfo, begins: bool) {
+        if let Some(driver) = self.0.upgrade() {
+            driver.borrow_mut().membership.processes.count_connection(info, begins);
+        }
+    }
+
+    fn met(&self, info: &NodeInfo, wall_ms: u64) -> Result<(), String> {
+        let driver = self.0.upgrade().ok_or(ENDING)?;
+        let driver = &mut *driver.borrow_mut();
+        driver.membership.processes.check_duplicate(info.node, info)?;
+        driver.membership.check_log(&mut driver.replica, info)?;
+        check_format(&driver.replica, info).map_err(|why| format!("{}: {why}", info.name))?;
+        driver.membership.reported(&mut driver.replica, info);
+        let now = driver.local.boottime();
+        let told = HealthReport {
+            wall_ms,
+            max_memory_bytes: info.max_memory_bytes,
+            ..HealthReport::default()
+        };
+        driver.health.gossip.heard(info.node, told, now);
+        driver.health.gossip.update_replica(&mut driver.replica);
+        Ok(())
+    }
+
+    fn turned_away(&self, reason: &str) {
+        let Some(driver) = self.0.upgrade() else { return };
+        let driver = &mut *driver.borrow_mut();
+        driver.replica.turned_away = Some((reason.to_owned(), driver.local.now()));
+        if reason == REMOVED {
+            driver.registration.was_removed(&mut driver.local);
+        }
+    }
+
+    fn add_member(&self, info: NodeInfo) -> Pin<Box<dyn Future<Output = Result<(), String>>>> {
+        let driver = self.0.upgrade();
+        Box::pin(async move {
+            let driver = driver.ok_or(ENDING)?;
+            match add_member(&driver, info).await {
+                Ok(AdminReply::Refused(text)) => Err(text),
+                Ok(_) => Ok(()),
+                // The other end recognizes the error by its first words, see `parse_refusal`.
+                Err(error) => Err(error.to_string()),
+            }
+        })
+    }
+}
+
+/// Adds the node that `info` describes. A follower asks the leader to do it.
+///
+/// # Errors
+/// The request may succeed later, or may have succeeded. A request that can never succeed is a
+/// refusal, not an error.
+pub(crate) async fn add_member(driver: &Rc<RefCell<Driver>>, info: NodeInfo) -> Outcome {
+    let (asker, answer) = oneshot::channel();
+    let elsewhere = {
+        let driver = &mut *driver.borrow_mut();
+        if driver.replica.group.is_none() {
+            return refused(IN_NO_CLUSTER);
+        }
+        if driver.replica.is_leading() {
+            driver.membership.add_member(&driver.local, &mut driver.replica, &info, asker);
+            None
+        } else {
+            let leader =
+                driver.replica.leader().filter(|leader| *leader != driver.local.identity.node);
+            let addr = leader
+                .and_then(|leader| driver.membership.addresses.peer_addr(&driver.replica, leader));
+            Some((
+                addr.ok_or_else(|| driver.replica.no_leader())?,
+                driver.local.env.clone(),
+                driver.local.config.secret.clone(),
+            ))
+        }
+    };
+    if let Some((addr, env, secret)) = elsewhere {
+        let hello = Hello { purpose: Purpose::Join, info, to: NodeId(0), to_instance: 0 };
+        return match dial(&env, &secret, &addr, hello).await {
+            Ok(_) => Ok(AdminReply::Done),
+            Err(DialError::Refused(reason)) => parse_refusal(reason),
+            // The request may have arrived. It is safe to repeat.
+            Err(error) => Err(Error::unknown(format!("the leader at {addr}: {error}"))),
+        };
+    }
+    answer.await.unwrap_or_else(|_| Err(Error::unknown("the request was lost; look, and retry")))
+}

@@ -1,0 +1,56 @@
+//! The driver owns the parts of a node, and passes ticks, frames and effects to them.
+//!
+//! It decides nothing itself, and no part knows it: a part gets the other parts that it needs as
+//! arguments.
+
+mod inbox;
+mod turn;
+
+use quorate_api::Error;
+use quorate_consensus::peers::Inbox;
+use quorate_env::Lane;
+use quorate_replica::Replica;
+
+use crate::events::Events;
+use crate::health::Health;
+use crate::local::LocalNode;
+use crate::mailbox::Mailbox;
+use crate::membership::Membership;
+use crate::pubsub::Hub;
+use crate::registration::Registration;
+use crate::requests::Requests;
+
+/// See the module.
+pub(crate) struct Driver {
+    pub(crate) local: LocalNode,
+    pub(crate) replica: Replica,
+    pub(crate) inbox: Inbox,
+    pub(crate) registration: Registration,
+    pub(crate) mailbox: Mailbox,
+    /// Packs backups, so that they never delay a snapshot.
+    pub(crate) backup_lane: Option<Box<dyn Lane>>,
+    pub(crate) membership: Membership,
+    pub(crate) requests: Requests,
+    pub(crate) health: Health,
+    pub(crate) events: Events,
+    pub(crate) channels: Hub,
+}
+
+impl Driver {
+    /// Stops this node for good, and answers every request that still waits.
+    pub(crate) fn stop(&mut self, reason: String) {
+        if self.replica.stopped.is_some() {
+            return;
+        }
+        tracing::warn!(node = self.local.identity.name, %reason, "stopped");
+        let stopped = Error::Stopped { reason: reason.clone().into() };
+        let unknown = Error::unknown(format!("this node stopped: {reason}"));
+        self.replica.end(reason, &stopped, &unknown);
+        self.membership.fail_all(&unknown);
+        self.requests.fail_all(&unknown);
+        self.events.fail_all(&stopped);
+        if let Some(peers) = &self.replica.peers {
+            peers.keep(&[]);
+        }
+    }
+}

@@ -1,0 +1,109 @@
+//! Passes frames and link events from other members to the parts of this node.
+
+use std::task::Context;
+
+use bytes::Bytes;
+use quorate_consensus::NodeId;
+use quorate_consensus::codec::DecodeError;
+use quorate_consensus::peers::{Event, FrameKind, LinkKind};
+use quorate_replica::Stop;
+use quorate_replica::frames::Frame;
+
+use crate::config::GROUP;
+use crate::driver::Driver;
+use crate::health::gossip::HealthReport;
+use crate::requests::codec::decode_request;
+
+impl Driver {
+    /// Takes what has arrived.
+    pub(crate) fn take_events(&mut self, cx: &mut Context<'_>) -> Result<bool, Stop> {
+        let mut any = false;
+        while let Some(event) = self.inbox.pop() {
+            any = true;
+            match event {
+                Event::Frame { from, kind: FrameKind::Raft, payload } => {
+                    self.replica.raft_frame(from, payload);
+                }
+                Event::Frame { from, kind: FrameKind::Node, payload } => {
+                    self.node_frame(from, payload);
+                }
+                Event::Frame { from, kind: FrameKind::Snapshot, payload } => {
+                    let payload_bytes = payload.len();
+                    if !self.replica.snapshot_piece(from, payload) {
+                        self.inbox.settle(payload_bytes);
+                    }
+                }
+                Event::Frame { from, kind: FrameKind::SnapshotDone, payload } => {
+                    self.replica.snapshot_done(from, payload);
+                }
+                Event::Up(node, link) => self.link_up(node, link),
+                Event::Down(node, link) => self.link_down(node, link),
+            }
+            self.handle_effects()?;
+        }
+        // The inbox keeps our waker only when it is empty.
+        any |= self.inbox.poll_ready(cx).is_ready();
+        Ok(any)
+    }
+
+    fn link_down(&mut self, node: NodeId, link: LinkKind) {
+        tracing::debug!(node = node.0, ?link, "link down");
+        if link == LinkKind::Bulk {
+            self.channels.miss(node);
+        }
+        self.replica.link_down(node, link);
+    }
+
+    /// Handles a frame that is neither Raft's nor a snapshot's.
+    fn node_frame(&mut self, from: NodeId, payload: Bytes) {
+        let frame = match Frame::decode(payload) {
+            Ok((GROUP, frame)) => frame,
+            Ok((group, _)) => {
+                return tracing::warn!(from = from.0, %group, "frame of no group of ours");
+            }
+            Err(error @ DecodeError::Tag(_)) => {
+                return tracing::debug!(from = from.0, %error, "a frame of a later version");
+            }
+            Err(error) => return tracing::warn!(from = from.0, %error, "malformed frame"),
+        };
+        match frame {
+            Frame::Health { wall_ms, checkpoint, max_memory_bytes, lagging, disk_delay_ms } => {
+                let told = HealthReport { wall_ms, max_memory_bytes, lagging, disk_delay_ms };
+                self.health.gossip.heard(from, told, self.local.boottime());
+                self.health.gossip.update_replica(&mut self.replica);
+                self.replica.compare_digest(from, checkpoint);
+            }
+            Frame::Removed => self.registration.told_of_removal(&mut self.local, from),
+            Frame::AdminAsk { number, request } => {
+                if let Some(request) = decode_request(request) {
+                    self.requests.admin_asked(
+                        &self.local,
+                        &mut self.replica,
+                        &mut self.membership,
+                        &self.health,
+                        (from, number),
+                        request,
+                    );
+                }
+            }
+            Frame::AdminAnswer { number, answer } => self.requests.answered(number, answer),
+            Frame::Publish { message } => self.channels.published(message),
+            Frame::Subscriptions { is_first, counts } => {
+                self.channels.subscriptions_told(from, is_first, counts);
+            }
+            frame => self.replica.hear(from, frame),
+        }
+    }
+
+    /// A link is up again. A removal notice may have been lost while it was down.
+    fn link_up(&mut self, node: NodeId, link: LinkKind) {
+        tracing::debug!(node = node.0, ?link, "link up");
+        if link == LinkKind::Bulk {
+            self.channels.meet(node);
+            self.replica.call_for_tickets(node);
+        }
+        if link == LinkKind::Control && self.membership.is_gone(&self.replica, node) {
+            self.replica.send_frame(node, LinkKind::Control, &Frame::Removed);
+        }
+    }
+}

@@ -1,0 +1,225 @@
+//! One turn of the event loop: takes input and sends output until nothing is left to do.
+//!
+//! Connections submit commands as they read them, and the turn runs after them. So everything that
+//! arrived in one round goes into one entry, one read round and one write per link.
+
+use std::task::{Context, Poll};
+use std::time::Duration;
+
+use quorate_env::Mono;
+use quorate_env::clock::Sleep;
+use quorate_replica::Stop;
+use quorate_replica::divergence::NOTING_MAX;
+use quorate_replica::effects::{Applied, Effect};
+
+use crate::driver::Driver;
+use crate::mailbox::Finished;
+
+/// A longer turn yields to other tasks. After a start there may be many entries to apply, and this
+/// thread also answers health checks.
+const TURN_TIME_MAX: Duration = Duration::from_millis(2);
+
+impl Driver {
+    /// Runs until nothing is left to do; ready when the node has stopped.
+    pub(crate) fn poll_turn(&mut self, cx: &mut Context<'_>, tick: &mut Sleep) -> Poll<Stop> {
+        if self.replica.stopped.is_none()
+            && let Err(stop) = self.turn(cx, tick)
+        {
+            self.stop(stop.0);
+        }
+        self.replica.release_held();
+        if self.replica.stopped.is_some() && self.is_noting(cx, tick) {
+            return Poll::Pending;
+        }
+        if let Some(reason) = &self.replica.stopped {
+            return Poll::Ready(Stop(reason.clone()));
+        }
+        self.replica.waker = Some(cx.waker().clone());
+        Poll::Pending
+    }
+
+    fn turn(&mut self, cx: &mut Context<'_>, tick: &mut Sleep) -> Result<(), Stop> {
+        let until = self.local.now() + TURN_TIME_MAX;
+        loop {
+            let mut busy = false;
+            while tick.as_mut().poll(cx).is_ready() {
+                *tick = self.local.env.clock.sleep(self.local.config.pace.tick);
+                self.tick()?;
+                busy = true;
+            }
+            busy |= self.take_events(cx)?;
+            busy |= self.replica.take_log_done(cx)?;
+            busy |= self.take_jobs(cx)?;
+            busy |= self.replica.send_writes(cx)?;
+            busy |= self.replica.ask_for_reads();
+            busy |= self.advance_until(until)?;
+            busy |= self.replica.apply_backlog()?;
+            self.handle_effects()?;
+            busy |= self.replica.tend_tickets();
+            busy |= self.replica.tend_users();
+            busy |= self.replica.pay_owed();
+            busy |= self.replica.serve_reads()?;
+            busy |= self.replica.pass_reads(cx);
+            busy |= self.replica.release_held();
+            if !busy {
+                break;
+            }
+            if self.local.now() > until {
+                self.local.env.tasks.wake_later(cx.waker());
+                break;
+            }
+        }
+        self.channels.tend_channels(&self.local, &self.replica, &self.membership.formats, cx);
+        self.replica.free_memory();
+        Ok(())
+    }
+
+    /// One tick has passed.
+    fn tick(&mut self) -> Result<(), Stop> {
+        self.health.gossip.check_clock(&self.local, &mut self.replica);
+        self.replica.tend_commands()?;
+        self.registration.leave_when_removed(&self.local)?;
+        self.requests.tend_requests(
+            &self.local,
+            &mut self.replica,
+            &mut self.membership,
+            &self.health,
+        );
+        self.membership.tend_members(&self.local, &mut self.replica, &self.health.gossip);
+        self.health.detector.check_members(&self.local, &self.replica, &mut self.events);
+        self.channels.tend_messages(&self.replica);
+        self.events.tend_readers(&self.local);
+        self.health.disk.watch_disk(
+            &self.local,
+            &mut self.replica,
+            &mut self.health.gossip,
+            &mut self.events,
+        );
+        self.registration.tend_registration(&self.local);
+        self.replica.tend_state()?;
+        self.health.gossip.exchange(&self.local, &mut self.replica, |replica| {
+            self.health.disk.worst_disk_delay(replica)
+        });
+        self.handle_effects()
+    }
+
+    fn advance_until(&mut self, until: Mono) -> Result<bool, Stop> {
+        let mut any = false;
+        while self.replica.advance()? {
+            any = true;
+            self.handle_effects()?;
+            if self.local.now() > until {
+                break;
+            }
+        }
+        Ok(any)
+    }
+
+    /// Carries out the replica's effects, and lets it continue.
+    pub(crate) fn handle_effects(&mut self) -> Result<(), Stop> {
+        while let Some(effect) = self.replica.next_effect() {
+            self.follow_up(effect)?;
+            self.replica.proceed()?;
+        }
+        Ok(())
+    }
+
+    fn follow_up(&mut self, effect: Effect) -> Result<(), Stop> {
+        match effect {
+            Effect::Applied(applied) => {
+                let Applied { entry, before, leads } = *applied;
+                self.requests.confirm_removals(&entry);
+                self.membership.settle_changes(
+                    &mut self.local,
+                    &mut self.replica,
+                    &mut self.registration,
+                    Some(&entry),
+                );
+                if let Some(before) = before {
+                    self.membership.members_changed(
+                        &mut self.local,
+                        &mut self.replica,
+                        &self.registration,
+                        &mut self.events,
+                        &before,
+                    )?;
+                }
+                if leads {
+                    self.replica.begin_to_lead();
+                }
+            }
+            Effect::Installed(installed) => {
+                let (before, mark) = *installed;
+                self.membership.snapshot_changed_members(
+                    &mut self.local,
+                    &self.replica,
+                    &self.registration,
+                    &mut self.events,
+                    &before,
+                    mark.term,
+                );
+                self.membership.settle_changes(
+                    &mut self.local,
+                    &mut self.replica,
+                    &mut self.registration,
+                    None,
+                );
+                self.local.stop_unless_format_known(&self.replica)?;
+                tracing::info!(index = mark.index.0, "snapshot installed");
+            }
+            Effect::PieceTaken(payload_bytes) => self.inbox.settle(payload_bytes),
+            Effect::RoleChanged => self.events.tell_of_leader(&self.local, &self.replica),
+            Effect::Tell(events, lost) => {
+                let told = self.replica.machine.keyspace().key_events();
+                self.channels.tell_key_events(&events, lost, told);
+            }
+            Effect::Publish(message) => {
+                self.channels.broadcast(&self.replica, &self.membership.formats, message);
+            }
+            Effect::Note(verdict) => self.registration.note_verdict(&self.local, verdict),
+            Effect::Stop(why) => self.stop(why),
+        }
+        Ok(())
+    }
+
+    /// Takes the results of the lanes.
+    fn take_jobs(&mut self, cx: &mut Context<'_>) -> Result<bool, Stop> {
+        let mut any = false;
+        while let Poll::Ready(Some(finished)) = self.mailbox.poll(cx) {
+            any = true;
+            match finished {
+                Finished::OfReplica(report) => self.replica.take_report(report)?,
+                Finished::IdentitySaved(identity, saved) => self.registration.identity_saved(
+                    &mut self.local,
+                    &mut self.replica,
+                    &mut self.membership.addresses,
+                    *identity,
+                    saved,
+                ),
+                Finished::VerdictNoted(noted) => self.replica.verdict_noted(noted),
+            }
+            self.handle_effects()?;
+        }
+        any |= self.replica.start_fetches();
+        any |= self.replica.feed_transfers();
+        Ok(any)
+    }
+
+    /// True while a stopped node waits for the verdict on its state to be saved.
+    fn is_noting(&mut self, cx: &mut Context<'_>, tick: &mut Sleep) -> bool {
+        while let Some(since) = self.replica.noting_since() {
+            match self.mailbox.poll(cx) {
+                Poll::Ready(Some(Finished::VerdictNoted(noted))) => {
+                    self.replica.verdict_noted(noted);
+                }
+                // Nobody needs it any more.
+                Poll::Ready(Some(_)) => {}
+                Poll::Ready(None) => return false,
+                Poll::Pending if tick.as_mut().poll(cx).is_pending() => return true,
+                Poll::Pending if self.local.now().since(since) > NOTING_MAX => return false,
+                Poll::Pending => *tick = self.local.env.clock.sleep(self.local.config.pace.tick),
+            }
+        }
+        false
+    }
+}

@@ -1,0 +1,66 @@
+//! The failure detector: which members can't be reached, since when, and what an operator can do
+//! about it.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use quorate_api::EventKind;
+use quorate_consensus::{Index, NodeId};
+use quorate_env::Mono;
+use quorate_replica::Replica;
+
+use crate::events::Events;
+use crate::local::LocalNode;
+
+/// A member that is unreachable this long is reported. A restart takes less time.
+const POINTED_OUT_AFTER: Duration = Duration::from_secs(10);
+
+/// Since when a member is silent.
+#[derive(Clone, Copy, Debug)]
+struct Outage {
+    since: Mono,
+    pointed_out: bool,
+}
+
+#[derive(Debug, Default)]
+pub(crate) struct FailureDetector(BTreeMap<NodeId, Outage>);
+
+impl FailureDetector {
+    /// How long `node` has been silent.
+    pub(crate) fn of(&self, node: NodeId, now: Mono) -> Duration {
+        self.0.get(&node).map_or(Duration::ZERO, |silent| now.since(silent.since))
+    }
+
+    /// On each tick: notes which members are unreachable, and for how long.
+    pub(crate) fn check_members(
+        &mut self,
+        local: &LocalNode,
+        replica: &Replica,
+        events: &mut Events,
+    ) {
+        let (now, own) = (replica.now(), replica.node());
+        let members: Vec<_> =
+            replica.members().iter().map(|(node, it)| (node, it.name.clone())).collect();
+        self.0.retain(|node, _| members.iter().any(|(member, _)| member == node));
+        for (node, name) in members.into_iter().filter(|(node, _)| *node != own) {
+            if replica.is_reachable(node) {
+                if self.0.remove(&node).is_some_and(|silent| silent.pointed_out) {
+                    let text = format!("{name} can be reached again");
+                    events.tell(local, EventKind::MemberBack, Index(0), &name, text);
+                }
+                continue;
+            }
+            let silent = self.0.entry(node).or_insert(Outage { since: now, pointed_out: false });
+            if silent.pointed_out || now.since(silent.since) < POINTED_OUT_AFTER {
+                continue;
+            }
+            silent.pointed_out = true;
+            let text = format!(
+                "{name} can't be reached for {} s; if it is gone for good, start a new node that neither \
+                 founds nor joins by itself, and say: quorate member replace {name} HOST:PORT",
+                POINTED_OUT_AFTER.as_secs()
+            );
+            events.tell(local, EventKind::MemberSilent, Index(0), &name, text);
+        }
+    }
+}

@@ -1,0 +1,60 @@
+//! The join status: why a node is in no cluster yet. It is logged when it changes, and shown in the
+//! status.
+
+use std::collections::BTreeMap;
+
+use quorate_consensus::peers::DialError;
+use quorate_replica::Replica;
+
+use crate::config::JoinMode;
+use crate::outcome::is_final;
+
+/// The results of the last attempts to join.
+#[derive(Debug, Default)]
+pub(crate) struct JoinStatus {
+    is_refused: bool,
+    /// The last reason that was logged for each address.
+    logged: BTreeMap<String, String>,
+}
+
+/// The join status before the first attempt.
+pub(crate) fn at_first(entrance: &JoinMode) -> String {
+    match entrance {
+        JoinMode::Join(addrs) => format!("{} is to add it", addrs.join(" or ")),
+        JoinMode::Expect(nodes) => format!("{nodes} nodes are to found a cluster together"),
+        JoinMode::Bootstrap => "a member is to add it".to_owned(),
+        JoinMode::Wait => {
+            "a member is to add it, or it must be started with the setting bootstrap to found a \
+             cluster of its own"
+                .to_owned()
+        }
+    }
+}
+
+impl JoinStatus {
+    /// It waits for what `text` says.
+    pub(crate) fn waits(&mut self, replica: &mut Replica, text: String) {
+        if replica.waits_for != text {
+            tracing::info!("waiting: {text}");
+        }
+        replica.waits_for = text;
+        self.is_refused = false;
+        self.logged.clear();
+    }
+
+    /// The node at `addr` has not added this node.
+    pub(crate) fn was_not_added(&mut self, replica: &mut Replica, addr: &str, error: &DialError) {
+        let reason = error.to_string();
+        replica.waits_for = format!("{addr}: {reason}");
+        if self.logged.get(addr) != Some(&reason) {
+            tracing::warn!(addr, error = reason, "not added yet");
+            self.logged.insert(addr.to_owned(), reason);
+        }
+        self.is_refused = matches!(error, DialError::Refused(reason) if is_final(reason));
+    }
+
+    /// The join status, and whether an operator must act on a refusal; `None` in a cluster.
+    pub(crate) fn what_it_waits_for(&self, replica: &Replica) -> Option<(String, bool)> {
+        replica.is_waiting().then(|| (replica.waits_for.clone(), self.is_refused))
+    }
+}

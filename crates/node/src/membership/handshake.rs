@@ -1,0 +1,108 @@
+//! Checks what a peer says in its handshake.
+
+use quorate_consensus::peers::{Hello, NodeInfo};
+use quorate_replica::Replica;
+
+use crate::local::LocalNode;
+use crate::membership::Membership;
+use crate::membership::formats::check_format;
+use crate::outcome::REMOVED;
+use crate::registration::{Registered, Registration};
+
+/// The decision about a peer that is not refused.
+pub(crate) enum Decision {
+    In,
+    /// This node is about to become a member: ask again then.
+    Wait(Registered),
+}
+
+impl Membership {
+    pub(crate) fn admit(
+        &mut self,
+        local: &LocalNode,
+        replica: &mut Replica,
+        registration: &mut Registration,
+        hello: &Hello,
+    ) -> Result<Decision, String> {
+        let info = &hello.info;
+        if let Some(reason) = &replica.stopped {
+            return Err(format!("this node has stopped: {reason}"));
+        }
+        if info.cluster.0 == 0 || info.node.0 == 0 {
+            return Err("a node that is in no cluster has nothing to say here".to_owned());
+        }
+        if local.identity.cluster.0 != 0 && local.identity.cluster != info.cluster {
+            return Err(format!(
+                "this node belongs to cluster {}, the caller to {}: one of them has the wrong address",
+                local.identity.cluster, info.cluster
+            ));
+        }
+        if replica.node().0 == 0 {
+            return registration.become_member(local, hello).map(Decision::Wait);
+        }
+        // Order matters: all members that it knew may have been replaced at their addresses. Then
+        // it can learn of its removal only here.
+        if self.is_gone(replica, info.node) {
+            return Err(REMOVED.to_owned());
+        }
+        if hello.to != replica.node() {
+            return Err(format!("this is node {}, not {}", replica.node(), hello.to));
+        }
+        let member = replica.members().get(info.node);
+        if member.is_some_and(|member| member.instance != info.instance) {
+            return Err(format!("node {} is another one than the caller", info.node));
+        }
+        self.processes.check_duplicate(info.node, info)?;
+        self.check_log(replica, info)?;
+        check_format(replica, info)?;
+        self.reported(replica, info);
+        self.addresses.found(local, replica, info);
+        self.addresses.note_unlisted(replica, info);
+        Ok(Decision::In)
+    }
+
+    /// Refuses a peer whose log is shorter than what it has acknowledged: its lost entries would
+    /// count towards a majority. A process that was admitted before is not checked, because it may
+    /// have acknowledged more on its other link during this handshake.
+    pub(crate) fn check_log(
+        &mut self,
+        replica: &mut Replica,
+        info: &NodeInfo,
+    ) -> Result<(), String> {
+        let Some(group) = &replica.group else { return Ok(()) };
+        if self.processes.knows_process(info) {
+            return Ok(());
+        }
+        let seen = group.progress().into_iter().find(|progress| progress.node == info.node);
+        match seen {
+            Some(seen) if info.last.0 < seen.matched && !info.in_doubt => Err(format!(
+                "node {} has acknowledged entries up to {}, but its log ends at {}: its disk has gone back. \
+                 Remove it and let it join again under a new id",
+                info.node, seen.matched, info.last.0
+            )),
+            _ => {
+                if self.processes.let_in(info) {
+                    replica.dispel_doubts();
+                }
+                Ok(())
+            }
+        }
+    }
+
+    /// Takes in the facts of a handshake, whichever side began it.
+    pub(crate) fn reported(&mut self, replica: &mut Replica, info: &NodeInfo) {
+        if let Some(group) = &mut replica.group {
+            group.reported(info.node, info.last);
+        }
+        self.formats.note_formats(info);
+        let known = replica.members().get(info.node);
+        let moved = known.is_some_and(|member| {
+            member.peer_addr != info.peer_addr || member.client_addr != info.client_addr
+        });
+        if moved {
+            self.addresses.moved(info);
+        } else {
+            self.addresses.came_back(info.node);
+        }
+    }
+}

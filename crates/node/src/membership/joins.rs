@@ -1,0 +1,207 @@
+//! Requests to join: the checks of a new node, and the role that it gets.
+
+use quorate_api::limits::MEMBERS_MAX;
+use quorate_api::{AdminReply, Error};
+use quorate_consensus::peers::NodeInfo;
+use quorate_consensus::{Change, MemberChange, NodeId};
+use quorate_replica::Replica;
+use quorate_replica::members::{Member, Note, Wish};
+use tokio::sync::oneshot;
+
+use crate::local::LocalNode;
+use crate::membership::Membership;
+use crate::membership::addresses::member_of;
+use crate::membership::formats::check_format;
+use crate::outcome::{NAMES_ARE_FOR_LIFE, Outcome, REMOVED, give, refused};
+
+impl Membership {
+    /// The node that `info` describes asks to be added.
+    pub(crate) fn add_member(
+        &mut self,
+        local: &LocalNode,
+        replica: &mut Replica,
+        info: &NodeInfo,
+        asker: oneshot::Sender<Outcome>,
+    ) {
+        if let Err(why) = check_origin(local, replica, info) {
+            return give(asker, refused(why));
+        }
+        let members = replica.members();
+        if let Some((node, member)) = members.by_name(&info.name) {
+            let same = member.instance == info.instance;
+            // A copy of its directory, which may be damaged since it was made while the node was
+            // running.
+            if same && let Err(why) = self.processes.check_duplicate(node, info) {
+                return give(asker, Err(Error::not_applied(why)));
+            }
+            // It has lost entries that it acknowledged under its old number.
+            if same && info.lost_node == node {
+                let wish = member.wish;
+                return self.replace(replica, node, info, wish, asker);
+            }
+            if same && info.replaces.0 != 0 {
+                return self.name_successor(replica, node, info, asker);
+            }
+            // It asks again because the first answer was lost, or because it has a new address.
+            if same {
+                if *member != member_of(info, member.wish) {
+                    self.addresses.moved(info);
+                }
+                return give(asker, Ok(AdminReply::Done));
+            }
+            let text =
+                format!("a member is called {:?} already; give the new node another id", info.name);
+            return give(asker, refused(text));
+        }
+        // It has lost its log and wants to come back, but has missed its removal.
+        if members.name_was_used(&info.name) && members.has_left(info.lost_node) {
+            return give(asker, refused(REMOVED));
+        }
+        // A former member is looking for us. It must not stop while its vote may be needed.
+        if members.has_left(info.node) {
+            if self.is_gone(replica, info.node) {
+                return give(asker, refused(REMOVED));
+            }
+            return give(asker, Err(Error::not_applied("the node is about to leave; wait")));
+        }
+        if members.name_was_used(&info.name) {
+            let text = format!(
+                "a node called {:?} has been a member before; {NAMES_ARE_FOR_LIFE}, choose another id",
+                info.name
+            );
+            return give(asker, refused(text));
+        }
+        if let Some((_, member)) =
+            members.iter().find(|(_, member)| member.peer_addr == info.peer_addr)
+        {
+            let text = format!(
+                "member {:?} has the address {}; remove it first, or give the new node its own",
+                member.name, info.peer_addr
+            );
+            return give(asker, refused(text));
+        }
+        if members.len() >= MEMBERS_MAX {
+            return give(asker, refused(format!("a cluster has at most {MEMBERS_MAX} members")));
+        }
+        let wish = match wish_of(replica, info) {
+            Ok(wish) => wish,
+            Err(why) => return give(asker, refused(why)),
+        };
+        let node = members.next_node();
+        let context = Note::Put(node, member_of(info, wish)).encode();
+        self.propose_change(
+            replica,
+            &Change { steps: vec![MemberChange::AddLearner(node)], context },
+            asker,
+        );
+    }
+
+    /// Makes `node`, which is a member already, the successor of `info.replaces`.
+    fn name_successor(
+        &mut self,
+        replica: &mut Replica,
+        node: NodeId,
+        info: &NodeInfo,
+        asker: oneshot::Sender<Outcome>,
+    ) {
+        let old = info.replaces;
+        let members = replica.members();
+        let Some(row) = members.get(node) else {
+            return give(asker, Err(Error::not_applied("the member has just left; look again")));
+        };
+        // It asks again because the first answer was lost.
+        if row.wish == Wish::Replaces(old) {
+            return give(asker, Ok(AdminReply::Done));
+        }
+        let name = &row.name;
+        if node == old {
+            return give(asker, refused(format!("{name} can't take its own place")));
+        }
+        if replica.machine.configuration().is_voter(node) {
+            let gone = members.get(old).map_or("the other", |member| member.name.as_str());
+            let text = format!(
+                "{name} has a vote itself, and can't take over another one: give the address of a node without \
+                 one, or go on with fewer voters (quorate member remove {gone})"
+            );
+            return give(asker, refused(text));
+        }
+        match wish_of(replica, info) {
+            Ok(wish) => {
+                let context = Note::Put(node, Member { wish, ..row.clone() }).encode();
+                let steps = vec![MemberChange::AddLearner(node)];
+                self.propose_change(replica, &Change { steps, context }, asker);
+            }
+            Err(why) => give(asker, refused(why)),
+        }
+    }
+
+    /// A member that has lost part of its log comes back under a new number, without a vote.
+    fn replace(
+        &mut self,
+        replica: &mut Replica,
+        old: NodeId,
+        info: &NodeInfo,
+        wish: Wish,
+        asker: oneshot::Sender<Outcome>,
+    ) {
+        let node = replica.members().next_node();
+        let context = Note::Replace(old, node, member_of(info, wish)).encode();
+        let steps = vec![MemberChange::Remove(old), MemberChange::AddLearner(node)];
+        self.propose_change(replica, &Change { steps, context }, asker);
+    }
+}
+
+/// Checks that the node can belong to this cluster at all.
+fn check_origin(local: &LocalNode, replica: &Replica, info: &NodeInfo) -> Result<(), String> {
+    let own = local.identity.cluster;
+    if info.cluster.0 != 0 && info.cluster != own {
+        return Err(format!("the node belongs to cluster {}, this is {own}", info.cluster));
+    }
+    if info.pledge.0 != 0 && info.pledge != own {
+        return Err(format!(
+            "{} has agreed to found another cluster; empty its data directory first",
+            info.name
+        ));
+    }
+    check_format(replica, info)
+}
+
+/// Why an operator can't add this node as a learner: it is a voter already, or about to be one. The
+/// leader can't check that, because a voter that was once started as a learner sends the same
+/// request.
+pub(crate) fn is_no_learner(replica: &Replica, info: &NodeInfo) -> Option<String> {
+    let (node, member) = replica.members().by_name(&info.name)?;
+    let stays =
+        member.wish == Wish::StaysLearner && !replica.machine.configuration().is_voter(node);
+    (member.instance == info.instance && !stays).then(|| {
+            let name = &member.name;
+            format!(
+                "{name} is a member that has a vote, or is about to get one; quorate member demote {name} makes it \
+                 a learner"
+            )
+        })
+}
+
+/// The role that the new node will get.
+fn wish_of(replica: &Replica, info: &NodeInfo) -> Result<Wish, String> {
+    let old = info.replaces;
+    if old.0 == 0 {
+        return Ok(if info.learner { Wish::StaysLearner } else { Wish::Vote });
+    }
+    let members = replica.members();
+    let Some(member) = members.get(old) else {
+        return Err(format!("node {old}, which is to be replaced, is no member"));
+    };
+    if !replica.machine.configuration().is_voter(old) {
+        let name = &member.name;
+        return Err(format!(
+            "{name} has no vote that another could take over; remove it and add the new one"
+        ));
+    }
+    match members.iter().find(|(_, successor)| successor.wish == Wish::Replaces(old)) {
+        Some((_, successor)) => {
+            Err(format!("{} is about to take the place of {} already", successor.name, member.name))
+        }
+        None => Ok(Wish::Replaces(old)),
+    }
+}

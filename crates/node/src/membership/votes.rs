@@ -1,0 +1,171 @@
+//! Promotes learners and replaces voters, and checks that a majority stays reachable.
+
+use quorate_api::Caution;
+use quorate_api::limits::VOTERS_MAX;
+use quorate_consensus::planted::{self, Planted};
+use quorate_consensus::{Change, Configuration, Group, MemberChange, NodeId};
+use quorate_replica::Replica;
+use quorate_replica::members::{Member, Note, Wish};
+
+use crate::health::gossip::Gossip;
+
+/// A learner this near to the leader's last entry has caught up.
+const CAUGHT_UP_ENTRIES: u64 = 256;
+
+pub(crate) fn check_majority_without(
+    replica: &Replica,
+    node: NodeId,
+    caution: Caution,
+) -> Result<(), String> {
+    let mut left = replica.machine.configuration().clone();
+    left.voters.retain(|voter| *voter != node);
+    let missing = missing_for_majority(replica, &left);
+    if caution == Caution::Force || missing.is_empty() {
+        return Ok(());
+    }
+    let name = |node: NodeId| {
+        let member = replica.members().get(node);
+        member.map_or_else(|| format!("node {node}"), |member| member.name.clone())
+    };
+    let names: Vec<_> = missing.into_iter().map(name).collect();
+    Err(format!(
+        "without {} no majority of the voters would be reachable, for {} can't be reached now; bring the \
+             others back first, or replace them (quorate member replace). With force \
+             (`quorate member ... --force`, ?force=true over HTTP) it is done all the same: then nothing is answered \
+             until a majority is back, and if they never come back, only `quorate recover` helps",
+        name(node),
+        names.join(", "),
+    ))
+}
+
+/// The unreachable voters if `configuration` has no reachable majority; otherwise empty.
+fn missing_for_majority(replica: &Replica, configuration: &Configuration) -> Vec<NodeId> {
+    let progress = replica.group.as_ref().map(Group::progress).unwrap_or_default();
+    // `active` can be an election timeout old, but a broken link is known at once.
+    let linked = |voter| voter == replica.node() || replica.is_reachable(voter);
+    // A new leader has heard only from a majority. The others have had no time to answer.
+    let is_new = replica.group.as_ref().is_some_and(Group::leads_newly);
+    let has_answered = |voter| progress.iter().any(|p| p.node == voter && p.active);
+    let is_there = |voter| linked(voter) && (is_new || has_answered(voter));
+    if configuration.has_quorum(is_there) {
+        return Vec::new();
+    }
+    configuration.voters.iter().copied().filter(|voter| !is_there(*voter)).collect()
+}
+
+pub(crate) fn has_caught_up(replica: &Replica, node: NodeId) -> bool {
+    let Some(group) = &replica.group else { return false };
+    let last = group.last().0.0;
+    group.progress().into_iter().any(|progress| {
+        progress.node == node
+            && progress.active
+            && !progress.snapshot
+            && progress.matched.0 > 0
+            && last.saturating_sub(progress.matched.0) < CAUGHT_UP_ENTRIES
+    })
+}
+
+/// The change that promotes a learner which has caught up.
+pub(crate) fn promotion(replica: &mut Replica, gossip: &Gossip) -> Option<Change> {
+    if let Some((old, new)) = voting_successor(replica)
+        && let Some(change) = finish_replacement(replica, gossip, old, new)
+    {
+        return Some(change);
+    }
+    let configuration = replica.machine.configuration();
+    let has_room = configuration.voters.len() < VOTERS_MAX;
+    let mut ready = configuration.learners.clone();
+    ready.retain(|node| has_caught_up(replica, *node));
+    if planted::is(Planted::MembersWithoutJoint) && has_room && ready.len() > 1 {
+        let steps = ready.iter().map(|node| MemberChange::Promote(*node)).collect();
+        return Some(Change { steps, context: Note::None.encode() });
+    }
+    for node in ready {
+        match replica.members().get(node).map(|member| member.wish) {
+            Some(Wish::Vote) if has_room => {
+                let steps = vec![MemberChange::Promote(node)];
+                return Some(Change { steps, context: Note::None.encode() });
+            }
+            Some(Wish::Replaces(old)) => {
+                if let Some(change) = succession(replica, gossip, old, node, has_room) {
+                    return Some(change);
+                }
+            }
+            Some(Wish::Vote | Wish::StaysLearner) | None => {}
+        }
+    }
+    None
+}
+
+/// `new` gets the vote that `old` gives up, in one step.
+fn succession(
+    replica: &mut Replica,
+    gossip: &Gossip,
+    old: NodeId,
+    new: NodeId,
+    has_room: bool,
+) -> Option<Change> {
+    let configuration = replica.machine.configuration();
+    if !configuration.is_voter(old) {
+        // `old` was removed or demoted meanwhile, so only the promotion is left.
+        let member = replica.members().get(new)?.clone();
+        let context = Note::Put(new, Member { wish: Wish::Vote, ..member }).encode();
+        return has_room.then(|| Change { steps: vec![MemberChange::Promote(new)], context });
+    }
+    if configuration.voters == [old] {
+        // The only voter can hand over only to `new`: see [`finish_replacement`].
+        return Some(Change {
+            steps: vec![MemberChange::Promote(new)],
+            context: Note::None.encode(),
+        });
+    }
+    let mut after = configuration.clone();
+    after.voters.retain(|voter| *voter != old);
+    after.voters.push(new);
+    if !missing_for_majority(replica, &after).is_empty() {
+        return None;
+    }
+    if old == replica.node() {
+        // The next leader carries it out.
+        gossip.hand_over(replica);
+        return None;
+    }
+    let steps = vec![MemberChange::Promote(new), MemberChange::Remove(old)];
+    Some(Change { steps, context: Note::Succeed(old, new).encode() })
+}
+
+/// A member that is being replaced, and its successor, if the successor has a vote already.
+fn voting_successor(replica: &Replica) -> Option<(NodeId, NodeId)> {
+    let configuration = replica.machine.configuration();
+    replica.members().iter().find_map(|(node, member)| match member.wish {
+        Wish::Replaces(old) if configuration.is_voter(node) => Some((old, node)),
+        Wish::Replaces(_) | Wish::Vote | Wish::StaysLearner => None,
+    })
+}
+
+/// `new` has got a vote beside `old`, which was the only voter. `new` takes the lead, and then
+/// `old` leaves.
+fn finish_replacement(
+    replica: &mut Replica,
+    gossip: &Gossip,
+    old: NodeId,
+    new: NodeId,
+) -> Option<Change> {
+    let mut after = replica.machine.configuration().clone();
+    if !after.is_voter(old) {
+        // `old` was removed or demoted meanwhile, so the replacement is complete.
+        let member = replica.members().get(new)?.clone();
+        let context = Note::Put(new, Member { wish: Wish::Vote, ..member }).encode();
+        return Some(Change { steps: vec![MemberChange::Promote(new)], context });
+    }
+    after.voters.retain(|voter| *voter != old);
+    if !missing_for_majority(replica, &after).is_empty() {
+        return None;
+    }
+    if old == replica.node() {
+        gossip.hand_over(replica);
+        return None;
+    }
+    let steps = vec![MemberChange::Remove(old)];
+    Some(Change { steps, context: Note::Succeed(old, new).encode() })
+}

@@ -1,0 +1,83 @@
+//! Outcomes of administrative requests, and the refusals that other nodes recognize by their text.
+
+use std::time::Duration;
+
+use quorate_api::{AdminReply, Error};
+use tokio::sync::oneshot;
+
+/// The outcome of an administrative request.
+pub(crate) type Outcome = Result<AdminReply, Error>;
+
+/// Administrative requests take an entry through the log, or wait for an election.
+pub(crate) const PATIENCE: Duration = Duration::from_secs(15);
+
+/// The answer if the remaining members may not durably know of a removal.
+pub(crate) const UNCONFIRMED: &str = "the member was removed, but another node took the lead meanwhile; \
+    keep its data until the others have shown that they go on without it";
+
+/// The answer to a removed member that connects or asks to be added. It may not have seen the entry
+/// itself, because Raft stops sending to it.
+pub(crate) const REMOVED: &str = "this node was removed from the cluster";
+
+/// Part of the answer to a node that has the name of a former member.
+pub(crate) const NAMES_ARE_FOR_LIFE: &str = "names are never given twice";
+
+pub(crate) const ENDING: &str = "this node is shutting down";
+
+/// The answer of a node without a cluster to a request to join.
+pub(crate) const IN_NO_CLUSTER: &str = "this node is in no cluster itself";
+
+/// Sends the outcome. The caller may have gone, and then nobody needs it.
+pub(crate) fn give(asker: oneshot::Sender<Outcome>, outcome: Outcome) {
+    drop(asker.send(outcome));
+}
+
+pub(crate) fn refused(text: impl Into<String>) -> Outcome {
+    Ok(AdminReply::Refused(text.into()))
+}
+
+/// True if a refusal to join lasts until an operator acts.
+pub(crate) fn is_final(reason: &str) -> bool {
+    let passes = [ENDING, IN_NO_CLUSTER].contains(&reason)
+        || ["overloaded: ", "stopped: "].iter().any(|kind| reason.starts_with(kind));
+    !passes && parse_refusal(reason.to_owned()).is_ok()
+}
+
+/// Turns the text of the leader's refusal back into its outcome.
+pub(crate) fn parse_refusal(reason: String) -> Outcome {
+    if let Some(rest) = reason.strip_prefix("not applied: ") {
+        return Err(Error::not_applied(rest.to_owned()));
+    }
+    if let Some(rest) = reason.strip_prefix("outcome unknown: ") {
+        return Err(Error::unknown(rest.to_owned()));
+    }
+    refused(reason)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_leader_that_is_none_any_more_does_not_refuse_for_good() {
+        let said = |error: Error| parse_refusal(error.to_string());
+        let passing = Error::not_applied("no leader is known");
+        assert_eq!(said(passing.clone()), Err(passing));
+        let doubt = Error::unknown("the request was lost");
+        assert_eq!(said(doubt.clone()), Err(doubt));
+        assert_eq!(parse_refusal(REMOVED.to_owned()), Ok(AdminReply::Refused(REMOVED.to_owned())));
+    }
+
+    #[test]
+    fn only_what_somebody_has_to_mend_is_a_refusal_for_good() {
+        assert!(is_final("a member is called \"n2\" already; give the new node another id"));
+        assert!(is_final(REMOVED));
+        let stopped = Error::Stopped { reason: "x".into() };
+        let full = Error::Overloaded { reason: "x".into() };
+        let passing = [Error::not_applied("x"), Error::unknown("x"), stopped, full];
+        for reason in passing.map(|error| error.to_string()) {
+            assert!(!is_final(&reason), "{reason}");
+        }
+        assert!(!is_final(ENDING) && !is_final(IN_NO_CLUSTER));
+    }
+}

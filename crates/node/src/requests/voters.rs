@@ -1,0 +1,94 @@
+//! Decides about requests to remove, demote or promote a member.
+
+use quorate_api::limits::VOTERS_MAX;
+use quorate_api::{AdminReply, AdminRequest, Caution};
+use quorate_consensus::{Change, MemberChange, NodeId};
+use quorate_replica::Replica;
+use quorate_replica::members::{Member, Note, Wish};
+
+use crate::membership::votes::{check_majority_without, has_caught_up};
+use crate::outcome::{Outcome, refused};
+
+/// What the leader does about a request.
+pub(crate) enum Action {
+    Answer(Outcome),
+    Propose(Change),
+    /// The request takes the leader's own vote away, so its successor must carry it out.
+    HandOverFirst(AdminRequest),
+}
+
+/// Removes a member.
+pub(crate) fn leave(replica: &Replica, member: &str, caution: Caution) -> Action {
+    let Some(node) = replica.members().find(member) else {
+        return Action::Answer(refused(format!("no member has the name or address {member:?}")));
+    };
+    let configuration = replica.machine.configuration();
+    if configuration.voters == [node] {
+        return Action::Answer(refused("the last voter can't leave: the data would be gone"));
+    }
+    if configuration.is_voter(node)
+        && let Err(why) = check_majority_without(replica, node, caution)
+    {
+        return Action::Answer(refused(why));
+    }
+    if node == replica.node() {
+        let request = AdminRequest::Leave { member: member.to_owned(), caution };
+        return Action::HandOverFirst(request);
+    }
+    let context = Note::Gone(node).encode();
+    Action::Propose(Change { steps: vec![MemberChange::Remove(node)], context })
+}
+
+/// Takes a voter's vote away.
+pub(crate) fn demote(replica: &Replica, member: &str, caution: Caution) -> Action {
+    let Some((node, row)) = row(replica, member) else {
+        return Action::Answer(refused(format!("no member has the name or address {member:?}")));
+    };
+    let configuration = replica.machine.configuration();
+    let is_voter = configuration.is_voter(node);
+    if !is_voter && row.wish == Wish::StaysLearner {
+        return Action::Answer(Ok(AdminReply::Done));
+    }
+    if configuration.voters == [node] {
+        return Action::Answer(refused(
+            "the last voter can't give its vote up: nobody could decide",
+        ));
+    }
+    if is_voter {
+        if let Err(why) = check_majority_without(replica, node, caution) {
+            return Action::Answer(refused(why));
+        }
+        if node == replica.node() {
+            let request = AdminRequest::Demote { member: member.to_owned(), caution };
+            return Action::HandOverFirst(request);
+        }
+    }
+    let context = Note::Put(node, Member { wish: Wish::StaysLearner, ..row }).encode();
+    Action::Propose(Change { steps: vec![MemberChange::AddLearner(node)], context })
+}
+
+/// Gives a learner a vote: now, or when it has caught up.
+pub(crate) fn promote(replica: &Replica, member: &str) -> Action {
+    let Some((node, row)) = row(replica, member) else {
+        return Action::Answer(refused(format!("no member has the name or address {member:?}")));
+    };
+    let configuration = replica.machine.configuration();
+    if configuration.is_voter(node) {
+        return Action::Answer(Ok(AdminReply::Done));
+    }
+    if configuration.voters.len() >= VOTERS_MAX {
+        return Action::Answer(refused(format!("a cluster has at most {VOTERS_MAX} voters")));
+    }
+    let step = if has_caught_up(replica, node) {
+        MemberChange::Promote(node)
+    } else {
+        MemberChange::AddLearner(node)
+    };
+    let context = Note::Put(node, Member { wish: Wish::Vote, ..row }).encode();
+    Action::Propose(Change { steps: vec![step], context })
+}
+
+fn row(replica: &Replica, member: &str) -> Option<(NodeId, Member)> {
+    let node = replica.members().find(member)?;
+    replica.members().get(node).map(|row| (node, row.clone()))
+}

@@ -1,0 +1,101 @@
+//! One connection's session on a node.
+
+use std::cell::RefCell;
+use std::rc::Rc;
+use std::task::{Context, Poll, ready};
+
+use quorate_api::acl::Grade;
+use quorate_api::{Answer, Call, Consistency, Session, Transaction};
+use quorate_replica::{Follow, Pipeline};
+
+use crate::driver::Driver;
+
+/// A session on a node.
+pub(crate) struct NodeSession {
+    driver: Rc<RefCell<Driver>>,
+    pipeline: Pipeline,
+    /// The blocked read, if there is one.
+    follow: Option<Follow>,
+}
+
+impl NodeSession {
+    pub(crate) fn open(driver: &Rc<RefCell<Driver>>) -> Self {
+        let pipeline = driver.borrow().replica.open_session();
+        Self { driver: Rc::clone(driver), pipeline, follow: None }
+    }
+}
+
+impl Session for NodeSession {
+    fn submit(&mut self, call: Call<'_>) {
+        let mut driver = self.driver.borrow_mut();
+        if call.spec.may_wait(call.args) && self.follow.is_none() {
+            self.follow = Follow::begin(&mut driver.replica, &self.pipeline, &call);
+            if self.follow.is_some() {
+                return;
+            }
+        }
+        driver.replica.submit(&self.pipeline, &call);
+    }
+
+    fn transact(&mut self, transaction: Transaction) {
+        self.driver.borrow_mut().replica.submit_transaction(&self.pipeline, &transaction);
+    }
+
+    fn poll_answer(&mut self, cx: &mut Context<'_>) -> Poll<Answer> {
+        let Some(follow) = &mut self.follow else {
+            let (answer, load) = ready!(self.pipeline.poll_weighed(cx));
+            if load.is_some() {
+                self.driver.borrow_mut().replica.made_room();
+            }
+            return Poll::Ready(answer);
+        };
+        let mut driver = self.driver.borrow_mut();
+        let (answer, is_its_own) = ready!(follow.poll(&mut driver.replica, &self.pipeline, cx));
+        if is_its_own {
+            follow.end(&mut driver.replica);
+            self.follow = None;
+        }
+        Poll::Ready(answer)
+    }
+
+    fn outstanding(&self) -> usize {
+        let waiting = self.follow.as_ref().is_some_and(Follow::is_at_rest);
+        self.pipeline.outstanding() + usize::from(waiting)
+    }
+
+    fn set_consistency(&mut self, consistency: Option<Consistency>) {
+        self.pipeline.set_consistency(consistency);
+    }
+
+    fn act_under(&mut self, grade: Grade) {
+        self.pipeline.act_under(grade);
+    }
+
+    fn seen_index(&self) -> u64 {
+        self.pipeline.seen()
+    }
+
+    fn is_waiting(&self) -> bool {
+        self.pipeline.is_waiting() || self.follow.as_ref().is_some_and(Follow::is_waiting)
+    }
+
+    fn cut_short(&mut self) {
+        if let Some(follow) = &mut self.follow {
+            follow.cut_short();
+        }
+        self.driver.borrow_mut().replica.cut_short(&self.pipeline);
+    }
+}
+
+impl Drop for NodeSession {
+    fn drop(&mut self) {
+        self.pipeline.abandon();
+        // The driver is borrowed here only during a panic.
+        if let Ok(mut driver) = self.driver.try_borrow_mut() {
+            driver.replica.session_left(&self.pipeline);
+            if let Some(follow) = &self.follow {
+                follow.end(&mut driver.replica);
+            }
+        }
+    }
+}

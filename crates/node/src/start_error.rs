@@ -1,0 +1,34 @@
+//! Why a node can't start.
+
+use quorate_consensus::log::LogError;
+
+use crate::identity::IdentityError;
+
+/// Why a node can't start. Nothing was changed that a second attempt would miss.
+#[derive(Debug, thiserror::Error)]
+pub enum StartError {
+    /// The data directory can't be used.
+    #[error(transparent)]
+    Identity(#[from] IdentityError),
+    /// The log can't be used.
+    #[error(transparent)]
+    Log(#[from] LogError),
+    /// The snapshots can't be used.
+    #[error("snapshot: {0}")]
+    Snapshot(String),
+    /// The state may be damaged, and there is no member to fetch it from.
+    #[error(
+        "{0}. This node knows of no other member to fetch its state from, so it does not start: \
+         restore a backup, or move the data directory away and begin anew"
+    )]
+    AloneWithDamage(String),
+    /// The cluster writes a format that this version does not know.
+    #[error("{0}")]
+    Format(String),
+    /// The settings conflict with each other or with the data directory.
+    #[error("{0}")]
+    Usage(String),
+    /// The device failed.
+    #[error("{0}")]
+    Io(#[from] std::io::Error),
+}

@@ -1,0 +1,88 @@
+//! How many members besides the leader hold an entry durably (WAIT): the leader knows, a follower
+//! asks it.
+
+use std::future::poll_fn;
+use std::task::Poll;
+use std::time::Duration;
+
+use quorate_api::{AdminReply, AdminRequest};
+use quorate_consensus::Index;
+use quorate_env::{Env, Mono};
+use quorate_replica::Replica;
+
+use crate::node::Node;
+
+/// The pause between two checks on the leader.
+const PAUSE_MIN: Duration = Duration::from_millis(2);
+/// The longest pause between two requests to the leader. Each costs a frame in both directions.
+const PAUSE_MAX: Duration = Duration::from_millis(50);
+/// How long to wait for the leader's answer before asking again.
+const ANSWER_LIMIT: Duration = Duration::from_secs(1);
+
+impl Node {
+    /// Waits until `replicas` members have the entry at `index`, or until the timeout (0: none).
+    /// Returns how many have it.
+    pub(crate) async fn wait_for_replicas(
+        &self,
+        index: u64,
+        replicas: u64,
+        timeout_ms: u64,
+    ) -> u64 {
+        let env = self.driver.borrow().local.env.clone();
+        let deadline =
+            (timeout_ms > 0).then(|| env.clock.now() + Duration::from_millis(timeout_ms));
+        let (mut have, mut pause) = (0, PAUSE_MIN);
+        loop {
+            let known = self.with(|driver| replicas_with(&driver.replica, Index(index)));
+            let found = match known {
+                Some(count) => Some(count),
+                None => {
+                    pause = (pause * 2).min(PAUSE_MAX);
+                    self.ask_for_replicas(&env, index, deadline).await
+                }
+            };
+            have = found.unwrap_or_else(|| {
+                have.max(self.with(|driver| replicas_at_least(&driver.replica)))
+            });
+            let now = env.clock.now();
+            if have >= replicas
+                || deadline.is_some_and(|deadline| now >= deadline)
+                || self.driver.borrow().replica.stopped.is_some()
+            {
+                return have;
+            }
+            let left = deadline.map_or(pause, |deadline| deadline.since(now));
+            env.clock.sleep(pause.min(left)).await;
+        }
+    }
+
+    /// The leader's count; `None` if no leader answers in time.
+    async fn ask_for_replicas(&self, env: &Env, index: u64, deadline: Option<Mono>) -> Option<u64> {
+        let mut answer = self.ask_leader(AdminRequest::ClusterStatus);
+        let limit = env.clock.now() + ANSWER_LIMIT;
+        let limit = deadline.map_or(limit, |deadline| deadline.min(limit));
+        let mut sleep = env.clock.sleep(limit.since(env.clock.now()));
+        let answer = poll_fn(|cx| match std::pin::Pin::new(&mut answer).poll(cx) {
+            Poll::Ready(answer) => Poll::Ready(answer.ok()),
+            Poll::Pending => sleep.as_mut().poll(cx).map(|()| None),
+        });
+        let Some(Ok(AdminReply::Status(status))) = answer.await else { return None };
+        let others = status.members.iter().filter(|member| member.node != status.node);
+        Some(others.filter(|member| member.matched >= index).count() as u64)
+    }
+}
+
+/// How many other members hold `index` durably; `None` on a follower.
+fn replicas_with(replica: &Replica, index: Index) -> Option<u64> {
+    let progress = replica.group.as_ref()?.progress();
+    let own = replica.node();
+    let others = progress.iter().filter(|member| member.node != own);
+    let count = others.filter(|member| member.matched >= index).count() as u64;
+    (!progress.is_empty()).then_some(count)
+}
+
+/// The count that an acknowledgement implies: a majority, without the leader.
+fn replicas_at_least(replica: &Replica) -> u64 {
+    let has_group = replica.group.is_some();
+    if has_group { (replica.machine.configuration().voters.len() / 2) as u64 } else { 0 }
+}

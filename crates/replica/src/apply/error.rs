@@ -1,0 +1,19 @@
+//! Why a committed entry can't be applied.
+
+use quorate_engine::EngineError;
+
+use crate::write::entry::EntryError;
+
+/// A committed entry can't be applied: this replica must stop.
+#[derive(Debug, thiserror::Error)]
+pub enum ApplyError {
+    /// The engine failed.
+    #[error(transparent)]
+    Engine(#[from] EngineError),
+    /// The entry is not one of this version.
+    #[error(transparent)]
+    Entry(#[from] EntryError),
+    /// A record of the node's own is damaged.
+    #[error("{0} record: {1}")]
+    Record(&'static str, quorate_consensus::codec::DecodeError),
+}

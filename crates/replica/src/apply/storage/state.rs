@@ -1,0 +1,124 @@
+//! The lanes of the engine, and what is under way on them.
+
+use std::collections::{BTreeMap, VecDeque};
+use std::time::Duration;
+
+use quorate_consensus::{Configuration, Index};
+use quorate_env::{Lane, Mono, Tasks};
+
+use crate::apply::backlog::state::Backlog;
+use crate::apply::machine::Machine;
+use crate::read::long_reads::state::LongReads;
+use crate::read::reads::ReadBatch;
+use crate::session::Waiter;
+
+/// Lanes that read from a device: so many reads are on their way to it at once.
+const READERS: usize = 4;
+
+/// A flush, and the step of compaction that it may wait for, take seconds on a slow disk.
+const STALLED_AFTER: Duration = Duration::from_secs(10);
+
+/// The lanes of an engine that waits for a device.
+pub(super) struct Lanes {
+    pub(super) flush: Box<dyn Lane>,
+    pub(super) compact: Box<dyn Lane>,
+}
+
+/// See the file's head.
+#[derive(Default)]
+pub(crate) struct Storage {
+    /// `None`: the engine never waits.
+    pub(super) lanes: Option<Lanes>,
+    readers: Vec<Box<dyn Lane>>,
+    next_reader: usize,
+    pub(crate) long_reads: LongReads,
+    /// Where large answers are freed that nobody takes.
+    pub(super) garbage: Option<Box<dyn Lane>>,
+    pub(crate) backlog: Backlog,
+    /// Reads on the lanes, by number.
+    pub(super) cold: BTreeMap<u64, ReadBatch>,
+    pub(super) next_cold: u64,
+    /// A lane looks whether housekeeping is due.
+    pub(super) asking_due: bool,
+    /// When it was last found that none is.
+    pub(super) not_due_at: Option<Mono>,
+    /// Members behind the entries that changed them, not older than what is durable.
+    pub(super) configurations: VecDeque<(Index, Configuration)>,
+    pub(super) durable: Index,
+    /// Up to where everything was last asked to become durable.
+    pub(super) checkpoint: Index,
+    pub(super) retry_at: Mono,
+    /// When the engine was last asked to tidy up.
+    pub(super) tidied_at: Option<Mono>,
+    /// Since when the engine has no room.
+    no_room_since: Option<Mono>,
+    /// That was said.
+    pub(super) stall_is_told: bool,
+    pub(crate) cold_reads: u64,
+}
+
+impl Storage {
+    /// For the engine of `machine`.
+    pub(crate) fn new(machine: &Machine, tasks: &dyn Tasks) -> Self {
+        let engine = machine.keyspace().engine();
+        let lanes = engine.background().map(|_| Lanes {
+            flush: tasks.lane("engine-flush"),
+            compact: tasks.background_lane("engine-compact"),
+        });
+        let readers = match &lanes {
+            Some(_) => (1..=READERS).map(|n| tasks.lane(&format!("engine-read-{n}"))).collect(),
+            None => vec![tasks.lane("reads")],
+        };
+        let long_reads = LongReads::new(tasks.lane("long-reads"));
+        let garbage = Some(tasks.lane("garbage"));
+        let durable = Index(engine.durable_applied());
+        Self { lanes, readers, long_reads, garbage, durable, ..Self::default() }
+    }
+
+    /// The engine has room.
+    pub(crate) fn note_room(&mut self) {
+        (self.no_room_since, self.stall_is_told) = (None, false);
+    }
+
+    /// The engine has no room at `now`.
+    pub(crate) fn note_no_room(&mut self, now: Mono) {
+        self.no_room_since.get_or_insert(now);
+    }
+
+    /// For how long the engine has had no room, where that is longer than a flush or two take.
+    pub(crate) fn stalled_for(&self, now: Mono) -> Option<Duration> {
+        self.no_room_since.map(|since| now.since(since)).filter(|waited| *waited >= STALLED_AFTER)
+    }
+
+    /// True when the engine may wait for a device.
+    pub(crate) fn blocks(&self) -> bool {
+        self.lanes.is_some()
+    }
+
+    pub(super) fn reader(&mut self) -> Option<&dyn Lane> {
+        self.next_reader = (self.next_reader + 1) % self.readers.len().max(1);
+        self.readers.get(self.next_reader).map(|lane| &**lane)
+    }
+
+    /// Reads on the lanes whose time is over. `overdue` is told since when they are there, and
+    /// whether they are long ones.
+    pub(crate) fn take_cold(&mut self, overdue: impl Fn(Mono, bool) -> bool) -> Vec<ReadBatch> {
+        let is_late = |(number, batch): &(&u64, &ReadBatch)| {
+            overdue(batch.since, self.long_reads.is_under_way(**number))
+        };
+        let late: Vec<_> = self.cold.iter().filter(is_late).map(|(number, _)| *number).collect();
+        late.iter().filter_map(|id| self.cold.remove(id)).collect()
+    }
+
+    /// True for a read on a lane whose client still waits for it.
+    pub(crate) fn is_awaited(&self, number: u64) -> bool {
+        let waiters = self.cold.get(&number).map(|batch| &batch.waiters);
+        waiters.is_some_and(|waiters| !waiters.iter().all(Waiter::is_abandoned))
+    }
+
+    /// Bytes of reads on the lanes.
+    pub(crate) fn cold_bytes(&self) -> usize {
+        let on_lanes: usize = self.cold.values().map(|batch| batch.parts.len()).sum();
+        on_lanes + self.long_reads.bytes()
+    }
+}

@@ -1,0 +1,97 @@
+//! The catalog: what is replicated about the cluster as a whole, and not about one group.
+//!
+//! It is stored in system records, so it changes atomically with the entry that changes it, and it
+//! travels in snapshots.
+
+use quorate_consensus::NodeId;
+use quorate_engine::EngineError;
+use quorate_keyspace::Keyspace;
+
+use crate::apply::error::ApplyError;
+use crate::format;
+use crate::members::{self, Members, Note};
+
+/// The members table and the cluster format.
+#[derive(Clone, Debug)]
+pub struct Catalog {
+    members: Members,
+    format: u64,
+}
+
+impl Catalog {
+    /// Reads the catalog. A state without one has no members, and format 1.
+    pub(crate) fn load(keyspace: &Keyspace) -> Result<Self, ApplyError> {
+        let wrong = |name: &'static str| move |error| ApplyError::Record(name, error);
+        let members = keyspace.system_get(members::RECORD)?.map(Members::decode).transpose();
+        let format = keyspace.system_get(format::RECORD)?.map(format::decode).transpose();
+        Ok(Self {
+            members: members.map_err(wrong("members"))?.unwrap_or_default(),
+            format: format.map_err(wrong("format"))?.unwrap_or(1),
+        })
+    }
+
+    /// The present and former members.
+    pub fn members(&self) -> &Members {
+        &self.members
+    }
+
+    /// The cluster format in force.
+    pub fn format(&self) -> u64 {
+        self.format
+    }
+
+    /// Starts the table anew, with `founders` and without former members.
+    pub(crate) fn found(
+        &mut self,
+        keyspace: &mut Keyspace,
+        founders: &[(NodeId, members::Member)],
+    ) -> Result<(), EngineError> {
+        self.members = Members::default();
+        for (node, member) in founders {
+            self.members.apply(&Note::Put(*node, member.clone()));
+        }
+        self.save_members(keyspace)
+    }
+
+    /// Applies the note of a committed change.
+    pub(crate) fn apply(
+        &mut self,
+        keyspace: &mut Keyspace,
+        note: &Note,
+    ) -> Result<(), EngineError> {
+        self.members.apply(note);
+        self.save_members(keyspace)?;
+        if let Note::Format(format) = note {
+            self.raise_format(keyspace, *format)?;
+        }
+        Ok(())
+    }
+
+    /// Keeps only `node`, and returns its new number.
+    pub(crate) fn recover(
+        &mut self,
+        keyspace: &mut Keyspace,
+        node: NodeId,
+    ) -> Result<Option<NodeId>, EngineError> {
+        let successor = self.members.recover(node);
+        self.save_members(keyspace)?;
+        Ok(successor)
+    }
+
+    /// Never lowers the format: several leaders may have proposed the same step.
+    pub(crate) fn raise_format(
+        &mut self,
+        keyspace: &mut Keyspace,
+        format: u64,
+    ) -> Result<(), EngineError> {
+        if format > self.format {
+            self.format = format;
+            keyspace.system_put(format::RECORD, format::encode(format))?;
+        }
+        Ok(())
+    }
+
+    fn save_members(&self, keyspace: &mut Keyspace) -> Result<(), EngineError> {
+        keyspace.system_put(members::RECORD, self.members.encode())
+    }
+}

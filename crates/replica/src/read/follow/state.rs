@@ -1,0 +1,81 @@
+//! The blocked stream reads of this node, by key.
+
+use std::cell::{Cell, RefCell};
+use std::collections::{BTreeMap, BTreeSet};
+use std::rc::Rc;
+use std::task::Waker;
+
+use quorate_keyspace::{DbKey, Keyspace, Touched};
+
+use crate::session::Load;
+
+/// Rings when something has come, or when there is another reason to look.
+#[derive(Debug, Default)]
+pub(super) struct Bell {
+    pub(super) has_rung: Cell<bool>,
+    pub(super) waker: RefCell<Option<Waker>>,
+}
+
+impl Bell {
+    pub(super) fn ring(&self) {
+        self.has_rung.set(true);
+        if let Some(waker) = self.waker.take() {
+            waker.wake();
+        }
+    }
+}
+
+#[derive(Debug)]
+pub(super) struct Follower {
+    pub(super) keys: Vec<DbKey>,
+    pub(super) bell: Rc<Bell>,
+    pub(super) _load: Load,
+}
+
+/// The reads of this node that follow streams.
+#[derive(Debug, Default)]
+pub(crate) struct Followers {
+    pub(super) all: BTreeMap<u64, Follower>,
+    /// Who follows which key.
+    places: BTreeMap<DbKey, BTreeSet<u64>>,
+    last_number: u64,
+}
+
+impl Followers {
+    pub(super) fn enter(&mut self, follower: Follower, keyspace: &mut Keyspace) -> u64 {
+        self.last_number += 1;
+        for place in &follower.keys {
+            keyspace.listen(place.0, &place.1);
+            self.places.entry(place.clone()).or_default().insert(self.last_number);
+        }
+        self.all.insert(self.last_number, follower);
+        self.last_number
+    }
+
+    pub(super) fn leave(&mut self, number: u64, keyspace: &mut Keyspace) {
+        let Some(follower) = self.all.remove(&number) else { return };
+        for place in follower.keys {
+            keyspace.unlisten(place.0, &place.1);
+            if let Some(here) = self.places.get_mut(&place) {
+                here.remove(&number);
+                if here.is_empty() {
+                    self.places.remove(&place);
+                }
+            }
+        }
+    }
+
+    /// Keys were touched.
+    pub(crate) fn ring(&self, touched: &Touched) {
+        if touched.all {
+            return self.ring_all();
+        }
+        let here = touched.keys.iter().filter_map(|key| self.places.get(key));
+        let here = here.flatten().filter_map(|number| self.all.get(number));
+        here.for_each(|follower| follower.bell.ring());
+    }
+
+    pub(crate) fn ring_all(&self) {
+        self.all.values().for_each(|follower| follower.bell.ring());
+    }
+}

@@ -1,0 +1,86 @@
+//! The forwarded reads that are under way.
+
+use std::collections::{BTreeMap, VecDeque};
+
+use quorate_consensus::NodeId;
+use quorate_env::Mono;
+
+use crate::read::reads::ReadBatch;
+use crate::session::{Load, Pipeline, Scale, Waiter};
+use crate::write::entry::{self, Parts};
+
+/// One read on its way to the leader.
+#[derive(Debug)]
+pub(super) struct Passed {
+    pub(super) part: Vec<u8>,
+    pub(super) waiter: Waiter,
+    /// When its client asked.
+    pub(super) since: Mono,
+    pub(super) _load: Load,
+}
+
+/// One that is with the leader.
+#[derive(Debug)]
+pub(super) struct Sent {
+    pub(super) passed: Passed,
+    pub(super) leader: NodeId,
+    pub(super) at: Mono,
+}
+
+/// One that a member has passed to us.
+#[derive(Debug)]
+pub(super) struct Taken {
+    pub(super) from: NodeId,
+    pub(super) number: u64,
+    pub(super) pipeline: Pipeline,
+}
+
+/// Reads that are passed, of both sides.
+#[derive(Debug, Default)]
+pub(crate) struct ForwardedReads {
+    pub(super) waiting: VecDeque<Passed>,
+    pub(super) sent: BTreeMap<u64, Sent>,
+    pub(super) taken: Vec<Taken>,
+    /// What waits here weighs on it.
+    scale: Scale,
+    /// The log has been told that reads are passed.
+    pub(super) told: bool,
+}
+
+impl ForwardedReads {
+    /// Bytes of reads that wait here.
+    pub(crate) fn bytes(&self) -> usize {
+        self.scale.bytes()
+    }
+
+    /// Takes a batch apart.
+    pub(super) fn put(&mut self, batch: ReadBatch) -> Result<(), entry::EntryError> {
+        let ReadBatch { parts: bytes, waiters, since } = batch;
+        let mut parts = Parts::bare(&bytes, Vec::new());
+        for waiter in waiters {
+            let start = parts.position();
+            parts.next()?;
+            let part = bytes.get(start..parts.position()).unwrap_or_default().to_vec();
+            let _load = self.scale.put(part.len());
+            self.waiting.push_back(Passed { part, waiter, since, _load });
+        }
+        Ok(())
+    }
+
+    /// What was sent and won't be answered any more waits again, in front.
+    pub(super) fn take_back(&mut self, lost: impl Fn(&Sent) -> bool) {
+        for (_, sent) in self.sent.extract_if(.., |_, sent| lost(sent)).collect::<Vec<_>>() {
+            self.waiting.push_front(sent.passed);
+        }
+    }
+
+    pub(super) fn take_overdue(&mut self, limit: Mono) -> Vec<Waiter> {
+        let late = self.sent.extract_if(.., |_, sent| sent.passed.since < limit);
+        let mut overdue: Vec<Waiter> = late.map(|(_, sent)| sent.passed.waiter).collect();
+        let (late, waiting): (Vec<_>, Vec<_>) =
+            self.waiting.drain(..).partition(|passed| passed.since < limit);
+        self.waiting = waiting.into();
+        overdue.extend(late.into_iter().map(|passed| passed.waiter));
+        overdue
+    }
+}

@@ -1,0 +1,84 @@
+//! The outcome of a read.
+
+use quorate_api::Reply;
+use quorate_engine::EngineError;
+use quorate_keyspace::{Frozen, Read, Thawed};
+
+use crate::session::bytes_of;
+use crate::write::entry::{Command, Part};
+
+/// What executing a read came to.
+pub(crate) enum Outcome {
+    Reply(Reply),
+    NeedsStamp(u64),
+}
+
+/// Executes `part` with `read`, command by command.
+pub(crate) fn outcome_of(
+    part: &Part,
+    read: impl Fn(&Command) -> Result<Read, EngineError>,
+) -> Result<Outcome, EngineError> {
+    match part {
+        Part::Command(command) => Ok(match read(command)? {
+            Read::Reply(reply) => Outcome::Reply(reply),
+            Read::NeedsStamp(stamp_ms) => Outcome::NeedsStamp(stamp_ms),
+        }),
+        Part::Transaction { commands, .. } => {
+            let mut replies = Vec::with_capacity(commands.len());
+            for command in commands {
+                match read(command)? {
+                    Read::Reply(reply) => replies.push(reply),
+                    Read::NeedsStamp(stamp_ms) => return Ok(Outcome::NeedsStamp(stamp_ms)),
+                }
+            }
+            Ok(Outcome::Reply(Reply::Array(replies)))
+        }
+        Part::Once { .. }
+        | Part::Origin { .. }
+        | Part::Housekeep { .. }
+        | Part::Tried { .. }
+        | Part::Attempt { .. } => {
+            Err(EngineError::Io(std::io::Error::other("a write among the reads")))
+        }
+    }
+}
+
+/// A read that has come back from a lane.
+pub(crate) struct Done {
+    /// `None`: it looks at too much, or those before it return enough for now.
+    pub(crate) outcome: Option<Outcome>,
+    /// What its answer keeps in memory. It is weighed on the lane: a million elements take a while.
+    pub(crate) weight: usize,
+    /// Where its part ends.
+    pub(crate) end: usize,
+}
+
+impl Done {
+    pub(crate) fn new(outcome: Option<Outcome>, end: usize) -> Self {
+        let weight = match &outcome {
+            Some(Outcome::Reply(reply)) => bytes_of(reply),
+            Some(Outcome::NeedsStamp(_)) | None => 0,
+        };
+        Self { outcome, weight, end }
+    }
+}
+
+/// Reads that have come back from a lane.
+pub(crate) struct Answered {
+    pub(crate) reads: Vec<Done>,
+    /// The state that they were answered from, where one of them is still to be.
+    pub(crate) frozen: Option<Frozen>,
+    pub(crate) thawed: Thawed,
+}
+
+impl Answered {
+    /// One read that has ended, and what its state had to read.
+    pub(crate) fn one(outcome: Outcome, bytes: usize, thawed: Thawed) -> Self {
+        Self::ended(vec![Done::new(Some(outcome), bytes)], thawed)
+    }
+
+    /// Reads that have all ended.
+    pub(crate) fn ended(reads: Vec<Done>, thawed: Thawed) -> Self {
+        Self { reads, frozen: None, thawed }
+    }
+}

@@ -1,0 +1,38 @@
+//! The read-only scripts that run on a lane.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+
+use quorate_env::{Lane, Tasks};
+
+/// The lane, and what is executed there.
+pub(crate) struct ScriptReads {
+    pub(super) lane: Box<dyn Lane>,
+    /// By the numbers of their reads: whoever sets one ends the script.
+    pub(super) killed: BTreeMap<u64, Arc<AtomicBool>>,
+}
+
+impl ScriptReads {
+    pub(crate) fn new(tasks: &dyn Tasks) -> Self {
+        Self { lane: tasks.lane("script-reads"), killed: BTreeMap::new() }
+    }
+
+    /// The read `number` is back.
+    pub(crate) fn end(&mut self, number: u64) {
+        self.killed.remove(&number);
+    }
+
+    /// Ends those whose answers nobody waits for: one without an end would keep all others of its
+    /// kind waiting, and the state that it reads in memory.
+    pub(crate) fn keep(&self, is_awaited: impl Fn(u64) -> bool) {
+        let forgotten = self.killed.iter().filter(|(number, _)| !is_awaited(**number));
+        forgotten.for_each(|(_, killed)| killed.store(true, Ordering::Relaxed));
+    }
+
+    /// Ends all that are executed; false: there are none.
+    pub(crate) fn kill(&self) -> bool {
+        self.killed.values().for_each(|killed| killed.store(true, Ordering::Relaxed));
+        !self.killed.is_empty()
+    }
+}

@@ -1,0 +1,90 @@
+//! Takes up what the lanes of a replica have finished.
+
+use quorate_consensus::log::LogError;
+use quorate_consensus::{Fetch, Index};
+
+use crate::effects::Effect;
+use crate::jobs::{Job, Report};
+use crate::replica::{Replica, Stop};
+
+impl Replica {
+    /// Takes up what a lane has finished.
+    pub fn take_report(&mut self, Report(job): Report) -> Result<(), Stop> {
+        match job {
+            Job::Made(mark, result) => self.snapshot_made(&mark, result)?,
+            Job::Piece { transfer, piece } => self.piece_read(transfer, piece),
+            Job::Restored(arrival, restored) => self.restored(&arrival, restored),
+            Job::ReceiveFailed { from, transfer, error } => {
+                self.not_taken(from, transfer, &error);
+            }
+            Job::Checked(index, checked) => self.snapshot_checked(index, checked),
+            Job::EngineWorked => self.engine_worked()?,
+            Job::KeysRead(index, thawed, purpose) => self.keys_read(index, thawed, purpose),
+            Job::ColdRead { number, now_ms, answered } => {
+                self.cold_read(number, now_ms, answered)?;
+                self.long_read_ended(number);
+            }
+            Job::Measured(measured) => self.volume_measured(measured),
+            Job::HousekeepingDue(due, thawed) => self.told_whether_due(due, thawed)?,
+            Job::Tried { number, made, thawed } => self.tried(number, made, thawed)?,
+            Job::AppliedAway(returned) => self.applied_away(*returned)?,
+            Job::WriteSet(set) => self.write_set_known(set)?,
+            Job::Planned(object, plan) => self.planned(object, plan)?,
+            Job::ContentScrubbed(walk, more) => self.content_scrubbed(walk, more),
+            Job::LogScrubbed(read) => self.log_scrubbed(read),
+            Job::PieceTaken(bytes) => self.effects.push(Effect::PieceTaken(bytes)),
+            // Order matters: the next start finds the damage, too, and then fetches from the
+            // others. To go on leading would keep back for ever who needs these entries.
+            Job::LogDamaged(what) => return Err(Stop(what)),
+            Job::SegmentGone(fetch, index) => self.segment_gone(fetch, index)?,
+            Job::Fetched(fetch, entries) => {
+                if let Some(group) = &mut self.group {
+                    group.fetched(fetch, &entries);
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// A segment was not there when its entries were to be read: it was cut off meanwhile, or it
+    /// has vanished, which is damage. To go on leading without it would keep back for ever who
+    /// needs these entries.
+    fn segment_gone(&mut self, fetch: Fetch, index: Index) -> Result<(), Stop> {
+        if self.log.borrow().first_index(self.id) <= index {
+            return Err(Stop(format!(
+                "the segment of the log that holds entry {index} has vanished; the next start fetches the state from \
+                 the other members"
+            )));
+        }
+        if let Some(group) = &mut self.group {
+            group.fetched(fetch, &[]);
+        }
+        Ok(())
+    }
+
+    /// Old entries for followers are read on the lane.
+    pub fn start_fetches(&mut self) -> bool {
+        let Some(group) = &mut self.group else { return false };
+        let fetches = group.take_fetches();
+        let any = !fetches.is_empty();
+        for fetch in fetches {
+            let reader = self.log.borrow().reader(self.id, fetch.low, fetch.high, fetch.bytes_max);
+            match reader {
+                Ok(reader) => {
+                    let read = move || match reader.read() {
+                        Ok(entries) => Job::Fetched(fetch, entries),
+                        Err(LogError::Purged { index, .. }) => Job::SegmentGone(fetch, index),
+                        Err(error) if error.is_damage() => Job::LogDamaged(error.to_string()),
+                        Err(error) => {
+                            tracing::error!(%error, "old entries can't be read");
+                            Job::Fetched(fetch, Vec::new())
+                        }
+                    };
+                    self.jobs.run(&*self.snapshots.reading_lane, read);
+                }
+                Err(error) => tracing::warn!(%error, "old entries can't be read"),
+            }
+        }
+        any
+    }
+}

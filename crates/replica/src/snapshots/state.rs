@@ -1,0 +1,87 @@
+//! The lanes for snapshots, and the transfers under way.
+
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use quorate_consensus::snapshot::{Receiver, SnapshotStore};
+use quorate_consensus::{Index, NodeId};
+use quorate_env::{Lane, Mono, Tasks};
+
+use crate::snapshots::file::Restored;
+use crate::snapshots::receiving::state::Answer;
+use crate::snapshots::room::state::Room;
+use crate::snapshots::sending::state::Sending;
+
+/// All work on snapshots.
+pub(crate) struct Snapshots {
+    pub(crate) store: SnapshotStore,
+    /// One lane per kind of work: a large snapshot being made must not keep followers waiting.
+    pub(super) making_lane: Box<dyn Lane>,
+    pub(super) receiving_lane: Box<dyn Lane>,
+    pub(crate) reading_lane: Box<dyn Lane>,
+    pub(super) making: bool,
+    pub(super) failed_at: Option<Mono>,
+    /// When our own newest file was read again last.
+    pub(super) checked_at: Option<Mono>,
+    /// Our own file of this index is damaged.
+    pub(super) damaged: Option<Index>,
+    pub(super) receiver: Arc<Mutex<Receiver>>,
+    pub(super) sending: Vec<Sending>,
+    /// Who refused what was sent, and when raft shall hear so.
+    pub(super) refused: Vec<(NodeId, Mono)>,
+    pub(super) next_transfer: u64,
+    pub(super) restored: Option<Box<Restored>>,
+    pub(crate) bytes: u64,
+    pub(crate) made: u64,
+    pub(crate) installed: u64,
+    /// Of the one that is being received: bytes that have come, and of how many, where that is
+    /// known.
+    pub(crate) arriving: Option<(u64, Option<u64>)>,
+    /// When one was refused last because there was no room for it.
+    pub(super) no_room_at: Option<Mono>,
+    /// To a sender.
+    pub(super) answer: Option<Answer>,
+    pub(crate) room: Room,
+}
+
+/// After a failure (a full disk) the next attempt waits.
+pub(super) const RETRY: Duration = Duration::from_secs(5);
+
+impl Snapshots {
+    pub(crate) fn new(store: SnapshotStore, tasks: &dyn Tasks, room: Room) -> Self {
+        Self {
+            receiver: Arc::new(Mutex::new(Receiver::new(store.clone()))),
+            store,
+            making_lane: tasks.lane("snapshot-make"),
+            receiving_lane: tasks.lane("snapshot-recv"),
+            reading_lane: tasks.lane("old-entries"),
+            making: false,
+            failed_at: None,
+            checked_at: None,
+            damaged: None,
+            sending: Vec::new(),
+            refused: Vec::new(),
+            next_transfer: 0,
+            restored: None,
+            bytes: 0,
+            made: 0,
+            installed: 0,
+            arriving: None,
+            no_room_at: None,
+            answer: None,
+            room,
+        }
+    }
+
+    /// True when this node has no room for what the leader sends. (That tries again every second or
+    /// two.)
+    pub(crate) fn lacks_room(&self, now: Mono) -> bool {
+        self.no_room_at.is_some_and(|at| now.since(at) < 2 * RETRY)
+    }
+
+    /// Leadership is lost: the next leader sends its own.
+    pub(crate) fn stop_sending(&mut self) {
+        self.sending.clear();
+        self.refused.clear();
+    }
+}

@@ -1,0 +1,63 @@
+//! The Lua VMs of a replica, and the trial that is under way.
+
+use std::cell::Cell;
+use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
+
+use quorate_consensus::{Index, Term};
+use quorate_env::{Lane, Mono, Tasks};
+use quorate_script::{Limits, Machine};
+
+use crate::read::script_reads::state::ScriptReads;
+use crate::write::batch::Taken;
+
+/// A trial on the lane.
+pub(super) struct Trying {
+    pub(super) number: u64,
+    pub(super) taken: Taken,
+    /// The end of the log that it was begun on.
+    pub(super) last: (Index, Term),
+    pub(super) since: Mono,
+    pub(super) told_at: Mono,
+    pub(super) killed: Arc<AtomicBool>,
+    pub(super) is_given_up: Arc<AtomicBool>,
+}
+
+/// See the file's head.
+pub(crate) struct Scripts {
+    /// That of the loop's thread, made for its first script.
+    pub(crate) lua: Option<Machine>,
+    pub(crate) reads: ScriptReads,
+    pub(super) lane: Box<dyn Lane>,
+    pub(super) trying: Option<Trying>,
+    pub(super) next_number: u64,
+    /// The time that the last script was told.
+    pub(super) time_us: Cell<u64>,
+    /// Why the engine can't go on.
+    pub(super) failed: Option<String>,
+}
+
+/// What a script may use.
+pub(crate) fn limits() -> Limits {
+    Limits::default()
+}
+
+impl Scripts {
+    pub(crate) fn new(tasks: &dyn Tasks) -> Self {
+        let lane = tasks.lane("scripts");
+        Self {
+            lua: None,
+            reads: ScriptReads::new(tasks),
+            lane,
+            trying: None,
+            next_number: 0,
+            time_us: Cell::new(0),
+            failed: None,
+        }
+    }
+
+    /// True while a lane tries an entry out: nothing else may enter the log.
+    pub(crate) fn is_trying(&self) -> bool {
+        self.trying.is_some()
+    }
+}
