@@ -1,6 +1,6 @@
 //! Faults: what the world does to a cluster.
 //!
-//! `docs/TESTING.md` explains why the cluster must survive each of them, and what is not covered.
+//! This crate's `README.md` explains why the cluster must survive each of them.
 //! Each seed chooses which kinds it uses, how often and how long: a few kinds in quick succession
 //! find more bugs than all kinds in every run.
 
