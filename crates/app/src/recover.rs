@@ -130,7 +130,11 @@ fn lines(it: &Survivor, now_ms: u64) -> Vec<String> {
         "Lost: whatever other members have acknowledged beyond entry {} of term {}.",
         it.last, it.term
     ));
-    lines.push("A survivor with a higher term, or with a higher entry of the same term, has more: recover that one.".to_owned());
+    lines.push(
+        "A survivor with a higher term, or with a higher entry of the same term, has more: \
+        recover that one."
+            .to_owned(),
+    );
     if it.in_doubt {
         lines.push(
             "The end of this log is damaged: it has acknowledged more than it still has."
@@ -150,9 +154,11 @@ fn after(made: Option<&NewCluster>) -> Vec<String> {
     let kept: Vec<_> = made.kept.iter().map(|path| path.display().to_string()).collect();
     vec![
         String::new(),
-        format!("Recovered: cluster {} of one member, which goes on from entry {}.", made.cluster, made.index),
+        format!("Recovered: cluster {} of one member, which goes on from entry \
+            {}.", made.cluster, made.index),
         format!("The old state is kept in {}.", kept.join(" and ")),
-        "Start this node as before. Empty the data directories of all other members and start them with --join.".to_owned(),
+        "Start this node as before. Empty the data directories of all other members and start them \
+         with --join.".to_owned(),
     ]
 }
 

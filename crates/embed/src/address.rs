@@ -140,7 +140,8 @@ fn misread(text: &str) -> Option<String> {
     }
     if text.contains([',', ';']) || text.contains(char::is_whitespace) {
         return Some(
-            "it must be one HOST:PORT; where several can be given, separate them with commas: a:7400,b:7400"
+            "it must be one HOST:PORT; where several can be given, separate them with commas: \
+             a:7400,b:7400"
                 .to_owned(),
         );
     }
@@ -151,8 +152,8 @@ fn misread(text: &str) -> Option<String> {
     let is_port = !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_digit());
     is_port.then(|| {
         format!(
-            "the host is missing: it must be HOST:PORT, as in 127.0.0.1:{text} (this machine alone) or \
-             0.0.0.0:{text} (every address of this machine)"
+            "the host is missing: it must be HOST:PORT, as in 127.0.0.1:{text} (this machine \
+             alone) or 0.0.0.0:{text} (every address of this machine)"
         )
     })
 }

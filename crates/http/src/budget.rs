@@ -33,7 +33,9 @@ impl Budget {
     /// the connection has sent them. `None` when there is no room.
     pub(crate) fn hold(&self, bytes: Bytes) -> Option<Bytes> {
         let mut reserved = self.reserve();
-        reserved.grow(bytes.len()).then(|| Bytes::from_owner(Held { bytes, _reserved: reserved }))
+        reserved
+            .grow(bytes.len())
+            .then(|| Bytes::from_owner(ReservedBytes { bytes, _reserved: reserved }))
     }
 }
 
@@ -57,12 +59,12 @@ impl Drop for Reserved {
     }
 }
 
-struct Held {
+struct ReservedBytes {
     bytes: Bytes,
     _reserved: Reserved,
 }
 
-impl AsRef<[u8]> for Held {
+impl AsRef<[u8]> for ReservedBytes {
     fn as_ref(&self) -> &[u8] {
         &self.bytes
     }

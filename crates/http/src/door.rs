@@ -186,7 +186,8 @@ impl Door {
             quorate_api::Error::Unknown { reason } => Problem::new(
                 Kind::Unknown,
                 format!(
-                    "The change may have come about, or may yet: {reason}. Look at the members before you ask again."
+                    "The change may have come about, or may yet: {reason}. Look at the members \
+                     before you ask again."
                 ),
             ),
             error => error.into(),

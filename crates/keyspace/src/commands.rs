@@ -104,8 +104,3 @@ pub(crate) fn read(on: &Reading<'_>, id: Id, args: Args<'_>) -> Outcome {
 fn no_such(name: &str) -> Reply {
     Reply::err(format!("command '{}' does not work on keys", name.to_lowercase()))
 }
-
-/// The error for a wrong number of arguments.
-pub(crate) fn wrong_arity(name: &str) -> Reply {
-    Reply::err(format!("wrong number of arguments for '{}' command", name.to_lowercase()))
-}

@@ -745,7 +745,7 @@ pub(crate) fn refusal(db: u8, spec: &Spec, args: Args<'_>) -> Option<Reply> {
         return Some(Reply::err("DB index is out of range"));
     }
     if !spec.arity_fits(args.len()) {
-        return Some(commands::wrong_arity(spec.name));
+        return Some(crate::stop::wrong_arity(spec.name));
     }
     let too_long = |at: usize| args.at(at).len() > KEY_BYTES_MAX;
     if spec.key_positions(args).any(too_long) {

@@ -34,3 +34,8 @@ pub(crate) fn settle(outcome: Outcome) -> Result<Reply, EngineError> {
         Err(Stop::Engine(error)) => Err(error),
     }
 }
+
+/// The error for a wrong number of arguments.
+pub(crate) fn wrong_arity(name: &str) -> Reply {
+    Reply::err(format!("wrong number of arguments for '{}' command", name.to_lowercase()))
+}

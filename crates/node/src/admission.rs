@@ -148,5 +148,10 @@ pub(crate) async fn add_member(driver: &Rc<RefCell<Driver>>, info: NodeInfo) -> 
             Err(error) => Err(Error::unknown(format!("the leader at {addr}: {error}"))),
         };
     }
-    answer.await.unwrap_or_else(|_| Err(Error::unknown("the request was lost; look, and retry")))
+    answer.await.unwrap_or_else(|_| {
+        Err(Error::unknown(
+            "the request was lost; check the members, \
+        and retry",
+        ))
+    })
 }

@@ -138,7 +138,8 @@ impl Events {
         let format = replica.format();
         if format != before.format {
             let text = format!(
-                "the cluster writes format {format} now; binaries that do not know it can't come back"
+                "the cluster writes format {format} now; binaries that do not know it can't come \
+                 back"
             );
             self.tell(local, EventKind::FormatRaised, index, "", text);
         }
@@ -246,7 +247,7 @@ fn moved(old: &Member, new: &Member) -> Option<String> {
     if old.peer_addr != *peer_addr {
         Some(format!("{name} is reached at {peer_addr} now, no longer at {}", old.peer_addr))
     } else if old.client_addr != *client_addr {
-        Some(format!("clients of {name} come in at {client_addr} now"))
+        Some(format!("clients reach {name} at {client_addr} now"))
     } else {
         None
     }

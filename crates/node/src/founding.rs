@@ -165,7 +165,8 @@ fn decide(own: &NodeInfo, others: &[Responder], nodes: usize) -> Step {
             format!("{count} of {nodes} nodes are there: {names}")
         } else {
             format!(
-                "{count} nodes are there ({names}), but {nodes} founders are expected: stop those too many"
+                "{count} nodes are there ({names}), but {nodes} founders are expected: stop the \
+                 extra nodes"
             )
         });
     }
@@ -210,10 +211,10 @@ fn decide_pledged(own: &NodeInfo, others: &[Responder], nodes: usize) -> Step {
 
 fn stuck(name: &str) -> String {
     format!(
-        "this node and {name} have agreed to found a cluster with others than they see now: a data directory was \
-         lost or replaced meanwhile. If no cluster has come about, stop the nodes that wait, empty their data \
-         directories (there is no data in them) and start them again; if one has, empty those of the nodes that \
-         wait, and start these"
+        "this node and {name} have agreed to found a cluster with other nodes than they see now: a \
+         data directory was lost or replaced meanwhile. If no cluster has started, stop the nodes \
+         that wait, empty their data directories (there is no data in them) and start them again; \
+         if one has, empty those of the nodes that wait, and start these"
     )
 }
 

@@ -66,7 +66,8 @@ pub enum IdentityError {
     },
     /// Another process uses it.
     #[error(
-        "data directory {dir} is in use by another process; stop that one first, or give this node a directory of its own"
+        "data directory {dir} is in use by another process; stop that one first, or give this node \
+         a directory of its own"
     )]
     Locked {
         /// The directory.
@@ -86,7 +87,8 @@ pub enum IdentityError {
     },
     /// A newer version has written it.
     #[error(
-        "data directory {dir} has format {found}, this binary knows {FORMAT}; start it with the version that wrote it"
+        "data directory {dir} has format {found}, this binary knows {FORMAT}; start it with the \
+         version that wrote it"
     )]
     Newer {
         /// The directory.
@@ -96,7 +98,8 @@ pub enum IdentityError {
     },
     /// The identity file is damaged.
     #[error(
-        "{dir}/identity is damaged ({what}); this node can't know who it is: move the directory away and let the node join again under a new id"
+        "{dir}/identity is damaged ({what}); this node can't know who it is: move the directory \
+         away and let the node join again under a new id"
     )]
     Damaged {
         /// The directory.
@@ -106,9 +109,10 @@ pub enum IdentityError {
     },
     /// Its data is kept in another kind of engine.
     #[error(
-        "data directory {dir} was made with the {found} engine and can't be opened with the {asked} engine; \
-         to change a member's engine, replace it by a new node (`quorate member replace`); a lone node's, \
-         make a backup and restore it into a new directory (`quorate backup create`, `quorate backup restore`)"
+        "data directory {dir} was made with the {found} engine and can't be opened with the \
+         {asked} engine; to change a member's engine, replace it by a new node (`quorate member \
+         replace`); for a single node, make a backup and restore it into a new directory (`quorate \
+         backup create`, `quorate backup restore`)"
     )]
     OtherEngine {
         /// The directory.
@@ -120,8 +124,9 @@ pub enum IdentityError {
     },
     /// Its node has left its cluster for good.
     #[error(
-        "data directory {dir} belongs to a node that was removed from the cluster for good; to add one again, give it a new id and a new directory \
-         (should the whole cluster be lost, `quorate recover` still reads this one)"
+        "data directory {dir} belongs to a node that was removed from the cluster for good; to add \
+         one again, give it a new id and a new directory (if the whole cluster is lost, `quorate \
+         recover` still reads this one)"
     )]
     Removed {
         /// The directory.
@@ -129,7 +134,8 @@ pub enum IdentityError {
     },
     /// It belongs to another node.
     #[error(
-        "data directory {dir} belongs to node {found:?}, not to {asked:?}; a node keeps its name for life"
+        "data directory {dir} belongs to node {found:?}, not to {asked:?}; a node keeps its name \
+         for life"
     )]
     OtherName {
         /// The directory.
@@ -301,7 +307,7 @@ pub fn open(
         let what = if length < HEADER_BYTES {
             format!("it ends at byte {length}, within its header")
         } else {
-            format!("{error}; the checksum at byte 9 stands for bytes {HEADER_BYTES} to {length}")
+            format!("{error}; the checksum at byte 9 covers bytes {HEADER_BYTES} to {length}")
         };
         IdentityError::Damaged { dir: text.clone(), what }
     })?;

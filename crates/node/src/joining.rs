@@ -44,8 +44,8 @@ pub(crate) async fn join(node: Node) {
         let addr = node.with(|driver| driver.local.info(&driver.replica)).peer_addr;
         tracing::info!(
             "this node is in no cluster and waits until a member adds it: \
-             quorate member add {addr} --addr HOST:PORT (of a member). To found a cluster of its own: \
-             quorate serve --bootstrap"
+             quorate member add {addr} --addr HOST:PORT (of a member). \
+             To found a cluster of its own: quorate serve --bootstrap"
         );
     }
     let mut addrs: VecDeque<String> = VecDeque::new();

@@ -136,13 +136,13 @@ impl Membership {
                 match body {
                     Some(Body::Change { .. }) => Ok(AdminReply::Done),
                     Some(Body::Empty | Body::Normal(_)) => Err(Error::not_applied(
-                        "another change of members came first; look again and retry",
+                        "another change of members came first; check the members and retry",
                     )),
                     None if entry.is_some() => {
                         Err(Error::not_applied("another node took the lead"))
                     }
                     None => Err(Error::unknown(
-                        "this node fell behind; look whether the change came about",
+                        "this node fell behind; check whether the change took effect",
                     )),
                 },
             );

@@ -64,7 +64,8 @@ pub(crate) fn read(env: &Env, config: Config) -> Result<Opened, StartError> {
     if env.disk.is_in_memory(&dir) {
         tracing::warn!(
             dir = %dir.display(),
-            "this directory is in memory: what is written there, acknowledged or not, is gone with the power"
+            "this directory is in memory: what is written there, acknowledged or not, is lost when \
+             the power fails"
         );
     }
     if let Some(why) = directory::unfinished(env, &dir) {
@@ -151,7 +152,10 @@ fn find(env: &Env, config: &Config, identity: &Identity) -> Result<DiskContents,
     })?;
     log.keep_within(volume.bytes());
     for cut in &recovered.cuts {
-        tracing::info!(file = %cut.file.display(), offset = cut.offset, reason = ?cut.reason, "end of the log");
+        tracing::info!(
+            file = %cut.file.display(), offset = cut.offset, reason = ?cut.reason,
+            "end of the log"
+        );
     }
     let restored = if config.cellar.kind() == EngineKind::Disk {
         find_state(config, &log)?
@@ -173,7 +177,7 @@ fn find(env: &Env, config: &Config, identity: &Identity) -> Result<DiskContents,
     let (purged, _) = log.purged(GROUP);
     if have < purged {
         return Err(Damaged::Yes(format!(
-            "the log begins behind entry {purged}, but the newest state ends at {have}"
+            "the log begins after entry {purged}, but the newest state ends at {have}"
         )));
     }
     Ok(DiskContents { log, recovered, restored, volume })
@@ -237,7 +241,7 @@ pub fn stand(engine: Box<dyn Engine>, log: &Log) -> Result<Restored, EngineError
     let Some(term) = installed.or(known) else {
         let last = log.last_index(GROUP);
         return Err(EngineError::Damage(format!(
-            "it has applied entry {index}, but the log holds those behind {purged} up to {last}"
+            "it has applied entry {index}, but the log holds those after {purged} up to {last}"
         )));
     };
     let mark = SnapshotMark { index, term, configuration: machine.configuration().clone() };

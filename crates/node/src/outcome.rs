@@ -12,8 +12,8 @@ pub(crate) type Outcome = Result<AdminReply, Error>;
 pub(crate) const PATIENCE: Duration = Duration::from_secs(15);
 
 /// The answer if the remaining members may not durably know of a removal.
-pub(crate) const UNCONFIRMED: &str = "the member was removed, but another node took the lead meanwhile; \
-    keep its data until the others have shown that they go on without it";
+pub(crate) const UNCONFIRMED: &str = "the member was removed, but another node took the lead \
+    meanwhile; keep its data until the others have shown that they go on without it";
 
 /// The answer to a removed member that connects or asks to be added. It may not have seen the entry
 /// itself, because Raft stops sending to it.

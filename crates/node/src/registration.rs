@@ -143,7 +143,7 @@ impl Registration {
         match saved {
             Ok(()) => self.removal_noted |= identity.removed,
             Err(error) => {
-                tracing::warn!(%error, "what this node is, and whom it knows, could not be noted");
+                tracing::warn!(%error, "the identity file could not be saved; retrying");
                 self.failed_at = Some(local.now());
             }
         }
@@ -157,8 +157,18 @@ impl Registration {
         identity: Identity,
         saved: io::Result<()>,
     ) {
-        let begun = saved.map_err(|error| format!("this node can't write its identity: {error}")).and_then(|()| {
-                tracing::info!(cluster = %identity.cluster, node = identity.node.0, "added to the cluster");
+        let begun = saved
+            .map_err(|error| {
+                format!(
+                    "this node can't write its identity: \
+            {error}"
+                )
+            })
+            .and_then(|()| {
+                tracing::info!(
+                    cluster = %identity.cluster, node = identity.node.0,
+                    "added to the cluster"
+                );
                 // It may have heard meanwhile that it was removed.
                 let removed = local.identity.removed;
                 local.assume(replica, Identity { removed, ..identity });
@@ -186,8 +196,8 @@ impl Registration {
         }
         if local.identity.pledge.0 != 0 && local.identity.pledge != cluster {
             return Err(format!(
-                "this node has agreed to found cluster {} together with others; to add it elsewhere, empty its \
-                 data directory",
+                "this node has agreed to found cluster {} together with others; to add it \
+                 elsewhere, empty its data directory",
                 local.identity.pledge
             ));
         }
@@ -214,7 +224,8 @@ impl Registration {
     fn pledged(&mut self, local: &mut LocalNode, identity: &Identity, saved: io::Result<()>) {
         match saved {
             Ok(()) => local.identity.pledge = identity.pledge,
-            Err(error) => tracing::warn!(%error, "this node can't note what it has agreed to"),
+            Err(error) => tracing::warn!(%error, "this node can't save its pledge to found a \
+                cluster"),
         }
         if let Some(saving) = self.pledging.take() {
             // The waiting task reads the result from the identity. It may have gone.

@@ -78,7 +78,8 @@ pub enum RestoreError {
     Identity(#[from] IdentityError),
     /// There is a node in it.
     #[error(
-        "{0} belongs to a node already; a backup becomes a new cluster: give a new directory, or move this one away"
+        "{0} belongs to a node already; a backup becomes a new cluster: give a new directory, or \
+         move this one away"
     )]
     Occupied(String),
     /// Writing failed. The same command can be given again.

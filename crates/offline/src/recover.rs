@@ -207,7 +207,8 @@ fn stored(env: &Env, dir: &Path, tell: Tell<'_>) -> Result<(bool, StoredState), 
     let unfinished = is_recovering(env, dir)?;
     let (identity, lock) = open_identity(env, dir)?;
     if identity.node.0 == 0 && identity.lost_node.0 != 0 {
-        let what = "this node has found damage in its own log, put it aside and waits for its peers: it has no state";
+        let what = "this node has found damage in its own log, put it aside and waits for its \
+            peers: it has no state";
         return Err(RecoverError::Unusable(what.to_owned()));
     }
     if identity.node.0 == 0 {

@@ -11,8 +11,8 @@ use crate::observer::Observer;
 use crate::replica::{Replica, Stop};
 use crate::snapshots;
 
-/// Has `log` go on behind `mark`, where it ends before it: a crash came between the arrival of a
-/// snapshot and the reset of the log.
+/// Resets `log` to continue after `mark`, unless it contains that entry. This is needed after a
+/// crash between the arrival of a snapshot and the reset of the log.
 ///
 /// # Errors
 /// [`SubmitError`].
@@ -29,11 +29,10 @@ pub fn fit_log(log: &mut Log, group: GroupId, mark: &SnapshotMark) -> Result<(),
 }
 
 impl Replica {
-    /// Makes the first state of a new cluster, the same on each of its founders, and has it on the
-    /// disk.
+    /// Makes and saves the first state of a new cluster. It is the same on all founders.
     ///
     /// # Errors
-    /// Why it is not, in words.
+    /// The state can't be made or saved.
     pub fn found(&mut self, founders: &[(NodeId, Member)], format: u64) -> Result<(), String> {
         self.machine.found(founders, format).map_err(|error| error.to_string())?;
         let configuration = self.machine.configuration().clone();
@@ -57,8 +56,8 @@ impl Replica {
         self.found_snapshot.as_ref().map_or(Term(0), |mark| mark.term)
     }
 
-    /// Becomes a member of the group, for which no other process has acted `since` then. `seed` is
-    /// for the timeouts of elections.
+    /// Starts as a member of the group. No other process has acted as this member after `since`.
+    /// `seed` is for the election timeouts.
     ///
     /// # Errors
     /// The log can't be used.

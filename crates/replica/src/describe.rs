@@ -1,4 +1,4 @@
-//! Log entries for an operator's eyes.
+//! Describes log entries for an operator.
 
 use std::fmt::Write as _;
 
@@ -25,7 +25,7 @@ pub fn entry(entry: &LogEntry) -> AdminReply {
     AdminReply::LogEntry { index: entry.index.0, term: entry.term.0, kind, data }
 }
 
-/// Who gets a vote, and what the members table hears of it.
+/// Describes a change of voters, and its note for the members table.
 fn change(change: &Change) -> Option<String> {
     let note = Note::decode(change.context.clone()).ok()?;
     let mut said: Vec<_> = change
@@ -95,7 +95,7 @@ fn parts(bytes: &[u8]) -> String {
 fn words(parts: &Parts<'_>, command: &crate::write::entry::Command) -> String {
     let args = parts.args(command);
     if command.spec.id == quorate_api::CommandId::AclPut {
-        // The digests of its passwords are nobody's business.
+        // The password hashes must stay secret.
         return format!("ACL.PUT {} ...", args.at(1).escape_ascii());
     }
     let words = args.iter_from(0).map(|arg| {

@@ -1,5 +1,5 @@
-//! What a session hands in, and where it goes: into a batch, behind the read barrier, or behind
-//! earlier commands of its session.
+//! Routes the commands of a session: into a batch, to the read barrier, or into the queue of their
+//! session.
 
 use quorate_api::command::{Family, Flags};
 use quorate_api::limits::{
@@ -14,17 +14,17 @@ use quorate_keyspace::{Budget, Read};
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 use crate::replica::Replica;
-use crate::session::{Held, Kind, Pipeline, Reach, Released, Turn, Waiter, bytes_of};
+use crate::session::{CommandKind, HeldCommand, Pipeline, Reach, Released, Turn, Waiter, bytes_of};
 use crate::users::Mark;
 use crate::write::batch::Side;
 use crate::write::entry;
 
-/// Arguments of a read that may lie between writes, where its keys may have to be fetched from a
-/// device first.
+/// The most arguments of a read that is placed between writes. Its keys may have to be fetched
+/// first.
 const PLACED_ARGS_MAX: usize = 32;
 
-/// An answer of so many bytes may lie among writes that make its value anew, and so keep a value of
-/// its own: as many as one connection may wait for have room.
+/// The largest answer that is placed between writes which rebuild its value. Each such answer keeps
+/// its own copy, and a full pipeline of them must fit into memory.
 const REMADE_BYTES_MAX: usize = UNREAD_BYTES_MAX / PIPELINE_COMMANDS_MAX;
 
 impl Replica {
@@ -34,7 +34,7 @@ impl Replica {
             return pipeline.refuse(refusal);
         }
         let kind = if call.spec.asked_for(call.args).is_write() {
-            if self.is_staged(call) { Kind::Staged } else { Kind::Write }
+            if self.is_staged(call) { CommandKind::Staged } else { CommandKind::Write }
         } else {
             let reach = match self.reach(call.spec, call.args, call.args.len()) {
                 Reach::Keys if pipeline.is_remaking() && self.is_large(call) => Reach::Wide,
@@ -45,7 +45,7 @@ impl Replica {
                 }
                 reach => reach,
             };
-            Kind::Read(self.consistency(pipeline, call.consistency), reach)
+            CommandKind::Read(self.consistency(pipeline, call.consistency), reach)
         };
         if remakes(call.spec) {
             pipeline.remakes();
@@ -68,9 +68,9 @@ impl Replica {
                     || (is_writing && self.may_walk(call.db, call.spec, of_call))
             };
             let reach = if calls.iter().any(is_wide) { Reach::Wide } else { Reach::Keys };
-            Kind::Read(self.consistency(pipeline, Consistency::Configured), reach)
+            CommandKind::Read(self.consistency(pipeline, Consistency::Configured), reach)
         } else {
-            Kind::Write
+            CommandKind::Write
         };
         if let Some(refusal) = self.transaction_refusal(transaction) {
             return pipeline.refuse(refusal);
@@ -80,8 +80,8 @@ impl Replica {
         }
         let mark = self.mark(pipeline);
         let encode = |out: &mut Vec<u8>| match kind {
-            Kind::Write | Kind::Staged => encode_transaction(out, &mark, transaction),
-            Kind::Read(..) => {
+            CommandKind::Write | CommandKind::Staged => encode_transaction(out, &mark, transaction),
+            CommandKind::Read(..) => {
                 entry::put_grade(out, mark.grade);
                 entry::put_transaction(out, transaction);
             }
@@ -89,33 +89,32 @@ impl Replica {
         self.take_in(pipeline, kind, calls.len() + 1, encode);
     }
 
-    /// Takes in what is not refused: into a batch, behind the barrier, or behind earlier commands
-    /// of its session.
+    /// Routes a command that was not refused.
     fn take_in(
         &mut self,
         pipeline: &Pipeline,
-        kind: Kind,
+        kind: CommandKind,
         commands: usize,
         encode: impl FnOnce(&mut Vec<u8>),
     ) {
         match (pipeline.enter(kind), kind) {
-            (Turn::Go(waiter), Kind::Write) => {
+            (Turn::Go(waiter), CommandKind::Write) => {
                 let Self { env, writes, .. } = self;
                 writes.push(|| env.clock.now(), commands, waiter, encode);
             }
-            (Turn::Go(waiter), Kind::Staged) => {
+            (Turn::Go(waiter), CommandKind::Staged) => {
                 let mut part = Vec::new();
                 encode(&mut part);
                 self.stage(waiter, &part);
             }
-            (Turn::Go(waiter), Kind::Read(consistency, _)) => {
+            (Turn::Go(waiter), CommandKind::Read(consistency, _)) => {
                 self.take_read(consistency, waiter, encode);
             }
             (Turn::Hold(number), _) => {
                 let mut part = Vec::new();
                 encode(&mut part);
                 let load = self.writes.held.put(part.len());
-                pipeline.hold(Held { number, kind, part, load });
+                pipeline.hold(HeldCommand { number, kind, part, load });
                 if !kind.is_write() {
                     self.go_on(pipeline);
                 } else if let Some((reads, write)) = pipeline.release_with_reads() {
@@ -127,22 +126,20 @@ impl Replica {
         self.wake();
     }
 
-    /// What a read looks at that has `count` arguments, those of its block taken together. Keys
-    /// that it names can be fetched before the entry is applied between whose writes it lies; what
-    /// visits them takes long, too.
+    /// How much a read with `count` arguments (for a block: in total) looks at. Named keys can be
+    /// prefetched with the entry; a scan can't, and takes long.
     fn reach(&self, spec: &Spec, args: Args<'_>, count: usize) -> Reach {
         let args_max = if self.storage.blocks() { PLACED_ARGS_MAX } else { entry::LONG_ARGS };
-        // It names none, and visits none.
+        // It names no keys, and scans none.
         let counts = spec.id == CommandId::Dbsize;
-        // A script looks at whatever it likes, and SORT at what it finds.
+        // The keys that a script or SORT reads are not known in advance.
         let is_narrow = !spec.flags.has(Flags::TRIED | Flags::SEEKS)
             && (counts || spec.key_positions(args).next().is_some());
         if is_narrow && count <= args_max { Reach::Keys } else { Reach::Wide }
     }
 
-    /// True for a read that looks at many elements of a collection. Between writes it would be
-    /// executed on the loop, however many they are; by itself it goes where it keeps nobody
-    /// waiting.
+    /// True for a read of many elements of a collection. Between writes it would block the loop;
+    /// alone it can go to a lane.
     fn may_walk(&self, db: u8, spec: &'static Spec, args: Args<'_>) -> bool {
         let may_visit = !spec.flags.has(Flags::FAST) && spec.family != Family::String;
         may_visit && !self.machine.keyspace().is_quick(db, spec, args)
@@ -163,7 +160,7 @@ impl Replica {
         writes.place(side, waiter, &part, keyspace);
     }
 
-    /// Held commands of a session go on, as far as they may; true when any does.
+    /// Continues the held commands of a session as far as possible; true if any has continued.
     pub(crate) fn go_on(&mut self, pipeline: &Pipeline) -> bool {
         let mut any = false;
         while let Some(released) = pipeline.release(self.writes.takes_reads()) {
@@ -216,7 +213,8 @@ impl Replica {
         None
     }
 
-    /// Why a command is not even tried. What passes here can be applied by every replica.
+    /// Why a command is refused before it is proposed. Every replica can apply a command that
+    /// passes.
     fn refusal(&self, db: u8, spec: &'static Spec, args: Args<'_>) -> Option<quorate_api::Answer> {
         if let Some(failure) = self.failure() {
             return Some(Err(failure));
@@ -229,8 +227,8 @@ impl Replica {
         }
         if spec.format > self.format() {
             return Some(Ok(Reply::err(format!(
-                "'{}' works once every member of the cluster runs a version that knows it: upgrade the others, and start \
-                 those that are stopped",
+                "'{}' works once every member of the cluster runs a version that knows it: upgrade \
+                 the others, and start those that are stopped",
                 spec.name.to_ascii_lowercase()
             ))));
         }
@@ -261,15 +259,14 @@ impl Replica {
         None
     }
 
-    /// Takes a read in: to be executed at the end of this turn where nobody has to be asked.
+    /// Takes a read. If no other member must be asked, it runs at the end of this turn.
     pub(crate) fn take_read(
         &mut self,
         consistency: Consistency,
         waiter: Waiter,
         encode: impl FnOnce(&mut Vec<u8>),
     ) {
-        // What this session was told may be newer than this node's own state: see
-        // `forwarded_reads`.
+        // This session may have seen a newer state than this node has: see `forwarded_reads`.
         let behind = waiter.seen() > self.machine.applied().0;
         let goes_on = self.stopped.is_none() && !behind;
         let leased = consistency == Consistency::Lease && goes_on && self.is_current();
@@ -297,8 +294,9 @@ impl Replica {
         }
         let Self { stopped, group, .. } = &*self;
         let needs_leader = !matches!(waiter.kind(),
-            Kind::Read(stale @ Consistency::Stale { .. }, _) if self.may_read_now(stale) == Ok(true));
-        // Without a leader, what was held has waited already: a pipeline must not wait once per
+            CommandKind::Read(stale @ Consistency::Stale { .. }, _)
+                if self.may_read_now(stale) == Ok(true));
+        // Without a leader, held commands have waited already. A pipeline must not wait once per
         // command.
         if needs_leader && (stopped.is_some() || group.is_none() || self.is_leaderless()) {
             let error = self.no_leader();
@@ -310,12 +308,12 @@ impl Replica {
     fn execute(&mut self, (waiter, part): Released) {
         let encode = |out: &mut Vec<u8>| out.extend_from_slice(&part);
         match waiter.kind() {
-            Kind::Write => {
+            CommandKind::Write => {
                 let Self { env, writes, .. } = self;
                 writes.push(|| env.clock.now(), entry::commands_in(&part), waiter, encode);
             }
-            Kind::Staged => self.stage(waiter, &part),
-            Kind::Read(consistency, _) => self.take_read(consistency, waiter, encode),
+            CommandKind::Staged => self.stage(waiter, &part),
+            CommandKind::Read(consistency, _) => self.take_read(consistency, waiter, encode),
         }
         self.wake();
     }
@@ -349,7 +347,7 @@ fn encode(
     };
     let mut part = Vec::new();
     put(&mut part);
-    // The stored reply is for its own user, whatever rights he has by then.
+    // The stored reply belongs to its user, even if the user's rights change.
     let fingerprint = xxh3_64_with_seed(&part, mark.user);
     entry::put_once(out, &name.client, name.sequence, fingerprint);
     entry::put_grade(out, mark.grade);

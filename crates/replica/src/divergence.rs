@@ -1,8 +1,8 @@
-//! Divergence: a state that is not as the others' are, and what becomes of it.
+//! Divergence: detects that this state differs from those of other members, and acts on it.
 //!
-//! Members tell each other a digest of their state once a second, and a hash of its content once a
-//! day ([`crate::scrub`]). Whoever differs from at least as many as agree with it answers nobody
-//! any more, and gives its state to nobody. What follows depends on who can be shown to be right:
+//! Members exchange a digest of their state once a second, and a hash of its content once a day
+//! ([`crate::scrub`]). A member that differs from at least as many members as agree with it stops
+//! answering, and sends no snapshots. The next step depends on who is provably right:
 //!
 //! - **Outvoted**: for one entry, a majority of the voters has told one and the same other state.
 //!   The node notes it and ends; its next start keeps the state aside and fetches the majority's,
@@ -26,29 +26,28 @@ use std::time::Duration;
 use quorate_consensus::{Configuration, Index, NodeId};
 use quorate_env::Mono;
 
-use crate::divergence::state::{DISPUTED, Told};
+use crate::divergence::state::{DISPUTED, StateReport};
 use crate::effects::Effect;
 use crate::replica::Replica;
 
-/// How long the verdict over a difference waits for members that have not told anything.
+/// How long the verdict waits for members that have not reported.
 const VERDICT: Duration = Duration::from_secs(10);
-/// How long it waits where all have, until two of them have told their state at the same entry.
+/// How long it waits, once all have reported, for two reports about the same entry.
 const SETTLED: Duration = Duration::from_secs(4);
 /// Digests that are remembered of each member.
 const DIGESTS: usize = 8;
-/// A disk that has not taken the verdict after this long gets none.
+/// How long a stopping node waits for its verdict to be saved.
 pub const NOTING_MAX: Duration = Duration::from_secs(15);
-/// Entries behind which two members that have applied them can be compared.
+/// After this many entries, two members that have applied them can be compared.
 const ENTRIES: u64 = 256;
 
-/// What a start finds wrong with a state that was outvoted.
+/// The damage that a start reports for an outvoted state.
 pub const OUTVOTED: &str =
     "before the last stop, this node's state differed from that of a majority at the same index";
 
 impl Replica {
-    /// What the others are told of this node's state. Under load, members tell theirs at different
-    /// moments, and two of them can be compared by a third one only at the same entry: so the more
-    /// is written, the rounder a number.
+    /// The checkpoint for the health report. Members report at different moments, but can be
+    /// compared only at the same entry. So the higher the load, the rounder the index.
     pub fn checkpoint_to_tell(&mut self) -> Option<(Index, u64)> {
         let applied = self.machine.applied();
         let before = std::mem::replace(&mut self.divergence.told_up_to, applied);
@@ -95,23 +94,23 @@ impl Replica {
         }
     }
 
-    /// It is judged now, not in a second: until then this node may answer from a state that is
-    /// wrong.
+    /// Decides at once, because until then this node may answer from a wrong state.
     fn found_difference(&mut self) {
         let now = self.now();
         self.divergence.since.get_or_insert(now);
         self.judge_state();
     }
 
-    /// Once a second, and when a difference is found: what follows from what the others have told.
+    /// Acts on the reports of the others: once a second, and when a difference is found.
     pub fn judge_state(&mut self) {
         let Some(group) = self.group.as_ref().filter(|_| self.stopped.is_none()) else { return };
         let (now, own, configuration) = (self.now(), self.node, group.configuration());
         let members = configuration.members();
         self.divergence.told.retain(|node, _| members.contains(node));
         if self.is_outvoted(&configuration) {
-            let text = "this node's state differs from that of a majority at the same index, and it never answers from a \
-                state that may be wrong. Start it again: it then keeps its state aside and fetches the majority's";
+            let text = "this node's state differs from that of a majority at the same index, and \
+                it never answers from a state that may be wrong. Start it again: it then keeps its \
+                state aside and fetches the majority's";
             return self.end_over_state(Verdict::Outvoted, text);
         }
         let verdicts = self.divergence.verdicts(own, &configuration, self.scrub.finding(), now);
@@ -135,14 +134,14 @@ impl Replica {
         }
     }
 
-    /// Whether a majority of the voters has told one and the same state for an entry behind which
-    /// ours is another one. Anything less might make a wrong state of a few the state of all.
+    /// Whether a majority of the voters has reported the same state at one entry, and ours differs
+    /// there. A weaker rule could spread a minority's wrong state to all.
     fn is_outvoted(&self, configuration: &Configuration) -> bool {
         if self.divergence.since.is_none() {
             return false;
         }
         let (own, told) = (self.node, &self.divergence.told);
-        let majority = |says: &dyn Fn(&Told) -> bool| {
+        let majority = |says: &dyn Fn(&StateReport) -> bool| {
             configuration.has_quorum(|voter| voter != own && told.get(&voter).is_some_and(says))
         };
         let digests = told.values().flat_map(|told| &told.digests);
@@ -156,8 +155,8 @@ impl Replica {
             || contents.any(|other| majority(&|told| told.content == Some(other)))
     }
 
-    /// Ends this node, with the verdict on the disk. What the scrub alone has found is no dispute:
-    /// the next start reads everything anew, and the next scrub compares it.
+    /// Saves the verdict and stops this node. A difference that only the scrub has found is not
+    /// saved as a dispute: the next start reloads the data, and the next scrub compares them.
     fn end_over_state(&mut self, verdict: Verdict, why: &str) {
         let by_digest = self.divergence.told.values().any(|told| told.agrees == Some(false));
         if verdict == Verdict::Outvoted || by_digest {
@@ -181,18 +180,19 @@ impl Replica {
         self.divergence.noting
     }
 
-    /// The disk has what was to be noted, or has not.
+    /// Takes the result of saving the verdict.
     pub fn verdict_noted(&mut self, noted: io::Result<()>) {
         self.divergence.noting = None;
         if let Err(error) = noted {
-            tracing::error!(%error, "what is known of this node's state can't be noted; it will be found again");
+            tracing::error!(%error, "the verdict on this node's state can't be saved; it will be \
+                found again");
         }
     }
 
-    /// By the clock: a node that begins in a dispute needs entries at which it can be compared,
-    /// also where nobody writes.
+    /// On each tick: a node that starts in a dispute needs new entries to be compared at, even if
+    /// no client writes.
     pub(crate) fn tend_dispute(&mut self) {
-        let is_open = |told: &Told| told.agrees.is_none();
+        let is_open = |told: &StateReport| told.agrees.is_none();
         let has_enough = self.machine.entries >= ENTRIES;
         if self.divergence.disputed && !has_enough && self.divergence.told.values().any(is_open) {
             self.want_stamp(self.machine.keyspace().stamp_ms() + 1);

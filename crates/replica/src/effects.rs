@@ -1,8 +1,7 @@
-//! What a replica hands back to its node, since it concerns more than one group's copy of the
-//! state.
+//! Effects: work that a replica hands back to its node, because it concerns more than one group.
 //!
-//! The node does it at once. Where members, voters, format or leader may have changed, the replica
-//! applies nothing until then: this node may not know the format of the next entry.
+//! The node carries them out at once. If members, voters, format or leader may have changed, the
+//! replica applies nothing until then: this node may not know the format of the next entry.
 
 use std::collections::VecDeque;
 
@@ -13,23 +12,23 @@ use quorate_keyspace::KeyEvent;
 use crate::apply::machine::ClusterState;
 use crate::divergence::state::Verdict;
 
-/// See the file's head.
+/// See the module.
 #[derive(Debug)]
 pub enum Effect {
     /// An entry is applied that has changed the members, or that the node waits for.
     Applied(Box<Applied>),
-    /// The state of a snapshot has taken the place of an older one, which was like this.
+    /// A snapshot is installed. Holds the cluster state from before, and the snapshot's mark.
     Installed(Box<(ClusterState, SnapshotMark)>),
-    /// A piece of a snapshot with so many bytes is on the disk, or was dropped: there is room for
+    /// A piece of a snapshot with this many bytes is on the disk, or was dropped: there is room for
     /// the next one.
     PieceTaken(usize),
     /// Role, term or leader have changed.
     RoleChanged,
-    /// This has happened to keys, and so many more events had no room: subscribers are told.
+    /// Keyspace events for subscribers, and the number of events that were dropped.
     Tell(Vec<KeyEvent>, usize),
     /// A script has published a message.
     Publish(Message),
-    /// The data directory is to say this of the state, or nothing any more.
+    /// The verdict on the state must be saved, or removed.
     Note(Option<Verdict>),
     /// The node can't go on.
     Stop(String),
@@ -40,7 +39,7 @@ pub enum Effect {
 pub struct Applied {
     /// The entry.
     pub entry: Committed,
-    /// The cluster before, where the entry was a change of members.
+    /// The cluster state before the entry, if the entry changed the members.
     pub before: Option<ClusterState>,
     /// With this entry the replica has begun to lead.
     pub leads: bool,
@@ -58,7 +57,7 @@ impl Effects {
         self.waiting.push_back(effect);
     }
 
-    /// Has nothing applied before the node has done this.
+    /// Pauses applying until the node has carried out `effect`.
     pub(crate) fn pause_for(&mut self, effect: Effect) {
         self.push(effect);
         self.is_paused = true;

@@ -1,9 +1,9 @@
-//! Failures as bytes, where one member answers another: a tag per kind, then the reason.
+//! Encodes errors that one member sends to another: a tag for the kind, then the reason.
 
 use quorate_api::Error;
 use quorate_consensus::codec::{DecodeError, Reader, put_bytes};
 
-/// Appends `error`. Its hint stays behind: who asked knows the members itself.
+/// Appends `error` without its hint, because the receiver knows the members itself.
 pub fn encode(error: &Error, out: &mut Vec<u8>) {
     out.push(match error {
         Error::NotApplied { .. } => 10,
@@ -18,7 +18,7 @@ pub fn encode(error: &Error, out: &mut Vec<u8>) {
     put_bytes(out, reason.as_bytes());
 }
 
-/// Reads what [`encode`] wrote behind `tag`.
+/// Reads what [`encode`] wrote after `tag`.
 pub fn decode(tag: u8, reader: &mut Reader) -> Result<Error, DecodeError> {
     Ok(match tag {
         10 => Error::not_applied(reader.text()?),

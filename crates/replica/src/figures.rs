@@ -1,4 +1,4 @@
-//! What a replica says of itself: its part of the status.
+//! The replica's part of the status.
 
 use quorate_api::Status;
 use quorate_api::status::Role;
@@ -7,7 +7,7 @@ use quorate_consensus::{Group, GroupRole};
 use crate::replica::Replica;
 
 impl Replica {
-    /// The figures of this copy of the state; what the node says of itself and of others is empty.
+    /// The figures of this replica. The node fills in the other fields.
     pub fn status(&self) -> Status {
         let mut status = Status {
             group: self.id.0,

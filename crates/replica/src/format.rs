@@ -1,10 +1,9 @@
 //! The cluster format: what the members write, to the log, to each other and into their state.
 //!
-//! It is replicated state, so that all change over at the same entry. A binary works with a range
-//! of formats; the cluster writes the highest that *all* members know. So during a rolling upgrade
-//! the old one is written until the last member has been upgraded; then the leader raises it, and
-//! from there on a binary that does not know it is refused: at its own start, and by every member
-//! it calls.
+//! It is replicated state, so all members switch at the same entry. A binary supports a range of
+//! formats, and the cluster writes the highest that *all* members support. In a rolling upgrade the
+//! leader raises it after the last member is upgraded. From then on an older binary refuses to
+//! start, and the members refuse its connections.
 
 use quorate_consensus::codec::{DecodeError, Reader, put_varint};
 use quorate_consensus::peers::Formats;
@@ -35,12 +34,13 @@ pub fn mismatch(format: u64, formats: Formats) -> Option<String> {
     let Formats { lowest, highest } = formats;
     if format > highest {
         Some(format!(
-            "the cluster writes format {format}, and this node's version knows formats up to {highest}: run a newer version"
+            "the cluster writes format {format}, and this node's version knows formats up to \
+             {highest}: run a newer version"
         ))
     } else if format < lowest {
         Some(format!(
-            "the cluster writes format {format}, and this node's version needs {lowest} at least: first run a \
-             version that knows both on all members"
+            "the cluster writes format {format}, and this node's version needs {lowest} at least: \
+             first run a version that knows both on all members"
         ))
     } else {
         None

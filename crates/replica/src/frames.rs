@@ -1,8 +1,7 @@
-//! What members say to each other beside Raft: forwarded writes, read requests, pulses.
+//! Frames between members besides Raft's: forwarded writes, read requests, health reports.
 //!
-//! Each frame is `tag u8 | group | fields`; numbers are varints. Members say some of it before they
-//! know the cluster's format: so fields that later versions add at the end, and frames that they
-//! add, are left out here.
+//! Each frame is `tag u8 | group | fields`; numbers are varints. Members send some frames before
+//! they know the cluster's format. So unknown frames, and unknown fields at the end, are ignored.
 
 use bytes::Bytes;
 use quorate_api::{Message, Topic, TopicKind};
@@ -37,7 +36,7 @@ pub enum Frame {
     AdminAsk { number: u64, request: Bytes },
     /// You were removed from the cluster.
     Removed,
-    /// A read of a member that can't follow for want of room, for the leader to execute.
+    /// A read for the leader to execute, from a member whose disk is full.
     ReadPass { number: u64, part: Bytes },
     /// The answer to [`Frame::ReadPass`], true at `index`; encoded by `forwarded_reads`.
     ReadPassed { number: u64, index: Index, answer: Bytes },
@@ -49,8 +48,8 @@ pub enum Frame {
     AdminAnswer { number: u64, answer: Bytes },
     /// A message for subscribers.
     Publish { message: Message },
-    /// How many subscribers topics have at the sender, encoded by the node. `is_first`:
-    /// what it said before counts no more.
+    /// The sender's subscriber counts, encoded by the node. With `is_first` they replace all
+    /// earlier ones.
     Subscriptions { is_first: bool, counts: Bytes },
     /// About clients that wait.
     Tickets { word: Word },
@@ -63,7 +62,7 @@ pub enum Frame {
 /// Why a forwarded batch was not proposed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Refusal {
-    /// Its term's leader leads no more: the next one may take it.
+    /// The leader of its term no longer leads. The next one may take it.
     NotLeader,
     /// The leader's disk is full.
     Full,
@@ -71,7 +70,7 @@ pub enum Refusal {
     Busy,
     /// It does not fit into a log segment, and never will.
     TooLarge,
-    /// It came behind a later one, or is malformed: it must not be sent again.
+    /// It arrived after a later batch, or is malformed. It must not be sent again.
     Unusable,
     /// A script takes long.
     Script,

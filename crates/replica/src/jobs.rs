@@ -1,4 +1,4 @@
-//! What the lanes of a replica have finished.
+//! The results of the jobs on a replica's lanes.
 
 use std::sync::Arc;
 
@@ -19,16 +19,16 @@ use crate::snapshots::room::state::Measured;
 use crate::snapshots::sending::state::{ReadPiece, Unreadable};
 use crate::write::trial::{End, Made};
 
-/// What an entry's keys are read for.
+/// Why an entry's keys are read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum For {
     /// So that they are in memory when its turn comes.
     Later,
-    /// It is the entry's turn: nothing may be let go of any more.
+    /// It is the entry's turn, so the records must be held.
     Now,
 }
 
-/// What a lane has finished.
+/// The result of a job.
 pub(crate) enum Job {
     Made(SnapshotMark, Result<u64, SnapshotError>),
     Piece {
@@ -37,7 +37,7 @@ pub(crate) enum Job {
     },
     /// Our own file of this index was read again.
     Checked(Index, Result<(), SnapshotError>),
-    /// A piece is on the disk, or was dropped: its payload had so many bytes.
+    /// A piece is on the disk, or was dropped: its payload had this many bytes.
     PieceTaken(usize),
     Restored(Arrival, Result<Box<Restored>, NotTaken>),
     ReceiveFailed {
@@ -47,7 +47,7 @@ pub(crate) enum Job {
     },
     Fetched(Fetch, Vec<LogEntry>),
     EngineWorked,
-    /// What the entry at this index looks at.
+    /// The read set of the entry at this index.
     KeysRead(Index, Thawed, For),
     ColdRead {
         number: u64,
@@ -61,7 +61,7 @@ pub(crate) enum Job {
     LogDamaged(String),
     /// The segment of the entry at this index is gone.
     SegmentGone(Fetch, Index),
-    /// An entry was made of what was tried out on the lane.
+    /// A trial on the lane has ended.
     Tried {
         number: u64,
         made: Result<Result<Made, End>, EngineError>,
@@ -79,7 +79,7 @@ pub(crate) enum Job {
     LogScrubbed(Result<Vec<LogEntry>, LogError>),
 }
 
-/// What a lane has finished, on its way through the node: see [`crate::Replica::take_report`].
+/// The result of a job, on its way through the node to [`crate::Replica::take_report`].
 pub struct Report(pub(crate) Job);
 
 impl std::fmt::Debug for Report {
@@ -88,7 +88,7 @@ impl std::fmt::Debug for Report {
     }
 }
 
-/// Where lanes tell what they have finished: the node has one place for all of them.
+/// Runs jobs, and sends their results to the node's mailbox.
 #[derive(Clone)]
 pub struct Jobs(Arc<dyn Fn(Report) + Send + Sync>);
 

@@ -1,9 +1,8 @@
-//! One group's copy of the state: what becomes of a command, from the session that hands it in to
-//! the entry that is applied.
+//! One group's copy of the state: the path of a command from its session to the applied entry.
 //!
-//! `dispatch` takes commands in. `write` gets them into the log, `apply` makes the state of what is
-//! committed, and `read` answers from it. A [`Replica`] knows no identity file, no address and no
-//! other group. It gets a log, lanes and links, and hands back what concerns its node as an
+//! `dispatch` routes commands, `write` gets them into the log, `apply` applies committed entries,
+//! and `read` answers from the state. A [`Replica`] knows no identity file and no other group, and
+//! dials nobody. It gets a log, lanes and links, and hands work for its node back as an
 //! [`Effect`](effects::Effect). The scripts in `testscripts` drive one without a process, and show
 //! how it works.
 

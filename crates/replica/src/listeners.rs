@@ -1,4 +1,4 @@
-//! Who would hear a message: PUBLISH tells a script how many that are.
+//! Counts subscribers, for PUBLISH in scripts.
 
 use quorate_api::Topic;
 
@@ -7,6 +7,6 @@ pub trait Listeners {
     /// How many hear a message to `topic`.
     fn count(&self, topic: &Topic) -> usize;
 
-    /// The same as it is now, for another thread.
+    /// A copy of the present counts, for another thread.
     fn frozen(&self) -> Box<dyn Fn(&Topic) -> usize + Send>;
 }

@@ -11,16 +11,16 @@ use quorate_consensus::codec::{DecodeError, Reader, put_bytes, put_varint};
 
 /// The record's name in the system space.
 pub(crate) const RECORD: &[u8] = b"members";
-/// Where the group's configuration stands in the system space.
+/// Where the group's configuration is in the system space.
 pub(crate) const CONFIGURATION: &[u8] = b"configuration";
-/// Of what a recovered cluster was made: `1 | its id | last index | last term | the new id`.
+/// The origin of a recovered cluster: `1 | old id | last index | last term | new id`.
 pub(crate) const RECOVERED: &[u8] = b"recovered";
 
 const FORMAT: u8 = 2;
 /// Rows without a wish, as they were written first.
 const FORMAT_WITHOUT_WISH: u8 = 1;
 
-/// What is to become of a member without a vote.
+/// The intended role of a member.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Wish {
     /// It gets a vote when it has caught up; or has one.
@@ -37,17 +37,17 @@ pub enum Wish {
 pub struct Member {
     /// Its name, which it keeps for life.
     pub name: String,
-    /// Drawn when its data directory was made.
+    /// A random number, chosen when its data directory was made.
     pub instance: u64,
     /// Where peers reach it.
     pub peer_addr: String,
     /// Where clients reach it.
     pub client_addr: String,
-    /// What is to become of it.
+    /// Its intended role.
     pub wish: Wish,
 }
 
-/// What a configuration entry does to the table, beside the change of voters.
+/// The change that a configuration entry makes to the table, besides the change of voters.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Note {
     /// A node has come in, or has new addresses.
@@ -170,12 +170,12 @@ impl Note {
 }
 
 impl Members {
-    /// Those who are in the cluster, by number.
+    /// The present members, by number.
     pub fn iter(&self) -> impl Iterator<Item = (NodeId, &Member)> {
         self.present.iter().map(|(node, member)| (*node, member))
     }
 
-    /// One of those who are in the cluster.
+    /// A present member.
     pub fn get(&self, node: NodeId) -> Option<&Member> {
         self.present.get(&node)
     }
@@ -251,8 +251,8 @@ impl Members {
         }
     }
 
-    /// Only `node` is left, under a new number; the names of all others may be given again. For a
-    /// new cluster that is made of the remains of this one, whose members it will not know.
+    /// Keeps only `node`, under a new number, for a cluster that is recovered from this one. The
+    /// names of the others may be used again.
     pub fn recover(&mut self, node: NodeId) -> Option<NodeId> {
         let (successor, member) = (self.next_node(), self.present.get(&node)?.clone());
         self.gone.values_mut().for_each(String::clear);

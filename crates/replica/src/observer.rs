@@ -1,4 +1,4 @@
-//! What a node shows of itself to a judge. Nobody listens outside of the gym.
+//! Hooks through which the simulator checks a node. The product sets no observer.
 
 use quorate_consensus::observer::GroupObserver;
 use quorate_consensus::{Index, NodeId, Term};
@@ -17,11 +17,11 @@ pub struct Applied {
 
 /// Listens to the nodes of a run.
 ///
-/// Must: change nothing; it is called in the midst of things.
+/// Must: change nothing, because it is called in the middle of a turn.
 pub trait Observer: GroupObserver {
     /// `node` starts from this state, or has switched to it: a snapshot's.
     fn stood(&self, node: NodeId, state: &Keyspace);
-    /// `node` answers reads, and asks nobody, for its lease holds.
+    /// `node` answers reads on its lease, without asking a quorum.
     fn leased(&self, node: NodeId);
     /// `node` has applied an entry.
     fn applied(&self, node: NodeId, entry: Applied, state: &Keyspace);

@@ -1,4 +1,4 @@
-//! Takes up what the lanes of a replica have finished.
+//! Passes the results of jobs to the code that waits for them.
 
 use quorate_consensus::log::LogError;
 use quorate_consensus::{Fetch, Index};
@@ -8,7 +8,7 @@ use crate::jobs::{Job, Report};
 use crate::replica::{Replica, Stop};
 
 impl Replica {
-    /// Takes up what a lane has finished.
+    /// Takes the result of a job.
     pub fn take_report(&mut self, Report(job): Report) -> Result<(), Stop> {
         match job {
             Job::Made(mark, result) => self.snapshot_made(&mark, result)?,
@@ -33,8 +33,8 @@ impl Replica {
             Job::ContentScrubbed(walk, more) => self.content_scrubbed(walk, more),
             Job::LogScrubbed(read) => self.log_scrubbed(read),
             Job::PieceTaken(bytes) => self.effects.push(Effect::PieceTaken(bytes)),
-            // Order matters: the next start finds the damage, too, and then fetches from the
-            // others. To go on leading would keep back for ever who needs these entries.
+            // Stop: the next start finds the damage too, and fetches the state from the others. A
+            // leader without these entries would block a follower for ever.
             Job::LogDamaged(what) => return Err(Stop(what)),
             Job::SegmentGone(fetch, index) => self.segment_gone(fetch, index)?,
             Job::Fetched(fetch, entries) => {
@@ -46,14 +46,13 @@ impl Replica {
         Ok(())
     }
 
-    /// A segment was not there when its entries were to be read: it was cut off meanwhile, or it
-    /// has vanished, which is damage. To go on leading without it would keep back for ever who
-    /// needs these entries.
+    /// A segment was missing when its entries were read. Either the log was cut meanwhile, or it is
+    /// damaged. A leader without these entries would block a follower for ever.
     fn segment_gone(&mut self, fetch: Fetch, index: Index) -> Result<(), Stop> {
         if self.log.borrow().first_index(self.id) <= index {
             return Err(Stop(format!(
-                "the segment of the log that holds entry {index} has vanished; the next start fetches the state from \
-                 the other members"
+                "the segment of the log that holds entry {index} has vanished; the next start \
+                 fetches the state from the other members"
             )));
         }
         if let Some(group) = &mut self.group {

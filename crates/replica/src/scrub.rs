@@ -1,14 +1,13 @@
-//! The scrub: once a day every member reads again all that it holds, before somebody needs it.
+//! The scrub: once a day every member reads all of its data again, to find damage early.
 //!
-//! Checksums speak up when bytes are read, and the state digest proves that members *wrote* the
-//! same; what has rotted since, in memory or on a disk that nobody reads, both of them miss. So all
-//! members freeze their state at the same entry, hash all of its records, and compare: the odd one
-//! out stops ([`crate::divergence`]). Then each reads its own log and snapshot again.
+//! Checksums find damage only when bytes are read, and the digest proves only that members *wrote*
+//! the same. Both miss data that rot unread, in memory or on disk. So all members freeze their
+//! state at the same entry, hash all records, and compare. A member that differs stops
+//! ([`crate::divergence`]). Then each reads its own log and snapshot again.
 //!
-//! Which entry that is follows from state and entry alone: the first whose stamp lies in another
-//! day than the one before (days of this cluster: they begin when its id says, so that not all
-//! clusters of a machine scrub at midnight). An idle leader proposes one. The work goes in small
-//! steps, one per tick, on a lane for which all others go first.
+//! That entry is the first whose stamp is in a new day. The cluster's id decides when its days
+//! begin, so that clusters on one machine do not scrub together. An idle leader proposes an entry
+//! for it. The work is done in one small step per tick, on a lane with low priority.
 
 pub(crate) mod state;
 
@@ -26,7 +25,7 @@ use crate::jobs::Job;
 use crate::replica::{Replica, Stop};
 use crate::scrub::state::{Finding, STEP_BYTES, Stage, Walk};
 
-/// How long a finding is told to the others: who is slower compares later.
+/// How long the result is reported, so that slower members can compare.
 const TOLD: Duration = Duration::from_secs(3600);
 
 /// Whether a day of the cluster ends between two stamps. A cluster's first stamp ends none.
@@ -43,8 +42,8 @@ impl Replica {
         day_ends(self.settings.scrub_every, self.cluster, before_ms, now_ms)
     }
 
-    /// The entry just applied has brought the state's time from `before_ms` to where it is. A scrub
-    /// under way goes on, and this day has none.
+    /// The entry just applied has advanced the state's time from `before_ms`. If a scrub is still
+    /// running, the new day gets none.
     pub(crate) fn begin_scrub_if_due(&mut self, before_ms: u64) {
         let keyspace = self.machine.keyspace();
         let (every, cluster) = (self.settings.scrub_every, self.cluster);
@@ -61,7 +60,7 @@ impl Replica {
         })));
     }
 
-    /// By the clock: the next step, and what an earlier one has found.
+    /// On each tick: starts the next step, and acts on damage that was found.
     pub(crate) fn tend_scrub(&mut self) -> Result<(), Stop> {
         self.step_scrub();
         match self.scrub.damage.take() {
@@ -87,7 +86,7 @@ impl Replica {
                 let log = self.log.borrow();
                 let low = (*next).max(log.first_index(self.id));
                 let bytes_max = u64::try_from(STEP_BYTES).unwrap_or(u64::MAX);
-                // Nothing is left, or not yet: what is not durable can't have rotted.
+                // No durable entries are left to check.
                 let Some(reader) =
                     (low < *end).then(|| log.reader(self.id, low, *end, bytes_max).ok()).flatten()
                 else {
@@ -142,7 +141,7 @@ impl Replica {
                 }
                 None => return self.scrub_over(),
             },
-            // Cut off meanwhile, which is as it should be; or vanished.
+            // The segment was cut off meanwhile, which is normal, or it has vanished.
             Err(LogError::Purged { index, .. })
                 if self.log.borrow().first_index(self.id) > index =>
             {
@@ -159,9 +158,9 @@ impl Replica {
         }
     }
 
-    /// Bytes are wrong which no client has asked for yet, and which are checked whenever one does:
-    /// the scrub has met them, or a backup, or who sends a snapshot. So there is time: this node
-    /// must not take the majority with it.
+    /// A scrub, a backup or a snapshot transfer has found damage. Clients are safe, because their
+    /// reads check the bytes too. So this node waits with stopping until the majority can do
+    /// without it.
     pub fn found_damage(&mut self, what: String) {
         if self.scrub.damage.is_some() {
             return;
@@ -169,8 +168,9 @@ impl Replica {
         tracing::error!(
             node = self.name,
             what,
-            "damage was found. This node stops as soon as all other voters can be reached; its next start \
-             fetches the state from them. Alone, it goes on: take a backup now (`quorate backup create`)"
+            "damage was found. This node stops as soon as all other voters can be reached; its \
+             next start fetches the state from them. Alone, it goes on: take a backup now \
+             (`quorate backup create`)"
         );
         self.scrub.damage = Some(what);
     }

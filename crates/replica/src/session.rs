@@ -1,10 +1,10 @@
 //! One connection's pipeline of commands, as the node keeps it.
 //!
 //! Answers come back in the order of submission. Reads and writes of one session never overtake
-//! each other, so that a pipeline sees exactly what it would see if each command waited for the one
-//! before. A read behind a write that has not left yet is *placed* behind it (see
-//! [`crate::write::placed`]). Otherwise a read is *held* while writes are unfinished, with
-//! everything behind it, and a write while reads are.
+//! each other, so a pipeline sees the same as commands that are sent one by one. A read that
+//! follows an unsent write is *placed* after it (see [`crate::write::placed`]). Otherwise a read is
+//! *held*, with all later commands, while writes are unfinished. Likewise a write is held while
+//! reads are unfinished.
 
 use std::cell::{Cell, RefCell};
 use std::collections::VecDeque;
@@ -17,18 +17,18 @@ use quorate_api::{Answer, Consistency, Error, Reply};
 
 /// A command that waits for the session's earlier ones, encoded as a part.
 #[derive(Debug)]
-pub(crate) struct Held {
+pub(crate) struct HeldCommand {
     pub(crate) number: u64,
-    pub(crate) kind: Kind,
+    pub(crate) kind: CommandKind,
     pub(crate) part: Vec<u8>,
-    /// Counts it among what waits on the node, for as long as it is held or placed.
+    /// Counts its bytes against the node's limit while it is held or placed.
     pub(crate) load: Load,
 }
 
 /// Held commands that go on, each with its bytes.
 pub(crate) type Released = (Waiter, Vec<u8>);
 
-/// So many held reads may go with the write behind them: each write that comes asks all of them.
+/// The most held reads that go along with the next write. Each new write checks all of them.
 const TAKEN_ALONG_MAX: usize = 256;
 
 /// Bytes that the sessions of a node hold.
@@ -40,8 +40,8 @@ impl Scale {
         self.0.get()
     }
 
-    /// Why an answer of so many bytes is not kept for a client. One that is too large by itself is
-    /// for the front-end to refuse: it would be so tomorrow.
+    /// Why there is no room for an answer of this size. An answer that is too large by itself is
+    /// left for the protocol to refuse, because a retry would not help.
     fn refusal(&self, bytes: usize) -> Option<Error> {
         let reason =
             "answers that clients have not taken fill the memory which this node has for them";
@@ -50,15 +50,14 @@ impl Scale {
             .then(|| Error::Overloaded { reason: reason.into() })
     }
 
-    /// Adds `bytes` until the load is dropped, however that comes about: a connection may end at
-    /// any time.
+    /// Adds `bytes` until the load is dropped. A connection may end at any time.
     pub(crate) fn put(&self, bytes: usize) -> Load {
         self.0.set(self.0.get() + bytes);
         Load { scale: self.clone(), bytes }
     }
 }
 
-/// A part of what lies on a [`Scale`].
+/// Bytes that are counted on a [`Scale`].
 #[derive(Debug)]
 pub struct Load {
     scale: Scale,
@@ -73,14 +72,14 @@ impl Drop for Load {
 
 /// Whether a command changes something, and if not, how it is to be answered.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Kind {
+pub(crate) enum CommandKind {
     Write,
     /// A write of many steps. No other command of its session runs beside it.
     Staged,
     Read(Consistency, Reach),
 }
 
-/// What a read looks at.
+/// How much a read looks at.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Reach {
     /// Some keys, by their names: it may be placed between writes.
@@ -89,7 +88,7 @@ pub(crate) enum Reach {
     Wide,
 }
 
-impl Kind {
+impl CommandKind {
     pub(crate) fn is_write(self) -> bool {
         matches!(self, Self::Write | Self::Staged)
     }
@@ -99,21 +98,21 @@ impl Kind {
     }
 }
 
-/// An answer, and what it counts for.
+/// An answer, and its counted bytes.
 pub(crate) type Weighed = (Answer, Option<Load>);
 
 /// Smaller answers are not worth weighing.
 const WEIGHED_BYTES_MIN: usize = 4 * 1024;
 
-/// Which large answers have memory of their own until the front-end takes them, besides lists. The
-/// others are what the engine keeps anyhow.
+/// Which large answers, besides lists, own their memory until the connection takes them. The others
+/// share it with the engine.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) enum Owned {
     /// All: the engine reads them from a disk.
     #[default]
     All,
-    /// Those between writes that make large values anew from a few bytes: the engine soon has newer
-    /// ones.
+    /// Answers between writes that rebuild large values, because the engine soon drops those
+    /// versions.
     Remade,
 }
 
@@ -130,9 +129,9 @@ pub(crate) fn bytes_of(reply: &Reply) -> usize {
 
 #[derive(Debug, Default)]
 struct State {
-    /// Answers from number `base` on; `None` where it is not there yet.
+    /// Answers from number `base` on; `None` if it is not there yet.
     answers: VecDeque<Option<Weighed>>,
-    /// Where answers are weighed until the front-end takes them; `None`: nowhere.
+    /// Counts answers until the connection takes them, if set.
     scale: Option<Scale>,
     owned: Owned,
     /// True while there may be unfinished writes that make values anew.
@@ -148,23 +147,23 @@ struct State {
     reads: usize,
     /// Those of them that may not overtake entries, see [`crate::read::overtaking`].
     held_back: usize,
-    /// Behind the last write that was begun.
+    /// The number after the last write that was begun.
     last_begun: u64,
-    /// Behind the last write that took effect, or may have.
+    /// The number after the last write that took effect, or may have.
     last_effect: u64,
-    held: VecDeque<Held>,
+    held: VecDeque<HeldCommand>,
     waker: Option<Waker>,
     /// Nobody takes answers any more.
     is_abandoned: bool,
     seen: u64,
     consistency: Option<Consistency>,
-    /// Under which its commands wait that have found nothing.
+    /// The tickets of its blocked commands.
     tickets: Vec<u64>,
-    /// The rights of whom it acts for; `None`: nobody's.
+    /// The rights of its user, if it has one.
     grade: Option<Grade>,
 }
 
-/// A session's state, shared by its front-end and by what waits for its answers.
+/// A session's state, shared by its connection and its waiters.
 #[derive(Clone, Debug, Default)]
 pub struct Pipeline(Rc<RefCell<State>>);
 
@@ -178,8 +177,8 @@ pub(crate) enum Turn {
 }
 
 impl Pipeline {
-    /// A client that sends reads faster than it takes their answers must not fill the memory with
-    /// those that are `owned`.
+    /// Counts the answers that are `owned`, so that a client which reads slowly can't fill the
+    /// memory.
     pub(crate) fn weighing(scale: Scale, owned: Owned) -> Self {
         Self(Rc::new(RefCell::new(State { scale: Some(scale), owned, ..State::default() })))
     }
@@ -201,7 +200,7 @@ impl Pipeline {
     }
 
     /// Numbers a new command.
-    pub(crate) fn enter(&self, kind: Kind) -> Turn {
+    pub(crate) fn enter(&self, kind: CommandKind) -> Turn {
         let mut state = self.0.borrow_mut();
         let number = state.base + state.answers.len() as u64;
         state.answers.push_back(None);
@@ -223,12 +222,12 @@ impl Pipeline {
         }
     }
 
-    pub(crate) fn hold(&self, held: Held) {
+    pub(crate) fn hold(&self, held: HeldCommand) {
         self.0.borrow_mut().held.push_back(held);
     }
 
-    /// The next held command whose turn has come. `takes_reads`: reads may be placed behind the
-    /// last write.
+    /// The next held command whose turn has come. `takes_reads`: reads may be placed after the last
+    /// write.
     pub(crate) fn release(&self, takes_reads: bool) -> Option<Released> {
         let mut state = self.0.borrow_mut();
         let next = state.held.front()?;
@@ -239,20 +238,20 @@ impl Pipeline {
         } else if !state.begin(kind, number) {
             return None;
         }
-        let Held { part, load, .. } = state.held.pop_front()?;
+        let HeldCommand { part, load, .. } = state.held.pop_front()?;
         drop(state);
         Some((Waiter::new(self, number, kind, is_placed.then_some(load)), part))
     }
 
-    /// A write that was just held, with the reads that it waits behind, if those may be placed
-    /// before it: none of them has to wait for what has left already.
+    /// Releases a write that was just held, with the reads before it, if none of these reads waits
+    /// for a write that was already sent.
     pub(crate) fn release_with_reads(&self) -> Option<(Vec<Released>, Released)> {
         let mut state = self.0.borrow_mut();
         let count = state.held.len().checked_sub(1).filter(|count| *count <= TAKEN_ALONG_MAX)?;
         let fits = state.reads == 0
             && state.held.iter().take(count).all(|held| held.kind.is_placeable())
             && !state.is_staging
-            && state.held.back()?.kind == Kind::Write;
+            && state.held.back()?.kind == CommandKind::Write;
         if !fits {
             return None;
         }
@@ -261,18 +260,19 @@ impl Pipeline {
         state.placed += count;
         let held = std::mem::take(&mut state.held);
         drop(state);
-        let place =
-            |held: Held| (Waiter::new(self, held.number, held.kind, Some(held.load)), held.part);
+        let place = |held: HeldCommand| {
+            (Waiter::new(self, held.number, held.kind, Some(held.load)), held.part)
+        };
         let write = (Waiter::new(self, write.number, write.kind, None), write.part);
         Some((held.into_iter().map(place).collect(), write))
     }
 
-    /// The last entry that it was told of.
+    /// The highest index that the session has seen.
     pub fn seen(&self) -> u64 {
         self.0.borrow().seen
     }
 
-    /// How its reads behave that do not say otherwise.
+    /// Sets the default consistency of its reads.
     pub fn set_consistency(&self, consistency: Option<Consistency>) {
         self.0.borrow_mut().consistency = consistency;
     }
@@ -282,7 +282,7 @@ impl Pipeline {
         self.0.borrow_mut().grade = Some(grade);
     }
 
-    /// The rights of whom it acts for.
+    /// The rights of its user.
     pub(crate) fn grade(&self) -> Grade {
         self.0.borrow().grade.unwrap_or(Grade::TRUSTED)
     }
@@ -296,7 +296,7 @@ impl Pipeline {
         self.0.borrow().tickets.clone()
     }
 
-    /// True while a command waits for what others do.
+    /// True while a command is blocked.
     pub fn is_waiting(&self) -> bool {
         !self.0.borrow().tickets.is_empty()
     }
@@ -316,7 +316,7 @@ impl Pipeline {
         self.poll_weighed(cx).map(|(answer, _load)| answer)
     }
 
-    /// The next answer, with what it has counted for here.
+    /// The next answer, with its counted bytes.
     pub fn poll_weighed(&self, cx: &mut Context<'_>) -> Poll<Weighed> {
         let mut state = self.0.borrow_mut();
         if let Some(Some(_)) = state.answers.front() {
@@ -380,8 +380,8 @@ impl Pipeline {
 }
 
 impl State {
-    /// Puts a large answer on the scale, or refuses it where there is no room: that of a write has
-    /// happened, and is told in any case.
+    /// Counts a large answer, or refuses it if there is no room. The answer to a write is never
+    /// refused, because the write has happened.
     fn weigh(&self, waiter: &Waiter, answer: Answer) -> Weighed {
         let Ok(reply) = &answer else { return (answer, None) };
         let Some(scale) = self.scale_of(reply) else { return (answer, None) };
@@ -398,7 +398,7 @@ impl State {
         (answer, Some(load))
     }
 
-    /// Where an answer is weighed, if it has memory of its own.
+    /// The scale for an answer that owns its memory.
     fn scale_of(&self, reply: &Reply) -> Option<&Scale> {
         let is_list = matches!(reply, Reply::Array(_) | Reply::Map(_) | Reply::Set(_));
         let is_owned = is_list || self.owned == Owned::All || self.remakes;
@@ -406,18 +406,18 @@ impl State {
     }
 
     /// Counts a command as begun, unless it has to wait for those of the other kind.
-    fn begin(&mut self, kind: Kind, number: u64) -> bool {
+    fn begin(&mut self, kind: CommandKind, number: u64) -> bool {
         let blocked = match kind {
-            Kind::Write => self.reads > 0 || self.is_staging,
-            Kind::Staged => !self.is_idle(),
-            Kind::Read(..) => self.writes + self.placed > 0,
+            CommandKind::Write => self.reads > 0 || self.is_staging,
+            CommandKind::Staged => !self.is_idle(),
+            CommandKind::Read(..) => self.writes + self.placed > 0,
         };
         if blocked {
             return false;
         }
         if kind.is_write() {
             self.writes += 1;
-            self.is_staging = kind == Kind::Staged;
+            self.is_staging = kind == CommandKind::Staged;
             self.last_begun = number + 1;
         } else {
             self.reads += 1;
@@ -430,22 +430,22 @@ impl State {
         self.writes + self.placed + self.reads == 0
     }
 
-    /// True when a write behind command `number` took effect, or still may.
+    /// True when a write after command `number` took effect, or still may.
     fn is_overtaken(&self, number: u64) -> bool {
         self.last_effect > number || (self.writes > 0 && self.last_begun > number)
     }
 }
 
-/// Somebody who waits for the answer to a command. Dropped without one, it answers by itself that
-/// there is none: no path may leave a client waiting.
+/// Waits for the answer to one command. If it is dropped unanswered it answers with an error, so no
+/// path can leave a client waiting.
 #[derive(Debug)]
 pub(crate) struct Waiter {
     pipeline: Pipeline,
     number: u64,
-    kind: Kind,
-    /// Of a read that was placed: what it counts for until it is answered.
+    kind: CommandKind,
+    /// The counted bytes of a placed read, until it is answered.
     load: Option<Load>,
-    /// What its answer weighs, where somebody has found out.
+    /// The size of its answer, if it is known already.
     weight: Option<usize>,
     is_held_back: bool,
     answered: bool,
@@ -453,7 +453,7 @@ pub(crate) struct Waiter {
 
 impl Waiter {
     /// For a command that has begun.
-    fn new(pipeline: &Pipeline, number: u64, kind: Kind, load: Option<Load>) -> Self {
+    fn new(pipeline: &Pipeline, number: u64, kind: CommandKind, load: Option<Load>) -> Self {
         Self {
             pipeline: pipeline.clone(),
             number,
@@ -465,17 +465,17 @@ impl Waiter {
         }
     }
 
-    /// Whoever answers it need not look at all of the answer.
+    /// Sets the size of the answer, so that it need not be computed on the loop.
     pub(crate) fn with_weight(mut self, bytes: usize) -> Self {
         self.weight = Some(bytes);
         self
     }
 
-    pub(crate) fn kind(&self) -> Kind {
+    pub(crate) fn kind(&self) -> CommandKind {
         self.kind
     }
 
-    /// True for a read that lies between writes.
+    /// True for a read that is between writes.
     pub(crate) fn is_placed(&self) -> bool {
         self.load.is_some()
     }
@@ -520,7 +520,7 @@ impl Waiter {
         !state.is_abandoned && state.answers.iter().take(before).any(is_large)
     }
 
-    /// Why the answer to this read is not wanted, where that is so.
+    /// Why this read should not be executed, if there is a reason.
     pub(crate) fn refusal(&self, reply: &Reply) -> Option<Error> {
         let state = self.pipeline.0.borrow();
         if state.is_abandoned {
@@ -534,11 +534,11 @@ impl Waiter {
         self.pipeline.seen()
     }
 
-    /// Answers; the session's thread, when its held commands may go on now.
+    /// Gives the answer. Returns the pipeline if its held commands may continue.
     pub(crate) fn answer(mut self, answer: Answer, index: u64) -> Option<Pipeline> {
         self.answered = true;
         let answer = match answer {
-            // Whatever becomes of the writes around it: a read changes nothing.
+            // A read changes nothing, whatever happens to the writes around it.
             Err(Error::Unknown { .. }) if !self.kind.is_write() => Err(Error::not_applied(
                 "this read was to be answered among writes whose outcome is unknown; repeat it",
             )),
@@ -548,7 +548,7 @@ impl Waiter {
         resumes.then(|| self.pipeline.clone())
     }
 
-    /// Its command has found nothing, and waits under `ticket`; false where nobody would take the
+    /// Its command has found nothing, and waits under `ticket`; false if nobody would take the
     /// answer.
     pub(crate) fn wait_under(&self, ticket: u64) -> bool {
         let mut state = self.pipeline.0.borrow_mut();
@@ -556,7 +556,7 @@ impl Waiter {
             return false;
         }
         state.tickets.push(ticket);
-        // The front-end may wish to know.
+        // The connection may need to know that it waits.
         if let Some(waker) = state.waker.take() {
             waker.wake();
         }
@@ -568,9 +568,9 @@ impl Waiter {
         self.pipeline.0.borrow_mut().tickets.retain(|other| *other != ticket);
     }
 
-    /// Holds a placed read again whose batch will not answer it: it goes by itself when the writes
-    /// before it are finished. Not where a later write of its session took effect, or still may: it
-    /// would see that.
+    /// Holds a placed read again because its batch will not answer it. It runs alone after the
+    /// earlier writes. That is impossible if a later write of its session took effect or still may,
+    /// because the read would see it.
     pub(crate) fn hold_again(mut self, part: Vec<u8>) -> Result<Pipeline, Self> {
         let pipeline = self.pipeline.clone();
         let mut state = pipeline.0.borrow_mut();
@@ -582,7 +582,7 @@ impl Waiter {
         state.placed -= 1;
         let at = state.held.partition_point(|held| held.number < self.number);
         let (number, kind) = (self.number, self.kind);
-        state.held.insert(at, Held { number, kind, part, load });
+        state.held.insert(at, HeldCommand { number, kind, part, load });
         drop(state);
         Ok(pipeline)
     }
@@ -596,7 +596,7 @@ impl Drop for Waiter {
         let reason = "this node stopped before it had the answer";
         let error =
             if self.kind.is_write() { Error::unknown(reason) } else { Error::not_applied(reason) };
-        // Nobody is left who would execute what was held behind it.
+        // Nothing is left that would execute the commands held after it.
         if self.pipeline.answer(self, Err(error.clone()), 0) {
             self.pipeline.forget_held(&error);
         }

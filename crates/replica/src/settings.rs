@@ -1,4 +1,4 @@
-//! What a replica is told at start.
+//! The settings of a replica.
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -8,25 +8,25 @@ use quorate_api::Consistency;
 use quorate_consensus::Pace;
 use quorate_engine::EngineFactory;
 
-/// See the file's head.
+/// See the module.
 #[derive(Clone, Debug)]
 pub struct Settings {
-    /// Where everything lies that it must not forget.
+    /// The node's data directory.
     pub data_dir: PathBuf,
     /// The directory of this replica's engine.
     pub engine_dir: PathBuf,
-    /// Where its engine comes from.
+    /// The factory of its engine.
     pub factory: Arc<dyn EngineFactory>,
-    /// How reads behave that do not say otherwise.
+    /// The default consistency of reads.
     pub consistency: Consistency,
     /// How the group keeps time.
     pub pace: Pace,
     /// Writes that grow the data are refused when the engine holds more.
     pub max_memory_bytes: u64,
-    /// A snapshot is made when the log behind the last one is larger than this, and larger than the
+    /// A snapshot is made when the log since the last one is larger than this, and larger than the
     /// data.
     pub snapshot_log_bytes: u64,
-    /// Entries kept in the log behind a snapshot.
+    /// Entries that stay in the log after a snapshot.
     pub entries_kept: u64,
     /// How often all data are read again and compared.
     pub scrub_every: Duration,
@@ -35,7 +35,7 @@ pub struct Settings {
 }
 
 impl Settings {
-    /// Bytes of entries kept behind a snapshot, at most: a few large values must not fill the disk.
+    /// Bytes of entries kept after a snapshot, at most: a few large values must not fill the disk.
     pub(crate) fn bytes_kept(&self) -> u64 {
         (self.snapshot_log_bytes / 4).max(1024 * 1024)
     }

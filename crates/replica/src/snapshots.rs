@@ -1,7 +1,6 @@
 //! Snapshots: when one is made, how it travels, and how a received one replaces the state.
 //!
-//! Everything that touches the disk runs on a lane; only the switch to a state that was read and
-//! checked beforehand happens on the shard's thread.
+//! All disk work runs on lanes. The loop only switches to a state that was read and checked before.
 
 pub(crate) mod file;
 mod planted;
@@ -24,7 +23,7 @@ pub use self::file::{Restored, note_of, place_of, read, read_telling};
 pub use self::room::state::Measured;
 
 impl Replica {
-    /// By the clock: makes a snapshot when the log has grown, gives up transfers that are stuck.
+    /// On each tick: makes a snapshot when the log has grown, gives up transfers that are stuck.
     pub(crate) fn tend_snapshots(&mut self) -> Result<(), Stop> {
         let now = self.now();
         self.give_up_stuck_transfers(now);
@@ -40,11 +39,11 @@ impl Replica {
         let log_bytes = group.log_bytes_since(since);
         self.cut_what_is_kept(since)?;
         let state_bytes = self.machine.keyspace().engine().stats().payload_bytes;
-        // What is written while a snapshot is made has room, too.
+        // Leave room for entries that are written while a snapshot is made.
         let has_grown = log_bytes > self.settings.snapshot_log_bytes.max(state_bytes)
             || (log_bytes > self.snapshots.room.log_bytes() / 2 && !self.snapshots.room.is_short());
-        // What would find no room takes all there is while it is tried. (The superuser has some
-        // that nobody is told of.)
+        // A snapshot that does not fit fills the disk while it is tried. (The superuser has
+        // reserved space that is not reported.)
         let pause = if self.lacks_room_for_snapshot() { 12 * RETRY } else { RETRY };
         let recently = self.snapshots.failed_at.is_some_and(|at| now.since(at) < pause);
         if (wanted || has_grown || self.is_snapshot_due_for_room(log_bytes)) && !recently {
@@ -116,11 +115,10 @@ impl Replica {
         Ok(())
     }
 
-    /// A member has refused what we sent, or we could not read it: perhaps our own file has changed
-    /// since it was made, or has vanished. It is read again, off this thread; a member that can't
-    /// take any (its disk is full) must not make us do so all the time. On disk there is no file:
-    /// what is sent is the state itself, and the log may be cut up to what the engine has synced,
-    /// not up to a file that no start reads.
+    /// Checks our snapshot file on a lane, after a member has refused it or we could not read it.
+    /// Checks are limited in rate, because a member with a full disk refuses every snapshot. The
+    /// disk engine has no such file: it sends its state, and its log is cut up to the engine's
+    /// durable index.
     pub(crate) fn check_own_snapshot(&mut self) {
         if self.is_on_disk() {
             return;
@@ -140,11 +138,11 @@ impl Replica {
         self.jobs.run(&*self.snapshots.reading_lane, check);
     }
 
-    /// Our own file was read again. From a damaged one nobody can be served: another one is made of
-    /// the state in memory, which is right.
+    /// Our file was checked. If it is damaged, a new one is made from the state in memory.
     pub(crate) fn snapshot_checked(&mut self, index: Index, checked: Result<(), SnapshotError>) {
         if let Err(error) = checked {
-            tracing::error!(%error, "this node's own snapshot can't be sent any more; making another one");
+            tracing::error!(%error, "this node's own snapshot can't be sent any more; making \
+                another one");
             self.snapshots.damaged = Some(index);
             self.make_snapshot();
         }

@@ -5,15 +5,13 @@
 //! sleep, up to [`SLEW_PERCENT`] faster or slower to close in on the wall clock. So an operator who
 //! sets the clock ahead by an hour does not expire an hour's worth of keys at once.
 //!
-//! A virtual machine that was paused from outside looks the same: all its clocks stood still, and
-//! then the wall clock is set ahead. Only time tells one from the other, since a clock that was set
-//! wrong by mistake is mostly put right soon. So a wall clock that has gone steadily for long
-//! enough is trusted, and stamps catch up faster ([`TRUSTED_PERCENT`]): sooner where a majority of
-//! several machines agrees with it than where nobody can.
+//! A virtual machine that was paused looks the same: its clocks stood still, and then the wall
+//! clock jumps ahead. But a clock that was set wrong is usually corrected soon. So a wall clock
+//! that has run steadily for long enough is trusted, and stamps catch up faster
+//! ([`TRUSTED_PERCENT`]). It is trusted sooner if a majority of several machines agrees with it.
 //!
-//! Between the votes and the first entry of the term there is time for the clock to jump, too. So a
-//! new leader does not take its wall clock at its word either, but follows it from where it was
-//! last found near the majority's.
+//! The clock can also jump between the election and the first entry of the term. So a new leader
+//! follows its wall clock from the last reading that was near the majority's.
 
 use std::time::Duration;
 
@@ -22,14 +20,14 @@ use quorate_env::{Clock, Mono};
 
 /// How much faster or slower than monotonic time stamps may run.
 const SLEW_PERCENT: u64 = 10;
-/// How much faster towards a trusted wall clock: an hour is caught up with in seven minutes.
+/// How much faster stamps run towards a trusted wall clock.
 const TRUSTED_PERCENT: u64 = 900;
-/// A wall clock that has jumped by more since it was looked at last is trusted anew, later.
+/// After a larger jump between two readings, a wall clock must earn trust again.
 const STEADY_MS: u64 = 1_000;
-/// What was found longer ago does not count as found now.
+/// An older reading does not count as current.
 const LATELY: Duration = Duration::from_secs(5);
 
-/// Who says that the wall clock is right.
+/// The evidence that the wall clock is right.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Witness {
     /// A majority of several machines.
@@ -51,9 +49,9 @@ impl Witness {
     }
 }
 
-/// A wall clock as it was found.
+/// A reading of the wall clock.
 #[derive(Clone, Copy, Debug)]
-struct Found {
+struct WallReading {
     wall_ms: u64,
     at: Mono,
     /// Since when it has gone steadily.
@@ -67,21 +65,21 @@ pub(crate) struct StampClock {
     last_us: u64,
     read_at: Mono,
     /// The wall clock when it was last found near those of a majority.
-    near: Option<Found>,
+    near: Option<WallReading>,
 }
 
 impl StampClock {
     /// The wall clock shows `wall_ms` and is near those of a majority, or nobody can say that it is
     /// not.
     pub(crate) fn found_near(&mut self, wall_ms: u64, now: Mono, witness: Witness) {
-        let is_steady = |before: &Found| {
+        let is_steady = |before: &WallReading| {
             let passed_ms = u64::try_from(now.since(before.at).as_millis()).unwrap_or(u64::MAX);
             let expected_ms = before.wall_ms.saturating_add(passed_ms);
             now.since(before.at) < LATELY && wall_ms.abs_diff(expected_ms) <= STEADY_MS
         };
         let steady_since = self.near.filter(is_steady).map_or(now, |before| before.steady_since);
         let is_trusted = now.since(steady_since) >= witness.trusts_after();
-        self.near = Some(Found { wall_ms, at: now, steady_since, is_trusted });
+        self.near = Some(WallReading { wall_ms, at: now, steady_since, is_trusted });
     }
 
     /// Starts a leader's term: `highest_ms` is the highest stamp of its log.
@@ -115,9 +113,9 @@ impl StampClock {
         clock.wall_ms().cast_signed().saturating_sub((now_us / 1000).cast_signed())
     }
 
-    /// What this clock shows at `now`; `None` when too little has passed to tell.
+    /// The time of this clock at `now`; `None` if too little time has passed.
     fn at(&self, now: Mono, clock: &dyn Clock) -> Option<u64> {
-        let trusts = |found: Found| found.is_trusted && now.since(found.at) < LATELY;
+        let trusts = |found: WallReading| found.is_trusted && now.since(found.at) < LATELY;
         let faster = if self.near.is_some_and(trusts) { TRUSTED_PERCENT } else { SLEW_PERCENT };
         let (slowest, fastest) = followed(self.last_us, self.read_at, now, faster);
         let wall_us = clock.wall_ms().saturating_mul(1000);
@@ -125,8 +123,8 @@ impl StampClock {
     }
 }
 
-/// How far a stamp of `from_us` at `since` may have come by `now`, at the least and at the most:
-/// `faster` percent more than has passed.
+/// The lowest and highest value at `now` of a stamp that was `from_us` at `since`. It may run
+/// `faster` percent faster than real time.
 fn followed(from_us: u64, since: Mono, now: Mono, faster: u64) -> (u64, u64) {
     let passed_us = u64::try_from(now.since(since).as_micros()).unwrap_or(u64::MAX);
     let part = |percent: u64| passed_us.saturating_mul(percent) / 100;

@@ -1,5 +1,4 @@
-//! Commands that have found nothing, and whose clients wait: BLPOP and its kin
-//! (`docs/decisions/0023`).
+//! Blocking commands such as BLPOP that have found nothing (`docs/decisions/0023`).
 //!
 //! ```text
 //!   the node of the client                             the leader
@@ -9,10 +8,10 @@
 //!   applies that entry, and answers
 //! ```
 //!
-//! Invariant: an element is popped for a client only by an entry that its node will see while it
-//! keeps the client. So a leader attempts nothing for tickets that were not handed in to itself; a
-//! node hands in when it has seen all earlier attempts ([`Replica::called`]); and it lets go of a
-//! client when none can follow ([`Replica::forgotten`]).
+//! Invariant: an element is popped for a client only by an entry that its node will apply while it
+//! still has the client. So a leader tries only tickets that were handed in to itself. A node hands
+//! tickets in when it has seen all earlier attempts ([`Replica::called`]). It releases a client
+//! when no attempt can follow ([`Replica::forgotten`]).
 
 pub(crate) mod clients;
 pub(crate) mod queue;
@@ -40,8 +39,8 @@ use crate::replica::Replica;
 use crate::session::{Pipeline, Waiter};
 use crate::write::entry;
 
-/// So long a node looks for a leader that says what became of a wait which is over. Who waits for
-/// an element has the time, and an element that is popped after this is lost.
+/// How long a node waits for a leader to confirm the end of a wait. It is long, because an element
+/// that is popped later is lost.
 const VERDICT_TIME: Duration = Duration::from_secs(30);
 /// Tickets are handed in in frames of about this size.
 const FRAME_BYTES: usize = 256 * 1024;
@@ -57,7 +56,7 @@ fn read_tickets(tickets: Bytes) -> Result<Vec<(u64, Bytes)>, DecodeError> {
 }
 
 impl Replica {
-    /// False when the link is down. All words take the same one, so that they keep their order.
+    /// False if the link is down. All ticket messages use one link, so they keep their order.
     fn say(&self, to: NodeId, word: Word) -> bool {
         self.send_frame(to, LinkKind::Bulk, &Frame::Tickets { word })
     }
@@ -74,9 +73,9 @@ impl Replica {
     }
 }
 
-/// What the node of the client does.
+/// The side of the client's node.
 impl Replica {
-    /// The command of `waiter` has found nothing; `part` is what the log has of it.
+    /// The command of `waiter` has found nothing. `part` is its encoding in the log.
     pub(crate) fn begin_to_wait(&mut self, waiter: Waiter, ticket: u64, part: &[u8]) {
         if self.draining {
             return self.answer(waiter, Err(shutting_down()));
@@ -92,7 +91,7 @@ impl Replica {
             Patience::Forever => None,
             Patience::For(time) => self.now().0.checked_add(time).map(quorate_env::Mono),
         };
-        // Its client may have gone: dropped, it answers nobody.
+        // Its client may have gone. Then the waiter is just dropped.
         if !waiter.wait_under(ticket) {
             return;
         }
@@ -109,7 +108,7 @@ impl Replica {
         }
     }
 
-    /// Has the leader call for the tickets of this node.
+    /// Asks the leader to call for this node's tickets.
     fn ask_for_call(&mut self) {
         match self.leader() {
             Some(leader) if leader == self.node => self.call_for_tickets(leader),
@@ -118,8 +117,8 @@ impl Replica {
         }
     }
 
-    /// The leader calls for tickets. It attempts nothing for those that it had before; what it has
-    /// attempted already lies at `index` at most.
+    /// The leader calls for tickets, and has dropped those that it had. Its earlier attempts are at
+    /// or before `index`.
     pub(crate) fn called(&mut self, leader: NodeId, round: Round, index: Index) {
         // The news of a new term may still be on its way here.
         if round.term >= self.term() {
@@ -128,7 +127,7 @@ impl Replica {
         }
     }
 
-    /// Goes on where something was waited for: at the end of what is applied in a turn.
+    /// Continues the steps that waited for an index. Runs after the entries of a turn are applied.
     pub fn tend_tickets(&mut self) -> bool {
         if self.clients.is_empty() {
             return false;
@@ -187,7 +186,7 @@ impl Replica {
         }
     }
 
-    /// By the clock: who has waited for long enough, and what the leader does not answer.
+    /// On each tick: ends waits that have timed out, and those that the leader does not confirm.
     pub(crate) fn tend_deadlines(&mut self) {
         if self.clients.is_empty() {
             return;
@@ -206,14 +205,14 @@ impl Replica {
         }
     }
 
-    /// The client of `thread` has gone.
+    /// The client of this pipeline has gone.
     pub fn session_left(&mut self, pipeline: &Pipeline) {
         for ticket in pipeline.tickets() {
             self.end_wait(ticket, End::Left);
         }
     }
 
-    /// The commands of `thread` wait no more, as if their time were over.
+    /// Ends the waits of this pipeline as if they had timed out.
     pub fn cut_short(&mut self, pipeline: &Pipeline) {
         for ticket in pipeline.tickets() {
             self.end_wait(ticket, End::TimeOut);
@@ -233,7 +232,7 @@ impl Replica {
         self.clients.followers.ring_all();
     }
 
-    /// A client waits no more. Where an attempt may be on its way, its outcome counts.
+    /// Ends a client's wait. If an attempt may be under way, its outcome counts.
     fn end_wait(&mut self, ticket: u64, how: End) {
         let now = self.now();
         if !self.clients.end(ticket, how, now) {
@@ -252,13 +251,13 @@ impl Replica {
         self.wake();
     }
 
-    /// The leader attempts nothing for `ticket` behind `index`.
+    /// The leader attempts nothing for `ticket` after `index`.
     pub(crate) fn forgotten(&mut self, ticket: u64, index: Index) {
         self.clients.confirm(ticket, index);
         self.wake();
     }
 
-    /// Nothing was removed for a client that waits no more, and nothing will be.
+    /// Nothing was removed for a client that no longer waits, and nothing will be.
     fn let_go(&mut self, ticket: u64) {
         match self.clients.ending(ticket) {
             Some(End::TimeOut) => self.settle_wait(ticket, Ok(Reply::NilArray)),
@@ -276,7 +275,7 @@ impl Replica {
         }
     }
 
-    /// The state has skipped entries: nobody can tell any more what became of attempts in them.
+    /// A snapshot has skipped entries, so the outcome of attempts in them is unknown.
     pub(crate) fn tickets_lost_in_snapshot(&mut self) {
         for ticket in self.clients.told() {
             let unknown =
@@ -295,12 +294,12 @@ impl Replica {
     }
 }
 
-/// What the leader does.
+/// The side of the leader.
 impl Replica {
-    /// Calls for the tickets of `node`, anew where it has done so before.
+    /// Calls for the tickets of `node`. This replaces an earlier call.
     pub fn call_for_tickets(&mut self, node: NodeId) {
-        // While there are members that don't know these commands, nobody waits, and they would take
-        // this for damage.
+        // In an older cluster format no client waits, and old members would report the frame as
+        // malformed.
         let is_known = command::spec(CommandId::Blpop).format <= self.format();
         if !is_known || !self.is_leading() {
             return;
@@ -316,7 +315,7 @@ impl Replica {
         }
     }
 
-    /// The same of all members: a new leader knows none.
+    /// Calls for the tickets of all members: a new leader has none.
     pub(crate) fn call_for_all_tickets(&mut self) {
         let members: Vec<_> = self.members().iter().map(|(node, _)| node).collect();
         members.into_iter().for_each(|node| self.call_for_tickets(node));
@@ -333,7 +332,7 @@ impl Replica {
         };
         for (ticket, part) in tickets {
             if let Err(error) = self.queue.enter(ticket, from, &part, self.machine.keyspace_mut()) {
-                tracing::warn!(from = from.0, %error, "a malformed command of one who waits");
+                tracing::warn!(from = from.0, %error, "a malformed command of a blocked client");
             }
         }
         self.wake();
@@ -344,7 +343,7 @@ impl Replica {
         if !self.is_leading() || !self.queue.is_current(from, round) {
             return;
         }
-        // What is not in the queue any more was answered by an entry that is applied here.
+        // A ticket that has left the queue was answered by an entry that is applied here.
         let index = match &self.group {
             Some(group) if self.queue.is_attempted(ticket) => group.last().0,
             _ => self.machine.applied(),
@@ -369,8 +368,8 @@ impl Replica {
         }
     }
 
-    /// An entry was applied: what became of its attempts, and who waits from now on, each with
-    /// where its command lies.
+    /// Takes the results of an applied entry: its attempts, and the new tickets with the places of
+    /// their commands.
     pub(crate) fn settle_tickets(
         &mut self,
         entry: &Committed,

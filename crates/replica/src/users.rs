@@ -18,15 +18,15 @@ use crate::replica::Replica;
 use crate::session::{Pipeline, Waiter};
 use crate::users::state::Spreading;
 
-/// So long a change waits for members that can be reached, and don't say that they have applied it.
+/// How long a change waits for reachable members to confirm that they have applied it.
 const SPREAD_TIME: Duration = Duration::from_secs(5);
 
-/// What a command is marked with.
+/// The user and rights with which a command is logged.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Mark {
     /// The rights under which it was checked.
     pub(crate) grade: Grade,
-    /// Whose they are: 0 for `default`, and for all who have no record.
+    /// The user: 0 for `default`, and for users without a record.
     pub(crate) user: u64,
 }
 
@@ -37,16 +37,16 @@ impl Replica {
         Rc::clone(&self.users.roster)
     }
 
-    /// What the commands of `thread` are marked with.
+    /// The mark for the commands of this pipeline.
     pub(crate) fn mark(&self, pipeline: &Pipeline) -> Mark {
         let (users, grade) = (self.machine.keyspace().users(), pipeline.grade());
         match grade {
-            // As long as `default` has no record, theirs need not be told from those of others.
+            // While `default` has no record, its commands need no mark.
             Grade::TRUSTED if !users.has_default() => Mark { grade: Grade::IMPLIED, user: 0 },
             Grade::IMPLIED | Grade::TRUSTED => Mark { grade, user: 0 },
             grade => {
-                // Order matters to whoever repeats a request: `default` is the same user before and
-                // after it gets a record.
+                // For repeated requests, `default` must be the same user before and after it gets a
+                // record.
                 let known = users.of_grade(grade).filter(|known| known.name != DEFAULT_USER);
                 let user = known.map_or(0, |known| xxh3_64(&known.name));
                 Mark { grade, user }
@@ -54,7 +54,7 @@ impl Replica {
         }
     }
 
-    /// Has changes of users answered when the members that can be reached have applied them.
+    /// Delays the answers to changes of users until all reachable members have applied them.
     /// `None`: the entry has changed no user.
     pub(crate) fn spread_users(&mut self, index: Index, changes: Option<Vec<(Waiter, Reply)>>) {
         let Some(changes) = changes else { return };
@@ -77,8 +77,7 @@ impl Replica {
         }));
     }
 
-    /// The others are to hear at once that the entry at `index` is committed: a change waits for
-    /// them.
+    /// Tells the others at once that `index` is committed, because a change waits for them.
     fn hurry_users(&mut self, index: Index) {
         if self.group.as_ref().is_some_and(|group| group.role() == GroupRole::Leader) {
             let own = self.node;
@@ -99,7 +98,7 @@ impl Replica {
         }
     }
 
-    /// Shows the front-ends what is applied, and then tells whoever waits for that.
+    /// Publishes the applied users to the connections, and then answers those who wait for that.
     pub fn tend_users(&mut self) -> bool {
         self.users.roster.follow(self.machine.keyspace().users());
         if self.users.asked.is_empty() && self.users.spreading.is_empty() {
@@ -109,7 +108,7 @@ impl Replica {
         for (node, index) in
             self.users.asked.extract_if(.., |(_, index)| *index <= applied).collect::<Vec<_>>()
         {
-            // A link that is down is told to the other side, too.
+            // The other side also notices if the link is down.
             self.send_frame(node, LinkKind::Control, &Frame::UsersHave { index });
         }
         let is_done = |change: &mut Spreading| change.missing.is_empty() || now >= change.until;
@@ -124,7 +123,7 @@ impl Replica {
         any
     }
 
-    /// This node has stopped: what was changed is changed.
+    /// This node has stopped. The changes are applied, so their clients get their replies.
     pub(crate) fn end_users(&mut self) {
         for Spreading { waiter, reply, .. } in std::mem::take(&mut self.users.spreading) {
             self.answer(waiter, Ok(reply));

@@ -91,7 +91,7 @@ fn search(call: &Call<'_>, find: bool) -> mlua::Result<Variadic<Value>> {
     let length = i64::try_from(text.len()).unwrap_or(i64::MAX);
     let from = if from < 0 { (length + 1).saturating_add(from) } else { from };
     let from = usize::try_from(from.clamp(1, length + 1) - 1).unwrap_or_default();
-    let plain = matches!(call.args.get(3), Some(value) if !matches!(value, Value::Nil | Value::Boolean(false)));
+    let plain = !matches!(call.args.get(3), None | Some(Value::Nil | Value::Boolean(false)));
     if find && (plain || !pattern.iter().any(|byte| b"^$*+?.([%-".contains(byte))) {
         let found = position(text.get(from..).unwrap_or_default(), &pattern);
         let Some(start) = found.map(|at| from + at) else { return Ok(vec![Value::Nil].into()) };

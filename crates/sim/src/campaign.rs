@@ -306,8 +306,9 @@ impl fmt::Display for Summary {
         let seconds = |time: Option<Duration>| time.unwrap_or_default().as_secs_f64();
         writeln!(
             f,
-            "the slowest cluster took a write {:.2} s after peace; asked 8 s after it, it took one within {:.2} s, served \
-             on every node within {:.1} s and had carried out all orders within {:.1} s",
+            "the slowest cluster took a write {:.2} s after peace; asked 8 s after it, it took one \
+             within {:.2} s, served on every node within {:.1} s and had carried out all orders \
+             within {:.1} s",
             seconds(self.healing.resumed),
             seconds(self.healing.first_write),
             seconds(self.healing.served),

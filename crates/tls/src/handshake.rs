@@ -53,9 +53,9 @@ pub(crate) enum Turn {
 /// had to wait behind thousands of new ones, all would reach their time limit, and none would
 /// finish.
 #[derive(Clone)]
-pub(crate) struct Handshakes(Arc<Waiting>);
+pub(crate) struct Handshakes(Arc<HandshakeQueue>);
 
-struct Waiting {
+struct HandshakeQueue {
     lane: Mutex<Box<dyn Lane>>,
     first: Mutex<VecDeque<Job>>,
     later: Mutex<VecDeque<Job>>,
@@ -64,7 +64,7 @@ struct Waiting {
 impl Handshakes {
     pub(crate) fn new(lane: Box<dyn Lane>) -> Self {
         let (first, later) = Default::default();
-        Self(Arc::new(Waiting { lane: Mutex::new(lane), first, later }))
+        Self(Arc::new(HandshakeQueue { lane: Mutex::new(lane), first, later }))
     }
 
     /// Runs `job`, and returns its result. If the caller gives up before that, `job` never runs.

@@ -18,14 +18,14 @@ pub enum Wrong {
     Syntax,
     /// A key pattern beside `~*`.
     #[error(
-        "Adding a pattern after the * pattern (or the 'allkeys' flag) is not valid and does not have any effect. Try \
-         'resetkeys' to start with an empty list of patterns"
+        "Adding a pattern after the * pattern (or the 'allkeys' flag) is not valid and does not \
+         have any effect. Try 'resetkeys' to start with an empty list of patterns"
     )]
     BehindAllKeys,
     /// A channel pattern beside `&*`.
     #[error(
-        "Adding a pattern after the * pattern (or the 'allchannels' flag) is not valid and does not have any effect. Try \
-         'resetchannels' to start with an empty list of channels"
+        "Adding a pattern after the * pattern (or the 'allchannels' flag) is not valid and does \
+         not have any effect. Try 'resetchannels' to start with an empty list of channels"
     )]
     BehindAllChannels,
     /// A password to be removed that there is not.
@@ -33,7 +33,8 @@ pub enum Wrong {
     NoSuchPassword,
     /// `#` or `!` without a SHA-256.
     #[error(
-        "The password hash must be exactly 64 characters and contain only lowercase hexadecimal characters"
+        "The password hash must be exactly 64 characters and contain only lowercase hexadecimal \
+         characters"
     )]
     BadDigest,
     /// `+config|get|x`.

@@ -71,8 +71,8 @@ impl Plan {
         let has = found.len();
         if has > wanted.unwrap_or(has) {
             return Err(Failure::Other(format!(
-                "{} holds a demo of {has} nodes, and fewer may be no majority: leave --nodes out, or choose \
-                 another --dir",
+                "{} holds a demo of {has} nodes, and fewer may be no majority: leave --nodes out, \
+                 or choose another --dir",
                 dir.display()
             )));
         }
@@ -84,8 +84,8 @@ impl Plan {
         let port = match (before, port) {
             (Some(before), Some(port)) if before != port => {
                 return Err(Failure::Other(format!(
-                    "the demo in {} has its nodes on ports from {before} on, by which they know each other: leave \
-                     --port {port} out, or choose another --dir",
+                    "the demo in {} has its nodes on ports from {before} on, by which they know \
+                     each other: leave --port {port} out, or choose another --dir",
                     dir.display()
                 )));
             }
@@ -137,7 +137,8 @@ impl Plan {
             let port = self.port(*number);
             if let Err(error) = TcpListener::bind((Ipv4Addr::LOCALHOST, port)) {
                 let advice = if self.resumes() {
-                    "the demo to resume needs it, so stop what uses it; perhaps it is running already"
+                    "the demo to resume needs it, so stop what uses it; perhaps it is running \
+                     already"
                 } else {
                     "stop what uses it, or choose others with --port"
                 };

@@ -10,7 +10,7 @@ use crate::report::Report;
 
 /// The last known state of a node.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-enum Seen {
+enum NodeState {
     /// Not checked yet.
     #[default]
     Never,
@@ -24,7 +24,7 @@ enum Seen {
 #[derive(Debug)]
 pub(super) struct Watch {
     since: Instant,
-    seen: Vec<Seen>,
+    seen: Vec<NodeState>,
     members: Members,
 }
 
@@ -69,7 +69,7 @@ impl Members {
 impl Watch {
     /// Watches `nodes`, which were not checked yet, and the members in the leader's `report`.
     pub(super) fn new(nodes: &Nodes, report: &Report) -> Self {
-        let seen = nodes.iter().map(|_| Seen::Never).collect();
+        let seen = nodes.iter().map(|_| NodeState::Never).collect();
         Self { since: Instant::now(), seen, members: Members::of(report) }
     }
 
@@ -83,8 +83,8 @@ impl Watch {
         for (node, seen) in nodes.iter().zip(&mut self.seen) {
             let report = node.report(env).await;
             let now = match &report {
-                Ok(report) => Seen::As(report.role.clone()),
-                Err(_) => Seen::Silent,
+                Ok(report) => NodeState::As(report.role.clone()),
+                Err(_) => NodeState::Silent,
             };
             let report = report.ok();
             news.extend(change(&node.id, seen, &now, report.as_ref()));
@@ -97,16 +97,23 @@ impl Watch {
 }
 
 /// The message for a node. None when it is checked for the first time or has not changed.
-fn change(id: &str, before: &Seen, now: &Seen, report: Option<&Report>) -> Option<String> {
+fn change(
+    id: &str,
+    before: &NodeState,
+    now: &NodeState,
+    report: Option<&Report>,
+) -> Option<String> {
     if before == now {
         return None;
     }
     let term = report.map_or(0, |report| report.term);
     match (before, now) {
-        (Seen::Never, _) | (_, Seen::Never) => None,
-        (_, Seen::Silent) => Some(format!("{id} does not answer")),
-        (Seen::Silent, Seen::As(role)) => Some(format!("{id} answers again: {role}, term {term}")),
-        (Seen::As(old), Seen::As(role)) => {
+        (NodeState::Never, _) | (_, NodeState::Never) => None,
+        (_, NodeState::Silent) => Some(format!("{id} does not answer")),
+        (NodeState::Silent, NodeState::As(role)) => {
+            Some(format!("{id} answers again: {role}, term {term}"))
+        }
+        (NodeState::As(old), NodeState::As(role)) => {
             Some(format!("{id} was {old}, is {role} now, term {term}"))
         }
     }
@@ -145,14 +152,17 @@ mod tests {
 
     #[test]
     fn only_changes_are_told() {
-        let follower = Seen::As("follower".to_owned());
-        let leader = Seen::As("leader".to_owned());
+        let follower = NodeState::As("follower".to_owned());
+        let leader = NodeState::As("leader".to_owned());
         let report = Report { term: 5, ..Report::default() };
-        let told = |before: &Seen, now: &Seen| change("n1", before, now, Some(&report));
-        assert_eq!(told(&Seen::Never, &leader), None);
+        let told = |before: &NodeState, now: &NodeState| change("n1", before, now, Some(&report));
+        assert_eq!(told(&NodeState::Never, &leader), None);
         assert_eq!(told(&leader, &leader), None);
         assert_eq!(told(&follower, &leader).unwrap(), "n1 was follower, is leader now, term 5");
-        assert_eq!(told(&leader, &Seen::Silent).unwrap(), "n1 does not answer");
-        assert_eq!(told(&Seen::Silent, &follower).unwrap(), "n1 answers again: follower, term 5");
+        assert_eq!(told(&leader, &NodeState::Silent).unwrap(), "n1 does not answer");
+        assert_eq!(
+            told(&NodeState::Silent, &follower).unwrap(),
+            "n1 answers again: follower, term 5"
+        );
     }
 }

@@ -3,8 +3,9 @@
 use super::{CommandTable, Family, Flag, OUTPUT};
 
 const DATA_DIR: Flag = Flag::dir("data-dir", "The directory of a node that is not running.");
-const AFTER: &str = "The directory is never written: it is read through a copy in memory, what an engine has on \
-                     the disk through links in a temporary directory. One that a running node uses is refused.";
+const AFTER: &str = "The directory is never written: it is read through a copy in memory, what an \
+    engine has on the disk through links in a temporary directory. One that a running node uses is \
+    refused.";
 
 pub(super) const LOG: CommandTable = CommandTable {
     name: "inspect log",
@@ -27,7 +28,8 @@ pub(super) const LOG: CommandTable = CommandTable {
 
 pub(super) const SNAPSHOT: CommandTable = CommandTable {
     name: "inspect snapshot",
-    about: "Shows a node's newest snapshot (or what its disk engine has kept), and checks every byte of it",
+    about: "Shows a node's newest snapshot (or what its disk engine has kept), and checks every \
+        byte of it",
     after: AFTER,
     env_prefix: "QUORATE_",
     families: &[Family { heading: "Options", flags: &[DATA_DIR, OUTPUT] }],

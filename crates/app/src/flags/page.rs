@@ -44,6 +44,7 @@ fn the_page_on_configuration_has_every_setting() {
     }
     assert!(
         page == fresh,
-        "docs/CONFIGURATION.md is out of date: QUORATE_BLESS=1 cargo test -p quorate-app configuration"
+        "docs/CONFIGURATION.md is out of date: QUORATE_BLESS=1 cargo test -p quorate-app \
+         configuration"
     );
 }

@@ -41,7 +41,8 @@ pub enum LogError {
         file: PathBuf,
     },
     /// Another version of Quorate has written the file.
-    #[error("{} has format {found}, this binary reads {known}. Use the version that wrote it", .file.display())]
+    #[error("{} has format {found}, this binary reads {known}. Use the version that wrote \
+        it", .file.display())]
     Version {
         /// The file.
         file: PathBuf,

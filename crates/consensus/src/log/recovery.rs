@@ -212,7 +212,10 @@ impl Recovery<'_> {
             }
         };
         let file = self.path(walk.segment);
-        tracing::warn!(file = %file.display(), offset = walk.stop, ?reason, "end of the log was cut");
+        tracing::warn!(
+            file = %file.display(), offset = walk.stop, ?reason,
+            "end of the log was cut"
+        );
         self.cuts.push(Cut { file, offset: u64::from(walk.stop), reason });
     }
 
@@ -443,7 +446,8 @@ impl Recovery<'_> {
                 .open(&path, OpenMode::Write)
                 .and_then(|file| file.set_len(u64::from(name.end.unwrap_or(name.bytes))));
             if let Err(error) = cut {
-                tracing::warn!(%error, file = %path.display(), "unused space of a log segment was not freed");
+                tracing::warn!(%error, file = %path.display(), "unused space of a log segment was \
+                    not freed");
             }
         }
     }

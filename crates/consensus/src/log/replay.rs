@@ -80,8 +80,8 @@ impl Replay {
                 let (first, next) = (group.first(), group.next());
                 let (purged, last) = (state.purged.0, state.last);
                 return Err(format!(
-                    "group {id} has the entries {first}..{next}, but should have all behind {purged} \
-                     up to {last}"
+                    "group {id} has the entries {first}..{next}, but should have all behind \
+                     {purged} up to {last}"
                 ));
             }
         }

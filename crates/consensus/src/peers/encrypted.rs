@@ -39,8 +39,8 @@ pub(super) async fn dialled(
     match handshake.await {
         Ok((true, stream)) => Ok(stream),
         Ok((false, _)) => Err(DialError::Stranger(
-            "somebody between the two nodes intercepts the connection: the other side's proof is for \
-             another one"
+            "somebody between the two nodes intercepts the connection: the other side's proof is \
+             for another one"
                 .to_owned(),
         )),
         Err(error) if error.kind() == io::ErrorKind::InvalidData => {

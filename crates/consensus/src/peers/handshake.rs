@@ -118,7 +118,8 @@ pub(super) enum HelloError {
     #[error("malformed handshake: {0}")]
     Malformed(#[from] DecodeError),
     #[error(
-        "the other side speaks format {0}, this one {WIRE_FORMAT}: run the same version on all members"
+        "the other side speaks format {0}, this one {WIRE_FORMAT}: run the same version on all \
+         members"
     )]
     Format(u64),
 }

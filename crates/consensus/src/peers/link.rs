@@ -113,7 +113,10 @@ pub(super) async fn run(link: Rc<Link>, parts: Parts) {
                 // away.
                 link.queue.take();
                 parts.inbox.push(Event::Down(link.to.node, link.to.link_kind));
-                tracing::debug!(node = link.to.node.0, link = ?link.to.link_kind, ?ended, "link down");
+                tracing::debug!(
+                    node = link.to.node.0, link = ?link.to.link_kind, ?ended,
+                    "link down"
+                );
             }
             Err(error) => {
                 let text = error.to_string();

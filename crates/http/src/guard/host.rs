@@ -36,8 +36,8 @@ impl Hosts {
             return Ok(());
         }
         let detail = format!(
-            "The request is meant for {host}, and that is not a name of this node. Use \
-             its IP address or its advertised name, or start it with {host} in its setting http-host."
+            "The request is meant for {host}, and that is not a name of this node. Use its IP \
+             address or its advertised name, or start it with {host} in its setting http-host."
         );
         Err(Problem::new(Kind::ForeignHost, detail))
     }

@@ -4,11 +4,10 @@ use std::ops::ControlFlow;
 
 use quorate_api::{Args, Reply};
 
-use crate::commands::wrong_arity;
 use crate::number;
 use crate::reading::Reading;
 use crate::space;
-use crate::stop::{Outcome, Stop};
+use crate::stop::{Outcome, Stop, wrong_arity};
 
 const HELP: [&str; 6] = [
     "MEMORY <subcommand> [<arg> [value] [opt] ...]. Subcommands are:",

@@ -2,11 +2,10 @@
 
 use quorate_api::{Args, Reply};
 
-use crate::commands::wrong_arity;
 use crate::number;
 use crate::reading::Reading;
 use crate::record::{Encoding, Record};
-use crate::stop::Outcome;
+use crate::stop::{Outcome, wrong_arity};
 use crate::types::Kind;
 
 /// Up to this many bytes a string is "embstr" in Redis.
@@ -52,9 +51,9 @@ pub(crate) fn object(on: &Reading<'_>, args: Args<'_>) -> Outcome {
     } else if is("FREQ") {
         ("object|freq", |_| {
             Reply::err(
-                "An LFU maxmemory policy is not selected, access frequency not tracked. Please note \
-                 that when switching between policies at runtime LRU and LFU data will take some \
-                 time to adjust.",
+                "An LFU maxmemory policy is not selected, access frequency not tracked. Please \
+                 note that when switching between policies at runtime LRU and LFU data will take \
+                 some time to adjust.",
             )
         })
     } else {

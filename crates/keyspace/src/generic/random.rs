@@ -77,7 +77,7 @@ impl Span {
 
 /// The keys that a visit has found.
 #[derive(Default)]
-struct Met {
+struct KeySample {
     count: u64,
     /// One of the keys; each had the same chance.
     one: Vec<u8>,
@@ -125,10 +125,10 @@ impl Draw<'_, '_> {
     }
 
     /// Visits at most `most` keys in `span`.
-    fn visit(&mut self, span: Span, most: u64) -> Result<Met, EngineError> {
+    fn visit(&mut self, span: Span, most: u64) -> Result<KeySample, EngineError> {
         let (physical, reader) = (self.on.row().physical, self.on.reader);
         let [from, to] = [span.from, span.to].map(|position| space::slot(physical, position, b""));
-        let (mut met, mut failed) = (Met::default(), None);
+        let (mut met, mut failed) = (KeySample::default(), None);
         reader.visit(from.as_slice(), to.as_slice(), &mut |index, _| {
             let (position, key) = match space::parts_of_slot(index) {
                 Ok(parts) => parts,

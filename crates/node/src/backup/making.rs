@@ -98,7 +98,7 @@ async fn barrier(node: &Node, consistency: Consistency) -> Result<(), Error> {
     let driver = node.driver.borrow();
     // If the disk is full the leader answers the read, and this node's state stays behind.
     if session.seen_index() > driver.replica.machine.applied().0 {
-        return Err(driver.replica.no_room("what was written lately is not in its state"));
+        return Err(driver.replica.no_room("its state lacks recent writes"));
     }
     Ok(())
 }

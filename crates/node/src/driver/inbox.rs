@@ -59,7 +59,7 @@ impl Driver {
         let frame = match Frame::decode(payload) {
             Ok((GROUP, frame)) => frame,
             Ok((group, _)) => {
-                return tracing::warn!(from = from.0, %group, "frame of no group of ours");
+                return tracing::warn!(from = from.0, %group, "frame for an unknown group");
             }
             Err(error @ DecodeError::Tag(_)) => {
                 return tracing::debug!(from = from.0, %error, "a frame of a later version");

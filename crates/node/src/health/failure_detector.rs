@@ -56,8 +56,9 @@ impl FailureDetector {
             }
             silent.pointed_out = true;
             let text = format!(
-                "{name} can't be reached for {} s; if it is gone for good, start a new node that neither \
-                 founds nor joins by itself, and say: quorate member replace {name} HOST:PORT",
+                "{name} can't be reached for {} s; if it is gone for good, start a new node that \
+                 neither founds nor joins by itself, and run: quorate member replace {name} \
+                 HOST:PORT",
                 POINTED_OUT_AFTER.as_secs()
             );
             events.tell(local, EventKind::MemberSilent, Index(0), &name, text);

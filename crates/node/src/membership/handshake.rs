@@ -29,11 +29,12 @@ impl Membership {
             return Err(format!("this node has stopped: {reason}"));
         }
         if info.cluster.0 == 0 || info.node.0 == 0 {
-            return Err("a node that is in no cluster has nothing to say here".to_owned());
+            return Err("the caller is in no cluster; it must join first".to_owned());
         }
         if local.identity.cluster.0 != 0 && local.identity.cluster != info.cluster {
             return Err(format!(
-                "this node belongs to cluster {}, the caller to {}: one of them has the wrong address",
+                "this node belongs to cluster {}, the caller to {}: one of them has the wrong \
+                 address",
                 local.identity.cluster, info.cluster
             ));
         }
@@ -50,7 +51,7 @@ impl Membership {
         }
         let member = replica.members().get(info.node);
         if member.is_some_and(|member| member.instance != info.instance) {
-            return Err(format!("node {} is another one than the caller", info.node));
+            return Err(format!("node {} has another data directory than the caller", info.node));
         }
         self.processes.check_duplicate(info.node, info)?;
         self.check_log(replica, info)?;
@@ -76,8 +77,8 @@ impl Membership {
         let seen = group.progress().into_iter().find(|progress| progress.node == info.node);
         match seen {
             Some(seen) if info.last.0 < seen.matched && !info.in_doubt => Err(format!(
-                "node {} has acknowledged entries up to {}, but its log ends at {}: its disk has gone back. \
-                 Remove it and let it join again under a new id",
+                "node {} has acknowledged entries up to {}, but its log ends at {}: its disk has \
+                 gone back. Remove it and let it join again under a new id",
                 info.node, seen.matched, info.last.0
             )),
             _ => {

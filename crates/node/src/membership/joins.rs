@@ -66,7 +66,8 @@ impl Membership {
         }
         if members.name_was_used(&info.name) {
             let text = format!(
-                "a node called {:?} has been a member before; {NAMES_ARE_FOR_LIFE}, choose another id",
+                "a node called {:?} has been a member before; {NAMES_ARE_FOR_LIFE}, choose another \
+                 id",
                 info.name
             );
             return give(asker, refused(text));
@@ -107,7 +108,13 @@ impl Membership {
         let old = info.replaces;
         let members = replica.members();
         let Some(row) = members.get(node) else {
-            return give(asker, Err(Error::not_applied("the member has just left; look again")));
+            return give(
+                asker,
+                Err(Error::not_applied(
+                    "the member has just left; check the \
+                members",
+                )),
+            );
         };
         // It asks again because the first answer was lost.
         if row.wish == Wish::Replaces(old) {
@@ -120,8 +127,8 @@ impl Membership {
         if replica.machine.configuration().is_voter(node) {
             let gone = members.get(old).map_or("the other", |member| member.name.as_str());
             let text = format!(
-                "{name} has a vote itself, and can't take over another one: give the address of a node without \
-                 one, or go on with fewer voters (quorate member remove {gone})"
+                "{name} has a vote itself, and can't take over another one: give the address of a \
+                 node without one, or go on with fewer voters (quorate member remove {gone})"
             );
             return give(asker, refused(text));
         }
@@ -174,12 +181,12 @@ pub(crate) fn is_no_learner(replica: &Replica, info: &NodeInfo) -> Option<String
     let stays =
         member.wish == Wish::StaysLearner && !replica.machine.configuration().is_voter(node);
     (member.instance == info.instance && !stays).then(|| {
-            let name = &member.name;
-            format!(
-                "{name} is a member that has a vote, or is about to get one; quorate member demote {name} makes it \
-                 a learner"
-            )
-        })
+        let name = &member.name;
+        format!(
+            "{name} is a member that has a vote, or is about to get one; quorate member demote \
+                 {name} makes it a learner"
+        )
+    })
 }
 
 /// The role that the new node will get.

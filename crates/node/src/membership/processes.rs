@@ -45,8 +45,8 @@ impl Processes {
         match other.filter(|other| other.run != info.run && other.connections > 0) {
             None => Ok(()),
             Some(other) => Err(format!(
-                "another process runs as {} at {}; stop one of them, and never start a copy of a data directory \
-                 (quorate inspect shows what is in it)",
+                "another process runs as {} at {}; stop one of them, and never start a copy of a \
+                 data directory (quorate inspect shows what is in it)",
                 info.name, other.addr
             )),
         }

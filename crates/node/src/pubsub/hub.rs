@@ -14,7 +14,7 @@ use quorate_env::Mono;
 use quorate_keyspace::glob;
 
 use super::losses::Losses;
-use super::mailbox::{Mailbox, Waiting};
+use super::mailbox::{Mailbox, UnreadBytes};
 use quorate_replica::Listeners;
 
 /// Memory that a subscription takes beside its name.
@@ -37,7 +37,7 @@ struct State {
     last_number: u64,
     counts: TopicCounts,
     subscription_bytes: usize,
-    waiting: Waiting,
+    waiting: UnreadBytes,
     /// What other members have published and nobody has heard yet.
     arrived: VecDeque<Message>,
     arrived_bytes: usize,

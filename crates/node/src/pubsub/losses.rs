@@ -42,7 +42,8 @@ impl Losses {
                 ),
                 None => tracing::warn!(
                     messages,
-                    "messages of other nodes come faster than they can be handed out: some were dropped"
+                    "messages of other nodes come faster than they can be handed out: some were \
+                     dropped"
                 ),
             }
         }

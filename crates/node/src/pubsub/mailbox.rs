@@ -19,13 +19,13 @@ const HELD_BYTES_MIN: usize = 1024;
 
 /// Bytes of messages that somebody still has to read. Payloads may be dropped on other threads.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Waiting(Arc<AtomicUsize>);
+pub(super) struct UnreadBytes(Arc<AtomicUsize>);
 
 /// A payload whose message counts as waiting for as long as anybody holds it.
 struct Weighed {
     payload: Bytes,
     weight: usize,
-    waiting: Waiting,
+    waiting: UnreadBytes,
 }
 
 impl AsRef<[u8]> for Weighed {
@@ -41,24 +41,24 @@ impl Drop for Weighed {
 }
 
 /// A payload that a subscriber has taken and not passed on yet.
-struct Held {
+struct HeldPayload {
     payload: Bytes,
     by: Arc<AtomicUsize>,
 }
 
-impl AsRef<[u8]> for Held {
+impl AsRef<[u8]> for HeldPayload {
     fn as_ref(&self) -> &[u8] {
         &self.payload
     }
 }
 
-impl Drop for Held {
+impl Drop for HeldPayload {
     fn drop(&mut self) {
         self.by.fetch_sub(self.payload.len(), Ordering::Relaxed);
     }
 }
 
-impl Waiting {
+impl UnreadBytes {
     pub(super) fn bytes(&self) -> usize {
         self.0.load(Ordering::Relaxed)
     }
@@ -93,7 +93,7 @@ pub(super) struct Mailbox {
     bytes: Cell<usize>,
     /// The size of the payloads that wait in the subscriber's output.
     held: Arc<AtomicUsize>,
-    waiting: Waiting,
+    waiting: UnreadBytes,
     is_cut: Cell<bool>,
     waker: RefCell<Option<Waker>>,
 }
@@ -103,7 +103,7 @@ fn weight(letter: &Delivery) -> usize {
 }
 
 impl Mailbox {
-    pub(super) fn new(waiting: Waiting) -> Self {
+    pub(super) fn new(waiting: UnreadBytes) -> Self {
         Self {
             letters: RefCell::default(),
             bytes: Cell::new(0),
@@ -151,7 +151,7 @@ impl Mailbox {
             return letter;
         }
         self.held.fetch_add(payload.len(), Ordering::Relaxed);
-        let held = Held { payload: payload.clone(), by: Arc::clone(&self.held) };
+        let held = HeldPayload { payload: payload.clone(), by: Arc::clone(&self.held) };
         let message = Message { topic: topic.clone(), payload: Bytes::from_owner(held) };
         Delivery { message: Rc::new(message), pattern: letter.pattern }
     }

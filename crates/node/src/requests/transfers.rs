@@ -86,7 +86,7 @@ impl Transfers {
             }
             if now.since(waits.since) > TRANSFER_TIME {
                 let why = gossip.why_it_does_not_lead(replica, waits.to);
-                let text = format!("the transfer did not come about{why}; the old leader goes on");
+                let text = format!("the transfer did not happen{why}; the old leader goes on");
                 give(waits.asker, Err(Error::not_applied(text)));
                 continue;
             }

@@ -1,4 +1,4 @@
-//! Whom the answers of one entry are for.
+//! Finds the clients that the answers of one entry are for.
 
 use std::vec::IntoIter;
 
@@ -10,16 +10,17 @@ use crate::apply::machine::Owner;
 use crate::session::Waiter;
 use crate::write::batch::{Batch, Writes};
 
-/// This node's own, in the order of their answers.
+/// The waiting clients of this node, in the order of their answers.
 pub(crate) struct Addressees {
     own: NodeId,
-    /// Where this node has proposed the entry.
+    /// The clients of an entry that this node has proposed.
     proposer: IntoIter<Waiter>,
     /// The forwarded batch whose parts are being applied.
     forward: (u64, IntoIter<Waiter>),
-    /// How many answers there are for whom this node has gathered, and since when they have waited.
+    /// How many answers belong to this node's group commit, and since when their clients have
+    /// waited.
     pub(crate) answered: Option<(usize, Mono)>,
-    /// What the entry's scripts publish.
+    /// The messages that the entry's scripts publish.
     pub(crate) messages: Vec<Message>,
     /// Batches that were to be applied before those of the entry, and never will be.
     pub(crate) overtaken: Vec<Batch>,
@@ -41,7 +42,7 @@ impl Addressees {
         }
     }
 
-    /// Who waits for the next answer to `owner`.
+    /// The client that waits for the next answer to `owner`.
     pub(crate) fn next(&mut self, writes: &mut Writes, owner: Owner) -> Option<Waiter> {
         let number = match owner {
             Owner::Proposer => return self.proposer.next(),

@@ -1,7 +1,7 @@
 //! Committed entries that wait for their keys, or for room in the engine, in order.
 //!
-//! To reads that must see such an entry it is as if it had been committed a moment later. With the
-//! memory engine none ever waits.
+//! For reads, such an entry seems to be committed a moment later. With the memory engine no entry
+//! waits.
 
 pub(crate) mod state;
 
@@ -9,7 +9,7 @@ use quorate_api::command::Flags;
 use quorate_consensus::{Body, Committed, Index};
 use quorate_keyspace::{Access, Thawed};
 
-use crate::apply::backlog::state::{Housekeep, ReadSet, Waiting};
+use crate::apply::backlog::state::{Housekeep, ReadSet, WaitingEntry};
 use crate::jobs::{For, Job};
 use crate::replica::{Replica, Stop};
 use crate::write::entry::{self, Part, Parts};
@@ -17,13 +17,13 @@ use crate::write::placed::Interposed;
 
 /// Records that one job fetches.
 const FETCHED_MAX: usize = 64;
-/// Entries that wait beyond this are not added to: appends are dropped, proposals wait.
+/// Above this size the backlog takes no new entries: appends are dropped, and proposals wait.
 pub(crate) const BACKLOG_BYTES_MAX: usize = 32 * 1024 * 1024;
 /// Beyond this they are applied without waiting for anything: at a start, the log may hold many.
 const BACKLOG_BYTES_FORCED: usize = 128 * 1024 * 1024;
 
-/// What an entry will look at, with the reads that were `placed` between its parts. Malformed parts
-/// are found when it is applied.
+/// The read set of an entry, including the reads that were `placed` between its parts. Malformed
+/// parts are reported when it is applied.
 fn accesses_of(
     bytes: &[u8],
     placed: &[Interposed],
@@ -66,7 +66,7 @@ fn accesses_of(
     housekeep
 }
 
-/// What a waiting entry weighs.
+/// The memory that a waiting entry takes.
 pub(crate) fn bytes_of(entry: &Committed) -> usize {
     match &entry.body {
         Body::Normal(bytes) => bytes.len(),
@@ -80,7 +80,7 @@ impl Replica {
         if !self.storage.blocks() {
             return self.apply_or_send_away(entry);
         }
-        // Those of lost proposals have no other end.
+        // Nothing else removes the prefetches of lost proposals.
         let later = self.storage.backlog.early.split_off(&entry.index.next());
         let mut early = std::mem::replace(&mut self.storage.backlog.early, later);
         let read_set = match (early.remove(&entry.index), &entry.body) {
@@ -92,12 +92,12 @@ impl Replica {
             (None, Body::Empty | Body::Change { .. }) => ReadSet::default(),
         };
         self.storage.backlog.bytes += bytes_of(&entry);
-        let waiting = Waiting { entry, read_set, rehearsed: false, unreadable: false };
+        let waiting = WaitingEntry { entry, read_set, rehearsed: false, unreadable: false };
         self.storage.backlog.entries.push_back(waiting);
         self.apply_backlog().map(drop)
     }
 
-    /// Has what an entry looks at read while it is on its way to the logs.
+    /// Prefetches the read set of an entry while the entry is being replicated.
     pub(crate) fn fetch_early(&mut self, index: Index, bytes: &[u8], placed: &[Interposed]) {
         if self.storage.blocks() {
             let read_set = self.fetch_for(index, bytes, placed);
@@ -108,8 +108,8 @@ impl Replica {
     fn add_keys(&self, bytes: &[u8], placed: &[Interposed]) -> ReadSet {
         let keyspace = self.machine.keyspace();
         let mut needs = Vec::new();
-        // A long entry is applied where waiting is allowed, and looking for a million keys would
-        // itself take this thread long.
+        // A long entry is applied on a lane, which may wait. Collecting its keys here would block
+        // the loop.
         let housekeep = if entry::is_long(bytes) {
             None
         } else {
@@ -118,7 +118,7 @@ impl Replica {
         ReadSet { needs, placement: keyspace.placement(), housekeep, fetching: 0 }
     }
 
-    /// Has what the entry `bytes` at `index` looks at read.
+    /// Prefetches the read set of the entry `bytes` at `index`.
     fn fetch_for(&mut self, index: Index, bytes: &[u8], placed: &[Interposed]) -> ReadSet {
         let mut read_set = self.add_keys(bytes, placed);
         let keyspace = self.machine.keyspace_mut();
@@ -128,8 +128,8 @@ impl Replica {
         for fetch in fetches {
             self.read_elsewhere(move || Job::KeysRead(index, fetch.run().into(), For::Later));
         }
-        // Behind others it is tried out when its turn comes: what they remove would be looked
-        // through in vain, by each of the hundreds that wait at a start.
+        // If other entries wait, this one is rehearsed when its turn comes. Otherwise each waiting
+        // entry would scan the records that earlier ones remove.
         if let Some(housekeep) =
             read_set.housekeep.filter(|_| self.storage.backlog.entries.is_empty())
         {
@@ -139,7 +139,7 @@ impl Replica {
         read_set
     }
 
-    /// Tries housekeeping out on the present state, for the sake of what it reads.
+    /// Runs housekeeping on a frozen state, to learn which records it reads.
     fn rehearse(&mut self, index: Index, housekeep: Housekeep, purpose: For) {
         let Housekeep { stamp_ms, expire_max, clear_max } = housekeep;
         let rehearsal = self.machine.keyspace().rehearsal();
@@ -149,9 +149,8 @@ impl Replica {
         });
     }
 
-    /// True when the entry whose turn it is can be applied without waiting for the device; else has
-    /// what is missing read. It may have been let go of since it was fetched, or was read while a
-    /// flush ended.
+    /// True if the next entry can be applied without the device. Otherwise fetches the missing
+    /// records: a cache may have dropped them, or a flush may have made the read stale.
     fn is_next_known(&mut self) -> bool {
         let placement = self.machine.keyspace().placement();
         let Some(next) = self.storage.backlog.entries.front() else { return false };
@@ -174,7 +173,7 @@ impl Replica {
             self.read_elsewhere(move || Job::KeysRead(index, fetch.run().into(), For::Now));
             return false;
         }
-        // Order matters: only now is the state that which the entry will find.
+        // Order matters: only now is this the state that the entry will find.
         if let Some(housekeep) = next.read_set.housekeep
             && !std::mem::replace(&mut next.rehearsed, true)
         {
@@ -185,7 +184,7 @@ impl Replica {
         true
     }
 
-    /// What was read for the entry at `index` has come.
+    /// The records for the entry at `index` have arrived.
     pub(crate) fn keys_read(&mut self, index: Index, thawed: Thawed, purpose: For) {
         let keyspace = self.machine.keyspace_mut();
         let first =
@@ -210,7 +209,7 @@ impl Replica {
         }
     }
 
-    /// Applies what need not wait any more.
+    /// Applies the entries that need not wait any more.
     pub fn apply_backlog(&mut self) -> Result<bool, Stop> {
         if self.storage.backlog.entries.is_empty() {
             return Ok(false);
@@ -224,7 +223,7 @@ impl Replica {
             if !ready && self.storage.backlog.bytes <= BACKLOG_BYTES_FORCED {
                 break;
             }
-            let Some(Waiting { entry, .. }) = self.storage.backlog.entries.pop_front() else {
+            let Some(WaitingEntry { entry, .. }) = self.storage.backlog.entries.pop_front() else {
                 break;
             };
             self.storage.backlog.bytes -= bytes_of(&entry);
@@ -245,11 +244,10 @@ impl Replica {
         Ok(any)
     }
 
-    /// Whether the engine is to take what is committed now, or a flush is to end first.
+    /// Whether the engine takes committed entries now, or a flush must end first.
     ///
-    /// On a full disk none will end, and reads must see what is committed: it is taken all the
-    /// same. That is little, for nothing more is proposed or let in, and it lies in memory as it
-    /// is.
+    /// On a full disk no flush ends, but reads must see committed entries, so the engine takes them
+    /// anyway. They are few, because no new ones are accepted, and they are in memory already.
     fn takes_committed(&self) -> bool {
         self.machine.has_room() || self.machine.keyspace().engine().stats().disk_full
     }

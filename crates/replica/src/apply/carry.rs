@@ -7,11 +7,10 @@ use quorate_keyspace::{Keyspace, WatchRef};
 use crate::apply::error::ApplyError;
 use crate::write::entry::{Command, Part, Parts};
 
-/// The name of a request: who asks, which request, and what it is.
+/// Identifies an idempotent request: client, sequence number, fingerprint.
 pub(crate) type Name<'a> = (&'a [u8], u64, u64);
 
-/// Carries out a part which somebody waits for, once if it is named: sent again, it gets the stored
-/// reply.
+/// Applies a part. An idempotent request is applied only once; a repetition gets the stored reply.
 pub(crate) fn once<E: From<EngineError>>(
     keyspace: &mut Keyspace,
     name: Option<Name<'_>>,

@@ -1,12 +1,10 @@
-//! Long entries: one command on a million keys, or a block of thousands, takes seconds to apply. On
-//! the loop's thread it would keep back heartbeats, votes and fsyncs that have nothing to do with
-//! it, and cost the leader its lead. So the state machine goes to a lane with the entry, and a twin
-//! takes its place: the state from before the entry, frozen, for everything that reads. Entries
-//! behind it wait.
+//! Applies long entries off the loop. One command on a million keys takes seconds. On the loop it
+//! would delay heartbeats and votes, and the leader would lose its lead. So the state machine moves
+//! to a lane with the entry. Meanwhile reads use a twin: the frozen state from before the entry.
+//! Later entries wait.
 //!
-//! Where the engine has no twin, the loop applies it. Entries behind it wait in a queue of their
-//! own with the memory engine, and in the [backlog](crate::apply::backlog) with one that waits for
-//! a device.
+//! If the engine has no twin, the loop applies the entry. Later entries wait in a queue here
+//! (memory engine) or in the [backlog](crate::apply::backlog) (disk engine).
 
 pub(crate) mod state;
 
@@ -19,7 +17,7 @@ use crate::replica::{Replica, Stop};
 use crate::write::entry;
 
 impl Replica {
-    /// Applies a committed entry behind those that wait.
+    /// Applies a committed entry after those that wait.
     pub(crate) fn apply_or_send_away(&mut self, entry: Committed) -> Result<(), Stop> {
         if self.long_entries.under_way.is_some() {
             self.long_entries.queued_bytes += bytes_of(&entry);
@@ -94,9 +92,8 @@ impl Replica {
         Ok(())
     }
 
-    /// Another state has taken the machine's place: what comes back is of no use, nor is what
-    /// waits. Order matters: a queue that was full must not go on keeping appends away when it is
-    /// gone.
+    /// A snapshot has replaced the state, so the entry on the lane and the queue are useless. Order
+    /// matters: a full queue must stop blocking appends when it is dropped.
     pub(crate) fn forget_away(&mut self) {
         self.long_entries.under_way = None;
         self.long_entries.queue.clear();

@@ -1,5 +1,5 @@
-//! An engine that waits for a device, kept from making the loop wait: its work, reads that only the
-//! device can answer, and committed entries that wait for their keys ([`crate::apply::backlog`]).
+//! Keeps the loop from waiting for the engine's device. Lanes do the engine's background work and
+//! cold reads, and committed entries wait for their keys in the [`crate::apply::backlog`].
 //!
 //! ```text
 //!   committed entry ─► are its keys known? ── yes ─► applied, in order, on the loop
@@ -9,9 +9,8 @@
 //!                          │ it looks at very much: answered on a lane of its own kind, from the same state
 //! ```
 //!
-//! A read that waits delays no other one. An entry that waits delays those behind it, and reads
-//! that must see it: to them it is as if it had been committed a moment later. With the memory
-//! engine only reads leave the loop, those that look at much ([`Budget`]).
+//! A cold read delays no other read. A waiting entry delays later entries, and the reads that must
+//! see it. With the memory engine only reads that exceed their [`Budget`] leave the loop.
 
 pub(crate) mod state;
 
@@ -30,21 +29,19 @@ use crate::write::entry::Parts;
 
 /// Reads that one job answers.
 const READS_MAX: usize = 32;
-/// Bytes that one job returns, besides one read and short ones: what it has answered waits until
-/// all are.
+/// The most bytes that one job returns, not counting one read and short ones. Its answers stay in
+/// memory until it ends.
 const RETURNED_BYTES_MAX: usize = 16 * 1024 * 1024;
-/// Between two looks whether housekeeping is due, where it was not: what they look at is frozen,
-/// and of all that the overlay has, writes then make a copy. With a look on every tick that was 6 %
-/// of a load.
+/// The pause between checks for due housekeeping. Each check freezes the overlay, so later writes
+/// must copy.
 const ASKING_EVERY: Duration = Duration::from_secs(1);
-/// What is not durable is flushed when so large a part of the log would have to be replayed that a
-/// memory engine would make a snapshot of: a flush is small, and a start should answer at once.
-/// With a quarter instead of half of it, three nodes that overwrite hot keys took 2.8 times the
-/// memory engine's processor time, for small runs that are merged.
+/// The engine flushes when the log that a start would replay reaches this fraction of
+/// `snapshot_log_bytes`. Flushing earlier makes starts faster, but merging the many small runs
+/// costs much processor time.
 const REPLAYED_SHARE: u64 = 2;
 /// A flush for less is not worth its syncs.
 const REPLAYED_BYTES_MIN: u64 = 1024 * 1024;
-/// Between two attempts to write to a full disk.
+/// The pause between two attempts to write to a full disk.
 const RETRY: Duration = Duration::from_secs(5);
 /// How often the engine looks for room to give back.
 const TIDIED_EVERY: Duration = Duration::from_secs(1);
@@ -53,8 +50,8 @@ const TIDIED_EVERY: Duration = Duration::from_secs(1);
 pub fn stop_for_engine(error: &EngineError) -> Stop {
     match error {
         EngineError::Damage(_) => Stop(format!(
-            "{error}. Restart the node: it then gives up its vote and fetches its state from its peers (one that has none \
-             needs a backup: `quorate backup restore`)"
+            "{error}. Restart the node: it then gives up its vote and fetches its state from its \
+             peers (one that has none needs a backup: `quorate backup restore`)"
         )),
         EngineError::Io(_) | EngineError::Cold => {
             Stop(format!("{error}. Restart the node when the disk is well"))
@@ -70,7 +67,7 @@ impl Replica {
         }
     }
 
-    /// Frees something large where nobody waits for it.
+    /// Frees a large value on a lane.
     pub fn free(&self, garbage: Box<dyn Send>) {
         if let Some(lane) = &self.storage.garbage {
             lane.submit(Box::new(move || drop(garbage)));
@@ -84,7 +81,7 @@ impl Replica {
             && self.machine.keyspace().engine().stats().disk_full
     }
 
-    /// Starts what the engine wants done.
+    /// Starts the engine's due background work.
     pub(crate) fn start_engine_work(&mut self) {
         let Some(lanes) = &self.storage.lanes else { return };
         while let Some(work) = self.machine.background().and_then(Background::take_work) {
@@ -97,7 +94,7 @@ impl Replica {
         }
     }
 
-    /// A work of the engine has ended.
+    /// A piece of background work has ended.
     pub(crate) fn engine_worked(&mut self) -> Result<(), Stop> {
         let engine = self.machine.keyspace_mut().engine_mut();
         let settled = engine.background_mut().map_or(Ok(()), Background::settle);
@@ -112,8 +109,8 @@ impl Replica {
         Ok(())
     }
 
-    /// The engine comes back from a lane, where it was not asked for anything: its works have ended
-    /// meanwhile, others may begin.
+    /// The engine is back from a lane. Takes in the background work that has ended, and starts
+    /// more.
     pub(crate) fn engine_returned(&mut self) -> Result<(), Stop> {
         self.machine.keyspace_mut().release();
         if self.draining {
@@ -151,21 +148,21 @@ impl Replica {
         Ok(())
     }
 
-    /// By the clock: has what is applied become durable when the log has grown, offers the present
-    /// state where a follower needs a newer one than is durable, and tries a full disk again.
+    /// On each tick: flushes if the log has grown, offers the present state to a follower that
+    /// needs it, and retries a full disk.
     pub(crate) fn tend_storage(&mut self) -> Result<(), Stop> {
         let now = self.now();
         self.cut_what_is_kept(self.storage.durable)?;
         let Some(group) = &mut self.group else { return Ok(()) };
         let wanted = group.take_snapshot_wanted();
         if self.long_entries.is_busy() {
-            // The engine can't be asked for anything. Its twin can be sent.
+            // The engine is on a lane, but its twin can be sent.
             if wanted {
                 self.offer_present_state();
             }
             return Ok(());
         }
-        // What a flush under way is about to take is not a reason for one more.
+        // Entries that the running flush covers are no reason for another flush.
         let log_bytes = group.log_bytes_since(self.storage.durable.max(self.storage.checkpoint));
         let most = self.settings.snapshot_log_bytes;
         let limit = most.min(self.snapshots.room.log_bytes()) / REPLAYED_SHARE;
@@ -178,7 +175,7 @@ impl Replica {
             self.offer_present_state();
         }
         let applied = self.machine.applied();
-        // What was deleted or written over gives its room back when that is durable.
+        // Deleted and overwritten data free their space only after a flush.
         let room = &self.snapshots.room;
         let is_time = now >= self.storage.retry_at || room.is_sparing();
         let frees = room.takes_too_much() && is_time && applied > self.storage.checkpoint;
@@ -211,8 +208,8 @@ impl Replica {
         }
     }
 
-    /// Has everything applied so far become durable, so that the next start has nothing to replay.
-    /// Up to where that is.
+    /// Starts a flush, so that the next start has nothing to replay. Returns the index that it
+    /// covers.
     pub fn flush_before_the_end(&mut self) -> Index {
         if !self.is_on_disk() {
             return Index(0);
@@ -229,7 +226,8 @@ impl Replica {
             || self.machine.keyspace().engine().stats().disk_full
     }
 
-    /// A follower needs a newer state than is durable: what is sent is a view, which need not be.
+    /// A follower needs a newer state than the durable one. It gets a view, which need not be
+    /// durable.
     fn offer_present_state(&mut self) {
         let index = self.machine.applied();
         let configuration = self.machine.configuration().clone();
@@ -243,7 +241,7 @@ impl Replica {
 
     /// Another state has taken the engine's place.
     pub(crate) fn storage_replaced(&mut self) {
-        // Their entries are in the new state: the log behind it begins anew.
+        // Their entries are in the new state, and the log starts anew after it.
         self.storage.backlog = Backlog::default();
         self.storage.configurations.clear();
         self.storage.durable = Index(self.machine.keyspace().engine().durable_applied());
@@ -297,7 +295,7 @@ impl Replica {
         let answered = answered.map_err(|error| stop_for_engine(&error))?;
         let Answered { reads, frozen, thawed } = *answered;
         self.machine.keyspace_mut().thaw(thawed);
-        // Who has waited too long was told so.
+        // Clients that timed out have their answer already.
         let Some(batch) = self.storage.cold.remove(&number) else {
             self.free(Box::new(reads));
             return Ok(());
@@ -360,7 +358,7 @@ impl Replica {
     }
 }
 
-/// Answers the reads in `bytes`, as far as a lane may go on which others wait.
+/// Answers the reads in `bytes`, within the budget of a shared lane.
 fn answer_frozen(frozen: Frozen, bytes: &[u8], now_ms: u64) -> Result<Answered, EngineError> {
     let reads = read_frozen(&frozen, bytes, now_ms, &Budget::of_a_lane())?;
     Ok(if reads.iter().all(|read| read.outcome.is_some()) {
@@ -379,9 +377,9 @@ pub(crate) fn read_frozen(
 ) -> Result<Vec<Done>, EngineError> {
     let mut parts = Parts::bare(bytes, Vec::new());
     let (mut reads, mut weight, few) = (Vec::<Done>::new(), 0, Budget::of_a_turn());
-    // What a session hands in was encoded by this node.
+    // This node has encoded these bytes itself.
     while let Ok(Some(part)) = parts.next() {
-        // What looks at little need not wait for those that go elsewhere.
+        // Short reads need not wait for those that move to another lane.
         let budget = if weight > RETURNED_BYTES_MAX { &few } else { budget };
         let read = |command: &crate::write::entry::Command| {
             frozen.read(budget, now_ms, command.db, command.spec, parts.args(command))

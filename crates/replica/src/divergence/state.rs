@@ -10,29 +10,29 @@ use quorate_consensus::{Configuration, Index, NodeId};
 use quorate_env::disk::{read_file, replace_file};
 use quorate_env::{Disk, Mono};
 
-/// What a member told longer ago does not count.
+/// Older reports do not count.
 pub const FRESH: Duration = Duration::from_secs(5);
 
-pub(super) const DISPUTED: &str = "this node's state differs from another member's at the same index, and no majority agrees on one. \
-    It answers nobody until a majority agrees with it; if none can, remove the member that you trust less \
-    (quorate member remove NAME)";
+pub(super) const DISPUTED: &str = "this node's state differs from another member's at the same \
+    index, and no majority agrees on one. It answers nobody until a majority agrees with it; if \
+    none can, remove the member that you trust less (quorate member remove NAME)";
 
-/// Where the verdict stands.
+/// The file of the verdict.
 const FILE: &str = "differs";
 
-/// What a start is told of the state that it finds.
+/// The verdict on a state, saved for the next start.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Verdict {
     /// A majority has another one.
     Outvoted,
-    /// Another member has another one, and nobody can tell who is right.
+    /// Another member has a different state, and nobody can tell which is right.
     Disputed,
 }
 
 impl Verdict {
     const ALL: [(&str, Self); 2] = [("outvoted", Self::Outvoted), ("disputed", Self::Disputed)];
 
-    /// What was noted in `dir`. What can't be read is a dispute: it gives nothing up.
+    /// The verdict in `dir`. An unreadable one counts as a dispute, which discards no data.
     pub fn noted(disk: &dyn Disk, dir: &Path) -> io::Result<Option<Self>> {
         let file = dir.join(FILE);
         if !disk.exists(&file)? {
@@ -53,7 +53,7 @@ impl Verdict {
         replace_file(disk, &dir.join(FILE), format!("{word}\n").as_bytes())
     }
 
-    /// The state that it was about has gone, or is right.
+    /// Removes the verdict: its state has been replaced, or is right.
     pub fn forget(disk: &dyn Disk, dir: &Path) -> io::Result<()> {
         let file = dir.join(FILE);
         if disk.exists(&file)? {
@@ -64,9 +64,9 @@ impl Verdict {
     }
 }
 
-/// What a member has told of its state.
+/// A member's reports about its state.
 #[derive(Debug, Default)]
-pub(super) struct Told {
+pub(super) struct StateReport {
     pub(super) at: Mono,
     /// The last ones.
     pub(super) digests: VecDeque<(Index, u64)>,
@@ -76,8 +76,8 @@ pub(super) struct Told {
     pub(super) content: Option<(Index, u64)>,
 }
 
-impl Told {
-    /// Whether its state is like ours, of which this is the content at an index.
+impl StateReport {
+    /// Whether its state equals ours, given our content hash and its index.
     pub(super) fn verdict(&self, ours: Option<(Index, u64)>) -> Option<bool> {
         let same = match (self.content, ours) {
             (Some((at, theirs)), Some((index, ours))) if at == index => Some(theirs == ours),
@@ -89,7 +89,7 @@ impl Told {
 
 #[derive(Debug, Default)]
 pub(crate) struct Divergence {
-    pub(super) told: BTreeMap<NodeId, Told>,
+    pub(super) told: BTreeMap<NodeId, StateReport>,
     /// Since when it is known that a member has another state.
     pub(super) since: Option<Mono>,
     /// At least as many differ from this node as agree with it.
@@ -98,12 +98,12 @@ pub(crate) struct Divergence {
     pub(super) disputed: bool,
     /// Since when a verdict is on its way to the disk; the node ends when it is there.
     pub(super) noting: Option<Mono>,
-    /// What was applied when the others were told last.
+    /// The applied index at our last report.
     pub(super) told_up_to: Index,
 }
 
 impl Divergence {
-    /// As a start begins that has found this verdict.
+    /// Starts with the verdict that was found on the disk.
     pub(crate) fn new(noted: Option<Verdict>) -> Self {
         Self { disputed: noted.is_some(), ..Self::default() }
     }
@@ -118,7 +118,7 @@ impl Divergence {
         self.trouble().map(Error::not_applied)
     }
 
-    /// What the voters but `own` that were heard lately say of our state, whose content this is.
+    /// For each other voter with a recent report: whether its state equals ours.
     pub(super) fn verdicts(
         &self,
         own: NodeId,

@@ -18,7 +18,7 @@ use crate::users::state::rights_changed;
 use crate::write::entry::Parts;
 
 impl Replica {
-    /// The leader's time: what reads judge expiry by.
+    /// The leader's time, by which reads decide about expiry.
     pub(crate) fn now_ms(&mut self) -> u64 {
         let applied_ms = self.machine.keyspace().stamp_ms();
         if self.is_leading() {
@@ -53,16 +53,15 @@ impl Replica {
         }
     }
 
-    /// True when this node leads and has applied all that anybody may have been answered from. That
-    /// is all that is committed: a follower may have answered its client before our own disk was
-    /// ready.
+    /// True when this node leads and has applied all committed entries. Less is not enough: a
+    /// follower may have answered its client before our own disk was ready.
     pub(crate) fn is_current(&self) -> bool {
         let committed = self.group.as_ref().map(quorate_consensus::Group::commit);
         self.is_leading() && (committed == Some(self.machine.applied()) || self.is_first_to_apply())
     }
 
-    /// True when no other node can have applied what is not applied here. Then nobody has seen any
-    /// of it, and a read may be answered from before it, as if it had come earlier.
+    /// True when no other node can be ahead of this one in applying. Then no client has seen the
+    /// unapplied entries, and a read may be ordered before them.
     fn is_first_to_apply(&self) -> bool {
         let alone = Configuration::of_one(self.node);
         *self.machine.configuration() == alone
@@ -70,7 +69,7 @@ impl Replica {
             && self.group.as_ref().is_some_and(|group| group.configuration() == alone)
     }
 
-    /// Starts a round, or asks the leader, for what has gathered.
+    /// Starts a round, or asks the leader, for the reads that have gathered.
     pub fn ask_for_reads(&mut self) -> bool {
         let Some(group) = &self.group else { return false };
         if group.role() != GroupRole::Leader {
@@ -117,7 +116,7 @@ impl Replica {
         true
     }
 
-    /// Takes what is applied here for what is committed.
+    /// A planted bug: uses the applied index as the commit index.
     fn read_at_once(&mut self) -> bool {
         let (index, now_ms) = (self.machine.applied(), self.now_ms());
         for asker in std::mem::take(&mut self.reads.askers) {
@@ -166,7 +165,7 @@ impl Replica {
             self.owed.insert(node, index);
             return;
         }
-        // Not the leader (any more): the asker asks again when it knows who is.
+        // This node does not lead. The member asks again when it knows the leader.
         if self.group.as_ref().is_some_and(|group| group.role() == GroupRole::Leader) {
             self.reads.askers.retain(|asker| asker.node != node);
             self.reads.askers.push(Asker { node, number });
@@ -225,7 +224,7 @@ impl Replica {
         Ok(true)
     }
 
-    /// Executes the reads for which a lease will do, or has them wait for a round.
+    /// Executes the reads that accept a lease. Without a lease they wait for a round.
     fn serve_leased(&mut self) -> Result<bool, Stop> {
         let Some((term, batch)) = self.reads.take_leased() else { return Ok(false) };
         if term == self.term() && self.may_lead_reads() {
@@ -308,8 +307,8 @@ impl Replica {
         self.answer(waiter, answer);
     }
 
-    /// Rule 8: a key that expires between the last stamp and now is gone for good only when that
-    /// time is committed; otherwise a successor with a slower clock would show it again.
+    /// A key that expired after the last stamp is gone for good only when that time is committed.
+    /// Otherwise a new leader with a slower clock would show it again.
     pub(crate) fn wait_for_stamp(
         &mut self,
         stamp_ms: u64,
@@ -328,7 +327,7 @@ impl Replica {
         self.want_stamp(stamp_ms);
     }
 
-    /// Has a stamp of at least `stamp_ms` committed, here or by asking the leader.
+    /// Gets a stamp of at least `stamp_ms` committed. A follower asks the leader.
     pub(crate) fn want_stamp(&mut self, stamp_ms: u64) {
         if self.is_leading() {
             self.stamp_wanted_ms = self.stamp_wanted_ms.max(stamp_ms);

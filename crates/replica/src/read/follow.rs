@@ -1,11 +1,11 @@
-//! XREAD with BLOCK: a read that finds nothing is repeated when something has come to its streams.
+//! XREAD with BLOCK: a read that finds nothing is repeated when its streams change.
 //!
-//! Nobody else need know of it: this node sees what comes when it applies it. The first read is as
-//! current as its session wishes. The others look at this node's own state, which is never older
+//! No other member is involved, because this node sees the changes when it applies them. The first
+//! read has the session's consistency. Repetitions use this node's own state, which is never older
 //! than what the session has seen.
 //!
-//! `$` is the last entry at the time of the call. So the streams are asked for it first, and the
-//! read is for what comes behind.
+//! `$` means the last entry at the time of the call. So the last IDs are read first, and replace
+//! it.
 
 pub(crate) mod state;
 
@@ -27,12 +27,12 @@ use crate::session::Pipeline;
 use crate::tickets::shutting_down;
 use crate::users::state::rights_changed;
 
-/// What stands for the last entry.
+/// The ID that means the last entry.
 const LAST: &[u8] = b"$";
-/// Behind it is all that a stream has.
+/// An ID before all entries.
 const BEFORE_ALL: &[u8] = b"0-0";
 
-/// What is under way.
+/// The step that is under way.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Stage {
     /// Streams are asked for their last entries.
@@ -132,7 +132,7 @@ impl Follow {
                 Stage::Reading => match ready!(pipeline.poll_answer(cx)) {
                     Ok(Reply::NilArray) => {
                         (self.stage, self.has_waited) = (Stage::Waiting, true);
-                        // The front-end may wish to know.
+                        // The connection may need to know that it waits.
                         cx.waker().wake_by_ref();
                     }
                     // It was a stream, or nothing, when the wait began, and may be one again.
@@ -165,20 +165,20 @@ impl Follow {
         }
     }
 
-    /// Looks for what has come; `Err`: it may not, this is the answer. The session may act under
-    /// other rights by now, and nobody has looked whether they allow this read.
+    /// Repeats the read; `Err` is the answer if that is not allowed. The session's rights may have
+    /// changed since the read was checked.
     fn read(&mut self, replica: &mut Replica, pipeline: &Pipeline) -> Result<(), Answer> {
         if pipeline.grade() != self.grade {
             return Err(Err(rights_changed()));
         }
-        // Order matters: what comes from now on is looked for again.
+        // Order matters: a change from now on must cause another read.
         self.bell.has_rung.set(false);
         self.stage = Stage::Reading;
         replica.submit(pipeline, &self.call.as_call());
         Ok(())
     }
 
-    /// Puts the last entries in the place of each `$`; what is none of them is the answer.
+    /// Replaces each `$` with the stream's last ID. A reply that has no ID becomes the answer.
     fn place(&mut self, answer: Answer) -> Result<(), Answer> {
         let Ok(Reply::Array(replies)) = answer else { return Err(answer) };
         let mut found = Vec::new();
@@ -203,7 +203,7 @@ impl Follow {
         self.stage == Stage::Waiting
     }
 
-    /// True when it waits for what others do, also while it looks for what has come.
+    /// True when it is blocked, also while the read is being repeated.
     pub fn is_waiting(&self) -> bool {
         self.has_waited
     }
@@ -220,8 +220,8 @@ impl Follow {
     }
 }
 
-/// XREAD without BLOCK. A read that may wait is refused while too many do; this one has its place
-/// among them, and is repeated in any case.
+/// The same XREAD without BLOCK. Blocking reads are refused when too many wait, but this one is
+/// counted already and must not be refused.
 fn without_patience(args: Args<'_>) -> OwnedArgs {
     let (mut kept, mut all) = (Vec::with_capacity(args.len()), args.iter_from(0));
     while let Some(arg) = all.next() {
@@ -238,7 +238,7 @@ fn without_patience(args: Args<'_>) -> OwnedArgs {
     OwnedArgs::new(kept)
 }
 
-/// Where the IDs of XREAD stand, each with the place of its key.
+/// The positions of the IDs of XREAD, each with the position of its key.
 fn ids(call: &Call<'_>) -> Vec<(usize, usize)> {
     let keys: Vec<_> = call.spec.key_positions(call.args).collect();
     keys.iter().map(|key| (key + keys.len(), *key)).collect()

@@ -1,12 +1,10 @@
-//! Reads that this node can't answer for want of room, passed to the leader.
+//! Read forwarding: a follower whose disk is full sends reads to the leader.
 //!
-//! A follower whose disk is full stores nothing more and so gets no further: a read that must see
-//! later entries would wait in vain. The leader executes it instead, behind its own barrier, as if
-//! one of its own clients had sent it, and the answer comes back with the index it was true at.
-//! Reads change nothing: whatever is lost on the way, or meets a member that leads no more, is sent
-//! again.
+//! Such a follower can't store new entries, so a read that must see them would wait in vain. The
+//! leader executes the read through its own barrier, and returns the answer with its index. Reads
+//! change nothing, so one that is lost, or reaches a former leader, is sent again.
 //!
-//! Writes are not passed: what becomes of them is seen when they are applied *here*.
+//! Writes are not forwarded then, because their answers come from applying them *here*.
 
 pub(crate) mod state;
 
@@ -25,17 +23,16 @@ use crate::frames::Frame;
 use crate::read::forwarded_reads::state::{Passed, Sent, Taken};
 use crate::read::reads::ReadBatch;
 use crate::replica::Replica;
-use crate::session::{Kind, Pipeline, Reach, Turn};
+use crate::session::{CommandKind, Pipeline, Reach, Turn};
 use crate::write::entry;
 
-/// Reads that a member has with the leader at a time: the others wait at home, where they belong.
+/// The most reads that a member has at the leader at a time. The others wait on the member.
 const PASSED_MAX: usize = 32;
-/// Reads of one member that a leader has in hands at most: those of a window, and their
-/// repetitions.
+/// The most reads that a leader holds for one member: one window, and its repetitions.
 const TAKEN_MAX: usize = 2 * PASSED_MAX;
 /// Bytes queued for a member above which its further answers wait.
 const QUEUED_BYTES_MAX: usize = 4 * 1024 * 1024;
-/// An answer at most; the rest of a frame is for what stands around it.
+/// The largest answer. The rest of a frame is for its header.
 const ANSWER_BYTES_MAX: usize = FRAME_BYTES_MAX - 1024;
 
 impl Replica {
@@ -48,7 +45,7 @@ impl Replica {
         any
     }
 
-    /// Finds reads that wait for what this node has no room for.
+    /// Finds the reads that wait for entries which this node can't store.
     fn pass_unreachable(&mut self) {
         if self.reads.indexed.is_empty() || self.is_leading() || !self.lacks_room() {
             return;
@@ -101,7 +98,7 @@ impl Replica {
         any
     }
 
-    /// By the clock: what was lost is sent again, what has waited for too long is answered.
+    /// On each tick: sends lost reads again, and fails those that are overdue.
     pub(crate) fn tend_passed(&mut self) {
         self.forwarded_reads.told &= self.lacks_room();
         let (now, leader) = (self.now(), self.leader());
@@ -110,15 +107,15 @@ impl Replica {
         self.forwarded_reads
             .take_back(|sent| Some(sent.leader) != leader || now.since(sent.at) > limit);
         let Some(limit) = now.0.checked_sub(self.patience()) else { return };
-        let error = self
-            .no_room("it has fallen behind the leader, and the leader did not answer in its stead");
+        let error =
+            self.no_room("it has fallen behind the leader, and the leader did not answer for it");
         let overdue = self.forwarded_reads.take_overdue(Mono(limit));
         self.answer_all(overdue, &error);
     }
 
     /// A member without room passes a read to us.
     pub(crate) fn read_passed(&mut self, from: NodeId, number: u64, part: &[u8]) {
-        // Not the leader (any more): the member sends it again when it knows who is.
+        // This node does not lead. The member sends the read again when it knows the leader.
         if self.group.as_ref().is_none_or(|group| group.role() != GroupRole::Leader) {
             return;
         }
@@ -139,7 +136,7 @@ impl Replica {
             return;
         }
         let pipeline = Pipeline::default();
-        let kind = Kind::Read(Consistency::Linearizable, Reach::Wide);
+        let kind = CommandKind::Read(Consistency::Linearizable, Reach::Wide);
         let Turn::Go(waiter) = pipeline.enter(kind) else { return };
         self.take_read(Consistency::Linearizable, waiter, |out| out.extend_from_slice(part));
         self.forwarded_reads.taken.push(Taken { from, number, pipeline });
@@ -184,7 +181,7 @@ impl Replica {
         let answer = decode_answer(answer)
             .unwrap_or_else(|_| Err(Error::not_applied("the leader's answer can't be read")));
         self.reads.served += 1;
-        // The session's stale reads must not fall behind what it has been told here.
+        // The session's stale reads must not see an older state than this answer.
         self.released.extend(sent.passed.waiter.answer(answer, index.0));
     }
 }
@@ -196,7 +193,8 @@ fn encode_answer(answer: &Answer) -> Bytes {
         Ok(reply) => {
             out.push(0);
             if !reply_codec::encode(reply, &mut out, ANSWER_BYTES_MAX) {
-                let text = "the answer is too large to be passed on by a node whose disk is full; ask the leader";
+                let text = "the answer is too large to be passed on by a node whose disk is full; \
+                    ask the leader";
                 out.clear();
                 failure::encode(&Error::not_applied(text), &mut out);
             }

@@ -1,9 +1,8 @@
-//! Reads that look at very much. What they return is large, so they go one at a time, and a client
-//! has to take one answer before its next is made: however many it asks for, and however slowly it
-//! reads, no more than one waits for it here.
+//! Reads of very many records. Their answers are large, so they run one at a time, and a client
+//! must take one answer before its next is made. So at most one waits here for a slow client.
 //!
-//! Each is answered from the state that it was first tried on. So it sees nothing that later reads
-//! of its session, which were quicker, did not see.
+//! Each uses the state on which it was first tried. So it sees nothing newer than later, faster
+//! reads of its session saw.
 
 pub(crate) mod state;
 
@@ -34,7 +33,7 @@ fn answer(state: Shared, part: &[u8], now_ms: u64) -> Result<Answered, EngineErr
 }
 
 impl Replica {
-    /// Has the reads of `batch` wait for their turns, to be answered from `frozen`.
+    /// Queues the reads of `batch`, to be answered from `frozen`.
     pub(crate) fn postpone_reads(
         &mut self,
         now_ms: u64,
@@ -89,15 +88,15 @@ impl Replica {
         }
     }
 
-    /// By the clock: goes on where clients have taken their answers, and refuses what has waited
-    /// for too long.
+    /// On each tick: continues for clients that have taken their answers, and fails overdue reads.
     pub(crate) fn tend_long_reads(&mut self) {
         let patience = self.settings.patience.saturating_mul(PATIENCE_TIMES);
         let limit = Mono(self.now().0.saturating_sub(patience));
         let waiting = &mut self.storage.long_reads.waiting;
         let overdue = std::iter::from_fn(|| waiting.pop_front_if(|read| read.since < limit));
         for Postponed { waiter, state, .. } in overdue.collect::<Vec<_>>() {
-            let reason = "reads of very many elements wait for one another, and this one has waited for too long";
+            let reason = "reads of very many elements wait for one another, and this one has \
+                waited for too long";
             self.free(Box::new(state));
             self.answer(waiter, Err(Error::Overloaded { reason: reason.into() }));
         }

@@ -7,7 +7,7 @@ use quorate_keyspace::{Frozen, Read, Thawed};
 use crate::session::bytes_of;
 use crate::write::entry::{Command, Part};
 
-/// What executing a read came to.
+/// The result of executing a read.
 pub(crate) enum Outcome {
     Reply(Reply),
     NeedsStamp(u64),
@@ -45,11 +45,12 @@ pub(crate) fn outcome_of(
 
 /// A read that has come back from a lane.
 pub(crate) struct Done {
-    /// `None`: it looks at too much, or those before it return enough for now.
+    /// `None` if the read exceeds the budget, or earlier reads have returned enough for one job.
     pub(crate) outcome: Option<Outcome>,
-    /// What its answer keeps in memory. It is weighed on the lane: a million elements take a while.
+    /// The memory of its answer. It is computed on the lane, because that takes long for large
+    /// answers.
     pub(crate) weight: usize,
-    /// Where its part ends.
+    /// The offset at which its part ends.
     pub(crate) end: usize,
 }
 
@@ -66,7 +67,7 @@ impl Done {
 /// Reads that have come back from a lane.
 pub(crate) struct Answered {
     pub(crate) reads: Vec<Done>,
-    /// The state that they were answered from, where one of them is still to be.
+    /// The state that was used, if a read still needs it.
     pub(crate) frozen: Option<Frozen>,
     pub(crate) thawed: Thawed,
 }

@@ -1,10 +1,9 @@
 //! The read barrier: reads wait here until this node may answer them.
 //!
-//! Those that need to ask nobody are executed at the end of the turn they came in, so that the
-//! lookups of many run side by side and their answers leave together. The others: `gathering` -> a
-//! round (leader) or a question to the leader (follower) -> `indexed`, with the index that must be
-//! applied -> executed. One round, or one question, is under way at a time and serves all reads
-//! that were waiting when it started.
+//! Reads that need no other member run at the end of their turn, so that their lookups overlap and
+//! their answers leave together. The others go: `gathering` -> a round (leader) or a question to
+//! the leader (follower) -> `indexed`, with the index that must be applied -> executed. One round
+//! or question is under way at a time, and serves all reads that were waiting when it started.
 
 use std::collections::VecDeque;
 
@@ -67,7 +66,7 @@ pub(crate) struct Question {
     pub(crate) leader: NodeId,
 }
 
-/// Reads that know what they wait for.
+/// Reads whose read index is known.
 #[derive(Debug)]
 pub(crate) struct Indexed {
     pub(crate) index: Index,
@@ -81,12 +80,12 @@ pub(crate) struct Indexed {
 #[derive(Debug, Default)]
 pub(crate) struct Reads {
     pub(crate) gathering: ReadBatch,
-    /// Executed at the end of this turn. That they need not ask was found out when they came in,
-    /// and holds whatever happens in the turn: the state only gets newer.
+    /// Executed at the end of this turn. They needed no round when they arrived, and that stays
+    /// true, because the state only gets newer.
     pub(crate) immediate: ReadBatch,
-    /// Executed at the end of this turn if the lease holds then. All that had been committed was
-    /// applied when each came in, and a lease that holds later in the same term held then: so it is
-    /// looked at once for all of them.
+    /// Executed at the end of this turn if the lease holds then. Each arrived when all committed
+    /// entries were applied. A lease that holds later in the same term held then, too, so one check
+    /// serves all.
     pub(crate) leased: ReadBatch,
     /// The term in which those of `leased` came in.
     leased_in: Term,
@@ -100,7 +99,7 @@ pub(crate) struct Reads {
     pub(crate) next_question: u64,
     pub(crate) rounds: u64,
     pub(crate) served: u64,
-    /// Answers that wait for their front-ends, where they have memory of their own.
+    /// Counts the memory of answers that connections have not taken yet.
     pub(crate) untaken: Scale,
     /// Reused memory of the reader of parts.
     pub(crate) spans: Vec<quorate_api::Span>,
@@ -141,7 +140,7 @@ impl Reads {
         }
     }
 
-    /// The reads that a lease will do for, and the term whose lease that must be.
+    /// Takes the reads that accept a lease, with the term that the lease must have.
     pub(crate) fn take_leased(&mut self) -> Option<(Term, ReadBatch)> {
         if self.leased.is_empty() {
             return None;
@@ -150,7 +149,7 @@ impl Reads {
         Some((self.leased_in, std::mem::replace(&mut self.leased, next)))
     }
 
-    /// Adds reads that have found no lease: somebody has to be asked.
+    /// Adds reads that found no valid lease, and need a round.
     pub(crate) fn gather_leased(&mut self, batch: ReadBatch) {
         let strict = self.has_gathered() && self.strict;
         self.put_back(batch);
@@ -229,7 +228,7 @@ impl Reads {
         self.indexed.remove(at)
     }
 
-    /// Reads that wait for an entry behind `last`.
+    /// Reads that wait for an entry after `last`.
     pub(crate) fn take_behind(&mut self, last: Index) -> Vec<ReadBatch> {
         let behind = |at: &usize| self.indexed.get(*at).is_some_and(|one| one.index > last);
         let places: Vec<usize> = (0..self.indexed.len()).filter(behind).collect();

@@ -234,7 +234,7 @@ impl World {
         }
     }
 
-    /// What a node's turn does with its replica.
+    /// Drives the replica as a node's turn does.
     fn turn(&mut self) -> bool {
         let cx = &mut Context::from_waker(Waker::noop());
         let mut busy = self.replica.take_log_done(cx).unwrap();

@@ -6,7 +6,7 @@ use quorate_env::{Lane, Mono, Tasks};
 use quorate_keyspace::snapshot::Export;
 use xxhash_rust::xxh3::Xxh3Default;
 
-/// Bytes that one step reads: a millisecond of a processor in every tick.
+/// Bytes that one step reads, so that a scrub takes a small share of each tick.
 pub(super) const STEP_BYTES: usize = 1024 * 1024;
 
 /// A walk through the content of a frozen state.
@@ -27,7 +27,7 @@ impl Walk {
     }
 }
 
-/// What is being read.
+/// The stage of a scrub.
 pub(super) enum Stage {
     Idle,
     /// The content; `None` while a step is on its way.
@@ -40,7 +40,7 @@ pub(super) enum Stage {
     },
 }
 
-/// What a scrub has found.
+/// The result of a scrub.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Finding {
     pub(super) index: Index,
@@ -53,7 +53,7 @@ pub(crate) struct Scrub {
     pub(super) lane: Box<dyn Lane>,
     pub(super) stage: Stage,
     pub(super) finding: Option<Finding>,
-    /// What is wrong here, and has to wait until the others can do without this node.
+    /// Damage that was found. The node stops when the others can do without it.
     pub(super) damage: Option<String>,
     pub(crate) done: u64,
 }

@@ -1,11 +1,11 @@
-//! Who goes, who waits, and who is answered with what.
+//! The order in which commands run, wait and are answered.
 
 use super::*;
 use quorate_api::Reply;
 use std::task::Waker;
 
-const READ: Kind = Kind::Read(Consistency::Linearizable, Reach::Keys);
-const WIDE: Kind = Kind::Read(Consistency::Linearizable, Reach::Wide);
+const READ: CommandKind = CommandKind::Read(Consistency::Linearizable, Reach::Keys);
+const WIDE: CommandKind = CommandKind::Read(Consistency::Linearizable, Reach::Wide);
 
 fn answers(pipeline: &Pipeline) -> Vec<Reply> {
     let mut cx = Context::from_waker(Waker::noop());
@@ -16,21 +16,21 @@ fn answers(pipeline: &Pipeline) -> Vec<Reply> {
     out
 }
 
-fn go(pipeline: &Pipeline, kind: Kind) -> Waiter {
+fn go(pipeline: &Pipeline, kind: CommandKind) -> Waiter {
     let Turn::Go(waiter) = pipeline.enter(kind) else { panic!("held") };
     waiter
 }
 
-fn hold(pipeline: &Pipeline, kind: Kind) {
+fn hold(pipeline: &Pipeline, kind: CommandKind) {
     let Turn::Hold(number) = pipeline.enter(kind) else { panic!("not held") };
     let load = Scale::default().put(0);
-    pipeline.hold(Held { number, kind, part: number.to_le_bytes().to_vec(), load });
+    pipeline.hold(HeldCommand { number, kind, part: number.to_le_bytes().to_vec(), load });
 }
 
 #[test]
 fn answers_come_in_the_order_of_submission_whatever_finishes_first() {
     let pipeline = Pipeline::default();
-    let (first, second) = (go(&pipeline, Kind::Write), go(&pipeline, Kind::Write));
+    let (first, second) = (go(&pipeline, CommandKind::Write), go(&pipeline, CommandKind::Write));
     assert!(second.answer(Ok(Reply::Int(2)), 7).is_none());
     assert_eq!(answers(&pipeline), []);
     assert!(first.answer(Ok(Reply::Int(1)), 6).is_none());
@@ -41,7 +41,7 @@ fn answers_come_in_the_order_of_submission_whatever_finishes_first() {
 #[test]
 fn a_waiter_that_is_forgotten_says_that_the_outcome_is_unknown() {
     let pipeline = Pipeline::default();
-    drop(go(&pipeline, Kind::Write));
+    drop(go(&pipeline, CommandKind::Write));
     let answer = pipeline.poll_answer(&mut Context::from_waker(Waker::noop()));
     assert!(matches!(answer, Poll::Ready(Err(Error::Unknown { .. }))));
 }
@@ -49,7 +49,7 @@ fn a_waiter_that_is_forgotten_says_that_the_outcome_is_unknown() {
 #[test]
 fn what_is_held_behind_a_forgotten_waiter_is_answered_too() {
     let pipeline = Pipeline::default();
-    let write = go(&pipeline, Kind::Write);
+    let write = go(&pipeline, CommandKind::Write);
     hold(&pipeline, READ);
     drop(write);
     let mut cx = Context::from_waker(Waker::noop());
@@ -62,10 +62,15 @@ fn what_is_held_behind_a_forgotten_waiter_is_answered_too() {
 #[test]
 fn what_is_held_weighs_until_it_is_released_or_its_session_ends() {
     let (pipeline, scale) = (Pipeline::default(), Scale::default());
-    let write = go(&pipeline, Kind::Write);
+    let write = go(&pipeline, CommandKind::Write);
     for bytes in [10, 20] {
         let Turn::Hold(number) = pipeline.enter(READ) else { panic!("not held") };
-        pipeline.hold(Held { number, kind: READ, part: vec![0; bytes], load: scale.put(bytes) });
+        pipeline.hold(HeldCommand {
+            number,
+            kind: READ,
+            part: vec![0; bytes],
+            load: scale.put(bytes),
+        });
     }
     assert_eq!(scale.bytes(), 30);
     let pipeline = write.answer(Ok(Reply::Ok), 1).unwrap();
@@ -92,10 +97,10 @@ fn answers_that_nobody_takes_are_bounded_where_they_have_memory_of_their_own() {
     let refused = pipelines[1].poll_answer(&mut cx);
     assert!(matches!(refused, Poll::Ready(Err(Error::Overloaded { .. }))), "{refused:?}");
     // A write has happened, and small answers cost nothing.
-    drop(go(&pipelines[1], Kind::Write).answer(reply(), 1));
+    drop(go(&pipelines[1], CommandKind::Write).answer(reply(), 1));
     drop(go(&pipelines[1], READ).answer(Ok(Reply::bulk(b"v")), 1));
     assert_eq!(answers(&pipelines[1]).len(), 2);
-    // What is taken, or belongs to a connection that has ended, makes room.
+    // Answers that are taken, or whose connection has ended, make room.
     assert!(pipelines[0].poll_answer(&mut cx).is_ready());
     read(1);
     assert_eq!(answers(&pipelines[1]).len(), 1);
@@ -128,7 +133,8 @@ fn answers_between_writes_that_make_a_value_anew_are_bounded_in_memory_too() {
     drop(go(&pipeline, READ).answer(value(), 1));
     assert_eq!(scale.bytes(), 0, "the engine has it, too");
     pipeline.remakes();
-    let pairs: Vec<_> = (0..4).map(|_| (go(&pipeline, Kind::Write), place(&pipeline))).collect();
+    let pairs: Vec<_> =
+        (0..4).map(|_| (go(&pipeline, CommandKind::Write), place(&pipeline))).collect();
     for (write, read) in pairs {
         drop(write.answer(Ok(Reply::Int(1)), 2));
         drop(read.answer(value(), 2));
@@ -146,9 +152,9 @@ fn answers_between_writes_that_make_a_value_anew_are_bounded_in_memory_too() {
 #[test]
 fn a_read_waits_for_the_writes_before_it_and_holds_what_is_behind_it() {
     let pipeline = Pipeline::default();
-    let write = go(&pipeline, Kind::Write);
+    let write = go(&pipeline, CommandKind::Write);
     hold(&pipeline, READ);
-    hold(&pipeline, Kind::Write);
+    hold(&pipeline, CommandKind::Write);
     assert!(pipeline.release(false).is_none());
     let pipeline = write.answer(Ok(Reply::Ok), 1).unwrap();
     let (read, _) = pipeline.release(false).unwrap();
@@ -170,9 +176,9 @@ fn place(pipeline: &Pipeline) -> Waiter {
 #[test]
 fn a_read_behind_a_write_that_has_not_left_is_placed_and_holds_nobody() {
     let pipeline = Pipeline::default();
-    let first = go(&pipeline, Kind::Write);
+    let first = go(&pipeline, CommandKind::Write);
     let read = place(&pipeline);
-    let second = go(&pipeline, Kind::Write);
+    let second = go(&pipeline, CommandKind::Write);
     assert!(read.is_placed() && !first.is_placed());
     hold(&pipeline, WIDE);
     assert!(pipeline.release(true).is_none(), "this one looks at more than its keys");
@@ -193,8 +199,8 @@ fn a_read_behind_a_write_that_has_not_left_is_placed_and_holds_nobody() {
 #[test]
 fn a_write_takes_along_the_reads_that_wait_for_what_has_left() {
     let pipeline = Pipeline::default();
-    let gone = go(&pipeline, Kind::Write);
-    for kind in [READ, READ, Kind::Write] {
+    let gone = go(&pipeline, CommandKind::Write);
+    for kind in [READ, READ, CommandKind::Write] {
         assert!(pipeline.release_with_reads().is_none());
         hold(&pipeline, kind);
     }
@@ -202,9 +208,9 @@ fn a_write_takes_along_the_reads_that_wait_for_what_has_left() {
     assert_eq!(reads.iter().map(|(_, part)| part[0]).collect::<Vec<_>>(), [1, 2]);
     assert!(reads.iter().all(|(read, _)| read.is_placed()) && write.0.kind().is_write());
     // Nothing is held any more.
-    drop((reads, write, gone, go(&pipeline, Kind::Write)));
-    let writes: Vec<_> = (0..2).map(|_| go(&pipeline, Kind::Write)).collect();
-    for kind in [READ, WIDE, Kind::Write] {
+    drop((reads, write, gone, go(&pipeline, CommandKind::Write)));
+    let writes: Vec<_> = (0..2).map(|_| go(&pipeline, CommandKind::Write)).collect();
+    for kind in [READ, WIDE, CommandKind::Write] {
         hold(&pipeline, kind);
     }
     assert!(pipeline.release_with_reads().is_none(), "one of them can't be placed");
@@ -215,7 +221,7 @@ fn a_write_takes_along_the_reads_that_wait_for_what_has_left() {
 fn a_write_does_not_go_before_a_read_that_goes_by_itself() {
     let pipeline = Pipeline::default();
     let read = go(&pipeline, READ);
-    hold(&pipeline, Kind::Write);
+    hold(&pipeline, CommandKind::Write);
     assert!(pipeline.release_with_reads().is_none());
     assert!(pipeline.release(true).is_none());
     drop(read);
@@ -224,9 +230,9 @@ fn a_write_does_not_go_before_a_read_that_goes_by_itself() {
 #[test]
 fn a_placed_read_weighs_until_it_is_answered() {
     let (pipeline, scale) = (Pipeline::default(), Scale::default());
-    let write = go(&pipeline, Kind::Write);
+    let write = go(&pipeline, CommandKind::Write);
     let Turn::Hold(number) = pipeline.enter(READ) else { panic!("not held") };
-    pipeline.hold(Held { number, kind: READ, part: vec![0; 10], load: scale.put(10) });
+    pipeline.hold(HeldCommand { number, kind: READ, part: vec![0; 10], load: scale.put(10) });
     let (read, _) = pipeline.release(true).unwrap();
     assert_eq!(scale.bytes(), 10);
     let pipeline = read.hold_again(vec![0; 10]).unwrap();
@@ -240,7 +246,7 @@ fn a_placed_read_weighs_until_it_is_answered() {
 #[test]
 fn a_placed_read_is_never_unknown() {
     let pipeline = Pipeline::default();
-    let (write, read) = (go(&pipeline, Kind::Write), place(&pipeline));
+    let (write, read) = (go(&pipeline, CommandKind::Write), place(&pipeline));
     let forgotten = place(&pipeline);
     assert!(write.answer(Err(Error::unknown("lost")), 0).is_none());
     assert!(read.answer(Err(Error::unknown("lost")), 0).is_none());
@@ -253,11 +259,11 @@ fn a_placed_read_is_never_unknown() {
     }
 }
 
-/// Reads whose batch was lost, behind writes with these answers; whether each may still be
-/// executed.
+/// Reads whose batch was lost, after writes with these answers; whether each may still be executed.
 fn may_go_again(answers: &[Result<Reply, Error>]) -> Vec<bool> {
     let pipeline = Pipeline::default();
-    let pairs = answers.iter().map(|answer| (go(&pipeline, Kind::Write), place(&pipeline), answer));
+    let pairs =
+        answers.iter().map(|answer| (go(&pipeline, CommandKind::Write), place(&pipeline), answer));
     let (mut reads, mut writes) = (Vec::new(), Vec::new());
     for (write, read, answer) in pairs {
         writes.push((write, answer.clone()));
@@ -275,7 +281,7 @@ fn a_lost_read_is_executed_unless_a_later_write_of_its_session_took_effect_or_ma
     assert_eq!(may_go_again(&[Ok(Reply::Ok), Err(Error::unknown("lost"))]), [false, true]);
     let pipeline = Pipeline::default();
     let (first, read, second) =
-        (go(&pipeline, Kind::Write), place(&pipeline), go(&pipeline, Kind::Write));
+        (go(&pipeline, CommandKind::Write), place(&pipeline), go(&pipeline, CommandKind::Write));
     drop(first.answer(refused(), 0));
     assert!(read.hold_again(Vec::new()).is_err(), "the second one is still on its way");
     drop(second);
@@ -284,9 +290,9 @@ fn a_lost_read_is_executed_unless_a_later_write_of_its_session_took_effect_or_ma
 #[test]
 fn lost_reads_go_again_in_their_order_and_before_what_was_held_behind_them() {
     let pipeline = Pipeline::default();
-    let write = go(&pipeline, Kind::Write);
+    let write = go(&pipeline, CommandKind::Write);
     let reads: Vec<_> = (0..3).map(|_| place(&pipeline)).collect();
-    for kind in [WIDE, Kind::Write] {
+    for kind in [WIDE, CommandKind::Write] {
         hold(&pipeline, kind);
     }
     drop(write.answer(Err(Error::not_applied("full")), 0));

@@ -17,7 +17,7 @@ pub struct Restored {
     pub mark: SnapshotMark,
     /// Its keys.
     pub keyspace: Keyspace,
-    /// What its file takes; 0 where it was read from no file.
+    /// The size of its file; 0 if it has none.
     pub bytes: u64,
 }
 
@@ -66,8 +66,7 @@ pub fn read(
     read_telling(store, path, engine, &mut |_, _| ())
 }
 
-/// Reads a snapshot file into `engine`, a fresh one, checking everything; `tell` is told how many
-/// bytes were read, and of how many.
+/// As [`read`], and reports the bytes read and the total to `tell`.
 ///
 /// # Errors
 /// It is damaged, or can't be read.
@@ -81,7 +80,7 @@ pub fn read_telling(
     let malformed = |error: RestoreError| match error {
         RestoreError::Malformed(what) => SnapshotError::Damage { file: file(), offset: 0, what },
         RestoreError::Engine(error) => {
-            // Whoever asked wants to know whether it is room that is missing.
+            // The caller needs to know whether the disk is full.
             let kind = match &error {
                 EngineError::Io(source) => source.kind(),
                 EngineError::Damage(_) | EngineError::Cold => std::io::ErrorKind::Other,
@@ -106,7 +105,7 @@ pub fn read_telling(
     Ok(Restored { mark: reader.mark().clone(), keyspace, bytes: total })
 }
 
-/// What is kept beside a sealed state: the place in the log that it stands for.
+/// The note beside a sealed state: its place in the log.
 pub fn note_of(mark: &SnapshotMark) -> Vec<u8> {
     let mut note = Vec::new();
     put_varint(&mut note, mark.index.0);

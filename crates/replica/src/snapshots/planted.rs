@@ -30,16 +30,16 @@ fn keyspace_of(records: Records, applied: u64) -> Result<Keyspace, EngineError> 
     Keyspace::open(Box::new(engine))
 }
 
-/// The old state shines through wherever the new one has nothing.
+/// Keeps the old state's records that the new state lacks.
 pub(super) fn overlay(new: &Keyspace, old: &Keyspace) -> Result<Keyspace, EngineError> {
     keyspace_of(records_of(&[old, new])?, new.applied())
 }
 
-/// The state is taken for that of `index`, or its keys' revisions are forgotten.
+/// Gives the state the wrong index, or clears the revisions of its keys.
 pub(super) fn misread(read: Keyspace, index: Index) -> Result<Keyspace, EngineError> {
     if planted::is(Planted::SnapshotWithoutIndex) {
         let mut records = records_of(&[&read])?;
-        // The state's own record says it, too, behind its format (see FORMAT.md).
+        // The state's own record says it, too, after its format (see FORMAT.md).
         for (_, value) in records.iter_mut().filter(|(key, _)| **key == [0x01, 0x01]) {
             let mut bytes = value.to_vec();
             bytes.splice(1..9, index.0.to_be_bytes());
@@ -51,7 +51,7 @@ pub(super) fn misread(read: Keyspace, index: Index) -> Result<Keyspace, EngineEr
         return Ok(read);
     }
     let mut records = records_of(&[&read])?;
-    // Keys are under 0x02; behind a record's type and flags comes its revision (see FORMAT.md).
+    // Keys are under 0x02; after a record's type and flags comes its revision (see FORMAT.md).
     for (_, value) in records.iter_mut().filter(|(key, _)| key.first() == Some(&0x02)) {
         let mut bytes = value.to_vec();
         bytes.iter_mut().skip(2).take(8).for_each(|byte| *byte = 0);

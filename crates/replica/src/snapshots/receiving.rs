@@ -32,8 +32,8 @@ fn take_piece(
     receiver.lock().unwrap_or_else(PoisonError::into_inner).take(from, piece)
 }
 
-/// Reads a snapshot that has arrived, and makes it what a restart finds when it is whole and right:
-/// a file where the engine keeps nothing itself, a sealed state where it does.
+/// Reads and checks a received snapshot, and then makes it durable: as a file for the memory
+/// engine, as a sealed state for the disk engine.
 fn restore(
     store: &SnapshotStore,
     arrival: &Arrival,
@@ -43,7 +43,7 @@ fn restore(
     let engine = factory.fresh(engine_dir)?;
     let mut restored = read(store, &arrival.path, engine)?;
     if restored.mark.index != arrival.index {
-        return Err(NotTaken::of("another snapshot than was announced".to_owned(), None));
+        return Err(NotTaken::of("not the snapshot that was announced".to_owned(), None));
     }
     if factory.kind() == EngineKind::Disk {
         let note = note_of(&restored.mark);
@@ -70,7 +70,7 @@ impl Replica {
         if self.group.as_ref().is_none_or(|group| piece.term < group.term()) {
             return false;
         }
-        // Who sends a view does not know its length before its end.
+        // The sender of a view knows its length only at the end.
         let total_bytes = Some(piece.total_bytes).filter(|total| *total < u64::MAX);
         self.snapshots.arriving = Some((piece.offset + piece.bytes.len() as u64, total_bytes));
         let receiver = Arc::clone(&self.snapshots.receiver);
@@ -107,9 +107,9 @@ impl Replica {
         self.group.as_ref().map_or(Index(0), |group| group.last().0)
     }
 
-    /// Sends the last answer again if it may be lost. The sender waits for it: it sends nothing
-    /// else to this node until it gives the transfer up, which takes a minute, for a large state
-    /// takes long to restore.
+    /// Sends the last answer again if it may be lost. Without it the sender sends nothing to this
+    /// node until the transfer times out. That timeout is long, because a large state takes long to
+    /// restore.
     pub(super) fn repeat_lost_answer(&mut self) {
         let Some(answer) = self.snapshots.answer.as_mut().filter(|answer| answer.is_lost) else {
             return;
@@ -121,10 +121,10 @@ impl Replica {
         });
     }
 
-    /// What was sent to `node` last may not have come there.
+    /// The last answer to `node` may not have arrived.
     pub(crate) fn doubt_answer(&mut self, node: NodeId) {
         let end = self.log_end();
-        // Who sends entries behind it has heard it.
+        // A leader that sends later entries has received the answer.
         let open = |answer: &&mut Answer| answer.to == node && answer.end >= end;
         if let Some(answer) = self.snapshots.answer.as_mut().filter(open) {
             answer.is_lost = true;
@@ -149,8 +149,8 @@ impl Replica {
         }
     }
 
-    /// What the leader sends can't be taken. Without room for it this node gets no further, as if
-    /// it had none for another entry.
+    /// The leader's snapshot can't be taken. If the disk is too full for it, this node counts as
+    /// full.
     pub(crate) fn not_taken(&mut self, from: NodeId, transfer: u64, error: &NotTaken) {
         self.snapshots.arriving = None;
         if error.no_room {
@@ -223,7 +223,7 @@ impl Replica {
         Ok(())
     }
 
-    /// Answers inside of a snapshot can't be told any more.
+    /// Fails the writes whose entries the snapshot has skipped: their answers are unknown.
     fn writes_lost_in_snapshot(&mut self) {
         let unknown =
             quorate_api::Error::unknown("this node fell behind and skipped the entry's answer");

@@ -1,14 +1,13 @@
-//! The volume, divided among what a member keeps there, so that the log can always be cut.
+//! Divides the volume between log and state, so that the log can always be cut.
 //!
 //! ```text
 //!   memory engine   | newest snapshot | room for the next one | log ...... |
 //!   disk engine     | (the engine)    | room to merge tables  | log ...... |
 //! ```
 //!
-//! A log that took the room for the next snapshot could never be cut again, since that takes a
-//! snapshot; and a full disk would stay full, whatever was deleted. So the log is cut before, and
-//! where the state has grown so much that too little is left for a log, writes that may grow it are
-//! refused: see [`crate::write::growth`].
+//! Cutting the log needs a snapshot. If the log took the space for that snapshot, the disk would
+//! stay full whatever was deleted. So the log is cut earlier. If the state leaves too little space
+//! for a log, writes that may grow it are refused: see [`crate::write::growth`].
 
 pub(crate) mod state;
 
@@ -22,47 +21,44 @@ use crate::jobs::Job;
 use crate::replica::{Replica, Stop};
 use crate::snapshots::room::state::{Division, Measured};
 
-/// Between two looks at how much room there is: others write to the disk, too.
+/// The pause between two measurements. Other programs write to the disk, too.
 const MEASURED_EVERY: Duration = Duration::from_secs(1);
-/// How often a disk that is too small is told of.
+/// The pause between two warnings that the disk is too small.
 const TOLD_EVERY: Duration = Duration::from_secs(60);
-/// This part of the volume is for what is not counted: directories, and what the file system notes
-/// of files.
+/// This fraction of the volume is left for directories and the file system's metadata.
 const SPARED_PART: u64 = 64;
-/// A log has at least so many of its smallest segments: one in use, one spare, and what a snapshot
-/// under way will cut.
+/// A log has at least this many of its smallest segments: one in use, one spare, and what a
+/// snapshot under way will cut.
 const SEGMENTS_MIN: u64 = 6;
-/// A log that may be no larger than this part of the state would have all of it written again for
+/// The log gets at least this fraction of the state's size. A smaller log would cause a snapshot
 /// every few writes.
 const LOG_PART_MIN: u64 = 8;
-/// On a disk without room, a snapshot is worth its writing when it frees this part of its own size.
+/// On a full disk, a snapshot is worth writing if it frees this fraction of its own size.
 const WORTH_PART: u64 = 16;
 /// Removing the segments that a cut has left takes a few syncs.
 const CUT_WITHIN: Duration = Duration::from_millis(500);
 /// How often a snapshot is written that frees little.
 const FORCED_EVERY: Duration = Duration::from_secs(10);
-/// How long what may grow the data waits for a disk engine to find out what nobody has any more,
-/// before it is refused.
+/// How long growing writes wait for a disk engine to reclaim dead data, before they are refused.
 const SPARED_WITHIN: Duration = Duration::from_secs(2);
-/// What a snapshot has besides records, and each of them besides its bytes.
+/// The overhead of a snapshot, and of each record in it.
 const HEAD_BYTES: u64 = 64 * 1024;
 const RECORD_BYTES: u64 = 9;
-/// Its checksums are one byte of so many, at most.
+/// Checksums take at most this fraction of a snapshot.
 const SUMS_PART: u64 = 8 * 1024;
-/// What a disk engine needs to go on: for what it has in memory, and this part of its files to
-/// merge them. It merges all of them to find out what nobody has any more, and writes the rest
-/// anew.
+/// The space that a disk engine needs: to flush its memory, and a fraction of its files to merge
+/// them. It reclaims dead data by merging all files.
 const FLUSHES_BYTES: u64 = 64 * 1024 * 1024;
 const MERGED_PART: u64 = 2;
 
-/// What the state takes of the volume, beside the log.
+/// The space that the state needs, besides the log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct State {
-    /// What has to be written for the log to be cut.
+    /// Bytes that must be written before the log can be cut.
     next: u64,
-    /// What lies there until then, of what is measured.
+    /// Measured bytes that stay on the disk until then.
     last: u64,
-    /// What will lie there then.
+    /// Bytes on the disk afterwards.
     then: u64,
     /// The least that the log should have.
     log_min: u64,
@@ -80,14 +76,14 @@ impl State {
     }
 }
 
-/// What a snapshot of this state will take, at most.
+/// An upper bound for the size of a snapshot of this state.
 fn snapshot_bytes(stats: &EngineStats) -> u64 {
     let records = stats.payload_bytes + RECORD_BYTES * stats.records;
     records + records / SUMS_PART + HEAD_BYTES
 }
 
 impl Replica {
-    /// By the clock: divides the volume anew.
+    /// On each tick: divides the volume anew.
     pub(crate) fn divide_volume(&mut self) {
         self.measure_volume();
         let volume = self.snapshots.room.volume.bytes();
@@ -121,7 +117,7 @@ impl Replica {
             tracing::warn!(
                 state_bytes = stats.payload_bytes,
                 volume_bytes = volume,
-                "the disk is too small for more data: only what frees some is written"
+                "the disk is too small for more data: only writes that free space are accepted"
             );
         }
         if is_sparing {
@@ -152,18 +148,18 @@ impl Replica {
         }
     }
 
-    /// By the clock, when it was decided what is done to cut the log: `will_be_cut` says whether
-    /// anything is.
+    /// On each tick, after deciding how to cut the log. `will_be_cut` is true if a cut is under
+    /// way.
     pub(crate) fn note_whether_stuck(&mut self, will_be_cut: bool) {
         let (now, room) = (self.now(), &mut self.snapshots.room);
         let is_uncut = !will_be_cut && self.log.borrow().is_limited();
         room.uncut_since = is_uncut.then(|| room.uncut_since.unwrap_or(now));
-        // A log that was cut a moment ago is about to go on: what comes meanwhile waits.
+        // A log that was just cut will have room in a moment, so writes wait.
         room.is_stuck = room.uncut_since.is_some_and(|since| now.since(since) >= CUT_WITHIN);
     }
 
-    /// Cuts what is kept of the log for members that are a little behind, where it can't go on: up
-    /// to `durable`, which no start needs.
+    /// If the log is full, drops the entries up to `durable` that are kept only for lagging
+    /// members.
     pub(crate) fn cut_what_is_kept(&mut self, durable: Index) -> Result<(), Stop> {
         let ends = self.log.borrow().is_disk_full() || self.log.borrow().is_limited();
         match &mut self.group {
@@ -174,8 +170,7 @@ impl Replica {
         }
     }
 
-    /// True when a snapshot should be made for the sake of the room that it frees: the log can't go
-    /// on without.
+    /// True when the log can't continue without the space that a snapshot would free.
     pub(super) fn is_snapshot_due_for_room(&mut self, log_bytes: u64) -> bool {
         let now = self.now();
         let next = snapshot_bytes(&self.machine.keyspace().engine().stats());
@@ -184,8 +179,7 @@ impl Replica {
         if is_worth_it {
             return log.is_disk_full() || log.is_limited() || room.is_short();
         }
-        // Entries wait that the leader has appended already: none behind them can come before they
-        // are taken.
+        // Entries that the leader has appended are waiting, and block all later ones.
         let waits = room.uncut_since.is_some_and(|since| now.since(since) >= CUT_WITHIN);
         let due = waits && room.forced_at.is_none_or(|at| now.since(at) >= FORCED_EVERY);
         if due {

@@ -21,7 +21,7 @@ use crate::snapshots::sending::state::{ReadPiece, Sending, Source, Unreadable, V
 const QUEUED_BYTES_MAX: usize = 2 * 1024 * 1024;
 /// A transfer without progress for longer has failed.
 const TRANSFER_TIME: Duration = Duration::from_secs(60);
-/// Whoever refuses a snapshot is sent the next one not before.
+/// The pause before the next snapshot for a member that has refused one.
 const REFUSED_PAUSE: Duration = Duration::from_secs(1);
 
 impl Replica {
@@ -39,8 +39,8 @@ impl Replica {
         }
     }
 
-    /// Raft hears of a refusal late: it sends the next snapshot at once, and who has no room has
-    /// none a moment later.
+    /// Reports refusals to Raft after a pause. Raft would send the next snapshot at once, and a
+    /// full disk would still be full.
     pub(super) fn tell_of_refusals(&mut self, now: Mono) {
         let due = |(_, at): &mut (NodeId, Mono)| *at <= now;
         for (node, _) in self.snapshots.refused.extract_if(.., due) {
@@ -57,8 +57,8 @@ impl Replica {
             return;
         }
         if self.divergence.trouble().is_some() {
-            // Order matters: with a state that may be wrong, whoever gets it would outvote those
-            // who are right.
+            // Order matters: a state that may be wrong must not spread, or it could outvote the
+            // right one.
             self.snapshots.refused.push((to, now + REFUSED_PAUSE));
             return;
         }
@@ -104,7 +104,7 @@ impl Replica {
         Ok((Source::View(Box::new(source)), mark))
     }
 
-    /// Reads on where the link has room.
+    /// Reads the next pieces for links that have room.
     pub fn feed_transfers(&mut self) -> bool {
         let Some(peers) = &self.peers else { return false };
         let mut any = false;
@@ -153,7 +153,7 @@ impl Replica {
             }
             Err(error) => {
                 tracing::warn!(%error, "snapshot can't be read");
-                // Tried again at once, it would be sent up to here again and again.
+                // Without a pause, the pieces up to here would be sent again and again.
                 self.snapshots.sending.retain(|sending| sending.to != to);
                 self.snapshots.refused.push((to, now + REFUSED_PAUSE));
                 match error {

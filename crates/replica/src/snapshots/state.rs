@@ -27,15 +27,14 @@ pub(crate) struct Snapshots {
     pub(super) damaged: Option<Index>,
     pub(super) receiver: Arc<Mutex<Receiver>>,
     pub(super) sending: Vec<Sending>,
-    /// Who refused what was sent, and when raft shall hear so.
+    /// Members that have refused a snapshot, and when to tell Raft.
     pub(super) refused: Vec<(NodeId, Mono)>,
     pub(super) next_transfer: u64,
     pub(super) restored: Option<Box<Restored>>,
     pub(crate) bytes: u64,
     pub(crate) made: u64,
     pub(crate) installed: u64,
-    /// Of the one that is being received: bytes that have come, and of how many, where that is
-    /// known.
+    /// The received bytes of the incoming snapshot, and its size if known.
     pub(crate) arriving: Option<(u64, Option<u64>)>,
     /// When one was refused last because there was no room for it.
     pub(super) no_room_at: Option<Mono>,
@@ -73,8 +72,8 @@ impl Snapshots {
         }
     }
 
-    /// True when this node has no room for what the leader sends. (That tries again every second or
-    /// two.)
+    /// True when this node recently had no room for the leader's snapshot. The leader keeps
+    /// retrying.
     pub(crate) fn lacks_room(&self, now: Mono) -> bool {
         self.no_room_at.is_some_and(|at| now.since(at) < 2 * RETRY)
     }

@@ -11,37 +11,35 @@ use crate::read::follow::state::Followers;
 use crate::session::{Load, Scale, Waiter};
 use crate::tickets::word::Round;
 
-/// Commands that wait on a node may have so many bytes. The leader keeps those of all nodes.
+/// The limit for the bytes of one node's blocked commands. The leader keeps those of all nodes.
 const BYTES_MAX: usize = 64 * 1024 * 1024;
-/// One command may have so many of them: it is kept on two nodes, and goes into one entry with
-/// others.
+/// The limit for one command. It is kept on two nodes, and shares an entry with others.
 const ONE_BYTES_MAX: usize = 4 * 1024 * 1024;
-/// What a client that waits takes besides its command.
+/// The memory of a blocked client besides its command.
 const CLIENT_BYTES: usize = 512;
-/// What each of its keys takes on the leader besides its name.
+/// The memory of each key on the leader besides its name.
 const KEY_BYTES: usize = 256;
-/// Between two questions of a node for which no leader has called.
+/// The pause between two requests for a call.
 const ASK_PAUSE: Duration = Duration::from_millis(200);
 
-/// What a client takes that waits with a command of so many bytes, and with so many keys.
+/// The memory of a blocked client, from the bytes and keys of its command.
 fn weight(bytes: usize, keys: usize) -> usize {
     bytes + CLIENT_BYTES + keys * KEY_BYTES
 }
 
-/// Who knows the tickets of this node.
+/// Which leader has this node's tickets.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) enum Stage {
-    /// Nobody, as far as it is known here.
+    /// None, as far as this node knows.
     #[default]
     Away,
-    /// This leader has called for them. They are handed in when what lies at `index` is applied
-    /// here.
+    /// This leader has called for them. They are handed in when `index` is applied here.
     Called { leader: NodeId, round: Round, index: Index },
-    /// This leader, and hears of each new one.
+    /// This leader has them, and gets each new one.
     With { leader: NodeId, round: Round },
 }
 
-/// Why a client waits no more.
+/// Why a client no longer waits.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum End {
     TimeOut,
@@ -56,7 +54,7 @@ pub(super) enum End {
 struct Ending {
     how: End,
     since: Mono,
-    /// No attempt lies behind this index.
+    /// No attempt is after this index.
     confirmed: Option<Index>,
 }
 
@@ -71,23 +69,23 @@ struct Client {
     _load: Load,
 }
 
-/// What a client waits for.
+/// The blocked command of a client.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Waits<'a> {
-    /// Its command, as it lies in an entry.
+    /// Its command, as it is in an entry.
     pub(super) part: &'a [u8],
     pub(super) keys: usize,
     /// When its time is over, if ever.
     pub(super) until: Option<Mono>,
 }
 
-/// See the file's head.
+/// See the module.
 #[derive(Debug, Default)]
 pub(crate) struct Clients {
     all: BTreeMap<u64, Client>,
     /// When the time of each is over.
     deadlines: BTreeSet<(Mono, u64)>,
-    /// Those that wait no more, as soon as the leader has confirmed it.
+    /// Waits that end when the leader confirms it.
     ending: BTreeSet<u64>,
     pub(super) stage: Stage,
     /// Those who only read.
@@ -107,7 +105,7 @@ impl Clients {
         self.scale.put(weight(bytes, keys))
     }
 
-    /// Why a command of so many bytes, with so many keys, may not wait.
+    /// Why a command of this many bytes, with this many keys, may not wait.
     pub(crate) fn refusal(&self, bytes: usize, keys: usize) -> Option<Answer> {
         let bytes = weight(bytes, keys);
         if bytes > ONE_BYTES_MAX {
@@ -146,7 +144,7 @@ impl Clients {
         self.all.keys().copied().collect()
     }
 
-    /// Those of which a leader has heard.
+    /// The tickets that were sent to a leader.
     pub(super) fn told(&self) -> Vec<u64> {
         let told = self.all.iter().filter(|(_, client)| client.is_told);
         told.map(|(ticket, _)| *ticket).collect()
@@ -163,7 +161,7 @@ impl Clients {
         Some(&client.part)
     }
 
-    /// No attempt of earlier leaders can follow. Returns those that wait no more.
+    /// No attempt of earlier leaders can follow. Returns those that no longer wait.
     pub(super) fn untell(&mut self) -> Vec<u64> {
         self.all.values_mut().for_each(|client| client.is_told = false);
         self.ending.iter().copied().collect()
@@ -199,7 +197,7 @@ impl Clients {
         self.all.get(&ticket)?.ending.as_ref().map(|ending| ending.how)
     }
 
-    /// No attempt for `ticket` lies behind `index`.
+    /// No attempt for `ticket` is after `index`.
     pub(super) fn confirm(&mut self, ticket: u64, index: Index) {
         let client = self.all.get_mut(&ticket);
         if let Some(ending) = client.and_then(|client| client.ending.as_mut()) {
@@ -215,12 +213,12 @@ impl Clients {
         self.ending.iter().filter(ending).copied().collect()
     }
 
-    /// Those for which no attempt can follow behind `applied`.
+    /// Those for which no attempt can follow after `applied`.
     pub(super) fn confirmed(&self, applied: Index) -> Vec<u64> {
         self.endings(|ending| ending.confirmed.is_some_and(|index| index <= applied))
     }
 
-    /// Those whose end no leader has confirmed for so long.
+    /// The tickets whose end no leader has confirmed within this time.
     pub(super) fn unconfirmed(&self, now: Mono, patience: Duration) -> Vec<u64> {
         self.endings(|ending| now.since(ending.since) > patience)
     }

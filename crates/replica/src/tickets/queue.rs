@@ -1,4 +1,4 @@
-//! The commands of all nodes' clients that wait, as the leader keeps them.
+//! The leader's queue of the blocked commands of all nodes.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -24,10 +24,10 @@ struct Ticket {
     is_attempted: bool,
 }
 
-/// Where commands wait, and for what.
+/// A key at which commands wait, and the type that they wait for.
 type Place = (DbKey, Good);
 
-/// What the next entry tries for clients that wait.
+/// The attempts that go into the next entry.
 #[derive(Debug, Default)]
 pub(crate) struct Attempts {
     tickets: Vec<u64>,
@@ -37,13 +37,13 @@ pub(crate) struct Attempts {
     pub(crate) effort: Effort,
 }
 
-/// See the file's head.
+/// See the module.
 #[derive(Debug, Default)]
 pub(crate) struct Queue {
     tickets: BTreeMap<u64, Ticket>,
-    /// Who waits where, the oldest first.
+    /// The tickets at each key, oldest first.
     places: BTreeMap<Place, BTreeSet<u64>>,
-    /// Where something may have come.
+    /// Keys that may have new elements.
     stirred: BTreeSet<Place>,
     /// To be attempted with the next entry.
     ready: BTreeSet<u64>,
@@ -128,7 +128,7 @@ impl Queue {
                 self.places.remove(&place);
                 self.stirred.remove(&place);
             } else {
-                // What it was to get is for another one.
+                // Another client can have the element that this one would have got.
                 self.stirred.insert(place);
             }
         }
@@ -177,7 +177,7 @@ impl Queue {
         }
     }
 
-    /// What is attempted with the next entry.
+    /// Takes the attempts for the next entry.
     pub(crate) fn take_ready(&mut self) -> Attempts {
         let mut attempts = Attempts::default();
         while attempts.tickets.len() < ATTEMPTS_MAX
@@ -203,7 +203,7 @@ impl Queue {
         }
     }
 
-    /// An attempt was applied; on whose node its client is.
+    /// An attempt was applied. Returns the node of its client.
     pub(super) fn attempted(
         &mut self,
         ticket: u64,
@@ -215,7 +215,7 @@ impl Queue {
         if has_found {
             self.leave(ticket, keyspace);
         } else {
-            // Whatever comes to its keys from now on will touch them.
+            // Any later write to its keys will mark them again.
             of_ticket.is_attempted = false;
         }
         Some(node)

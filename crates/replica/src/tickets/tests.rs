@@ -1,4 +1,4 @@
-//! Who is tried when something has come, as the leader decides it.
+//! Which tickets the leader tries when elements arrive.
 
 use quorate_api::OwnedCall;
 use quorate_consensus::Term;
@@ -38,7 +38,7 @@ impl Play {
         self.queue.enter(ticket, node, &part, &mut self.keyspace).unwrap();
     }
 
-    /// What the next entry tries.
+    /// The tickets that the next entry tries.
     fn tried(&mut self) -> Vec<u64> {
         self.queue.is_ready(&self.keyspace);
         let attempts = self.queue.take_ready();

@@ -1,11 +1,10 @@
-//! What a node and the leader tell each other about tickets.
+//! The messages about tickets between a node and the leader.
 
 use bytes::Bytes;
 use quorate_consensus::codec::{DecodeError, Reader, put_varint};
 use quorate_consensus::{Index, Term};
 
-/// One time that a leader has called for a node's tickets. What was handed in before counts no
-/// more.
+/// One call of a leader for a node's tickets. It cancels the tickets that were handed in before.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Round {
     pub(crate) term: Term,
@@ -23,7 +22,7 @@ impl Round {
     }
 }
 
-/// See the file's head.
+/// See the module.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Word {
     /// To the leader: clients wait here, and nobody has called for their tickets.
@@ -32,9 +31,9 @@ pub enum Word {
     Call { round: Round, index: Index },
     /// To the leader: tickets with their commands.
     HandIn { round: Round, tickets: Bytes },
-    /// To the leader: the client of `ticket` waits no more.
+    /// To the leader: the client of `ticket` no longer waits.
     Back { round: Round, ticket: u64 },
-    /// From the leader: behind `index` nothing is attempted for `ticket`.
+    /// From the leader: after `index` nothing is attempted for `ticket`.
     Forgotten { ticket: u64, index: Index },
 }
 

@@ -23,20 +23,19 @@ use crate::write::placed::{Interposed, Placed, Warmed, each_command};
 
 /// Commands of this node's own sessions, encoded, with those who wait for the answers.
 ///
-/// Invariant: while it is open, or on its way, it has a write at least. An entry is never made for
-/// reads alone.
+/// Invariant: an open or sent batch has at least one write. No entry is made for reads alone.
 #[derive(Debug, Default)]
 pub(crate) struct Batch {
     /// The writes.
     pub(crate) parts: Vec<u8>,
-    /// Of the writes, and of the reads between them, in the order of their answers.
+    /// The waiters of the writes and of the placed reads, in the order of their answers.
     pub(crate) waiters: Vec<Waiter>,
     pub(crate) placed: Option<Arc<Placed>>,
     /// Commands that are written, those inside of transactions counted.
     commands: usize,
     /// How long its longest part may take.
     work: Work,
-    /// Keys of placed reads that only a device can tell.
+    /// The number of cold keys of placed reads.
     cold_keys: usize,
     warmed: Warmed,
     pub(crate) since: Mono,
@@ -47,8 +46,8 @@ pub(crate) struct Batch {
 }
 
 impl Batch {
-    /// Takes out what may grow the data: those who wait for it. Reads stay beside the writes that
-    /// stay.
+    /// Removes the writes that may grow the data, and returns their waiters. Reads stay beside the
+    /// remaining writes.
     pub(crate) fn take_growing(&mut self) -> Option<Lost> {
         let found = growth_in(&self.parts);
         if !found.iter().any(|(_, grows)| *grows) {
@@ -67,7 +66,7 @@ impl Batch {
         for waiter in waiters {
             if waiter.is_placed() {
                 let read = reads.next().unwrap_or_default();
-                // What would have told its keys may have gone.
+                // The write that would have loaded its keys may be gone.
                 Arc::make_mut(self.placed.get_or_insert_default()).push(read, writes, true);
                 self.waiters.push(waiter);
                 continue;
@@ -88,7 +87,7 @@ impl Batch {
         Some(Lost { waiters: growing, placed: None })
     }
 
-    /// Takes off what lies behind its first `kept` writes; `None` where there is nothing.
+    /// Splits off everything after the first `kept` writes; `None` if there is nothing.
     fn split_off(&mut self, kept: usize) -> Option<Self> {
         let ends: Vec<_> = growth_in(&self.parts).into_iter().map(|(end, _)| end).collect();
         let end = *ends.get(kept.checked_sub(1)?)?;
@@ -96,7 +95,7 @@ impl Batch {
             return None;
         }
         let (parts, since, sent_as) = (self.parts.split_off(end), self.since, self.sent_as);
-        // Order matters: it comes behind this one, and before all later ones.
+        // Order matters: it comes after this one, and before all later ones.
         let place = self.place + kept as u64;
         let mut rest = Self { parts, place, since, sent_as, ..Self::default() };
         let (waiters, placed) = (std::mem::take(&mut self.waiters), self.placed.take());
@@ -107,7 +106,7 @@ impl Batch {
             let (half, before) = if writes > kept { (&mut rest, kept) } else { (&mut *self, 0) };
             if waiter.is_placed() {
                 let read = reads.next().unwrap_or_default();
-                // What would have told its keys may be in the other half.
+                // The write that would have loaded its keys may be in the other half.
                 let beside = Arc::make_mut(half.placed.get_or_insert_default());
                 beside.push(read, writes - before, true);
             }
@@ -118,7 +117,7 @@ impl Batch {
         Some(rest)
     }
 
-    /// Takes off what lies behind as many scripts as one forwarded batch may have.
+    /// Splits off everything after the most scripts that a forwarded batch may have.
     fn split_scripts(&mut self) -> Option<Self> {
         if self.work.scripts <= FORWARDED_SCRIPTS_MAX {
             return None;
@@ -133,7 +132,7 @@ impl Batch {
         self.split_off(last + 1)
     }
 
-    /// Finds out what there is to do for its writes.
+    /// Computes the work of its writes again.
     fn count_anew(&mut self) {
         (self.work, self.warmed) = (Work::default(), Warmed::default());
         let mut start = 0;
@@ -145,16 +144,16 @@ impl Batch {
     }
 }
 
-/// Where an entry ends for which too much was taken.
+/// The point at which an entry that got too large is cut.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Cut {
-    /// Behind so many writes of this node's own sessions.
+    /// After this many writes of this node's own sessions.
     Own(usize),
-    /// Behind so many of the batches that members have forwarded.
+    /// After this many of the batches that members have forwarded.
     Forwarded(usize),
 }
 
-/// What a member has forwarded to this leader.
+/// A batch that a member has forwarded to this leader.
 #[derive(Debug)]
 pub(crate) struct Forwarded {
     pub(crate) from: NodeId,
@@ -165,12 +164,12 @@ pub(crate) struct Forwarded {
     pub(crate) parts: Bytes,
 }
 
-/// What is to become the next entry.
+/// The batches for the next entry.
 #[derive(Debug, Default)]
 pub(crate) struct Taken {
-    /// Of this node's own sessions.
+    /// The batch of this node's own sessions.
     batch: Batch,
-    /// What members have forwarded.
+    /// The batches that members have forwarded.
     inbound: Vec<Forwarded>,
 }
 
@@ -180,7 +179,7 @@ impl Taken {
         self.batch.work.scripts + self.inbound.iter().map(|one| one.work.scripts).sum::<usize>()
     }
 
-    /// Takes off what lies behind `cut`.
+    /// Splits off everything after `cut`.
     pub(crate) fn split_off(&mut self, cut: Cut) -> Self {
         match cut {
             Cut::Own(kept) => {
@@ -193,12 +192,13 @@ impl Taken {
         }
     }
 
-    /// Who has forwarded what, as numbered there.
+    /// The sender and number of each forwarded batch.
     pub(crate) fn forwarded(&self) -> impl Iterator<Item = (NodeId, u64)> {
         self.inbound.iter().map(|one| (one.from, one.number))
     }
 
-    /// The entry, without time and chance; `attempts` come first: they have waited for longer.
+    /// Encodes the entry without stamp and seed. `attempts` come first, because they have waited
+    /// longest.
     pub(crate) fn encode(&self, attempts: &Attempts) -> Vec<u8> {
         let parts = &self.batch.parts;
         let inbound: usize = self.inbound.iter().map(|one| one.parts.len() + 32).sum();
@@ -227,7 +227,7 @@ pub(crate) struct Proposed {
     pub(crate) placed: Option<Arc<Placed>>,
     /// Answers that it will give, here and to members.
     pub(crate) answers: usize,
-    /// What its scripts publish when it is applied.
+    /// The messages that its scripts publish when it is applied.
     pub(crate) messages: Vec<Message>,
     pub(crate) since: Mono,
 }
@@ -240,7 +240,7 @@ pub(crate) struct Sent {
     pub(crate) since: Mono,
 }
 
-/// Those who wait for a batch that will not answer them.
+/// The waiters of a batch that will not answer them.
 #[derive(Debug)]
 pub(crate) struct Lost {
     pub(crate) waiters: Vec<Waiter>,
@@ -275,7 +275,7 @@ pub(crate) struct Writes {
     next_forward: u64,
     next_place: u64,
     pending_bytes: usize,
-    /// Commands of sessions that wait for earlier ones; they count like what is pending.
+    /// Counts held commands, which share the limit of pending writes.
     pub(crate) held: Scale,
     spare: Vec<Vec<u8>>,
 }
@@ -289,13 +289,13 @@ pub(crate) struct Sealed {
     pub(crate) forwarded: Vec<(NodeId, u64)>,
     /// Answers that it will give, here and to members.
     pub(crate) answers: usize,
-    /// What its scripts publish when it is applied.
+    /// The messages that its scripts publish when it is applied.
     pub(crate) messages: Vec<Message>,
-    /// What it tries for clients that wait.
+    /// Its attempts for blocked clients.
     pub(crate) attempts: Attempts,
 }
 
-/// Where a placed read lies.
+/// Where a placed read is.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Side {
     /// Before the last write of the open batch.
@@ -306,27 +306,26 @@ pub(crate) enum Side {
 
 /// Reused buffers beyond this are given back.
 const SPARE_BYTES_MAX: usize = 4 * ENTRY_BYTES_TARGET;
-/// Keys of one batch's reads which only a device can tell: their values, however large, are fetched
-/// before the entry is applied, and it waits for them.
+/// The most cold keys of one batch's reads. The entry waits until their values, however large, are
+/// fetched.
 const COLD_KEYS_MAX: usize = 32;
 
-/// Scripts of one batch: the leader's loop tries them out in one go, and ten microseconds each is
-/// usual.
+/// The most scripts in one batch. The leader's loop runs them without a pause.
 const SCRIPTS_MAX: usize = 2048;
-/// The same of a batch that goes to the leader. What its scripts write and answer has to fit into
-/// one entry: only what lies between batches can become two.
+/// The most scripts in a forwarded batch. Their writes and replies must fit into one entry, because
+/// a forwarded batch can't be split.
 const FORWARDED_SCRIPTS_MAX: usize = 32;
 
-/// Of what members have forwarded, so many bytes go into one entry; the first batch in any case.
+/// The most forwarded bytes in one entry. The first batch is always taken.
 const INBOUND_BYTES_MAX: usize = 6 * 1024 * 1024;
 /// With more, this node's own batch and the first one of a member go into two entries.
 const BOTH_BYTES_MAX: usize = ENTRY_BYTES_MAX - INBOUND_BYTES_MAX;
 const _: () = assert!(COMMAND_BYTES_MAX + ENTRY_BYTES_TARGET < BOTH_BYTES_MAX);
 
-/// The fewest bytes of a command in a block: what stands in front of its arguments, a name of three
-/// letters and an empty key, each with its length.
+/// The fewest bytes of a command in a block: its head, a name of three letters and an empty key,
+/// each with its length.
 const COMMAND_BYTES_MIN: usize = 9;
-/// The most commands of one batch: it is closed behind the block that makes it large.
+/// The most commands of one batch: it is closed after the block that makes it large.
 const BATCH_COMMANDS_MAX: usize = ENTRY_BYTES_TARGET / COMMAND_BYTES_MIN + TRANSACTION_COMMANDS_MAX;
 // An entry with more commands than there are positions would stop every replica for good.
 const _: () = assert!(BATCH_COMMANDS_MAX < INBOUND_BYTES_MAX / COMMAND_BYTES_MIN);
@@ -340,7 +339,7 @@ impl Batch {
         self.waiters.len() - self.placed.as_ref().map_or(0, |placed| placed.len())
     }
 
-    /// True when it is to go as it is. A read costs as much as a write of its size, so both count.
+    /// True when the batch is full. A read costs as much as a write of its size, so both count.
     fn is_complete(&self) -> bool {
         let placed_bytes = self.placed.as_ref().map_or(0, |placed| placed.bytes());
         self.sent_as != 0
@@ -349,8 +348,7 @@ impl Batch {
             || self.work.scripts >= SCRIPTS_MAX
     }
 
-    /// Counts the keys of a read that only a device can tell, and says whether any of them is to be
-    /// fetched.
+    /// Counts the cold keys of a read, and returns whether any must be fetched.
     fn look_for_keys(&mut self, side: Side, part: &[u8], keyspace: &Keyspace) -> bool {
         let mut wants_keys = false;
         self.warmed.catch_up(&self.parts);
@@ -394,17 +392,17 @@ impl Writes {
         own + self.inbound.iter().take(count).map(|one| one.parts.len()).sum::<usize>()
     }
 
-    /// What the next entry takes: whether the oldest batch of this node's own, and how many that
-    /// members have forwarded.
+    /// Chooses for the next entry: whether it takes this node's oldest batch, and how many
+    /// forwarded ones.
     fn choose_next(&self) -> (bool, usize) {
         let own = self.open.front().map_or(0, |batch| batch.parts.len());
         let first = self.inbound.first().map_or(0, |one| one.parts.len());
-        // They take turns where one entry has no room for both: neither waits for long.
+        // If one entry has no room for both they take turns, so neither waits for long.
         let takes_own = !self.is_their_turn || first == 0;
         if takes_own && own > 0 && own + first > BOTH_BYTES_MAX {
             return (true, 0);
         }
-        // What does not fit any more becomes the next entry.
+        // The rest goes into the next entry.
         let mut room = INBOUND_BYTES_MAX;
         let fits = |(nth, one): &(usize, &Forwarded)| {
             let fits = *nth == 0 || one.parts.len() < room;
@@ -425,8 +423,8 @@ impl Writes {
         self.open.len() > 1
     }
 
-    /// Adds one part of `commands` commands. Asks what the time is only where it opens a batch:
-    /// that would be much of what a command costs here.
+    /// Adds one part of `commands` commands. It reads the clock only when it opens a batch, because
+    /// that is expensive on this path.
     pub(crate) fn push(
         &mut self,
         now: impl FnOnce() -> Mono,
@@ -438,7 +436,7 @@ impl Writes {
             |batch: &Batch| !batch.is_complete() && batch.commands + commands < ENTRY_COMMANDS_MAX;
         if !self.open.back().is_some_and(fits) {
             let parts = self.spare.pop().unwrap_or_default();
-            // Between them there is room for the parts of a batch.
+            // Leave a gap, so that a batch can be split later.
             self.next_place += ENTRY_COMMANDS_MAX as u64;
             let place = self.next_place;
             self.open.push_back(Batch { parts, place, since: now(), ..Batch::default() });
@@ -453,7 +451,7 @@ impl Writes {
         self.pending_bytes += batch.parts.len() - before;
     }
 
-    /// True when a read may be placed behind the last write that came in.
+    /// True when a read may be placed after the last write that came in.
     pub(crate) fn takes_reads(&self) -> bool {
         if planted::is(Planted::ReadPlacedTooLate) && self.on_their_way() > 0 {
             return true;
@@ -461,8 +459,7 @@ impl Writes {
         self.open.back().is_some_and(|batch| !batch.is_complete())
     }
 
-    /// Places a read beside the last write that came in. `keyspace`: where keys may have to be read
-    /// from a device.
+    /// Places a read beside the last write. `keyspace` is given if keys may be cold.
     pub(crate) fn place(
         &mut self,
         side: Side,
@@ -491,7 +488,7 @@ impl Writes {
         sent.next_back().map(|last| (&mut last.batch.waiters, &mut last.batch.placed))
     }
 
-    /// The reads of sessions here that lie between the parts of the entry at `index`, which is of
+    /// The reads of sessions here that are between the parts of the entry at `index`, which is of
     /// `term`.
     pub(crate) fn placed_in(&self, own: NodeId, index: Index, term: Term) -> Vec<Interposed> {
         let ours = self.proposed.iter().find(|one| (one.index, one.term) == (index, term));
@@ -512,7 +509,7 @@ impl Writes {
         Some(batch)
     }
 
-    /// The same for the leader: one with many scripts goes in several.
+    /// The oldest unsent batch, for the leader. A batch with many scripts is split.
     pub(crate) fn pop_for_leader(&mut self) -> Option<Batch> {
         let mut batch = self.pop()?;
         if let Some(rest) = batch.split_scripts() {
@@ -522,7 +519,7 @@ impl Writes {
         Some(batch)
     }
 
-    /// Takes what may grow the data out of what was not sent anywhere: those who wait for it.
+    /// Removes the unsent writes that may grow the data, and returns their waiters.
     pub(crate) fn take_growing(&mut self) -> Vec<Lost> {
         let mut lost = Vec::new();
         for batch in &mut self.open {
@@ -534,8 +531,8 @@ impl Writes {
         lost
     }
 
-    /// The same of what members have forwarded: from whom it was, under which number. A batch goes
-    /// as a whole.
+    /// Removes the forwarded batches that may grow the data, each as a whole. Returns their senders
+    /// and numbers.
     pub(crate) fn take_growing_inbound(&mut self) -> Vec<(NodeId, u64)> {
         let grows = |one: &mut Forwarded| growth_in(&one.parts).iter().any(|(_, grows)| *grows);
         let growing: Vec<_> = self.inbound.extract_if(.., grows).collect();
@@ -579,9 +576,8 @@ impl Writes {
         taken.filter_map(|number| Some((number, self.remove_sent(number)?))).collect()
     }
 
-    /// The batches that were to come before `applied`, a forwarded one, and were not applied with
-    /// it. The leader takes them in their order, so those were lost on their way, and must not
-    /// follow.
+    /// Takes the batches that were sent before `applied` but not applied. The leader keeps their
+    /// order, so they were lost, and must not be sent again.
     pub(crate) fn take_overtaken(&mut self, applied: &Batch) -> Vec<Batch> {
         let sent = self.take_sent(|sent| sent.batch.place < applied.place);
         let mut overtaken: Vec<_> = sent.into_iter().map(|sent| sent.batch).collect();
@@ -595,7 +591,7 @@ impl Writes {
         self.sent.values().any(fits)
     }
 
-    /// Who sent us what, as numbered there, is taken once and in order.
+    /// Accepts each forwarded batch once, in the order of its sender's numbers.
     pub(crate) fn take_in(&mut self, forwarded: Forwarded) -> bool {
         const EPOCH: u64 = !0xffff_ffff;
         let (from, number) = (forwarded.from, forwarded.number);
@@ -632,7 +628,7 @@ impl Writes {
         epoch.wrapping_add(self.next_forward)
     }
 
-    /// What members have forwarded and waits, as numbered there.
+    /// The sender and number of each forwarded batch that waits.
     pub(crate) fn waiting_inbound(&self) -> impl Iterator<Item = (NodeId, u64)> {
         self.inbound.iter().map(|one| (one.from, one.number))
     }

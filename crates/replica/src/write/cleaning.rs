@@ -1,12 +1,11 @@
-//! The pace of cleaning up: it follows what waits, within a share of the thread's time.
+//! The pace of housekeeping: it follows the amount of garbage, within a share of the loop's time.
 //!
-//! Expired keys, flushed databases and old idempotency keys are removed in rounds that the leader
-//! proposes. How much a round removes at most stands in its entry, so that every member removes the
-//! same, whatever its version and pace. As long as a round leaves something, the next one follows
-//! at once, and is larger. Beyond the share of the time, a round goes with what clients write, and
-//! removes more than that brings. A few bytes may bring a million elements, too (COPY): where
-//! rounds have left something for seconds on end, their share becomes half of the time, and
-//! removing costs less than making. So what waits can't grow, however busy clients are.
+//! The leader proposes rounds that remove expired keys, flushed databases and old idempotency keys.
+//! The limit of a round is in its entry, so all members remove the same. If a round leaves
+//! something, a larger one follows at once. When the share of time is used up, a round goes along
+//! with clients' writes, and removes more than they add. A few bytes can also add a million
+//! elements (COPY). So if rounds stay behind for seconds, their share becomes half of the time.
+//! Removing costs less than creating, so garbage can't pile up.
 
 use std::time::Duration;
 
@@ -15,37 +14,36 @@ use quorate_consensus::Index;
 use quorate_engine::EngineKind;
 use quorate_env::{Clock, Mono};
 
-/// Cleaning up takes one part in so many of the time, where there is more to do than that.
+/// Housekeeping takes at most 1/`SHARE` of the time.
 const SHARE: u32 = 4;
-/// One part in so many, where the first share was too little for so long.
+/// The share when housekeeping has been behind for a while.
 const SHARE_BEHIND: u32 = 2;
 const BEHIND_AFTER: Duration = Duration::from_secs(2);
-/// Of so long a time the share may be spent at once. Rounds are entries, and clients' commands come
-/// between them.
+/// The share of this much time may be spent at once. Clients' commands still run between the
+/// rounds.
 const ROUNDS_WINDOW: Duration = Duration::from_millis(30);
-/// While memory is freed, nothing else happens: two milliseconds at most.
+/// Short, because the loop does nothing else while it frees memory.
 const FREEING_WINDOW: Duration = Duration::from_millis(8);
 
-/// After so long a pause something is done again, whatever was spent.
+/// The longest pause, however much time was spent.
 const DEBT_MAX: Duration = Duration::from_millis(200);
 
-/// Expired keys and garbage records that the first round removes: well below a millisecond.
+/// Expired keys and garbage records that the first round removes. Clients should not notice it.
 const EXPIRE_MAX: usize = 256;
 const CLEAR_MAX: usize = 512;
-/// The largest round is so many times as large: where an entry takes long to get to the disks, few
-/// of them must do.
+/// The largest round, as a multiple of the first. With slow disks, few rounds must be enough.
 const TIMES_MAX: usize = 4;
-/// Garbage records are more quickly removed than keys, those of a large collection most quickly:
-/// while a round takes less than this, the next one may remove more of them.
+/// Garbage records are cheaper to remove than keys. While a round takes less than this, the next
+/// one may remove more of them.
 const SHORT_ROUND: Duration = Duration::from_millis(1);
-/// So many times as many as the first round at most: what a disk engine's members read ahead for
-/// one.
+/// The most garbage in a round, as a multiple of the first round. A disk engine prefetches that
+/// much.
 const CLEAR_TIMES_MAX: usize = 8;
-/// For so many bytes of clients' writes one key more may be removed: the shortest write of a key
-/// that expires is longer.
+/// One more key may be removed for each this many bytes that clients write. Every write of an
+/// expiring key is longer.
 const WRITTEN_BYTES: usize = 16;
-/// The largest round that goes with clients' writes, in times of the first: enough for an entry
-/// that is full of them.
+/// The largest round that goes with clients' writes, as a multiple of the first. It is enough for a
+/// full entry.
 const TIMES_WRITTEN_MAX: usize = ENTRY_BYTES_TARGET / WRITTEN_BYTES / EXPIRE_MAX;
 /// The same on disk, where more keys than that are not read ahead.
 const TIMES_WRITTEN_MAX_ON_DISK: usize = 16;
@@ -54,9 +52,9 @@ const TIMES_WRITTEN_MAX_ON_DISK: usize = 16;
 #[derive(Debug)]
 pub(crate) struct Allowance {
     window: Duration,
-    /// One part in so many of the time.
+    /// The work may take 1/`share` of the time.
     share: u32,
-    /// When what was spent has been earned.
+    /// When the time spent so far will have been earned.
     earned_at: Mono,
 }
 
@@ -75,23 +73,24 @@ impl Allowance {
         self.earned_at <= now
     }
 
-    /// Something `took` so long until `now`.
+    /// Counts work that `took` this long and ended `now`.
     pub(crate) fn spend(&mut self, took: Duration, now: Mono) {
         let oldest = Mono(now.0.saturating_sub(self.window));
         let earned_at = self.earned_at.max(oldest) + took.saturating_mul(self.share);
-        // What had to be done all the same is not held against it for long.
+        // Work that could not wait must not cause a long pause.
         self.earned_at = earned_at.min(now + DEBT_MAX);
     }
 }
 
-/// What one round removes at most.
+/// The limits of one round.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Round {
     pub(crate) expire_max: usize,
     pub(crate) clear_max: usize,
 }
 
-/// The leader's rounds of housekeeping: one at a time, but for those that go with clients' writes.
+/// The leader's rounds of housekeeping. They run one at a time, except those that go with clients'
+/// writes.
 #[derive(Debug)]
 pub(crate) struct Rounds {
     allowance: Allowance,
@@ -101,11 +100,11 @@ pub(crate) struct Rounds {
     more: bool,
     /// Since when each has left something.
     behind_since: Option<Mono>,
-    /// The next one is so many times as large as the first.
+    /// The size of the next round, as a multiple of the first.
     times: usize,
-    /// And removes so many times as much garbage.
+    /// The same factor for garbage records.
     clear_times: usize,
-    /// The one that goes with the next entry is so many times as large, if that is more.
+    /// The factor for the round that goes with the next entry, if it is larger.
     times_written: usize,
     times_written_max: usize,
 }
@@ -127,8 +126,7 @@ impl Rounds {
         }
     }
 
-    /// True when nobody need look whether there is anything to do: a round is under way, or has
-    /// left something.
+    /// True while a round is under way or has left something, so no check for due work is needed.
     pub(crate) fn are_on(&self) -> bool {
         self.under_way.is_some() || self.more
     }
@@ -138,16 +136,16 @@ impl Rounds {
         self.more && self.under_way.is_none() && self.allowance.is_left(clock.now())
     }
 
-    /// An entry of so many bytes is about to go. True when a round should go with it, even if
+    /// An entry of this many bytes is about to go. True when a round should go with it, even if
     /// another is under way.
     pub(crate) fn go_with(&mut self, bytes: usize) -> bool {
         self.times_written = (bytes / (WRITTEN_BYTES * EXPIRE_MAX)).min(self.times_written_max);
         self.more && self.times_written > 0
     }
 
-    /// The one that the entry at `index` will have.
+    /// Starts the round for the entry at `index`.
     pub(crate) fn begin(&mut self, index: Index) -> Round {
-        // Of several the first one tells whether more is left.
+        // If several rounds are under way, the first one tells whether more is left.
         self.under_way.get_or_insert(index);
         // An element takes half the bytes of a key, and a sorted set has two records of each.
         let written = (2 * self.times_written).min(self.times_written_max);
@@ -163,7 +161,7 @@ impl Rounds {
         self.under_way == Some(index)
     }
 
-    /// The one under way is applied: it `took` so long until `now`, and there is `more` to do or
+    /// The one under way is applied: it `took` this long until `now`, and there is `more` to do or
     /// not.
     pub(crate) fn end(&mut self, took: Duration, now: Mono, more: bool) {
         self.allowance.spend(took, now);
@@ -259,8 +257,7 @@ mod tests {
         assert_eq!(rounds.begin(Index(7)).clear_max, CLEAR_MAX);
     }
 
-    /// How much of a time of `seconds` rounds take that leave something, each of which takes
-    /// `round`.
+    /// The time that rounds use within `seconds`, if each takes `round` and leaves something.
     fn spent(rounds: &mut Rounds, now: &mut Mono, seconds: u32, round: Duration) -> Duration {
         let (end, mut spent) = (*now + 1000 * MS * seconds, Duration::ZERO);
         while *now < end {

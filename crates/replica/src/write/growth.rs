@@ -1,9 +1,9 @@
-//! Growth: where the disk is full, what may grow the data is refused, and what frees some is taken
-//! as long as possible.
+//! On a full disk, refuses writes that may grow the data, and accepts deletions as long as
+//! possible.
 //!
-//! Deleting takes room, too, before it gives any back: an entry in every member's log, and then a
-//! snapshot. So growth ends while some is left, and the rest is for deletions, expiry and FLUSHALL.
-//! What may grow the data is what a full memory refuses as well ([`Flags::DENYOOM`]).
+//! A deletion needs space before it frees any: an entry in every log, and then a snapshot. So
+//! growth ends early, and the rest is for deletions, expiry and FLUSHALL. The same commands are
+//! refused as with full memory ([`Flags::DENYOOM`]).
 
 pub(crate) mod estimate;
 
@@ -15,13 +15,13 @@ use crate::replica::Replica;
 use crate::write::writes::FULL;
 
 impl Replica {
-    /// True when what room there is should be left to what makes some.
+    /// True when the remaining space should be kept for deletions.
     pub fn is_short_of_room(&self) -> bool {
         self.snapshots.room.is_short()
             || self.group.as_ref().is_some_and(quorate_consensus::Group::is_short)
     }
 
-    /// On a leader without room: answers what may grow the data. Nothing of it was proposed.
+    /// A leader without space refuses the writes that may grow the data. None of them was proposed.
     pub(crate) fn refuse_growth(&mut self) -> bool {
         if !self.is_short_of_room() && !self.is_majority_without_room() {
             return false;
@@ -37,7 +37,7 @@ impl Replica {
         any
     }
 
-    /// True when so many voters have no room that what is proposed may find no majority.
+    /// True when too many voters have full disks for a proposal to find a majority.
     fn is_majority_without_room(&self) -> bool {
         let voters = &self.machine.configuration().voters;
         let without = |node: &&quorate_consensus::NodeId| {

@@ -1,20 +1,19 @@
 //! Reads that are answered between the writes of a batch.
 //!
-//! A pipeline of `SET k 1`, `GET k`, `SET k 2` becomes one batch of two writes and, beside it, a
-//! read with its place: behind the first. Only the writes travel and are logged. Where the session
-//! is, the read is answered when the entry is applied, from the state at its place.
+//! The pipeline `SET k 1`, `GET k`, `SET k 2` becomes a batch of two writes, and a read that is
+//! placed after the first. Only the writes are sent and logged. The session's node answers the read
+//! when it applies the entry, from the state at that place.
 //!
 //! ```text
 //!   batch   | SET k 1 |         | SET k 2 |        the entry, on every node
 //!                      | GET k |                   beside it, on this node
 //! ```
 //!
-//! Order matters: a read goes only to a batch that has been sent nowhere. Then its call comes
-//! before the entry is proposed, and its answer after it is committed, so that its place in the log
-//! lies between the two, as linearizability asks. Of an entry that has left this can't be said: it
-//! may be committed already, and later ones with it, whose writers have been answered
-//! (`docs/decisions/0004`). A batch that comes back and is sent again was certainly not applied
-//! before, so what holds for its writes holds for its reads.
+//! Order matters: a read is placed only in a batch that was not sent yet. Then its call comes
+//! before the proposal and its answer after the commit, as linearizability requires. A sent entry
+//! may be committed already, and so may later entries whose writers have been answered
+//! (`docs/decisions/0004`). A batch that is returned and sent again was certainly not applied, so
+//! its reads are as safe as its writes.
 
 use std::collections::BTreeSet;
 use std::iter::Peekable;
@@ -29,16 +28,16 @@ use xxhash_rust::xxh3::xxh3_64_with_seed;
 use crate::apply::machine::Owner;
 use crate::write::entry::{Command, EntryError, Part, Parts};
 
-/// Where a read lies.
+/// The position of a read in its batch.
 #[derive(Clone, Copy, Debug)]
 struct Place {
-    /// So many writes of the batch come before it.
+    /// This many writes of the batch come before it.
     writes: usize,
-    /// Not all of its keys are in memory behind those.
+    /// Some of its keys are still cold after those writes.
     wants_keys: bool,
 }
 
-/// The reads that lie between the writes of one batch, in order.
+/// The reads that are between the writes of one batch, in order.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Placed {
     parts: Vec<u8>,
@@ -46,7 +45,7 @@ pub(crate) struct Placed {
 }
 
 impl Placed {
-    /// Adds a read behind `writes` writes, and behind the reads that are there.
+    /// Adds a read after `writes` writes, and after the reads that are there.
     pub(crate) fn push(&mut self, part: &[u8], writes: usize, wants_keys: bool) {
         self.parts.extend_from_slice(part);
         self.places.push(Place { writes, wants_keys });
@@ -86,10 +85,10 @@ impl Placed {
     }
 }
 
-/// Placed reads, with the owner of the parts between which they lie.
+/// Placed reads, with the owner of the parts between which they are.
 pub(crate) type Interposed = (Owner, Arc<Placed>);
 
-/// The placed reads of an entry, as it comes to them.
+/// Iterates over the placed reads while an entry is applied.
 pub(crate) struct Visit<'a> {
     all: &'a [Interposed],
     /// Those of the batch whose parts are being applied.
@@ -120,7 +119,7 @@ impl<'a> Visit<'a> {
         self.writes += 1;
     }
 
-    /// The next read that lies here; its arguments are found with [`Visit::args`] until the next
+    /// The next read that is here; its arguments are found with [`Visit::args`] until the next
     /// call.
     pub(crate) fn next(&mut self) -> Result<Option<Part>, EntryError> {
         let Some((places, parts)) = &mut self.current else { return Ok(None) };
@@ -141,17 +140,17 @@ impl<'a> Visit<'a> {
     }
 }
 
-/// Keys that are in memory behind the writes of a batch, on an engine that reads from a device.
-/// Looked for only when a read wants to know.
+/// The keys that the writes of a batch will load into memory. They are collected only when a read
+/// needs them.
 #[derive(Debug, Default)]
 pub(crate) struct Warmed {
     keys: BTreeSet<u64>,
-    /// Up to where the batch was looked through.
+    /// How far the batch was scanned.
     end: usize,
 }
 
 impl Warmed {
-    /// Looks through what `parts` has had added to it.
+    /// Scans the bytes that were added to `parts`.
     pub(crate) fn catch_up(&mut self, parts: &[u8]) {
         each_command(parts.get(self.end..).unwrap_or_default(), |command, args| {
             if leaves_keys_known(command.spec.id, args) {

@@ -1,8 +1,8 @@
 //! Batches with scripts: tried out on the loop, or on a lane if that takes long, and then proposed.
 //!
-//! While a lane tries one, nothing else may enter the log: writes wait, and reads go on. A trial
-//! that finds the log changed all the same, by a change of members, is of no use and begins anew;
-//! one whose leader leads no more has changed nothing.
+//! During a trial on the lane nothing else may enter the log: writes wait, and reads continue. If a
+//! change of members enters it anyway, the trial starts again. If the leader loses its lead, the
+//! trial has changed nothing.
 
 pub(crate) mod state;
 
@@ -31,7 +31,7 @@ use crate::write::writes::FULL;
 /// After this time the others hear that a script keeps them waiting (Redis:
 /// `busy-reply-threshold`).
 const BUSY_AFTER: Duration = Duration::from_secs(5);
-/// Members whose batches wait for a script hear so often that they do.
+/// How often members are told that their batches wait for a script.
 const TELLING_EVERY: Duration = Duration::from_secs(1);
 
 impl Replica {
@@ -82,7 +82,7 @@ impl Replica {
         accepted
     }
 
-    /// Why a script may not write what may grow the data.
+    /// Why a script may not grow the data.
     fn why_full(&self) -> Option<&'static str> {
         if self.is_short_of_room() {
             return Some(FULL);
@@ -91,7 +91,7 @@ impl Replica {
         is_over.then_some("command not allowed when used memory > 'maxmemory'.")
     }
 
-    /// The same on the lane, from the beginning.
+    /// Starts the trial again on the lane.
     fn try_elsewhere(&mut self, taken: Taken, bytes: Bytes, full: Option<&'static str>) {
         let Some(group) = &self.group else { return self.writes.give_back(taken) };
         let (last, since, count) = (group.last(), self.now(), taken.scripts());
@@ -156,8 +156,7 @@ impl Replica {
         self.scripts.failed.take().map_or(Ok(()), |reason| Err(Stop(reason)))
     }
 
-    /// This node leads no more, or stops: what was tried goes back to where it came from. It has
-    /// changed nothing.
+    /// This node has lost its lead, or stops. The batches of the trial go back unchanged.
     pub(crate) fn give_up_trial(&mut self) {
         if let Some(trying) = self.scripts.trying.take() {
             trying.is_given_up.store(true, Ordering::Relaxed);
@@ -171,7 +170,7 @@ impl Replica {
         trying.inspect(|trying| trying.killed.store(true, Ordering::Relaxed)).is_some()
     }
 
-    /// By the clock: who waits for a script that takes long is told so.
+    /// On each tick: tells the clients and members that wait for a slow script.
     pub(crate) fn tend_scripts(&mut self) {
         let now = self.now();
         let Some(trying) = &mut self.scripts.trying else { return };

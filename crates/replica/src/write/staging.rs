@@ -23,7 +23,7 @@ use quorate_keyspace::Plan;
 use crate::apply::storage::stop_for_engine;
 use crate::jobs::Job;
 use crate::replica::{PATIENCE_TIMES, Replica, Stop};
-use crate::session::{Kind, Pipeline, Turn, Waiter};
+use crate::session::{CommandKind, Pipeline, Turn, Waiter};
 use crate::write::entry::{self, Part, Parts};
 use crate::write::staging::state::{Build, Request, Step};
 
@@ -241,7 +241,7 @@ impl Replica {
 
 /// Numbers a write of a session that never reads.
 fn write_in(session: &Pipeline) -> Waiter {
-    let Turn::Go(waiter) = session.enter(Kind::Write) else {
+    let Turn::Go(waiter) = session.enter(CommandKind::Write) else {
         unreachable!("a write does not wait for writes")
     };
     waiter

@@ -4,10 +4,9 @@ use quorate_api::{Args, CommandId, Reply};
 
 use super::expiry;
 use crate::applying::Applying;
-use crate::commands::wrong_arity;
 use crate::long_double::LongDouble;
 use crate::number::{self, Decimal};
-use crate::stop::{Outcome, Stop};
+use crate::stop::{Outcome, Stop, wrong_arity};
 use crate::types::Kind;
 use crate::types::editing::Editing;
 

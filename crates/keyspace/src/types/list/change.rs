@@ -52,7 +52,7 @@ fn take(
 pub(super) fn pop(on: &mut Applying<'_>, id: Id, args: Args<'_>) -> Outcome {
     let end = if id == Id::Lpop { End::Left } else { End::Right };
     if args.len() > 3 {
-        return Ok(crate::commands::wrong_arity(on.name));
+        return Ok(crate::stop::wrong_arity(on.name));
     }
     let count = args.get(2).map(positive).transpose()?;
     let mut list = Editing::open(on, args.at(1))?;

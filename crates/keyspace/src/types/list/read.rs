@@ -73,8 +73,8 @@ impl Options {
                     return Err(Reply::err(text).into());
                 }
                 if number == 0 {
-                    let text = "RANK can't be zero: use 1 to start from the first match, 2 from the second ... or use \
-                                negative to start from the end of the list";
+                    let text = "RANK can't be zero: use 1 to start from the first match, 2 from \
+                        the second ... or use negative to start from the end of the list";
                     return Err(Reply::err(text).into());
                 }
                 options.rank = number;

@@ -9,12 +9,11 @@ use super::request::{By, Preset, Request, Wanted};
 use super::slice::{self, Slice};
 use super::{change, score};
 use crate::chance::Chance;
-use crate::commands::wrong_arity;
 use crate::generic::scan;
 use crate::number;
 use crate::reading::Reading;
 use crate::record::Record;
-use crate::stop::{Outcome, Stop};
+use crate::stop::{Outcome, Stop, wrong_arity};
 use crate::types::dictionary::Dictionary;
 use crate::types::{Kind, random};
 

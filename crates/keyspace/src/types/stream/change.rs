@@ -7,9 +7,8 @@ use super::id::{Missing, StreamId};
 use super::trim::Trim;
 use super::view::put_field;
 use crate::applying::Applying;
-use crate::commands::wrong_arity;
 use crate::number;
-use crate::stop::{Outcome, Stop};
+use crate::stop::{Outcome, Stop, wrong_arity};
 
 /// The ID that XADD must give.
 #[derive(Clone, Copy, Debug)]

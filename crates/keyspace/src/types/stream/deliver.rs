@@ -49,9 +49,9 @@ pub(super) fn xreadgroup(on: &mut Applying<'_>, args: Args<'_>) -> Outcome {
         }
         match id {
             b"$" => {
-                let text = "The $ ID is meaningless in the context of XREADGROUP: you want to read the history of \
-                            this consumer by specifying a proper ID, or use the > ID to get new messages. The $ ID \
-                            would just return an empty result set.";
+                let text = "The $ ID is meaningless in the context of XREADGROUP: you want to read \
+                    the history of this consumer by specifying a proper ID, or use the > ID to get \
+                    new messages. The $ ID would just return an empty result set.";
                 return Ok(Reply::err(text));
             }
             NEW => {}

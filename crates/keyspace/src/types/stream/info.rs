@@ -12,10 +12,9 @@ use super::group::{Consumer, Group, Groups, Pending};
 use super::id::{Range, StreamId};
 use super::manage::{help, unknown};
 use super::view::{Entry, Order, View, replies};
-use crate::commands::wrong_arity;
 use crate::number;
 use crate::reading::Reading;
-use crate::stop::{Outcome, Stop};
+use crate::stop::{Outcome, Stop, wrong_arity};
 use crate::types::Kind;
 
 const HELP: [&str; 8] = [

@@ -9,9 +9,8 @@ use super::editing::Editing;
 use super::id::{Missing, Range, StreamId};
 use super::sharing::{self, Sharing};
 use crate::applying::Applying;
-use crate::commands::wrong_arity;
 use crate::number;
-use crate::stop::{Outcome, Stop};
+use crate::stop::{Outcome, Stop, wrong_arity};
 
 const HELP: [&str; 16] = [
     "XGROUP <subcommand> [<arg> [value] [opt] ...]. Subcommands are:",
@@ -112,8 +111,8 @@ pub(super) fn xgroup(on: &mut Applying<'_>, args: Args<'_>) -> Outcome {
     let (key, name) = (args.at(2), args.at(3));
     let stream = Editing::open(on, key)?;
     if !stream.exists() && !options.makes_stream {
-        let text = "The XGROUP subcommand requires the key to exist. Note that for CREATE you may want to use the \
-                    MKSTREAM option to create an empty stream automatically.";
+        let text = "The XGROUP subcommand requires the key to exist. Note that for CREATE you may \
+            want to use the MKSTREAM option to create an empty stream automatically.";
         return Ok(Reply::err(text));
     }
     let sharing = group_of(on, &stream, name)?;

@@ -51,7 +51,8 @@ pub(super) fn xread(on: &Reading<'_>, args: Args<'_>) -> Outcome {
         let behind = match id {
             b"$" => stream.as_ref().map_or(StreamId::MIN, |stream| stream.figures.last),
             b">" => {
-                let text = "The > ID can be specified only when calling XREADGROUP using the GROUP <group> <consumer> option.";
+                let text = "The > ID can be specified only when calling XREADGROUP using the GROUP \
+                    <group> <consumer> option.";
                 return Err(Reply::err(text).into());
             }
             id => StreamId::parse_strict(id, Missing::First)?,

@@ -60,7 +60,8 @@ impl<'a> Request<'a> {
                 if !left.is_multiple_of(2) {
                     let (name, id) = (name.to_lowercase(), if of_group { '>' } else { '$' });
                     let text = format!(
-                        "Unbalanced '{name}' list of streams: for each stream key an ID or '{id}' must be specified."
+                        "Unbalanced '{name}' list of streams: for each stream key an ID or '{id}' \
+                         must be specified."
                     );
                     return Err(Reply::err(text).into());
                 }

@@ -5,11 +5,10 @@ use quorate_engine::EngineError;
 
 use super::options::{Condition, Expiry, SetOptions};
 use crate::applying::Applying;
-use crate::commands::wrong_arity;
 use crate::expiry::{Origin, Time, Unit};
 use crate::hint;
 use crate::record::{Brief, Record};
-use crate::stop::{Outcome, Stop};
+use crate::stop::{Outcome, Stop, wrong_arity};
 
 /// True when SET with these arguments never reads the old value.
 pub(crate) fn is_blind(args: Args<'_>) -> bool {

@@ -6,10 +6,10 @@ use quorate_api::limits::DATABASES;
 use quorate_consensus::{Committed, Index};
 use quorate_engine::Prefetch;
 
-/// What an entry looks at.
+/// The records that an entry reads.
 #[derive(Default)]
 pub(super) struct ReadSet {
-    /// Its records, while the databases lie like this.
+    /// Its records, valid until the databases are swapped or flushed.
     pub(super) needs: Vec<Prefetch>,
     pub(super) placement: [u32; DATABASES as usize],
     pub(super) housekeep: Option<Housekeep>,
@@ -26,19 +26,19 @@ pub(super) struct Housekeep {
 }
 
 /// A committed entry that is not applied.
-pub(super) struct Waiting {
+pub(super) struct WaitingEntry {
     pub(super) entry: Committed,
     pub(super) read_set: ReadSet,
     /// Its housekeeping was tried out on the state that it will find.
     pub(super) rehearsed: bool,
-    /// What it needs can't be read: applying it will say why.
+    /// Its records can't be read. Applying it will report the error.
     pub(super) unreadable: bool,
 }
 
-/// See the file's head.
+/// See the module.
 #[derive(Default)]
 pub(crate) struct Backlog {
-    pub(super) entries: VecDeque<Waiting>,
+    pub(super) entries: VecDeque<WaitingEntry>,
     pub(super) bytes: usize,
     /// Proposals whose keys are being fetched.
     pub(super) early: BTreeMap<Index, ReadSet>,

@@ -8,7 +8,7 @@ use quorate_env::{Lane, Tasks};
 use crate::apply::error::ApplyError;
 use crate::apply::machine::{Machine, Owner, Told};
 
-/// The machine, and what the entry came to.
+/// The machine, and the result of the entry.
 pub(crate) struct Returned {
     pub(super) machine: Machine,
     pub(super) entry: Committed,
@@ -19,8 +19,7 @@ pub(crate) struct Returned {
 /// The lane, and what waits for it.
 pub(crate) struct LongEntries {
     pub(super) lane: Box<dyn Lane>,
-    /// The entry that is applied there. Another one, or none, when the machine was replaced
-    /// meanwhile.
+    /// The entry on the lane. It changes or is cleared if the machine is replaced meanwhile.
     pub(super) under_way: Option<Committed>,
     pub(super) queue: VecDeque<Committed>,
     pub(super) queued_bytes: usize,

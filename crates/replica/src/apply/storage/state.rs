@@ -12,7 +12,7 @@ use crate::read::long_reads::state::LongReads;
 use crate::read::reads::ReadBatch;
 use crate::session::Waiter;
 
-/// Lanes that read from a device: so many reads are on their way to it at once.
+/// The number of lanes that read from the device in parallel.
 const READERS: usize = 4;
 
 /// A flush, and the step of compaction that it may wait for, take seconds on a slow disk.
@@ -24,7 +24,7 @@ pub(super) struct Lanes {
     pub(super) compact: Box<dyn Lane>,
 }
 
-/// See the file's head.
+/// See the module.
 #[derive(Default)]
 pub(crate) struct Storage {
     /// `None`: the engine never waits.
@@ -32,7 +32,7 @@ pub(crate) struct Storage {
     readers: Vec<Box<dyn Lane>>,
     next_reader: usize,
     pub(crate) long_reads: LongReads,
-    /// Where large answers are freed that nobody takes.
+    /// Frees large answers that nobody takes.
     pub(super) garbage: Option<Box<dyn Lane>>,
     pub(crate) backlog: Backlog,
     /// Reads on the lanes, by number.
@@ -40,12 +40,12 @@ pub(crate) struct Storage {
     pub(super) next_cold: u64,
     /// A lane looks whether housekeeping is due.
     pub(super) asking_due: bool,
-    /// When it was last found that none is.
+    /// When the last check found no housekeeping due.
     pub(super) not_due_at: Option<Mono>,
-    /// Members behind the entries that changed them, not older than what is durable.
+    /// The configurations after each change of members, back to the durable index.
     pub(super) configurations: VecDeque<(Index, Configuration)>,
     pub(super) durable: Index,
-    /// Up to where everything was last asked to become durable.
+    /// The applied index at the last request for a flush.
     pub(super) checkpoint: Index,
     pub(super) retry_at: Mono,
     /// When the engine was last asked to tidy up.
@@ -85,7 +85,7 @@ impl Storage {
         self.no_room_since.get_or_insert(now);
     }
 
-    /// For how long the engine has had no room, where that is longer than a flush or two take.
+    /// How long the engine has had no room, if that is longer than flushes take.
     pub(crate) fn stalled_for(&self, now: Mono) -> Option<Duration> {
         self.no_room_since.map(|since| now.since(since)).filter(|waited| *waited >= STALLED_AFTER)
     }
@@ -100,8 +100,8 @@ impl Storage {
         self.readers.get(self.next_reader).map(|lane| &**lane)
     }
 
-    /// Reads on the lanes whose time is over. `overdue` is told since when they are there, and
-    /// whether they are long ones.
+    /// Takes the reads on lanes that have timed out. `overdue` gets their start, and whether they
+    /// are long reads.
     pub(crate) fn take_cold(&mut self, overdue: impl Fn(Mono, bool) -> bool) -> Vec<ReadBatch> {
         let is_late = |(number, batch): &(&u64, &ReadBatch)| {
             overdue(batch.since, self.long_reads.is_under_way(**number))

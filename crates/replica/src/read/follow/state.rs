@@ -9,7 +9,7 @@ use quorate_keyspace::{DbKey, Keyspace, Touched};
 
 use crate::session::Load;
 
-/// Rings when something has come, or when there is another reason to look.
+/// Wakes a blocked read when a stream has changed, or for another reason to check.
 #[derive(Debug, Default)]
 pub(super) struct Bell {
     pub(super) has_rung: Cell<bool>,
@@ -36,7 +36,7 @@ pub(super) struct Follower {
 #[derive(Debug, Default)]
 pub(crate) struct Followers {
     pub(super) all: BTreeMap<u64, Follower>,
-    /// Who follows which key.
+    /// The blocked reads of each key.
     places: BTreeMap<DbKey, BTreeSet<u64>>,
     last_number: u64,
 }

@@ -35,15 +35,15 @@ pub(super) struct Taken {
     pub(super) pipeline: Pipeline,
 }
 
-/// Reads that are passed, of both sides.
+/// The forwarded reads, as a follower and as a leader.
 #[derive(Debug, Default)]
 pub(crate) struct ForwardedReads {
     pub(super) waiting: VecDeque<Passed>,
     pub(super) sent: BTreeMap<u64, Sent>,
     pub(super) taken: Vec<Taken>,
-    /// What waits here weighs on it.
+    /// Counts the memory of the reads that wait here.
     scale: Scale,
-    /// The log has been told that reads are passed.
+    /// It was logged that reads are forwarded.
     pub(super) told: bool,
 }
 
@@ -67,7 +67,7 @@ impl ForwardedReads {
         Ok(())
     }
 
-    /// What was sent and won't be answered any more waits again, in front.
+    /// Puts sent reads that will get no answer back at the front of the queue.
     pub(super) fn take_back(&mut self, lost: impl Fn(&Sent) -> bool) {
         for (_, sent) in self.sent.extract_if(.., |_, sent| lost(sent)).collect::<Vec<_>>() {
             self.waiting.push_front(sent.passed);

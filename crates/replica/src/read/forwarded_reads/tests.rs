@@ -1,4 +1,4 @@
-//! What travels: answers, failures, and bytes that are none.
+//! The encoding of answers and errors, and malformed bytes.
 
 use quorate_api::Reply;
 

@@ -20,7 +20,7 @@ pub(super) struct Postponed {
     pub(super) state: Shared,
 }
 
-/// See the file's head.
+/// See the module.
 #[derive(Default)]
 pub(crate) struct LongReads {
     pub(super) lane: Option<Box<dyn Lane>>,
@@ -39,7 +39,7 @@ impl LongReads {
         self.waiting.iter().map(|read| read.part.len()).sum()
     }
 
-    /// The next one whose client has taken what came before it, or has gone.
+    /// The next read whose client has taken its earlier answers, or has gone.
     pub(super) fn next(&mut self) -> Option<Postponed> {
         let at = self.waiting.iter().position(|read| !read.waiter.is_behind())?;
         self.waiting.remove(at)
@@ -50,7 +50,7 @@ impl LongReads {
         self.under_way == Some(number)
     }
 
-    /// All that wait, when nothing is read any more.
+    /// Takes all waiting reads, when the node stops.
     pub(crate) fn take_all(&mut self) -> Vec<Waiter> {
         std::mem::take(&mut self.waiting).into_iter().map(|read| read.waiter).collect()
     }

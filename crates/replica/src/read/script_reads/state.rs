@@ -9,7 +9,7 @@ use quorate_env::{Lane, Tasks};
 /// The lane, and what is executed there.
 pub(crate) struct ScriptReads {
     pub(super) lane: Box<dyn Lane>,
-    /// By the numbers of their reads: whoever sets one ends the script.
+    /// A flag for each read number. Setting it stops the script.
     pub(super) killed: BTreeMap<u64, Arc<AtomicBool>>,
 }
 
@@ -23,14 +23,14 @@ impl ScriptReads {
         self.killed.remove(&number);
     }
 
-    /// Ends those whose answers nobody waits for: one without an end would keep all others of its
-    /// kind waiting, and the state that it reads in memory.
+    /// Stops the scripts whose clients have gone. An endless one would block the lane, and keep its
+    /// state in memory.
     pub(crate) fn keep(&self, is_awaited: impl Fn(u64) -> bool) {
         let forgotten = self.killed.iter().filter(|(number, _)| !is_awaited(**number));
         forgotten.for_each(|(_, killed)| killed.store(true, Ordering::Relaxed));
     }
 
-    /// Ends all that are executed; false: there are none.
+    /// Stops all running scripts; false if there are none.
     pub(crate) fn kill(&self) -> bool {
         self.killed.values().for_each(|killed| killed.store(true, Ordering::Relaxed));
         !self.killed.is_empty()

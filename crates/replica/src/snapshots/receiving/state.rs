@@ -1,4 +1,4 @@
-//! What a receiver answers to the sender of a snapshot.
+//! The receiver's answer to the sender of a snapshot.
 
 use std::io;
 
@@ -6,14 +6,14 @@ use quorate_consensus::snapshot::SnapshotError;
 use quorate_consensus::{Index, NodeId};
 use quorate_engine::EngineError;
 
-/// What a sender was told last.
+/// The last answer to a sender.
 pub(crate) struct Answer {
     pub(super) to: NodeId,
     pub(super) transfer: u64,
     pub(super) arrived: bool,
-    /// It was not sent, or the link went down behind it.
+    /// It was not sent, or the link went down after it.
     pub(super) is_lost: bool,
-    /// Where our log ends when nothing has come since.
+    /// The end of our log at the time of the answer.
     pub(super) end: Index,
 }
 
@@ -21,7 +21,7 @@ pub(crate) struct Answer {
 #[derive(Debug)]
 pub(crate) struct NotTaken {
     pub(super) why: String,
-    /// The disk is full, or this user's part of it.
+    /// The disk or the user's quota is full.
     pub(super) no_room: bool,
 }
 

@@ -6,16 +6,16 @@ use std::time::Duration;
 
 use quorate_env::{Disk, Mono};
 
-/// Half the time for which a file that was removed may take room still: some file systems free it
-/// with the next commit.
+/// Half the time for which a removed file may still take space. Some file systems free it only with
+/// their next commit.
 const FREED_WITHIN: Duration = Duration::from_secs(20);
 
 /// The room for log and snapshots, as it was found.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Measured {
-    /// What nobody has.
+    /// Free bytes.
     pub(super) free: u64,
-    /// What log and snapshots have.
+    /// Bytes of the log and the snapshots.
     own: u64,
 }
 
@@ -32,13 +32,13 @@ impl Measured {
         Ok(Self { free: disk.free_bytes(data_dir)?, own })
     }
 
-    /// What log and snapshots can have.
+    /// The space that is available for log and snapshots.
     pub fn bytes(self) -> u64 {
         self.free.saturating_add(self.own)
     }
 }
 
-/// What the member could have of the volume lately, at most: see [`FREED_WITHIN`].
+/// The most space that was available recently: see [`FREED_WITHIN`].
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Volume {
     pub(super) since: Mono,
@@ -62,13 +62,13 @@ impl Volume {
 /// How the volume is divided.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Division {
-    /// What the log may take.
+    /// The space for the log.
     pub(crate) log_bytes: u64,
     /// Too little is left for a log.
     pub(crate) is_short: bool,
 }
 
-/// See the file's head.
+/// See the module.
 #[derive(Debug, Default)]
 pub(crate) struct Room {
     pub(super) volume: Volume,
@@ -77,10 +77,10 @@ pub(crate) struct Room {
     pub(super) asked_at: Option<Mono>,
     pub(super) is_asking: bool,
     pub(super) division: Option<Division>,
-    /// Since when a disk engine takes too much, with what nobody has any more.
+    /// Since when a disk engine, with its dead data, takes too much space.
     pub(super) spares_since: Option<Mono>,
     pub(super) is_sparing: bool,
-    /// Since when the log has to be cut before it goes on, and nothing is under way that will.
+    /// Since when the log is full, with no cut under way.
     pub(super) uncut_since: Option<Mono>,
     pub(super) is_stuck: bool,
     /// When the log was last cut at any price.
@@ -95,29 +95,28 @@ impl Room {
         room
     }
 
-    /// `engine_bytes`: what the engine's files take.
+    /// `engine_bytes` is the size of the engine's files.
     pub(super) fn note(&mut self, measured: Measured, engine_bytes: u64, now: Mono) {
         self.volume.note(measured.bytes().saturating_add(engine_bytes), now);
         self.free = Some(measured.free);
     }
 
-    /// What nobody has of the volume, as far as is known.
+    /// The free bytes at the last measurement.
     pub(crate) fn free_bytes(&self) -> u64 {
         self.free.unwrap_or(u64::MAX)
     }
 
-    /// What the log may take.
+    /// The space for the log.
     pub(crate) fn log_bytes(&self) -> u64 {
         self.division.map_or(u64::MAX, |division| division.log_bytes)
     }
 
-    /// True when the state has grown so much that too little room is left for a log, or for what it
-    /// is cut by.
+    /// True when the state leaves too little space for a log, or for the snapshot that cuts it.
     pub(crate) fn is_short(&self) -> bool {
         self.is_stuck || (self.takes_too_much() && !self.is_sparing)
     }
 
-    /// True when the state takes too much, perhaps with what nobody has any more.
+    /// True when the state takes too much space, perhaps because of dead data.
     pub(crate) fn takes_too_much(&self) -> bool {
         self.division.is_some_and(|division| division.is_short)
     }

@@ -17,7 +17,7 @@ pub(crate) struct ReadPiece {
     pub(super) total_bytes: u64,
 }
 
-/// Why no piece can be had.
+/// Why a piece can't be read.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum Unreadable {
     #[error(transparent)]

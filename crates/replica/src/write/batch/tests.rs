@@ -1,12 +1,12 @@
-//! The order of batches: what comes back goes where it was; what comes late is not taken.
+//! The order of batches: a returned batch keeps its place, and a late one is refused.
 
 use quorate_api::{Consistency, OwnedCall, Transaction};
 
 use super::*;
-use crate::session::{Held, Kind, Pipeline, Reach, Turn};
+use crate::session::{CommandKind, HeldCommand, Pipeline, Reach, Turn};
 
 fn push(writes: &mut Writes, bytes: &[u8]) {
-    let Turn::Go(waiter) = Pipeline::default().enter(Kind::Write) else { panic!("held") };
+    let Turn::Go(waiter) = Pipeline::default().enter(CommandKind::Write) else { panic!("held") };
     writes.push(Mono::default, 1, waiter, |out| out.extend_from_slice(bytes));
 }
 
@@ -78,7 +78,7 @@ fn bytes_on_their_way_count_until_they_are_answered() {
 }
 
 fn place(writes: &mut Writes, side: Side, part: &[u8]) {
-    let Turn::Go(waiter) = Pipeline::default().enter(Kind::Write) else { panic!("held") };
+    let Turn::Go(waiter) = Pipeline::default().enter(CommandKind::Write) else { panic!("held") };
     writes.place(side, waiter, part, None);
 }
 
@@ -189,17 +189,17 @@ fn a_large_batch_of_a_member_is_not_kept_waiting_by_this_nodes_own_writes() {
     }
 }
 
-/// Puts in a write with a read behind it, both of one session.
+/// Puts in a write with a read after it, both of one session.
 fn push_pair(writes: &mut Writes, write: &[&str], read: &str) {
     let pipeline = Pipeline::default();
-    let Turn::Go(waiter) = pipeline.enter(Kind::Write) else { panic!("held") };
+    let Turn::Go(waiter) = pipeline.enter(CommandKind::Write) else { panic!("held") };
     let call = OwnedCall::new(write).unwrap();
     writes.push(Mono::default, 1, waiter, |out| entry::put_command(out, &call.as_call()));
-    let kind = Kind::Read(Consistency::Linearizable, Reach::Keys);
+    let kind = CommandKind::Read(Consistency::Linearizable, Reach::Keys);
     let Turn::Hold(number) = pipeline.enter(kind) else { panic!("it has to wait") };
     let mut part = Vec::new();
     entry::put_command(&mut part, &OwnedCall::new(["GET", read]).unwrap().as_call());
-    pipeline.hold(Held { kind, number, part, load: Scale::default().put(1) });
+    pipeline.hold(HeldCommand { kind, number, part, load: Scale::default().put(1) });
     let (waiter, part) = pipeline.release(writes.takes_reads()).unwrap();
     writes.place(Side::Behind, waiter, &part, None);
 }

@@ -5,19 +5,17 @@ use quorate_api::{Args, CommandId, Spec};
 
 use super::{COMMAND, Command, Part, Parts, behind_grade};
 
-/// The format of an entry that takes long to apply, as some builds wrote it. Others could not read
-/// that, and the members of a cluster that is being upgraded must.
+/// An old format byte for long entries. It is read but never written, because not all builds can
+/// read it.
 pub(super) const FORMAT_LONG: u8 = 2;
-/// What the seed of an entry begins with that takes long to apply. Of others one in 65536 does by
-/// chance: what becomes of it is the same, a little later.
+/// The first bytes of the seed of a long entry. One in 65536 other entries has them by chance; it
+/// is then applied on a lane, with the same result.
 const SEED_LONG: [u8; 2] = *b"LO";
-/// The same of one that takes long where the collections are large at which it looks: each member
-/// finds out.
+/// The mark of an entry that is long only if its collections are large. Each member checks that.
 const SEED_WALKS: [u8; 2] = *b"LW";
 const SEED_AT: usize = 9;
 
-/// More arguments than this in one command or block, and it takes long: some 4 us for each that is
-/// a key.
+/// A command or block with more arguments counts as long.
 pub(crate) const LONG_ARGS: usize = 8 * 1024;
 
 /// How long a part or an entry may take to apply.
@@ -25,22 +23,23 @@ pub(crate) const LONG_ARGS: usize = 8 * 1024;
 pub(crate) enum Effort {
     #[default]
     Short,
-    /// Long where a collection is large that it goes through.
+    /// Long if it goes through a large collection.
     ByState,
     Long,
 }
 
-/// What there is to do for parts that are no entry yet.
+/// The work that parts need before and when they become an entry.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Work {
     /// How long the longest may take.
     pub(crate) effort: Effort,
-    /// How many are to be tried out first: those with scripts, and with what is like them.
+    /// How many parts need a trial: scripts, and commands like them.
     pub(crate) scripts: usize,
 }
 
 impl Work {
-    /// That of parts of our own. One command says so at its beginning: each SET comes by here.
+    /// The work of parts that this node has encoded. For one command only its head is read, because
+    /// every SET passes here.
     pub(crate) fn of_parts(bytes: &[u8]) -> Self {
         let bare = bytes.get(behind_grade(bytes)..).unwrap_or_default();
         // An argument takes two bytes at least.
@@ -80,16 +79,15 @@ impl Work {
     }
 }
 
-/// True for an entry that holds a command, or a block, which takes long: whoever made it has said
-/// so. Small commands do not, however many they are: an entry is closed at
-/// [`quorate_api::limits::ENTRY_BYTES_TARGET`].
+/// True if the proposer has marked the entry as long. Many small commands do not make it long,
+/// because an entry is closed at [`quorate_api::limits::ENTRY_BYTES_TARGET`].
 pub(crate) fn is_long(entry: &[u8]) -> bool {
     // An argument takes two bytes at least.
     entry.len() > 2 * LONG_ARGS
         && (entry.first() == Some(&FORMAT_LONG) || effort(entry) == Effort::Long)
 }
 
-/// What the header of `entry` says.
+/// The effort in the header of `entry`.
 pub(crate) fn effort(entry: &[u8]) -> Effort {
     let begins = |mark: [u8; 2]| entry.get(SEED_AT..).is_some_and(|seed| seed.starts_with(&mark));
     if begins(SEED_LONG) {
@@ -113,8 +111,7 @@ pub(crate) fn mark(entry: &mut [u8], effort: Effort) {
     }
 }
 
-/// True for a command with so many arguments that goes through the elements of its keys, or through
-/// as many as it says.
+/// True if the command, with this number of arguments, may go through many elements.
 pub(super) fn walks(id: CommandId, flags: Flags, args: usize) -> bool {
     use CommandId::{Bitfield, Lpop, Rpop, Spop, Xadd, Zpopmax, Zpopmin};
     // The frequent forms of these take one element, or none.
@@ -127,8 +124,8 @@ pub(super) fn walks(id: CommandId, flags: Flags, args: usize) -> bool {
     flags.has(Flags::WALKS) && !is_short
 }
 
-/// The commands in `entry` that may take long because of what their keys hold, each with its
-/// database, where it is marked so.
+/// If `entry` is marked so: its commands whose time depends on their keys' sizes, each with its
+/// database.
 pub(crate) fn walking(entry: &[u8], mut visit: impl FnMut(u8, &'static Spec, Args<'_>)) {
     if effort(entry) != Effort::ByState {
         return;

@@ -1,4 +1,4 @@
-//! Entries: golden bytes, round trips, and bytes that are none.
+//! Entries: golden bytes, round trips, and malformed bytes.
 
 use quorate_api::{Idempotency, OwnedCall};
 

@@ -1,11 +1,11 @@
-//! Estimates by how much commands grow the data.
+//! Finds the writes of a batch that may grow the data.
 
 use quorate_api::command::Flags;
 
 use crate::write::entry::{Command, Part, Parts};
 
-/// Where the parts that one client each waits for end in `bytes`, parts of our own, and which of
-/// them may grow the data.
+/// For each client's part in `bytes`, which this node has encoded: its end, and whether it may grow
+/// the data.
 pub(crate) fn growth_in(bytes: &[u8]) -> Vec<(usize, bool)> {
     let grows = |command: &Command| command.spec.flags.has(Flags::DENYOOM);
     let mut parts = Parts::bare(bytes, Vec::new());
@@ -14,7 +14,7 @@ pub(crate) fn growth_in(bytes: &[u8]) -> Vec<(usize, bool)> {
         let grows = match part {
             Part::Command(command) => grows(&command),
             Part::Transaction { commands, .. } => commands.iter().any(grows),
-            // They stand before the one that is waited for.
+            // These belong to the part that follows them.
             Part::Once { .. }
             | Part::Origin { .. }
             | Part::Housekeep { .. }

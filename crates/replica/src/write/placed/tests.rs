@@ -1,4 +1,4 @@
-//! What is answered where, and that nobody else notices.
+//! Placed reads see the state at their place, and change nothing for other members.
 
 use quorate_api::{Answer, OwnedCall, Reply, Transaction};
 use quorate_consensus::{Body, Committed, Index, NodeId, Term};

@@ -15,7 +15,7 @@ use crate::write::batch::Taken;
 pub(super) struct Trying {
     pub(super) number: u64,
     pub(super) taken: Taken,
-    /// The end of the log that it was begun on.
+    /// The end of the log when the trial began.
     pub(super) last: (Index, Term),
     pub(super) since: Mono,
     pub(super) told_at: Mono,
@@ -23,9 +23,9 @@ pub(super) struct Trying {
     pub(super) is_given_up: Arc<AtomicBool>,
 }
 
-/// See the file's head.
+/// See the module.
 pub(crate) struct Scripts {
-    /// That of the loop's thread, made for its first script.
+    /// The loop's Lua VM, made for its first script.
     pub(crate) lua: Option<Machine>,
     pub(crate) reads: ScriptReads,
     pub(super) lane: Box<dyn Lane>,
@@ -37,7 +37,7 @@ pub(crate) struct Scripts {
     pub(super) failed: Option<String>,
 }
 
-/// What a script may use.
+/// The limits of a script.
 pub(crate) fn limits() -> Limits {
     Limits::default()
 }

@@ -431,7 +431,7 @@ fn no_script_is_refused_because_others_have_taken_the_room_in_its_entry() {
     let replies = play.play(&parts);
     assert!(replies.len() == 3 && !replies.iter().any(Reply::is_error));
     assert_eq!(play.say(&["GET", "n"]), Reply::bulk(b"3"));
-    // What a member has forwarded stays together.
+    // A forwarded batch stays together.
     let mut mixed = parts.clone();
     entry::put_origin(&mut mixed, NodeId(2), 1, 3);
     mixed.extend_from_slice(&parts);

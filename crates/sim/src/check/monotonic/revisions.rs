@@ -73,7 +73,8 @@ pub(super) fn check(history: &History, writers: &Writers<'_>) -> Vec<Violation> 
                 };
                 if goes_back {
                     let evidence = format!(
-                        "{operation}, though {value} was there at {least}, and {by} has seen {floor}"
+                        "{operation}, though {value} was there at {least}, and {by} has seen \
+                         {floor}"
                     );
                     violations.push(Violation::new("monotonic", evidence));
                 }

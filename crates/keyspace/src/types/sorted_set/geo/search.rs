@@ -16,7 +16,7 @@ use crate::types::sorted_set::{change, score};
 use crate::types::{Kind, wrong_type};
 
 /// A member that was found.
-struct Found {
+struct FoundMember {
     member: Vec<u8>,
     score: f64,
     point: Point,
@@ -24,10 +24,10 @@ struct Found {
 }
 
 /// The members of `set` that `request` asks for, in its order.
-fn find(set: &Dictionary<'_>, request: &Request<'_>) -> Result<Vec<Found>, Stop> {
+fn find(set: &Dictionary<'_>, request: &Request<'_>) -> Result<Vec<FoundMember>, Stop> {
     let area = Area { middle: request.middle, shape: request.shape };
     let most = request.count.filter(|_| request.is_any).unwrap_or(usize::MAX);
-    let mut found: Vec<Found> = Vec::new();
+    let mut found: Vec<FoundMember> = Vec::new();
     for cell in area.cells() {
         if found.len() >= most {
             break;
@@ -39,7 +39,7 @@ fn find(set: &Dictionary<'_>, request: &Request<'_>) -> Result<Vec<Found>, Stop>
             if found.len() < most
                 && let Some(meters) = area.distance(&point)
             {
-                found.push(Found { member: member.to_vec(), score, point, meters });
+                found.push(FoundMember { member: member.to_vec(), score, point, meters });
             }
         })?;
     }
@@ -59,7 +59,7 @@ pub(super) fn search(on: &Reading<'_>, id: Id, args: Args<'_>) -> Outcome {
     let request = Request::parse(id, args, set.as_ref())?;
     let Some(set) = set else { return Ok(Reply::Array(Vec::new())) };
     let found = find(&set, &request)?;
-    let tell = |found: Found| {
+    let tell = |found: FoundMember| {
         let member = Reply::Bulk(found.member.into());
         let details = [
             request.with_distance.then(|| distance(found.meters / request.unit)),
@@ -87,7 +87,7 @@ pub(super) fn store(on: &mut Applying<'_>, id: Id, args: Args<'_>) -> Outcome {
     let request = Request::parse(id, args, set.as_ref())?;
     let Some(destination) = request.destination else { return Ok(Reply::syntax()) };
     let found = set.map_or(Ok(Vec::new()), |set| find(&set, &request))?;
-    let member = |found: Found| {
+    let member = |found: FoundMember| {
         let distance = found.meters / request.unit;
         (found.member, if request.stores_distance { distance } else { found.score })
     };
