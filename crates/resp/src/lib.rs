@@ -17,7 +17,6 @@ pub mod documentation;
 pub mod encode;
 pub mod error;
 mod family;
-mod glob;
 mod inline;
 mod input;
 mod large;

@@ -4,9 +4,8 @@ use quorate_api::command::{self, Categories, Flags, Keys};
 use quorate_api::{Args, OwnedArgs, Reply, Spec};
 
 use crate::commands::subcommands::{self, Subcommand};
-use crate::commands::{help, is, syntax};
+use crate::commands::{fits_name, help, is, syntax};
 use crate::family;
-use crate::glob;
 
 /// Subcommand and number of arguments are already checked.
 pub(crate) fn command(args: Args<'_>) -> Reply {
@@ -295,7 +294,7 @@ enum Filter<'a> {
 impl Filter<'_> {
     fn matches(&self, entry: &Entry) -> bool {
         match self {
-            Self::Pattern(pattern) => glob::matches(pattern, entry.name.as_bytes()),
+            Self::Pattern(pattern) => fits_name(pattern, &entry.name),
             Self::Category(wanted) => entry.categories.names().any(|it| is(wanted, it)),
             Self::None => true,
             Self::Module => false,

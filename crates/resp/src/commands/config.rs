@@ -8,9 +8,9 @@ use quorate_api::status::Role;
 use quorate_api::{Args, CommandId, KeyEvents, OwnedArgs, Reply, command};
 
 use crate::commands::role::{host_and_port, leading};
-use crate::commands::{help, is, shown};
+use crate::commands::{fits_name, help, is, shown};
 use crate::session::Session;
-use crate::{glob, settings};
+use crate::settings;
 
 const MAXCLIENTS: &str = "maxclients";
 /// More connections than any machine has ports.
@@ -79,8 +79,7 @@ impl Session {
     }
 
     fn config_get(&self, args: Args<'_>) -> Reply {
-        let is_wanted =
-            |name: &str| args.iter_from(2).any(|pattern| glob::matches(pattern, name.as_bytes()));
+        let is_wanted = |name: &str| args.iter_from(2).any(|pattern| fits_name(pattern, name));
         let settings = self.server.settings.borrow();
         let told = settings.iter().map(|setting| (setting.name.as_str(), setting.value.clone()));
         let own = self.own().map(|own| (own.name, own.value.get().to_string()));

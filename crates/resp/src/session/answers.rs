@@ -1,0 +1,242 @@
+//! Turns answers into replies, in the order of their commands and within the limits on unread bytes.
+
+use std::task::{Context, Poll};
+
+use quorate_api::limits::{OUTPUT_BYTES_MAX, UNREAD_BYTES_FREE};
+use quorate_api::{Answer, CommandId as Id, Error, Reply, command};
+
+use super::Session;
+use crate::blocked::Blocked;
+use crate::calls::Counted;
+use crate::encode::{self, Protocol};
+use crate::large::Shape;
+use crate::output::PIECE_BYTES;
+use crate::replies::{Awaited, Due, Next};
+use crate::transaction::Splice;
+use crate::translated;
+use crate::unread::overloaded;
+
+/// A map with so many pairs is large, however small they are.
+const LONG_PAIRS: usize = PIECE_BYTES / 32;
+
+impl Session {
+    /// Answers the command under way.
+    pub(crate) fn reply(&mut self, reply: Reply) {
+        // Among the commands of the connection itself, those with large replies change nothing.
+        let answer = if self.server.has_room_to_answer(encode::bytes(&reply)) {
+            Ok(reply)
+        } else {
+            Err(overloaded())
+        };
+        self.answer(&answer);
+    }
+
+    /// The same, or a failure.
+    pub(crate) fn answer(&mut self, answer: &Answer) {
+        let of = self.end_command();
+        self.count(of, answer);
+        if !self.muted {
+            self.replies.push(answer);
+        }
+    }
+
+    /// The same in bytes that are no [`Reply`].
+    pub(crate) fn answer_with(&mut self, write: impl FnOnce(&mut Vec<u8>, Protocol)) {
+        self.end_command();
+        if !self.muted {
+            self.replies.push_with(write);
+        }
+    }
+
+    /// Answers with an error that can't be muted; the connection is closed behind it.
+    pub(crate) fn end_with(&mut self, answer: &Answer) {
+        self.count(None, answer);
+        self.replies.push_last(answer);
+        self.ending = true;
+    }
+
+    /// Takes the node's answers, in order, as long as the client reads; true when there was one.
+    pub(crate) fn poll_answers(&mut self, cx: &mut Context<'_>) -> bool {
+        let mut progress = false;
+        if self.meter.is_idle() && !self.replies.all_answered() {
+            self.meter.start(self.server.env.clock.now());
+        }
+        while let next @ (Next::Answer | Next::Message) = self.replies.next() {
+            if self.replies.is_output_full() {
+                break;
+            }
+            if let Next::Message = next {
+                if self.has_said_much() {
+                    break;
+                }
+                self.say_held();
+                progress = true;
+                continue;
+            }
+            let Poll::Ready(answer) = self.node.poll_answer(cx) else { break };
+            progress = true;
+            let awaited = self.replies.take_awaited();
+            self.take_answer(awaited, answer);
+        }
+        progress
+    }
+
+    /// Does with an answer of the node what its command has asked for.
+    fn take_answer(&mut self, awaited: Awaited, answer: Answer) {
+        match awaited {
+            Awaited::Sent(of, due) => {
+                self.meter.answered(of);
+                self.send_shaped(of, answer, due);
+            }
+            Awaited::Dropped(of) => {
+                self.meter.answered(of);
+                self.count(Some(of), &answer);
+                self.forget(answer);
+            }
+            Awaited::Revisions { db, keys, muted } => {
+                self.muted = muted;
+                let of = Counted::command(command::spec(Id::Watch));
+                self.meter.answered(of);
+                let answer = self.watched(db, keys, answer);
+                self.deliver(of, answer, Due::Write);
+            }
+            Awaited::Flush { of, call, muted } => {
+                self.muted = muted;
+                self.flushed(of, &call, answer);
+            }
+            Awaited::User { of, args, tries, muted } => {
+                self.muted = muted;
+                self.user_set(of, args, tries, answer);
+            }
+            Awaited::Users { of, muted } => {
+                self.muted = muted;
+                self.meter.answered(of);
+                self.deliver(of, answer, Due::Write);
+            }
+            Awaited::Waiting { of, due, muted } => {
+                self.muted = muted;
+                self.end_waiting(of, due, answer);
+            }
+            Awaited::Translated { of, finish, due, muted } => {
+                // Later commands may have been taken already, and be muted or not.
+                let muted_now = std::mem::replace(&mut self.muted, muted);
+                self.meter.answered(of);
+                let answer =
+                    answer.map(|reply| finish.reply(reply, &mut translated::Effort::default()));
+                self.deliver(of, answer, due);
+                self.muted = muted_now;
+            }
+            Awaited::Block { splice, muted, .. }
+                if splice.counts_replicas() && matches!(answer, Ok(Reply::Array(_))) =>
+            {
+                let administering = self.count_replicas();
+                self.blocked = Blocked::Block { administering, answer, splice, muted };
+            }
+            Awaited::Block { splice, due, muted } => {
+                self.muted = muted;
+                let answer = splice.splice(answer, |spec, args| self.local(spec, args));
+                let answer = self.shaped(&splice, answer);
+                self.deliver_block(&splice, answer, due);
+            }
+        }
+    }
+
+    /// Moves messages to the output, as long as the client has little to read.
+    pub(crate) fn move_messages(&mut self) {
+        self.replies.move_messages(&mut self.subscriptions);
+    }
+
+    /// Sends an answer, unless its command is muted.
+    pub(crate) fn deliver(&mut self, of: Counted, answer: Answer, due: Due) {
+        if self.muted {
+            self.count(Some(of), &answer);
+            self.forget(answer);
+        } else {
+            self.send(Some(of), answer, due);
+        }
+    }
+
+    /// Forgets an answer that nobody wants.
+    fn forget(&self, answer: Answer) {
+        if answer.as_ref().is_ok_and(|reply| encode::bytes(reply) >= PIECE_BYTES) {
+            self.server.api.free(Box::new(answer));
+        }
+    }
+
+    /// The replies of a block as the protocol has them.
+    pub(crate) fn shaped(&self, splice: &Splice, answer: Answer) -> Answer {
+        match answer {
+            Ok(Reply::Array(replies)) if self.replies.protocol == Protocol::Resp3 => {
+                let replies = splice.counted().zip(replies).map(|(of, reply)| of.resp3(reply));
+                Ok(Reply::Array(replies.collect()))
+            }
+            answer => answer,
+        }
+    }
+
+    /// The same for that of EXEC.
+    pub(crate) fn deliver_block(&mut self, splice: &Splice, answer: Answer, due: Due) {
+        let exec = self.count_block(splice, &answer);
+        self.deliver(exec, answer, due);
+    }
+
+    /// Sends the answer to a data command as the protocol has it.
+    pub(crate) fn send_shaped(&mut self, of: Counted, answer: Answer, due: Due) {
+        let is_resp3 = self.replies.protocol == Protocol::Resp3;
+        match answer {
+            // Its lists are made while it is sent.
+            Ok(Reply::Map(pairs)) if is_resp3 && pairs.len() >= LONG_PAIRS && of.has_pairs() => {
+                self.send_as(Shape::Lists, Some(of), Ok(Reply::Map(pairs)), due);
+            }
+            Ok(reply @ (Reply::Map(_) | Reply::Array(_))) if is_resp3 => {
+                self.send(Some(of), Ok(of.resp3(reply)), due);
+            }
+            answer => self.send(Some(of), answer, due),
+        }
+    }
+
+    /// Encodes an answer that is first in the queue.
+    pub(crate) fn send(&mut self, of: Option<Counted>, answer: Answer, due: Due) {
+        self.send_as(Shape::AsItIs, of, answer, due);
+    }
+
+    fn send_as(&mut self, shape: Shape, of: Option<Counted>, answer: Answer, due: Due) {
+        let bytes = match &answer {
+            Ok(Reply::Bulk(bytes)) => bytes.len(),
+            Ok(reply @ (Reply::Array(_) | Reply::Map(_) | Reply::Set(_))) => encode::bytes(reply),
+            _ => 0,
+        };
+        if bytes > UNREAD_BYTES_FREE || (bytes > 0 && self.replies.is_refusing()) {
+            if let Some(refusal) = self.no_room(bytes, due) {
+                self.server.api.free(Box::new(answer));
+                self.count(of, &refusal);
+                return self.replies.put(&refusal);
+            }
+            match answer {
+                Ok(reply) if bytes >= PIECE_BYTES => {
+                    return self.replies.put_large(reply, shape, bytes);
+                }
+                _ => self.replies.reserve(bytes),
+            }
+        }
+        self.count(of, &answer);
+        self.replies.put(&answer);
+    }
+
+    /// What is answered in the place of a large reply for which there is no room.
+    fn no_room(&mut self, bytes: usize, due: Due) -> Option<Answer> {
+        if self.replies.unsent_bytes() + bytes > OUTPUT_BYTES_MAX {
+            let text = format!("the reply would have more than {OUTPUT_BYTES_MAX} bytes");
+            return Some(match due {
+                Due::Read | Due::List => Ok(Reply::err(format!("{text}; ask for less at a time"))),
+                // No room for the truth: say that it is missing, and close.
+                Due::Write => {
+                    self.ending = true;
+                    Err(Error::unknown(format!("{text}; closing")))
+                }
+            });
+        }
+        let fits = !self.replies.is_refusing() && self.server.has_room_to_answer(bytes);
+        (due.is_read() && !fits).then(|| Err(overloaded()))
+    }
+}

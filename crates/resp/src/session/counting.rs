@@ -1,0 +1,81 @@
+//! Counts a connection's commands, their errors and their time, for INFO.
+
+use quorate_api::{Answer, CommandId as Id, Error, ErrorCode, Reply, command};
+
+use super::Session;
+use crate::calls::Counted;
+use crate::error;
+use crate::transaction::Splice;
+
+impl Session {
+    /// Counts the command under way as executed.
+    pub(crate) fn end_command(&mut self) -> Option<Counted> {
+        let of = self.under_way.take()?;
+        self.server.counters.calls.begin(of);
+        self.meter.answered(of);
+        Some(of)
+    }
+
+    /// Counts EXEC, and the commands of its block if it took effect. Returns the former.
+    pub(crate) fn count_block(&mut self, splice: &Splice, answer: &Answer) -> Counted {
+        let exec = Counted::command(command::spec(Id::Exec));
+        let mut commands = 0;
+        if let Ok(Reply::Array(replies)) = answer {
+            for (of, reply) in splice.counted().zip(replies) {
+                self.server.counters.calls.begin(of);
+                self.meter.answered(of);
+                if let Reply::Error(error) = reply {
+                    self.server.counters.count_error(error.code.word());
+                    self.server.counters.calls.fail(of);
+                }
+                commands += 1;
+            }
+        }
+        self.meter.answered_block(exec, commands);
+        exec
+    }
+
+    /// Counts an answer that is an error, and the command `of` as one that failed, or that was not
+    /// executed.
+    #[inline]
+    pub(super) fn count(&self, of: Option<Counted>, answer: &Answer) {
+        let (word, is_executed) = match answer {
+            Ok(Reply::Error(error)) => (error.code.word(), error.code != ErrorCode::Oom),
+            Err(failure) => (error::failure(failure).0, matches!(failure, Error::Unknown { .. })),
+            Ok(_) => return,
+        };
+        let counters = &self.server.counters;
+        counters.count_error(word);
+        match of {
+            Some(of) if is_executed => counters.calls.fail(of),
+            Some(of) => {
+                counters.calls.take_back(of);
+                counters.calls.reject(of);
+            }
+            None => {}
+        }
+    }
+
+    /// Accounts for what was answered in this turn so far, for whoever wants to know.
+    pub(crate) fn read_meter(&mut self) {
+        let now = self.server.env.clock.now();
+        self.meter.read(now, false, &self.server.counters.calls);
+    }
+
+    /// Ends a turn in which so many commands were executed: the one look at the clock for all of
+    /// them.
+    pub(crate) fn end_turn(&mut self, executed: usize, has_read: bool) {
+        let has_answered = self.meter.has_any() || self.replies.unsent_bytes() > 0;
+        if executed == 0 && !has_read && !has_answered {
+            return;
+        }
+        let now = self.server.env.clock.now();
+        self.profile.active.set(now);
+        if executed > 0 {
+            self.server.counters.count_commands(now, executed as u64);
+        }
+        // While the client does not read, its commands wait for itself.
+        let is_idle = self.replies.all_answered() || self.replies.is_output_full();
+        self.meter.read(now, is_idle, &self.server.counters.calls);
+    }
+}

@@ -1,0 +1,317 @@
+//! Decides what happens to a command: it goes to the node, is answered here, or is refused.
+//!
+//! A data command costs one lookup in the table and one submission. All other commands take the
+//! slow path, which makes every check.
+
+use quorate_api::command::{self, Family, Flags, lookup};
+use quorate_api::{
+    Answer, Args, Call, CommandId as Id, Consistency, Error, ErrorCode, Reply, Spec,
+};
+
+use super::{Flow, Replying, Session};
+use crate::blocked::Blocked;
+use crate::calls::Counted;
+use crate::commands::subcommands::{self, Subcommand};
+use crate::commands::{config, is};
+use crate::error;
+use crate::replies::{Awaited, Due};
+use crate::transaction::Block;
+use crate::translated::{self, Translation};
+use crate::unread::{overloaded, returns_values};
+
+/// Commands that the node executes.
+const DATA: Flags = Flags::READ.with(Flags::WRITE);
+
+impl Session {
+    /// Executes a command.
+    pub(crate) fn execute(&mut self, args: Args<'_>) -> Flow {
+        let found = lookup(args.at(0));
+        if let Some(pause) = self.server.pause.get()
+            && self.is_paused(pause, found, args)
+        {
+            return Flow::Later;
+        }
+        if self.meter.is_idle() {
+            self.meter.start(self.server.env.clock.now());
+        }
+        if let Some(spec) = found
+            && spec.flags.has(DATA)
+            && spec.arity_fits(args.len())
+            && spec.subcommands.is_empty()
+            && !spec.flags.has(Flags::INTERNAL | Flags::TRANSLATED)
+            && !spec.may_wait(args)
+            && self.block.is_none()
+            && self.watches.is_empty()
+            && self.replying == Replying::On
+            && !self.only_listens()
+            && !self.server.unread.is_crowded()
+            && !self.server.is_loading()
+            // Order matters: the end of loading is a change.
+            && self.access.is_free(self.server.users_version.get())
+        {
+            self.profile.command.set(Some(spec));
+            let of = Counted::command(spec);
+            self.server.counters.calls.begin(of);
+            self.submit(spec, args);
+            self.replies.await_answer(of, due(spec, args));
+            return Flow::Done;
+        }
+        let replying = self.replying;
+        self.muted = replying != Replying::On;
+        if replying == Replying::Skip {
+            self.replying = Replying::On;
+        }
+        let flow = self.execute_checked(found, args);
+        match flow {
+            Flow::Later => {
+                self.replying = replying;
+                self.blocked = Blocked::Answers;
+                flow
+            }
+            Flow::Done | Flow::Refused => Flow::Done,
+        }
+    }
+
+    /// Every check in the order in which Redis makes them.
+    fn execute_checked(&mut self, found: Option<&'static Spec>, args: Args<'_>) -> Flow {
+        if self.replies.is_refusing() {
+            return self.refuse_unread(found);
+        }
+        if !self.renew_access() {
+            self.end_access();
+            return Flow::Done;
+        }
+        let Some(spec) = found.filter(|spec| !spec.flags.has(Flags::INTERNAL)) else {
+            return self.unknown(args);
+        };
+        let (subcommand, checked) = subcommands::check(spec, args);
+        let of = subcommand.map_or_else(|| Counted::command(spec), Counted::subcommand);
+        if let Err(reply) = checked {
+            return self.refuse(spec, of, Ok(reply));
+        }
+        self.profile.command.set(Some(spec));
+        self.profile.subcommand.set(subcommand.map(|row| row.name));
+        if !self.access.is_known() && !spec.flags.has(Flags::NO_AUTH) {
+            return self.refuse(spec, of, Ok(error::no_auth()));
+        }
+        if let Some(denied) = self.access.denial(spec, args) {
+            self.note_denied(denied, spec, args);
+            let reply = denied.reply(&self.access.name(), spec, args);
+            return self.refuse(spec, of, Ok(reply));
+        }
+        if self.only_listens()
+            && let Some(reply) = Self::while_listening(spec, subcommand.map(Subcommand::full_name))
+        {
+            return self.refuse(spec, of, Ok(reply));
+        }
+        let flags = subcommand.map_or(spec.flags, |row| row.flags);
+        // A message would be lost, and nobody could tell.
+        let needs_member = !flags.has(Flags::ANYTIME) || flags.has(Flags::PUBSUB);
+        if needs_member && self.server.is_loading() {
+            return self.refuse(spec, of, Err(Error::loading()));
+        }
+        if self.block.is_some() && !spec.flags.has(Flags::NO_QUEUE) {
+            return self.queue(spec, of, args);
+        }
+        self.under_way = Some(of);
+        let flow = self.carry_out(spec, of, args);
+        let is_answered = self.under_way.take().is_none();
+        if flow == Flow::Done && !is_answered {
+            self.server.counters.calls.begin(of);
+        }
+        flow
+    }
+
+    /// A command that is neither refused nor queued.
+    fn carry_out(&mut self, spec: &'static Spec, of: Counted, args: Args<'_>) -> Flow {
+        match spec.id {
+            Id::Multi => self.multi(),
+            // Order matters: its messages are heard behind the effects of earlier commands.
+            Id::Exec
+                if self.block.as_ref().is_some_and(Block::publishes)
+                    && !self.replies.all_answered() =>
+            {
+                return Flow::Later;
+            }
+            Id::Exec => self.exec(),
+            Id::Publish | Id::Spublish => self.publish(spec, of, args),
+            Id::Subscribe | Id::Psubscribe | Id::Ssubscribe => return self.subscribe(spec, args),
+            Id::Unsubscribe | Id::Punsubscribe | Id::Sunsubscribe => {
+                return self.unsubscribe(spec, args);
+            }
+            Id::Discard => self.discard(),
+            Id::Watch => self.watch(args),
+            Id::Quit => self.quit(),
+            Id::Reset => return self.reset(),
+            Id::Hello => return self.hello(args),
+            Id::Wait => return self.wait(args),
+            Id::Debug => return self.debug(args),
+            Id::Acl => self.acl(of, args),
+            Id::Script if is(args.at(1), "KILL") => return self.kill_script(),
+            Id::Config if config::sets_key_events(args) => self.set_key_events(of, args),
+            Id::Flushdb | Id::Flushall | Id::Swapdb if self.watches.has_absent() => {
+                self.flush_watched(spec, of, args);
+            }
+            _ if spec.flags.has(DATA) => {
+                if self.is_crowded_for(spec, args) {
+                    self.under_way = None;
+                    return self.refuse(spec, of, Err(overloaded()));
+                }
+                if spec.flags.has(Flags::TRANSLATED) {
+                    self.submit_translated(spec, of, args);
+                    return Flow::Done;
+                }
+                self.submit(spec, args);
+                if spec.may_wait(args) {
+                    let (due, muted) = (due(spec, args), self.muted);
+                    self.replies.await_other(Awaited::Waiting { of, due, muted });
+                    self.blocked = Blocked::Waiting { is_refused: false };
+                    return Flow::Done;
+                }
+                if self.muted {
+                    self.replies.await_other(Awaited::Dropped(of));
+                } else {
+                    self.replies.await_answer(of, due(spec, args));
+                }
+            }
+            _ => {
+                let reply = self.local(spec, args);
+                self.reply(reply);
+            }
+        }
+        Flow::Done
+    }
+
+    /// A write whose answer may be large, and could not be withheld, while there is no room.
+    pub(crate) fn is_crowded_for(&self, spec: &'static Spec, args: Args<'_>) -> bool {
+        spec.flags.has(Flags::WRITE)
+            && self.server.unread.is_crowded()
+            && returns_values(spec, args)
+    }
+
+    /// Hands a data command to the node.
+    #[inline]
+    fn submit(&mut self, spec: &'static Spec, args: Args<'_>) {
+        let consistency = Consistency::Configured;
+        self.node.submit(Call { spec, db: self.db, args, consistency, idempotency: None });
+    }
+
+    /// Has all nodes tell these events of keys.
+    fn set_key_events(&mut self, of: Counted, args: Args<'_>) {
+        match Self::key_events(args) {
+            Ok(args) => {
+                self.submit(command::spec(Id::KeyEvents), args.as_args());
+                let (due, muted) = (Due::Write, self.muted);
+                let finish = translated::Finish::Plain;
+                self.replies.await_other(Awaited::Translated { of, finish, due, muted });
+                // Order matters: the next command may ask for the setting.
+                self.blocked = Blocked::Answers;
+            }
+            Err(reply) => self.reply(reply),
+        }
+    }
+
+    /// Asks the node for what `spec` is made of.
+    fn submit_translated(&mut self, spec: &'static Spec, of: Counted, args: Args<'_>) {
+        let Translation { spec: asked, args: asked_args, finish } =
+            match translated::translate(spec, args, || self.format()) {
+                Ok(translation) => translation,
+                Err(reply) => return self.reply(reply),
+            };
+        self.submit(asked, asked_args.as_args());
+        let (due, muted) = (due(spec, args), self.muted);
+        if finish.is_work() {
+            // One at a time: what the connection has to do for it keeps the node waiting.
+            self.blocked = Blocked::Answers;
+        }
+        self.replies.await_other(Awaited::Translated { of, finish, due, muted });
+    }
+
+    /// The format that the cluster writes.
+    pub(crate) fn format(&self) -> u64 {
+        self.server.api.status().format
+    }
+
+    /// A name that is in no table.
+    fn unknown(&mut self, args: Args<'_>) -> Flow {
+        let name = args.at(0);
+        if name.eq_ignore_ascii_case(b"post") || name.eq_ignore_ascii_case(b"host:") {
+            // As Redis: a browser that was tricked into talking to us is not answered.
+            tracing::warn!(addr = %self.profile.addr, "HTTP on a Redis connection: closed");
+            self.ending = true;
+            return Flow::Done;
+        }
+        self.spoil_block();
+        let text = error::unknown_command(args);
+        let word = ErrorCode::Err.word();
+        self.server.counters.count_error(word);
+        if !self.muted {
+            self.replies.push_with(|out, _| error::put(out, word, &text));
+        }
+        Flow::Done
+    }
+
+    /// A command that can't be executed spoils the transaction under way; EXEC itself ends it.
+    pub(crate) fn refuse(&mut self, spec: &'static Spec, of: Counted, answer: Answer) -> Flow {
+        self.server.counters.calls.reject(of);
+        if spec.id == Id::Exec {
+            self.end_block();
+            let answer = match answer {
+                Ok(Reply::Error(error)) => Ok(error::exec_abort_because(&error.message)),
+                other => other,
+            };
+            self.answer(&answer);
+            return Flow::Refused;
+        }
+        self.spoil_block();
+        self.answer(&answer);
+        Flow::Refused
+    }
+
+    /// Refuses a command of a client that has left too much unread.
+    fn refuse_unread(&mut self, found: Option<&'static Spec>) -> Flow {
+        self.server.close_stalled();
+        if self.server.unread.is_full() {
+            self.end_with(&Err(overloaded()));
+            return Flow::Done;
+        }
+        match found {
+            Some(spec) => self.refuse(spec, Counted::command(spec), Err(overloaded())),
+            None => {
+                self.spoil_block();
+                self.answer(&Err(overloaded()));
+                Flow::Done
+            }
+        }
+    }
+
+    /// Answers a command that was thrown away as it came.
+    pub(crate) fn refuse_whole(&mut self, answer: &Answer) {
+        self.muted = self.replying != Replying::On;
+        if self.replying == Replying::Skip {
+            self.replying = Replying::On;
+        }
+        self.spoil_block();
+        self.answer(answer);
+    }
+
+    /// A command of the transaction under way is missing: EXEC will refuse.
+    fn spoil_block(&mut self) {
+        if let Some(block) = &mut self.block {
+            block.aborted = true;
+        }
+    }
+}
+
+/// What the answer to a data command may be.
+#[inline]
+fn due(spec: &'static Spec, args: Args<'_>) -> Due {
+    let spec = spec.asked_for(args);
+    if spec.flags.has(Flags::WRITE) {
+        Due::Write
+    } else if spec.flags.has(Flags::FAST) || spec.family == Family::String {
+        Due::Read
+    } else {
+        Due::List
+    }
+}
