@@ -3,7 +3,7 @@
 
 use quorate::Listen;
 use quorate::address::Address;
-use quorate::guard::{Advertised, Door, Guards, Setting, Words};
+use quorate::guard::{Advertised, Exposure, Guards, Setting, Words};
 use quorate_env::mux::Protocol;
 
 use crate::failure::Failure;
@@ -45,14 +45,15 @@ impl Addresses {
     /// # Errors
     /// An address is malformed or missing, or strangers could reach it.
     pub(crate) fn check(layers: &Layers, guards: Guards) -> Result<Self, Failure> {
-        let doors = doors(layers)?;
-        let advertised = advertised(layers, &doors, guards).map_err(Failure::usage)?;
+        let exposures = exposures(layers)?;
+        let advertised = advertised(layers, &exposures, guards).map_err(Failure::usage)?;
         let http_hosts = layers.get("http-host");
         let http_hosts = http_hosts
             .map_or_else(Vec::new, |given| items(given.text).map(str::to_owned).collect());
-        let listen = |door: Door| Listen::only(door.address.to_string(), door.protocols);
+        let listen =
+            |exposure: Exposure| Listen::only(exposure.address.to_string(), exposure.protocols);
         Ok(Self {
-            listeners: doors.into_iter().map(listen).collect(),
+            listeners: exposures.into_iter().map(listen).collect(),
             client_addr: advertised.client,
             peer_addr: advertised.peer,
             http_hosts,
@@ -61,8 +62,8 @@ impl Addresses {
 }
 
 /// The listeners, `--listen` first. Two flags with the same address are one listener.
-fn doors(layers: &Layers) -> Result<Vec<Door>, Failure> {
-    let mut doors: Vec<Door> = Vec::new();
+fn exposures(layers: &Layers) -> Result<Vec<Exposure>, Failure> {
+    let mut exposures: Vec<Exposure> = Vec::new();
     let mut left = Vec::new();
     for (flag, protocol) in OWN {
         let Some(given) = layers.get(flag) else {
@@ -70,37 +71,44 @@ fn doors(layers: &Layers) -> Result<Vec<Door>, Failure> {
             continue;
         };
         let address = given.parse(Address::parse)?;
-        match doors.iter_mut().find(|door| door.address == address && address.port != 0) {
-            Some(door) => door.protocols.push(protocol),
-            None => doors.push(Door { place: given.place, address, protocols: vec![protocol] }),
+        match exposures.iter_mut().find(|exposure| exposure.address == address && address.port != 0)
+        {
+            Some(exposure) => exposure.protocols.push(protocol),
+            None => {
+                exposures.push(Exposure { place: given.place, address, protocols: vec![protocol] });
+            }
         }
     }
-    let Some(given) = layers.get("listen") else { return Ok(doors) };
+    let Some(given) = layers.get("listen") else { return Ok(exposures) };
     let address = given.parse(Address::parse)?;
     if left.is_empty() {
         return match given.source {
-            crate::layers::Source::Default => Ok(doors),
+            crate::layers::Source::Default => Ok(exposures),
             _ => Err(given.refused(
                 "Redis clients, HTTP clients and peers all have listeners of their own, nobody is left for \
                  this one; leave it out",
             )),
         };
     }
-    match doors.iter_mut().find(|door| door.address == address && address.port != 0) {
-        Some(door) => door.protocols.extend(left),
-        None => doors.insert(0, Door { place: given.place, address, protocols: left }),
+    match exposures.iter_mut().find(|exposure| exposure.address == address && address.port != 0) {
+        Some(exposure) => exposure.protocols.extend(left),
+        None => exposures.insert(0, Exposure { place: given.place, address, protocols: left }),
     }
-    Ok(doors)
+    Ok(exposures)
 }
 
 /// The addresses for others. Fails if strangers could reach one of these listeners.
-fn advertised(layers: &Layers, doors: &[Door], guards: Guards) -> Result<Advertised, String> {
-    doors.iter().try_for_each(|door| door.check(guards, &WORDS))?;
+fn advertised(
+    layers: &Layers,
+    exposures: &[Exposure],
+    guards: Guards,
+) -> Result<Advertised, String> {
+    exposures.iter().try_for_each(|exposure| exposure.check(guards, &WORDS))?;
     let [advertise, peer_advertise] = ["advertise", "peer-advertise"].map(|name| layers.get(name));
     let [advertise, peer_advertise] = [&advertise, &peer_advertise]
         .map(|given| given.as_ref().map(|it| Setting { place: &it.place, text: it.text }));
-    let advertised = Advertised::of(doors, advertise.as_ref(), peer_advertise.as_ref())?;
-    advertised.check(doors, &WORDS)?;
+    let advertised = Advertised::of(exposures, advertise.as_ref(), peer_advertise.as_ref())?;
+    advertised.check(exposures, &WORDS)?;
     Ok(advertised)
 }
 

@@ -16,7 +16,7 @@ use quorate_tls::{MemberFiles, Tls};
 use crate::address::Address;
 use crate::blocking;
 use crate::error::OpenError;
-use crate::guard::{self, Advertised, Door, Guards, Words};
+use crate::guard::{self, Advertised, Exposure, Guards, Words};
 use crate::listen::Listen;
 use crate::node::Node;
 use crate::server::ServerConfig;
@@ -120,7 +120,7 @@ pub(crate) struct Plan {
     pub(crate) members: Option<MemberFiles>,
     /// The listeners that strangers might reach. They are checked on the node's thread, because
     /// names must be looked up.
-    pub(crate) doors: Vec<Door>,
+    pub(crate) exposures: Vec<Exposure>,
     pub(crate) guards: Guards,
 }
 
@@ -391,8 +391,8 @@ impl Builder {
         let name = config.node.id.clone();
         guard::check_name(&name)
             .map_err(|advice| invalid(format!("the name is {name:?}: {advice}")))?;
-        let doors = doors(&config)?;
-        check_reachable(&config, &doors, network.is_some())?;
+        let exposures = exposures(&config)?;
+        check_reachable(&config, &exposures, network.is_some())?;
         let guards = Guards {
             password: config.password.is_some(),
             cluster_secret: !config.node.secret.is_empty(),
@@ -431,7 +431,7 @@ impl Builder {
         if members.is_some() && config.node.secret.is_empty() {
             return Err(invalid("member_certificates needs a cluster_secret"));
         }
-        Ok(Plan { env, config, exactly_once, join_time, by_name, tls, members, doors, guards })
+        Ok(Plan { env, config, exactly_once, join_time, by_name, tls, members, exposures, guards })
     }
 
     /// The settings, after the changes of [`Builder::configure`], and the memory that is used as a
@@ -447,7 +447,7 @@ impl Builder {
         }
         if let Some(text) = &self.advertised {
             let given = guard::Setting { place: "advertise", text };
-            let advertised = Advertised::of(&doors(&config)?, Some(&given), None);
+            let advertised = Advertised::of(&exposures(&config)?, Some(&given), None);
             let Advertised { client, peer } = advertised.map_err(invalid)?;
             // On a network inside of the process, members find the node by its name.
             if self.network.is_none() {
@@ -473,20 +473,26 @@ fn invalid(text: impl Into<Cow<'static, str>>) -> OpenError {
     OpenError::Invalid(text.into())
 }
 
-fn doors(config: &ServerConfig) -> Result<Vec<Door>, OpenError> {
-    let doors = config.listeners.iter().map(|listen| Door::of("listen", listen));
-    doors.collect::<Result<_, _>>().map_err(invalid)
+fn exposures(config: &ServerConfig) -> Result<Vec<Exposure>, OpenError> {
+    let exposures = config.listeners.iter().map(|listen| Exposure::of("listen", listen));
+    exposures.collect::<Result<_, _>>().map_err(invalid)
 }
 
 /// Checks that one can connect to the addresses of this node and of the nodes that it looks for.
-fn check_reachable(config: &ServerConfig, doors: &[Door], by_name: bool) -> Result<(), OpenError> {
+fn check_reachable(
+    config: &ServerConfig,
+    exposures: &[Exposure],
+    by_name: bool,
+) -> Result<(), OpenError> {
     let node = &config.node;
     let advertised = Advertised { client: node.client_addr.clone(), peer: node.peer_addr.clone() };
-    let mut doors = doors.to_vec();
+    let mut exposures = exposures.to_vec();
     if by_name {
         // Members use the network inside of the process.
-        doors.iter_mut().for_each(|door| door.protocols.retain(|it| *it != Protocol::Peer));
-        return advertised.check(&doors, &Words::BUILDER).map_err(invalid);
+        exposures
+            .iter_mut()
+            .for_each(|exposure| exposure.protocols.retain(|it| *it != Protocol::Peer));
+        return advertised.check(&exposures, &Words::BUILDER).map_err(invalid);
     }
     if let Entrance::Join(addrs) = &node.entrance {
         for addr in addrs {
@@ -494,5 +500,5 @@ fn check_reachable(config: &ServerConfig, doors: &[Door], by_name: bool) -> Resu
                 .map_err(|advice| invalid(format!("join is {addr:?}: {advice}")))?;
         }
     }
-    advertised.check(&doors, &Words::BUILDER).map_err(invalid)
+    advertised.check(&exposures, &Words::BUILDER).map_err(invalid)
 }

@@ -64,7 +64,7 @@ impl Setting<'_> {
 
 /// A listener with a valid address.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Door {
+pub struct Exposure {
     /// The name of the setting, for messages.
     pub place: String,
     /// Its address.
@@ -73,7 +73,10 @@ pub struct Door {
     pub protocols: Vec<Protocol>,
 }
 
-impl Door {
+/// The name under which programs for version 0.1.0 know it.
+pub use Exposure as Door;
+
+impl Exposure {
     /// Reads a listener's address.
     ///
     /// # Errors
@@ -128,12 +131,13 @@ pub struct Advertised {
 }
 
 /// A listener, and its place in the list.
-type Nth<'a> = Option<(usize, &'a Door)>;
+type Nth<'a> = Option<(usize, &'a Exposure)>;
 
 /// The listeners whose addresses are told to clients and to members.
-fn told_of(doors: &[Door]) -> (Nth<'_>, Nth<'_>) {
-    let takes =
-        |protocol: Protocol| doors.iter().enumerate().find(move |(_, door)| door.takes(protocol));
+fn told_of(exposures: &[Exposure]) -> (Nth<'_>, Nth<'_>) {
+    let takes = |protocol: Protocol| {
+        exposures.iter().enumerate().find(move |(_, exposure)| exposure.takes(protocol))
+    };
     (takes(Protocol::Resp).or_else(|| takes(Protocol::Http)), takes(Protocol::Peer))
 }
 
@@ -144,11 +148,11 @@ impl Advertised {
     /// # Errors
     /// One of them is not an address that others can connect to.
     pub fn of(
-        doors: &[Door],
+        exposures: &[Exposure],
         advertise: Option<&Setting<'_>>,
         peer_advertise: Option<&Setting<'_>>,
     ) -> Result<Self, String> {
-        let (client, peer) = told_of(doors);
+        let (client, peer) = told_of(exposures);
         let mut advertised = Self::default();
         if let Some(given) = advertise {
             let refused = |advice: String| given.refused(&advice);
@@ -156,8 +160,10 @@ impl Advertised {
             // The port belongs to the listener for clients. If there is a separate one for members,
             // that keeps its own port.
             let shared = client.map(|(at, _)| at) == peer.map(|(at, _)| at);
-            let at = |door: Nth<'_>, port: Option<u16>| {
-                let port = port.or(door.map(|(_, door)| door.address.port)).unwrap_or_default();
+            let at = |exposure: Nth<'_>, port: Option<u16>| {
+                let port = port
+                    .or(exposure.map(|(_, exposure)| exposure.address.port))
+                    .unwrap_or_default();
                 let whole = Address { host: host.clone(), port }.to_string();
                 let address = Address::parse_reachable(&whole).map_err(refused)?;
                 Ok::<_, String>(address.to_string())
@@ -179,18 +185,18 @@ impl Advertised {
     ///
     /// # Errors
     /// One of them does.
-    pub fn check(&self, doors: &[Door], words: &Words) -> Result<(), String> {
-        let (client, peer) = told_of(doors);
+    pub fn check(&self, exposures: &[Exposure], words: &Words) -> Result<(), String> {
+        let (client, peer) = told_of(exposures);
         let told =
             [(client, &self.client, words.advertise), (peer, &self.peer, words.peer_advertise)];
-        for (door, addr, setting) in told {
-            let everywhere =
-                door.filter(|(_, door)| door.address.is_everywhere() && addr.is_empty());
-            if let Some((_, door)) = everywhere {
+        for (exposure, addr, setting) in told {
+            let everywhere = exposure
+                .filter(|(_, exposure)| exposure.address.is_everywhere() && addr.is_empty());
+            if let Some((_, exposure)) = everywhere {
                 return Err(format!(
                     "{} is {}, which is every address of this machine: say with {setting} which one others are \
                      to use",
-                    door.place, door.address
+                    exposure.place, exposure.address
                 ));
             }
         }
@@ -216,13 +222,13 @@ pub fn check_name(name: &str) -> Result<(), String> {
 mod tests {
     use super::*;
 
-    fn doors(listeners: &[Listen]) -> Vec<Door> {
-        listeners.iter().map(|listen| Door::of("listen", listen).unwrap()).collect()
+    fn exposures(listeners: &[Listen]) -> Vec<Exposure> {
+        listeners.iter().map(|listen| Exposure::of("listen", listen).unwrap()).collect()
     }
 
     fn advertised(text: &str, listeners: &[Listen]) -> Result<Advertised, String> {
         let given = Setting { place: "advertise", text };
-        Advertised::of(&doors(listeners), Some(&given), None)
+        Advertised::of(&exposures(listeners), Some(&given), None)
     }
 
     #[test]
@@ -245,10 +251,10 @@ mod tests {
     fn a_refusal_names_what_there_is_to_give_in_the_words_of_whoever_is_refused() {
         let words = Words { password: "the ticket", insecure: "open sesame", ..Words::BUILDER };
         let listen = [Listen::only("10.0.0.1:1", [Protocol::Http])];
-        let why = doors(&listen)[0].check(Guards::default(), &words).unwrap_err();
+        let why = exposures(&listen)[0].check(Guards::default(), &words).unwrap_err();
         assert!(why.starts_with("listen is 10.0.0.1:1: clients"), "{why}");
         assert!(why.contains("give the ticket; or") && why.contains("say open sesame if"), "{why}");
-        let everywhere = doors(&[Listen::all("[::]:1")]);
+        let everywhere = exposures(&[Listen::all("[::]:1")]);
         let why = Advertised::default().check(&everywhere, &words).unwrap_err();
         assert!(why.contains("say with advertise"), "{why}");
     }

@@ -19,7 +19,7 @@ use crate::builder::Plan;
 use crate::end::Ending;
 use crate::errand;
 use crate::error::{ErrorKind, OpenError};
-use crate::guard::{Door, Guards, Words};
+use crate::guard::{Exposure, Guards, Words};
 use crate::server::{End, Server, ServerConfig};
 use crate::store::Store;
 
@@ -52,9 +52,9 @@ async fn begin(
     env: Env,
     mut config: ServerConfig,
     (tls, members): (Option<Tls>, Option<MemberFiles>),
-    (doors, guards): (&[Door], Guards),
+    (exposures, guards): (&[Exposure], Guards),
 ) -> Result<(Env, Server), OpenError> {
-    let allowed = doors.iter().try_for_each(|door| door.check(guards, &Words::BUILDER));
+    let allowed = exposures.iter().try_for_each(|exposure| exposure.check(guards, &Words::BUILDER));
     allowed.map_err(|text| OpenError::Invalid(text.into()))?;
     let unusable = |error: TlsError| OpenError::Invalid(error.to_string().into());
     if let Some(files) = members {
@@ -77,14 +77,15 @@ impl Node {
         let client: Bytes = random.map(u64::to_be_bytes).concat().into();
         let ending = Ending::default();
         let store = Store::new(requests, client, ending.clone(), &plan);
-        let Plan { env, config, join_time, tls, members, doors, guards, .. } = plan;
+        let Plan { env, config, join_time, tls, members, exposures, guards, .. } = plan;
         let (orders, ordered) = watch::channel(Order::Live);
         let (up, is_up) = oneshot::channel::<Up>();
         let name = config.node.id.clone();
         let joins = config.node.entrance.clone();
         let patience = config.node.patience;
         let main = move || async move {
-            let (env, server) = match begin(env, config, (tls, members), (&doors, guards)).await {
+            let (env, server) = match begin(env, config, (tls, members), (&exposures, guards)).await
+            {
                 Ok(begun) => begun,
                 Err(error) => {
                     drop(up.send(Err(error)));

@@ -24,7 +24,7 @@ pub(crate) const TIMEOUT_MAX: Duration = Duration::from_secs(300);
 
 /// The connection to the node's thread, shared by all handles.
 #[derive(Debug)]
-pub(crate) struct Door {
+pub(crate) struct NodeLink {
     requests: Requests,
     /// A random number from the start of the node. No other client of the cluster has it.
     client: Bytes,
@@ -56,14 +56,14 @@ struct Options {
 /// effect.
 #[derive(Clone, Debug)]
 pub struct Store {
-    door: Arc<Door>,
+    link: Arc<NodeLink>,
     options: Options,
 }
 
 impl Store {
     pub(crate) fn new(requests: Requests, client: Bytes, ending: Ending, plan: &Plan) -> Self {
         let (sequence, by_name) = (AtomicU64::new(0), plan.by_name);
-        let door = Door { requests, client, sequence, ending, by_name };
+        let link = NodeLink { requests, client, sequence, ending, by_name };
         let options = Options {
             consistency: Consistency::Configured,
             timeout: TIMEOUT,
@@ -71,7 +71,7 @@ impl Store {
             exactly_once: plan.exactly_once,
             key: None,
         };
-        Self { door: Arc::new(door), options }
+        Self { link: Arc::new(link), options }
     }
 
     /// Sets the consistency of reads. The default is the one in the node's settings, which is
@@ -202,8 +202,8 @@ impl Store {
             return Ok(Some(Idempotency { client: key.clone(), sequence: 0 }));
         }
         Ok(self.options.exactly_once.then(|| Idempotency {
-            client: self.door.client.clone(),
-            sequence: self.door.sequence.fetch_add(1, Ordering::Relaxed),
+            client: self.link.client.clone(),
+            sequence: self.link.sequence.fetch_add(1, Ordering::Relaxed),
         }))
     }
 
@@ -223,7 +223,7 @@ impl Store {
 
     /// Whether nodes find each other by name.
     pub(crate) fn finds_by_name(&self) -> bool {
-        self.door.by_name
+        self.link.by_name
     }
 
     pub(crate) async fn ask<T>(
@@ -232,10 +232,10 @@ impl Store {
     ) -> Result<T, Error> {
         let (sender, answer) = oneshot::channel();
         // The node has ended before it got the request, so nothing was done.
-        let gone = |_| Error::stopped(self.door.ending.reason());
-        self.door.requests.send(request(sender)).await.map_err(gone)?;
+        let gone = |_| Error::stopped(self.link.ending.reason());
+        self.link.requests.send(request(sender)).await.map_err(gone)?;
         let lost = |_| {
-            let reason = self.door.ending.reason();
+            let reason = self.link.ending.reason();
             Error::unknown(format!("the node ended before it answered: {reason}"))
         };
         answer.await.map_err(lost)
@@ -243,7 +243,7 @@ impl Store {
 
     /// The reason why the node sends nothing more.
     pub(crate) fn is_over(&self) -> Error {
-        Error::stopped(self.door.ending.reason())
+        Error::stopped(self.link.ending.reason())
     }
 
     /// The status of this node and its group, as this node sees it.

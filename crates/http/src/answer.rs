@@ -6,7 +6,7 @@ use axum::response::Response;
 use bytes::Bytes;
 use serde::Serialize;
 
-use crate::door::Door;
+use crate::client::Client;
 use crate::error::Problem;
 
 /// A status without a body.
@@ -38,8 +38,8 @@ pub(crate) fn text(body: impl Into<Body>) -> Response {
 ///
 /// # Errors
 /// There is no memory left for it.
-pub(crate) fn json(door: &Door, value: &impl Serialize) -> Result<Response, Problem> {
+pub(crate) fn json(client: &Client, value: &impl Serialize) -> Result<Response, Problem> {
     let body = serde_json::to_vec(value).map_err(|_| Problem::unexpected_reply())?;
-    let body = door.hold(Bytes::from(body))?;
+    let body = client.hold(Bytes::from(body))?;
     Ok(content("application/json", body))
 }

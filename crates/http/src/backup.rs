@@ -13,20 +13,20 @@ use bytes::Bytes;
 use hyper::body::Frame;
 use quorate_api::Backup;
 
-use crate::door::{Door, Through};
+use crate::client::{Client, Through};
 use crate::error::Problem;
 use crate::{answer, query};
 
 /// Its routes.
-pub(crate) fn routes() -> Router<Arc<Door>> {
+pub(crate) fn routes() -> Router<Arc<Client>> {
     Router::new().route("/v1/backup", get(back_up))
 }
 
 /// The log index whose state the file holds.
 const INDEX: HeaderName = HeaderName::from_static("quorate-index");
 
-async fn back_up(Through(door): Through, uri: Uri) -> Result<Response, Problem> {
-    let backup = door.back_up(query::consistency(&uri)?).await?;
+async fn back_up(Through(client): Through, uri: Uri) -> Result<Response, Problem> {
+    let backup = client.back_up(query::consistency(&uri)?).await?;
     let index = backup.index;
     let mut response = answer::content("application/octet-stream", Body::new(Pieces(backup)));
     let headers = response.headers_mut();

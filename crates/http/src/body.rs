@@ -5,7 +5,7 @@ use bytes::{Bytes, BytesMut};
 use http_body_util::BodyExt;
 
 use crate::budget::Reserved;
-use crate::door::Door;
+use crate::client::Client;
 use crate::error::{Kind, Problem};
 
 /// A body that was read, and its share of the memory for all connections.
@@ -23,12 +23,12 @@ pub(crate) struct Held {
 ///
 /// # Errors
 /// The body is too large, there is no memory, or the client disconnected.
-pub(crate) async fn read(door: &Door, body: Body, bytes_max: usize) -> Result<Held, Problem> {
+pub(crate) async fn read(client: &Client, body: Body, bytes_max: usize) -> Result<Held, Problem> {
     let announced = usize::try_from(body.size_hint().lower()).unwrap_or(usize::MAX);
     if announced > bytes_max {
         return Err(too_large(bytes_max));
     }
-    let mut reserved = door.reserve();
+    let mut reserved = client.reserve();
     let mut pieces = Pieces::None;
     let mut length = 0_usize;
     let mut body = body;

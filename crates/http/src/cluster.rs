@@ -12,13 +12,13 @@ use axum::routing::{delete, get, post};
 use quorate_api::{AdminReply, AdminRequest, Place};
 use serde::Deserialize;
 
-use crate::door::{Door, Through};
+use crate::client::{Client, Through};
 use crate::error::Problem;
 use crate::status::{ClusterView, Membership, View};
 use crate::{answer, body, json, member, path, query};
 
 /// Its routes.
-pub(crate) fn routes() -> Router<Arc<Door>> {
+pub(crate) fn routes() -> Router<Arc<Client>> {
     Router::new()
         .route("/v1/node", get(node))
         .route("/v1/cluster", get(cluster))
@@ -35,24 +35,24 @@ const JOIN: &str =
 const REPLACE: &str = r#"{"addr":"host:port","id":"name"}, where id may be missing"#;
 const TRANSFER: &str = r#"{"to":"name"}, or nothing for the most advanced voter"#;
 
-async fn node(Through(door): Through, uri: Uri) -> Result<Response, Problem> {
+async fn node(Through(client): Through, uri: Uri) -> Result<Response, Problem> {
     query::none(&uri)?;
-    answer::json(&door, &View::from(&door.status().await?))
+    answer::json(&client, &View::from(&client.status().await?))
 }
 
-async fn cluster(Through(door): Through, uri: Uri) -> Result<Response, Problem> {
+async fn cluster(Through(client): Through, uri: Uri) -> Result<Response, Problem> {
     query::none(&uri)?;
-    match door.ask(AdminRequest::ClusterStatus).await? {
-        AdminReply::Status(status) => answer::json(&door, &ClusterView::from(&*status)),
+    match client.ask(AdminRequest::ClusterStatus).await? {
+        AdminReply::Status(status) => answer::json(&client, &ClusterView::from(&*status)),
         _ => Err(Problem::unexpected_reply()),
     }
 }
 
 /// The members, as the leader sees them.
-async fn members(Through(door): Through, uri: Uri) -> Result<Response, Problem> {
+async fn members(Through(client): Through, uri: Uri) -> Result<Response, Problem> {
     query::none(&uri)?;
-    match door.ask(AdminRequest::ClusterStatus).await? {
-        AdminReply::Status(status) => answer::json(&door, &Membership::from(&*status)),
+    match client.ask(AdminRequest::ClusterStatus).await? {
+        AdminReply::Status(status) => answer::json(&client, &Membership::from(&*status)),
         _ => Err(Problem::unexpected_reply()),
     }
 }
@@ -66,10 +66,10 @@ struct Join {
     learner: bool,
 }
 
-async fn join(Through(door): Through, body: Body) -> Result<Response, Problem> {
-    let Join { addr, id, learner } = json::read(&door, body, json::ADMIN_BYTES_MAX, JOIN).await?;
+async fn join(Through(client): Through, body: Body) -> Result<Response, Problem> {
+    let Join { addr, id, learner } = json::read(&client, body, json::ADMIN_BYTES_MAX, JOIN).await?;
     let place = if learner { Place::Learner } else { Place::AsItWishes };
-    door.change(member::join_as(id, addr, place)?).await?;
+    client.change(member::join_as(id, addr, place)?).await?;
     Ok(answer::empty(StatusCode::NO_CONTENT))
 }
 
@@ -78,27 +78,27 @@ fn member_in(uri: &Uri, action: &str) -> Result<String, Problem> {
     path::text(path::segment_before(uri, "/v1/cluster/members/", action)?)
 }
 
-async fn leave(Through(door): Through, request: Request) -> Result<Response, Problem> {
+async fn leave(Through(client): Through, request: Request) -> Result<Response, Problem> {
     let (head, _) = request.into_parts();
     let caution = query::caution(&head.uri)?;
     let member = member_in(&head.uri, "")?;
-    door.change(AdminRequest::Leave { member, caution }).await?;
+    client.change(AdminRequest::Leave { member, caution }).await?;
     Ok(answer::empty(StatusCode::NO_CONTENT))
 }
 
-async fn promote(Through(door): Through, request: Request) -> Result<Response, Problem> {
+async fn promote(Through(client): Through, request: Request) -> Result<Response, Problem> {
     let (head, _) = request.into_parts();
     query::none(&head.uri)?;
     let member = member_in(&head.uri, "/promote")?;
-    door.change(AdminRequest::Promote { member }).await?;
+    client.change(AdminRequest::Promote { member }).await?;
     Ok(answer::empty(StatusCode::NO_CONTENT))
 }
 
-async fn demote(Through(door): Through, request: Request) -> Result<Response, Problem> {
+async fn demote(Through(client): Through, request: Request) -> Result<Response, Problem> {
     let (head, _) = request.into_parts();
     let caution = query::caution(&head.uri)?;
     let member = member_in(&head.uri, "/demote")?;
-    door.change(AdminRequest::Demote { member, caution }).await?;
+    client.change(AdminRequest::Demote { member, caution }).await?;
     Ok(answer::empty(StatusCode::NO_CONTENT))
 }
 
@@ -109,12 +109,12 @@ struct Replace {
     id: Option<String>,
 }
 
-async fn replace(Through(door): Through, request: Request) -> Result<Response, Problem> {
+async fn replace(Through(client): Through, request: Request) -> Result<Response, Problem> {
     let (head, body) = request.into_parts();
     query::none(&head.uri)?;
     let old = member_in(&head.uri, "/replace")?;
-    let Replace { addr, id } = json::read(&door, body, json::ADMIN_BYTES_MAX, REPLACE).await?;
-    door.change(member::join_as(id, addr, Place::Of(old))?).await?;
+    let Replace { addr, id } = json::read(&client, body, json::ADMIN_BYTES_MAX, REPLACE).await?;
+    client.change(member::join_as(id, addr, Place::Of(old))?).await?;
     Ok(answer::empty(StatusCode::NO_CONTENT))
 }
 
@@ -124,10 +124,10 @@ struct Transfer {
     to: Option<String>,
 }
 
-async fn transfer(Through(door): Through, body: Body) -> Result<Response, Problem> {
-    let held = body::read(&door, body, json::ADMIN_BYTES_MAX).await?;
+async fn transfer(Through(client): Through, body: Body) -> Result<Response, Problem> {
+    let held = body::read(&client, body, json::ADMIN_BYTES_MAX).await?;
     let Transfer { to } =
         if held.bytes.is_empty() { Transfer::default() } else { json::parse(&held, TRANSFER)? };
-    door.change(AdminRequest::Transfer { to }).await?;
+    client.change(AdminRequest::Transfer { to }).await?;
     Ok(answer::empty(StatusCode::NO_CONTENT))
 }

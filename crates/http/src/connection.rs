@@ -21,7 +21,7 @@ use quorate_api::limits;
 use quorate_env::Stream;
 use tokio::sync::watch;
 
-use crate::door::Stats;
+use crate::client::Stats;
 use crate::server::Server;
 use progress::{Progress, WatchedBody, WatchedStream};
 pub(crate) use watchdog::TimeLimits;
@@ -56,7 +56,7 @@ pub enum Refusal {
 async fn serve_unless(server: Arc<Server>, stream: Box<dyn Stream>, refusal: Option<Refusal>) {
     let peer = stream.peer_addr();
     let progress = Arc::new(Progress::default());
-    let _open = Open::new(Arc::clone(&server.door.stats));
+    let _open = Open::new(Arc::clone(&server.client.stats));
     let mut shut_down = pin!(shut_down(server.shutdown.clone()));
     let mut overdue = pin!(watchdog::overdue(server.time.clone(), Arc::clone(&progress)));
     let io = TokioIo::new(WatchedStream::new(stream, Arc::clone(&progress)));

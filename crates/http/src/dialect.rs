@@ -7,15 +7,15 @@ pub(crate) mod raftkv;
 
 use quorate_api::{Consistency, Reply};
 
-use crate::door::Door;
+use crate::client::Client;
 use crate::error::{Kind, Problem};
 
 /// The value of a key as text, empty when the key does not exist, as in the predecessors.
 ///
 /// # Errors
-/// The value is binary, or as [`Door::read`].
-async fn get(door: &Door, key: &str, consistency: Consistency) -> Result<String, Problem> {
-    match door.read(["GET", key], consistency).await? {
+/// The value is binary, or as [`Client::read`].
+async fn get(client: &Client, key: &str, consistency: Consistency) -> Result<String, Problem> {
+    match client.read(["GET", key], consistency).await? {
         Reply::Nil => Ok(String::new()),
         Reply::Bulk(value) => String::from_utf8(value.into()).map_err(|_| {
             Problem::new(

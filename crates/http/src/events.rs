@@ -18,12 +18,12 @@ use quorate_api::{AdminReply, AdminRequest, Event, EventPlace};
 use serde::Serialize;
 
 use crate::answer;
-use crate::door::{Door, Through};
+use crate::client::{Client, Through};
 use crate::error::Problem;
 use crate::query;
 
 /// Its routes.
-pub(crate) fn routes() -> Router<Arc<Door>> {
+pub(crate) fn routes() -> Router<Arc<Client>> {
     Router::new().route("/v1/events", get(events))
 }
 
@@ -34,7 +34,7 @@ const COMMENT: &[u8] = b": still here\n\n";
 /// Tells a reader how long to wait before it connects again.
 const RETRY: &[u8] = b"retry: 1000\n\n";
 
-async fn events(Through(door): Through, request: Request) -> Result<Response, Problem> {
+async fn events(Through(client): Through, request: Request) -> Result<Response, Problem> {
     let (head, _) = request.into_parts();
     let after = match query::after(&head.uri)? {
         Some(text) => Some(place(&text)?),
@@ -43,7 +43,7 @@ async fn events(Through(door): Through, request: Request) -> Result<Response, Pr
     // The position is fixed before the answer begins, so that no event is missed.
     let (place, events) = match after {
         Some(place) => (place, Vec::new()),
-        None => match door.ask(AdminRequest::Events { after: None }).await? {
+        None => match client.ask(AdminRequest::Events { after: None }).await? {
             AdminReply::Events { place, events } => (place, events),
             _ => return Err(Problem::unexpected_reply()),
         },
@@ -52,7 +52,7 @@ async fn events(Through(door): Through, request: Request) -> Result<Response, Pr
     for event in &events {
         put(&mut opening, place.run, event).map_err(|_| Problem::unexpected_reply())?;
     }
-    let stream = Stream { door, place, asking: None, opening: Some(opening.into()) };
+    let stream = Stream { client, place, asking: None, opening: Some(opening.into()) };
     let mut response = answer::content("text/event-stream", Body::new(stream));
     let no_store = HeaderValue::from_static("no-store");
     response.headers_mut().insert(header::CACHE_CONTROL, no_store);
@@ -107,7 +107,7 @@ type Asking = Pin<Box<dyn Future<Output = Result<AdminReply, Problem>> + Send>>;
 
 /// An answer that continues until the reader disconnects or the node stops.
 struct Stream {
-    door: Arc<Door>,
+    client: Arc<Client>,
     place: EventPlace,
     asking: Option<Asking>,
     /// Sent at once, so that the head of the answer is sent, too.
@@ -116,8 +116,8 @@ struct Stream {
 
 impl Stream {
     fn ask(&self) -> Asking {
-        let (door, place) = (Arc::clone(&self.door), self.place);
-        Box::pin(async move { door.ask(AdminRequest::Events { after: Some(place) }).await })
+        let (client, place) = (Arc::clone(&self.client), self.place);
+        Box::pin(async move { client.ask(AdminRequest::Events { after: Some(place) }).await })
     }
 
     /// The bytes for some events.

@@ -10,11 +10,11 @@ use quorate_api::status::Role;
 use quorate_api::{Consistency, Error, Status};
 
 use crate::answer;
-use crate::door::{Door, Through};
+use crate::client::{Client, Through};
 use crate::error::{Check, Kind, Problem};
 
 /// Its routes.
-pub(crate) fn routes() -> Router<Arc<Door>> {
+pub(crate) fn routes() -> Router<Arc<Client>> {
     Router::new().route("/livez", get(livez)).route("/readyz", get(readyz))
 }
 
@@ -29,8 +29,8 @@ const APPLY_LAG_MAX: u64 = 10_000;
 
 /// Needs no quorum. Fails only when a restart is the only way out; an overloaded node counts as
 /// alive.
-async fn livez(Through(door): Through) -> Result<Response, Problem> {
-    match door.health().await {
+async fn livez(Through(client): Through) -> Result<Response, Problem> {
+    match client.health().await {
         Ok(Status { role: Role::Stopped, stopped, .. }) => Err(gone(stopped).into()),
         Err(error @ Error::Stopped { .. }) => Err(error.into()),
         Ok(_) | Err(_) => Ok(answer::text("ok\n")),
@@ -41,10 +41,10 @@ fn gone(why: Option<String>) -> Error {
     Error::Stopped { reason: why.unwrap_or_else(|| "this node has stopped".to_owned()).into() }
 }
 
-async fn readyz(Through(door): Through, uri: Uri) -> Result<Response, Problem> {
-    let mut checks = checks(&door.health().await?);
+async fn readyz(Through(client): Through, uri: Uri) -> Result<Response, Problem> {
+    let mut checks = checks(&client.health().await?);
     if checks.iter().all(|check| check.ok) {
-        let current = current(&door).await;
+        let current = current(&client).await;
         if !current.ok {
             checks.retain(|check| check.name != "writable");
             checks.push(no_writes());
@@ -76,8 +76,8 @@ fn is_over_memory(status: &Status) -> bool {
 
 /// Whether this node can answer a read that sees every write acknowledged so far. After a restart,
 /// a node does not know by itself how many writes it has missed.
-async fn current(door: &Door) -> Check {
-    let (ok, detail) = match door.read(["GET", ""], Consistency::Linearizable).await {
+async fn current(client: &Client) -> Check {
+    let (ok, detail) = match client.read(["GET", ""], Consistency::Linearizable).await {
         Ok(_) => (true, "reads see every write".to_owned()),
         Err(problem) => {
             (false, format!("a linearizable read was not served: {}", problem.detail()))

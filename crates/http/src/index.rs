@@ -10,7 +10,7 @@ use axum::routing::get;
 use serde_json::json;
 
 use crate::answer;
-use crate::door::{Door, Through};
+use crate::client::{Client, Through};
 use crate::error::{Kind, Problem};
 
 /// The reference for users. Problems point to its sections.
@@ -21,7 +21,7 @@ pub(crate) const OPENAPI: &str = include_str!("openapi.json");
 const VERSION_MARK: &str = "@VERSION@";
 
 /// Its routes.
-pub(crate) fn routes() -> Router<Arc<Door>> {
+pub(crate) fn routes() -> Router<Arc<Client>> {
     Router::new()
         .route("/", get(index))
         .route("/openapi.json", get(openapi))
@@ -31,12 +31,12 @@ pub(crate) fn routes() -> Router<Arc<Door>> {
         .route("/v1/{*rest}", axum::routing::any(no_such_path))
 }
 
-fn index(Through(door): Through) -> Ready<Result<Response, Problem>> {
+fn index(Through(client): Through) -> Ready<Result<Response, Problem>> {
     ready(answer::json(
-        &door,
+        &client,
         &json!({
             "name": "quorate",
-            "version": &*door.version,
+            "version": &*client.version,
             "links": {
                 "kv": "/v1/kv/{key}",
                 "cluster": "/v1/cluster",
@@ -52,8 +52,8 @@ fn index(Through(door): Through) -> Ready<Result<Response, Problem>> {
     ))
 }
 
-fn openapi(Through(door): Through) -> Ready<Response> {
-    let document = OPENAPI.replace(VERSION_MARK, &door.version);
+fn openapi(Through(client): Through) -> Ready<Response> {
+    let document = OPENAPI.replace(VERSION_MARK, &client.version);
     ready(answer::content("application/json", document))
 }
 

@@ -10,7 +10,7 @@ use serde::Deserialize;
 use serde::de::{DeserializeOwned, Error as _, MapAccess, Visitor};
 
 use crate::body::{self, Held};
-use crate::door::Door;
+use crate::client::Client;
 use crate::error::{Kind, Problem};
 
 /// The largest body of a request about members; it has only names and addresses.
@@ -21,12 +21,12 @@ pub(crate) const ADMIN_BYTES_MAX: usize = 64 * 1024;
 /// # Errors
 /// As [`body::read`], or the JSON is not what is expected.
 pub(crate) async fn read<T: DeserializeOwned>(
-    door: &Door,
+    client: &Client,
     body: Body,
     bytes_max: usize,
     expected: &str,
 ) -> Result<T, Problem> {
-    parse(&body::read(door, body, bytes_max).await?, expected)
+    parse(&body::read(client, body, bytes_max).await?, expected)
 }
 
 /// The JSON in `held`; `expected` as for [`read`].

@@ -12,27 +12,27 @@ use quorate_api::status::Role;
 use quorate_env::net::Certificate;
 
 use crate::answer;
-use crate::door::{Door, Stats, Through};
+use crate::client::{Client, Stats, Through};
 use crate::error::Problem;
 
 /// Its route.
-pub(crate) fn routes() -> Router<Arc<Door>> {
+pub(crate) fn routes() -> Router<Arc<Client>> {
     Router::new().route("/metrics", get(metrics))
 }
 
 const CONTENT_TYPE: &str = "text/plain; version=0.0.4; charset=utf-8";
 
-async fn metrics(Through(door): Through) -> Result<Response, Problem> {
-    let status = door.status().await?;
+async fn metrics(Through(client): Through) -> Result<Response, Problem> {
+    let status = client.status().await?;
     let mut page = Page::default();
-    identity(&mut page, &status, &door.version);
+    identity(&mut page, &status, &client.version);
     consensus(&mut page, &status);
     members(&mut page, &status);
     log(&mut page, &status);
     data(&mut page, &status);
     traffic(&mut page, &status);
-    front_end(&mut page, &door.stats);
-    certificates(&mut page, &door.certificates());
+    front_end(&mut page, &client.stats);
+    certificates(&mut page, &client.certificates());
     Ok(answer::content(CONTENT_TYPE, page.text))
 }
 

@@ -12,9 +12,9 @@ use quorate_api::{Error, Handle};
 use tower::ServiceExt;
 use tracing::Instrument;
 
+use crate::client::Client;
 use crate::connection::{Refusal, TimeLimits};
 use crate::dialect::{hraftd, huffleraft, raftkv};
-use crate::door::Door;
 use crate::error::{Kind, Problem};
 use crate::guard::Guard;
 use crate::options::Options;
@@ -24,7 +24,7 @@ use crate::{backup, cluster, events, health, index, metrics, v1};
 pub struct Server {
     guard: Guard,
     router: Router,
-    pub(crate) door: Arc<Door>,
+    pub(crate) client: Arc<Client>,
     pub(crate) time: Option<TimeLimits>,
     pub(crate) shutdown: Option<tokio::sync::watch::Receiver<bool>>,
 }
@@ -39,12 +39,12 @@ impl Server {
     /// A front-end for the node behind `handle`.
     pub fn new(handle: Handle, options: Options) -> Self {
         let guard = Guard::new(&options);
-        let door = Arc::new(Door::new(handle, &options));
-        let router = routes().with_state(Arc::clone(&door));
+        let client = Arc::new(Client::new(handle, &options));
+        let router = routes().with_state(Arc::clone(&client));
         let (head, stuck) = (options.head_time_max, options.stuck_time_max);
         let unused = options.unused_time_max;
         let time = options.clock.map(|clock| TimeLimits { clock, head, stuck, unused });
-        Self { guard, router, door, time, shutdown: options.shutdown }
+        Self { guard, router, client, time, shutdown: options.shutdown }
     }
 
     /// Answers one request.
@@ -94,7 +94,7 @@ impl Server {
         if let Some(date) = self.time.as_ref().and_then(|time| date(time.clock.wall_ms())) {
             headers.insert(header::DATE, date);
         }
-        self.door.stats.count(response.status());
+        self.client.stats.count(response.status());
         response
     }
 
@@ -106,7 +106,7 @@ impl Server {
         };
         // Whoever looks after the node need not be allowed anything else.
         let is_limited = !health::is_asked(head.uri.path());
-        head.extensions.insert(Door::opened_for(&self.door, caller, is_limited));
+        head.extensions.insert(Client::opened_for(&self.client, caller, is_limited));
         let answer = self.router.clone().oneshot(Request::from_parts(head, body)).await;
         answer.unwrap_or_else(|never| match never {})
     }
@@ -130,7 +130,7 @@ fn date(wall_ms: u64) -> Option<HeaderValue> {
     (at < year_10000).then(|| HeaderValue::try_from(httpdate::fmt_http_date(at)).ok())?
 }
 
-fn routes() -> Router<Arc<Door>> {
+fn routes() -> Router<Arc<Client>> {
     Router::new()
         .merge(index::routes())
         .merge(v1::routes())

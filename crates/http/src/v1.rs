@@ -10,13 +10,13 @@ use axum::routing::get;
 use bytes::Bytes;
 use quorate_api::{Reply, limits};
 
+use crate::client::{Client, Through};
 use crate::condition::{self, Condition, Freshness};
-use crate::door::{Door, Through};
 use crate::error::{Kind, Problem};
 use crate::{answer, body, idempotency, path, query};
 
 /// Its routes.
-pub(crate) fn routes() -> Router<Arc<Door>> {
+pub(crate) fn routes() -> Router<Arc<Client>> {
     Router::new().route("/v1/kv/{*key}", get(read).put(put).delete(delete))
 }
 
@@ -25,11 +25,11 @@ const PREFIX: &str = "/v1/kv/";
 /// When the key expires, Unix milliseconds.
 const EXPIRES_AT: HeaderName = HeaderName::from_static("quorate-expires-at-ms");
 
-async fn read(Through(door): Through, request: Request) -> Result<Response, Problem> {
+async fn read(Through(client): Through, request: Request) -> Result<Response, Problem> {
     let (head, _) = request.into_parts();
     let key = path::rest(&head.uri, PREFIX)?;
     let consistency = query::consistency(&head.uri)?;
-    let reply = door.read([b"KV.GET", key.as_slice()], consistency).await?;
+    let reply = client.read([b"KV.GET", key.as_slice()], consistency).await?;
     let Some(Found { value, revision, expires_at_ms }) = Found::from(reply)? else {
         if head.headers.contains_key(header::IF_MATCH) {
             return Err(condition::failed(Some(0)));
@@ -39,7 +39,7 @@ async fn read(Through(door): Through, request: Request) -> Result<Response, Prob
     let mut response = match condition::freshness(&head.headers, revision)? {
         Freshness::Failed => return Err(condition::failed(Some(revision))),
         Freshness::NotModified => answer::empty(StatusCode::NOT_MODIFIED),
-        Freshness::Send => answer::content("application/octet-stream", door.hold(value)?),
+        Freshness::Send => answer::content("application/octet-stream", client.hold(value)?),
     };
     let headers = response.headers_mut();
     headers.insert(header::ETAG, condition::etag(revision));
@@ -51,7 +51,7 @@ async fn read(Through(door): Through, request: Request) -> Result<Response, Prob
     Ok(response)
 }
 
-async fn put(Through(door): Through, request: Request) -> Result<Response, Problem> {
+async fn put(Through(client): Through, request: Request) -> Result<Response, Problem> {
     let (head, body) = request.into_parts();
     let key = path::rest(&head.uri, PREFIX)?;
     let ttl_ms = query::ttl_ms(&head.uri)?.unwrap_or(0).to_string();
@@ -59,9 +59,9 @@ async fn put(Through(door): Through, request: Request) -> Result<Response, Probl
     let condition = Condition::of_put(&head.headers)?;
     check_representation(&head.headers)?;
     let Some(argument) = condition.argument() else { return Err(condition::failed(None)) };
-    let held = body::read(&door, body, limits::VALUE_BYTES_MAX).await?;
+    let held = body::read(&client, body, limits::VALUE_BYTES_MAX).await?;
     let parts = [b"KV.PUT", key.as_slice(), &held.bytes, argument.as_bytes(), ttl_ms.as_bytes()];
-    match Written::from(door.write(parts, idempotency).await?)? {
+    match Written::from(client.write(parts, idempotency).await?)? {
         Written { done: false, revision } => Err(condition::failed(Some(revision))),
         Written { done: true, revision } => {
             let created = condition == Condition::Absent;
@@ -73,7 +73,7 @@ async fn put(Through(door): Through, request: Request) -> Result<Response, Probl
     }
 }
 
-async fn delete(Through(door): Through, request: Request) -> Result<Response, Problem> {
+async fn delete(Through(client): Through, request: Request) -> Result<Response, Problem> {
     let (head, _) = request.into_parts();
     let key = path::rest(&head.uri, PREFIX)?;
     query::none(&head.uri)?;
@@ -81,7 +81,7 @@ async fn delete(Through(door): Through, request: Request) -> Result<Response, Pr
     let condition = Condition::of_delete(&head.headers)?;
     let Some(argument) = condition.argument() else { return Err(condition::failed(None)) };
     let parts = [b"KV.DELETE", key.as_slice(), argument.as_bytes()];
-    match Written::from(door.write(parts, idempotency).await?)? {
+    match Written::from(client.write(parts, idempotency).await?)? {
         Written { done: true, .. } => Ok(answer::empty(StatusCode::NO_CONTENT)),
         Written { .. } if condition == Condition::None => Err(absent()),
         Written { revision, .. } => Err(condition::failed(Some(revision))),

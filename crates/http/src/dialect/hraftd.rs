@@ -13,12 +13,12 @@ use quorate_api::status::MemberStatus;
 use quorate_api::{AdminReply, AdminRequest, Caution, limits};
 use serde::{Deserialize, Serialize};
 
-use crate::door::{Door, Through};
+use crate::client::{Client, Through};
 use crate::error::{Kind, Problem};
 use crate::{answer, idempotency, json, member, path, query};
 
 /// Its routes.
-pub(crate) fn routes() -> Router<Arc<Door>> {
+pub(crate) fn routes() -> Router<Arc<Client>> {
     Router::new()
         .route("/key", post(set))
         .route("/key/{*key}", get(read).delete(delete))
@@ -32,11 +32,11 @@ const PAIRS: &str = r#"an object of strings, like {"key":"value"}"#;
 const JOIN: &str = r#"{"addr":"host:port","id":"name"}, where id may be missing"#;
 const LEAVE: &str = r#"{"addr":"host:port"}"#;
 
-async fn set(Through(door): Through, request: Request) -> Result<Response, Problem> {
+async fn set(Through(client): Through, request: Request) -> Result<Response, Problem> {
     let (head, body) = request.into_parts();
     query::none(&head.uri)?;
     let idempotency = idempotency::of(&head.headers)?;
-    let json::Pairs(pairs) = json::read(&door, body, limits::COMMAND_BYTES_MAX, PAIRS).await?;
+    let json::Pairs(pairs) = json::read(&client, body, limits::COMMAND_BYTES_MAX, PAIRS).await?;
     for (key, value) in &pairs {
         json::check_pair(key, value)?;
     }
@@ -44,21 +44,21 @@ async fn set(Through(door): Through, request: Request) -> Result<Response, Probl
         return Ok(answer::done());
     }
     let arguments = pairs.iter().flat_map(|(key, value)| [key.as_str(), value.as_str()]);
-    door.write(std::iter::once("MSET").chain(arguments), idempotency).await?;
+    client.write(std::iter::once("MSET").chain(arguments), idempotency).await?;
     Ok(answer::done())
 }
 
-async fn read(Through(door): Through, uri: Uri) -> Result<Response, Problem> {
+async fn read(Through(client): Through, uri: Uri) -> Result<Response, Problem> {
     let key = path::text(path::segment(&uri, "/key/")?)?;
-    let value = super::get(&door, &key, query::loose_consistency(&uri)?).await?;
-    answer::json(&door, &std::collections::BTreeMap::from([(key, value)]))
+    let value = super::get(&client, &key, query::loose_consistency(&uri)?).await?;
+    answer::json(&client, &std::collections::BTreeMap::from([(key, value)]))
 }
 
-async fn delete(Through(door): Through, request: Request) -> Result<Response, Problem> {
+async fn delete(Through(client): Through, request: Request) -> Result<Response, Problem> {
     let (head, _) = request.into_parts();
     query::none(&head.uri)?;
     let key = path::segment(&head.uri, "/key/")?;
-    door.write([b"DEL", key.as_slice()], idempotency::of(&head.headers)?).await?;
+    client.write([b"DEL", key.as_slice()], idempotency::of(&head.headers)?).await?;
     Ok(answer::done())
 }
 
@@ -69,10 +69,10 @@ struct Join {
     id: Option<String>,
 }
 
-async fn join(Through(door): Through, uri: Uri, body: Body) -> Result<Response, Problem> {
+async fn join(Through(client): Through, uri: Uri, body: Body) -> Result<Response, Problem> {
     query::none(&uri)?;
-    let Join { addr, id } = json::read(&door, body, json::ADMIN_BYTES_MAX, JOIN).await?;
-    door.change(member::join(id, addr)?).await?;
+    let Join { addr, id } = json::read(&client, body, json::ADMIN_BYTES_MAX, JOIN).await?;
+    client.change(member::join(id, addr)?).await?;
     Ok(answer::done())
 }
 
@@ -82,13 +82,13 @@ struct Leave {
     addr: String,
 }
 
-async fn leave(Through(door): Through, uri: Uri, body: Body) -> Result<Response, Problem> {
+async fn leave(Through(client): Through, uri: Uri, body: Body) -> Result<Response, Problem> {
     query::none(&uri)?;
-    let Leave { addr } = json::read(&door, body, json::ADMIN_BYTES_MAX, LEAVE).await?;
+    let Leave { addr } = json::read(&client, body, json::ADMIN_BYTES_MAX, LEAVE).await?;
     if addr.is_empty() {
         return Err(Problem::bad(format!("addr is empty. Send {LEAVE}.")));
     }
-    door.change(AdminRequest::Leave { member: addr, caution: Caution::KeepMajority }).await?;
+    client.change(AdminRequest::Leave { member: addr, caution: Caution::KeepMajority }).await?;
     Ok(answer::done())
 }
 
@@ -112,26 +112,26 @@ struct View<'a> {
     followers: Vec<Node<'a>>,
 }
 
-async fn status(Through(door): Through) -> Result<Response, Problem> {
-    let status = door.status().await?;
+async fn status(Through(client): Through) -> Result<Response, Problem> {
+    let status = client.status().await?;
     let leads = |member: &&MemberStatus| status.leader != 0 && member.node == status.leader;
     let view = View {
         me: Node { id: &status.id, address: &status.addr },
         leader: status.members.iter().find(leads).map(Node::from).unwrap_or_default(),
         followers: status.members.iter().filter(|it| !leads(it)).map(Node::from).collect(),
     };
-    answer::json(&door, &view)
+    answer::json(&client, &view)
 }
 
-async fn log_entry(Through(door): Through, uri: Uri) -> Result<Response, Problem> {
+async fn log_entry(Through(client): Through, uri: Uri) -> Result<Response, Problem> {
     let index = uri.path().strip_prefix("/xdr/log/").and_then(|index| index.parse().ok());
     let Some(index) = index else {
         return Err(Problem::bad("The index of a log entry is a number, like /xdr/log/12."));
     };
-    match door.ask(AdminRequest::ReadLog { index }).await? {
+    match client.ask(AdminRequest::ReadLog { index }).await? {
         AdminReply::LogEntry { index, term, kind, data } => {
             let line = format!("i {index} t {term} t {kind} d {data}");
-            Ok(answer::text(door.hold(line.into())?))
+            Ok(answer::text(client.hold(line.into())?))
         }
         AdminReply::Refused(reason) => {
             let detail = format!("{reason}. GET /v1/node says which entries the log has.");

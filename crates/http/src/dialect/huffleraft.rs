@@ -13,13 +13,13 @@ use axum::routing::{get, post};
 use quorate_api::limits;
 use serde::{Deserialize, Serialize};
 
-use crate::door::{Door, Through};
+use crate::client::{Client, Through};
 use crate::error::Problem;
 use crate::{answer, idempotency, json, member, path, query};
 
 /// Its routes. Where they overlap with those of the other interfaces, the others win, because the
 /// router prefers fixed paths.
-pub(crate) fn routes() -> Router<Arc<Door>> {
+pub(crate) fn routes() -> Router<Arc<Client>> {
     Router::new()
         .route("/{name}/key", post(set))
         .route("/{name}/key/{*key}", get(read).delete(delete))
@@ -36,27 +36,27 @@ struct Pair {
     val: String,
 }
 
-async fn set(Through(door): Through, request: Request) -> Result<Response, Problem> {
+async fn set(Through(client): Through, request: Request) -> Result<Response, Problem> {
     let (head, body) = request.into_parts();
     query::none(&head.uri)?;
     let idempotency = idempotency::of(&head.headers)?;
-    let Pair { key, val } = json::read(&door, body, limits::COMMAND_BYTES_MAX, PAIR).await?;
+    let Pair { key, val } = json::read(&client, body, limits::COMMAND_BYTES_MAX, PAIR).await?;
     json::check_pair(&key, &val)?;
-    door.write(["SET", &key, &val], idempotency).await?;
+    client.write(["SET", &key, &val], idempotency).await?;
     Ok(answer::done())
 }
 
-async fn read(Through(door): Through, uri: Uri) -> Result<Response, Problem> {
+async fn read(Through(client): Through, uri: Uri) -> Result<Response, Problem> {
     let key = path::text(path::third_segment(&uri)?)?;
-    let val = super::get(&door, &key, query::loose_consistency(&uri)?).await?;
-    answer::json(&door, &Pair { key, val })
+    let val = super::get(&client, &key, query::loose_consistency(&uri)?).await?;
+    answer::json(&client, &Pair { key, val })
 }
 
-async fn delete(Through(door): Through, request: Request) -> Result<Response, Problem> {
+async fn delete(Through(client): Through, request: Request) -> Result<Response, Problem> {
     let (head, _) = request.into_parts();
     query::none(&head.uri)?;
     let key = path::third_segment(&head.uri)?;
-    door.write([b"DEL", key.as_slice()], idempotency::of(&head.headers)?).await?;
+    client.write([b"DEL", key.as_slice()], idempotency::of(&head.headers)?).await?;
     Ok(answer::done())
 }
 
@@ -66,9 +66,9 @@ struct Join {
     addr: String,
 }
 
-async fn join(Through(door): Through, uri: Uri, body: Body) -> Result<Response, Problem> {
+async fn join(Through(client): Through, uri: Uri, body: Body) -> Result<Response, Problem> {
     query::none(&uri)?;
-    let Join { addr } = json::read(&door, body, json::ADMIN_BYTES_MAX, JOIN).await?;
-    door.change(member::join(None, addr)?).await?;
+    let Join { addr } = json::read(&client, body, json::ADMIN_BYTES_MAX, JOIN).await?;
+    client.change(member::join(None, addr)?).await?;
     Ok(answer::done())
 }

@@ -12,12 +12,12 @@ use axum::routing::{get, post};
 use quorate_api::limits;
 use serde::{Deserialize, Serialize};
 
-use crate::door::{Door, Through};
+use crate::client::{Client, Through};
 use crate::error::Problem;
 use crate::{answer, idempotency, json, member, path, query};
 
 /// Its routes.
-pub(crate) fn routes() -> Router<Arc<Door>> {
+pub(crate) fn routes() -> Router<Arc<Client>> {
     Router::new()
         .route("/keys/{*key}", get(read).post(set))
         .route("/cluster/join", post(join))
@@ -33,22 +33,22 @@ struct Value {
     value: String,
 }
 
-async fn set(Through(door): Through, request: Request) -> Result<Response, Problem> {
+async fn set(Through(client): Through, request: Request) -> Result<Response, Problem> {
     let (head, body) = request.into_parts();
     query::none(&head.uri)?;
     let key = path::segment_then_slash(&head.uri, "/keys/")?;
     let idempotency = idempotency::of(&head.headers)?;
-    let pair: Value = json::read(&door, body, limits::COMMAND_BYTES_MAX, VALUE).await?;
+    let pair: Value = json::read(&client, body, limits::COMMAND_BYTES_MAX, VALUE).await?;
     json::check_value(&pair.value)?;
-    let answer = answer::json(&door, &pair)?;
-    door.write([b"SET", key.as_slice(), pair.value.as_bytes()], idempotency).await?;
+    let answer = answer::json(&client, &pair)?;
+    client.write([b"SET", key.as_slice(), pair.value.as_bytes()], idempotency).await?;
     Ok(answer)
 }
 
-async fn read(Through(door): Through, uri: Uri) -> Result<Response, Problem> {
+async fn read(Through(client): Through, uri: Uri) -> Result<Response, Problem> {
     let key = path::text(path::segment_then_slash(&uri, "/keys/")?)?;
-    let value = super::get(&door, &key, query::loose_consistency(&uri)?).await?;
-    answer::json(&door, &Value { value })
+    let value = super::get(&client, &key, query::loose_consistency(&uri)?).await?;
+    answer::json(&client, &Value { value })
 }
 
 #[derive(Deserialize)]
@@ -57,9 +57,9 @@ struct Join {
     address: String,
 }
 
-async fn join(Through(door): Through, uri: Uri, body: Body) -> Result<Response, Problem> {
+async fn join(Through(client): Through, uri: Uri, body: Body) -> Result<Response, Problem> {
     query::none(&uri)?;
-    let Join { address } = json::read(&door, body, json::ADMIN_BYTES_MAX, JOIN).await?;
-    door.change(member::join(None, address)?).await?;
+    let Join { address } = json::read(&client, body, json::ADMIN_BYTES_MAX, JOIN).await?;
+    client.change(member::join(None, address)?).await?;
     Ok(answer::content("application/json", "{}"))
 }

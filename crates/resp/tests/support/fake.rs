@@ -348,10 +348,10 @@ impl Drop for FakeSubscriber {
     }
 }
 
-/// The door to the fake member.
-pub struct Door(pub Rc<Fake>);
+/// The API of the fake member.
+pub struct FakeApi(pub Rc<Fake>);
 
-impl Api for Door {
+impl Api for FakeApi {
     fn open(&self) -> Box<dyn quorate_api::Session> {
         Box::new(FakeSession {
             fake: Rc::clone(&self.0),

@@ -119,7 +119,7 @@ impl World {
     pub fn new(options: Options) -> Self {
         let fake = Rc::new(Fake::default());
         let clock = Arc::new(FakeClock::default());
-        let api: Rc<dyn quorate_api::Api> = Rc::new(fake::Door(Rc::clone(&fake)));
+        let api: Rc<dyn quorate_api::Api> = Rc::new(fake::FakeApi(Rc::clone(&fake)));
         let server = Server::new(api, env::fake(Arc::clone(&clock)), options);
         Self { fake, clock, server, links: Vec::new(), turns: 0 }
     }

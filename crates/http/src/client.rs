@@ -1,4 +1,4 @@
-//! The connection between the handlers and the node.
+//! The client through which handlers reach the node. It checks the rights of their caller.
 
 use std::fmt;
 use std::sync::Arc;
@@ -23,7 +23,7 @@ use crate::rights;
 
 /// What handlers share.
 #[derive(Clone)]
-pub(crate) struct Door {
+pub(crate) struct Client {
     handle: Handle,
     /// Our version.
     pub(crate) version: Arc<str>,
@@ -37,9 +37,9 @@ pub(crate) struct Door {
     users: Option<watch::Receiver<Arc<Users>>>,
 }
 
-/// The door of a request: what a handler takes.
+/// The client for the caller of one request. Every handler takes it.
 #[derive(Clone, Debug)]
-pub(crate) struct Through(pub(crate) Arc<Door>);
+pub(crate) struct Through(pub(crate) Arc<Client>);
 
 impl<S: Sync> FromRequestParts<S> for Through {
     type Rejection = Problem;
@@ -49,9 +49,9 @@ impl<S: Sync> FromRequestParts<S> for Through {
     }
 }
 
-impl fmt::Debug for Door {
+impl fmt::Debug for Client {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Door").field("stats", &self.stats).finish_non_exhaustive()
+        f.debug_struct("Client").field("stats", &self.stats).finish_non_exhaustive()
     }
 }
 
@@ -81,7 +81,7 @@ impl Stats {
     }
 }
 
-impl Door {
+impl Client {
     /// A connection to `handle`.
     pub(crate) fn new(handle: Handle, options: &Options) -> Self {
         Self {
@@ -96,7 +96,7 @@ impl Door {
         }
     }
 
-    /// The same door for a request of `caller`, whose rights are looked at if `is_limited`.
+    /// The same client for a request of `caller`, whose rights are looked at if `is_limited`.
     pub(crate) fn opened_for(shared: &Arc<Self>, caller: Caller, is_limited: bool) -> Through {
         let caller = match caller {
             Caller::Known(_) if !is_limited => Caller::Free(Grade::TRUSTED),
