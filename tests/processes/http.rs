@@ -45,7 +45,8 @@ impl Answer {
             .collect();
         let answer = Self { status, headers, body: bytes[end + 4..].to_vec() };
         let length = answer.header("content-length").map_or(Ok(0), str::parse);
-        if length != Ok(answer.body.len()) {
+        // A chunked body is returned as it came.
+        if answer.header("transfer-encoding").is_none() && length != Ok(answer.body.len()) {
             return Err(bad("a body of another length than announced"));
         }
         Ok(answer)

@@ -14,6 +14,7 @@
     reason = "test code outside of test functions, which drives processes of this machine"
 )]
 
+mod audit;
 mod backup;
 mod client;
 mod cluster;

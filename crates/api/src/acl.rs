@@ -10,7 +10,8 @@ mod selector;
 mod user;
 mod users;
 
-pub use denied::Denied;
+pub(crate) use denied::full_name;
+pub use denied::{Denied, IN_SCRIPT};
 pub use selector::Wrong;
 pub use user::{Rules, User, digest, merge};
 pub use users::{Grade, Known, Roster, Users};

@@ -7,6 +7,7 @@ pub mod acl;
 pub mod admin;
 pub mod api;
 pub mod args;
+pub mod audit;
 pub mod backup;
 pub mod call;
 pub mod channels;

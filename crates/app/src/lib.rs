@@ -3,6 +3,7 @@
 //! from outside.
 
 mod advice;
+mod audit;
 mod backup;
 mod cli;
 mod credentials;

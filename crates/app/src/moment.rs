@@ -1,6 +1,6 @@
 //! Times of the wall clock, as people read them.
 
-const DAY_MS: u64 = 24 * 60 * 60 * 1000;
+use quorate_env::calendar;
 
 /// How long ago `stamp_ms` was; `never` for 0.
 pub(crate) fn age(stamp_ms: u64, now_ms: u64) -> String {
@@ -19,27 +19,10 @@ pub(crate) fn show(ms: u64, now_ms: u64) -> String {
     if ms == 0 {
         return "not known".to_owned();
     }
-    let (year, month, day) = date(ms / DAY_MS);
-    let seconds = ms % DAY_MS / 1000;
-    let (hour, minute, second) = (seconds / 3600, seconds / 60 % 60, seconds % 60);
-    let moment = format!("{year:04}-{month:02}-{day:02} {hour:02}:{minute:02}:{second:02} UTC");
+    let (date, time) = calendar::utc(ms);
+    let moment = format!("{date} {time} UTC");
     // Clocks differ, so a time in the future gets no age.
     if ms > now_ms { moment } else { format!("{moment}, {}", age(ms, now_ms)) }
-}
-
-/// Year, month and day, `days` days after the first of January 1970. Each year is counted from the
-/// first of March, so that a leap day is its last day.
-fn date(days: u64) -> (u64, u64, u64) {
-    const ERA_DAYS: u64 = 146_097;
-    // Counted from the first of March of the year 0.
-    let days = days + 719_468;
-    let (era, day) = (days / ERA_DAYS, days % ERA_DAYS);
-    let year = (day - day / 1460 + day / 36_524 - day / 146_096) / 365;
-    let day = day - (365 * year + year / 4 - year / 100);
-    let month = (5 * day + 2) / 153;
-    let day = day - (153 * month + 2) / 5 + 1;
-    let (month, after) = if month < 10 { (month + 3, 0) } else { (month - 9, 1) };
-    (era * 400 + year + after, month, day)
 }
 
 #[cfg(test)]

@@ -4,7 +4,7 @@ use std::io::Write;
 use std::path::Path;
 
 use quorate::tls::{MemberFiles, Renewal, Tls};
-use quorate::{End, Server};
+use quorate::{AuditLog, End, Server};
 use quorate_env::real::Executor;
 
 use crate::failure::Failure;
@@ -30,7 +30,7 @@ pub(crate) fn run(flags: Layer, out: &mut dyn Write) -> Result<(), Failure> {
         let strange = variables::strange();
         return Ok(strange.iter().try_for_each(|name| writeln!(out, "# ignored: {name}"))?);
     }
-    let Settings { server, mut tls, members, logging, stop_on_eof } = settings;
+    let Settings { server, mut tls, members, audit, logging, stop_on_eof } = settings;
     #[cfg(debug_assertions)]
     let server = fake_formats(server)?;
     let refilter = logging::start(logging);
@@ -52,7 +52,7 @@ pub(crate) fn run(flags: Layer, out: &mut dyn Write) -> Result<(), Failure> {
     });
     let stop = stop::on_signals(stop_on_eof, Some(reload));
     let stop = stop.map_err(|error| told(&format!("can't listen for signals: {error}")))?;
-    executor.run(serve(server, (tls, members), stop))
+    executor.run(serve(server, (tls, members), audit, stop))
 }
 
 /// SIGHUP: reads the settings again and changes the log level. Wrong settings change nothing.
@@ -108,6 +108,7 @@ fn layers(
 async fn serve(
     mut config: quorate::ServerConfig,
     (tls, members): (Option<Tls>, Option<(MemberFiles, Renewal)>),
+    audit: Option<AuditLog>,
     mut stop: Stop,
 ) -> Result<(), Failure> {
     let (id, dir) = (config.node.id.clone(), path::in_full(&config.node.data_dir));
@@ -124,7 +125,9 @@ async fn serve(
     open_files::make_room(&env, config.connections_max);
     #[cfg(feature = "failpoints")]
     let env = crate::failpoints::armed(env, &config.node.data_dir)?;
-    let server = Server::start_async(&env, config).await;
+    let audit = audit.map(|log| log.open(&env, &id)).transpose();
+    let audit = audit.map_err(|error| told(&error.to_string()))?;
+    let server = Server::start_audited(&env, config, audit.unwrap_or_default()).await;
     let server = server.map_err(|error| ended(&dir, &advice::on(&error)))?;
     tracing::info!(
         id,

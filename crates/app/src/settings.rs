@@ -8,7 +8,7 @@ use std::time::Duration;
 use quorate::address::{self, Address};
 use quorate::guard::{Guards, check_name};
 use quorate::tls::{MemberFiles, Tls};
-use quorate::{Entrance, Pace, Secret, ServerConfig};
+use quorate::{AuditLog, Entrance, Pace, Secret, ServerConfig};
 use quorate_api::Consistency;
 use tracing_subscriber::EnvFilter;
 
@@ -16,7 +16,7 @@ use crate::failure::Failure;
 use crate::layers::{Layers, items, truth};
 use crate::listeners::Addresses;
 use crate::logging::{Format, Logging};
-use crate::{memory, path, secret, size, tls};
+use crate::{audit, memory, path, secret, size, tls};
 
 /// Everything that `quorate serve` needs.
 #[derive(Debug)]
@@ -27,6 +27,8 @@ pub(crate) struct Settings {
     pub(crate) tls: Option<Tls>,
     /// The certificates for connections between members.
     pub(crate) members: Option<MemberFiles>,
+    /// The settings of the audit log.
+    pub(crate) audit: Option<AuditLog>,
     /// The settings of the log.
     pub(crate) logging: Logging,
     /// The node stops at the end of standard input.
@@ -111,7 +113,8 @@ impl Settings {
         };
         let tls = tls::of_node(layers)?;
         let members = tls::of_members(layers)?;
-        Ok(Self { server, tls, members, logging, stop_on_eof: layers.is_on("stop-on-eof")? })
+        let audit = audit::of_node(layers)?;
+        Ok(Self { server, tls, members, audit, logging, stop_on_eof: layers.is_on("stop-on-eof")? })
     }
 }
 
@@ -239,7 +242,11 @@ fn advice_on_levels() -> String {
     )
 }
 
-fn set(
+/// Sets `target` to the size in the setting `name`, if that is given.
+///
+/// # Errors
+/// It is not a size within `range`.
+pub(crate) fn set(
     layers: &Layers,
     name: &str,
     range: std::ops::RangeInclusive<u64>,

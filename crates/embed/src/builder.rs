@@ -14,6 +14,7 @@ use quorate_node::{Entrance, Pace, Secret};
 use quorate_tls::{MemberFiles, Tls};
 
 use crate::address::Address;
+use crate::audit::AuditLog;
 use crate::blocking;
 use crate::error::OpenError;
 use crate::guard::{self, Advertised, Exposure, Guards, Words};
@@ -93,6 +94,7 @@ pub struct Builder {
     is_open: bool,
     tls: Option<Tls>,
     members: Option<MemberFiles>,
+    audit: Option<AuditLog>,
     changes: Vec<Change>,
 }
 
@@ -118,6 +120,7 @@ pub(crate) struct Plan {
     pub(crate) tls: Option<Tls>,
     /// The certificates for connections between members.
     pub(crate) members: Option<MemberFiles>,
+    pub(crate) audit: Option<AuditLog>,
     /// The listeners that strangers might reach. They are checked on the node's thread, because
     /// names must be looked up.
     pub(crate) exposures: Vec<Exposure>,
@@ -160,6 +163,7 @@ impl Builder {
             is_open: false,
             tls: None,
             members: None,
+            audit: None,
             changes: Vec::new(),
         }
     }
@@ -246,6 +250,25 @@ impl Builder {
     #[must_use]
     pub fn member_certificates(mut self, files: MemberFiles) -> Self {
         self.members = Some(files);
+        self
+    }
+
+    /// Keeps an audit log of what clients at the ports do, and of changes of members. Calls of this
+    /// program through a [`crate::Store`] get no lines.
+    ///
+    /// ```
+    /// # quorate::blocking::run(async {
+    /// # let dir = tempfile::tempdir()?;
+    /// # let path = dir.path().join("audit.log");
+    /// let log = quorate::AuditLog::new(&path);
+    /// let node = quorate::Builder::new("n1").audit_log(log).start().await?;
+    /// node.shutdown().await?;
+    /// assert!(std::fs::read_to_string(path)?.contains(r#""event":"start""#));
+    /// # Ok::<(), Box<dyn std::error::Error>>(()) }).unwrap();
+    /// ```
+    #[must_use]
+    pub fn audit_log(mut self, log: AuditLog) -> Self {
+        self.audit = Some(log);
         self
     }
 
@@ -386,7 +409,7 @@ impl Builder {
 
     fn plan(self) -> Result<Plan, OpenError> {
         let (mut config, disk) = self.settings()?;
-        let Self { network, exactly_once, join_time, is_open, tls, members, .. } = self;
+        let Self { network, exactly_once, join_time, is_open, tls, members, audit, .. } = self;
         let mut env = quorate_env::real::env();
         let name = config.node.id.clone();
         guard::check_name(&name)
@@ -431,7 +454,18 @@ impl Builder {
         if members.is_some() && config.node.secret.is_empty() {
             return Err(invalid("member_certificates needs a cluster_secret"));
         }
-        Ok(Plan { env, config, exactly_once, join_time, by_name, tls, members, exposures, guards })
+        Ok(Plan {
+            env,
+            config,
+            exactly_once,
+            join_time,
+            by_name,
+            tls,
+            members,
+            audit,
+            exposures,
+            guards,
+        })
     }
 
     /// The settings, after the changes of [`Builder::configure`], and the memory that is used as a

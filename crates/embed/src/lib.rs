@@ -43,6 +43,7 @@
 
 #[doc(hidden)]
 pub mod address;
+mod audit;
 pub mod blocking;
 mod builder;
 mod channels;
@@ -67,6 +68,7 @@ pub mod testkit;
 mod tests;
 mod transaction;
 
+pub use audit::AuditLog;
 pub use builder::{Builder, Engine};
 pub use bytes::Bytes;
 pub use channels::{Message, Subscription};

@@ -12,15 +12,15 @@ use quorate_api::status::{Role, Wish};
 use quorate_env::Env;
 use quorate_env::real::{Shard, shard};
 use quorate_node::Entrance;
-use quorate_tls::{MemberFiles, Tls, TlsError};
+use quorate_tls::TlsError;
 use tokio::sync::{oneshot, watch};
 
 use crate::builder::Plan;
 use crate::end::Ending;
 use crate::errand;
 use crate::error::{ErrorKind, OpenError};
-use crate::guard::{Exposure, Guards, Words};
-use crate::server::{End, Server, ServerConfig};
+use crate::guard::Words;
+use crate::server::{End, Server};
 use crate::store::Store;
 
 /// Orders to a node's thread.
@@ -48,12 +48,8 @@ pub struct Node {
 type Up = Result<Vec<String>, OpenError>;
 
 /// Starts to serve, unless strangers could reach the data without protection.
-async fn begin(
-    env: Env,
-    mut config: ServerConfig,
-    (tls, members): (Option<Tls>, Option<MemberFiles>),
-    (exposures, guards): (&[Exposure], Guards),
-) -> Result<(Env, Server), OpenError> {
+async fn begin(plan: Plan) -> Result<(Env, Server), OpenError> {
+    let Plan { env, mut config, tls, members, audit, exposures, guards, .. } = plan;
     let allowed = exposures.iter().try_for_each(|exposure| exposure.check(guards, &Words::BUILDER));
     allowed.map_err(|text| OpenError::Invalid(text.into()))?;
     let unusable = |error: TlsError| OpenError::Invalid(error.to_string().into());
@@ -66,7 +62,9 @@ async fn begin(
         None => env,
         Some(tls) => tls.secure(&env).map_err(unusable)?,
     };
-    let server = Server::start_async(&env, config).await?;
+    let audit = audit.map(|log| log.open(&env, &config.node.id)).transpose();
+    let audit = audit.map_err(|error| OpenError::Invalid(error.to_string().into()))?;
+    let server = Server::start_audited(&env, config, audit.unwrap_or_default()).await?;
     Ok((env, server))
 }
 
@@ -77,15 +75,14 @@ impl Node {
         let client: Bytes = random.map(u64::to_be_bytes).concat().into();
         let ending = Ending::default();
         let store = Store::new(requests, client, ending.clone(), &plan);
-        let Plan { env, config, join_time, tls, members, exposures, guards, .. } = plan;
+        let (config, join_time) = (&plan.config, plan.join_time);
         let (orders, ordered) = watch::channel(Order::Live);
         let (up, is_up) = oneshot::channel::<Up>();
         let name = config.node.id.clone();
         let joins = config.node.entrance.clone();
         let patience = config.node.patience;
         let main = move || async move {
-            let (env, server) = match begin(env, config, (tls, members), (&exposures, guards)).await
-            {
+            let (env, server) = match begin(plan).await {
                 Ok(begun) => begun,
                 Err(error) => {
                     drop(up.send(Err(error)));

@@ -11,6 +11,7 @@ use std::task::Poll;
 use std::time::Duration;
 
 use quorate_api::acl::Users;
+use quorate_api::audit::{Audit, Outcome, Record, Subject};
 use quorate_api::{Api, Handle, handle};
 use quorate_env::mux::Protocol;
 use quorate_env::{Env, Listener};
@@ -20,6 +21,7 @@ use quorate_resp::Setting;
 use quorate_tls::Members;
 use tokio::sync::watch;
 
+use crate::audit::members;
 use crate::keep_alive::KeepAlive;
 use crate::listen::{self, Fronts, Listen};
 use crate::max_memory;
@@ -191,7 +193,7 @@ impl Server {
     /// # Errors
     /// [`ServeError`].
     pub fn start(env: &Env, config: ServerConfig) -> Result<Self, ServeError> {
-        let (node, server) = Self::listen(env, config)?;
+        let (node, server) = Self::listen(env, config, Audit::default())?;
         Ok(server(Node::start(env, node)?))
     }
 
@@ -201,7 +203,19 @@ impl Server {
     /// # Errors
     /// [`ServeError`].
     pub async fn start_async(env: &Env, config: ServerConfig) -> Result<Self, ServeError> {
-        let (node, server) = Self::listen(env, config)?;
+        Self::start_audited(env, config, Audit::default()).await
+    }
+
+    /// As [`Server::start_async`], with the audit log from [`crate::AuditLog::open`].
+    ///
+    /// # Errors
+    /// [`ServeError`].
+    pub async fn start_audited(
+        env: &Env,
+        config: ServerConfig,
+        audit: Audit,
+    ) -> Result<Self, ServeError> {
+        let (node, server) = Self::listen(env, config, audit)?;
         Ok(server(Node::start_async(env, node).await?))
     }
 
@@ -210,6 +224,7 @@ impl Server {
     fn listen(
         env: &Env,
         config: ServerConfig,
+        audit: Audit,
     ) -> Result<(Config, impl FnOnce(Node) -> Self), ServeError> {
         let ServerConfig { mut node, listeners, password, connections_max, mut http_hosts } =
             config;
@@ -223,10 +238,7 @@ impl Server {
         let member = Member::new(&node);
         settings.extend([keep_alive.setting(), max_memory::setting(&member, &node)]);
         let api: Rc<dyn Api> = Rc::new(member.clone());
-        let (handle, requests) = handle::channel();
-        let tasks = Arc::clone(&env.tasks);
-        let spawn = move |task| tasks.spawn(task);
-        env.tasks.spawn(Box::pin(handle::serve(Rc::clone(&api), requests, spawn)));
+        let handle = handle_for(env, &api);
         let options = quorate_resp::Options {
             password: password.clone(),
             is_unlocked: node.unlock,
@@ -237,6 +249,7 @@ impl Server {
                 move |clients| room.make_for(clients, true)
             })),
             settings,
+            audit: audit.clone(),
             ..quorate_resp::Options::default()
         };
         let resp = quorate_resp::Server::new(api, env.clone(), options);
@@ -249,6 +262,7 @@ impl Server {
                 is_unlocked: node.unlock,
                 users: Some(users),
                 hosts: http_hosts,
+                audit: audit.clone(),
                 certificates: Some(certificates(env, &node)),
                 shutdown: Some(shutdown),
                 clock: Some(Arc::clone(&env.clock)),
@@ -265,16 +279,16 @@ impl Server {
             room,
         };
         let addrs = bound.iter().map(|(_, listener)| listener.local_addr()).collect();
-        let listening = watch::Sender::new(());
-        let beside = beside(env, &bound);
-        for (listen, listener) in bound.into_iter().chain(beside) {
-            let accepting = listen::accept(env.clone(), listen, listener, fronts.clone());
-            env.tasks.spawn(Box::pin(while_held(listening.subscribe(), accepting)));
-        }
-        let env = env.clone();
+        let listening = accept_all(env, bound, &fronts);
+        let (env, start) = (env.clone(), start_record(&node));
         let server = move |node: Node| {
             show_users(&node, http_users);
             member.starts(node.clone());
+            if audit.is_on() {
+                audit.note(Outcome::Ok, || start);
+                let following = members::follow(node.clone(), audit, Arc::clone(&env.clock));
+                env.tasks.spawn(Box::pin(while_held(listening.subscribe(), following)));
+            }
             let _listening = listening;
             Self { env, node, resp, handle, addrs, http_shutdown, http_open, _listening }
         };
@@ -325,6 +339,32 @@ impl Server {
             self.env.clock.sleep(DRAIN_PAUSE).await;
         }
     }
+}
+
+/// Serves requests from other threads.
+fn handle_for(env: &Env, api: &Rc<dyn Api>) -> Handle {
+    let (handle, requests) = handle::channel();
+    let tasks = Arc::clone(&env.tasks);
+    let spawn = move |task| tasks.spawn(task);
+    env.tasks.spawn(Box::pin(handle::serve(Rc::clone(api), requests, spawn)));
+    handle
+}
+
+/// Accepts connections at all ports, until the result is dropped.
+fn accept_all(env: &Env, bound: Vec<Bound>, fronts: &Fronts) -> watch::Sender<()> {
+    let listening = watch::Sender::new(());
+    let beside = beside(env, &bound);
+    for (listen, listener) in bound.into_iter().chain(beside) {
+        let accepting = listen::accept(env.clone(), listen, listener, fronts.clone());
+        env.tasks.spawn(Box::pin(while_held(listening.subscribe(), accepting)));
+    }
+    listening
+}
+
+/// The first line of a run in the audit log.
+fn start_record(config: &Config) -> Record {
+    let action = if config.unlock { "start-unlocked" } else { "start" };
+    Record::new(Subject::Start, action).with(concat!("version ", env!("CARGO_PKG_VERSION")))
 }
 
 /// Has HTTP requests find the users as they are on this node.

@@ -6,6 +6,7 @@
 //! so no operation has to allocate a future.
 
 pub mod blocks;
+pub mod calendar;
 pub mod cipher;
 pub mod clock;
 pub mod complaint;

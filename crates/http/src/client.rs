@@ -9,17 +9,21 @@ use axum::http::StatusCode;
 use axum::http::request::Parts;
 use bytes::Bytes;
 use quorate_api::acl::{Grade, Known, Users};
+use quorate_api::audit::{Actor, Audit, OpenRecord, Outcome, Record, Subject};
 use quorate_api::{
-    AdminReply, AdminRequest, Backup, Consistency, Handle, Idempotency, OwnedCall, Reply, Status,
+    AdminReply, AdminRequest, Backup, Consistency, Error, Handle, Idempotency, OwnedCall, Reply,
+    Status,
 };
 use quorate_env::net::Certificate;
 use tokio::sync::watch;
 
+use crate::audit;
 use crate::budget::{Budget, Reserved};
 use crate::error::{Kind, Problem};
 use crate::guard::Caller;
 use crate::options::{Certificates, Options};
-use crate::rights;
+use crate::peer::Peer;
+use crate::rights::{self, Denial, Verdict};
 
 /// What handlers share.
 #[derive(Clone)]
@@ -32,6 +36,8 @@ pub(crate) struct Client {
     certificates: Option<Certificates>,
     bodies: Budget,
     answers: Budget,
+    pub(crate) audit: Audit,
+    peer: Arc<Peer>,
     caller: Caller,
     /// The users as they are now: a caller may have lost rights since its request began.
     users: Option<watch::Receiver<Arc<Users>>>,
@@ -91,35 +97,53 @@ impl Client {
             certificates: options.certificates.clone(),
             bodies: Budget::new(options.pending_bytes_max),
             answers: Budget::new(options.pending_bytes_max),
+            audit: options.audit.clone(),
+            peer: Arc::default(),
             caller: Caller::Free(Grade::IMPLIED),
             users: options.users.clone(),
         }
     }
 
-    /// The same client for a request of `caller`, whose rights are looked at if `is_limited`.
-    pub(crate) fn opened_for(shared: &Arc<Self>, caller: Caller, is_limited: bool) -> Through {
+    /// The same client for a request of `caller`, whose rights are checked if `is_limited`.
+    pub(crate) fn opened_for(
+        shared: &Arc<Self>,
+        peer: &Arc<Peer>,
+        caller: Caller,
+        is_limited: bool,
+    ) -> Through {
         let caller = match caller {
             Caller::Known(_) if !is_limited => Caller::Free(Grade::TRUSTED),
             caller => caller,
         };
         Through(match caller {
-            Caller::Free(Grade::IMPLIED) => Arc::clone(shared),
-            caller => Arc::new(Self { caller, ..Self::clone(shared) }),
+            Caller::Free(Grade::IMPLIED) if !shared.audit.is_on() => Arc::clone(shared),
+            caller => Arc::new(Self { caller, peer: Arc::clone(peer), ..Self::clone(shared) }),
         })
     }
 
-    /// Looks whether the caller is allowed something. Returns the rights that it has now.
-    fn check(&self, check: impl FnOnce(&Known) -> Result<(), Problem>) -> Result<Grade, Problem> {
+    fn actor(&self) -> Actor {
+        self.peer.actor(Some(self.caller.name()))
+    }
+
+    /// Checks that the caller is allowed something. Returns the rights that it has now.
+    fn check(&self, check: impl FnOnce(&Known) -> Verdict) -> Result<Grade, Problem> {
         let users = self.users.as_ref().map(watch::Receiver::borrow);
         match (&self.caller, users) {
             (Caller::Free(grade), None) => Ok(*grade),
             (Caller::Free(grade), Some(users)) if users.uphold(*grade) => Ok(*grade),
             (Caller::Known(known), Some(users)) => match users.get(&known.name) {
-                Some(now) if now.born == known.born => check(now).map(|()| now.grade),
+                Some(now) if now.born == known.born => {
+                    check(now).map(|()| now.grade).map_err(|denial| self.deny(*denial))
+                }
                 _ => Err(changed()),
             },
             (Caller::Free(_), Some(_)) | (Caller::Known(_), None) => Err(changed()),
         }
+    }
+
+    fn deny(&self, Denial { problem, record }: Denial) -> Problem {
+        self.audit.note(Outcome::Failed, || record.by(self.actor()));
+        problem
     }
 
     /// The certificates that the node uses.
@@ -150,7 +174,15 @@ impl Client {
     async fn call(&self, call: OwnedCall) -> Result<Reply, Problem> {
         let check = |known: &Known| rights::check(known, call.spec.id, call.args.as_args());
         let grade = self.check(check)?;
-        match self.handle.call_under(grade, call).await? {
+        let record = || Record::of_write(call.spec, call.db, call.args.as_args()).by(self.actor());
+        let record = if call.spec.is_write() {
+            self.audit.begin_write(record)
+        } else {
+            OpenRecord::default()
+        };
+        let answer = self.handle.call_under(grade, call).await;
+        record.end(Outcome::of(&answer));
+        match answer? {
             Reply::Error(error) => Err(error.into()),
             reply => Ok(reply),
         }
@@ -158,32 +190,49 @@ impl Client {
 
     /// A backup.
     pub(crate) async fn back_up(&self, consistency: Consistency) -> Result<Backup, Problem> {
-        self.check(rights::check_all)?;
-        Ok(self.handle.back_up(consistency).await?)
+        self.check(|known| rights::check_all(known, "backup"))?;
+        let record =
+            self.audit.begin(|| Record::new(Subject::Backup, "backup").by(self.actor()))?;
+        let backup = self.handle.back_up(consistency).await;
+        record.end(backup.as_ref().map_or_else(Outcome::of_error, |_| Outcome::Ok));
+        Ok(backup?)
     }
 
     /// The node's own status, for whoever looks after it.
-    pub(crate) async fn health(&self) -> Result<Status, quorate_api::Error> {
+    pub(crate) async fn health(&self) -> Result<Status, Error> {
         self.handle.status().await
     }
 
     /// The node's own status.
     pub(crate) async fn status(&self) -> Result<Status, Problem> {
-        self.check(|known| rights::check_words(known, rights::LOOK))?;
+        self.check(rights::check_look)?;
         Ok(self.health().await?)
     }
 
     /// Sends an administrator's request; the caller handles a refusal itself.
     pub(crate) async fn ask(&self, request: AdminRequest) -> Result<AdminReply, Problem> {
+        Ok(self.administer(request).await??)
+    }
+
+    /// The node's answer to a request, or the problem for which the request was not sent.
+    async fn administer(
+        &self,
+        request: AdminRequest,
+    ) -> Result<Result<AdminReply, Error>, Problem> {
+        let record = audit::record(&request);
         self.check(|known| rights::check_request(known, &request))?;
-        Ok(self.handle.administer(request).await?)
+        let record =
+            record.map(|record| self.audit.begin(|| record.by(self.actor()))).transpose()?;
+        let answer = self.handle.administer(request).await;
+        record.unwrap_or_default().end(audit::outcome(&answer));
+        Ok(answer)
     }
 
     /// Sends an administrator's request that returns nothing on success. A refusal becomes a
     /// problem.
     pub(crate) async fn change(&self, request: AdminRequest) -> Result<(), Problem> {
         let in_doubt = |error| match error {
-            quorate_api::Error::Unknown { reason } => Problem::new(
+            Error::Unknown { reason } => Problem::new(
                 Kind::Unknown,
                 format!(
                     "The change may have come about, or may yet: {reason}. Look at the members \
@@ -192,8 +241,7 @@ impl Client {
             ),
             error => error.into(),
         };
-        self.check(|known| rights::check_request(known, &request))?;
-        match self.handle.administer(request).await.map_err(in_doubt)? {
+        match self.administer(request).await?.map_err(in_doubt)? {
             AdminReply::Refused(reason) => {
                 Err(Problem::new(Kind::Refused, format!("Nothing was changed: {reason}.")))
             }

@@ -22,6 +22,7 @@ use quorate_env::Stream;
 use tokio::sync::watch;
 
 use crate::client::Stats;
+use crate::peer::Peer;
 use crate::server::Server;
 use progress::{Progress, WatchedBody, WatchedStream};
 pub(crate) use watchdog::TimeLimits;
@@ -54,7 +55,7 @@ pub enum Refusal {
 }
 
 async fn serve_unless(server: Arc<Server>, stream: Box<dyn Stream>, refusal: Option<Refusal>) {
-    let peer = stream.peer_addr();
+    let peer = &Arc::new(Peer::of(&stream));
     let progress = Arc::new(Progress::default());
     let _open = Open::new(Arc::clone(&server.client.stats));
     let mut shut_down = pin!(shut_down(server.shutdown.clone()));
@@ -67,8 +68,8 @@ async fn serve_unless(server: Arc<Server>, stream: Box<dyn Stream>, refusal: Opt
             let request =
                 request.map(|body| Body::new(WatchedBody::new(body, Arc::clone(&progress))));
             let response = match refusal {
-                None => server.answer(request).await,
-                Some(why) => server.turn_away(request, why).await,
+                None => server.answer(peer, request).await,
+                Some(why) => server.turn_away(peer, request, why).await,
             };
             progress.request_ends();
             Ok::<_, Infallible>(response)
@@ -84,7 +85,7 @@ async fn serve_unless(server: Arc<Server>, stream: Box<dyn Stream>, refusal: Opt
         match connection.as_mut().poll(cx) {
             Poll::Ready(Ok(())) => return Poll::Ready(()),
             Poll::Ready(Err(error)) => {
-                tracing::debug!(%peer, %error, "http connection ended");
+                tracing::debug!(peer = peer.addr, %error, "http connection ended");
                 return Poll::Ready(());
             }
             Poll::Pending => {}
@@ -96,7 +97,10 @@ async fn serve_unless(server: Arc<Server>, stream: Box<dyn Stream>, refusal: Opt
             let end = linger.get_or_insert_with(|| limits.clock.sleep(LINGER_TIME));
             return end.as_mut().poll(cx);
         }
-        overdue.as_mut().poll(cx).map(|()| tracing::debug!(%peer, "http connection overdue"))
+        overdue
+            .as_mut()
+            .poll(cx)
+            .map(|()| tracing::debug!(peer = peer.addr, "http connection overdue"))
     })
     .await;
 }

@@ -13,6 +13,7 @@ use quorate_api::acl::Grade;
 
 use crate::error::Problem;
 use crate::options::Options;
+use crate::peer::Peer;
 
 pub(crate) use login::{CHALLENGE, Caller};
 
@@ -29,16 +30,14 @@ pub(crate) struct Guard {
 impl Guard {
     /// The checks that `options` ask for.
     pub(crate) fn new(options: &Options) -> Self {
-        let (password, users) = (options.password.as_deref(), options.users.clone());
-        let login = login::Login::new(password, options.is_unlocked, users);
-        Self { hosts: host::Hosts::new(&options.hosts), login }
+        Self { hosts: host::Hosts::new(&options.hosts), login: login::Login::new(options) }
     }
 
     /// Allows the request and returns its user, or the reason for a refusal.
     ///
     /// # Errors
     /// One of the checks refuses it.
-    pub(crate) fn check(&self, head: &Parts) -> Result<Caller, Problem> {
+    pub(crate) fn check(&self, head: &Parts, peer: &Peer) -> Result<Caller, Problem> {
         // Health checks are answered for any name: proxies use names of their own, and a page could
         // learn nothing and change nothing with them.
         let authority = if crate::health::is_asked(head.uri.path()) {
@@ -51,7 +50,7 @@ impl Guard {
         let caller = if head.uri.path() == OPEN_PATH {
             Caller::Free(Grade::IMPLIED)
         } else {
-            self.login.check(&head.headers)?
+            self.login.check(&head.headers, peer)?
         };
         if !head.method.is_safe() {
             origin::check(&head.headers, authority.as_ref())?;

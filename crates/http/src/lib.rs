@@ -7,6 +7,7 @@
 //! time comes from [`quorate_env::Clock`]. The reference for users is `docs/HTTP.md`.
 
 mod answer;
+mod audit;
 mod backup;
 mod body;
 mod budget;
@@ -27,6 +28,7 @@ mod member;
 mod metrics;
 mod options;
 mod path;
+mod peer;
 mod query;
 mod rights;
 mod server;

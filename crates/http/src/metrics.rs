@@ -8,6 +8,7 @@ use axum::Router;
 use axum::response::Response;
 use axum::routing::get;
 use quorate_api::Status;
+use quorate_api::audit::AuditStats;
 use quorate_api::status::Role;
 use quorate_env::net::Certificate;
 
@@ -33,6 +34,7 @@ async fn metrics(Through(client): Through) -> Result<Response, Problem> {
     traffic(&mut page, &status);
     front_end(&mut page, &client.stats);
     certificates(&mut page, &client.certificates());
+    audit(&mut page, client.audit.stats());
     Ok(answer::content(CONTENT_TYPE, page.text))
 }
 
@@ -214,6 +216,16 @@ fn certificates(page: &mut Page, certificates: &[Certificate]) {
     for Certificate { file, expires_s } in certificates {
         page.labelled(&[("file", file)], expires_s);
     }
+}
+
+fn audit(page: &mut Page, AuditStats { written, dropped, errors }: AuditStats) {
+    page.one_counter("audit_lines_total", "Lines written to the audit log.", written);
+    page.one_counter(
+        "audit_dropped_lines_total",
+        "Lines missing in the audit log, because too many came or waited.",
+        dropped,
+    );
+    page.one_counter("audit_write_errors_total", "Failed attempts to write the audit log.", errors);
 }
 
 fn thousandths(count: u64) -> String {

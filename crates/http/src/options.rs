@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use quorate_api::acl::Users;
+use quorate_api::audit::Audit;
 use quorate_api::limits;
 use quorate_env::Clock;
 use quorate_env::net::Certificate;
@@ -28,6 +29,8 @@ pub struct Options {
     /// Names (with or without a port) that clients use for this node, besides IP addresses and
     /// `localhost`; `*` allows every name.
     pub hosts: Vec<String>,
+    /// The audit log.
+    pub audit: Audit,
     /// The certificates for the metrics.
     pub certificates: Option<Certificates>,
     /// Becomes true when connections must end after their current request.
@@ -64,6 +67,7 @@ impl Options {
             is_unlocked: false,
             users: None,
             hosts: Vec::new(),
+            audit: Audit::default(),
             certificates: None,
             shutdown: None,
             clock: None,

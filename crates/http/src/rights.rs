@@ -4,77 +4,75 @@
 //! here. So no route can be forgotten, and there is no second model of rights.
 
 use quorate_api::acl::Known;
+use quorate_api::audit::{Record, Subject};
 use quorate_api::{AdminRequest, Args, CommandId, OwnedArgs, command};
 
+use crate::audit;
 use crate::error::{Kind, Problem};
 
-/// Has a look at the member: `/v1/node`, `/v1/cluster`, `/metrics`.
-pub(crate) const LOOK: &[&str] = &["INFO"];
-/// Changes members.
-const ADMINISTER: &[&str] = &["CONFIG", "SET", "members", ""];
-
-/// Lets `known` execute `args`, or says why not. This front-end's own commands stand for those of
-/// Redis.
-///
-/// # Errors
-/// It may not.
-pub(crate) fn check(known: &Known, id: CommandId, args: Args<'_>) -> Result<(), Problem> {
-    // The value is not looked at, and may be large.
-    let words: &[&[u8]] = match id {
-        CommandId::KvGet => &[b"GET", args.at(1)],
-        CommandId::KvPut => &[b"SET", args.at(1), b""],
-        CommandId::KvDelete => &[b"DEL", args.at(1)],
-        _ => return check_one(known, id, args),
-    };
-    let words = OwnedArgs::new(words);
-    let spec = command::lookup(words.as_args().at(0)).ok_or_else(Problem::unexpected_reply)?;
-    check_one(known, spec.id, words.as_args())
+/// A missing right.
+pub(crate) struct Denial {
+    /// For the client.
+    pub(crate) problem: Problem,
+    /// For the audit log.
+    pub(crate) record: Record,
 }
 
-fn check_one(known: &Known, id: CommandId, args: Args<'_>) -> Result<(), Problem> {
-    let spec = command::spec(id);
-    known.user.check(spec, args).map_err(|denied| {
-        let why = denied.brief(&known.name, spec, args);
-        forbidden(format!("Nothing was changed: {why}."))
-    })
-}
+/// The result of a check.
+pub(crate) type Verdict = Result<(), Box<Denial>>;
 
-/// The same for a command without keys.
-///
-/// # Errors
-/// As [`check`].
-pub(crate) fn check_words(known: &Known, words: &[&str]) -> Result<(), Problem> {
-    let args = OwnedArgs::new(words);
-    let spec = command::lookup(args.as_args().at(0)).ok_or_else(Problem::unexpected_reply)?;
-    check(known, spec.id, args.as_args())
-}
-
-/// The same for an administrative request.
-///
-/// # Errors
-/// As [`check`].
-pub(crate) fn check_request(known: &Known, request: &AdminRequest) -> Result<(), Problem> {
-    match request {
-        AdminRequest::ClusterStatus => check_words(known, LOOK),
-        // It shows what others have written.
-        AdminRequest::ReadLog { .. } => check_all(known),
-        _ => check_words(known, ADMINISTER),
+/// Checks that `known` may execute `args`. This front-end's own commands stand for those of Redis.
+pub(crate) fn check(known: &Known, id: CommandId, args: Args<'_>) -> Verdict {
+    // The value is left out: it is not looked at, and may be large.
+    match id {
+        CommandId::KvGet => check_as(known, CommandId::Get, &[args.at(1)]),
+        CommandId::KvPut => check_as(known, CommandId::Set, &[args.at(1), b""]),
+        CommandId::KvDelete => check_as(known, CommandId::Del, &[args.at(1)]),
+        _ => {
+            let spec = command::spec(id);
+            known.user.check(spec, args).map_err(|denied| {
+                let why = denied.brief(&known.name, spec, args);
+                let problem = Problem::new(Kind::Forbidden, format!("Nothing was changed: {why}."));
+                Box::new(Denial { problem, record: Record::of_denial(denied, spec, args) })
+            })
+        }
     }
 }
 
-/// The same for what shows all data.
-///
-/// # Errors
-/// As [`check`].
-pub(crate) fn check_all(known: &Known) -> Result<(), Problem> {
+fn check_as(known: &Known, id: CommandId, arguments: &[&[u8]]) -> Verdict {
+    let name = [command::spec(id).name.as_bytes()];
+    check(known, id, OwnedArgs::new(name.iter().chain(arguments)).as_args())
+}
+
+/// Checks a look at the member: `/v1/node`, `/v1/cluster`, `/metrics`.
+pub(crate) fn check_look(known: &Known) -> Verdict {
+    check_as(known, CommandId::Info, &[])
+}
+
+/// Checks an administrator's request.
+pub(crate) fn check_request(known: &Known, request: &AdminRequest) -> Verdict {
+    match request {
+        AdminRequest::ClusterStatus => check_look(known),
+        AdminRequest::ReadLog { .. } => check_all(known, "read-log"),
+        _ => {
+            check_as(known, CommandId::Config, &[b"SET", b"members", b""]).map_err(|mut denial| {
+                // The audit log names the request, not the command that it stands for.
+                if let Some(Record { action, targets, .. }) = audit::record(request) {
+                    (denial.record.action, denial.record.targets) = (action, targets);
+                }
+                denial
+            })
+        }
+    }
+}
+
+/// Checks an `action` that shows the data of all users.
+pub(crate) fn check_all(known: &Known, action: &str) -> Verdict {
     if known.user.is_unrestricted() {
         return Ok(());
     }
-    Err(forbidden(
-        "This shows the data of all: only a user with all rights (~* &* +@all) may have it.",
-    ))
-}
-
-fn forbidden(detail: impl Into<std::borrow::Cow<'static, str>>) -> Problem {
-    Problem::new(Kind::Forbidden, detail)
+    let detail =
+        "This shows the data of all: only a user with all rights (~* &* +@all) may have it.";
+    let record = Record::new(Subject::Denial, action).with("all rights");
+    Err(Box::new(Denial { problem: Problem::new(Kind::Forbidden, detail), record }))
 }

@@ -18,6 +18,7 @@ use crate::dialect::{hraftd, huffleraft, raftkv};
 use crate::error::{Kind, Problem};
 use crate::guard::Guard;
 use crate::options::Options;
+use crate::peer::Peer;
 use crate::{backup, cluster, events, health, index, metrics, v1};
 
 /// Answers HTTP requests for one node; shared by all of its connections.
@@ -48,22 +49,27 @@ impl Server {
     }
 
     /// Answers one request.
-    pub(crate) async fn answer(&self, request: Request<Body>) -> Response {
+    pub(crate) async fn answer(&self, peer: &Arc<Peer>, request: Request<Body>) -> Response {
         let span = tracing::debug_span!(
             "http",
             method = %request.method(),
             path = request.uri().path(),
             traceparent = request.headers().get("traceparent").and_then(|it| it.to_str().ok()),
         );
-        let response = self.guarded(request).instrument(span).await;
+        let response = self.guarded(peer, request).instrument(span).await;
         self.dressed(response)
     }
 
     /// Answers a request on a connection that is refused. Only health checks get their normal
     /// answer.
-    pub(crate) async fn turn_away(&self, request: Request<Body>, why: Refusal) -> Response {
+    pub(crate) async fn turn_away(
+        &self,
+        peer: &Arc<Peer>,
+        request: Request<Body>,
+        why: Refusal,
+    ) -> Response {
         let mut response = if health::is_asked(request.uri().path()) {
-            self.answer(request).await
+            self.answer(peer, request).await
         } else {
             let problem = match why {
                 Refusal::Full => Problem::new(
@@ -98,15 +104,15 @@ impl Server {
         response
     }
 
-    async fn guarded(&self, request: Request<Body>) -> Response {
+    async fn guarded(&self, peer: &Arc<Peer>, request: Request<Body>) -> Response {
         let (mut head, body) = request.into_parts();
-        let caller = match self.guard.check(&head) {
+        let caller = match self.guard.check(&head, peer) {
             Ok(caller) => caller,
             Err(problem) => return problem.into_response(),
         };
         // Whoever looks after the node need not be allowed anything else.
         let is_limited = !health::is_asked(head.uri.path());
-        head.extensions.insert(Client::opened_for(&self.client, caller, is_limited));
+        head.extensions.insert(Client::opened_for(&self.client, peer, caller, is_limited));
         let answer = self.router.clone().oneshot(Request::from_parts(head, body)).await;
         answer.unwrap_or_else(|never| match never {})
     }

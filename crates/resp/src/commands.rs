@@ -1,6 +1,6 @@
 //! The commands that the connection answers itself, one file each.
 
-mod acl;
+pub(crate) mod acl;
 pub(crate) mod admin;
 mod auth;
 mod client;

@@ -31,7 +31,7 @@ pub(crate) enum Reason {
 impl Reason {
     pub(crate) const ALL: [Self; 4] = [Self::Auth, Self::Command, Self::Key, Self::Channel];
 
-    fn word(self) -> &'static str {
+    pub(crate) fn word(self) -> &'static str {
         match self {
             Self::Auth => "auth",
             Self::Command => "command",
@@ -55,7 +55,7 @@ impl Reason {
 #[derive(Debug)]
 pub(crate) struct Denial {
     pub(crate) reason: Reason,
-    /// `toplevel` or `multi`.
+    /// `toplevel`, `multi` or `lua`.
     pub(crate) context: &'static str,
     /// The command, the key or the channel.
     pub(crate) object: Bytes,

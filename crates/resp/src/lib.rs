@@ -6,6 +6,7 @@
 //! finds its arguments, `session` decides who answers, `replies` keeps the order, `encode` writes.
 
 mod access;
+mod audited_writes;
 mod blocked;
 mod calls;
 pub mod client;

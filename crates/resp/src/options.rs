@@ -3,6 +3,7 @@
 use std::fmt;
 use std::rc::Rc;
 
+use quorate_api::audit::Audit;
 use quorate_api::limits::CONNECTIONS_MAX;
 
 /// Puts a new value into force and returns how CONFIG GET shows it from then on; or refuses, with
@@ -64,6 +65,8 @@ pub struct Options {
     pub settings: Vec<Setting>,
     /// Further lines of INFO's section Server (`executable`, `config_file`...).
     pub facts: Vec<(String, String)>,
+    /// The audit log.
+    pub audit: Audit,
 }
 
 impl Default for Options {
@@ -76,6 +79,7 @@ impl Default for Options {
             make_room: None,
             settings: Vec::new(),
             facts: Vec::new(),
+            audit: Audit::default(),
         }
     }
 }

@@ -6,6 +6,7 @@ use std::rc::Rc;
 use std::task::Waker;
 
 use bytes::Bytes;
+use quorate_api::audit::Actor;
 use quorate_api::{Spec, TopicCounts};
 use quorate_env::Mono;
 
@@ -117,6 +118,11 @@ impl Profile {
         if !kept.as_ref().is_some_and(|kept| kept.will_wake(waker)) {
             *kept = Some(waker.clone());
         }
+    }
+
+    /// The client, for the audit log.
+    pub(crate) fn actor(&self) -> Actor {
+        Actor { protocol: "resp", addr: self.addr.clone(), user: Some(self.user.borrow().clone()) }
     }
 
     /// Its line of CLIENT LIST.

@@ -9,11 +9,13 @@ use std::rc::Rc;
 use std::task::{Context, Poll};
 
 use bytes::Bytes;
+use quorate_api::audit::OpenRecord;
 use quorate_api::limits::{OUTPUT_BYTES_PAUSE, PIPELINE_COMMANDS_MAX, UNREAD_BYTES_FREE};
-use quorate_api::{Answer, Message, OwnedArgs, OwnedCall, Reply};
+use quorate_api::{Answer, Message, OwnedCall, Reply};
 use quorate_env::Stream;
 
 use crate::calls::Counted;
+use crate::commands::acl::SetUser;
 use crate::encode::{self, Protocol};
 use crate::large::{LargeReply, Shape};
 use crate::output::Output;
@@ -65,10 +67,10 @@ pub(crate) enum Awaited {
     Waiting { of: Counted, due: Due, muted: bool },
     /// It is the answer to what was asked in place of a command.
     Translated { of: Counted, finish: Finish, due: Due, muted: bool },
-    /// It is that to what an ACL SETUSER with these arguments came to, after so many others.
-    User { of: Counted, args: OwnedArgs, tries: usize, muted: bool },
-    /// It is that of ACL DELUSER.
-    Users { of: Counted, muted: bool },
+    /// It answers one attempt of an ACL SETUSER.
+    User { of: Counted, request: Box<SetUser>, muted: bool },
+    /// It answers ACL DELUSER, or a CONFIG SET for all nodes.
+    Change { of: Counted, record: OpenRecord, muted: bool },
     /// It is a block's answer, into which local replies are spliced.
     Block { splice: Splice, due: Due, muted: bool },
 }

@@ -9,6 +9,7 @@ use std::task::Poll;
 use std::time::Duration;
 
 use quorate_api::acl::{Roster, Users};
+use quorate_api::audit::Audit;
 use quorate_api::limits::PENDING_BYTES_MAX;
 use quorate_api::{Answer, Api, Channels, Error, Reply};
 use quorate_env::{Env, Stream};
@@ -49,6 +50,7 @@ pub struct Server {
     /// Another one after each change of users; never 0.
     pub(crate) users_version: Cell<u64>,
     pub(crate) denials: Denials,
+    pub(crate) audit: Audit,
     pub(crate) strangers: Strangers,
     me: Weak<Self>,
     pub(crate) version: String,
@@ -103,6 +105,7 @@ impl Server {
             password: options.password,
             version: options.version,
             facts: options.facts,
+            audit: options.audit,
             settings: RefCell::new(settings),
             connections_max: Cell::new(options.connections_max),
             make_room: options.make_room,

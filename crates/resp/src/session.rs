@@ -1,10 +1,12 @@
 //! The state of one connection. Nothing here touches the socket.
 //!
-//! `dispatch` takes commands in, `answers` sends replies out, and `counting` keeps the statistics.
+//! `dispatch` takes commands in, `answers` sends replies out, `counting` keeps the statistics, and
+//! `reporting` notes what was denied.
 
 mod answers;
 mod counting;
 mod dispatch;
+mod reporting;
 
 use std::rc::Rc;
 
@@ -12,6 +14,7 @@ use quorate_api::Consistency;
 use quorate_env::clock::Sleep;
 
 use crate::access::Access;
+use crate::audited_writes;
 use crate::blocked::Blocked;
 use crate::calls::{Counted, Meter};
 use crate::decode::Trust;
@@ -83,7 +86,7 @@ pub(crate) struct Session {
 impl Session {
     pub(crate) fn new(server: Rc<Server>, profile: Rc<Profile>) -> Self {
         let mut session = Self {
-            node: server.api.open(),
+            node: audited_writes::open(&server, &profile),
             replies: Replies::new(Rc::clone(&server)),
             db: 0,
             access: Access::default(),

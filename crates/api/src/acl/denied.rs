@@ -3,6 +3,9 @@
 use crate::command::subcommand;
 use crate::{Args, ErrorCode, Reply, Spec};
 
+/// How the error of a script begins when one of its calls is denied. [`Denied::brief`] follows.
+pub const IN_SCRIPT: &str = "ACL failure in script: ";
+
 /// What a user lacks. Of several reasons the last one in this order is told.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Denied {
@@ -75,7 +78,7 @@ impl Denied {
 }
 
 /// `get`, or `client|id`.
-pub(super) fn full_name(spec: &Spec, args: Args<'_>) -> String {
+pub(crate) fn full_name(spec: &Spec, args: Args<'_>) -> String {
     let row = args.get(1).and_then(|name| subcommand::find(spec.id, name));
     row.map_or_else(|| spec.name.to_ascii_lowercase(), subcommand::Subcommand::full_name)
 }

@@ -48,6 +48,11 @@ impl Users {
         self.by_name.get(name)
     }
 
+    /// `name`, if a user has it. `default` always exists.
+    pub fn existing_name(&self, name: &[u8]) -> Option<Bytes> {
+        (name == DEFAULT_USER || self.get(name).is_some()).then(|| Bytes::copy_from_slice(name))
+    }
+
     /// The user whose commands name this grade.
     pub fn of_grade(&self, grade: Grade) -> Option<&Arc<Known>> {
         self.by_grade.get(&grade)

@@ -15,7 +15,7 @@ pub(super) const TABLE: CommandTable = CommandTable {
             codes: 0 after a shutdown, 2 for wrong usage, 3 if the node was removed from its cluster for good, 1 for \
             everything else.",
     env_prefix: "QUORATE_",
-    families: &[NODE, ADDRESSES, ACCESS, TLS, DATA, BEHAVIOUR, LOGGING],
+    families: &[NODE, ADDRESSES, ACCESS, TLS, AUDIT, DATA, BEHAVIOUR, LOGGING],
 };
 
 const NODE: Family = Family {
@@ -182,6 +182,29 @@ const TLS: Family = Family {
             "Other members must show a certificate that an authority in this file has signed. Give all of them \
              a --peer-cert first.",
         ),
+    ],
+};
+
+const AUDIT: Family = Family {
+    heading: "Audit log",
+    flags: &[
+        Flag::file(
+            "audit-log",
+            "Append a line of JSON to this file for each failed login, denial, change of users, settings or members, \
+             and read of a backup.",
+        ),
+        Flag::switch(
+            "audit-writes",
+            "Also append a line for each write, with its keys but without values.",
+        ),
+        Flag::value(
+            "audit-log-size",
+            "SIZE",
+            "At this size the file is renamed to FILE.1, and a new one begins. At least 1mb.",
+        )
+        .default("64mb"),
+        Flag::value("audit-log-keep", "NUMBER", "How many renamed files are kept, from 1 to 1000.")
+            .default("7"),
     ],
 };
 

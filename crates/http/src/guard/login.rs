@@ -4,12 +4,16 @@
 use std::sync::Arc;
 
 use axum::http::{HeaderMap, HeaderValue, header};
+use bytes::Bytes;
 use quorate_api::acl::{DEFAULT_USER, Grade, Known, Users, digest};
+use quorate_api::audit::{Audit, Outcome, Record, Subject};
 use tokio::sync::watch;
 
 use super::base64;
 use super::password::Password;
 use crate::error::{Kind, Problem};
+use crate::options::Options;
+use crate::peer::Peer;
 
 /// What a client is to send, in the words of RFC 7617.
 pub(crate) const CHALLENGE: &str = "Basic realm=\"quorate\", charset=\"UTF-8\"";
@@ -17,18 +21,24 @@ pub(crate) const CHALLENGE: &str = "Basic realm=\"quorate\", charset=\"UTF-8\"";
 /// For whom a request is executed.
 #[derive(Clone, Debug)]
 pub(crate) enum Caller {
-    /// One with all rights, of this grade.
+    /// `default` with all rights: it has no record, or the node is unlocked.
     Free(Grade),
-    /// One whose rights are looked at.
+    /// A user with a record.
     Known(Arc<Known>),
 }
 
 impl From<&Arc<Known>> for Caller {
     fn from(known: &Arc<Known>) -> Self {
-        if known.user.is_unrestricted() {
-            Self::Free(known.grade)
-        } else {
-            Self::Known(Arc::clone(known))
+        Self::Known(Arc::clone(known))
+    }
+}
+
+impl Caller {
+    /// The name of its user.
+    pub(crate) fn name(&self) -> Bytes {
+        match self {
+            Self::Free(_) => Bytes::from_static(DEFAULT_USER),
+            Self::Known(known) => known.name.clone(),
         }
     }
 }
@@ -40,6 +50,7 @@ pub(super) struct Login {
     password: Option<Password>,
     is_unlocked: bool,
     users: Option<watch::Receiver<Arc<Users>>>,
+    audit: Audit,
 }
 
 enum Given {
@@ -49,31 +60,44 @@ enum Given {
 }
 
 impl Login {
-    pub(super) fn new(
-        password: Option<&str>,
-        is_unlocked: bool,
-        users: Option<watch::Receiver<Arc<Users>>>,
-    ) -> Self {
-        Self { password: password.map(Password::new), is_unlocked, users }
+    pub(super) fn new(options: &Options) -> Self {
+        Self {
+            password: options.password.as_deref().map(Password::new),
+            is_unlocked: options.is_unlocked,
+            users: options.users.clone(),
+            audit: options.audit.clone(),
+        }
     }
 
     /// Finds out for whom a request is.
     ///
     /// # Errors
     /// It proves nobody.
-    pub(super) fn check(&self, headers: &HeaderMap) -> Result<Caller, Problem> {
+    pub(super) fn check(&self, headers: &HeaderMap, peer: &Peer) -> Result<Caller, Problem> {
         let given = headers.get(header::AUTHORIZATION).map_or(Given::Nothing, given);
         let users = self.users.as_ref().map(|users| Arc::clone(&users.borrow()));
-        let found = match users.filter(|users| !users.is_empty()) {
+        let found = match users.as_deref().filter(|users| !users.is_empty()) {
             None => self.implied(&given),
-            Some(users) => self.find(&users, &given),
+            Some(users) => self.find(users, &given),
         };
         found.ok_or_else(|| {
+            self.note_failure(&users.unwrap_or_default(), &given, peer);
             let detail = "This node asks for a user and a password. Send them with HTTP Basic, as \
                           curl does with -u default:PASSWORD.";
             Problem::new(Kind::Unauthorized, detail)
                 .with_header(header::WWW_AUTHENTICATE, HeaderValue::from_static(CHALLENGE))
         })
+    }
+
+    fn note_failure(&self, users: &Users, given: &Given, peer: &Peer) {
+        let (action, user) = match given {
+            // Many clients send their password only after they were asked for it.
+            Given::Nothing => return,
+            Given::Basic { user, .. } => ("password", users.existing_name(user)),
+            Given::Bearer(_) => ("bearer", None),
+        };
+        self.audit
+            .note(Outcome::Failed, || Record::new(Subject::Login, action).by(peer.actor(user)));
     }
 
     /// The `default` user without a record, under any name.

@@ -108,7 +108,7 @@ impl Surroundings {
             let args = args.as_args();
             known.user.check(spec, args).map_err(|denied| {
                 let why = denied.brief(&known.name, spec, args);
-                Reply::err(format!("ACL failure in script: {why}"))
+                Reply::err(format!("{}{why}", quorate_api::acl::IN_SCRIPT))
             })?;
         }
         if (spec.is_write() || publishes(spec)) && !self.may_write {

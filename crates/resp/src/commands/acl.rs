@@ -3,15 +3,15 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use quorate_api::acl::{self, DEFAULT_USER, Denied, Known, Rules, User};
+use quorate_api::acl::{self, DEFAULT_USER, Known, Rules, User};
+use quorate_api::audit::{OpenRecord, Outcome, Record, Subject};
 use quorate_api::command::{self, CATEGORIES, Categories, Flags, subcommand};
-use quorate_api::{Answer, Args, Call, CommandId, Consistency, Error, OwnedArgs, Reply, Spec};
+use quorate_api::{Answer, Args, CommandId, Error, OwnedArgs, Reply};
 
 use crate::blocked::Blocked;
 use crate::calls::Counted;
 use crate::commands::{help, is, shown};
 use crate::decode::integer;
-use crate::denials::{Denial, Reason};
 use crate::replies::{Awaited, Due};
 use crate::session::Session;
 
@@ -20,6 +20,15 @@ const TRIES_MAX: usize = 64;
 /// Bits of a password that is made, unless somebody wishes for another number.
 const PASSWORD_BITS: i64 = 256;
 const PASSWORD_BITS_MAX: i64 = 4096;
+
+/// An ACL SETUSER that waits for its answer.
+#[derive(Debug)]
+pub(crate) struct SetUser {
+    args: OwnedArgs,
+    /// Earlier attempts, which failed because another client changed the same user.
+    tries: usize,
+    record: OpenRecord,
+}
 
 /// A user who is shown: `default` has no record before it was changed.
 struct Shown {
@@ -38,7 +47,7 @@ impl Session {
     pub(crate) fn acl(&mut self, of: Counted, args: Args<'_>) {
         let name = args.at(1).to_ascii_uppercase();
         let reply = match name.as_slice() {
-            b"SETUSER" => return self.set_user(of, args.into(), 0),
+            b"SETUSER" => return self.set_user(of, args),
             b"DELUSER" => return self.delete_users(of, args),
             b"GETUSER" => self.user(args.at(2)).map_or(Reply::Nil, |shown| describe(&shown.user)),
             b"LIST" => {
@@ -90,15 +99,25 @@ impl Session {
         all
     }
 
-    /// Works out the new rules of a user, and has the cluster take them.
-    fn set_user(&mut self, of: Counted, args: OwnedArgs, tries: usize) {
-        let change = match self.change(args.as_args()) {
+    /// Works out the new rules of a user, and submits them.
+    fn set_user(&mut self, of: Counted, args: Args<'_>) {
+        let change = match self.change(args) {
             Ok(change) => change,
             Err(reply) => return self.reply(reply),
         };
-        self.under_way = None;
-        self.change_users(CommandId::AclPut, &change);
-        self.replies.await_other(Awaited::User { of, args, tries, muted: self.muted });
+        let record = || Record::of_rules(args.at(2), args.iter_from(3)).by(self.profile.actor());
+        match self.server.audit.begin(record) {
+            Ok(record) => {
+                let request = Box::new(SetUser { args: args.into(), tries: 0, record });
+                self.put_user(of, request, &change);
+            }
+            Err(error) => self.answer(&Err(error)),
+        }
+    }
+
+    fn put_user(&mut self, of: Counted, request: Box<SetUser>, change: &OwnedArgs) {
+        self.change_users(CommandId::AclPut, change);
+        self.replies.await_other(Awaited::User { of, request, muted: self.muted });
     }
 
     fn delete_users(&mut self, of: Counted, args: Args<'_>) {
@@ -107,15 +126,21 @@ impl Session {
         }
         let name = command::spec(CommandId::AclDelete).name.as_bytes();
         let words = OwnedArgs::new([name].into_iter().chain(args.iter_from(2)));
-        self.under_way = None;
+        let record = || {
+            Record::new(Subject::Users, "acl|deluser")
+                .on(args.iter_from(2))
+                .by(self.profile.actor())
+        };
+        let record = match self.server.audit.begin(record) {
+            Ok(record) => record,
+            Err(error) => return self.answer(&Err(error)),
+        };
         self.change_users(CommandId::AclDelete, &words);
-        self.replies.await_other(Awaited::Users { of, muted: self.muted });
+        self.replies.await_other(Awaited::Change { of, record, muted: self.muted });
     }
 
     fn change_users(&mut self, id: CommandId, words: &OwnedArgs) {
-        let (spec, consistency) = (command::spec(id), Consistency::Configured);
-        let args = words.as_args();
-        self.node.submit(Call { spec, db: self.db, args, consistency, idempotency: None });
+        self.submit(command::spec(id), words.as_args());
         // Order matters: what comes behind may be about the same user, or come from him.
         self.blocked = Blocked::Answers;
     }
@@ -144,21 +169,23 @@ impl Session {
     }
 
     /// The answer to a change. Nil: somebody else has changed the same user meanwhile.
-    pub(crate) fn user_set(&mut self, of: Counted, args: OwnedArgs, tries: usize, answer: Answer) {
-        match answer {
-            Ok(Reply::Nil) if tries < TRIES_MAX => {
-                self.under_way = Some(of);
-                self.set_user(of, args, tries + 1);
+    pub(crate) fn user_set(&mut self, of: Counted, mut request: Box<SetUser>, answer: Answer) {
+        let answer = match answer {
+            Ok(Reply::Nil) if request.tries < TRIES_MAX => {
+                match self.change(request.args.as_args()) {
+                    Ok(change) => {
+                        request.tries += 1;
+                        return self.put_user(of, request, &change);
+                    }
+                    Err(reply) => Ok(reply),
+                }
             }
-            Ok(Reply::Nil) => {
-                let busy = Error::not_applied("others change this user all the time");
-                self.deliver(of, Err(busy), Due::Write);
-            }
-            answer => {
-                self.meter.answered(of);
-                self.deliver(of, answer, Due::Write);
-            }
-        }
+            Ok(Reply::Nil) => Err(Error::not_applied("other clients keep changing this user")),
+            answer => answer,
+        };
+        request.record.end(Outcome::of(&answer));
+        self.meter.answered(of);
+        self.deliver(of, answer, Due::Write);
     }
 
     fn make_password(&self, bits: Option<&[u8]>) -> Reply {
@@ -214,44 +241,6 @@ impl Session {
             Ok(()) => Reply::Ok,
             Err(denied) => Reply::Bulk(denied.text(&name, spec, words).into()),
         })
-    }
-
-    /// Notes for ACL LOG that `user` could not log in.
-    pub(crate) fn note_failed_login(&self, command: &[u8], user: &[u8]) {
-        self.note_denial(Reason::Auth, command, user);
-    }
-
-    /// Notes for ACL LOG that a command was denied.
-    pub(crate) fn note_denied(&self, denied: Denied, spec: &Spec, args: Args<'_>) {
-        let user = self.access.name();
-        match denied {
-            Denied::Command => {
-                let row = args.get(1).and_then(|name| subcommand::find(spec.id, name));
-                let name =
-                    row.map_or_else(|| spec.name.to_ascii_lowercase(), |row| row.full_name());
-                self.note_denial(Reason::Command, name.as_bytes(), &user);
-            }
-            Denied::Key(at) => self.note_denial(Reason::Key, args.at(at), &user),
-            Denied::Channel(at) => self.note_denial(Reason::Channel, args.at(at), &user),
-            // To Redis, too, this is a wrong option.
-            Denied::AllKeys(_) => {}
-        }
-    }
-
-    fn note_denial(&self, reason: Reason, object: &[u8], user: &[u8]) {
-        let clock = &self.server.env.clock;
-        let at = clock.now();
-        // By then the block is over.
-        let is_exec = self.profile.command.get().is_some_and(|spec| spec.id == CommandId::Exec);
-        self.server.denials.note(Denial {
-            reason,
-            context: if self.block.is_some() || is_exec { "multi" } else { "toplevel" },
-            object: Bytes::copy_from_slice(object),
-            user: Bytes::copy_from_slice(user),
-            client: self.profile.line(at),
-            at,
-            wall_ms: clock.wall_ms(),
-        });
     }
 }
 

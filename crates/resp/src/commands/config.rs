@@ -4,11 +4,15 @@ use std::cell::Cell;
 use std::ops::RangeInclusive;
 
 use bytes::Bytes;
+use quorate_api::audit::{OpenRecord, Outcome, Record, Subject};
 use quorate_api::status::Role;
 use quorate_api::{Args, CommandId, KeyEvents, OwnedArgs, Reply, command};
 
+use crate::blocked::Blocked;
+use crate::calls::Counted;
 use crate::commands::role::{host_and_port, leading};
 use crate::commands::{fits_name, help, is, shown};
+use crate::replies::Awaited;
 use crate::session::Session;
 use crate::settings;
 
@@ -59,13 +63,34 @@ impl Session {
         ]
     }
 
-    /// What to ask the node for this CONFIG SET notify-keyspace-events: all nodes share it.
-    pub(crate) fn key_events(args: Args<'_>) -> Result<OwnedArgs, Reply> {
-        let reason = "Invalid event class character. Use 'Ag$lshzxetdKE'.";
-        let wrong = || failed(settings::KEY_EVENTS, reason);
-        let events = KeyEvents::parse(args.at(3)).ok_or_else(wrong)?;
-        let name = command::spec(CommandId::KeyEvents).name;
-        Ok(OwnedArgs::new([name, &events.to_string()]))
+    /// CONFIG SET notify-keyspace-events. It goes through the log, because all nodes share it.
+    pub(crate) fn set_key_events(&mut self, of: Counted, args: Args<'_>) {
+        let Some(events) = KeyEvents::parse(args.at(3)) else {
+            let reason = "Invalid event class character. Use 'Ag$lshzxetdKE'.";
+            return self.reply(failed(settings::KEY_EVENTS, reason));
+        };
+        let record =
+            match self.begin_record(&[(settings::KEY_EVENTS.to_owned(), events.to_string())]) {
+                Ok(record) => record,
+                Err(reply) => return self.reply(reply),
+            };
+        let spec = command::spec(CommandId::KeyEvents);
+        self.submit(spec, OwnedArgs::new([spec.name, &events.to_string()]).as_args());
+        self.replies.await_other(Awaited::Change { of, record, muted: self.muted });
+        // Order matters: the next command may ask for the setting.
+        self.blocked = Blocked::Answers;
+    }
+
+    /// Begins the line in the audit log. No setting that can be changed is a secret.
+    fn begin_record(&self, pairs: &[(String, String)]) -> Result<OpenRecord, Reply> {
+        let record = self.server.audit.begin(|| {
+            let changes = pairs.iter().map(|(name, value)| format!("{name}={value}"));
+            Record::new(Subject::Settings, "config|set")
+                .on(pairs.iter().map(|(name, _)| name))
+                .with(changes.collect::<Vec<_>>().join(" "))
+                .by(self.profile.actor())
+        });
+        record.map_err(|error| Reply::err(format!("CONFIG SET failed - {error}")))
     }
 
     /// The leader that this node follows, as `replicaof` shows it.
@@ -103,6 +128,7 @@ impl Session {
     /// All or nothing, as in Redis: what was changed is changed back when a later one is refused.
     fn config_set(&self, args: Args<'_>) -> Result<Reply, Reply> {
         let pairs = self.pairs(args)?;
+        let record = self.begin_record(&pairs)?;
         let mut undo: Vec<(&str, String)> = Vec::new();
         for (name, value) in &pairs {
             match self.set(name, value) {
@@ -113,10 +139,12 @@ impl Session {
                             tracing::warn!(name, reason, "could not restore setting");
                         }
                     }
+                    record.end(Outcome::Failed);
                     return Err(failed(name, &reason));
                 }
             }
         }
+        record.end(Outcome::Ok);
         Ok(Reply::Ok)
     }
 

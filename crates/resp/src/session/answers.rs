@@ -2,6 +2,7 @@
 
 use std::task::{Context, Poll};
 
+use quorate_api::audit::Outcome;
 use quorate_api::limits::{OUTPUT_BYTES_MAX, UNREAD_BYTES_FREE};
 use quorate_api::{Answer, CommandId as Id, Error, Reply, command};
 
@@ -104,11 +105,12 @@ impl Session {
                 self.muted = muted;
                 self.flushed(of, &call, answer);
             }
-            Awaited::User { of, args, tries, muted } => {
+            Awaited::User { of, request, muted } => {
                 self.muted = muted;
-                self.user_set(of, args, tries, answer);
+                self.user_set(of, request, answer);
             }
-            Awaited::Users { of, muted } => {
+            Awaited::Change { of, record, muted } => {
+                record.end(Outcome::of(&answer));
                 self.muted = muted;
                 self.meter.answered(of);
                 self.deliver(of, answer, Due::Write);

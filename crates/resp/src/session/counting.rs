@@ -25,6 +25,7 @@ impl Session {
                 self.server.counters.calls.begin(of);
                 self.meter.answered(of);
                 if let Reply::Error(error) = reply {
+                    self.note_script_denial(error);
                     self.server.counters.count_error(error.code.word());
                     self.server.counters.calls.fail(of);
                 }
@@ -40,7 +41,10 @@ impl Session {
     #[inline]
     pub(super) fn count(&self, of: Option<Counted>, answer: &Answer) {
         let (word, is_executed) = match answer {
-            Ok(Reply::Error(error)) => (error.code.word(), error.code != ErrorCode::Oom),
+            Ok(Reply::Error(error)) => {
+                self.note_script_denial(error);
+                (error.code.word(), error.code != ErrorCode::Oom)
+            }
             Err(failure) => (error::failure(failure).0, matches!(failure, Error::Unknown { .. })),
             Ok(_) => return,
         };

@@ -3,7 +3,7 @@
 //! A data command costs one lookup in the table and one submission. All other commands take the
 //! slow path, which makes every check.
 
-use quorate_api::command::{self, Family, Flags, lookup};
+use quorate_api::command::{Family, Flags, lookup};
 use quorate_api::{
     Answer, Args, Call, CommandId as Id, Consistency, Error, ErrorCode, Reply, Spec,
 };
@@ -191,24 +191,9 @@ impl Session {
 
     /// Hands a data command to the node.
     #[inline]
-    fn submit(&mut self, spec: &'static Spec, args: Args<'_>) {
+    pub(crate) fn submit(&mut self, spec: &'static Spec, args: Args<'_>) {
         let consistency = Consistency::Configured;
         self.node.submit(Call { spec, db: self.db, args, consistency, idempotency: None });
-    }
-
-    /// Has all nodes tell these events of keys.
-    fn set_key_events(&mut self, of: Counted, args: Args<'_>) {
-        match Self::key_events(args) {
-            Ok(args) => {
-                self.submit(command::spec(Id::KeyEvents), args.as_args());
-                let (due, muted) = (Due::Write, self.muted);
-                let finish = translated::Finish::Plain;
-                self.replies.await_other(Awaited::Translated { of, finish, due, muted });
-                // Order matters: the next command may ask for the setting.
-                self.blocked = Blocked::Answers;
-            }
-            Err(reply) => self.reply(reply),
-        }
     }
 
     /// Asks the node for what `spec` is made of.

@@ -1,0 +1,167 @@
+//! The audit log: one JSON line for each event that matters to security (`docs/decisions/0027`).
+//!
+//! Front-ends put lines into a queue and go on. A lane moves them to the file.
+
+mod file;
+mod line;
+pub(crate) mod members;
+mod queue;
+#[cfg(test)]
+mod tests;
+
+use std::io;
+use std::path::PathBuf;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use quorate_api::audit::{Audit, AuditStats, Outcome, Record, Sink};
+use quorate_env::{Clock, Complaint, Env, Lane};
+use tokio::sync::{Notify, oneshot};
+
+use file::RotatingFile;
+use queue::Queue;
+
+/// The pause after a write. It limits the fsyncs, which share a device with those of the Raft log.
+const WRITE_PAUSE: Duration = Duration::from_millis(50);
+/// The pause after a write has failed.
+const RETRY_PAUSE: Duration = Duration::from_secs(1);
+
+/// The settings of an audit log; see [`crate::Builder::audit_log`].
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct AuditLog {
+    /// The file. Its directory must exist.
+    pub path: PathBuf,
+    /// Whether writes of data get a line, too, with their keys but without values.
+    pub writes: bool,
+    /// At this size the file is renamed to `<path>.1`, and a new one begins.
+    pub file_bytes: u64,
+    /// How many renamed files are kept; at least one.
+    pub old_files: u32,
+}
+
+impl AuditLog {
+    /// A log without writes of data, in files of 64 MiB of which 7 old ones are kept.
+    pub fn new(path: impl Into<PathBuf>) -> Self {
+        Self { path: path.into(), writes: false, file_bytes: 64 << 20, old_files: 7 }
+    }
+
+    /// Opens the file for the node called `node`, and starts the task that writes to it. The result
+    /// is for [`crate::Server::start_audited`].
+    ///
+    /// # Errors
+    /// The file can't be opened.
+    pub fn open(self, env: &Env, node: &str) -> io::Result<Audit> {
+        let log = Arc::new(Log::open(self, Arc::clone(&env.clock), node)?);
+        env.tasks.spawn(Box::pin(keep_writing(Arc::clone(&log), env.tasks.lane("audit"))));
+        Ok(Audit::new(log))
+    }
+}
+
+/// An open audit log.
+struct Log {
+    settings: AuditLog,
+    node: String,
+    clock: Arc<dyn Clock>,
+    /// Never locked during I/O.
+    queue: Mutex<Queue>,
+    has_lines: Notify,
+    file: Mutex<RotatingFile>,
+    failing: Complaint,
+}
+
+impl std::fmt::Debug for Log {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        self.settings.fmt(f)
+    }
+}
+
+fn locked<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+impl Log {
+    fn open(settings: AuditLog, clock: Arc<dyn Clock>, node: &str) -> io::Result<Self> {
+        let file = RotatingFile::open(settings.clone()).map_err(|error| {
+            let path = settings.path.display();
+            let text = format!(
+                "can't open the audit log {path}: {error}. Name a file in a directory that exists and that this \
+                 process may write to"
+            );
+            io::Error::new(error.kind(), text)
+        })?;
+        let (queue, has_lines, failing) = Default::default();
+        let (node, file) = (node.to_owned(), Mutex::new(file));
+        Ok(Self { settings, node, clock, queue, has_lines, file, failing })
+    }
+
+    /// Writes all lines that wait, and blocks meanwhile. False if that must be tried again.
+    fn flush(&self) -> bool {
+        let Err(error) = self.try_flush() else { return true };
+        locked(&self.queue).stats.errors += 1;
+        if let Some(times) = self.failing.due(self.clock.now()) {
+            let file = self.settings.path.display();
+            tracing::error!(%file, %error, times, "the audit log can't be written");
+        }
+        false
+    }
+
+    fn try_flush(&self) -> io::Result<()> {
+        let mut file = locked(&self.file);
+        // Order matters: new lines stay in the queue, which has a limit, until the file works.
+        let written = file.finish()?;
+        let mut queue = locked(&self.queue);
+        queue.stats.written += written;
+        let (mut lines, dropped) = queue.take();
+        drop(queue);
+        if dropped > 0 {
+            line::put_dropped(&mut lines, self.clock.wall_ms(), &self.node, dropped);
+        }
+        let written = file.append(lines)?;
+        locked(&self.queue).stats.written += written;
+        Ok(())
+    }
+}
+
+impl Sink for Log {
+    fn put(&self, record: &Record, outcome: Outcome) {
+        locked(&self.queue).push(record.subject, self.clock.now(), |lines| {
+            line::put(lines, self.clock.wall_ms(), &self.node, record, outcome);
+        });
+        self.has_lines.notify_one();
+    }
+
+    fn wants_writes(&self) -> bool {
+        self.settings.writes
+    }
+
+    fn has_room(&self) -> bool {
+        locked(&self.queue).has_room()
+    }
+
+    fn stats(&self) -> AuditStats {
+        locked(&self.queue).stats
+    }
+}
+
+impl Drop for Log {
+    /// The node has ended, so nobody is kept waiting by the last write.
+    fn drop(&mut self) {
+        self.flush();
+    }
+}
+
+async fn keep_writing(log: Arc<Log>, lane: Box<dyn Lane>) {
+    loop {
+        log.has_lines.notified().await;
+        let ((done, outcome), writing) = (oneshot::channel(), Arc::clone(&log));
+        // Nobody listens any more if the node has ended meanwhile.
+        lane.submit(Box::new(move || done.send(writing.flush()).unwrap_or_default()));
+        if outcome.await == Ok(true) {
+            log.clock.sleep(WRITE_PAUSE).await;
+        } else {
+            log.has_lines.notify_one();
+            log.clock.sleep(RETRY_PAUSE).await;
+        }
+    }
+}

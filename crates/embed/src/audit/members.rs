@@ -1,0 +1,41 @@
+//! Records changes of members when the node applies them. Many have no request behind them: a node
+//! that knows the cluster secret joins by itself.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use quorate_api::audit::{Audit, Outcome, Record, Subject};
+use quorate_api::{AdminReply, AdminRequest, Api as _, Error, Event, EventPlace};
+use quorate_env::Clock;
+use quorate_node::Node;
+
+/// The pause while the node takes no reader of events.
+const RETRY_PAUSE: Duration = Duration::from_millis(100);
+
+/// Follows the events of a node that has just started, until it stops.
+pub(crate) fn follow(node: Node, audit: Audit, clock: Arc<dyn Clock>) -> impl Future<Output = ()> {
+    // A node that starts applies its log again. Events without an entry have the index 0, and
+    // change no member.
+    let replayed = node.status().commit;
+    async move {
+        let mut after = EventPlace::default();
+        loop {
+            match node.administer(AdminRequest::Events { after: Some(after) }).await {
+                Ok(AdminReply::Events { place, events }) => {
+                    after = place;
+                    for event in events.iter().filter(|event| event.index > replayed) {
+                        audit.note(Outcome::Ok, || record(event));
+                    }
+                }
+                Err(Error::Stopped { .. }) => return,
+                Ok(_) | Err(_) => clock.sleep(RETRY_PAUSE).await,
+            }
+        }
+    }
+}
+
+fn record(event: &Event) -> Record {
+    let member = Some(&event.member).filter(|member| !member.is_empty());
+    let detail = format!("entry {}: {}", event.index, event.text);
+    Record::new(Subject::Members, event.kind.as_str()).on(member).with(detail)
+}

@@ -1,0 +1,105 @@
+//! The audit log with real files, and without a node.
+
+#![expect(clippy::disallowed_methods, reason = "the tests act as the operator")]
+
+use std::fs;
+use std::path::Path;
+
+use quorate_api::audit::Subject;
+use quorate_env::Mono;
+use serde_json::Value;
+
+use super::queue::REFUSALS_BURST;
+use super::*;
+
+fn open(settings: AuditLog) -> Arc<Log> {
+    Arc::new(Log::open(settings, quorate_env::real::env().clock, "n1").unwrap())
+}
+
+fn write(log: &Log, action: &str) -> bool {
+    log.put(&Record::new(Subject::Users, action), Outcome::Ok);
+    log.flush()
+}
+
+/// One field of all lines of a file.
+fn column(path: &Path, field: &str) -> Vec<Value> {
+    let parse = |line| serde_json::from_str::<Value>(line).unwrap_or_default()[field].clone();
+    fs::read_to_string(path).unwrap().lines().map(parse).collect()
+}
+
+#[test]
+fn full_files_are_renamed_and_the_oldest_goes() {
+    let dir = tempfile::tempdir().unwrap();
+    let log = open(AuditLog { file_bytes: 1, old_files: 2, ..AuditLog::new(dir.path().join("a")) });
+    for action in ["one", "two", "three", "four"] {
+        assert!(write(&log, action));
+    }
+    let found = ["a", "a.1", "a.2"].map(|name| column(&dir.path().join(name), "action"));
+    assert_eq!(found, [["four"], ["three"], ["two"]]);
+    assert_eq!(fs::read_dir(dir.path()).unwrap().count(), 3);
+}
+
+#[test]
+fn lines_wait_while_the_directory_is_gone() {
+    let dir = tempfile::tempdir().unwrap();
+    let logs = dir.path().join("logs");
+    fs::create_dir_all(&logs).unwrap();
+    let log = open(AuditLog::new(logs.join("a")));
+    fs::remove_dir_all(&logs).unwrap();
+    assert!(!write(&log, "one") && !write(&log, "two"));
+    fs::create_dir_all(&logs).unwrap();
+    assert!(write(&log, "three"));
+    assert_eq!(column(&logs.join("a"), "action"), ["one", "two", "three"]);
+    assert_eq!(log.stats(), AuditStats { written: 3, dropped: 0, errors: 2 });
+}
+
+#[test]
+fn an_abandoned_request_gets_its_line_even_after_a_cut_one() {
+    let dir = tempfile::tempdir().unwrap();
+    let path = dir.path().join("a");
+    fs::write(&path, "{\"time\":\"20").unwrap();
+    let audit = Audit::new(open(AuditLog::new(&path)));
+    drop(audit.begin(|| Record::new(Subject::Users, "one")).unwrap());
+    drop(audit);
+    assert_eq!(column(&path, "outcome"), [Value::Null, "unknown".into()]);
+}
+
+#[test]
+fn a_full_queue_drops_writes_first_and_refuses_administration_last() {
+    let dir = tempfile::tempdir().unwrap();
+    let path = dir.path().join("a");
+    let log = open(AuditLog::new(&path));
+    let audit = Audit::new(Arc::clone(&log) as _);
+    let offer_mebibytes = |subject, count| {
+        for _ in 0..count {
+            let line =
+                |lines: &mut Vec<u8>| lines.extend([&vec![b'x'; 1 << 20][1..], b"\n"].concat());
+            locked(&log.queue).push(subject, Mono::default(), line);
+        }
+        log.stats().dropped
+    };
+    let may_begin = || audit.begin(|| Record::new(Subject::Users, "one")).is_ok();
+    assert_eq!(offer_mebibytes(Subject::Write, 20), 12);
+    assert_eq!(offer_mebibytes(Subject::Login, 20), 12 + 18);
+    assert!(may_begin());
+    assert_eq!(offer_mebibytes(Subject::Users, 2), 30);
+    assert!(!may_begin());
+    assert!(log.flush());
+    assert_eq!(column(&path, "lines").pop().unwrap(), 30);
+    assert!(may_begin());
+}
+
+#[test]
+fn a_flood_of_failed_logins_is_thinned_out_and_hides_no_denial() {
+    let mut queue = Queue::default();
+    let mut taken = |subject, seconds| {
+        let mut count = 0;
+        for _ in 0..2 * REFUSALS_BURST {
+            queue.push(subject, Mono(Duration::from_secs(seconds)), |_| count += 1);
+        }
+        count
+    };
+    assert_eq!(taken(Subject::Login, 5), REFUSALS_BURST);
+    assert_eq!(taken(Subject::Login, 6), 100);
+    assert_eq!(taken(Subject::Denial, 6), REFUSALS_BURST);
+}

@@ -1,0 +1,42 @@
+//! How the requests of administrators appear in the audit log.
+
+use quorate_api::audit::{Outcome, Record, Subject};
+use quorate_api::{AdminReply, AdminRequest, Caution, Error, Place};
+
+/// The record of a request; `None` for one that changes nothing and shows no data.
+pub(crate) fn record(request: &AdminRequest) -> Option<Record> {
+    let change = |action, member: Option<&String>| Record::new(Subject::Members, action).on(member);
+    let forced = |record: Record, caution| match caution {
+        Caution::Force => record.with("forced"),
+        Caution::KeepMajority => record,
+    };
+    Some(match request {
+        AdminRequest::Join { id, addr, place } => change("join", id.as_ref()).with(match place {
+            Place::AsItWishes => format!("at {addr}"),
+            Place::Learner => format!("at {addr}, as a learner"),
+            Place::Of(old) => format!("at {addr}, in place of {old}"),
+        }),
+        AdminRequest::Leave { member, caution } => forced(change("leave", Some(member)), *caution),
+        AdminRequest::Promote { member } => change("promote", Some(member)),
+        AdminRequest::Demote { member, caution } => {
+            forced(change("demote", Some(member)), *caution)
+        }
+        AdminRequest::Transfer { to } => change("transfer", to.as_ref()),
+        AdminRequest::ReadLog { index } => {
+            Record::new(Subject::Backup, "read-log").on([index.to_string()])
+        }
+        AdminRequest::Wait { .. }
+        | AdminRequest::KillScript
+        | AdminRequest::ClusterStatus
+        | AdminRequest::Events { .. } => return None,
+    })
+}
+
+/// The outcome of a request with this answer.
+pub(crate) fn outcome(answer: &Result<AdminReply, Error>) -> Outcome {
+    match answer {
+        Ok(AdminReply::Refused(_)) => Outcome::Failed,
+        Ok(_) => Outcome::Ok,
+        Err(error) => Outcome::of_error(error),
+    }
+}

@@ -1,0 +1,23 @@
+//! The other end of a connection.
+
+use bytes::Bytes;
+use quorate_api::audit::Actor;
+use quorate_env::Stream;
+
+/// What is known about a client before its first request.
+#[derive(Debug, Default)]
+pub(crate) struct Peer {
+    /// Its `host:port`.
+    pub(crate) addr: String,
+}
+
+impl Peer {
+    pub(crate) fn of(stream: &dyn Stream) -> Self {
+        Self { addr: stream.peer_addr() }
+    }
+
+    /// The client as `user`, for the audit log.
+    pub(crate) fn actor(&self, user: Option<Bytes>) -> Actor {
+        Actor { protocol: "http", addr: self.addr.clone(), user }
+    }
+}

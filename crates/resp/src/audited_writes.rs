@@ -1,0 +1,107 @@
+//! Records a connection's writes in the audit log. This wraps the node's session, so it sees every
+//! write, and costs nothing on a node that does not record them.
+
+use std::collections::VecDeque;
+use std::rc::Rc;
+use std::task::{Context, Poll, ready};
+
+use quorate_api::acl::Grade;
+use quorate_api::audit::{Audit, OpenRecord, Outcome, Record};
+use quorate_api::{Answer, Call, CommandId, Consistency, Reply, Session, Transaction};
+
+use crate::registry::Profile;
+use crate::server::Server;
+
+/// Opens the node's session for a connection.
+pub(crate) fn open(server: &Server, profile: &Rc<Profile>) -> Box<dyn Session> {
+    let node = server.api.open();
+    if !server.audit.wants_writes() {
+        return node;
+    }
+    let (audit, profile) = (server.audit.clone(), Rc::clone(profile));
+    Box::new(AuditedSession { node, audit, profile, unanswered: VecDeque::new() })
+}
+
+struct AuditedSession {
+    node: Box<dyn Session>,
+    audit: Audit,
+    profile: Rc<Profile>,
+    /// One element for each answer that the node owes.
+    unanswered: VecDeque<Submission>,
+}
+
+enum Submission {
+    Command(OpenRecord),
+    Block(Vec<OpenRecord>),
+}
+
+impl AuditedSession {
+    fn begin(&self, Call { spec, db, args, .. }: Call<'_>) -> OpenRecord {
+        let has_own_record =
+            matches!(spec.id, CommandId::AclPut | CommandId::AclDelete | CommandId::KeyEvents);
+        if has_own_record || !spec.asked_for(args).is_write() {
+            return OpenRecord::default();
+        }
+        self.audit.begin_write(|| Record::of_write(spec, db, args).by(self.profile.actor()))
+    }
+}
+
+/// The outcome of the command at position `at` of a block.
+fn outcome_in_block(answer: &Answer, at: usize) -> Outcome {
+    match answer {
+        Ok(Reply::Array(replies)) => replies.get(at).map_or(Outcome::Unknown, Outcome::of_reply),
+        Ok(_) => Outcome::Failed,
+        Err(error) => Outcome::of_error(error),
+    }
+}
+
+impl Session for AuditedSession {
+    fn submit(&mut self, call: Call<'_>) {
+        self.unanswered.push_back(Submission::Command(self.begin(call)));
+        self.node.submit(call);
+    }
+
+    fn transact(&mut self, transaction: Transaction) {
+        let records = transaction.calls.iter().map(|call| self.begin(call.as_call())).collect();
+        self.unanswered.push_back(Submission::Block(records));
+        self.node.transact(transaction);
+    }
+
+    fn poll_answer(&mut self, cx: &mut Context<'_>) -> Poll<Answer> {
+        let answer = ready!(self.node.poll_answer(cx));
+        match self.unanswered.pop_front() {
+            Some(Submission::Command(record)) => record.end(Outcome::of(&answer)),
+            Some(Submission::Block(records)) => {
+                for (at, record) in records.into_iter().enumerate() {
+                    record.end(outcome_in_block(&answer, at));
+                }
+            }
+            None => unreachable!("an answer without a submission"),
+        }
+        Poll::Ready(answer)
+    }
+
+    fn outstanding(&self) -> usize {
+        self.node.outstanding()
+    }
+
+    fn set_consistency(&mut self, consistency: Option<Consistency>) {
+        self.node.set_consistency(consistency);
+    }
+
+    fn act_under(&mut self, grade: Grade) {
+        self.node.act_under(grade);
+    }
+
+    fn seen_index(&self) -> u64 {
+        self.node.seen_index()
+    }
+
+    fn is_waiting(&self) -> bool {
+        self.node.is_waiting()
+    }
+
+    fn cut_short(&mut self) {
+        self.node.cut_short();
+    }
+}

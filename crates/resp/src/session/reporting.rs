@@ -1,0 +1,80 @@
+//! Reports failed logins and denied commands to ACL LOG and to the audit log.
+
+use bytes::Bytes;
+use quorate_api::acl::{Denied, IN_SCRIPT};
+use quorate_api::audit::{Actor, Outcome, Record, Subject};
+use quorate_api::{Args, CommandId, ReplyError, Spec, command};
+
+use super::Session;
+use crate::denials::{Denial, Reason};
+
+impl Session {
+    /// `user` has sent a wrong password with `command`.
+    pub(crate) fn note_failed_login(&self, command: &[u8], user: &[u8]) {
+        self.note_denial(Reason::Auth, self.context(), command, user);
+        self.server.audit.note(Outcome::Failed, || {
+            let actor =
+                Actor { user: self.server.users().existing_name(user), ..self.profile.actor() };
+            Record::new(Subject::Login, "password").by(actor)
+        });
+    }
+
+    /// A command was denied.
+    pub(crate) fn note_denied(&self, denied: Denied, spec: &Spec, args: Args<'_>) {
+        let record = Record::of_denial(denied, spec, args);
+        let row = match denied {
+            Denied::Command => Some((Reason::Command, record.action.as_bytes())),
+            Denied::Key(at) => Some((Reason::Key, args.at(at))),
+            Denied::Channel(at) => Some((Reason::Channel, args.at(at))),
+            // Redis treats this as a wrong option, and leaves it out of ACL LOG.
+            Denied::AllKeys(_) => None,
+        };
+        if let Some((reason, object)) = row {
+            self.note_denial(reason, self.context(), object, &self.access.name());
+        }
+        self.server.audit.note(Outcome::Failed, || record.by(self.profile.actor()));
+    }
+
+    /// Notes a denial if `error` says that one has ended a script. Scripts run on the leader, so
+    /// this text is all that the client's node learns.
+    #[cold]
+    pub(super) fn note_script_denial(&self, error: &ReplyError) {
+        let Some(why) = error.message.strip_prefix(IN_SCRIPT) else { return };
+        let (reason, name) = match why.split_once(" to run the '") {
+            Some((_, rest)) => (Reason::Command, rest.split(['\'', '|']).next()),
+            None if why.contains("access a channel") => (Reason::Channel, None),
+            None => (Reason::Key, None),
+        };
+        // A script can make up such an error, so only a name from the table is copied.
+        let spec = name.and_then(|name| command::lookup(name.as_bytes()));
+        let name = spec.map(|spec| spec.name.to_ascii_lowercase());
+        let object = name.as_deref().unwrap_or_default().as_bytes();
+        self.note_denial(reason, "lua", object, &self.access.name());
+        self.server.audit.note(Outcome::Failed, || {
+            Record::new(Subject::Denial, "script")
+                .on(name)
+                .with(reason.word())
+                .by(self.profile.actor())
+        });
+    }
+
+    fn context(&self) -> &'static str {
+        // During EXEC the block is already gone.
+        let is_exec = self.profile.command.get().is_some_and(|spec| spec.id == CommandId::Exec);
+        if self.block.is_some() || is_exec { "multi" } else { "toplevel" }
+    }
+
+    fn note_denial(&self, reason: Reason, context: &'static str, object: &[u8], user: &[u8]) {
+        let clock = &self.server.env.clock;
+        let at = clock.now();
+        self.server.denials.note(Denial {
+            reason,
+            context,
+            object: Bytes::copy_from_slice(object),
+            user: Bytes::copy_from_slice(user),
+            client: self.profile.line(at),
+            at,
+            wall_ms: clock.wall_ms(),
+        });
+    }
+}
