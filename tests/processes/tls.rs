@@ -16,10 +16,10 @@ use rustix::process::Signal;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::sync::mpsc;
 
-use crate::cluster::Cluster;
+use crate::cluster::{Cluster, Entrance};
 use crate::patience::{LONG, measured, until};
-use crate::tool;
 use crate::writer::Load;
+use crate::{audit, tool};
 
 const LIMIT: Duration = Duration::from_secs(30);
 
@@ -53,6 +53,59 @@ fn redis_cli_and_curl_and_our_own_commands_speak_tls_at_the_port_for_all() {
     let stranger = file("intruder.pem");
     let said = tool::run(&[&status[..], &["--tls-ca", &stranger]].concat(), "", LIMIT);
     assert!(!said.success && said.text.contains("certificate"), "{}", said.text);
+}
+
+#[test]
+fn a_certificate_logs_its_user_in_over_both_protocols() {
+    let wanted: [&[&str]; 2] = [&["redis-cli", "--tls", "--version"], &["curl", "--version"]];
+    if !wanted.into_iter().all(tool::is_there) {
+        return;
+    }
+    let mut cluster = Cluster::empty(&[]);
+    let log = cluster.dir().join("audit.log");
+    let (certificate, key, ca) = (file("server.pem"), file("server.key"), file("authority.pem"));
+    let own = ["--tls", "allow", "--tls-cert", &certificate, "--tls-key", &key];
+    let clients =
+        ["--tls-client-ca", &ca, "--tls-client-user", "cn", "--audit-log", log.to_str().unwrap()];
+    let node = cluster.add_with_flags(Entrance::Bootstrap, &[own, clients].concat());
+    cluster.wait_until_ready();
+    let addr = cluster.addr(node).to_owned();
+    let run = |program: &[&str], name: &str, input: &str| {
+        let (certificate, key) = (file(&format!("{name}.pem")), file(&format!("{name}.key")));
+        let shown = ["--cacert", &ca, "--cert", &certificate, "--key", &key];
+        tool::run(&[program, &shown].concat(), input, LIMIT).text
+    };
+    let port = addr.rsplit(':').next().unwrap();
+    let redis = |name, input| run(&["redis-cli", "--tls", "-p", port], name, input);
+    let curl =
+        |name, key| run(&["curl", "--silent", &format!("https://{addr}/v1/kv/{key}")], name, "");
+    cluster.tell(node, &["SET", "app:1", "v"]);
+    cluster.tell(node, &["ACL", "SETUSER", "client", "on", "~app:*", "+get", "+acl|whoami"]);
+    cluster.tell(node, &["ACL", "SETUSER", "other", "on", "nopass", "~*", "+get"]);
+    cluster.tell(node, &["ACL", "SETUSER", "renewed", "off", "~*", "+get"]);
+    cluster.tell(node, &["ACL", "SETUSER", "intruder", "on", "~*", "+get"]);
+    cluster.tell(node, &["ACL", "SETUSER", "default", ">pw"]);
+
+    let said = redis("client", "GET app:1\nAUTH pw\nACL WHOAMI\nRESET\nACL WHOAMI\n");
+    assert_eq!(said, "v\nOK\ndefault\nRESET\nclient\n");
+    assert_eq!(curl("client", "app:1"), "v");
+    assert!(redis("client", "GET k\n").contains("NOPERM") && curl("client", "k").contains("403"));
+    for name in ["other", "renewed", "server"] {
+        assert!(redis(name, "GET app:1\n").contains("NOAUTH"), "{name}");
+        assert!(curl(name, "app:1").contains("401"), "{name}");
+    }
+    assert!(redis("server", "AUTH client any\n").contains("WRONGPASS"));
+    assert_eq!(curl("intruder", "app:1"), "");
+    cluster.terminate(node);
+    let lines = audit::lines(&log).join("\n");
+    for line in [
+        "denial failed http client get k key",
+        "login failed resp certificate other the user has nopass",
+        "login failed http certificate renewed the user is off",
+        "login failed tls handshake invalid peer certificate",
+    ] {
+        assert!(lines.contains(line), "{line} is not in {lines}");
+    }
 }
 
 /// The environment of a client that trusts the certificate authority of these tests.

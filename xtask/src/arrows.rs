@@ -88,6 +88,7 @@ const HOMES: &[Home] = &[
     Home { dependency: "ring", rooms: &["tls"] },
     Home { dependency: "rustls", rooms: &["tls"] },
     Home { dependency: "rustls-native-certs", rooms: &["tls"] },
+    Home { dependency: "rustls-webpki", rooms: &["tls"] },
 ];
 
 pub(crate) fn run() -> Outcome {

@@ -167,6 +167,11 @@ impl Record {
         Self::new(Subject::Users, "acl|setuser").on([user]).with(rules)
     }
 
+    /// A valid certificate with these names has logged nobody in.
+    pub fn of_certificate(names: &[String], why: &str) -> Self {
+        Self::new(Subject::Login, "certificate").on(names).with(why)
+    }
+
     /// Names the client.
     #[must_use]
     pub fn by(self, actor: Actor) -> Self {

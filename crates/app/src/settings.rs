@@ -416,7 +416,7 @@ mod tests {
                 Offer::Nothing | Offer::File | Offer::Directory => continue,
             };
             // TLS needs a certificate.
-            let given = [("tls-cert", "c"), ("tls-key", "k")];
+            let given = [("tls-cert", "c"), ("tls-key", "k"), ("tls-client-ca", "a")];
             for word in words {
                 let flags = [&[(flag.name, *word)][..], &given].concat();
                 assert!(check(&flags, &[]).is_ok(), "--{} {word}", flag.name);

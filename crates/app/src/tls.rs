@@ -4,7 +4,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use quorate::Env;
-use quorate::tls::{Clients, Connector, Files, MemberFiles, Pair, Plain, Secured, Tls};
+use quorate::tls::{Clients, Connector, Files, MemberFiles, Pair, Plain, Secured, Tls, UserField};
 
 use crate::failure::Failure;
 use crate::layers::{Layers, items, truth};
@@ -18,6 +18,8 @@ pub(crate) fn of_node(layers: &Layers) -> Result<Option<Tls>, Failure> {
     let modes = [("required", false), ("optional", true)];
     // Checked even where nothing is asked of clients: a typo must not wait until that day.
     let optional = layers.parse("tls-client-auth", |text| settings::choice(text, &modes))?;
+    let fields = [("cn", UserField::CommonName), ("dns", UserField::Dns), ("uri", UserField::Uri)];
+    let user = layers.parse("tls-client-user", |text| settings::choice(text, &fields))?;
     let certificates = files(layers, "tls-cert")?;
     let keys = files(layers, "tls-key")?;
     if certificates.len() != keys.len() {
@@ -39,7 +41,7 @@ pub(crate) fn of_node(layers: &Layers) -> Result<Option<Tls>, Failure> {
     }
     let pairs = certificates.into_iter().zip(keys).map(|(file, key)| Pair::new(file, key));
     let mut files = Files::new(pairs);
-    files.clients = clients(layers, optional.unwrap_or_default())?;
+    files.clients = clients(layers, optional.unwrap_or_default(), user)?;
     let mut tls = Tls::new(files);
     tls.plain = plain;
     Ok(Some(tls))
@@ -47,7 +49,8 @@ pub(crate) fn of_node(layers: &Layers) -> Result<Option<Tls>, Failure> {
 
 /// Without TLS, settings for clients' certificates have no effect, so they are refused.
 fn no_clients(layers: &Layers) -> Result<Option<Tls>, Failure> {
-    match layers.get("tls-client-ca").or(layers.get("tls-client-crl")) {
+    let names = ["tls-client-ca", "tls-client-crl", "tls-client-user"];
+    match names.into_iter().find_map(|name| layers.get(name)) {
         None => Ok(None),
         Some(given) => {
             Err(given.refused("it needs a certificate of the node: give --tls-cert, too"))
@@ -55,19 +58,25 @@ fn no_clients(layers: &Layers) -> Result<Option<Tls>, Failure> {
     }
 }
 
-fn clients(layers: &Layers, optional: bool) -> Result<Option<Clients>, Failure> {
+fn clients(
+    layers: &Layers,
+    optional: bool,
+    user: Option<UserField>,
+) -> Result<Option<Clients>, Failure> {
     let file = |name| layers.parse(name, path::resolve).map(|file| file.map(PathBuf::from));
     let revoked = file("tls-client-crl")?;
     let Some(authorities) = file("tls-client-ca")? else {
-        return match revoked {
-            None => Ok(None),
-            Some(_) => Err(Failure::usage(
-                "--tls-client-crl needs --tls-client-ca: say who signs the certificates of clients",
-            )),
-        };
+        let given = ["tls-client-crl", "tls-client-user"]
+            .into_iter()
+            .find(|name| layers.get(name).is_some());
+        return given.map_or(Ok(None), |name| {
+            Err(Failure::usage(format!(
+                "--{name} needs --tls-client-ca: say who signs the certificates of clients"
+            )))
+        });
     };
     let mut clients = Clients::new(authorities);
-    (clients.optional, clients.revoked) = (optional, revoked);
+    (clients.optional, clients.revoked, clients.user) = (optional, revoked, user);
     Ok(Some(clients))
 }
 

@@ -2,6 +2,7 @@
 
 use std::cell::Cell;
 use std::future::poll_fn;
+use std::io;
 use std::pin::{Pin, pin};
 use std::rc::Rc;
 use std::sync::Arc;
@@ -9,6 +10,7 @@ use std::task::Poll;
 use std::time::Duration;
 
 use quorate_api::Api as _;
+use quorate_api::audit::{Actor, Audit, Outcome, Record, Subject};
 use quorate_env::mux::{Protocol, heard, sniff};
 use quorate_env::{Env, Listener, Stream};
 use quorate_http::Refusal;
@@ -55,6 +57,7 @@ pub(crate) struct Fronts {
     pub(crate) http_open: Rc<Cell<usize>>,
     pub(crate) keep_alive: KeepAlive,
     pub(crate) room: Rc<Room>,
+    pub(crate) audit: Audit,
 }
 
 /// The pause after a connection could not be accepted (too many open files), so that the loop does
@@ -104,13 +107,8 @@ async fn serve(env: Env, listen: Listen, stream: Box<dyn Stream>, fronts: Fronts
         // memory for it.
         return Box::pin(turn_away(env, listen, stream, fronts)).await;
     };
-    let (protocol, stream) = match listen.protocols.as_slice() {
-        [only] => (*only, stream),
-        _ => match within(&env, FIRST_BYTES_TIME, first_bytes(&listen, stream)).await.flatten() {
-            Some(heard) => heard,
-            None => return,
-        },
-    };
+    let opening = within(&env, FIRST_BYTES_TIME, open(&listen, stream, &fronts.audit));
+    let Some((protocol, stream)) = opening.await.flatten() else { return };
     if protocol == Protocol::Peer {
         return serve_peer(&env, &fronts.member, stream).await;
     }
@@ -127,6 +125,28 @@ async fn serve(env: Env, listen: Listen, stream: Box<dyn Stream>, fronts: Fronts
     open.set(open.get() + 1);
     quorate_http::serve(fronts.http, stream).await;
     open.set(open.get() - 1);
+}
+
+/// Completes the handshake of a connection, and finds its protocol.
+async fn open(
+    listen: &Listen,
+    mut stream: Box<dyn Stream>,
+    audit: &Audit,
+) -> Option<(Protocol, Box<dyn Stream>)> {
+    // Order matters: the front-ends ask for the client's certificate before they read.
+    if let Err(error) = poll_fn(|cx| stream.poll_handshake(cx)).await {
+        if error.kind() == io::ErrorKind::InvalidData {
+            audit.note(Outcome::Failed, || {
+                let actor = Actor { protocol: "tls", addr: stream.peer_addr(), user: None };
+                Record::new(Subject::Login, "handshake").with(error.to_string()).by(actor)
+            });
+        }
+        return None;
+    }
+    match listen.protocols.as_slice() {
+        [only] => Some((*only, stream)),
+        _ => first_bytes(listen, stream).await,
+    }
 }
 
 async fn serve_peer(env: &Env, member: &Member, stream: Box<dyn Stream>) {

@@ -277,6 +277,7 @@ impl Server {
             http_open: Rc::clone(&http_open),
             keep_alive,
             room,
+            audit: audit.clone(),
         };
         let addrs = bound.iter().map(|(_, listener)| listener.local_addr()).collect();
         let listening = accept_all(env, bound, &fronts);

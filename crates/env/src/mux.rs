@@ -195,4 +195,8 @@ impl Stream for Replayed {
     fn keep_alive(&self, idle: Option<Duration>) -> io::Result<()> {
         self.stream.keep_alive(idle)
     }
+
+    fn certified_names(&self) -> &[String] {
+        self.stream.certified_names()
+    }
 }

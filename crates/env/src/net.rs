@@ -26,6 +26,15 @@ pub trait Stream: AsyncRead + AsyncWrite + Unpin + Send {
         let _ = idle;
         Ok(())
     }
+    /// Completes the handshake of an accepted connection, if it has one. The first read does that,
+    /// too.
+    fn poll_handshake(&mut self, _: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Poll::Ready(Ok(()))
+    }
+    /// The user names in the client's verified certificate, after the handshake.
+    fn certified_names(&self) -> &[String] {
+        &[]
+    }
 }
 
 impl Stream for Box<dyn Stream> {
@@ -37,6 +46,12 @@ impl Stream for Box<dyn Stream> {
     }
     fn keep_alive(&self, idle: Option<Duration>) -> io::Result<()> {
         (**self).keep_alive(idle)
+    }
+    fn poll_handshake(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        (**self).poll_handshake(cx)
+    }
+    fn certified_names(&self) -> &[String] {
+        (**self).certified_names()
     }
 }
 

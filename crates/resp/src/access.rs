@@ -113,9 +113,14 @@ impl Session {
         self.profile.user.replace(self.access.name());
     }
 
-    /// As freshly connected: the `default` user, if it needs no password.
-    pub(crate) fn speak_for_default(&mut self) {
-        let who = match self.server.users().get(DEFAULT_USER) {
+    /// Logs a new connection in: as the user of its certificate, or as `default` if that needs no
+    /// password.
+    pub(crate) fn log_in_unasked(&mut self) {
+        let users = self.server.users();
+        if let Ok(known) = users.certified(&self.certified_names) {
+            return self.speak_for(Who::Known(Arc::clone(known)));
+        }
+        let who = match users.get(DEFAULT_USER) {
             Some(known) if known.user.is_on() && known.user.has_no_password() => {
                 Who::Known(Arc::clone(known))
             }
@@ -133,13 +138,21 @@ impl Session {
         }
         let users = self.server.users();
         let default = users.get(DEFAULT_USER);
+        let is_certified = users.certified(&self.certified_names).is_ok();
         match &self.access.who {
+            // The node did not know the certificate's user when the client connected.
+            Who::Stranger if is_certified && !self.ending => self.log_in_unasked(),
+            Who::Implied
+                if is_certified && self.access.is_early && self.server.password.is_none() =>
+            {
+                self.log_in_unasked();
+            }
             // It has proved the password that counts here: only now the node learns that there is
             // another one.
             Who::Implied if default.is_some() && self.server.is_unlocked => {
                 self.speak_for(Who::Unlocked);
             }
-            Who::Implied if default.is_some() && self.access.is_early => self.speak_for_default(),
+            Who::Implied if default.is_some() && self.access.is_early => self.log_in_unasked(),
             Who::Implied => {
                 self.speak_for(default.map_or(Who::Implied, |known| Who::Known(Arc::clone(known))));
             }

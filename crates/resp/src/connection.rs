@@ -77,7 +77,7 @@ impl Connection {
         let now = server.env.clock.now();
         let profile = server.registry.enter(stream.peer_addr(), stream.local_addr(), now);
         Self {
-            session: Session::new(Rc::clone(&server), profile),
+            session: Session::new(Rc::clone(&server), profile, stream.certified_names().to_vec()),
             input: Input::new(Rc::clone(&server)),
             decoder: Decoder::new(),
             spans: Vec::new(),

@@ -59,6 +59,8 @@ pub(crate) struct Session {
     pub(crate) replies: Replies,
     pub(crate) db: u8,
     pub(crate) access: Access,
+    /// The user names in the client's certificate.
+    pub(crate) certified_names: Vec<String>,
     pub(crate) replying: Replying,
     /// True while the command under way is not to be answered.
     pub(crate) muted: bool,
@@ -84,12 +86,17 @@ pub(crate) struct Session {
 }
 
 impl Session {
-    pub(crate) fn new(server: Rc<Server>, profile: Rc<Profile>) -> Self {
+    pub(crate) fn new(
+        server: Rc<Server>,
+        profile: Rc<Profile>,
+        certified_names: Vec<String>,
+    ) -> Self {
         let mut session = Self {
             node: audited_writes::open(&server, &profile),
             replies: Replies::new(Rc::clone(&server)),
             db: 0,
             access: Access::default(),
+            certified_names,
             replying: Replying::On,
             muted: false,
             under_way: None,
@@ -106,7 +113,8 @@ impl Session {
             server,
             profile,
         };
-        session.speak_for_default();
+        session.log_in_unasked();
+        session.note_useless_certificate();
         session
     }
 

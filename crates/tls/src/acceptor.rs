@@ -11,6 +11,7 @@ use crate::error::TlsError;
 use crate::files::Files;
 use crate::handshake::{Handshakes, Shared, locked, shake};
 use crate::stream::TlsStream;
+use crate::user::UserField;
 use crate::watched::Watched;
 
 /// The configuration for clients, and the certificates in it.
@@ -22,6 +23,7 @@ pub struct Acceptor {
     /// Each handshake locks this for a moment; commands never do.
     current: Shared<Served>,
     handshakes: Handshakes,
+    user: Option<UserField>,
     clock: Arc<dyn Clock>,
     /// Limits warnings about refused clients.
     refused: Arc<Complaint>,
@@ -39,12 +41,13 @@ impl Acceptor {
     /// # Errors
     /// [`TlsError`].
     pub fn new(env: &Env, files: Files) -> Result<(Self, Watched), TlsError> {
+        let user = files.clients.as_ref().and_then(|clients| clients.user);
         let (current, watched) = Watched::new(files.paths(), move |contents| {
             Ok((files.server(contents)?, files.certificates(contents)?))
         })?;
         let handshakes = Handshakes::new(env.tasks.background_lane("tls-handshakes"));
         let (clock, refused) = (Arc::clone(&env.clock), Arc::default());
-        Ok((Self { current, handshakes, clock, refused }, watched))
+        Ok((Self { current, handshakes, user, clock, refused }, watched))
     }
 
     /// The certificates that clients see.
@@ -66,6 +69,8 @@ impl Acceptor {
         let config = Arc::clone(&locked(&self.current).0);
         let tls = ServerConnection::new(config).map_err(io::Error::other)?;
         let (tls, wire) = shake(&self.handshakes, stream, tls).await?;
-        Ok(Box::new(TlsStream::new(tls, wire)))
+        let certificate = tls.peer_certificates().and_then(<[_]>::first);
+        let names = self.user.zip(certificate).map(|(field, certificate)| field.names(certificate));
+        Ok(Box::new(TlsStream::new(tls, wire).certifying(names.unwrap_or_default())))
     }
 }

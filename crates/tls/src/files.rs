@@ -13,6 +13,7 @@ use rustls::sign::CertifiedKey;
 use rustls::{InconsistentKeys, RootCertStore, ServerConfig};
 
 use crate::error::TlsError;
+use crate::user::UserField;
 use crate::validity;
 use crate::watched::Contents;
 
@@ -43,12 +44,14 @@ pub struct Clients {
     pub optional: bool,
     /// Lists of certificates that were revoked.
     pub revoked: Option<PathBuf>,
+    /// The field whose name logs a client in as that user; `None`: certificates log nobody in.
+    pub user: Option<UserField>,
 }
 
 impl Clients {
     /// Clients need a certificate from one of the authorities in this file.
     pub fn new(authorities: impl Into<PathBuf>) -> Self {
-        Self { authorities: authorities.into(), optional: false, revoked: None }
+        Self { authorities: authorities.into(), optional: false, revoked: None, user: None }
     }
 }
 

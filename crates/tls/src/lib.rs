@@ -7,12 +7,14 @@
 
 mod acceptor;
 mod connector;
+mod der;
 mod error;
 mod files;
 mod handshake;
 mod listening;
 mod members;
 mod stream;
+mod user;
 mod validity;
 mod verifier;
 mod watched;
@@ -24,4 +26,5 @@ pub use error::TlsError;
 pub use files::{Clients, Files, Pair};
 pub use listening::{Listening, Plain, Tls};
 pub use members::{MemberFiles, Members};
+pub use user::UserField;
 pub use watched::{Renewal, Watched};

@@ -143,7 +143,10 @@ impl Opening {
             }
         }
         if let Self::Begun { open, .. } = self {
-            *self = Self::Done(ready!(open.as_mut().poll(cx))?);
+            let opened = ready!(open.as_mut().poll(cx));
+            // A future that has ended must not be polled again, but a caller may write after a failed read.
+            *open = Box::pin(async { Err(io::ErrorKind::NotConnected.into()) });
+            *self = Self::Done(opened?);
         }
         match self {
             Self::Done(stream) => Poll::Ready(Ok(stream)),
@@ -258,6 +261,17 @@ impl Stream for Opening {
         match self {
             Self::New { stream, .. } | Self::Done(stream) => stream.local_addr(),
             Self::Begun { local_addr, .. } => local_addr.clone(),
+        }
+    }
+
+    fn poll_handshake(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        self.poll_open(cx).map_ok(|_| ())
+    }
+
+    fn certified_names(&self) -> &[String] {
+        match self {
+            Self::Done(stream) => stream.certified_names(),
+            Self::New { .. } | Self::Begun { .. } => &[],
         }
     }
 

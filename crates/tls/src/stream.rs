@@ -19,12 +19,18 @@ pub(crate) struct TlsStream {
     is_blocked: bool,
     /// The other side was told that we send nothing more.
     has_closed: bool,
+    certified_names: Vec<String>,
 }
 
 impl TlsStream {
     /// `tls` must have completed its handshake.
     pub(crate) fn new(tls: Box<Connection>, wire: Wire) -> Self {
-        Self { tls, wire, is_blocked: false, has_closed: false }
+        Self { tls, wire, is_blocked: false, has_closed: false, certified_names: Vec::new() }
+    }
+
+    /// Sets the result of [`Stream::certified_names`].
+    pub(crate) fn certifying(self, certified_names: Vec<String>) -> Self {
+        Self { certified_names, ..self }
     }
 
     /// Sends the encrypted bytes that are ready, for a task that writes.
@@ -152,5 +158,9 @@ impl Stream for TlsStream {
 
     fn keep_alive(&self, idle: Option<Duration>) -> io::Result<()> {
         self.wire.stream.keep_alive(idle)
+    }
+
+    fn certified_names(&self) -> &[String] {
+        &self.certified_names
     }
 }

@@ -53,6 +53,24 @@ impl Users {
         (name == DEFAULT_USER || self.get(name).is_some()).then(|| Bytes::copy_from_slice(name))
     }
 
+    /// The user of a certificate with these names: the first one that exists.
+    ///
+    /// # Errors
+    /// Why the certificate logs nobody in.
+    pub fn certified(&self, names: &[String]) -> Result<&Arc<Known>, &'static str> {
+        match names.iter().find_map(|name| self.get(name.as_bytes())) {
+            None => Err("no user has this name"),
+            // Many tools put this word into a certificate when they are given no name.
+            Some(known) if known.name == DEFAULT_USER => Err("default needs its password"),
+            Some(known) if !known.user.is_on() => Err("the user is off"),
+            // If this worked, operators would believe that the certificate protects the user.
+            Some(known) if known.user.has_no_password() => {
+                Err("the user has nopass, which lets anybody in: give it resetpass")
+            }
+            Some(known) => Ok(known),
+        }
+    }
+
     /// The user whose commands name this grade.
     pub fn of_grade(&self, grade: Grade) -> Option<&Arc<Known>> {
         self.by_grade.get(&grade)

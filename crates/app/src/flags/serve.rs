@@ -171,6 +171,13 @@ const TLS: Family = Family {
         .offer(Offer::OneOf(&["required", "optional"]))
         .default("required"),
         Flag::file("tls-client-crl", "Certificates of clients that their authorities have revoked."),
+        Flag::value(
+            "tls-client-user",
+            "FIELD",
+            "With --tls-client-ca: log a client in as the user that its certificate names, without a password. cn: \
+             in the common name. dns or uri: in an alternative name of that kind.",
+        )
+        .offer(Offer::OneOf(&["cn", "dns", "uri"])),
         Flag::file(
             "peer-cert",
             "The certificate in PEM form that this node shows to other members. It is optional: members with a \

@@ -1,5 +1,5 @@
 //! Who asks: HTTP Basic with a user and its password, or Bearer with a password alone, by which the
-//! user is found.
+//! user is found. Without either, the client's certificate may name the user.
 
 use std::sync::Arc;
 
@@ -75,13 +75,14 @@ impl Login {
     /// It proves nobody.
     pub(super) fn check(&self, headers: &HeaderMap, peer: &Peer) -> Result<Caller, Problem> {
         let given = headers.get(header::AUTHORIZATION).map_or(Given::Nothing, given);
-        let users = self.users.as_ref().map(|users| Arc::clone(&users.borrow()));
-        let found = match users.as_deref().filter(|users| !users.is_empty()) {
-            None => self.implied(&given),
-            Some(users) => self.find(users, &given),
-        };
+        let users =
+            self.users.as_ref().map(|users| Arc::clone(&users.borrow())).unwrap_or_default();
+        if let (Given::Nothing, Ok(known)) = (&given, users.certified(&peer.certified_names)) {
+            return Ok(known.into());
+        }
+        let found = if users.is_empty() { self.implied(&given) } else { self.find(&users, &given) };
         found.ok_or_else(|| {
-            self.note_failure(&users.unwrap_or_default(), &given, peer);
+            self.note_failure(&users, &given, peer);
             let detail = "This node asks for a user and a password. Send them with HTTP Basic, as \
                           curl does with -u default:PASSWORD.";
             Problem::new(Kind::Unauthorized, detail)
@@ -90,14 +91,19 @@ impl Login {
     }
 
     fn note_failure(&self, users: &Users, given: &Given, peer: &Peer) {
-        let (action, user) = match given {
+        let names = &peer.certified_names;
+        let (record, user) = match (given, users.certified(names)) {
+            (Given::Basic { user, .. }, _) => {
+                (Record::new(Subject::Login, "password"), users.existing_name(user))
+            }
+            (Given::Bearer(_), _) => (Record::new(Subject::Login, "bearer"), None),
+            (Given::Nothing, Err(why)) if !names.is_empty() => {
+                (Record::of_certificate(names, why), None)
+            }
             // Many clients send their password only after they were asked for it.
-            Given::Nothing => return,
-            Given::Basic { user, .. } => ("password", users.existing_name(user)),
-            Given::Bearer(_) => ("bearer", None),
+            (Given::Nothing, _) => return,
         };
-        self.audit
-            .note(Outcome::Failed, || Record::new(Subject::Login, action).by(peer.actor(user)));
+        self.audit.note(Outcome::Failed, || record.by(peer.actor(user)));
     }
 
     /// The `default` user without a record, under any name.

@@ -136,7 +136,7 @@ impl Session {
         self.set_db(0);
         self.set_protocol(Protocol::Resp2);
         self.set_consistency(None);
-        self.speak_for_default();
+        self.log_in_unasked();
         drop(self.profile.name.take());
         self.profile.no_evict.set(false);
         self.profile.no_touch.set(false);

@@ -19,6 +19,20 @@ impl Session {
         });
     }
 
+    /// Notes a failed login if the client's certificate has names, but logs nobody in.
+    pub(super) fn note_useless_certificate(&self) {
+        let names = &self.certified_names;
+        let Some(first) = names.first().filter(|_| !self.server.is_loading()) else { return };
+        if let Err(why) = self.server.users().certified(names) {
+            let object = format!("certificate: {why}");
+            self.note_denial(Reason::Auth, self.context(), object.as_bytes(), first.as_bytes());
+            let actor = Actor { user: None, ..self.profile.actor() };
+            self.server
+                .audit
+                .note(Outcome::Failed, || Record::of_certificate(names, why).by(actor));
+        }
+    }
+
     /// A command was denied.
     pub(crate) fn note_denied(&self, denied: Denied, spec: &Spec, args: Args<'_>) {
         let record = Record::of_denial(denied, spec, args);

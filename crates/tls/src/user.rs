@@ -1,0 +1,110 @@
+//! Reads the name of a user from a client's certificate.
+//!
+//! ```text
+//! subject  31 { 30 { 06 attribute, string } .. } ..
+//! ```
+
+use rustls::pki_types::CertificateDer;
+use webpki::EndEntityCert;
+
+use crate::der::{SEQUENCE, element};
+
+const SET: u8 = 0x31;
+const OID: u8 = 0x06;
+const COMMON_NAME: [u8; 3] = [0x55, 0x04, 0x03];
+/// UTF8String, PrintableString and IA5String. Other string types are not UTF-8.
+const STRINGS: [u8; 3] = [0x0c, 0x13, 0x16];
+/// Further names of a certificate are ignored.
+const NAMES_MAX: usize = 16;
+
+/// The field of a client's certificate that names its user.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum UserField {
+    /// The common name (CN) of the subject.
+    CommonName,
+    /// A DNS name among the subject's alternative names.
+    Dns,
+    /// A URI among them, such as a SPIFFE ID.
+    Uri,
+}
+
+impl UserField {
+    /// The names in this field, in their order. The certificate must be verified already.
+    pub(crate) fn names(self, certificate: &CertificateDer<'_>) -> Vec<String> {
+        let Ok(certificate) = EndEntityCert::try_from(certificate) else { return Vec::new() };
+        let names: Vec<&str> = match self {
+            Self::CommonName => common_name(certificate.subject()).into_iter().collect(),
+            Self::Dns => certificate.valid_dns_names().collect(),
+            Self::Uri => certificate.valid_uri_names().collect(),
+        };
+        names.into_iter().take(NAMES_MAX).map(str::to_owned).collect()
+    }
+}
+
+/// `None` unless there is exactly one: of several, the authority may have checked another one.
+fn common_name(mut subject: &[u8]) -> Option<&str> {
+    let mut found = None;
+    while !subject.is_empty() {
+        let (mut attributes, rest) = element(subject, SET)?;
+        subject = rest;
+        while !attributes.is_empty() {
+            let (attribute, rest) = element(attributes, SEQUENCE)?;
+            attributes = rest;
+            let (oid, value) = element(attribute, OID)?;
+            if oid == COMMON_NAME && found.replace(value).is_some() {
+                return None;
+            }
+        }
+    }
+    let (name, _) = STRINGS.into_iter().find_map(|tag| element(found?, tag))?;
+    str::from_utf8(name).ok()
+}
+
+#[cfg(test)]
+mod tests {
+    use rustls::pki_types::pem::PemObject as _;
+
+    use super::*;
+
+    fn attribute(oid: [u8; 3], tag: u8, text: &str) -> Vec<u8> {
+        let wrap = |tag, bytes: &[u8]| [&[tag, u8::try_from(bytes.len()).unwrap()], bytes].concat();
+        wrap(SET, &wrap(SEQUENCE, &[wrap(OID, &oid), wrap(tag, text.as_bytes())].concat()))
+    }
+
+    fn subject() -> Vec<u8> {
+        [attribute([0x55, 0x04, 0x0a], 0x13, "CN=admin"), attribute(COMMON_NAME, 0x0c, "ann")]
+            .concat()
+    }
+
+    #[test]
+    fn each_field_has_its_own_names() {
+        let pem = include_bytes!("../tests/data/named.pem");
+        let certificate = CertificateDer::from_pem_slice(pem).unwrap();
+        assert_eq!(UserField::CommonName.names(&certificate), ["shop"]);
+        assert_eq!(UserField::Dns.names(&certificate), ["a.example", "b.example"]);
+        assert_eq!(UserField::Uri.names(&certificate), ["spiffe://example/shop"]);
+    }
+
+    #[test]
+    fn only_one_whole_common_name_counts() {
+        assert_eq!(common_name(&subject()), Some("ann"));
+        assert_eq!(common_name(&[subject(), attribute(COMMON_NAME, 0x0c, "bob")].concat()), None);
+        assert_eq!(common_name(&attribute(COMMON_NAME, 0x0c, "ann\0x")), Some("ann\0x"));
+        // In UTF-16 these bytes are other letters.
+        assert_eq!(common_name(&attribute(COMMON_NAME, 0x1e, "anna")), None);
+    }
+
+    #[test]
+    fn broken_subjects_never_cause_a_panic() {
+        let whole = subject();
+        for at in 0..whole.len() {
+            assert_eq!(common_name(&whole[..at]), None);
+            for value in 0..=u8::MAX {
+                let mut changed = whole.clone();
+                changed[at] = value;
+                assert!(common_name(&changed).is_none_or(|name| !name.contains("admin")));
+            }
+        }
+    }
+}
