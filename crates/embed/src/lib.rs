@@ -59,6 +59,7 @@ mod max_memory;
 mod member;
 mod members;
 mod node;
+mod pacer;
 mod places;
 mod scan;
 mod server;

@@ -18,7 +18,8 @@ use quorate_node::Node;
 
 use crate::keep_alive::KeepAlive;
 use crate::member::Member;
-use crate::places::Room;
+use crate::pacer::Pacer;
+use crate::places::{CROWDED_TIME, Room};
 
 /// A port and its protocols.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -57,6 +58,7 @@ pub(crate) struct Fronts {
     pub(crate) http_open: Rc<Cell<usize>>,
     pub(crate) keep_alive: KeepAlive,
     pub(crate) room: Rc<Room>,
+    pub(crate) pacer: Rc<Pacer>,
     pub(crate) audit: Audit,
 }
 
@@ -65,8 +67,6 @@ pub(crate) struct Fronts {
 const ACCEPT_PAUSE: Duration = Duration::from_millis(50);
 /// A new connection that sends nothing for this long is closed; one that has sent something stays.
 const FIRST_BYTES_TIME: Duration = Duration::from_secs(60);
-/// The same when there are too many connections. A useful client sends its first bytes at once.
-const CROWDED_TIME: Duration = Duration::from_secs(5);
 /// Most nodes start faster than this, so their first clients never see an error. Health checks give
 /// up after a second.
 const START_TIME: Duration = Duration::from_millis(300);
@@ -102,16 +102,24 @@ pub(crate) async fn accept(
 }
 
 async fn serve(env: Env, listen: Listen, stream: Box<dyn Stream>, fronts: Fronts) {
-    let Some(_place) = fronts.room.all.take() else {
+    let pacer = Rc::clone(&fronts.pacer);
+    let Some(place) = fronts.room.take(env.clock.now()) else {
         // In an allocation of its own: few connections need it, and otherwise each would have
         // memory for it.
         return Box::pin(turn_away(env, listen, stream, fronts)).await;
     };
-    let opening = within(&env, FIRST_BYTES_TIME, open(&listen, stream, &fronts.audit));
-    let Some((protocol, stream)) = opening.await.flatten() else { return };
+    let opened = {
+        let opening = pin!(within(&env, FIRST_BYTES_TIME, open(&listen, stream, &fronts.audit)));
+        fronts.room.unopened.keep(place, env.clock.now(), pacer.pace(opening)).await
+    };
+    let Some((Some(Some((protocol, stream))), _place)) = opened else { return };
     if protocol == Protocol::Peer {
         return serve_peer(&env, &fronts.member, stream).await;
     }
+    pacer.pace(pin!(serve_client(env, protocol, stream, fronts))).await;
+}
+
+async fn serve_client(env: Env, protocol: Protocol, stream: Box<dyn Stream>, fronts: Fronts) {
     node_within(&env, &fronts.member, START_TIME).await;
     if protocol == Protocol::Resp {
         return quorate_resp::serve(fronts.resp, stream).await;
@@ -144,7 +152,8 @@ async fn open(
         return None;
     }
     match listen.protocols.as_slice() {
-        [only] => Some((*only, stream)),
+        // These two limit the time of a silent stranger themselves.
+        [only @ (Protocol::Resp | Protocol::Peer)] => Some((*only, stream)),
         _ => first_bytes(listen, stream).await,
     }
 }

@@ -3,16 +3,17 @@
 //! if a node can't open the next file of its log, it has to stop.
 
 use std::cell::{Cell, RefCell};
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 use std::convert::Infallible;
 use std::future::poll_fn;
 use std::pin::{Pin, pin};
 use std::rc::Rc;
 use std::sync::Arc;
 use std::task::Poll;
+use std::time::Duration;
 
 use quorate_api::limits::{CONNECTIONS_MAX, MEMBERS_MAX};
-use quorate_env::{Complaint, Env, Net};
+use quorate_env::{Complaint, Env, Mono, Net};
 use tokio::sync::oneshot;
 
 /// Files that are kept for the node itself: an eighth of all that it may open, within these limits.
@@ -22,6 +23,9 @@ const OTHERS_MAX: usize = CONNECTIONS_MAX;
 /// When there are too many connections, how many more may wait to send their first bytes, and how
 /// many may be told about it at the same time.
 const CROWD_MAX: usize = 16;
+/// When there are too many connections, a new one has this long for its handshake and its first
+/// bytes.
+pub(crate) const CROWDED_TIME: Duration = Duration::from_secs(5);
 /// Every other member opens two connections.
 const MEMBER_LINKS_MAX: usize = 2 * MEMBERS_MAX;
 
@@ -70,12 +74,7 @@ pub(crate) struct Crowd(RefCell<VecDeque<oneshot::Sender<Infallible>>>);
 impl Crowd {
     /// The result of `future`, unless too many newer connections come in the meantime.
     pub(crate) async fn keep<T>(&self, future: impl Future<Output = T>) -> Option<T> {
-        let (mut has_to_go, mut future) = (self.enter(), pin!(future));
-        poll_fn(|cx| match future.as_mut().poll(cx) {
-            Poll::Ready(output) => Poll::Ready(Some(output)),
-            Poll::Pending => Pin::new(&mut has_to_go).poll(cx).map(|_| None),
-        })
-        .await
+        unless_evicted(self.enter(), future).await
     }
 
     /// Resolves when the connection must be closed.
@@ -91,6 +90,59 @@ impl Crowd {
     }
 }
 
+/// The result of `future`, unless the other end of `evicted` is dropped first.
+async fn unless_evicted<T>(
+    mut evicted: oneshot::Receiver<Infallible>,
+    future: impl Future<Output = T>,
+) -> Option<T> {
+    let mut future = pin!(future);
+    poll_fn(|cx| match future.as_mut().poll(cx) {
+        Poll::Ready(output) => Poll::Ready(Some(output)),
+        Poll::Pending => Pin::new(&mut evicted).poll(cx).map(|_| None),
+    })
+    .await
+}
+
+/// Connections that have a place, but have not finished their handshake or sent their first bytes.
+/// Anybody can open such connections, so they must not keep clients out.
+#[derive(Debug, Default)]
+pub(crate) struct Unopened {
+    by_arrival: RefCell<BTreeMap<u64, Lent>>,
+    arrivals: Cell<u64>,
+}
+
+/// A place that can be taken back.
+#[derive(Debug)]
+struct Lent {
+    place: Place,
+    since: Mono,
+    /// Dropping it closes the connection.
+    _stays: oneshot::Sender<Infallible>,
+}
+
+impl Unopened {
+    /// The result of `opening` and the place, unless another connection gets the place meanwhile.
+    pub(crate) async fn keep<T>(
+        &self,
+        place: Place,
+        since: Mono,
+        opening: impl Future<Output = T>,
+    ) -> Option<(T, Place)> {
+        let number = self.arrivals.replace(self.arrivals.get() + 1);
+        let (_stays, evicted) = oneshot::channel();
+        self.by_arrival.borrow_mut().insert(number, Lent { place, since, _stays });
+        let output = unless_evicted(evicted, opening).await;
+        output.zip(self.by_arrival.borrow_mut().remove(&number).map(|lent| lent.place))
+    }
+
+    /// Closes the oldest connection, if it has had its time, and returns its place.
+    fn evict(&self, now: Mono) -> Option<Place> {
+        let mut all = self.by_arrival.borrow_mut();
+        let oldest = all.first_entry().filter(|it| now.since(it.get().since) >= CROWDED_TIME)?;
+        Some(oldest.remove().place)
+    }
+}
+
 /// All limits of a server.
 pub(crate) struct Room {
     net: Arc<dyn Net>,
@@ -98,6 +150,7 @@ pub(crate) struct Room {
     engine_files: usize,
     /// The places for all connections.
     pub(crate) all: Rc<Places>,
+    pub(crate) unopened: Unopened,
     /// More places, only for members.
     pub(crate) members: Rc<Places>,
     /// Connections without a place, until they have sent their first bytes.
@@ -117,11 +170,17 @@ impl Room {
             engine_files,
             all: Places::new(usize::MAX),
             members: Places::new(MEMBER_LINKS_MAX),
+            unopened: Unopened::default(),
             silent: Crowd::default(),
             told: Crowd::default(),
             not_accepted: Complaint::default(),
             refused: Complaint::default(),
         })
+    }
+
+    /// A place for a new connection; `None` if there are too many.
+    pub(crate) fn take(&self, now: Mono) -> Option<Place> {
+        self.all.take().or_else(|| self.unopened.evict(now))
     }
 
     /// Sets the limits for `clients` Redis clients and for others beside them. If there can't be so
@@ -146,6 +205,21 @@ fn possible(files: usize, engine_files: usize) -> usize {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_connection_that_stays_silent_loses_its_place_when_it_is_needed() {
+        let room = Room::new(&quorate_env::real::env(), 0);
+        room.all.most.set(1);
+        let (start, mut cx) =
+            (Mono::default(), std::task::Context::from_waker(std::task::Waker::noop()));
+        let place = room.take(start).unwrap();
+        let mut silent = pin!(room.unopened.keep(place, start, std::future::pending::<()>()));
+        assert!(silent.as_mut().poll(&mut cx).is_pending());
+        assert!(room.take(start + CROWDED_TIME / 2).is_none());
+        let _place = room.take(start + CROWDED_TIME).unwrap();
+        assert!(matches!(silent.poll(&mut cx), Poll::Ready(None)));
+        assert!(room.take(start + 9 * CROWDED_TIME).is_none());
+    }
 
     #[test]
     fn a_place_is_free_again_when_its_connection_is_gone() {

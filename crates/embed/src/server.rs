@@ -26,6 +26,7 @@ use crate::keep_alive::KeepAlive;
 use crate::listen::{self, Fronts, Listen};
 use crate::max_memory;
 use crate::member::Member;
+use crate::pacer::Pacer;
 use crate::places::Room;
 
 /// A server's settings.
@@ -277,6 +278,7 @@ impl Server {
             http_open: Rc::clone(&http_open),
             keep_alive,
             room,
+            pacer: Pacer::new(Arc::clone(&env.tasks)),
             audit: audit.clone(),
         };
         let addrs = bound.iter().map(|(_, listener)| listener.local_addr()).collect();

@@ -33,6 +33,12 @@ impl Guard {
         Self { hosts: host::Hosts::new(&options.hosts), login: login::Login::new(options) }
     }
 
+    /// True if a request with this result of [`Guard::check`] has proved no user, on a node that
+    /// asks for one.
+    pub(crate) fn is_stranger(&self, head: &Parts, checked: &Result<Caller, Problem>) -> bool {
+        (checked.is_err() || head.uri.path() == OPEN_PATH) && self.login.is_needed()
+    }
+
     /// Allows the request and returns its user, or the reason for a refusal.
     ///
     /// # Errors

@@ -106,15 +106,23 @@ impl Server {
 
     async fn guarded(&self, peer: &Arc<Peer>, request: Request<Body>) -> Response {
         let (mut head, body) = request.into_parts();
-        let caller = match self.guard.check(&head, peer) {
-            Ok(caller) => caller,
-            Err(problem) => return problem.into_response(),
+        let checked = self.guard.check(&head, peer);
+        let is_stranger = self.guard.is_stranger(&head, &checked);
+        let mut response = match checked {
+            Ok(caller) => {
+                // Health checks need no rights.
+                let is_limited = !health::is_asked(head.uri.path());
+                head.extensions.insert(Client::opened_for(&self.client, peer, caller, is_limited));
+                let answer = self.router.clone().oneshot(Request::from_parts(head, body)).await;
+                answer.unwrap_or_else(|never| match never {})
+            }
+            Err(problem) => problem.into_response(),
         };
-        // Whoever looks after the node need not be allowed anything else.
-        let is_limited = !health::is_asked(head.uri.path());
-        head.extensions.insert(Client::opened_for(&self.client, peer, caller, is_limited));
-        let answer = self.router.clone().oneshot(Request::from_parts(head, body)).await;
-        answer.unwrap_or_else(|never| match never {})
+        if is_stranger {
+            // Otherwise anybody could keep all connections of the node for ever.
+            response.headers_mut().insert(header::CONNECTION, HeaderValue::from_static("close"));
+        }
+        response
     }
 }
 

@@ -12,8 +12,9 @@ use tokio::net::{TcpListener, TcpSocket, TcpStream};
 
 use crate::net::{Connecting, Listener, Net, Resolving, Stream};
 
-/// How many connections may wait to be accepted.
-const BACKLOG: u32 = 1024;
+/// How many connections may wait to be accepted: the most that Linux allows by default. Further
+/// clients try again only after a second or more.
+const BACKLOG: u32 = 4096;
 
 /// After this many unanswered checks a connection is closed.
 const KEEP_ALIVE_QUESTIONS: u32 = 3;

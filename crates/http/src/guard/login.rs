@@ -69,14 +69,22 @@ impl Login {
         }
     }
 
+    fn users(&self) -> Arc<Users> {
+        self.users.as_ref().map(|users| Arc::clone(&users.borrow())).unwrap_or_default()
+    }
+
+    /// True unless anybody may be `default`.
+    pub(super) fn is_needed(&self) -> bool {
+        self.find(&self.users(), &Given::Nothing).is_none()
+    }
+
     /// Finds out for whom a request is.
     ///
     /// # Errors
     /// It proves nobody.
     pub(super) fn check(&self, headers: &HeaderMap, peer: &Peer) -> Result<Caller, Problem> {
         let given = headers.get(header::AUTHORIZATION).map_or(Given::Nothing, given);
-        let users =
-            self.users.as_ref().map(|users| Arc::clone(&users.borrow())).unwrap_or_default();
+        let users = self.users();
         if let (Given::Nothing, Ok(known)) = (&given, users.certified(&peer.certified_names)) {
             return Ok(known.into());
         }

@@ -131,3 +131,13 @@ fn whoever_sends_a_name_of_his_own_is_default_as_before_there_were_users() {
         }
     }
 }
+
+#[test]
+fn only_a_client_that_has_logged_in_keeps_its_connection() {
+    let mut world = world("");
+    for line in ["GET /livez", "GET /metrics"] {
+        assert_eq!(world.get(line).header("connection"), Some("close"), "{line}");
+    }
+    assert_eq!(world.send("GET /metrics", &[ANN], b"").header("connection"), None);
+    assert_eq!(World::new().get("GET /livez").header("connection"), None);
+}
