@@ -133,3 +133,40 @@ fn who_has_locked_himself_out_gets_in_with_the_file() {
     say(&mut connection, "ACL SETUSER default +@all").unwrap();
     say(&mut enter(&cluster, "new"), "SET k v").unwrap();
 }
+
+#[test]
+fn a_removed_password_gets_nothing_from_the_cluster_through_a_node_that_is_behind() {
+    let mut cluster = Cluster::of(3);
+    cluster.tell(0, &["ACL", "SETUSER", "ann", "on", ">old", ">new", "+@all", "~*", "&*"]);
+    // With the next entry, node 2 stores that this one is committed.
+    cluster.tell(2, &["SET", "k", "before"]);
+    let mut early = log_in(&cluster, 0, "ann", "old");
+    say(&mut early, "GET k").unwrap();
+    cluster.terminate(2);
+    cluster.tell(0, &["ACL", "SETUSER", "ann", "<old"]);
+    cluster.pause(0);
+    cluster.pause(1);
+    cluster.restart(2);
+    // Without a leader both get in, and may ask what the node answers alone.
+    let [mut thief, mut owner] = ["old", "new"].map(|password| {
+        until("the node knows the user", LONG, || {
+            let mut connection = connect(cluster.addr(2)).map_err(|why| why.to_string())?;
+            for line in [&format!("AUTH ann {password}"), "INFO", "READONLY", "GET k", "READWRITE"]
+            {
+                say(&mut connection, line).map_err(|why| why.to_string())?;
+            }
+            Ok(connection)
+        })
+    });
+    thief.send_packed_command(&command(&["SET", "k", "stolen"]).get_packed_command()).unwrap();
+    cluster.resume(0);
+    cluster.resume(1);
+    assert_ne!(thief.recv_response().ok(), Some(Value::Okay));
+    // A connection from before the change stays, as in Redis.
+    for connection in [&mut owner, &mut early] {
+        let value =
+            until("it reads", LONG, || say(connection, "GET k").map_err(|why| why.to_string()));
+        assert_eq!(value, Value::BulkString(b"before".to_vec()));
+    }
+    assert!(say(&mut thief, "PING").is_err());
+}

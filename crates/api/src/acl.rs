@@ -6,12 +6,14 @@
 
 mod allowed;
 mod denied;
+mod proof;
 mod selector;
 mod user;
 mod users;
 
 pub(crate) use denied::full_name;
 pub use denied::{Denied, IN_SCRIPT};
+pub use proof::Proof;
 pub use selector::Wrong;
 pub use user::{Rules, User, digest, merge};
 pub use users::{Grade, Known, Roster, Users};

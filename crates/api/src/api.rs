@@ -1,4 +1,4 @@
-//! The two doors: [`Api`] for a front-end, [`Session`] for one of its connections.
+//! The two interfaces: [`Api`] for a front-end, [`Session`] for one of its connections.
 
 use std::future::Future;
 use std::pin::Pin;
@@ -15,6 +15,9 @@ pub type Answer = Result<Reply, Error>;
 
 /// An administrative request under way.
 pub type Administering = Pin<Box<dyn Future<Output = Result<AdminReply, Error>>>>;
+
+/// See [`Api::catch_up`].
+pub type CatchingUp = Pin<Box<dyn Future<Output = Result<(), Error>>>>;
 
 /// A member, as a front-end on its thread sees it. Front-ends hold it as `Rc<dyn Api>`.
 pub trait Api {
@@ -42,6 +45,11 @@ pub trait Api {
     /// The users as this member has applied them. A test double has none.
     fn roster(&self) -> Rc<Roster> {
         Rc::default()
+    }
+    /// Resolves when the roster has every change of users that was answered before this call. That
+    /// needs a leader. A test double is never behind.
+    fn catch_up(&self) -> CatchingUp {
+        Box::pin(std::future::ready(Ok(())))
     }
     /// Pub/sub between the clients of all members. A test double may have none.
     fn channels(&self) -> Rc<dyn Channels> {

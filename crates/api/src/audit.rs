@@ -172,6 +172,11 @@ impl Record {
         Self::new(Subject::Login, "certificate").on(names).with(why)
     }
 
+    /// A node that was behind has accepted a login, and has now learnt that it was wrong.
+    pub fn of_revoked_login() -> Self {
+        Self::new(Subject::Login, "revoked")
+    }
+
     /// Names the client.
     #[must_use]
     pub fn by(self, actor: Actor) -> Self {

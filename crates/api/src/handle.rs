@@ -1,4 +1,4 @@
-//! The door for callers on other threads: an HTTP handler, a program that embeds the store.
+//! The interface for callers on other threads: an HTTP handler, a program that embeds the store.
 //!
 //! A [`Handle`] is `Send`, `Sync` and cheap to clone; requests travel as messages to the shard's
 //! thread, where [`serve`] executes each in a session of its own.
@@ -24,6 +24,8 @@ pub enum Request {
     Transact(Transaction, oneshot::Sender<Answer>),
     /// Report the status.
     Status(oneshot::Sender<Status>),
+    /// Wait until the users are current.
+    CatchUp(oneshot::Sender<Result<(), Error>>),
     /// Make a backup.
     BackUp(Consistency, oneshot::Sender<Result<Backup, Error>>),
     /// Administer.
@@ -107,6 +109,18 @@ impl Handle {
         receiver.await.map_err(|_| Error::Stopped { reason: "this node has been shut down".into() })
     }
 
+    /// See [`Api::catch_up`].
+    ///
+    /// # Errors
+    /// As [`Error`] says.
+    pub async fn catch_up(&self) -> Result<(), Error> {
+        let (sender, receiver) = oneshot::channel();
+        self.requests.try_send(Request::CatchUp(sender)).map_err(|error| refused(&error))?;
+        receiver
+            .await
+            .unwrap_or(Err(Error::Stopped { reason: "this node has been shut down".into() }))
+    }
+
     /// Makes a backup; see [`Api::back_up`].
     ///
     /// # Errors
@@ -155,6 +169,10 @@ where
                 spawn(Box::pin(answer(session, sender)));
             }
             Request::Status(sender) => drop(sender.send(api.status())),
+            Request::CatchUp(sender) => {
+                let catching_up = api.catch_up();
+                spawn(Box::pin(async move { drop(sender.send(catching_up.await)) }));
+            }
             Request::BackUp(consistency, sender) => {
                 let backing = api.back_up(consistency);
                 spawn(Box::pin(async move { drop(sender.send(backing.await)) }));

@@ -2,16 +2,18 @@
 //! may take minutes: supervisors and clients must be told that the node is starting.
 
 use std::cell::OnceCell;
+use std::future::poll_fn;
 use std::rc::Rc;
 use std::task::{Context, Poll};
 
 use quorate_api::acl::{Grade, Roster};
-use quorate_api::api::Administering;
+use quorate_api::api::{Administering, CatchingUp};
 use quorate_api::backup::Backing;
 use quorate_api::channels::NoChannels;
 use quorate_api::status::Role;
 use quorate_api::{
-    AdminRequest, Answer, Api, Call, Channels, Consistency, Error, Session, Status, Transaction,
+    AdminRequest, Answer, Api, Call, Channels, Consistency, Error, OwnedCall, Session, Status,
+    Transaction,
 };
 use quorate_node::{Config, Node};
 use tokio::sync::watch;
@@ -91,6 +93,25 @@ impl Api for Member {
 
     fn roster(&self) -> Rc<Roster> {
         self.node().map_or_else(Rc::default, Api::roster)
+    }
+
+    fn catch_up(&self) -> CatchingUp {
+        let (member, mut session) = (self.clone(), self.open());
+        // Any linearizable read will do. This one counts neither as a hit nor as a miss.
+        let read = OwnedCall::new(["REVISIONS", ""]).expect("a command of the table");
+        session.submit(read.as_call());
+        Box::pin(async move {
+            poll_fn(|cx| session.poll_answer(cx)).await?;
+            // A follower with a full disk lets the leader answer its reads.
+            if member.status().applied < session.seen_index() {
+                return Err(Error::not_applied(
+                    "this node is behind, and can't confirm a login: ask another node",
+                ));
+            }
+            // Asking for the roster brings it up to date.
+            drop(member.roster());
+            Ok(())
+        })
     }
 
     fn channels(&self) -> Rc<dyn Channels> {

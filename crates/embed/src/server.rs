@@ -250,31 +250,30 @@ impl Server {
                 move |clients| room.make_for(clients, true)
             })),
             settings,
+            consistency: node.consistency,
             audit: audit.clone(),
             ..quorate_resp::Options::default()
         };
         let resp = quorate_resp::Server::new(api, env.clone(), options);
         let (http_shutdown, shutdown) = watch::channel(false);
         let (http_users, users) = watch::channel(Arc::default());
-        let http = quorate_http::Server::new(
-            handle.clone(),
-            quorate_http::Options {
-                password,
-                is_unlocked: node.unlock,
-                users: Some(users),
-                hosts: http_hosts,
-                audit: audit.clone(),
-                certificates: Some(certificates(env, &node)),
-                shutdown: Some(shutdown),
-                clock: Some(Arc::clone(&env.clock)),
-                ..quorate_http::Options::new(env!("CARGO_PKG_VERSION"))
-            },
-        );
+        let options = quorate_http::Options {
+            password,
+            is_unlocked: node.unlock,
+            users: Some(users),
+            hosts: http_hosts,
+            consistency: node.consistency,
+            audit: audit.clone(),
+            certificates: Some(certificates(env, &node)),
+            shutdown: Some(shutdown),
+            clock: Some(Arc::clone(&env.clock)),
+            ..quorate_http::Options::new(env!("CARGO_PKG_VERSION"))
+        };
         let http_open = Rc::new(Cell::new(0));
         let fronts = Fronts {
             member: member.clone(),
             resp: Rc::clone(&resp),
-            http: Arc::new(http),
+            http: Arc::new(quorate_http::Server::new(handle.clone(), options)),
             http_open: Rc::clone(&http_open),
             keep_alive,
             room,

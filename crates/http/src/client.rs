@@ -17,13 +17,13 @@ use quorate_api::{
 use quorate_env::net::Certificate;
 use tokio::sync::watch;
 
-use crate::audit;
 use crate::budget::{Budget, Reserved};
 use crate::error::{Kind, Problem};
 use crate::guard::Caller;
 use crate::options::{Certificates, Options};
 use crate::peer::Peer;
 use crate::rights::{self, Denial, Verdict};
+use crate::{audit, idempotency};
 
 /// What handlers share.
 #[derive(Clone)]
@@ -37,6 +37,9 @@ pub(crate) struct Client {
     bodies: Budget,
     answers: Budget,
     pub(crate) audit: Audit,
+    /// The node's default for reads.
+    consistency: Consistency,
+    has_password: bool,
     peer: Arc<Peer>,
     caller: Caller,
     /// The users as they are now: a caller may have lost rights since its request began.
@@ -98,6 +101,8 @@ impl Client {
             bodies: Budget::new(options.pending_bytes_max),
             answers: Budget::new(options.pending_bytes_max),
             audit: options.audit.clone(),
+            consistency: options.consistency,
+            has_password: options.password.is_some(),
             peer: Arc::default(),
             caller: Caller::Free(Grade::IMPLIED),
             users: options.users.clone(),
@@ -112,7 +117,7 @@ impl Client {
         is_limited: bool,
     ) -> Through {
         let caller = match caller {
-            Caller::Known(_) if !is_limited => Caller::Free(Grade::TRUSTED),
+            Caller::Known(..) if !is_limited => Caller::Free(Grade::TRUSTED),
             caller => caller,
         };
         Through(match caller {
@@ -131,14 +136,42 @@ impl Client {
         match (&self.caller, users) {
             (Caller::Free(grade), None) => Ok(*grade),
             (Caller::Free(grade), Some(users)) if users.uphold(*grade) => Ok(*grade),
-            (Caller::Known(known), Some(users)) => match users.get(&known.name) {
-                Some(now) if now.born == known.born => {
-                    check(now).map(|()| now.grade).map_err(|denial| self.deny(*denial))
+            (Caller::Known(known, proof), Some(users)) => {
+                match users.get(&known.name) {
+                    Some(now) if !proof.holds_for(&now.user) => Err(self
+                        .deny(Denial { problem: changed(), record: Record::of_revoked_login() })),
+                    Some(now) if now.born == known.born => {
+                        check(now).map(|()| now.grade).map_err(|denial| self.deny(*denial))
+                    }
+                    _ => Err(changed()),
                 }
-                _ => Err(changed()),
-            },
-            (Caller::Free(_), Some(_)) | (Caller::Known(_), None) => Err(changed()),
+            }
+            (Caller::Free(_), Some(_)) | (Caller::Known(..), None) => Err(changed()),
         }
+    }
+
+    /// As [`Self::check`]. For a request that needs the cluster anyway, it checks again behind a read
+    /// barrier: a node that is behind may know a password that was removed.
+    async fn confirm(
+        &self,
+        needs_cluster: bool,
+        check: impl Fn(&Known) -> Verdict,
+    ) -> Result<Grade, Problem> {
+        let grade = self.check(&check)?;
+        let has_logged_in = match self.caller {
+            Caller::Known(..) => true,
+            Caller::Free(grade) => grade == Grade::IMPLIED && self.has_password,
+        };
+        if !needs_cluster || !has_logged_in {
+            return Ok(grade);
+        }
+        self.handle.catch_up().await?;
+        self.check(check)
+    }
+
+    fn is_stale(&self, asked: Consistency) -> bool {
+        let consistency = if asked == Consistency::Configured { self.consistency } else { asked };
+        matches!(consistency, Consistency::Stale { .. })
     }
 
     fn deny(&self, Denial { problem, record }: Denial) -> Problem {
@@ -168,12 +201,16 @@ impl Client {
         idempotency: Option<Idempotency>,
     ) -> Result<Reply, Problem> {
         let call = OwnedCall::new(parts).ok_or_else(Problem::unexpected_reply)?;
+        let idempotency = idempotency.map(|key| idempotency::of_user(key, &self.caller.name()));
         self.call(OwnedCall { idempotency, ..call }).await
     }
 
     async fn call(&self, call: OwnedCall) -> Result<Reply, Problem> {
         let check = |known: &Known| rights::check(known, call.spec.id, call.args.as_args());
-        let grade = self.check(check)?;
+        // The cluster itself refuses the commands of `default` once that user has a record.
+        let needs_cluster = matches!(self.caller, Caller::Known(..))
+            && (call.spec.is_write() || !self.is_stale(call.consistency));
+        let grade = self.confirm(needs_cluster, check).await?;
         let record = || Record::of_write(call.spec, call.db, call.args.as_args()).by(self.actor());
         let record = if call.spec.is_write() {
             self.audit.begin_write(record)
@@ -190,7 +227,8 @@ impl Client {
 
     /// A backup.
     pub(crate) async fn back_up(&self, consistency: Consistency) -> Result<Backup, Problem> {
-        self.check(|known| rights::check_all(known, "backup"))?;
+        self.confirm(!self.is_stale(consistency), |known| rights::check_all(known, "backup"))
+            .await?;
         let record =
             self.audit.begin(|| Record::new(Subject::Backup, "backup").by(self.actor()))?;
         let backup = self.handle.back_up(consistency).await;
@@ -209,6 +247,11 @@ impl Client {
         Ok(self.health().await?)
     }
 
+    /// Checks the right to send `request`, for an answer that begins before it is sent.
+    pub(crate) fn may_ask(&self, request: &AdminRequest) -> Result<(), Problem> {
+        self.check(|known| rights::check_request(known, request)).map(drop)
+    }
+
     /// Sends an administrator's request; the caller handles a refusal itself.
     pub(crate) async fn ask(&self, request: AdminRequest) -> Result<AdminReply, Problem> {
         Ok(self.administer(request).await??)
@@ -220,7 +263,8 @@ impl Client {
         request: AdminRequest,
     ) -> Result<Result<AdminReply, Error>, Problem> {
         let record = audit::record(&request);
-        self.check(|known| rights::check_request(known, &request))?;
+        let is_change = record.as_ref().is_some_and(|record| record.subject == Subject::Members);
+        self.confirm(is_change, |known| rights::check_request(known, &request)).await?;
         let record =
             record.map(|record| self.audit.begin(|| record.by(self.actor()))).transpose()?;
         let answer = self.handle.administer(request).await;

@@ -42,7 +42,10 @@ async fn events(Through(client): Through, request: Request) -> Result<Response, 
     };
     // The position is fixed before the answer begins, so that no event is missed.
     let (place, events) = match after {
-        Some(place) => (place, Vec::new()),
+        Some(place) => {
+            client.may_ask(&AdminRequest::Events { after })?;
+            (place, Vec::new())
+        }
         None => match client.ask(AdminRequest::Events { after: None }).await? {
             AdminReply::Events { place, events } => (place, events),
             _ => return Err(Problem::unexpected_reply()),

@@ -3,6 +3,7 @@
 
 use axum::http::HeaderMap;
 use bytes::Bytes;
+use quorate_api::acl::{DEFAULT_USER, digest};
 use quorate_api::{Idempotency, limits};
 
 use crate::error::Problem;
@@ -27,4 +28,15 @@ pub(crate) fn of(headers: &HeaderMap) -> Result<Option<Idempotency>, Problem> {
     }
     // A key stands for one request, so there are no sequence numbers.
     Ok(Some(Idempotency { client: Bytes::copy_from_slice(value.as_bytes()), sequence: 0 }))
+}
+
+/// Gives each user keys of its own, so that nobody gets another's answer or blocks another's write.
+/// Those of `default` stay as they are, because nodes of version 0.1.0 must recognise them.
+pub(crate) fn of_user(key: Idempotency, user: &[u8]) -> Idempotency {
+    if user == DEFAULT_USER {
+        return key;
+    }
+    // Neither a name nor a header can contain a null byte.
+    let hash = digest(&[user, b"\0", &key.client].concat());
+    Idempotency { client: format!("\0{hash}").into(), ..key }
 }

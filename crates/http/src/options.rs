@@ -4,6 +4,7 @@ use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
+use quorate_api::Consistency;
 use quorate_api::acl::Users;
 use quorate_api::audit::Audit;
 use quorate_api::limits;
@@ -29,6 +30,8 @@ pub struct Options {
     /// Names (with or without a port) that clients use for this node, besides IP addresses and
     /// `localhost`; `*` allows every name.
     pub hosts: Vec<String>,
+    /// The consistency that the node gives to reads by default.
+    pub consistency: Consistency,
     /// The audit log.
     pub audit: Audit,
     /// The certificates for the metrics.
@@ -67,6 +70,7 @@ impl Options {
             is_unlocked: false,
             users: None,
             hosts: Vec::new(),
+            consistency: Consistency::Linearizable,
             audit: Audit::default(),
             certificates: None,
             shutdown: None,

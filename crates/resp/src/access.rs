@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 
 use bytes::Bytes;
-use quorate_api::acl::{DEFAULT_USER, Denied, Grade, Known};
+use quorate_api::acl::{DEFAULT_USER, Denied, Grade, Known, Proof};
 use quorate_api::{Args, Spec, TopicKind};
 use quorate_env::clock::Sleep;
 
@@ -42,6 +42,11 @@ impl Access {
     /// True for a client that may do more than log in.
     pub(crate) fn is_known(&self) -> bool {
         !matches!(self.who, Who::Stranger)
+    }
+
+    /// True for the `default` user without a record.
+    pub(crate) fn is_implied(&self) -> bool {
+        matches!(self.who, Who::Implied)
     }
 
     /// True when no command need be checked, as long as the users have this version.
@@ -94,7 +99,7 @@ impl Session {
             Who::Implied | Who::Unlocked => true,
             Who::Known(known) => known.user.is_unrestricted(),
         };
-        let free_at = if is_free { version } else { 0 };
+        let free_at = if is_free && self.unconfirmed.is_none() { version } else { 0 };
         let (server, id) = (&self.server, self.profile.id);
         let is_early = server.is_loading();
         let alarm = match &who {
@@ -118,7 +123,7 @@ impl Session {
     pub(crate) fn log_in_unasked(&mut self) {
         let users = self.server.users();
         if let Ok(known) = users.certified(&self.certified_names) {
-            return self.speak_for(Who::Known(Arc::clone(known)));
+            return self.log_in(Who::Known(Arc::clone(known)), Proof::Certificate);
         }
         let who = match users.get(DEFAULT_USER) {
             Some(known) if known.user.is_on() && known.user.has_no_password() => {
@@ -127,7 +132,7 @@ impl Session {
             None if self.server.password.is_none() => Who::Implied,
             Some(_) | None => Who::Stranger,
         };
-        self.speak_for(who);
+        self.log_in(who, Proof::Nothing);
     }
 
     /// Looks again at what the connection may do, where users have changed. False when it may not
@@ -150,9 +155,10 @@ impl Session {
             // It has proved the password that counts here: only now the node learns that there is
             // another one.
             Who::Implied if default.is_some() && self.server.is_unlocked => {
-                self.speak_for(Who::Unlocked);
+                self.log_in(Who::Unlocked, Proof::Nothing);
             }
             Who::Implied if default.is_some() && self.access.is_early => self.log_in_unasked(),
+            _ if self.is_login_revoked(&users) => return false,
             Who::Implied => {
                 self.speak_for(default.map_or(Who::Implied, |known| Who::Known(Arc::clone(known))));
             }
@@ -174,6 +180,18 @@ impl Session {
             .all(|topic| known.user.may_hear(&topic.name, topic.kind == TopicKind::Pattern))
     }
 
+    /// The node has caught up. If the login is still valid, it now stays so even when its password
+    /// is removed, as in Redis.
+    pub(crate) fn confirm_login(&mut self) {
+        // Order matters: the server follows the users only after it has seen the end of loading.
+        self.server.is_loading();
+        if !self.renew_access() {
+            return self.end_access();
+        }
+        self.unconfirmed = None;
+        self.speak_for(self.access.who.clone());
+    }
+
     /// `Ready` when a client has not logged in for too long.
     pub(crate) fn poll_stranger(&mut self, cx: &mut Context<'_>) -> Poll<()> {
         let Some(alarm) = &mut self.access.alarm else { return Poll::Pending };
@@ -187,7 +205,7 @@ impl Session {
         tracing::debug!(addr = %self.profile.addr, "closed: its user's rights have changed");
         self.end_block();
         self.forget_subscriptions();
-        self.speak_for(Who::Stranger);
+        self.log_in(Who::Stranger, Proof::Nothing);
         self.ending = true;
         if self.node.is_waiting() {
             self.profile.kill();

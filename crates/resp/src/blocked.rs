@@ -45,6 +45,8 @@ pub(crate) enum Blocked {
         /// CLIENT UNBLOCK has ended it with an error.
         is_refused: bool,
     },
+    /// The login must be confirmed.
+    Confirmation,
     /// WAIT.
     Replicas {
         administering: Administering,
@@ -75,7 +77,11 @@ impl Session {
             return true;
         }
         let (answer, muted): (Answer, bool) = match &mut self.blocked {
-            Blocked::No => return false,
+            Blocked::Confirmation if self.unconfirmed.is_none() => {
+                self.blocked = Blocked::No;
+                return true;
+            }
+            Blocked::No | Blocked::Confirmation => return false,
             Blocked::Answers => {
                 if !self.replies.all_answered() {
                     return false;

@@ -117,6 +117,7 @@ impl Connection {
             let mut progress = self.work(cx, &mut budget)?;
             progress |= self.session.poll_answers(cx);
             progress |= self.session.poll_blocked(cx);
+            progress |= self.session.unconfirmed.is_some() && self.session.poll_confirmation(cx);
             if !progress || budget.is_spent() {
                 break;
             }

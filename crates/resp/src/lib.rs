@@ -11,6 +11,7 @@ mod blocked;
 mod calls;
 pub mod client;
 mod commands;
+mod confirmation;
 mod connection;
 pub mod decode;
 mod denials;

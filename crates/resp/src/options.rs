@@ -3,6 +3,7 @@
 use std::fmt;
 use std::rc::Rc;
 
+use quorate_api::Consistency;
 use quorate_api::audit::Audit;
 use quorate_api::limits::CONNECTIONS_MAX;
 
@@ -65,6 +66,8 @@ pub struct Options {
     pub settings: Vec<Setting>,
     /// Further lines of INFO's section Server (`executable`, `config_file`...).
     pub facts: Vec<(String, String)>,
+    /// The consistency that the node gives to reads by default.
+    pub consistency: Consistency,
     /// The audit log.
     pub audit: Audit,
 }
@@ -79,6 +82,7 @@ impl Default for Options {
             make_room: None,
             settings: Vec::new(),
             facts: Vec::new(),
+            consistency: Consistency::Linearizable,
             audit: Audit::default(),
         }
     }

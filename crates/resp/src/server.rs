@@ -11,7 +11,7 @@ use std::time::Duration;
 use quorate_api::acl::{Roster, Users};
 use quorate_api::audit::Audit;
 use quorate_api::limits::PENDING_BYTES_MAX;
-use quorate_api::{Answer, Api, Channels, Error, Reply};
+use quorate_api::{Answer, Api, Channels, Consistency, Error, Reply};
 use quorate_env::{Env, Stream};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
@@ -51,6 +51,8 @@ pub struct Server {
     pub(crate) users_version: Cell<u64>,
     pub(crate) denials: Denials,
     pub(crate) audit: Audit,
+    /// The node's default for reads.
+    pub(crate) consistency: Consistency,
     pub(crate) strangers: Strangers,
     me: Weak<Self>,
     pub(crate) version: String,
@@ -106,6 +108,7 @@ impl Server {
             version: options.version,
             facts: options.facts,
             audit: options.audit,
+            consistency: options.consistency,
             settings: RefCell::new(settings),
             connections_max: Cell::new(options.connections_max),
             make_room: options.make_room,

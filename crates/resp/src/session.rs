@@ -17,6 +17,7 @@ use crate::access::Access;
 use crate::audited_writes;
 use crate::blocked::Blocked;
 use crate::calls::{Counted, Meter};
+use crate::confirmation::Unconfirmed;
 use crate::decode::Trust;
 use crate::encode::Protocol;
 use crate::registry::Profile;
@@ -59,6 +60,7 @@ pub(crate) struct Session {
     pub(crate) replies: Replies,
     pub(crate) db: u8,
     pub(crate) access: Access,
+    pub(crate) unconfirmed: Option<Box<Unconfirmed>>,
     /// The user names in the client's certificate.
     pub(crate) certified_names: Vec<String>,
     pub(crate) replying: Replying,
@@ -96,6 +98,7 @@ impl Session {
             replies: Replies::new(Rc::clone(&server)),
             db: 0,
             access: Access::default(),
+            unconfirmed: None,
             certified_names,
             replying: Replying::On,
             muted: false,

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use axum::http::{HeaderMap, HeaderValue, header};
 use bytes::Bytes;
-use quorate_api::acl::{DEFAULT_USER, Grade, Known, Users, digest};
+use quorate_api::acl::{DEFAULT_USER, Grade, Known, Proof, Users, digest};
 use quorate_api::audit::{Audit, Outcome, Record, Subject};
 use tokio::sync::watch;
 
@@ -24,21 +24,19 @@ pub(crate) enum Caller {
     /// `default` with all rights: it has no record, or the node is unlocked.
     Free(Grade),
     /// A user with a record.
-    Known(Arc<Known>),
-}
-
-impl From<&Arc<Known>> for Caller {
-    fn from(known: &Arc<Known>) -> Self {
-        Self::Known(Arc::clone(known))
-    }
+    Known(Arc<Known>, Proof),
 }
 
 impl Caller {
+    fn of(known: &Arc<Known>, proof: Proof) -> Self {
+        Self::Known(Arc::clone(known), proof)
+    }
+
     /// The name of its user.
     pub(crate) fn name(&self) -> Bytes {
         match self {
             Self::Free(_) => Bytes::from_static(DEFAULT_USER),
-            Self::Known(known) => known.name.clone(),
+            Self::Known(known, _) => known.name.clone(),
         }
     }
 }
@@ -86,7 +84,7 @@ impl Login {
         let given = headers.get(header::AUTHORIZATION).map_or(Given::Nothing, given);
         let users = self.users();
         if let (Given::Nothing, Ok(known)) = (&given, users.certified(&peer.certified_names)) {
-            return Ok(known.into());
+            return Ok(Caller::of(known, Proof::Certificate));
         }
         let found = if users.is_empty() { self.implied(&given) } else { self.find(&users, &given) };
         found.ok_or_else(|| {
@@ -133,7 +131,7 @@ impl Login {
             Given::Nothing => match default {
                 Some(known) => {
                     let is_open = known.user.is_on() && known.user.has_no_password();
-                    is_open.then(|| known.into())
+                    is_open.then(|| Caller::of(known, Proof::Nothing))
                 }
                 None => self.implied(given),
             },
@@ -145,7 +143,10 @@ impl Login {
                 {
                     Some(Caller::Free(Grade::TRUSTED))
                 }
-                Some(known) => known.user.accepts(password).then(|| known.into()),
+                Some(known) => known
+                    .user
+                    .accepts(password)
+                    .then(|| Caller::of(known, Proof::password(password))),
                 None => self.implied(given),
             },
             Given::Bearer(password) => {
@@ -155,7 +156,7 @@ impl Login {
                 let implied = || {
                     (default.is_none() && is_file(password)).then_some(Caller::Free(Grade::IMPLIED))
                 };
-                known.map(Caller::from).or_else(implied)
+                known.map(|known| Caller::of(known, Proof::Password(digest))).or_else(implied)
             }
         }
     }

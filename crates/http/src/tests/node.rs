@@ -39,6 +39,8 @@ pub(super) struct Node {
     pub(super) events: Vec<Event>,
     /// The parts of a backup.
     pub(super) backup: Vec<Result<Bytes, Error>>,
+    /// Called when the node has to catch up.
+    pub(super) catch_up: Box<dyn Fn()>,
     held: Vec<Request>,
 }
 
@@ -60,6 +62,7 @@ impl Node {
             fails_when_told: false,
             events: Vec::new(),
             backup: Vec::new(),
+            catch_up: Box::new(|| ()),
             held: Vec::new(),
         }
     }
@@ -80,6 +83,10 @@ impl Node {
                 drop(sender.send(self.call(&call)));
             }
             Request::Transact(..) => panic!("no dialect has transactions"),
+            Request::CatchUp(sender) => {
+                (self.catch_up)();
+                drop(sender.send(self.failure.clone().map_or(Ok(()), Err)));
+            }
             Request::Status(sender) => drop(sender.send(self.status.clone())),
             Request::BackUp(consistency, sender) => {
                 self.consistencies.push(consistency);

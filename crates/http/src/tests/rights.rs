@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
+use quorate_api::Error;
 use quorate_api::acl::{Grade, Known, User, Users, merge};
 use serde_json::Value;
 use tokio::sync::watch;
@@ -16,8 +17,7 @@ fn world(rules: &str) -> World {
     world_of(&[("ann", &format!("on >pw {rules}")), ("default", "off")])
 }
 
-/// A node with these users, whose file has the password `file`.
-fn world_of(rules: &[(&'static str, &str)]) -> World {
+fn users(rules: &[(&'static str, &str)]) -> Arc<Users> {
     let mut users = Users::default();
     for (name, rules) in rules.iter().copied() {
         let mut user = User::default();
@@ -28,7 +28,16 @@ fn world_of(rules: &[(&'static str, &str)]) -> World {
         let name = Bytes::from_static(name.as_bytes());
         users.put(Known { name, user, born: grade, grade: Grade(grade), changed: grade });
     }
-    let users = Some(watch::channel(Arc::new(users)).1);
+    Arc::new(users)
+}
+
+/// A node with these users, whose file has the password `file`.
+fn world_of(rules: &[(&'static str, &str)]) -> World {
+    world_with(watch::channel(users(rules)).1)
+}
+
+fn world_with(users: watch::Receiver<Arc<Users>>) -> World {
+    let users = Some(users);
     let password = Some("file".to_owned());
     let options = Options { password, users, ..Options::new("1.2.3") };
     World::with(Node::new().with(b"app:1", b"v"), options)
@@ -140,4 +149,45 @@ fn only_a_client_that_has_logged_in_keeps_its_connection() {
     }
     assert_eq!(world.send("GET /metrics", &[ANN], b"").header("connection"), None);
     assert_eq!(World::new().get("GET /livez").header("connection"), None);
+}
+
+#[test]
+fn a_node_that_is_behind_does_nothing_in_the_cluster_for_a_removed_password() {
+    for line in ["GET /v1/kv/a", "PUT /v1/kv/a", "GET /v1/backup", "DELETE /v1/cluster/members/n2"]
+    {
+        let (change, known) = watch::channel(users(&[("ann", "on >pw ~* &* +@all")]));
+        let mut world = world_with(known);
+        world.node.catch_up =
+            Box::new(move || change.send(users(&[("ann", "on >new ~* &* +@all")])).unwrap());
+        world.send(line, &[ANN], b"").problem(401, "unauthorized");
+        assert!(
+            world.node.consistencies.is_empty() && world.node.administered.is_empty(),
+            "{line}"
+        );
+    }
+}
+
+#[test]
+fn monitoring_logs_in_without_a_leader() {
+    let mut world = world("+info");
+    world.node.failure = Some(Error::not_applied("no leader is known"));
+    for line in ["GET /metrics", "GET /v1/node"] {
+        assert_eq!(world.send(line, &[ANN], b"").status, 200, "{line}");
+    }
+}
+
+#[test]
+fn each_user_has_idempotency_keys_of_its_own() {
+    let mut world = world_of(&[("ann", "on >a +set ~*"), ("bob", "on >b +set ~*")]);
+    for password in ["a", "a", "b", "file"] {
+        let login = format!("Authorization: Bearer {password}");
+        world.send("PUT /v1/kv/k", &[&login, "Idempotency-Key: 7"], b"v");
+    }
+    let keys: Vec<_> = world.node.idempotencies.iter().flatten().map(|key| &key.client).collect();
+    assert!(keys[0] == keys[1] && keys[1] != keys[2] && keys[3] == "7", "{keys:?}");
+}
+
+#[test]
+fn a_reader_of_events_that_comes_back_needs_the_right_too() {
+    world("").send("GET /v1/events", &[ANN, "Last-Event-ID: 1-1"], b"").problem(403, "forbidden");
 }

@@ -3,7 +3,7 @@
 use std::hint::black_box;
 use std::sync::Arc;
 
-use quorate_api::acl::DEFAULT_USER;
+use quorate_api::acl::{DEFAULT_USER, Proof};
 use quorate_api::{Args, Reply};
 
 use crate::access::Who;
@@ -46,7 +46,7 @@ impl Session {
                 return error::wrong_pass();
             }
         };
-        self.speak_for(who);
+        self.log_in(who, Proof::password(password));
         Reply::Ok
     }
 }

@@ -3,6 +3,8 @@
 //! A data command costs one lookup in the table and one submission. All other commands take the
 //! slow path, which makes every check.
 
+use std::task::Poll;
+
 use quorate_api::command::{Family, Flags, lookup};
 use quorate_api::{
     Answer, Args, Call, CommandId as Id, Consistency, Error, ErrorCode, Reply, Spec,
@@ -65,7 +67,9 @@ impl Session {
         match flow {
             Flow::Later => {
                 self.replying = replying;
-                self.blocked = Blocked::Answers;
+                if matches!(self.blocked, Blocked::No) {
+                    self.blocked = Blocked::Answers;
+                }
                 flow
             }
             Flow::Done | Flow::Refused => Flow::Done,
@@ -112,6 +116,16 @@ impl Session {
         }
         if self.block.is_some() && !spec.flags.has(Flags::NO_QUEUE) {
             return self.queue(spec, of, args);
+        }
+        match self.await_confirmation(spec, args) {
+            Poll::Pending => return Flow::Later,
+            // Workers of job queues survive a broken connection, but not an error.
+            Poll::Ready(Err(_)) if spec.may_wait(args) => {
+                self.ending = true;
+                return Flow::Done;
+            }
+            Poll::Ready(Err(error)) => return self.refuse(spec, of, Err(error)),
+            Poll::Ready(Ok(())) => {}
         }
         self.under_way = Some(of);
         let flow = self.carry_out(spec, of, args);

@@ -1,0 +1,131 @@
+//! Confirms a login behind a read barrier (`docs/decisions/0025`).
+//!
+//! A node that is behind may accept a password that was removed. So it answers a login at once, but
+//! then catches up and checks the login again. Until then, commands that need the cluster wait.
+//! Those that the node answers alone do not: operators and monitoring need them most when there is
+//! no leader.
+
+use std::task::{Context, Poll};
+use std::time::Duration;
+
+use quorate_api::acl::{Proof, Users};
+use quorate_api::api::CatchingUp;
+use quorate_api::audit::{Outcome, Record};
+use quorate_api::command::Flags;
+use quorate_api::{Args, CommandId as Id, Consistency, Error, Spec};
+use quorate_env::Mono;
+
+use crate::access::Who;
+use crate::blocked::Blocked;
+use crate::commands::{config, is};
+use crate::session::Session;
+
+/// The pause after a barrier has failed.
+const RETRY_PAUSE: Duration = Duration::from_secs(1);
+
+/// A login that the node has checked only against its own state.
+pub(crate) struct Unconfirmed {
+    proof: Proof,
+    barrier: Barrier,
+}
+
+enum Barrier {
+    /// It begins in this turn, so that a pipeline of logins needs only one.
+    Wanted,
+    Running(CatchingUp),
+    /// The commands of this turn get the error. Otherwise each command of a pipeline would wait for
+    /// a barrier of its own.
+    Failed(Error),
+    /// It begins again in the first turn after this time, or when a command needs it.
+    Idle(Mono),
+}
+
+impl Session {
+    /// Logs the connection in as `who`, until the node knows whether `proof` is still valid.
+    pub(crate) fn log_in(&mut self, who: Who, proof: Proof) {
+        let is_final = match who {
+            Who::Stranger | Who::Unlocked => true,
+            Who::Implied => self.server.password.is_none(),
+            Who::Known(_) => false,
+        };
+        self.unconfirmed =
+            (!is_final).then(|| Box::new(Unconfirmed { proof, barrier: Barrier::Wanted }));
+        self.speak_for(who);
+    }
+
+    /// True if `users` show that an unconfirmed login was wrong. That is noted as a failed login.
+    pub(crate) fn is_login_revoked(&self, users: &Users) -> bool {
+        let Some(login) = &self.unconfirmed else { return false };
+        let known = users.get(&self.access.name());
+        let is_revoked = known.is_some_and(|known| !login.proof.holds_for(&known.user));
+        if is_revoked {
+            self.server
+                .audit
+                .note(Outcome::Failed, || Record::of_revoked_login().by(self.profile.actor()));
+        }
+        is_revoked
+    }
+
+    /// Says whether a command may be executed. `Pending` blocks the connection.
+    pub(crate) fn await_confirmation(
+        &mut self,
+        spec: &'static Spec,
+        args: Args<'_>,
+    ) -> Poll<Result<(), Error>> {
+        let waits = self.unconfirmed.is_some() && self.needs_cluster(spec, args);
+        let Some(login) = self.unconfirmed.as_mut().filter(|_| waits) else {
+            return Poll::Ready(Ok(()));
+        };
+        match &login.barrier {
+            Barrier::Failed(error) => return Poll::Ready(Err(error.clone())),
+            Barrier::Idle(_) => login.barrier = Barrier::Wanted,
+            Barrier::Wanted | Barrier::Running(_) => {}
+        }
+        self.blocked = Blocked::Confirmation;
+        Poll::Pending
+    }
+
+    fn needs_cluster(&self, spec: &'static Spec, args: Args<'_>) -> bool {
+        let consistency = self.consistency.unwrap_or(self.server.consistency);
+        let reads_alone = matches!(consistency, Consistency::Stale { .. });
+        match spec.id {
+            Id::Acl => is(args.at(1), "SETUSER") || is(args.at(1), "DELUSER"),
+            // Its password can only be removed by giving it a record, and that makes the cluster
+            // refuse its commands.
+            _ if self.access.is_implied() => false,
+            Id::Config => config::sets_key_events(args),
+            Id::Watch => true,
+            Id::Exec => self.block.as_ref().is_some_and(|block| {
+                block.has_writes() || !reads_alone || !self.watches.is_empty()
+            }),
+            _ => {
+                let flags = spec.asked_for(args).flags;
+                flags.has(Flags::WRITE) || (flags.has(Flags::READ) && !reads_alone)
+            }
+        }
+    }
+
+    /// Drives the barrier; true when it has ended.
+    pub(crate) fn poll_confirmation(&mut self, cx: &mut Context<'_>) -> bool {
+        let Some(login) = &mut self.unconfirmed else { return false };
+        let now = self.server.env.clock.now();
+        match login.barrier {
+            Barrier::Running(_) => {}
+            Barrier::Failed(_) => login.barrier = Barrier::Idle(now + RETRY_PAUSE),
+            Barrier::Idle(until) if now < until => {}
+            Barrier::Wanted | Barrier::Idle(_) => {
+                login.barrier = Barrier::Running(self.server.api.catch_up());
+            }
+        }
+        let Barrier::Running(barrier) = &mut login.barrier else { return false };
+        let Poll::Ready(result) = barrier.as_mut().poll(cx) else { return false };
+        if matches!(self.blocked, Blocked::Confirmation) {
+            self.blocked = Blocked::No;
+        }
+        match result {
+            Err(error) => login.barrier = Barrier::Failed(error),
+            Ok(()) => self.confirm_login(),
+        }
+        true
+    }
+}
