@@ -42,11 +42,7 @@ const ROOMS: &[Room] = &[
     room("embed", "quorate-embed", &["env", "api", "node", "offline", "resp", "http", "tls"]),
     // The binary connects the command line to the library, so it imports it.
     room("app", "quorate-app", &["env", "api", "node", "offline", "resp", "http", "embed"]),
-    room(
-        "sim",
-        "quorate-sim",
-        &["env", "engine", "api", "keyspace", "consensus", "node", "resp", "http", "embed"],
-    ),
+    room("sim", "quorate-sim", &["env", "engine", "api", "keyspace", "consensus", "node", "embed"]),
     // The package that people install and depend on. Its tests run real processes, with the clients
     // and judges of the simulator. That does not make any part of the product depend on the
     // simulator.

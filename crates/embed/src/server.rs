@@ -194,8 +194,21 @@ impl Server {
     /// # Errors
     /// [`ServeError`].
     pub fn start(env: &Env, config: ServerConfig) -> Result<Self, ServeError> {
+        Self::start_with(env, config, |config| Node::start(env, config))
+    }
+
+    /// As [`Server::start`], with a node that `start` makes: the simulator observes its nodes.
+    ///
+    /// # Errors
+    /// [`ServeError`].
+    #[doc(hidden)]
+    pub fn start_with(
+        env: &Env,
+        config: ServerConfig,
+        start: impl FnOnce(Config) -> Result<Node, StartError>,
+    ) -> Result<Self, ServeError> {
         let (node, server) = Self::listen(env, config, Audit::default())?;
-        Ok(server(Node::start(env, node)?))
+        Ok(server(start(node)?))
     }
 
     /// As [`Server::start`], but the calling thread stays free for other tasks. Clients that

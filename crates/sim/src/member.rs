@@ -1,22 +1,21 @@
 //! The real node in the simulated world. This is the only place where the product's crates are
 //! used.
 //!
-//! It works like the binary: one port, where the first bytes of a connection decide which protocol
-//! it speaks. There is another port for an operator's orders, which are no HTTP requests here.
+//! It runs the same [`Server`] as the binary. There is another port for an operator's orders, which
+//! are no HTTP requests here.
 
 use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
+use quorate::{Listen, ServeError, Server, ServerConfig};
 use quorate_api::status::{MemberStatus, Wish};
-use quorate_api::{AdminReply, AdminRequest, Api, Caution, Error, Place, handle};
+use quorate_api::{AdminReply, AdminRequest, Api, Caution, Error, Place};
 use quorate_engine::EngineKind;
-use quorate_env::mux::{Protocol, sniff};
 use quorate_env::tasks::Task;
 use quorate_env::{Env, Listener, Stream};
 use quorate_node::observer::Observer;
 use quorate_node::{Config, JoinMode, Node, StartError};
-use quorate_resp::{Options, Server};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
 use crate::check::whole;
@@ -81,79 +80,34 @@ async fn live(spec: NodeSpec, config: Config, started: Rc<Started>) {
     let env = spec.env.clone();
     let observer: Rc<dyn Observer> =
         Rc::new(Seat { host: spec.host, watch: Rc::clone(&spec.watch) });
-    let addr = config.peer_addr.clone();
-    let node = match Node::start_observed(&env, config, Some(observer)) {
-        Ok(node) => node,
-        Err(error @ StartError::AloneWithDamage(_)) => {
-            tracing::error!(%error, "{}", whole::REFUSED);
-            return;
-        }
-        Err(error) => {
-            tracing::error!(%error, "not started");
-            return;
-        }
+    let config = ServerConfig {
+        listeners: vec![Listen::all(&config.peer_addr)],
+        node: config,
+        ..ServerConfig::new(&spec.name, &spec.data_dir)
     };
-    started(&spec, &node);
-    let listeners = env.net.listen(&addr).and_then(|it| {
-        let operators = env.net.listen(&spec.operator_addr)?;
-        Ok((it, operators))
-    });
-    let (listener, operators) = match listeners {
-        Ok(listeners) => listeners,
-        Err(error) => {
-            tracing::error!(%error, "no port");
-            return;
-        }
+    let start = |config| {
+        Node::start_observed(&env, config, Some(observer)).inspect(|node| started(&spec, node))
     };
-    let fronts = fronts(&env, &node, addr);
-    env.tasks.spawn(Box::pin(accept(env.clone(), listener, fronts)));
-    env.tasks.spawn(Box::pin(take_orders(env.clone(), operators, node.clone())));
-    let stop = node.run().await;
+    let server = match Server::start_with(&env, config, start) {
+        Ok(server) => server,
+        Err(ServeError::Node(error @ StartError::AloneWithDamage(_))) => {
+            return tracing::error!(%error, "{}", whole::REFUSED);
+        }
+        Err(ServeError::Node(error)) => return tracing::error!(%error, "not started"),
+        Err(error @ ServeError::Listen { .. }) => return tracing::error!(%error, "no port"),
+    };
+    let operators = match env.net.listen(&spec.operator_addr) {
+        Ok(listener) => listener,
+        Err(error) => return tracing::error!(%error, "no port"),
+    };
+    env.tasks.spawn(Box::pin(take_orders(env.clone(), operators, server.api())));
+    let stop = server.run(std::future::pending()).await;
     tracing::error!(?stop, "stopped");
 }
 
-/// The protocols on the one port.
-#[derive(Clone)]
-struct Fronts {
-    node: Node,
-    resp: Rc<Server>,
-    http: Arc<quorate_http::Server>,
-}
-
-fn fronts(env: &Env, node: &Node, addr: String) -> Fronts {
-    let api: Rc<dyn Api> = Rc::new(node.clone());
-    let (handle, requests) = handle::channel();
-    let tasks = Arc::clone(&env.tasks);
-    let spawn = move |task| tasks.spawn(task);
-    env.tasks.spawn(Box::pin(handle::serve(Rc::clone(&api), requests, spawn)));
-    let options = quorate_http::Options {
-        hosts: vec![addr],
-        clock: Some(Arc::clone(&env.clock)),
-        ..quorate_http::Options::new("gym")
-    };
-    let http = Arc::new(quorate_http::Server::new(handle, options));
-    Fronts { node: node.clone(), resp: Server::new(api, env.clone(), Options::default()), http }
-}
-
-async fn accept(env: Env, mut listener: Box<dyn Listener>, fronts: Fronts) {
+async fn take_orders(env: Env, mut listener: Box<dyn Listener>, node: Rc<dyn Api>) {
     while let Ok(stream) = std::future::poll_fn(|cx| listener.poll_accept(cx)).await {
-        env.tasks.spawn(Box::pin(speak(stream, fronts.clone())));
-    }
-}
-
-async fn speak(stream: Box<dyn Stream>, fronts: Fronts) {
-    match sniff(stream).await {
-        Ok((Protocol::Peer, stream)) => fronts.node.serve_peer(stream).await,
-        Ok((Protocol::Resp, stream)) => quorate_resp::serve(fronts.resp, stream).await,
-        Ok((Protocol::Http, stream)) => quorate_http::serve(fronts.http, stream).await,
-        // A connection without a byte gets no answer.
-        Err(_) => {}
-    }
-}
-
-async fn take_orders(env: Env, mut listener: Box<dyn Listener>, node: Node) {
-    while let Ok(stream) = std::future::poll_fn(|cx| listener.poll_accept(cx)).await {
-        let node = node.clone();
+        let node = Rc::clone(&node);
         env.tasks.spawn(Box::pin(async move {
             // If the operator has disconnected, it rightly does not know the outcome.
             take_order(stream, node).await.unwrap_or_default();
@@ -162,7 +116,7 @@ async fn take_orders(env: Env, mut listener: Box<dyn Listener>, node: Node) {
 }
 
 /// One order per connection.
-async fn take_order(mut stream: Box<dyn Stream>, node: Node) -> Option<()> {
+async fn take_order(mut stream: Box<dyn Stream>, node: Rc<dyn Api>) -> Option<()> {
     let mut reader = Reader::default();
     let mut buffer = [0; 1024];
     let frame = loop {
