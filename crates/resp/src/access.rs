@@ -1,4 +1,4 @@
-//! For whom a connection speaks, and what that allows it.
+//! The user of a connection, and its rights.
 
 use std::sync::Arc;
 use std::task::{Context, Poll, ready};
@@ -11,7 +11,7 @@ use quorate_env::clock::Sleep;
 use crate::session::Session;
 use crate::strangers::STRANGER_TIME;
 
-/// Who a client has proved to be.
+/// The user as which a client has logged in.
 #[derive(Clone, Debug, Default)]
 pub(crate) enum Who {
     /// Nobody yet.
@@ -19,7 +19,7 @@ pub(crate) enum Who {
     Stranger,
     /// The `default` user, which nobody has changed.
     Implied,
-    /// The `default` user of a node that lets it in whatever its record says.
+    /// The `default` user on a node with `--unlock`, where its record does not count.
     Unlocked,
     Known(Arc<Known>),
 }
@@ -28,13 +28,13 @@ pub(crate) enum Who {
 #[derive(Default)]
 pub(crate) struct Access {
     who: Who,
-    /// The version of the users at which this was looked at last.
+    /// The version of the users at the last check.
     seen: u64,
-    /// The same where no command need be checked; 0: each must.
+    /// The same version if the user has all rights; 0 if each command must be checked.
     free_at: u64,
-    /// Proved before the node knew the users.
+    /// The client logged in before the node had loaded the users.
     is_early: bool,
-    /// When a stranger has to go.
+    /// Fires when a client that has not logged in must be closed.
     alarm: Option<Sleep>,
 }
 
@@ -49,13 +49,13 @@ impl Access {
         matches!(self.who, Who::Implied)
     }
 
-    /// True when no command need be checked, as long as the users have this version.
+    /// True when commands need no check, as long as the users have this version.
     #[inline]
     pub(crate) fn is_free(&self, version: u64) -> bool {
         self.free_at == version
     }
 
-    /// The user's name; that of strangers is `default`, as in Redis.
+    /// The user's name. Before a login it is `default`, as in Redis.
     pub(crate) fn name(&self) -> Bytes {
         match &self.who {
             Who::Known(known) => known.name.clone(),
@@ -63,8 +63,8 @@ impl Access {
         }
     }
 
-    /// True when a message may be published on `channel`. Asked at the last moment: it may have
-    /// waited for earlier commands.
+    /// True when a message may be published on `channel`. This is checked at the last moment,
+    /// because the message may have waited for earlier commands.
     pub(crate) fn may_reach(&self, channel: &[u8]) -> bool {
         match &self.who {
             Who::Stranger => false,
@@ -81,7 +81,7 @@ impl Access {
         }
     }
 
-    /// Why `args` are not allowed, where that is so.
+    /// The right that the user lacks for `args`, if any.
     pub(crate) fn denial(&self, spec: &'static Spec, args: Args<'_>) -> Option<Denied> {
         match &self.who {
             Who::Known(known) if self.free_at == 0 => known.user.check(spec, args).err(),
@@ -91,7 +91,7 @@ impl Access {
 }
 
 impl Session {
-    /// From now on the connection speaks for `who`.
+    /// Makes `who` the connection's user.
     pub(crate) fn speak_for(&mut self, who: Who) {
         let version = self.server.users_version.get();
         let is_free = match &who {
@@ -135,8 +135,8 @@ impl Session {
         self.log_in(who, Proof::Nothing);
     }
 
-    /// Looks again at what the connection may do, where users have changed. False when it may not
-    /// even go on: its user has gone, or it listens to what it may not hear.
+    /// Updates the connection's rights if the users have changed. False when it must be closed: its
+    /// user is gone, its login was wrong, or it has a subscription that is now forbidden.
     pub(crate) fn renew_access(&mut self) -> bool {
         if self.access.seen == self.server.users_version.get() {
             return true;
@@ -152,8 +152,8 @@ impl Session {
             {
                 self.log_in_unasked();
             }
-            // It has proved the password that counts here: only now the node learns that there is
-            // another one.
+            // The client has sent the password from the file, which stays valid on an unlocked
+            // node.
             Who::Implied if default.is_some() && self.server.is_unlocked => {
                 self.log_in(Who::Unlocked, Proof::Nothing);
             }
@@ -164,7 +164,7 @@ impl Session {
             }
             who @ (Who::Stranger | Who::Unlocked) => self.speak_for(who.clone()),
             Who::Known(before) => match users.get(&before.name) {
-                // A command that waits was checked under the rights from before.
+                // A blocked command was checked under the old rights.
                 Some(known) if known.grade != before.grade && self.node.is_waiting() => {
                     return false;
                 }
@@ -200,7 +200,7 @@ impl Session {
         Poll::Ready(())
     }
 
-    /// Ends a connection that may not go on. What it has coming is still sent.
+    /// Ends a connection that has lost its rights. Replies to earlier commands are still sent.
     pub(crate) fn end_access(&mut self) {
         tracing::debug!(addr = %self.profile.addr, "closed: its user's rights have changed");
         self.end_block();

@@ -14,7 +14,7 @@ use crate::replies::Due;
 use crate::session::Session;
 use crate::transaction::Splice;
 
-/// What the node says to WAIT.
+/// The reply to WAIT.
 fn replicas(reply: AdminReply) -> Reply {
     match reply {
         AdminReply::Replicas(count) => Reply::Int(i64::try_from(count).unwrap_or(i64::MAX)),
@@ -22,11 +22,11 @@ fn replicas(reply: AdminReply) -> Reply {
         AdminReply::Done
         | AdminReply::Events { .. }
         | AdminReply::LogEntry { .. }
-        | AdminReply::Status(_) => Reply::err("WAIT was answered with something else"),
+        | AdminReply::Status(_) => Reply::err("the node gave an unexpected answer to WAIT"),
     }
 }
 
-/// What the node says to SCRIPT KILL.
+/// The reply to SCRIPT KILL.
 fn killed(reply: &AdminReply) -> Reply {
     match reply {
         AdminReply::Done => Reply::Ok,
@@ -36,11 +36,11 @@ fn killed(reply: &AdminReply) -> Reply {
 
 /// Why no command is executed.
 pub(crate) enum Blocked {
-    /// Nothing is in the way.
+    /// The connection is not blocked.
     No,
-    /// All earlier answers must be in.
+    /// All earlier commands must be answered first.
     Answers,
-    /// A command that may wait for what others do (BLPOP).
+    /// A blocking command, such as BLPOP.
     Waiting {
         /// CLIENT UNBLOCK has ended it with an error.
         is_refused: bool,
@@ -51,14 +51,14 @@ pub(crate) enum Blocked {
     Replicas {
         administering: Administering,
         muted: bool,
-        /// Without a limit of time: not worth keeping for a client that has gone.
+        /// It has no timeout, so it ends when the client disconnects.
         forever: bool,
     },
     /// SCRIPT KILL.
     Kill { administering: Administering, muted: bool },
-    /// WAIT in a block that has taken effect: how many have it right now.
+    /// A transaction with a WAIT has taken effect, and the node counts the replicas that have it.
     Block { administering: Administering, answer: Answer, splice: Splice, muted: bool },
-    /// CLIENT PAUSE, at most for so long.
+    /// CLIENT PAUSE, until this timer fires at the latest.
     Pause(Sleep),
     /// DEBUG SLEEP.
     Sleep {
@@ -69,7 +69,7 @@ pub(crate) enum Blocked {
 }
 
 impl Session {
-    /// Goes on when what was waited for has come; true when it has.
+    /// Unblocks the connection if its wait is over, and returns true then.
     pub(crate) fn poll_blocked(&mut self, cx: &mut Context<'_>) -> bool {
         if let Some(how) = self.profile.unblocked.take()
             && self.end_wait(how)
@@ -104,7 +104,7 @@ impl Session {
                 if !is_over && sleep.as_mut().poll(cx).is_pending() {
                     return false;
                 }
-                // The command that waits is looked at again: there may be another pause.
+                // The waiting command is checked again, because there may be another pause.
                 self.blocked = Blocked::No;
                 self.profile.blocked.set(false);
                 return true;
@@ -145,9 +145,9 @@ impl Session {
         self.meter.answered(of);
         let is_refused = matches!(self.blocked, Blocked::Waiting { is_refused: true });
         match answer {
-            // No leader, or none that says what became of it. Workers of job queues take an error
-            // for a fault of their own and end. When a connection breaks they connect again, and
-            // that something may have been removed is then known.
+            // There is no leader, or the outcome is unknown. Workers of job queues exit when they
+            // get an error. After a broken connection they reconnect, and know that an element may
+            // have been removed.
             Err(Error::Stopped { .. } | Error::Unknown { .. } | Error::NotApplied { .. }) => {
                 self.ending = true;
             }
@@ -157,7 +157,7 @@ impl Session {
         }
     }
 
-    /// The answer of a block that has taken effect, now that it is known who else has it.
+    /// Answers a transaction with a WAIT, now that the replicas are counted.
     fn finish_block(&mut self, counted: &Answer) {
         // Order matters: a DEBUG SLEEP in the block blocks the connection anew.
         let Blocked::Block { answer, splice, muted, .. } =
@@ -189,8 +189,8 @@ impl Session {
         }
         let clock = &self.server.env.clock;
         let until = || self.profile.active.get() + Duration::from_secs(seconds as u64);
-        // A new timer for each turn would cost more: the old one rings too early, and is then set
-        // again.
+        // A new timer for each turn would cost more. So the old one fires too early, and is then
+        // set again.
         loop {
             let (sleep, _) = match &mut self.idle_alarm {
                 Some(alarm) if alarm.1 == seconds => alarm,
@@ -214,7 +214,7 @@ impl Session {
     pub(crate) fn is_blocked_forever(&self) -> bool {
         match self.blocked {
             Blocked::Replicas { forever, .. } => forever,
-            // What came now would be lost with its client.
+            // An element that arrived now would be removed for nobody.
             Blocked::Waiting { .. } => self.node.is_waiting(),
             _ => false,
         }

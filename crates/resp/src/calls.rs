@@ -1,11 +1,9 @@
-//! What INFO says of each command: how often it was executed, how long that took, how often it
-//! failed.
+//! Statistics of each command for INFO: calls, time and failures.
 //!
-//! A look at the clock for every command would cost more than many a command. So a [`Meter`] looks
-//! once a turn, and the time for which a connection had something to do is spread evenly over the
-//! commands that were answered in it: 1000 GETs of one pipeline that take a millisecond took a
-//! microsecond each. The sum is true, whatever clients send at a time: it is how long they waited
-//! for this node, and not the network.
+//! Reading the clock costs more than many commands do. So a [`Meter`] reads it once a turn, and
+//! spreads the time in which the connection was busy evenly over the commands that it answered. If
+//! a pipeline of 1000 GETs takes a millisecond, each counts as a microsecond. The sum is the time
+//! that clients waited for this node, without the network.
 
 use std::cell::{Cell, OnceCell};
 use std::time::Duration;
@@ -17,17 +15,17 @@ use quorate_env::Mono;
 use crate::commands::subcommands::{self, SUBCOMMANDS, Subcommand};
 use crate::latency::Latencies;
 
-/// A command among those that are counted; subcommands stand for themselves, as in Redis.
+/// A command in the statistics. Subcommands are counted separately, as in Redis.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Counted(usize);
 
-/// One above the highest number of a command; subcommands come behind.
+/// One above the highest number of a command. The numbers of subcommands begin here.
 fn commands() -> usize {
     command::all().map(|spec| spec.id as usize + 1).max().unwrap_or_default()
 }
 
 impl Counted {
-    /// A command that is no subcommand.
+    /// A command that is not a subcommand.
     #[inline]
     pub(crate) fn command(spec: &Spec) -> Self {
         Self(spec.id as usize)
@@ -43,7 +41,7 @@ impl Counted {
         self.has(Flags::PAIRS)
     }
 
-    /// Its reply as RESP3 has it.
+    /// Converts its reply to the shape of RESP3.
     pub(crate) fn resp3(self, reply: Reply) -> Reply {
         let spec = u16::try_from(self.0).ok().and_then(command::by_id);
         if let Some(spec) = spec { spec.resp3(reply) } else { reply }
@@ -109,7 +107,7 @@ fn add(counter: &Cell<u64>, count: u64) {
 }
 
 impl Calls {
-    /// It is executed, here or by the node.
+    /// Counts a call that is executed, here or by the node.
     #[inline]
     pub(crate) fn begin(&self, of: Counted) {
         if let Some(tally) = self.0.get(of.0) {
@@ -117,7 +115,7 @@ impl Calls {
         }
     }
 
-    /// It was not executed after all.
+    /// Takes back a call that was not executed after all.
     pub(crate) fn take_back(&self, of: Counted) {
         if let Some(tally) = self.0.get(of.0) {
             // RESETSTAT may have come in between.
@@ -125,14 +123,14 @@ impl Calls {
         }
     }
 
-    /// It was refused before it was executed.
+    /// Counts a call that was refused before it was executed.
     pub(crate) fn reject(&self, of: Counted) {
         if let Some(tally) = self.0.get(of.0) {
             add(&tally.rejected, 1);
         }
     }
 
-    /// It was executed, and its answer is an error.
+    /// Counts a call that was executed and returned an error.
     pub(crate) fn fail(&self, of: Counted) {
         if let Some(tally) = self.0.get(of.0) {
             add(&tally.failed, 1);
@@ -146,7 +144,7 @@ impl Calls {
         }
     }
 
-    /// The commands of which there is anything to say, by name.
+    /// The commands that were called, by name.
     pub(crate) fn all(&self) -> impl Iterator<Item = (String, &Tally)> {
         let rows = |spec: &'static Spec| {
             let own = (spec.name.to_ascii_lowercase(), Counted::command(spec));
@@ -185,7 +183,7 @@ struct Answered {
 /// Measures the commands of one connection.
 #[derive(Debug, Default)]
 pub(crate) struct Meter {
-    /// Since when there has been something to do that is not accounted for.
+    /// The start of the busy time that is not counted yet.
     since: Option<Mono>,
     answered: Vec<Answered>,
     /// Commands over which the time is spread.
@@ -193,18 +191,18 @@ pub(crate) struct Meter {
 }
 
 impl Meter {
-    /// True while there is nothing to do, as far as the meter knows.
+    /// True while the connection is not busy.
     #[inline]
     pub(crate) fn is_idle(&self) -> bool {
         self.since.is_none()
     }
 
-    /// There is something to do from `now` on.
+    /// The connection is busy from `now` on.
     pub(crate) fn start(&mut self, now: Mono) {
         self.since = Some(now);
     }
 
-    /// True when there is something to account for.
+    /// True when answered commands have not been given their time yet.
     pub(crate) fn has_any(&self) -> bool {
         !self.answered.is_empty()
     }
@@ -216,7 +214,7 @@ impl Meter {
         self.add(of, 1);
     }
 
-    /// So was an EXEC with so many commands, which are told of by themselves.
+    /// An EXEC was answered. Its `commands` are reported separately.
     pub(crate) fn answered_block(&mut self, of: Counted, commands: u32) {
         if commands == 0 {
             return self.answered(of);
@@ -233,7 +231,8 @@ impl Meter {
         }
     }
 
-    /// Spreads the time up to `now`. There is more to do from then on, unless `is_idle`.
+    /// Spreads the time up to `now` over the answered commands. The connection stays busy unless
+    /// `is_idle`.
     pub(crate) fn read(&mut self, now: Mono, is_idle: bool, calls: &Calls) {
         let time = self.since.map_or(Duration::ZERO, |since| now.since(since));
         let each = time / self.commands.max(1);
@@ -289,7 +288,7 @@ mod tests {
             }
         }
         meter.read(at(140), false, &calls);
-        // Nothing was answered in this turn: its time is that of the next answer.
+        // Nothing was answered in this turn, so its time counts for the next answer.
         meter.read(at(150), false, &calls);
         calls.begin(of(Id::Get));
         meter.answered(of(Id::Get));

@@ -1,5 +1,4 @@
-//! The other side of the protocol: sends commands, owns what comes back. For the command line and
-//! the simulator; simple rather than fast.
+//! A Redis client for the command line and for tests. It is simple rather than fast.
 
 use std::io;
 
@@ -9,7 +8,7 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use crate::encode::{put_bulk, put_header};
 use crate::value::{Decoder, Value, ValueError};
 
-/// Bytes asked of the stream at a time.
+/// The size of one read.
 const READ_BYTES: usize = 16 * 1024;
 
 /// Why there is no reply.

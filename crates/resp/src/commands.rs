@@ -60,7 +60,7 @@ impl Session {
             Id::Role => role::role(&self.server.api.status()),
             Id::Leader => role::leader(&self.server.api.status()),
             Id::Debug => self.debug_within_block(args),
-            // The table says otherwise; the compiler can't know.
+            // The table sends no other command here.
             _ => Reply::err(format!("'{}' can't be executed here", spec.name)),
         }
     }
@@ -80,7 +80,7 @@ fn ping(args: Args<'_>) -> Reply {
     }
 }
 
-/// An argument as an option's name.
+/// True if `argument` is the option `name`, in any case.
 pub(crate) fn is(argument: &[u8], name: &str) -> bool {
     argument.eq_ignore_ascii_case(name.as_bytes())
 }

@@ -1,9 +1,9 @@
 //! One connection: a single poll function that reads, executes, answers and writes.
 //!
-//! A turn executes what has arrived, takes what the node has answered, and ends with one write.
-//! Work per turn is bounded. A client that does not read is read from as long as there is room for
-//! its replies, and then refused: it may have to write all before it can read. No task is ever
-//! started here.
+//! A turn executes what has arrived, takes the node's answers, and ends with one write. Work per
+//! turn is bounded. Some clients write a whole pipeline before they read. Their commands are
+//! executed while there is room for the replies, and refused after that. No task is ever started
+//! here.
 
 use std::io;
 use std::rc::Rc;
@@ -26,7 +26,7 @@ use crate::server::Server;
 use crate::session::{Flow, Session};
 use crate::stats;
 
-/// Commands of one turn; then other connections have theirs.
+/// The most commands in one turn, so that other connections get theirs.
 const TURN_COMMANDS_MAX: usize = 1024;
 /// Bytes read in one turn.
 const TURN_BYTES_MAX: usize = 1024 * 1024;
@@ -34,11 +34,11 @@ const TURN_BYTES_MAX: usize = 1024 * 1024;
 const READ_AHEAD_BYTES: usize = 16 * 1024;
 /// Spans kept between commands; a command with more arguments gives its memory back.
 const SPANS_KEPT_MAX: usize = 1024;
-/// A client that was told of an error has so long to stop writing, lest it lose our last words to a
-/// reset.
+/// After a fatal error, the client has this long to stop writing. Closing earlier would reset the
+/// connection, and the client might not get the error.
 const LINGER_TIME: Duration = Duration::from_secs(5);
 
-/// A connection under way.
+/// An open connection.
 pub(crate) struct Connection {
     server: Rc<Server>,
     stream: Box<dyn Stream>,
@@ -46,15 +46,15 @@ pub(crate) struct Connection {
     input: Input,
     decoder: Decoder,
     spans: Vec<Span>,
-    /// Bytes that the unfinished command at the start of the input has in all, as far as is known.
+    /// The size of the unfinished command at the start of the input, as far as it is known.
     needed: usize,
     /// The input holds no complete command.
     is_starved: bool,
     /// The client sends no more.
     is_at_end: bool,
-    /// When to look again whether the client reads.
+    /// Fires when it is time to check again whether the client reads.
     alarm: Option<Sleep>,
-    /// Our half is closed; until when the client's is waited for.
+    /// Our half is closed. This limits the wait for the client's half.
     linger: Option<Sleep>,
     /// Bytes that came after the end, and were thrown away.
     thrown_away: usize,
@@ -92,7 +92,7 @@ impl Connection {
         }
     }
 
-    /// A turn. `Ready`: the connection is done with.
+    /// One turn. `Ready` when the connection has ended.
     pub(crate) fn poll(&mut self, cx: &mut Context<'_>) -> Poll<()> {
         match self.turn(cx) {
             Poll::Ready(Err(error)) => {
@@ -134,7 +134,7 @@ impl Connection {
         self.session.subscriptions.wake(cx.waker());
         let has_said_much = self.session.has_said_much();
         self.session.copies = 0;
-        // Those that did not fit wait for this turn's end.
+        // Messages that did not fit are moved in the next turn.
         let may_have_messages = self.session.replies.unsent_bytes() >= UNREAD_BYTES_FREE
             && !self.session.subscriptions.counts().is_zero();
         self.finish_turn(&budget);
@@ -250,7 +250,7 @@ impl Connection {
         before != budget.commands
     }
 
-    /// Remembers since when the client takes nothing of what waits for it.
+    /// Remembers since when the client has read none of its replies.
     fn note_progress(&mut self, sent: bool, before: usize) {
         let stalled = &self.session.profile.stalled;
         if sent {
@@ -263,9 +263,8 @@ impl Connection {
         self.session.replies.set_deaf(false);
     }
 
-    /// While the client takes nothing and the connection waits for that: looks for how long. One
-    /// that writes all before it reads would otherwise wait for us as we for it. `Ready`: it does
-    /// not even take our last words.
+    /// Limits the wait for a client that does not read. If it writes everything before it reads,
+    /// both sides would wait for ever. `Ready` when it does not even read a fatal error.
     fn poll_alarm(&mut self, cx: &mut Context<'_>) -> Poll<()> {
         let ends = self.session.replies.has_last_words;
         let waits = ends || self.session.replies.is_output_full();
@@ -280,8 +279,8 @@ impl Connection {
             let alarm = self.alarm.get_or_insert_with(|| clock.sleep_until(until));
             ready!(alarm.as_mut().poll(cx));
         }
-        // It may have been set for an earlier moment, before the client took something: then the
-        // next turn sets another.
+        // The timer may be from before the client last read something. Then the next turn sets a
+        // new one.
         self.alarm = None;
         if clock.now() >= until {
             if ends {
@@ -293,7 +292,7 @@ impl Connection {
         Poll::Pending
     }
 
-    /// Leaves everything as the next turn, or another connection's command, expects it.
+    /// Returns buffers, and updates the statistics and what CLIENT LIST shows.
     fn finish_turn(&mut self, budget: &Budget) {
         let has_read = budget.bytes < TURN_BYTES_MAX;
         self.session.end_turn(TURN_COMMANDS_MAX - budget.commands, has_read);
@@ -306,14 +305,14 @@ impl Connection {
         profile.input_free_bytes.set(self.input.free_bytes());
     }
 
-    /// True when nothing will come of this connection any more.
+    /// True when the connection has nothing left to do.
     fn is_done(&self) -> bool {
         if self.is_at_end && self.session.is_blocked_forever() {
             return true;
         }
         let no_input = self.is_at_end || self.server.is_draining();
-        // As Redis: a paused command is not executed for a client that has gone, nor when the
-        // server goes.
+        // As in Redis, a paused command is dropped when its client disconnects or the server shuts
+        // down.
         if no_input && self.session.is_held() {
             return self.session.replies.all_answered();
         }
@@ -322,8 +321,8 @@ impl Connection {
         no_more && self.session.replies.all_answered()
     }
 
-    /// Says goodbye so that the client sees all that was sent: to close with bytes unread is to
-    /// reset the connection, and a reset may overtake our last words.
+    /// Closes so that the client gets everything that was sent. Closing with unread bytes resets
+    /// the connection, and the reset may overtake the last reply.
     fn poll_close(&mut self, cx: &mut Context<'_>, budget: &Budget) -> Poll<io::Result<()>> {
         if self.linger.is_none() {
             ready!(std::pin::Pin::new(&mut self.stream).poll_shutdown(cx))?;
@@ -343,7 +342,7 @@ impl Connection {
         self.linger.get_or_insert_with(|| clock.sleep(LINGER_TIME)).as_mut().poll(cx).map(Ok)
     }
 
-    /// Reads what the client still sends though nobody wants it any more.
+    /// Reads and discards what the client still sends.
     fn throw_away(&mut self, cx: &mut Context<'_>, budget: &mut Budget) -> io::Result<()> {
         while !self.is_at_end && budget.bytes > 0 && self.thrown_away < REFUSED_BYTES_MAX {
             self.input.consume(usize::MAX);

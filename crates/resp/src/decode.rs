@@ -1,4 +1,4 @@
-//! Requests from bytes: finds where each argument lies, copies nothing, remembers how far it came.
+//! The incremental decoder of requests. It finds the position of each argument, and copies nothing.
 //!
 //! A [`Decoder`] never looks at a byte of a large argument: it jumps from header to header, and a
 //! command that arrives in a thousand pieces costs one header more per piece. It never panics and
@@ -15,29 +15,30 @@ use refused::Refused;
 
 mod refused;
 
-/// Arguments of a command before AUTH (as Redis): a stranger may not make us hold much.
+/// The most arguments before AUTH, as in Redis. A stranger must not use much memory.
 const STRANGER_ARGS_MAX: usize = 10;
 /// Bytes of an argument before AUTH (as Redis).
 const STRANGER_BULK_BYTES_MAX: usize = 16 * 1024;
 /// Digits that surely fit an `i64`.
 const DIGITS_MAX: usize = 18;
 
-/// Whether the client has proved its password, where there is one.
+/// Whether the client has logged in.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Trust {
-    /// It has, or need not.
+    /// It has, or needs no password.
     Known,
-    /// Not yet: only a handshake's worth of bytes is accepted.
+    /// Not yet: only small commands are accepted.
     Stranger,
 }
 
-/// Bytes that are no request. The connection can't be understood any further: answer, then close.
+/// A malformed request. Nothing after it can be decoded, so the connection is closed after the
+/// error.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ProtocolError {
-    /// `*` with something that is no acceptable number.
+    /// `*` without a valid count.
     #[error("Protocol error: invalid multibulk length")]
     MultibulkLength,
-    /// `$` with something that is no acceptable number.
+    /// `$` without a valid length.
     #[error("Protocol error: invalid bulk length")]
     BulkLength,
     /// Another byte where an argument should begin.
@@ -61,7 +62,7 @@ pub enum ProtocolError {
     /// An inline command without an end.
     #[error("Protocol error: too big inline request")]
     Inline,
-    /// An inline command with a quote too many.
+    /// An inline command with unbalanced quotes.
     #[error("Protocol error: unbalanced quotes in request")]
     Quotes,
     /// All arguments together are too large.
@@ -82,19 +83,17 @@ pub enum Decoded {
         /// Bytes of the command.
         length: usize,
     },
-    /// The first `length` bytes say nothing: an empty line, `*0`.
+    /// The first `length` bytes are an empty command: an empty line, or `*0`.
     Nothing {
         /// Bytes to skip.
         length: usize,
     },
-    /// The first `length` bytes are thrown away: they belong to a command that is refused, and goes
-    /// on.
+    /// The first `length` bytes belong to a refused command, which has more.
     Refusing {
         /// Bytes to skip.
         length: usize,
     },
-    /// With the first `length` bytes a command ends that is refused. The next one can be
-    /// understood.
+    /// The first `length` bytes are the end of a refused command. The next command can be decoded.
     Refused {
         /// Bytes to skip.
         length: usize,
@@ -111,13 +110,13 @@ pub enum Decoded {
 /// The state of decoding one connection's bytes.
 #[derive(Debug, Default)]
 pub struct Decoder {
-    /// Arguments still to come of the command under way; 0 at a command's start.
+    /// Missing arguments of the current command; 0 at a command's start.
     missing: usize,
-    /// Bytes of the command under way that need not be looked at again.
+    /// Bytes of the current command that are decoded already.
     at: usize,
     /// The arguments of the last inline command, unquoted.
     line: Vec<u8>,
-    /// The command under way is refused.
+    /// The current command is refused.
     refused: Option<Refused>,
 }
 
@@ -137,7 +136,7 @@ impl Decoder {
         Self::default()
     }
 
-    /// Where the spans of [`Decoded::Inline`] point into.
+    /// The buffer that the spans of [`Decoded::Inline`] refer to.
     pub fn line(&self) -> &[u8] {
         &self.line
     }
@@ -148,7 +147,7 @@ impl Decoder {
     /// untouched at the next call; otherwise the next call begins a new command.
     ///
     /// # Errors
-    /// The bytes are no request.
+    /// The request is malformed.
     pub fn decode(
         &mut self,
         input: &[u8],
@@ -274,7 +273,7 @@ fn span(start: usize, end: usize) -> Result<Span, ProtocolError> {
     }
 }
 
-/// The number at `at` and the CR LF behind it.
+/// Reads the number at `at` and the CR LF after it.
 #[inline]
 fn length(input: &[u8], at: usize) -> Length {
     let digits = input.get(at..).unwrap_or_default();

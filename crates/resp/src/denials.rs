@@ -10,13 +10,13 @@ use quorate_env::Mono;
 
 /// Rows that are kept, as in Redis.
 const ROWS_MAX: usize = 128;
-/// So many of the latest rows are looked through for one like a new one.
+/// A new denial is compared with this many of the latest rows.
 const ROWS_COMPARED: usize = 10;
-/// The same, denied again within this time, is counted in its row.
+/// A denial that repeats within this time is counted in the same row.
 const SAME_TIME: Duration = Duration::from_secs(60);
 /// Bytes of a key, a channel or a name that are kept.
 const OBJECT_BYTES_MAX: usize = 256;
-/// The same of what is said of the client, which chooses its name itself.
+/// The same limit for the client's description, which includes a name of its choice.
 const CLIENT_BYTES_MAX: usize = 1024;
 
 /// What was denied.
@@ -51,7 +51,7 @@ impl Reason {
     }
 }
 
-/// A denial, as it is told.
+/// One denial.
 #[derive(Debug)]
 pub(crate) struct Denial {
     pub(crate) reason: Reason,
@@ -84,7 +84,7 @@ pub(crate) struct Denials {
 }
 
 fn cut(text: &Bytes) -> Bytes {
-    // Not as a part of the buffer that it lies in.
+    // A copy, because a slice would keep the whole buffer alive.
     Bytes::copy_from_slice(text.get(..OBJECT_BYTES_MAX).unwrap_or(text))
 }
 

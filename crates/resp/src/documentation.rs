@@ -21,7 +21,7 @@ Every command that Quorate understands over the Redis protocol, on any node.
 - [GUARANTEES](GUARANTEES.md) says what success and each error promise, and has the [limits](GUARANTEES.md#limits).
 ";
 
-/// What stands between the commands that are missing and the tables.
+/// The text between the missing commands and the tables.
 const DIFFERENCES: &str = "
 ## Differences from Redis
 

@@ -1,4 +1,4 @@
-//! Replies to bytes, for either version of the protocol, appended to a buffer that is used again.
+//! Encodes replies for either version of the protocol, into a buffer that is reused.
 
 use quorate_api::{Answer, Reply, double};
 
@@ -82,7 +82,7 @@ pub fn put(out: &mut Vec<u8>, protocol: Protocol, reply: &Reply) {
     }
 }
 
-/// Appends what stands before the elements of a list, and nothing for other replies.
+/// Appends the header of a list, and nothing for other replies.
 pub(crate) fn put_start(out: &mut Vec<u8>, protocol: Protocol, reply: &Reply) {
     let resp3 = protocol == Protocol::Resp3;
     match reply {

@@ -1,6 +1,5 @@
-//! The spelling of errors on the wire: the only place where `CLUSTERDOWN`, `UNKNOWN` and their kin
-//! are written down. Those of errors that are results are [`ErrorCode::word`]'s: scripts read them,
-//! too.
+//! Errors on the wire. Only this file spells `CLUSTERDOWN`, `UNKNOWN` and the other failures of a
+//! node. Errors of commands are spelt by [`ErrorCode::word`], because scripts read them, too.
 
 use std::borrow::Cow;
 
@@ -41,14 +40,15 @@ pub fn failure(error: &Error) -> (&'static str, Cow<'_, str>) {
     }
 }
 
-/// Retrying at once on this node is pointless while nobody leads, or when the node goes.
+/// True if an immediate retry on this node is pointless: there is no leader, or the node shuts
+/// down.
 fn is_cluster_down(reason: &str) -> bool {
     ["no leader", "quorum", "majority", "no cluster", "shutting down"]
         .iter()
         .any(|sign| reason.contains(sign))
 }
 
-/// Appends `-WORD text`, a line whatever `text` holds.
+/// Appends `-WORD text` as one line, whatever `text` contains.
 pub(crate) fn put(out: &mut Vec<u8>, word: &str, text: impl AsRef<[u8]>) {
     out.push(b'-');
     out.extend_from_slice(word.as_bytes());
@@ -63,7 +63,7 @@ pub(crate) fn put_line(out: &mut Vec<u8>, text: impl AsRef<[u8]>) {
     out.extend_from_slice(b"\r\n");
 }
 
-/// Appends an error that is a result.
+/// Appends the error of a command.
 pub(crate) fn put_reply(out: &mut Vec<u8>, error: &ReplyError) {
     if error.code == ErrorCode::Own {
         out.push(b'-');
@@ -78,12 +78,12 @@ pub(crate) fn put_failure(out: &mut Vec<u8>, error: &Error) {
     put(out, word, &*text);
 }
 
-/// Bytes that are no request.
+/// The error for a malformed request.
 pub(crate) fn protocol(error: ProtocolError) -> Reply {
     Reply::err(error.to_string())
 }
 
-/// A command that nobody has looked at.
+/// The error for a command that the decoder has refused.
 pub(crate) fn refusal(why: Refusal) -> Answer {
     Ok(Reply::err(match why {
         Refusal::Argument { bytes } => format!(
@@ -100,8 +100,7 @@ pub(crate) fn refusal(why: Refusal) -> Answer {
     }))
 }
 
-/// No command has that name: the text of the `ERR`, in which names stand byte for byte as they
-/// came.
+/// The text of the error for an unknown command. It repeats the client's bytes unchanged.
 pub(crate) fn unknown_command(args: quorate_api::Args<'_>) -> Vec<u8> {
     /// Bytes of the name, and of all arguments, that are repeated.
     const SHOWN_BYTES_MAX: usize = 128;

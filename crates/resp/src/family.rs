@@ -1,4 +1,5 @@
-//! The words for a command's family, derived so that a new one needs no change.
+//! The names of command families. They are derived from the enum, so a new family needs no change
+//! here.
 
 use quorate_api::command::Family;
 use quorate_api::{CommandId, Spec};
@@ -26,8 +27,8 @@ pub(crate) fn name(family: Family) -> String {
     kebab(&format!("{family:?}"))
 }
 
-/// The `group` of COMMAND DOCS: Redis', where that is not the family under which we have the
-/// command.
+/// The `group` of COMMAND DOCS. It follows Redis even if our table has the command in another
+/// family.
 pub(crate) fn group(spec: &Spec) -> String {
     let group = match spec.id {
         CommandId::Dbsize | CommandId::Flushdb | CommandId::Flushall | CommandId::Swapdb => {

@@ -7,7 +7,7 @@ use quorate_api::Span;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Unbalanced;
 
-/// Splits `line` into words, unquoted into `words`, one behind the other, each with its span.
+/// Splits `line` into words. Appends them to `words` without their quotes, and records their spans.
 pub(crate) fn split(
     line: &[u8],
     words: &mut Vec<u8>,
@@ -18,7 +18,7 @@ pub(crate) fn split(
     let mut rest = skip_space(line);
     while !rest.is_empty() {
         let start = words.len();
-        // Invariant: `rest` begins with no white space, so that a word takes at least one byte.
+        // Invariant: `rest` does not begin with white space, so a word takes at least one byte.
         rest = skip_space(word(rest, words)?);
         // A line is at most 64 KiB long.
         let place = |at: usize| u32::try_from(at).map_err(|_| Unbalanced);
@@ -42,7 +42,7 @@ fn word<'a>(line: &'a [u8], words: &mut Vec<u8>) -> Result<&'a [u8], Unbalanced>
     Ok(rest)
 }
 
-/// Behind a closing quote there must be white space, or nothing.
+/// A closing quote must be followed by white space, or by nothing.
 fn closed(rest: &[u8]) -> Result<&[u8], Unbalanced> {
     match rest.first() {
         Some(&byte) if !is_space(byte) => Err(Unbalanced),

@@ -12,7 +12,7 @@ use tokio::io::AsyncReadExt;
 
 use crate::server::{Account, BUFFER_BYTES, BUFFER_KEPT_BYTES_MAX, Server};
 
-/// Room below which it is not worth asking the socket.
+/// A read into less space than this is not worth a system call.
 const ROOM_BYTES_MIN: usize = 4 * 1024;
 
 /// Bytes received and not yet consumed.
@@ -44,15 +44,15 @@ impl Input {
         self.bytes.capacity() - self.bytes.len()
     }
 
-    /// The first `length` unread bytes are done with.
+    /// Consumes the first `length` unread bytes.
     pub(crate) fn consume(&mut self, length: usize) {
         self.start = self.start.saturating_add(length).min(self.bytes.len());
     }
 
-    /// Makes room for a command of `needed` bytes, as far as it pays.
+    /// Grows the buffer towards a command of `needed` bytes.
     ///
-    /// A client is believed only so far: the buffer at most doubles, so that nobody can make us
-    /// reserve more than was really sent.
+    /// The buffer at most doubles, so a client can't reserve much more memory than it has really
+    /// sent.
     pub(crate) fn make_room(&mut self, needed: usize) -> Result<(), Overloaded> {
         let unread = self.bytes.len() - self.start;
         if unread == 0 {
@@ -73,7 +73,7 @@ impl Input {
         self.hold()
     }
 
-    /// Accounts for a large buffer; small ones are what a connection costs anyway.
+    /// Counts a large buffer against the server's limit. Small ones are not counted.
     fn hold(&mut self) -> Result<(), Overloaded> {
         let capacity = self.bytes.capacity();
         let held = if capacity > BUFFER_KEPT_BYTES_MAX { capacity } else { 0 };
@@ -89,7 +89,7 @@ impl Input {
         pin!(stream.read_buf(&mut self.bytes)).poll(cx)
     }
 
-    /// At the end of a turn: an empty buffer goes to whoever needs one next.
+    /// At the end of a turn, returns an empty buffer to the server's pool.
     pub(crate) fn rest(&mut self) {
         if self.start == self.bytes.len() && self.bytes.capacity() > 0 {
             self.start = 0;

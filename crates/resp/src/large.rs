@@ -1,5 +1,5 @@
-//! A large reply on its way out: encoded piece by piece, as its client reads it. All at once a list
-//! of a million elements would keep everybody else waiting, and would be in memory twice.
+//! Encodes a large reply piece by piece, as its client reads it. Encoding a million elements at
+//! once would keep other clients waiting, and need twice the memory.
 
 use std::vec::IntoIter;
 
@@ -8,10 +8,10 @@ use quorate_api::Reply;
 
 use crate::encode::{self, Protocol};
 
-/// Longer strings are taken apart.
+/// Longer strings are split.
 const STRING_BYTES_MAX: usize = 16 * 1024;
 
-/// What is sent in the place of a map.
+/// How a map is sent.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Shape {
     /// The map.
@@ -24,7 +24,7 @@ pub(crate) enum Shape {
 #[derive(Debug)]
 enum Level {
     Items(IntoIter<Reply>),
-    /// With the value whose key was the last that was taken.
+    /// Pairs, and the value of the key that was taken last.
     Pairs(IntoIter<(Reply, Reply)>, Option<Reply>),
     /// Each pair is a list.
     Lists(IntoIter<(Reply, Reply)>),
@@ -50,7 +50,7 @@ pub(crate) struct LargeReply {
     protocol: Protocol,
     /// The lists that were begun, each within the one before it.
     levels: Vec<Level>,
-    /// What comes before all else.
+    /// Bytes that are sent first.
     head: Vec<u8>,
     /// The end of a string that was begun.
     string: Option<Bytes>,
@@ -70,7 +70,7 @@ impl LargeReply {
         Self { protocol, levels: vec![first], head, string: None }
     }
 
-    /// Appends what comes next, until `out` has some `bytes`; false when nothing is left.
+    /// Appends the next part, until `out` has about `bytes`; false when nothing is left.
     pub(crate) fn put_next(&mut self, out: &mut Vec<u8>, bytes: usize) -> bool {
         out.append(&mut self.head);
         while out.len() < bytes {

@@ -1,16 +1,17 @@
-//! How long calls took: counts by length, fine enough for a percentile.
+//! A histogram of the durations of calls, for percentiles.
 
 use std::cell::Cell;
 use std::time::Duration;
 
-/// Bits that are kept of a length, below its highest: a percentile is at most a sixteenth too long.
+/// Bits of a duration that are kept below its highest. A percentile is at most a sixteenth too
+/// long.
 const KEPT_BITS: u32 = 4;
-/// Lengths from 2^40 ns (18 minutes) on are counted together.
+/// Durations from 2^40 ns (18 minutes) on are counted together.
 const HIGHEST_BIT_MAX: u32 = 40;
-/// The number of the last bucket, and one.
+/// The number of buckets.
 const BUCKETS: usize = ((HIGHEST_BIT_MAX - KEPT_BITS + 2) as usize) << KEPT_BITS;
 
-/// Calls by length.
+/// Calls by duration.
 #[derive(Debug)]
 pub(crate) struct Latencies(Box<[Cell<u64>]>);
 
@@ -20,7 +21,7 @@ impl Default for Latencies {
     }
 }
 
-/// The bucket of a length: its highest bit and those kept below it.
+/// The bucket of a duration: its highest bit and those kept below it.
 fn bucket(ns: u64) -> usize {
     let ns = ns.min((1 << (HIGHEST_BIT_MAX + 1)) - 1);
     let dropped = ns.checked_ilog2().unwrap_or_default().saturating_sub(KEPT_BITS);
@@ -28,7 +29,7 @@ fn bucket(ns: u64) -> usize {
     usize::try_from(number).unwrap_or(usize::MAX)
 }
 
-/// The longest length of a bucket.
+/// The longest duration in a bucket.
 fn longest(bucket: usize) -> Duration {
     let above = (bucket >> KEPT_BITS).saturating_sub(1);
     let kept = bucket - (above << KEPT_BITS);
@@ -36,7 +37,7 @@ fn longest(bucket: usize) -> Duration {
 }
 
 impl Latencies {
-    /// So many calls took `each`.
+    /// Counts `calls` that each took `each`.
     pub(crate) fn add(&self, each: Duration, calls: u64) {
         let ns = u64::try_from(each.as_nanos()).unwrap_or(u64::MAX);
         if let Some(count) = self.0.get(bucket(ns)) {
@@ -54,7 +55,7 @@ impl Latencies {
         self.0.iter().for_each(|count| count.set(0));
     }
 
-    /// What `thousandths` of the calls did not exceed.
+    /// The duration that `thousandths` of the calls did not exceed.
     pub(crate) fn percentile(&self, thousandths: u64) -> Duration {
         let all: u64 = self.0.iter().map(Cell::get).sum();
         let mut left = (all * thousandths).div_ceil(1000);

@@ -1,9 +1,9 @@
 //! Front-end: the Redis protocol, and a client for it.
 //!
-//! [`Server`] and [`serve`] speak for a member behind [`quorate_api::Api`]; [`Client`] is the other
-//! side, for the command line and the simulator. Nothing here knows what a key holds, that there is
-//! consensus, or how a socket is opened. The street of a command: `connection` reads, `decode`
-//! finds its arguments, `session` decides who answers, `replies` keeps the order, `encode` writes.
+//! [`Server`] and [`serve`] serve clients of a member, through [`quorate_api::Api`]. [`Client`] is
+//! the other side. Nothing here knows what a key holds, that there is consensus, or how a socket is
+//! opened. The path of a command: `connection` reads, `decode` finds its arguments, `session`
+//! decides who answers, `replies` keeps the order, `encode` writes.
 
 mod access;
 mod audited_writes;

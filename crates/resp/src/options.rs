@@ -1,4 +1,4 @@
-//! What the binary tells the front-end: password, names, and the settings that CONFIG shows.
+//! The options of the front-end: password, names, and the settings that CONFIG shows.
 
 use std::fmt;
 use std::rc::Rc;
@@ -7,11 +7,11 @@ use quorate_api::Consistency;
 use quorate_api::audit::Audit;
 use quorate_api::limits::CONNECTIONS_MAX;
 
-/// Puts a new value into force and returns how CONFIG GET shows it from then on; or refuses, with
-/// what the value must be (`argument must be a memory value`).
+/// Applies a new value and returns it as CONFIG GET will show it. An error says what the value must
+/// be (`argument must be a memory value`).
 pub type Change = Rc<dyn Fn(&str) -> Result<String, String>>;
 
-/// Makes room for so many connections; returns how many there is room for.
+/// Tries to allow this many connections, and returns how many are possible.
 pub type MakeRoom = Rc<dyn Fn(usize) -> usize>;
 
 /// One parameter of CONFIG.
@@ -47,19 +47,19 @@ impl fmt::Debug for Setting {
     }
 }
 
-/// How a [`crate::Server`] presents itself.
+/// The options of a [`crate::Server`].
 #[derive(Clone)]
 pub struct Options {
-    /// What AUTH asks for; `None`: nobody is asked.
+    /// The password of `default`; `None`: it needs none.
     pub password: Option<String>,
-    /// With that password `default` gets in, with all rights, whatever ACL SETUSER has made of it:
-    /// the way back for those who have locked themselves out.
+    /// With that password `default` has all rights, whatever ACL SETUSER has changed. For operators
+    /// who have locked themselves out.
     pub is_unlocked: bool,
-    /// Quorate's own version, beside the version of Redis that features are detected by.
+    /// Quorate's own version. Clients detect features by the version of Redis, which is shown, too.
     pub version: String,
     /// Connections at most; CONFIG SET maxclients changes it.
     pub connections_max: usize,
-    /// What CONFIG SET maxclients asks first; `None`: there is room for any number.
+    /// Called by CONFIG SET maxclients; `None`: any number is possible.
     pub make_room: Option<MakeRoom>,
     /// Settings beyond those that the front-end itself knows (`port`, `bind`, `dir`,
     /// `maxmemory`...). One with the name of a built-in replaces it.

@@ -1,6 +1,5 @@
-//! Encoded replies on their way to the client. A few of them share a buffer that is lent; what a
-//! client leaves unread for long becomes a row of pieces, each of which is given back when it is
-//! sent.
+//! Encoded replies on their way to the client. Usually they fit into one buffer from the server's
+//! pool. For a slow client they become a queue of pieces, and each piece is freed when it is sent.
 
 use std::collections::VecDeque;
 use std::io;
@@ -15,24 +14,21 @@ use tokio::io::AsyncWrite;
 use crate::large::LargeReply;
 use crate::server::{BUFFER_BYTES, BUFFER_KEPT_BYTES_MAX, Server};
 
-/// A piece of so many bytes takes no further reply: a buffer that grows by doubling would hold
-/// twice what is in it, and all of it until the last byte is sent.
+/// A piece of this size is full. One growing buffer would need up to twice the memory, and keep all
+/// of it until the last byte is sent.
 pub(crate) const PIECE_BYTES: usize = 256 * 1024;
-/// Of a large reply so many bytes are encoded at once, which fit into a buffer that is used again,
+/// This much of a large reply is encoded at once. It fits into a buffer of the pool.
 const ENCODED_BYTES: usize = BUFFER_KEPT_BYTES_MAX / 2;
-/// and so many before other connections have their turn: below a millisecond, of small elements
-/// too.
+/// This much is encoded in one turn, so that other connections don't wait long.
 const TURN_BYTES_MAX: usize = 4 * ENCODED_BYTES;
 
-/// Bytes that others hold, too, are not copied from here on: what a small piece of its own costs is
-/// then nothing.
+/// Shared bytes of this size get a piece of their own. Shorter ones are cheaper to copy.
 const SHARED_BYTES_MIN: usize = BUFFER_BYTES;
 
-/// Bytes that take no further reply.
+/// A finished part of the output.
 enum Piece {
     Own(Vec<u8>),
-    /// A message, which all subscribers have in common and which is weighed where it was handed
-    /// out.
+    /// A message that all subscribers share. The node counts its memory.
     Shared(Bytes),
     /// A reply that is encoded when its turn comes, and about how many bytes of it are left.
     Large(Box<LargeReply>, usize),
@@ -62,7 +58,7 @@ impl Piece {
 }
 
 impl Drop for Output {
-    /// The client has gone in the midst of a large reply.
+    /// Frees a large reply whose client has disconnected.
     fn drop(&mut self) {
         for piece in self.full.drain(..) {
             if let Piece::Large(reply, _) = piece {
@@ -75,13 +71,13 @@ impl Drop for Output {
 /// Bytes for one client, in order.
 pub(crate) struct Output {
     server: Rc<Server>,
-    /// Pieces that take no more.
+    /// The finished pieces.
     full: VecDeque<Piece>,
     /// Bytes in them.
     full_bytes: usize,
-    /// Bytes that they have room for.
+    /// Their capacity in bytes.
     full_capacity: usize,
-    /// What replies are appended to.
+    /// The buffer for the next replies.
     last: Vec<u8>,
     /// Bytes of the first piece that have been sent.
     sent: usize,
@@ -135,7 +131,7 @@ impl Output {
         self.full.push_back(piece);
     }
 
-    /// Appends bytes that others hold, too.
+    /// Appends bytes that are shared with other connections.
     pub(crate) fn put_shared(&mut self, bytes: &Bytes) {
         if bytes.len() < SHARED_BYTES_MIN {
             return self.end().extend_from_slice(bytes);
@@ -154,7 +150,7 @@ impl Output {
         self.add_piece(Piece::Large(Box::new(reply), bytes));
     }
 
-    /// Encodes the next bytes, where a large reply comes next; false where none does.
+    /// Encodes the next part of a large reply; false if the first piece is something else.
     fn encode_next(&mut self) -> bool {
         let Some(Piece::Large(reply, left)) = self.full.front_mut() else { return false };
         let mut piece = self.server.take_buffer();
@@ -173,7 +169,7 @@ impl Output {
 
     /// Makes room for a large reply at once: growing step by step would take up to twice as much.
     pub(crate) fn reserve(&mut self, bytes: usize) {
-        // What is there already would be copied with each growth.
+        // Earlier replies would be copied whenever the buffer grows.
         if bytes >= PIECE_BYTES && !self.last.is_empty() {
             self.begin_piece();
         }
@@ -224,7 +220,7 @@ impl Output {
         Pin::new(&mut *stream).poll_flush(cx)
     }
 
-    /// The first piece is sent; true when others follow.
+    /// Frees the first piece after it was sent; true when others follow.
     fn give_first_back(&mut self) -> bool {
         self.sent = 0;
         let Some(piece) = self.full.pop_front() else {
@@ -242,10 +238,10 @@ impl Output {
         true
     }
 
-    /// A slow but steady reader of one large reply must not make us keep what it has read.
+    /// Frees the part of a large piece that a slow client has read.
     fn forget_sent(&mut self) {
         let piece = match self.full.front_mut() {
-            // Others may hold it for longer anyhow.
+            // Other subscribers may still need it.
             Some(Piece::Shared(_)) => return,
             // Nothing of it is encoded.
             Some(Piece::Large(..)) => return,

@@ -12,27 +12,28 @@ use quorate_env::Mono;
 
 use crate::encode::Protocol;
 
-/// What a client hears whose WAIT was ended by CLIENT UNBLOCK.
+/// The reply to a command that CLIENT UNBLOCK has ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Unblocked {
-    /// The same as when its time was over.
+    /// The same as after its timeout.
     Timeout,
     Error,
 }
 
-/// What others may know of a connection. Its connection writes it, the commands of others read it.
+/// The public state of a connection. It is written by that connection, and read by the commands of
+/// others.
 #[derive(Debug)]
 pub(crate) struct Profile {
     pub(crate) id: u64,
     /// The client's address.
     pub(crate) addr: String,
-    /// Ours.
+    /// The node's address.
     pub(crate) laddr: String,
     pub(crate) opened: Mono,
     /// When it last sent a command.
     pub(crate) active: Cell<Mono>,
     pub(crate) name: RefCell<String>,
-    /// For whom it speaks.
+    /// The name of its user.
     pub(crate) user: RefCell<Bytes>,
     pub(crate) library: RefCell<String>,
     pub(crate) library_version: RefCell<String>,
@@ -46,16 +47,16 @@ pub(crate) struct Profile {
     pub(crate) subcommand: Cell<Option<&'static str>>,
     pub(crate) no_evict: Cell<bool>,
     pub(crate) no_touch: Cell<bool>,
-    /// Waits in WAIT or the like.
+    /// It is blocked in a command.
     pub(crate) blocked: Cell<bool>,
-    /// Waits in WAIT, which others may end.
+    /// CLIENT UNBLOCK can end that command.
     pub(crate) in_wait: Cell<bool>,
     /// How another connection has ended it.
     pub(crate) unblocked: Cell<Option<Unblocked>>,
     pub(crate) input_bytes: Cell<usize>,
     pub(crate) input_free_bytes: Cell<usize>,
     pub(crate) output_bytes: Cell<usize>,
-    /// Since when its client has taken nothing of what waits for it.
+    /// Since when its client has read none of its replies.
     pub(crate) stalled: Cell<Option<Mono>>,
     killed: Cell<bool>,
     waker: RefCell<Option<Waker>>,
@@ -100,7 +101,7 @@ impl Profile {
         self.wake();
     }
 
-    /// True when CLIENT KILL has hit it.
+    /// True when it must be closed.
     pub(crate) fn is_killed(&self) -> bool {
         self.killed.get()
     }
@@ -194,7 +195,7 @@ impl Registry {
         self.profiles.borrow().len()
     }
 
-    /// Enters a connection.
+    /// Registers a connection.
     pub(crate) fn enter(&self, addr: String, laddr: String, now: Mono) -> Rc<Profile> {
         let id = self.last_id.get() + 1;
         self.last_id.set(id);
@@ -208,7 +209,7 @@ impl Registry {
         drop(self.profiles.borrow_mut().remove(&id));
     }
 
-    /// All of them, apart from the registry: visiting one may change it.
+    /// A copy of the list, because the caller may change the registry while it iterates.
     pub(crate) fn all(&self) -> Vec<Rc<Profile>> {
         self.profiles.borrow().values().map(Rc::clone).collect()
     }

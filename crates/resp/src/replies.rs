@@ -1,4 +1,4 @@
-//! The queue of replies: every command's answer has its place, whoever gives it and whenever.
+//! The queue of replies. It keeps them in the order of their commands.
 //!
 //! The answers of the node come later than those of the front-end. While none is awaited, replies
 //! go straight to the output; otherwise they wait in slots. A run of awaited answers is one slot.
@@ -25,17 +25,17 @@ use crate::transaction::Splice;
 use crate::translated::Finish;
 use crate::unread::Share;
 
-/// So many answers with lists are awaited at most.
+/// The most answers with lists that a connection may wait for.
 const LISTS_AWAITED_MAX: usize = 128;
 
-/// Whether an answer may be withheld for want of room.
+/// Whether an answer may be replaced by an error when memory is short.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Due {
-    /// Of a read: refusing it changes nothing.
+    /// A read. Refusing it changes nothing.
     Read,
-    /// Of a read that may return many elements.
+    /// A read that may return many elements.
     List,
-    /// Of a write, which has happened: it is told.
+    /// A write. It has taken effect, so its answer must be sent.
     Write,
 }
 
@@ -45,8 +45,8 @@ impl Due {
         self != Self::Write
     }
 
-    /// For how many awaited answers it counts. Of lists, fewer are made ahead of the client's
-    /// reading.
+    /// Its weight in the limit on awaited answers. Lists weigh more, so that fewer wait for a slow
+    /// client.
     fn count(self) -> usize {
         if self == Self::List { PIPELINE_COMMANDS_MAX / LISTS_AWAITED_MAX } else { 1 }
     }
@@ -61,11 +61,11 @@ pub(crate) enum Awaited {
     Dropped(Counted),
     /// It holds the revisions of these keys, then that of the state read; OK is sent.
     Revisions { db: u8, keys: Vec<Bytes>, muted: bool },
-    /// It is that of a transaction around this call of FLUSHDB, FLUSHALL or SWAPDB.
+    /// It answers the transaction around this FLUSHDB, FLUSHALL or SWAPDB.
     Flush { of: Counted, call: OwnedCall, muted: bool },
-    /// It is that of a command which may wait.
+    /// It answers a blocking command.
     Waiting { of: Counted, due: Due, muted: bool },
-    /// It is the answer to what was asked in place of a command.
+    /// It answers the translation of a command.
     Translated { of: Counted, finish: Finish, due: Due, muted: bool },
     /// It answers one attempt of an ACL SETUSER.
     User { of: Counted, request: Box<SetUser>, muted: bool },
@@ -75,18 +75,18 @@ pub(crate) enum Awaited {
     Block { splice: Splice, due: Due, muted: bool },
 }
 
-/// What is to be published, by which command, and whether that is muted.
+/// A command that publishes, its message, and whether its reply is muted.
 type Held = (Counted, Message, bool);
 
 #[derive(Debug)]
 enum Slot {
-    /// So many answers of the node that are sent as they come.
+    /// A run of the node's answers that are sent unchanged, and its length.
     Sent(Counted, Due, usize),
-    /// An answer of the node with which something is to be done.
+    /// An answer of the node that needs further work.
     Other(Awaited),
     /// Encoded replies of the front-end.
     Local(Vec<u8>),
-    /// A message to be published when all before it is answered.
+    /// A message that is published when all earlier commands are answered.
     Message(Box<Held>),
 }
 
@@ -105,7 +105,7 @@ pub(crate) struct Replies {
     server: Rc<Server>,
     pub(crate) protocol: Protocol,
     slots: VecDeque<Slot>,
-    /// Answers of the node that are awaited, each [as much as it counts](Due::count).
+    /// The sum of the [weights](Due::count) of the awaited answers.
     awaited: usize,
     /// Bytes in slots.
     slot_bytes: usize,
@@ -114,7 +114,7 @@ pub(crate) struct Replies {
     is_deaf: bool,
     /// An error ends the connection: the client does not know, and may go on writing.
     pub(crate) has_last_words: bool,
-    /// For all of these bytes.
+    /// Counts slots and output against the server's limit.
     share: Share,
 }
 
@@ -133,7 +133,7 @@ impl Replies {
         }
     }
 
-    /// True when every answer is in.
+    /// True when no answer is awaited.
     pub(crate) fn all_answered(&self) -> bool {
         self.slots.is_empty()
     }
@@ -164,14 +164,14 @@ impl Replies {
             || self.is_much(self.unsent_bytes() + self.slot_bytes)
     }
 
-    /// Remembers whether the client reads nothing while it writes. There is no use in waiting for
-    /// such a one.
+    /// Remembers whether the client reads nothing while it writes. Waiting for such a client would
+    /// never end.
     pub(crate) fn set_deaf(&mut self, is_deaf: bool) {
         self.is_deaf = is_deaf;
     }
 
-    /// True when commands are refused: there is no room for replies, and the client will make none
-    /// before it has written all.
+    /// True when commands are refused: there is no room for replies, and the client will not read
+    /// before it has written everything.
     #[inline]
     pub(crate) fn is_refusing(&self) -> bool {
         self.is_deaf && self.server.unread.is_crowded() && self.unsent_bytes() >= UNREAD_BYTES_FREE
@@ -194,18 +194,18 @@ impl Replies {
         self.slots.push_back(Slot::Other(awaited));
     }
 
-    /// A reply of the front-end takes its place.
+    /// Queues a reply of the front-end.
     pub(crate) fn push(&mut self, answer: &Answer) {
         self.push_with(|out, protocol| encode::put_answer(out, protocol, answer));
     }
 
-    /// The error for which the connection ends.
+    /// Queues the error that ends the connection.
     pub(crate) fn push_last(&mut self, answer: &Answer) {
         self.push(answer);
         self.has_last_words = true;
     }
 
-    /// What `write` appends, which must be one reply, takes its place.
+    /// Queues what `write` appends, which must be one reply.
     pub(crate) fn push_with(&mut self, write: impl FnOnce(&mut Vec<u8>, Protocol)) {
         let protocol = self.protocol;
         if self.slots.is_empty() {
@@ -242,7 +242,7 @@ impl Replies {
         }
     }
 
-    /// An answer of the node has come: what becomes of it?
+    /// Says what to do with the answer that has just come from the node.
     ///
     /// # Panics
     /// When nobody awaits one: see [`Replies::next`].
@@ -271,7 +271,7 @@ impl Replies {
         }
     }
 
-    /// A message is to be published when all before it is answered.
+    /// Queues a message, to be published when all earlier commands are answered.
     pub(crate) fn hold_message(&mut self, of: Counted, message: Message, muted: bool) {
         self.slot_bytes += message.weight();
         self.slots.push_back(Slot::Message(Box::new((of, message, muted))));
@@ -313,7 +313,7 @@ impl Replies {
         self.output.reserve(bytes);
     }
 
-    /// Has what is held counted among what all connections hold.
+    /// Updates this connection's part of the server's unread bytes.
     #[inline]
     fn weigh(&mut self) {
         self.share.set(self.output.capacity() + self.slot_bytes);

@@ -1,4 +1,4 @@
-//! The front-end of one shard's thread: what all its connections share, and the door to serve one.
+//! What all connections of a node share, and the function that serves one.
 
 use std::cell::{Cell, OnceCell, RefCell};
 use std::future::poll_fn;
@@ -37,7 +37,7 @@ pub(crate) const BUFFER_BYTES: usize = 16 * 1024;
 /// What the connections of one thread share. Connections hold it as `Rc<Server>`.
 pub struct Server {
     pub(crate) api: Rc<dyn Api>,
-    /// Once the member has its data: before, it has none.
+    /// Set when the member has loaded its data.
     channels: OnceCell<Rc<dyn Channels>>,
     pub(crate) env: Env,
     pub(crate) registry: Registry,
@@ -45,9 +45,9 @@ pub struct Server {
     pub(crate) password: Option<String>,
     /// The `default` user gets in with that password and all rights, whatever its record says.
     pub(crate) is_unlocked: bool,
-    /// The door to the users, once the member has its data.
+    /// Set when the member has loaded its data.
     roster: OnceCell<Rc<Roster>>,
-    /// Another one after each change of users; never 0.
+    /// Grows with each change of users; never 0.
     pub(crate) users_version: Cell<u64>,
     pub(crate) denials: Denials,
     pub(crate) audit: Audit,
@@ -57,16 +57,16 @@ pub struct Server {
     me: Weak<Self>,
     pub(crate) version: String,
     pub(crate) facts: Vec<(String, String)>,
-    /// 40 hexadecimal digits, other ones after each start.
+    /// 40 random hexadecimal digits, new after each start.
     pub(crate) run_id: String,
     pub(crate) settings: RefCell<Vec<Setting>>,
     pub(crate) connections_max: Cell<usize>,
     pub(crate) make_room: Option<MakeRoom>,
-    /// An idle connection is closed after so many seconds; 0: never.
+    /// An idle connection is closed after this many seconds; 0: never.
     pub(crate) idle_seconds_max: Cell<usize>,
     pub(crate) pause: Cell<Option<Pause>>,
     draining: Cell<bool>,
-    /// False as soon as the member was seen with its data.
+    /// False once the member is known to have loaded its data.
     loading: Cell<bool>,
     /// Bytes of unfinished commands and transactions, of all connections.
     held_bytes: Cell<usize>,
@@ -143,7 +143,7 @@ impl Server {
 
     /// True while the member reads its data back after a start.
     pub(crate) fn is_loading(&self) -> bool {
-        // Asked for each command: it does not happen twice in the life of a member.
+        // This runs for each command. A member loads only once, so it is not asked again.
         if self.loading.get() {
             self.loading.set(self.api.is_loading());
             if !self.loading.get() {
@@ -153,7 +153,7 @@ impl Server {
         self.loading.get()
     }
 
-    /// Hears of changes of users from now on.
+    /// Subscribes to changes of users.
     fn follow_users(&self) {
         let (roster, me) = (self.api.roster(), Weak::clone(&self.me));
         roster.listen(move || {
@@ -165,7 +165,7 @@ impl Server {
         self.users_changed();
     }
 
-    /// Every connection looks again at what it may do, also one that waits or listens.
+    /// Makes every connection check its rights again, even a blocked or subscribed one.
     fn users_changed(&self) {
         self.users_version.set(self.users_version.get() + 1);
         for profile in self.registry.all() {
@@ -178,7 +178,7 @@ impl Server {
         self.roster.get().map_or_else(|| self.api.roster().users(), |roster| roster.users())
     }
 
-    /// The door to pub/sub.
+    /// The member's pub/sub.
     pub(crate) fn channels(&self) -> Rc<dyn Channels> {
         if self.is_loading() {
             return self.api.channels();
@@ -189,7 +189,7 @@ impl Server {
     /// Why no further connection is served.
     fn refusal(&self) -> Option<Answer> {
         if self.is_draining() {
-            // Clients take this for what it is: nothing has happened, another member may do it.
+            // This tells clients that nothing was changed, and that they can ask another member.
             let status = self.api.status();
             let leader = leading(&status).filter(|leader| leader.node != status.node);
             let hint = leader.map(|leader| leader.addr.clone());
@@ -224,7 +224,7 @@ impl Server {
     }
 }
 
-/// A client that is not served has so long to stop writing and read why.
+/// A refused client has this long to stop writing and read the reason.
 const GOODBYE_TIME: Duration = Duration::from_secs(1);
 
 /// Serves one connection until either side closes it.
@@ -237,13 +237,13 @@ pub async fn serve(server: Rc<Server>, stream: Box<dyn Stream>) {
     poll_fn(|cx| connection.poll(cx)).await;
 }
 
-/// Tells a client that there is no place for it, as if there were too many of its kind.
+/// Tells a client that there are too many connections, and closes.
 pub async fn turn_away(server: Rc<Server>, stream: Box<dyn Stream>) {
     let refusal = server.refusal().unwrap_or_else(|| server.too_many());
     say_goodbye(&server, stream, &refusal).await;
 }
 
-/// Answers whatever comes with `answer`, once, and closes.
+/// Sends `answer` once, and closes.
 async fn say_goodbye(server: &Server, mut stream: Box<dyn Stream>, answer: &Answer) {
     let mut late = server.env.clock.sleep(GOODBYE_TIME);
     let mut leaving = pin!(async {
@@ -251,21 +251,20 @@ async fn say_goodbye(server: &Server, mut stream: Box<dyn Stream>, answer: &Answ
         encode::put_answer(&mut buffer, Protocol::Resp2, answer);
         stream.write_all(&buffer).await?;
         stream.shutdown().await?;
-        // To close with bytes unread is to reset the connection, and a reset may overtake the
-        // answer.
+        // Closing with unread bytes resets the connection, and the reset may overtake the answer.
         while stream.read_buf(&mut buffer).await? > 0 {
             buffer.clear();
         }
         std::io::Result::Ok(())
     });
-    // It may be gone already.
+    // Errors don't matter: the client may have disconnected.
     poll_fn(|cx| {
         if leaving.as_mut().poll(cx).is_ready() { Poll::Ready(()) } else { late.as_mut().poll(cx) }
     })
     .await;
 }
 
-/// Bytes that a connection holds of unfinished commands, on account of the whole server.
+/// Counts a connection's unfinished commands against the server's limit.
 pub(crate) struct Account {
     server: Rc<Server>,
     bytes: usize,
@@ -276,7 +275,8 @@ impl Account {
         Self { server, bytes: 0 }
     }
 
-    /// Now holds `bytes`; false, and unchanged, when all connections together would hold too much.
+    /// Sets the connection's part to `bytes`. False, without a change, if that would exceed the
+    /// limit.
     pub(crate) fn hold(&mut self, bytes: usize) -> bool {
         let others = self.server.held_bytes.get().saturating_sub(self.bytes);
         if bytes > self.bytes && others + bytes > PENDING_BYTES_MAX {

@@ -27,7 +27,7 @@ use crate::subscriptions::Subscriptions;
 use crate::transaction::Block;
 use crate::watches::Watches;
 
-/// Subscribers that hear messages of one turn of a connection; then they have theirs.
+/// The most deliveries to subscribers in one turn of a publisher. Then the subscribers get a turn.
 const TURN_COPIES_MAX: usize = 4 * 1024;
 
 /// What CLIENT REPLY has asked for.
@@ -46,7 +46,7 @@ pub(crate) enum Replying {
 pub(crate) enum Flow {
     /// It is on its way: go on with the next one.
     Done,
-    /// It needs all earlier answers first: hand it in again when they are there.
+    /// It has to wait: pass it in again when the connection is unblocked.
     Later,
     /// It was answered without being executed.
     Refused,
@@ -64,15 +64,15 @@ pub(crate) struct Session {
     /// The user names in the client's certificate.
     pub(crate) certified_names: Vec<String>,
     pub(crate) replying: Replying,
-    /// True while the command under way is not to be answered.
+    /// True while the current command must not be answered.
     pub(crate) muted: bool,
-    /// The command under way, while it has no answer.
+    /// The current command, until it is answered.
     pub(crate) under_way: Option<Counted>,
     pub(crate) meter: Meter,
     pub(crate) block: Option<Block>,
     pub(crate) watches: Watches,
     pub(crate) subscriptions: Subscriptions,
-    /// Subscribers that were to hear of messages of this turn.
+    /// Deliveries to subscribers in this turn.
     pub(crate) copies: usize,
     /// For the bytes of `block` and `watches`.
     pub(crate) account: Account,
@@ -82,8 +82,7 @@ pub(crate) struct Session {
     pub(crate) blocked: Blocked,
     /// No more commands; what is answered is sent, then the connection is closed.
     pub(crate) ending: bool,
-    /// When to look whether the client has been idle for too long, and the limit in seconds that
-    /// this was set for.
+    /// The timer for the idle timeout, and the limit in seconds for which it was set.
     pub(crate) idle_alarm: Option<(Sleep, usize)>,
 }
 
@@ -121,7 +120,7 @@ impl Session {
         session
     }
 
-    /// How much the decoder may believe the client.
+    /// Which limits the decoder applies.
     pub(crate) fn trust(&self) -> Trust {
         if self.access.is_known() { Trust::Known } else { Trust::Stranger }
     }
@@ -151,7 +150,7 @@ impl Session {
         self.profile.db.set(db);
     }
 
-    /// Chooses what reads may miss.
+    /// Sets the consistency of reads.
     pub(crate) fn set_consistency(&mut self, consistency: Option<Consistency>) {
         self.consistency = consistency;
         self.node.set_consistency(consistency);

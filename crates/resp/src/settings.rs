@@ -1,15 +1,16 @@
 //! The settings that CONFIG shows on every node. The binary adds those of its own node.
 //!
-//! A setting of Redis is here if clients read it and there is a true value for it. All others are
+//! A setting of Redis is listed if clients read it and it has a true value here. All others are
 //! unknown.
 
 use quorate_api::limits::{DATABASES, VALUE_BYTES_MAX};
 
 use crate::options::Setting;
 
-/// Settings that are the same on every node, each with why CONFIG SET can't change it.
+/// The only setting that all nodes share through the log.
 pub(crate) const KEY_EVENTS: &str = "notify-keyspace-events";
 
+/// Settings that are the same on every node: name, value, and why CONFIG SET can't change it.
 const FIXED: &[(&str, &str, &str)] = &[
     ("appendfsync", "always", LOGGED),
     ("appendonly", "yes", LOGGED),
@@ -33,7 +34,7 @@ const FIXED: &[(&str, &str, &str)] = &[
     ("slaveof", "", ELECTED),
     ("slowlog-log-slower-than", "-1", "there is no slow log; see INFO latencystats"),
     ("slowlog-max-len", "0", "there is no slow log; see INFO latencystats"),
-    ("tls-port", "0", "there is no TLS"),
+    ("tls-port", "0", "TLS uses the same port: start the node with --tls-cert"),
     ("unixsocket", "", "there are no Unix sockets"),
     ("zset-max-listpack-entries", "128", ENCODINGS),
     ("zset-max-listpack-value", "64", ENCODINGS),

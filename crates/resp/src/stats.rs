@@ -8,7 +8,7 @@ use quorate_env::Mono;
 
 use crate::calls::Calls;
 
-/// Kinds of errors that are counted apart; a client can't invent more.
+/// The most kinds of errors that are counted separately.
 const ERROR_KINDS_MAX: usize = 64;
 
 /// The counters of one [`crate::Server`], since start or CONFIG RESETSTAT.
@@ -32,7 +32,7 @@ pub struct Stats {
     pub errors: BTreeMap<&'static str, u64>,
 }
 
-/// The same, being counted.
+/// The live counters behind [`Stats`].
 #[derive(Debug, Default)]
 pub(crate) struct Counters {
     pub(crate) accepted: Cell<u64>,
@@ -43,15 +43,15 @@ pub(crate) struct Counters {
     /// Subscribers that read too slowly.
     pub(crate) cut: Cell<u64>,
     errors: RefCell<BTreeMap<&'static str, u64>>,
-    /// What there is to say of each command.
+    /// The figures of each command.
     pub(crate) calls: Calls,
-    /// The second under way, its commands, and those of the second before.
+    /// The current second, its commands, and those of the second before.
     rate: Cell<(u64, u64, u64)>,
     /// What the node had counted at the last CONFIG RESETSTAT.
     pub(crate) before: Cell<NodeCounts>,
 }
 
-/// Counters of the node, which never start again.
+/// Counters of the node, which are never reset.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct NodeCounts {
     pub(crate) expired: u64,
@@ -66,8 +66,7 @@ impl NodeCounts {
         Self { expired, hits, misses }
     }
 
-    /// What was counted after `before`. A node that has taken another's state may have counted
-    /// less.
+    /// The growth since `before`. After installing a snapshot, a node may have lower counts.
     pub(crate) fn since(self, before: Self) -> Self {
         Self {
             expired: self.expired.saturating_sub(before.expired),
@@ -107,7 +106,7 @@ impl Counters {
         }
     }
 
-    /// Starts again from zero, where the node's counters are as `status` says.
+    /// Starts again from zero. `status` has the node's present counters.
     pub(crate) fn reset(&self, status: &Status) {
         self.before.set(NodeCounts::of(status));
         for counter in [

@@ -1,5 +1,5 @@
-//! Clients that have not proved who they are: how many there may be, and for how long. What each
-//! may send is limited by [`crate::decode::Trust`].
+//! Limits the number of clients that have not logged in, and their time. [`crate::decode::Trust`]
+//! limits what they may send.
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
@@ -10,7 +10,7 @@ use crate::registry::Profile;
 
 /// Clients log in as soon as they have connected.
 pub(crate) const STRANGER_TIME: Duration = Duration::from_secs(60);
-/// Of all connections, strangers may have one in so many.
+/// Strangers get the limit on connections divided by this.
 const SHARE: usize = 4;
 
 /// The strangers of a node, by the numbers of their connections.
@@ -18,8 +18,8 @@ const SHARE: usize = 4;
 pub(crate) struct Strangers(RefCell<BTreeMap<u64, Rc<Profile>>>);
 
 impl Strangers {
-    /// Enters one. If there are too many, the oldest has to go: whoever comes to log in has the
-    /// time for it.
+    /// Registers a stranger. If there are too many, the oldest is closed, so that a new client
+    /// always has time to log in.
     pub(crate) fn enter(&self, profile: &Rc<Profile>, connections_max: usize) {
         let mut strangers = self.0.borrow_mut();
         drop(strangers.insert(profile.id, Rc::clone(profile)));

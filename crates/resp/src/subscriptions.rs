@@ -1,7 +1,7 @@
 //! What a connection has subscribed to, and its messages on the way into the output.
 //!
-//! Messages wait with the node, where all subscribers share them, for as long as the client has
-//! something else to read.
+//! While the client has other things to read, messages wait in the node, where all subscribers
+//! share them.
 
 use std::collections::BTreeSet;
 use std::task::Waker;
@@ -20,7 +20,7 @@ fn told(counts: TopicCounts, kind: TopicKind) -> usize {
     }
 }
 
-/// Those of one connection.
+/// The subscriptions of one connection.
 #[derive(Default)]
 pub(crate) struct Subscriptions {
     subscriber: Option<Box<dyn Subscriber>>,
@@ -61,7 +61,7 @@ impl Subscriptions {
         told(self.counts, kind)
     }
 
-    /// Ends the subscriptions to `topics`, where there are any.
+    /// Ends the subscriptions to `topics`, if there are any.
     pub(crate) fn unsubscribe(&mut self, topics: &[Topic]) {
         if let Some(subscriber) = &mut self.subscriber {
             subscriber.unsubscribe(topics);
@@ -104,7 +104,7 @@ impl Subscriptions {
     }
 }
 
-/// Appends the header of something that is said unasked.
+/// Appends the header of a push message.
 fn put_push(out: &mut Vec<u8>, protocol: Protocol, count: usize) {
     let kind = match protocol {
         Protocol::Resp2 => b'*',
@@ -137,8 +137,8 @@ fn put_message(output: &mut Output, protocol: Protocol, delivery: &Delivery) {
     output.end().extend_from_slice(b"\r\n");
 }
 
-/// Appends what a subscriber is told of a change: `word` is the command, `name` may be missing
-/// where there was nothing to unsubscribe from.
+/// Appends a confirmation. `word` is the command. `name` is `None` if there was nothing to
+/// unsubscribe from.
 pub(crate) fn put_confirmation(
     out: &mut Vec<u8>,
     protocol: Protocol,

@@ -70,9 +70,9 @@ impl Block {
         Ok(())
     }
 
-    /// Divides the block into what the node executes and what the connection does when it has. `db`
-    /// is the database in force at EXEC; a SELECT in the block changes it from there on. `format`
-    /// tells the cluster's, `denial` what is not allowed any more.
+    /// Splits the block into commands for the node and commands for the connection. `db` is the
+    /// database at EXEC; a SELECT in the block changes it for later commands. `format` returns the
+    /// cluster's format, and `denial` the error for a command that is no longer allowed.
     pub(crate) fn split(
         self,
         mut db: u8,
@@ -121,7 +121,7 @@ struct Part {
 #[derive(Debug)]
 enum By {
     Node,
-    /// The node, to another question.
+    /// The node answers its translation.
     Translation(Finish),
     Connection(&'static Spec, OwnedArgs),
     /// There was nothing to execute: this is the reply.
@@ -147,8 +147,7 @@ impl Splice {
         self.parts.iter().all(|part| matches!(part.by, By::Node))
     }
 
-    /// True when the block holds a WAIT, which asks how far the others are when the block has taken
-    /// effect.
+    /// True when the block has a WAIT, which counts the replicas after the block has taken effect.
     pub(crate) fn counts_replicas(&self) -> bool {
         let is_wait = |by: &By| matches!(by, By::Connection(spec, _) if spec.id == CommandId::Wait);
         self.parts.iter().any(|part| is_wait(&part.by))

@@ -1,6 +1,6 @@
-//! Commands that the node does not know. The connection asks for something else in their place, and
-//! makes their reply from the node's. So they change nothing in the log, and work while the nodes
-//! of a cluster have different versions.
+//! Commands that the node does not know. The connection translates them into other commands, and
+//! converts the reply. So they add nothing to the log's format, and work in a cluster of mixed
+//! versions.
 
 mod compact;
 mod content;
@@ -29,7 +29,7 @@ pub(crate) enum Finish {
     Lcs(lcs::Lcs),
     Dump,
     Restore,
-    /// It is the client's.
+    /// It is passed on unchanged.
     Plain,
     /// There is nothing to restore: this is the reply, unless the key exists.
     NotRestored(Reply),
@@ -47,10 +47,10 @@ impl Default for Effort {
     }
 }
 
-/// Translates a command that is flagged so, in a cluster of this format.
+/// Translates a command with the flag `TRANSLATED`, for a cluster of this format.
 ///
 /// # Errors
-/// The reply, if there is nothing to ask.
+/// The reply, if the node is not needed.
 pub(crate) fn translate(
     spec: &Spec,
     args: Args<'_>,
@@ -61,14 +61,14 @@ pub(crate) fn translate(
         CommandId::Dump => Ok(dump::translate(args, format())),
         CommandId::Restore => restore::translate(args),
         CommandId::Script => script::translate(args),
-        // The table says otherwise; the compiler can't know.
+        // No other command has this flag.
         _ => Err(Reply::err(format!("'{}' can't be executed here", spec.name))),
     }
 }
 
 impl Finish {
-    /// True if making the reply may take long. All others go to the node one right behind the
-    /// other: a pipeline of RESTOREs, with which data move in, needs few entries.
+    /// True if making the reply may take long. Other commands are pipelined, so that an import with
+    /// RESTORE needs few log entries.
     pub(crate) fn is_work(&self) -> bool {
         match self {
             Self::Lcs(_) | Self::Dump => true,

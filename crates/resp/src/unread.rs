@@ -1,15 +1,12 @@
-//! What clients have not read yet: one allowance for all connections of a server.
+//! One limit on the unread replies of all connections.
 //!
-//! A connection's small output costs what a connection costs anyway; what goes beyond is weighed
-//! here. Where there is no room, a read is refused instead of answered: nothing was changed, so
-//! that is the truth. A write has happened when its answer is there, and is told whatever it takes;
-//! so those that return what they find are refused before they are handed in. Replies under way are
-//! never touched, but for those of a client that takes nothing of them while others are refused for
-//! its sake.
+//! Each connection may have a small output; only the rest counts. At the limit, a read gets an
+//! error instead of its answer. A write has already taken effect when its answer comes, so that is
+//! always sent. Writes that return values are therefore refused before they are submitted. Queued
+//! replies are dropped only if their client reads nothing while others are refused.
 //!
-//! A client may write a whole pipeline before it reads the first reply. Waiting for such a one
-//! would be for ever: up to the allowance its commands are executed, beyond it each of them is
-//! refused.
+//! A client may write a whole pipeline before it reads the first reply, so waiting for it would
+//! never end. Its commands are executed up to the limit, and refused beyond it.
 
 use std::cell::Cell;
 use std::rc::Rc;
@@ -22,19 +19,19 @@ use quorate_env::Mono;
 
 use crate::server::Server;
 
-/// Looking for clients that have stalled costs a look at every connection: so often at most.
+/// The shortest time between two searches for stalled clients. A search visits every connection.
 const LOOK_MS_MIN: u64 = 1_000;
 
-/// What the connections of a server hold for clients to read.
+/// The unread replies of all connections.
 #[derive(Debug, Default)]
 pub(crate) struct Unread {
     bytes: Cell<usize>,
-    /// When somebody last looked for clients that have stalled.
+    /// The time of the last search for stalled clients.
     looked: Cell<Option<Mono>>,
 }
 
 impl Unread {
-    /// Bytes that are weighed.
+    /// The bytes that count against the limit.
     pub(crate) fn bytes(&self) -> usize {
         self.bytes.get()
     }
@@ -46,7 +43,7 @@ impl Unread {
         self.bytes.get() > UNREAD_BYTES_EASY
     }
 
-    /// True when not even a refusal is worth its bytes.
+    /// True when there is not even room for errors.
     pub(crate) fn is_full(&self) -> bool {
         self.bytes.get() >= UNREAD_BYTES_MAX
     }
@@ -59,7 +56,7 @@ impl Unread {
 }
 
 impl Server {
-    /// Is there room for a reply of so many bytes? If not, whoever keeps it from others has to go.
+    /// True if there is room for a reply of this size. If not, stalled clients are closed.
     pub(crate) fn has_room_to_answer(&self, bytes: usize) -> bool {
         let fits =
             bytes <= UNREAD_BYTES_FREE || self.unread.bytes.get() + bytes <= UNREAD_BYTES_MAX;
@@ -69,7 +66,7 @@ impl Server {
         fits
     }
 
-    /// Closes the clients that have taken nothing for long of what waits for them.
+    /// Closes clients that have read nothing for a long time.
     pub(crate) fn close_stalled(&self) {
         let now = self.env.clock.now();
         let millis = |since: Mono| now.since(since).as_millis();
@@ -84,20 +81,20 @@ impl Server {
             {
                 let bytes = profile.output_bytes.get();
                 tracing::warn!(addr = %profile.addr, bytes,
-                    "closed: the client reads nothing of its replies, and others need the room");
+                    "closed: the client does not read its replies, and other clients need the memory");
                 profile.kill();
             }
         }
     }
 }
 
-/// Why a command is not answered, or not handed in.
+/// The error when there is no room for a reply.
 pub(crate) fn overloaded() -> Error {
     let reason = "replies that clients have not read fill the memory which this node has for them";
     Error::Overloaded { reason: reason.into() }
 }
 
-/// True for a command that answers with what is stored, whatever its size.
+/// True for a command that returns stored values, which may be large.
 pub(crate) fn returns_values(spec: &Spec, args: Args<'_>) -> bool {
     match spec.id {
         // With an option, which may be GET.
@@ -117,7 +114,7 @@ impl Share {
         Self { server, bytes: 0 }
     }
 
-    /// The connection now has buffers of so many bytes.
+    /// Sets the size of the connection's buffers.
     #[inline]
     pub(crate) fn set(&mut self, bytes: usize) {
         let bytes = if bytes > UNREAD_BYTES_FREE { bytes } else { 0 };

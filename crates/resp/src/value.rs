@@ -27,7 +27,7 @@ pub enum Value {
     Map(Vec<(Self, Self)>),
     /// A set (RESP3).
     Set(Vec<Self>),
-    /// What the server says unasked (RESP3).
+    /// A push message (RESP3).
     Push(Vec<Self>),
     /// A floating point number (RESP3).
     Double(f64),
@@ -39,7 +39,7 @@ pub enum Value {
     BigNumber(String),
 }
 
-/// What a first byte tells that begins no reply.
+/// Describes a byte that can't begin a reply.
 fn strange(byte: u8) -> String {
     if byte == b'H' {
         return "the answer is HTTP, not the Redis protocol: that port takes HTTP only".to_owned();
@@ -47,27 +47,27 @@ fn strange(byte: u8) -> String {
     format!("unexpected byte {byte:#04x} at the start of a reply")
 }
 
-/// Bytes that are no reply. The connection can't be understood any further.
+/// A malformed reply. Nothing after it can be decoded.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ValueError {
-    /// A byte that begins no reply.
+    /// A byte that can't begin a reply.
     #[error("{}", strange(*.0))]
     Kind(u8),
-    /// A line that does not say what it should.
+    /// A malformed line.
     #[error("malformed reply line")]
     Line,
     /// A line without an end.
     #[error("reply line too long")]
     LongLine,
-    /// A bulk string beyond every limit.
+    /// A bulk string that is too long.
     #[error("reply too large")]
     TooLarge,
-    /// Aggregates within aggregates beyond the limit.
+    /// Aggregates are nested too deeply.
     #[error("reply nested too deeply")]
     TooDeep,
 }
 
-/// An aggregate under way.
+/// An unfinished aggregate.
 #[derive(Debug)]
 struct Frame {
     kind: u8,
@@ -75,7 +75,7 @@ struct Frame {
     items: Vec<Value>,
 }
 
-/// Decodes one reply after the other, remembering how far it came.
+/// The incremental decoder of replies.
 #[derive(Debug, Default)]
 pub struct Decoder {
     frames: Vec<Frame>,
@@ -93,11 +93,11 @@ impl Decoder {
         Self::default()
     }
 
-    /// Takes what it can from `input` and says how many bytes that were, and the reply when it is
-    /// complete. Bytes that were taken must not be handed in again.
+    /// Returns how many bytes of `input` it has consumed, and the reply if that is complete.
+    /// Consumed bytes must not be passed in again.
     ///
     /// # Errors
-    /// The bytes are no reply.
+    /// The reply is malformed.
     pub fn decode(&mut self, input: &[u8]) -> Result<(usize, Option<Value>), ValueError> {
         let mut taken = 0;
         while let Some((length, element)) = element(input.get(taken..).unwrap_or_default())? {
@@ -113,7 +113,7 @@ impl Decoder {
                 Element::Frame(frame) => close(frame),
                 Element::Value(value) => value,
             };
-            // A value may complete the aggregate around it, and that the one around it.
+            // One value may complete several nested aggregates.
             loop {
                 let Some(mut frame) = self.frames.pop() else { return Ok((taken, Some(value))) };
                 frame.items.push(value);

@@ -43,12 +43,12 @@ impl Watches {
         self.bytes
     }
 
-    /// True when EXEC need not ask anybody.
+    /// True when no key is watched.
     pub(crate) fn is_empty(&self) -> bool {
         self.keys.is_empty()
     }
 
-    /// Whether so many more keys with so many bytes may be watched.
+    /// Checks that `count` more keys with `bytes` in all may be watched.
     pub(crate) fn check(&self, count: usize, bytes: usize) -> Result<(), Reply> {
         if self.keys.len() + count > WATCHES_MAX || self.bytes + bytes > COMMAND_BYTES_MAX {
             return Err(Reply::err(format!("a connection watches at most {WATCHES_MAX} keys")));
@@ -93,15 +93,15 @@ impl Watches {
         absent
     }
 
-    /// The same as the node wants them.
+    /// The same keys as watches for the node.
     pub(crate) fn of_absent(&self) -> Vec<Watch> {
         let absent = self.keys.iter().filter(|(_, seen)| seen.is_absent());
         absent.map(|((db, key), seen)| seen.watch(*db, key.clone())).collect()
     }
 
-    /// Takes the answers to REVISIONS for each database of [`Watches::absent`], which hold for a
-    /// state up to which nothing had touched these keys. One that exists now has come with a
-    /// SWAPDB: its old revision breaks the watch.
+    /// Takes the answers to REVISIONS for each database of [`Watches::absent`]. Nothing had touched
+    /// these keys before the flush. A key that exists now has come with a SWAPDB; it keeps its old
+    /// revision, which breaks the watch.
     pub(crate) fn renew(&mut self, answers: impl Iterator<Item = Reply>) {
         let mut absent = self.keys.iter_mut().filter(|(_, seen)| seen.is_absent());
         for answer in answers {

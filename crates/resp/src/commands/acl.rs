@@ -1,4 +1,4 @@
-//! ACL: who may do what. Users are changed by the cluster, and shown as this node has them.
+//! The ACL command. Changes go through the log; lists come from this node's state.
 
 use std::sync::Arc;
 
@@ -15,9 +15,9 @@ use crate::decode::integer;
 use crate::replies::{Awaited, Due};
 use crate::session::Session;
 
-/// So often a change is tried while others change the same user.
+/// How often a change is tried while other clients change the same user.
 const TRIES_MAX: usize = 64;
-/// Bits of a password that is made, unless somebody wishes for another number.
+/// The default length of a generated password.
 const PASSWORD_BITS: i64 = 256;
 const PASSWORD_BITS_MAX: i64 = 4096;
 
@@ -30,7 +30,7 @@ pub(crate) struct SetUser {
     record: OpenRecord,
 }
 
-/// A user who is shown: `default` has no record before it was changed.
+/// A user for replies. `default` is shown even before it has a record.
 struct Shown {
     name: Bytes,
     user: User,
@@ -141,11 +141,11 @@ impl Session {
 
     fn change_users(&mut self, id: CommandId, words: &OwnedArgs) {
         self.submit(command::spec(id), words.as_args());
-        // Order matters: what comes behind may be about the same user, or come from him.
+        // Order matters: later commands may depend on the new rights.
         self.blocked = Blocked::Answers;
     }
 
-    /// What the node is to be asked for in place of an ACL SETUSER.
+    /// The internal command that carries out an ACL SETUSER.
     fn change(&self, args: Args<'_>) -> Result<OwnedArgs, Reply> {
         let name = args.at(2);
         if !acl::is_name(name) {

@@ -1,5 +1,4 @@
-//! What the node does for a connection besides commands on keys: WAIT, until other members have its
-//! writes, and SCRIPT KILL.
+//! WAIT and SCRIPT KILL: requests to the node that are not commands on keys.
 
 use quorate_api::api::Administering;
 use quorate_api::{AdminRequest, Args, Reply};
@@ -11,10 +10,10 @@ use crate::error;
 use crate::registry::Unblocked;
 use crate::session::{Flow, Session};
 
-/// The first word of the error that a client gets whose WAIT was ended so.
+/// The first word of the error after CLIENT UNBLOCK ... ERROR.
 const UNBLOCKED: &str = "UNBLOCKED";
 
-/// What WAIT asks for.
+/// The arguments of WAIT.
 struct Wish {
     replicas: u64,
     timeout_ms: u64,
@@ -86,7 +85,7 @@ impl Session {
         })))
     }
 
-    /// Ends this connection's WAIT, or what it waits for else; false if the reply is still to come.
+    /// Ends this connection's WAIT or blocking command. False if the reply is still to come.
     pub(crate) fn end_wait(&mut self, how: Unblocked) -> bool {
         if let Blocked::Waiting { is_refused } = &mut self.blocked {
             *is_refused = how == Unblocked::Error;
@@ -115,8 +114,8 @@ impl Session {
         }
     }
 
-    /// Within EXEC nothing waits, as in Redis, but it takes the leader to know who has the writes
-    /// right now.
+    /// Asks the leader how many replicas have the writes right now. Within EXEC, WAIT does not
+    /// wait, as in Redis.
     pub(crate) fn count_replicas(&self) -> Administering {
         let index = self.node.seen_index();
         self.server.api.administer(AdminRequest::Wait { index, replicas: 0, timeout_ms: 0 })

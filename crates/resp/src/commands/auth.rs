@@ -1,4 +1,4 @@
-//! AUTH: a password, compared in a time that does not depend on it.
+//! AUTH. Passwords are compared in constant time.
 
 use std::hint::black_box;
 use std::sync::Arc;

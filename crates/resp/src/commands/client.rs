@@ -1,4 +1,4 @@
-//! CLIENT: what connections know and do of one another.
+//! CLIENT: lists, configures and closes connections.
 
 use std::rc::Rc;
 use std::time::Duration;
@@ -182,7 +182,7 @@ impl Session {
             }
             count += 1;
             if is_me {
-                // The reply must still leave.
+                // The reply must still be sent.
                 self.ending = true;
             } else {
                 profile.kill();
@@ -208,7 +208,7 @@ enum Kind {
     Normal,
     /// It has subscriptions.
     PubSub,
-    /// Exists only as a word: members are no clients here.
+    /// Accepted, but matches nothing: members are not clients.
     Replica,
 }
 

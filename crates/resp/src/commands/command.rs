@@ -56,7 +56,7 @@ fn info_by_name(name: &[u8]) -> Reply {
     public(name).map_or(Reply::Nil, |spec| Entry::of(spec).info())
 }
 
-/// What COMMAND says of a command or of a subcommand.
+/// The description of a command or subcommand.
 struct Entry {
     name: String,
     arity: i32,
@@ -132,7 +132,7 @@ impl Entry {
         match self.uses {
             [] => Vec::new(),
             [uses, rest @ ..] if self.flags.has(Flags::SEEKS) => {
-                // Those that it finds; and one that may stand anywhere.
+                // The keys that the command finds by itself, and one whose position is not fixed.
                 let found = std::iter::once(unknown_key_spec("RO access"));
                 let stored = rest.iter().map(|uses| unknown_key_spec(uses));
                 std::iter::once(key_spec(one(first), uses)).chain(found).chain(stored).collect()
@@ -149,7 +149,7 @@ impl Entry {
                 vec![key_spec(one(first), uses), key_spec(behind, others)]
             }
             uses => {
-                // The last use is that of all keys from there on.
+                // The last use applies to all further keys.
                 let others = uses.len() - 1;
                 let keys = |nth| if nth == others { self.keys.last } else { 0 };
                 let spec = |(nth, (at, uses)): (usize, (i32, &&'static str))| {
@@ -163,7 +163,7 @@ impl Entry {
 }
 
 fn flags(flags: Flags) -> impl Iterator<Item = &'static str> {
-    // What a script does is said of the commands that it calls.
+    // A script has no such flags: the commands that it calls have them.
     let writes = if flags.has(Flags::TRIED) { Flags::NONE } else { Flags::WRITE };
     let names = [
         (writes, "write"),
@@ -224,7 +224,7 @@ fn key_spec(keys: Keys, uses: &'static str) -> Reply {
     ])
 }
 
-/// Of a key that can't be found by its place.
+/// The specification of a key without a fixed position.
 fn unknown_key_spec(uses: &'static str) -> Reply {
     let unknown = || {
         Reply::Map(vec![(bulk("type"), bulk("unknown")), (bulk("spec"), Reply::Map(Vec::new()))])
@@ -252,7 +252,7 @@ fn doc(spec: &'static Spec) -> (Reply, Reply) {
     let mut map = doc_fields(spec, spec.summary, spec.since, spec.syntax);
     let rows: Vec<_> = subcommands::of(spec.id).map(subcommand_doc).collect();
     if !rows.is_empty() {
-        // A container's own syntax says nothing.
+        // Only the subcommands have a useful syntax.
         map.retain(|(name, _)| *name != bulk("arguments"));
         map.push((bulk("subcommands"), Reply::Map(rows)));
     }
@@ -281,7 +281,7 @@ fn doc_fields(spec: &Spec, summary: &str, since: &str, syntax: &str) -> Vec<(Rep
     map
 }
 
-/// What COMMAND LIST is asked for.
+/// The filter of COMMAND LIST.
 enum Filter<'a> {
     /// All of them.
     None,
@@ -340,7 +340,7 @@ fn keys(args: Args<'_>, one: impl Fn(Reply, Reply) -> Reply) -> Result<Reply, Re
     let keys = spec.key_positions(words).filter_map(|at| words.get(at)).enumerate();
     let reply = |(at, key)| {
         let uses = uses.get(at).or(uses.last()).copied().unwrap_or_default();
-        // What varies has been found out.
+        // The arguments are known here, so the flags are not variable any more.
         one(Reply::bulk(key), key_flags(uses.trim_end_matches(" variable_flags")))
     };
     Ok(Reply::Array(keys.map(reply).collect()))

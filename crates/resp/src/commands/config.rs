@@ -1,4 +1,4 @@
-//! CONFIG: the settings of this node, as far as they exist.
+//! CONFIG: shows and changes the settings of this node.
 
 use std::cell::Cell;
 use std::ops::RangeInclusive;
@@ -29,7 +29,7 @@ struct Own<'a> {
     range: RangeInclusive<usize>,
 }
 
-/// True for CONFIG SET notify-keyspace-events, which is no setting of this node alone.
+/// True for CONFIG SET notify-keyspace-events, which applies to all nodes.
 pub(crate) fn sets_key_events(args: Args<'_>) -> bool {
     args.len() == 4 && is(args.at(1), "SET") && is(args.at(2), settings::KEY_EVENTS)
 }
@@ -109,7 +109,7 @@ impl Session {
         let told = settings.iter().map(|setting| (setting.name.as_str(), setting.value.clone()));
         let own = self.own().map(|own| (own.name, own.value.get().to_string()));
         let mut wanted: Vec<_> = told.chain(own).filter(|(name, _)| is_wanted(name)).collect();
-        // A password is not shown: whoever reads the settings need not know it.
+        // A password is never shown.
         if self.server.password.is_none() && is_wanted("requirepass") {
             wanted.push(("requirepass", String::new()));
         }
@@ -125,7 +125,7 @@ impl Session {
         Reply::Map(wanted.into_iter().map(reply).collect())
     }
 
-    /// All or nothing, as in Redis: what was changed is changed back when a later one is refused.
+    /// All or nothing, as in Redis: if one setting is refused, the earlier ones are restored.
     fn config_set(&self, args: Args<'_>) -> Result<Reply, Reply> {
         let pairs = self.pairs(args)?;
         let record = self.begin_record(&pairs)?;
@@ -171,8 +171,8 @@ impl Session {
             }
             let value =
                 str::from_utf8(value).map_err(|_| failed(&text, "argument must be text"))?;
-            // Tools set what they rely on (`maxmemory-policy noeviction`): that it is so already is
-            // no error.
+            // Tools set what they rely on (`maxmemory-policy noeviction`). Setting the present
+            // value is not an error.
             if let Some(setting) = known.filter(|setting| setting.change.is_none())
                 && !setting.value.eq_ignore_ascii_case(value)
             {
@@ -211,7 +211,7 @@ impl Session {
             let settings = self.server.settings.borrow();
             settings.iter().find(|setting| setting.name == name).and_then(|it| it.change.clone())
         };
-        // A fixed one is set only to what it is, see `pairs`.
+        // A fixed setting gets here only with its present value; see `pairs`.
         let Some(change) = change else { return Ok(value.to_owned()) };
         let value = change(value)?;
         let mut settings = self.server.settings.borrow_mut();

@@ -10,10 +10,10 @@ use crate::encode::{self, Protocol};
 use crate::error;
 use crate::session::{Flow, Session};
 
-/// A day; also what keeps the arithmetic of time safe.
+/// A day. The limit also prevents an overflow.
 const SLEEP_SECONDS_MAX: f64 = 86_400.0;
 
-/// What DEBUG PROTOCOL answers in place of a type that it does not know.
+/// The error of DEBUG PROTOCOL for an unknown type.
 const NO_TYPE: &str = "Wrong protocol type name. Please use one of the following: string|integer|double|bignum|null|\
                        array|set|map|attrib|push|verbatim|true|false";
 
@@ -44,14 +44,14 @@ fn parse(args: Args<'_>) -> Parsed<'_> {
             shown(name)
         )));
     }
-    // As Redis (`atof`): what is no number is zero.
+    // As in Redis (`atof`), anything but a number counts as zero.
     let seconds: f64 =
         str::from_utf8(args.at(2)).ok().and_then(|text| text.parse().ok()).unwrap_or(0.0);
     let seconds = if seconds.is_finite() { seconds.clamp(0.0, SLEEP_SECONDS_MAX) } else { 0.0 };
     Parsed::Sleep(Duration::from_secs_f64(seconds))
 }
 
-/// The sample of a type. Three of them are no [`Reply`], because no command answers with them.
+/// A sample of a type. [`Reply`] lacks three of the types, because no command returns them.
 #[expect(clippy::approx_constant, reason = "the sample is that of Redis")]
 fn put_sample(out: &mut Vec<u8>, protocol: Protocol, kind: &[u8]) {
     let three = || (0..3).map(Reply::Int);
@@ -117,7 +117,8 @@ impl Session {
     pub(crate) fn debug_within_block(&mut self, args: Args<'_>) -> Reply {
         match parse(args) {
             Parsed::Reply(reply) => reply,
-            // Refused when it is queued: what is no reply can't be part of EXEC's.
+            // These are refused when they are queued, because they can't be elements of EXEC's
+            // reply.
             Parsed::Error(_) | Parsed::Protocol(_) => {
                 Reply::err("not allowed inside a transaction")
             }

@@ -1,9 +1,8 @@
 //! FLUSHDB, FLUSHALL and SWAPDB of a client that watches keys which don't exist.
 //!
-//! The node keeps nothing of a key that a flush took away. So it can't tell whether a watched key
-//! had come in between, and breaks the watch. When the client itself flushes, the connection finds
-//! out: one transaction flushes and looks at the keys again, on the condition that nothing had
-//! touched them before.
+//! A flush leaves no trace of a key. So the node can't tell whether a watched key was created in
+//! between, and breaks the watch. If the client itself flushes, the connection can avoid that: one
+//! transaction flushes and reads the revisions again, provided that nothing has touched the keys.
 
 use quorate_api::{
     Answer, Args, Call, CommandId, Consistency, OwnedArgs, OwnedCall, Reply, Spec, Transaction,
@@ -45,7 +44,7 @@ impl Session {
                 Ok(reply)
             }
             Ok(Reply::NilArray) => {
-                // A watch was broken before, and remains so: there is nothing to look at.
+                // A watch was already broken, so a plain flush will do.
                 let &OwnedCall { spec, db, ref args, consistency, .. } = call;
                 let args = args.as_args();
                 self.node.submit(Call { spec, db, args, consistency, idempotency: None });

@@ -11,7 +11,7 @@ use crate::session::{Flow, Replying, Session};
 /// The version of Redis by which clients detect features.
 pub(crate) const REDIS_VERSION: &str = "7.2.4";
 
-/// What HELLO asks for.
+/// The arguments of HELLO.
 #[derive(Default)]
 struct Wishes<'a> {
     protocol: Option<Protocol>,
@@ -66,7 +66,7 @@ impl Session {
         Flow::Done
     }
 
-    /// HELLO when it is its turn, also within EXEC.
+    /// Executes HELLO, also within EXEC.
     pub(crate) fn greet(&mut self, args: Args<'_>) -> Reply {
         match parse(args) {
             Ok(wishes) => self.grant(&wishes),
@@ -126,7 +126,7 @@ impl Session {
         ])
     }
 
-    /// RESET: as freshly connected.
+    /// RESET: returns to the state of a new connection.
     pub(crate) fn reset(&mut self) -> Flow {
         if !self.replies.all_answered() {
             return Flow::Later;

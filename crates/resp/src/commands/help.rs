@@ -1,4 +1,4 @@
-//! The HELP subcommands, from the rows of the others.
+//! The HELP subcommands, made from the table of subcommands.
 
 use std::borrow::Cow;
 

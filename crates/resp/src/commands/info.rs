@@ -1,4 +1,4 @@
-//! INFO: what the node and the front-end know of themselves, in Redis' sections and one of our own.
+//! INFO: the figures of the node and the front-end, in Redis' sections and one of our own.
 
 use quorate_api::status::Role;
 use quorate_api::{Args, Reply, Status};
@@ -11,19 +11,19 @@ use crate::denials::Reason;
 use crate::session::Session;
 use crate::stats::{NodeCounts, Stats};
 
-/// Everything a section may be written from.
+/// The input of all sections.
 struct Facts<'a> {
     session: &'a Session,
     status: Status,
     stats: Stats,
-    /// Where this node has a process of its own.
+    /// `None` unless this node has a process of its own.
     usage: Option<Usage>,
 }
 
 /// Writes a section's lines.
 type Section = fn(&Facts<'_>, &mut Lines);
 
-/// The sections in the order of INFO; all of them but those [`ON_REQUEST`] are the default.
+/// The sections in their order. By default INFO shows all except [`ON_REQUEST`].
 const SECTIONS: [(&str, Section); 14] = [
     ("Server", server),
     ("Clients", clients),
@@ -41,7 +41,7 @@ const SECTIONS: [(&str, Section); 14] = [
     ("Raft", raft),
 ];
 
-/// As in Redis, sections for those who ask for them or for all.
+/// As in Redis, these sections are shown only by name or with `all`.
 const ON_REQUEST: [&str; 2] = ["Commandstats", "Latencystats"];
 
 /// Lines of the form `name:value`.
@@ -155,7 +155,7 @@ fn percent(part: u64, whole: u64) -> String {
 
 fn memory(facts: &Facts<'_>, lines: &mut Lines) {
     let used = facts.status.engine_memory_bytes;
-    // 0 in Redis' words: there is no limit.
+    // In Redis, 0 means that there is no limit.
     let max = Some(facts.status.max_memory_bytes).filter(|max| *max != u64::MAX).unwrap_or(0);
     let payload = facts.status.engine_payload_bytes.min(used);
     lines.put("used_memory", used);
@@ -163,7 +163,7 @@ fn memory(facts: &Facts<'_>, lines: &mut Lines) {
     if let Some(usage) = &facts.usage {
         lines.put("used_memory_rss", usage.resident_bytes);
         lines.put("used_memory_rss_human", human(usage.resident_bytes));
-        // The engine keeps no record of its own; the process's is at least as high.
+        // The engine does not track its peak. That of the process is at least as high.
         let peak = usage.resident_bytes_peak.max(used);
         lines.put("used_memory_peak", peak);
         lines.put("used_memory_peak_human", human(peak));
@@ -184,13 +184,13 @@ fn memory(facts: &Facts<'_>, lines: &mut Lines) {
         let (whole, part) = (hundredths / 100, hundredths % 100);
         lines.put("mem_fragmentation_ratio", format_args!("{whole}.{part:02}"));
     }
-    // What clients have not read, beyond what a connection costs anyway.
+    // Unread replies, without the small buffer that every connection has.
     lines.put("mem_clients_normal", facts.session.server.unread.bytes());
     lines.put("lazyfree_pending_objects", facts.status.engine_waiting);
     lines.put("engine", facts.status.engine);
 }
 
-/// What the process has used; no section where nobody knows.
+/// The processor time of the process. The section is left out if that is not known.
 fn cpu(facts: &Facts<'_>, lines: &mut Lines) {
     let Some(usage) = &facts.usage else { return };
     let parts = [

@@ -1,5 +1,5 @@
-//! CLIENT PAUSE and UNPAUSE: the commands of this node's Redis clients wait. What comes over HTTP,
-//! and to other nodes, does not.
+//! CLIENT PAUSE and UNPAUSE: the commands of this node's Redis clients wait. HTTP clients and other
+//! nodes are not affected.
 
 use std::time::Duration;
 
@@ -11,7 +11,7 @@ use crate::commands::{is, subcommands};
 use crate::decode::integer;
 use crate::session::Session;
 
-/// A year; also what keeps the arithmetic of time safe.
+/// A year. The limit also prevents an overflow.
 const PAUSE_MS_MAX: u64 = 365 * 24 * 3600 * 1000;
 
 /// Which commands wait, and until when.
@@ -67,12 +67,13 @@ impl Session {
             return false;
         }
         let Some(spec) = found.filter(|_| self.access.is_known()) else { return false };
-        // What is refused for its arguments is answered at once.
+        // A command with wrong arguments is answered at once.
         if subcommands::check(spec, args).1.is_err() {
             return false;
         }
         let waits = match spec.id {
-            // In Redis this waits, too, so that nobody could end a pause of all commands.
+            // Unlike in Redis, this does not wait. Otherwise nobody could end a pause of all
+            // commands.
             CommandId::Client if is(args.at(1), "UNPAUSE") => false,
             _ if !pause.writes_only => true,
             CommandId::Exec => {

@@ -1,4 +1,4 @@
-//! Pub/sub: who hears what, and what is said.
+//! The commands of pub/sub.
 
 use bytes::Bytes;
 use quorate_api::{
@@ -12,10 +12,10 @@ use crate::replies::Due;
 use crate::session::{Flow, Session};
 use crate::subscriptions::put_confirmation;
 
-/// Bytes of a confirmation beside the name.
+/// The size of a confirmation without the name.
 const CONFIRMATION_BYTES: usize = 64;
 
-/// What a command of (un)subscribing names.
+/// The kind of topic that a command subscribes to or unsubscribes from.
 fn kind(id: Id) -> TopicKind {
     match id {
         Id::Psubscribe | Id::Punsubscribe => TopicKind::Pattern,
@@ -28,13 +28,13 @@ fn topic(kind: TopicKind, name: &[u8]) -> Topic {
     Topic { kind, name: Bytes::copy_from_slice(name) }
 }
 
-/// What PUBLISH and SPUBLISH say.
+/// The message of a PUBLISH or SPUBLISH.
 fn message(spec: &Spec, args: Args<'_>) -> Result<Message, Reply> {
     let topic = Topic::named(kind(spec.id), args.at(1)).map_err(Reply::err)?;
     Ok(Message { topic, payload: Bytes::copy_from_slice(args.at(2)) })
 }
 
-/// True for a command that changes what a connection hears.
+/// True for a command that changes subscriptions.
 pub(crate) fn subscribes(id: Id) -> bool {
     let ids = [
         Id::Subscribe,
@@ -48,13 +48,14 @@ pub(crate) fn subscribes(id: Id) -> bool {
 }
 
 impl Session {
-    /// True for a connection that only listens: in RESP2, replies and messages look alike.
+    /// True in RESP2's subscriber mode, which allows few commands because replies and messages look
+    /// alike.
     #[inline]
     pub(crate) fn only_listens(&self) -> bool {
         self.replies.protocol == Protocol::Resp2 && !self.subscriptions.counts().is_zero()
     }
 
-    /// Why a connection that only listens does not execute a command.
+    /// The error for a command that subscriber mode does not allow.
     pub(crate) fn while_listening(spec: &Spec, of: Option<String>) -> Option<Reply> {
         if subscribes(spec.id) || matches!(spec.id, Id::Ping | Id::Quit | Id::Reset) {
             return None;
@@ -66,9 +67,9 @@ impl Session {
         )))
     }
 
-    /// SUBSCRIBE and its kin.
+    /// SUBSCRIBE, PSUBSCRIBE and SSUBSCRIBE.
     pub(crate) fn subscribe(&mut self, spec: &Spec, args: Args<'_>) -> Flow {
-        // Order matters: a message must not overtake the confirmation, nor that an earlier reply.
+        // Order matters: earlier replies come first, then the confirmation, then messages.
         if !self.replies.all_answered() {
             return Flow::Later;
         }
@@ -97,12 +98,12 @@ impl Session {
         Flow::Done
     }
 
-    /// UNSUBSCRIBE and its kin.
+    /// UNSUBSCRIBE, PUNSUBSCRIBE and SUNSUBSCRIBE.
     pub(crate) fn unsubscribe(&mut self, spec: &Spec, args: Args<'_>) -> Flow {
         if !self.replies.all_answered() {
             return Flow::Later;
         }
-        // Order matters: what has come before is heard before, as far as the client reads.
+        // Order matters: waiting messages come before the confirmation, if the output has room.
         self.move_messages();
         let kind = kind(spec.id);
         let topics: Vec<_> = match args.len() {
@@ -122,7 +123,7 @@ impl Session {
         Flow::Done
     }
 
-    /// Tells of each change. As in Redis, CLIENT REPLY does not silence what is pushed.
+    /// Confirms each change. As in Redis, CLIENT REPLY does not silence confirmations.
     fn confirm(&mut self, spec: &Spec, told: &[(Option<Bytes>, usize)]) {
         self.end_command();
         let word = spec.name.to_ascii_lowercase();
@@ -134,13 +135,14 @@ impl Session {
         self.profile.subscriptions.set(self.subscriptions.counts());
     }
 
-    /// Hears nothing any more, and is not told of that.
+    /// Ends all subscriptions without a confirmation.
     pub(crate) fn forget_subscriptions(&mut self) {
         self.subscriptions = crate::subscriptions::Subscriptions::default();
         self.profile.subscriptions.set(TopicCounts::default());
     }
 
-    /// PUBLISH and SPUBLISH: behind what the connection has under way.
+    /// PUBLISH and SPUBLISH. The message is sent after the connection's earlier commands are
+    /// answered.
     pub(crate) fn publish(&mut self, spec: &'static Spec, of: Counted, args: Args<'_>) {
         let message = match message(spec, args) {
             Ok(message) => message,
@@ -153,7 +155,7 @@ impl Session {
         self.replies.hold_message(of, message, self.muted);
     }
 
-    /// The same at once, also within EXEC.
+    /// Publishes at once, also within EXEC.
     pub(crate) fn publish_now(&mut self, spec: &Spec, args: Args<'_>) -> Reply {
         message(spec, args).map_or_else(|reply| reply, |message| self.say(message))
     }
@@ -167,7 +169,7 @@ impl Session {
         Reply::Int(i64::try_from(receivers).unwrap_or(i64::MAX))
     }
 
-    /// All that came before a message is answered.
+    /// Publishes a message that has waited for earlier commands.
     pub(crate) fn say_held(&mut self) {
         let Some((of, message, muted)) = self.replies.take_message() else { return };
         let reply = self.say(message);

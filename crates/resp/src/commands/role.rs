@@ -1,15 +1,15 @@
-//! ROLE and LEADER: who leads, in Redis' words and in hraftd's.
+//! ROLE and LEADER: name the leader, as Redis and hraftd do.
 
 use quorate_api::status::{MemberStatus, Role};
 use quorate_api::{Reply, Status};
 
-/// Host and port of `host:port`; brackets around IPv6 are Redis' no business.
+/// Splits `host:port`. Redis shows IPv6 addresses without brackets.
 pub(crate) fn host_and_port(addr: &str) -> (&str, &str) {
     let (host, port) = addr.rsplit_once(':').unwrap_or((addr, "0"));
     (host.trim_start_matches('[').trim_end_matches(']'), port)
 }
 
-/// The leader, where one is known.
+/// The leader, if one is known.
 pub(crate) fn leading(status: &Status) -> Option<&MemberStatus> {
     status
         .members

@@ -1,4 +1,4 @@
-//! Which subcommand is meant, and what is wrong with it.
+//! Finds and checks subcommands.
 
 use quorate_api::command::arity_fits;
 pub(crate) use quorate_api::command::subcommand::{
@@ -8,7 +8,7 @@ use quorate_api::{Args, Reply, Spec};
 
 use crate::error;
 
-/// The subcommand that `args` name, and whether there is one, and a possible number of arguments.
+/// The subcommand in `args`, and an error if it is unknown or has the wrong number of arguments.
 pub(crate) fn check(
     spec: &'static Spec,
     args: Args<'_>,
@@ -16,7 +16,7 @@ pub(crate) fn check(
     if !spec.arity_fits(args.len()) {
         return (None, Err(error::wrong_arity(&spec.name.to_ascii_lowercase())));
     }
-    // DEBUG's are no subcommands to Redis' table: it finds them itself.
+    // As in Redis, DEBUG parses its subcommands itself.
     let is_container = of(spec.id).next().is_some();
     let Some(name) = args.get(1).filter(|_| is_container) else { return (None, Ok(())) };
     let Some(row) = find(spec.id, name) else {

@@ -1,8 +1,8 @@
-//! From the table's notation (`key [EX seconds | KEEPTTL] [key ...]`) to Redis' argument maps, from
-//! which redis-cli makes its hints.
+//! Converts the table's notation (`key [EX seconds | KEEPTTL] [key ...]`) to Redis' argument maps,
+//! which redis-cli uses for its hints.
 //!
-//! Words in upper case are literal tokens; what follows them in lower case belongs to them. `[ ]`
-//! is optional, `< >` groups, `|` separates alternatives, `[x ...]` behind `x` repeats it.
+//! Words in upper case are literal tokens; the words in lower case after them are their values. `[
+//! ]` is optional, `< >` groups, `|` separates alternatives, `[x ...]` after `x` repeats it.
 
 use quorate_api::{CommandId, Reply, Spec};
 
@@ -30,7 +30,7 @@ pub(crate) enum Kind {
     OneOf(Vec<Argument>),
 }
 
-/// Nesting of groups; the table is ours, so this is only a guard against a slip.
+/// The deepest nesting of groups. It only guards against a mistake in our own table.
 const DEPTH_MAX: usize = 8;
 
 /// The arguments of a row's `syntax`.
@@ -134,7 +134,7 @@ fn value(name: &str) -> Argument {
     Argument { name: name.to_owned(), ..Argument::default() }
 }
 
-/// `[x ...]` behind `x` says that `x` may be repeated; anything else may be left out.
+/// `[x ...]` after `x` means that `x` may be repeated. Anything else in brackets is optional.
 fn add_optional(arguments: &mut Vec<Argument>, mut inner: Vec<Sequence>) {
     if let [Sequence { arguments: repeated, repeats: true }] = inner.as_slice() {
         let start = arguments.len().checked_sub(repeated.len());
@@ -213,8 +213,7 @@ impl<'a> Writer<'a> {
         }
     }
 
-    /// Which of the command's key specifications the next key belongs to: with one for all, that
-    /// one.
+    /// The key specification of the next key. If there is only one, it covers all keys.
     fn next_key_spec(&mut self) -> Reply {
         let at = self.keys.min(self.spec.uses.len().saturating_sub(1));
         self.keys += 1;

@@ -1,4 +1,4 @@
-//! MULTI, EXEC, DISCARD, WATCH, UNWATCH: Redis' semantics, with the node as the judge.
+//! MULTI, EXEC, DISCARD, WATCH and UNWATCH, as in Redis. The node checks the watched keys.
 
 use bytes::Bytes;
 use quorate_api::{
@@ -41,7 +41,7 @@ impl Session {
             return self.refuse(spec, of, Ok(Reply::err(text)));
         }
         let queued = match &mut self.block {
-            // As Redis: what will never be executed is not kept.
+            // As in Redis, a transaction that will fail keeps no more commands.
             Some(block) if block.aborted => Ok(()),
             Some(block) => block.queue(spec, of, args),
             None => Ok(()),
@@ -91,7 +91,7 @@ impl Session {
         }
         self.node.transact(transaction);
         if !splice.is_remote() {
-            // What the block does to the connection (SELECT) is not known before the answer.
+            // The block may change the connection (SELECT), but only if it takes effect.
             self.blocked = Blocked::Answers;
         }
         self.replies.await_other(Awaited::Block { splice, due, muted });
@@ -129,7 +129,7 @@ impl Session {
         self.node.submit(Call { spec, db: self.db, args, consistency, idempotency: None });
         let keys = args.iter_from(1).map(Bytes::copy_from_slice).collect();
         self.replies.await_other(Awaited::Revisions { db: self.db, keys, muted: self.muted });
-        // Order matters: a read behind WATCH must not see an older state than WATCH did.
+        // Order matters: a read after WATCH must not see an older state than WATCH did.
         self.blocked = Blocked::Answers;
     }
 
@@ -173,7 +173,7 @@ fn too_much_held() -> Error {
     Error::Overloaded { reason: "too many bytes of unfinished transactions on this node".into() }
 }
 
-/// What the answer to a block may be.
+/// Whether a block is answered like a read or like a write.
 fn due(transaction: &Transaction) -> Due {
     let writes = |call: &OwnedCall| call.spec.asked_for(call.args.as_args()).is_write();
     let writes = transaction.calls.iter().any(writes);

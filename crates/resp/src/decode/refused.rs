@@ -1,11 +1,11 @@
-//! Commands that are understood but not taken: thrown away as they come, so that the client can
-//! finish writing, hear what was wrong, and go on.
+//! Commands that are well-formed but too large. They are discarded as they arrive, so that the
+//! client can finish writing, read the error, and go on.
 
 use quorate_api::limits::REFUSED_BYTES_MAX;
 
 use super::{Decoded, Decoder, Length, ProtocolError, length, unfinished};
 
-/// Why a command is refused before anybody has looked at it.
+/// Why the decoder refuses a command.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Refusal {
     /// An argument is larger than a value may be.
@@ -19,18 +19,18 @@ pub enum Refusal {
     NoRoom,
 }
 
-/// What is known of the rest of such a command.
+/// The progress of discarding a command.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Refused {
     why: Refusal,
     /// Bytes to throw away before the next header.
     left: usize,
-    /// Bytes of arguments thrown away, and to be.
+    /// The size of all arguments that were announced so far.
     bytes: usize,
 }
 
 impl Decoder {
-    /// The command under way is thrown away from here on; false when none has begun.
+    /// Discards the rest of the current command; false when none has begun.
     pub fn refuse(&mut self, why: Refusal) -> bool {
         if self.missing > 0 && self.refused.is_none() {
             self.refused = Some(Refused { why, left: std::mem::take(&mut self.at), bytes: 0 });
@@ -38,7 +38,7 @@ impl Decoder {
         self.refused.is_some()
     }
 
-    /// Goes through the rest of a refused command, of which nothing needs to be kept.
+    /// Skips the rest of a refused command.
     pub(super) fn throw_away(&mut self, input: &[u8]) -> Result<Decoded, ProtocolError> {
         let mut at = 0;
         while let Some(refused) = &mut self.refused {

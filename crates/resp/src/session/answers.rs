@@ -17,13 +17,13 @@ use crate::transaction::Splice;
 use crate::translated;
 use crate::unread::overloaded;
 
-/// A map with so many pairs is large, however small they are.
+/// A map with this many pairs is large, however small they are.
 const LONG_PAIRS: usize = PIECE_BYTES / 32;
 
 impl Session {
-    /// Answers the command under way.
+    /// Answers the current command.
     pub(crate) fn reply(&mut self, reply: Reply) {
-        // Among the commands of the connection itself, those with large replies change nothing.
+        // Local commands with large replies change nothing, so they can be refused.
         let answer = if self.server.has_room_to_answer(encode::bytes(&reply)) {
             Ok(reply)
         } else {
@@ -32,7 +32,7 @@ impl Session {
         self.answer(&answer);
     }
 
-    /// The same, or a failure.
+    /// Answers the current command with a reply or a failure.
     pub(crate) fn answer(&mut self, answer: &Answer) {
         let of = self.end_command();
         self.count(of, answer);
@@ -41,7 +41,7 @@ impl Session {
         }
     }
 
-    /// The same in bytes that are no [`Reply`].
+    /// Answers the current command with raw bytes.
     pub(crate) fn answer_with(&mut self, write: impl FnOnce(&mut Vec<u8>, Protocol)) {
         self.end_command();
         if !self.muted {
@@ -49,7 +49,7 @@ impl Session {
         }
     }
 
-    /// Answers with an error that can't be muted; the connection is closed behind it.
+    /// Answers with an error that can't be muted, and then closes the connection.
     pub(crate) fn end_with(&mut self, answer: &Answer) {
         self.count(None, answer);
         self.replies.push_last(answer);
@@ -82,7 +82,7 @@ impl Session {
         progress
     }
 
-    /// Does with an answer of the node what its command has asked for.
+    /// Handles one answer of the node.
     fn take_answer(&mut self, awaited: Awaited, answer: Answer) {
         match awaited {
             Awaited::Sent(of, due) => {
@@ -120,7 +120,7 @@ impl Session {
                 self.end_waiting(of, due, answer);
             }
             Awaited::Translated { of, finish, due, muted } => {
-                // Later commands may have been taken already, and be muted or not.
+                // `muted` may already belong to a later command.
                 let muted_now = std::mem::replace(&mut self.muted, muted);
                 self.meter.answered(of);
                 let answer =
@@ -165,7 +165,7 @@ impl Session {
         }
     }
 
-    /// The replies of a block as the protocol has them.
+    /// Converts the replies of a block to the connection's protocol.
     pub(crate) fn shaped(&self, splice: &Splice, answer: Answer) -> Answer {
         match answer {
             Ok(Reply::Array(replies)) if self.replies.protocol == Protocol::Resp3 => {
@@ -176,13 +176,13 @@ impl Session {
         }
     }
 
-    /// The same for that of EXEC.
+    /// Sends the answer to EXEC, unless it is muted.
     pub(crate) fn deliver_block(&mut self, splice: &Splice, answer: Answer, due: Due) {
         let exec = self.count_block(splice, &answer);
         self.deliver(exec, answer, due);
     }
 
-    /// Sends the answer to a data command as the protocol has it.
+    /// Sends the answer to a data command in the shape of the connection's protocol.
     pub(crate) fn send_shaped(&mut self, of: Counted, answer: Answer, due: Due) {
         let is_resp3 = self.replies.protocol == Protocol::Resp3;
         match answer {
@@ -225,13 +225,13 @@ impl Session {
         self.replies.put(&answer);
     }
 
-    /// What is answered in the place of a large reply for which there is no room.
+    /// The error that replaces a large reply if there is no room for it.
     fn no_room(&mut self, bytes: usize, due: Due) -> Option<Answer> {
         if self.replies.unsent_bytes() + bytes > OUTPUT_BYTES_MAX {
             let text = format!("the reply would have more than {OUTPUT_BYTES_MAX} bytes");
             return Some(match due {
                 Due::Read | Due::List => Ok(Reply::err(format!("{text}; ask for less at a time"))),
-                // No room for the truth: say that it is missing, and close.
+                // The write has taken effect, so the error must not say that nothing was changed.
                 Due::Write => {
                     self.ending = true;
                     Err(Error::unknown(format!("{text}; closing")))

@@ -8,7 +8,7 @@ use crate::error;
 use crate::transaction::Splice;
 
 impl Session {
-    /// Counts the command under way as executed.
+    /// Counts the current command as executed.
     pub(crate) fn end_command(&mut self) -> Option<Counted> {
         let of = self.under_way.take()?;
         self.server.counters.calls.begin(of);
@@ -36,8 +36,7 @@ impl Session {
         exec
     }
 
-    /// Counts an answer that is an error, and the command `of` as one that failed, or that was not
-    /// executed.
+    /// If `answer` is an error, counts it, and counts the command `of` as failed or rejected.
     #[inline]
     pub(super) fn count(&self, of: Option<Counted>, answer: &Answer) {
         let (word, is_executed) = match answer {
@@ -60,14 +59,13 @@ impl Session {
         }
     }
 
-    /// Accounts for what was answered in this turn so far, for whoever wants to know.
+    /// Brings the statistics up to date in the middle of a turn, for INFO.
     pub(crate) fn read_meter(&mut self) {
         let now = self.server.env.clock.now();
         self.meter.read(now, false, &self.server.counters.calls);
     }
 
-    /// Ends a turn in which so many commands were executed: the one look at the clock for all of
-    /// them.
+    /// Ends a turn. The clock is read once for all of its commands.
     pub(crate) fn end_turn(&mut self, executed: usize, has_read: bool) {
         let has_answered = self.meter.has_any() || self.replies.unsent_bytes() > 0;
         if executed == 0 && !has_read && !has_answered {
@@ -78,7 +76,7 @@ impl Session {
         if executed > 0 {
             self.server.counters.count_commands(now, executed as u64);
         }
-        // While the client does not read, its commands wait for itself.
+        // Time in which the client does not read is not the node's.
         let is_idle = self.replies.all_answered() || self.replies.is_output_full();
         self.meter.read(now, is_idle, &self.server.counters.calls);
     }

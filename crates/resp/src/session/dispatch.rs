@@ -48,7 +48,7 @@ impl Session {
             && !self.only_listens()
             && !self.server.unread.is_crowded()
             && !self.server.is_loading()
-            // Order matters: the end of loading is a change.
+            // Order matters: the end of loading changes the version of the users.
             && self.access.is_free(self.server.users_version.get())
         {
             self.profile.command.set(Some(spec));
@@ -76,7 +76,7 @@ impl Session {
         }
     }
 
-    /// Every check in the order in which Redis makes them.
+    /// Makes every check, in the same order as Redis.
     fn execute_checked(&mut self, found: Option<&'static Spec>, args: Args<'_>) -> Flow {
         if self.replies.is_refusing() {
             return self.refuse_unread(found);
@@ -136,11 +136,11 @@ impl Session {
         flow
     }
 
-    /// A command that is neither refused nor queued.
+    /// Executes a command that is neither refused nor queued.
     fn carry_out(&mut self, spec: &'static Spec, of: Counted, args: Args<'_>) -> Flow {
         match spec.id {
             Id::Multi => self.multi(),
-            // Order matters: its messages are heard behind the effects of earlier commands.
+            // Order matters: its messages must follow the effects of earlier commands.
             Id::Exec
                 if self.block.as_ref().is_some_and(Block::publishes)
                     && !self.replies.all_answered() =>
@@ -196,7 +196,8 @@ impl Session {
         Flow::Done
     }
 
-    /// A write whose answer may be large, and could not be withheld, while there is no room.
+    /// True for a write that may return much while memory is short. It must be refused now, because
+    /// its answer can't be withheld later.
     pub(crate) fn is_crowded_for(&self, spec: &'static Spec, args: Args<'_>) -> bool {
         spec.flags.has(Flags::WRITE)
             && self.server.unread.is_crowded()
@@ -210,7 +211,7 @@ impl Session {
         self.node.submit(Call { spec, db: self.db, args, consistency, idempotency: None });
     }
 
-    /// Asks the node for what `spec` is made of.
+    /// Submits the translation of a command.
     fn submit_translated(&mut self, spec: &'static Spec, of: Counted, args: Args<'_>) {
         let Translation { spec: asked, args: asked_args, finish } =
             match translated::translate(spec, args, || self.format()) {
@@ -220,7 +221,7 @@ impl Session {
         self.submit(asked, asked_args.as_args());
         let (due, muted) = (due(spec, args), self.muted);
         if finish.is_work() {
-            // One at a time: what the connection has to do for it keeps the node waiting.
+            // One at a time, because making the reply keeps the node's thread busy.
             self.blocked = Blocked::Answers;
         }
         self.replies.await_other(Awaited::Translated { of, finish, due, muted });
@@ -231,7 +232,7 @@ impl Session {
         self.server.api.status().format
     }
 
-    /// A name that is in no table.
+    /// Answers an unknown command.
     fn unknown(&mut self, args: Args<'_>) -> Flow {
         let name = args.at(0);
         if name.eq_ignore_ascii_case(b"post") || name.eq_ignore_ascii_case(b"host:") {
@@ -250,7 +251,7 @@ impl Session {
         Flow::Done
     }
 
-    /// A command that can't be executed spoils the transaction under way; EXEC itself ends it.
+    /// Refuses a command. An open transaction will then fail; if the command is EXEC, it fails now.
     pub(crate) fn refuse(&mut self, spec: &'static Spec, of: Counted, answer: Answer) -> Flow {
         self.server.counters.calls.reject(of);
         if spec.id == Id::Exec {
@@ -284,7 +285,7 @@ impl Session {
         }
     }
 
-    /// Answers a command that was thrown away as it came.
+    /// Answers a command that the decoder has discarded.
     pub(crate) fn refuse_whole(&mut self, answer: &Answer) {
         self.muted = self.replying != Replying::On;
         if self.replying == Replying::Skip {
@@ -294,7 +295,7 @@ impl Session {
         self.answer(answer);
     }
 
-    /// A command of the transaction under way is missing: EXEC will refuse.
+    /// Makes the next EXEC fail, because a command of the transaction is missing.
     fn spoil_block(&mut self) {
         if let Some(block) = &mut self.block {
             block.aborted = true;
@@ -302,7 +303,7 @@ impl Session {
     }
 }
 
-/// What the answer to a data command may be.
+/// The kind of answer that a data command gets.
 #[inline]
 fn due(spec: &'static Spec, args: Args<'_>) -> Due {
     let spec = spec.asked_for(args);

@@ -109,8 +109,8 @@ impl Listpack {
         self.elements.extend(encoding);
         self.elements.extend(content);
         self.count += 1;
-        // The length once more for who reads backwards: seven bits to a byte, and bit 7 set in all
-        // but the first one.
+        // The length again, for reading backwards: seven bits to a byte, with bit 7 set in all but
+        // the first.
         let length = encoding.len() + content.len();
         let bytes = back_bytes(length);
         self.elements.extend((0..bytes).rev().map(|nth| {
@@ -122,7 +122,7 @@ impl Listpack {
     /// Its bytes.
     pub(super) fn finish(self) -> Vec<u8> {
         let total = u32::try_from(self.elements.len() + 7).unwrap_or(u32::MAX);
-        // As many as fit, and more.
+        // The highest number means "this many or more".
         let count = u16::try_from(self.count).unwrap_or(u16::MAX);
         [&total.to_le_bytes()[..], &count.to_le_bytes(), &self.elements, &[END]].concat()
     }

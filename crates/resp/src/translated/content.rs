@@ -15,7 +15,7 @@ type Pair = (Vec<u8>, Vec<u8>);
 pub(super) enum Content {
     String(Vec<u8>),
     Hash(Vec<Pair>),
-    /// A hash with fields that cease to exist, each at its time in Unix milliseconds; 0: never.
+    /// A hash whose fields expire, each at its time in Unix milliseconds; 0: never.
     HashWithTimes(Vec<(Pair, u64)>),
     List(Vec<Vec<u8>>),
     Set(Vec<Vec<u8>>),
@@ -47,15 +47,15 @@ mod form {
     pub(super) const HASH_LISTPACK_WITH_TIMES: u8 = 25;
 }
 
-/// What the elements of a dump may still take: short runs of bytes unpack to long ones, as often as
-/// they stand there.
+/// The memory that the elements of a dump may still take. It needs a limit, because a small dump
+/// can unpack to a huge value.
 pub(super) struct Room {
     bytes: usize,
     elements: usize,
 }
 
 impl Default for Room {
-    /// More than a command holds can't go into the log.
+    /// More than one command's worth could not go into the log.
     fn default() -> Self {
         Self { bytes: COMMAND_BYTES_MAX, elements: ARGS_MAX }
     }
@@ -135,7 +135,7 @@ impl Content {
         (rest.is_empty() && is_valid).then_some(content)
     }
 
-    /// In the plain form, which every Redis that has the type understands.
+    /// Encodes in the plain form, which every Redis that has the type understands.
     pub(super) fn encode(&self) -> Vec<u8> {
         let mut out = Vec::new();
         match self {
@@ -203,7 +203,7 @@ impl Content {
         }
     }
 
-    /// What KV.CONTENT says of a key.
+    /// Reads the reply to KV.CONTENT.
     pub(super) fn of_reply(reply: &Reply) -> Result<Option<Self>, ReplyError> {
         let bytes = |reply: &Reply| match reply {
             Reply::Bulk(bytes) => Some(bytes.to_vec()),
@@ -297,8 +297,8 @@ fn triples(elements: Vec<Vec<u8>>) -> Option<Vec<(Pair, u64)>> {
     Some(triples)
 }
 
-/// The earliest time u64 | how many fields | { 0, or how much later the field ceases to exist, plus
-/// 1 | field | value } ...
+/// The earliest time u64 | number of fields | { 0, or how much later the field expires, plus 1 |
+/// field | value } ...
 fn fields_with_times(bytes: &mut &[u8], room: &mut Room) -> Option<Vec<(Pair, u64)>> {
     let (first, count) = (u64::from_le_bytes(array(bytes)?), length(bytes)?);
     let field = |_| {

@@ -5,8 +5,8 @@ use quorate_api::{Args, CommandId, OwnedArgs, Reply, command};
 use super::content::Content;
 use super::{Finish, Translation, payload};
 
-/// What DUMP asks the node. Before cluster format `format` has values of other types, GET says all:
-/// members of an older version know nothing else.
+/// Translates DUMP. While the cluster's format has only strings, it uses GET, which older members
+/// know.
 pub(super) fn translate(args: Args<'_>, format: u64) -> Translation {
     let content = command::spec(CommandId::KvContent);
     let spec = if format < content.format { command::spec(CommandId::Get) } else { content };

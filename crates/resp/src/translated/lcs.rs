@@ -7,13 +7,13 @@ use super::{Effort, Finish, Translation};
 use crate::commands::is;
 use crate::decode::integer;
 
-/// The product of both lengths at most, for all LCS of a transaction together. The node does
+/// The limit on the product of both lengths, for all LCS of a transaction together. The node does
 /// nothing else meanwhile.
 pub(super) const CELLS_MAX: usize = 1 << 24;
-// Then no common subsequence is longer than a `u16` can tell.
+// So the length of a common subsequence fits into a `u16`.
 const _: () = assert!(CELLS_MAX < 1 << 32);
 
-/// What is asked.
+/// The options of LCS.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Lcs {
     length_only: bool,
@@ -48,7 +48,7 @@ pub(super) fn translate(args: Args<'_>) -> Result<Translation, Reply> {
     Ok(Translation { spec, args, finish: Finish::Lcs(lcs) })
 }
 
-/// Bytes that are the same and stand side by side in both values.
+/// A run of bytes that both values have.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct Match {
     a: usize,
@@ -56,7 +56,7 @@ struct Match {
     length: usize,
 }
 
-/// The lengths of the common subsequences of all beginnings of `a` and `b`.
+/// The lengths of the longest common subsequences of all prefixes of `a` and `b`.
 struct Table<'a> {
     a: &'a [u8],
     b: &'a [u8],
@@ -118,7 +118,7 @@ fn number(number: usize) -> Reply {
 }
 
 impl Lcs {
-    /// The reply, from the node's to MGET.
+    /// Makes the reply from the node's reply to MGET.
     pub(super) fn reply(self, values: &Reply, effort: &mut Effort) -> Reply {
         // A key that does not exist is an empty value.
         let value = |reply: &Reply| match reply {

@@ -70,18 +70,18 @@ pub(super) fn array<const N: usize>(bytes: &mut &[u8]) -> Option<[u8; N]> {
     Some(*taken)
 }
 
-/// The `N` bytes behind the first one.
+/// The `N` bytes after the first one.
 fn behind_first<const N: usize>(bytes: &mut &[u8]) -> Option<[u8; N]> {
     *bytes = bytes.get(1..)?;
     array(bytes)
 }
 
-/// The length that comes first, if a value may have it.
+/// Reads a length, and refuses one that is too large for a value.
 pub(super) fn length(bytes: &mut &[u8]) -> Option<usize> {
     usize::try_from(number(bytes)?).ok().filter(|length| *length <= VALUE_BYTES_MAX)
 }
 
-/// The number that comes first, written as a length.
+/// Reads a number that is written as a length.
 pub(super) fn number(bytes: &mut &[u8]) -> Option<u64> {
     let first = *bytes.first()?;
     Some(match first {

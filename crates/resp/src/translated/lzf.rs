@@ -5,7 +5,7 @@
 //! nnnooooo [mmmmmmmm] oooooooo  n + 2 bytes are those that came o + 1 bytes before; m is there, and added to n, if n is 7
 //! ```
 
-/// The bytes that `packed` stands for, if there are `length` of them.
+/// Unpacks `packed`; `None` unless the result has `length` bytes.
 pub(super) fn unpacked(mut packed: &[u8], length: usize) -> Option<Vec<u8>> {
     let mut all: Vec<u8> = Vec::new();
     while let Some((&first, rest)) = packed.split_first() {
@@ -19,7 +19,7 @@ pub(super) fn unpacked(mut packed: &[u8], length: usize) -> Option<Vec<u8>> {
             let more = if count == 7 { next(&mut packed)? } else { 0 };
             let back = usize::from(first & 0b1_1111) << 8 | usize::from(next(&mut packed)?);
             let start = all.len().checked_sub(back + 1)?;
-            // They may overlap with what they become.
+            // The source may overlap the destination.
             for at in start..start + count + usize::from(more) + 2 {
                 all.push(*all.get(at)?);
             }

@@ -38,7 +38,7 @@ pub(super) fn of(content: &Content) -> Vec<u8> {
 /// The value of a payload.
 ///
 /// # Errors
-/// The reply to who sent it.
+/// The error for the client.
 pub(super) fn content(payload: &[u8]) -> Result<Content, Reply> {
     let parts = payload.split_last_chunk::<8>().and_then(|(before, crc)| {
         let (content, _version) = before.split_last_chunk::<2>()?;

@@ -14,8 +14,7 @@ struct Options {
     is_absolute: bool,
 }
 
-/// The options behind the value. When the key was used, and how often, is not recorded: both are
-/// checked only.
+/// Parses the options after the value. IDLETIME and FREQ are checked, but have no effect.
 fn options(args: Args<'_>) -> Result<Options, Reply> {
     let mut options = Options::default();
     let (mut idle, mut frequency) = (false, false);
@@ -55,7 +54,7 @@ pub(super) fn translate(args: Args<'_>) -> Result<Translation, Reply> {
     let (ttl, content) = match value {
         Ok(value) => value,
         Err(why) if options.replaces => return Err(why),
-        // As Redis: that the key exists is said first.
+        // As in Redis, the error for an existing key comes first.
         Err(why) => {
             let spec = command::spec(CommandId::Exists);
             let args = OwnedArgs::new([spec.name.as_bytes(), key]);
@@ -78,8 +77,8 @@ pub(super) fn translate(args: Args<'_>) -> Result<Translation, Reply> {
     Ok(Translation { spec, args: OwnedArgs::new(words), finish: Finish::Restore })
 }
 
-/// The same of a value that is no string: KV.RESTORE takes its elements one by one, so that how a
-/// dump is read is no part of the log.
+/// Translates the RESTORE of a collection. KV.RESTORE takes plain elements, so the log does not
+/// depend on the formats of dumps.
 fn collection(key: &[u8], ttl: &str, options: &Options, content: Content) -> Translation {
     let spec = command::spec(CommandId::KvRestore);
     let (kind, elements) = content.into_elements();

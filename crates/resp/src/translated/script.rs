@@ -1,4 +1,4 @@
-//! SCRIPT: its subcommands are commands of their own to the node. KILL is none: see
+//! SCRIPT: each subcommand becomes a command of its own for the node. For KILL, see
 //! [`crate::commands::admin`].
 
 use quorate_api::{Args, CommandId, OwnedArgs, Reply, command};

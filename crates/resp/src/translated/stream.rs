@@ -1,5 +1,5 @@
-//! Streams in dumps: nodes of up to a hundred entries, each a listpack under the ID of its first
-//! entry; then what the stream remembers, and its groups.
+//! Streams in dumps. First come nodes of up to a hundred entries, each a listpack under the ID of
+//! its first entry. The stream's counters and groups follow.
 //!
 //! ```text
 //! nodes | { ID, 16 bytes as a string | listpack } ... | length | last ID
@@ -27,7 +27,7 @@ type Id = (u64, u64);
 
 /// Entries of a node.
 const NODE: usize = 100;
-/// What stands for a number that is not known, and for a time that never was.
+/// Marks an unknown number or a missing time.
 const UNKNOWN: u64 = u64::MAX;
 
 const DELETED: i64 = 1;
@@ -60,7 +60,7 @@ struct Consumer {
     pending: Vec<(Id, u64, u64)>,
 }
 
-/// What versions of Redis write.
+/// The forms that versions of Redis write.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Version {
     /// 5.0.
@@ -125,8 +125,7 @@ impl Stream {
         is_valid.then_some(stream)
     }
 
-    /// How many entries a group has read that has come to `id`, where it can be told without
-    /// counting.
+    /// How many entries a group at `id` has read, if that is known without counting.
     fn read_up_to(&self, id: Id) -> u64 {
         match self.entries.first() {
             Some((first, _)) if id != self.last && id <= *first => u64::from(id == *first),
@@ -177,7 +176,7 @@ impl Stream {
         words
     }
 
-    /// What KV.CONTENT says behind the type.
+    /// Reads the words after the type in the reply to KV.CONTENT.
     pub(super) fn of_words(words: &[Reply]) -> Option<Self> {
         let mut stream = Self::default();
         for (nth, word) in words.iter().enumerate() {
@@ -231,7 +230,7 @@ impl Group {
             let mut pending = Vec::new();
             for _ in 0..number(bytes)? {
                 let id = take_raw_id(bytes)?;
-                // One that another consumer has, too, is nobody's.
+                // An entry can be pending for only one consumer.
                 let (delivered_ms, count) = delivered.remove(&id)?;
                 room.take(0, 1)?;
                 pending.push((id, delivered_ms, count));
@@ -295,7 +294,7 @@ fn node(first: Id, pack: Vec<Vec<u8>>, room: &mut Room) -> Option<Vec<(Id, Vec<V
     (words.next().is_none() && count(there)? == entries.len()).then_some(entries)
 }
 
-/// The reverse, without common fields.
+/// Packs entries into a node, without common fields.
 fn packed(first: Id, entries: &[(Id, Vec<Vec<u8>>)]) -> Vec<u8> {
     let mut pack = Listpack::default();
     let length = |count: usize| i64::try_from(count).unwrap_or(i64::MAX);
@@ -313,8 +312,7 @@ fn packed(first: Id, entries: &[(Id, Vec<Vec<u8>>)]) -> Vec<u8> {
     pack.finish()
 }
 
-/// Appends a field as it stands in the record of an entry: its length, seven bits to a byte, and
-/// its bytes.
+/// Appends a field as in the record of an entry: its length, seven bits to a byte, and its bytes.
 fn put_field(out: &mut Vec<u8>, field: &[u8]) {
     let mut rest = field.len();
     while rest >= 0x80 {
@@ -325,7 +323,7 @@ fn put_field(out: &mut Vec<u8>, field: &[u8]) {
     out.extend(field);
 }
 
-/// The reverse, for all fields of an entry.
+/// Reads all fields of an entry's record.
 fn fields(mut bytes: &[u8]) -> Option<Vec<Vec<u8>>> {
     let mut fields = Vec::new();
     while !bytes.is_empty() {
