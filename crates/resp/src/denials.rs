@@ -8,7 +8,7 @@ use bytes::Bytes;
 use quorate_api::Reply;
 use quorate_env::Mono;
 
-/// Rows that are kept, as in Redis.
+/// Rows that are kept by default, as in Redis.
 const ROWS_MAX: usize = 128;
 /// A new denial is compared with this many of the latest rows.
 const ROWS_COMPARED: usize = 10;
@@ -75,12 +75,21 @@ struct Row {
 }
 
 /// See the module.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub(crate) struct Denials {
+    /// The setting `acllog-max-len`.
+    pub(crate) rows_max: Cell<usize>,
     /// The latest one first.
     rows: RefCell<VecDeque<Row>>,
     next_id: Cell<i64>,
     counts: [Cell<u64>; 4],
+}
+
+impl Default for Denials {
+    fn default() -> Self {
+        let (rows, next_id, counts) = Default::default();
+        Self { rows_max: Cell::new(ROWS_MAX), rows, next_id, counts }
+    }
 }
 
 fn cut(text: &Bytes) -> Bytes {
@@ -128,7 +137,7 @@ impl Denials {
             }
         };
         rows.push_front(row);
-        rows.truncate(ROWS_MAX);
+        rows.truncate(self.rows_max.get());
     }
 
     pub(crate) fn forget(&self) {
@@ -198,5 +207,9 @@ mod tests {
         assert_eq!(rows.len(), ROWS_MAX);
         assert!(rows.iter().all(|row| row.last.object.len() == OBJECT_BYTES_MAX));
         assert_eq!(rows.front().unwrap().id, i64::try_from(ROWS_MAX).unwrap() + 2);
+        drop(rows);
+        denials.rows_max.set(5);
+        denials.note(denial("k".to_owned(), 1));
+        assert_eq!(denials.rows.borrow().len(), 5);
     }
 }

@@ -48,7 +48,7 @@ const DIFFERENCES: &str = "
 
 **CONFIG and INFO**
 
-- `CONFIG SET` changes `maxclients`, `maxmemory`, `tcp-keepalive` and `timeout`, on this node until it restarts. It accepts any other
+- `CONFIG SET` changes `acllog-max-len`, `maxclients`, `maxmemory`, `tcp-keepalive` and `timeout`, on this node until it restarts. It accepts any other
   setting only with its present value. `CONFIG GET` shows the settings that have a meaning here.
 - `maxmemory` limits writes that grow the data. The lowest one of the members that keep their data in memory counts for all. `INFO memory`
   shows that one, and `CONFIG GET` the node's own.

@@ -13,8 +13,27 @@ pub(super) enum Named {
     Missing,
 }
 
+/// What else Redis 7.2 has beyond [`missing::MISSING`]. Rules that were written for it may name these.
+const ONLY_IN_REDIS: [&str; 10] = [
+    "client|caching",
+    "lolwut",
+    "memory|doctor",
+    "memory|malloc-stats",
+    "memory|purge",
+    "memory|stats",
+    "pfdebug",
+    "pfselftest",
+    "script|debug",
+    "waitaof",
+];
+
 /// The command or subcommand of this name (`config|get`), in any case.
 pub(super) fn named(name: &[u8]) -> Option<Named> {
+    let is_it = |other: &&str| name.eq_ignore_ascii_case(other.as_bytes());
+    in_tables(name).or_else(|| ONLY_IN_REDIS.iter().any(is_it).then_some(Named::Missing))
+}
+
+fn in_tables(name: &[u8]) -> Option<Named> {
     let mut words = name.splitn(2, |byte| *byte == b'|');
     let (container, name) = (words.next()?, words.next());
     if missing::why(container).is_some() {

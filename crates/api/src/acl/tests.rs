@@ -304,3 +304,13 @@ fn the_implied_default_user_may_do_everything() {
     assert!(closed.is_unrestricted() && closed.accepts(b"secret") && !closed.accepts(b""));
     assert!(!closed.also("-get").is_unrestricted());
 }
+
+#[test]
+fn rules_may_name_subcommands_that_only_redis_has() {
+    let mut user = User::default();
+    for rule in ["+memory|doctor", "-SCRIPT|DEBUG"] {
+        user.set(rule.as_bytes()).unwrap();
+    }
+    assert!(User::default().covers(&user), "they allow nothing");
+    assert!(user.set(b"+memory|docter").is_err());
+}

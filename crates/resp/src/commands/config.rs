@@ -19,6 +19,8 @@ use crate::settings;
 const MAXCLIENTS: &str = "maxclients";
 /// More connections than any machine has ports.
 const MAXCLIENTS_MAX: usize = 1_000_000;
+/// ACL LOG makes its reply in one turn. The audit log is for longer histories.
+const ACL_LOG_ROWS_MAX: usize = 10_000;
 /// As Redis.
 const TIMEOUT_SECONDS_MAX: usize = i32::MAX as usize;
 
@@ -54,10 +56,11 @@ impl Session {
         }
     }
 
-    fn own(&self) -> [Own<'_>; 2] {
+    fn own(&self) -> [Own<'_>; 3] {
         let server = &self.server;
         let own = |name, value, range| Own { name, value, range };
         [
+            own("acllog-max-len", &server.denials.rows_max, 0..=ACL_LOG_ROWS_MAX),
             own(MAXCLIENTS, &server.connections_max, 1..=MAXCLIENTS_MAX),
             own("timeout", &server.idle_seconds_max, 0..=TIMEOUT_SECONDS_MAX),
         ]
