@@ -132,7 +132,16 @@ enum Opening {
 }
 
 impl Opening {
+    #[inline]
     fn poll_open(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<&mut Box<dyn Stream>>> {
+        match self {
+            Self::Done(stream) => Poll::Ready(Ok(stream)),
+            Self::New { .. } | Self::Begun { .. } => self.poll_first_use(cx),
+        }
+    }
+
+    #[cold]
+    fn poll_first_use(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<&mut Box<dyn Stream>>> {
         if let Self::New { stream, .. } = self {
             let (peer_addr, local_addr) = (stream.peer_addr(), stream.local_addr());
             let begun = Self::Begun { open: Box::pin(pending()), peer_addr, local_addr };

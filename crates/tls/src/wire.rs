@@ -59,6 +59,10 @@ impl Write for AtOnce<'_, '_> {
     }
 
     fn write_vectored(&mut self, bytes: &[IoSlice<'_>]) -> io::Result<usize> {
+        // Most replies are one record, and a plain send is cheaper for the kernel.
+        if let [record] = bytes {
+            return self.write(record);
+        }
         at_once(Pin::new(&mut self.stream).poll_write_vectored(self.cx, bytes))
     }
 
