@@ -7,6 +7,7 @@ use redis::{Connection, ConnectionLike as _, RedisResult, Value};
 use crate::client::{command, connect};
 use crate::cluster::{Cluster, ENGINES, Entrance};
 use crate::patience::{LONG, until};
+use crate::tool;
 
 fn say(connection: &mut Connection, line: &str) -> RedisResult<Value> {
     command(&line.split(' ').collect::<Vec<_>>()).query(connection)
@@ -169,4 +170,22 @@ fn a_removed_password_gets_nothing_from_the_cluster_through_a_node_that_is_behin
         assert_eq!(value, Value::BulkString(b"before".to_vec()));
     }
     assert!(say(&mut thief, "PING").is_err());
+}
+
+#[test]
+fn our_own_commands_log_in_as_any_user() {
+    let cluster = Cluster::of(1);
+    let [file, backup] =
+        ["password", "backup"].map(|name| cluster.dir().join(name).display().to_string());
+    std::fs::write(&file, "of-the-operator").unwrap();
+    cluster.tell(0, &["ACL", "SETUSER", "operator", "on", ">of-the-operator", "~*", "&*", "+@all"]);
+    cluster.tell(0, &["ACL", "SETUSER", "default", "off"]);
+    for words in [&["status"][..], &["member", "list"], &["backup", "create", &backup]] {
+        for user in ["default", "operator"] {
+            let flags = ["--addr", cluster.addr(0), "--user", user, "--password-file", &file];
+            let said =
+                tool::run(&[&[env!("CARGO_BIN_EXE_quorate")], words, &flags].concat(), "", LONG);
+            assert_eq!(said.success, user == "operator", "{words:?}: {}", said.text);
+        }
+    }
 }

@@ -16,8 +16,9 @@ use self::download::Source;
 use crate::failure::Failure;
 use crate::flags::{BACKUP_CREATE, BACKUP_RESTORE, BACKUP_VERIFY, CommandTable};
 use crate::layers::{Layer, Layers};
+use crate::login::Login;
 use crate::progress::{Progress, Unit};
-use crate::{moment, path, secret, settings, tls};
+use crate::{moment, path, settings, tls};
 
 /// Standard input or output.
 const STANDARD: &str = "-";
@@ -62,7 +63,7 @@ pub(crate) fn create(flags: Layer, out: &mut dyn Write) -> Result<(), Failure> {
     let source = Source {
         net: tls::env(&layers)?.net,
         addr,
-        password: layers.parse("password-file", secret::password)?,
+        login: Login::of(&layers)?,
         stale: stale.unwrap_or(false),
     };
     let executor = Executor::new()?;

@@ -14,9 +14,10 @@ use serde_json::json;
 use crate::failure::Failure;
 use crate::flags::DOCTOR;
 use crate::layers::{Layer, Layers};
+use crate::login::Login;
 use crate::output::{self, Output};
 use crate::report::{self, Report};
-use crate::{path, secret, settings, size, table, tls};
+use crate::{path, settings, size, table, tls};
 
 /// How serious a finding is.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -77,12 +78,12 @@ pub(crate) fn run(flags: Layer, out: &mut dyn Write) -> Result<(), Failure> {
     let env = Layer::of_env(DOCTOR, |name| std::env::var_os(name))?;
     let layers = Layers::new(DOCTOR, vec![flags, env, Layer::of_defaults(DOCTOR)]);
     let addr = layers.require("addr", settings::other_node, "say whom to ask")?;
-    let password = layers.parse("password-file", secret::password)?;
+    let login = Login::of(&layers)?;
     let output = output::chosen(&layers)?;
     let dir = layers.parse("data-dir", path::resolve)?;
     let executor = Executor::new()?;
     let env = tls::env(&layers)?;
-    let met = executor.run(meet(&env, &addr, password.as_deref()));
+    let met = executor.run(meet(&env, &addr, login.as_ref()));
     let mut findings = match &met {
         Ok((from, met)) => cluster(from, met),
         Err(text) => {
@@ -143,10 +144,10 @@ fn wall_us() -> u64 {
 async fn ask(
     env: &Env,
     addr: &str,
-    password: Option<&str>,
+    login: Option<&Login>,
 ) -> (Result<Report, String>, Option<(i64, u64)>) {
     let before = wall_us();
-    let report = report::ask(env, addr, password, report::PATIENCE).await;
+    let report = report::ask(env, addr, login, report::PATIENCE).await;
     let after = wall_us();
     let ahead = report.as_ref().ok().map(|report| {
         let middle = i64::try_from(before / 2 + after / 2).unwrap_or(i64::MAX);
@@ -156,8 +157,8 @@ async fn ask(
     (report, ahead)
 }
 
-async fn meet(env: &Env, addr: &str, password: Option<&str>) -> Result<(Report, Vec<Met>), String> {
-    let (from, ahead_ms) = ask(env, addr, password).await;
+async fn meet(env: &Env, addr: &str, login: Option<&Login>) -> Result<(Report, Vec<Met>), String> {
+    let (from, ahead_ms) = ask(env, addr, login).await;
     let from = from?;
     let mut met = Vec::new();
     for member in &from.members {
@@ -165,7 +166,7 @@ async fn meet(env: &Env, addr: &str, password: Option<&str>) -> Result<(Report, 
         let (report, ahead_ms) = if member.node == from.node {
             (Ok(from.clone()), ahead_ms)
         } else {
-            ask(env, &member.addr, password).await
+            ask(env, &member.addr, login).await
         };
         met.push(Met { id, addr, report, ahead_ms });
     }

@@ -152,6 +152,12 @@ impl CommandTable {
 const OUTPUT: Flag = Flag::value("output", "FORMAT", "table, or json for programs.")
     .offer(Offer::OneOf(&["table", "json"]))
     .default("table");
+/// The user, for commands that connect to a node.
+const USER: Flag = Flag::value(
+    "user",
+    "NAME",
+    "The user whose password is in --password-file, if it is not default.",
+);
 /// The password, for commands that connect to a node.
 const PASSWORD: Flag = Flag::file("password-file", "The file with the nodes' password.");
 /// Whether to use TLS. If the environment has a node's own settings, these work as well.

@@ -11,7 +11,8 @@ use crate::failure::Failure;
 use crate::flags::HEALTH;
 use crate::http::Server;
 use crate::layers::{Layer, Layers};
-use crate::{advice, secret, settings, tls};
+use crate::login::Login;
+use crate::{advice, settings, tls};
 
 /// The program that runs this command often has a time limit of only a few seconds.
 const PATIENCE: Duration = Duration::from_secs(3);
@@ -24,11 +25,11 @@ pub(crate) fn run(flags: Layer, out: &mut dyn Write) -> Result<(), Failure> {
     let env = Layer::of_env(HEALTH, |name| std::env::var_os(name))?;
     let layers = Layers::new(HEALTH, vec![flags, env, Layer::of_defaults(HEALTH)]);
     let addr = layers.require("addr", settings::other_node, "say whom to ask")?;
-    let password = layers.parse("password-file", secret::password)?;
+    let login = Login::of(&layers)?;
     let line = if layers.is_on("ready")? { "GET /readyz" } else { "GET /livez" };
     let executor = Executor::new()?;
     let env = tls::env(&layers)?;
-    let server = Server { addr, password };
+    let server = Server { addr, login };
     let asked = executor
         .run(async { tokio::time::timeout(PATIENCE, server.ask(&env, line, &Value::Null)).await });
     match asked {

@@ -7,6 +7,7 @@ use serde_json::Value;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 
 use crate::advice;
+use crate::login::Login;
 
 /// A change of members needs a committed entry, or may wait for an election.
 const PATIENCE: Duration = Duration::from_secs(40);
@@ -18,8 +19,8 @@ const ANSWER_BYTES_MAX: usize = 16 * 1024 * 1024;
 pub(crate) struct Server {
     /// `host:port`.
     pub(crate) addr: String,
-    /// The nodes' password.
-    pub(crate) password: Option<String>,
+    /// The user and its password.
+    pub(crate) login: Option<Login>,
 }
 
 /// A node's answer.
@@ -67,9 +68,8 @@ impl Server {
         let body = if body.is_null() { String::new() } else { body.to_string() };
         let mut request =
             format!("{line} HTTP/1.1\r\nHost: {}\r\nConnection: close\r\n", self.addr);
-        if let Some(password) = &self.password {
-            let credentials = base64(format!("default:{password}").as_bytes());
-            request.push_str(&format!("Authorization: Basic {credentials}\r\n"));
+        if let Some(login) = &self.login {
+            request.push_str(&login.header());
         }
         request.push_str(&format!("Content-Length: {}\r\n\r\n{body}", body.len()));
         stream.write_all(request.as_bytes()).await.map_err(text)?;
@@ -110,7 +110,7 @@ fn parse(bytes: &[u8]) -> Option<Answer> {
 }
 
 /// RFC 4648, section 4.
-fn base64(bytes: &[u8]) -> String {
+pub(crate) fn base64(bytes: &[u8]) -> String {
     const LETTERS: &[u8; 64] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+/";
     let mut out = String::new();
     for chunk in bytes.chunks(3) {

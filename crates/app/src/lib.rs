@@ -24,6 +24,7 @@ mod joining;
 mod layers;
 mod listeners;
 mod logging;
+mod login;
 mod member;
 mod memory;
 mod moment;

@@ -11,9 +11,10 @@ use crate::failure::Failure;
 use crate::flags::CommandTable;
 use crate::http::{Server, segment};
 use crate::layers::{Layer, Layers};
+use crate::login::Login;
 use crate::output::{self, Output};
 use crate::progress::{Progress, Unit};
-use crate::{advice, secret, settings, table, tls};
+use crate::{advice, settings, table, tls};
 
 /// How often a member that is catching up is checked.
 const PAUSE: Duration = Duration::from_millis(200);
@@ -57,7 +58,7 @@ pub(crate) fn run(
     let layers = Layers::new(table, vec![flags, env, Layer::of_defaults(table)]);
     let server = Server {
         addr: layers.require("addr", settings::other_node, "say whom to ask")?,
-        password: layers.parse("password-file", secret::password)?,
+        login: Login::of(&layers)?,
     };
     let output = output::chosen(&layers)?;
     let order = order(&layers)?;
@@ -174,7 +175,7 @@ fn find<'a>(view: &'a Value, member: &str) -> Option<&'a Value> {
 /// null if none answers. Each answer updates `others`, the addresses of the other members.
 async fn view(env: &Env, server: &Server, others: &mut Vec<String>) -> Value {
     for addr in std::iter::once(server.addr.clone()).chain(others.clone()) {
-        let server = Server { addr, password: server.password.clone() };
+        let server = Server { addr, login: server.login.clone() };
         let asked = server.ask(env, "GET /v1/cluster/members", &Value::Null);
         let Ok(Ok(view)) = tokio::time::timeout(ANSWERED, asked).await else { continue };
         let members = view.get("members").and_then(Value::as_array).into_iter().flatten();
@@ -241,7 +242,7 @@ async fn wait(
 /// The snapshot that a member is receiving, as it reports it.
 async fn arriving(env: &Env, server: &Server, member: &Value) -> Value {
     let Some(addr) = member["addr"].as_str() else { return Value::Null };
-    let server = Server { addr: addr.to_owned(), password: server.password.clone() };
+    let server = Server { addr: addr.to_owned(), login: server.login.clone() };
     let asked = tokio::time::timeout(PAUSE, server.ask(env, "GET /v1/node", &Value::Null)).await;
     // If it accepts only Redis clients at this address, or can't be reached from here, its progress
     // is not known.

@@ -6,6 +6,7 @@ use quorate_env::Env;
 use quorate_resp::{Client, Value};
 
 use crate::advice;
+use crate::login::Login;
 
 /// A node that needs longer than this to connect or to answer counts as unreachable.
 pub(crate) const PATIENCE: Duration = Duration::from_secs(3);
@@ -211,21 +212,21 @@ impl Member {
 pub(crate) async fn ask(
     env: &Env,
     addr: &str,
-    password: Option<&str>,
+    login: Option<&Login>,
     patience: Duration,
 ) -> Result<Report, String> {
-    match tokio::time::timeout(patience, exchange(env, addr, password)).await {
+    match tokio::time::timeout(patience, exchange(env, addr, login)).await {
         Ok(Ok(report)) => Ok(report),
         Ok(Err(text)) => Err(format!("{addr}: {text}")),
         Err(_) => Err(format!("{addr}: no answer within {} ms", patience.as_millis())),
     }
 }
 
-async fn exchange(env: &Env, addr: &str, password: Option<&str>) -> Result<Report, String> {
+async fn exchange(env: &Env, addr: &str, login: Option<&Login>) -> Result<Report, String> {
     let stream = env.net.connect(addr).await;
     let mut client = Client::new(stream.map_err(|error| advice::unreachable(&error))?);
-    if let Some(password) = password {
-        let reply = client.call(["HELLO", "3", "AUTH", "default", password]).await;
+    if let Some(login) = login {
+        let reply = client.call(["HELLO", "3", "AUTH", &login.user, &login.password]).await;
         if let Value::Error(text) = reply.map_err(|error| error.to_string())? {
             return Err(advised(&text));
         }

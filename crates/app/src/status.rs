@@ -11,16 +11,17 @@ use serde_json::json;
 use crate::failure::Failure;
 use crate::flags::STATUS;
 use crate::layers::{Layer, Layers};
+use crate::login::Login;
 use crate::output::{self, Output};
 use crate::report::{self, Member, Report};
-use crate::{advice, secret, settings, table, tls, watch};
+use crate::{advice, settings, table, tls, watch};
 
 /// The request of the user.
 pub(crate) struct Question {
     /// The address of the node to ask.
     pub(crate) addr: String,
-    /// The nodes' password.
-    pub(crate) password: Option<String>,
+    /// The user and its password.
+    pub(crate) login: Option<Login>,
     /// The format of the answer.
     pub(crate) output: Output,
     /// The pause between two updates; `None`: shows the status only once.
@@ -53,12 +54,7 @@ fn check(layers: &Layers) -> Result<Question, Failure> {
     let interval = layers.parse("interval", |text| settings::number(text, 1..=3600))?;
     let interval = interval.map(Duration::from_secs).filter(|_| layers.is_on("watch") == Ok(true));
     let addr = layers.require("addr", settings::other_node, "say whom to ask")?;
-    Ok(Question {
-        addr,
-        password: layers.parse("password-file", secret::password)?,
-        output,
-        interval,
-    })
+    Ok(Question { addr, login: Login::of(layers)?, output, interval })
 }
 
 /// What is shown of a cluster.
@@ -72,13 +68,13 @@ pub(crate) struct View {
 
 impl View {
     async fn ask(env: &Env, question: &Question) -> Result<Self, Failure> {
-        let password = question.password.as_deref();
-        let asked = report::ask(env, &question.addr, password, report::PATIENCE).await;
+        let login = question.login.as_ref();
+        let asked = report::ask(env, &question.addr, login, report::PATIENCE).await;
         let asked = asked.map_err(advice::on_asking)?;
         let mut leader = None;
         if !asked.is_leaders() && !asked.leader_addr.is_empty() {
             // Without the leader's report, that of the asked node is shown.
-            let found = report::ask(env, &asked.leader_addr, password, report::PATIENCE).await;
+            let found = report::ask(env, &asked.leader_addr, login, report::PATIENCE).await;
             leader =
                 found.ok().filter(|found| found.is_leaders() && found.cluster == asked.cluster);
         }

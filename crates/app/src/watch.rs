@@ -7,6 +7,7 @@ use quorate_env::Env;
 use serde_json::{Value, json};
 
 use crate::failure::Failure;
+use crate::login::Login;
 use crate::output::Output;
 use crate::report::{self, Report};
 use crate::status::Question;
@@ -64,7 +65,7 @@ pub(crate) async fn run(
     let mut first = true;
     let mut before: Option<Look> = None;
     loop {
-        let mut found = look(env, &known, question.password.as_deref()).await;
+        let mut found = look(env, &known, question.login.as_ref()).await;
         match (&mut found, first) {
             (Err(text), true) => return Err(advice::on_asking(text.clone())),
             (Ok(look), _) => {
@@ -83,10 +84,10 @@ pub(crate) async fn run(
     }
 }
 
-async fn look(env: &Env, known: &[String], password: Option<&str>) -> Result<Look, String> {
+async fn look(env: &Env, known: &[String], login: Option<&Login>) -> Result<Look, String> {
     let mut failure = String::new();
     for addr in known {
-        let from = match report::ask(env, addr, password, report::PATIENCE).await {
+        let from = match report::ask(env, addr, login, report::PATIENCE).await {
             Ok(from) => from,
             Err(text) => {
                 failure = text;
@@ -98,7 +99,7 @@ async fn look(env: &Env, known: &[String], password: Option<&str>) -> Result<Loo
             let own = if member.node == from.node {
                 Ok(from.clone())
             } else {
-                report::ask(env, &member.addr, password, report::PATIENCE).await
+                report::ask(env, &member.addr, login, report::PATIENCE).await
             };
             rows.push((member.id.clone(), member.addr.clone(), own));
         }

@@ -10,6 +10,7 @@ use quorate_env::{Net, Stream};
 use quorate_offline::backup::{self, Checked};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 
+use crate::login::Login;
 use crate::progress::{Progress, Unit};
 
 /// A node that sends nothing for this long counts as gone.
@@ -23,7 +24,7 @@ const UNCHECKED_MAX: usize = 8;
 pub(super) struct Source {
     pub(super) net: Arc<dyn Net>,
     pub(super) addr: String,
-    pub(super) password: Option<String>,
+    pub(super) login: Option<Login>,
     pub(super) stale: bool,
 }
 
@@ -83,9 +84,8 @@ impl Source {
         // With HTTP/1.0 the body ends with the connection. The file's own end shows whether it is
         // complete.
         let mut request = format!("GET {path} HTTP/1.0\r\nHost: {}\r\n", self.addr);
-        if let Some(password) = &self.password {
-            let credentials = base64(format!("default:{password}").as_bytes());
-            request.push_str(&format!("Authorization: Basic {credentials}\r\n"));
+        if let Some(login) = &self.login {
+            request.push_str(&login.header());
         }
         request.push_str("\r\n");
         stream.write_all(request.as_bytes()).await.map_err(text)?;
@@ -152,34 +152,4 @@ async fn pass(
         }
     }
     sink.flush().map_err(|error| format!("can't write the backup: {error}"))
-}
-
-/// RFC 4648, section 4.
-fn base64(bytes: &[u8]) -> String {
-    const LETTERS: &[u8; 64] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+/";
-    let mut out = String::new();
-    for chunk in bytes.chunks(3) {
-        let at = |n: usize| chunk.get(n).copied().map_or(0, u32::from);
-        let bits = at(0) << 16 | at(1) << 8 | at(2);
-        for letter in 0..4 {
-            let six = (bits >> (18 - 6 * letter) & 63) as usize;
-            let is_there = letter <= chunk.len();
-            out.push(LETTERS.get(six).copied().filter(|_| is_there).map_or('=', char::from));
-        }
-    }
-    out
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn base64_is_that_of_the_standard() {
-        let cases =
-            [("", ""), ("f", "Zg=="), ("fo", "Zm8="), ("foo", "Zm9v"), ("foob", "Zm9vYg==")];
-        for (plain, coded) in cases {
-            assert_eq!(base64(plain.as_bytes()), coded);
-        }
-    }
 }

@@ -2,7 +2,7 @@
 
 use super::{
     CommandTable, ENGINES, Family, Flag, OUTPUT, Offer, PASSWORD, TLS, TLS_CA, TLS_CERT, TLS_KEY,
-    TLS_NAME,
+    TLS_NAME, USER,
 };
 
 pub(super) const CREATE: CommandTable = CommandTable {
@@ -18,6 +18,7 @@ pub(super) const CREATE: CommandTable = CommandTable {
             Flag::word("file", "FILE", "Where it goes; - is standard output.").offer(Offer::File),
             Flag::value("addr", "HOST[:PORT]", "A node, where it listens for HTTP clients.")
                 .default("127.0.0.1:7400"),
+            USER,
             PASSWORD,
             TLS,
             TLS_CA,

@@ -1,7 +1,7 @@
 //! The flags of `quorate doctor`.
 
 use super::{
-    CommandTable, Family, Flag, OUTPUT, PASSWORD, TLS, TLS_CA, TLS_CERT, TLS_KEY, TLS_NAME,
+    CommandTable, Family, Flag, OUTPUT, PASSWORD, TLS, TLS_CA, TLS_CERT, TLS_KEY, TLS_NAME, USER,
 };
 
 pub(super) const TABLE: CommandTable = CommandTable {
@@ -17,6 +17,7 @@ pub(super) const TABLE: CommandTable = CommandTable {
         flags: &[
             Flag::value("addr", "HOST[:PORT]", "A member, where it listens for Redis clients.")
                 .default("127.0.0.1:7400"),
+            USER,
             PASSWORD,
             TLS,
             TLS_CA,

@@ -1,6 +1,6 @@
 //! The flags of `quorate health`.
 
-use super::{CommandTable, Family, Flag, PASSWORD, TLS, TLS_CA, TLS_CERT, TLS_KEY, TLS_NAME};
+use super::{CommandTable, Family, Flag, PASSWORD, TLS, TLS_CA, TLS_CERT, TLS_KEY, TLS_NAME, USER};
 
 pub(super) const TABLE: CommandTable = CommandTable {
     name: "health",
@@ -18,6 +18,7 @@ pub(super) const TABLE: CommandTable = CommandTable {
                 "ready",
                 "Asks whether it can serve clients (`GET /readyz`): it is in a cluster with a leader, and up to date.",
             ),
+            USER,
             PASSWORD,
             TLS,
             TLS_CA,

@@ -1,7 +1,7 @@
 //! The flags of `quorate member ...`.
 
 use super::{
-    CommandTable, Family, Flag, OUTPUT, PASSWORD, TLS, TLS_CA, TLS_CERT, TLS_KEY, TLS_NAME,
+    CommandTable, Family, Flag, OUTPUT, PASSWORD, TLS, TLS_CA, TLS_CERT, TLS_KEY, TLS_NAME, USER,
 };
 
 const ADDR: Flag =
@@ -28,7 +28,7 @@ const LEARNER: Flag =
         .on_command_line_only();
 
 const AFTER: &str = "Any member can be asked; it passes the request on to the leader. Exit code 0 when it is done, 1 \
-                     when it is refused or not known to be done, 2 for wrong usage. --addr, --password-file and \
+                     when it is refused or not known to be done, 2 for wrong usage. --addr, --user, --password-file and \
                      --output can also be given as environment variables (QUORATE_ADDR for --addr).";
 
 const fn table(
@@ -46,7 +46,7 @@ const fn family(flags: &'static [Flag]) -> Family {
 pub(super) const LIST: CommandTable = table(
     "member list",
     "Shows the members, who is silent, and what can be done about it",
-    &[family(&[ADDR, PASSWORD, TLS, TLS_CA, TLS_NAME, TLS_CERT, TLS_KEY, OUTPUT])],
+    &[family(&[ADDR, USER, PASSWORD, TLS, TLS_CA, TLS_NAME, TLS_CERT, TLS_KEY, OUTPUT])],
 );
 
 pub(super) const ADD: CommandTable = table(
@@ -58,6 +58,7 @@ pub(super) const ADD: CommandTable = table(
         LEARNER,
         NO_WAIT,
         ADDR,
+        USER,
         PASSWORD,
         TLS,
         TLS_CA,
@@ -71,19 +72,25 @@ pub(super) const ADD: CommandTable = table(
 pub(super) const REMOVE: CommandTable = table(
     "member remove",
     "Removes a member for good; its name is never used again",
-    &[family(&[MEMBER, FORCE, ADDR, PASSWORD, TLS, TLS_CA, TLS_NAME, TLS_CERT, TLS_KEY, OUTPUT])],
+    &[family(&[
+        MEMBER, FORCE, ADDR, USER, PASSWORD, TLS, TLS_CA, TLS_NAME, TLS_CERT, TLS_KEY, OUTPUT,
+    ])],
 );
 
 pub(super) const PROMOTE: CommandTable = table(
     "member promote",
     "Gives a learner a vote, as soon as it has caught up",
-    &[family(&[MEMBER, NO_WAIT, ADDR, PASSWORD, TLS, TLS_CA, TLS_NAME, TLS_CERT, TLS_KEY, OUTPUT])],
+    &[family(&[
+        MEMBER, NO_WAIT, ADDR, USER, PASSWORD, TLS, TLS_CA, TLS_NAME, TLS_CERT, TLS_KEY, OUTPUT,
+    ])],
 );
 
 pub(super) const DEMOTE: CommandTable = table(
     "member demote",
     "Takes a voter's vote away; it stays as a learner and serves reads",
-    &[family(&[MEMBER, FORCE, ADDR, PASSWORD, TLS, TLS_CA, TLS_NAME, TLS_CERT, TLS_KEY, OUTPUT])],
+    &[family(&[
+        MEMBER, FORCE, ADDR, USER, PASSWORD, TLS, TLS_CA, TLS_NAME, TLS_CERT, TLS_KEY, OUTPUT,
+    ])],
 );
 
 pub(super) const TRANSFER: CommandTable = table(
@@ -93,6 +100,7 @@ pub(super) const TRANSFER: CommandTable = table(
         Flag::word("member", "MEMBER", "Its name, or its address; any: the most advanced voter.")
             .default("any"),
         ADDR,
+        USER,
         PASSWORD,
         TLS,
         TLS_CA,
@@ -112,6 +120,7 @@ pub(super) const REPLACE: CommandTable = table(
         ID,
         NO_WAIT,
         ADDR,
+        USER,
         PASSWORD,
         TLS,
         TLS_CA,
