@@ -150,8 +150,8 @@ impl Client {
         }
     }
 
-    /// As [`Self::check`]. For a request that needs the cluster anyway, it checks again behind a read
-    /// barrier: a node that is behind may know a password that was removed.
+    /// As [`Self::check`]. For a request that needs the cluster anyway, it checks again behind a
+    /// read barrier: a node that is behind may know a password that was removed.
     async fn confirm(
         &self,
         needs_cluster: bool,

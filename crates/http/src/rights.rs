@@ -1,7 +1,7 @@
 //! What a request stands for: the commands, with their keys, that its user must be allowed.
 //!
-//! Whatever a handler wants of the node goes through the [`Client`](crate::client::Client), which asks
-//! here. So no route can be forgotten, and there is no second model of rights.
+//! Whatever a handler wants of the node goes through the [`Client`](crate::client::Client), which
+//! asks here. So no route can be forgotten, and there is no second model of rights.
 
 use quorate_api::acl::Known;
 use quorate_api::audit::{Record, Subject};

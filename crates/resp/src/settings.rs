@@ -34,7 +34,7 @@ const FIXED: &[(&str, &str, &str)] = &[
     ("slaveof", "", ELECTED),
     ("slowlog-log-slower-than", "-1", "there is no slow log; see INFO latencystats"),
     ("slowlog-max-len", "0", "there is no slow log; see INFO latencystats"),
-    ("tls-port", "0", "TLS uses the same port: start the node with --tls-cert"),
+    ("tls-port", "0", "TLS uses the same port: start the node with a certificate"),
     ("unixsocket", "", "there are no Unix sockets"),
     ("zset-max-listpack-entries", "128", ENCODINGS),
     ("zset-max-listpack-value", "64", ENCODINGS),

@@ -153,7 +153,8 @@ impl Opening {
         }
         if let Self::Begun { open, .. } = self {
             let opened = ready!(open.as_mut().poll(cx));
-            // A future that has ended must not be polled again, but a caller may write after a failed read.
+            // A future that has ended must not be polled again, but a caller may write after a
+            // failed read.
             *open = Box::pin(async { Err(io::ErrorKind::NotConnected.into()) });
             *self = Self::Done(opened?);
         }

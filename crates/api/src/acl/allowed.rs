@@ -13,7 +13,8 @@ pub(super) enum Named {
     Missing,
 }
 
-/// What else Redis 7.2 has beyond [`missing::MISSING`]. Rules that were written for it may name these.
+/// What else Redis 7.2 has beyond [`missing::MISSING`]. Rules that were written for it may name
+/// these.
 const ONLY_IN_REDIS: [&str; 10] = [
     "client|caching",
     "lolwut",

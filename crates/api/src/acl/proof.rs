@@ -1,4 +1,5 @@
-//! What a client has shown to log in. It is kept because a node that was behind must check it again.
+//! What a client has shown to log in. It is kept because a node that was behind must check it
+//! again.
 
 use super::{User, digest};
 

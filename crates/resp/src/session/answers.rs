@@ -1,4 +1,5 @@
-//! Turns answers into replies, in the order of their commands and within the limits on unread bytes.
+//! Turns answers into replies, in the order of their commands and within the limits on unread
+//! bytes.
 
 use std::task::{Context, Poll};
 
