@@ -3,7 +3,7 @@
 //!
 //! A deletion needs space before it frees any: an entry in every log, and then a snapshot. So
 //! growth ends early, and the rest is for deletions, expiry and FLUSHALL. The same commands are
-//! refused as with full memory ([`Flags::DENYOOM`]).
+//! refused as with full memory (`Flags::DENYOOM`).
 
 pub(crate) mod estimate;
 
