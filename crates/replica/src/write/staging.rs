@@ -81,10 +81,13 @@ impl Replica {
         match (answer, std::mem::replace(&mut build.step, Step::Plan)) {
             (Ok(Reply::Int(object)), Step::Begin) => self.plan(build, object.cast_unsigned()),
             (Ok(Reply::Ok), Step::Put(mut plan)) => {
-                plan.pieces.pop_front();
+                // Freeing a large block makes the allocator merge the millions of small ones that
+                // the plan has left in the same arena.
+                self.free(Box::new(plan.pieces.pop_front()));
                 self.follow_plan(build, plan);
             }
             (Ok(Reply::Ok), Step::Publish(plan)) => {
+                self.free(Box::new(plan.pieces));
                 self.answer(build.request.waiter, Ok(plan.reply));
             }
             (answer, step) => {
