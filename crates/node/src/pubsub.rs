@@ -110,7 +110,7 @@ impl Hub {
         formats: &MemberFormats,
         cx: &Context<'_>,
     ) {
-        if self.hand_out() {
+        if self.hand_out() | self.remove_leaving() {
             local.env.tasks.wake_later(cx.waker());
         }
         let mut news = self.news(cx.waker());

@@ -12,6 +12,8 @@ use crate::calls::Counted;
 use crate::commands::admin;
 use crate::replies::Due;
 use crate::session::Session;
+use crate::session::offloading::Translating;
+use crate::subscribing::Subscribing;
 use crate::transaction::Splice;
 
 /// The reply to WAIT.
@@ -40,6 +42,10 @@ pub(crate) enum Blocked {
     No,
     /// All earlier commands must be answered first.
     Answers,
+    /// The worker translates a large command.
+    Translating(Translating),
+    /// SUBSCRIBE or UNSUBSCRIBE of many topics.
+    Subscribing(Box<Subscribing>),
     /// A blocking command, such as BLPOP.
     Waiting {
         /// CLIENT UNBLOCK has ended it with an error.
@@ -77,6 +83,8 @@ impl Session {
             return true;
         }
         let (answer, muted): (Answer, bool) = match &mut self.blocked {
+            Blocked::Translating(_) => return self.poll_translating(cx),
+            Blocked::Subscribing(_) => return self.go_on_subscribing(),
             Blocked::Confirmation if self.unconfirmed.is_none() => {
                 self.blocked = Blocked::No;
                 return true;

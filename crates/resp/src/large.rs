@@ -49,7 +49,11 @@ impl Level {
 pub(crate) struct LargeReply {
     protocol: Protocol,
     /// The lists that were begun, each within the one before it.
-    levels: Vec<Level>,
+    /// Each has the number of items that were taken from it.
+    levels: Vec<(Level, usize)>,
+    /// The longest list that was sent. Giving its memory back takes milliseconds, so it is freed
+    /// with the whole reply, on another thread.
+    spent: Option<(Level, usize)>,
     /// Bytes that are sent first.
     head: Vec<u8>,
     /// The end of a string that was begun.
@@ -67,7 +71,7 @@ impl LargeReply {
             }
             reply => Level::Items(vec![reply].into_iter()),
         };
-        Self { protocol, levels: vec![first], head, string: None }
+        Self { protocol, levels: vec![(first, 0)], spent: None, head, string: None }
     }
 
     /// Appends the next part, until `out` has about `bytes`; false when nothing is left.
@@ -84,9 +88,13 @@ impl LargeReply {
                 }
                 continue;
             }
-            let Some(level) = self.levels.last_mut() else { return false };
+            let Some((level, taken)) = self.levels.last_mut() else { return false };
+            *taken += 1;
             match level.next() {
                 Some(reply) => self.begin(out, reply),
+                None if self.spent.as_ref().is_none_or(|(_, most)| *most < *taken) => {
+                    self.spent = self.levels.pop();
+                }
                 None => drop(self.levels.pop()),
             }
         }
@@ -97,9 +105,9 @@ impl LargeReply {
         encode::put_start(out, self.protocol, &reply);
         match reply {
             Reply::Array(items) | Reply::Set(items) => {
-                self.levels.push(Level::Items(items.into_iter()));
+                self.levels.push((Level::Items(items.into_iter()), 0));
             }
-            Reply::Map(pairs) => self.levels.push(Level::Pairs(pairs.into_iter(), None)),
+            Reply::Map(pairs) => self.levels.push((Level::Pairs(pairs.into_iter(), None), 0)),
             Reply::Bulk(bytes) if bytes.len() > STRING_BYTES_MAX => {
                 encode::put_header(out, b'$', bytes.len());
                 self.string = Some(bytes);

@@ -32,12 +32,14 @@ mod session;
 mod settings;
 pub mod stats;
 mod strangers;
+mod subscribing;
 mod subscriptions;
 mod transaction;
 mod translated;
 mod unread;
 pub mod value;
 mod watches;
+mod worker;
 
 pub use client::{Client, ClientError};
 pub use documentation::commands_markdown;

@@ -158,8 +158,8 @@ impl Output {
         let before = *left;
         *left = if goes_on { left.saturating_sub(piece.len()) } else { 0 };
         let gone = before - *left;
-        if !goes_on {
-            self.full.pop_front();
+        if !goes_on && let Some(Piece::Large(spent, _)) = self.full.pop_front() {
+            self.server.api.free(spent);
         }
         self.full_bytes = self.full_bytes + piece.len() - gone;
         self.full_capacity = self.full_capacity + piece.capacity() - gone;

@@ -242,6 +242,11 @@ impl Replies {
         }
     }
 
+    /// What becomes of the next answer, unless it is simply sent.
+    pub(crate) fn next_other(&mut self) -> Option<&mut Awaited> {
+        if let Some(Slot::Other(awaited)) = self.slots.front_mut() { Some(awaited) } else { None }
+    }
+
     /// Says what to do with the answer that has just come from the node.
     ///
     /// # Panics

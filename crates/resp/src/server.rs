@@ -26,6 +26,7 @@ use crate::settings;
 use crate::stats::{self, Counters, Stats};
 use crate::strangers::Strangers;
 use crate::unread::Unread;
+use crate::worker::Worker;
 
 /// Buffers kept for the next connection that has something to read or write.
 const SPARE_BUFFERS_MAX: usize = 64;
@@ -71,6 +72,7 @@ pub struct Server {
     /// Bytes of unfinished commands and transactions, of all connections.
     held_bytes: Cell<usize>,
     pub(crate) unread: Unread,
+    pub(crate) worker: Worker,
     spare_buffers: RefCell<Vec<Vec<u8>>>,
 }
 
@@ -118,6 +120,7 @@ impl Server {
             loading: Cell::new(true),
             held_bytes: Cell::new(0),
             unread: Unread::default(),
+            worker: Worker::default(),
             spare_buffers: RefCell::default(),
             env,
         })

@@ -6,6 +6,7 @@
 mod answers;
 mod counting;
 mod dispatch;
+pub(crate) mod offloading;
 mod reporting;
 
 use std::rc::Rc;
@@ -26,6 +27,7 @@ use crate::server::{Account, Server};
 use crate::subscriptions::Subscriptions;
 use crate::transaction::Block;
 use crate::watches::Watches;
+use crate::worker::Job;
 
 /// The most deliveries to subscribers in one turn of a publisher. Then the subscribers get a turn.
 const TURN_COPIES_MAX: usize = 4 * 1024;
@@ -58,6 +60,10 @@ pub(crate) struct Session {
     pub(crate) profile: Rc<Profile>,
     pub(crate) node: Box<dyn quorate_api::Session>,
     pub(crate) replies: Replies,
+    /// The next answer, while the worker has it.
+    preparing: Option<Job<offloading::Measured>>,
+    /// The size of the answer that is being delivered, if the worker has measured it.
+    measured_bytes: Option<usize>,
     pub(crate) db: u8,
     pub(crate) access: Access,
     pub(crate) unconfirmed: Option<Box<Unconfirmed>>,
@@ -95,6 +101,8 @@ impl Session {
         let mut session = Self {
             node: audited_writes::open(&server, &profile),
             replies: Replies::new(Rc::clone(&server)),
+            preparing: None,
+            measured_bytes: None,
             db: 0,
             access: Access::default(),
             unconfirmed: None,

@@ -77,8 +77,9 @@ impl Subscriptions {
     }
 
     /// All of one kind.
-    pub(crate) fn of_kind(&self, kind: TopicKind) -> Vec<Topic> {
-        self.topics.iter().filter(|topic| topic.kind == kind).cloned().collect()
+    pub(crate) fn of_kind(&self, kind: TopicKind) -> impl Iterator<Item = &Topic> {
+        let first = Topic { kind, name: bytes::Bytes::new() };
+        self.topics.range(first..).take_while(move |topic| topic.kind == kind)
     }
 
     /// Moves messages into the output, as long as the client has little to read.

@@ -147,6 +147,23 @@ impl Splice {
         self.parts.iter().all(|part| matches!(part.by, By::Node))
     }
 
+    /// True if making one of the replies may take long.
+    pub(crate) fn has_work(&self) -> bool {
+        self.parts
+            .iter()
+            .any(|part| matches!(&part.by, By::Translation(finish) if finish.is_work()))
+    }
+
+    /// For each reply of the node, what makes it the client's. The caller must apply them.
+    pub(crate) fn take_finishes(&mut self) -> Vec<Finish> {
+        let take = |part: &mut Part| match &mut part.by {
+            By::Node => Some(Finish::Plain),
+            By::Translation(finish) => Some(finish.take()),
+            By::Connection(..) | By::Nobody(_) => None,
+        };
+        self.parts.iter_mut().filter_map(take).collect()
+    }
+
     /// True when the block has a WAIT, which counts the replicas after the block has taken effect.
     pub(crate) fn counts_replicas(&self) -> bool {
         let is_wait = |by: &By| matches!(by, By::Connection(spec, _) if spec.id == CommandId::Wait);

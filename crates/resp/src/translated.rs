@@ -76,6 +76,11 @@ impl Finish {
         }
     }
 
+    /// Takes the work away: what is left passes a reply on as it is.
+    pub(crate) fn take(&mut self) -> Self {
+        std::mem::replace(self, Self::Plain)
+    }
+
     /// The reply to the client.
     pub(crate) fn reply(&self, reply: Reply, effort: &mut Effort) -> Reply {
         match (self, reply) {

@@ -614,3 +614,49 @@ fn a_subscriber_that_reads_nothing_holds_one_message_and_is_closed_when_it_is_cu
     world.settle();
     assert!(world.is_gone(slow));
 }
+
+#[test]
+fn large_dumps_restores_and_lists_are_left_to_the_worker_and_keep_their_order() {
+    let mut world = World::new(Options::default());
+    let (link, value) = (world.connect(), vec![b'x'; 100_000]);
+    world.send(link, &encode(&[b"SET", b"k", &value]));
+    let dump = world.send(link, b"DUMP k\r\n");
+    let block = world.send(link, b"MULTI\r\nPING\r\nGET none\r\nDUMP k\r\nEXEC\r\n");
+    assert!(block.ends_with(&[b"*3\r\n+PONG\r\n$-1\r\n", &dump[..]].concat()));
+    assert_eq!(world.jobs, 2);
+    let payload = &dump[b"$100016\r\n".len()..dump.len() - 2];
+    let restores =
+        [&payload[2..], payload].map(|it| encode(&[b"RESTORE", b"to", b"0", it, b"REPLACE"]));
+    let replies =
+        world.send(link, &[b"GET to\r\n", &restores.concat()[..], b"GET to\r\n"].concat());
+    let start = b"$-1\r\n-ERR DUMP payload version or checksum are wrong\r\n+OK\r\n$100000\r\n";
+    assert!(replies == [start, &value[..], b"\r\n"].concat());
+    assert_eq!(world.jobs, 4);
+    let many = encode(&[&[&b"MGET"[..]], &vec![&b"none"[..]; 40_000][..]].concat());
+    let replies = world.send(link, &[&many[..], b"MGET none\r\n"].concat());
+    assert!(replies == format!("*40000\r\n{}*1\r\n$-1\r\n", "$-1\r\n".repeat(40_000)).as_bytes());
+    assert_eq!(world.jobs, 5);
+}
+
+#[test]
+fn many_channels_are_subscribed_in_several_turns_and_all_or_none() {
+    let mut world = World::new(Options::default());
+    let (link, publisher) = (world.connect_with(1 << 20), world.connect());
+    let names: Vec<String> = (1..=3000).map(|n| format!("{n:04}")).collect();
+    let told = |word: &str, count: fn(usize) -> usize| {
+        let one =
+            |n| format!("*3\r\n${}\r\n{word}\r\n$4\r\n{n:04}\r\n:{}\r\n", word.len(), count(n));
+        (1..=3000).map(one).collect::<String>().into_bytes()
+    };
+    let all = format!("SUBSCRIBE {}", names.join(" "));
+    world.send(link, b"SUBSCRIBE 0001\r\n");
+    assert!(
+        world.send(link, format!("{all} fail:full\r\n").as_bytes()).starts_with(b"-OVERLOADED")
+    );
+    assert_eq!(world.send(publisher, b"PUBLISH 0001 m\r\nPUBLISH 0002 m\r\n"), b":1\r\n:0\r\n");
+    world.receive(link);
+    let before = world.turns;
+    let replies = world.send(link, format!("{all}\r\nUNSUBSCRIBE\r\n").as_bytes());
+    assert!(replies == [told("subscribe", |n| n), told("unsubscribe", |n| 3000 - n)].concat());
+    assert!(world.turns - before >= 10);
+}

@@ -2,7 +2,7 @@
 //! members have.
 
 use std::cell::RefCell;
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque, btree_set};
 use std::rc::Rc;
 use std::task::Waker;
 
@@ -22,6 +22,8 @@ const SUBSCRIPTION_BYTES: usize = 256;
 /// Copies of messages which are handed out in one turn of the node, in less than a millisecond:
 /// then others have theirs, and subscribers read.
 const COPIES_MAX: usize = 4 * 1024;
+/// Subscriptions of closed connections that are removed at once, in about as long.
+const STRUCK_MAX: usize = 512;
 
 /// Those who have subscribed to one topic.
 #[derive(Debug, Default)]
@@ -34,6 +36,9 @@ struct Audience {
 struct State {
     audiences: BTreeMap<Topic, Audience>,
     mailboxes: BTreeMap<u64, Rc<Mailbox>>,
+    /// Subscribers that have gone, with their topics that are not removed yet. These still count
+    /// in `subscription_bytes`.
+    leaving: Vec<(u64, btree_set::IntoIter<Topic>)>,
     last_number: u64,
     counts: TopicCounts,
     subscription_bytes: usize,
@@ -148,6 +153,15 @@ impl State {
         self.wake();
     }
 
+    /// Removes some subscriptions of the subscriber that has gone last.
+    fn strike_leaving(&mut self) {
+        let Some((number, mut topics)) = self.leaving.pop() else { return };
+        topics.by_ref().take(STRUCK_MAX).for_each(|topic| self.strike(&topic, number));
+        if topics.len() > 0 {
+            self.leaving.push((number, topics));
+        }
+    }
+
     fn strike(&mut self, topic: &Topic, number: u64) {
         let Some(audience) = self.audiences.get_mut(topic) else { return };
         if audience.here.remove(&number).is_none() {
@@ -220,6 +234,17 @@ impl Hub {
             copies += state.deliver(message).0 + 1;
         }
         !state.arrived.is_empty()
+    }
+
+    /// Removes as many subscriptions of closed connections as one turn may; true when more are
+    /// left.
+    pub(super) fn remove_leaving(&self) -> bool {
+        let mut state = self.0.borrow_mut();
+        // The caller is the loop. Woken at once, it would go on before any socket is read.
+        let waker = state.waker.take();
+        state.strike_leaving();
+        state.waker = waker;
+        !state.leaving.is_empty()
     }
 
     pub(super) fn enter(&self) -> Box<dyn Subscriber> {
@@ -403,8 +428,8 @@ impl Drop for Listener {
     fn drop(&mut self) {
         let mut state = self.hub.0.borrow_mut();
         state.mailboxes.remove(&self.number);
-        for topic in &self.topics {
-            state.strike(topic, self.number);
-        }
+        self.mailbox.cut();
+        state.leaving.push((self.number, std::mem::take(&mut self.topics).into_iter()));
+        state.strike_leaving();
     }
 }

@@ -245,3 +245,15 @@ fn what_arrives_is_handed_out_turn_by_turn() {
     let all: Vec<_> = first.into_iter().chain(heard(&mut all[0])).collect();
     assert_eq!(all, (0..40).map(|at| format!("a={at}")).collect::<Vec<_>>());
 }
+
+#[test]
+fn many_subscriptions_of_a_closed_connection_are_removed_in_several_turns() {
+    let hub = Hub::default();
+    let (mut many, mut one) = (hub.enter(), hub.enter());
+    many.subscribe(&(0..2000).map(|n| channel(&n.to_string())).collect::<Vec<_>>()).unwrap();
+    one.subscribe(&[channel("other")]).unwrap();
+    drop((many, one));
+    assert_eq!(hub.subscribers(&channel("other")), 0);
+    assert_eq!([(); 3].map(|()| hub.remove_leaving()), [true, true, false]);
+    assert!(hub.counts().is_zero());
+}

@@ -10,7 +10,7 @@ use crate::commands::{help, shown};
 use crate::encode::Protocol;
 use crate::replies::Due;
 use crate::session::{Flow, Session};
-use crate::subscriptions::put_confirmation;
+use crate::subscribing::Direction;
 
 /// The size of a confirmation without the name.
 const CONFIRMATION_BYTES: usize = 64;
@@ -68,71 +68,29 @@ impl Session {
     }
 
     /// SUBSCRIBE, PSUBSCRIBE and SSUBSCRIBE.
-    pub(crate) fn subscribe(&mut self, spec: &Spec, args: Args<'_>) -> Flow {
+    pub(crate) fn subscribe(&mut self, spec: &'static Spec, args: Args<'_>) -> Flow {
         // Order matters: earlier replies come first, then the confirmation, then messages.
         if !self.replies.all_answered() {
             return Flow::Later;
         }
-        let topics = args.iter_from(1).map(|name| Topic::named(kind(spec.id), name));
-        let topics = match topics.collect::<Result<Vec<_>, _>>() {
-            Ok(topics) => topics,
-            Err(reason) => {
-                self.reply(Reply::err(reason));
-                return Flow::Done;
-            }
-        };
         let bytes = args.payload_bytes() + args.len() * CONFIRMATION_BYTES;
         if !self.server.has_room_to_answer(bytes) {
             self.answer(&Err(crate::unread::overloaded()));
             return Flow::Done;
         }
-        if let Err(error) = self.subscriptions.subscribe(&*self.server.channels(), &topics) {
-            self.answer(&Err(error));
-            return Flow::Done;
-        }
-        let told: Vec<_> = topics
-            .into_iter()
-            .map(|topic| (Some(topic.name.clone()), self.subscriptions.add(topic)))
-            .collect();
-        self.confirm(spec, &told);
+        self.begin_subscribing(spec, kind(spec.id), args, Direction::Subscribe);
         Flow::Done
     }
 
     /// UNSUBSCRIBE, PUNSUBSCRIBE and SUNSUBSCRIBE.
-    pub(crate) fn unsubscribe(&mut self, spec: &Spec, args: Args<'_>) -> Flow {
+    pub(crate) fn unsubscribe(&mut self, spec: &'static Spec, args: Args<'_>) -> Flow {
         if !self.replies.all_answered() {
             return Flow::Later;
         }
         // Order matters: waiting messages come before the confirmation, if the output has room.
         self.move_messages();
-        let kind = kind(spec.id);
-        let topics: Vec<_> = match args.len() {
-            1 => self.subscriptions.of_kind(kind),
-            _ => args.iter_from(1).map(|name| topic(kind, name)).collect(),
-        };
-        self.subscriptions.unsubscribe(&topics);
-        let mut told: Vec<_> = topics
-            .into_iter()
-            .map(|topic| (Some(topic.name.clone()), self.subscriptions.remove(&topic)))
-            .collect();
-        if told.is_empty() {
-            let none = topic(kind, b"");
-            told.push((None, self.subscriptions.remove(&none)));
-        }
-        self.confirm(spec, &told);
+        self.begin_subscribing(spec, kind(spec.id), args, Direction::Unsubscribe);
         Flow::Done
-    }
-
-    /// Confirms each change. As in Redis, CLIENT REPLY does not silence confirmations.
-    fn confirm(&mut self, spec: &Spec, told: &[(Option<Bytes>, usize)]) {
-        self.end_command();
-        let word = spec.name.to_ascii_lowercase();
-        for (name, count) in told {
-            self.replies.push_with(|out, protocol| {
-                put_confirmation(out, protocol, &word, name.as_deref(), *count);
-            });
-        }
-        self.profile.subscriptions.set(self.subscriptions.counts());
     }
 
     /// Ends all subscriptions without a confirmation.

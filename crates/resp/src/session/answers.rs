@@ -8,6 +8,7 @@ use quorate_api::limits::{OUTPUT_BYTES_MAX, UNREAD_BYTES_FREE};
 use quorate_api::{Answer, CommandId as Id, Error, Reply, command};
 
 use super::Session;
+use super::offloading::has_many_items;
 use crate::blocked::Blocked;
 use crate::calls::Counted;
 use crate::encode::{self, Protocol};
@@ -50,6 +51,15 @@ impl Session {
         }
     }
 
+    /// Answers the last command, which may have taken several turns. It is counted as a call when
+    /// its first turn ends.
+    pub(crate) fn answer_late(&mut self, of: Counted, answer: &Answer) {
+        if self.under_way.replace(of).is_none() {
+            self.server.counters.calls.take_back(of);
+        }
+        self.answer(answer);
+    }
+
     /// Answers with an error that can't be muted, and then closes the connection.
     pub(crate) fn end_with(&mut self, answer: &Answer) {
         self.count(None, answer);
@@ -75,10 +85,11 @@ impl Session {
                 progress = true;
                 continue;
             }
-            let Poll::Ready(answer) = self.node.poll_answer(cx) else { break };
+            let Poll::Ready(answer) = self.poll_prepared(cx) else { break };
             progress = true;
             let awaited = self.replies.take_awaited();
             self.take_answer(awaited, answer);
+            self.measured_bytes = None;
         }
         progress
     }
@@ -146,7 +157,10 @@ impl Session {
 
     /// Moves messages to the output, as long as the client has little to read.
     pub(crate) fn move_messages(&mut self) {
-        self.replies.move_messages(&mut self.subscriptions);
+        // Order matters: a message must not overtake the confirmation of its topic.
+        if !matches!(self.blocked, Blocked::Subscribing(_)) {
+            self.replies.move_messages(&mut self.subscriptions);
+        }
     }
 
     /// Sends an answer, unless its command is muted.
@@ -161,7 +175,10 @@ impl Session {
 
     /// Forgets an answer that nobody wants.
     fn forget(&self, answer: Answer) {
-        if answer.as_ref().is_ok_and(|reply| encode::bytes(reply) >= PIECE_BYTES) {
+        if answer
+            .as_ref()
+            .is_ok_and(|reply| has_many_items(reply) || encode::bytes(reply) >= PIECE_BYTES)
+        {
             self.server.api.free(Box::new(answer));
         }
     }
@@ -206,7 +223,9 @@ impl Session {
     fn send_as(&mut self, shape: Shape, of: Option<Counted>, answer: Answer, due: Due) {
         let bytes = match &answer {
             Ok(Reply::Bulk(bytes)) => bytes.len(),
-            Ok(reply @ (Reply::Array(_) | Reply::Map(_) | Reply::Set(_))) => encode::bytes(reply),
+            Ok(reply @ (Reply::Array(_) | Reply::Map(_) | Reply::Set(_))) => {
+                self.measured_bytes.unwrap_or_else(|| encode::bytes(reply))
+            }
             _ => 0,
         };
         if bytes > UNREAD_BYTES_FREE || (bytes > 0 && self.replies.is_refusing()) {

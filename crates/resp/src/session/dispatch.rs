@@ -10,6 +10,7 @@ use quorate_api::{
     Answer, Args, Call, CommandId as Id, Consistency, Error, ErrorCode, Reply, Spec,
 };
 
+use super::offloading::TRANSLATED_BYTES_MAX;
 use super::{Flow, Replying, Session};
 use crate::blocked::Blocked;
 use crate::calls::Counted;
@@ -213,11 +214,24 @@ impl Session {
 
     /// Submits the translation of a command.
     fn submit_translated(&mut self, spec: &'static Spec, of: Counted, args: Args<'_>) {
-        let Translation { spec: asked, args: asked_args, finish } =
-            match translated::translate(spec, args, || self.format()) {
-                Ok(translation) => translation,
-                Err(reply) => return self.reply(reply),
-            };
+        if args.payload_bytes() > TRANSLATED_BYTES_MAX {
+            return self.translate_elsewhere(spec, of, args);
+        }
+        match translated::translate(spec, args, || self.format()) {
+            Ok(translation) => self.submit_translation(spec, of, args, translation),
+            Err(reply) => self.reply(reply),
+        }
+    }
+
+    /// Sends the `translation` of a command to the node.
+    pub(super) fn submit_translation(
+        &mut self,
+        spec: &'static Spec,
+        of: Counted,
+        args: Args<'_>,
+        translation: Translation,
+    ) {
+        let Translation { spec: asked, args: asked_args, finish } = translation;
         self.submit(asked, asked_args.as_args());
         let (due, muted) = (due(spec, args), self.muted);
         if finish.is_work() {

@@ -7,8 +7,8 @@ use super::{Effort, Finish, Translation};
 use crate::commands::is;
 use crate::decode::integer;
 
-/// The limit on the product of both lengths, for all LCS of a transaction together. The node does
-/// nothing else meanwhile.
+/// The limit on the product of both lengths, for all LCS of a transaction together. Other large
+/// replies wait meanwhile.
 pub(super) const CELLS_MAX: usize = 1 << 24;
 // So the length of a common subsequence fits into a `u16`.
 const _: () = assert!(CELLS_MAX < 1 << 32);

@@ -86,7 +86,7 @@ impl Tasks for Walled {
         panic!("the front-end starts no tasks");
     }
     fn lane(&self, _: &str) -> Box<dyn Lane> {
-        panic!("the front-end has no lanes");
+        Box::new(Deferred)
     }
     fn usage(&self) -> Option<Usage> {
         let cpu = |user, system| CpuTime {
@@ -146,4 +146,22 @@ pub fn fake(clock: Arc<FakeClock>) -> Env {
         disk: Arc::clone(&walled) as Arc<dyn Disk>,
         tasks: walled,
     }
+}
+
+thread_local! {
+    static JOBS: std::cell::RefCell<Vec<quorate_env::tasks::Job>> = std::cell::RefCell::default();
+}
+
+/// A lane whose jobs wait for [`run_jobs`].
+struct Deferred;
+
+impl Lane for Deferred {
+    fn submit(&self, job: quorate_env::tasks::Job) {
+        JOBS.with_borrow_mut(|jobs| jobs.push(job));
+    }
+}
+
+/// Runs the jobs that wait; returns their number.
+pub fn run_jobs() -> usize {
+    JOBS.take().into_iter().map(|job| job()).fold(0, |count, ()| count + 1)
 }

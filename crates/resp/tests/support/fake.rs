@@ -92,7 +92,7 @@ impl Fake {
         }
         let get = |key: &[u8]| Reply::bulk_or_nil(self.value(db, key).map(|(value, _)| value));
         Ok(match id {
-            CommandId::Get => get(key),
+            CommandId::Get | CommandId::KvContent => get(key),
             CommandId::Mget => Reply::Array(args.iter_from(1).map(get).collect()),
             CommandId::Set => {
                 self.write(db, key, Bytes::copy_from_slice(args.at(2)));

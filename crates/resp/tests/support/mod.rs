@@ -113,6 +113,8 @@ pub struct World {
     links: Vec<Link>,
     /// Turns given so far.
     pub turns: usize,
+    /// Jobs that the worker thread has done.
+    pub jobs: usize,
 }
 
 impl World {
@@ -121,7 +123,7 @@ impl World {
         let clock = Arc::new(FakeClock::default());
         let api: Rc<dyn quorate_api::Api> = Rc::new(fake::FakeApi(Rc::clone(&fake)));
         let server = Server::new(api, env::fake(Arc::clone(&clock)), options);
-        Self { fake, clock, server, links: Vec::new(), turns: 0 }
+        Self { fake, clock, server, links: Vec::new(), turns: 0, jobs: 0 }
     }
 
     /// Opens a connection and returns its number.
@@ -146,7 +148,9 @@ impl World {
     pub fn settle(&mut self) {
         let mut gave = true;
         while gave {
-            gave = false;
+            let jobs = env::run_jobs();
+            self.jobs += jobs;
+            gave = jobs > 0;
             for link in &mut self.links {
                 let Some(task) = &mut link.task else { continue };
                 if !link.flag.is_set.swap(false, Ordering::SeqCst) {

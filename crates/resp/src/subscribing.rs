@@ -1,0 +1,185 @@
+//! SUBSCRIBE and UNSUBSCRIBE, a few hundred topics in each turn of the connection.
+//!
+//! A SUBSCRIBE takes all of its topics or none. So its confirmations, and all messages, are kept
+//! back until the last topic is accepted.
+
+use bytes::Bytes;
+use quorate_api::{Answer, Args, OwnedArgs, Reply, Spec, Topic, TopicKind};
+
+use crate::blocked::Blocked;
+use crate::calls::Counted;
+use crate::session::Session;
+use crate::subscriptions::put_confirmation;
+
+/// Topics of one step, which takes about a millisecond.
+const STEP_TOPICS: usize = 512;
+/// A topic costs as much of a turn as this many deliveries of a message.
+const TOPIC_COPIES: usize = 8;
+
+/// What is done with the next topics.
+pub(crate) enum Direction {
+    Subscribe,
+    Unsubscribe,
+    /// A SUBSCRIBE has failed with this answer: its new topics are removed again.
+    Undo(Answer),
+}
+
+/// A command that changes subscriptions.
+pub(crate) struct Subscribing {
+    spec: &'static Spec,
+    kind: TopicKind,
+    args: OwnedArgs,
+    direction: Direction,
+    /// The argument with the next topic.
+    next: usize,
+    /// Topics that the connection did not have before.
+    added: Vec<Topic>,
+    /// Those of each step.
+    confirmations: Vec<Vec<u8>>,
+    /// The version of the users when its rights were checked.
+    users_version: u64,
+}
+
+impl Subscribing {
+    /// The names for the next step.
+    fn take_names(&mut self) -> impl Iterator<Item = &[u8]> {
+        let args = self.args.as_args();
+        let end = args.len().min(self.next + STEP_TOPICS);
+        (std::mem::replace(&mut self.next, end)..end).map(move |at| args.at(at))
+    }
+
+    fn has_names_left(&self) -> bool {
+        self.next < self.args.as_args().len()
+    }
+}
+
+impl Session {
+    /// Begins a command. All earlier ones are answered.
+    pub(crate) fn begin_subscribing(
+        &mut self,
+        spec: &'static Spec,
+        kind: TopicKind,
+        args: Args<'_>,
+        direction: Direction,
+    ) {
+        self.step(Box::new(Subscribing {
+            spec,
+            kind,
+            args: args.into(),
+            direction,
+            next: 1,
+            added: Vec::new(),
+            confirmations: Vec::new(),
+            users_version: self.server.users_version.get(),
+        }));
+    }
+
+    /// Does the next step, if the turn has time for it.
+    pub(crate) fn go_on_subscribing(&mut self) -> bool {
+        if self.has_said_much() {
+            return false;
+        }
+        if let Blocked::Subscribing(command) = std::mem::replace(&mut self.blocked, Blocked::No)
+            && !self.ending
+        {
+            self.step(command);
+        }
+        true
+    }
+
+    fn step(&mut self, mut command: Box<Subscribing>) {
+        let is_done = match command.direction {
+            Direction::Subscribe => self.add_topics(&mut command).unwrap_or_else(|refusal| {
+                command.direction = Direction::Undo(refusal);
+                self.undo_topics(&mut command)
+            }),
+            Direction::Unsubscribe => self.remove_topics(&mut command),
+            Direction::Undo(_) => self.undo_topics(&mut command),
+        };
+        if !is_done {
+            self.blocked = Blocked::Subscribing(command);
+            return;
+        }
+        self.profile.subscriptions.set(self.subscriptions.counts());
+        let of = Counted::command(command.spec);
+        if let Direction::Undo(refusal) = &command.direction {
+            return self.answer_late(of, refusal);
+        }
+        self.meter.answered(of);
+        // As in Redis, CLIENT REPLY does not silence what is pushed.
+        for bytes in &command.confirmations {
+            self.replies.push_with(|out, _| out.extend_from_slice(bytes));
+        }
+        if command.confirmations.len() > 1 {
+            self.server.api.free(command);
+        }
+    }
+
+    /// True after the last topic.
+    fn add_topics(&mut self, command: &mut Subscribing) -> Result<bool, Answer> {
+        let (spec, kind) = (command.spec, command.kind);
+        let topics = command.take_names().map(|name| Topic::named(kind, name));
+        let topics = topics.collect::<Result<Vec<_>, _>>().map_err(|why| Ok(Reply::err(why)))?;
+        self.subscriptions.subscribe(&*self.server.channels(), &topics).map_err(Err)?;
+        let mut told = Vec::new();
+        for topic in topics {
+            let before = self.subscriptions.counts();
+            told.push((Some(topic.name.clone()), self.subscriptions.add(topic.clone())));
+            command.added.extend((self.subscriptions.counts() != before).then_some(topic));
+        }
+        self.confirm(command, &told);
+        let (args, is_done) = (command.args.as_args(), !command.has_names_left());
+        if is_done
+            && command.users_version != self.server.users_version.get()
+            && let Some(denied) = self.access.denial(spec, args)
+        {
+            self.note_denied(denied, spec, args);
+            return Err(Ok(denied.reply(&self.access.name(), spec, args)));
+        }
+        Ok(is_done)
+    }
+
+    /// True after the last topic. A command without names removes all of its kind.
+    fn remove_topics(&mut self, command: &mut Subscribing) -> bool {
+        let (kind, is_all) = (command.kind, command.args.as_args().len() == 1);
+        let topic = |name: &[u8]| Topic { kind, name: Bytes::copy_from_slice(name) };
+        let topics: Vec<_> = if is_all {
+            self.subscriptions.of_kind(kind).take(STEP_TOPICS).cloned().collect()
+        } else {
+            command.take_names().map(topic).collect()
+        };
+        self.subscriptions.unsubscribe(&topics);
+        let remove = |topic: &Topic| (Some(topic.name.clone()), self.subscriptions.remove(topic));
+        let mut told: Vec<_> = topics.iter().map(remove).collect();
+        if told.is_empty() {
+            told.push((None, self.subscriptions.remove(&topic(b""))));
+        }
+        self.confirm(command, &told);
+        if is_all {
+            self.subscriptions.of_kind(kind).next().is_none()
+        } else {
+            !command.has_names_left()
+        }
+    }
+
+    /// True after the last topic.
+    fn undo_topics(&mut self, command: &mut Subscribing) -> bool {
+        let topics = command.added.split_off(command.added.len().saturating_sub(STEP_TOPICS));
+        self.subscriptions.unsubscribe(&topics);
+        for topic in &topics {
+            self.subscriptions.remove(topic);
+        }
+        self.copies += topics.len() * TOPIC_COPIES;
+        command.added.is_empty()
+    }
+
+    /// Keeps a confirmation for each name, with the number of subscriptions after it.
+    fn confirm(&mut self, command: &mut Subscribing, told: &[(Option<Bytes>, usize)]) {
+        let (word, mut out) = (command.spec.name.to_ascii_lowercase(), Vec::new());
+        for (name, count) in told {
+            put_confirmation(&mut out, self.replies.protocol, &word, name.as_deref(), *count);
+        }
+        command.confirmations.push(out);
+        self.copies += told.len() * TOPIC_COPIES;
+    }
+}
