@@ -94,3 +94,12 @@ fn a_backup_waits_for_a_long_entry() {
     let committed = gym.status(leader).commit;
     assert!(gym.back_up(follower).unwrap() >= committed);
 }
+
+#[test]
+fn no_read_overtakes_a_change_of_rights() {
+    let user: &[&str] = &["ACL", "SETUSER", "ann", "on", ">pw", "~*", "+@all"];
+    let (mut gym, leader, follower) = during_a_long_entry(EngineKind::Memory, &[user]);
+    commit(&mut gym, leader, &["ACL", "SETUSER", "ann", "-get"]);
+    let answers = gym.ask_all(follower, &[&["AUTH", "ann", "pw"], &["GET", "a"]]);
+    assert!(answers[0].0 == ok() && matches!(answers[1].0, Frame::Error(_)), "{answers:?}");
+}

@@ -125,3 +125,15 @@ fn a_store_whose_node_is_cut_off_is_not_applied_and_its_pieces_are_removed() {
     gym.run_for(Duration::from_secs(110));
     gym.until("housekeeping has removed them", |gym| !has_pieces(gym));
 }
+
+#[test]
+fn a_store_is_not_applied_if_its_user_loses_the_right_meanwhile() {
+    let (mut gym, leader, follower) = filled(EngineKind::Memory);
+    assert_eq!(gym.ask(leader, &["ACL", "SETUSER", "ann", "on", ">pw", "~*", "+@all"]).0, ok());
+    let store = begin(&mut gym, follower, &[&["AUTH", "ann", "pw"], STORE]);
+    gym.run_for(TAKES / 2);
+    assert_eq!(gym.ask(leader, &["ACL", "SETUSER", "ann", "-sunionstore"]).0, ok());
+    let answers = frames(&mut gym, store);
+    assert!(answers[0] == ok() && is_not_applied(&answers[1]), "{answers:?}");
+    assert_stored(&mut gym, leader, 0);
+}
