@@ -5,7 +5,7 @@ use std::path::Path;
 use serde_json::Value;
 
 use crate::client::{command, connect};
-use crate::cluster::{Cluster, Entrance};
+use crate::cluster::{Cluster, JoinMode};
 use crate::http;
 use crate::patience::{LONG, until};
 
@@ -70,7 +70,7 @@ fn each_event_has_its_line_and_no_log_has_a_secret_or_a_value() {
     let mut cluster = Cluster::empty(&[]);
     let file = cluster.dir().join("audit.log");
     let flags = ["--audit-log", file.to_str().unwrap(), "--audit-writes", "--log-level", "trace"];
-    let node = cluster.add_with_flags(Entrance::Bootstrap, &flags);
+    let node = cluster.add_with_flags(JoinMode::Bootstrap, &flags);
     cluster.wait_until_ready();
     let (addr, mut expected) = (cluster.addr(node), Vec::new());
     let mut client = connect(addr).unwrap();
@@ -93,7 +93,7 @@ fn each_event_has_its_line_and_no_log_has_a_secret_or_a_value() {
     assert!(!cluster.log_text(node).contains("hush"));
 
     cluster.restart(node);
-    cluster.add(Entrance::Join);
+    cluster.add(JoinMode::Join);
     until("the node that joined by itself has a line", LONG, || {
         let found = lines(&file).join("\n");
         if found.contains("members ok member-added n2 entry") { Ok(()) } else { Err(found) }

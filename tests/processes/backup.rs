@@ -8,7 +8,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use serde_json::Value;
 
-use crate::cluster::{Cluster, ENGINES, Entrance, ON_DISK};
+use crate::cluster::{Cluster, ENGINES, JoinMode, ON_DISK};
 use crate::http;
 
 /// What the binary says.
@@ -113,10 +113,10 @@ fn a_backup_becomes_a_new_cluster(flags: &[&str]) {
     assert_ne!(restored["new_cluster"], restored["cluster"]);
     assert_eq!((&restored["keys"], &restored["engine"]), (&53.into(), &engine.into()));
     let mut new = Cluster::empty(if flags.is_empty() { &["--engine", "memory"] } else { flags });
-    new.add_as(Entrance::Wait, |recipe| recipe.data_dir = data.into());
+    new.add_as(JoinMode::Wait, |recipe| recipe.data_dir = data.into());
     new.wait_until_ready();
-    new.add(Entrance::Join);
-    new.add(Entrance::Join);
+    new.add(JoinMode::Join);
+    new.add(JoinMode::Join);
     new.wait_until_ready();
     for n in 0..50 {
         let value: String = new.ask(n % 3, &["GET", &format!("k{n}")]);
@@ -142,9 +142,9 @@ fn behind_header(file: &str) -> Vec<u8> {
 fn nodes_of_both_engines_make_the_same_backup_of_the_same_index() {
     let dir = tempfile::tempdir().unwrap();
     let mut cluster = Cluster::empty(&[]);
-    cluster.add_with_flags(Entrance::Bootstrap, &["--engine", "memory"]);
-    cluster.add_with_flags(Entrance::Join, ON_DISK);
-    cluster.add_with_flags(Entrance::Join, &["--engine", "memory"]);
+    cluster.add_with_flags(JoinMode::Bootstrap, &["--engine", "memory"]);
+    cluster.add_with_flags(JoinMode::Join, ON_DISK);
+    cluster.add_with_flags(JoinMode::Join, &["--engine", "memory"]);
     cluster.wait_for_voters(3);
     // Several flushes, with values that the disk engine keeps apart, overwrites and deletions.
     for n in 0..120 {

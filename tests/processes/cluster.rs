@@ -90,7 +90,7 @@ fn engine_flags(place: usize, flags: &[String]) -> Vec<String> {
 
 /// How a node comes in.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Entrance {
+pub(crate) enum JoinMode {
     Bootstrap,
     /// Asks the running nodes.
     Join,
@@ -125,9 +125,9 @@ impl Cluster {
     #[track_caller]
     pub(crate) fn with_flags(nodes: usize, flags: &[&str]) -> Self {
         let mut cluster = Self::empty(flags);
-        cluster.add(Entrance::Bootstrap);
+        cluster.add(JoinMode::Bootstrap);
         for _ in 1..nodes {
-            cluster.add(Entrance::Join);
+            cluster.add(JoinMode::Join);
         }
         cluster.wait_for_voters(nodes);
         cluster
@@ -171,13 +171,13 @@ impl Cluster {
     }
 
     /// Starts one more node.
-    pub(crate) fn add(&mut self, entrance: Entrance) -> usize {
+    pub(crate) fn add(&mut self, entrance: JoinMode) -> usize {
         let name = format!("n{}", self.nodes.len() + 1);
         self.add_called(&name, entrance, None)
     }
 
     /// Starts one more node with flags that the others don't have.
-    pub(crate) fn add_with_flags(&mut self, entrance: Entrance, flags: &[&str]) -> usize {
+    pub(crate) fn add_with_flags(&mut self, entrance: JoinMode, flags: &[&str]) -> usize {
         let name = format!("n{}", self.nodes.len() + 1);
         let mut recipe = self.next_recipe(&name, entrance);
         // A flag may be given once: these have the last word.
@@ -201,7 +201,7 @@ impl Cluster {
     }
 
     /// Starts one more node with a disk of its own.
-    pub(crate) fn add_on_disk(&mut self, entrance: Entrance, bytes: u64) -> usize {
+    pub(crate) fn add_on_disk(&mut self, entrance: JoinMode, bytes: u64) -> usize {
         let name = format!("n{}", self.nodes.len() + 1);
         self.add_called(&name, entrance, Some(bytes))
     }
@@ -210,7 +210,7 @@ impl Cluster {
     pub(crate) fn add_called(
         &mut self,
         name: &str,
-        entrance: Entrance,
+        entrance: JoinMode,
         disk_bytes: Option<u64>,
     ) -> usize {
         let recipe = Recipe { disk_bytes, ..self.next_recipe(name, entrance) };
@@ -218,19 +218,19 @@ impl Cluster {
     }
 
     /// Starts one more node, by a recipe that `change` has changed.
-    pub(crate) fn add_as(&mut self, entrance: Entrance, change: impl FnOnce(&mut Recipe)) -> usize {
+    pub(crate) fn add_as(&mut self, entrance: JoinMode, change: impl FnOnce(&mut Recipe)) -> usize {
         let name = format!("n{}", self.nodes.len() + 1);
         let mut recipe = self.next_recipe(&name, entrance);
         change(&mut recipe);
         self.start(recipe)
     }
 
-    fn next_recipe(&mut self, name: &str, entrance: Entrance) -> Recipe {
+    fn next_recipe(&mut self, name: &str, entrance: JoinMode) -> Recipe {
         let mut flags = self.flags.clone();
         match entrance {
-            Entrance::Bootstrap => flags.push("--bootstrap".to_owned()),
-            Entrance::Join => flags.extend(["--join".to_owned(), self.running_addrs().join(",")]),
-            Entrance::Wait => {}
+            JoinMode::Bootstrap => flags.push("--bootstrap".to_owned()),
+            JoinMode::Join => flags.extend(["--join".to_owned(), self.running_addrs().join(",")]),
+            JoinMode::Wait => {}
         }
         flags.extend(engine_flags(self.nodes.len(), &flags));
         let directory = format!("{}-{name}", self.nodes.len() + 1);
@@ -264,7 +264,7 @@ impl Cluster {
     /// A node that is not started yet, with flags of its own besides those of all.
     pub(crate) fn plan(&mut self, flags: &[&str]) -> usize {
         let name = format!("n{}", self.nodes.len() + 1);
-        let mut recipe = self.next_recipe(&name, Entrance::Wait);
+        let mut recipe = self.next_recipe(&name, JoinMode::Wait);
         recipe.flags.extend(flags.iter().map(|&flag| flag.to_owned()));
         self.nodes.push(Node { recipe, process: None });
         self.nodes.len() - 1

@@ -7,7 +7,7 @@ use std::time::Duration;
 use redis::Value;
 
 use crate::client::{command, connect};
-use crate::cluster::{Cluster, ENGINES, Entrance};
+use crate::cluster::{Cluster, ENGINES, JoinMode};
 use crate::http;
 use crate::patience::{LONG, until};
 
@@ -40,7 +40,7 @@ fn leak(addr: &str, first_words: &[u8]) -> (TcpStream, String) {
 fn cluster(nodes: usize, engine: &[&str]) -> Cluster {
     let mut cluster = Cluster::empty(engine);
     for at in 0..nodes {
-        let entrance = if at == 0 { Entrance::Bootstrap } else { Entrance::Join };
+        let entrance = if at == 0 { JoinMode::Bootstrap } else { JoinMode::Join };
         let words = ["sh", "-c", FILES, "sh"].map(str::to_owned);
         cluster.add_as(entrance, |recipe| recipe.wrapper = words.to_vec());
     }
@@ -74,7 +74,7 @@ fn connections_that_nobody_closes(nodes: usize, engine: &[&str]) {
         assert_eq!(http::get(addr, "/readyz").unwrap().status, 200);
     }
     // Another member gets in.
-    let newcomer = cluster.add(Entrance::Join);
+    let newcomer = cluster.add(JoinMode::Join);
     until("the newcomer is a voter", LONG, || match cluster.status(newcomer)?.voters().len() {
         found if found == nodes + 1 => Ok(()),
         found => Err(format!("{found} voters")),

@@ -3,7 +3,7 @@
 use std::fs;
 use std::process::Command;
 
-use crate::cluster::{Cluster, Entrance};
+use crate::cluster::{Cluster, JoinMode};
 use crate::http;
 use crate::patience::{LONG, say, until};
 use crate::process::Recipe;
@@ -121,7 +121,7 @@ fn a_flag_to_found_a_cluster_founds_no_second_one_at_a_restart() {
         assert_eq!(cluster.ask::<String>(node, &["GET", "k"]), "v");
     }
     // A late node that is told to found one does, and stays apart.
-    let apart = cluster.add(Entrance::Bootstrap);
+    let apart = cluster.add(JoinMode::Bootstrap);
     cluster.wait_for_log(apart, "founded a cluster");
     assert_eq!(cluster.ask::<Option<String>>(apart, &["GET", "k"]), None);
     assert_ne!(cluster.status(apart).unwrap().text("/cluster"), name);

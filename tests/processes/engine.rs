@@ -8,7 +8,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 use crate::client::{command, connect};
-use crate::cluster::{Cluster, Entrance, ON_DISK};
+use crate::cluster::{Cluster, JoinMode, ON_DISK};
 use crate::patience::{LONG, measured, say, until};
 use crate::process::Recipe;
 use crate::strace::{Strace, is_permitted};
@@ -94,9 +94,9 @@ fn transfer(cluster: &Cluster, to: usize) {
 #[test]
 fn members_with_different_engines_have_one_state_and_send_it_to_each_other() {
     let mut cluster = Cluster::empty(&["--snapshot-log-size", "16kb"]);
-    cluster.add(Entrance::Bootstrap);
-    cluster.add_with_flags(Entrance::Join, ON_DISK);
-    cluster.add_with_flags(Entrance::Join, ON_DISK);
+    cluster.add(JoinMode::Bootstrap);
+    cluster.add_with_flags(JoinMode::Join, ON_DISK);
+    cluster.add_with_flags(JoinMode::Join, ON_DISK);
     cluster.wait_for_voters(3);
     let load = Load::judged(&cluster, 3);
     load.go_on(100);
@@ -125,7 +125,7 @@ fn a_directory_made_with_the_other_engine_is_refused_and_left_alone() {
     for (flags, made_with, asked) in
         [(&["--engine", "memory"][..], "memory", "disk"), (ON_DISK, "disk", "memory")]
     {
-        let node = cluster.add_with_flags(Entrance::Bootstrap, flags);
+        let node = cluster.add_with_flags(JoinMode::Bootstrap, flags);
         cluster.tell(node, &["SET", "k", made_with]);
         cluster.kill(&[node]);
         let mut other = cluster.recipe(node).clone();

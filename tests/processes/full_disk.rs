@@ -13,7 +13,7 @@ use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
 use crate::client::{Link, Outcome, connect};
-use crate::cluster::{Cluster, ENGINES, Entrance};
+use crate::cluster::{Cluster, ENGINES, JoinMode};
 use crate::http;
 use crate::patience::{LONG, measured, say, until};
 use crate::sessions::Sessions;
@@ -92,9 +92,9 @@ fn applied(cluster: &Cluster, node: usize) -> u64 {
 /// So many voters with these flags, of which the first, the leader, has a small disk.
 fn cluster_with_a_small_disk(nodes: usize, flags: &[&str]) -> Cluster {
     let mut cluster = Cluster::empty(flags);
-    cluster.add_on_disk(Entrance::Bootstrap, DISK_BYTES);
+    cluster.add_on_disk(JoinMode::Bootstrap, DISK_BYTES);
     for _ in 1..nodes {
-        cluster.add(Entrance::Join);
+        cluster.add(JoinMode::Join);
     }
     cluster.wait_for_voters(nodes);
     assert_eq!(cluster.leader(), 0);
@@ -333,9 +333,9 @@ fn a_volume_of_four_times_the_data_never_fills_and_a_full_one_mends_when_data_go
 
 fn fills_and_mends(nodes: usize, flags: &[&str]) {
     let mut cluster = Cluster::empty(flags);
-    cluster.add_on_disk(Entrance::Bootstrap, SMALL_DISK_BYTES);
+    cluster.add_on_disk(JoinMode::Bootstrap, SMALL_DISK_BYTES);
     for _ in 1..nodes {
-        cluster.add_on_disk(Entrance::Join, SMALL_DISK_BYTES);
+        cluster.add_on_disk(JoinMode::Join, SMALL_DISK_BYTES);
     }
     cluster.wait_for_voters(nodes);
     let value = "v".repeat(1_000_000);

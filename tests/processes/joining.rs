@@ -2,7 +2,7 @@
 
 use std::time::Instant;
 
-use crate::cluster::{Cluster, Entrance};
+use crate::cluster::{Cluster, JoinMode};
 use crate::http;
 use crate::patience::{LONG, measured};
 use crate::tool;
@@ -14,7 +14,7 @@ fn a_fourth_node_joins_under_load_and_gets_a_vote() {
     let load = Load::judged(&cluster, 4);
     load.go_on(100);
     let asked = Instant::now();
-    cluster.add(Entrance::Join);
+    cluster.add(JoinMode::Join);
     cluster.wait_for_voters(4);
     measured("a fourth node had a vote, under load, after", &asked.elapsed());
     load.go_on(50);
@@ -33,7 +33,7 @@ fn a_waiting_node_is_added_by_any_member_in_every_dialect() {
         ("POST /v1/cluster/members", r#"{"addr":"ADDR"}"#, 204, ""),
     ];
     for (line, body, status, said) in dialects {
-        let node = cluster.add(Entrance::Wait);
+        let node = cluster.add(JoinMode::Wait);
         cluster.wait_for_log(node, "listening on");
         let body =
             body.replace("ADDR", cluster.addr(node)).replace("NAME", &cluster.recipe(node).name);
@@ -49,7 +49,7 @@ fn a_waiting_node_is_added_by_any_member_in_every_dialect() {
 #[test]
 fn a_node_that_waits_says_so_and_answers_no_requests() {
     let mut cluster = Cluster::empty(&[]);
-    let node = cluster.add(Entrance::Wait);
+    let node = cluster.add(JoinMode::Wait);
     cluster.wait_for_log(node, "listening on");
     assert_eq!(cluster.status(node).unwrap().text("/role"), "waiting");
     let (outcome, _) = cluster.try_once(node, &["SET", "k", "v"]);
@@ -73,7 +73,7 @@ fn how_far_a_newcomer_is_shows_on_a_terminal_and_nowhere_else() {
     }
     let addr = cluster.addr(0).to_owned();
     for on_terminal in [false, true] {
-        let newcomer = cluster.add(Entrance::Wait);
+        let newcomer = cluster.add(JoinMode::Wait);
         cluster.wait_for_log(newcomer, "listening on");
         let words = ["member", "add", cluster.addr(newcomer), "--addr", &addr];
         if on_terminal {

@@ -2,7 +2,7 @@
 
 use std::time::{Duration, Instant};
 
-use crate::cluster::{Cluster, Entrance};
+use crate::cluster::{Cluster, JoinMode};
 use crate::http;
 use crate::patience::{LONG, say, until};
 use crate::quorate::json;
@@ -62,11 +62,11 @@ fn the_name_of_a_removed_node_is_used_up() {
 
     // With a new directory and the old name: it is told why not, and that asking again is useless.
     let name = cluster.recipe(gone).name.clone();
-    let again = cluster.add_called(&name, Entrance::Join, None);
+    let again = cluster.add_called(&name, JoinMode::Join, None);
     cluster.wait_for_log(again, "names are never given twice");
     assert_eq!(cluster.wait_for_end(again, LONG).code(), Some(1), "{}", cluster.log_text(again));
     // Nor does a member add it that is asked to.
-    let again = cluster.add_called(&name, Entrance::Wait, None);
+    let again = cluster.add_called(&name, JoinMode::Wait, None);
     let how = format!("quorate member add {}", cluster.addr(again));
     cluster.wait_for_log(again, &how);
     let body = format!(r#"{{"addr":"{}"}}"#, cluster.addr(again));
@@ -79,7 +79,7 @@ fn the_name_of_a_removed_node_is_used_up() {
     ledger.verify(&cluster);
 
     // Under a name of its own it is welcome.
-    cluster.add(Entrance::Join);
+    cluster.add(JoinMode::Join);
     cluster.wait_for_voters(3);
     ledger.verify(&cluster);
 }

@@ -14,7 +14,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
 use crate::client::connect;
-use crate::cluster::{Cluster, Entrance};
+use crate::cluster::{Cluster, JoinMode};
 use crate::full_disk::can_mount;
 use crate::patience::{LONG, say, until};
 
@@ -148,7 +148,7 @@ fn work(addr: &str, time: Duration, tally: &Tally) -> Vec<TcpStream> {
 
 fn live(engine: &[&str], time: Duration) {
     let mut cluster = Cluster::empty(engine);
-    cluster.add_as(Entrance::Bootstrap, |recipe| {
+    cluster.add_as(JoinMode::Bootstrap, |recipe| {
         recipe.disk_bytes = Some(VOLUME_BYTES);
         recipe.wrapper = ["sh", "-c", FILES, "sh"].map(str::to_owned).to_vec();
     });

@@ -3,7 +3,7 @@
 use std::fs;
 use std::path::Path;
 
-use crate::cluster::{Cluster, Entrance};
+use crate::cluster::{Cluster, JoinMode};
 use crate::gate::Gate;
 use crate::patience::{LONG, until};
 
@@ -27,7 +27,7 @@ fn sharing(secret: Option<&str>) -> Cluster {
 fn members_with_a_secret_encrypt_what_they_send() {
     for secret in [None, Some("a secret of thirty-odd characters")] {
         let mut cluster = sharing(secret);
-        cluster.add(Entrance::Bootstrap);
+        cluster.add(JoinMode::Bootstrap);
         let first = cluster.addr(0).to_owned();
         let node = cluster.plan(&["--join", &first]);
         let gate = Gate::to(cluster.addr(node));
@@ -45,9 +45,9 @@ fn members_with_a_secret_encrypt_what_they_send() {
 #[test]
 fn certificates_between_members_are_introduced_node_by_node_and_then_required() {
     let mut cluster = sharing(Some("a secret of thirty-odd characters"));
-    cluster.add(Entrance::Bootstrap);
-    cluster.add(Entrance::Join);
-    cluster.add(Entrance::Join);
+    cluster.add(JoinMode::Bootstrap);
+    cluster.add(JoinMode::Join);
+    cluster.add(JoinMode::Join);
     cluster.wait_for_voters(3);
     let (certificate, key, ca) = (file("server.pem"), file("server.key"), file("authority.pem"));
     let shown = ["--peer-cert", &certificate, "--peer-key", &key];
@@ -69,7 +69,7 @@ fn certificates_between_members_are_introduced_node_by_node_and_then_required() 
     // These know the secret, but have no certificate, or one of another authority.
     let (certificate, key) = (file("intruder.pem"), file("intruder.key"));
     for flags in [&[][..], &["--peer-cert", &certificate, "--peer-key", &key]] {
-        let stranger = cluster.add_with_flags(Entrance::Join, flags);
+        let stranger = cluster.add_with_flags(JoinMode::Join, flags);
         cluster.wait_for_log(stranger, "the connection can't be encrypted: received fatal alert");
         assert_eq!(cluster.status(stranger).unwrap().text("/role"), "waiting");
         cluster.kill(&[stranger]);

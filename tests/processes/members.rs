@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use serde_json::Value;
 
-use crate::cluster::{Cluster, Entrance, ON_DISK};
+use crate::cluster::{Cluster, JoinMode, ON_DISK};
 use crate::http;
 use crate::patience::{LONG, say, until};
 use crate::quorate::{done, json, refused};
@@ -83,7 +83,7 @@ fn member(addr: &str, name: &str) -> Value {
 #[test]
 fn members_come_get_votes_give_them_up_and_go_and_all_of_it_is_told() {
     let mut cluster = Cluster::of(3);
-    let node = cluster.add(Entrance::Wait);
+    let node = cluster.add(JoinMode::Wait);
     cluster.wait_for_log(node, "listening on");
     let (new, through) = (cluster.addr(node).to_owned(), cluster.addr(1).to_owned());
     let events = Events::of(cluster.addr(2), None);
@@ -155,7 +155,7 @@ fn a_dead_member_is_pointed_out_and_replaced_in_one_step_under_load() {
         if list.contains(&command) && list.contains("not for") { Ok(()) } else { Err(list) }
     });
 
-    let new = cluster.add(Entrance::Wait);
+    let new = cluster.add(JoinMode::Wait);
     cluster.wait_for_log(new, "listening on");
     let to = cluster.addr(new).to_owned();
     done(&["member", "replace", &name, &to, "--addr", &addr]);
@@ -185,7 +185,7 @@ fn a_leader_that_is_replaced_hands_over_to_the_others_first() {
     cluster.tell(0, &["SET", "k", "v"]);
     let leader = cluster.leader();
     let name = cluster.recipe(leader).name.clone();
-    let new = cluster.add(Entrance::Wait);
+    let new = cluster.add(JoinMode::Wait);
     cluster.wait_for_log(new, "listening on");
     // Who is asked is who leaves: how it ended the others tell.
     let (to, addr) = (cluster.addr(new).to_owned(), cluster.addr(leader).to_owned());
@@ -205,7 +205,7 @@ fn a_member_moves_to_the_other_engine_by_being_replaced() {
     let mut old = cluster.followers()[0];
     for flags in [ON_DISK, &["--engine", "memory"]] {
         let (through, name) = (cluster.leader(), cluster.recipe(old).name.clone());
-        let new = cluster.add_as(Entrance::Wait, |recipe| recipe.set(flags));
+        let new = cluster.add_as(JoinMode::Wait, |recipe| recipe.set(flags));
         cluster.wait_for_log(new, "listening on");
         let (to, addr) = (cluster.addr(new).to_owned(), cluster.addr(through).to_owned());
         done(&["member", "replace", &name, &to, "--addr", &addr]);
@@ -228,7 +228,7 @@ fn of_two_voters_either_is_replaced_and_the_cluster_decides_on() {
         let (leader, follower) = (cluster.leader(), cluster.followers()[0]);
         let (old, stays) = if leads { (leader, follower) } else { (follower, leader) };
         let name = cluster.recipe(old).name.clone();
-        let new = cluster.add(Entrance::Wait);
+        let new = cluster.add(JoinMode::Wait);
         cluster.wait_for_log(new, "listening on");
         let (to, addr) = (cluster.addr(new).to_owned(), cluster.addr(stays).to_owned());
         done(&["member", "replace", &name, &to, "--addr", &addr]);

@@ -8,7 +8,7 @@ use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
 use crate::client::{Link, Outcome, command, connect};
-use crate::cluster::{Cluster, Entrance, ON_DISK};
+use crate::cluster::{Cluster, JoinMode, ON_DISK};
 use crate::http;
 use crate::patience::{LONG, measured, say, until};
 use crate::seed::Random;
@@ -246,7 +246,7 @@ fn a_newcomer_that_cannot_sync_its_identity_is_no_member_until_it_can() {
     }
     let mut cluster = Cluster::of(1);
     cluster.tell(0, &["SET", "k", "v"]);
-    let newcomer = cluster.add(Entrance::Wait);
+    let newcomer = cluster.add(JoinMode::Wait);
     cluster.wait_for_log(newcomer, "listening on");
     let fail = |process| Strace::fail_syncs(process, IDENTITY_WRITER, 1);
     let strace = attached(&mut cluster, newcomer, IDENTITY_WRITER, fail);

@@ -8,7 +8,7 @@ use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
 use crate::client::Link;
-use crate::cluster::{Cluster, Entrance};
+use crate::cluster::{Cluster, JoinMode};
 use crate::image::Images;
 use crate::patience::{measured, say};
 use crate::seed::Random;
@@ -49,7 +49,7 @@ impl World {
         for node in 0..NODES {
             let mut words = images.within();
             words.extend(wrapper.iter().map(|&word| word.to_owned()));
-            let entrance = if node == 0 { Entrance::Bootstrap } else { Entrance::Join };
+            let entrance = if node == 0 { JoinMode::Bootstrap } else { JoinMode::Join };
             cluster.add_as(entrance, |recipe| {
                 if !recipe.flags.iter().any(|flag| flag == "--engine") {
                     let engine = ["memory", "disk"][(node + odd) % 2];

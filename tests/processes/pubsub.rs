@@ -8,7 +8,7 @@ use std::time::Duration;
 use redis::Connection;
 
 use crate::client::{command, connect};
-use crate::cluster::{Cluster, ENGINES, Entrance};
+use crate::cluster::{Cluster, ENGINES, JoinMode};
 use crate::patience::{LONG, until};
 
 /// Subscribes to `channel` at a node.
@@ -148,9 +148,9 @@ fn a_subscriber_that_does_not_read_is_cut_off_and_the_others_hear_everything() {
 fn during_a_rolling_upgrade_messages_reach_the_members_that_know_them() {
     let mut cluster = Cluster::empty(&[]);
     let old = ("QUORATE_TEST_FORMATS".to_owned(), "1-1".to_owned());
-    cluster.add_as(Entrance::Bootstrap, |recipe| recipe.variables = vec![old]);
+    cluster.add_as(JoinMode::Bootstrap, |recipe| recipe.variables = vec![old]);
     for _ in 0..2 {
-        cluster.add(Entrance::Join);
+        cluster.add(JoinMode::Join);
     }
     cluster.wait_for_voters(3);
     let mut listeners: Vec<_> = (0..3).map(|node| listen(&cluster, node, "news")).collect();

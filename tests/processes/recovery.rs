@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::fs;
 use std::path::Path;
 
-use crate::cluster::{Cluster, ENGINES, Entrance};
+use crate::cluster::{Cluster, ENGINES, JoinMode};
 use crate::http;
 use crate::patience::{LONG, until};
 use crate::quorate::{done, json, refused, run};
@@ -217,7 +217,7 @@ fn what_can_not_be_recovered_is_refused_with_the_reason() {
     let nothing = dir.display().to_string();
     assert!(refused(&["recover", "--data-dir", &nothing, "--dry-run"]).contains("holds no node"));
     assert!(!dir.exists(), "asking makes nothing");
-    let waiting = cluster.add(Entrance::Wait);
+    let waiting = cluster.add(JoinMode::Wait);
     cluster.wait_for_log(waiting, "listening on");
     cluster.kill(&[waiting]);
     let dir = cluster.recipe(waiting).data_dir.display().to_string();

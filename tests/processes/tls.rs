@@ -16,7 +16,7 @@ use rustix::process::Signal;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::sync::mpsc;
 
-use crate::cluster::{Cluster, Entrance};
+use crate::cluster::{Cluster, JoinMode};
 use crate::patience::{LONG, measured, until};
 use crate::writer::Load;
 use crate::{audit, tool};
@@ -67,7 +67,7 @@ fn a_certificate_logs_its_user_in_over_both_protocols() {
     let own = ["--tls", "allow", "--tls-cert", &certificate, "--tls-key", &key];
     let clients =
         ["--tls-client-ca", &ca, "--tls-client-user", "cn", "--audit-log", log.to_str().unwrap()];
-    let node = cluster.add_with_flags(Entrance::Bootstrap, &[own, clients].concat());
+    let node = cluster.add_with_flags(JoinMode::Bootstrap, &[own, clients].concat());
     cluster.wait_until_ready();
     let addr = cluster.addr(node).to_owned();
     let run = |program: &[&str], name: &str, input: &str| {

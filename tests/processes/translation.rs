@@ -13,7 +13,7 @@ use std::time::Duration;
 use rustix::thread::{LinkNameSpaceType, move_into_link_name_space};
 
 use crate::client::connect;
-use crate::cluster::{Cluster, Entrance};
+use crate::cluster::{Cluster, JoinMode};
 use crate::patience::{LONG, until};
 use crate::tool;
 
@@ -149,7 +149,7 @@ fn a_node_in_a_network_of_its_own_leads_through_a_router_and_comes_back_at_anoth
     networks.run(|| {
         let mut cluster = Cluster::empty(&["--insecure"]);
         for (entrance, addr) in
-            [(Entrance::Bootstrap, "192.0.2.1:7400"), (Entrance::Join, "192.0.2.2:7400")]
+            [(JoinMode::Bootstrap, "192.0.2.1:7400"), (JoinMode::Join, "192.0.2.2:7400")]
         {
             cluster.add_as(entrance, |recipe| {
                 recipe.addr = addr.to_owned();

@@ -1,7 +1,7 @@
 //! A rolling upgrade to a version that knows another cluster format, and mixtures that can't be.
 //! The other version is this one, told (in test builds alone) which formats it knows.
 
-use crate::cluster::{Cluster, Entrance};
+use crate::cluster::{Cluster, JoinMode};
 use crate::patience::{LONG, until};
 use crate::writer::Load;
 
@@ -62,7 +62,7 @@ fn a_rolling_upgrade_raises_the_format_when_the_last_member_knows_it_and_not_bef
         text.contains("the cluster writes format 3") && text.contains("run a newer version"),
         "{text}"
     );
-    let old = cluster.add(Entrance::Join);
+    let old = cluster.add(JoinMode::Join);
     cluster.wait_for_log(old, "knows formats up to 2: run a newer version");
     assert_eq!(cluster.status(old).unwrap().text("/role"), "waiting");
     cluster.kill(&[old]);

@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use redis::{Connection, ConnectionLike as _, RedisResult, Value};
 
 use crate::client::{command, connect};
-use crate::cluster::{Cluster, ENGINES, Entrance};
+use crate::cluster::{Cluster, ENGINES, JoinMode};
 use crate::patience::{LONG, until};
 use crate::tool;
 
@@ -111,7 +111,7 @@ fn who_has_locked_himself_out_gets_in_with_the_file() {
     let file = cluster.dir().join("password");
     std::fs::write(&file, "in-the-file").unwrap();
     let flags = ["--password-file", &file.display().to_string()];
-    let node = cluster.add_with_flags(Entrance::Bootstrap, &flags);
+    let node = cluster.add_with_flags(JoinMode::Bootstrap, &flags);
     // A node that starts is there after a moment.
     let enter = |cluster: &Cluster, password: &str| {
         until("it lets default in", LONG, || {

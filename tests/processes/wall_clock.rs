@@ -4,7 +4,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
-use crate::cluster::{Cluster, Entrance};
+use crate::cluster::{Cluster, JoinMode};
 use crate::patience::{LONG, measured, until};
 use crate::quorate::{done, run};
 use crate::tool;
@@ -118,7 +118,7 @@ impl Clocks {
         let mut clocks = Vec::new();
         for node in 0..3 {
             let clock = WallClock::new(cluster.dir(), &format!("n{}", node + 1), library);
-            let entrance = if node == 0 { Entrance::Bootstrap } else { Entrance::Join };
+            let entrance = if node == 0 { JoinMode::Bootstrap } else { JoinMode::Join };
             cluster.add_as(entrance, |recipe| recipe.variables = clock.variables());
             clocks.push(clock);
         }
@@ -259,7 +259,7 @@ fn a_node_whose_clock_was_set_far_ahead_tells_so_with_the_remedy() {
     let Some(library) = library() else { return };
     let mut cluster = Cluster::empty(&[]);
     let clock = WallClock::new(cluster.dir(), "n1", &library);
-    let node = cluster.add_as(Entrance::Bootstrap, |recipe| recipe.variables = clock.variables());
+    let node = cluster.add_as(JoinMode::Bootstrap, |recipe| recipe.variables = clock.variables());
     cluster.wait_for_voters(1);
     cluster.tell(node, &["SET", "session", "alice", "EX", &LONG_TTL_S.to_string()]);
     clock.set_ahead(8 * HOURS);

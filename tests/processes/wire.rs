@@ -12,7 +12,7 @@ use std::thread;
 
 use rustix::thread::{LinkNameSpaceType, move_into_link_name_space};
 
-use crate::cluster::{Cluster, Entrance};
+use crate::cluster::{Cluster, JoinMode};
 use crate::patience::say;
 use crate::process::Recipe;
 
@@ -144,7 +144,7 @@ impl Wire {
     /// Has the next node of `cluster` live on its host of this wire.
     pub(crate) fn add(&self, cluster: &mut Cluster, change: impl FnOnce(&mut Recipe)) -> usize {
         let node = cluster.addrs().len();
-        let entrance = if node == 0 { Entrance::Bootstrap } else { Entrance::Join };
+        let entrance = if node == 0 { JoinMode::Bootstrap } else { JoinMode::Join };
         cluster.add_as(entrance, |recipe| {
             self.house(node, recipe);
             change(recipe);

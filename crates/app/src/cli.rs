@@ -5,7 +5,7 @@ use clap::builder::PossibleValuesParser;
 use clap::error::ErrorKind;
 use clap::{Arg, ArgAction, ArgMatches, Command, ValueHint};
 
-use crate::flags::{COMMANDS, CommandTable, Flag, GROUPS, Kind, Offer};
+use crate::flags::{COMMANDS, CommandTable, Flag, GROUPS, Offer, ValueKind};
 use crate::layers::{Layer, Source};
 
 /// What the user wants.
@@ -88,12 +88,12 @@ fn arg(table: &CommandTable, flag: &'static Flag) -> Arg {
         help.push_str(&format!(" [env: {}]", table.env(flag)));
     }
     let arg = Arg::new(flag.name).value_name(flag.value).help(help);
-    let arg = if flag.kind == Kind::Word { arg } else { arg.long(flag.name) };
+    let arg = if flag.kind == ValueKind::Word { arg } else { arg.long(flag.name) };
     match flag.kind {
-        Kind::Word => arg.required(flag.default.is_empty()),
-        Kind::Switch => arg.num_args(0..=1).require_equals(true).default_missing_value("true"),
-        Kind::Value => arg.action(ArgAction::Set),
-        Kind::List => arg.action(ArgAction::Append),
+        ValueKind::Word => arg.required(flag.default.is_empty()),
+        ValueKind::Switch => arg.num_args(0..=1).require_equals(true).default_missing_value("true"),
+        ValueKind::Value => arg.action(ArgAction::Set),
+        ValueKind::List => arg.action(ArgAction::Append),
     }
 }
 
@@ -102,7 +102,7 @@ fn offered(flag: &Flag, arg: Arg, purpose: Use) -> Arg {
     match (purpose, flag.kind, flag.offer) {
         (Use::Parse, ..) => arg,
         // A shell would offer the value after a space, where it is not accepted.
-        (Use::Complete, Kind::Switch, _) => {
+        (Use::Complete, ValueKind::Switch, _) => {
             Arg::new(flag.name).long(flag.name).help(flag.help).action(ArgAction::SetTrue)
         }
         (_, _, Offer::OneOf(words)) | (Use::Complete, _, Offer::Also(words)) => {

@@ -62,7 +62,7 @@ impl Finding {
 
 /// A member that was asked: its report, and how its clock compares with ours.
 #[derive(Clone, Debug)]
-struct Met {
+struct MemberReport {
     id: String,
     addr: String,
     report: Result<Report, String>,
@@ -125,7 +125,8 @@ fn show(findings: &[Finding], output: Output, out: &mut dyn Write) -> Result<(),
         Output::Json => {
             let describe = |it: &Finding| {
                 json!({
-                    "what": it.what, "state": it.state.as_str().to_ascii_lowercase(), "found": it.found,
+                    "what": it.what, "state": it.state.as_str().to_ascii_lowercase(),
+                    "found": it.found,
                     "advice": Some(&it.advice).filter(|text| !text.is_empty()),
                 })
             };
@@ -157,7 +158,11 @@ async fn ask(
     (report, ahead)
 }
 
-async fn meet(env: &Env, addr: &str, login: Option<&Login>) -> Result<(Report, Vec<Met>), String> {
+async fn meet(
+    env: &Env,
+    addr: &str,
+    login: Option<&Login>,
+) -> Result<(Report, Vec<MemberReport>), String> {
     let (from, ahead_ms) = ask(env, addr, login).await;
     let from = from?;
     let mut met = Vec::new();
@@ -168,12 +173,12 @@ async fn meet(env: &Env, addr: &str, login: Option<&Login>) -> Result<(Report, V
         } else {
             ask(env, &member.addr, login).await
         };
-        met.push(Met { id, addr, report, ahead_ms });
+        met.push(MemberReport { id, addr, report, ahead_ms });
     }
     Ok((from, met))
 }
 
-fn cluster(from: &Report, met: &[Met]) -> Vec<Finding> {
+fn cluster(from: &Report, met: &[MemberReport]) -> Vec<Finding> {
     // Outside of a cluster there are no voters, no format and no other members.
     if from.node == 0 {
         return vec![leader(from)];
@@ -203,14 +208,15 @@ fn leader(from: &Report) -> Finding {
             "leader",
             State::Wrong,
             format!("{} is in no cluster, and waits: {}", from.id, from.waits_for),
-            "see to what it waits for. A node that was started to found or to join nothing is added through a member: \
-             quorate member add HOST:PORT --addr MEMBER",
+            "see to what it waits for. A node that was started to found or to join nothing is \
+             added through a member: quorate member add HOST:PORT --addr MEMBER",
         ),
         None => Finding::new(
             "leader",
             State::Wrong,
             "nobody leads",
-            "bring voters back until a majority is reachable; if one is lost for good: quorate recover --dry-run",
+            "bring voters back until a majority is reachable; if one is lost for good: quorate \
+             recover --dry-run",
         ),
     }
 }
@@ -228,8 +234,8 @@ fn voters(from: &Report) -> Finding {
             "voters",
             State::Wrong,
             found,
-            "bring voters back until a majority is reachable; if they are lost for good: quorate recover --data-dir DIR \
-             --dry-run",
+            "bring voters back until a majority is reachable; if they are lost for good: quorate \
+             recover --data-dir DIR --dry-run",
         ),
         (Some(silent), _) => Finding::new(
             "voters",
@@ -259,7 +265,7 @@ fn voters(from: &Report) -> Finding {
     }
 }
 
-fn answers(met: &Met) -> Finding {
+fn answers(met: &MemberReport) -> Finding {
     let what = format!("{} answers", met.id);
     match &met.report {
         Ok(report) if !report.stopped.is_empty() => Finding::new(
@@ -278,20 +284,22 @@ fn answers(met: &Met) -> Finding {
             &what,
             State::Wrong,
             format!("it takes no writes: {}", report.read_only),
-            "make room on its disk, or see what keeps it from writing (the device, who else uses it); it goes on by itself",
+            "make room on its disk, or see what keeps it from writing (the device, who else uses \
+             it); it goes on by itself",
         ),
         Ok(_) => Finding::well(&what, format!("at {}", met.addr)),
         Err(text) => Finding::new(
             &what,
             State::Wrong,
             text.clone(),
-            "is its process there, and does its --advertise name an address that is reached from here?",
+            "is its process there, and does its --advertise name an address that is reached from \
+             here?",
         ),
     }
 }
 
 /// Connections as the members see them: a firewall may let us through, but not them.
-fn who_reaches_whom(met: &[Met]) -> Finding {
+fn who_reaches_whom(met: &[MemberReport]) -> Finding {
     let mut gaps = Vec::new();
     for one in met {
         let Ok(report) = &one.report else { continue };
@@ -303,7 +311,8 @@ fn who_reaches_whom(met: &[Met]) -> Finding {
     if gaps.is_empty() {
         return Finding::well("links", "all who answer reach all members");
     }
-    let advice = "look at firewalls and --peer-advertise between them; a member that is down is missed by all";
+    let advice = "look at firewalls and --peer-advertise between them; a member that is down is \
+        missed by all";
     Finding::new("links", State::Wrong, gaps.join(", "), advice)
 }
 
@@ -312,7 +321,7 @@ fn who_reaches_whom(met: &[Met]) -> Finding {
 const CLOCKS_APART_MS: u64 = 500;
 const CLOCKS_FAR_MS: u64 = 5_000;
 
-fn clocks(met: &[Met]) -> Finding {
+fn clocks(met: &[MemberReport]) -> Finding {
     let known: Vec<_> =
         met.iter().filter_map(|met| met.ahead_ms.map(|ahead| (&met.id, ahead))).collect();
     let ahead = |(_, (ahead, _)): &(&String, (i64, u64))| *ahead;
@@ -324,8 +333,8 @@ fn clocks(met: &[Met]) -> Finding {
     let apart = ahead(last).abs_diff(ahead(first));
     let unsure = first.1.1 + last.1.1;
     let found = format!("{apart} ms apart, {} ahead of {} (+-{unsure} ms)", last.0, first.0);
-    let advice = "synchronize the machines' clocks (chrony, NTP): TTLs are judged by the leader's, and a node far off \
-                  the majority's does not lead";
+    let advice = "synchronize the machines' clocks (chrony, NTP): TTLs are judged by the leader's, \
+        and a node far off the majority's does not lead";
     if apart > CLOCKS_FAR_MS + unsure {
         Finding::new("clocks", State::Wrong, found, advice)
     } else if apart > CLOCKS_APART_MS + unsure {
@@ -335,7 +344,7 @@ fn clocks(met: &[Met]) -> Finding {
     }
 }
 
-fn versions(from: &Report, met: &[Met]) -> Finding {
+fn versions(from: &Report, met: &[MemberReport]) -> Finding {
     let mut versions: Vec<_> = met
         .iter()
         .filter_map(|met| met.report.as_ref().ok())
@@ -346,7 +355,8 @@ fn versions(from: &Report, met: &[Met]) -> Finding {
     let names: Vec<_> = versions.iter().map(|(version, _)| version.as_str()).collect();
     let found = format!("{}, cluster format {}", names.join(" and "), from.format);
     if versions.len() > 1 {
-        let advice = "finish the upgrade: the cluster writes the old format until all members know the new one";
+        let advice = "finish the upgrade: the cluster writes the old format until all members know \
+            the new one";
         return Finding::new("versions", State::Advice, found, advice);
     }
     Finding::well("versions", found)
@@ -358,8 +368,8 @@ const FSYNC_SLOW_US: u64 = 50_000;
 const FSYNC_BAD_US: u64 = 500_000;
 
 fn judged_fsync(what: &str, p99_us: u64, found: String) -> Finding {
-    let advice = "each write waits for an fsync on a majority: use a disk of its own, an SSD with power-loss \
-                  protection, or less load beside it";
+    let advice = "each write waits for an fsync on a majority: use a disk of its own, an SSD with \
+        power-loss protection, or less load beside it";
     match p99_us {
         0..FSYNC_SLOW_US => Finding::well(what, found),
         FSYNC_SLOW_US..FSYNC_BAD_US => Finding::new(what, State::Advice, found, advice),
@@ -386,7 +396,8 @@ fn limits_of(report: &Report) -> Vec<Finding> {
             &format!("{} memory", report.id),
             State::Advice,
             format!("{} of {} used", size::show(used), size::show(most)),
-            "at the limit writes that grow the data are refused: raise --max-memory on all members, or delete",
+            "at the limit writes that grow the data are refused: raise --max-memory on all \
+             members, or delete",
         ));
     }
     let (open, most) = report.clients;
@@ -408,7 +419,8 @@ fn open_files() -> Finding {
     let limit = rustix::process::getrlimit(rustix::process::Resource::Nofile).maximum;
     let found = limit.map_or_else(|| "no limit".to_owned(), |limit| format!("{limit} may be open"));
     if limit.is_some_and(|limit| limit < OPEN_FILES_MIN) {
-        let advice = "a node started like this command can't take many connections: raise it (ulimit -Hn, LimitNOFILE)";
+        let advice = "a node started like this command can't take many connections: raise it \
+            (ulimit -Hn, LimitNOFILE)";
         return Finding::new("open files here", State::Advice, found, advice);
     }
     Finding::well("open files here", found)
@@ -498,9 +510,9 @@ mod tests {
         }
     }
 
-    fn met(report: &Report, ahead_ms: i64) -> Met {
+    fn met(report: &Report, ahead_ms: i64) -> MemberReport {
         let (id, addr) = (report.id.clone(), "h:1".to_owned());
-        Met { id, addr, report: Ok(report.clone()), ahead_ms: Some((ahead_ms, 1)) }
+        MemberReport { id, addr, report: Ok(report.clone()), ahead_ms: Some((ahead_ms, 1)) }
     }
 
     fn states(findings: &[Finding]) -> Vec<(&str, State)> {
@@ -548,7 +560,8 @@ mod tests {
             format_highest: 2,
             ..report.clone()
         };
-        let lost = Met { report: Err("refused".to_owned()), ahead_ms: None, ..met(&newer, 0) };
+        let lost =
+            MemberReport { report: Err("refused".to_owned()), ahead_ms: None, ..met(&newer, 0) };
         let findings = cluster(&report, &[met(&report, 0), met(&newer, 7_000), lost]);
         for expected in [
             ("voters", State::Wrong),

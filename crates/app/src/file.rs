@@ -2,7 +2,7 @@
 
 use crate::encoding;
 use crate::failure::Failure;
-use crate::flags::{CommandTable, Flag, Kind};
+use crate::flags::{CommandTable, Flag, ValueKind};
 use crate::layers::{Layer, Source};
 use crate::path;
 
@@ -33,7 +33,7 @@ pub(crate) fn layer(table: &CommandTable, name: &str, text: &str) -> Result<Laye
             .ok_or_else(|| Failure::usage(unknown(table, name, &key)))?;
         let text = text_of(flag, &value)
             .ok_or_else(|| Failure::usage(wrong_kind(flag, name, value.type_str())))?;
-        if !text.is_empty() || flag.kind == Kind::List {
+        if !text.is_empty() || flag.kind == ValueKind::List {
             layer.put(flag.name, text);
         }
     }
@@ -43,10 +43,12 @@ pub(crate) fn layer(table: &CommandTable, name: &str, text: &str) -> Result<Laye
 /// The value as text, as a flag would have it.
 fn text_of(flag: &Flag, value: &toml::Value) -> Option<String> {
     match (flag.kind, value) {
-        (Kind::Switch, toml::Value::Boolean(truth)) => Some(truth.to_string()),
-        (Kind::Value, toml::Value::Integer(number)) if is_number(flag) => Some(number.to_string()),
-        (Kind::Value | Kind::List, toml::Value::String(text)) => Some(text.clone()),
-        (Kind::List, toml::Value::Array(values)) => {
+        (ValueKind::Switch, toml::Value::Boolean(truth)) => Some(truth.to_string()),
+        (ValueKind::Value, toml::Value::Integer(number)) if is_number(flag) => {
+            Some(number.to_string())
+        }
+        (ValueKind::Value | ValueKind::List, toml::Value::String(text)) => Some(text.clone()),
+        (ValueKind::List, toml::Value::Array(values)) => {
             let items: Option<Vec<&str>> = values.iter().map(toml::Value::as_str).collect();
             items.map(|items| items.join(","))
         }
@@ -71,10 +73,10 @@ fn unknown(table: &CommandTable, name: &str, key: &str) -> String {
 
 fn wrong_kind(flag: &Flag, name: &str, kind: &str) -> String {
     let wanted = match flag.kind {
-        Kind::Switch => "true or false",
-        Kind::Value if is_number(flag) => "a string or a number",
-        Kind::Value | Kind::Word => "a string",
-        Kind::List => "a string or an array of strings",
+        ValueKind::Switch => "true or false",
+        ValueKind::Value if is_number(flag) => "a string or a number",
+        ValueKind::Value | ValueKind::Word => "a string",
+        ValueKind::List => "a string or an array of strings",
     };
     format!("{} in {name} is of the kind {kind}: it must be {wanted}", flag.name)
 }

@@ -17,7 +17,7 @@ mod status;
 
 /// The kind of value that a flag has.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Kind {
+pub(crate) enum ValueKind {
     /// None, or `=true` or `=false`.
     Switch,
     /// A value.
@@ -49,7 +49,7 @@ pub(crate) struct Flag {
     /// Its name, without the dashes.
     pub(crate) name: &'static str,
     /// The kind of its value.
-    pub(crate) kind: Kind,
+    pub(crate) kind: ValueKind,
     /// The name of its value in the help.
     pub(crate) value: &'static str,
     /// The values that a shell offers for it.
@@ -63,25 +63,30 @@ pub(crate) struct Flag {
 }
 
 impl Flag {
-    const fn new(kind: Kind, name: &'static str, value: &'static str, help: &'static str) -> Self {
+    const fn new(
+        kind: ValueKind,
+        name: &'static str,
+        value: &'static str,
+        help: &'static str,
+    ) -> Self {
         let offer = Offer::Nothing;
         Self { name, kind, value, offer, default: "", on_command_line_only: false, help }
     }
 
     const fn switch(name: &'static str, help: &'static str) -> Self {
-        Self::new(Kind::Switch, name, "BOOL", help)
+        Self::new(ValueKind::Switch, name, "BOOL", help)
     }
 
     const fn value(name: &'static str, value: &'static str, help: &'static str) -> Self {
-        Self::new(Kind::Value, name, value, help)
+        Self::new(ValueKind::Value, name, value, help)
     }
 
     const fn list(name: &'static str, value: &'static str, help: &'static str) -> Self {
-        Self::new(Kind::List, name, value, help)
+        Self::new(ValueKind::List, name, value, help)
     }
 
     const fn word(name: &'static str, value: &'static str, help: &'static str) -> Self {
-        Self::new(Kind::Word, name, value, help).on_command_line_only()
+        Self::new(ValueKind::Word, name, value, help).on_command_line_only()
     }
 
     /// A value that is the name of a file.
@@ -165,7 +170,8 @@ const TLS: Flag = Flag::switch("tls", "The node takes TLS.");
 /// The authorities to trust.
 const TLS_CA: Flag = Flag::file(
     "tls-ca",
-    "The authorities that the node's certificate is checked with; implies --tls. Default: those of this machine.",
+    "The authorities that the node's certificate is checked with; implies --tls. Default: those of \
+     this machine.",
 );
 /// The expected name in the certificate: needed for tunnels, and when a node is asked at its
 /// loopback address.

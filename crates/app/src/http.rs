@@ -77,7 +77,9 @@ impl Server {
         let mut limited = stream.take(ANSWER_BYTES_MAX as u64);
         limited.read_to_end(&mut bytes).await.map_err(text)?;
         parse(&bytes).ok_or_else(|| {
-            "this is no answer over HTTP; give the address at which the node listens for HTTP clients".to_owned()
+            "this is no answer over HTTP; give the address at which the node listens for HTTP \
+             clients"
+                .to_owned()
         })
     }
 }

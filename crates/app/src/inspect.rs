@@ -94,8 +94,16 @@ pub(crate) fn log(flags: Layer, out: &mut dyn Write) -> Result<(), Failure> {
     let count = layers.parse("count", |text| settings::number(text, 0..=COUNT_MAX))?;
     let view = look(|env| inspect::log(env, &dir, from, count.unwrap_or_default()))?;
     if json {
-        let entry = |(index, term, kind, data): &(u64, u64, &str, String)| json!({ "index": index, "term": term, "kind": kind, "data": data });
-        let cut = |(file, offset, reason): &(PathBuf, u64, String)| json!({ "file": file.display().to_string(), "offset": offset, "reason": reason });
+        let entry = |(index, term, kind, data): &(u64, u64, &str, String)| {
+            json!({
+                "index": index, "term": term, "kind": kind, "data": data,
+            })
+        };
+        let cut = |(file, offset, reason): &(PathBuf, u64, String)| {
+            json!({
+                "file": file.display().to_string(), "offset": offset, "reason": reason,
+            })
+        };
         let object = json!({
             "owner": owner_json(&view.owner),
             "segments": view.segments,
@@ -180,7 +188,11 @@ pub(crate) fn engine(flags: Layer, out: &mut dyn Write) -> Result<(), Failure> {
     let Question { dir, json, .. } = question(INSPECT_ENGINE, flags)?;
     let view = look(|env| inspect::engine(env, &dir))?;
     if json {
-        let database = |(db, keys, expiring): &(u8, u64, u64)| json!({ "database": db, "keys": keys, "expiring": expiring });
+        let database = |(db, keys, expiring): &(u8, u64, u64)| {
+            json!({
+                "database": db, "keys": keys, "expiring": expiring,
+            })
+        };
         let object = json!({
             "owner": owner_json(&view.owner),
             "engine": view.engine,

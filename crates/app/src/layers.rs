@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use std::ffi::OsString;
 
 use crate::failure::Failure;
-use crate::flags::{CommandTable, Kind, Offer};
+use crate::flags::{CommandTable, Offer, ValueKind};
 use crate::path;
 
 /// The source of a value.
@@ -124,7 +124,7 @@ impl Layers {
             (Source::Env, Some(flag)) => self.table.env(flag),
             (Source::File(file), _) => format!("{name} in {file}"),
             // It has no name on the command line.
-            (_, Some(flag)) if flag.kind == Kind::Word => flag.value.to_owned(),
+            (_, Some(flag)) if flag.kind == ValueKind::Word => flag.value.to_owned(),
             _ => format!("--{name}"),
         };
         Some(Given { text, source: &layer.source, place })
@@ -174,12 +174,12 @@ impl Layers {
                 continue;
             };
             let value = match flag.kind {
-                Kind::Switch => truth(given.text).unwrap_or_default().to_string(),
-                Kind::Value if matches!(flag.offer, Offer::File | Offer::Directory) => {
+                ValueKind::Switch => truth(given.text).unwrap_or_default().to_string(),
+                ValueKind::Value if matches!(flag.offer, Offer::File | Offer::Directory) => {
                     quoted(&path::resolve(given.text).unwrap_or_else(|_| given.text.to_owned()))
                 }
-                Kind::Value | Kind::Word => quoted(given.text),
-                Kind::List => {
+                ValueKind::Value | ValueKind::Word => quoted(given.text),
+                ValueKind::List => {
                     let items: Vec<String> = items(given.text).map(quoted).collect();
                     format!("[{}]", items.join(", "))
                 }

@@ -85,8 +85,8 @@ fn exposures(layers: &Layers) -> Result<Vec<Exposure>, Failure> {
         return match given.source {
             crate::layers::Source::Default => Ok(exposures),
             _ => Err(given.refused(
-                "Redis clients, HTTP clients and peers all have listeners of their own, nobody is left for \
-                 this one; leave it out",
+                "Redis clients, HTTP clients and peers all have listeners of their own, nobody is \
+                 left for this one; leave it out",
             )),
         };
     }

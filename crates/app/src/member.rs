@@ -230,8 +230,9 @@ async fn wait(
         }
         if env.clock.now().since(moved_at) > STALLED {
             return Err(Failure::Other(format!(
-                "{name} has not moved on for {} s. The change stands: it comes about when {name} can be reached \
-                 and has caught up. Look at `quorate member list` and at the node's log",
+                "{name} has not moved on for {} s. The change stands: it comes about when {name} \
+                 can be reached and has caught up. Look at `quorate member list` and at the node's \
+                 log",
                 STALLED.as_secs()
             )));
         }
@@ -352,8 +353,9 @@ fn remedies(view: &Value, addr: &str) -> Vec<String> {
         let gone: Vec<_> = gone.map(|it| text(&it["id"])).collect();
         // Without a majority, the advice below can't be followed.
         return vec![format!(
-            "{} can't be reached, so that no majority of the {voters} voters decides anything. Bring them back; if they \
-             are gone for good, stop a survivor and see what it has: quorate recover --data-dir DIR --dry-run",
+            "{} can't be reached, so that no majority of the {voters} voters decides anything. \
+             Bring them back; if they are gone for good, stop a survivor and see what it has: \
+             quorate recover --data-dir DIR --dry-run",
             gone.join(", ")
         )];
     }
@@ -361,12 +363,14 @@ fn remedies(view: &Value, addr: &str) -> Vec<String> {
         let (id, silent_s) = (text(&it["id"]), it["silent_ms"].as_u64().unwrap_or_default() / 1000);
         advice.push(if it["voter"] == true {
             format!(
-                "{id} has been silent for {silent_s} s. If it is gone for good, start a new node (quorate serve \
-                 --id NAME --listen HOST:PORT --data-dir DIR), and say: quorate member replace {id} HOST:PORT --addr {addr}"
+                "{id} has been silent for {silent_s} s. If it is gone for good, start a new node \
+                 (quorate serve --id NAME --listen HOST:PORT --data-dir DIR), and say: quorate \
+                 member replace {id} HOST:PORT --addr {addr}"
             )
         } else {
             format!(
-                "{id} has been silent for {silent_s} s. If it is gone for good: quorate member remove {id} --addr {addr}"
+                "{id} has been silent for {silent_s} s. If it is gone for good: quorate member \
+                 remove {id} --addr {addr}"
             )
         });
     }

@@ -165,11 +165,13 @@ fn after(made: Option<&NewCluster>) -> Vec<String> {
 fn describe(survivor: Option<&Survivor>, made: Option<&NewCluster>, now_ms: u64) -> Value {
     let survivor = survivor.map(|it| {
         json!({
-            "id": it.id, "cluster": it.cluster, "last": it.last, "term": it.term, "commit": it.commit,
+            "id": it.id, "cluster": it.cluster, "last": it.last, "term": it.term,
+            "commit": it.commit,
             "snapshot": it.snapshot, "stamp_ms": it.stamp_ms,
             "age_ms": now_ms.saturating_sub(it.stamp_ms), "keys": it.keys, "in_doubt": it.in_doubt,
             "unfinished": it.unfinished,
-            "others": it.others.iter().map(|(id, addr)| json!({ "id": id, "addr": addr })).collect::<Vec<_>>(),
+            "others": it.others.iter().map(|(id, addr)| json!({ "id": id,
+            "addr": addr })).collect::<Vec<_>>(),
         })
     });
     let made = made.map(|it| {

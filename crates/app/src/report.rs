@@ -161,8 +161,8 @@ impl Report {
         if ahead_ms < 0 {
             let found =
                 format!("keys expire by a time that is {apart} ahead of the wall clock of {id}");
-            let advice = "A clock was ahead once. The difference gets smaller by itself, by 6 min an hour; keys with an \
-                absolute time (EXAT) go early by as much";
+            let advice = "A clock was ahead once. The difference gets smaller by itself, by 6 min \
+                an hour; keys with an absolute time (EXAT) go early by as much";
             return Some((found, advice.to_owned()));
         }
         let voters = self.members.iter().filter(|member| member.voter).count();
@@ -170,8 +170,9 @@ impl Report {
             if voters > 1 { "quorate member transfer".to_owned() } else { format!("restart {id}") };
         let found = format!("keys expire by a time that is {apart} behind the wall clock of {id}");
         let advice = format!(
-            "The clock was set, or the machine was paused with its clocks. Expiry catches up by itself, slowly at first, in \
-             case that the clock is wrong. If it is right, have it catch up now: {at_once}"
+            "The clock was set, or the machine was paused with its clocks. Expiry catches up by \
+             itself, slowly at first, in case that the clock is wrong. If it is right, have it \
+             catch up now: {at_once}"
         );
         Some((found, advice))
     }
@@ -258,12 +259,23 @@ pub(crate) mod tests {
     use super::*;
 
     /// The report of a leader in a cluster of three.
-    pub(crate) const TEXT: &str = "# Raft\r\nnode_id:n1\r\nnode:1\r\naddr:127.0.0.1:7400\r\ncluster_id:ab\r\n\
-        group:1\r\nraft_role:leader\r\nterm:4\r\nleader:1\r\nleader_addr:127.0.0.1:7400\r\nread_only:\r\n\
-        stopped:\r\nnum_members:3\r\n\
+    pub(crate) const TEXT: &str = "# Raft\r\n\
+        node_id:n1\r\n\
+        node:1\r\n\
+        addr:127.0.0.1:7400\r\n\
+        cluster_id:ab\r\n\
+        group:1\r\n\
+        raft_role:leader\r\n\
+        term:4\r\n\
+        leader:1\r\n\
+        leader_addr:127.0.0.1:7400\r\n\
+        read_only:\r\n\
+        stopped:\r\n\
+        num_members:3\r\n\
         member0:node=1,id=n1,addr=127.0.0.1:7400,voter=1,leader=1,matched=90,lag=0,alive=1\r\n\
         member1:node=2,id=n2,addr=127.0.0.1:7401,voter=1,leader=0,matched=88,lag=2,alive=1\r\n\
-        member2:node=3,id=n3,addr=127.0.0.1:7402,voter=0,leader=0,matched=0,lag=0,alive=0,new=1\r\n";
+        member2:node=3,id=n3,addr=127.0.0.1:7402,voter=0,leader=0,matched=0,lag=0,alive=0,new=1\r\n\
+        ";
 
     #[test]
     fn a_report_is_read() {

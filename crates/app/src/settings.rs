@@ -8,7 +8,7 @@ use std::time::Duration;
 use quorate::address::{self, Address};
 use quorate::guard::{Guards, check_name};
 use quorate::tls::{MemberFiles, Tls};
-use quorate::{AuditLog, Entrance, Pace, Secret, ServerConfig};
+use quorate::{AuditLog, JoinMode, Pace, Secret, ServerConfig};
 use quorate_api::Consistency;
 use tracing_subscriber::EnvFilter;
 
@@ -83,7 +83,7 @@ impl Settings {
         server.node.seeds = addrs(layers, "peers")?;
         server.node.learner = layers.is_on("learner")?;
         if server.node.seeds.is_empty()
-            && let Entrance::Expect(2..) = server.node.entrance
+            && let JoinMode::Expect(2..) = server.node.entrance
         {
             return Err(Failure::usage(
                 "--bootstrap-expect needs --peers: say where the other nodes are looked for",
@@ -127,35 +127,36 @@ fn addrs(layers: &Layers, name: &str) -> Result<Vec<String>, Failure> {
 
 /// Founding and joining exclude each other, so they are taken from the same source: a `--join` on
 /// the command line replaces a `bootstrap = true` in the file.
-fn entrance(layers: &Layers) -> Result<Entrance, Failure> {
+fn entrance(layers: &Layers) -> Result<JoinMode, Failure> {
     let [bootstrap, expect, join] = layers.get_together(["bootstrap", "bootstrap-expect", "join"]);
     let founds = bootstrap.map(|given| given.parse(truth)).transpose()?.unwrap_or_default();
     if let Some(expect) = expect {
         if founds || join.is_some_and(|join| items(join.text).next().is_some()) {
             return Err(expect.refused(
-                "a node founds a cluster alone (--bootstrap) or with others (--bootstrap-expect), or joins one \
-             (--join); leave the others out",
+                "a node founds a cluster alone (--bootstrap) or with others (--bootstrap-expect), \
+                 or joins one (--join); leave the others out",
             ));
         }
         let nodes = expect.parse(|text| number(text, EXPECTED))?;
         return Ok(match usize::try_from(nodes).unwrap_or(usize::MAX) {
             // There are no other nodes to wait for.
-            1 => Entrance::Bootstrap,
-            nodes => Entrance::Expect(nodes),
+            1 => JoinMode::Bootstrap,
+            nodes => JoinMode::Expect(nodes),
         });
     }
     let Some(join) = join else {
-        return Ok(if founds { Entrance::Bootstrap } else { Entrance::Wait });
+        return Ok(if founds { JoinMode::Bootstrap } else { JoinMode::Wait });
     };
     let members: Result<Vec<String>, String> = items(join.text).map(other_node).collect();
     let members = members.map_err(|advice| join.refused(&advice))?;
     match (founds, members.is_empty()) {
         (true, false) => Err(join.refused(
-            "a node either founds a cluster (--bootstrap) or joins one (--join); leave one of them out",
+            "a node either founds a cluster (--bootstrap) or joins one (--join); leave one of them \
+             out",
         )),
-        (true, true) => Ok(Entrance::Bootstrap),
-        (false, false) => Ok(Entrance::Join(members)),
-        (false, true) => Ok(Entrance::Wait),
+        (true, true) => Ok(JoinMode::Bootstrap),
+        (false, false) => Ok(JoinMode::Join(members)),
+        (false, true) => Ok(JoinMode::Wait),
     }
 }
 
@@ -237,8 +238,8 @@ const ROOMS: [&str; 11] = [
 fn advice_on_levels() -> String {
     let rooms = ROOMS.join(", ");
     format!(
-        "it must be error, warn, info, debug or trace; or a list such as info,quorate_node=debug, with a level \
-         for each of {rooms}"
+        "it must be error, warn, info, debug or trace; or a list such as info,quorate_node=debug, \
+         with a level for each of {rooms}"
     )
 }
 
@@ -350,7 +351,7 @@ mod tests {
         assert_eq!(settings.server.node.segment_bytes, library.node.segment_bytes);
         assert_eq!(settings.server.node.snapshot_log_bytes, library.node.snapshot_log_bytes);
         assert_eq!(settings.server.connections_max, library.connections_max);
-        assert_eq!(settings.server.node.entrance, Entrance::Wait);
+        assert_eq!(settings.server.node.entrance, JoinMode::Wait);
     }
 
     #[test]
@@ -467,17 +468,17 @@ mod tests {
         let entrance = |flags: &[(&'static str, &str)], file: &[(&'static str, &str)]| {
             check(flags, file).map(|settings| settings.server.node.entrance)
         };
-        let joins = Ok(Entrance::Join(vec!["a:1".to_owned(), "[::1]:2".to_owned()]));
-        let usual = Ok(Entrance::Join(vec!["db1:7400".to_owned(), "[::1]:7400".to_owned()]));
+        let joins = Ok(JoinMode::Join(vec!["a:1".to_owned(), "[::1]:2".to_owned()]));
+        let usual = Ok(JoinMode::Join(vec!["db1:7400".to_owned(), "[::1]:7400".to_owned()]));
         assert_eq!(entrance(&[("join", "db1,[::1]")], &[]), usual, "the port may be left out");
         assert_eq!(entrance(&[("join", "a:1, [::1]:2")], &[]), joins);
         assert_eq!(entrance(&[("join", "a:1, [::1]:2")], &[("bootstrap", "true")]), joins);
-        assert_eq!(entrance(&[("bootstrap", "true")], &[("join", "a:1")]), Ok(Entrance::Bootstrap));
-        assert_eq!(entrance(&[("bootstrap", "false")], &[("join", "a:1")]), Ok(Entrance::Wait));
-        assert_eq!(entrance(&[("join", "")], &[("bootstrap", "true")]), Ok(Entrance::Wait));
+        assert_eq!(entrance(&[("bootstrap", "true")], &[("join", "a:1")]), Ok(JoinMode::Bootstrap));
+        assert_eq!(entrance(&[("bootstrap", "false")], &[("join", "a:1")]), Ok(JoinMode::Wait));
+        assert_eq!(entrance(&[("join", "")], &[("bootstrap", "true")]), Ok(JoinMode::Wait));
         let three = [("bootstrap-expect", "3"), ("peers", "a:1,a:1,b:2")];
-        assert_eq!(entrance(&three, &[]), Ok(Entrance::Expect(3)));
-        assert_eq!(entrance(&[("bootstrap-expect", "1")], &[]), Ok(Entrance::Bootstrap));
+        assert_eq!(entrance(&three, &[]), Ok(JoinMode::Expect(3)));
+        assert_eq!(entrance(&[("bootstrap-expect", "1")], &[]), Ok(JoinMode::Bootstrap));
         let alone = entrance(&[("bootstrap-expect", "3")], &[]).unwrap_err();
         assert!(alone.to_string().contains("needs --peers"));
         let twice = entrance(&[("bootstrap-expect", "3"), ("join", "a:1")], &[]);

@@ -186,7 +186,8 @@ impl View {
             Some(format!("{id} does not serve: {}", asked.trouble))
         } else if asked.leader == 0 {
             Some(format!(
-                "{id} knows of no leader: an election is under way, or it can't reach a majority of the voters"
+                "{id} knows of no leader: an election is under way, or it can't reach a majority \
+                 of the voters"
             ))
         } else {
             None

@@ -24,8 +24,8 @@ pub(crate) fn of_node(layers: &Layers) -> Result<Option<Tls>, Failure> {
     let keys = files(layers, "tls-key")?;
     if certificates.len() != keys.len() {
         return Err(Failure::usage(
-            "each certificate needs its key: give --tls-cert and --tls-key together, and as many of one as of \
-             the other",
+            "each certificate needs its key: give --tls-cert and --tls-key together, and as many \
+             of one as of the other",
         ));
     }
     let modes = [("off", None), ("allow", Some(Plain::Allowed)), ("require", Some(Plain::Refused))];
@@ -92,15 +92,16 @@ pub(crate) fn of_members(layers: &Layers) -> Result<Option<MemberFiles>, Failure
         (None, None) if authorities.is_none() => return Ok(None),
         (None, None) => {
             return Err(Failure::usage(
-                "--peer-ca has members show certificates to each other: give this node's as --peer-cert and \
-                 --peer-key",
+                "--peer-ca has members show certificates to each other: give this node's as \
+                 --peer-cert and --peer-key",
             ));
         }
         _ => return Err(Failure::usage("--peer-cert and --peer-key belong together: give both")),
     };
     if layers.get("cluster-secret-file").is_none() {
         return Err(Failure::usage(
-            "--peer-cert needs a --cluster-secret-file: members prove the secret on what the certificate secures",
+            "--peer-cert needs a --cluster-secret-file: members prove the secret on what the \
+             certificate secures",
         ));
     }
     let mut files = MemberFiles::new(pair);

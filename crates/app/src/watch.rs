@@ -190,7 +190,8 @@ impl Look {
             Err(why) => json!({ "id": id, "addr": addr, "trouble": why }),
             Ok(it) => json!({
                 "id": id, "addr": addr, "role": it.role, "term": it.term, "commit": it.commit,
-                "applied": it.applied, "lag": last.saturating_sub(it.applied), "log_bytes": it.log_bytes,
+                "applied": it.applied, "lag": last.saturating_sub(it.applied),
+                "log_bytes": it.log_bytes,
                 "snapshot_bytes": it.snapshot_bytes, "fsync_p99_us": it.fsync_p99_us,
                 "memory_bytes": it.memory.0, "version": it.version,
                 "stopped": Some(&it.stopped).filter(|text| !text.is_empty()),

@@ -125,7 +125,9 @@ calls! {
     get(key: impl AsRef<[u8]>) -> Option<Bytes>;
     get_entry(key: impl AsRef<[u8]>) -> Option<Entry>;
     set(key: impl AsRef<[u8]>, value: impl AsRef<[u8]>) -> Revision;
-    compare_and_swap(key: impl AsRef<[u8]>, expected: impl Into<Expected>, value: impl AsRef<[u8]>) -> Swap;
+    compare_and_swap(
+            key: impl AsRef<[u8]>, expected: impl Into<Expected>, value: impl AsRef<[u8]>
+        ) -> Swap;
     put(put: Put) -> Swap;
     delete(key: impl AsRef<[u8]>) -> bool;
     delete_if(key: impl AsRef<[u8]>, revision: Revision) -> bool;

@@ -10,7 +10,7 @@ use quorate_env::local::{Host, MemoryDisk, Network};
 use quorate_env::mux::Protocol;
 use quorate_env::net::Connecting;
 use quorate_env::{Disk, Env, Listener, Net};
-use quorate_node::{Entrance, Pace, Secret};
+use quorate_node::{JoinMode, Pace, Secret};
 use quorate_tls::{MemberFiles, Tls};
 
 use crate::address::Address;
@@ -307,7 +307,7 @@ impl Builder {
     /// without a port and without a network, because nobody could add it to another cluster.
     #[must_use]
     pub fn bootstrap(mut self) -> Self {
-        self.config.node.entrance = Entrance::Bootstrap;
+        self.config.node.entrance = JoinMode::Bootstrap;
         self
     }
 
@@ -317,7 +317,7 @@ impl Builder {
     where
         I: IntoIterator<Item: Into<String>>,
     {
-        self.config.node.entrance = Entrance::Join(addrs.into_iter().map(Into::into).collect());
+        self.config.node.entrance = JoinMode::Join(addrs.into_iter().map(Into::into).collect());
         self
     }
 
@@ -435,7 +435,7 @@ impl Builder {
             let addr = format!("{name}:{LOCAL_PORT}");
             config.listeners.insert(0, Listen::only(addr, [Protocol::Peer]));
             env.net = Arc::new(Both { local, name, real: env.net });
-            if let Entrance::Join(addrs) = &mut config.node.entrance {
+            if let JoinMode::Join(addrs) = &mut config.node.entrance {
                 for addr in addrs.iter_mut().filter(|addr| !addr.contains(':')) {
                     addr.push_str(&format!(":{LOCAL_PORT}"));
                 }
@@ -443,12 +443,12 @@ impl Builder {
         }
         let can_be_found = config.listeners.iter().any(|listen| listen.takes(Protocol::Peer));
         match (&config.node.entrance, can_be_found) {
-            (Entrance::Join(_), false) => {
+            (JoinMode::Join(_), false) => {
                 return Err(invalid(
                     "a node that joins a cluster needs a port or a network for its peers",
                 ));
             }
-            (Entrance::Wait, false) => config.node.entrance = Entrance::Bootstrap,
+            (JoinMode::Wait, false) => config.node.entrance = JoinMode::Bootstrap,
             _ => {}
         }
         if members.is_some() && config.node.secret.is_empty() {
@@ -528,7 +528,7 @@ fn check_reachable(
             .for_each(|exposure| exposure.protocols.retain(|it| *it != Protocol::Peer));
         return advertised.check(&exposures, &Words::BUILDER).map_err(invalid);
     }
-    if let Entrance::Join(addrs) = &node.entrance {
+    if let JoinMode::Join(addrs) = &node.entrance {
         for addr in addrs {
             Address::parse_reachable(addr)
                 .map_err(|advice| invalid(format!("join is {addr:?}: {advice}")))?;

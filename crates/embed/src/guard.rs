@@ -112,11 +112,13 @@ impl Exposure {
             (true, false) => format!("clients on other machines reach it, so give {password}"),
             (false, true) => format!("peers on other machines reach it, so give {cluster_secret}"),
             (true, true) => format!(
-                "clients and peers on other machines reach it, so give {password} and {cluster_secret}"
+                "clients and peers on other machines reach it, so give {password} and \
+                 {cluster_secret}"
             ),
         };
         Err(refused(format!(
-            "{missing}; or listen on 127.0.0.1; or say {insecure} if whoever reaches the port may have the data"
+            "{missing}; or listen on 127.0.0.1; or say {insecure} if whoever reaches the port may \
+             have the data"
         )))
     }
 }
@@ -194,8 +196,8 @@ impl Advertised {
                 .filter(|(_, exposure)| exposure.address.is_everywhere() && addr.is_empty());
             if let Some((_, exposure)) = everywhere {
                 return Err(format!(
-                    "{} is {}, which is every address of this machine: say with {setting} which one others are \
-                     to use",
+                    "{} is {}, which is every address of this machine: say with {setting} which \
+                     one others are to use",
                     exposure.place, exposure.address
                 ));
             }

@@ -84,7 +84,8 @@ pub use quorate_env::Env;
 pub use quorate_env::local::{MemoryDisk, Network};
 pub use quorate_env::mux::Protocol;
 pub use quorate_node::{
-    Config as NodeConfig, Entrance, FORMATS, Formats, IdentityError, Pace, Secret, StartError,
+    Config as NodeConfig, Entrance, FORMATS, Formats, IdentityError, JoinMode, Pace, Secret,
+    StartError,
 };
 pub use quorate_offline::recover;
 pub use quorate_tls as tls;

@@ -86,14 +86,20 @@ pub(crate) async fn accept(
         match poll_fn(|cx| listener.poll_accept(cx)).await {
             Ok(stream) => {
                 if let Err(error) = stream.keep_alive(fronts.keep_alive.idle()) {
-                    tracing::debug!(%error, "this connection will not be missed when its client vanishes");
+                    tracing::debug!(
+                        %error,
+                        "this connection will not be missed when its client vanishes"
+                    );
                 }
                 let connection = serve(env.clone(), listen.clone(), stream, fronts.clone());
                 env.tasks.spawn(Box::pin(connection));
             }
             Err(error) => {
                 if let Some(times) = fronts.room.not_accepted.due(env.clock.now()) {
-                    tracing::warn!(%error, addr = listen.addr, times, "a connection could not be accepted");
+                    tracing::warn!(
+                        %error, addr = listen.addr, times,
+                        "a connection could not be accepted"
+                    );
                 }
                 env.clock.sleep(ACCEPT_PAUSE).await;
             }

@@ -11,7 +11,7 @@ use quorate_api::limits::VOTERS_MAX;
 use quorate_api::status::{Role, Wish};
 use quorate_env::Env;
 use quorate_env::real::{Shard, shard};
-use quorate_node::Entrance;
+use quorate_node::JoinMode;
 use quorate_tls::TlsError;
 use tokio::sync::{oneshot, watch};
 
@@ -108,11 +108,11 @@ impl Node {
     }
 
     /// Waits until a new node has its role in the cluster.
-    async fn enter(&self, entrance: Entrance, limit: Duration) -> Result<(), OpenError> {
+    async fn enter(&self, entrance: JoinMode, limit: Duration) -> Result<(), OpenError> {
         let wanted: fn(&Status) -> bool = match entrance {
-            Entrance::Wait => return Ok(()),
-            Entrance::Bootstrap => is_in,
-            Entrance::Join(_) | Entrance::Expect(_) => is_settled,
+            JoinMode::Wait => return Ok(()),
+            JoinMode::Bootstrap => is_in,
+            JoinMode::Join(_) | JoinMode::Expect(_) => is_settled,
         };
         // Waiting does not help if somebody must correct a setting first.
         let ends = move |status: &Status| wanted(status) || status.is_refused;

@@ -6,11 +6,11 @@ use http_body_util::BodyExt;
 
 use crate::budget::Reserved;
 use crate::client::Client;
-use crate::error::{Kind, Problem};
+use crate::error::{Problem, ProblemKind};
 
 /// A body that was read, and its share of the memory for all connections.
 #[derive(Debug)]
-pub(crate) struct Held {
+pub(crate) struct HeldBody {
     /// Its bytes.
     pub(crate) bytes: Bytes,
     _reserved: Reserved,
@@ -23,7 +23,11 @@ pub(crate) struct Held {
 ///
 /// # Errors
 /// The body is too large, there is no memory, or the client disconnected.
-pub(crate) async fn read(client: &Client, body: Body, bytes_max: usize) -> Result<Held, Problem> {
+pub(crate) async fn read(
+    client: &Client,
+    body: Body,
+    bytes_max: usize,
+) -> Result<HeldBody, Problem> {
     let announced = usize::try_from(body.size_hint().lower()).unwrap_or(usize::MAX);
     if announced > bytes_max {
         return Err(too_large(bytes_max));
@@ -42,16 +46,16 @@ pub(crate) async fn read(client: &Client, body: Body, bytes_max: usize) -> Resul
         if !reserved.grow(data.len()) {
             let detail = "Nothing was changed: too many bytes of unfinished requests wait on this \
                           node. Send it again later, and slower.";
-            return Err(Problem::new(Kind::Overloaded, detail));
+            return Err(Problem::new(ProblemKind::Overloaded, detail));
         }
         pieces = pieces.with(data);
     }
-    Ok(Held { bytes: pieces.join(), _reserved: reserved })
+    Ok(HeldBody { bytes: pieces.join(), _reserved: reserved })
 }
 
 fn too_large(bytes_max: usize) -> Problem {
     let detail = format!("The body has more than {bytes_max} bytes. Split it over several keys.");
-    Problem::new(Kind::TooLarge, detail)
+    Problem::new(ProblemKind::TooLarge, detail)
 }
 
 /// The parts of a body. A body in one part is not copied.

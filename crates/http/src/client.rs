@@ -18,7 +18,7 @@ use quorate_env::net::Certificate;
 use tokio::sync::watch;
 
 use crate::budget::{Budget, Reserved};
-use crate::error::{Kind, Problem};
+use crate::error::{Problem, ProblemKind};
 use crate::guard::Caller;
 use crate::options::{Certificates, Options};
 use crate::peer::Peer;
@@ -277,7 +277,7 @@ impl Client {
     pub(crate) async fn change(&self, request: AdminRequest) -> Result<(), Problem> {
         let in_doubt = |error| match error {
             Error::Unknown { reason } => Problem::new(
-                Kind::Unknown,
+                ProblemKind::Unknown,
                 format!(
                     "The change may have come about, or may yet: {reason}. Look at the members \
                      before you ask again."
@@ -287,7 +287,7 @@ impl Client {
         };
         match self.administer(request).await?.map_err(in_doubt)? {
             AdminReply::Refused(reason) => {
-                Err(Problem::new(Kind::Refused, format!("Nothing was changed: {reason}.")))
+                Err(Problem::new(ProblemKind::Refused, format!("Nothing was changed: {reason}.")))
             }
             _ => Ok(()),
         }
@@ -306,7 +306,7 @@ impl Client {
         self.answers.hold(bytes).ok_or_else(|| {
             let detail = "Nothing was changed: too many answers wait for clients that read slowly. \
                           Send it again later.";
-            Problem::new(Kind::Overloaded, detail)
+            Problem::new(ProblemKind::Overloaded, detail)
         })
     }
 }
@@ -315,5 +315,5 @@ impl Client {
 fn changed() -> Problem {
     let detail =
         "Nothing was changed: the rights of this user have changed. Send the request again.";
-    Problem::new(Kind::Unauthorized, detail)
+    Problem::new(ProblemKind::Unauthorized, detail)
 }

@@ -2,7 +2,7 @@
 
 use axum::http::{HeaderMap, HeaderName, HeaderValue, header};
 
-use crate::error::{Kind, Problem};
+use crate::error::{Problem, ProblemKind};
 
 /// The condition under which a write takes effect, in the words of `KV.PUT` and `KV.DELETE`.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -113,11 +113,11 @@ pub(crate) fn etag(revision: u64) -> HeaderValue {
 pub(crate) fn failed(current: Option<u64>) -> Problem {
     match current {
         Some(0) => Problem::new(
-            Kind::PreconditionFailed,
+            ProblemKind::PreconditionFailed,
             "Nothing was changed: the key does not exist, but the condition requires it.",
         ),
         Some(current) => Problem::new(
-            Kind::PreconditionFailed,
+            ProblemKind::PreconditionFailed,
             format!(
                 "Nothing was changed: the key is at revision {current}. Read it again and send \
                  the ETag you get as If-Match."
@@ -126,7 +126,7 @@ pub(crate) fn failed(current: Option<u64>) -> Problem {
         .with_header(header::ETAG, etag(current))
         .with_revision(current),
         None => Problem::new(
-            Kind::PreconditionFailed,
+            ProblemKind::PreconditionFailed,
             "Nothing was changed: no revision looks like the ETag in If-Match. Send the ETag of a \
              GET, in its quotes.",
         ),

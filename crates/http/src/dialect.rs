@@ -8,7 +8,7 @@ pub(crate) mod raftkv;
 use quorate_api::{Consistency, Reply};
 
 use crate::client::Client;
-use crate::error::{Kind, Problem};
+use crate::error::{Problem, ProblemKind};
 
 /// The value of a key as text, empty when the key does not exist, as in the predecessors.
 ///
@@ -19,7 +19,7 @@ async fn get(client: &Client, key: &str, consistency: Consistency) -> Result<Str
         Reply::Nil => Ok(String::new()),
         Reply::Bulk(value) => String::from_utf8(value.into()).map_err(|_| {
             Problem::new(
-                Kind::NotText,
+                ProblemKind::NotText,
                 "The value is not UTF-8 and can't be shown in JSON. Get its bytes from \
                  /v1/kv/<key>.",
             )

@@ -13,7 +13,7 @@ use serde::Serialize;
 
 /// A kind of problem.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Kind {
+pub(crate) enum ProblemKind {
     BadRequest,
     Unauthorized,
     Forbidden,
@@ -40,7 +40,7 @@ pub(crate) enum Kind {
     OutOfMemory,
 }
 
-impl Kind {
+impl ProblemKind {
     /// Status code, name in the documentation, title.
     fn row(self) -> (StatusCode, &'static str, &'static str) {
         use StatusCode as S;
@@ -99,8 +99,8 @@ impl Kind {
         }
     }
 
-    /// True when it is safe and useful to send the request again soon. Never for [`Kind::Unknown`],
-    /// because clients that retry by themselves would repeat a write.
+    /// True when it is safe and useful to send the request again soon. Never for
+    /// [`ProblemKind::Unknown`], because clients that retry by themselves would repeat a write.
     fn retry_soon(self) -> bool {
         matches!(self, Self::NotApplied | Self::Overloaded | Self::NotReady)
     }
@@ -112,7 +112,7 @@ pub(crate) struct Problem(Box<Content>);
 
 #[derive(Debug)]
 struct Content {
-    kind: Kind,
+    kind: ProblemKind,
     detail: Cow<'static, str>,
     hint: Option<String>,
     revision: Option<u64>,
@@ -138,7 +138,7 @@ impl Problem {
     }
 
     /// Says what was wrong and what to do.
-    pub(crate) fn new(kind: Kind, detail: impl Into<Cow<'static, str>>) -> Self {
+    pub(crate) fn new(kind: ProblemKind, detail: impl Into<Cow<'static, str>>) -> Self {
         let detail = detail.into();
         let (hint, revision, checks, header) = (None, None, Vec::new(), None);
         Self(Box::new(Content { kind, detail, hint, revision, checks, header }))
@@ -146,14 +146,14 @@ impl Problem {
 
     /// A request that can't be understood.
     pub(crate) fn bad(detail: impl Into<Cow<'static, str>>) -> Self {
-        Self::new(Kind::BadRequest, detail)
+        Self::new(ProblemKind::BadRequest, detail)
     }
 
     /// The node's answer has a form that its contract does not allow.
     pub(crate) fn unexpected_reply() -> Self {
         let detail = "The node's answer was not understood; a write may have taken effect. Please \
                       report it.";
-        Self::new(Kind::Internal, detail)
+        Self::new(ProblemKind::Internal, detail)
     }
 
     /// With a header.
@@ -176,7 +176,7 @@ impl Problem {
 
     /// Its kind.
     #[cfg(test)]
-    pub(crate) fn kind(&self) -> Kind {
+    pub(crate) fn kind(&self) -> ProblemKind {
         self.0.kind
     }
 }
@@ -187,23 +187,23 @@ impl From<Error> for Problem {
             Error::NotApplied { reason, hint } => {
                 let detail =
                     format!("Nothing was changed: {reason}. It is safe to send the request again.");
-                let mut problem = Self::new(Kind::NotApplied, detail);
+                let mut problem = Self::new(ProblemKind::NotApplied, detail);
                 problem.0.hint = hint;
                 problem
             }
             Error::Unknown { reason } => Self::new(
-                Kind::Unknown,
+                ProblemKind::Unknown,
                 format!(
                     "A write may have taken effect, or may yet: {reason}. Read before you write \
                      again, or send writes with an Idempotency-Key, which makes repeating safe."
                 ),
             ),
             Error::Overloaded { reason } => Self::new(
-                Kind::Overloaded,
+                ProblemKind::Overloaded,
                 format!("Nothing was changed: {reason}. Send it again later, and slower."),
             ),
             Error::Stopped { reason } => Self::new(
-                Kind::Stopped,
+                ProblemKind::Stopped,
                 format!(
                     "Nothing was changed: {reason}. Ask another node; this one needs a restart."
                 ),
@@ -217,34 +217,35 @@ impl From<ReplyError> for Problem {
         let ReplyError { code, message } = error;
         match code {
             ErrorCode::WrongType => Self::new(
-                Kind::WrongType,
+                ProblemKind::WrongType,
                 "The key holds no string. Use the Redis protocol on the same port for its type, or \
                  delete the key first.",
             ),
             ErrorCode::Oom => Self::new(
-                Kind::OutOfMemory,
+                ProblemKind::OutOfMemory,
                 format!(
                     "Nothing was changed: {}. Delete keys or raise the memory limit.",
                     message.trim_end_matches('.')
                 ),
             ),
             ErrorCode::Conflict => Self::new(
-                Kind::IdempotencyConflict,
+                ProblemKind::IdempotencyConflict,
                 "Nothing was changed: this Idempotency-Key was sent before with another request. \
                  Take a new key for each request; repeat a key only with the same request.",
             ),
-            ErrorCode::NoAuth | ErrorCode::WrongPass => Self::new(Kind::Unauthorized, message)
-                .with_header(
+            ErrorCode::NoAuth | ErrorCode::WrongPass => {
+                Self::new(ProblemKind::Unauthorized, message).with_header(
                     header::WWW_AUTHENTICATE,
                     HeaderValue::from_static(crate::guard::CHALLENGE),
-                ),
-            ErrorCode::NoPerm => Self::new(Kind::Forbidden, message),
+                )
+            }
+            ErrorCode::NoPerm => Self::new(ProblemKind::Forbidden, message),
             ErrorCode::ExecAbort
             | ErrorCode::BusyKey
             | ErrorCode::NoScript
             | ErrorCode::Busy
             | ErrorCode::NotBusy
-            | ErrorCode::Own => Self::new(Kind::Refused, message),
+            | ErrorCode::Own => Self::new(ProblemKind::Refused, message),
             ErrorCode::Err | ErrorCode::NoProto => {
                 Self::bad(format!("Nothing was changed: {message}."))
             }
@@ -310,31 +311,31 @@ impl IntoResponse for Problem {
 mod tests {
     use super::*;
 
-    const ALL: [Kind; 24] = [
-        Kind::BadRequest,
-        Kind::Unauthorized,
-        Kind::Forbidden,
-        Kind::ForeignOrigin,
-        Kind::NoSuchPath,
-        Kind::KeyNotFound,
-        Kind::EntryNotFound,
-        Kind::MethodNotAllowed,
-        Kind::WrongType,
-        Kind::NotText,
-        Kind::Refused,
-        Kind::PreconditionFailed,
-        Kind::TooLarge,
-        Kind::KeyTooLong,
-        Kind::UnsupportedEncoding,
-        Kind::ForeignHost,
-        Kind::IdempotencyConflict,
-        Kind::Internal,
-        Kind::NotReady,
-        Kind::NotApplied,
-        Kind::Unknown,
-        Kind::Overloaded,
-        Kind::Stopped,
-        Kind::OutOfMemory,
+    const ALL: [ProblemKind; 24] = [
+        ProblemKind::BadRequest,
+        ProblemKind::Unauthorized,
+        ProblemKind::Forbidden,
+        ProblemKind::ForeignOrigin,
+        ProblemKind::NoSuchPath,
+        ProblemKind::KeyNotFound,
+        ProblemKind::EntryNotFound,
+        ProblemKind::MethodNotAllowed,
+        ProblemKind::WrongType,
+        ProblemKind::NotText,
+        ProblemKind::Refused,
+        ProblemKind::PreconditionFailed,
+        ProblemKind::TooLarge,
+        ProblemKind::KeyTooLong,
+        ProblemKind::UnsupportedEncoding,
+        ProblemKind::ForeignHost,
+        ProblemKind::IdempotencyConflict,
+        ProblemKind::Internal,
+        ProblemKind::NotReady,
+        ProblemKind::NotApplied,
+        ProblemKind::Unknown,
+        ProblemKind::Overloaded,
+        ProblemKind::Stopped,
+        ProblemKind::OutOfMemory,
     ];
 
     #[test]

@@ -11,7 +11,7 @@ use quorate_api::{Consistency, Error, Status};
 
 use crate::answer;
 use crate::client::{Client, Through};
-use crate::error::{Check, Kind, Problem};
+use crate::error::{Check, Problem, ProblemKind};
 
 /// Its routes.
 pub(crate) fn routes() -> Router<Arc<Client>> {
@@ -55,7 +55,7 @@ async fn readyz(Through(client): Through, uri: Uri) -> Result<Response, Problem>
         checks.iter().filter(|check| !check.ok).map(|check| check.detail.as_str()).collect();
     if !failed.is_empty() {
         let detail = format!("{}. Send requests to another node meanwhile.", failed.join("; "));
-        return Err(Problem::new(Kind::NotReady, detail).with_checks(checks));
+        return Err(Problem::new(ProblemKind::NotReady, detail).with_checks(checks));
     }
     let verbose = uri
         .query()

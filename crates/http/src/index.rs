@@ -11,7 +11,7 @@ use serde_json::json;
 
 use crate::answer;
 use crate::client::{Client, Through};
-use crate::error::{Kind, Problem};
+use crate::error::{Problem, ProblemKind};
 
 /// The reference for users. Problems point to its sections.
 pub(crate) const REFERENCE: &str = include_str!("../HTTP.md");
@@ -65,7 +65,7 @@ fn reference() -> Ready<Response> {
 #[expect(clippy::needless_pass_by_value, reason = "what the router hands to a handler")]
 pub(crate) fn no_such_path(uri: Uri) -> Ready<Problem> {
     let detail = format!("There is nothing at {}. GET / lists what there is.", uri.path());
-    ready(Problem::new(Kind::NoSuchPath, detail))
+    ready(Problem::new(ProblemKind::NoSuchPath, detail))
 }
 
 /// The path exists, but not for this method. The router adds the header `Allow`.
@@ -82,5 +82,5 @@ pub(crate) fn method_not_allowed(method: Method, uri: Uri) -> Ready<Problem> {
         "Use one that the header Allow lists (curl -i shows it).".to_owned()
     };
     let detail = format!("{method} is no method of {path}. {advice}");
-    ready(Problem::new(Kind::MethodNotAllowed, detail))
+    ready(Problem::new(ProblemKind::MethodNotAllowed, detail))
 }

@@ -9,9 +9,9 @@ use quorate_api::limits;
 use serde::Deserialize;
 use serde::de::{DeserializeOwned, Error as _, MapAccess, Visitor};
 
-use crate::body::{self, Held};
+use crate::body::{self, HeldBody};
 use crate::client::Client;
-use crate::error::{Kind, Problem};
+use crate::error::{Problem, ProblemKind};
 
 /// The largest body of a request about members; it has only names and addresses.
 pub(crate) const ADMIN_BYTES_MAX: usize = 64 * 1024;
@@ -33,7 +33,7 @@ pub(crate) async fn read<T: DeserializeOwned>(
 ///
 /// # Errors
 /// The JSON is not what is expected.
-pub(crate) fn parse<T: DeserializeOwned>(held: &Held, expected: &str) -> Result<T, Problem> {
+pub(crate) fn parse<T: DeserializeOwned>(held: &HeldBody, expected: &str) -> Result<T, Problem> {
     let bytes = &held.bytes[..];
     // JSON begins with two ASCII characters. A zero byte among the first two means that a character
     // has two bytes.
@@ -110,7 +110,7 @@ pub(crate) fn check_value(value: &str) -> Result<(), Problem> {
             value.len(),
             limits::VALUE_BYTES_MAX
         );
-        return Err(Problem::new(Kind::TooLarge, detail));
+        return Err(Problem::new(ProblemKind::TooLarge, detail));
     }
     Ok(())
 }

@@ -3,7 +3,7 @@
 use axum::http::Uri;
 use quorate_api::limits;
 
-use crate::error::{Kind, Problem};
+use crate::error::{Problem, ProblemKind};
 
 /// The key that is the whole rest of the path after `prefix`, including slashes.
 ///
@@ -80,7 +80,7 @@ fn key(raw: &str) -> Result<Vec<u8>, Problem> {
         let (length, limit) = (key.len(), limits::KEY_BYTES_MAX);
         let detail =
             format!("The key has {length} bytes; at most {limit} are allowed. Shorten it.");
-        return Err(Problem::new(Kind::KeyTooLong, detail));
+        return Err(Problem::new(ProblemKind::KeyTooLong, detail));
     }
     Ok(key)
 }
@@ -116,7 +116,7 @@ mod tests {
     #[test]
     fn a_key_over_the_limit_is_too_long() {
         let long = "a".repeat(limits::KEY_BYTES_MAX + 1);
-        assert_eq!(key(&long).unwrap_err().kind(), Kind::KeyTooLong);
+        assert_eq!(key(&long).unwrap_err().kind(), ProblemKind::KeyTooLong);
         assert!(key(&long[1..]).is_ok());
     }
 

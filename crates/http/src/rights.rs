@@ -8,7 +8,7 @@ use quorate_api::audit::{Record, Subject};
 use quorate_api::{AdminRequest, Args, CommandId, OwnedArgs, command};
 
 use crate::audit;
-use crate::error::{Kind, Problem};
+use crate::error::{Problem, ProblemKind};
 
 /// A missing right.
 pub(crate) struct Denial {
@@ -32,7 +32,8 @@ pub(crate) fn check(known: &Known, id: CommandId, args: Args<'_>) -> Verdict {
             let spec = command::spec(id);
             known.user.check(spec, args).map_err(|denied| {
                 let why = denied.brief(&known.name, spec, args);
-                let problem = Problem::new(Kind::Forbidden, format!("Nothing was changed: {why}."));
+                let problem =
+                    Problem::new(ProblemKind::Forbidden, format!("Nothing was changed: {why}."));
                 Box::new(Denial { problem, record: Record::of_denial(denied, spec, args) })
             })
         }
@@ -74,5 +75,5 @@ pub(crate) fn check_all(known: &Known, action: &str) -> Verdict {
     let detail =
         "This shows the data of all: only a user with all rights (~* &* +@all) may have it.";
     let record = Record::new(Subject::Denial, action).with("all rights");
-    Err(Box::new(Denial { problem: Problem::new(Kind::Forbidden, detail), record }))
+    Err(Box::new(Denial { problem: Problem::new(ProblemKind::Forbidden, detail), record }))
 }

@@ -15,7 +15,7 @@ use tracing::Instrument;
 use crate::client::Client;
 use crate::connection::{Refusal, TimeLimits};
 use crate::dialect::{hraftd, huffleraft, raftkv};
-use crate::error::{Kind, Problem};
+use crate::error::{Problem, ProblemKind};
 use crate::guard::Guard;
 use crate::options::Options;
 use crate::peer::Peer;
@@ -73,9 +73,9 @@ impl Server {
         } else {
             let problem = match why {
                 Refusal::Full => Problem::new(
-                    Kind::Overloaded,
-                    "Nothing was changed: this node has as many connections as it can take. Close those that nobody \
-                     uses, or ask another node.",
+                    ProblemKind::Overloaded,
+                    "Nothing was changed: this node has as many connections as it can take. Close \
+                     those that nobody uses, or ask another node.",
                 ),
                 Refusal::Loading => Problem::from(Error::loading()),
             };

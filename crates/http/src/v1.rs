@@ -12,7 +12,7 @@ use quorate_api::{Reply, limits};
 
 use crate::client::{Client, Through};
 use crate::condition::{self, Condition, Freshness};
-use crate::error::{Kind, Problem};
+use crate::error::{Problem, ProblemKind};
 use crate::{answer, body, idempotency, path, query};
 
 /// Its routes.
@@ -30,7 +30,7 @@ async fn read(Through(client): Through, request: Request) -> Result<Response, Pr
     let key = path::rest(&head.uri, PREFIX)?;
     let consistency = query::consistency(&head.uri)?;
     let reply = client.read([b"KV.GET", key.as_slice()], consistency).await?;
-    let Some(Found { value, revision, expires_at_ms }) = Found::from(reply)? else {
+    let Some(FoundValue { value, revision, expires_at_ms }) = FoundValue::from(reply)? else {
         if head.headers.contains_key(header::IF_MATCH) {
             return Err(condition::failed(Some(0)));
         }
@@ -89,7 +89,10 @@ async fn delete(Through(client): Through, request: Request) -> Result<Response, 
 }
 
 fn absent() -> Problem {
-    Problem::new(Kind::KeyNotFound, "The key does not exist, or not any more. PUT creates it.")
+    Problem::new(
+        ProblemKind::KeyNotFound,
+        "The key does not exist, or not any more. PUT creates it.",
+    )
 }
 
 /// A value is stored as it is sent. So an encoded body is refused, because a reader would have to
@@ -101,14 +104,14 @@ fn check_representation(headers: &HeaderMap) -> Result<(), Problem> {
     let content_type = headers.get(header::CONTENT_TYPE).map_or(&b""[..], HeaderValue::as_bytes);
     if content_type.to_ascii_lowercase().starts_with(b"multipart/form-data") {
         return Err(Problem::new(
-            Kind::UnsupportedEncoding,
-            "This is a form, as curl -F sends it: its frame would be stored with the value. Send the value \
-             alone, as curl -T FILE and curl -X PUT -d VALUE do.",
+            ProblemKind::UnsupportedEncoding,
+            "This is a form, as curl -F sends it: its frame would be stored with the value. Send \
+             the value alone, as curl -T FILE and curl -X PUT -d VALUE do.",
         ));
     }
     match headers.get(header::CONTENT_ENCODING) {
         Some(encoding) if encoding != "identity" => Err(Problem::new(
-            Kind::UnsupportedEncoding,
+            ProblemKind::UnsupportedEncoding,
             "Values have no Content-Encoding: a GET would give the encoded bytes without saying \
              so. Send the bytes that you want to read, and leave the header out.",
         )),
@@ -117,13 +120,13 @@ fn check_representation(headers: &HeaderMap) -> Result<(), Problem> {
 }
 
 /// The result of `KV.GET`.
-struct Found {
+struct FoundValue {
     value: Bytes,
     revision: u64,
     expires_at_ms: Option<i64>,
 }
 
-impl Found {
+impl FoundValue {
     fn from(reply: Reply) -> Result<Option<Self>, Problem> {
         let fields = match reply {
             Reply::Nil => return Ok(None),

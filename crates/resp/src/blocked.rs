@@ -207,7 +207,8 @@ impl Session {
             ready!(sleep.as_mut().poll(cx));
             self.idle_alarm = None;
             if clock.now() >= until() {
-                tracing::debug!(addr = %self.profile.addr, seconds, "closed: the client was idle for too long");
+                tracing::debug!(addr = %self.profile.addr, seconds, "closed: the client was idle \
+                    for too long");
                 return Poll::Ready(());
             }
         }

@@ -127,7 +127,10 @@ impl Connection {
         }
         if self.session.subscriptions.is_cut_off() {
             stats::add(&self.server.counters.cut, 1);
-            tracing::warn!(addr = %self.session.profile.addr, "closed: the client reads its messages too slowly");
+            tracing::warn!(
+                addr = %self.session.profile.addr,
+                "closed: the client reads its messages too slowly"
+            );
             return Poll::Ready(Ok(()));
         }
         self.session.move_messages();

@@ -87,11 +87,12 @@ pub(crate) fn protocol(error: ProtocolError) -> Reply {
 pub(crate) fn refusal(why: Refusal) -> Answer {
     Ok(Reply::err(match why {
         Refusal::Argument { bytes } => format!(
-            "nothing was changed: an argument has {bytes} bytes, and {VALUE_BYTES_MAX} is the most; split the value \
-             over several keys"
+            "nothing was changed: an argument has {bytes} bytes, and {VALUE_BYTES_MAX} is the \
+             most; split the value over several keys"
         ),
         Refusal::Command => format!(
-            "nothing was changed: a command has at most {COMMAND_BYTES_MAX} bytes; split it into several"
+            "nothing was changed: a command has at most {COMMAND_BYTES_MAX} bytes; split it into \
+             several"
         ),
         Refusal::NoRoom => {
             let reason = "too many bytes of unfinished commands".into();

@@ -148,8 +148,8 @@ impl Profile {
         let (input, free, output) =
             (self.input_bytes.get(), self.input_free_bytes.get(), self.output_bytes.get());
         format!(
-            "id={} addr={} laddr={} fd=-1 name={} age={} idle={} flags={flags} db={} sub={} psub={} \
-             ssub={} multi={queued} qbuf={input} qbuf-free={free} argv-mem=0 multi-mem=0 \
+            "id={} addr={} laddr={} fd=-1 name={} age={} idle={} flags={flags} db={} sub={} \
+             psub={} ssub={} multi={queued} qbuf={input} qbuf-free={free} argv-mem=0 multi-mem=0 \
              rbs=0 rbp=0 obl={output} oll=0 omem=0 tot-mem={} events=r cmd={} user={} redir=-1 \
              resp={} lib-name={} lib-ver={}",
             self.id,

@@ -76,7 +76,7 @@ pub(crate) enum Awaited {
 }
 
 /// A command that publishes, its message, and whether its reply is muted.
-type Held = (Counted, Message, bool);
+type HeldMessage = (Counted, Message, bool);
 
 #[derive(Debug)]
 enum Slot {
@@ -87,7 +87,7 @@ enum Slot {
     /// Encoded replies of the front-end.
     Local(Vec<u8>),
     /// A message that is published when all earlier commands are answered.
-    Message(Box<Held>),
+    Message(Box<HeldMessage>),
 }
 
 /// What comes next.
@@ -284,7 +284,7 @@ impl Replies {
     }
 
     /// The message whose turn has come.
-    pub(crate) fn take_message(&mut self) -> Option<Held> {
+    pub(crate) fn take_message(&mut self) -> Option<HeldMessage> {
         let is_message = |slot: &mut Slot| matches!(slot, Slot::Message(_));
         let Slot::Message(held) = self.slots.pop_front_if(is_message)? else { return None };
         self.slot_bytes -= held.1.weight();

@@ -81,7 +81,8 @@ impl Server {
             {
                 let bytes = profile.output_bytes.get();
                 tracing::warn!(addr = %profile.addr, bytes,
-                    "closed: the client does not read its replies, and other clients need the memory");
+                    "closed: the client does not read its replies, and other clients need the \
+                     memory");
                 profile.kill();
             }
         }

@@ -52,7 +52,7 @@ fn strange(byte: u8) -> String {
 pub enum ValueError {
     /// A byte that can't begin a reply.
     #[error("{}", strange(*.0))]
-    Kind(u8),
+    ArgumentKind(u8),
     /// A malformed line.
     #[error("malformed reply line")]
     Line,
@@ -176,7 +176,7 @@ fn element(input: &[u8]) -> Result<Option<(usize, Element)>, ValueError> {
             let items = Vec::with_capacity(missing.min(ITEMS_RESERVED_MAX));
             return Ok(Some((length, Element::Frame(Frame { kind, missing, items }))));
         }
-        other => return Err(ValueError::Kind(other)),
+        other => return Err(ValueError::ArgumentKind(other)),
     };
     Ok(Some((length, Element::Value(value))))
 }
@@ -250,7 +250,7 @@ mod tests {
         let error = decode(b"HTTP/1.1 400 Bad Request\r\n").unwrap_err();
         assert!(error.to_string().contains("that port takes HTTP only"), "{error}");
         assert_eq!(
-            ValueError::Kind(b'x').to_string(),
+            ValueError::ArgumentKind(b'x').to_string(),
             "unexpected byte 0x78 at the start of a reply"
         );
     }
@@ -291,7 +291,7 @@ mod tests {
 
     #[test]
     fn what_is_no_reply_is_refused() {
-        assert_eq!(decode(b"hello\r\n"), Err(ValueError::Kind(b'h')));
+        assert_eq!(decode(b"hello\r\n"), Err(ValueError::ArgumentKind(b'h')));
         assert_eq!(decode(b":x\r\n"), Err(ValueError::Line));
         assert_eq!(decode(b"$1\r\nabc"), Err(ValueError::Line));
         assert_eq!(decode(b"$999999999999\r\n"), Err(ValueError::TooLarge));

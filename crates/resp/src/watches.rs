@@ -9,7 +9,7 @@ use quorate_api::{Reply, Watch};
 /// Watched keys by database and name.
 #[derive(Debug, Default)]
 pub(crate) struct Watches {
-    keys: BTreeMap<(u8, Bytes), Seen>,
+    keys: BTreeMap<(u8, Bytes), WatchedVersion>,
     bytes: usize,
     /// A WATCH failed: the next EXEC must not take effect, as the client may not have noticed.
     pub(crate) failed: bool,
@@ -17,12 +17,12 @@ pub(crate) struct Watches {
 
 /// See [`Watch`].
 #[derive(Clone, Copy, Debug)]
-struct Seen {
+struct WatchedVersion {
     revision: u64,
     state: u64,
 }
 
-impl Seen {
+impl WatchedVersion {
     fn is_absent(&self) -> bool {
         self.revision == 0
     }
@@ -72,7 +72,7 @@ impl Watches {
         for (key, revision) in keys.into_iter().zip(revisions) {
             let bytes = key.len();
             if let std::collections::btree_map::Entry::Vacant(vacant) = self.keys.entry((db, key)) {
-                vacant.insert(Seen { revision, state });
+                vacant.insert(WatchedVersion { revision, state });
                 self.bytes += bytes;
             }
         }
@@ -81,7 +81,7 @@ impl Watches {
 
     /// True if a watched key did not exist.
     pub(crate) fn has_absent(&self) -> bool {
-        self.keys.values().any(Seen::is_absent)
+        self.keys.values().any(WatchedVersion::is_absent)
     }
 
     /// The watched keys that did not exist, by database.

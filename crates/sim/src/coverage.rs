@@ -1,7 +1,7 @@
 //! Coverage: a fault that never happened and a branch that was never taken prove nothing.
 
 use crate::campaign::Summary;
-use crate::fault::Kind;
+use crate::fault::FaultKind;
 
 /// A campaign with this many seeds must reach everything that is not rare.
 const SEEDS_MIN: u64 = 200;
@@ -75,7 +75,7 @@ pub fn missed(summary: &Summary, strictly: bool) -> Vec<String> {
     if !strictly && summary.seeds < SEEDS_MIN {
         return Vec::new();
     }
-    let kinds = Kind::ALL.iter().filter(|kind| summary.tally.count(**kind) == 0);
+    let kinds = FaultKind::ALL.iter().filter(|kind| summary.tally.count(**kind) == 0);
     let kinds = kinds.map(|kind| format!("{kind:?}"));
     let all = strictly || summary.seeds >= RARE_SEEDS_MIN;
     let branches = BRANCHES.iter().chain(RARE_BRANCHES.iter().filter(|_| all));

@@ -17,7 +17,7 @@ pub mod scene;
 pub use act::Act;
 pub use ambush::Ambush;
 pub use effect::Effects;
-pub use kind::Kind;
+pub use kind::FaultKind;
 pub use plan::{Fault, Plan, Step};
 pub use profile::Profile;
 pub use scene::Scene;

@@ -18,7 +18,7 @@ use crate::client::{Clients, Trust, web};
 use crate::cluster::{Boot, Cluster, Sizes};
 use crate::engines::Engines;
 use crate::fault::kind::Tally;
-use crate::fault::{Act, Ambush, Effects, Kind, Plan, Profile, Scene, Step};
+use crate::fault::{Act, Ambush, Effects, FaultKind, Plan, Profile, Scene, Step};
 use crate::history::History;
 use crate::world::{Chance, Ending, HostId, Kill, Recording, SimTime, World};
 
@@ -256,7 +256,7 @@ pub fn run_plan(seed: u64, setup: &Setup, plan: &Plan, recording: Recording) -> 
     if setup.leases == Leases::Distrusted {
         history.distrust_leases();
     }
-    if setup.nodes == 1 && tally.count(Kind::ClockJump) > 0 {
+    if setup.nodes == 1 && tally.count(FaultKind::ClockJump) > 0 {
         // A single node that restarts has only its wall clock to tell how long it was down. After a
         // jump of the clock, it may already have forgotten the named writes.
         history.repeats.clear();
@@ -288,7 +288,7 @@ struct Run<'a> {
     violations: Vec<Violation>,
     restarts: Chance,
     /// Faults that wait for their moment, and their place in the plan.
-    waiting: Vec<(Ambush, (usize, Kind))>,
+    waiting: Vec<(Ambush, (usize, FaultKind))>,
 }
 
 impl<'a> Run<'a> {
@@ -477,7 +477,7 @@ impl<'a> Run<'a> {
             let least = Duration::from_millis(50);
             let after = self.restarts.duration(least..Duration::from_secs(3));
             self.numbers += 1;
-            let step = Step { fault: usize::MAX, kind: Kind::Exit, act: Act::Start(host) };
+            let step = Step { fault: usize::MAX, kind: FaultKind::Exit, act: Act::Start(host) };
             self.agenda.insert((self.world.now() + after, self.numbers), step);
         }
     }

@@ -234,7 +234,7 @@ pub fn shrink(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::fault::{Fault, Kind};
+    use crate::fault::{Fault, FaultKind};
 
     #[test]
     fn cut_is_read_as_it_is_written() {
@@ -263,9 +263,9 @@ mod tests {
         let at = SimTime::from_ms;
         let links = vec![(HostId(6), HostId(1)), (HostId(9), HostId(1))];
         let faults = vec![
-            Fault { kind: Kind::AddNode, acts: vec![(at(1), Act::Enlist(HostId(5)))] },
+            Fault { kind: FaultKind::AddNode, acts: vec![(at(1), Act::Enlist(HostId(5)))] },
             Fault {
-                kind: Kind::CutClients,
+                kind: FaultKind::CutClients,
                 acts: vec![(at(2), Act::Cut(links.clone())), (at(3), Act::Heal(links))],
             },
         ];

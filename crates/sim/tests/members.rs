@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 
 use quorate_sim::campaign::Campaign;
 use quorate_sim::engines::Engines;
-use quorate_sim::fault::{Kind, Plan};
+use quorate_sim::fault::{FaultKind, Plan};
 use quorate_sim::member::boot;
 use quorate_sim::run::{Disks, Setup, plan, run};
 use quorate_sim::world::Recording;
@@ -48,7 +48,7 @@ fn lying_disks_are_found() {
     assert!(found.is_some(), "only {seen:?}");
 }
 
-fn has(plan: &Plan, kinds: &[Kind]) -> bool {
+fn has(plan: &Plan, kinds: &[FaultKind]) -> bool {
     plan.faults.iter().any(|fault| kinds.contains(&fault.kind))
 }
 
@@ -62,10 +62,11 @@ fn same_seed_gives_same_bytes_whatever_it_draws() {
         ("five nodes, leases", &|setup, _| setup.nodes == 5 && setup.lease),
         ("seven nodes", &|setup, _| setup.nodes == 7),
         ("damage on disk engines", &|setup, plan| {
-            setup.engines == Engines::Disk && has(plan, &[Kind::FlipBit, Kind::StrayWrite])
+            setup.engines == Engines::Disk
+                && has(plan, &[FaultKind::FlipBit, FaultKind::StrayWrite])
         }),
         ("members that come and go", &|_, plan| {
-            has(plan, &[Kind::ReplaceNode]) && has(plan, &[Kind::SucceedNode])
+            has(plan, &[FaultKind::ReplaceNode]) && has(plan, &[FaultKind::SucceedNode])
         }),
         ("everybody rests", &|_, plan| !plan.rests().is_zero()),
     ];

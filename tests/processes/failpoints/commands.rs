@@ -9,7 +9,7 @@ use std::process::{ExitStatus, Stdio};
 
 use super::ALL;
 use super::walk::{ARMED, ARRIVALS};
-use crate::cluster::{Cluster, ENGINES, Entrance, ON_DISK};
+use crate::cluster::{Cluster, ENGINES, JoinMode, ON_DISK};
 use crate::patience::say;
 use crate::quorate::{command, done, run};
 use crate::recovery::survivor;
@@ -104,7 +104,7 @@ fn a_recovery_that_dies_at_any_disk_operation_is_finished_by_the_next() {
         say(&format!("again: {}", node.again()));
         let (place, seed) = (node.dir().to_owned(), node.seed());
         let deaths = walk(&place, seed, &|dir| copy(&template, dir), &line, |dir| {
-            let at = node.add_as(Entrance::Wait, |recipe| {
+            let at = node.add_as(JoinMode::Wait, |recipe| {
                 recipe.name = "n1".to_owned();
                 recipe.data_dir = dir;
             });
@@ -137,7 +137,7 @@ fn a_restore_that_dies_at_any_disk_operation_is_done_by_the_next() {
         say(&format!("again: {}", node.again()));
         let (place, seed) = (node.dir().to_owned(), node.seed());
         let deaths = walk(&place, seed, &|_| (), &line, |dir| {
-            let at = node.add_as(Entrance::Wait, |recipe| {
+            let at = node.add_as(JoinMode::Wait, |recipe| {
                 recipe.name = "n1".to_owned();
                 recipe.data_dir = dir;
             });

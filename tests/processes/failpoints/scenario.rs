@@ -5,7 +5,7 @@ use std::fs;
 use super::points::Point;
 use super::walk::{End, MEDIUM_BYTES, Walk};
 use crate::client::{Link, Outcome};
-use crate::cluster::{Cluster, Entrance};
+use crate::cluster::{Cluster, JoinMode};
 use crate::patience::{LONG, say, until};
 
 /// Entries which a log keeps behind a snapshot, and some.
@@ -120,7 +120,7 @@ pub(super) fn pair(flags: &[&str]) -> Walk {
     let mut cluster = Cluster::with_flags(2, flags);
     say(&format!("again: {}", cluster.again()));
     leave_behind(&cluster);
-    let victim = cluster.add(Entrance::Join);
+    let victim = cluster.add(JoinMode::Join);
     cluster.wait_for_voters(3);
     let mut walk = Walk::of(cluster, victim);
     assert_eq!(walk.write_some(20), End::Survived);
@@ -161,7 +161,7 @@ pub(super) fn joining(walk: &mut Walk) -> End {
             other => Err(other.text()),
         }
     });
-    walk.victim = walk.cluster.add_as(Entrance::Join, |recipe| recipe.variables = variables);
+    walk.victim = walk.cluster.add_as(JoinMode::Join, |recipe| recipe.variables = variables);
     wait_for_the_vote(walk)
 }
 

@@ -7,7 +7,7 @@ use std::path::PathBuf;
 
 use super::points::Point;
 use crate::client::{Link, Outcome};
-use crate::cluster::{Cluster, Entrance};
+use crate::cluster::{Cluster, JoinMode};
 use crate::patience::{LONG, say, until};
 
 pub(super) const ARMED: &str = "FAILPOINT";
@@ -56,7 +56,7 @@ impl Walk {
     pub(super) fn alone(flags: &[&str]) -> Self {
         let mut cluster = Cluster::empty(flags);
         say(&format!("again: {}", cluster.again()));
-        let victim = cluster.add(Entrance::Bootstrap);
+        let victim = cluster.add(JoinMode::Bootstrap);
         cluster.wait_until_ready();
         Self::of(cluster, victim)
     }

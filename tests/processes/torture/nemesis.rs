@@ -8,7 +8,7 @@ use super::Plan;
 use super::fault::{ALWAYS, Act, Fault, OF_CLOCKS, OF_DISKS, OF_MEMBERS, ON_WIRES};
 use super::operator::{Operator, Order, Verdict};
 use super::roster::{Part, Roster};
-use crate::cluster::{Cluster, Entrance};
+use crate::cluster::{Cluster, JoinMode};
 use crate::patience::{LONG, measured, until};
 use crate::process::Recipe;
 use crate::seed::Random;
@@ -95,7 +95,7 @@ impl<'a> Nemesis<'a> {
                 }
             };
             if node < plan.nodes {
-                let entrance = if node == 0 { Entrance::Bootstrap } else { Entrance::Join };
+                let entrance = if node == 0 { JoinMode::Bootstrap } else { JoinMode::Join };
                 cluster.add_as(entrance, change);
             } else {
                 cluster.plan(&[]);
@@ -336,16 +336,16 @@ impl<'a> Nemesis<'a> {
         let order = match fault {
             Fault::AddNode if self.roster.crowd() < self.members_max => {
                 let entrance =
-                    if self.random.below(2) == 0 { Entrance::Join } else { Entrance::Wait };
+                    if self.random.below(2) == 0 { JoinMode::Join } else { JoinMode::Wait };
                 self.enlist(entrance).map(|node| match entrance {
-                    Entrance::Join => Order::Await(node),
-                    Entrance::Bootstrap | Entrance::Wait => Order::Add(node),
+                    JoinMode::Join => Order::Await(node),
+                    JoinMode::Bootstrap | JoinMode::Wait => Order::Add(node),
                 })
             }
             Fault::RemoveNode if dispensable => self.pick(&members).map(Order::Remove),
             Fault::ReplaceNode if voters.len() >= VOTERS_MIN => self
                 .pick(&voters)
-                .and_then(|old| Some(Order::Replace { old, new: self.enlist(Entrance::Wait)? })),
+                .and_then(|old| Some(Order::Replace { old, new: self.enlist(JoinMode::Wait)? })),
             Fault::DemoteNode if dispensable => self.pick(&voters).map(Order::Demote),
             Fault::PromoteNode => self.pick(&self.roster.learners()).map(Order::Promote),
             Fault::Transfer if self.random.below(2) == 0 => Some(Order::Transfer(None)),
@@ -362,7 +362,7 @@ impl<'a> Nemesis<'a> {
     }
 
     /// Starts a spare node: half of the time at the address of one that is gone.
-    fn enlist(&mut self, entrance: Entrance) -> Option<usize> {
+    fn enlist(&mut self, entrance: JoinMode) -> Option<usize> {
         let node = self.roster.spare()?;
         let vacancy = self.roster.vacancy().filter(|&old| !self.runs(old));
         if let Some(old) = vacancy.filter(|_| self.random.below(2) == 0) {
@@ -371,7 +371,7 @@ impl<'a> Nemesis<'a> {
             (recipe.addr, recipe.wrapper) = (addr, wrapper);
             self.roster.evict(old, node);
         }
-        if entrance == Entrance::Join {
+        if entrance == JoinMode::Join {
             let seeds = self.addrs(&self.roster.members()).join(",");
             self.cluster.recipe_mut(node).flags.extend(["--join".to_owned(), seeds]);
         }

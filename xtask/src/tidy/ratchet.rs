@@ -54,7 +54,7 @@ fn percentile(sizes: &[(usize, &str)], percent: usize) -> usize {
     sizes.get(rank).map_or(0, |(lines, _)| *lines)
 }
 
-fn is_test_file(path: &str) -> bool {
+pub(super) fn is_test_file(path: &str) -> bool {
     file_name(path) == "tests.rs" || directories(path).any(|it| it == "tests")
 }
 

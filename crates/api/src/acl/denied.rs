@@ -70,8 +70,8 @@ impl Denied {
         Reply::error(
             ErrorCode::NoPerm,
             format!(
-                "ACLs rules changed between the moment the transaction was accumulated and the EXEC call. This command is \
-                 no longer allowed for the following reason: {reason}"
+                "ACLs rules changed between the moment the transaction was accumulated and the \
+                 EXEC call. This command is no longer allowed for the following reason: {reason}"
             ),
         )
     }

@@ -8,9 +8,9 @@ use super::{
 pub(super) const CREATE: CommandTable = CommandTable {
     name: "backup create",
     about: "Fetches a backup of the whole state at one index, while the cluster goes on",
-    after: "Any node can be asked. The backup holds everything that was acknowledged before the command was \
-            given; with --stale it is what that node has, also when no majority can be reached. It is checked \
-            on its way; FILE is there when it is whole, and not before.",
+    after: "Any node can be asked. The backup holds everything that was acknowledged before the \
+        command was given; with --stale it is what that node has, also when no majority can be \
+        reached. It is checked on its way; FILE is there when it is whole, and not before.",
     env_prefix: "QUORATE_",
     families: &[Family {
         heading: "Options",
@@ -35,7 +35,8 @@ pub(super) const CREATE: CommandTable = CommandTable {
 pub(super) const VERIFY: CommandTable = CommandTable {
     name: "backup verify",
     about: "Reads a backup to its end and checks every byte, as a restore would",
-    after: "Needs little memory, however large the backup is. Exit code 0 when it is whole, 1 when it is not.",
+    after: "Needs little memory, however large the backup is. Exit code 0 when it is whole, 1 when \
+        it is not.",
     env_prefix: "QUORATE_",
     families: &[Family {
         heading: "Options",
@@ -49,11 +50,12 @@ pub(super) const VERIFY: CommandTable = CommandTable {
 pub(super) const RESTORE: CommandTable = CommandTable {
     name: "backup restore",
     about: "Makes a new cluster of a backup: one node, to which others are added as to any",
-    after: "The backup is read to its end and checked before the directory is touched, and then once more; \
-            standard input can be read only once: there, what is wrong is found on the way, and the \
-            directory is a new node's then, without a cluster. Afterwards start the node with `quorate serve --data-dir DIR --id NAME` \
-            and the same --engine, and others with --join. The cluster has a new id and no members but this one; \
-            revisions go on far above those of the old cluster.",
+    after: "The backup is read to its end and checked before the directory is touched, and then \
+        once more; standard input can be read only once: there, what is wrong is found on the way, \
+        and the directory is a new node's then, without a cluster. Afterwards start the node with \
+        `quorate serve --data-dir DIR --id NAME` and the same --engine, and others with --join. \
+        The cluster has a new id and no members but this one; revisions go on far above those of \
+        the old cluster.",
     env_prefix: "QUORATE_",
     families: &[Family {
         heading: "Options",

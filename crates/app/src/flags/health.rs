@@ -5,9 +5,10 @@ use super::{CommandTable, Family, Flag, PASSWORD, TLS, TLS_CA, TLS_CERT, TLS_KEY
 pub(super) const TABLE: CommandTable = CommandTable {
     name: "health",
     about: "Asks a node whether it is well, for health checks that run a program",
-    after: "Exit code 0 when it is, 1 when it is not or does not answer within 3 seconds, 2 for wrong usage. Without \
-            --ready it asks what `GET /livez` answers, which is what a container should be restarted for. Flags can also \
-            be given as environment variables (QUORATE_ADDR for --addr).",
+    after: "Exit code 0 when it is, 1 when it is not or does not answer within 3 seconds, 2 for \
+        wrong usage. Without --ready it asks what `GET /livez` answers, which is what a container \
+        should be restarted for. Flags can also be given as environment variables (QUORATE_ADDR \
+        for --addr).",
     env_prefix: "QUORATE_",
     families: &[Family {
         heading: "Options",
@@ -16,7 +17,8 @@ pub(super) const TABLE: CommandTable = CommandTable {
                 .default("127.0.0.1:7400"),
             Flag::switch(
                 "ready",
-                "Asks whether it can serve clients (`GET /readyz`): it is in a cluster with a leader, and up to date.",
+                "Asks whether it can serve clients (`GET /readyz`): it is in a cluster with a \
+                 leader, and up to date.",
             ),
             USER,
             PASSWORD,

@@ -10,8 +10,8 @@ const ADDR: Flag =
 const MEMBER: Flag = Flag::word("member", "MEMBER", "Its name, or its address.");
 const FORCE: Flag = Flag::switch(
     "force",
-    "Do it even if no majority of the voters could be reached then: nothing is answered until one is back, \
-     and if it never is, only `quorate recover` helps.",
+    "Do it even if no majority of the voters could be reached then: nothing is answered until one \
+     is back, and if it never is, only `quorate recover` helps.",
 )
 .on_command_line_only();
 const NO_WAIT: Flag = Flag::switch(
@@ -27,9 +27,10 @@ const LEARNER: Flag =
     Flag::switch("learner", "It stays a learner: it serves reads and never votes.")
         .on_command_line_only();
 
-const AFTER: &str = "Any member can be asked; it passes the request on to the leader. Exit code 0 when it is done, 1 \
-                     when it is refused or not known to be done, 2 for wrong usage. --addr, --user, --password-file and \
-                     --output can also be given as environment variables (QUORATE_ADDR for --addr).";
+const AFTER: &str = "Any member can be asked; it passes the request on to the leader. Exit code 0 \
+    when it is done, 1 when it is refused or not known to be done, 2 for wrong usage. --addr, \
+    --user, --password-file and --output can also be given as environment variables (QUORATE_ADDR \
+    for --addr).";
 
 const fn table(
     name: &'static str,
@@ -113,7 +114,8 @@ pub(super) const TRANSFER: CommandTable = table(
 
 pub(super) const REPLACE: CommandTable = table(
     "member replace",
-    "Puts a new node that waits in a voter's place: one gets the vote and the other leaves in one step",
+    "Puts a new node that waits in a voter's place: one gets the vote and the other leaves in one \
+     step",
     &[family(&[
         MEMBER,
         Flag::word("with", "HOST[:PORT]", "Where the new node takes peers."),

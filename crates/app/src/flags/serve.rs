@@ -5,15 +5,15 @@ use super::{CommandTable, ENGINES, Family, Flag, Offer};
 pub(super) const TABLE: CommandTable = CommandTable {
     name: "serve",
     about: "Runs a node",
-    after: "Every flag can also be an environment variable (QUORATE_DATA_DIR for --data-dir) or a line of a TOML \
-            file (data-dir = \"...\"). Flags win over the environment, and the environment wins over the file. \
-            `quorate serve --print-config` shows what is in force.\n\n\
-            Sizes are numbers of bytes, with or without a unit: 1kb (or 1kib, 1ki) is 1024, 1k is 1000; likewise \
-            mb, gb, tb.\n\n\
-            SIGTERM or SIGINT: the node hands leadership over, finishes what is under way and exits with 0. A \
-            second signal ends it at once. SIGHUP: it reads its settings again and applies the log level. Exit \
-            codes: 0 after a shutdown, 2 for wrong usage, 3 if the node was removed from its cluster for good, 1 for \
-            everything else.",
+    after: "Every flag can also be an environment variable (QUORATE_DATA_DIR for --data-dir) or a \
+        line of a TOML file (data-dir = \"...\"). Flags win over the environment, and the \
+        environment wins over the file. `quorate serve --print-config` shows what is in force.\n\n\
+        Sizes are numbers of bytes, with or without a unit: 1kb (or 1kib, 1ki) is 1024, 1k is \
+        1000; likewise mb, gb, tb.\n\n\
+        SIGTERM or SIGINT: the node hands leadership over, finishes what is under way and exits \
+        with 0. A second signal ends it at once. SIGHUP: it reads its settings again and applies \
+        the log level. Exit codes: 0 after a shutdown, 2 for wrong usage, 3 if the node was \
+        removed from its cluster for good, 1 for everything else.",
     env_prefix: "QUORATE_",
     families: &[NODE, ADDRESSES, ACCESS, TLS, AUDIT, DATA, BEHAVIOUR, LOGGING],
 };
@@ -24,48 +24,51 @@ const NODE: Family = Family {
         Flag::value(
             "id",
             "NAME",
-            "This node's name: up to 64 letters, digits, dots, dashes and underscores. It belongs to the data \
-             directory for life. No other node of the cluster ever gets it, even after this one has left. Default: \
-             the host's name.",
+            "This node's name: up to 64 letters, digits, dots, dashes and underscores. It belongs \
+             to the data directory for life. No other node of the cluster ever gets it, even after \
+             this one has left. Default: the host's name.",
         ),
         Flag::dir(
             "data-dir",
-            "The directory for all that this node stores. With a new or empty one, the node is new; with the same \
-             one, a later start goes on where it ended. A relative path begins in the folder in which the node is \
-             started, also in the file with settings; ~/ is the home directory.",
+            "The directory for all that this node stores. With a new or empty one, the node is \
+             new; with the same one, a later start goes on where it ended. A relative path begins \
+             in the folder in which the node is started, also in the file with settings; ~/ is the \
+             home directory.",
         )
         .default("quorate-data"),
         Flag::switch(
             "bootstrap",
-            "Found a cluster of this one node, if the data directory is new. Give it to one node only. Default: yes, \
-             if neither a data directory nor other nodes are given, nor an address that others could reach.",
+            "Found a cluster of this one node, if the data directory is new. Give it to one node \
+             only. Default: yes, if neither a data directory nor other nodes are given, nor an \
+             address that others could reach.",
         ),
         Flag::list(
             "join",
             "HOST[:PORT]",
-            "Members of a cluster that this node joins, if its data directory is new. They are asked in turn. Later \
-             the node looks there for members that have moved. A new node that is told neither to found nor to join \
-             a cluster waits until a member adds it. Default port: 7400.",
+            "Members of a cluster that this node joins, if its data directory is new. They are \
+             asked in turn. Later the node looks there for members that have moved. A new node \
+             that is told neither to found nor to join a cluster waits until a member adds it. \
+             Default port: 7400.",
         ),
         Flag::value(
             "bootstrap-expect",
             "NUMBER",
-            "Found a cluster together with other nodes that have this flag: so many in all, from 1 to 7, with this \
-             one. The command is the same on all of them, except for --id and addresses, and can be repeated at each \
-             start. Nothing happens until all are running. If there is a cluster already, the node joins it. Needs \
-             --peers.",
+            "Found a cluster together with other nodes that have this flag: so many in all, from 1 \
+             to 7, with this one. The command is the same on all of them, except for --id and \
+             addresses, and can be repeated at each start. Nothing happens until all are running. \
+             If there is a cluster already, the node joins it. Needs --peers.",
         ),
         Flag::list(
             "peers",
             "HOST[:PORT]",
-            "Where to look for other nodes: to found a cluster with --bootstrap-expect, and later for members that \
-             have moved. One name may stand for several nodes; it is looked up each time. This node may be among \
-             them.",
+            "Where to look for other nodes: to found a cluster with --bootstrap-expect, and later \
+             for members that have moved. One name may stand for several nodes; it is looked up \
+             each time. This node may be among them.",
         ),
         Flag::switch(
             "learner",
-            "Join as a learner: the node has all data and serves reads, but does not vote. `quorate member promote` \
-             gives it a vote.",
+            "Join as a learner: the node has all data and serves reads, but does not vote. \
+             `quorate member promote` gives it a vote.",
         ),
         Flag::file("config", "A TOML file with settings. Its keys are the names of the flags."),
         Flag::switch(
@@ -82,8 +85,9 @@ const ADDRESSES: Family = Family {
         Flag::value(
             "listen",
             "HOST:PORT",
-            "The address for Redis clients, HTTP clients and other members, except those that have one of their own \
-             below. Port 0 takes a free port. With 127.0.0.1 the node listens on [::1], too.",
+            "The address for Redis clients, HTTP clients and other members, except those that have \
+             one of their own below. Port 0 takes a free port. With 127.0.0.1 the node listens on \
+             [::1], too.",
         )
         .default("127.0.0.1:7400"),
         Flag::value("resp-listen", "HOST:PORT", "An address of their own for Redis clients."),
@@ -92,19 +96,21 @@ const ADDRESSES: Family = Family {
         Flag::value(
             "advertise",
             "HOST[:PORT]",
-            "The address under which others reach this node, if it is not the one that it listens on. Needed with \
-             0.0.0.0 and [::]. Default port: the one that the node listens on.",
+            "The address under which others reach this node, if it is not the one that it listens \
+             on. Needed with 0.0.0.0 and [::]. Default port: the one that the node listens on.",
         ),
         Flag::value(
             "peer-advertise",
             "HOST:PORT",
-            "The address under which other members reach this node, if it is not that of --advertise.",
+            "The address under which other members reach this node, if it is not that of \
+             --advertise.",
         ),
         Flag::list(
             "http-host",
             "NAME",
-            "More names by which HTTP clients may call this node, besides IP addresses, localhost and the advertised \
-             names. * accepts every name, and gives up the defence against DNS rebinding.",
+            "More names by which HTTP clients may call this node, besides IP addresses, localhost \
+             and the advertised names. * accepts every name, and gives up the defence against DNS \
+             rebinding.",
         ),
     ],
 };
@@ -114,23 +120,23 @@ const ACCESS: Family = Family {
     flags: &[
         Flag::file(
             "password-file",
-            "Clients must prove the password in this file: Redis clients with AUTH or HELLO, HTTP clients \
-             with Basic. Needed to listen for clients elsewhere than on loopback.",
+            "Clients must prove the password in this file: Redis clients with AUTH or HELLO, HTTP \
+             clients with Basic. Needed to listen for clients elsewhere than on loopback.",
         ),
         Flag::file(
             "cluster-secret-file",
-            "Members prove to each other that they know the secret in this file, the same on all: at least 16 \
-             bytes. Needed to listen for peers elsewhere than on loopback.",
+            "Members prove to each other that they know the secret in this file, the same on all: \
+             at least 16 bytes. Needed to listen for peers elsewhere than on loopback.",
         ),
         Flag::switch(
             "unlock",
-            "On this node, give the user default all rights with the password in --password-file, whatever ACL SETUSER \
-             has changed. For administrators who have locked themselves out.",
+            "On this node, give the user default all rights with the password in --password-file, \
+             whatever ACL SETUSER has changed. For administrators who have locked themselves out.",
         ),
         Flag::switch(
             "insecure",
-            "Listen elsewhere than on loopback without a password or a cluster secret: whoever reaches the \
-             port owns the data.",
+            "Listen elsewhere than on loopback without a password or a cluster secret: whoever \
+             reaches the port owns the data.",
         ),
     ],
 };
@@ -141,22 +147,24 @@ const TLS: Family = Family {
         Flag::value(
             "tls",
             "MODE",
-            "Whether clients speak TLS, at the same port. off: none. allow: those that want to. require: all; \
-             health checks, too. Default: require, if there is a certificate; otherwise off.",
+            "Whether clients speak TLS, at the same port. off: none. allow: those that want to. \
+             require: all; health checks, too. Default: require, if there is a certificate; \
+             otherwise off.",
         )
         .offer(Offer::OneOf(&["off", "allow", "require"])),
         Flag::list(
             "tls-cert",
             "FILE",
-            "The certificate in PEM form, followed by those that lead to its authority. Of several, clients get \
-             the one with the name that they ask for, or else the first. New contents are taken over within 10 seconds, \
-             and at once on SIGHUP.",
+            "The certificate in PEM form, followed by those that lead to its authority. Of \
+             several, clients get the one with the name that they ask for, or else the first. New \
+             contents are taken over within 10 seconds, and at once on SIGHUP.",
         )
         .offer(Offer::File),
         Flag::list(
             "tls-key",
             "FILE",
-            "The private key of the certificate, without a password; of several, in the same order.",
+            "The private key of the certificate, without a password; of several, in the same \
+             order.",
         )
         .offer(Offer::File),
         Flag::file(
@@ -166,28 +174,33 @@ const TLS: Family = Family {
         Flag::value(
             "tls-client-auth",
             "MODE",
-            "With --tls-client-ca: required, or optional to let clients in that show no certificate.",
+            "With --tls-client-ca: required, or optional to let clients in that show no \
+             certificate.",
         )
         .offer(Offer::OneOf(&["required", "optional"]))
         .default("required"),
-        Flag::file("tls-client-crl", "Certificates of clients that their authorities have revoked."),
+        Flag::file(
+            "tls-client-crl",
+            "Certificates of clients that their authorities have \
+            revoked.",
+        ),
         Flag::value(
             "tls-client-user",
             "FIELD",
-            "With --tls-client-ca: log a client in as the user that its certificate names, without a password. cn: \
-             in the common name. dns or uri: in an alternative name of that kind.",
+            "With --tls-client-ca: log a client in as the user that its certificate names, without \
+             a password. cn: in the common name. dns or uri: in an alternative name of that kind.",
         )
         .offer(Offer::OneOf(&["cn", "dns", "uri"])),
         Flag::file(
             "peer-cert",
-            "The certificate in PEM form that this node shows to other members. It is optional: members with a \
-             cluster secret encrypt their connections without one.",
+            "The certificate in PEM form that this node shows to other members. It is optional: \
+             members with a cluster secret encrypt their connections without one.",
         ),
         Flag::file("peer-key", "Its private key, without a password."),
         Flag::file(
             "peer-ca",
-            "Other members must show a certificate that an authority in this file has signed. Give all of them \
-             a --peer-cert first.",
+            "Other members must show a certificate that an authority in this file has signed. Give \
+             all of them a --peer-cert first.",
         ),
     ],
 };
@@ -197,8 +210,8 @@ const AUDIT: Family = Family {
     flags: &[
         Flag::file(
             "audit-log",
-            "Append a line of JSON to this file for each failed login, denial, change of users, settings or members, \
-             and read of a backup.",
+            "Append a line of JSON to this file for each failed login, denial, change of users, \
+             settings or members, and read of a backup.",
         ),
         Flag::switch(
             "audit-writes",
@@ -221,39 +234,40 @@ const DATA: Family = Family {
         Flag::value(
             "engine",
             "ENGINE",
-            "Where the data are kept. memory: all of them in memory. disk: on the disk, for more data than fit into \
-             memory; what is used often stays in --cache-size of memory. A data directory keeps its engine. The \
-             members of a cluster may have different ones.",
+            "Where the data are kept. memory: all of them in memory. disk: on the disk, for more \
+             data than fit into memory; what is used often stays in --cache-size of memory. A data \
+             directory keeps its engine. The members of a cluster may have different ones.",
         )
         .offer(ENGINES)
         .default("memory"),
         Flag::value(
             "cache-size",
             "SIZE",
-            "With --engine disk: memory for data that are used often. A third of it remembers which keys exist (12mb \
-             for a million), so that writes need not look on the disk. Writes on their way to the disk take about \
-             100mb more. At least 1mb.",
+            "With --engine disk: memory for data that are used often. A third of it remembers \
+             which keys exist (12mb for a million), so that writes need not look on the disk. \
+             Writes on their way to the disk take about 100mb more. At least 1mb.",
         )
         .default("256mb"),
         Flag::value(
             "max-memory",
             "SIZE",
-            "Refuse writes that grow the data when they take more memory than this. Among members that keep their \
-             data in memory, the lowest limit counts for all. At least 1mb. Default: three quarters of the memory \
-             that the machine or the cgroup has.",
+            "Refuse writes that grow the data when they take more memory than this. Among members \
+             that keep their data in memory, the lowest limit counts for all. At least 1mb. \
+             Default: three quarters of the memory that the machine or the cgroup has.",
         ),
         Flag::value(
             "snapshot-log-size",
             "SIZE",
-            "The log is cut when it has grown by this much, and with --engine memory by at least the size of the \
-             data. A snapshot is made before, or with --engine disk the data are flushed. At least 1kb.",
+            "The log is cut when it has grown by this much, and with --engine memory by at least \
+             the size of the data. A snapshot is made before, or with --engine disk the data are \
+             flushed. At least 1kb.",
         )
         .default("256mb"),
         Flag::value(
             "segment-size",
             "SIZE",
-            "The size of a file of the log, from 64mb (the largest entry must fit) to 1gb. At least two files are \
-             allocated.",
+            "The size of a file of the log, from 64mb (the largest entry must fit) to 1gb. At \
+             least two files are allocated.",
         )
         .default("64mb"),
     ],
@@ -265,8 +279,9 @@ const BEHAVIOUR: Family = Family {
         Flag::value(
             "read-mode",
             "MODE",
-            "How reads behave unless the client asks for something else. linearizable: current, whatever the clocks \
-             show. lease: one round trip less, and current as long as the members' clocks run at about the same rate.",
+            "How reads behave unless the client asks for something else. linearizable: current, \
+             whatever the clocks show. lease: one round trip less, and current as long as the \
+             members' clocks run at about the same rate.",
         )
         .offer(Offer::OneOf(&["linearizable", "lease"]))
         .default("linearizable"),
@@ -279,14 +294,15 @@ const BEHAVIOUR: Family = Family {
         Flag::value(
             "tick-ms",
             "MS",
-            "The unit of Raft's time in milliseconds, from 5 to 1000, the same on every member. Heartbeats are sent \
-             every 3 ticks. After 12 to 24 ticks without one, a new leader is elected.",
+            "The unit of Raft's time in milliseconds, from 5 to 1000, the same on every member. \
+             Heartbeats are sent every 3 ticks. After 12 to 24 ticks without one, a new leader is \
+             elected.",
         )
         .default("30"),
         Flag::switch(
             "stop-on-eof",
-            "Shut down when standard input ends: for programs that run a node as a child and want it to end with \
-             them.",
+            "Shut down when standard input ends: for programs that run a node as a child and want \
+             it to end with them.",
         ),
     ],
 };
@@ -297,8 +313,8 @@ const LOGGING: Family = Family {
         Flag::value(
             "log-level",
             "LEVEL",
-            "error, warn, info, debug or trace; also for one crate, as in info,quorate_node=debug. Those for which \
-             nothing is said have info. Logs go to standard error.",
+            "error, warn, info, debug or trace; also for one crate, as in info,quorate_node=debug. \
+             Those for which nothing is said have info. Logs go to standard error.",
         )
         .offer(Offer::Also(&["error", "warn", "info", "debug", "trace"]))
         .default("info"),

@@ -154,7 +154,7 @@ fn what_the_binary_refuses_to_run_is_refused_here_too() {
 #[test]
 fn what_is_configured_stands_whatever_else_is_said() {
     let builder = Builder::new("n1").configure(|config| {
-        config.node.entrance = crate::Entrance::Expect(3);
+        config.node.entrance = crate::JoinMode::Expect(3);
         config.node.snapshot_log_bytes = 1 << 40;
         config.node.patience = Duration::from_secs(9);
         config.node.keep_on_disk(1 << 20);
@@ -162,7 +162,7 @@ fn what_is_configured_stands_whatever_else_is_said() {
     });
     let builder = builder.bootstrap().join(["n2"]).engine(crate::Engine::Memory).password("said");
     let (config, _) = builder.settings().unwrap();
-    assert_eq!(config.node.entrance, crate::Entrance::Expect(3));
+    assert_eq!(config.node.entrance, crate::JoinMode::Expect(3));
     assert_eq!(config.node.snapshot_log_bytes, 1 << 40);
     assert_eq!(config.node.patience, Duration::from_secs(9));
     assert_eq!(config.node.cellar.kind().name(), "disk");

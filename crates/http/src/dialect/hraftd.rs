@@ -14,7 +14,7 @@ use quorate_api::{AdminReply, AdminRequest, Caution, limits};
 use serde::{Deserialize, Serialize};
 
 use crate::client::{Client, Through};
-use crate::error::{Kind, Problem};
+use crate::error::{Problem, ProblemKind};
 use crate::{answer, idempotency, json, member, path, query};
 
 /// Its routes.
@@ -135,7 +135,7 @@ async fn log_entry(Through(client): Through, uri: Uri) -> Result<Response, Probl
         }
         AdminReply::Refused(reason) => {
             let detail = format!("{reason}. GET /v1/node says which entries the log has.");
-            Err(Problem::new(Kind::EntryNotFound, detail))
+            Err(Problem::new(ProblemKind::EntryNotFound, detail))
         }
         _ => Err(Problem::unexpected_reply()),
     }

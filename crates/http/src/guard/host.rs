@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 use std::net::{Ipv4Addr, Ipv6Addr};
 
 use super::authority::Authority;
-use crate::error::{Kind, Problem};
+use crate::error::{Problem, ProblemKind};
 
 /// The names that requests may use for this node.
 #[derive(Debug)]
@@ -39,7 +39,7 @@ impl Hosts {
             "The request is meant for {host}, and that is not a name of this node. Use its IP \
              address or its advertised name, or start it with {host} in its setting http-host."
         );
-        Err(Problem::new(Kind::ForeignHost, detail))
+        Err(Problem::new(ProblemKind::ForeignHost, detail))
     }
 }
 

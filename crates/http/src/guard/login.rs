@@ -11,7 +11,7 @@ use tokio::sync::watch;
 
 use super::base64;
 use super::password::Password;
-use crate::error::{Kind, Problem};
+use crate::error::{Problem, ProblemKind};
 use crate::options::Options;
 use crate::peer::Peer;
 
@@ -91,7 +91,7 @@ impl Login {
             self.note_failure(&users, &given, peer);
             let detail = "This node asks for a user and a password. Send them with HTTP Basic, as \
                           curl does with -u default:PASSWORD.";
-            Problem::new(Kind::Unauthorized, detail)
+            Problem::new(ProblemKind::Unauthorized, detail)
                 .with_header(header::WWW_AUTHENTICATE, HeaderValue::from_static(CHALLENGE))
         })
     }

@@ -4,7 +4,7 @@
 use axum::http::{HeaderMap, header};
 
 use super::authority::Authority;
-use crate::error::{Kind, Problem};
+use crate::error::{Problem, ProblemKind};
 
 /// Allows writes that do not come from a browser, and those from a page of this node.
 ///
@@ -27,7 +27,7 @@ pub(super) fn check(headers: &HeaderMap, authority: Option<&Authority>) -> Resul
 
 fn refused() -> Problem {
     Problem::new(
-        Kind::ForeignOrigin,
+        ProblemKind::ForeignOrigin,
         "Nothing was changed: the request comes from a page of another site. Send it from a \
          program, or from a page that this node itself serves.",
     )

@@ -1,5 +1,5 @@
-//! Who listens to what: this node's subscribers with their mailboxes, and how many the other
-//! members have.
+//! The subscriptions: this node's subscribers with their mailboxes, and the counts of the other
+//! members.
 
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet, VecDeque, btree_set};
@@ -19,13 +19,12 @@ use quorate_replica::Listeners;
 
 /// Memory that a subscription takes beside its name.
 const SUBSCRIPTION_BYTES: usize = 256;
-/// Copies of messages which are handed out in one turn of the node, in less than a millisecond:
-/// then others have theirs, and subscribers read.
+/// Copies of messages that are delivered in one turn. Then other tasks run, and subscribers read.
 const COPIES_MAX: usize = 4 * 1024;
 /// Subscriptions of closed connections that are removed at once, in about as long.
 const STRUCK_MAX: usize = 512;
 
-/// Those who have subscribed to one topic.
+/// The subscribers of one topic.
 #[derive(Debug, Default)]
 struct Audience {
     here: BTreeMap<u64, Rc<Mailbox>>,
@@ -43,12 +42,12 @@ struct State {
     counts: TopicCounts,
     subscription_bytes: usize,
     waiting: UnreadBytes,
-    /// What other members have published and nobody has heard yet.
+    /// Messages of other members that are not delivered yet.
     arrived: VecDeque<Message>,
     arrived_bytes: usize,
     /// Topics whose number of subscribers here has changed since the other members were told.
     changed: BTreeSet<Topic>,
-    /// Members that are to hear of all topics.
+    /// Members that need the list of all topics.
     newcomers: BTreeSet<NodeId>,
     /// Members that have missed news because the link was full.
     uninformed: BTreeSet<NodeId>,
@@ -56,20 +55,20 @@ struct State {
     losses: Losses,
     /// Members that can't be reached: their subscribers don't count.
     absent: BTreeSet<NodeId>,
-    /// Of the node's loop.
+    /// Wakes the node's loop.
     waker: Option<Waker>,
 }
 
-/// The one of a node, shared by its loop and its front-ends.
+/// A node has one hub, which its loop and its connections share.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Hub(Rc<RefCell<State>>);
 
-/// What the other members are to be told.
+/// Changes of subscriptions for the other members.
 #[derive(Debug, Default)]
 pub(super) struct News {
     /// Topics and how many subscribers they have here now.
     pub(super) changes: Vec<(Topic, usize)>,
-    /// Members that hear of all topics instead.
+    /// Members that get all topics instead.
     pub(super) newcomers: BTreeSet<NodeId>,
 }
 
@@ -129,8 +128,8 @@ impl State {
         (copies, everybody - copies)
     }
 
-    /// Cuts off who has the most waiting, unless it is enough that those who were cut off before
-    /// give back what they hold.
+    /// Disconnects the subscriber with the most unread bytes, unless those that were disconnected
+    /// before will free enough.
     fn cut_slowest(&self) {
         let (gone, others): (Vec<_>, Vec<_>) =
             self.mailboxes.values().partition(|mailbox| mailbox.is_cut());
@@ -224,7 +223,7 @@ impl Hub {
         state.arrived.push_back(message);
     }
 
-    /// Hands out what has arrived, as much as one turn may; true when more is left.
+    /// Delivers as many arrived messages as one turn allows; true if more are left.
     pub(super) fn hand_out(&self) -> bool {
         let mut state = self.0.borrow_mut();
         let mut copies = 0;
@@ -255,7 +254,7 @@ impl Hub {
         Box::new(Listener { hub: self.clone(), number, mailbox, topics: BTreeSet::new() })
     }
 
-    /// True when somebody on this node may hear something.
+    /// True when this node has a subscriber.
     pub(super) fn has_subscribers(&self) -> bool {
         !self.0.borrow().mailboxes.is_empty()
     }
@@ -277,7 +276,7 @@ impl Hub {
         self.0.borrow().counts
     }
 
-    /// A member has come: it hears of all topics.
+    /// A member has connected, and needs all topics.
     pub(crate) fn meet(&self, node: NodeId) {
         let mut state = self.0.borrow_mut();
         state.absent.remove(&node);
@@ -285,12 +284,12 @@ impl Hub {
         state.wake();
     }
 
-    /// A member has missed news: it hears of all topics when there is room for them.
+    /// A member has missed changes. It gets all topics when its link has room.
     pub(super) fn owe_news(&self, node: NodeId) {
         self.0.borrow_mut().uninformed.insert(node);
     }
 
-    /// Has those hear of all topics who have missed news and for whom there is room now.
+    /// Queues all topics for the members that have missed changes, if their links have room now.
     pub(super) fn repeat_news(&self, has_room: impl Fn(NodeId) -> bool) {
         let mut state = self.0.borrow_mut();
         let ready: Vec<_> = state.uninformed.extract_if(.., |node| has_room(*node)).collect();
@@ -305,7 +304,7 @@ impl Hub {
         self.0.borrow_mut().losses.add(node);
     }
 
-    /// Says what was dropped since the last time, now and then.
+    /// Logs dropped messages from time to time.
     pub(super) fn tell_of_losses(&self, now: Mono) {
         self.0.borrow_mut().losses.tell(now);
     }
@@ -315,7 +314,7 @@ impl Hub {
         self.0.borrow_mut().absent.insert(node);
     }
 
-    /// Forgets all members but these, which have left.
+    /// Keeps these members, and forgets the others, which have left.
     pub(crate) fn keep(&self, is_member: impl Fn(NodeId) -> bool) {
         let mut state = self.0.borrow_mut();
         state.absent.retain(|node| is_member(*node));
@@ -327,7 +326,7 @@ impl Hub {
         });
     }
 
-    /// What the others have not been told yet; `waker` wakes when there is more.
+    /// The changes that were not sent yet. `waker` is woken when there are more.
     pub(super) fn news(&self, waker: &Waker) -> News {
         let mut state = self.0.borrow_mut();
         if state.waker.is_none() {
@@ -349,8 +348,7 @@ impl Hub {
         heard.map(|(topic, audience)| (topic.clone(), audience.here.len())).collect()
     }
 
-    /// A member has so many subscribers to each of `changes`; `is_first`: and none to any other
-    /// topic.
+    /// Sets a member's subscriber counts. With `is_first` they replace all earlier ones.
     pub(super) fn hear(&self, node: NodeId, is_first: bool, changes: Vec<(Topic, usize)>) {
         let mut state = self.0.borrow_mut();
         if is_first {

@@ -105,7 +105,7 @@ impl Replica {
         }
     }
 
-    fn add_keys(&self, bytes: &[u8], placed: &[Interposed]) -> ReadSet {
+    fn read_set_of(&self, bytes: &[u8], placed: &[Interposed]) -> ReadSet {
         let keyspace = self.machine.keyspace();
         let mut needs = Vec::new();
         // A long entry is applied on a lane, which may wait. Collecting its keys here would block
@@ -120,7 +120,7 @@ impl Replica {
 
     /// Prefetches the read set of the entry `bytes` at `index`.
     fn fetch_for(&mut self, index: Index, bytes: &[u8], placed: &[Interposed]) -> ReadSet {
-        let mut read_set = self.add_keys(bytes, placed);
+        let mut read_set = self.read_set_of(bytes, placed);
         let keyspace = self.machine.keyspace_mut();
         let fetches: Vec<_> =
             read_set.needs.chunks(FETCHED_MAX).filter_map(|needs| keyspace.fetch(needs)).collect();
@@ -161,7 +161,7 @@ impl Replica {
         if next.read_set.placement != placement
             && let Body::Normal(bytes) = &next.entry.body
         {
-            read_set = Some(self.add_keys(bytes, &self.placed_in(&next.entry)));
+            read_set = Some(self.read_set_of(bytes, &self.placed_in(&next.entry)));
         }
         let Some(next) = self.storage.backlog.entries.front_mut() else { return false };
         if let Some(read_set) = read_set {

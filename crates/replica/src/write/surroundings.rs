@@ -1,4 +1,4 @@
-//! What a script may call besides commands on keys, and what it may not call at all.
+//! The commands without keys that a script may call, and the commands that it may not call.
 
 use std::sync::Arc;
 
@@ -9,7 +9,7 @@ use quorate_api::limits::{ARGS_MAX, COMMAND_BYTES_MAX, DATABASES, VALUE_BYTES_MA
 use quorate_api::{CommandId, ErrorCode, Message, OwnedArgs, Reply, Spec, Topic, TopicKind};
 use quorate_script::Flags as Says;
 
-/// What a script finds around it.
+/// The context of a script.
 #[derive(Clone, Debug)]
 pub(crate) struct Surroundings {
     /// The database that it has selected.
@@ -17,19 +17,19 @@ pub(crate) struct Surroundings {
     /// The time at which it began: it stands still for the script, as in Redis.
     pub(crate) time_us: u64,
     pub(crate) may_write: bool,
-    /// Why what may grow the data is refused.
+    /// Why writes that may grow the data are refused.
     pub(crate) full: Option<&'static str>,
     /// The cluster's format.
     pub(crate) format: u64,
-    /// Who has called it, where his rights may have limits.
+    /// The calling user, if the user's rights are limited.
     pub(crate) user: Option<Arc<Known>>,
 }
 
-/// What is to be done with a call.
+/// How to handle a call.
 pub(crate) enum Called {
     /// It is answered.
     Answered(Reply),
-    /// The keyspace is to be asked.
+    /// The keyspace executes it.
     Command(&'static Spec),
     /// It is to be published when the script has taken effect.
     Message(Message),
@@ -44,15 +44,14 @@ fn message(spec: &Spec, words: &[Bytes]) -> Message {
         CommandId::Spublish => TopicKind::ShardChannel,
         _ => TopicKind::Channel,
     };
-    // What a script hands over lies in a buffer with much else.
+    // Copy, because a script's arguments share a larger buffer.
     let word =
         |at: usize| words.get(at).map_or_else(Bytes::new, |word| Bytes::copy_from_slice(word));
     Message { topic: Topic { kind, name: word(1) }, payload: word(2) }
 }
 
 impl Surroundings {
-    /// Takes in what the script `body` says of itself in its first line; `Err`: why it is not
-    /// executed.
+    /// Takes the flags from the first line of `body`; `Err` says why the script may not run.
     pub(crate) fn heed(&mut self, body: &[u8]) -> Result<(), Reply> {
         let flags = quorate_script::flags(body).map_err(Reply::Error)?;
         if flags.has(Says::COMPATIBLE) {
@@ -83,8 +82,8 @@ impl Surroundings {
         }
     }
 
-    /// Whether the caller's rights suffice for `words`. One that is called with too few or too many
-    /// arguments has no keys that could be looked at.
+    /// Whether the caller's rights allow `words`. With a wrong number of arguments there are no
+    /// keys to check.
     pub(crate) fn may(&self, words: &[Bytes]) -> bool {
         let Some(known) = &self.user else { return true };
         let spec = words.first().and_then(|name| lookup(name));

@@ -629,8 +629,9 @@ pub(crate) fn killed() -> Reply {
 
 fn too_much() -> Reply {
     Reply::err(format!(
-        "nothing was changed: the writes, the messages and the reply of a script, with those of others that were sent at \
-         the same time, have {ENTRY_BYTES_MAX} bytes at most; do less at a time"
+        "nothing was changed: the writes, the messages and the reply of a script, with those of \
+         others that were sent at the same time, have {ENTRY_BYTES_MAX} bytes at most; do less at \
+         a time"
     ))
 }
 

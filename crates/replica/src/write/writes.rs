@@ -17,8 +17,8 @@ use crate::write::entry;
 use crate::write::trial::Made;
 
 /// What may grow the data hears this first, so that there is room to delete some.
-pub(crate) const FULL: &str = "the disk of the leader is full; delete data, or free space on it: writes then resume by \
-    themselves";
+pub(crate) const FULL: &str = "the disk of the leader is full; delete data, or free space on it: \
+    writes then resume by themselves";
 const BROKEN: &str = "the way to the leader broke; retry";
 
 impl Replica {
@@ -347,7 +347,8 @@ impl Replica {
     /// can take.
     fn too_much(&self) -> Error {
         let reason = if self.log.borrow().is_short_of_files() {
-            "the leader has too many files open to go on with its log; close connections, or raise the limit"
+            "the leader has too many files open to go on with its log; close connections, or raise \
+             the limit"
         } else {
             "the leader did not get to this write in time; send fewer at a time, and retry later"
         };

@@ -70,7 +70,8 @@ impl Session {
             b"LOG" => self.denied_lately(args.get(2)),
             b"DRYRUN" => self.dry_run(args).unwrap_or_else(|reply| reply),
             b"LOAD" | b"SAVE" => Reply::err(
-                "There is no ACL file: the cluster keeps its users itself, and a change is on disk when it is answered",
+                "There is no ACL file: the cluster keeps its users itself, and a change is on disk \
+                 when it is answered",
             ),
             _ => help::help("ACL"),
         };
@@ -198,8 +199,8 @@ impl Session {
             usize::try_from(bits).ok().filter(|_| (1..=PASSWORD_BITS_MAX).contains(&bits))
         else {
             return Reply::err(format!(
-                "ACL GENPASS argument must be the number of bits for the output password, a positive number up to \
-                 {PASSWORD_BITS_MAX}"
+                "ACL GENPASS argument must be the number of bits for the output password, a \
+                 positive number up to {PASSWORD_BITS_MAX}"
             ));
         };
         let digits = digits.div_ceil(4);

@@ -48,7 +48,8 @@ impl Session {
             b"UNBLOCK" => self.unblock(args),
             b"GETREDIR" => Ok(Reply::Int(-1)),
             b"TRACKING" => on_or_off(args.at(2)).and_then(|on| {
-                let text = "Quorate has no client-side caching: it does not tell clients which keys change";
+                let text = "Quorate has no client-side caching: it does not tell clients which \
+                    keys change";
                 if on { Err(Reply::err(text)) } else { Ok(Reply::Ok) }
             }),
             b"TRACKINGINFO" => Ok(Reply::Map(vec![
@@ -137,7 +138,7 @@ impl Session {
             None => {}
             Some(option) if is(option, "TYPE") && args.len() == 4 => {
                 let kind = kind(args.at(3))?;
-                profiles.retain(|profile| Kind::of(profile) == kind);
+                profiles.retain(|profile| ClientKind::of(profile) == kind);
             }
             Some(option) if is(option, "ID") && args.len() > 3 => {
                 let number = |id: &[u8]| integer(id).ok_or_else(|| Reply::err("Invalid client ID"));
@@ -204,7 +205,7 @@ fn on_or_off(argument: &[u8]) -> Result<bool, Reply> {
 
 /// The type of a client.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Kind {
+enum ClientKind {
     Normal,
     /// It has subscriptions.
     PubSub,
@@ -212,19 +213,19 @@ enum Kind {
     Replica,
 }
 
-impl Kind {
+impl ClientKind {
     fn of(profile: &Profile) -> Self {
         if profile.subscriptions.get().is_zero() { Self::Normal } else { Self::PubSub }
     }
 }
 
-fn kind(argument: &[u8]) -> Result<Kind, Reply> {
+fn kind(argument: &[u8]) -> Result<ClientKind, Reply> {
     if is(argument, "NORMAL") {
-        Ok(Kind::Normal)
+        Ok(ClientKind::Normal)
     } else if is(argument, "PUBSUB") {
-        Ok(Kind::PubSub)
+        Ok(ClientKind::PubSub)
     } else if ["MASTER", "SLAVE", "REPLICA"].iter().any(|name| is(argument, name)) {
-        Ok(Kind::Replica)
+        Ok(ClientKind::Replica)
     } else {
         Err(Reply::err(format!("Unknown client type '{}'", shown(argument))))
     }
@@ -236,7 +237,7 @@ struct Filter<'a> {
     id: Option<u64>,
     addr: Option<&'a [u8]>,
     laddr: Option<&'a [u8]>,
-    kind: Option<Kind>,
+    kind: Option<ClientKind>,
     age_min: Option<u64>,
     user: Option<&'a [u8]>,
     skips_me: bool,
@@ -285,7 +286,7 @@ impl<'a> Filter<'a> {
         self.id.is_none_or(|id| id == profile.id)
             && self.addr.is_none_or(|addr| addr == profile.addr.as_bytes())
             && self.laddr.is_none_or(|laddr| laddr == profile.laddr.as_bytes())
-            && self.kind.is_none_or(|kind| kind == Kind::of(profile))
+            && self.kind.is_none_or(|kind| kind == ClientKind::of(profile))
             && self.user.is_none_or(|user| user == &**profile.user.borrow())
             && self.age_min.is_none_or(|age_min| age >= age_min)
     }

@@ -48,8 +48,8 @@ impl Session {
             Reply::Ok
         } else if is(args.at(1), "REWRITE") {
             Reply::err(
-                "The server is running without a config file that it could rewrite. What CONFIG SET changes lasts \
-                 until the node restarts: give it the same settings at its start",
+                "The server is running without a config file that it could rewrite. What CONFIG \
+                 SET changes lasts until the node restarts: give it the same settings at its start",
             )
         } else {
             help::help("CONFIG")
@@ -201,7 +201,8 @@ impl Session {
                 let possible = make_room.map_or(number, |make_room| make_room(number));
                 if possible < number {
                     return Err(format!(
-                        "The operating system is not able to handle the specified number of clients, try with {possible}"
+                        "The operating system is not able to handle the specified number of \
+                         clients, try with {possible}"
                     ));
                 }
             }

@@ -14,8 +14,8 @@ use crate::session::{Flow, Session};
 const SLEEP_SECONDS_MAX: f64 = 86_400.0;
 
 /// The error of DEBUG PROTOCOL for an unknown type.
-const NO_TYPE: &str = "Wrong protocol type name. Please use one of the following: string|integer|double|bignum|null|\
-                       array|set|map|attrib|push|verbatim|true|false";
+const NO_TYPE: &str = "Wrong protocol type name. Please use one of the following: \
+    string|integer|double|bignum|null|array|set|map|attrib|push|verbatim|true|false";
 
 /// A subcommand that can be executed.
 enum Parsed<'a> {

@@ -352,7 +352,8 @@ fn raft(facts: &Facts<'_>, lines: &mut Lines) {
     lines.put("num_members", status.members.len());
     for (at, member) in status.members.iter().enumerate() {
         lines.line(&format!(
-            "member{at}:node={},id={},addr={},voter={},leader={},matched={},lag={},alive={},silent_ms={}",
+            "member{at}:node={},id={},addr={},voter={},leader={},matched={},lag={},\
+             alive={},silent_ms={}",
             member.node,
             member.id,
             member.addr,

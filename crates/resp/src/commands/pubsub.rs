@@ -62,8 +62,8 @@ impl Session {
         }
         let name = of.unwrap_or_else(|| spec.name.to_ascii_lowercase());
         Some(Reply::err(format!(
-            "Can't execute '{name}': only (P|S)SUBSCRIBE / (P|S)UNSUBSCRIBE / PING / QUIT / RESET are allowed in this \
-             context"
+            "Can't execute '{name}': only (P|S)SUBSCRIBE / (P|S)UNSUBSCRIBE / PING / QUIT / RESET \
+             are allowed in this context"
         )))
     }
 

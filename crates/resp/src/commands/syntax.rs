@@ -10,7 +10,7 @@ use quorate_api::{CommandId, Reply, Spec};
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Argument {
     pub(crate) name: String,
-    pub(crate) kind: Kind,
+    pub(crate) kind: ArgumentKind,
     pub(crate) token: Option<String>,
     pub(crate) is_optional: bool,
     pub(crate) is_multiple: bool,
@@ -18,7 +18,7 @@ pub(crate) struct Argument {
 
 /// What an argument is.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) enum Kind {
+pub(crate) enum ArgumentKind {
     /// A value.
     #[default]
     Value,
@@ -118,9 +118,13 @@ impl<'a> Parser<'a> {
         let token_and = |argument: Argument| Argument { token: Some(token.to_owned()), ..argument };
         let name = token.to_ascii_lowercase();
         match values.len() {
-            0 => token_and(Argument { name, kind: Kind::PureToken, ..Argument::default() }),
+            0 => token_and(Argument { name, kind: ArgumentKind::PureToken, ..Argument::default() }),
             1 => token_and(values.pop().unwrap_or_default()),
-            _ => token_and(Argument { name, kind: Kind::Block(values), ..Argument::default() }),
+            _ => token_and(Argument {
+                name,
+                kind: ArgumentKind::Block(values),
+                ..Argument::default()
+            }),
         }
     }
 }
@@ -176,12 +180,20 @@ fn all_of(mut arguments: Vec<Argument>) -> Argument {
     if arguments.len() == 1 {
         return arguments.pop().unwrap_or_default();
     }
-    Argument { name: "data".to_owned(), kind: Kind::Block(arguments), ..Argument::default() }
+    Argument {
+        name: "data".to_owned(),
+        kind: ArgumentKind::Block(arguments),
+        ..Argument::default()
+    }
 }
 
 fn one_of(all: Vec<Sequence>) -> Argument {
     let arguments = all.into_iter().map(|sequence| all_of(sequence.arguments)).collect();
-    Argument { name: "options".to_owned(), kind: Kind::OneOf(arguments), ..Argument::default() }
+    Argument {
+        name: "options".to_owned(),
+        kind: ArgumentKind::OneOf(arguments),
+        ..Argument::default()
+    }
 }
 
 /// Writes the maps of a command's arguments in COMMAND DOCS.
@@ -224,10 +236,10 @@ impl<'a> Writer<'a> {
     pub(crate) fn reply(&mut self, argument: &Argument) -> Reply {
         let bulk = |text: &str| Reply::bulk(text.as_bytes());
         let kind = match &argument.kind {
-            Kind::Value => self.value_type(&argument.name),
-            Kind::PureToken => "pure-token",
-            Kind::Block(_) => "block",
-            Kind::OneOf(_) => "oneof",
+            ArgumentKind::Value => self.value_type(&argument.name),
+            ArgumentKind::PureToken => "pure-token",
+            ArgumentKind::Block(_) => "block",
+            ArgumentKind::OneOf(_) => "oneof",
         };
         let mut map = vec![(bulk("name"), bulk(&argument.name)), (bulk("type"), bulk(kind))];
         if kind == "key" {
@@ -246,7 +258,7 @@ impl<'a> Writer<'a> {
         if !flags.is_empty() {
             map.push((bulk("flags"), Reply::Set(flags)));
         }
-        if let Kind::Block(inner) | Kind::OneOf(inner) = &argument.kind {
+        if let ArgumentKind::Block(inner) | ArgumentKind::OneOf(inner) = &argument.kind {
             let inner = inner.iter().map(|argument| self.reply(argument)).collect();
             map.push((bulk("arguments"), Reply::Array(inner)));
         }
@@ -264,10 +276,10 @@ mod tests {
             all.iter().map(show).collect::<Vec<_>>().join(separator)
         };
         let mut text = match &argument.kind {
-            Kind::Value => argument.name.clone(),
-            Kind::PureToken => String::new(),
-            Kind::Block(all) => format!("({})", inner(all, " ")),
-            Kind::OneOf(all) => format!("({})", inner(all, "|")),
+            ArgumentKind::Value => argument.name.clone(),
+            ArgumentKind::PureToken => String::new(),
+            ArgumentKind::Block(all) => format!("({})", inner(all, " ")),
+            ArgumentKind::OneOf(all) => format!("({})", inner(all, "|")),
         };
         if let Some(token) = &argument.token {
             text = format!("{token}:{text}");

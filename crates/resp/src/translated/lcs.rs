@@ -134,7 +134,8 @@ impl Lcs {
         };
         let Some(left) = effort.cells.checked_sub(a.len().saturating_mul(b.len())) else {
             return Reply::err(format!(
-                "the values are too long for LCS: the product of their lengths is at most {CELLS_MAX}"
+                "the values are too long for LCS: the product of their lengths is at most \
+                 {CELLS_MAX}"
             ));
         };
         effort.cells = left;

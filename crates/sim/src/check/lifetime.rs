@@ -10,7 +10,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use super::Violation;
-use crate::fault::Kind;
+use crate::fault::FaultKind;
 use crate::fault::kind::Tally;
 use crate::history::{Command, History, Key, Operation, Outcome, Reply};
 
@@ -28,7 +28,7 @@ struct Uses<'a> {
 
 /// Judges a run by its faults (`tally`) and by the clients' history.
 pub fn check(tally: &Tally, history: &History) -> Vec<Violation> {
-    if Kind::ALL.iter().any(|kind| kind.is_of_clocks() && tally.count(*kind) > 0) {
+    if FaultKind::ALL.iter().any(|kind| kind.is_of_clocks() && tally.count(*kind) > 0) {
         return Vec::new();
     }
     let uses = uses(history);

@@ -385,10 +385,10 @@ fn many_unknown_increments_do_not_stop_the_search() {
 
 #[test]
 fn key_is_there_until_its_time_has_come_and_not_for_longer() {
-    use crate::fault::Kind;
+    use crate::fault::FaultKind;
     use crate::fault::kind::Tally;
     let ms = |ms: u64| ms * 1_000_000;
-    let judged = |from: u64, to: u64, reply: &str, wrong: Option<Kind>| {
+    let judged = |from: u64, to: u64, reply: &str, wrong: Option<FaultKind>| {
         let mut tally = Tally::default();
         wrong.into_iter().for_each(|kind| tally.add(kind));
         let read = format!("1 {} {} GET t -> {reply}", ms(from), ms(to));
@@ -399,6 +399,6 @@ fn key_is_there_until_its_time_has_come_and_not_for_longer() {
     assert_eq!(judged(30, 111, "nil", None), 0, "its time may have come");
     assert_eq!(judged(115, 116, "a~", None), 0, "its time may not have come");
     assert_eq!(judged(130, 140, "a~", None), 1, "there, and set to last until 120 at the most");
-    assert_eq!(judged(130, 140, "a~", Some(Kind::ClockDrift)), 0, "by another clock");
-    assert_eq!(judged(130, 140, "a~", Some(Kind::Kill)), 1);
+    assert_eq!(judged(130, 140, "a~", Some(FaultKind::ClockDrift)), 0, "by another clock");
+    assert_eq!(judged(130, 140, "a~", Some(FaultKind::Kill)), 1);
 }

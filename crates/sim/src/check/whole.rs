@@ -10,7 +10,7 @@
 use std::collections::BTreeMap;
 
 use super::Violation;
-use crate::fault::Kind;
+use crate::fault::FaultKind;
 use crate::fault::kind::Tally;
 
 /// The simulator notes this when a node finds damage at its start and knows no other node to fetch
@@ -21,7 +21,7 @@ const SAID: &[&str] = &["damage found", REFUSED];
 
 /// Judges a run by its faults (`tally`) and by its nodes' messages.
 pub fn check(tally: &Tally, said: &BTreeMap<String, u64>) -> Option<Violation> {
-    if Kind::ALL.iter().any(|kind| kind.is_damage() && tally.count(*kind) > 0) {
+    if FaultKind::ALL.iter().any(|kind| kind.is_damage() && tally.count(*kind) > 0) {
         return None;
     }
     let found = |line: &&String| SAID.iter().any(|words| line.starts_with(words));
@@ -37,8 +37,8 @@ mod tests {
     fn damage_is_no_finding_where_a_disk_was_damaged() {
         let said = |words: &str| BTreeMap::from([(words.to_owned(), 1)]);
         let (mut power, mut damage) = (Tally::default(), Tally::default());
-        power.add(Kind::PowerOffAll);
-        damage.add(Kind::StrayWrite);
+        power.add(FaultKind::PowerOffAll);
+        damage.add(FaultKind::StrayWrite);
         for words in ["damage found; this node gives up its vote", REFUSED] {
             assert!(check(&power, &said(words)).is_some(), "{words}");
             assert!(check(&damage, &said(words)).is_none(), "{words}");

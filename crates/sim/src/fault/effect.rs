@@ -3,7 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::kind::{Kind, Tally};
+use super::kind::{FaultKind, Tally};
 use super::plan::Step;
 use crate::client::operator::{Leaving, Verdict, Vote};
 use crate::world::disk::Struck;
@@ -18,7 +18,7 @@ pub struct Effects {
     counted: BTreeSet<usize>,
     /// For each host whose power will fail at a disk operation, the kind of fault that is
     /// responsible.
-    armed: BTreeMap<HostId, Kind>,
+    armed: BTreeMap<HostId, FaultKind>,
 }
 
 impl Effects {
@@ -30,35 +30,35 @@ impl Effects {
     }
 
     /// The power of `host` will fail at a disk operation, because of a fault of this kind.
-    pub fn arm(&mut self, host: HostId, kind: Kind) {
+    pub fn arm(&mut self, host: HostId, kind: FaultKind) {
         self.armed.insert(host, kind);
     }
 
     /// The power has failed there.
     pub fn power_failed(&mut self, host: HostId) {
-        self.tally.add(self.armed.remove(&host).unwrap_or(Kind::PowerAtOperation));
+        self.tally.add(self.armed.remove(&host).unwrap_or(FaultKind::PowerAtOperation));
     }
 
     /// The operator has carried out an order.
     pub fn decided(&mut self, verdict: &Verdict) {
         self.tally.add(match verdict {
             Verdict::Gone(_, Leaving::ForGood) | Verdict::NoMember(_, Leaving::ForGood) => {
-                Kind::RemoveNode
+                FaultKind::RemoveNode
             }
             Verdict::Gone(_, Leaving::Replaced) | Verdict::NoMember(_, Leaving::Replaced) => {
-                Kind::ReplaceNode
+                FaultKind::ReplaceNode
             }
-            Verdict::Succeeded(_) => Kind::SucceedNode,
-            Verdict::Voted(Vote::Given) => Kind::PromoteNode,
-            Verdict::Voted(Vote::Taken) => Kind::DemoteNode,
-            Verdict::HandedOver => Kind::Transfer,
+            Verdict::Succeeded(_) => FaultKind::SucceedNode,
+            Verdict::Voted(Vote::Given) => FaultKind::PromoteNode,
+            Verdict::Voted(Vote::Taken) => FaultKind::DemoteNode,
+            Verdict::HandedOver => FaultKind::Transfer,
             Verdict::Stays(_) => return,
         });
     }
 
     /// A process ended by itself.
     pub fn exited(&mut self) {
-        self.tally.add(Kind::Exit);
+        self.tally.add(FaultKind::Exit);
     }
 
     /// Counts prepared faults of disks and connections that have happened since. Call it once, at
@@ -66,15 +66,15 @@ impl Effects {
     pub fn gather(&mut self, world: &World, hosts: &[HostId]) {
         for host in hosts {
             let Struck { syncs, writes, reads, strays } = world.disk(*host).struck();
-            self.tally.add_times(Kind::FailSync, syncs);
-            self.tally.add_times(Kind::FailWrite, writes);
-            self.tally.add_times(Kind::FailRead, reads);
+            self.tally.add_times(FaultKind::FailSync, syncs);
+            self.tally.add_times(FaultKind::FailWrite, writes);
+            self.tally.add_times(FaultKind::FailRead, reads);
             for (dir, count) in strays {
-                self.tally.add_times(Kind::StrayWrite, count);
+                self.tally.add_times(FaultKind::StrayWrite, count);
                 world.clock().count(&format!("Stray in {}", dir.display()));
             }
         }
-        self.tally.add_times(Kind::LateBytes, world.wire().late_breaks());
-        self.tally.add_times(Kind::DoubleFrames, world.wire().repeated());
+        self.tally.add_times(FaultKind::LateBytes, world.wire().late_breaks());
+        self.tally.add_times(FaultKind::DoubleFrames, world.wire().repeated());
     }
 }

@@ -7,11 +7,11 @@ macro_rules! kinds {
     ($($(#[doc = $doc:literal])+ $name:ident,)+) => {
         /// A kind of fault.
         #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-        pub enum Kind {
+        pub enum FaultKind {
             $($(#[doc = $doc])+ $name,)+
         }
 
-        impl Kind {
+        impl FaultKind {
             /// All kinds.
             pub const ALL: &[Self] = &[$(Self::$name,)+];
         }
@@ -121,7 +121,7 @@ kinds! {
     Exit,
 }
 
-impl Kind {
+impl FaultKind {
     /// True for kinds that change durable data on a disk.
     pub fn is_damage(self) -> bool {
         matches!(self, Self::FlipBit | Self::StrayWrite | Self::LoseFile | Self::LoseSector)
@@ -136,17 +136,17 @@ impl Kind {
 /// How often faults of each kind have had an effect.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Tally {
-    counts: BTreeMap<Kind, u64>,
+    counts: BTreeMap<FaultKind, u64>,
 }
 
 impl Tally {
     /// Adds one.
-    pub fn add(&mut self, kind: Kind) {
+    pub fn add(&mut self, kind: FaultKind) {
         *self.counts.entry(kind).or_default() += 1;
     }
 
     /// Adds `times`.
-    pub fn add_times(&mut self, kind: Kind, times: u64) {
+    pub fn add_times(&mut self, kind: FaultKind, times: u64) {
         if times > 0 {
             *self.counts.entry(kind).or_default() += times;
         }
@@ -160,7 +160,7 @@ impl Tally {
     }
 
     /// The count of one kind.
-    pub fn count(&self, kind: Kind) -> u64 {
+    pub fn count(&self, kind: FaultKind) -> u64 {
         self.counts.get(&kind).copied().unwrap_or(0)
     }
 

@@ -1,6 +1,6 @@
 //! Partitions: the links that each kind of partition cuts.
 
-use super::kind::Kind;
+use super::kind::FaultKind;
 use crate::world::{Chance, HostId};
 
 /// A link from one host to another.
@@ -30,23 +30,28 @@ pub(super) fn around(host: HostId, others: &[HostId]) -> Vec<Link> {
 
 /// The links that a partition of this kind cuts. `host` is the affected node, if there is a single
 /// one.
-pub(super) fn cut(kind: Kind, hosts: &[HostId], host: HostId, chance: &mut Chance) -> Vec<Link> {
+pub(super) fn cut(
+    kind: FaultKind,
+    hosts: &[HostId],
+    host: HostId,
+    chance: &mut Chance,
+) -> Vec<Link> {
     let mut links = links(hosts);
     match kind {
-        Kind::CutOneWay => return chance.pick(&links).copied().into_iter().collect(),
-        Kind::Deafen => {
+        FaultKind::CutOneWay => return chance.pick(&links).copied().into_iter().collect(),
+        FaultKind::Deafen => {
             let hears = chance.one_in(2);
             links.retain(|(from, to)| if hears { *from == host } else { *to == host });
         }
-        Kind::Split | Kind::Bridge => {
-            let bridge = Some(host).filter(|_| kind == Kind::Bridge);
+        FaultKind::Split | FaultKind::Bridge => {
+            let bridge = Some(host).filter(|_| kind == FaultKind::Bridge);
             let left: Vec<HostId> = hosts.iter().copied().filter(|_| chance.one_in(2)).collect();
             links.retain(|(from, to)| {
                 let crosses = left.contains(from) != left.contains(to);
                 crosses && Some(*from) != bridge && Some(*to) != bridge
             });
         }
-        Kind::Ring => {
+        FaultKind::Ring => {
             let place = |host: &HostId| hosts.iter().position(|it| it == host).unwrap_or(0);
             let last = hosts.len().saturating_sub(1);
             links.retain(|(from, to)| {
@@ -54,7 +59,7 @@ pub(super) fn cut(kind: Kind, hosts: &[HostId], host: HostId, chance: &mut Chanc
                 apart != 1 && apart != last
             });
         }
-        Kind::CutAtRandom => links.retain(|_| chance.one_in(2)),
+        FaultKind::CutAtRandom => links.retain(|_| chance.one_in(2)),
         _ => links.retain(|(from, to)| *from == host || *to == host),
     }
     links
@@ -64,33 +69,33 @@ pub(super) fn cut(kind: Kind, hosts: &[HostId], host: HostId, chance: &mut Chanc
 mod tests {
     use super::*;
 
-    fn shape(kind: Kind) -> Vec<Link> {
+    fn shape(kind: FaultKind) -> Vec<Link> {
         let hosts: Vec<HostId> = (1..=5).map(HostId).collect();
         cut(kind, &hosts, HostId(2), &mut Chance::new(3, "shape"))
     }
 
     #[test]
     fn ring_leaves_each_node_two_neighbours() {
-        let cut = shape(Kind::Ring);
+        let cut = shape(FaultKind::Ring);
         assert_eq!(cut.len(), 10);
         assert!(!cut.contains(&(HostId(1), HostId(2))) && !cut.contains(&(HostId(5), HostId(1))));
     }
 
     #[test]
     fn bridge_is_cut_from_nobody() {
-        let cut = shape(Kind::Bridge);
+        let cut = shape(FaultKind::Bridge);
         assert!(cut.iter().all(|(from, to)| *from != HostId(2) && *to != HostId(2)));
     }
 
     #[test]
     fn deafness_is_one_way() {
-        let cut = shape(Kind::Deafen);
+        let cut = shape(FaultKind::Deafen);
         assert_eq!(cut.len(), 4);
         assert!(cut.iter().all(|(from, to)| !cut.contains(&(*to, *from))));
     }
 
     #[test]
     fn isolation_is_both_ways() {
-        assert_eq!(shape(Kind::Isolate).len(), 8);
+        assert_eq!(shape(FaultKind::Isolate).len(), 8);
     }
 }

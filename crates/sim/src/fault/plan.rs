@@ -6,7 +6,7 @@ use quorate_consensus::observer::Moment;
 
 use super::act::{Act, Order};
 use super::ambush::{Ambush, Strike};
-use super::kind::Kind;
+use super::kind::FaultKind;
 use super::partition::{self, Link};
 use super::profile::Profile;
 use super::scene::Scene;
@@ -25,7 +25,7 @@ pub struct Plan {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Fault {
     /// The kind of fault.
-    pub kind: Kind,
+    pub kind: FaultKind,
     /// The acts, in order of time.
     pub acts: Vec<(SimTime, Act)>,
 }
@@ -86,7 +86,7 @@ pub struct Step {
     /// The place of the fault in the plan.
     pub fault: usize,
     /// The kind of fault.
-    pub kind: Kind,
+    pub kind: FaultKind,
     /// What happens.
     pub act: Act,
 }
@@ -95,8 +95,8 @@ impl Step {
     /// False for an act that only prepares the fault: that is counted when the fault happens.
     pub(super) fn is_the_point(&self) -> bool {
         match self.kind {
-            Kind::LoseSector => matches!(self.act, Act::LoseSector(_)),
-            Kind::FailRead | Kind::PowerAtRecovery | Kind::PowerAtOperation => false,
+            FaultKind::LoseSector => matches!(self.act, Act::LoseSector(_)),
+            FaultKind::FailRead | FaultKind::PowerAtRecovery | FaultKind::PowerAtOperation => false,
             _ => true,
         }
     }
@@ -120,7 +120,7 @@ impl Drawing<'_> {
         self.acts.push((at, act));
     }
 
-    fn draw(&mut self, at: SimTime, kind: Kind) {
+    fn draw(&mut self, at: SimTime, kind: FaultKind) {
         // Spare hosts are affected, too, but less often.
         let all = self.scene.all_nodes();
         let hosts = if self.chance.one_in(4) { &all } else { &self.scene.nodes };
@@ -128,69 +128,69 @@ impl Drawing<'_> {
         let lasting = self.chance.duration(self.profile.lasting.clone());
         let over = at + lasting;
         match kind {
-            Kind::Kill => self.crash(at, over, host, Kill::Process),
-            Kind::PowerOff => self.crash(at, over, host, Kill::Power),
-            Kind::KillAll | Kind::PowerOffAll => {
-                let how = if kind == Kind::KillAll { Kill::Process } else { Kill::Power };
+            FaultKind::Kill => self.crash(at, over, host, Kill::Process),
+            FaultKind::PowerOff => self.crash(at, over, host, Kill::Power),
+            FaultKind::KillAll | FaultKind::PowerOffAll => {
+                let how = if kind == FaultKind::KillAll { Kill::Process } else { Kill::Power };
                 for host in all {
                     let over = at + self.chance.duration(self.profile.lasting.clone());
                     self.crash(at, over, host, how);
                 }
             }
-            Kind::PowerAtOperation => {
+            FaultKind::PowerAtOperation => {
                 let ahead = self.chance.within(1..200);
                 self.add(at, Act::FailPowerAfter(host, ahead));
             }
-            Kind::PowerAtRecovery => {
+            FaultKind::PowerAtRecovery => {
                 self.add(at, Act::Kill(host, Kill::Power));
                 let ahead = self.chance.within(1..60);
                 self.add(over, Act::FailPowerAfter(host, ahead));
                 self.add(over, Act::Start(host));
             }
-            Kind::Isolate
-            | Kind::CutOneWay
-            | Kind::Deafen
-            | Kind::Split
-            | Kind::Ring
-            | Kind::Bridge
-            | Kind::CutAtRandom
-            | Kind::Flap
-            | Kind::CutClients
-            | Kind::SlowLinks
-            | Kind::BreakConnections
-            | Kind::LateBytes
-            | Kind::DoubleFrames => self.wire(at, over, host, kind),
-            Kind::PauseProcess => self.pause(at, lasting, host, Pause::Process),
-            Kind::PauseMachine => self.pause(at, lasting, host, Pause::Machine),
-            Kind::SleepMachine => self.pause(at, lasting, host, Pause::Sleep),
-            Kind::ClockJump | Kind::ClockDrift | Kind::ClockStop => {
+            FaultKind::Isolate
+            | FaultKind::CutOneWay
+            | FaultKind::Deafen
+            | FaultKind::Split
+            | FaultKind::Ring
+            | FaultKind::Bridge
+            | FaultKind::CutAtRandom
+            | FaultKind::Flap
+            | FaultKind::CutClients
+            | FaultKind::SlowLinks
+            | FaultKind::BreakConnections
+            | FaultKind::LateBytes
+            | FaultKind::DoubleFrames => self.wire(at, over, host, kind),
+            FaultKind::PauseProcess => self.pause(at, lasting, host, Pause::Process),
+            FaultKind::PauseMachine => self.pause(at, lasting, host, Pause::Machine),
+            FaultKind::SleepMachine => self.pause(at, lasting, host, Pause::Sleep),
+            FaultKind::ClockJump | FaultKind::ClockDrift | FaultKind::ClockStop => {
                 self.clock(at, over, host, kind);
             }
-            Kind::SlowDisk
-            | Kind::FullDisk
-            | Kind::FullDisks
-            | Kind::FailSync
-            | Kind::FailWrite
-            | Kind::FailRead
-            | Kind::FlipBit
-            | Kind::StrayWrite
-            | Kind::LoseFile => self.disk(at, over, host, kind),
-            Kind::LoseSector => self.lose_sector(at, over),
-            Kind::CutAtHandOver
-            | Kind::LateAnswers
-            | Kind::SplitAtChange
-            | Kind::PowerAtChange
-            | Kind::PowerAtCut => {
+            FaultKind::SlowDisk
+            | FaultKind::FullDisk
+            | FaultKind::FullDisks
+            | FaultKind::FailSync
+            | FaultKind::FailWrite
+            | FaultKind::FailRead
+            | FaultKind::FlipBit
+            | FaultKind::StrayWrite
+            | FaultKind::LoseFile => self.disk(at, over, host, kind),
+            FaultKind::LoseSector => self.lose_sector(at, over),
+            FaultKind::CutAtHandOver
+            | FaultKind::LateAnswers
+            | FaultKind::SplitAtChange
+            | FaultKind::PowerAtChange
+            | FaultKind::PowerAtCut => {
                 self.ambush(at, over, kind);
             }
-            Kind::AddNode
-            | Kind::RemoveNode
-            | Kind::ReplaceNode
-            | Kind::SucceedNode
-            | Kind::DemoteNode
-            | Kind::PromoteNode
-            | Kind::Transfer => self.members(at, host, kind),
-            Kind::Exit => {}
+            FaultKind::AddNode
+            | FaultKind::RemoveNode
+            | FaultKind::ReplaceNode
+            | FaultKind::SucceedNode
+            | FaultKind::DemoteNode
+            | FaultKind::PromoteNode
+            | FaultKind::Transfer => self.members(at, host, kind),
+            FaultKind::Exit => {}
         }
     }
 
@@ -212,11 +212,11 @@ impl Drawing<'_> {
         self.add(at + lasting, Act::Rest(rest));
     }
 
-    fn wire(&mut self, at: SimTime, over: SimTime, host: HostId, kind: Kind) {
+    fn wire(&mut self, at: SimTime, over: SimTime, host: HostId, kind: FaultKind) {
         let nodes = self.scene.all_nodes();
         match kind {
-            Kind::Flap => {
-                let links = self.partition(Kind::Isolate, host);
+            FaultKind::Flap => {
+                let links = self.partition(FaultKind::Isolate, host);
                 if links.is_empty() {
                     return;
                 }
@@ -228,7 +228,7 @@ impl Drawing<'_> {
                     at = at + self.chance.duration(FLAP.0..FLAP.1);
                 }
             }
-            Kind::CutClients => {
+            FaultKind::CutClients => {
                 let mut links = Vec::new();
                 for client in &self.scene.clients {
                     links.extend(self.chance.one_in(2).then_some((*client, host)));
@@ -236,20 +236,20 @@ impl Drawing<'_> {
                 }
                 self.cut(at, over, links);
             }
-            Kind::SlowLinks => {
+            FaultKind::SlowLinks => {
                 let factor = u32::try_from(self.chance.within(5..200)).unwrap_or(5);
                 self.add(at, Act::SlowLinks(host, factor));
                 self.add(over, Act::HastenLinks(host, factor));
             }
-            Kind::BreakConnections | Kind::LateBytes | Kind::DoubleFrames => {
+            FaultKind::BreakConnections | FaultKind::LateBytes | FaultKind::DoubleFrames => {
                 let others: Vec<HostId> = nodes.into_iter().filter(|it| *it != host).collect();
                 let Some(other) = self.chance.pick(&others).copied() else { return };
                 let late = self.chance.duration(Duration::ZERO..LATE_MAX);
                 self.add(
                     at,
                     match kind {
-                        Kind::LateBytes => Act::BreakLate(host, other, late),
-                        Kind::DoubleFrames => Act::RepeatFrames(host, other),
+                        FaultKind::LateBytes => Act::BreakLate(host, other, late),
+                        FaultKind::DoubleFrames => Act::RepeatFrames(host, other),
                         _ => Act::BreakBetween(host, other),
                     },
                 );
@@ -263,7 +263,7 @@ impl Drawing<'_> {
 
     /// Chooses again if the cut affects no node of the original cluster, because a spare one may be
     /// idle.
-    fn partition(&mut self, kind: Kind, host: HostId) -> Vec<Link> {
+    fn partition(&mut self, kind: FaultKind, host: HostId) -> Vec<Link> {
         let nodes = self.scene.all_nodes();
         let founder = |host: &HostId| self.scene.nodes.contains(host);
         for _ in 0..DRAWS_MAX {
@@ -282,18 +282,18 @@ impl Drawing<'_> {
         }
     }
 
-    fn clock(&mut self, at: SimTime, over: SimTime, host: HostId, kind: Kind) {
+    fn clock(&mut self, at: SimTime, over: SimTime, host: HostId, kind: FaultKind) {
         let backwards = self.chance.one_in(2);
         let signed = |number: u64| {
             let number = i64::try_from(number).unwrap_or(0);
             if backwards { -number } else { number }
         };
         match kind {
-            Kind::ClockStop => {
+            FaultKind::ClockStop => {
                 self.add(at, Act::ClockRate(host, -1_000_000));
                 self.add(over, Act::RateBack(host, -1_000_000));
             }
-            Kind::ClockJump => {
+            FaultKind::ClockJump => {
                 // Up to seconds, or up to days.
                 let most = if self.chance.one_in(2) { 5_000 } else { 200_000_000 };
                 let ms = signed(self.chance.below(most));
@@ -309,18 +309,18 @@ impl Drawing<'_> {
         }
     }
 
-    fn disk(&mut self, at: SimTime, over: SimTime, host: HostId, kind: Kind) {
+    fn disk(&mut self, at: SimTime, over: SimTime, host: HostId, kind: FaultKind) {
         let few = u32::try_from(self.chance.within(1..4)).unwrap_or(1);
         match kind {
-            Kind::SlowDisk => {
+            FaultKind::SlowDisk => {
                 let most = if self.chance.one_in(3) { 2_000 } else { 100 };
                 let factor = u32::try_from(self.chance.within(3..most)).unwrap_or(3);
                 self.add(at, Act::SlowDisk(host, factor));
                 self.add(over, Act::HastenDisk(host, factor));
             }
-            Kind::FullDisk | Kind::FullDisks => {
+            FaultKind::FullDisk | FaultKind::FullDisks => {
                 let hosts =
-                    if kind == Kind::FullDisk { vec![host] } else { self.scene.all_nodes() };
+                    if kind == FaultKind::FullDisk { vec![host] } else { self.scene.all_nodes() };
                 for host in hosts {
                     // The preallocated space lasts for a while. So mostly there is next to nothing
                     // besides it.
@@ -330,10 +330,10 @@ impl Drawing<'_> {
                     self.add(over, Act::MakeRoom(host, bytes));
                 }
             }
-            Kind::FailSync => self.add(at, Act::FailSyncs(host, few)),
-            Kind::FailWrite => self.add(at, Act::FailWrites(host, few)),
+            FaultKind::FailSync => self.add(at, Act::FailSyncs(host, few)),
+            FaultKind::FailWrite => self.add(at, Act::FailWrites(host, few)),
             // There are few reads except at the start.
-            Kind::FailRead => {
+            FaultKind::FailRead => {
                 let many = u32::try_from(self.chance.within(1..12)).unwrap_or(1);
                 self.add(at, Act::FailReads(host, many));
                 if self.chance.one_in(2) {
@@ -345,8 +345,8 @@ impl Drawing<'_> {
                 self.add(
                     at,
                     match kind {
-                        Kind::FlipBit => Act::FlipBit(victim),
-                        Kind::StrayWrite => Act::StrayWrites(victim, few),
+                        FaultKind::FlipBit => Act::FlipBit(victim),
+                        FaultKind::StrayWrite => Act::StrayWrites(victim, few),
                         _ => Act::LoseFile(victim),
                     },
                 );
@@ -380,26 +380,26 @@ impl Drawing<'_> {
         }
     }
 
-    fn ambush(&mut self, at: SimTime, over: SimTime, kind: Kind) {
+    fn ambush(&mut self, at: SimTime, over: SimTime, kind: FaultKind) {
         let nodes = self.scene.all_nodes();
         let (moment, strike, until) = match kind {
-            Kind::CutAtHandOver => {
+            FaultKind::CutAtHandOver => {
                 self.add(at, Act::Order(Order::Transfer(None)));
                 (Moment::HandsOver, Strike::Deafen(nodes), at + HAND_OVER)
             }
-            Kind::LateAnswers => {
+            FaultKind::LateAnswers => {
                 // About as long as followers wait for a leader.
                 let factor = u32::try_from(self.chance.within(200..1_000)).unwrap_or(200);
                 (Moment::AsksQuorum, Strike::Delay(nodes, factor), at + QUESTION)
             }
-            Kind::SplitAtChange => {
-                let links = self.partition(Kind::Split, HostId(0));
+            FaultKind::SplitAtChange => {
+                let links = self.partition(FaultKind::Split, HostId(0));
                 if links.is_empty() {
                     return;
                 }
                 (Moment::ChangesMembers, Strike::Cut(links), at + CHANGE)
             }
-            Kind::PowerAtCut => {
+            FaultKind::PowerAtCut => {
                 let all = self.chance.one_in(2);
                 let strike = if all { Strike::PowerOffAll(nodes) } else { Strike::PowerOff };
                 (Moment::CutsLog, strike, at + CHANGE)
@@ -407,11 +407,11 @@ impl Drawing<'_> {
             _ => (Moment::ChangesMembers, Strike::PowerOff, at + CHANGE),
         };
         let most = match kind {
-            Kind::CutAtHandOver => 1,
+            FaultKind::CutAtHandOver => 1,
             // The request was sent, but has not arrived.
-            Kind::LateAnswers => 50,
+            FaultKind::LateAnswers => 50,
             // About as long as it takes to write the cut to the log and to remove files.
-            Kind::PowerAtCut => 1_000,
+            FaultKind::PowerAtCut => 1_000,
             // A few times as long as a message to another host takes.
             _ => 20_000,
         };
@@ -420,34 +420,34 @@ impl Drawing<'_> {
         self.add(at, Act::Wait(Ambush { moment, after, strike, lasting, until }));
     }
 
-    fn members(&mut self, at: SimTime, host: HostId, kind: Kind) {
+    fn members(&mut self, at: SimTime, host: HostId, kind: FaultKind) {
         match kind {
-            Kind::AddNode => {
+            FaultKind::AddNode => {
                 if let Some(spare) = self.spares.pop() {
                     self.add(at, Act::Enlist(spare));
                 }
             }
-            Kind::Transfer => {
+            FaultKind::Transfer => {
                 let to = Some(host).filter(|_| self.chance.one_in(2));
                 self.add(at, Act::Order(Order::Transfer(to)));
             }
-            Kind::SucceedNode => {
+            FaultKind::SucceedNode => {
                 if let Some(new) = self.spares.pop() {
                     self.add(at, Act::Order(Order::Succeed { old: host, new }));
                 }
             }
-            Kind::DemoteNode => {
+            FaultKind::DemoteNode => {
                 self.demoted.push(host);
                 self.add(at, Act::Order(Order::Demote(host)));
             }
-            Kind::PromoteNode => {
+            FaultKind::PromoteNode => {
                 // Most nodes have their votes. A node that has lost its vote is a more useful
                 // choice.
                 let host = self.chance.pick(&self.demoted).copied().unwrap_or(host);
                 self.add(at, Act::Order(Order::Promote(host)));
             }
             _ if self.removable == 0 => {}
-            Kind::ReplaceNode => self.add(at, Act::Order(Order::Replace(host))),
+            FaultKind::ReplaceNode => self.add(at, Act::Order(Order::Replace(host))),
             _ => {
                 self.removable -= 1;
                 self.add(at, Act::Order(Order::Remove(host)));
@@ -523,7 +523,7 @@ mod tests {
             let plan = Plan::draw(&mut Chance::new(seed, "plan"), &Profile::all(), &scene);
             plan.faults.into_iter().map(|fault| fault.kind)
         };
-        let kinds: std::collections::BTreeSet<Kind> = (0..200).flat_map(drawn).collect();
-        assert_eq!(kinds.len(), Kind::ALL.len() - 1, "all but Exit, which nobody orders");
+        let kinds: std::collections::BTreeSet<FaultKind> = (0..200).flat_map(drawn).collect();
+        assert_eq!(kinds.len(), FaultKind::ALL.len() - 1, "all but Exit, which nobody orders");
     }
 }

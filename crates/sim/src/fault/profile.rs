@@ -3,14 +3,14 @@
 use std::ops::Range;
 use std::time::Duration;
 
-use super::kind::Kind;
+use super::kind::FaultKind;
 use crate::world::Chance;
 
 /// The faults that a run may have.
 #[derive(Clone, Debug)]
 pub struct Profile {
     /// The kinds of faults. A kind that is listed twice is twice as likely.
-    pub kinds: Vec<Kind>,
+    pub kinds: Vec<FaultKind>,
     /// Each seed leaves out some kinds. It chooses how many of ten from this range.
     pub left_out_in_ten: Range<u64>,
     /// The time from one fault to the next.
@@ -25,31 +25,31 @@ pub struct Profile {
 
 /// Kinds that make the cluster smaller, even for a while. A seed that damages the disks of a
 /// minority for ever must not use them, too.
-const SHRINKING: &[Kind] =
-    &[Kind::RemoveNode, Kind::ReplaceNode, Kind::SucceedNode, Kind::DemoteNode];
+const SHRINKING: &[FaultKind] =
+    &[FaultKind::RemoveNode, FaultKind::ReplaceNode, FaultKind::SucceedNode, FaultKind::DemoteNode];
 /// Kinds that break a leader's lease: its clock runs at another rate than the lease allows.
-const BEYOND_LEASE: &[Kind] = &[Kind::PauseMachine, Kind::ClockStop];
+const BEYOND_LEASE: &[FaultKind] = &[FaultKind::PauseMachine, FaultKind::ClockStop];
 
 impl Profile {
     /// Crashes that lose unsynced bytes, partitions, pauses, wrong clocks and slowness.
     pub fn first() -> Self {
         let kinds = vec![
-            Kind::Kill,
-            Kind::PowerOff,
-            Kind::PowerOffAll,
-            Kind::PowerAtOperation,
-            Kind::PowerAtOperation,
-            Kind::Isolate,
-            Kind::Isolate,
-            Kind::CutOneWay,
-            Kind::CutAtRandom,
-            Kind::SlowLinks,
-            Kind::BreakConnections,
-            Kind::PauseProcess,
-            Kind::PauseMachine,
-            Kind::ClockJump,
-            Kind::ClockDrift,
-            Kind::SlowDisk,
+            FaultKind::Kill,
+            FaultKind::PowerOff,
+            FaultKind::PowerOffAll,
+            FaultKind::PowerAtOperation,
+            FaultKind::PowerAtOperation,
+            FaultKind::Isolate,
+            FaultKind::Isolate,
+            FaultKind::CutOneWay,
+            FaultKind::CutAtRandom,
+            FaultKind::SlowLinks,
+            FaultKind::BreakConnections,
+            FaultKind::PauseProcess,
+            FaultKind::PauseMachine,
+            FaultKind::ClockJump,
+            FaultKind::ClockDrift,
+            FaultKind::SlowDisk,
         ];
         Self {
             kinds,
@@ -64,20 +64,25 @@ impl Profile {
     /// The same, and disks that become full, fail or lose data.
     pub fn harsh() -> Self {
         let mut profile = Self::first();
-        profile.kinds.extend([Kind::FullDisk, Kind::FailSync, Kind::FlipBit]);
+        profile.kinds.extend([FaultKind::FullDisk, FaultKind::FailSync, FaultKind::FlipBit]);
         profile
     }
 
     /// All kinds. Some seeds use nearly all of them, some two or three.
     pub fn all() -> Self {
-        let mut kinds: Vec<Kind> =
-            Kind::ALL.iter().copied().filter(|kind| *kind != Kind::Exit).collect();
+        let mut kinds: Vec<FaultKind> =
+            FaultKind::ALL.iter().copied().filter(|kind| *kind != FaultKind::Exit).collect();
         // These lead to something rare: a follower with a full disk that is asked for entries it
         // has missed.
-        let full = [Kind::FullDisk; 3];
-        let more = [Kind::PowerAtOperation, Kind::Isolate, Kind::Transfer, Kind::FullDisks];
+        let full = [FaultKind::FullDisk; 3];
+        let more = [
+            FaultKind::PowerAtOperation,
+            FaultKind::Isolate,
+            FaultKind::Transfer,
+            FaultKind::FullDisks,
+        ];
         // A synced write must have several sectors, so that something is left of it.
-        let lost = [Kind::LoseSector; 2];
+        let lost = [FaultKind::LoseSector; 2];
         kinds.extend(full);
         kinds.extend(more);
         kinds.extend(lost);
@@ -89,16 +94,16 @@ impl Profile {
     /// leadership.
     pub fn lease() -> Self {
         let kinds = vec![
-            Kind::Isolate,
-            Kind::Deafen,
-            Kind::SlowLinks,
-            Kind::SlowLinks,
-            Kind::LateBytes,
-            Kind::PauseProcess,
-            Kind::PauseProcess,
-            Kind::SleepMachine,
-            Kind::Transfer,
-            Kind::Transfer,
+            FaultKind::Isolate,
+            FaultKind::Deafen,
+            FaultKind::SlowLinks,
+            FaultKind::SlowLinks,
+            FaultKind::LateBytes,
+            FaultKind::PauseProcess,
+            FaultKind::PauseProcess,
+            FaultKind::SleepMachine,
+            FaultKind::Transfer,
+            FaultKind::Transfer,
         ];
         Self {
             kinds,
@@ -113,12 +118,12 @@ impl Profile {
     /// control, in which stale reads must be found.
     pub fn beyond() -> Self {
         let kinds = vec![
-            Kind::Isolate,
-            Kind::Isolate,
-            Kind::Deafen,
-            Kind::ClockStop,
-            Kind::ClockStop,
-            Kind::ClockStop,
+            FaultKind::Isolate,
+            FaultKind::Isolate,
+            FaultKind::Deafen,
+            FaultKind::ClockStop,
+            FaultKind::ClockStop,
+            FaultKind::ClockStop,
         ];
         let lasting = Duration::from_millis(500)..Duration::from_secs(4);
         Self { kinds, left_out_in_ten: 0..1, lasting, ..Self::lease() }
@@ -127,11 +132,11 @@ impl Profile {
     /// Leaders that transfer leadership, and faults during that.
     pub fn handover() -> Self {
         let kinds = vec![
-            Kind::CutAtHandOver,
-            Kind::CutAtHandOver,
-            Kind::CutAtHandOver,
-            Kind::Transfer,
-            Kind::SlowLinks,
+            FaultKind::CutAtHandOver,
+            FaultKind::CutAtHandOver,
+            FaultKind::CutAtHandOver,
+            FaultKind::Transfer,
+            FaultKind::SlowLinks,
         ];
         Self { kinds, ..Self::lease() }
     }
@@ -139,11 +144,11 @@ impl Profile {
     /// Leaders that get late answers, while nobody receives anything from them.
     pub fn answers() -> Self {
         let kinds = vec![
-            Kind::LateAnswers,
-            Kind::LateAnswers,
-            Kind::LateAnswers,
-            Kind::LateAnswers,
-            Kind::Transfer,
+            FaultKind::LateAnswers,
+            FaultKind::LateAnswers,
+            FaultKind::LateAnswers,
+            FaultKind::LateAnswers,
+            FaultKind::Transfer,
         ];
         Self { kinds, left_out_in_ten: 0..1, ..Self::lease() }
     }
@@ -151,18 +156,18 @@ impl Profile {
     /// Members that are added and removed from the start.
     pub fn members() -> Self {
         let kinds = vec![
-            Kind::SplitAtChange,
-            Kind::SplitAtChange,
-            Kind::PowerAtChange,
-            Kind::PowerAtChange,
-            Kind::AddNode,
-            Kind::ReplaceNode,
-            Kind::SucceedNode,
-            Kind::DemoteNode,
-            Kind::PromoteNode,
-            Kind::PromoteNode,
-            Kind::Isolate,
-            Kind::PauseProcess,
+            FaultKind::SplitAtChange,
+            FaultKind::SplitAtChange,
+            FaultKind::PowerAtChange,
+            FaultKind::PowerAtChange,
+            FaultKind::AddNode,
+            FaultKind::ReplaceNode,
+            FaultKind::SucceedNode,
+            FaultKind::DemoteNode,
+            FaultKind::PromoteNode,
+            FaultKind::PromoteNode,
+            FaultKind::Isolate,
+            FaultKind::PauseProcess,
         ];
         Self {
             kinds,
@@ -177,12 +182,12 @@ impl Profile {
     /// The power fails again and again, most often in the middle of a write.
     pub fn power() -> Self {
         let kinds = vec![
-            Kind::PowerOff,
-            Kind::PowerOffAll,
-            Kind::PowerAtOperation,
-            Kind::PowerAtOperation,
-            Kind::PowerAtOperation,
-            Kind::PowerAtRecovery,
+            FaultKind::PowerOff,
+            FaultKind::PowerOffAll,
+            FaultKind::PowerAtOperation,
+            FaultKind::PowerAtOperation,
+            FaultKind::PowerAtOperation,
+            FaultKind::PowerAtRecovery,
         ];
         Self {
             kinds,
@@ -195,13 +200,18 @@ impl Profile {
 
     /// Logs are cut, and the power fails meanwhile.
     pub fn cut() -> Self {
-        let kinds = vec![Kind::PowerAtCut, Kind::PowerAtCut, Kind::KillAll, Kind::SlowDisk];
+        let kinds = vec![
+            FaultKind::PowerAtCut,
+            FaultKind::PowerAtCut,
+            FaultKind::KillAll,
+            FaultKind::SlowDisk,
+        ];
         Self { kinds, every: Duration::from_millis(200)..Duration::from_secs(3), ..Self::power() }
     }
 
     /// Disks lose data that were just acknowledged, when only just a majority had them.
     pub fn doubt() -> Self {
-        Self { kinds: vec![Kind::LoseSector], left_out_in_ten: 0..1, ..Self::power() }
+        Self { kinds: vec![FaultKind::LoseSector], left_out_in_ten: 0..1, ..Self::power() }
     }
 
     /// No faults, for the same time.
@@ -236,11 +246,11 @@ impl Profile {
     }
 
     /// Chooses the kinds for a seed.
-    pub(super) fn draw_kinds(&self, chance: &mut Chance) -> Vec<Kind> {
+    pub(super) fn draw_kinds(&self, chance: &mut Chance) -> Vec<FaultKind> {
         let mut all = self.kinds.clone();
         all.dedup();
         let left_out = chance.within(self.left_out_in_ten.clone());
-        let kept: Vec<Kind> =
+        let kept: Vec<FaultKind> =
             all.iter().copied().filter(|_| chance.below(10) >= left_out).collect();
         let mut kept = if kept.is_empty() { all } else { kept };
         // If a profile has only kinds that damage disks, every seed uses them.
