@@ -110,7 +110,7 @@ pub enum End {
 /// ```no_run
 /// # async fn run() -> Result<(), Box<dyn std::error::Error>> {
 /// let mut config = quorate::ServerConfig::new("n1", "data/n1");
-/// config.node.entrance = quorate::Entrance::Bootstrap;
+/// config.node.entrance = quorate::JoinMode::Bootstrap;
 /// config.listeners = vec![quorate::Listen::all("127.0.0.1:7400")];
 /// let server = quorate::Server::start(&quorate::env::real::env(), config)?;
 /// let handle = server.handle(); // for any thread
