@@ -1,8 +1,11 @@
-"""What a program writes down, a line for each event; `../jobs.rs` reads it."""
+"""What the Python programs share: their arguments, their loops, and the record that `verdict.py` reads."""
 
 import random
 import sys
 import time
+import traceback
+
+import redis
 
 ROLE, ADDR, RECORD = sys.argv[1:]
 URL = f"redis://{ADDR}"
@@ -18,14 +21,23 @@ def done(job):
     note("done", job)
 
 
-def produce(send, pause=0.2):
-    """Sends a job every `pause` seconds or so, each with a number that no other has, nor one of an earlier life."""
-    job = time.time_ns() // 1_000_000
+def produce(send, pause=1):
+    """Sends a job about every `pause` seconds. Its number is the time in milliseconds."""
     while True:
+        job = time.time_ns() // 1_000_000
         try:
             send(job)
             note("sent", job)
         except Exception as error:
             note("doubt", job, repr(error))
-        job += 1
         time.sleep(pause * random.uniform(0.5, 1.5))
+
+
+def work(step):
+    """The loop of a worker, for packages that bring none."""
+    while True:
+        try:
+            step()
+        except redis.RedisError:
+            traceback.print_exc(limit=0)
+            time.sleep(0.5)

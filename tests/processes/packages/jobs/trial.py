@@ -1,19 +1,14 @@
 #!/usr/bin/env python3
 """trial.py BINARY [--minutes M] [--only NAME,...]: job queues on three nodes whose leader is killed every 30 seconds.
 
-Each package has a program here, which runs as one producer and two workers. All of them know a single address, that of a
-balancer in front of the nodes, and use the package as its documentation says. They write down what happens:
+Each package has a program here, which runs as a producer and as workers. All of them know a single address, that of a balancer in
+front of the nodes. They record what they send and do, and `verdict.py` compares that with what the package promises.
 
-    sent 7        the package has taken job 7
-    doubt 7 why   it has answered with an error: job 7 is done, or not
-    done 7        a worker has begun with job 7
-
-In the end everything that was sent must be done; of packages that lose a job by themselves when a connection breaks (`FORGETS`),
-what is missing is told, and not judged. So is how often jobs were done: most packages do one again when the connection broke before
-they could say that it is done. The packages are installed from their registries into `target/packages`; Python 3.11 and Node.js 20 must be there."""
+The packages are installed from their registries into `target/packages`, which needs Python 3.11, Node.js 20 and Cargo.
+RELEASED_KEEP=1 keeps the records and the logs."""
 
 import argparse
-import collections
+import functools
 import itertools
 import os
 import pathlib
@@ -24,31 +19,50 @@ import threading
 import time
 
 HERE = pathlib.Path(__file__).resolve().parent
-sys.path.insert(0, str(HERE.parent.parent / "release"))
+sys.path.insert(0, str(HERE.parents[2] / "release"))
 
-from kit import Failed, Node, home, http_, until
+from kit import Node, home, http_, until
+from verdict import PROMISES, Record
 
-INSTALLED = HERE.parent.parent.parent / "target" / "packages"
-NODE_PACKAGES = ["bullmq@6.7.12", "ioredis@6.2.0"]
-# A job that these have taken out of the queue may be gone, or be set aside as failed, when the connection breaks before the next step.
-FORGETS = {"celery", "huey", "rq"}
+INSTALLED = HERE.parents[3] / "target" / "packages"
+NODE_PACKAGES = [
+    "@socket.io/redis-streams-adapter@0.3.1",
+    "bee-queue@2.0.0",
+    "bullmq@6.7.12",
+    "ioredis@6.2.0",
+    "socket.io@4.8.4",
+    "socket.io-client@4.8.4",
+]
 NAMES = sorted(path.stem.removeprefix("with_") for path in HERE.glob("with_*"))
 
-WORKERS = 2
-REIGN = 30
-ABSENCE = 8
-# Packages take a job for abandoned after 10 to 60 seconds.
-REST = 180
+# In seconds: between two kills, and until the killed node is started again.
+KILL_INTERVAL = 30
+DOWNTIME = 8
+# The longest wait for jobs that must be done. Packages take a job for abandoned after 5 to 60 seconds.
+PATIENCE = 120
 
 
-def install():
-    """Versions are pinned, so that only Quorate changes from run to run."""
-    python = INSTALLED / "python" / "bin" / "python"
+def install(name):
+    """Returns the command of a package's program. Versions are pinned, so that only Quorate changes from run to run."""
+    program = HERE / f"with_{name}"
+    if program.is_dir():
+        run_once("cargo", "build", "-q", "--locked", "--manifest-path", program / "Cargo.toml", "--target-dir", INSTALLED / "rust")
+        return [INSTALLED / "rust" / "debug" / program.name]
+    if program.with_suffix(".js").exists():
+        run_once("npm", "install", "--silent", "--ignore-scripts", "--prefix", (INSTALLED / "node").resolve(), *NODE_PACKAGES)
+        return ["node", program.with_suffix(".js")]
+    own = HERE / f"requirements-{name}.txt"
+    environment, requirements = (name, own) if own.exists() else ("python", HERE / "requirements.txt")
+    python = INSTALLED / environment / "bin" / "python"
     if not python.exists():
-        subprocess.run([sys.executable, "-m", "venv", INSTALLED / "python"], check=True)
-    subprocess.run([python, "-m", "pip", "install", "-q", "-r", HERE / "requirements.txt"], check=True)
-    subprocess.run(["npm", "install", "--silent", "--prefix", INSTALLED / "node", *NODE_PACKAGES], check=True)
-    return python
+        run_once(sys.executable, "-m", "venv", INSTALLED / environment)
+    run_once(python, "-m", "pip", "install", "-q", "-r", requirements)
+    return [python, program.with_suffix(".py")]
+
+
+@functools.cache
+def run_once(*command):
+    subprocess.run(command, check=True)
 
 
 class Balancer:
@@ -87,6 +101,7 @@ class Balancer:
     @staticmethod
     def pass_on(source, target):
         try:
+            target.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
             while data := source.recv(1 << 16):
                 target.sendall(data)
         except OSError:
@@ -101,11 +116,11 @@ class Balancer:
 class Program:
     """A process, started again whenever it ends, as by any supervisor."""
 
-    def __init__(self, python, name, role, addr, folder):
-        program = next(HERE.glob(f"with_{name}.*"))
-        interpreter = python if program.suffix == ".py" else "node"
+    def __init__(self, command, name, role, addr, folder):
         self.name, self.role, self.folder = name, role, folder
-        self.command = [interpreter, program, role, addr, f"{folder}/{name}"]
+        # The same priority as the nodes have: dozens of programs that start at once would starve them.
+        self.command = ["nice", "-n", "10", *command, role, addr, folder / name]
+        self.exits = 0
         self.start()
 
     def start(self):
@@ -117,7 +132,7 @@ class Program:
 
     def tend(self):
         if self.process.poll() is not None and time.time() > self.since + 3:
-            print(f"{self.name} ({self.role}) has ended with {self.process.returncode}, and is started again", flush=True)
+            self.exits += 1
             self.start()
 
     def end(self):
@@ -125,14 +140,8 @@ class Program:
         self.process.wait()
 
 
-def read(path):
-    """What one package's programs have written down: sent, in doubt, and how often each job was done."""
-    events = {"sent": set(), "doubt": set(), "done": collections.Counter()}
-    if path.exists():
-        for line in path.read_text().splitlines():
-            event, job = line.split(" ")[:2]
-            events[event].update([job])
-    return events["sent"], events["doubt"], events["done"]
+def now_ms():
+    return time.time_ns() // 1_000_000
 
 
 def leader_of(nodes):
@@ -145,20 +154,19 @@ def leader_of(nodes):
     return None
 
 
-def reign(nodes, programs, seconds):
-    """Kills leaders until the time is over; how many."""
-    deaths, end = 0, time.time() + seconds
-    while time.time() < end:
-        until("all nodes are there", lambda: tend(programs) or leader_of(nodes))
-        leader = leader_of(nodes)
-        if leader is None:
-            continue
+def kill_leaders(nodes, programs, seconds):
+    """Returns the times of the kills, in milliseconds."""
+    kills, end = [], time.time() + seconds
+    while not kills or time.time() < end:
+        leader = until("all nodes are there", lambda: tend(programs) or leader_of(nodes))
         leader.kill()
-        deaths, death = deaths + 1, time.time()
-        wait(programs, death + ABSENCE)
+        kills.append(now_ms())
+        print(f"{kills[-1]}: killed {leader.name}", flush=True)
+        wait(programs, DOWNTIME)
         leader.start()
-        wait(programs, death + REIGN)
-    return deaths
+        wait(programs, KILL_INTERVAL - DOWNTIME)
+    until("all nodes are there", lambda: leader_of(nodes))
+    return kills
 
 
 def tend(programs):
@@ -166,8 +174,9 @@ def tend(programs):
         program.tend()
 
 
-def wait(programs, moment):
-    while time.time() < moment:
+def wait(programs, seconds, is_over=lambda: False):
+    end = time.time() + seconds
+    while time.time() < end and not is_over():
         tend(programs)
         time.sleep(0.2)
 
@@ -181,45 +190,52 @@ def main():
     names = options.only.split(",")
     if unknown := set(names) - set(NAMES):
         parser.error(f"no program for {unknown}; there are {NAMES}")
-    python, folder = install(), home()
+    commands = {name: install(name) for name in names}
+    folder = pathlib.Path(home())
+    print(f"records and logs: {folder}", flush=True)
+    for name in names:
+        (folder / name).touch()
 
     first = Node(options.binary, "n1", f"{folder}/n1").start("--bootstrap").ready()
     nodes = [first] + [Node(options.binary, name, f"{folder}/{name}").start("--join", first.addr) for name in ("n2", "n3")]
     until("three voters", lambda: sum(it["voter"] for it in http_("GET", first.port, "/v1/node").json()["members"]) == 3)
     balancer = Balancer(nodes)
-    programs = [Program(python, name, role, balancer.addr, folder)
-                for name in names for role in ["work"] * WORKERS + ["produce"]]
+    programs = [Program(commands[name], name, role, balancer.addr, folder)
+                for name in names for role in ["work"] * PROMISES[name].workers + ["produce"]]
     try:
-        return judge(nodes, programs, names, pathlib.Path(folder), 60 * options.minutes)
+        return run(nodes, programs, names, folder, 60 * options.minutes)
     finally:
         for program in programs:
             program.end()
 
 
-def judge(nodes, programs, names, folder, seconds):
-    deaths = reign(nodes, programs, seconds)
-    # Producers go on: some packages look for abandoned jobs only when a new one comes. Workers begin anew, as for a new version:
-    # others leave to a worker what it had begun for as long as it lives.
-    sent = {name: read(folder / name)[0] for name in names}
+def run(nodes, programs, names, folder, seconds):
+    def records(end):
+        return {name: Record(folder / name, end) for name in names}
+
+    # A kill tests a package only when its programs are at work.
+    wait(programs, PATIENCE, lambda: all(it.has_caught_up for it in records(0).values()))
+    kills = kill_leaders(nodes, programs, seconds)
+    end = now_ms()
+    # Dramatiq leaves a job to its worker for as long as that lives, even if the job never arrived.
     for program in programs:
-        if program.role == "work":
+        if (program.name, program.role) == ("dramatiq", "work"):
             program.end()
             program.start()
+    # Producers go on: some packages look for abandoned jobs only when a new one comes.
+    wait(programs, PATIENCE, lambda: all(it.is_settled(kills) for it in records(end).values()))
+    return report(records(end), programs, kills)
 
-    def missing(name):
-        return sent[name] - set(read(folder / name)[2])
 
-    try:
-        until("all is done", lambda: tend(programs) or not any(map(missing, names)), REST)
-    except Failed:
-        pass  # Who has not done what is told below.
-    failed = [name for name in names if len(sent[name]) <= deaths or (missing(name) and name not in FORGETS)]
-    for name in names:
-        _, doubt, done = read(folder / name)
-        twice = sum(times > 1 for times in done.values())
-        print(f"{name}: {len(sent[name])} jobs sent, {len(missing(name))} not done, {len(doubt)} in doubt, {twice} done again")
-    print(f"{deaths} leaders killed; " + (f"FAILED: {failed}" if failed else "all is well"))
-    return 1 if failed else 0
+def report(records, programs, kills):
+    row = "{:<15}{:>6}{:>10}{:>6}{:>14}{:>10}{:>14}{:>7}".format
+    print(row("package", "sent", "in doubt", "lost", "max per kill", "repeated", "max per kill", "exits"))
+    for name, it in records.items():
+        exits = sum(program.exits for program in programs if program.name == name)
+        print(row(name, len(it.sent), len(it.doubt), len(it.lost), it.promise.lost_max, len(it.repeated), it.promise.repeated_max, exits))
+    faults = [f"FAILED {name}: {fault}" for name, record in records.items() for fault in record.faults(kills)]
+    print(f"{len(kills)} leaders killed", *faults or ["all is well"], sep="\n")
+    return 1 if faults else 0
 
 
 if __name__ == "__main__":

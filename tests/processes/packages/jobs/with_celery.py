@@ -10,6 +10,7 @@ app = celery.Celery("jobs", broker=f"{URL}/1")
 app.conf.update(
     task_acks_late=True,
     task_ignore_result=True,
+    worker_prefetch_multiplier=1,
     broker_connection_max_retries=None,
     broker_connection_retry_on_startup=True,
     broker_transport_options={"visibility_timeout": 60},

@@ -14,6 +14,6 @@ job = dramatiq.actor(done)
 
 if ROLE == "produce":
     produce(job.send)
-dramatiq.Worker(broker, worker_threads=2).start()
+dramatiq.Worker(broker, worker_threads=1).start()
 while True:
     time.sleep(1)

@@ -9,4 +9,4 @@ job = queue.task()(done)
 
 if ROLE == "produce":
     produce(job)
-queue.create_consumer(workers=2, periodic=False).run()
+queue.create_consumer(workers=1, periodic=False).run()

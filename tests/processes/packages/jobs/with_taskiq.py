@@ -7,7 +7,7 @@ from taskiq_redis import RedisStreamBroker
 
 from record import ROLE, URL, done, produce
 
-broker = RedisStreamBroker(url=f"{URL}/5", idle_timeout=10_000)
+broker = RedisStreamBroker(url=f"{URL}/5", idle_timeout=10_000, xread_count=1, unacknowledged_batch_size=1)
 
 
 @broker.task(task_name="job")
@@ -17,7 +17,7 @@ async def job(number: int):
 
 async def work():
     await broker.startup()
-    await run_receiver_task(broker)
+    await run_receiver_task(broker, max_async_tasks=1)
 
 
 if ROLE == "produce":
