@@ -1,7 +1,7 @@
 //! The memory engine: an ordered, persistent B+tree, copied on write.
 //!
 //! ```text
-//!   live root ──► inner ──► inner ──► leaf: keys | values | fingerprints
+//!   live root ──► inner ──► inner ──► leaf: fingerprints | keys and short values | long values
 //!   view root ──►   ╰── nodes are shared until the live tree changes one: then it copies the way
 //!                       down to it (3 or 4 nodes), and the view keeps the old ones
 //! ```
@@ -12,6 +12,7 @@
 //!
 //! It never touches a disk: its durability comes from the log and from snapshots.
 
+mod cells;
 mod expect;
 mod fingerprint;
 mod heads;
@@ -28,19 +29,17 @@ mod tree;
 mod twin;
 mod value;
 mod values;
+mod visit;
 
-use std::cell::RefCell;
 use std::fmt;
 use std::sync::Arc;
 
 use bytes::{Bytes, BytesMut};
 
-use self::key::Probe;
-use self::node::{Node, SharedNode};
-use self::path::{Path, Paths};
+use self::node::SharedNode;
 pub use self::reclaim::Reclaim;
 use self::tree::Tree;
-use self::value::Value;
+use self::value::{NewValue, SMALL_BYTES_MAX};
 use crate::engine::{Engine, EngineError, EngineStats, Found, Reader, View, Visitor};
 use crate::twin::Twin;
 
@@ -57,8 +56,6 @@ pub struct MemoryEngine {
     applied: u64,
     /// True between the first change of a batch and [`Engine::write`].
     in_batch: bool,
-    /// Paths to the keys that were expected last.
-    paths: RefCell<Paths>,
     /// Counts the views: each of them holds a clone.
     views: Arc<()>,
 }
@@ -74,13 +71,7 @@ impl MemoryEngine {
     /// the other users leave behind, and its `memory_bytes` includes that.
     #[must_use]
     pub fn sharing(reclaim: &Reclaim) -> Self {
-        Self {
-            tree: Tree::new(reclaim.clone()),
-            applied: 0,
-            in_batch: false,
-            paths: RefCell::default(),
-            views: Arc::new(()),
-        }
+        Self { tree: Tree::new(reclaim.clone()), applied: 0, in_batch: false, views: Arc::new(()) }
     }
 
     /// The queue, for an engine that will replace this one.
@@ -101,20 +92,8 @@ impl MemoryEngine {
 
     /// Sets `key` to `value` without copying it, however small it is: the value keeps its address.
     pub(crate) fn put_as_given(&mut self, key: &[u8], value: Bytes) {
-        let probe = Probe::new(key);
-        let path = self.paths.get_mut().find(&probe);
-        self.set(&probe, path, Value::as_given(value));
-    }
-
-    fn set(&mut self, probe: &Probe<'_>, path: Option<Path>, value: Value) {
         self.in_batch = true;
-        let value = match path {
-            Some(path) => self.tree.replace_at(path, probe, value),
-            None => Err(value),
-        };
-        if let Err(value) = value {
-            self.tree.put(probe, value);
-        }
+        self.tree.put(key, NewValue::Given(value));
     }
 }
 
@@ -135,60 +114,43 @@ impl fmt::Debug for MemoryEngine {
 
 impl Reader for MemoryEngine {
     fn get(&self, key: &[u8]) -> Result<Option<Found<'_>>, EngineError> {
-        let (root, probe) = (self.tree.root(), Probe::new(key));
-        let path = self.paths.borrow_mut().find(&probe);
-        let ahead = path.and_then(|path| tree::get_at(root, path, &probe));
-        let found = ahead.or_else(|| {
-            let (value, path) = tree::find(root, &probe)?;
-            self.paths.borrow_mut().set_recent(probe.hash(), path);
-            Some(value)
-        });
-        Ok(found.map(Value::lend))
+        Ok(self.tree.get(key))
     }
 
     fn expect(&self, keys: &[&[u8]]) {
-        expect::expect(self.tree.root(), keys, &mut self.paths.borrow_mut());
+        self.tree.expect(keys);
     }
 
     fn visit(&self, from: &[u8], to: &[u8], visitor: Visitor<'_>) -> Result<(), EngineError> {
-        visit_root(self.tree.root(), from, to, visitor);
+        visit::up(self.tree.root(), from, to, visitor);
         Ok(())
     }
 
     fn visit_back(&self, from: &[u8], to: &[u8], visitor: Visitor<'_>) -> Result<(), EngineError> {
-        visit_root_back(self.tree.root(), from, to, visitor);
+        visit::back(self.tree.root(), from, to, visitor);
         Ok(())
     }
 }
 
 impl Engine for MemoryEngine {
     fn put(&mut self, key: &[u8], value: Bytes) -> Result<(), EngineError> {
-        let probe = Probe::new(key);
-        let path = self.paths.get_mut().find(&probe);
-        self.set(&probe, path, Value::new(value));
+        if value.len() <= SMALL_BYTES_MAX {
+            return self.put_copy(key, &value);
+        }
+        self.put_as_given(key, value);
         Ok(())
     }
 
     fn put_copy(&mut self, key: &[u8], value: &[u8]) -> Result<(), EngineError> {
-        let probe = Probe::new(key);
-        let path = self.paths.get_mut().find(&probe);
-        if path.is_some_and(|path| self.tree.overwrite_at(path, &probe, value)) {
-            self.in_batch = true;
-        } else {
-            self.set(&probe, path, Value::copy_of(value));
-        }
+        self.in_batch = true;
+        self.tree.put(key, NewValue::Copied(value));
         Ok(())
     }
 
     fn edit(&mut self, key: &[u8], edit: &mut dyn FnMut(&mut BytesMut)) -> Result<(), EngineError> {
-        self.in_batch = true;
-        let probe = Probe::new(key);
-        if !self.tree.edit(&probe, edit) {
-            let mut value = BytesMut::new();
-            edit(&mut value);
-            self.tree.put(&probe, Value::new(value.freeze()));
-        }
-        Ok(())
+        let mut value = self.tree.take(key);
+        edit(&mut value);
+        self.put(key, value.freeze())
     }
 
     fn delete(&mut self, key: &[u8]) -> Result<(), EngineError> {
@@ -265,19 +227,19 @@ struct MemoryView {
 impl Reader for MemoryView {
     fn get(&self, key: &[u8]) -> Result<Option<Found<'_>>, EngineError> {
         let root = self.root.as_ref();
-        Ok(root.and_then(|root| tree::get(root, &Probe::new(key)).map(Value::lend)))
+        Ok(root.and_then(|root| tree::get(root, key)))
     }
 
     fn visit(&self, from: &[u8], to: &[u8], visitor: Visitor<'_>) -> Result<(), EngineError> {
         if let Some(root) = &self.root {
-            visit_root(root, from, to, visitor);
+            visit::up(root, from, to, visitor);
         }
         Ok(())
     }
 
     fn visit_back(&self, from: &[u8], to: &[u8], visitor: Visitor<'_>) -> Result<(), EngineError> {
         if let Some(root) = &self.root {
-            visit_root_back(root, from, to, visitor);
+            visit::back(root, from, to, visitor);
         }
         Ok(())
     }
@@ -295,18 +257,4 @@ impl Drop for MemoryView {
             self.reclaim.release(root);
         }
     }
-}
-
-fn visit_root(root: &Node, from: &[u8], to: &[u8], visitor: Visitor<'_>) {
-    let probe = Probe::new(from);
-    let from = Some(&probe).filter(|_| !from.is_empty());
-    // The caller need not know whether the visitor or `to` ended the visit.
-    let _ended = tree::visit(root, from, to, visitor);
-}
-
-fn visit_root_back(root: &Node, from: &[u8], to: &[u8], visitor: Visitor<'_>) {
-    let probe = Probe::new(to);
-    let to = Some(&probe).filter(|_| !to.is_empty());
-    // As above.
-    let _ended = tree::visit_back(root, from, to, visitor);
 }

@@ -9,21 +9,19 @@
 
 use std::hint::black_box;
 
+use super::cells::LINE_BYTES;
 use super::heads::Spot;
 use super::key::Probe;
-use super::leaf::Leaf;
 use super::node::{Node, SharedNode};
-use super::path::{PATHS_MAX, Path, Paths};
-use super::value::Value;
+use super::path::{Path, Paths};
 
 /// Lookups under way at once: about as many as a core can have cache misses.
-const WIDTH: usize = PATHS_MAX;
+const WIDTH: usize = 16;
 /// How many bytes of a value are loaded; the processor loads the rest by itself as it is read.
 /// Missing a cache line costs more when a value is overwritten than when it is read: the store
 /// waits for its line, and some later operations wait for the store (a load that spans two stores,
 /// a locked operation).
 const TOUCHED_BYTES: usize = 512;
-const LINE_BYTES: usize = 64;
 
 /// One lookup on its way.
 #[derive(Debug)]
@@ -33,88 +31,99 @@ struct Way<'a> {
     /// Where the key belongs in the inner node.
     spot: Spot<'a>,
     path: Path,
+    /// The likely place of the record in its leaf.
+    at: Option<usize>,
 }
 
 /// Loads into the processor's cache what looking up `keys` below `root` will touch.
-pub(super) fn expect(root: &SharedNode, keys: &[&[u8]], paths: &mut Paths) {
+pub(super) fn expect(root: &SharedNode, keys: &[&[u8]], paths: &Paths) {
     for keys in keys.chunks(WIDTH) {
-        let mut ways: [Option<Way<'_>>; WIDTH] = [const { None }; WIDTH];
-        for (way, key) in ways.iter_mut().zip(keys) {
-            let (probe, spot, path) = (Probe::new(key), Spot::Rank(0), Path::default());
-            *way = Some(Way { probe, node: root, spot, path });
+        let mut ways: [Way<'_>; WIDTH] = std::array::from_fn(|nth| Way {
+            probe: keys.get(nth).map_or_else(Probe::default, |key| Probe::new(key)),
+            node: root,
+            spot: Spot::Rank(0),
+            path: Path::default(),
+            at: None,
+        });
+        let (ways, _) = ways.split_at_mut(keys.len());
+        let mut level = 0;
+        // All leaves are equally deep.
+        while ways.first().is_some_and(|way| matches!(**way.node, Node::Inner(_))) {
+            descend(ways, level);
+            level += 1;
         }
-        descend(&mut ways);
-        touch_leaves(&mut ways);
-        for (nth, way) in ways.iter().enumerate() {
-            let (hash, path) =
-                way.as_ref().map_or_else(Default::default, |way| (way.probe.hash(), way.path));
-            paths.set(nth, hash, path);
+        touch_leaves(ways);
+        for Way { probe, path, at, .. } in ways {
+            if let Some(at) = *at {
+                path.set(level, at);
+                paths.set(probe.hash(), *path);
+            }
         }
     }
 }
 
-/// Takes all lookups down to their leaves, level by level.
-fn descend(ways: &mut [Option<Way<'_>>; WIDTH]) {
-    loop {
-        let mut touched = 0;
-        let mut inner_left = false;
-        // Each step learns from the one before where to look; within a step no load waits for
-        // another.
-        for way in ways.iter().flatten() {
-            // The node itself, and the count of its owners, which a write needs.
-            touched ^= way.node.len() ^ SharedNode::count(way.node);
-        }
-        for way in ways.iter().flatten() {
-            if let Node::Inner(inner) = &**way.node {
-                touched ^= inner.touch();
-            }
-        }
-        for way in ways.iter_mut().flatten() {
-            if let Node::Inner(inner) = &**way.node {
-                way.spot = inner.spot(&way.probe);
-                touched ^= way.spot.touch();
-            }
-        }
-        for way in ways.iter_mut().flatten() {
-            if let Node::Inner(inner) = &**way.node {
-                let at = way.spot.rank(&way.probe);
-                way.path.push(at);
-                let Some(child) = inner.nth(at) else { continue };
-                way.node = child;
-                inner_left = true;
-            }
-        }
-        black_box(touched);
-        if !inner_left {
-            return;
-        }
-    }
-}
-
-/// Loads fingerprints, then keys and value handles, then the values.
-fn touch_leaves(ways: &mut [Option<Way<'_>>; WIDTH]) {
-    let mut found: [Option<(&Leaf, usize)>; WIDTH] = [const { None }; WIDTH];
-    for (found, way) in found.iter_mut().zip(ways.iter_mut().flatten()) {
-        if let Node::Leaf(leaf) = &**way.node {
-            *found = leaf.guess(&way.probe).map(|at| (leaf, at));
-            way.path.end(found.map_or(usize::MAX, |(_, at)| at));
-        }
-    }
+/// Takes all lookups one level down. Each step learns from the one before where to look; within a
+/// step no load waits for another.
+fn descend(ways: &mut [Way<'_>], level: u32) {
     let mut touched = 0;
-    let mut values: [Option<&Value>; WIDTH] = [const { None }; WIDTH];
-    for (value, (leaf, at)) in values.iter_mut().zip(found.iter().flatten()) {
-        touched ^= leaf.touch(*at);
-        *value = leaf.value(*at);
-    }
-    for value in values.iter().flatten() {
-        touched ^= value.len();
-    }
-    for value in values.iter().flatten() {
-        let value = value.as_slice();
-        let value = value.get(..TOUCHED_BYTES).unwrap_or(value);
-        for line in value.iter().step_by(LINE_BYTES).chain(value.last()) {
-            touched ^= usize::from(*line);
+    if level > 0 {
+        for way in &*ways {
+            if let Node::Inner(inner) = &**way.node {
+                // Also the count of the node's owners, which a write needs.
+                touched ^= inner.touch() ^ SharedNode::count(way.node);
+            }
         }
+    }
+    for way in &mut *ways {
+        if let Node::Inner(inner) = &**way.node {
+            way.spot = inner.spot(&way.probe);
+            touched ^= way.spot.touch();
+        }
+    }
+    for way in ways {
+        if let Node::Inner(inner) = &**way.node {
+            let at = way.spot.rank(&way.probe);
+            way.path.set(level, at);
+            way.node = inner.child(at);
+        }
+    }
+    black_box(touched);
+}
+
+/// Loads the leaves, then the cells, then the long values.
+fn touch_leaves(ways: &mut [Way<'_>]) {
+    let mut touched = 0;
+    for way in &*ways {
+        if let Node::Leaf(leaf) = &**way.node {
+            touched ^= leaf.touch() ^ SharedNode::count(way.node);
+        }
+    }
+    for way in &mut *ways {
+        if let Node::Leaf(leaf) = &**way.node {
+            way.at = leaf.guess(&way.probe);
+        }
+    }
+    let mut values: [&[u8]; WIDTH] = [&[]; WIDTH];
+    for (way, value) in ways.iter().zip(&mut values) {
+        let Node::Leaf(leaf) = &**way.node else { continue };
+        let Some(at) = way.at else {
+            // A key that is not there may be inserted next.
+            touched ^= leaf.cells().touch_all();
+            continue;
+        };
+        touched ^= leaf.cells().touch(at);
+        if let Some(apart) = leaf.value_apart(at) {
+            *value = apart.as_slice();
+        }
+    }
+    for value in values {
+        let value = value.get(..TOUCHED_BYTES).unwrap_or(value);
+        let mut at = 0;
+        while let Some(byte) = value.get(at) {
+            touched ^= usize::from(*byte);
+            at += LINE_BYTES;
+        }
+        touched ^= value.last().map_or(0, |byte| usize::from(*byte));
     }
     black_box(touched);
 }

@@ -1,10 +1,10 @@
 //! One byte per record of a leaf, to find a key without touching the other keys.
 //!
-//! A leaf's keys fill a kilobyte that is rarely in the cache; a binary search would miss the cache
-//! four or five times. The fingerprints of a whole leaf fill half a cache line, and a wrong match
+//! A leaf's keys fill many cache lines that are rarely in the cache; a binary search would miss it
+//! several times. The fingerprints of a whole leaf fill half a cache line, and a wrong match
 //! (1 in 256 per record) costs one comparison more. (FPTree, SIGMOD 2016, section 4.2.)
 
-use super::key::{INLINE_BYTES_MAX, Words, words_padded};
+use super::key::head;
 use super::leaf::LEAF_MAX;
 
 /// Odd, with well mixed bits (the golden ratio).
@@ -12,28 +12,19 @@ const MIX: u64 = 0x9e37_79b9_7f4a_7c15;
 const LOW_BITS: u64 = 0x0101_0101_0101_0101;
 const HIGH_BITS: u64 = 0x8080_8080_8080_8080;
 
-/// The fingerprint of a key. It is only kept in memory, so it may change between versions.
-pub(super) fn fingerprint(key: &[u8]) -> u8 {
-    fingerprint_of(hash_of(key, &words_padded(key)))
-}
-
 /// The fingerprint of the key with this hash.
 pub(super) fn fingerprint_of(hash: u64) -> u8 {
     let [top, ..] = hash.to_be_bytes();
     top
 }
 
-/// The hash of `key`, whose first bytes are `words`.
-pub(super) fn hash_of(key: &[u8], words: &Words) -> u64 {
-    let mix = |hash: u64, word: &u64| (hash.rotate_left(23) ^ word).wrapping_mul(MIX);
-    let hash = words.iter().fold(key.len() as u64, mix);
-    let rest = key.get(INLINE_BYTES_MAX..).unwrap_or_default();
-    let (chunks, last) = rest.as_chunks::<8>();
-    let hash = chunks
-        .iter()
-        .map(|chunk| u64::from_le_bytes(*chunk))
-        .fold(hash, |hash, word| mix(hash, &word));
-    last.iter().fold(hash, |hash, byte| mix(hash, &u64::from(*byte)))
+/// The hash of `key`. It is only kept in memory, so it may change between versions.
+#[inline]
+pub(super) fn hash_of(key: &[u8]) -> u64 {
+    let mix = |hash: u64, word: u64| (hash.rotate_left(23) ^ word).wrapping_mul(MIX);
+    let (chunks, _) = key.as_chunks::<8>();
+    let hash = chunks.iter().map(|chunk| u64::from_be_bytes(*chunk)).fold(key.len() as u64, mix);
+    mix(hash, head(key, key.len().saturating_sub(8)))
 }
 
 /// The fingerprints of a leaf, in the order of its keys. Slots behind the last key have old values.
@@ -69,22 +60,26 @@ impl Fingerprints {
         self.0.get(at).copied().unwrap_or_default()
     }
 
-    /// The first slot that has `print` and for which `is_it` holds.
+    /// A slot that has `print` and for which `is_it` holds.
+    #[inline]
     pub(super) fn find(&self, print: u8, is_it: impl Fn(usize) -> bool) -> Option<usize> {
         let wanted = u64::from(print) * LOW_BITS;
         let (words, _) = self.0.as_chunks::<8>();
+        // All words first: a branch for each one could not be predicted.
+        let mut hits = 0;
         for (nth, word) in words.iter().enumerate() {
             // Bytes that are zero here match. The subtraction may borrow into the byte above a
             // match. That slot is then checked for nothing, but no match is ever missed.
             let differs = u64::from_le_bytes(*word) ^ wanted;
-            let mut hits = differs.wrapping_sub(LOW_BITS) & !differs & HIGH_BITS;
-            while hits != 0 {
-                let at = nth * 8 + hits.trailing_zeros() as usize / 8;
-                if is_it(at) {
-                    return Some(at);
-                }
-                hits &= hits - 1;
+            hits |= (differs.wrapping_sub(LOW_BITS) & !differs & HIGH_BITS) >> (7 - nth);
+        }
+        while hits != 0 {
+            let bit = hits.trailing_zeros() as usize;
+            let at = bit % 8 * 8 + bit / 8;
+            if is_it(at) {
+                return Some(at);
             }
+            hits &= hits - 1;
         }
         None
     }
@@ -129,7 +124,7 @@ mod tests {
     fn similar_keys_have_different_fingerprints() {
         let mut seen = [0_u32; 256];
         for n in 0..25_600 {
-            seen[usize::from(fingerprint(format!("key:{n:012}").as_bytes()))] += 1;
+            seen[usize::from(fingerprint_of(hash_of(format!("key:{n:012}").as_bytes())))] += 1;
         }
         assert!(seen.iter().all(|n| (40..200).contains(n)), "{seen:?}");
     }

@@ -90,9 +90,10 @@ impl Inner {
         self.heads.rank(&self.separators, probe)
     }
 
-    /// The child that `probe` belongs to.
-    pub(super) fn child(&self, probe: &Probe<'_>) -> &SharedNode {
-        self.children.get(self.child_at(probe)).expect("one child more than separators")
+    /// The child at `at`.
+    #[inline]
+    pub(super) fn child(&self, at: usize) -> &SharedNode {
+        self.children.get(at).expect("one child more than separators")
     }
 
     /// The child at `at`, if there is one.
@@ -179,7 +180,7 @@ impl Inner {
         let parted = match (left, own(&mut right, books)) {
             (Node::Leaf(left), Node::Leaf(right)) => {
                 books.separator_removed(&separator);
-                left.level(right).inspect(|separator| books.separator_added(separator))
+                left.level(right, books).inspect(|separator| books.separator_added(separator))
             }
             (Node::Inner(left), Node::Inner(right)) => left.level(separator, right),
             (Node::Leaf(_), Node::Inner(_)) | (Node::Inner(_), Node::Leaf(_)) => {

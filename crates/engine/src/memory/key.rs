@@ -1,4 +1,4 @@
-//! Keys as the tree keeps them, short ones inline; and the probe that is compared with them.
+//! The separators of inner nodes, short ones inline; and the probe that is compared with them.
 //!
 //! With every key in a box of its own, each comparison of a binary search would follow a pointer
 //! into cold memory. 30 bytes plus a length and a tag fill half a cache line, so a search touches
@@ -42,8 +42,7 @@ impl Key {
 
     /// The shortest key that is above `low` and not above `high`, to separate two neighbours. Short
     /// separators stay inline in the upper levels, even when the keys are long.
-    pub(super) fn between(low: &Self, high: &Self) -> Self {
-        let (low, high) = (low.as_slice(), high.as_slice());
+    pub(super) fn between(low: &[u8], high: &[u8]) -> Self {
         debug_assert!(low < high, "a separator parts two different keys in order");
         let common = low.iter().zip(high).take_while(|(a, b)| a == b).count();
         Self::new(high.get(..=common).unwrap_or(high))
@@ -54,14 +53,6 @@ impl Key {
         match self {
             Self::Inline { len, bytes } => bytes.get(..usize::from(*len)).unwrap_or_default(),
             Self::Heap { bytes, .. } => bytes,
-        }
-    }
-
-    /// The key's length in bytes.
-    pub(super) fn len(&self) -> usize {
-        match self {
-            Self::Inline { len, .. } => usize::from(*len),
-            Self::Heap { bytes, .. } => bytes.len(),
         }
     }
 
@@ -78,7 +69,7 @@ impl Key {
 pub(super) type Words = [u64; 4];
 
 /// A key to look for, prepared once per operation for the comparisons on the way down.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(super) struct Probe<'a> {
     bytes: &'a [u8],
     /// Its first bytes, eight to a number.
@@ -90,10 +81,17 @@ pub(super) struct Probe<'a> {
 
 impl<'a> Probe<'a> {
     /// Prepares `bytes`.
+    #[inline]
     pub(super) fn new(bytes: &'a [u8]) -> Self {
+        Self::hashed(bytes, hash_of(bytes))
+    }
+
+    /// Prepares `bytes`, whose [`hash_of`] is known.
+    #[inline]
+    pub(super) fn hashed(bytes: &'a [u8], hash: u64) -> Self {
         let eights = eights(bytes);
         let words = words_of(&eights);
-        Self { bytes, eights, words, hash: hash_of(bytes, &words) }
+        Self { bytes, eights, words, hash }
     }
 
     /// The bytes looked for.
@@ -131,11 +129,6 @@ impl<'a> Probe<'a> {
         self.hash
     }
 
-    /// A copy to be kept in a node.
-    pub(super) fn to_key(&self) -> Key {
-        Key::new(self.bytes)
-    }
-
     /// Compares the probe with `key` in byte order.
     ///
     /// Padding with zeros keeps the order. Where one key ends and the other goes on, the zero meets
@@ -163,17 +156,6 @@ impl<'a> Probe<'a> {
             }
         }
     }
-
-    /// True when the probe is `key`.
-    #[inline]
-    pub(super) fn is(&self, key: &Key) -> bool {
-        match key {
-            Key::Inline { len, bytes } => {
-                self.bytes.len() == usize::from(*len) && self.words == words(bytes)
-            }
-            Key::Heap { bytes, .. } => *self.bytes == **bytes,
-        }
-    }
 }
 
 /// The eight bytes of `key` from `at` on, as a number that sorts as they do.
@@ -182,6 +164,9 @@ pub(super) fn head(key: &[u8], at: usize) -> u64 {
     let rest = key.get(at..).unwrap_or_default();
     if let Some(bytes) = rest.first_chunk() {
         return u64::from_be_bytes(*bytes);
+    }
+    if let (Some(last), false) = (key.last_chunk(), rest.is_empty()) {
+        return u64::from_be_bytes(*last) << (8 * (8 - rest.len()));
     }
     let mut bytes = [0; 8];
     for (to, from) in bytes.iter_mut().zip(rest) {
@@ -276,7 +261,6 @@ mod tests {
             for b in samples() {
                 let (probe, key) = (Probe::new(&a), Key::new(&b));
                 assert_eq!(probe.compare(&key), a.cmp(&b), "{a:?} {b:?}");
-                assert_eq!(probe.is(&key), a == b, "{a:?} {b:?}");
             }
         }
     }
@@ -297,8 +281,6 @@ mod tests {
     fn keys_give_their_bytes_back() {
         for a in samples() {
             assert_eq!(Key::new(&a).as_slice(), a);
-            assert_eq!(Probe::new(&a).to_key().as_slice(), a);
-            assert_eq!(Key::new(&a).len(), a.len());
             assert_eq!(Key::new(&a).heap_len().is_some(), a.len() > INLINE_BYTES_MAX);
         }
     }
@@ -307,7 +289,7 @@ mod tests {
     fn a_separator_is_above_the_left_and_not_above_the_right() {
         for a in samples() {
             for b in samples().into_iter().filter(|b| a < *b) {
-                let separator = Key::between(&Key::new(&a), &Key::new(&b));
+                let separator = Key::between(&a, &b);
                 assert!(separator.as_slice() > a.as_slice(), "{a:?} {b:?}");
                 assert!(separator.as_slice() <= b.as_slice(), "{a:?} {b:?}");
             }

@@ -1,11 +1,13 @@
-//! Leaves: records in key order, keys and values in arrays of their own.
+//! Leaves: records in key order.
 
-use super::fingerprint::{Fingerprints, fingerprint};
+use super::cells::Cells;
+use super::fingerprint::Fingerprints;
 use super::key::{Key, Probe};
-use super::ledger::{ALLOCATION_BYTES, key_bytes};
-use super::node::Node;
-use super::value::Value;
+use super::ledger::ALLOCATION_BYTES;
+use super::node::{Books, Node};
+use super::value::{NewValue, Value};
 use super::values::Values;
+use crate::engine::Found;
 
 /// Records of a full leaf. Copying a leaf that a view holds touches the reference count of every
 /// value, which costs a cache miss each. Larger leaves would make writes beside a view slower, and
@@ -17,45 +19,53 @@ const LEAF_MIN: usize = LEAF_MAX / 4;
 /// Two leaves are merged if they have at most this many records together; otherwise they share them
 /// evenly.
 const LEAF_MERGED_MAX: usize = LEAF_MAX * 3 / 4;
+/// A leaf with more bytes of cells is split although it has places left, because each insertion
+/// moves them. Members of sets are keys here, and may have megabytes.
+const CELLS_BYTES_MAX: usize = 32 * 1024;
 /// After this many insertions, each right behind the one before, keys are taken to arrive in order.
-const RUN_MIN: usize = 8;
-/// Resident bytes of a leaf, without what its keys and values allocate.
+const RUN_MIN: u8 = 8;
+/// Values up to this length are stored beside their keys, which saves an allocation and a cache
+/// miss. Longer ones would make insertions and copies of a leaf slow.
+pub(super) const CELL_VALUE_BYTES_MAX: usize = 96;
+/// Resident bytes of a leaf, without its cells and values.
 pub(super) const LEAF_BYTES: u64 =
-    (size_of::<Node>() + size_of::<usize>() + LEAF_MAX * size_of::<Key>()) as u64
-        + 2 * ALLOCATION_BYTES;
+    (size_of::<Node>() + size_of::<usize>()) as u64 + 2 * ALLOCATION_BYTES;
 
 const _: () = assert!(2 * LEAF_MIN <= LEAF_MERGED_MAX && LEAF_MERGED_MAX < LEAF_MAX);
 const _: () = assert!(LEAF_MAX.is_multiple_of(8), "fingerprints are searched in words of 8");
 
-/// Some records, sorted by key.
+/// Some records, sorted by key. Each change updates the [`Books`] of the tree.
 #[derive(Debug)]
 pub(super) struct Leaf {
-    /// Always has its final capacity. Keys are aligned, and glibc hardly reuses the room of a
-    /// smaller aligned array: arrays that grow took more memory than they saved.
-    keys: Vec<Key>,
-    values: Values,
     prints: Fingerprints,
+    cells: Cells,
+    values: Values,
     /// Where the next insertion goes if keys arrive in ascending order.
-    run_at: usize,
+    run_at: u8,
     /// How many insertions in a row went there.
-    run: usize,
+    run: u8,
 }
 
 impl Leaf {
     /// An empty leaf.
     pub(super) fn new() -> Self {
-        Self {
-            keys: Vec::with_capacity(LEAF_MAX),
-            values: Values::default(),
-            prints: Fingerprints::new(),
-            run_at: 0,
-            run: 0,
-        }
+        let (prints, cells, values) = (Fingerprints::new(), Cells::new(), Values::default());
+        Self { prints, cells, values, run_at: 0, run: 0 }
     }
 
     /// True when a deletion has left too few records.
     pub(super) fn is_scant(&self) -> bool {
-        self.len() < LEAF_MIN
+        self.len() < LEAF_MIN && self.cells.capacity_bytes() < CELLS_BYTES_MAX / 4
+    }
+
+    /// True when a deletion would leave enough records.
+    pub(super) fn can_spare_one(&self) -> bool {
+        self.len() > LEAF_MIN
+    }
+
+    /// True when an insertion would split the leaf.
+    pub(super) fn is_full(&self) -> bool {
+        self.len() == LEAF_MAX || (self.cells.capacity_bytes() > CELLS_BYTES_MAX && self.len() > 1)
     }
 
     /// True while keys arrive in ascending order.
@@ -64,171 +74,207 @@ impl Leaf {
     }
 
     /// The number of records.
+    #[inline]
     pub(super) fn len(&self) -> usize {
-        self.keys.len()
+        self.cells.len()
+    }
+
+    /// The keys.
+    #[inline]
+    pub(super) fn cells(&self) -> &Cells {
+        &self.cells
     }
 
     /// The place of `probe`.
+    #[inline]
     pub(super) fn find(&self, probe: &Probe<'_>) -> Option<usize> {
-        self.prints.find(probe.fingerprint(), |at| self.is_at(at, probe))
+        self.prints.find(probe.fingerprint(), |at| self.cells.is_at(at, probe.as_slice()))
     }
 
     /// The likely place of `probe`: the first record with the same fingerprint. Looks at no key.
+    #[inline]
     pub(super) fn guess(&self, probe: &Probe<'_>) -> Option<usize> {
         self.prints.find(probe.fingerprint(), |at| at < self.len())
     }
 
-    /// Loads the key at `at` into the processor's cache; the result means nothing.
-    pub(super) fn touch(&self, at: usize) -> usize {
-        self.keys.get(at).map_or(0, Key::len)
+    /// Loads the node into the processor's cache; the result means nothing.
+    #[inline]
+    pub(super) fn touch(&self) -> usize {
+        self.cells.touch_starts() ^ usize::from(self.prints.at(0) ^ self.run)
+    }
+
+    /// The key at `at`.
+    pub(super) fn key(&self, at: usize) -> Vec<u8> {
+        [self.cells.prefix(), self.cells.suffix(at)].concat()
     }
 
     /// The value at `at`.
-    pub(super) fn value(&self, at: usize) -> Option<&Value> {
-        (at < self.len()).then(|| self.values.at(at))
+    #[inline]
+    pub(super) fn value(&self, at: usize) -> Found<'_> {
+        self.values.get(at).map_or_else(|| Found::Small(self.cells.value(at)), Value::lend)
     }
 
-    /// True when the key at `at` is `probe`.
-    pub(super) fn is_at(&self, at: usize, probe: &Probe<'_>) -> bool {
-        self.keys.get(at).is_some_and(|key| probe.is(key))
+    /// The value at `at`, if it has an allocation of its own.
+    #[inline]
+    pub(super) fn value_apart(&self, at: usize) -> Option<&Value> {
+        self.values.get(at)
     }
 
-    /// The value of `probe`.
-    pub(super) fn get(&self, probe: &Probe<'_>) -> Option<&Value> {
-        Some(self.values.at(self.find(probe)?))
+    /// Replaces the value at `at`: in place, if the old one is as long and nobody else holds it.
+    #[inline]
+    pub(super) fn replace(&mut self, at: usize, value: NewValue<'_>, books: &mut Books) {
+        if let NewValue::Copied(bytes) = value {
+            if let Some(old) = self.values.get_mut(at) {
+                if old.overwrite(bytes) {
+                    return;
+                }
+            } else if self.cells.value(at).len() == bytes.len() {
+                return self.cells.set_value(at, bytes);
+            }
+        }
+        if let Some(old) = self.exchange(at, value, books) {
+            books.value_let_go(&old);
+        }
     }
 
-    /// The value at `at`, for replacing it.
-    pub(super) fn value_mut(&mut self, at: usize) -> Option<&mut Value> {
-        self.values.at_mut(at, self.keys.len())
+    /// Replaces the value at `at`. Returns the old one if that had an allocation of its own.
+    pub(super) fn exchange(
+        &mut self,
+        at: usize,
+        value: NewValue<'_>,
+        books: &mut Books,
+    ) -> Option<Value> {
+        let (in_cell, apart) = value.into_parts();
+        let before = self.cells.capacity_bytes();
+        books.live.added(in_cell.len(), apart.as_ref());
+        let old = match apart {
+            Some(value) => self.values.set(at, value),
+            None => self.values.take(at),
+        };
+        books.live.removed(self.cells.value(at).len(), old.as_ref());
+        self.cells.set_value(at, in_cell);
+        books.live.cells_resized(before, self.cells.capacity_bytes());
+        old
     }
 
-    /// How many records are below `probe`: the place where it is, or belongs.
-    pub(super) fn rank(&self, probe: &Probe<'_>) -> usize {
-        self.keys.partition_point(|key| probe.compare(key).is_gt())
-    }
-
-    /// The records from place `from` on.
-    pub(super) fn records(&self, from: usize) -> impl Iterator<Item = (&Key, &Value)> {
-        self.keys.iter().enumerate().skip(from).map(|(at, key)| (key, self.values.at(at)))
-    }
-
-    /// The records in front of place `end`, in reverse order.
-    pub(super) fn records_back(&self, end: usize) -> impl Iterator<Item = (&Key, &Value)> {
-        self.keys.iter().enumerate().take(end).rev().map(|(at, key)| (key, self.values.at(at)))
-    }
-
-    /// Inserts a record whose key the leaf does not have yet. If there is no room, the leaf is
-    /// split and its upper part is returned.
-    pub(super) fn insert(&mut self, probe: &Probe<'_>, key: Key, value: Value) -> Option<Self> {
-        let at = self.rank(probe);
-        self.run = if at == self.run_at { self.run + 1 } else { 0 };
-        self.run_at = at + 1;
-        if self.len() < LEAF_MAX {
-            self.insert_at(at, key, value);
+    /// Inserts a record whose key the leaf does not have yet. If the leaf is full, it is split and
+    /// its upper part is returned.
+    pub(super) fn insert(
+        &mut self,
+        probe: &Probe<'_>,
+        value: NewValue<'_>,
+        books: &mut Books,
+    ) -> Option<Self> {
+        let at = self.cells.rank(probe.as_slice());
+        self.run = if at == usize::from(self.run_at) { self.run.saturating_add(1) } else { 0 };
+        if !self.is_full() {
+            self.insert_at(at, probe, value, books);
             return None;
         }
-        let ascending = self.is_ascending();
+        let ascending = self.is_ascending() && self.len() == LEAF_MAX;
         // Where to split: if keys ascend at the end of the leaf, a full leaf stays behind. If they
         // ascend elsewhere, the records above them move out of their way. Otherwise both leaves get
         // a half.
-        let cut = if ascending { at.max(LEAF_MIN) } else { LEAF_MAX / 2 };
+        let cut = if ascending { at.max(LEAF_MIN) } else { self.len() / 2 };
+        let before = self.cells.capacity_bytes();
         let mut right = self.split_off(cut);
+        books.live.cells_resized(before, self.capacity_bytes_with(&right));
         if at < cut || (ascending && at < LEAF_MAX) {
-            self.insert_at(at, key, value);
+            self.insert_at(at, probe, value, books);
         } else {
-            right.insert_at(at - cut, key, value);
-            if ascending {
-                right.run = self.run;
-                right.run_at = at - cut + 1;
-            }
+            right.insert_at(at - cut, probe, value, books);
+            right.run = self.run;
         }
         Some(right)
     }
 
     /// Removes the record at `at`.
-    pub(super) fn remove(&mut self, at: usize) -> (Key, Value) {
+    pub(super) fn remove(&mut self, at: usize, books: &mut Books) {
+        let cells = &self.cells;
+        let bytes = cells.prefix().len() + cells.suffix(at).len() + cells.value(at).len();
+        let (before, apart) = (cells.capacity_bytes(), self.values.remove(at));
         self.prints.remove(at, self.len());
-        (self.keys.remove(at), self.values.remove(at))
+        self.cells.remove(at);
+        books.live.records -= 1;
+        books.live.removed(bytes, apart.as_ref());
+        books.live.cells_resized(before, self.cells.capacity_bytes());
+        if let Some(value) = apart {
+            books.value_let_go(&value);
+        }
     }
 
     /// Evens out two neighbours. Returns the new separator, or `None` when everything in `right`
     /// was moved into `self`.
-    pub(super) fn level(&mut self, right: &mut Self) -> Option<Key> {
-        let total = self.len() + right.len();
-        let old_right = std::mem::replace(right, Self::new());
-        if total <= LEAF_MERGED_MAX {
-            old_right.into_records().for_each(|(key, value)| self.push(key, value));
-            return None;
+    pub(super) fn level(&mut self, right: &mut Self, books: &mut Books) -> Option<Key> {
+        let (total, before) = (self.len() + right.len(), self.capacity_bytes_with(right));
+        let wanted = if total <= LEAF_MERGED_MAX { total } else { total / 2 };
+        if let Some(missing) = wanted.checked_sub(self.len()) {
+            let upper = right.split_off(missing);
+            self.append(std::mem::replace(right, upper));
+        } else {
+            let upper = std::mem::replace(right, self.split_off(wanted));
+            right.append(upper);
         }
-        let left = std::mem::replace(self, Self::new());
-        let records = left.into_records().chain(old_right.into_records());
-        for (nth, (key, value)) in records.enumerate() {
-            if nth < total / 2 { self.push(key, value) } else { right.push(key, value) }
-        }
-        Some(self.separator(right))
+        books.live.cells_resized(before, self.capacity_bytes_with(right));
+        (wanted < total).then(|| self.separator(right))
     }
 
-    /// The separator between this leaf and its right neighbour.
+    /// The separator between this leaf and its right neighbour. Both must have records.
     pub(super) fn separator(&self, right: &Self) -> Key {
-        match (self.keys.last(), right.keys.first()) {
-            (Some(low), Some(high)) => Key::between(low, high),
-            // Can't happen: only neighbours with records are separated. An empty key would be a
-            // wrong separator.
-            (low, high) => unreachable!("no separator between {low:?} and {high:?}"),
-        }
+        Key::between(&self.key(self.len() - 1), &right.key(0))
     }
 
-    /// The first key.
-    pub(super) fn first_key(&self) -> Option<&Key> {
-        self.keys.first()
-    }
-
-    /// The last key.
-    pub(super) fn last_key(&self) -> Option<&Key> {
-        self.keys.last()
-    }
-
-    /// A copy that shares the values.
+    /// A copy that shares the long values.
     pub(super) fn copy(&self) -> Self {
-        let mut keys = Vec::with_capacity(LEAF_MAX);
-        keys.extend_from_slice(&self.keys);
-        let (values, prints) = (self.values.copy(), self.prints.clone());
-        Self { keys, values, prints, run_at: self.run_at, run: self.run }
+        let (prints, cells, values) = (self.prints.clone(), self.cells.copy(), self.values.copy());
+        Self { prints, cells, values, ..*self }
     }
 
-    /// Resident bytes of the node and its keys, without its values.
+    /// Resident bytes of the node and its cells.
     pub(super) fn node_bytes(&self) -> u64 {
-        LEAF_BYTES + self.keys.iter().map(key_bytes).sum::<u64>()
+        LEAF_BYTES + self.cells.capacity_bytes() as u64
     }
 
-    /// Removes the last value, for freeing the leaf.
+    /// Removes the last long value, for freeing the leaf.
     pub(super) fn pop_value(&mut self) -> Option<Value> {
         self.values.pop()
     }
 
-    fn insert_at(&mut self, at: usize, key: Key, value: Value) {
-        let len = self.len();
-        self.prints.insert(at, len, fingerprint(key.as_slice()));
-        self.values.insert(at, value, len);
-        self.keys.insert(at, key);
+    fn insert_at(&mut self, at: usize, probe: &Probe<'_>, value: NewValue<'_>, books: &mut Books) {
+        let (in_cell, apart) = value.into_parts();
+        let before = self.cells.capacity_bytes();
+        self.run_at = u8::try_from(at + 1).unwrap_or_default();
+        self.prints.insert(at, self.len(), probe.fingerprint());
+        self.cells.insert(at, probe.as_slice(), in_cell);
+        self.values.insert(at);
+        books.live.records += 1;
+        books.live.added(probe.as_slice().len() + in_cell.len(), apart.as_ref());
+        books.live.cells_resized(before, self.cells.capacity_bytes());
+        if let Some(value) = apart {
+            self.values.set(at, value);
+        }
     }
 
-    fn push(&mut self, key: Key, value: Value) {
-        self.insert_at(self.len(), key, value);
-    }
-
-    fn into_records(self) -> impl Iterator<Item = (Key, Value)> {
-        self.keys.into_iter().zip(self.values.into_all())
+    fn capacity_bytes_with(&self, other: &Self) -> usize {
+        self.cells.capacity_bytes() + other.cells.capacity_bytes()
     }
 
     fn split_off(&mut self, cut: usize) -> Self {
         let mut right = Self::new();
-        for at in cut..self.len() {
-            right.prints.set(at - cut, self.prints.at(at));
+        if cut < self.len() {
+            for at in cut..self.len() {
+                right.prints.set(at - cut, self.prints.at(at));
+            }
+            (right.cells, right.values) = (self.cells.split_off(cut), self.values.split_off(cut));
         }
-        right.keys.extend(self.keys.drain(cut..));
-        right.values = self.values.split_off(cut);
         right
+    }
+
+    fn append(&mut self, right: Self) {
+        for at in 0..right.len() {
+            self.prints.set(self.len() + at, right.prints.at(at));
+        }
+        self.values.append(self.len(), right.values);
+        self.cells.append(right.cells);
     }
 }

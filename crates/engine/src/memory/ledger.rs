@@ -3,7 +3,7 @@
 use super::inner::INNER_BYTES;
 use super::key::Key;
 use super::leaf::LEAF_BYTES;
-use super::value::{Size, Value};
+use super::value::Value;
 
 /// What the allocator adds to an allocation on average: a header, and rounding up to 16 bytes.
 pub(super) const ALLOCATION_BYTES: u64 = 16;
@@ -24,38 +24,31 @@ pub(super) struct Ledger {
     pub(super) leaves: u64,
     /// Inner nodes.
     pub(super) inners: u64,
-    /// As [`key_bytes`], for records and separators.
+    /// The cells of leaves, and [`key_bytes`] of separators.
     pub(super) key_bytes: u64,
     /// As [`Value::resident_bytes`].
     pub(super) value_bytes: u64,
 }
 
 impl Ledger {
-    /// Counts a record that was added.
-    pub(super) fn record_added(&mut self, key: &Key, value: &Value) {
-        self.records += 1;
-        self.payload_bytes += (key.len() + value.len()) as u64;
-        self.key_bytes += key_bytes(key);
-        self.value_bytes += value.resident_bytes();
+    /// Counts new content of a leaf: `bytes` of a key and a short value, and a value `apart`.
+    #[inline]
+    pub(super) fn added(&mut self, bytes: usize, apart: Option<&Value>) {
+        self.payload_bytes += (bytes + apart.map_or(0, Value::len)) as u64;
+        self.value_bytes += apart.map_or(0, Value::resident_bytes);
     }
 
-    /// Counts a record that was removed.
-    pub(super) fn record_removed(&mut self, key: &Key, value: &Value) {
-        self.records -= 1;
-        self.payload_bytes -= (key.len() + value.len()) as u64;
-        self.key_bytes -= key_bytes(key);
-        self.value_bytes -= value.resident_bytes();
+    /// The reverse of [`Ledger::added`].
+    #[inline]
+    pub(super) fn removed(&mut self, bytes: usize, apart: Option<&Value>) {
+        self.payload_bytes -= (bytes + apart.map_or(0, Value::len)) as u64;
+        self.value_bytes -= apart.map_or(0, Value::resident_bytes);
     }
 
-    /// Counts a value that was replaced.
-    pub(super) fn value_replaced(&mut self, old: &Value, new: &Value) {
-        self.value_resized(old.size(), new.size());
-    }
-
-    /// As [`Ledger::value_replaced`], when the old value no longer exists.
-    pub(super) fn value_resized(&mut self, old: Size, new: Size) {
-        self.payload_bytes = self.payload_bytes + new.bytes - old.bytes;
-        self.value_bytes = self.value_bytes + new.resident_bytes - old.resident_bytes;
+    /// Counts a change of the capacity of cells.
+    #[inline]
+    pub(super) fn cells_resized(&mut self, old_bytes: usize, new_bytes: usize) {
+        self.key_bytes = self.key_bytes + new_bytes as u64 - old_bytes as u64;
     }
 
     /// The number of nodes in the tree.

@@ -29,14 +29,6 @@ impl Node {
         }
     }
 
-    /// Records of a leaf, or children of an inner node.
-    pub(super) fn len(&self) -> usize {
-        match self {
-            Self::Leaf(leaf) => leaf.len(),
-            Self::Inner(inner) => inner.len(),
-        }
-    }
-
     /// Resident bytes of the node and its keys.
     pub(super) fn node_bytes(&self) -> u64 {
         match self {
@@ -48,14 +40,20 @@ impl Node {
 
 /// Makes `node` the live tree's own, so that it may be changed in place. If a view or the reclaim
 /// queue holds it too, it is replaced by a copy first.
+#[inline]
 pub(super) fn own<'a>(node: &'a mut SharedNode, books: &mut Books) -> &'a mut Node {
     // If a view is dropped between the two lines, the copy is needless but harmless. The count
     // can't grow: nobody else has an owner to clone.
     if !node.is_unique() {
-        let copy = SharedNode::new(node.copy());
-        books.displaced(std::mem::replace(node, copy));
+        replace_by_copy(node, books);
     }
     SharedNode::get_mut(node).expect("the only owner")
+}
+
+#[inline(never)]
+fn replace_by_copy(node: &mut SharedNode, books: &mut Books) {
+    let copy = SharedNode::new(node.copy());
+    books.displaced(std::mem::replace(node, copy));
 }
 
 /// Figures that each change of the tree updates.

@@ -6,82 +6,61 @@
 //! checks that it ends at the key, and searches if not. So paths need no update when the tree
 //! changes.
 
-use super::key::Probe;
+use std::cell::Cell;
 
-/// Levels of inner nodes that a path can hold: 128^8 leaves.
-const LEVELS_MAX: usize = 8;
-/// How many paths are remembered: one for each lookup that [`super::expect`] makes at once.
-pub(super) const PATHS_MAX: usize = 16;
+/// Levels of inner nodes that a path can hold: more than any memory can fill.
+const LEVELS_MAX: u32 = 7;
+/// How many paths are remembered. Keys that are expected together rarely share a place.
+const PATHS: usize = 512;
 
-/// The places of the children from the root on, and of the record in its leaf.
+/// The places of the children from the root on, and then that of the record in its leaf: a byte
+/// each, the first one lowest.
 #[derive(Clone, Copy, Debug, Default)]
-pub(super) struct Path {
-    places: [u8; LEVELS_MAX],
-    levels: usize,
-    slot: u8,
-}
+pub(super) struct Path(u64);
 
 impl Path {
-    /// Continues to the child at `at`. A path that is too deep ends early, at an inner node.
-    pub(super) fn push(&mut self, at: usize) {
-        if let (Some(place), Ok(at)) = (self.places.get_mut(self.levels), u8::try_from(at)) {
-            *place = at;
-            self.levels += 1;
-        }
+    /// Notes the place `at` in the node at `level`; the root is at level 0.
+    #[inline]
+    pub(super) fn set(&mut self, level: u32, at: usize) {
+        self.0 |= (at as u64) << (8 * level.min(LEVELS_MAX));
     }
 
-    /// Ends at the record at `at` in the leaf.
-    pub(super) fn end(&mut self, at: usize) {
-        self.slot = u8::try_from(at).unwrap_or(u8::MAX);
-    }
-
-    /// The places of the children, from the root on.
-    pub(super) fn places(&self) -> impl Iterator<Item = usize> + use<> {
-        self.places.into_iter().take(self.levels).map(usize::from)
-    }
-
-    /// The place of the record in the leaf.
-    pub(super) fn slot(&self) -> usize {
-        usize::from(self.slot)
+    /// Takes the next place.
+    #[inline]
+    pub(super) fn next_place(&mut self) -> usize {
+        let [at, ..] = self.0.to_le_bytes();
+        self.0 >>= 8;
+        usize::from(at)
     }
 }
 
-/// The paths to the keys that were expected last. A free place has the hash 0. So a key with that
-/// hash gets a wrong path, which its user notices.
-#[derive(Debug, Default)]
-pub(super) struct Paths {
-    hashes: [u64; PATHS_MAX],
-    paths: [Path; PATHS_MAX],
-    /// The place that was found last: keys are looked up in the order in which they were expected,
-    /// some of them twice.
-    last: usize,
-    /// The path to the last key that was looked up without being expected: mostly it is written
-    /// next.
-    recent: (u64, Path),
-}
+/// The paths to keys that were expected or used lately, each at the place that its hash gives. A
+/// free place has the hash 0. So a key with that hash gets a wrong path, which its user notices.
+#[derive(Debug)]
+pub(super) struct Paths(Box<[Cell<(u64, Path)>; PATHS]>);
 
 impl Paths {
-    /// Remembers at place `at` the path to the key with `hash`.
-    pub(super) fn set(&mut self, at: usize, hash: u64, path: Path) {
-        if let (Some(old_hash), Some(old_path)) = (self.hashes.get_mut(at), self.paths.get_mut(at))
-        {
-            (*old_hash, *old_path) = (hash, path);
-        }
+    /// No paths.
+    pub(super) fn new() -> Self {
+        Self(Box::new([const { Cell::new((0, Path(0))) }; PATHS]))
     }
 
-    /// Remembers the path to a key that was just looked up.
-    pub(super) fn set_recent(&mut self, hash: u64, path: Path) {
-        self.recent = (hash, path);
+    /// Remembers the path to the key with `hash`.
+    #[inline]
+    pub(super) fn set(&self, hash: u64, path: Path) {
+        self.place(hash).set((hash, path));
     }
 
-    /// The path to `probe`, if it was expected, or looked up last.
-    pub(super) fn find(&mut self, probe: &Probe<'_>) -> Option<Path> {
-        if self.recent.0 == probe.hash() {
-            return Some(self.recent.1);
-        }
-        let is_at = |at: &usize| self.hashes.get(*at) == Some(&probe.hash());
-        let near = [self.last, self.last + 1].into_iter().find(is_at);
-        self.last = near.or_else(|| (0..PATHS_MAX).find(is_at))?;
-        self.paths.get(self.last).copied()
+    /// The path to the key with `hash`, if it is remembered.
+    #[inline]
+    pub(super) fn find(&self, hash: u64) -> Option<Path> {
+        let (found, path) = self.place(hash).get();
+        (found == hash).then_some(path)
+    }
+
+    #[inline]
+    #[expect(clippy::indexing_slicing, clippy::cast_possible_truncation, reason = "below `PATHS`")]
+    fn place(&self, hash: u64) -> &Cell<(u64, Path)> {
+        &self.0[(hash >> (u64::BITS - PATHS.ilog2())) as usize]
     }
 }

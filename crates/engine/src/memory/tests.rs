@@ -9,7 +9,7 @@ use super::leaf::LEAF_MAX;
 use super::ledger::{Ledger, key_bytes};
 use super::node::{Node, SharedNode};
 use super::tree::Tree;
-use super::value::Value;
+use super::value::NewValue;
 use super::{MemoryEngine, Reclaim};
 use crate::engine::{Engine as _, Reader as _};
 use crate::testing::suite;
@@ -53,18 +53,15 @@ fn audit_below(
         Node::Leaf(leaf) => {
             found.leaves += 1;
             assert!(leaf.len() <= LEAF_MAX);
-            let mut last: Option<&Key> = None;
-            for (key, value) in leaf.records(0) {
+            found.cells_resized(0, leaf.cells().capacity_bytes());
+            for at in 0..leaf.len() {
+                let key = leaf.key(at);
                 assert!(low.is_none_or(|low| low.as_slice() <= key.as_slice()));
                 assert!(high.is_none_or(|high| key.as_slice() < high.as_slice()));
-                assert!(last.is_none_or(|last| last.as_slice() < key.as_slice()));
-                assert_eq!(
-                    leaf.get(&Probe::new(key.as_slice())).map(Value::as_slice),
-                    Some(value.as_slice()),
-                    "fingerprint"
-                );
-                found.record_added(key, value);
-                last = Some(key);
+                assert!(at == 0 || leaf.key(at - 1) < key);
+                assert_eq!(leaf.find(&Probe::new(&key)), Some(at), "fingerprint");
+                found.records += 1;
+                found.added(key.len() + leaf.cells().value(at).len(), leaf.value_apart(at));
             }
             0
         }
@@ -87,7 +84,7 @@ fn audit_below(
 }
 
 fn value(n: u64) -> Bytes {
-    Bytes::from(vec![1; usize::try_from(n % 40).unwrap()])
+    Bytes::from(vec![1; usize::try_from(n % 140).unwrap()])
 }
 
 /// Keys of two kinds: short ones, and long ones that need an allocation, as their separators do.
@@ -105,7 +102,7 @@ fn scattered(n: u64) -> u64 {
 fn filled(count: u64, index: impl Fn(u64) -> u64) -> Tree {
     let mut tree = Tree::new(Reclaim::new());
     for n in 0..count {
-        tree.put(&Probe::new(&key(index(n))), Value::new(value(n)));
+        tree.put(&key(index(n)), NewValue::Copied(&value(n)));
     }
     tree
 }
@@ -114,7 +111,7 @@ fn filled(count: u64, index: impl Fn(u64) -> u64) -> Tree {
 fn ascending_keys_fill_the_leaves() {
     let mut tree = Tree::new(Reclaim::new());
     for n in 0..50_000_u64 {
-        tree.put(&Probe::new(&n.to_be_bytes()), Value::new(value(n)));
+        tree.put(&n.to_be_bytes(), NewValue::Copied(&value(n)));
     }
     let found = audit(&tree);
     assert!(found.leaves <= 50_000 / LEAF_MAX as u64 + 2, "{} leaves", found.leaves);
@@ -125,11 +122,11 @@ fn ascending_keys_fill_the_leaves() {
 fn ascending_keys_before_others_fill_the_leaves_too() {
     let mut tree = Tree::new(Reclaim::new());
     for n in 0..20_000_u64 {
-        tree.put(&Probe::new(&(1 << 60 | scattered(n)).to_be_bytes()), Value::new(value(n)));
+        tree.put(&(1 << 60 | scattered(n)).to_be_bytes(), NewValue::Copied(&value(n)));
     }
     let before = audit(&tree).leaves;
     for n in 0..50_000_u64 {
-        tree.put(&Probe::new(&n.to_be_bytes()), Value::new(value(n)));
+        tree.put(&n.to_be_bytes(), NewValue::Copied(&value(n)));
     }
     let grown = audit(&tree).leaves - before;
     assert!(grown <= 50_000 / LEAF_MAX as u64 * 21 / 20, "{grown} leaves");
@@ -145,6 +142,30 @@ fn scattered_keys_fill_two_thirds() {
 fn descending_keys_fill_half() {
     let found = audit(&filled(20_000, |n| 1_000_000 - n));
     assert!(found.leaves <= 20_000 * 2 / LEAF_MAX as u64 + 4, "{} leaves", found.leaves);
+}
+
+#[test]
+fn a_leaf_holds_few_very_long_keys() {
+    let long = |n: u64| [&scattered(n).to_be_bytes()[..], &[7; 50_000]].concat();
+    let mut tree = filled(100, scattered);
+    (0..200).for_each(|n| tree.put(&long(n), NewValue::Copied(b"")));
+    assert!(audit(&tree).leaves >= 80);
+    for n in 0..200 {
+        tree.remove(&long(n));
+        tree.remove(&key(scattered(n)));
+    }
+    assert_eq!(audit(&tree), Ledger { leaves: 1, ..Ledger::default() });
+}
+
+#[test]
+fn what_neighbours_begin_with_takes_memory_once() {
+    let mut tree = Tree::new(Reclaim::new());
+    for n in 0..20_000 {
+        let key = format!("application:tenant:session:{:08}", scattered(n) % 100_000);
+        tree.put(key.as_bytes(), NewValue::Copied(b"value"));
+    }
+    let found = audit(&tree);
+    assert!(found.memory_bytes() < found.payload_bytes, "{found:?}");
 }
 
 #[test]
@@ -197,7 +218,7 @@ fn the_books_are_right_when_views_force_copies() {
             if n.is_multiple_of(3) {
                 tree.remove(&key(n));
             } else {
-                tree.put(&Probe::new(&key(n)), Value::new(value(n)));
+                tree.put(&key(n), NewValue::Copied(&value(n)));
             }
         }
         audit(&tree);

@@ -1,30 +1,34 @@
-//! The live tree: looks up, inserts, removes and visits, from the root down.
-
-use std::ops::ControlFlow;
+//! The live tree: looks up, inserts and removes, from the root down.
 
 use bytes::BytesMut;
 
+use super::fingerprint::hash_of;
 use super::inner::{Inner, Split};
 use super::key::Probe;
 use super::leaf::Leaf;
 use super::ledger::Ledger;
 use super::node::{Books, Node, SharedNode, own};
-use super::path::Path;
+use super::path::{Path, Paths};
 use super::reclaim::Reclaim;
-use super::value::Value;
-use crate::engine::Visitor;
+use super::value::{NewValue, Value};
+use crate::engine::Found;
 
 /// A persistent B+tree: cloning the root freezes it.
 #[derive(Debug)]
 pub(super) struct Tree {
     root: SharedNode,
     books: Books,
+    paths: Paths,
 }
 
 impl Tree {
     /// An empty tree that leaves old nodes to `reclaim`.
     pub(super) fn new(reclaim: Reclaim) -> Self {
-        Self { root: empty_root(), books: Books { live: empty_ledger(), reclaim } }
+        Self {
+            root: empty_root(),
+            books: Books { live: empty_ledger(), reclaim },
+            paths: Paths::new(),
+        }
     }
 
     /// The root, for reading.
@@ -42,86 +46,76 @@ impl Tree {
         &self.books.reclaim
     }
 
+    /// Prepares the lookups of `keys`.
+    pub(super) fn expect(&self, keys: &[&[u8]]) {
+        super::expect::expect(&self.root, keys, &self.paths);
+    }
+
+    /// The value of `key`.
+    #[inline]
+    pub(super) fn get(&self, key: &[u8]) -> Option<Found<'_>> {
+        let hash = hash_of(key);
+        let known = self.paths.find(hash).and_then(|path| follow(&self.root, path, key));
+        let (leaf, at) = known.or_else(|| {
+            let (leaf, at, path) = find(&self.root, &Probe::hashed(key, hash))?;
+            self.paths.set(hash, path);
+            Some((leaf, at))
+        })?;
+        Some(leaf.value(at))
+    }
+
     /// Sets `key` to `value`.
-    pub(super) fn put(&mut self, probe: &Probe<'_>, value: Value) {
-        if let Some(split) = put_below(&mut self.root, probe, value, &mut self.books) {
+    #[inline]
+    pub(super) fn put(&mut self, key: &[u8], value: NewValue<'_>) {
+        let hash = hash_of(key);
+        match self.paths.find(hash).and_then(|path| follow_sole(&mut self.root, path, key)) {
+            Some((leaf, at)) => leaf.replace(at, value, &mut self.books),
+            None => self.search_and_put(&Probe::hashed(key, hash), value),
+        }
+    }
+
+    fn search_and_put(&mut self, probe: &Probe<'_>, value: NewValue<'_>) {
+        let (leaf, mut path, level) = own_leaf(&mut self.root, probe, &mut self.books);
+        if let Some(at) = leaf.find(probe) {
+            path.set(level, at);
+            self.paths.set(probe.hash(), path);
+            leaf.replace(at, value, &mut self.books);
+        } else if !leaf.is_full() {
+            leaf.insert(probe, value, &mut self.books);
+        } else if let Some(split) = insert_below(&mut self.root, probe, value, &mut self.books) {
             let old_root = std::mem::replace(&mut self.root, empty_root());
             self.root = SharedNode::new(Node::Inner(Inner::above(old_root, split)));
             self.books.live.inners += 1;
         }
     }
 
-    /// Replaces the value at the end of `path` if `key` is there; otherwise returns `value`.
-    pub(super) fn replace_at(
-        &mut self,
-        path: Path,
-        key: &Probe<'_>,
-        value: Value,
-    ) -> Result<(), Value> {
-        if let Some(slot) = sole_value_at(&mut self.root, path, key) {
-            replace(slot, value, &mut self.books);
-            return Ok(());
-        }
-        let Some((slot, books)) = self.value_at(path, key) else { return Err(value) };
-        replace(slot, value, books);
-        Ok(())
-    }
-
-    /// Writes `value` over the one at the end of `path`. This works only if `key` is there and has
-    /// a value of the same length that nobody else holds. Otherwise it returns false and changes
-    /// nothing.
-    pub(super) fn overwrite_at(&mut self, path: Path, key: &Probe<'_>, value: &[u8]) -> bool {
-        if let Some(slot) = sole_value_at(&mut self.root, path, key) {
-            return slot.overwrite(value);
-        }
-        self.value_at(path, key).is_some_and(|(slot, _)| slot.overwrite(value))
-    }
-
-    /// Has `edit` change the value of `key`; false if there is no such key.
-    pub(super) fn edit(&mut self, key: &Probe<'_>, edit: &mut dyn FnMut(&mut BytesMut)) -> bool {
-        // Looks first, so that nodes which a view holds are not copied for nothing.
-        if get(&self.root, key).is_none() {
-            return false;
-        }
-        let Some(slot) = value_below(&mut self.root, key, &mut self.books) else { return false };
-        let books = &mut self.books;
-        let old = std::mem::take(slot);
-        let before = old.size();
-        match old.into_sole() {
-            Ok(mut value) => {
-                edit(&mut value);
-                *slot = Value::new(value.freeze());
-                books.live.value_resized(before, slot.size());
-            }
-            Err(old) => {
-                let mut value = BytesMut::from(old.as_slice());
-                edit(&mut value);
-                *slot = old;
-                replace(slot, Value::new(value.freeze()), books);
+    /// The value of `key` for changing it; the caller must put it back. A large one is taken out
+    /// of the tree without a copy, unless somebody else holds it.
+    pub(super) fn take(&mut self, key: &[u8]) -> BytesMut {
+        let probe = Probe::new(key);
+        let (leaf, ..) = own_leaf(&mut self.root, &probe, &mut self.books);
+        let Some(at) = leaf.find(&probe) else { return BytesMut::new() };
+        let in_cell = BytesMut::from(leaf.cells().value(at));
+        match leaf.exchange(at, NewValue::Copied(&[]), &mut self.books).map(Value::into_sole) {
+            None => in_cell,
+            Some(Ok(value)) => value,
+            Some(Err(shared)) => {
+                self.books.value_let_go(&shared);
+                BytesMut::from(shared.as_slice())
             }
         }
-        true
-    }
-
-    /// The value at the end of `path`, for changing it, if `key` is there.
-    fn value_at(&mut self, path: Path, key: &Probe<'_>) -> Option<(&mut Value, &mut Books)> {
-        // Looks first: a path that is no longer right must not copy nodes which a view holds.
-        get_at(&self.root, path, key)?;
-        let mut node = &mut self.root;
-        for at in path.places() {
-            let Node::Inner(inner) = own(node, &mut self.books) else { return None };
-            node = inner.child_mut(at);
-        }
-        let Node::Leaf(leaf) = own(node, &mut self.books) else { return None };
-        Some((leaf.value_mut(path.slot())?, &mut self.books))
     }
 
     /// Removes `key`, if it is there.
     pub(super) fn remove(&mut self, key: &[u8]) {
-        let probe = Probe::new(key);
-        // Looks first. That costs little, because the nodes are then in the processor's cache, and
-        // it saves copying the whole path for nothing when a view is alive.
-        if get(&self.root, &probe).is_none() {
+        let hash = hash_of(key);
+        if self.paths.find(hash).is_some_and(|path| self.remove_at(path, key)) {
+            return;
+        }
+        // Looks first, so that nodes which a view holds are not copied for nothing.
+        let probe = Probe::hashed(key, hash);
+        let Some((_, _, path)) = find(&self.root, &probe) else { return };
+        if self.remove_at(path, key) {
             return;
         }
         remove_below(&mut self.root, &probe, &mut self.books);
@@ -134,6 +128,13 @@ impl Tree {
             self.root = child;
             self.books.live.inners -= 1;
         }
+    }
+
+    /// Removes `key` if it is at the end of `path` and no other node has to change.
+    #[inline]
+    fn remove_at(&mut self, path: Path, key: &[u8]) -> bool {
+        let found = follow_sole(&mut self.root, path, key).filter(|(leaf, _)| leaf.can_spare_one());
+        found.map(|(leaf, at)| leaf.remove(at, &mut self.books)).is_some()
     }
 
     /// Removes everything. O(1).
@@ -150,146 +151,78 @@ impl Drop for Tree {
     }
 }
 
-/// The value of `probe` below `node`.
-pub(super) fn get<'a>(node: &'a SharedNode, probe: &Probe<'_>) -> Option<&'a Value> {
-    let mut node = node;
-    loop {
-        match &**node {
-            Node::Inner(inner) => node = inner.child(probe),
-            Node::Leaf(leaf) => return leaf.get(probe),
-        }
-    }
+/// The value of `key` below `root`.
+pub(super) fn get<'a>(root: &'a Node, key: &[u8]) -> Option<Found<'a>> {
+    find(root, &Probe::new(key)).map(|(leaf, at, _)| leaf.value(at))
 }
 
-/// The same, with the path to it.
-pub(super) fn find<'a>(node: &'a SharedNode, probe: &Probe<'_>) -> Option<(&'a Value, Path)> {
-    let (mut node, mut path) = (node, Path::default());
+/// The leaf with `probe`, its place there, and the path to it.
+fn find<'a>(root: &'a Node, probe: &Probe<'_>) -> Option<(&'a Leaf, usize, Path)> {
+    let (mut node, mut path, mut level) = (root, Path::default(), 0);
     loop {
-        match &**node {
+        match node {
             Node::Inner(inner) => {
                 let at = inner.child_at(probe);
-                path.push(at);
-                node = inner.nth(at)?;
+                path.set(level, at);
+                (node, level) = (inner.child(at), level + 1);
             }
             Node::Leaf(leaf) => {
                 let at = leaf.find(probe)?;
-                path.end(at);
-                return Some((leaf.value(at)?, path));
+                path.set(level, at);
+                return Some((leaf, at, path));
             }
         }
     }
 }
 
-/// The value of `probe` at the end of `path`, if it is there.
-pub(super) fn get_at<'a>(node: &'a SharedNode, path: Path, probe: &Probe<'_>) -> Option<&'a Value> {
-    let mut node = node;
-    for at in path.places() {
-        let Node::Inner(inner) = &**node else { return None };
-        node = inner.nth(at)?;
-    }
-    match &**node {
-        Node::Leaf(leaf) if leaf.is_at(path.slot(), probe) => leaf.value(path.slot()),
-        Node::Leaf(_) | Node::Inner(_) => None,
-    }
-}
-
-/// The value of `probe` at the end of `path`, for changing it, if it is there and nobody else holds
-/// a node on the path. Then no node needs a copy, and following the path once is enough.
-fn sole_value_at<'a>(
-    node: &'a mut SharedNode,
-    path: Path,
-    probe: &Probe<'_>,
-) -> Option<&'a mut Value> {
-    let mut node = SharedNode::get_mut(node)?;
-    for at in path.places() {
-        let Node::Inner(inner) = node else { return None };
-        node = SharedNode::get_mut(inner.nth_mut(at)?)?;
-    }
-    match node {
-        Node::Leaf(leaf) if leaf.is_at(path.slot(), probe) => leaf.value_mut(path.slot()),
-        Node::Leaf(_) | Node::Inner(_) => None,
+/// The leaf and the place at the end of `path`, if `key` is there.
+#[inline]
+fn follow<'a>(root: &'a Node, mut path: Path, key: &[u8]) -> Option<(&'a Leaf, usize)> {
+    let mut node = root;
+    loop {
+        let at = path.next_place();
+        match node {
+            Node::Inner(inner) => node = inner.nth(at)?,
+            Node::Leaf(leaf) => return leaf.cells().is_at(at, key).then_some((leaf, at)),
+        }
     }
 }
 
-/// The value of `probe` below `node`, for changing it.
-fn value_below<'a>(
-    node: &'a mut SharedNode,
+/// The same for a change, if nobody else holds a node on the path.
+#[inline]
+fn follow_sole<'a>(
+    root: &'a mut SharedNode,
+    mut path: Path,
+    key: &[u8],
+) -> Option<(&'a mut Leaf, usize)> {
+    let mut node = root;
+    loop {
+        let at = path.next_place();
+        match SharedNode::get_mut(node)? {
+            Node::Inner(inner) => node = inner.nth_mut(at)?,
+            Node::Leaf(leaf) => return leaf.cells().is_at(at, key).then_some((leaf, at)),
+        }
+    }
+}
+
+/// The leaf to which `probe` belongs, for changing it; the path to it; and its level.
+#[inline]
+fn own_leaf<'a>(
+    root: &'a mut SharedNode,
     probe: &Probe<'_>,
     books: &mut Books,
-) -> Option<&'a mut Value> {
-    match own(node, books) {
-        Node::Inner(inner) => {
-            let at = inner.child_at(probe);
-            value_below(inner.child_mut(at), probe, books)
-        }
-        Node::Leaf(leaf) => {
-            let at = leaf.find(probe)?;
-            leaf.value_mut(at)
+) -> (&'a mut Leaf, Path, u32) {
+    let (mut node, mut path, mut level) = (root, Path::default(), 0);
+    loop {
+        match own(node, books) {
+            Node::Inner(inner) => {
+                let at = inner.child_at(probe);
+                path.set(level, at);
+                (node, level) = (inner.child_mut(at), level + 1);
+            }
+            Node::Leaf(leaf) => return (leaf, path, level),
         }
     }
-}
-
-/// Visits the records below `node` from `from` on (`None`: all) and before `to` (empty: to the
-/// end).
-pub(super) fn visit(
-    node: &Node,
-    from: Option<&Probe<'_>>,
-    to: &[u8],
-    visitor: Visitor<'_>,
-) -> ControlFlow<()> {
-    match node {
-        Node::Inner(inner) => {
-            let first = from.map_or(0, |probe| inner.child_at(probe));
-            let mut from = from;
-            for child in inner.children(first) {
-                visit(child, from.take(), to, visitor)?;
-            }
-        }
-        Node::Leaf(leaf) => {
-            let first = from.map_or(0, |probe| leaf.rank(probe));
-            // For most leaves, one comparison shows that all their records are before `to`.
-            let to = Some(to).filter(|to| !to.is_empty());
-            let to = to.filter(|to| leaf.last_key().is_some_and(|last| last.as_slice() >= *to));
-            for (key, value) in leaf.records(first) {
-                if to.is_some_and(|to| key.as_slice() >= to) {
-                    return ControlFlow::Break(());
-                }
-                visitor(key.as_slice(), &value.lend())?;
-            }
-        }
-    }
-    ControlFlow::Continue(())
-}
-
-/// Visits the records below `node` in descending order, from `to` (excluded; `None`: from the end)
-/// down to `from`.
-pub(super) fn visit_back(
-    node: &Node,
-    from: &[u8],
-    to: Option<&Probe<'_>>,
-    visitor: Visitor<'_>,
-) -> ControlFlow<()> {
-    match node {
-        Node::Inner(inner) => {
-            let last = to.map_or(inner.len() - 1, |probe| inner.child_at(probe));
-            let mut to = to;
-            for child in inner.children_back(last) {
-                visit_back(child, from, to.take(), visitor)?;
-            }
-        }
-        Node::Leaf(leaf) => {
-            let end = to.map_or(leaf.len(), |probe| leaf.rank(probe));
-            let from =
-                Some(from).filter(|from| leaf.first_key().is_some_and(|k| k.as_slice() < *from));
-            for (key, value) in leaf.records_back(end) {
-                if from.is_some_and(|from| key.as_slice() < from) {
-                    return ControlFlow::Break(());
-                }
-                visitor(key.as_slice(), &value.lend())?;
-            }
-        }
-    }
-    ControlFlow::Continue(())
 }
 
 fn empty_root() -> SharedNode {
@@ -300,48 +233,30 @@ fn empty_ledger() -> Ledger {
     Ledger { leaves: 1, ..Ledger::default() }
 }
 
-fn put_below(
+/// Inserts `probe`, which must not be there; returns the upper part of `node` if that was split.
+fn insert_below(
     node: &mut SharedNode,
     probe: &Probe<'_>,
-    value: Value,
+    value: NewValue<'_>,
     books: &mut Books,
 ) -> Option<Split> {
     match own(node, books) {
         Node::Inner(inner) => {
             let at = inner.child_at(probe);
-            let split = put_below(inner.child_mut(at), probe, value, books)?;
+            let split = insert_below(inner.child_mut(at), probe, value, books)?;
             let split = inner.insert(at, split)?;
             books.live.inners += 1;
             Some(split)
         }
-        Node::Leaf(leaf) => put_in_leaf(leaf, probe, value, books),
+        Node::Leaf(leaf) => {
+            let right = leaf.insert(probe, value, books)?;
+            books.live.leaves += 1;
+            let separator = leaf.separator(&right);
+            books.separator_added(&separator);
+            let ascending = right.is_ascending();
+            Some(Split { separator, right: SharedNode::new(Node::Leaf(right)), ascending })
+        }
     }
-}
-
-fn replace(slot: &mut Value, value: Value, books: &mut Books) {
-    books.live.value_replaced(slot, &value);
-    books.value_let_go(slot);
-    *slot = value;
-}
-
-fn put_in_leaf(
-    leaf: &mut Leaf,
-    probe: &Probe<'_>,
-    value: Value,
-    books: &mut Books,
-) -> Option<Split> {
-    if let Some(slot) = leaf.find(probe).and_then(|at| leaf.value_mut(at)) {
-        replace(slot, value, books);
-        return None;
-    }
-    let key = probe.to_key();
-    books.live.record_added(&key, &value);
-    let right = leaf.insert(probe, key, value)?;
-    books.live.leaves += 1;
-    let separator = leaf.separator(&right);
-    books.separator_added(&separator);
-    let ascending = right.is_ascending();
-    Some(Split { separator, right: SharedNode::new(Node::Leaf(right)), ascending })
 }
 
 /// Removes `probe`, which must be there; true when `node` has too few children or records
@@ -357,9 +272,7 @@ fn remove_below(node: &mut SharedNode, probe: &Probe<'_>, books: &mut Books) -> 
         }
         Node::Leaf(leaf) => {
             if let Some(at) = leaf.find(probe) {
-                let (key, value) = leaf.remove(at);
-                books.live.record_removed(&key, &value);
-                books.value_let_go(&value);
+                leaf.remove(at, books);
             }
             leaf.is_scant()
         }

@@ -1,18 +1,17 @@
-//! Values as the tree keeps them. A small one is in one allocation with the count of its owners, a
-//! large one is kept as it was given.
-
-use std::sync::LazyLock;
+//! Values that are too long for the cells of a leaf. A small one is in one allocation with the
+//! count of its owners, a large one is kept as it was given.
 
 use bytes::{Bytes, BytesMut};
 use triomphe::Arc;
 
+use super::leaf::CELL_VALUE_BYTES_MAX;
 use super::ledger::ALLOCATION_BYTES;
 use crate::engine::Found;
 
 /// Longer values are kept as they were given. Copying up to this many bytes costs less than sharing
 /// them through `Bytes`. That takes one more allocation, which is in a cache line of its own and
 /// must be read before every change.
-const SMALL_BYTES_MAX: usize = 1280;
+pub(super) const SMALL_BYTES_MAX: usize = 1280;
 
 /// Bytes of a value's place in a leaf.
 const PLACE_BYTES: u64 = size_of::<Value>() as u64;
@@ -25,9 +24,6 @@ const LARGE_BYTES: u64 =
 
 const _: () = assert!(size_of::<Value>() == 16, "four values fill a cache line");
 
-/// The empty value, which every index record has. Shared, so that it takes no memory.
-static EMPTY: LazyLock<Arc<[u8]>> = LazyLock::new(|| Arc::from(&[][..]));
-
 /// A value in a leaf.
 #[derive(Clone, Debug)]
 pub(super) enum Value {
@@ -37,26 +33,28 @@ pub(super) enum Value {
     Large(Box<Bytes>),
 }
 
-/// The size of a value.
-#[derive(Clone, Copy, Debug)]
-pub(super) struct Size {
-    pub(super) bytes: u64,
-    pub(super) resident_bytes: u64,
+/// A value that is put into the tree.
+#[derive(Debug)]
+pub(super) enum NewValue<'a> {
+    /// The tree copies it.
+    Copied(&'a [u8]),
+    /// The tree keeps it at its address.
+    Given(Bytes),
 }
 
-impl Default for Value {
-    /// The empty value.
-    fn default() -> Self {
-        Self::Small(Arc::clone(&EMPTY))
+impl<'a> NewValue<'a> {
+    /// What goes into the cell, and what is kept apart: one of them is empty.
+    #[inline]
+    pub(super) fn into_parts(self) -> (&'a [u8], Option<Value>) {
+        match self {
+            Self::Copied(bytes) if bytes.len() <= CELL_VALUE_BYTES_MAX => (bytes, None),
+            Self::Copied(bytes) => (&[], Some(Value::copy_of(bytes))),
+            Self::Given(bytes) => (&[], Some(Value::as_given(bytes))),
+        }
     }
 }
 
 impl Value {
-    /// Keeps a large value as it is, copies a small one.
-    pub(super) fn new(value: Bytes) -> Self {
-        if value.len() > SMALL_BYTES_MAX { Self::as_given(value) } else { Self::copy_of(&value) }
-    }
-
     /// Keeps `value` at its address.
     pub(super) fn as_given(value: Bytes) -> Self {
         Self::Large(Box::new(value))
@@ -65,8 +63,7 @@ impl Value {
     /// Copies `value`.
     pub(super) fn copy_of(value: &[u8]) -> Self {
         match value.len() {
-            0 => Self::default(),
-            1..=SMALL_BYTES_MAX => Self::Small(Arc::from(value)),
+            0..=SMALL_BYTES_MAX => Self::Small(Arc::from(value)),
             _ => Self::as_given(Bytes::copy_from_slice(value)),
         }
     }
@@ -78,12 +75,6 @@ impl Value {
             Self::Small(bytes) => bytes,
             Self::Large(bytes) => bytes,
         }
-    }
-
-    /// True for the value of an index record.
-    #[inline]
-    pub(super) fn is_empty(&self) -> bool {
-        self.len() == 0
     }
 
     /// Its length in bytes.
@@ -132,18 +123,13 @@ impl Value {
         }
     }
 
-    /// Its size.
-    pub(super) fn size(&self) -> Size {
-        Size { bytes: self.len() as u64, resident_bytes: self.resident_bytes() }
-    }
-
-    /// Resident bytes, including its place in a leaf, which an empty value mostly does without. The
-    /// spare capacity of a growing value is left out: most of that was never touched. A large value
-    /// that is a slice of a bigger buffer keeps all of that buffer in memory, which this can't see.
-    /// So callers of `put` should pass values with a buffer of their own.
+    /// Resident bytes, including its place in a leaf.
+    ///
+    /// The spare capacity of a growing value is left out: most of that was never touched. A large
+    /// value that is a slice of a bigger buffer keeps all of that buffer in memory, which this
+    /// can't see. So callers of `put` should pass values with a buffer of their own.
     pub(super) fn resident_bytes(&self) -> u64 {
         match self {
-            Self::Small(bytes) if bytes.is_empty() => 0,
             Self::Small(bytes) => bytes.len() as u64 + COUNT_BYTES + PLACE_BYTES + ALLOCATION_BYTES,
             Self::Large(bytes) => bytes.len() as u64 + LARGE_BYTES + PLACE_BYTES + ALLOCATION_BYTES,
         }
@@ -158,9 +144,7 @@ mod tests {
     fn values_of_all_lengths_give_their_bytes_back() {
         for len in [0, 1, 16, 256, SMALL_BYTES_MAX, SMALL_BYTES_MAX + 1, 100_000] {
             let bytes = Bytes::from(vec![7; len]);
-            for value in
-                [Value::new(bytes.clone()), Value::copy_of(&bytes), Value::as_given(bytes.clone())]
-            {
+            for value in [Value::copy_of(&bytes), Value::as_given(bytes.clone())] {
                 assert_eq!((value.as_slice(), value.len()), (&bytes[..], len));
                 assert_eq!(value.lend().into_bytes(), bytes);
             }
@@ -183,7 +167,7 @@ mod tests {
     #[test]
     fn large_values_are_shared_and_keep_their_place() {
         let bytes = Bytes::from(vec![1; SMALL_BYTES_MAX + 1]);
-        assert_eq!(Value::new(bytes.clone()).as_slice().as_ptr(), bytes.as_ptr());
+        assert_eq!(Value::as_given(bytes.clone()).as_slice().as_ptr(), bytes.as_ptr());
         let short = Bytes::from_static(b"short");
         assert_eq!(Value::as_given(short.clone()).as_slice().as_ptr(), short.as_ptr());
     }
