@@ -9,8 +9,7 @@
 //! 0x06 fields   [06][expire ms u64][physical db u32][user key]           -> empty
 //! ```
 //!
-//! Integers are big endian, so that byte order is number order. With a user's key of 16 bytes, none
-//! of these keys is longer than 30 bytes, and the memory engine can store them inline.
+//! Integers are big endian, so that byte order is number order.
 
 use quorate_engine::EngineError;
 
@@ -30,6 +29,9 @@ pub(crate) const EXPIRY: u8 = 0x05;
 /// The hashes with fields that expire, by the time of the first.
 pub(crate) const FIELDS: u8 = 0x06;
 
+/// All spaces. A snapshot with a record of another one is refused.
+pub(crate) const ALL: std::ops::RangeInclusive<u8> = SYSTEM..=FIELDS;
+
 /// Bytes that a [`KeyBuf`] holds without an allocation.
 const INLINE_BYTES: usize = 56;
 
@@ -39,41 +41,48 @@ const INLINE_BYTES: usize = 56;
 pub(crate) struct KeyBuf {
     inline: [u8; INLINE_BYTES],
     len: usize,
+    /// The whole key, if it is longer than `inline`.
     heap: Vec<u8>,
 }
 
 impl KeyBuf {
+    /// No bytes yet.
+    pub(crate) const EMPTY: Self = Self { inline: [0; INLINE_BYTES], len: 0, heap: Vec::new() };
+
     /// A key in `space`.
+    #[inline]
     pub(crate) fn new(space: u8) -> Self {
-        let mut key = Self { inline: [0; INLINE_BYTES], len: 0, heap: Vec::new() };
+        debug_assert!(ALL.contains(&space), "no snapshot with such a record could be read");
+        let mut key = Self::EMPTY;
         key.push(&[space]);
         key
     }
 
     /// Appends bytes.
+    #[inline]
     pub(crate) fn push(&mut self, bytes: &[u8]) -> &mut Self {
         let end = self.len + bytes.len();
-        if self.heap.is_empty() {
-            if let Some(room) = self.inline.get_mut(self.len..end) {
-                room.copy_from_slice(bytes);
-                self.len = end;
-                return self;
-            }
-            self.heap.reserve_exact(end);
-            self.heap.extend_from_slice(self.inline.get(..self.len).unwrap_or_default());
+        match self.inline.get_mut(self.len..end) {
+            Some(room) => room.copy_from_slice(bytes),
+            None => self.spill(bytes),
         }
-        self.heap.extend_from_slice(bytes);
         self.len = end;
         self
     }
 
-    /// The key.
-    pub(crate) fn as_slice(&self) -> &[u8] {
-        if self.heap.is_empty() {
-            self.inline.get(..self.len).unwrap_or_default()
-        } else {
-            &self.heap
+    #[cold]
+    fn spill(&mut self, bytes: &[u8]) {
+        if let Some(inline) = self.inline.get(..self.len) {
+            self.heap.reserve_exact(self.len + bytes.len());
+            self.heap.extend_from_slice(inline);
         }
+        self.heap.extend_from_slice(bytes);
+    }
+
+    /// The key.
+    #[inline]
+    pub(crate) fn as_slice(&self) -> &[u8] {
+        self.inline.get(..self.len).unwrap_or(&self.heap)
     }
 
     /// The first key after all keys that start with this one.
@@ -90,6 +99,7 @@ impl KeyBuf {
 }
 
 /// The record of `key`.
+#[inline]
 pub(crate) fn meta(physical: u32, key: &[u8]) -> KeyBuf {
     let mut buf = KeyBuf::new(META);
     buf.push(&physical.to_be_bytes()).push(key);
@@ -97,6 +107,7 @@ pub(crate) fn meta(physical: u32, key: &[u8]) -> KeyBuf {
 }
 
 /// Element `rest` of the collection `object`. With an empty `rest`, the prefix of all its elements.
+#[inline]
 pub(crate) fn sub(object: u64, rest: &[u8]) -> KeyBuf {
     let mut buf = KeyBuf::new(SUB);
     buf.push(&object.to_be_bytes()).push(rest);
@@ -192,14 +203,6 @@ mod tests {
             expiry(0x0102_0304, 7, b"foo").as_slice(),
             b"\x05\0\0\0\0\x01\x02\x03\x04\0\0\0\x07foo"
         );
-    }
-
-    #[test]
-    fn keys_of_a_16_byte_user_key_fit_inline_in_the_engine() {
-        let key = [b'k'; 16];
-        for buf in [meta(0, &key), slot(0, 0, &key), expiry(0, 0, &key)] {
-            assert!(buf.as_slice().len() <= 30);
-        }
     }
 
     #[test]

@@ -282,10 +282,22 @@ fn audit_elements(engine: &dyn Engine) {
     }
 }
 
+/// Checks that a snapshot of this state could be read.
+fn audit_snapshot(keyspace: &Keyspace) {
+    let mut reader = crate::snapshot::StreamReader::default();
+    let exported = crate::snapshot::export(&*keyspace.view(), &mut |piece| {
+        reader.feed(piece, &mut |_| Ok(())).expect("a snapshot that can be read");
+        ControlFlow::Continue(())
+    });
+    exported.unwrap();
+    reader.finish().unwrap();
+}
+
 /// Checks that all indexes and counts match the records of the keys.
 pub(crate) fn audit(keyspace: &Keyspace) {
     let engine = keyspace.engine();
     audit_elements(engine);
+    audit_snapshot(keyspace);
     let databases = engine.get(system::databases_key().as_slice()).unwrap().unwrap();
     let databases = crate::database::Databases::decode(&databases).unwrap();
     let (mut slots, mut expiries) = (BTreeSet::new(), BTreeSet::new());

@@ -1,19 +1,17 @@
 //! The bytes of the stream: writes and reads records one by one.
 
-use quorate_api::limits::{COMMAND_BYTES_MAX, KEY_BYTES_MAX};
+use quorate_api::limits::ENTRY_BYTES_MAX;
 
 use super::{END, MAGIC, RECORD, RestoreError};
 use crate::codec::Decoder;
 use crate::once::REPLY_BYTES_MAX;
-use crate::space::{EXPIRY, SYSTEM};
+use crate::space;
 
-/// The longest key of a record: a user's key after the longest prefix, with space for the name of
-/// an element.
-const RECORD_KEY_BYTES_MAX: usize = 2 * KEY_BYTES_MAX;
-/// The longest value of a record: more than any value or stored reply.
-const RECORD_VALUE_BYTES_MAX: usize = COMMAND_BYTES_MAX;
+/// The longest key or value of a record. A key may be as long as a value, because it can hold the
+/// name of an element. A lower limit would refuse snapshots of data that were acknowledged.
+const RECORD_PART_BYTES_MAX: usize = ENTRY_BYTES_MAX;
 
-const _: () = assert!(REPLY_BYTES_MAX + 64 < RECORD_VALUE_BYTES_MAX);
+const _: () = assert!(REPLY_BYTES_MAX + 64 < RECORD_PART_BYTES_MAX);
 
 /// Bytes of a record's head: a mark and two lengths.
 pub(super) const HEAD_BYTES: usize = 9;
@@ -171,13 +169,13 @@ impl StreamReader {
         };
         let length = |bytes| usize::try_from(bytes).unwrap_or(usize::MAX);
         let (key_bytes, value_bytes) = (length(key_bytes), length(value_bytes));
-        if key_bytes > RECORD_KEY_BYTES_MAX || value_bytes > RECORD_VALUE_BYTES_MAX {
+        if key_bytes.max(value_bytes) > RECORD_PART_BYTES_MAX {
             return Err(RestoreError::Malformed("a record beyond the limits"));
         }
         let (Some(key), Some(value)) = (decoder.take(key_bytes), decoder.take(value_bytes)) else {
             return Ok(None);
         };
-        if !key.first().is_some_and(|space| (SYSTEM..=EXPIRY).contains(space)) {
+        if !key.first().is_some_and(|first| space::ALL.contains(first)) {
             return Err(RestoreError::Malformed("a record of no known space"));
         }
         if self.records > 0 && key <= self.last_key.as_slice() {

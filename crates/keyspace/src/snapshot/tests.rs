@@ -89,6 +89,24 @@ fn large_values_pass_whole() {
 }
 
 #[test]
+fn fields_that_expire_and_long_names_of_elements_are_restored() {
+    for line in [
+        "HEXPIRE hash 100 FIELDS 1 field",
+        "HSET hash LONG value",
+        "SADD set LONG",
+        "ZADD sorted 1 LONG",
+        "XGROUP CREATE stream LONG $ MKSTREAM",
+    ] {
+        let mut play = Play::default();
+        play.run("HSET hash field value");
+        assert!(!play.run(&line.replace("LONG", &"n".repeat(300_000))).is_error(), "{line}");
+        let stream = play.snapshot();
+        let keyspace = restore(&stream, 65_536).expect(line);
+        assert!(Play { keyspace, ..Play::default() }.snapshot() == stream, "{line}");
+    }
+}
+
+#[test]
 fn a_stream_that_ends_early_is_refused_wherever_it_ends() {
     let stream = some_state().snapshot();
     for len in 0..stream.len() {
