@@ -10,7 +10,7 @@
 use std::hint::black_box;
 use std::time::Instant;
 
-use quorate_api::{OwnedArgs, Spec, command};
+use quorate_api::{OwnedArgs, command};
 use quorate_engine::MemoryEngine;
 use quorate_keyspace::keyspace::EXPECTED_MAX;
 use quorate_keyspace::{Keyspace, Moment};
@@ -73,18 +73,17 @@ fn main() {
     }
 }
 
-fn spec(args: &OwnedArgs) -> &'static Spec {
-    command::lookup(args.as_args().at(0)).expect("a command")
-}
-
 /// Applies an entry as a node does, with hints about the next commands.
+#[inline(never)]
 fn apply(keyspace: &mut Keyspace, entry: &[OwnedArgs]) {
+    let spec =
+        entry.first().and_then(|args| command::lookup(args.as_args().at(0))).expect("a command");
     let index = keyspace.applied() + 1;
     keyspace.begin(Moment { index, stamp_ms: 1_700_000_000_000 + index, seed: index });
     for some in entry.chunks(EXPECTED_MAX) {
-        keyspace.expect(some.iter().map(|args| (0, args.as_args().at(1))));
+        keyspace.expect(some.iter().map(|args| (0, spec, args.as_args())));
         for args in some {
-            let reply = keyspace.apply(0, spec(args), args.as_args()).expect("an engine in memory");
+            let reply = keyspace.apply(0, spec, args.as_args()).expect("an engine in memory");
             assert!(!black_box(reply).is_error());
         }
     }

@@ -15,13 +15,39 @@ pub(crate) fn is_worth_it(nth: usize, args: Args<'_>) -> bool {
 }
 
 /// Gives a hint about the next records, for as many as are useful.
-pub(crate) fn give(reader: &dyn Reader, mut records: impl Iterator<Item = KeyBuf>) {
-    let records: [_; EXPECTED_MAX] = std::array::from_fn(|_| records.next());
-    let mut keys: [&[u8]; EXPECTED_MAX] = [&[]; EXPECTED_MAX];
-    let mut count = 0;
-    for (key, record) in keys.iter_mut().zip(records.iter().flatten()) {
-        *key = record.as_slice();
-        count += 1;
+pub(crate) fn give(reader: &dyn Reader, records: impl Iterator<Item = KeyBuf>) {
+    let mut hint = Hint::new(reader);
+    records.take(EXPECTED_MAX).for_each(|record| *hint.next_key() = record);
+    hint.give();
+}
+
+/// Collects the keys of records for a hint.
+pub(crate) struct Hint<'a> {
+    reader: &'a dyn Reader,
+    records: [KeyBuf; EXPECTED_MAX],
+    len: usize,
+}
+
+impl<'a> Hint<'a> {
+    /// No keys yet.
+    pub(crate) fn new(reader: &'a dyn Reader) -> Self {
+        Self { reader, records: [KeyBuf::EMPTY; EXPECTED_MAX], len: 0 }
     }
-    reader.expect(keys.get(..count).unwrap_or_default());
+
+    /// The place for one more key. If there is none left, the hint is given first.
+    #[inline]
+    #[expect(clippy::indexing_slicing, reason = "`give` makes room")]
+    pub(crate) fn next_key(&mut self) -> &mut KeyBuf {
+        if self.len == EXPECTED_MAX {
+            self.give();
+        }
+        self.len += 1;
+        &mut self.records[self.len - 1]
+    }
+
+    /// Gives the hint, and starts the next one.
+    pub(crate) fn give(&mut self) {
+        let keys = self.records.each_ref().map(KeyBuf::as_slice);
+        self.reader.expect(keys.get(..std::mem::take(&mut self.len)).unwrap_or_default());
+    }
 }

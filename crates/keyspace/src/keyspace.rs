@@ -20,7 +20,6 @@ use crate::copies::Copies;
 use crate::events;
 use crate::feed::Touched;
 use crate::frozen::{Frozen, Rehearsal, StateRead, Thawed};
-use crate::hint;
 pub use crate::hint::EXPECTED_MAX;
 use crate::housekeep::{self, Housekept};
 use crate::once;
@@ -640,17 +639,6 @@ impl Keyspace {
         if let Some(background) = self.store.engine_mut().background_mut() {
             background.release();
         }
-    }
-
-    /// A hint that these keys (database, key) will be read or written next: see
-    /// [`quorate_engine::Reader::expect`].
-    #[expect(single_use_lifetimes, reason = "a lifetime can't be left out within `impl Trait`")]
-    pub fn expect<'k>(&self, keys: impl Iterator<Item = (u8, &'k [u8])>) {
-        let databases = self.store.databases.get();
-        let records = keys
-            .filter(|(db, _)| *db < DATABASES)
-            .map(|(db, key)| space::meta(databases.row(db).physical, key));
-        hint::give(self.store.engine(), records);
     }
 
     /// The store, for tests that make records no command makes yet.

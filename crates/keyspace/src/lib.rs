@@ -16,6 +16,7 @@ mod copies;
 mod database;
 mod digest;
 mod events;
+mod expect;
 mod expiry;
 mod feed;
 mod frozen;
@@ -52,6 +53,7 @@ mod watch;
 
 pub use budget::Budget;
 pub use events::KeyEvent;
+pub use expect::Upcoming;
 pub use feed::{DbKey, Touched};
 pub use frozen::{Frozen, Rehearsal, Thawed};
 pub use generic::sort::stored;

@@ -156,6 +156,12 @@ impl Brief {
         Self::of(&head, None)
     }
 
+    /// That of a record with this head and payload.
+    #[inline]
+    pub(crate) fn of_parts(head: &Head, payload: &[u8]) -> Self {
+        Self::of(head, head.is_spread.then(|| Decoder::new(payload).u64()).flatten())
+    }
+
     /// Reads it from a stored record.
     pub(crate) fn decode(bytes: &[u8]) -> Result<Self, EngineError> {
         split(bytes).map(|(_, brief, _)| brief).ok_or_else(|| damaged("record"))
@@ -198,11 +204,9 @@ impl Record<'static> {
         let payload_at = bytes.len();
         fill(&mut bytes);
         debug_assert_eq!(bytes.len(), payload_at + payload_bytes, "the payload's announced length");
-        let object =
-            head.is_spread.then(|| Decoder::new(bytes.get(payload_at..).unwrap_or_default()).u64());
         Self {
             head,
-            brief: Brief::of(&head, object.flatten()),
+            brief: Brief::of_parts(&head, bytes.get(payload_at..).unwrap_or_default()),
             payload_at,
             bytes: Found::Given(bytes.into()),
         }

@@ -281,6 +281,7 @@ impl Store {
     }
 
     /// Where the record of `key` is.
+    #[inline]
     pub(crate) fn place<'k>(&self, db: u8, key: &'k [u8]) -> Place<'k> {
         let physical = self.databases.get().row(db).physical;
         Place { db, key, physical, meta: space::meta(physical, key) }
@@ -322,7 +323,7 @@ impl Store {
         }
     }
 
-    /// Puts a value that is all in its record at `place`, where `old` is now. A small one is
+    /// Puts a record of `head` and `value` at `place`, where `old` is now. A small one is
     /// written over the old one where it fits.
     pub(crate) fn write_whole(
         &mut self,
@@ -334,7 +335,7 @@ impl Store {
         if value.len() > COPY_BYTES_MAX {
             return self.write(place, old, Record::new(head, value));
         }
-        let brief = Brief::of_whole(head);
+        let brief = Brief::of_parts(&head, value);
         self.make_room(place, old, &brief)?;
         let mut record = std::mem::take(&mut self.scratch);
         record.clear();
@@ -410,7 +411,7 @@ impl Store {
         self.touch(place, Fate::Written);
         if old.is_none() {
             let index = space::slot(place.physical, slot::position(place.key), place.key);
-            self.put(index.as_slice(), Bytes::new())?;
+            self.put_copy(index.as_slice(), b"")?;
             self.databases.change().row_mut(place.db).keys += 1;
         }
         self.move_expiry(place, old.and_then(Brief::expire_ms), new.expire_ms())?;
@@ -484,7 +485,7 @@ impl Store {
         }
         if let Some(expire_ms) = after {
             let index = space::expiry(expire_ms, place.physical, place.key);
-            self.put(index.as_slice(), Bytes::new())?;
+            self.put_copy(index.as_slice(), b"")?;
             self.databases.change().row_mut(place.db).expiring += 1;
         }
         Ok(())
@@ -505,7 +506,7 @@ impl Store {
         }
         if let Some(expire_ms) = after {
             let index = space::fields(expire_ms, place.physical, place.key);
-            self.put(index.as_slice(), Bytes::new())?;
+            self.put_copy(index.as_slice(), b"")?;
         }
         Ok(())
     }

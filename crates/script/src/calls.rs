@@ -35,7 +35,7 @@ impl Request {
 }
 
 /// Room for the arguments of several calls: one allocation instead of one for each argument.
-const BUFFER_BYTES: usize = 1024;
+const BUFFER_BYTES: usize = 512;
 
 /// Free memory is not checked for a smaller reply.
 const WEIGHED_BYTES_MIN: usize = 64 * 1024;
@@ -57,16 +57,22 @@ fn weight(reply: &Reply) -> usize {
 pub(crate) struct HostBridge<'a> {
     pub(crate) host: &'a mut dyn Host,
     pub(crate) run: &'a Run,
-    /// The arguments of the latest calls. The space is reused when the host has dropped them.
+    pub(crate) words: &'a mut Words,
+}
+
+/// Memory for the arguments of calls. It is used again when the host has let go of them.
+pub(crate) struct Words {
     buffer: BytesMut,
     args: Vec<Bytes>,
 }
 
-impl<'a> HostBridge<'a> {
-    pub(crate) fn new(host: &'a mut dyn Host, run: &'a Run) -> Self {
-        Self { host, run, buffer: BytesMut::with_capacity(BUFFER_BYTES), args: Vec::new() }
+impl Default for Words {
+    fn default() -> Self {
+        Self { buffer: BytesMut::with_capacity(BUFFER_BYTES), args: Vec::new() }
     }
+}
 
+impl HostBridge<'_> {
     pub(crate) fn ask(&mut self, lua: &Lua, mut values: MultiValue) -> mlua::Result<Value> {
         self.run.unless_halted()?;
         let request = Request::of(values.front());
@@ -81,8 +87,8 @@ impl<'a> HostBridge<'a> {
             }
             Some(Request::Check) => {
                 self.read(&values).map_err(|why| Raised::Reply(why.into()))?;
-                let may = self.host.may(&self.args);
-                self.args.clear();
+                let may = self.host.may(&self.words.args);
+                self.words.args.clear();
                 Ok(Value::Boolean(may))
             }
             Some(Request::GoOn) => {
@@ -98,10 +104,10 @@ impl<'a> HostBridge<'a> {
         if let Err(refusal) = self.read(values) {
             return fail(refusal.to_owned());
         }
-        let answer = self.host.call(&self.args);
+        let answer = self.host.call(&self.words.args);
         let resp3 = self.run.resp3.get();
-        let spec = self.args.first().filter(|_| resp3).and_then(|name| command::lookup(name));
-        self.args.clear();
+        let spec = self.words.args.first().filter(|_| resp3).and_then(|name| command::lookup(name));
+        self.words.args.clear();
         let answer = answer.map_err(|halt| self.halt(halt))?;
         self.make_room(lua, &answer)?;
         match answer {
@@ -129,21 +135,23 @@ impl<'a> HostBridge<'a> {
 
     /// The arguments of a command, as Redis takes them.
     fn read(&mut self, values: &MultiValue) -> Result<(), &'static str> {
-        self.args.clear();
+        self.words.args.clear();
         if values.is_empty() {
             return Err("ERR Please specify at least one argument for this redis lib call");
         }
         for value in values {
             match value {
-                Value::String(text) => self.buffer.extend_from_slice(&text.as_bytes()),
+                Value::String(text) => self.words.buffer.extend_from_slice(&text.as_bytes()),
                 #[allow(clippy::cast_precision_loss, reason = "Lua has doubles only: it was one")]
                 Value::Integer(number) => {
-                    self.buffer.extend_from_slice(digits(*number as f64).as_bytes());
+                    self.words.buffer.extend_from_slice(digits(*number as f64).as_bytes());
                 }
-                Value::Number(number) => self.buffer.extend_from_slice(digits(*number).as_bytes()),
+                Value::Number(number) => {
+                    self.words.buffer.extend_from_slice(digits(*number).as_bytes())
+                }
                 _ => return Err("ERR Lua redis lib command arguments must be strings or integers"),
             }
-            self.args.push(self.buffer.split().freeze());
+            self.words.args.push(self.words.buffer.split().freeze());
         }
         Ok(())
     }

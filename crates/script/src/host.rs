@@ -25,6 +25,24 @@ pub trait Host {
     fn log(&mut self, level: LogLevel, message: &[u8]);
 }
 
+impl<H: Host + ?Sized> Host for &mut H {
+    fn call(&mut self, args: &[Bytes]) -> Result<Reply, Halt> {
+        (**self).call(args)
+    }
+
+    fn may(&self, args: &[Bytes]) -> bool {
+        (**self).may(args)
+    }
+
+    fn go_on(&mut self) -> Result<(), Halt> {
+        (**self).go_on()
+    }
+
+    fn log(&mut self, level: LogLevel, message: &[u8]) {
+        (**self).log(level, message);
+    }
+}
+
 /// Why the host has stopped a script. The reason is returned unchanged.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Halt {

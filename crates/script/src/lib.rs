@@ -27,7 +27,7 @@ mod shebang;
 mod text;
 
 pub use host::{Halt, Host, LogLevel};
-pub use machine::{Limits, Machine};
+pub use machine::{Limits, Machine, Session};
 pub use shebang::{Flags, flags};
 
 /// The name of a script: the SHA-1 of its text, as `EVALSHA` takes it.

@@ -12,7 +12,7 @@ use mlua::{
 use quorate_api::{Reply, ReplyError};
 
 use crate::cache::Cache;
-use crate::calls::{HostBridge, Request};
+use crate::calls::{HostBridge, Request, Words};
 use crate::convert::{self, Fields};
 use crate::failure::Raised;
 use crate::host::{Halt, Host};
@@ -141,22 +141,84 @@ impl Machine {
         args: &[Bytes],
         host: &mut dyn Host,
     ) -> Result<Reply, Halt> {
-        let script = match self.vm.script(body) {
+        self.session(|session| session.run(body, keys, args, host).0)
+    }
+
+    /// Has `work` run any number of scripts. They share the Lua function that leads to their hosts:
+    /// making and collecting one costs as much as a short script.
+    ///
+    /// # Panics
+    ///
+    /// The process is out of memory.
+    pub fn session<H: Host, T>(&mut self, work: impl FnOnce(&mut Session<'_, H>) -> T) -> T {
+        let (lua, run, limits) = (self.vm.lua.clone(), Rc::clone(&self.vm.run), self.limits);
+        let (host, mut words) = (RefCell::new(None::<H>), Words::default());
+        let outcome = lua.scope(|scope| {
+            let call = scope.create_function_mut(|lua, values| {
+                let mut host = host.borrow_mut();
+                let host = host.as_mut().ok_or(Raised::Halted)?;
+                // The limit is for the script. Without one, mlua needs no protection against failed
+                // allocations.
+                lua.set_memory_limit(0)?;
+                let answer = HostBridge { host, run: &run, words: &mut words }.ask(lua, values);
+                lua.set_memory_limit(limits.memory_bytes)?;
+                answer
+            })?;
+            run.host.replace(Some(call.clone()));
+            let result = work(&mut Session { machine: self, host: &host, call });
+            run.host.replace(None);
+            Ok(result)
+        });
+        outcome.expect("no limit is in force between scripts")
+    }
+}
+
+/// Runs scripts one after the other: see [`Machine::session`].
+pub struct Session<'a, H> {
+    machine: &'a mut Machine,
+    /// The host of the script that is running.
+    host: &'a RefCell<Option<H>>,
+    call: Function,
+}
+
+impl<H> fmt::Debug for Session<'_, H> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Session").field("machine", &self.machine).finish_non_exhaustive()
+    }
+}
+
+impl<H: Host> Session<'_, H> {
+    /// As [`Machine::check`].
+    pub fn check(&mut self, body: &[u8]) -> Result<(), ReplyError> {
+        self.machine.check(body)
+    }
+
+    /// As [`Machine::run`]; also gives the host back.
+    pub fn run(
+        &mut self,
+        body: &[u8],
+        keys: impl IntoIterator<Item: AsRef<[u8]>>,
+        args: impl IntoIterator<Item: AsRef<[u8]>>,
+        host: H,
+    ) -> (Result<Reply, Halt>, H) {
+        let Machine { limits, vm } = &mut *self.machine;
+        let script = match vm.script(body) {
             Ok(script) => script,
-            Err(error) => return Ok(Reply::Error(error)),
+            Err(error) => return (Ok(Reply::Error(error)), host),
         };
-        self.vm.run.begin(self.limits);
-        let result = self.vm.execute(self.limits, &script, [keys, args], host);
-        if let Some(halt) = self.vm.run.halt.take() {
-            return Err(halt);
-        }
-        Ok(match result {
-            Ok(Ok(value)) => {
-                convert::reply(&self.vm.fields, self.vm.run.resp3.get(), &value, host)?
+        vm.run.begin(*limits);
+        self.host.replace(Some(host));
+        let result = vm.execute(*limits, [&script, &self.call], keys, args);
+        let mut host = self.host.take().expect("the host stays while its script runs");
+        let reply = match (vm.run.halt.take(), result) {
+            (Some(halt), _) => Err(halt),
+            (None, Ok(Ok(value))) => {
+                convert::reply(&vm.fields, vm.run.resp3.get(), &value, &mut host)
             }
-            Ok(Err(value)) => self.vm.failed(body, &value),
-            Err(error) => Reply::err(error.to_string()),
-        })
+            (None, Ok(Err(value))) => Ok(vm.failed(body, &value)),
+            (None, Err(error)) => Ok(Reply::err(error.to_string())),
+        };
+        (reply, host)
     }
 }
 
@@ -196,9 +258,9 @@ impl Vm {
     fn execute(
         &self,
         limits: Limits,
-        script: &Function,
-        [keys, args]: [&[Bytes]; 2],
-        host: &mut dyn Host,
+        [script, call]: [&Function; 2],
+        keys: impl IntoIterator<Item: AsRef<[u8]>>,
+        args: impl IntoIterator<Item: AsRef<[u8]>>,
     ) -> mlua::Result<Result<Value, Value>> {
         let lua = &self.lua;
         // Lua starts a collection by how much it has allocated, and ignores the limit.
@@ -207,23 +269,9 @@ impl Vm {
         }
         let keys = strings(lua, keys)?;
         let args = strings(lua, args)?;
-        let mut bridge = HostBridge::new(host, &self.run);
-        let outcome = lua.scope(|scope| {
-            let call = scope.create_function_mut(|lua, values| {
-                // The limit is for the script. Without one, mlua needs no protection against failed
-                // allocations.
-                lua.set_memory_limit(0)?;
-                let answer = bridge.ask(lua, values);
-                lua.set_memory_limit(limits.memory_bytes)?;
-                answer
-            })?;
-            self.run.host.replace(Some(call.clone()));
-            lua.set_memory_limit(limits.memory_bytes)?;
-            let outcome = self.start.call::<(bool, Value)>((script, keys, args, call));
-            lua.set_memory_limit(0)?;
-            self.run.host.replace(None);
-            outcome
-        });
+        lua.set_memory_limit(limits.memory_bytes)?;
+        let outcome = self.start.call::<(bool, Value)>((script, keys, args, call));
+        lua.set_memory_limit(0)?;
         outcome.map(|(fine, value)| if fine { Ok(value) } else { Err(value) })
     }
 
@@ -246,6 +294,6 @@ impl Vm {
     }
 }
 
-fn strings(lua: &Lua, items: &[Bytes]) -> mlua::Result<Table> {
-    lua.create_sequence_from(items.iter().map(LuaString::wrap))
+fn strings(lua: &Lua, items: impl IntoIterator<Item: AsRef<[u8]>>) -> mlua::Result<Table> {
+    lua.create_sequence_from(items.into_iter().map(LuaString::wrap))
 }

@@ -205,7 +205,7 @@ local redis = {
   sha1hex = native.sha1hex, setresp = native.setresp, acl_check_cmd = native.acl_check_cmd,
 }
 
--- `trade` is the one way to the host, and lives as long as the script runs; `redis.call` is `trade` itself, so that the
+-- `trade` is the one way to the host, and works only while a script runs; `redis.call` is `trade` itself, so that the
 -- line of the call is known after `return redis.call(..)`, too.
 local QUIETLY, LOG = native.QUIETLY, native.LOG
 

@@ -41,7 +41,8 @@ pub(crate) struct Spread {
 impl Spread {
     /// The payload of its key's record.
     pub(crate) fn encode(&self) -> Vec<u8> {
-        let mut payload = [self.object, self.count].map(u64::to_be_bytes).concat();
+        let mut payload = Vec::with_capacity(size_of::<Self>());
+        payload.extend_from_slice([self.object, self.count].map(u64::to_be_bytes).as_flattened());
         if self.fences > 0 {
             payload.extend_from_slice(&self.fences.to_be_bytes());
         }

@@ -6,7 +6,7 @@ use quorate_engine::{EngineError, Found};
 use super::dictionary::{self, Dictionary, Spread};
 use super::{Kind, packed, wrong_type};
 use crate::applying::Applying;
-use crate::record::{Brief, Encoding, Head, Record};
+use crate::record::{Brief, Encoding, Head};
 use crate::stop::Stop;
 use crate::store::Place;
 
@@ -320,7 +320,7 @@ impl<'k> Editing<'k> {
             }
             Form::Spread(spread) => {
                 let head = Head { is_spread: true, ..head };
-                on.store.write(&place, old.as_ref(), Record::new(head, &spread.encode()))
+                on.store.write_whole(&place, old.as_ref(), head, &spread.encode())
             }
         }
     }

@@ -24,9 +24,10 @@ pub(crate) use self::score::parse_weight;
 use crate::applying::Applying;
 use crate::reading::Reading;
 use crate::record::Record;
+use crate::space::KeyBuf;
 use crate::stop::{Outcome, Stop};
 use crate::types::Kind;
-use crate::types::dictionary::Dictionary;
+use crate::types::dictionary::{Dictionary, Spread};
 
 /// Carries out a write of this family; `None` for a command of another one.
 pub(crate) fn write(on: &mut Applying<'_>, id: Id, args: Args<'_>) -> Option<Outcome> {
@@ -87,6 +88,25 @@ pub(crate) fn reach(reader: &dyn Reader, record: &Record<'_>, id: Id, args: Args
     };
     // What is wrong with it is answered when it is applied.
     reach().unwrap_or_default()
+}
+
+/// The records in the order of a large set that a command will probably remove and add for its
+/// last member, whose record by name has the value `old`.
+pub(crate) fn places(
+    set: &Spread,
+    id: Id,
+    args: Args<'_>,
+    old: Option<&[u8]>,
+) -> [Option<KeyBuf>; 2] {
+    let last = args.len().saturating_sub(1);
+    let old = old.and_then(|old| score::decode(old).ok());
+    let given = || score::parse(args.at(last.saturating_sub(1)));
+    let new = match id {
+        Id::Zadd => given(),
+        Id::Zincrby => given().map(|increment| increment + old.unwrap_or_default()),
+        _ => None,
+    };
+    [old, new].map(|score| Some(order::member_key(set, score?, args.at(last))))
 }
 
 #[cfg(test)]

@@ -418,7 +418,7 @@ impl Machine {
     /// will ask for.
     pub(crate) fn hint(&self, parts: &mut Parts<'_>) {
         if parts.read_ahead() {
-            self.keyspace.expect(parts.keys_ahead());
+            self.keyspace.expect(parts.upcoming());
         }
     }
 }

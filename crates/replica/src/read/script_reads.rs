@@ -165,7 +165,7 @@ impl Reader<'_> {
             },
             _ => Bytes::copy_from_slice(args.at(1)),
         };
-        let (keys, rest) = match trial::arguments(args, Bytes::copy_from_slice) {
+        let (keys, rest) = match trial::arguments(args) {
             Ok(found) => found,
             Err(reply) => return Ok(Read::Reply(reply)),
         };
@@ -181,10 +181,11 @@ impl Reader<'_> {
             return Ok(Read::Reply(refusal));
         }
         let since = self.clock.map(|clock| (clock, clock.now()));
-        let mut caller = Caller { state, around, since, killed: self.killed, why: None };
+        let caller = Caller { state, around, since, killed: self.killed, why: None };
         let mut lua = self.lua.borrow_mut();
         let lua = lua.get_or_insert_with(|| Machine::new(limits()));
-        match (lua.run(&body, &keys, &rest, &mut caller), caller.why) {
+        let (ran, caller) = lua.session(|session| session.run(&body, keys, rest, caller));
+        match (ran, caller.why) {
             (Ok(reply), _) => Ok(Read::Reply(reply)),
             (Err(_), Some(why)) => why,
             (Err(Halt::Killed), None) => Ok(Read::Reply(trial::killed())),

@@ -28,7 +28,7 @@ use quorate_api::{Args, Call, CommandId, Reply, Span, Spec, Transaction, Watch};
 use quorate_consensus::NodeId;
 use quorate_consensus::codec::{put_bytes, put_varint};
 use quorate_keyspace::keyspace::EXPECTED_MAX;
-use quorate_keyspace::reply_codec;
+use quorate_keyspace::{Upcoming, reply_codec};
 
 mod effort;
 
@@ -40,7 +40,7 @@ const FORMAT: u8 = 1;
 /// Bytes in front of the first part.
 pub(crate) const HEADER_BYTES: usize = 17;
 
-/// Fewer keys than this are not looked ahead for.
+/// No hint is given for fewer commands than this, unless they may have as many keys.
 const AHEAD_MIN: usize = 3;
 /// More parts than this are not read ahead: some have no keys, and a batch may have many of them.
 const AHEAD_MAX: usize = 2 * EXPECTED_MAX;
@@ -243,18 +243,6 @@ pub(crate) enum Part {
 }
 
 impl Part {
-    /// Keys that it is worth to know ahead.
-    fn keys(&self, parts: &Parts<'_>) -> usize {
-        match self {
-            Self::Command(command) | Self::Attempt { command, .. } => {
-                command.spec.key_positions(parts.args(command)).count()
-            }
-            // Looked at by itself; and what is in it may be much.
-            Self::Transaction { .. } | Self::Tried { .. } | Self::Housekeep { .. } => EXPECTED_MAX,
-            Self::Once { .. } | Self::Origin { .. } => 0,
-        }
-    }
-
     /// True for one that is to be tried out before it is logged.
     pub(crate) fn is_tried(&self) -> bool {
         self.asks_for(Command::is_tried)
@@ -296,8 +284,6 @@ pub(crate) struct Parts<'a> {
     spans: Vec<Span>,
     /// Parts that were read ahead, each with its rights and where it ends.
     ahead: VecDeque<(Part, Grade, usize)>,
-    /// Keys that it is worth to know in them, when they were read.
-    keys_ahead: usize,
     /// Why there are no more behind those.
     failed: Option<EntryError>,
     /// How far it has given parts out.
@@ -324,7 +310,7 @@ impl<'a> Parts<'a> {
     /// Parts without a header, as they are forwarded.
     pub(crate) fn bare(bytes: &'a [u8], spans: Vec<Span>) -> Self {
         let (ahead, grade) = (VecDeque::new(), Grade::IMPLIED);
-        Self { bytes, at: 0, spans, ahead, keys_ahead: 0, failed: None, given: 0, grade }
+        Self { bytes, at: 0, spans, ahead, failed: None, given: 0, grade }
     }
 
     /// True when nothing is left to give out.
@@ -370,6 +356,10 @@ impl<'a> Parts<'a> {
     }
 
     fn varint(&mut self) -> Result<u64, EntryError> {
+        if let Some(&short @ 0..0x80) = self.bytes.get(self.at) {
+            self.at += 1;
+            return Ok(short.into());
+        }
         let mut value = 0;
         for shift in (0..64).step_by(7) {
             let byte = self.u8()?;
@@ -430,7 +420,12 @@ impl<'a> Parts<'a> {
     }
 
     fn commands(&mut self, max: usize) -> Result<Vec<Command>, EntryError> {
-        (0..self.count(max)?).map(|_| self.command()).collect()
+        let count = self.count(max)?;
+        let mut commands = Vec::with_capacity(count.min(EXPECTED_MAX));
+        for _ in 0..count {
+            commands.push(self.command()?);
+        }
+        Ok(commands)
     }
 
     /// The next part; its arguments are found with [`Parts::args`] until the next call.
@@ -477,21 +472,19 @@ impl<'a> Parts<'a> {
         Ok((part, grade))
     }
 
-    /// Reads the next parts ahead, as many as have some [`EXPECTED_MAX`] keys, unless those of the
-    /// last time are not used up. True when it did.
+    /// Reads the next parts ahead, as many as have [`EXPECTED_MAX`] commands, unless some are left
+    /// from the last time. True when it has read enough for a hint to pay.
     pub(crate) fn read_ahead(&mut self) -> bool {
         if !self.ahead.is_empty() || self.failed.is_some() || self.at == self.bytes.len() {
             return false;
         }
         self.spans.clear();
-        self.keys_ahead = 0;
-        while self.keys_ahead < EXPECTED_MAX
-            && self.ahead.len() < AHEAD_MAX
-            && self.at < self.bytes.len()
+        let mut commands = 0;
+        while commands < EXPECTED_MAX && self.ahead.len() < AHEAD_MAX && self.at < self.bytes.len()
         {
             match self.read() {
                 Ok((part, grade)) => {
-                    self.keys_ahead += part.keys(self);
+                    commands += part.commands().len();
                     self.ahead.push_back((part, grade, self.at));
                 }
                 Err(error) => {
@@ -500,22 +493,13 @@ impl<'a> Parts<'a> {
                 }
             }
         }
-        true
+        commands >= AHEAD_MIN || self.spans.len() > AHEAD_MIN
     }
 
-    /// The keys, with their databases, of the commands that were read ahead; none where they are
-    /// too few for a hint to pay for itself. Blocks are passed over.
-    pub(crate) fn keys_ahead(&self) -> impl Iterator<Item = (u8, &[u8])> {
-        let commands = self.ahead.iter().filter_map(|(part, ..)| match part {
-            Part::Command(command) | Part::Attempt { command, .. } => Some(command),
-            _ => None,
-        });
-        let many = self.keys_ahead >= AHEAD_MIN;
-        commands.filter(move |_| many).flat_map(|command| {
-            let args = self.args(command);
-            let positions = command.spec.key_positions(args);
-            positions.map(move |at| (command.db, args.at(at)))
-        })
+    /// The commands that were read ahead.
+    pub(crate) fn upcoming(&self) -> impl Iterator<Item = Upcoming<'_>> + Clone {
+        let commands = self.ahead.iter().flat_map(|(part, ..)| part.commands());
+        commands.map(|command| (command.db, command.spec, self.args(command)))
     }
 
     /// The arguments of a command of the current part.

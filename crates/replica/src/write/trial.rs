@@ -10,36 +10,37 @@
 //! The entry is carried out up to its last script, with its own index, time and seed: so the
 //! commands that a script has written come to the same when they are applied.
 
-use std::cell::Cell;
+mod calls;
+
+use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 
 use bytes::Bytes;
 use quorate_api::acl::Known;
-use quorate_api::command::Flags;
+use quorate_api::command;
 use quorate_api::limits::{ENTRY_BYTES_MAX, ENTRY_BYTES_TARGET, ENTRY_COMMANDS_MAX};
-use quorate_api::{Args, CommandId, ErrorCode, Message, Reply, Span, Spec, Topic, command};
+use quorate_api::{Args, CommandId, ErrorCode, Message, Reply, Spec, Topic};
 use quorate_engine::EngineError;
 use quorate_env::{Clock, Mono};
 use quorate_keyspace::scripts::{Origin, SEEN_BYTES_MAX};
-use quorate_keyspace::{Budget, Keyspace, Moment, reply_codec};
-use quorate_script::{Halt, Host, LogLevel, Machine, sha1_hex};
+use quorate_keyspace::{Keyspace, Moment, reply_codec};
+use quorate_script::{Halt, LogLevel, Machine, Session, sha1_hex};
 
+use self::calls::{Caller, Calls, Room};
 use crate::apply::carry::{self, Name};
 use crate::apply::error::ApplyError;
 use crate::write::batch::Cut;
 use crate::write::entry::{self, Command, Effort, EntryError, Part, Parts};
-use crate::write::surroundings::{Called, Surroundings};
+use crate::write::surroundings::Surroundings;
 
 /// Kept free in an entry behind a script, for what else stands in it: housekeeping, heads of parts.
 const SPARE_BYTES: usize = 64 * 1024;
 
-/// One script may keep the loop for so long.
-const SCRIPT_TIME_MAX: Duration = Duration::from_millis(2);
-/// So may all of an entry, or of a batch of reads: thousands of short ones, which would take as
-/// long elsewhere. It is far below the time after which others miss a leader.
+/// How long all scripts of an entry, or of a batch of reads, may keep the loop. It is far below the
+/// time after which others miss a leader.
 pub(crate) const ENTRY_TIME_MAX: Duration = Duration::from_millis(50);
 
 /// What a trial is told of the world.
@@ -128,42 +129,25 @@ pub(crate) fn make_entry(
     let mut refused = BTreeMap::new();
     loop {
         let attempt = keyspace.try_out(|keyspace| {
-            let mut attempt = Attempt {
-                lua: &mut *lua,
-                bounds,
-                input: &input,
-                refused: &refused,
-                calls: Calls {
-                    keyspace,
-                    out: Vec::new(),
-                    count: 0,
-                    args: 0,
-                    walked: 0,
-                    is_on_loop: bounds.loop_since.is_some(),
-                    budget: match bounds.loop_since {
-                        Some(_) => Budget::of_a_script(),
-                        None => Budget::unlimited(),
-                    },
-                    room: Room::default(),
-                    published_bytes: 0,
-                },
-                out: Vec::with_capacity(input.len() + 256),
-                messages: Vec::new(),
-                spans: Vec::new(),
-                draws: 0,
-                ending: None,
-                user: None,
-            };
-            let cut = match attempt.run(scripts) {
+            let calls = RefCell::new(Calls::new(keyspace, bounds.loop_since.is_some()));
+            let mut out = Vec::with_capacity(input.len() + 256);
+            let ran = lua.session(|lua| {
+                let (input, refused, calls, out) = (&input, &refused, &calls, &mut out);
+                let (ending, user, reply) = (None, None, Vec::new());
+                Attempt { lua, bounds, input, refused, calls, out, reply, ending, user }
+                    .run(scripts)
+            });
+            let mut messages = calls.into_inner().messages;
+            let cut = match ran {
                 Ok(()) => None,
-                Err(Stop::Full(Ending { cut, bytes, messages })) => {
-                    attempt.out.truncate(bytes);
-                    attempt.messages.truncate(messages);
-                    Some(cut)
+                Err(Stop::Full(ending)) => {
+                    out.truncate(ending.bytes);
+                    messages.truncate(ending.messages);
+                    Some(ending.cut)
                 }
                 Err(stop) => return Err(stop),
             };
-            Ok(Made { entry: attempt.out, messages: attempt.messages, cut })
+            Ok(Made { entry: out, messages, cut })
         });
         match attempt {
             Ok(made) => return Ok(made),
@@ -189,161 +173,39 @@ struct Ending {
     messages: usize,
 }
 
-/// What a script may still write into its entry.
-#[derive(Clone, Copy, Debug, Default)]
-struct Room {
-    bytes: usize,
-    /// The highest position of a command.
-    position: u64,
-}
-
-/// The commands of one part that have changed something.
-struct Calls<'t> {
-    keyspace: &'t mut Keyspace,
-    out: Vec<u8>,
-    count: usize,
-    args: usize,
-    /// Elements that commands among them have gone through.
-    walked: u64,
-    is_on_loop: bool,
-    /// What each read may look at.
-    budget: Budget,
-    room: Room,
-    /// What all parts so far publish takes memory, too.
-    published_bytes: usize,
-}
-
-impl Calls<'_> {
-    fn begin(&mut self, room: Room) {
-        self.out.clear();
-        (self.count, self.args, self.walked, self.room) = (0, 0, 0, room);
-    }
-
-    /// Carries out a command that [`entry::put_words`] has put at the end of `out`, from `start`
-    /// on, and takes it back if it has changed nothing.
-    fn carry_out(
-        &mut self,
-        (start, db): (usize, u8),
-        spec: &'static Spec,
-        spans: &[Span],
-        draw: u64,
-    ) -> Result<Reply, Stop> {
-        let Some(args) = Args::new(&self.out, spans) else {
-            unreachable!("a span outside of what was just written")
-        };
-        let spec = spec.asked_for(args);
-        // What a read goes through, its budget limits.
-        let walks =
-            spec.flags.has(Flags::WALKS) && (spec.is_write() || spec.flags.has(Flags::SEEKS));
-        let walked = if walks { self.keyspace.reach(db, spec, args) } else { 0 };
-        if spec.flags.has(Flags::SEEKS) {
-            // Each element may stand for a key in each of its patterns.
-            if self.is_on_loop && walked * args.len() as u64 > entry::LONG_ARGS as u64 {
-                return Err(Stop::End(End::Elsewhere));
-            }
-            let reply = self.keyspace.look(db, spec, args)?;
-            let destination = spec.destination(args).filter(|_| spec.is_write());
-            let destination = destination.map(|at| args.at(at).to_vec());
-            self.out.truncate(start);
-            return match (reply, destination) {
-                (Reply::Array(elements), Some(key)) => self.store(db, &key, elements, draw),
-                (reply, _) => Ok(reply),
-            };
-        }
-        if self.is_on_loop && walked > entry::LONG_ARGS as u64 {
-            return Err(Stop::End(End::Elsewhere));
-        }
-        let tried = self.keyspace.try_command(&self.budget, db, spec, args, draw)?;
-        if tried.has_changed {
-            self.count += 1;
-            self.args += spans.len();
-            self.walked += walked;
-        } else {
-            self.out.truncate(start);
-        }
-        Ok(tried.reply)
-    }
-
-    /// Puts what SORT has found under `key`.
-    fn store(
-        &mut self,
-        db: u8,
-        key: &[u8],
-        elements: Vec<Reply>,
-        draw: u64,
-    ) -> Result<Reply, Stop> {
-        let (count, mut spans) = (elements.len(), Vec::new());
-        for (id, words) in quorate_keyspace::stored(key, elements) {
-            let start = self.out.len();
-            if self.is_full() || !entry::put_words(&mut self.out, db, id, &words, &mut spans) {
-                break;
-            }
-            let reply = self.carry_out((start, db), command::spec(id), &spans, draw)?;
-            if reply.is_error() {
-                return Ok(reply);
-            }
-        }
-        Ok(Reply::Int(i64::try_from(count).unwrap_or(i64::MAX)))
-    }
-
-    /// How long it may take to apply them.
-    fn effort(&self) -> Effort {
-        if self.args > entry::LONG_ARGS {
-            Effort::Long
-        } else if self.walked > entry::LONG_ARGS as u64 {
-            Effort::ByState
-        } else {
-            Effort::Short
-        }
-    }
-
-    /// Counts a message, which waits for its entry; false where there is no room for it.
-    fn publish(&mut self, message: &Message) -> bool {
-        let bytes = message.weight();
-        self.published_bytes += bytes;
-        let left = self.room.bytes.checked_sub(bytes);
-        self.room.bytes = left.unwrap_or(0);
-        left.is_some() && !self.is_full()
-    }
-
-    /// True when the entry has no room for more.
-    fn is_full(&self) -> bool {
-        self.out.len() > self.room.bytes || self.keyspace.position() >= self.room.position
-    }
-}
-
 /// One go at an entry.
-struct Attempt<'t> {
-    lua: &'t mut Machine,
-    bounds: &'t Bounds<'t>,
-    input: &'t Bytes,
-    refused: &'t BTreeMap<usize, Reply>,
-    calls: Calls<'t>,
+struct Attempt<'a, 's, 'c, 't> {
+    lua: &'a mut Session<'s, Caller<'c, 't>>,
+    bounds: &'c Bounds<'c>,
+    input: &'a Bytes,
+    refused: &'a BTreeMap<usize, Reply>,
+    /// Shared with the script that is running: no borrow may last while one runs.
+    calls: &'c RefCell<Calls<'t>>,
     /// The entry so far.
-    out: Vec<u8>,
-    messages: Vec<Message>,
-    /// Reused memory.
-    spans: Vec<Span>,
-    /// Reads so far: each has a chance of its own.
-    draws: u64,
+    out: &'a mut Vec<u8>,
+    /// Reused memory for an encoded reply.
+    reply: Vec<u8>,
     /// The last place where the entry may end.
     ending: Option<Ending>,
     /// For whom the current part is tried, where his rights have limits.
     user: Option<Arc<Known>>,
 }
 
-impl Attempt<'_> {
+impl Attempt<'_, '_, '_, '_> {
     fn run(&mut self, scripts: usize) -> Result<(), Stop> {
         let input = self.input;
         let (stamp_ms, seed, mut parts) = Parts::of_entry(input, Vec::new())?;
-        let index = self.calls.keyspace.applied() + 1;
-        self.calls.keyspace.begin(Moment { index, stamp_ms, seed });
+        let index = self.calls.borrow().keyspace.applied() + 1;
+        self.calls.borrow_mut().keyspace.begin(Moment { index, stamp_ms, seed });
         let mut start = parts.position();
         self.out.extend_from_slice(input.get(..start).unwrap_or_default());
         let mut behind = commands_behind(input.get(start..).unwrap_or_default());
         let (mut done, mut name) = (0, None);
         let (mut writes, mut forwarded) = (0, 0);
         while done < scripts {
+            if parts.read_ahead() {
+                self.calls.borrow().keyspace.expect(parts.upcoming());
+            }
             let Some(part) = parts.next()? else { break };
             let end = parts.position();
             if matches!(part, Part::Origin { .. }) {
@@ -355,7 +217,7 @@ impl Attempt<'_> {
             }
             behind = behind.saturating_sub(part.commands().len());
             if part.is_tried() {
-                entry::put_grade(&mut self.out, parts.grade());
+                entry::put_grade(self.out, parts.grade());
                 self.make_part(done, name.take(), (&parts, &part), behind)?;
                 done += 1;
                 start = end;
@@ -363,7 +225,8 @@ impl Attempt<'_> {
             }
             self.out.extend_from_slice(input.get(start..end).unwrap_or_default());
             start = end;
-            let is_upheld = self.calls.keyspace.users().uphold(parts.grade());
+            let keyspace = &mut *self.calls.borrow_mut().keyspace;
+            let is_upheld = keyspace.users().uphold(parts.grade());
             match part {
                 Part::Once { client, sequence, fingerprint } => {
                     name = Some((parts.client(client), sequence, fingerprint));
@@ -372,11 +235,11 @@ impl Attempt<'_> {
                 // Who applies it refuses it, too.
                 _ if !is_upheld => name = None,
                 Part::Attempt { command, .. } => {
-                    carry::command(self.calls.keyspace, &parts, &command)?;
+                    carry::command(keyspace, &parts, &command)?;
                 }
                 Part::Command(_) | Part::Transaction { .. } | Part::Tried { .. } => {
                     let apply = |keyspace: &mut Keyspace| carry::apply(keyspace, &parts, &part);
-                    carry::once(self.calls.keyspace, name.take(), apply)?;
+                    carry::once(keyspace, name.take(), apply)?;
                 }
             }
         }
@@ -388,9 +251,9 @@ impl Attempt<'_> {
     /// had `taken` bytes. It does end where scripts have made it large: a large entry keeps
     /// everybody waiting.
     fn may_end(&mut self, cut: Cut, before: usize, taken: usize) -> Result<(), Stop> {
-        let (bytes, messages) = (self.out.len(), self.messages.len());
+        let (bytes, messages) = (self.out.len(), self.calls.borrow().messages.len());
         self.ending = (before > 0).then_some(Ending { cut, bytes, messages });
-        let is_large = bytes + self.calls.published_bytes > taken + ENTRY_BYTES_TARGET;
+        let is_large = bytes + self.calls.borrow().published_bytes > taken + ENTRY_BYTES_TARGET;
         self.ending.filter(|_| is_large).map_or(Ok(()), |ending| Err(Stop::Full(ending)))
     }
 
@@ -409,19 +272,19 @@ impl Attempt<'_> {
     ) -> Result<(), Stop> {
         let rest = self.input.len() - parts.position();
         let position = ENTRY_COMMANDS_MAX.saturating_sub(behind) as u64;
-        let taken = rest + self.out.len() + self.calls.published_bytes;
+        let taken = rest + self.out.len() + self.calls.borrow().published_bytes;
         let bytes = ENTRY_BYTES_MAX.saturating_sub(SPARE_BYTES + taken);
-        self.calls.begin(Room { bytes, position });
-        if !self.calls.keyspace.users().uphold(parts.grade()) {
+        self.calls.borrow_mut().begin(Room { bytes, position });
+        if !self.calls.borrow().keyspace.users().uphold(parts.grade()) {
             // Who applies it refuses it.
-            put_nothing(&mut self.out, bytes);
+            put_nothing(self.out, bytes);
             return Ok(());
         }
         if let Some((client, sequence, fingerprint)) = name
-            && self.calls.keyspace.once_before(client, sequence, fingerprint)?.is_some()
+            && self.calls.borrow().keyspace.once_before(client, sequence, fingerprint)?.is_some()
         {
             // Who applies it finds the stored reply, too.
-            put_nothing(&mut self.out, bytes);
+            put_nothing(self.out, bytes);
             return Ok(());
         }
         let reply = match self.refused.get(&script) {
@@ -432,27 +295,28 @@ impl Attempt<'_> {
                 Halted::Full => self.full(script),
             })?,
         };
-        let room = bytes.saturating_sub(self.calls.out.len());
-        let Some(encoded) = encoded(&reply, room) else {
+        let calls = &mut *self.calls.borrow_mut();
+        self.reply.clear();
+        if !reply_codec::encode(&reply, &mut self.reply, bytes.saturating_sub(calls.out.len())) {
             return Err(self.full(script));
-        };
-        let effort = self.calls.effort();
+        }
+        let effort = calls.effort();
         if effort > entry::effort(self.input) {
             return Err(Stop::Unmarked(effort));
         }
-        entry::put_tried(&mut self.out, &encoded, self.calls.count, &self.calls.out);
+        entry::put_tried(self.out, &self.reply, calls.count, &calls.out);
         if let Some((client, sequence, fingerprint)) = name {
-            self.calls.keyspace.once_after(client, sequence, fingerprint, &reply)?;
+            calls.keyspace.once_after(client, sequence, fingerprint, &reply)?;
         }
         Ok(())
     }
 
     fn execute(&mut self, parts: &Parts<'_>, part: &Part) -> Result<Reply, Halted> {
-        self.user = self.calls.keyspace.users().of_grade(parts.grade()).cloned();
+        self.user = self.calls.borrow().keyspace.users().of_grade(parts.grade()).cloned();
         match part {
             Part::Command(command) => self.command(parts, command),
             Part::Transaction { watches, commands } => {
-                if !carry::watches_hold(self.calls.keyspace, watches)? {
+                if !carry::watches_hold(self.calls.borrow().keyspace, watches)? {
                     return Ok(Reply::NilArray);
                 }
                 let replies = commands.iter().map(|command| self.command(parts, command));
@@ -474,18 +338,7 @@ impl Attempt<'_> {
             return self.script(db, spec, args);
         }
         let words: Vec<_> = args.iter_from(0).collect();
-        self.plain(db, spec, &words)
-    }
-
-    /// Carries out a command on keys, which no script has called.
-    fn plain(&mut self, db: u8, spec: &'static Spec, words: &[&[u8]]) -> Result<Reply, Halted> {
-        let (start, mut spans) = (self.calls.out.len(), Vec::new());
-        if !entry::put_words(&mut self.calls.out, db, spec.id, words, &mut spans) {
-            return Err(Halted::Full);
-        }
-        self.draws += 1;
-        let reply = self.calls.carry_out((start, db), spec, &spans, self.draws)?;
-        if self.calls.is_full() { Err(Halted::Full) } else { Ok(reply) }
+        self.calls.borrow_mut().call(db, spec, &words)
     }
 
     /// EVAL and its kin, and SCRIPT LOAD.
@@ -494,7 +347,7 @@ impl Attempt<'_> {
             Ok(body) => body,
             Err(reply) => return Ok(reply),
         };
-        let (keys, rest) = match arguments(args, |word| self.input.slice_ref(word)) {
+        let (keys, rest) = match arguments(args) {
             Ok(found) => found,
             Err(reply) => return Ok(reply),
         };
@@ -511,21 +364,9 @@ impl Attempt<'_> {
         if let Err(refusal) = around.heed(&body) {
             return Ok(refusal);
         }
-        let since = self.bounds.loop_since.map(|(clock, _)| clock.now());
-        let mut caller = Caller {
-            calls: &mut self.calls,
-            around,
-            bounds: self.bounds,
-            since,
-            was_asked: false,
-            messages: &mut self.messages,
-            draws: &mut self.draws,
-            spans: &mut self.spans,
-            why: None,
-        };
-        let ran = self.lua.run(&body, &keys, &rest, &mut caller);
-        let why = caller.why.take();
-        match (ran, why) {
+        let caller = Caller::new(self.calls, around, self.bounds);
+        let (ran, caller) = self.lua.run(&body, keys, rest, caller);
+        match (ran, caller.why) {
             (Ok(reply), _) => Ok(reply),
             (Err(_), Some(why)) => Err(why),
             (Err(halt), None) => Err(of_halt(halt)),
@@ -541,7 +382,7 @@ impl Attempt<'_> {
     ) -> Result<Result<Bytes, Reply>, Halted> {
         let origin = match spec.id {
             CommandId::Evalsha | CommandId::EvalshaRo => {
-                let found = self.calls.keyspace.script(args.at(1))?;
+                let found = self.calls.borrow().keyspace.script(args.at(1))?;
                 return Ok(found.ok_or_else(no_script));
             }
             CommandId::ScriptLoad => Origin::Load,
@@ -549,14 +390,14 @@ impl Attempt<'_> {
         };
         let body = self.input.slice_ref(args.at(1));
         let sha = sha1_hex(&body);
-        if origin == Origin::Load || self.calls.keyspace.script(&sha)?.is_none() {
+        if origin == Origin::Load || self.calls.borrow().keyspace.script(&sha)?.is_none() {
             if let Err(error) = self.lua.check(&body) {
                 return Ok(Err(Reply::Error(error)));
             }
             if origin == Origin::Load || body.len() <= SEEN_BYTES_MAX {
                 let spec = command::spec(CommandId::ScriptKeep);
                 let words = [spec.name.as_bytes(), &sha, &body, origin.word()];
-                self.plain(db, spec, &words)?;
+                self.calls.borrow_mut().call(db, spec, &words)?;
             }
         }
         if origin == Origin::Load { Ok(Err(Reply::bulk(&sha))) } else { Ok(Ok(body)) }
@@ -600,11 +441,10 @@ fn of_halt(halt: Halt) -> Halted {
     }
 }
 
-/// The keys and the other arguments of a script that is called, each made by `share`.
+/// The keys and the other arguments of a script that is called.
 pub(crate) fn arguments(
     args: Args<'_>,
-    share: impl Fn(&[u8]) -> Bytes,
-) -> Result<(Vec<Bytes>, Vec<Bytes>), Reply> {
+) -> Result<(impl Iterator<Item = &[u8]>, impl Iterator<Item = &[u8]>), Reply> {
     let count: Option<i64> =
         std::str::from_utf8(args.at(2)).ok().and_then(|text| text.parse().ok());
     let count = count.ok_or_else(Reply::not_an_integer)?;
@@ -613,8 +453,7 @@ pub(crate) fn arguments(
     if count > args.len() - 3 {
         return Err(Reply::err("Number of keys can't be greater than number of args"));
     }
-    let mut words = args.iter_from(3).map(share);
-    Ok((words.by_ref().take(count).collect(), words.collect()))
+    Ok((args.iter_from(3).take(count), args.iter_from(3 + count)))
 }
 
 /// EVALSHA of a script that is not there.
@@ -638,84 +477,6 @@ fn too_much() -> Reply {
 fn encoded(reply: &Reply, bytes_max: usize) -> Option<Vec<u8>> {
     let mut bytes = Vec::new();
     reply_codec::encode(reply, &mut bytes, bytes_max).then_some(bytes)
-}
-
-/// A script's way to the state.
-struct Caller<'c, 't> {
-    calls: &'c mut Calls<'t>,
-    around: Surroundings,
-    bounds: &'c Bounds<'c>,
-    /// When it began, where it must not take long.
-    since: Option<Mono>,
-    /// It was asked before whether it may go on.
-    was_asked: bool,
-    messages: &'c mut Vec<Message>,
-    draws: &'c mut u64,
-    spans: &'c mut Vec<Span>,
-    why: Option<Halted>,
-}
-
-impl Caller<'_, '_> {
-    fn carry_out(&mut self, spec: &'static Spec, words: &[Bytes]) -> Result<Reply, Halted> {
-        let (start, db) = (self.calls.out.len(), self.around.db);
-        if !entry::put_words(&mut self.calls.out, db, spec.id, words, self.spans) {
-            return Err(Halted::Full);
-        }
-        *self.draws += 1;
-        let reply = self.calls.carry_out((start, db), spec, self.spans, *self.draws)?;
-        if self.calls.is_full() { Err(Halted::Full) } else { Ok(reply) }
-    }
-}
-
-impl Host for Caller<'_, '_> {
-    fn call(&mut self, words: &[Bytes]) -> Result<Reply, Halt> {
-        match self.around.call(words) {
-            Called::Answered(reply) => Ok(reply),
-            Called::Message(message) if !self.calls.publish(&message) => {
-                self.why = Some(Halted::Full);
-                Err(Halt::Killed)
-            }
-            Called::Message(message) => {
-                let listeners = (self.bounds.listeners)(&message.topic);
-                self.messages.push(message);
-                Ok(Reply::Int(i64::try_from(listeners).unwrap_or(i64::MAX)))
-            }
-            Called::Command(spec) => self.carry_out(spec, words).map_err(|why| {
-                self.why = Some(why);
-                Halt::Killed
-            }),
-        }
-    }
-
-    fn may(&self, words: &[Bytes]) -> bool {
-        self.around.may(words)
-    }
-
-    fn go_on(&mut self) -> Result<(), Halt> {
-        // Order matters: who ends one script only goes on with the others, which may have no end.
-        if self.bounds.is_given_up.load(Ordering::Relaxed) {
-            return Err(Halt::TooLong);
-        }
-        // Those behind it are tried again, and are not meant.
-        if self.bounds.killed.load(Ordering::Relaxed)
-            && self.bounds.killed.swap(false, Ordering::Relaxed)
-        {
-            return Err(Halt::Killed);
-        }
-        // Until it is asked again it has done little: if much time has passed, then others had it.
-        let was_asked = std::mem::replace(&mut self.was_asked, true);
-        let times = self.bounds.loop_since.zip(self.since).filter(|_| was_asked);
-        let Some(((clock, began), since)) = times else {
-            return Ok(());
-        };
-        let now = clock.now();
-        let late = now.since(since) > SCRIPT_TIME_MAX || now.since(began) > ENTRY_TIME_MAX;
-        if late { Err(Halt::TooLong) } else { Ok(()) }
-    }
-
-    fn log(&mut self, level: LogLevel, message: &[u8]) {
-        log(level, message);
-    }
 }
 
 /// `redis.log`.

@@ -9,7 +9,7 @@ use quorate_engine::EngineError;
 use super::End;
 use super::view::{self, Spread, View};
 use crate::applying::Applying;
-use crate::record::{Brief, Head, Record};
+use crate::record::{Brief, Head};
 use crate::stop::Stop;
 use crate::store::Place;
 use crate::types::{Kind, packed, wrong_type};
@@ -243,7 +243,7 @@ impl<'k> Editing<'k> {
             }
             Form::Spread(spread) => {
                 let head = Head { is_spread: true, ..head };
-                on.store.write(&place, old.as_ref(), Record::new(head, &spread.encode()))
+                on.store.write_whole(&place, old.as_ref(), head, &spread.encode())
             }
         }
     }

@@ -119,12 +119,13 @@ impl Adding {
 /// member.
 pub(super) fn zadd(on: &mut Applying<'_>, id: Id, args: Args<'_>) -> Outcome {
     let (options, at) = Adding::parse(args, id == Id::Zincrby)?;
-    // All scores are checked before anything is changed.
-    let scores = args.iter_from(at).step_by(2).map(score::parse_or_error);
-    let scores = scores.collect::<Result<Vec<_>, _>>()?;
+    // All scores are checked before anything is changed. One score needs no allocation.
+    let first = score::parse_or_error(args.at(at))?;
+    let others = args.iter_from(at + 2).step_by(2).map(score::parse_or_error);
+    let scores = std::iter::once(first).chain(others.collect::<Result<Vec<_>, _>>()?);
     let mut set = Members::open(on, args.at(1))?;
     let (mut added, mut changed, mut last) = (0, 0, Reply::Nil);
-    for (score, member) in scores.into_iter().zip(args.iter_from(at + 1).step_by(2)) {
+    for (score, member) in scores.zip(args.iter_from(at + 1).step_by(2)) {
         let (what, score) = options.add(on, &mut set, member, score)?;
         last = if matches!(what, Added::Refused) { Reply::Nil } else { Reply::Double(score) };
         added += i64::from(matches!(what, Added::New));

@@ -67,12 +67,11 @@ impl<'k> Members<'k> {
         self.spread(on)?;
         let Form::Spread(spread) = &mut self.0.form else { return Ok(()) };
         on.store.put_copy(spread.key(member).as_slice(), &score::encode(new))?;
-        let place = order::place(new, member);
         if let Some(old) = old {
-            order::shift(on, spread, [&order::place(old, member), &place])?;
+            order::shift(on, spread, [old, new], member)?;
         } else {
             spread.count += 1;
-            order::enter(on, spread, &place)?;
+            order::enter(on, spread, new, member)?;
         }
         self.0.note_size(member.len());
         Ok(())
@@ -123,8 +122,7 @@ impl<'k> Members<'k> {
         self.0.make_spread(on)?;
         let Form::Spread(spread) = &mut self.0.form else { return Ok(()) };
         for element in packed::elements(&bytes) {
-            let place = order::place(score::decode(element.value)?, element.name);
-            order::enter(on, spread, &place)?;
+            order::enter(on, spread, score::decode(element.value)?, element.name)?;
         }
         Ok(())
     }
@@ -138,7 +136,7 @@ impl<'k> Members<'k> {
     ) -> Result<(), EngineError> {
         self.0.remove(on, member)?;
         if let Form::Spread(spread) = &mut self.0.form {
-            order::leave(on, spread, &order::place(score, member))?;
+            order::leave(on, spread, score, member)?;
         }
         Ok(())
     }

@@ -14,7 +14,6 @@
 
 use std::ops::ControlFlow;
 
-use bytes::Bytes;
 use quorate_engine::{EngineError, Found, Reader};
 
 use super::score;
@@ -67,6 +66,21 @@ fn key(set: &Spread, tag: u8, place: &[u8]) -> KeyBuf {
     key.push(place);
     key
 }
+
+/// The key of a member's record in the order.
+pub(super) fn member_key(set: &Spread, score: f64, member: &[u8]) -> KeyBuf {
+    let mut key = key(set, MEMBERS, &score::ordered(score).to_be_bytes());
+    key.push(member);
+    key
+}
+
+/// The place in the key of a member or a fence.
+fn place_in(key: &KeyBuf) -> &[u8] {
+    key.as_slice().get(HEAD_BYTES..).unwrap_or_default()
+}
+
+/// The key of a fence, and the number of members between it and the next one.
+type Fence = (KeyBuf, u64);
 
 /// Receives places, each with its record's value; `Break` ends the visit.
 type Visitor<'a> = &'a mut dyn FnMut(&[u8], &Found<'_>) -> ControlFlow<()>;
@@ -226,14 +240,17 @@ impl Order<'_> {
         if is_damaged { Err(damaged("fence")) } else { Ok(()) }
     }
 
-    /// The fence before `place`, and the number of members between it and the next one.
-    fn fence_of(&self, place: &[u8]) -> Result<(Vec<u8>, u64), EngineError> {
-        let (behind, mut found) = ([place, b"\0"].concat(), None);
-        self.fences([START, &behind], Direction::Down, &mut |fence, count| {
-            found = Some((fence.to_vec(), count));
+    /// The fence before `place`.
+    fn fence_of(&self, place: &[u8]) -> Result<Fence, EngineError> {
+        let (first, mut behind) = (key(self.set, FENCES, START), key(self.set, FENCES, place));
+        behind.push(b"\0");
+        let (mut fence, mut count) = (KeyBuf::EMPTY, None);
+        self.reader.visit_back(first.as_slice(), behind.as_slice(), &mut |key, value| {
+            fence.push(key);
+            count = <[u8; 8]>::try_from(&**value).ok().map(u64::from_be_bytes);
             ControlFlow::Break(())
         })?;
-        found.ok_or_else(|| damaged("fences of a sorted set"))
+        Ok((fence, count.ok_or_else(|| damaged("fences of a sorted set"))?))
     }
 }
 
@@ -246,16 +263,18 @@ fn set_fence(
     on.store.put_copy(key(set, FENCES, fence).as_slice(), &count.to_be_bytes())
 }
 
-/// Adds a member at `place`. `set` must already count it.
+/// Adds a member. `set` must already count it.
 pub(super) fn enter(
     on: &mut Applying<'_>,
     set: &mut Spread,
-    place: &[u8],
+    score: f64,
+    member: &[u8],
 ) -> Result<(), EngineError> {
-    on.store.put(key(set, MEMBERS, place).as_slice(), Bytes::new())?;
+    let key = member_key(set, score, member);
+    on.store.put_copy(key.as_slice(), b"")?;
     if set.fences > 0 {
-        let fence = Order { reader: on.store.engine(), set }.fence_of(place)?;
-        return count_one_more(on, set, fence);
+        let fence = Order { reader: on.store.engine(), set }.fence_of(place_in(&key))?;
+        return count_one_more(on, set, &fence);
     }
     if set.count > STRETCH_MAX { cut(on, set, START, set.count) } else { Ok(()) }
 }
@@ -264,13 +283,13 @@ pub(super) fn enter(
 fn count_one_more(
     on: &mut Applying<'_>,
     set: &mut Spread,
-    (fence, count): (Vec<u8>, u64),
+    (fence, count): &Fence,
 ) -> Result<(), EngineError> {
     let count = count + 1;
     if count > STRETCH_MAX {
-        return cut(on, set, &fence, count);
+        return cut(on, set, place_in(fence), count);
     }
-    set_fence(on, set, &fence, count)
+    on.store.put_copy(fence.as_slice(), &count.to_be_bytes())
 }
 
 /// Adds the members of a set without an order yet. The fences are the same as if the members had
@@ -281,7 +300,7 @@ pub(super) fn fill(
     members: &[Member],
 ) -> Result<(), EngineError> {
     for (member, score) in members {
-        on.store.put(key(set, MEMBERS, &place(*score, member)).as_slice(), Bytes::new())?;
+        on.store.put_copy(member_key(set, *score, member).as_slice(), b"")?;
     }
     let (mut first, mut left) = (START.to_vec(), members);
     while set.count > STRETCH_MAX && !left.is_empty() {
@@ -319,52 +338,58 @@ fn cut(
     Ok(())
 }
 
-/// Removes the member at `place`. `set` must no longer count it.
+/// Removes a member. `set` must no longer count it.
 pub(super) fn leave(
     on: &mut Applying<'_>,
     set: &mut Spread,
-    place: &[u8],
+    score: f64,
+    member: &[u8],
 ) -> Result<(), EngineError> {
-    on.store.delete(key(set, MEMBERS, place).as_slice())?;
+    let key = member_key(set, score, member);
+    on.store.delete(key.as_slice())?;
     if set.fences == 0 {
         return Ok(());
     }
-    let fence = Order { reader: on.store.engine(), set }.fence_of(place)?;
-    count_one_less(on, set, fence)
+    let fence = Order { reader: on.store.engine(), set }.fence_of(place_in(&key))?;
+    count_one_less(on, set, &fence)
 }
 
 /// Subtracts one from the number of members after this fence, which was `count` until now.
 fn count_one_less(
     on: &mut Applying<'_>,
     set: &mut Spread,
-    (fence, count): (Vec<u8>, u64),
+    (fence, count): &Fence,
 ) -> Result<(), EngineError> {
     let count = count.checked_sub(1).ok_or_else(|| damaged("fence"))?;
-    if count == 0 && fence != START {
+    if count == 0 && place_in(fence) != START {
         set.fences -= 1;
-        return on.store.delete(key(set, FENCES, &fence).as_slice());
+        return on.store.delete(fence.as_slice());
     }
-    set_fence(on, set, &fence, count)
+    on.store.put_copy(fence.as_slice(), &count.to_be_bytes())
 }
 
-/// Moves a member to another place.
+/// Gives a member another score.
 pub(super) fn shift(
     on: &mut Applying<'_>,
     set: &mut Spread,
-    [old, new]: [&[u8]; 2],
+    [old, new]: [f64; 2],
+    member: &[u8],
 ) -> Result<(), EngineError> {
-    let mut fences = None;
+    let rises = old < new;
+    let (old, new) = (member_key(set, old, member), member_key(set, new, member));
+    on.store.delete(old.as_slice())?;
     if set.fences > 0 {
         let order = Order { reader: on.store.engine(), set };
-        let (from, to) = (order.fence_of(old)?, order.fence_of(new)?);
-        fences = Some((from, to)).filter(|(from, to)| from.0 != to.0);
+        let (low, high) = if rises { (&old, &new) } else { (&new, &old) };
+        let upper = order.fence_of(place_in(high))?;
+        if place_in(&upper.0) > place_in(low) {
+            let lower = order.fence_of(place_in(low))?;
+            let (from, to) = if rises { (&lower, &upper) } else { (&upper, &lower) };
+            // Order matters: all replicas must write the same records in the same order.
+            count_one_less(on, set, from)?;
+            on.store.put_copy(new.as_slice(), b"")?;
+            return count_one_more(on, set, to);
+        }
     }
-    on.store.delete(key(set, MEMBERS, old).as_slice())?;
-    let Some((from, to)) = fences else {
-        return on.store.put(key(set, MEMBERS, new).as_slice(), Bytes::new());
-    };
-    // Order matters: all members of the cluster must write the same records in the same order.
-    count_one_less(on, set, from)?;
-    on.store.put(key(set, MEMBERS, new).as_slice(), Bytes::new())?;
-    count_one_more(on, set, to)
+    on.store.put_copy(new.as_slice(), b"")
 }

@@ -78,6 +78,12 @@ fn read(text: &[u8]) -> Option<Read> {
 
 /// The score in `text`; `None` when it is none.
 pub(super) fn parse(text: &[u8]) -> Option<f64> {
+    // Most scores are counters or times. A double holds any 15 digits exactly.
+    if (1..=15).contains(&text.len()) && text.iter().all(u8::is_ascii_digit) {
+        let whole = text.iter().fold(0, |sum, digit| 10 * sum + i64::from(digit - b'0'));
+        #[expect(clippy::cast_precision_loss, reason = "at most 15 digits")]
+        return Some(whole as f64);
+    }
     read(text).filter(|read| !read.is_out_of_range).map(|read| read.number)
 }
 

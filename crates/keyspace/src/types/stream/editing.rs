@@ -10,7 +10,7 @@ use super::id::{Range, StreamId};
 use super::view::{self, FIGURES_BYTES, Figures, Order, View, decode};
 use crate::applying::Applying;
 use crate::codec::Decoder;
-use crate::record::{Brief, Head, Record};
+use crate::record::{Brief, Head};
 use crate::space::damaged;
 use crate::stop::Stop;
 use crate::store::Place;
@@ -245,7 +245,7 @@ impl<'k> Editing<'k> {
                 let head = Head { is_spread: true, ..head };
                 let counts = [object, count].map(u64::to_be_bytes).concat();
                 let payload = [&counts, &ids, &added[..], &first.to_bytes()].concat();
-                on.store.write(&place, old.as_ref(), Record::new(head, &payload))
+                on.store.write_whole(&place, old.as_ref(), head, &payload)
             }
         }
     }

@@ -1,0 +1,98 @@
+//! Tells the engine which records the next commands will use, so that it can load them into the
+//! processor's cache side by side.
+//!
+//! A large collection takes up to three steps, because each record names the next: the key's record
+//! has the object id, and a member's record has the score that gives its place in the order.
+
+use quorate_api::limits::DATABASES;
+use quorate_api::{Args, CommandId as Id, Spec};
+
+use crate::hint::Hint;
+use crate::keyspace::{EXPECTED_MAX, Keyspace};
+use crate::space;
+use crate::types::dictionary::Spread;
+use crate::types::sorted_set;
+
+/// A command with its database.
+pub type Upcoming<'a> = (u8, &'static Spec, Args<'a>);
+
+/// The records of a smaller collection that is in frequent use stay in the processor's cache.
+const ELEMENTS_MIN: u64 = 8192;
+
+impl Keyspace {
+    /// A hint that `commands` come next. Worth its cost for up to [`EXPECTED_MAX`] keys. It never
+    /// changes an answer.
+    #[expect(single_use_lifetimes, reason = "a lifetime can't be left out within `impl Trait`")]
+    pub fn expect<'a>(&self, commands: impl Iterator<Item = Upcoming<'a>> + Clone) {
+        let commands = commands.take(EXPECTED_MAX).filter(|(db, ..)| *db < DATABASES);
+        let (databases, mut hint) = (self.store.databases.get(), Hint::new(self.engine()));
+        let (mut last, mut first_with_element) = (None, None);
+        commands.clone().for_each(|(db, spec, args)| {
+            if element(spec.id, args).is_some() {
+                // Commands on one collection often follow each other.
+                if last.replace((db, args.at(1))) == last {
+                    return;
+                }
+                first_with_element = first_with_element.or(last);
+            }
+            for at in spec.key_positions(args).take(EXPECTED_MAX) {
+                *hint.next_key() = space::meta(databases.row(db).physical, args.at(at));
+            }
+        });
+        hint.give();
+        // One sample decides, so that small collections do not pay for another lookup each.
+        if first_with_element.is_some_and(|(db, key)| self.large(db, key).is_some()) {
+            self.expect_elements(commands, &mut hint);
+        }
+    }
+
+    #[expect(single_use_lifetimes, reason = "a lifetime can't be left out within `impl Trait`")]
+    fn expect_elements<'a>(
+        &self,
+        commands: impl Iterator<Item = Upcoming<'a>>,
+        hint: &mut Hint<'_>,
+    ) {
+        let (mut last, mut collection) = (None, None);
+        let mut moving = [None; EXPECTED_MAX];
+        for ((db, spec, args), moves) in commands.zip(&mut moving) {
+            let Some(name) = element(spec.id, args) else { continue };
+            if last.replace((db, args.at(1))) != last {
+                collection = self.large(db, args.at(1));
+            }
+            let Some(collection) = collection else { continue };
+            *hint.next_key() = collection.key(name);
+            if matches!(spec.id, Id::Zadd | Id::Zincrby | Id::Zrem) {
+                *moves = Some((collection, name, spec.id, args));
+            }
+        }
+        hint.give();
+        for (set, member, id, args) in moving.iter().flatten() {
+            // The command itself will meet an error again, and report it.
+            let Ok(old) = self.engine().resident().get(set.key(member).as_slice()) else {
+                continue;
+            };
+            for place in sorted_set::places(set, *id, *args, old.as_deref()).into_iter().flatten() {
+                *hint.next_key() = place;
+            }
+        }
+        hint.give();
+    }
+
+    /// The collection at `key`, if it has so many elements that hints about them pay.
+    fn large(&self, db: u8, key: &[u8]) -> Option<Spread> {
+        let record = self.record_in_memory(db, key)?;
+        (record.elements_in_records() >= ELEMENTS_MIN)
+            .then(|| Spread::decode(record.payload()).ok())?
+    }
+}
+
+/// The name of an element that a command looks up.
+#[inline]
+fn element(id: Id, args: Args<'_>) -> Option<&[u8]> {
+    match id {
+        Id::Hset | Id::Hsetnx | Id::Hget | Id::Hdel | Id::Hexists | Id::Hincrby => args.get(2),
+        Id::Sadd | Id::Srem | Id::Sismember | Id::Zscore => args.get(2),
+        Id::Zadd | Id::Zincrby | Id::Zrem => args.get(args.len().checked_sub(1)?),
+        _ => None,
+    }
+}
