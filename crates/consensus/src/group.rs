@@ -14,6 +14,7 @@ mod compaction;
 mod guard;
 mod members;
 mod reads;
+mod spare;
 
 use std::cell::Cell;
 use std::collections::VecDeque;
@@ -196,10 +197,17 @@ pub struct Outgoing {
     pub to: NodeId,
     /// True for appends, which may be large and must not delay other messages.
     pub bulk: bool,
+    /// True for an append that no commit is expected to wait for.
+    pub may_wait: bool,
     message: Message,
 }
 
 impl Outgoing {
+    /// The bytes of its entries.
+    pub fn entry_bytes(&self) -> usize {
+        self.message.entries.iter().map(|entry| entry.data.len()).sum()
+    }
+
     /// Appends its bytes. This makes the only copy of the entries for this member.
     pub fn encode(&self, out: &mut Vec<u8>) {
         message::encode(&self.message, out);
@@ -231,6 +239,8 @@ pub struct Group {
     rounds: VecDeque<reads::Round>,
     next_round: u64,
     asking: reads::Asking,
+    /// The followers whose last acknowledgement came after those of a quorum.
+    spare: Vec<NodeId>,
     guard: guard::Guard,
     commit_at_start: Index,
     seed: u64,
@@ -312,6 +322,7 @@ impl Group {
             rounds: VecDeque::new(),
             next_round: 1,
             asking: reads::Asking::default(),
+            spare: Vec::new(),
             guard: guard::Guard::new(doubt, start.since + start.pace.election_timeout()),
             commit_at_start,
             seed: start.seed,
@@ -442,6 +453,7 @@ impl Group {
         let let_in = !early && self.guard.lets_in(&message, self.raw.raft.state, now);
         if let_in && self.has_room_for(&message) {
             self.note_answer(&message);
+            self.note_acknowledged(&message);
             if let Err(error) = self.raw.step(message) {
                 tracing::debug!(%error, from = from.0, "message ignored");
             }

@@ -45,6 +45,9 @@ pub(crate) struct Fetch {
 /// The most bytes of entries in memory. They are applied ones for followers that are a little
 /// behind, and after a restart those that are not known to be committed yet.
 const TAIL_BYTES: usize = 32 * 1024 * 1024;
+/// The most bytes of applied entries that no follower is known to need. A new leader sends them to
+/// the others. More would take memory, and push the data out of the processor's cache.
+const SPARE_BYTES: usize = 1024 * 1024;
 /// How many bytes of old entries are read at once.
 const PIECE_BYTES: u64 = 8 * 1024 * 1024;
 
@@ -121,7 +124,7 @@ impl Tail {
                 self.hard_state.commit = self.hard_state.commit.max(proven);
             }
             self.append(&entries);
-            self.forget_beyond(self.bytes_max);
+            self.forget_up_to(u64::MAX, self.bytes_max);
             low = entries.last().map_or(end, |last| Index(last.index + 1));
         }
         Ok(())
@@ -184,13 +187,16 @@ impl Tail {
         if !self.promotions.is_empty() {
             self.promotions = self.promotions.split_off(&(applied + 1));
         }
-        while self.bytes > self.bytes_max && self.entries.len() > 1 && self.front() <= applied {
-            self.bytes -= self.entries.pop_front().map_or(0, |entry| entry.data.len());
-        }
+        self.forget_up_to(applied, self.bytes_max);
     }
 
-    fn forget_beyond(&mut self, bytes_max: usize) {
-        while self.bytes > bytes_max && self.entries.len() > 1 {
+    /// Removes most entries up to `index` from memory: they are applied, and need not be sent.
+    pub(crate) fn forget_replicated(&mut self, index: u64) {
+        self.forget_up_to(index, SPARE_BYTES);
+    }
+
+    fn forget_up_to(&mut self, index: u64, bytes_max: usize) {
+        while self.bytes > bytes_max && self.entries.len() > 1 && self.front() <= index {
             self.bytes -= self.entries.pop_front().map_or(0, |entry| entry.data.len());
         }
     }

@@ -3,6 +3,7 @@
 use std::future::Future;
 use std::pin::Pin;
 use std::task::Waker;
+use std::time::Duration;
 
 use crate::usage::Usage;
 
@@ -32,6 +33,11 @@ pub trait Tasks: Send + Sync {
     /// waker may be polled dozens of times before the runtime checks its sockets again.
     fn wake_later(&self, waker: &Waker) {
         waker.wake_by_ref();
+    }
+    /// Allows the calling thread to sleep for `time`, once, before it next waits for its sockets.
+    /// What arrives meanwhile then costs one wake-up. Nothing may depend on whether it sleeps.
+    fn nap(&self, time: Duration) {
+        let _ = time;
     }
     /// Opens a lane called `name`; in the real environment that is a thread.
     fn lane(&self, name: &str) -> Box<dyn Lane>;

@@ -12,7 +12,7 @@ use std::task::{Context, Poll};
 
 use quorate_consensus::codec::put_varint;
 use quorate_consensus::peers::{FrameKind, LinkKind};
-use quorate_consensus::{Body, Committed, GroupRole, LogFailed};
+use quorate_consensus::{Body, Committed, GroupRole, LogFailed, Outgoing};
 use quorate_env::Mono;
 
 use crate::apply::addressees::Addressees;
@@ -36,6 +36,9 @@ impl Replica {
             any = true;
         }
         self.send_messages();
+        let mut due = Vec::new();
+        self.bundles.poll(&*self.env.clock, cx, &mut due);
+        self.send_now(due);
         Ok(any)
     }
 
@@ -103,10 +106,32 @@ impl Replica {
     }
 
     fn send_messages(&mut self) {
-        let Some(peers) = &self.peers else { return };
+        if self.peers.is_none() {
+            return;
+        }
+        let mut due = Vec::new();
         for message in self.out.messages.drain(..) {
-            let lane = if message.bulk { LinkKind::Bulk } else { LinkKind::Control };
-            let sent = peers.send(message.to, lane, FrameKind::Raft, |out| {
+            if message.bulk {
+                let waiting_bytes = message.may_wait.then(|| message.entry_bytes());
+                self.bundles.add(
+                    message.to,
+                    message,
+                    waiting_bytes,
+                    self.env.clock.now(),
+                    &mut due,
+                );
+            } else {
+                due.push(message);
+            }
+        }
+        self.send_now(due);
+    }
+
+    pub(crate) fn send_now(&mut self, messages: Vec<Outgoing>) {
+        let Some(peers) = &self.peers else { return };
+        for message in messages {
+            let link = if message.bulk { LinkKind::Bulk } else { LinkKind::Control };
+            let sent = peers.send(message.to, link, FrameKind::Raft, |out| {
                 put_varint(out, self.id.0);
                 message.encode(out);
             });
@@ -206,6 +231,8 @@ impl Replica {
     fn expect_more(&mut self, answers: usize, since: Mono) {
         let now = self.now();
         let expected = self.writes.gathered() + answers;
+        let counters = self.machine.keyspace().counters();
+        self.group_commit.note_reads(counters.hits + counters.misses, now);
         self.group_commit.answered(expected, now.since(since), now);
     }
 

@@ -43,6 +43,7 @@ use crate::tickets::clients::Clients;
 use crate::tickets::queue::Queue;
 use crate::users::state::Watch;
 use crate::write::batch::Writes;
+use crate::write::bundles::Bundles;
 use crate::write::cleaning::{Allowance, Rounds};
 use crate::write::group_commit::GroupCommit;
 use crate::write::scripts::state::Scripts;
@@ -107,6 +108,7 @@ pub struct Replica {
     /// On the leader: the commands of all clients that wait.
     pub(crate) queue: Queue,
     pub(crate) group_commit: GroupCommit,
+    pub(crate) bundles: Bundles<quorate_consensus::Outgoing>,
     pub(crate) reads: Reads,
     pub(crate) overtaking: Overtaking,
     pub(crate) forwarded_reads: ForwardedReads,
@@ -248,6 +250,7 @@ impl Replica {
             clients: Clients::default(),
             queue: Queue::default(),
             group_commit: GroupCommit::default(),
+            bundles: Bundles::new(),
             reads: Reads::default(),
             overtaking: Overtaking::default(),
             forwarded_reads: ForwardedReads::default(),

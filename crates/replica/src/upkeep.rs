@@ -173,6 +173,9 @@ impl Replica {
     /// A link to a member is down.
     pub fn link_down(&mut self, node: NodeId, link: LinkKind) {
         if link == LinkKind::Bulk {
+            let mut due = Vec::new();
+            self.bundles.lose(node, self.now(), &mut due);
+            self.send_now(due);
             self.snapshot_link_down(node);
             self.member_lost(node);
         }
@@ -187,6 +190,11 @@ impl Replica {
 
     /// A message from the same group on another member.
     pub fn hear(&mut self, from: NodeId, frame: Frame) {
+        if self.is_leading() {
+            let mut due = Vec::new();
+            self.bundles.hurry(from, self.now(), &mut due);
+            self.send_now(due);
+        }
         match frame {
             Frame::Forward { term, number, parts } => {
                 self.forwarded_to_us(from, term, number, parts);

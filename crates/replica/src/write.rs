@@ -1,6 +1,7 @@
 //! From commands to an entry of the log: here where this node leads, at the leader otherwise.
 
 pub(crate) mod batch;
+pub(crate) mod bundles;
 pub(crate) mod cleaning;
 pub(crate) mod entry;
 pub(crate) mod group_commit;

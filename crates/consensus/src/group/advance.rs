@@ -234,7 +234,8 @@ impl Group {
                         self.show(Moment::HandsOver);
                     }
                     let bulk = kind == MessageType::MsgAppend;
-                    out.messages.push(Outgoing { to, bulk, message });
+                    let may_wait = bulk && self.is_spare(to);
+                    out.messages.push(Outgoing { to, bulk, may_wait, message });
                 }
             }
         }
@@ -252,7 +253,11 @@ impl Group {
         }
         // The owner applies these in the same turn, before it asks the group for anything else.
         self.raw.advance_apply_to(last);
+        let raft = &self.raw.raft;
+        let members = raft.prs().iter().filter(|_| raft.state == StateRole::Leader);
+        let everywhere = members.map(|(_, progress)| progress.matched).fold(last, u64::min);
         self.raw.mut_store().shrink(last);
+        self.raw.mut_store().forget_replicated(everywhere);
         Ok(())
     }
 
@@ -318,6 +323,7 @@ impl Group {
         }
         if (now.0, now.1) != (self.was.0, self.was.1) {
             self.drop_rounds();
+            self.spare.clear();
         }
         self.was = now;
         out.role_changed = true;

@@ -188,8 +188,7 @@ fn who_offers_a_snapshot_hears_whether_it_will_be_installed() {
     assert_eq!(out.install.map(|mark| mark.index), Some(Index(9)));
 }
 
-#[test]
-fn a_leader_that_was_just_elected_takes_nobody_for_silent() {
+fn elected() -> Group {
     let mut group = started(1, Duration::ZERO);
     replay(&mut group);
     ticks_until_it_asks(&mut group);
@@ -202,6 +201,39 @@ fn a_leader_that_was_just_elected_takes_nobody_for_silent() {
         replay_nothing(&mut group);
     }
     assert_eq!(group.role(), GroupRole::Leader);
+    group
+}
+
+#[test]
+fn only_appends_to_the_follower_that_answered_last_may_wait() {
+    let mut group = elected();
+    let round = |group: &mut Group, answering: &[u64]| {
+        for from in answering {
+            let mut answer = Message::default();
+            answer.set_msg_type(MessageType::MsgAppendResponse);
+            (answer.from, answer.to) = (*from, 1);
+            (answer.term, answer.index) = (group.term().0, group.last().0.0);
+            let mut bytes = Vec::new();
+            message::encode(&answer, &mut bytes);
+            group.step(NodeId(*from), bytes.into(), SINCE).unwrap();
+        }
+        while group.advance(&mut Output::default()).unwrap() {}
+        group.propose(b"x".to_vec()).unwrap();
+        let mut out = Output::default();
+        while group.advance(&mut out).unwrap() {}
+        out.messages.iter().filter(|it| it.may_wait).map(|it| it.to.0).collect::<Vec<_>>()
+    };
+    assert_eq!(round(&mut group, &[2, 3]), [3]);
+    assert_eq!(round(&mut group, &[2]), [3]);
+    assert!(round(&mut group, &[3]).is_empty(), "the prompt one has stalled");
+    assert_eq!(round(&mut group, &[3, 2]), [2]);
+    group.unreachable(NodeId(3));
+    assert!(round(&mut group, &[]).is_empty(), "the prompt one is gone");
+}
+
+#[test]
+fn a_leader_that_was_just_elected_takes_nobody_for_silent() {
+    let mut group = elected();
     assert!(group.leads_newly());
     assert!(!group.progress().iter().any(|progress| progress.node == NodeId(3) && progress.active));
     for _ in 0..Pace::default().election_ticks {

@@ -3,7 +3,7 @@
 use std::future::Future;
 use std::io;
 
-use tokio::runtime::{Builder, Runtime};
+use tokio::runtime::Runtime;
 use tokio::task::LocalSet;
 
 /// An executor on the calling thread, with everything that [`super::env`] needs. Dropping it waits
@@ -20,7 +20,7 @@ impl Executor {
     /// # Errors
     /// The system can't provide it.
     pub fn new() -> io::Result<Self> {
-        let runtime = Builder::new_current_thread().enable_all().build()?;
+        let runtime = super::tasks::runtime()?;
         Ok(Self { runtime: Some(runtime) })
     }
 

@@ -25,7 +25,7 @@ pub fn shard<F>(
 where
     F: Future<Output: Send + 'static>,
 {
-    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
+    let runtime = super::tasks::runtime()?;
     let (sender, output) = oneshot::channel();
     let work = move || {
         let tasks = LocalSet::new();

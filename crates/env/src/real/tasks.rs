@@ -1,10 +1,12 @@
 //! The machine's threads, and tokio's tasks.
 
+use std::cell::Cell;
 use std::future::Future as _;
 use std::pin::pin;
 use std::sync::mpsc::{Sender, channel};
 use std::task::{Context, Waker};
 use std::thread::{self, JoinHandle};
+use std::time::Duration;
 
 use super::usage;
 use crate::tasks::{Job, Lane, Task, Tasks};
@@ -13,6 +15,17 @@ use crate::usage::Usage;
 /// The priority of a background thread: beside one busy thread, it gets about a tenth of the
 /// processor.
 const BACKGROUND_NICE: i32 = 10;
+
+thread_local! {
+    /// See [`Tasks::nap`].
+    static NAP: Cell<Option<Duration>> = const { Cell::new(None) };
+}
+
+/// A runtime for the calling thread, with sockets, timers and naps.
+pub(super) fn runtime() -> std::io::Result<tokio::runtime::Runtime> {
+    let nap = || NAP.take().into_iter().for_each(thread::sleep);
+    tokio::runtime::Builder::new_current_thread().enable_all().on_thread_park(nap).build()
+}
 
 #[derive(Debug)]
 pub(super) struct RealTasks;
@@ -34,6 +47,10 @@ impl Tasks for RealTasks {
         // After one poll, the runtime will wake us once it has checked its sockets and timers.
         let yielding = pin!(tokio::task::yield_now()).poll(&mut Context::from_waker(waker));
         debug_assert!(yielding.is_pending());
+    }
+
+    fn nap(&self, time: Duration) {
+        NAP.set(Some(time));
     }
 
     fn lane(&self, name: &str) -> Box<dyn Lane> {

@@ -115,7 +115,12 @@ impl Replica {
     fn gathers_on(&mut self, cx: &mut Context<'_>) -> bool {
         let (gathered, on_their_way) = (self.writes.gathered(), self.writes.on_their_way());
         let clock = &*self.env.clock;
-        !self.writes.is_sealed() && self.group_commit.goes_on(gathered, on_their_way, clock, cx)
+        let goes_on = !self.writes.is_sealed()
+            && self.group_commit.goes_on(gathered, on_their_way, clock, cx);
+        if goes_on && let Some(time) = self.group_commit.nap(gathered, clock.now()) {
+            self.env.tasks.nap(time);
+        }
+        goes_on
     }
 
     fn propose_sealed(&mut self, sealed: Sealed) {

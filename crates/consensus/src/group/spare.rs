@@ -1,0 +1,42 @@
+//! Which followers a commit does not wait for. A quorum needs only the quickest ones, so the owner
+//! may send appends to the others in bundles: see [`super::Outgoing::may_wait`].
+
+use raft::eraftpb::{Message, MessageType};
+use raft::{ProgressState, StateRole};
+
+use super::Group;
+use crate::NodeId;
+
+impl Group {
+    /// Notes whether a quorum had the entries already that `message` acknowledges. Call it before
+    /// raft-rs sees the message.
+    pub(super) fn note_acknowledged(&mut self, message: &Message) {
+        let raft = &self.raw.raft;
+        let has = |node: u64| raft.prs().get(node).is_some_and(|it| it.matched >= message.index);
+        if message.get_msg_type() != MessageType::MsgAppendResponse
+            || (raft.state, raft.term) != (StateRole::Leader, message.term)
+            || message.reject
+            || has(message.from)
+        {
+            return;
+        }
+        self.spare.retain(|node| node.0 != message.from && raft.prs().get(node.0).is_some());
+        // The leader counts in any case: it applies nothing before its own disk has it.
+        if self.raw.store().configuration().has_quorum(|node| node == self.node || has(node.0)) {
+            self.spare.push(NodeId(message.from));
+        }
+    }
+
+    /// True when `to` keeps up, and quicker members than it make a quorum.
+    pub(super) fn is_spare(&self, to: NodeId) -> bool {
+        let raft = &self.raw.raft;
+        let keeps_up = |node: NodeId| {
+            raft.prs().get(node.0).is_some_and(|it| it.state == ProgressState::Replicate)
+        };
+        let is_prompt = |node| node == self.node || (keeps_up(node) && !self.spare.contains(&node));
+        self.spare.contains(&to)
+            && keeps_up(to)
+            && raft.lead_transferee.is_none()
+            && self.raw.store().configuration().has_quorum(is_prompt)
+    }
+}
