@@ -67,7 +67,7 @@ use self::view::DiskView;
 use self::wire::Meta;
 use crate::background::Background;
 use crate::engine::{Engine, EngineError, EngineStats, Found, Reader, Replaced, View, Visitor};
-use crate::memory::{MemoryEngine, Reclaim};
+use crate::memory::{GONE, MemoryEngine, Reclaim, is_gone};
 use crate::twin::Twin;
 use crate::way::Way;
 use crate::work::{Fetch, Fetched, Prefetch, Work};
@@ -75,14 +75,6 @@ use crate::work::{Fetch, Fetched, Prefetch, Work};
 /// True when the disk has no space, or this user's quota is used up.
 fn is_full(kind: std::io::ErrorKind) -> bool {
     matches!(kind, std::io::ErrorKind::StorageFull | std::io::ErrorKind::QuotaExceeded)
-}
-
-/// A deleted record in the overlay. Its address tells it from any value: no other buffer has that
-/// address.
-static GONE: [u8; 1] = [0];
-
-fn is_gone(value: &[u8]) -> bool {
-    std::ptr::eq(value.as_ptr(), GONE.as_ptr())
 }
 
 fn damage(what: &str) -> EngineError {
@@ -251,6 +243,14 @@ impl DiskEngine {
         driven_out
     }
 
+    /// True when `key` is in the overlay, and memory can tell that no layer below has it.
+    fn is_only_recent(&self, key: &[u8]) -> Result<bool, EngineError> {
+        let Resident { recent, flushing, .. } = &self.resident;
+        Ok(recent.get(key)?.is_some()
+            && flushing.as_ref().map_or(Ok(None), |layer| layer.get(key))?.is_none()
+            && self.base.tables().is_some_and(|tables| tables.lacks(&wire::tree_key(key))))
+    }
+
     fn visit_either(
         &self,
         way: Way,
@@ -372,7 +372,14 @@ impl Engine for DiskEngine {
         if self.resident.base_is_empty.get() && self.resident.flushing.is_none() {
             return self.resident.recent.delete(key);
         }
-        self.resident.recent.put_as_given(key, Bytes::from_static(&GONE));
+        // Elements of queues come and go between two flushes. Their tombstones would hide nothing,
+        // and every visit would have to pass them.
+        if self.is_only_recent(key)? {
+            // The next write of the key must not wait for the device to learn that it is absent.
+            self.resident.cache.admit(key.into(), None);
+            return self.resident.recent.delete(key);
+        }
+        self.resident.recent.put_tombstone(key);
         Ok(())
     }
 

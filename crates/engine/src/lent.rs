@@ -61,6 +61,12 @@ impl Reader for Lent {
         self.resident()?.get(key)
     }
 
+    fn expect(&self, keys: &[&[u8]]) {
+        if let Some(engine) = &self.engine {
+            engine.expect(keys);
+        }
+    }
+
     fn visit(&self, from: &[u8], to: &[u8], visitor: Visitor<'_>) -> Result<(), EngineError> {
         self.resident()?.visit(from, to, visitor)
     }

@@ -6,6 +6,7 @@
 //! durable.
 
 pub mod background;
+mod cursor;
 pub mod disk;
 pub mod engine;
 pub mod factory;

@@ -43,6 +43,15 @@ use self::value::{NewValue, SMALL_BYTES_MAX};
 use crate::engine::{Engine, EngineError, EngineStats, Found, Reader, View, Visitor};
 use crate::twin::Twin;
 
+/// The tombstone of an engine that lies over another state. Its address tells it from any value: no
+/// other buffer has that address.
+pub(crate) static GONE: [u8; 1] = [0];
+
+/// True for the value that [`MemoryEngine::put_tombstone`] writes.
+pub(crate) fn is_gone(value: &[u8]) -> bool {
+    std::ptr::eq(value.as_ptr(), GONE.as_ptr())
+}
+
 /// An engine that keeps everything in memory.
 ///
 /// It keeps large values as they are given: a value that is a slice of a bigger buffer keeps the
@@ -90,8 +99,13 @@ impl MemoryEngine {
         }
     }
 
+    /// Notes that `key` is deleted in the state below this one.
+    pub(crate) fn put_tombstone(&mut self, key: &[u8]) {
+        self.put_as_given(key, Bytes::from_static(&GONE));
+    }
+
     /// Sets `key` to `value` without copying it, however small it is: the value keeps its address.
-    pub(crate) fn put_as_given(&mut self, key: &[u8], value: Bytes) {
+    fn put_as_given(&mut self, key: &[u8], value: Bytes) {
         self.in_batch = true;
         self.tree.put(key, NewValue::Given(value));
     }

@@ -1,19 +1,21 @@
 //! An engine on top of a view, to try something out: dropping it forgets what was written.
 
-use std::ops::{Bound, ControlFlow};
+use std::ops::ControlFlow;
 use std::sync::{Arc, Mutex, PoisonError};
 
 use bytes::Bytes;
 
+use crate::cursor::Cursor;
 use crate::engine::{Engine, EngineError, EngineStats, Found, Reader, View, Visitor};
+use crate::memory::{MemoryEngine, is_gone};
 use crate::way::Way;
 use crate::work::Fetched;
 
 /// Writes of one trial, over a frozen state.
 pub struct Scratch {
     view: Box<dyn View>,
-    /// `None`: deleted. The map stays small and is dropped soon.
-    written: std::collections::BTreeMap<Vec<u8>, Option<Bytes>>,
+    /// With tombstones.
+    written: MemoryEngine,
     applied: u64,
     fetched: Arc<Mutex<Fetched>>,
 }
@@ -30,7 +32,7 @@ impl Scratch {
     pub fn new(mut view: Box<dyn View>, fetched: &Arc<Mutex<Fetched>>) -> Self {
         view.remember_ranges();
         let applied = view.applied();
-        Self { view, written: Default::default(), applied, fetched: Arc::clone(fetched) }
+        Self { view, written: MemoryEngine::new(), applied, fetched: Arc::clone(fetched) }
     }
 
     fn visit_either(
@@ -42,10 +44,12 @@ impl Scratch {
         if !to.is_empty() && from >= to {
             return Ok(());
         }
-        let end = if to.is_empty() { Bound::Unbounded } else { Bound::Excluded(to) };
-        let written = self.written.range::<[u8], _>((Bound::Included(from), end));
-        let written: Box<dyn Iterator<Item = _>> =
-            if way == Way::Up { Box::new(written) } else { Box::new(written.rev()) };
+        let mut cursor = Cursor::new(&self.written, way, (from, to));
+        let written = std::iter::from_fn(|| {
+            cursor.fill().expect("memory can be read");
+            let (key, value) = cursor.ahead.pop_front()?;
+            Some((key, Some(value).filter(|value| !is_gone(value))))
+        });
         let mut above = written.peekable();
         let mut ended = false;
         way.visit(&self.view, (from, to), &mut |key, value| {
@@ -53,7 +57,7 @@ impl Scratch {
                 above.next_if(|(next, _)| way.compare(next, key).is_lt())
             {
                 if let Some(written) = written
-                    && visitor(next, &Found::Lent(written)).is_break()
+                    && visitor(&next, &Found::Given(written)).is_break()
                 {
                     ended = true;
                     return ControlFlow::Break(());
@@ -62,7 +66,7 @@ impl Scratch {
             let written = above.next_if(|(next, _)| next.as_slice() == key);
             let flow = match written {
                 Some((_, None)) => ControlFlow::Continue(()),
-                Some((_, Some(written))) => visitor(key, &Found::Lent(written)),
+                Some((_, Some(written))) => visitor(key, &Found::Given(written)),
                 None => visitor(key, value),
             };
             ended = flow.is_break();
@@ -73,7 +77,7 @@ impl Scratch {
         }
         for (next, written) in above {
             if let Some(written) = written
-                && visitor(next, &Found::Lent(written)).is_break()
+                && visitor(&next, &Found::Given(written)).is_break()
             {
                 return Ok(());
             }
@@ -91,10 +95,14 @@ impl Drop for Scratch {
 
 impl Reader for Scratch {
     fn get(&self, key: &[u8]) -> Result<Option<Found<'_>>, EngineError> {
-        match self.written.get(key) {
-            Some(written) => Ok(written.as_ref().map(Found::Lent)),
+        match self.written.get(key)? {
+            Some(written) => Ok(Some(written).filter(|value| !is_gone(value))),
             None => self.view.get(key),
         }
+    }
+
+    fn expect(&self, keys: &[&[u8]]) {
+        self.view.expect(keys);
     }
 
     fn visit(&self, from: &[u8], to: &[u8], visitor: Visitor<'_>) -> Result<(), EngineError> {
@@ -108,12 +116,15 @@ impl Reader for Scratch {
 
 impl Engine for Scratch {
     fn put(&mut self, key: &[u8], value: Bytes) -> Result<(), EngineError> {
-        self.written.insert(key.to_vec(), Some(value));
-        Ok(())
+        self.written.put(key, value)
+    }
+
+    fn put_copy(&mut self, key: &[u8], value: &[u8]) -> Result<(), EngineError> {
+        self.written.put_copy(key, value)
     }
 
     fn delete(&mut self, key: &[u8]) -> Result<(), EngineError> {
-        self.written.insert(key.to_vec(), None);
+        self.written.put_tombstone(key);
         Ok(())
     }
 

@@ -410,7 +410,7 @@ impl Base {
             point::arrive("flush", Moment::Half);
             let finished = ingestion.finish().map_err(told);
             self.renew_tables(tree);
-            finished
+            finished.and_then(|()| Ok(self.home.sync_separated()?))
         });
         if flushed.is_ok() {
             self.waste().suspected += replaced;
@@ -438,13 +438,15 @@ impl Base {
             // Other programs write to the disk, too.
             let has_room =
                 self.waste().merge_bytes(tree) < self.free.load(Ordering::Relaxed) / 4 * 3;
-            let wants_merge = || is_worth_it(0) || step.is_short && self.may_spare(tree);
+            let wants_merge =
+                || step.purges || is_worth_it(0) || step.is_short && self.may_spare(tree);
             if compacted.is_ok() && has_room && wants_merge() {
                 compacted = self.merge_all(tree, step.table_bytes);
             }
             let is_changed = tree.current_version().id() != before;
             if is_changed {
                 self.renew_tables(tree);
+                self.home.sync_separated()?;
             }
             self.forget_versions(tree)?;
             compacted?;
@@ -525,6 +527,8 @@ pub(super) struct Compaction {
     pub(super) pace: Pace,
     /// See [`crate::Background::save_room`].
     pub(super) is_short: bool,
+    /// Visits pass many tombstones: all tables are merged to drop them.
+    pub(super) purges: bool,
     /// The overlay, to find out whether a flush of it would free enough space to be worth it.
     pub(super) recent: Option<Changes>,
 }

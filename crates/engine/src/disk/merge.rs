@@ -1,6 +1,5 @@
 //! Visits several layers at once. For each key, the newest layer that knows it decides.
 
-use std::collections::VecDeque;
 use std::ops::ControlFlow;
 
 use bytes::Bytes;
@@ -8,53 +7,9 @@ use bytes::Bytes;
 use super::below::Below;
 use super::gaps::Trail;
 use super::is_gone;
+use crate::cursor::Cursor;
 use crate::engine::{EngineError, Found, Reader, Visitor};
 use crate::way::Way;
-
-/// How many records a cursor takes from its layer at once: few at first, since most visits are
-/// short.
-const FIRST_TAKE: usize = 4;
-const TAKE_MAX: usize = 512;
-
-/// Goes through a layer in memory.
-struct Cursor<'a> {
-    layer: &'a dyn Reader,
-    way: Way,
-    from: Vec<u8>,
-    to: Vec<u8>,
-    ahead: VecDeque<(Vec<u8>, Bytes)>,
-    take: usize,
-    ended: bool,
-}
-
-impl<'a> Cursor<'a> {
-    fn new(layer: &'a dyn Reader, way: Way, (from, to): (&[u8], &[u8])) -> Self {
-        let (from, to) = (from.to_vec(), to.to_vec());
-        Self { layer, way, from, to, ahead: VecDeque::new(), take: FIRST_TAKE, ended: false }
-    }
-
-    /// Has the next record ready, if there is one.
-    fn fill(&mut self) -> Result<(), EngineError> {
-        if !self.ahead.is_empty() || self.ended {
-            return Ok(());
-        }
-        let (ahead, take) = (&mut self.ahead, self.take);
-        self.way.visit(self.layer, (&self.from, &self.to), &mut |key, value| {
-            ahead.push_back((key.to_vec(), value.to_bytes()));
-            if ahead.len() < take { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
-        })?;
-        self.ended = self.ahead.len() < self.take;
-        self.take = (self.take * 4).min(TAKE_MAX);
-        if let Some((last, _)) = self.ahead.back() {
-            self.way.pass(last, &mut self.from, &mut self.to);
-        }
-        Ok(())
-    }
-
-    fn peek(&self) -> Option<&[u8]> {
-        self.ahead.front().map(|(key, _)| key.as_slice())
-    }
-}
 
 /// Takes the next record in memory out of `cursors`, the newest first.
 fn take_next(cursors: &mut [Cursor<'_>], way: Way) -> Option<(Vec<u8>, Bytes)> {

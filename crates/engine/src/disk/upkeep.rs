@@ -35,6 +35,8 @@ pub(super) struct Wanted {
     pub(super) flush: bool,
     pub(super) compaction: bool,
     pub(super) reopening: Reopening,
+    /// Tombstones are purged as soon as this index is durable.
+    pub(super) purge_from: Option<u64>,
 }
 
 /// Whether the tree must be closed and opened again.
@@ -54,7 +56,15 @@ pub(super) struct Clock {
     quiet: u32,
     /// The applied index up to which it is known how much the next flush would free.
     looked_up_to: u64,
+    /// The tombstones that visits had passed when all were last purged.
+    passed_at_purge: u64,
 }
+
+/// All tables are merged, which drops their tombstones, when visits have passed this many for each
+/// record that the merge has to write. It then costs less than the visits did.
+const PASSED_PER_RECORD: u64 = 16;
+/// The fixed cost of a flush and a merge, in records.
+const PURGE_RECORDS: u64 = 16 * 1024;
 
 /// After this many calls without such a flush, the engine is at rest and also merges tables for a
 /// small gain. It checks for one every time this many calls have passed.
@@ -109,6 +119,7 @@ impl DiskEngine {
             flush_bytes: self.options.flush_bytes,
             pace: if is_short || is_quiet { Pace::Rest } else { Pace::Busy },
             is_short,
+            purges: self.wanted.purge_from.take_if(|index| *index <= self.durable).is_some(),
             recent: self.take_what_may_give_back(),
         };
         Work::new(WorkKind::Compact, move || {
@@ -135,6 +146,13 @@ impl DiskEngine {
         self.base.note_free(free_bytes);
         self.clock.quiet = self.clock.quiet.saturating_add(1);
         self.wanted.compaction |= self.clock.quiet.is_multiple_of(QUIET);
+        let stats = self.stats();
+        let passed = stats.passed_records.saturating_sub(self.clock.passed_at_purge);
+        if passed > PASSED_PER_RECORD * (stats.records + PURGE_RECORDS) {
+            self.clock.passed_at_purge = stats.passed_records;
+            self.wanted.purge_from.get_or_insert(self.applied);
+            (self.wanted.flush, self.wanted.compaction) = (true, true);
+        }
     }
 
     fn reopen_work(&mut self) -> Work {

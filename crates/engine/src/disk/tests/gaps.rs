@@ -238,3 +238,33 @@ fn whatever_is_put_and_deleted_visits_give_what_is_there() {
     }
     assert!(went_around > 10, "{went_around}: too few for a test");
 }
+
+#[test]
+fn records_that_come_and_go_between_two_flushes_leave_no_tombstones() {
+    let dir = tempfile::tempdir().unwrap();
+    let mut engine = queue(dir.path());
+    for n in 0..300 {
+        let between = [key(n % 50), key(n)].concat();
+        engine.put(&between, Bytes::new()).unwrap();
+        take(&mut engine, std::slice::from_ref(&between));
+        assert!(matches!(engine.resident().get(&between), Ok(None)), "known without the device");
+    }
+    assert_eq!(first(&engine).len(), TAKEN);
+    assert!(passed(&engine) < 30, "{} were passed", passed(&engine));
+}
+
+#[test]
+fn scattered_tombstones_that_are_passed_again_and_again_are_purged() {
+    let dir = tempfile::tempdir().unwrap();
+    let mut engine = queue(dir.path());
+    // Too few in a row for a gap.
+    take(&mut engine, &(0..RECORDS).filter(|n| n % 50 != 0).map(key).collect::<Vec<_>>());
+    let is_purged = (0..200).any(|_| {
+        let before = passed(&engine);
+        assert_eq!(first(&engine).len(), TAKEN);
+        engine.background_mut().unwrap().tidy(u64::MAX);
+        take(&mut engine, &[]);
+        passed(&engine) == before
+    });
+    assert!(is_purged);
+}
