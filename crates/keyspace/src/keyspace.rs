@@ -339,7 +339,7 @@ impl Keyspace {
             return Ok(Reply::NilArray);
         }
         let replies = calls.into_iter().map(|(db, spec, args)| self.apply(db, spec, args));
-        replies.collect::<Result<_, _>>().map(Reply::Array)
+        crate::reply_size::block_reply(replies)
     }
 
     /// The stored answer when this request was answered before; a Conflict error when its name was
@@ -467,7 +467,9 @@ impl Keyspace {
     /// # Panics
     /// Within an entry.
     pub fn is_quick(&self, db: u8, spec: &'static Spec, args: Args<'_>) -> bool {
-        let read = self.read_quietly(&Budget::least(), db, spec, args);
+        // Enough for a page of a list, or the fields of an object.
+        const RECORDS_MAX: usize = 256;
+        let read = self.read_quietly(&Budget::of_one(RECORDS_MAX), db, spec, args);
         !matches!(read, Err(EngineError::Cold))
     }
 

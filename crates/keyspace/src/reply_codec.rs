@@ -24,8 +24,17 @@ const DOUBLE: u8 = 11;
 const BOOL: u8 = 12;
 const VERBATIM: u8 = 13;
 
-/// Appends `reply`. False when it needs more than `bytes_max`; then only a part of it was appended.
+/// The most levels of a reply: those that a script may return, inside the list of a transaction.
+const LEVELS_MAX: usize = NESTING_MAX + 1;
+
+/// Appends `reply`. False when it needs more than `bytes_max`, or is too deep for [`decode`]; then
+/// only a part of it was appended. An entry with a reply that can't be read would stop all nodes.
 pub fn encode(reply: &Reply, out: &mut Vec<u8>, bytes_max: usize) -> bool {
+    encode_nested(reply, out, bytes_max, LEVELS_MAX)
+}
+
+fn encode_nested(reply: &Reply, out: &mut Vec<u8>, bytes_max: usize, nesting: usize) -> bool {
+    let Some(nesting) = nesting.checked_sub(1) else { return false };
     let variable = match reply {
         Reply::Simple(text) => text.len(),
         Reply::Error(error) => error.message.len(),
@@ -50,13 +59,15 @@ pub fn encode(reply: &Reply, out: &mut Vec<u8>, bytes_max: usize) -> bool {
         Reply::Nil => out.push(NIL),
         Reply::NilArray => out.push(NIL_ARRAY),
         Reply::Array(items) => {
-            return put_items(out, ARRAY, items.len(), &mut items.iter(), bytes_max);
+            return put_items(out, ARRAY, items.len(), &mut items.iter(), bytes_max, nesting);
         }
         Reply::Map(pairs) => {
             let mut items = pairs.iter().flat_map(|(key, value)| [key, value]);
-            return put_items(out, MAP, pairs.len(), &mut items, bytes_max);
+            return put_items(out, MAP, pairs.len(), &mut items, bytes_max, nesting);
         }
-        Reply::Set(items) => return put_items(out, SET, items.len(), &mut items.iter(), bytes_max),
+        Reply::Set(items) => {
+            return put_items(out, SET, items.len(), &mut items.iter(), bytes_max, nesting);
+        }
         Reply::Double(number) => {
             out.push(DOUBLE);
             out.extend_from_slice(&number.to_bits().to_be_bytes());
@@ -82,12 +93,13 @@ fn put_items(
     count: usize,
     items: &mut dyn Iterator<Item = &Reply>,
     bytes_max: usize,
+    nesting: usize,
 ) -> bool {
     let Ok(count) = u32::try_from(count) else { return false };
     out.push(tag);
     out.extend_from_slice(&count.to_be_bytes());
     for item in items {
-        if !encode(item, out, bytes_max) {
+        if !encode_nested(item, out, bytes_max, nesting) {
             return false;
         }
     }
@@ -97,7 +109,7 @@ fn put_items(
 /// The reply in `bytes`; it must be all of them. `None` if [`encode`] can't have written them.
 pub fn decode(bytes: &[u8]) -> Option<Reply> {
     let mut decoder = Decoder::new(bytes);
-    let reply = decode_nested(&mut decoder, NESTING_MAX)?;
+    let reply = decode_nested(&mut decoder, LEVELS_MAX)?;
     decoder.is_empty().then_some(reply)
 }
 
@@ -181,6 +193,18 @@ mod tests {
     }
 
     #[test]
+    fn whatever_is_encoded_can_be_decoded_at_any_depth() {
+        let mut reply = Reply::Int(1);
+        for levels in 1..2 * LEVELS_MAX {
+            let mut bytes = Vec::new();
+            let is_encoded = encode(&reply, &mut bytes, usize::MAX);
+            assert_eq!(is_encoded, levels <= NESTING_MAX + 1);
+            assert_eq!(decode(&bytes).as_ref(), is_encoded.then_some(&reply));
+            reply = Reply::Array(vec![reply]);
+        }
+    }
+
+    #[test]
     fn every_kind_of_reply_has_its_documented_bytes_and_comes_back() {
         for (reply, bytes) in every_kind() {
             assert_eq!(encoded(&reply), bytes, "{reply:?}");
@@ -204,8 +228,8 @@ mod tests {
     #[test]
     fn nesting_beyond_the_limit_is_refused() {
         let nested = |depth: usize| [b"\x08\0\0\0\x01".repeat(depth), b"\x01".to_vec()].concat();
-        assert!(decode(&nested(NESTING_MAX - 1)).is_some());
-        assert!(decode(&nested(NESTING_MAX)).is_none());
+        assert!(decode(&nested(LEVELS_MAX - 1)).is_some());
+        assert!(decode(&nested(LEVELS_MAX)).is_none());
     }
 
     #[test]

@@ -155,6 +155,9 @@ pub(crate) fn once_order_key(number: u64) -> KeyBuf {
     key
 }
 
+/// The name of the node's record with the cluster format. Without it the format is 1.
+pub const CLUSTER_FORMAT: &[u8] = b"format";
+
 /// Key of a record of the node's own.
 pub(crate) fn node_key(name: &[u8]) -> KeyBuf {
     let mut key = kind(NODE);

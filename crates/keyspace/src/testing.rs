@@ -285,7 +285,7 @@ fn audit_elements(engine: &dyn Engine) {
 /// Checks that a snapshot of this state could be read.
 fn audit_snapshot(keyspace: &Keyspace) {
     let mut reader = crate::snapshot::StreamReader::default();
-    let exported = crate::snapshot::export(&*keyspace.view(), &mut |piece| {
+    let exported = export(&*keyspace.view(), &mut |piece| {
         reader.feed(piece, &mut |_| Ok(())).expect("a snapshot that can be read");
         ControlFlow::Continue(())
     });

@@ -12,7 +12,7 @@ use quorate_consensus::peers::Formats;
 pub const FORMATS: Formats = Formats { lowest: 1, highest: 2 };
 
 /// The record's name in the system space; without it the format is 1.
-pub(crate) const RECORD: &[u8] = b"format";
+pub(crate) const RECORD: &[u8] = quorate_keyspace::CLUSTER_FORMAT;
 
 /// The record's bytes.
 pub fn encode(format: u64) -> bytes::Bytes {

@@ -14,6 +14,7 @@ use std::task::{Context, Poll, Waker};
 use quorate_api::acl::Grade;
 use quorate_api::limits::UNREAD_BYTES_MAX;
 use quorate_api::{Answer, Consistency, Error, Reply};
+pub(crate) use quorate_keyspace::reply_size::bytes_of;
 
 /// A command that waits for the session's earlier ones, encoded as a part.
 #[derive(Debug)]
@@ -114,17 +115,6 @@ pub(crate) enum Owned {
     /// Answers between writes that rebuild large values, because the engine soon drops those
     /// versions.
     Remade,
-}
-
-/// Bytes that an answer keeps in memory.
-pub(crate) fn bytes_of(reply: &Reply) -> usize {
-    let of_one = |reply: &Reply| size_of::<Reply>() + bytes_of(reply);
-    match reply {
-        Reply::Bulk(bytes) => bytes.len(),
-        Reply::Array(items) | Reply::Set(items) => items.iter().map(of_one).sum(),
-        Reply::Map(pairs) => pairs.iter().map(|(key, value)| of_one(key) + of_one(value)).sum(),
-        _ => 0,
-    }
 }
 
 #[derive(Debug, Default)]

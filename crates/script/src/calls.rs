@@ -147,7 +147,7 @@ impl HostBridge<'_> {
                     self.words.buffer.extend_from_slice(digits(*number as f64).as_bytes());
                 }
                 Value::Number(number) => {
-                    self.words.buffer.extend_from_slice(digits(*number).as_bytes())
+                    self.words.buffer.extend_from_slice(digits(*number).as_bytes());
                 }
                 _ => return Err("ERR Lua redis lib command arguments must be strings or integers"),
             }

@@ -10,6 +10,7 @@ use std::collections::BTreeSet;
 use std::ops::ControlFlow;
 
 use quorate_api::Reply;
+use quorate_api::limits::OUTPUT_BYTES_MAX;
 use quorate_engine::EngineError;
 
 use super::dictionary::{Dictionary, Element, Form, Spread};
@@ -131,7 +132,7 @@ pub(crate) fn repeated(
     let all = of.len();
     if count <= REPEATED_MAX && count.saturating_mul(DRAW_COST) < all {
         let drawn = (0..count).filter_map(|_| one(of, chance).transpose());
-        return Ok(drawn.collect::<Result<_, _>>()?);
+        return within_a_reply(drawn);
     }
     let count = i64::try_from(count).unwrap_or(i64::MAX);
     among(different(of, all, chance)?, -count, chance)
@@ -159,5 +160,24 @@ pub(crate) fn among(
         return Err(Reply::err(format!("value is out of range, at least -{REPEATED_MAX}")).into());
     }
     let nth = |nth| usize::try_from(nth).ok().and_then(|nth| elements.get(nth)).cloned();
-    Ok((0..wanted).filter_map(|_| nth(chance.below(elements.len() as u64))).collect())
+    within_a_reply((0..wanted).filter_map(|_| nth(chance.below(elements.len() as u64))).map(Ok))
+}
+
+/// Collects repeated elements. Each has a copy of its name, so a small collection could otherwise
+/// fill the memory of every replica.
+fn within_a_reply(
+    drawn: impl Iterator<Item = Result<Element, EngineError>>,
+) -> Result<Vec<Element>, Stop> {
+    let (mut all, mut bytes) = (Vec::new(), 0);
+    for element in drawn {
+        let element = element?;
+        bytes += element.0.len();
+        if bytes > OUTPUT_BYTES_MAX {
+            let text =
+                format!("the reply would exceed {OUTPUT_BYTES_MAX} bytes; ask for fewer elements");
+            return Err(Reply::err(text).into());
+        }
+        all.push(element);
+    }
+    Ok(all)
 }

@@ -26,7 +26,7 @@ use quorate_api::{Args, CommandId, ErrorCode, Message, Reply, Spec, Topic};
 use quorate_engine::EngineError;
 use quorate_env::{Clock, Mono};
 use quorate_keyspace::scripts::{Origin, SEEN_BYTES_MAX};
-use quorate_keyspace::{Keyspace, Moment, reply_codec};
+use quorate_keyspace::{Keyspace, Moment, reply_codec, reply_size};
 use quorate_script::{Halt, LogLevel, Machine, Session, sha1_hex};
 
 use self::calls::{Caller, Calls, Room};
@@ -320,7 +320,7 @@ impl Attempt<'_, '_, '_, '_> {
                     return Ok(Reply::NilArray);
                 }
                 let replies = commands.iter().map(|command| self.command(parts, command));
-                Ok(Reply::Array(replies.collect::<Result<_, _>>()?))
+                reply_size::block_reply(replies)
             }
             Part::Once { .. }
             | Part::Origin { .. }

@@ -134,3 +134,10 @@ fn small_and_large_sets_are_what_a_model_says() {
         }
     }
 }
+
+#[test]
+fn a_long_member_is_not_repeated_beyond_the_size_of_a_reply() {
+    let mut play = Play::default();
+    play.run(&format!("SADD set {}", "m".repeat(100_000)));
+    assert!(play.say("SRANDMEMBER set -3000").contains("ask for fewer elements"));
+}

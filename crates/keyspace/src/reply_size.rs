@@ -1,0 +1,47 @@
+//! How much memory replies hold, and the limit for those of a transaction.
+
+use quorate_api::Reply;
+use quorate_api::limits::OUTPUT_BYTES_MAX;
+
+/// The bytes that `reply` holds besides itself.
+pub fn bytes_of(reply: &Reply) -> usize {
+    let of_one = |reply: &Reply| size_of::<Reply>() + bytes_of(reply);
+    match reply {
+        Reply::Bulk(bytes) => bytes.len(),
+        Reply::Array(items) | Reply::Set(items) => items.iter().map(of_one).sum(),
+        Reply::Map(pairs) => pairs.iter().map(|(key, value)| of_one(key) + of_one(value)).sum(),
+        _ => 0,
+    }
+}
+
+/// The reply of a transaction. What exceeds the most that a client can get is dropped at once: many
+/// reads of one large key would otherwise fill the memory of every replica, at each restart again.
+pub fn block_reply<E>(replies: impl Iterator<Item = Result<Reply, E>>) -> Result<Reply, E> {
+    let mut kept_bytes = 0;
+    let mut bounded = |reply: Reply| {
+        let bytes = bytes_of(&reply);
+        if bytes > 0 && kept_bytes > OUTPUT_BYTES_MAX {
+            return Reply::err(
+                "executed, but the replies of this transaction are too large; read less in it",
+            );
+        }
+        kept_bytes += bytes;
+        reply
+    };
+    replies.map(|reply| reply.map(&mut bounded)).collect::<Result<_, _>>().map(Reply::Array)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_transaction_keeps_no_replies_beyond_the_limit_of_output() {
+        let large = Reply::Bulk(vec![0; 1 << 20].into());
+        let replies = std::iter::repeat_n(large, 1000).chain([Reply::Int(7)]);
+        let reply = block_reply(replies.map(Ok::<_, ()>)).unwrap();
+        assert!(bytes_of(&reply) < OUTPUT_BYTES_MAX + (2 << 20));
+        let Reply::Array(all) = reply else { panic!("no list") };
+        assert!(all[999].is_error() && all[1000] == Reply::Int(7));
+    }
+}
