@@ -45,7 +45,9 @@ pub(crate) fn content(on: &Reading<'_>, args: Args<'_>) -> Outcome {
                 }
                 ControlFlow::Continue(())
             })?;
-            failed.map_or(Ok(Reply::Map(elements)), |error| Err(error.into()))
+            // A hash ends with its last field.
+            let content = if elements.is_empty() { Reply::Nil } else { Reply::Map(elements) };
+            failed.map_or(Ok(content), |error| Err(error.into()))
         }
         Kind::List => {
             let list = list::View::of(on.reader, &record)?;
@@ -128,9 +130,13 @@ pub(crate) fn restore(on: &mut Applying<'_>, args: Args<'_>) -> Outcome {
             set::add(on, &mut collection, name)?;
             continue;
         }
-        collection.put(on, name, value)?;
         let time = if words == 3 { rest.next() } else { None };
-        if let Some(time) = time.and_then(number::parse_u64).filter(|time| *time > on.now_ms) {
+        let time = time.and_then(number::parse_u64).filter(|time| *time > 0);
+        if time.is_some_and(|time| time <= on.now_ms) {
+            continue;
+        }
+        collection.put(on, name, value)?;
+        if let Some(time) = time {
             expiry::set(on, &mut collection, name, time)?;
         }
     }

@@ -322,3 +322,10 @@ fn housekeeping_removes_fields_whose_time_has_come_and_the_key_with_the_last() {
     let index = crate::testing::records(play.keyspace.engine(), &[crate::space::FIELDS]);
     assert!(index.is_empty());
 }
+
+#[test]
+fn a_field_that_has_expired_since_its_dump_is_not_restored() {
+    let mut play = Play::default();
+    play.run("KV.RESTORE hash 0 replace absolute hash-times gone 1 1 kept 2 0");
+    assert_eq!([play.say("HEXISTS hash gone"), play.say("HEXISTS hash kept")], ["0", "1"]);
+}
