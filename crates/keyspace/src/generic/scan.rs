@@ -6,10 +6,10 @@
 //! are returned together. A key that is created or deleted in the meantime may or may not be
 //! returned. No key is returned twice.
 //!
-//! Some clients (node-redis 4) store numbers as doubles, so a cursor has no more significant bits
-//! than a double: the lowest [`FINE_BITS`] are zero. It is still a valid position. An older version
-//! uses any position as a cursor. Its members can continue from our cursors, and we can continue
-//! from theirs, but may then return the last key once more.
+//! Some clients (node-redis 4) store numbers as doubles, so cursors are below 2^53: the high bits
+//! of a position, followed by [`SHORT_MARK`]. Version 0.1.0 uses whole positions. As long as a
+//! member may run it (cluster format 1), a cursor is a position whose lowest [`FINE_BITS`] are
+//! zero, which a double holds exactly. Such cursors stay valid after the upgrade.
 
 use std::ops::ControlFlow;
 
@@ -21,13 +21,19 @@ use crate::slot::POSITION_BITS;
 use crate::stop::{Outcome, Stop};
 use crate::types::Kind;
 use crate::types::dictionary::Dictionary;
-use crate::{glob, number, space};
+use crate::{glob, number, space, system};
 
 /// How many index entries a call reads by default (as Redis).
 const COUNT_DEFAULT: usize = 10;
 
 /// The lowest bits of a cursor, which are zero, so that a double can represent the others exactly.
 const FINE_BITS: u32 = POSITION_BITS - f64::MANTISSA_DIGITS;
+
+/// The lowest bits of a short cursor. They tell it from a position.
+const SHORT_MARK: u64 = 0xa5b;
+const MARK_BITS: u32 = 12;
+/// The lowest bits of a position, which a short cursor leaves out.
+const LEFT_OUT_BITS: u32 = FINE_BITS + MARK_BITS;
 
 /// The options of SCAN.
 struct Options<'a> {
@@ -122,13 +128,21 @@ fn undo_double(number: u64) -> u64 {
 pub(crate) fn scan(on: &Reading<'_>, args: Args<'_>) -> Outcome {
     let cursor = cursor(args.at(1)).ok_or_else(|| Reply::err("invalid cursor"))?;
     let options = Options::parse(args.iter_from(2), true)?;
-    let (keys, next) = if on.is_replicated {
-        // The reply to a named request is stored in the state. So all replicas must give the same
-        // reply, including those of the version with the other kind of cursors.
-        page(on, cursor, options.count, 0)?
-    } else {
-        page(on, undo_double(cursor), options.count, FINE_BITS)?
-    };
+    let (keys, next) =
+        if on.reader.get(system::node_key(system::CLUSTER_FORMAT).as_slice())?.is_some() {
+            let is_short =
+                cursor >> f64::MANTISSA_DIGITS == 0 && cursor % (1 << MARK_BITS) == SHORT_MARK;
+            let from =
+                if is_short { cursor >> MARK_BITS << LEFT_OUT_BITS } else { undo_double(cursor) };
+            let (keys, next) = page(on, from, options.count, LEFT_OUT_BITS)?;
+            (keys, if next == 0 { 0 } else { next >> FINE_BITS | SHORT_MARK })
+        } else if on.is_replicated {
+            // The reply to a named request is stored in the state. So all replicas must give the same
+            // reply, including those of the version with the other kind of cursors.
+            page(on, cursor, options.count, 0)?
+        } else {
+            page(on, undo_double(cursor), options.count, FINE_BITS)?
+        };
     let mut found = Vec::new();
     for key in keys {
         if options.admits(on, &key)? {

@@ -191,3 +191,21 @@ fn keys_between_two_cursors_are_never_torn_apart() {
     let (cursor, keys) = page(&mut play, "SCAN 512 COUNT 1");
     assert_eq!((cursor.as_str(), keys.as_slice()), ("0", ["d".to_owned()].as_slice()));
 }
+
+#[test]
+fn cursors_are_below_two_to_the_53_once_all_members_know_them_and_older_ones_go_on() {
+    for tag in ["", "{tag}"] {
+        let (mut play, keys) = with_keys(tag, 300);
+        let found = scan_all(|cursor, call| {
+            if call == 20 {
+                let index = play.keyspace.applied() + 1;
+                play.keyspace.begin(Moment { index, stamp_ms: 0, seed: 0 });
+                play.keyspace.system_put(crate::CLUSTER_FORMAT, vec![2].into()).unwrap();
+                play.keyspace.finish().unwrap();
+            }
+            assert!(call <= 20 || cursor.parse::<u64>().unwrap() < 1 << 53, "{cursor}");
+            page(&mut play, &format!("SCAN {} COUNT 1", through_a_double(cursor)))
+        });
+        assert_eq!(found, keys);
+    }
+}
