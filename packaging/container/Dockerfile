@@ -7,10 +7,13 @@ ARG RUNTIME=docker.io/library/debian:bookworm-slim
 FROM ${BUILDER} AS build
 WORKDIR /src
 ENV CARGO_PROFILE_RELEASE_STRIP=true
+# The tools for a profile-guided build. With PGO=no the build takes half the time, and the nodes are slower.
+ARG PGO=yes
+RUN [ "$PGO" = no ] || { rustup component add llvm-tools && apt-get update && apt-get install -y redis-tools curl; }
 COPY . .
-RUN cargo build --release --locked --bin quorate \
+RUN packaging/pgo/build --or-plain \
  && mkdir -p /image/data \
- && cp target/release/quorate /image/quorate
+ && cp target/pgo/quorate /image/quorate
 
 FROM ${RUNTIME}
 COPY --from=build /image/quorate /usr/bin/quorate
