@@ -20,8 +20,12 @@ const WARM: usize = 400;
 const LIMIT: Duration = Duration::from_secs(90);
 
 pub(crate) fn flushes(cluster: &Cluster, node: usize) -> u64 {
+    metric(cluster, node, "quorate_engine_flushes_total")
+}
+
+fn metric(cluster: &Cluster, node: usize, name: &str) -> u64 {
     let page = crate::http::get(cluster.addr(node), "/metrics").unwrap().text();
-    let line = page.lines().find(|line| line.starts_with("quorate_engine_flushes_total")).unwrap();
+    let line = page.lines().find(|line| line.starts_with(name)).unwrap();
     line.split(' ').next_back().unwrap().parse().unwrap()
 }
 
@@ -194,4 +198,23 @@ fn a_read_that_waits_for_the_device_delays_no_other() {
     assert!(cold >= WAIT, "the control: nothing was read from the device");
     assert!(slowest < WAIT / 2, "it waited for {slowest:?}");
     drop(slow);
+}
+
+#[test]
+fn the_loop_reads_no_elements_of_very_large_collections_from_the_disk() {
+    let mut cluster = Cluster::with_flags(1, ON_DISK);
+    let fill = "for n = 1, 9000 do redis.call('ZADD', 'sorted', n, n) redis.call('SADD', 'set', n) \
+                redis.call('RPUSH', 'list', n) end return 1";
+    assert_eq!(cluster.ask::<i64>(0, &["EVAL", fill, "0"]), 1);
+    assert!(cluster.terminate(0).success());
+    cluster.restart(0);
+    cluster.wait_until_ready();
+    let waited = |cluster: &Cluster| metric(cluster, 0, "quorate_engine_waited_reads_total");
+    let before = waited(&cluster);
+    assert_eq!(cluster.ask::<String>(0, &["ZINCRBY", "sorted", "5000", "1000"]), "6000");
+    assert_eq!(cluster.ask::<Vec<String>>(0, &["ZPOPMAX", "sorted"]), ["9000", "9000"]);
+    assert_eq!(cluster.ask::<i64>(0, &["SADD", "set", "77", "new"]), 1);
+    assert!(!cluster.ask::<String>(0, &["SPOP", "set"]).is_empty());
+    assert_eq!(cluster.ask::<String>(0, &["LPOP", "list"]), "1");
+    assert_eq!(waited(&cluster), before);
 }

@@ -78,6 +78,11 @@ impl Keyspace {
         hint.give();
     }
 
+    /// How many elements of `key` have records of their own; 0 if only the disk knows.
+    pub fn element_records(&self, db: u8, key: &[u8]) -> u64 {
+        self.record_in_memory(db, key).map_or(0, |record| record.elements_in_records())
+    }
+
     /// The collection at `key`, if it has so many elements that hints about them pay.
     fn large(&self, db: u8, key: &[u8]) -> Option<Spread> {
         let record = self.record_in_memory(db, key)?;

@@ -6,6 +6,7 @@ pub(crate) mod carry;
 pub(crate) mod error;
 pub(crate) mod long_entries;
 pub(crate) mod machine;
+mod rehearsal;
 pub(crate) mod storage;
 
 use std::task::{Context, Poll};

@@ -155,8 +155,18 @@ impl FetchedRange {
         is_before_end && (to.is_empty() || self.from.as_slice() < to)
     }
 
+    /// Adds this range to `ranges`, which are in order. None of them contains another one, so their
+    /// ends are in order, too.
+    pub(super) fn add_to(self, ranges: &mut Vec<Self>) {
+        let at = ranges.partition_point(|known| known.from < self.from);
+        if !ranges.iter().skip(at.saturating_sub(1)).take(2).any(|known| known.contains(&self)) {
+            let contained = ranges.iter().skip(at).take_while(|known| self.contains(known)).count();
+            ranges.splice(at..at + contained, [self]);
+        }
+    }
+
     /// True when this range contains `other`.
-    pub(super) fn contains(&self, other: &Self) -> bool {
+    fn contains(&self, other: &Self) -> bool {
         self.from <= other.from && self.end() >= other.end()
     }
 

@@ -27,7 +27,7 @@ impl HeldRecords {
             self.bytes += value.as_ref().map_or(0, |value| value.len() as u64);
             self.records.insert(key, value);
         }
-        self.ranges.extend(fetched.ranges);
+        fetched.ranges.into_iter().for_each(|range| range.add_to(&mut self.ranges));
     }
 
     /// How many bytes it holds.
@@ -42,11 +42,14 @@ impl HeldRecords {
 
     /// What is known about the first records of a visit from `from` to `to`.
     pub(super) fn range(&self, way: Way, from: &[u8], to: &[u8]) -> Option<&FetchedRange> {
-        let ranges = self.ranges.iter();
         match way {
-            Way::Up => ranges.filter(|range| range.covers(from)).max_by_key(|range| range.end()),
+            Way::Up => {
+                let begun = self.ranges.partition_point(|range| range.from.as_slice() <= from);
+                self.ranges.get(begun.checked_sub(1)?).filter(|range| range.covers(from))
+            }
             Way::Back => {
-                ranges.filter(|range| range.covers_up_to(to)).min_by_key(|range| &range.from)
+                let ended = self.ranges.partition_point(|range| range.end() < (to.is_empty(), to));
+                self.ranges.get(ended).filter(|range| range.covers_up_to(to))
             }
         }
     }

@@ -75,12 +75,7 @@ impl DiskView {
         });
         let Some(range) = seen else { return };
         *bytes += added;
-        // If another visit of the same range went further, its result is kept.
-        if ranges.iter().any(|known| known.contains(&range)) {
-            return;
-        }
-        ranges.retain(|known| !range.contains(known));
-        ranges.push(range);
+        range.add_to(ranges);
     }
 
     fn visit_either(

@@ -10,6 +10,7 @@ use quorate_consensus::{Body, Committed, Index};
 use quorate_keyspace::{Access, Thawed};
 
 use crate::apply::backlog::state::{Housekeep, ReadSet, WaitingEntry};
+use crate::apply::rehearsal;
 use crate::jobs::{For, Job};
 use crate::replica::{Replica, Stop};
 use crate::write::entry::{self, Part, Parts};
@@ -107,15 +108,18 @@ impl Replica {
 
     fn read_set_of(&self, bytes: &[u8], placed: &[Interposed]) -> ReadSet {
         let keyspace = self.machine.keyspace();
-        let mut needs = Vec::new();
+        let (mut needs, mut has_elements) = (Vec::new(), false);
         // A long entry is applied on a lane, which may wait. Collecting its keys here would block
         // the loop.
         let housekeep = if entry::is_long(bytes) {
             None
         } else {
-            accesses_of(bytes, placed, &mut |access| keyspace.add_needs_of(&access, &mut needs))
+            accesses_of(bytes, placed, &mut |access| {
+                has_elements |= matches!(access, Access::Key { command, .. } if rehearsal::reads_elements(command));
+                keyspace.add_needs_of(&access, &mut needs);
+            })
         };
-        ReadSet { needs, placement: keyspace.placement(), housekeep, fetching: 0 }
+        ReadSet { needs, placement: keyspace.placement(), housekeep, has_elements, fetching: 0 }
     }
 
     /// Prefetches the read set of the entry `bytes` at `index`.
@@ -174,14 +178,30 @@ impl Replica {
             return false;
         }
         // Order matters: only now is this the state that the entry will find.
-        if let Some(housekeep) = next.read_set.housekeep
-            && !std::mem::replace(&mut next.rehearsed, true)
-        {
-            next.read_set.fetching = 1;
-            self.rehearse(index, housekeep, For::Now);
-            return false;
+        if std::mem::replace(&mut next.rehearsed, true) {
+            return true;
         }
-        true
+        let (housekeep, has_elements) = (next.read_set.housekeep, next.read_set.has_elements);
+        if has_elements
+            && let Body::Normal(bytes) = next.entry.body.clone()
+            && rehearsal::is_needed(self.machine.keyspace(), &bytes)
+            && !self.walks_far(&bytes)
+        {
+            let frozen = self.machine.keyspace().rehearsal();
+            self.read_elsewhere(move || {
+                // Applying the entry meets an error again, and reports it.
+                let (_failure, thawed) = frozen.try_out(|state| rehearsal::run(state, &bytes));
+                Job::KeysRead(index, thawed, For::Now)
+            });
+        } else if let Some(housekeep) = housekeep {
+            self.rehearse(index, housekeep, For::Now);
+        } else {
+            return true;
+        }
+        if let Some(next) = self.storage.backlog.entries.front_mut() {
+            next.read_set.fetching = 1;
+        }
+        false
     }
 
     /// The records for the entry at `index` have arrived.
@@ -252,10 +272,11 @@ impl Replica {
         self.machine.has_room() || self.machine.keyspace().engine().stats().disk_full
     }
 
-    /// True when committed entries wait for a long one, or for a flush.
+    /// True when committed entries wait for a long one, a flush or a rehearsal.
     pub(crate) fn is_apply_stalled(&self) -> bool {
         let backlog = &self.storage.backlog;
-        self.long_entries.is_busy() || (backlog.crowded && !backlog.entries.is_empty())
+        self.long_entries.is_busy()
+            || backlog.entries.front().is_some_and(|next| backlog.crowded || next.rehearsed)
     }
 
     pub(crate) fn judge_crowd(&mut self) {

@@ -34,7 +34,7 @@ impl Replica {
     }
 
     /// True for an entry whose commands go through many elements.
-    fn walks_far(&self, bytes: &[u8]) -> bool {
+    pub(super) fn walks_far(&self, bytes: &[u8]) -> bool {
         let mut elements = 0;
         entry::walking(bytes, |db, spec, args| {
             elements += self.machine.keyspace().reach(db, spec, args);

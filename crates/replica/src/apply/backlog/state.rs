@@ -13,6 +13,8 @@ pub(super) struct ReadSet {
     pub(super) needs: Vec<Prefetch>,
     pub(super) placement: [u32; DATABASES as usize],
     pub(super) housekeep: Option<Housekeep>,
+    /// It may read elements of collections, which `needs` does not name.
+    pub(super) has_elements: bool,
     /// Jobs that fetch for it.
     pub(super) fetching: usize,
 }
@@ -29,7 +31,7 @@ pub(super) struct Housekeep {
 pub(super) struct WaitingEntry {
     pub(super) entry: Committed,
     pub(super) read_set: ReadSet,
-    /// Its housekeeping was tried out on the state that it will find.
+    /// It was tried out on the state that it will find.
     pub(super) rehearsed: bool,
     /// Its records can't be read. Applying it will report the error.
     pub(super) unreadable: bool,
