@@ -19,7 +19,7 @@ use quorate_node::Node;
 use crate::keep_alive::KeepAlive;
 use crate::member::Member;
 use crate::pacer::Pacer;
-use crate::places::{CROWDED_TIME, Room};
+use crate::places::{CROWDED_TIME, Capacity};
 
 /// A port and its protocols.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -57,7 +57,7 @@ pub(crate) struct Fronts {
     /// The number of open HTTP connections.
     pub(crate) http_open: Rc<Cell<usize>>,
     pub(crate) keep_alive: KeepAlive,
-    pub(crate) room: Rc<Room>,
+    pub(crate) room: Rc<Capacity>,
     pub(crate) pacer: Rc<Pacer>,
     pub(crate) audit: Audit,
 }

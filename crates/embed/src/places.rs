@@ -144,7 +144,7 @@ impl Unopened {
 }
 
 /// All limits of a server.
-pub(crate) struct Room {
+pub(crate) struct Capacity {
     net: Arc<dyn Net>,
     /// Files that the engine may have open.
     engine_files: usize,
@@ -162,7 +162,7 @@ pub(crate) struct Room {
     pub(crate) refused: Complaint,
 }
 
-impl Room {
+impl Capacity {
     /// The limits for this process. The engine may have `engine_files` of its files open.
     pub(crate) fn new(env: &Env, engine_files: usize) -> Rc<Self> {
         Rc::new(Self {
@@ -208,7 +208,7 @@ mod tests {
 
     #[test]
     fn a_connection_that_stays_silent_loses_its_place_when_it_is_needed() {
-        let room = Room::new(&quorate_env::real::env(), 0);
+        let room = Capacity::new(&quorate_env::real::env(), 0);
         room.all.most.set(1);
         let (start, mut cx) =
             (Mono::default(), std::task::Context::from_waker(std::task::Waker::noop()));

@@ -27,7 +27,7 @@ use crate::listen::{self, Fronts, Listen};
 use crate::max_memory;
 use crate::member::Member;
 use crate::pacer::Pacer;
-use crate::places::Room;
+use crate::places::Capacity;
 
 /// A server's settings.
 #[derive(Clone, Debug)]
@@ -428,9 +428,9 @@ fn certificates(env: &Env, node: &Config) -> Certificates {
 
 /// The limits on this process's connections, besides the files of `config`'s engine, and how many
 /// of them Redis clients may use: `wanted`, if there are so many.
-fn room(env: &Env, config: &Config, wanted: usize) -> (Rc<Room>, usize) {
+fn room(env: &Env, config: &Config, wanted: usize) -> (Rc<Capacity>, usize) {
     let files = env.net.files_max(0);
-    let room = Room::new(env, files.map_or(0, |files| config.cellar.claim_files(files)));
+    let room = Capacity::new(env, files.map_or(0, |files| config.cellar.claim_files(files)));
     let clients = room.make_for(wanted, false);
     if clients < wanted {
         tracing::warn!(

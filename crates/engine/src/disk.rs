@@ -62,7 +62,7 @@ use self::held::HeldRecords;
 use self::marks::Marks;
 use self::resident::Resident;
 use self::twin::DiskTwin;
-use self::upkeep::{Busy, Clock, Report, Room, Wanted, changes_in};
+use self::upkeep::{Busy, Clock, DiskSpace, Report, Wanted, changes_in};
 use self::view::DiskView;
 use self::wire::Meta;
 use crate::background::Background;
@@ -117,7 +117,7 @@ pub struct DiskEngine {
     in_batch: bool,
     busy: Busy,
     wanted: Wanted,
-    room: Room,
+    room: DiskSpace,
     clock: Clock,
     /// Grows whenever the state of the base or of this engine is replaced: data read before that
     /// may be out of date.
@@ -168,7 +168,7 @@ impl DiskEngine {
             in_batch: false,
             busy: Busy::default(),
             wanted: Wanted { compaction: true, ..Wanted::default() },
-            room: Room::default(),
+            room: DiskSpace::default(),
             clock: Clock::default(),
             // Each engine starts at a number that no other engine reaches.
             epoch: ENGINES.fetch_add(1, Ordering::Relaxed) << 40,
@@ -204,7 +204,7 @@ impl DiskEngine {
         self.base = Arc::new(base);
         // Results of work for the old base no longer matter.
         (self.busy, self.outcomes) = (Busy::default(), mpsc::channel());
-        (self.wanted, self.room) = (Wanted::default(), Room::default());
+        (self.wanted, self.room) = (Wanted::default(), DiskSpace::default());
         self.resident.base_is_empty.set(true);
         self.figures = self.base.figures();
         self.note.clear();

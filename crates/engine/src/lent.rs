@@ -7,15 +7,15 @@ use crate::engine::{Engine, EngineError, Found, Reader, View, Visitor};
 
 /// Holds the engine once the trial has ended.
 #[derive(Default)]
-pub struct Home(Arc<Mutex<Option<Box<dyn Engine>>>>);
+pub struct Lender(Arc<Mutex<Option<Box<dyn Engine>>>>);
 
-impl std::fmt::Debug for Home {
+impl std::fmt::Debug for Lender {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.write_str("Home")
+        f.write_str("Lender")
     }
 }
 
-impl Home {
+impl Lender {
     /// The engine, once its [`Lent`] is dropped.
     #[must_use]
     pub fn take(self) -> Option<Box<dyn Engine>> {
@@ -28,7 +28,7 @@ impl Home {
 pub struct Lent {
     /// `None` only while being dropped.
     engine: Option<Box<dyn Engine>>,
-    home: Home,
+    home: Lender,
 }
 
 impl std::fmt::Debug for Lent {
@@ -38,11 +38,11 @@ impl std::fmt::Debug for Lent {
 }
 
 impl Lent {
-    /// Takes `engine`; dropping the result puts it back into [`Home`].
+    /// Takes `engine`; dropping the result puts it back into [`Lender`].
     #[must_use]
-    pub fn new(engine: Box<dyn Engine>) -> (Self, Home) {
-        let home = Home::default();
-        (Self { engine: Some(engine), home: Home(Arc::clone(&home.0)) }, home)
+    pub fn new(engine: Box<dyn Engine>) -> (Self, Lender) {
+        let home = Lender::default();
+        (Self { engine: Some(engine), home: Lender(Arc::clone(&home.0)) }, home)
     }
 
     fn resident(&self) -> Result<&dyn Reader, EngineError> {

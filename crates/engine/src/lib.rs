@@ -23,7 +23,7 @@ pub use background::Background;
 pub use disk::{DiskFactory, DiskOptions};
 pub use engine::{Engine, EngineError, EngineStats, Found, Reader, Replaced, View};
 pub use factory::{EngineFactory, EngineKind, MemoryFactory};
-pub use lent::{Home, Lent};
+pub use lent::{Lender, Lent};
 pub use memory::{MemoryEngine, Reclaim};
 pub use scratch::Scratch;
 pub use work::{Fetch, Fetched, Prefetch, Work, WorkKind};

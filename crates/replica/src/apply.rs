@@ -1,4 +1,4 @@
-//! What raft has committed becomes the state, and answers: the path of every entry on this node.
+//! Applies committed entries and answers their clients. Every entry on this node takes this path.
 
 pub(crate) mod addressees;
 pub(crate) mod backlog;
@@ -24,11 +24,11 @@ use crate::observer::Applied;
 use crate::replica::{Replica, Stop};
 use crate::write::placed::Interposed;
 
-/// Reclaiming steps at once: some ten microseconds.
+/// Steps of freeing memory between two looks at the clock.
 const MAINTAIN_STEPS: usize = 64;
 
 impl Replica {
-    /// What the log has written: entries and votes that are durable now.
+    /// Takes the log's reports of entries and votes that are durable now.
     pub fn take_log_done(&mut self, cx: &mut Context<'_>) -> Result<bool, Stop> {
         let mut any = false;
         let Some(group) = &mut self.group else { return Ok(false) };
@@ -43,8 +43,8 @@ impl Replica {
         Ok(any)
     }
 
-    /// Lets raft go on by a step, and does what follows, as far as the node need not do anything
-    /// first. False when nothing is left.
+    /// Advances Raft by one step, and applies entries until the node has to act. False if there was
+    /// nothing to do.
     pub fn advance(&mut self) -> Result<bool, Stop> {
         let Some(group) = &mut self.group else { return Ok(false) };
         if !group.advance(&mut self.out).map_err(|failed| stop_for_log(&failed))? {
@@ -53,12 +53,12 @@ impl Replica {
         self.carry_out().map(|()| true)
     }
 
-    /// What the node has to do next. See [`Replica::proceed`].
+    /// The next effect for the node. See [`Replica::proceed`].
     pub fn next_effect(&mut self) -> Option<Effect> {
         self.effects.next()
     }
 
-    /// Goes on when the node has done all that it was handed.
+    /// Continues after the node has carried out all effects.
     pub fn proceed(&mut self) -> Result<(), Stop> {
         if !self.effects.end_pause() {
             return Ok(());
@@ -145,7 +145,7 @@ impl Replica {
         }
     }
 
-    /// The reads of sessions here that lie between the parts of `entry`.
+    /// The reads of sessions here that are between the parts of `entry`.
     pub(crate) fn placed_in(&self, entry: &Committed) -> Vec<Interposed> {
         self.writes.placed_in(self.node, entry.index, entry.term)
     }
@@ -155,7 +155,7 @@ impl Replica {
         self.apply_by(entry, |machine, answers| machine.apply(entry, &placed, answers))
     }
 
-    /// Whatever goes with applying `entry`, which `by` does.
+    /// Does the work around applying `entry`. `by` applies it.
     pub(crate) fn apply_by(
         &mut self,
         entry: &Committed,
@@ -228,7 +228,8 @@ impl Replica {
         Ok(())
     }
 
-    /// Those who were answered may write again: how many, and how long it took.
+    /// Tells the group commit how many clients were answered, and how long they waited. They may
+    /// write again.
     fn expect_more(&mut self, answers: usize, since: Mono) {
         let now = self.now();
         let expected = self.writes.gathered() + answers;
@@ -237,7 +238,7 @@ impl Replica {
         self.group_commit.answered(expected, now.since(since), now);
     }
 
-    /// Hands an entry back to the node, where it has to know of it.
+    /// Hands an entry back to the node, if the node needs it.
     fn hand_back(&mut self, entry: &Committed, before: Option<ClusterState>, leads: bool) {
         if before.is_some() {
             let commit = self.group.as_ref().map(quorate_consensus::Group::commit);
@@ -281,7 +282,7 @@ impl Replica {
         paid
     }
 
-    /// Commands held behind others of their session go on.
+    /// Continues commands that waited for earlier ones of their session.
     pub fn release_held(&mut self) -> bool {
         let released = std::mem::take(&mut self.released);
         let mut any = false;
@@ -291,7 +292,7 @@ impl Replica {
         any
     }
 
-    /// Frees some of the memory that was let go of; where much waits, as much as the time allows.
+    /// Frees some unused memory. If there is much, it frees as much as the time allows.
     pub fn free_memory(&mut self) {
         let engine = self.machine.keyspace_mut().engine_mut();
         if !engine.maintain(MAINTAIN_STEPS) {
@@ -301,7 +302,7 @@ impl Replica {
         let mut now = clock.now();
         let mut more = true;
         while more && freeing.is_left(now) {
-            // Order matters: small steps all the same, for the sake of the system's allocator.
+            // The steps stay small even then, because large ones stall the system's allocator.
             more = engine.maintain(MAINTAIN_STEPS);
             let since = std::mem::replace(&mut now, clock.now());
             freeing.spend(now.since(since), now);

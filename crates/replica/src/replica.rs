@@ -1,9 +1,9 @@
 //! One group's copy of the state on this node: it takes commands, gets them into the log, and
 //! applies what is committed.
 //!
-//! It knows its own number, a log, lanes, and links to other members. Who they are, where they are,
-//! and what else there is on this node, it does not know: what concerns more than the state is
-//! handed back as [`Effects`].
+//! It has its own number, a log, lanes, and links to other members. It does not manage these links,
+//! or know what else runs on this node. Work that concerns more than its state goes back to the
+//! node as [`Effects`].
 
 use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
@@ -49,23 +49,22 @@ use crate::write::group_commit::GroupCommit;
 use crate::write::scripts::state::Scripts;
 use crate::write::staging::state::Staging;
 
-/// Election timeouts which a change of leaders may take: a vote that was split is repeated after up
-/// to two, and one more is for the votes themselves.
+/// How many election timeouts a change of leaders may take: two until a split vote is repeated, and
+/// one for the vote itself.
 const CHANGE_TIMEOUTS: u32 = 3;
 
-/// What is worth waiting for where something long is at work: with all the keys there may be, it
-/// takes some ten seconds.
+/// Commands wait this many times longer during long work, which can take many seconds.
 pub(crate) const PATIENCE_TIMES: u32 = 8;
 
-/// Who is refused dials again every second or two.
+/// How long a refusal counts as recent. A refused node dials again well within this time.
 const LATELY: Duration = Duration::from_secs(5);
 
-/// See the file's head.
+/// See the module.
 pub struct Replica {
-    /// Which group it is of.
+    /// Its group.
     pub(crate) id: GroupId,
     pub(crate) env: Env,
-    /// Who listens, in the simulator.
+    /// Set only in the simulator.
     pub observer: Option<Rc<dyn Observer>>,
     pub(crate) settings: Settings,
     /// This node's number; 0 while it is in no cluster.
@@ -74,24 +73,24 @@ pub struct Replica {
     pub(crate) cluster: ClusterId,
     /// Its name.
     pub(crate) name: String,
-    /// Drawn at start: numbers that this node gives begin here, so that none repeats after a
-    /// restart. It names this run of the process in handshakes, too.
+    /// A random number, chosen at start. Request numbers begin here, so that none repeats after a
+    /// restart. It also identifies this process in handshakes.
     pub epoch: u64,
     pub(crate) effects: Effects,
-    /// What the log held at start, up to here, may have been applied before: what it did to keys is
-    /// not told again.
+    /// The end of the log at start. Entries up to here may have been applied before, so they send
+    /// no keyspace events.
     pub(crate) told_to: Index,
     /// The node wants to know of entries from this one on.
     pub awaited: Option<Index>,
-    /// What there is to know of members that have left.
+    /// The state of removed members.
     pub leavers: Leavers,
-    /// The smallest limit of all members.
+    /// The smallest memory limit of all members.
     pub memory_limit: u64,
-    /// Members that say of themselves that their disks have no room.
+    /// Members that report a full disk.
     pub without_room: BTreeSet<NodeId>,
     /// What this node waits for, as long as it is in no cluster.
     pub waits_for: String,
-    /// What a member said last that does not let this node in.
+    /// The last reason for which a member has refused this node, and when.
     pub turned_away: Option<(String, Mono)>,
     pub(crate) log: SharedLog,
     /// `None` while the node waits to be added to a cluster.
@@ -103,7 +102,7 @@ pub struct Replica {
     pub(crate) writes: Writes,
     pub(crate) scripts: Scripts,
     pub(crate) staging: Staging,
-    /// Clients of this node that wait for what others do.
+    /// The blocked clients of this node.
     pub(crate) clients: Clients,
     /// On the leader: the commands of all clients that wait.
     pub(crate) queue: Queue,
@@ -118,8 +117,7 @@ pub struct Replica {
     pub(crate) housekeep: bool,
     pub(crate) rounds: Rounds,
     pub(crate) freeing: Allowance,
-    /// Members that wait to hear of a commit index which they may not have had when it was sent
-    /// last.
+    /// Members that wait for a commit index, and may have lacked its entry when it was last sent.
     pub(crate) owed: BTreeMap<NodeId, Index>,
     /// Links to the other members.
     pub peers: Option<Rc<Peers>>,
@@ -133,29 +131,27 @@ pub struct Replica {
     pub(crate) divergence: Divergence,
     /// Why the node has stopped, when it has.
     pub stopped: Option<String>,
-    /// Of the node's loop.
+    /// Wakes the node's loop.
     pub waker: Option<Waker>,
     /// When a leader was last heard of (or this node led).
     pub(crate) led_at: Mono,
-    /// Ticks since then; as raft does, a node that was stopped for a while does not count that
-    /// time.
+    /// Ticks since then. As in Raft, time during which the process was paused does not count.
     pub(crate) leaderless_ticks: u32,
     pub(crate) over_memory: bool,
     /// The node is about to end.
     pub draining: bool,
     pub(crate) forwarded: u64,
-    /// What the log held at start.
+    /// The hard state and the doubt that the log had at start.
     pub(crate) found_state: (HardState, Option<Doubted>),
     pub(crate) found_snapshot: Option<SnapshotMark>,
 }
 
-/// What there is to know of members that have left.
+/// The state of removed members.
 #[derive(Debug, Default)]
 pub struct Leavers {
-    /// Up to here, they may know what is committed.
+    /// Removed members may know of commits up to this index.
     pub others_know: Index,
-    /// True when a member may have begun anew behind a removal, and waits for another entry behind
-    /// it.
+    /// True when a member may have restarted after a removal, and needs another confirming entry.
     pub asked_again: bool,
 }
 
@@ -165,11 +161,11 @@ impl std::fmt::Debug for Replica {
     }
 }
 
-/// What a replica starts from.
+/// Everything that a replica needs to start.
 pub struct Start {
-    /// Which group it is of.
+    /// Its group.
     pub id: GroupId,
-    /// What it is told.
+    /// Its settings.
     pub settings: Settings,
     /// Its cluster; 0 while the node is in none.
     pub cluster: ClusterId,
@@ -179,7 +175,7 @@ pub struct Start {
     pub name: String,
     /// What the node waits for while it is in no cluster, in words.
     pub waits_for: String,
-    /// Who would hear a message.
+    /// The subscriber counts.
     pub listeners: Rc<dyn Listeners>,
     /// The log, which all groups of a node share.
     pub log: SharedLog,
@@ -189,15 +185,15 @@ pub struct Start {
     pub doubt: Option<Doubted>,
     /// The state.
     pub machine: Machine,
-    /// The place in the log that it stands for; `None` where it is empty.
+    /// The state's place in the log; `None` if the state is empty.
     pub mark: Option<SnapshotMark>,
     /// Where snapshots are kept.
     pub store: SnapshotStore,
-    /// What the newest snapshot's file takes.
+    /// The size of the newest snapshot file.
     pub snapshot_bytes: u64,
     /// The room for log and snapshots.
     pub volume: Measured,
-    /// What is noted of the state.
+    /// The saved verdict on the state.
     pub verdict: Option<Verdict>,
 }
 
@@ -282,7 +278,7 @@ impl Replica {
         }
     }
 
-    /// Numbers that this replica gives begin at `epoch`, which is another one after each start.
+    /// Request numbers begin at `epoch`, which differs for each start.
     pub fn number_from(&mut self, epoch: u64) {
         (self.epoch, self.reads.next_question) = (epoch, epoch);
     }
@@ -292,7 +288,8 @@ impl Replica {
         self.settings.factory.kind() == EngineKind::Disk
     }
 
-    /// What this node can hold: a disk engine's memory does not grow with its data.
+    /// This node's memory limit. A disk engine has none, because its memory does not grow with its
+    /// data.
     pub fn own_memory_limit(&self) -> u64 {
         if self.is_on_disk() { u64::MAX } else { self.settings.max_memory_bytes }
     }
@@ -323,7 +320,7 @@ impl Replica {
         self.log.borrow().delay()
     }
 
-    /// True when no client waits for a write, nor for what others write.
+    /// True when no client waits for a write or is blocked.
     pub fn is_idle(&self) -> bool {
         !self.writes.has_any()
             && self.writes.proposed.is_empty()
@@ -374,7 +371,7 @@ impl Replica {
         self.env.clock.now()
     }
 
-    /// The same with the time that the machine has slept.
+    /// As [`Replica::now`], including the time that the machine has slept.
     pub(crate) fn boottime(&self) -> Mono {
         self.env.clock.boottime()
     }
@@ -387,7 +384,7 @@ impl Replica {
         })
     }
 
-    /// Who leads, as far as is known.
+    /// The leader, if it is known.
     pub fn leader(&self) -> Option<NodeId> {
         self.group.as_ref().and_then(Group::leader)
     }
@@ -408,9 +405,9 @@ impl Replica {
         self.leaderless_ticks >= self.settings.pace.election_ticks.saturating_mul(CHANGE_TIMEOUTS)
     }
 
-    /// How long a command that was sent nowhere yet may wait. While leaders change: for the next
-    /// one. Where none has come for long, no majority can be reached, most likely: only as long as
-    /// an election takes that was about to succeed.
+    /// How long an unsent command may wait. During a change of leaders it waits for the next one.
+    /// After a long time without a leader there is probably no majority, so it waits for one
+    /// election only.
     pub(crate) fn patience(&self) -> Duration {
         let patience = self.long_patience();
         if self.is_leaderless() {
@@ -420,8 +417,8 @@ impl Replica {
         }
     }
 
-    /// How long a command may wait that may have taken effect. Behind a long entry longer: it is
-    /// known then what is waited for, and that it ends.
+    /// How long a command that may have taken effect waits. It waits longer during a long entry,
+    /// which is known to end.
     pub(crate) fn long_patience(&self) -> Duration {
         let times = if self.long_entries.is_busy() { PATIENCE_TIMES } else { 1 };
         self.settings.patience.saturating_mul(times)
@@ -432,7 +429,7 @@ impl Replica {
         self.group.is_none() && self.stopped.is_none()
     }
 
-    /// What a member said that does not let this node in, while no leader is known here.
+    /// Why a member has recently refused this node, if no leader is known.
     pub(crate) fn refused_by_others(&self) -> Option<String> {
         let (why, at) = self.turned_away.as_ref()?;
         let lately = self.leader().is_none() && self.now().since(*at) < LATELY;
@@ -444,8 +441,8 @@ impl Replica {
         self.peers.as_ref().is_some_and(|peers| peers.is_up(node, LinkKind::Control))
     }
 
-    /// A member has started, or was sent a snapshot, or may have been asked for nothing by the
-    /// leader before: it may doubt what this node knows for good.
+    /// Asks for another entry that confirms removals. A member may have missed the last one because
+    /// of a restart, a snapshot or a change of leaders.
     pub fn dispel_doubts(&mut self) {
         self.leavers.asked_again |= self.members().has_leavers();
     }
@@ -473,7 +470,7 @@ impl Replica {
             || (!self.is_leading() && self.snapshots.lacks_room(self.now()))
     }
 
-    /// Why a follower without room refuses what it could not see through.
+    /// The error of a follower whose disk is full.
     pub fn no_room(&self, what: &str) -> Error {
         let reason = format!(
             "the disk of this node is full, so {what}; free space on it, or ask another node"
@@ -493,8 +490,8 @@ impl Replica {
         }
     }
 
-    /// Answers all who wait, for good: what was certainly not proposed is told apart from what may
-    /// have been.
+    /// Fails all waiting commands: with `stopped` if they were certainly not proposed, otherwise
+    /// with `unknown`.
     pub fn end(&mut self, reason: String, stopped: &Error, unknown: &Error) {
         self.give_up_trial();
         while let Some(batch) = self.writes.pop() {
@@ -512,7 +509,7 @@ impl Replica {
         // A read that gets no answer has changed nothing.
         let mut reads = self.reads.take_overdue(Mono(Duration::MAX));
         reads.extend(self.storage.take_cold(|_, _| true));
-        // The end of the process waits for them.
+        // The process can't exit while they run.
         self.scripts.reads.kill();
         for batch in reads {
             self.answer_all(batch.waiters, stopped);

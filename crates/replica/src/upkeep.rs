@@ -1,4 +1,4 @@
-//! What a replica does by the clock: deadlines, expiry, limits; and what follows a change of role.
+//! The work of each tick (deadlines, expiry, limits), and the work after a change of role.
 
 use bytes::Bytes;
 use quorate_api::Error;
@@ -12,7 +12,7 @@ use crate::effects::Effect;
 use crate::frames::Frame;
 use crate::replica::{PATIENCE_TIMES, Replica, Stop};
 
-/// What of `bytes` flushed databases take, if their keys are like the others.
+/// Estimates the share of `bytes` that flushed databases take, assuming keys of average size.
 fn part_of_flushed(bytes: u64, keyspace: &Keyspace) -> u64 {
     let flushed = keyspace.flushed_keys();
     if flushed == 0 {
@@ -24,7 +24,7 @@ fn part_of_flushed(bytes: u64, keyspace: &Keyspace) -> u64 {
 }
 
 impl Replica {
-    /// By the clock: what commands wait for, and how long they may.
+    /// On each tick: retries and deadlines of commands.
     pub fn tend_commands(&mut self) -> Result<(), Stop> {
         if let Some(group) = &mut self.group {
             group.tick();
@@ -48,7 +48,7 @@ impl Replica {
         self.housekeep_if_due()
     }
 
-    /// By the clock: the state, and what is kept of it.
+    /// On each tick: upkeep of the state, the snapshots and the log.
     pub fn tend_state(&mut self) -> Result<(), Stop> {
         self.tend_snapshots()?;
         self.tend_scrub()?;
@@ -63,7 +63,7 @@ impl Replica {
         for batch in overdue {
             self.answer_all(batch.waiters, &error);
         }
-        // What looks at much, or waits for no device, is at work for as long, not stuck.
+        // A long read, or one that needs no device, is working and not stuck.
         let (now, patience, blocks) = (self.now(), self.settings.patience, self.storage.blocks());
         let late = self.storage.take_cold(|since, is_long| {
             let times = if blocks && !is_long { 1 } else { PATIENCE_TIMES };
@@ -77,7 +77,7 @@ impl Replica {
         self.scripts.reads.keep(|number| storage.is_awaited(number));
     }
 
-    /// A stamp that was asked for on a leader which is gone is asked for again.
+    /// Asks for a stamp again, because the leader that was asked may be gone.
     fn repeat_stamp(&mut self) {
         let applied_ms = self.machine.keyspace().stamp_ms();
         let wanted = self.reads.indexed.iter().map(|one| one.stamp_ms).max().unwrap_or(0);
@@ -99,7 +99,7 @@ impl Replica {
         held.saturating_sub(self.waiting_bytes(&stats)) > self.memory_limit
     }
 
-    /// Bytes that only wait to be given back: they refuse no write.
+    /// Bytes that are about to be freed. They do not count against the limit.
     pub(crate) fn waiting_bytes(&self, stats: &EngineStats) -> u64 {
         let (held, freed) = if self.is_on_disk() {
             (stats.payload_bytes, 0)
@@ -142,7 +142,7 @@ impl Replica {
         self.drop_round();
         self.repeat_question();
         if role != GroupRole::Leader {
-            // Order matters: what others have sent goes back to them.
+            // Order matters: forwarded batches go back to their members.
             self.give_up_trial();
             self.give_back_inbound();
             self.queue.clear(self.machine.keyspace_mut());
@@ -228,8 +228,8 @@ impl Replica {
         }
     }
 
-    /// A member has a read that waits for `stamp_ms`. A member's claim can't drive the clock: only
-    /// a time which has come by the leader's own is committed.
+    /// A member has a read that waits for `stamp_ms`. That time is committed only when the leader's
+    /// own clock has reached it.
     fn stamp_asked(&mut self, from: NodeId, stamp_ms: u64) {
         if !self.is_leading() || stamp_ms > self.now_ms() {
             return;

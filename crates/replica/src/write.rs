@@ -1,4 +1,4 @@
-//! From commands to an entry of the log: here where this node leads, at the leader otherwise.
+//! From commands to a log entry. A leader proposes it, and a follower forwards the commands.
 
 pub(crate) mod batch;
 pub(crate) mod bundles;

@@ -8,7 +8,7 @@ use std::time::Instant;
 
 use bytes::Bytes;
 use quorate_api::Reply;
-use quorate_script::{Halt, Host, Limits, LogLevel, Machine};
+use quorate_script::{Halt, Host, Interpreter, Limits, LogLevel};
 
 struct Counter;
 
@@ -45,7 +45,7 @@ const HUNDRED: &str = "for i = 1, 100 do redis.call('HSET', KEYS[1], i, ARGV[1])
 )]
 fn main() {
     let rounds = if std::env::args().any(|word| word == "--bench") { 2000 } else { 10 };
-    let mut machine = Machine::new(Limits::default());
+    let mut machine = Interpreter::new(Limits::default());
     let (keys, args) = ([Bytes::from("limit:user:1")], [Bytes::from("60000"), Bytes::from("1")]);
     for (name, script) in [
         ("nothing", NOTHING),

@@ -10,7 +10,7 @@ use std::rc::Rc;
 use mlua::{Function, LightUserData, Lua, Table, Value, Variadic};
 
 use crate::failure::Raised;
-use crate::machine::Run;
+use crate::interpreter::Run;
 use crate::sandbox::number;
 
 /// The deepest nesting, whatever a script sets. All enclosing tables are held at once.

@@ -1,6 +1,6 @@
 //! Runs Lua scripts as Redis 7.2 does.
 //!
-//! A [`Machine`] is one Lua VM with its compiled scripts. It knows no key, clock or log. The
+//! A [`Interpreter`] is one Lua VM with its compiled scripts. It knows no key, clock or log. The
 //! caller's [`Host`] executes each command, and decides whether the script may continue. A script
 //! leaves nothing for the next one, and can't crash the process: memory, depth and time are
 //! limited. A script can't catch a halt by the host.
@@ -15,8 +15,8 @@ mod calls;
 mod convert;
 mod failure;
 mod host;
+mod interpreter;
 mod json;
-mod machine;
 mod msgpack;
 mod number;
 mod pack;
@@ -27,7 +27,7 @@ mod shebang;
 mod text;
 
 pub use host::{Halt, Host, LogLevel};
-pub use machine::{Limits, Machine, Session};
+pub use interpreter::{Interpreter, Limits, Session};
 pub use shebang::{Flags, flags};
 
 /// The name of a script: the SHA-1 of its text, as `EVALSHA` takes it.

@@ -7,7 +7,7 @@ use quorate_api::limits::ENTRY_BYTES_MAX;
 
 use crate::convert::truncated;
 use crate::failure::Raised;
-use crate::machine::{Run, TABLE_STEPS};
+use crate::interpreter::{Run, TABLE_STEPS};
 use crate::pack::RESULTS_MAX;
 use crate::sandbox::number;
 

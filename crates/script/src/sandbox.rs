@@ -10,8 +10,8 @@ use mlua::{
 
 use crate::calls::{self, Request};
 use crate::failure::{self, Raised};
+use crate::interpreter::Run;
 use crate::json::Cjson;
-use crate::machine::Run;
 use crate::{bits, json, msgpack, pack, text};
 
 /// The name of our own Lua code. Errors never name it as their place.

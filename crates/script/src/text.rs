@@ -7,7 +7,7 @@ use mlua::{Lua, LuaString, Table, Value, Variadic};
 
 use crate::convert::truncated;
 use crate::failure::Raised;
-use crate::machine::Run;
+use crate::interpreter::Run;
 use crate::pattern::{CaptureValue, Failure, Matcher};
 use crate::sandbox::number;
 

@@ -8,7 +8,7 @@
 mod redis;
 mod support;
 
-use quorate_script::{Limits, Machine};
+use quorate_script::{Interpreter, Limits};
 use support::{Keys, show};
 
 struct Case {
@@ -38,7 +38,7 @@ fn cases(name: &str) -> Vec<Case> {
 }
 
 fn check(name: &str) {
-    let mut machine = Machine::new(Limits::default());
+    let mut machine = Interpreter::new(Limits::default());
     let mut redis = redis::start();
     for Case { script, reply, only_here } in cases(name) {
         let here =

@@ -5,10 +5,10 @@
 mod support;
 
 use quorate_api::Reply;
-use quorate_script::{Halt, Limits, LogLevel, Machine};
+use quorate_script::{Halt, Interpreter, Limits, LogLevel};
 use support::{Keys, show};
 
-fn run(machine: &mut Machine, script: &str, host: &mut Keys) -> Result<String, Halt> {
+fn run(machine: &mut Interpreter, script: &str, host: &mut Keys) -> Result<String, Halt> {
     machine.run(script.as_bytes(), &[], &[], host).map(|reply: Reply| show(&reply))
 }
 
@@ -22,7 +22,7 @@ const CATCHING: [&str; 4] = [
 
 #[test]
 fn nothing_catches_what_the_host_refuses() {
-    let mut machine = Machine::new(Limits::default());
+    let mut machine = Interpreter::new(Limits::default());
     for catching in CATCHING {
         for (command, halt) in [("kill", Halt::Killed), ("cold", Halt::Cold)] {
             let act = format!("function() redis.call('{command}') end");
@@ -37,7 +37,7 @@ fn nothing_catches_what_the_host_refuses() {
 
 #[test]
 fn a_script_without_an_end_is_ended() {
-    let mut machine = Machine::new(Limits::default());
+    let mut machine = Interpreter::new(Limits::default());
     let loops = [
         "function() while true do end end",
         "function() local f f = function() return f() end f() end",
@@ -53,7 +53,7 @@ fn a_script_without_an_end_is_ended() {
 
 #[test]
 fn a_pattern_that_never_ends_is_ended() {
-    let mut machine = Machine::new(Limits::default());
+    let mut machine = Interpreter::new(Limits::default());
     for script in [
         "return string.find(string.rep('a', 10000), '.-.-.-.-b')",
         "return string.gsub(string.rep('a', 10000), '.*.*.*.*b', '')",
@@ -66,7 +66,7 @@ fn a_pattern_that_never_ends_is_ended() {
 
 #[test]
 fn a_library_that_never_ends_is_ended() {
-    let mut machine = Machine::new(Limits::default());
+    let mut machine = Interpreter::new(Limits::default());
     let emptied = "local e = {} for i = 1, 1000 do e[i] = i end for i = 1, 1000 do e[i] = nil end
         local t = {} for i = 1, 10000 do t[i] = e end";
     for (end, result) in [
@@ -82,7 +82,7 @@ fn a_library_that_never_ends_is_ended() {
 
 #[test]
 fn a_small_table_that_is_a_large_reply_is_refused() {
-    let mut machine = Machine::new(Limits::default());
+    let mut machine = Interpreter::new(Limits::default());
     let script = "local t = {} for _ = 1, 30 do t = {t, t} end return t";
     let said = run(&mut machine, script, &mut Keys::default()).unwrap();
     assert!(said.contains("the reply of the script is too large"), "{said}");
@@ -92,7 +92,7 @@ fn a_small_table_that_is_a_large_reply_is_refused() {
 
 #[test]
 fn functions_that_c_would_not_end_answer_at_once() {
-    let mut machine = Machine::new(Limits::default());
+    let mut machine = Interpreter::new(Limits::default());
     for (script, reply) in [
         ("return string.rep('', 2^50)", "\"\""),
         ("local t = {} table.insert(t, -2^40, 1) return #t", "0"),
@@ -108,7 +108,7 @@ fn functions_that_c_would_not_end_answer_at_once() {
 
 #[test]
 fn a_script_that_wants_too_much_memory_hears_of_it_and_the_next_one_runs() {
-    let mut machine = Machine::new(Limits { memory_bytes: 8 * 1024 * 1024 });
+    let mut machine = Interpreter::new(Limits { memory_bytes: 8 * 1024 * 1024 });
     for script in [
         "local s = 'x' while true do s = s .. s end",
         "local t = {} while true do t[#t + 1] = {} end",
@@ -123,7 +123,7 @@ fn a_script_that_wants_too_much_memory_hears_of_it_and_the_next_one_runs() {
 
 #[test]
 fn depth_is_an_error() {
-    let mut machine = Machine::new(Limits::default());
+    let mut machine = Interpreter::new(Limits::default());
     for script in [
         "local function f() return f() + 1 end return f()",
         "local t = {} setmetatable(t, {__index = function(t, k) return t[k] end}) return t.x",
@@ -138,7 +138,7 @@ fn depth_is_an_error() {
 
 #[test]
 fn thousands_of_arguments_reach_the_host() {
-    let mut machine = Machine::new(Limits::default());
+    let mut machine = Interpreter::new(Limits::default());
     let script =
         "local t = {'set'} for i = 2, 7000 do t[i] = i .. '' end return redis.call(unpack(t))";
     assert_eq!(run(&mut machine, script, &mut Keys::default()), Ok("ok OK".to_owned()));
@@ -146,7 +146,7 @@ fn thousands_of_arguments_reach_the_host() {
 
 #[test]
 fn what_a_script_logs_reaches_the_host() {
-    let mut machine = Machine::new(Limits::default());
+    let mut machine = Interpreter::new(Limits::default());
     let mut host = Keys::default();
     run(&mut machine, "redis.log(redis.LOG_WARNING, 'low on', 3)", &mut host).unwrap();
     assert_eq!(host.logged, [(LogLevel::Warning, b"low on 3".to_vec())]);
@@ -154,7 +154,7 @@ fn what_a_script_logs_reaches_the_host() {
 
 #[test]
 fn a_reply_for_which_a_script_has_no_memory_is_refused_and_small_ones_never_add_up() {
-    let mut machine = Machine::new(Limits { memory_bytes: 8 * 1024 * 1024 });
+    let mut machine = Interpreter::new(Limits { memory_bytes: 8 * 1024 * 1024 });
     let mut run = |script: &str| run(&mut machine, script, &mut Keys::default()).unwrap();
     let said = run("return #redis.call('lrange', 'large', '0', '-1')");
     assert!(said.contains("not enough memory"), "{said}");

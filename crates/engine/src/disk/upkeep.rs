@@ -72,7 +72,7 @@ const QUIET: u32 = 10;
 
 /// Whether the disk has space.
 #[derive(Debug, Default)]
-pub(super) struct Room {
+pub(super) struct DiskSpace {
     /// The disk was full, and nothing has succeeded since.
     pub(super) full: bool,
     /// Nothing is written until [`crate::Background::checkpoint`] asks to try again.

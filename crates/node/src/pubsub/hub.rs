@@ -14,7 +14,7 @@ use quorate_env::Mono;
 use quorate_keyspace::glob;
 
 use super::losses::Losses;
-use super::mailbox::{Mailbox, UnreadBytes};
+use super::mailbox::{SubscriberQueue, UnreadBytes};
 use quorate_replica::Listeners;
 
 /// Memory that a subscription takes beside its name.
@@ -27,14 +27,14 @@ const STRUCK_MAX: usize = 512;
 /// The subscribers of one topic.
 #[derive(Debug, Default)]
 struct Audience {
-    here: BTreeMap<u64, Rc<Mailbox>>,
+    here: BTreeMap<u64, Rc<SubscriberQueue>>,
     elsewhere: BTreeMap<NodeId, usize>,
 }
 
 #[derive(Debug, Default)]
 struct State {
     audiences: BTreeMap<Topic, Audience>,
-    mailboxes: BTreeMap<u64, Rc<Mailbox>>,
+    mailboxes: BTreeMap<u64, Rc<SubscriberQueue>>,
     /// Subscribers that have gone, with their topics that are not removed yet. These still count
     /// in `subscription_bytes`.
     leaving: Vec<(u64, btree_set::IntoIter<Topic>)>,
@@ -140,7 +140,7 @@ impl State {
         }
     }
 
-    fn enrol(&mut self, topic: &Topic, number: u64, mailbox: &Rc<Mailbox>) {
+    fn enrol(&mut self, topic: &Topic, number: u64, mailbox: &Rc<SubscriberQueue>) {
         let audience = self.audiences.entry(topic.clone()).or_default();
         let is_first = audience.here.is_empty();
         audience.here.insert(number, Rc::clone(mailbox));
@@ -249,7 +249,8 @@ impl Hub {
     pub(super) fn enter(&self) -> Box<dyn Subscriber> {
         let mut state = self.0.borrow_mut();
         state.last_number += 1;
-        let (number, mailbox) = (state.last_number, Rc::new(Mailbox::new(state.waiting.clone())));
+        let (number, mailbox) =
+            (state.last_number, Rc::new(SubscriberQueue::new(state.waiting.clone())));
         state.mailboxes.insert(number, Rc::clone(&mailbox));
         Box::new(Listener { hub: self.clone(), number, mailbox, topics: BTreeSet::new() })
     }
@@ -374,7 +375,7 @@ impl Hub {
 struct Listener {
     hub: Hub,
     number: u64,
-    mailbox: Rc<Mailbox>,
+    mailbox: Rc<SubscriberQueue>,
     topics: BTreeSet<Topic>,
 }
 

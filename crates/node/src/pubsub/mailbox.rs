@@ -87,7 +87,7 @@ impl UnreadBytes {
 
 /// One subscriber's.
 #[derive(Debug)]
-pub(super) struct Mailbox {
+pub(super) struct SubscriberQueue {
     letters: RefCell<VecDeque<Delivery>>,
     /// The size of all letters, as if none were shared.
     bytes: Cell<usize>,
@@ -102,7 +102,7 @@ fn weight(letter: &Delivery) -> usize {
     letter.message.weight() + LETTER_BYTES
 }
 
-impl Mailbox {
+impl SubscriberQueue {
     pub(super) fn new(waiting: UnreadBytes) -> Self {
         Self {
             letters: RefCell::default(),
@@ -190,7 +190,7 @@ impl Mailbox {
     }
 }
 
-impl Drop for Mailbox {
+impl Drop for SubscriberQueue {
     fn drop(&mut self) {
         self.retain(|_| false);
     }

@@ -115,7 +115,9 @@ impl Replica {
             None
         } else {
             accesses_of(bytes, placed, &mut |access| {
-                has_elements |= matches!(access, Access::Key { command, .. } if rehearsal::reads_elements(command));
+                if let Access::Key { command, .. } = access {
+                    has_elements |= rehearsal::reads_elements(command);
+                }
                 keyspace.add_needs_of(&access, &mut needs);
             })
         };

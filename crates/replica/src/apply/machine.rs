@@ -19,37 +19,38 @@ use crate::users::state::{changes_users, rights_changed};
 use crate::write::entry::{Command, Part, Parts};
 use crate::write::placed::{Interposed, Visit};
 
-/// Whose a part's answer is.
+/// The owner of a part's answer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Owner {
-    /// Of the session that handed it in on the node which proposed the entry.
+    /// A session on the node that proposed the entry.
     Proposer,
-    /// Of a session on `node`, which forwarded it in batch `forward`.
+    /// A session on `node`, which forwarded the part in batch `forward`.
     Origin { node: NodeId, forward: u64 },
-    /// Of the session, on whichever node, that waits under this ticket.
+    /// The session, on any node, that waits under this ticket.
     Ticket(u64),
 }
 
-/// What the owner of a part is told.
+/// The result of a part, for its owner.
 #[derive(Debug, PartialEq)]
 pub(crate) enum Told {
     Answer(Answer),
-    /// The command has found nothing, and its client wishes to wait under `ticket`. It lies there
-    /// in the entry.
+    /// The command has found nothing, and its client waits under `ticket`. `part` is its place in
+    /// the entry.
     Waits {
         ticket: u64,
         part: std::ops::Range<usize>,
     },
-    /// This, when the other members have applied the entry, too: it has changed users.
+    /// The reply to a change of users. It is sent when the other members have applied the entry,
+    /// too.
     Everywhere(Reply),
 }
 
-/// Who is in the cluster, who has a vote, and which format is written.
+/// The members, the voters and the cluster format.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ClusterState {
-    /// Who is in the cluster, and who was.
+    /// The present and former members.
     pub members: Members,
-    /// Who has a vote.
+    /// The voters and learners.
     pub configuration: Configuration,
     /// The cluster format that is written.
     pub format: u64,
@@ -112,8 +113,7 @@ impl Machine {
         Ok(machine)
     }
 
-    /// The same state for reading, while this one is on a lane; `None` where the engine has no
-    /// twin.
+    /// The same state for reading, while this one is on a lane; `None` if the engine has no twin.
     pub(crate) fn twin(&self) -> Option<Self> {
         self.keyspace.twin().map(|keyspace| Self {
             keyspace,
@@ -164,12 +164,12 @@ impl Machine {
         &self.catalog
     }
 
-    /// Who has a vote, by this state.
+    /// The voters and learners, as of this state.
     pub fn configuration(&self) -> &Configuration {
         &self.configuration
     }
 
-    /// What a change of members is compared with.
+    /// A copy to compare with after a change of members.
     pub(crate) fn cluster_state(&self) -> ClusterState {
         ClusterState {
             members: self.catalog.members().clone(),
@@ -188,9 +188,8 @@ impl Machine {
         self.applied_term
     }
 
-    /// A late checkpoint of the digest: the newest one where few entries were applied `lately`;
-    /// otherwise one at a rounder index, which stays the newest of its kind for as long as those
-    /// took.
+    /// A recent checkpoint of the digest. The more entries were applied `lately`, the rounder its
+    /// index, so that members choose the same one.
     pub(crate) fn checkpoint(&self, lately: u64) -> Option<(Index, u64)> {
         let (newest, digest) = self.checkpoints.back().copied()?;
         let most = CHECKPOINT_ENTRIES * CHECKPOINTS as u64 / 2;
@@ -199,7 +198,7 @@ impl Machine {
         Some(self.digest_at(round).map_or((newest, digest), |digest| (round, digest)))
     }
 
-    /// The digest at `index`, where it is remembered.
+    /// The digest at `index`, if it is remembered.
     pub(crate) fn digest_at(&self, index: Index) -> Option<u64> {
         let found = self.checkpoints.binary_search_by_key(&index, |(at, _)| *at).ok()?;
         self.checkpoints.get(found).map(|(_, digest)| *digest)
@@ -222,8 +221,8 @@ impl Machine {
         Ok(())
     }
 
-    /// Only `node` is left, under a new number, from entry `index` on; `note` says of what this was
-    /// made.
+    /// From entry `index` on, `node` is the only member, under a new number. `note` records the old
+    /// cluster.
     ///
     /// # Errors
     /// [`ApplyError`].
@@ -242,8 +241,8 @@ impl Machine {
         Ok(successor)
     }
 
-    /// The state of another cluster as the first one of a new cluster of one, whose first entry is
-    /// far behind all of the other's. Nobody of that one is a member, nor ever was.
+    /// Makes another cluster's state the first state of a new cluster of one. `index` is far above
+    /// all old indexes. The old members are forgotten.
     ///
     /// # Errors
     /// [`ApplyError`].
@@ -353,7 +352,7 @@ impl Machine {
                     answers(Owner::Ticket(ticket), Told::Answer(answer));
                     continue;
                 }
-                // Order matters: a stored reply is no right either.
+                // Order matters: a user without rights must not get a stored reply either.
                 Part::Command(_) | Part::Transaction { .. } | Part::Tried { .. }
                     if !self.keyspace.users().uphold(parts.grade()) =>
                 {
@@ -361,7 +360,7 @@ impl Machine {
                     answers(owner, Told::Answer(Err(rights_changed())));
                 }
                 Part::Command(_) | Part::Transaction { .. } | Part::Tried { .. } => {
-                    // A stored reply is the last word.
+                    // A stored reply is final.
                     let is_named = name.is_some();
                     let apply = |keyspace: &mut Keyspace| carry::apply(keyspace, &parts, &part);
                     let reply = carry::once(&mut self.keyspace, name.take(), apply)?;
@@ -390,7 +389,7 @@ impl Machine {
         Ok(())
     }
 
-    /// Answers the reads that lie where the entry has come to.
+    /// Answers the reads that are placed at the present position in the entry.
     fn look(
         &self,
         reads: &mut Visit<'_>,
@@ -423,7 +422,7 @@ impl Machine {
     }
 }
 
-/// True for a command of its own that has found nothing, and whose client wishes to wait.
+/// True for a blocking command outside of a transaction that has found nothing.
 fn waits(parts: &Parts<'_>, part: &Part, reply: &Reply) -> bool {
     match part {
         Part::Command(command) if command.spec.flags.has(Flags::BLOCKING) => {

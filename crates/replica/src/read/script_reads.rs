@@ -1,5 +1,5 @@
-//! EVAL_RO and EVALSHA_RO: reads like any other. One that takes long, or needs what only the device
-//! has, begins anew on a lane of its own, where it keeps nobody waiting but others of its kind.
+//! EVAL_RO and EVALSHA_RO run like other reads. A script that takes long, or needs cold records,
+//! restarts on a lane, where it delays only other such scripts.
 
 pub(crate) mod state;
 
@@ -14,7 +14,7 @@ use quorate_api::{Args, CommandId, OwnedArgs, Reply, Spec};
 use quorate_engine::EngineError;
 use quorate_env::{Clock, Mono};
 use quorate_keyspace::{Budget, Frozen, Keyspace, Read};
-use quorate_script::{Halt, Host, LogLevel, Machine};
+use quorate_script::{Halt, Host, Interpreter, LogLevel};
 
 use crate::jobs::Job;
 use crate::read::outcome::{Answered, Outcome, outcome_of};
@@ -25,12 +25,12 @@ use crate::write::scripts::state::limits;
 use crate::write::surroundings::{Called, Surroundings};
 use crate::write::trial;
 
-/// One may keep the loop for so long.
+/// How long one script may block the loop.
 const TIME_MAX: Duration = Duration::from_millis(2);
 
 impl Replica {
-    /// Executes a read with scripts on the loop's thread, unless those `since` then have taken long
-    /// together.
+    /// Executes a read with scripts on the loop, unless the scripts after `since` have used up the
+    /// time.
     pub(crate) fn read_script(
         &mut self,
         now_ms: u64,
@@ -112,7 +112,7 @@ trait State {
     fn script(&self, sha: &[u8]) -> Result<Option<Bytes>, EngineError>;
 }
 
-/// A state, what may be looked at of it, and the time.
+/// A state, a read budget, and the time.
 struct At<'a, S>(&'a S, &'a Budget, u64);
 
 impl State for At<'_, Keyspace> {
@@ -138,7 +138,7 @@ impl State for At<'_, Frozen> {
 /// Executes the scripts of reads on one thread.
 struct Reader<'a> {
     /// Made for the first one.
-    lua: RefCell<Option<Machine>>,
+    lua: RefCell<Option<Interpreter>>,
     /// On the loop's thread: scripts that take long are stopped there.
     clock: Option<&'a dyn Clock>,
     killed: Option<&'a AtomicBool>,
@@ -183,7 +183,7 @@ impl Reader<'_> {
         let since = self.clock.map(|clock| (clock, clock.now()));
         let caller = Caller { state, around, since, killed: self.killed, why: None };
         let mut lua = self.lua.borrow_mut();
-        let lua = lua.get_or_insert_with(|| Machine::new(limits()));
+        let lua = lua.get_or_insert_with(|| Interpreter::new(limits()));
         let (ran, caller) = lua.session(|session| session.run(&body, keys, rest, caller));
         match (ran, caller.why) {
             (Ok(reply), _) => Ok(Read::Reply(reply)),
@@ -200,7 +200,7 @@ struct Caller<'a, S> {
     around: Surroundings,
     since: Option<(&'a dyn Clock, Mono)>,
     killed: Option<&'a AtomicBool>,
-    /// What the read comes to, where that is not the script's reply.
+    /// The outcome of the read, if it is not the script's reply.
     why: Option<Result<Read, EngineError>>,
 }
 

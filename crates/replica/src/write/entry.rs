@@ -1,5 +1,5 @@
-//! The bytes of a log entry: one group commit's commands, in order, with the time and the chance
-//! that all replicas shall see.
+//! The bytes of a log entry: the commands of one group commit, in order, with the time and the
+//! random seed for all replicas.
 //!
 //! ```text
 //! format u8 | stamp ms u64 LE | seed u64 LE | part ...
@@ -14,8 +14,8 @@
 //! 8  grade        revision                                     (the rights for the part behind it)
 //! ```
 //!
-//! Numbers without a width are varints, byte strings carry their length. A command is encoded here
-//! once, from the connection's buffer; what is logged, sent and applied are these bytes.
+//! Numbers without a width are varints, and byte strings carry their length. A command is encoded
+//! once, from the connection's buffer. The same bytes are logged, sent and applied.
 
 use std::collections::VecDeque;
 
@@ -86,8 +86,8 @@ pub(crate) fn put_command(out: &mut Vec<u8>, call: &Call<'_>) {
     put_call(out, call.db, call.spec, call.args);
 }
 
-/// Appends what a script has answered, encoded by [`quorate_keyspace::reply_codec`], and the
-/// `count` commands in `calls`, each from [`put_call`] or [`put_words`], which it has written.
+/// Appends a script's reply, encoded by [`quorate_keyspace::reply_codec`], and its `count` writes
+/// in `calls`, each from [`put_call`] or [`put_words`].
 pub(crate) fn put_tried(out: &mut Vec<u8>, reply: &[u8], count: usize, calls: &[u8]) {
     out.reserve(reply.len() + calls.len() + 16);
     out.push(TRIED);
@@ -106,8 +106,8 @@ pub(crate) fn put_attempt(out: &mut Vec<u8>, ticket: u64, part: &[u8]) {
     out.extend_from_slice(part.get(1..).unwrap_or_default());
 }
 
-/// Appends a command inside of a part, and says in `spans` where its arguments lie in `out`; false
-/// where that is too long.
+/// Appends a command inside of a part, and puts the positions of its arguments into `spans`; false
+/// if `out` gets too long.
 pub(crate) fn put_words(
     out: &mut Vec<u8>,
     db: u8,
@@ -203,13 +203,13 @@ pub(crate) fn seal(entry: &mut [u8], stamp_ms: u64, seed: u64) {
 pub(crate) struct Command {
     pub(crate) db: u8,
     pub(crate) spec: &'static Spec,
-    /// Where its arguments' spans lie in the spans of the part.
+    /// Where its arguments' spans are in the spans of the part.
     first: usize,
     count: usize,
 }
 
 impl Command {
-    /// True for one that no entry holds: what it writes is found out first.
+    /// True for a command that is not logged itself: a trial finds out what it writes.
     pub(crate) fn is_tried(&self) -> bool {
         self.spec.flags.has(Flags::TRIED | Flags::SEEKS)
     }
@@ -230,7 +230,7 @@ impl Command {
     }
 }
 
-/// What stands in an entry, one after the other.
+/// One item of an entry.
 #[derive(Debug)]
 pub(crate) enum Part {
     Command(Command),
@@ -280,20 +280,20 @@ pub(crate) struct Parts<'a> {
     bytes: &'a [u8],
     /// How far it has read.
     at: usize,
-    /// Of the parts that were read ahead, and of the current one.
+    /// The argument spans of the current part, and of those that were read ahead.
     spans: Vec<Span>,
     /// Parts that were read ahead, each with its rights and where it ends.
     ahead: VecDeque<(Part, Grade, usize)>,
-    /// Why there are no more behind those.
+    /// The error that ended the reading ahead.
     failed: Option<EntryError>,
-    /// How far it has given parts out.
+    /// The end of the last part that was returned.
     given: usize,
     /// The rights for the current part.
     grade: Grade,
 }
 
 impl<'a> Parts<'a> {
-    /// The header's stamp and seed, and the parts behind it. `spans` is reused memory.
+    /// The header's stamp and seed, and the parts after it. `spans` is reused memory.
     pub(crate) fn of_entry(
         bytes: &'a [u8],
         spans: Vec<Span>,
@@ -318,7 +318,7 @@ impl<'a> Parts<'a> {
         self.given == self.bytes.len()
     }
 
-    /// How far it has given parts out.
+    /// The end of the last part that was returned.
     pub(crate) fn position(&self) -> usize {
         self.given
     }
@@ -388,7 +388,7 @@ impl<'a> Parts<'a> {
         self.bytes.get(span.start as usize..span.end as usize).unwrap_or_default()
     }
 
-    /// What stands before a command's arguments: the database, which command, how many they are.
+    /// Reads the head of a command: database, id, and number of arguments.
     fn command_head(&mut self) -> Result<(u8, &'static Spec, usize), EntryError> {
         let db = self.u8()?;
         let id = self.take(2)?;
@@ -536,8 +536,8 @@ pub(crate) fn commands_in(bytes: &[u8]) -> usize {
     count
 }
 
-/// Checks parts which a peer has sent before they enter the log: an entry that can't be applied
-/// would stop every replica. Gives the number of answers they ask for, and what there is to do.
+/// Checks a peer's parts before they enter the log, because an entry that can't be applied would
+/// stop every replica. Returns the number of answers, and the work.
 pub(crate) fn check_forwarded(bytes: &[u8]) -> Result<(usize, Work), EntryError> {
     let mut parts = Parts::bare(bytes, Vec::new());
     let (mut answers, mut work) = (0, Work::default());
@@ -569,7 +569,7 @@ pub(crate) fn check_forwarded(bytes: &[u8]) -> Result<(usize, Work), EntryError>
     if named { Err(parts.wrong("a name for nothing")) } else { Ok((answers, work)) }
 }
 
-/// Checks the command of a member's client that waits, and gives it with where its arguments lie.
+/// Checks a blocked command from a member, and returns it with the spans of its arguments.
 pub(crate) fn check_waiting(bytes: &[u8]) -> Result<(Parts<'_>, Command), EntryError> {
     let mut parts = Parts::bare(bytes, Vec::new());
     match parts.next()? {
@@ -585,8 +585,7 @@ pub(crate) fn check_waiting(bytes: &[u8]) -> Result<(Parts<'_>, Command), EntryE
     }
 }
 
-/// Checks the one read that a member has passed to the leader: what is no read would change this
-/// replica and no other.
+/// Checks that a forwarded read is one read. A write would change only this replica.
 pub(crate) fn check_passed(bytes: &[u8]) -> Result<(), EntryError> {
     let mut parts = Parts::bare(bytes, Vec::new());
     let reads =

@@ -1,22 +1,19 @@
-//! How long writes gather before they become an entry: as long as more are on their way than wait,
-//! and while those who were just answered are coming back.
+//! Group commit: how long writes gather before they become an entry.
 //!
-//! An entry costs the same on three machines whether it carries one command or a hundred: messages,
-//! a sync, several wake-ups. So while entries are uncommitted, the next one is sealed only when it
-//! carries at least as many commands as those together. That clocks itself: a commit lowers what is
-//! on its way, and with nothing on its way a write goes at once.
+//! An entry costs about the same for one command as for a hundred: messages, a sync, several
+//! wake-ups. So while entries are uncommitted, the next one is sealed only when it has at least as
+//! many commands as they have together. That needs no timer: each commit lowers the threshold, and
+//! without uncommitted entries a write goes at once.
 //!
-//! Alone, that rule splits clients who wait for their answers into two halves: one is on its way
-//! while the other gathers, for ever, and each pays for two entries' time. So when an entry is
-//! answered, the next one waits for most of those clients to come back, no longer than an entry
-//! takes: then all go together, in less time and half as many entries. Who does not come back
-//! teaches it: each wait in vain doubles the number of entries that go without one.
+//! That rule alone splits clients that wait for their answers into two halves. One half commits
+//! while the other gathers, and each waits for two entries. So after an entry is answered, the next
+//! one waits for most of its clients to return, at most as long as an entry takes. Then all go
+//! together. Each wait in vain doubles the number of entries that go without waiting.
 //!
 //! While many are still to come back, the loop naps instead of waking up for each of them. It does
 //! not while clients read, because a read would wait for nothing.
 //!
-//! Where commits take long (a distant majority), a write waits no longer than [`GATHER_TIME`] for
-//! company.
+//! If commits take long (a distant majority), a write waits at most [`GATHER_TIME`] for others.
 
 use std::task::Context;
 use std::time::Duration;
@@ -26,9 +23,9 @@ use quorate_env::clock::{Clock, Sleep};
 
 /// The longest that a write waits for others.
 const GATHER_TIME: Duration = Duration::from_millis(3);
-/// Of so many that gathered or were answered, one may stay away.
+/// One in this many expected clients may be missing.
 const STRAGGLERS: usize = 8;
-/// Entries that go without a wait for those who were answered, when they never come back.
+/// The most entries that go without waiting, if answered clients never return.
 const UNAWAITED_MAX: u32 = 255;
 
 /// How long the loop naps: the time in which several clients come back.
@@ -46,24 +43,24 @@ pub(crate) struct GroupCommit {
     returning: Option<Returning>,
     /// Entries that will go without a wait for those who were answered.
     unawaited: u32,
-    /// How many will after the next wait in vain.
+    /// The value of `unawaited` after the next wait in vain.
     unawaited_next: u32,
     /// Keys that were read so far, and until when that forbids naps.
     reads: u64,
     wakeful_until: Mono,
 }
 
-/// Those who were answered and may come back.
+/// Answered clients that may write again.
 struct Returning {
-    /// As many commands as gather when most are back.
+    /// The number of commands when most of them are back.
     expected: usize,
     until: Mono,
     timer: Option<Sleep>,
 }
 
 impl GroupCommit {
-    /// An entry that was proposed `took` ago is answered; with those who had `gathered` before its
-    /// clients come back there will be `expected` commands.
+    /// An entry that was proposed `took` ago is answered. Its clients and the commands that have
+    /// `gathered` will make `expected` commands.
     pub(crate) fn answered(&mut self, expected: usize, took: Duration, now: Mono) {
         if self.unawaited > 0 {
             self.unawaited -= 1;
@@ -74,8 +71,8 @@ impl GroupCommit {
         self.returning = Some(Returning { expected, until, timer: None });
     }
 
-    /// True while what has `gathered` shall wait for more, seeing what is `on_its_way`; then `cx`
-    /// is woken when the time is over.
+    /// True while the `gathered` commands should wait for more. Then `cx` is woken when the time is
+    /// over.
     pub(crate) fn goes_on(
         &mut self,
         gathered: usize,
@@ -124,7 +121,7 @@ impl GroupCommit {
         self.returning.as_ref().is_some_and(|returning| clock.now() < returning.until)
     }
 
-    /// What had gathered has gone.
+    /// The gathered commands were sent.
     pub(crate) fn start_over(&mut self) {
         (self.timer, self.is_over, self.returning) = (None, false, None);
     }
@@ -238,7 +235,7 @@ mod tests {
         }
     }
 
-    /// Of `entries`, those whose writes waited although nothing was on its way.
+    /// How many of `entries` waited although no entry was uncommitted.
     fn waits(group_commit: &mut GroupCommit, entries: usize, come_back: bool) -> usize {
         let mut cx = Context::from_waker(Waker::noop());
         let waits = |_: &usize| {

@@ -16,7 +16,7 @@ use quorate_api::Error;
 use quorate_consensus::peers::LinkKind;
 use quorate_engine::EngineError;
 use quorate_keyspace::Thawed;
-use quorate_script::Machine;
+use quorate_script::Interpreter;
 
 use crate::apply::storage::stop_for_engine;
 use crate::frames::{Frame, Refusal};
@@ -43,7 +43,7 @@ impl Replica {
         let time_us = env.clock.wall_us().max(scripts.time_us.get());
         scripts.time_us.set(time_us);
         let format = machine.catalog().format();
-        let lua = scripts.lua.get_or_insert_with(|| Machine::new(limits()));
+        let lua = scripts.lua.get_or_insert_with(|| Interpreter::new(limits()));
         let bounds = Bounds {
             loop_since: Some((&*env.clock, env.clock.now())),
             killed: &AtomicBool::new(false),
@@ -115,7 +115,7 @@ impl Replica {
                 listeners: &*listeners,
             };
             let (made, thawed) = rehearsal.try_out(|keyspace| {
-                let mut lua = Machine::new(limits());
+                let mut lua = Interpreter::new(limits());
                 trial::make_entry(keyspace, &mut lua, bytes, count, &bounds)
             });
             Job::Tried { number, made, thawed }

@@ -7,8 +7,8 @@
 //!   as proposed    | SET a 1 | tried: reply, SET c 1 | INCR b |
 //! ```
 //!
-//! The entry is carried out up to its last script, with its own index, time and seed: so the
-//! commands that a script has written come to the same when they are applied.
+//! The trial runs the entry up to its last script, with the entry's own index, time and seed. So
+//! the commands that a script has written have the same results when they are applied.
 
 mod calls;
 
@@ -27,23 +27,23 @@ use quorate_engine::EngineError;
 use quorate_env::{Clock, Mono};
 use quorate_keyspace::scripts::{Origin, SEEN_BYTES_MAX};
 use quorate_keyspace::{Keyspace, Moment, reply_codec, reply_size};
-use quorate_script::{Halt, LogLevel, Machine, Session, sha1_hex};
+use quorate_script::{Halt, Interpreter, LogLevel, Session, sha1_hex};
 
-use self::calls::{Caller, Calls, Room};
+use self::calls::{Caller, Calls, EntrySpace};
 use crate::apply::carry::{self, Name};
 use crate::apply::error::ApplyError;
 use crate::write::batch::Cut;
 use crate::write::entry::{self, Command, Effort, EntryError, Part, Parts};
 use crate::write::surroundings::Surroundings;
 
-/// Kept free in an entry behind a script, for what else stands in it: housekeeping, heads of parts.
+/// Bytes that a script must leave free in its entry, for housekeeping and the heads of parts.
 const SPARE_BYTES: usize = 64 * 1024;
 
 /// How long all scripts of an entry, or of a batch of reads, may keep the loop. It is far below the
 /// time after which others miss a leader.
 pub(crate) const ENTRY_TIME_MAX: Duration = Duration::from_millis(50);
 
-/// What a trial is told of the world.
+/// The inputs and limits of a trial.
 pub(crate) struct Bounds<'a> {
     /// On the loop's thread: its clock, and when it began. Scripts that take long are stopped
     /// there.
@@ -52,30 +52,29 @@ pub(crate) struct Bounds<'a> {
     pub(crate) killed: &'a AtomicBool,
     /// Nobody wants the entry any more.
     pub(crate) is_given_up: &'a AtomicBool,
-    /// The time of the next script. No two have the same: some make names of it.
+    /// The time of the next script. It is unique, because some scripts make names from it.
     pub(crate) time_us: &'a Cell<u64>,
-    /// Why what may grow the data is refused.
+    /// Why writes that may grow the data are refused.
     pub(crate) full: Option<&'static str>,
     pub(crate) format: u64,
-    /// How many hear what is published.
+    /// The subscriber counts.
     pub(crate) listeners: &'a dyn Fn(&Topic) -> usize,
 }
 
-/// What a trial has made.
+/// The entry that a trial has made.
 #[derive(Debug, Default)]
 pub(crate) struct Made {
     pub(crate) entry: Vec<u8>,
     /// To be published when the entry is applied.
     pub(crate) messages: Vec<Message>,
-    /// What lies behind it did not fit, and goes into the next entry.
+    /// Everything after the cut did not fit, and goes into the next entry.
     pub(crate) cut: Option<Cut>,
 }
 
 /// Why a trial has made no entry.
 #[derive(Debug)]
 pub(crate) enum End {
-    /// It takes long, or needs what only the device has: it is to begin anew on a thread that may
-    /// wait. Or it was given up.
+    /// The trial takes long or needs cold records, and must restart on a lane. Or it was given up.
     Elsewhere,
     /// The replica must stop.
     Failed(String),
@@ -89,7 +88,7 @@ enum Stop {
     Without(usize, Reply),
     /// The entry has become large, or has no room for this script: it ends there.
     Full(Ending),
-    /// What is applied may take so long, and the seed does not say so.
+    /// Applying the entry may need this effort, and its seed is not marked for that.
     Unmarked(Effort),
 }
 
@@ -117,11 +116,11 @@ impl From<ApplyError> for Stop {
     }
 }
 
-/// Makes an entry of `input`, a sealed one that holds `scripts` parts with scripts: the next one on
-/// the state of `keyspace`, which stays as it is.
+/// Makes the next entry from `input`, a sealed entry in which `scripts` parts have scripts.
+/// `keyspace` stays unchanged.
 pub(crate) fn make_entry(
     keyspace: &mut Keyspace,
-    lua: &mut Machine,
+    lua: &mut Interpreter,
     mut input: Bytes,
     scripts: usize,
     bounds: &Bounds<'_>,
@@ -187,7 +186,7 @@ struct Attempt<'a, 's, 'c, 't> {
     reply: Vec<u8>,
     /// The last place where the entry may end.
     ending: Option<Ending>,
-    /// For whom the current part is tried, where his rights have limits.
+    /// The user of the current part, if the user's rights are limited.
     user: Option<Arc<Known>>,
 }
 
@@ -232,7 +231,7 @@ impl Attempt<'_, '_, '_, '_> {
                     name = Some((parts.client(client), sequence, fingerprint));
                 }
                 Part::Origin { .. } | Part::Housekeep { .. } => {}
-                // Who applies it refuses it, too.
+                // Applying the part will refuse it, too.
                 _ if !is_upheld => name = None,
                 Part::Attempt { command, .. } => {
                     carry::command(keyspace, &parts, &command)?;
@@ -247,9 +246,9 @@ impl Attempt<'_, '_, '_, '_> {
         Ok(())
     }
 
-    /// The entry may end here, if there is something `before`: so many commands or batches, which
-    /// had `taken` bytes. It does end where scripts have made it large: a large entry keeps
-    /// everybody waiting.
+    /// Marks a possible end of the entry, if there are commands or batches `before` it, which had
+    /// `taken` bytes. The entry ends here if scripts have made it large, because a large entry
+    /// delays all clients.
     fn may_end(&mut self, cut: Cut, before: usize, taken: usize) -> Result<(), Stop> {
         let (bytes, messages) = (self.out.len(), self.calls.borrow().messages.len());
         self.ending = (before > 0).then_some(Ending { cut, bytes, messages });
@@ -262,7 +261,8 @@ impl Attempt<'_, '_, '_, '_> {
         self.ending.map_or_else(|| Stop::Without(script, too_much()), Stop::Full)
     }
 
-    /// Puts what a part with scripts comes to into the entry; so many commands lie `behind` it.
+    /// Runs a part with scripts, and puts its result into the entry. `behind` counts the commands
+    /// after it.
     fn make_part(
         &mut self,
         script: usize,
@@ -274,16 +274,16 @@ impl Attempt<'_, '_, '_, '_> {
         let position = ENTRY_COMMANDS_MAX.saturating_sub(behind) as u64;
         let taken = rest + self.out.len() + self.calls.borrow().published_bytes;
         let bytes = ENTRY_BYTES_MAX.saturating_sub(SPARE_BYTES + taken);
-        self.calls.borrow_mut().begin(Room { bytes, position });
+        self.calls.borrow_mut().begin(EntrySpace { bytes, position });
         if !self.calls.borrow().keyspace.users().uphold(parts.grade()) {
-            // Who applies it refuses it.
+            // Applying the part will refuse it.
             put_nothing(self.out, bytes);
             return Ok(());
         }
         if let Some((client, sequence, fingerprint)) = name
             && self.calls.borrow().keyspace.once_before(client, sequence, fingerprint)?.is_some()
         {
-            // Who applies it finds the stored reply, too.
+            // Applying the part will find the stored reply, too.
             put_nothing(self.out, bytes);
             return Ok(());
         }
@@ -341,7 +341,7 @@ impl Attempt<'_, '_, '_, '_> {
         self.calls.borrow_mut().call(db, spec, &words)
     }
 
-    /// EVAL and its kin, and SCRIPT LOAD.
+    /// EVAL and its variants, and SCRIPT LOAD.
     fn script(&mut self, db: u8, spec: &'static Spec, args: Args<'_>) -> Result<Reply, Halted> {
         let body = match self.body(db, spec, args)? {
             Ok(body) => body,
@@ -404,7 +404,7 @@ impl Attempt<'_, '_, '_, '_> {
     }
 }
 
-/// How many commands there are in `parts`: those behind a script need positions, too.
+/// How many commands there are in `parts`: those after a script need positions, too.
 fn commands_behind(parts: &[u8]) -> usize {
     let (mut parts, mut count) = (Parts::bare(parts, Vec::new()), 0);
     while let Ok(Some(part)) = parts.next() {
@@ -413,12 +413,12 @@ fn commands_behind(parts: &[u8]) -> usize {
     count
 }
 
-/// A part that changes nothing, for whoever finds another answer to it.
+/// Appends a part that changes nothing. Its answer is decided when it is applied.
 fn put_nothing(out: &mut Vec<u8>, bytes: usize) {
     entry::put_tried(out, &encoded(&Reply::Nil, bytes).unwrap_or_default(), 0, &[]);
 }
 
-/// Why a part is not what it would have been.
+/// Why a part was not completed.
 enum Halted {
     Stop(Stop),
     /// It leaves nothing behind, and this is its reply.
@@ -461,7 +461,7 @@ pub(crate) fn no_script() -> Reply {
     Reply::error(ErrorCode::NoScript, "No matching script. Please use EVAL.")
 }
 
-/// What the client of a script hears that was ended.
+/// The reply to a script that was killed.
 pub(crate) fn killed() -> Reply {
     Reply::err("Error running script: Script killed by user with SCRIPT KILL. Nothing was changed.")
 }

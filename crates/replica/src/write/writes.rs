@@ -1,4 +1,4 @@
-//! Writes on their way: into an entry where this node leads, to the leader where it does not.
+//! Sends writes on: a leader proposes them, and a follower forwards them.
 
 use std::task::Context;
 
@@ -16,13 +16,13 @@ use crate::write::cleaning::Round;
 use crate::write::entry;
 use crate::write::trial::Made;
 
-/// What may grow the data hears this first, so that there is room to delete some.
+/// Writes that may grow the data get this error first, so that space is left for deletions.
 pub(crate) const FULL: &str = "the disk of the leader is full; delete data, or free space on it: \
     writes then resume by themselves";
 const BROKEN: &str = "the way to the leader broke; retry";
 
 impl Replica {
-    /// Sends what waits, where it can be sent.
+    /// Proposes or forwards the waiting writes, if possible.
     pub fn send_writes(&mut self, cx: &mut Context<'_>) -> Result<bool, Stop> {
         self.advance_staging(cx);
         let Some(group) = &self.group else { return Ok(false) };
@@ -37,7 +37,7 @@ impl Replica {
         let wanted = self.stamp_wanted_ms > self.machine.keyspace().stamp_ms();
         let has_attempts = self.is_leading() && self.queue.is_ready(self.machine.keyspace());
         let has_writes = has_attempts || self.writes.has_any();
-        // Alone, a round would only keep back those who were just answered and are about to write
+        // A round of its own would only delay the clients that were just answered and will write
         // again.
         let cleans = (self.housekeep || self.rounds.go_on(&*self.env.clock))
             && (has_writes || !self.group_commit.expects_anybody(&*self.env.clock));
@@ -57,12 +57,12 @@ impl Replica {
             return false;
         }
         let Some(group) = &mut self.group else { return false };
-        // Scripts are tried on the state that their entry will find: all before it is applied.
-        // Attempts for clients that wait go before them.
+        // Scripts must run on the state that their entry will find, so all earlier entries must be
+        // applied. Attempts for blocked clients go first.
         let has_scripts = self.writes.next_has_scripts();
         let waits = self.scripts.is_trying()
             || (has_scripts && !has_attempts && group.last().0 != self.machine.applied());
-        // One entry on its way to the local disk: what arrives meanwhile becomes the next one.
+        // Only one entry is written to the local disk at a time. Later writes become the next one.
         if waits
             || group.is_writing()
             || (has_writes && !has_attempts && !wanted && self.gathers_on(cx))
@@ -111,7 +111,7 @@ impl Replica {
         self.propose_sealed(Sealed { messages, attempts, ..sealed });
     }
 
-    /// True while the next batch shall gather more.
+    /// True while the next batch should gather more.
     fn gathers_on(&mut self, cx: &mut Context<'_>) -> bool {
         let (gathered, on_their_way) = (self.writes.gathered(), self.writes.on_their_way());
         let clock = &*self.env.clock;
@@ -164,13 +164,13 @@ impl Replica {
         any
     }
 
-    /// What becomes of a write is seen when it is applied here. A follower without room applies
-    /// nothing more: so it sends nothing.
+    /// A write is answered when it is applied here. A follower with a full disk applies nothing, so
+    /// it forwards nothing.
     fn refuse_unseen(&mut self) -> bool {
         self.refuse_open(&self.no_room("it can't see what becomes of a write"))
     }
 
-    /// Answers what was sent nowhere yet; false where there is nothing.
+    /// Fails the unsent writes; false if there are none.
     fn refuse_open(&mut self, error: &Error) -> bool {
         let lost: Vec<_> = std::iter::from_fn(|| self.writes.pop()).map(Lost::from).collect();
         let any = !lost.is_empty();
@@ -178,8 +178,8 @@ impl Replica {
         any
     }
 
-    /// Answers those whose batches will not: writes with `error`, and reads by themselves, as far
-    /// as no later write of their session comes before them.
+    /// Answers the waiters of lost batches. Writes get `error`. Reads run alone, unless a later
+    /// write of their session has overtaken them.
     pub(crate) fn answer_lost(&mut self, lost: Vec<Lost>, error: &Error) {
         let mut reads = Vec::new();
         for Lost { waiters, placed } in lost {
@@ -196,8 +196,8 @@ impl Replica {
                 }
             }
         }
-        // Order matters: whether one is overtaken is known when all writes are answered. The last
-        // one first: each goes to the front of what its session holds.
+        // Order matters: whether a read is overtaken is known only when all writes are answered.
+        // The last read comes first, because each goes to the front of its session's queue.
         for (waiter, part) in reads.into_iter().rev() {
             match waiter.hold_again(part) {
                 Ok(pipeline) => self.released.push(pipeline),
@@ -206,7 +206,7 @@ impl Replica {
         }
     }
 
-    /// Answers batches that were lost on their way to the leader, where later ones were applied.
+    /// Fails the batches that were lost on their way to the leader while later ones were applied.
     pub(crate) fn refuse_overtaken(&mut self, overtaken: Vec<Batch>) {
         if !overtaken.is_empty() {
             let lost = overtaken.into_iter().map(Lost::from).collect();
@@ -235,8 +235,8 @@ impl Replica {
             }
         }
         let term = self.term();
-        // Order matters: what went to a leader before this one may come back, and then goes first.
-        // The new leader's own first entry settles it, if no refusal does.
+        // Order matters: batches that were sent to an earlier leader may come back, and must go
+        // first. A refusal, or the new leader's first entry, decides that.
         if self.writes.any_sent(|sent| sent.term != term) {
             return false;
         }
@@ -302,7 +302,7 @@ impl Replica {
         let error = match why {
             Refusal::NotLeader => return self.writes.put_back(sent.batch, number),
             Refusal::Full => {
-                // The leader refuses a batch as a whole. What frees room is worth another question.
+                // The leader refuses a batch as a whole. Its deletions are worth sending again.
                 let full = Error::not_applied(FULL);
                 if let Some(growing) = sent.batch.take_growing() {
                     if !sent.batch.waiters.is_empty() {
@@ -320,23 +320,22 @@ impl Replica {
         self.answer_lost(vec![sent.batch.into()], &error);
     }
 
-    /// An entry of `term` is applied: no entry of an older term can follow. Whatever of those has
-    /// not been seen was never applied and never will be.
+    /// An entry of `term` is applied, so no entry of an older term can follow. Older batches that
+    /// were not applied never will be.
     pub(crate) fn settle_older_than(&mut self, term: Term) {
         let error = Error::not_applied("another node took the lead before this was replicated");
         let proposed = &mut self.writes.proposed;
         let lost = std::iter::from_fn(|| proposed.pop_front_if(|first| first.term < term));
         let lost: Vec<_> = lost.map(Lost::from).collect();
         self.answer_lost(lost, &error);
-        // What was forwarded is still here, as it was: it goes to the next leader. Order matters:
-        // nothing that came later has gone there before (see `forward`), or was applied (see
-        // `refuse_overtaken`).
+        // Forwarded batches are still here, and go to the next leader. Order matters: no later
+        // batch was sent there before (see `forward`), or was applied (see `refuse_overtaken`).
         for (number, sent) in self.writes.take_sent_numbered(|sent| sent.term < term) {
             self.writes.put_back(sent.batch, number);
         }
     }
 
-    /// Leadership is lost: what members gave us and was not proposed goes back to them.
+    /// Leadership is lost. Forwarded batches that were not proposed go back to their members.
     pub(crate) fn give_back_inbound(&mut self) {
         if planted::is(Planted::LostLeadIsNotApplied) {
             let mut lost = Vec::new();
@@ -348,8 +347,8 @@ impl Replica {
         self.refuse_inbound(Refusal::NotLeader);
     }
 
-    /// A leader that did not get to a write in time has more to do than its disk, or the others',
-    /// can take.
+    /// The error of a leader that could not propose a write in time, because the disks can't keep
+    /// up.
     fn too_much(&self) -> Error {
         let reason = if self.log.borrow().is_short_of_files() {
             "the leader has too many files open to go on with its log; close connections, or raise \
@@ -360,7 +359,7 @@ impl Replica {
         Error::Overloaded { reason: reason.into() }
     }
 
-    /// Answers what has waited for too long.
+    /// Fails the writes that have waited too long.
     pub(crate) fn expire_writes(&mut self) {
         let now = self.now();
         let brief = self.patience();
@@ -374,7 +373,8 @@ impl Replica {
             let error = if self.is_leading() { self.too_much() } else { self.no_leader() };
             self.answer_lost(lost, &error);
         }
-        // What may have been proposed is worth the whole wait: a leader may yet confirm it.
+        // A write that may have been proposed gets the full wait, because a leader may still commit
+        // it.
         let patience = self.long_patience();
         let overdue = |since: quorate_env::Mono| now.since(since) > patience;
         if planted::is(Planted::ForwardRetried) {

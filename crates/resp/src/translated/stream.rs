@@ -19,7 +19,7 @@ use std::collections::BTreeMap;
 use quorate_api::Reply;
 
 use super::compact::{Listpack, listpack};
-use super::content::Room;
+use super::content::Allowance;
 use super::lengths::{array, number, put_number, put_string, string};
 
 /// Time and sequence.
@@ -93,7 +93,11 @@ fn time(bytes: &mut &[u8]) -> Option<u64> {
 }
 
 impl Stream {
-    pub(super) fn decode(bytes: &mut &[u8], version: Version, room: &mut Room) -> Option<Self> {
+    pub(super) fn decode(
+        bytes: &mut &[u8],
+        version: Version,
+        room: &mut Allowance,
+    ) -> Option<Self> {
         let mut stream = Self::default();
         for _ in 0..number(bytes)? {
             let first = take_raw_id(&mut string(bytes)?.as_slice())?;
@@ -215,7 +219,7 @@ impl Stream {
 }
 
 impl Group {
-    fn decode(bytes: &mut &[u8], version: Version, room: &mut Room) -> Option<Self> {
+    fn decode(bytes: &mut &[u8], version: Version, room: &mut Allowance) -> Option<Self> {
         let (name, last) = (room.string(bytes)?, id(bytes)?);
         let read = if version >= Version::Second { number(bytes)? } else { UNKNOWN };
         let mut delivered = BTreeMap::new();
@@ -263,7 +267,7 @@ impl Group {
 }
 
 /// The entries of a node that were not deleted.
-fn node(first: Id, pack: Vec<Vec<u8>>, room: &mut Room) -> Option<Vec<(Id, Vec<Vec<u8>>)>> {
+fn node(first: Id, pack: Vec<Vec<u8>>, room: &mut Allowance) -> Option<Vec<(Id, Vec<Vec<u8>>)>> {
     let mut words = pack.into_iter();
     let number =
         |word: Option<Vec<u8>>| -> Option<i64> { std::str::from_utf8(&word?).ok()?.parse().ok() };

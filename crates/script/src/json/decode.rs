@@ -4,7 +4,7 @@ use mlua::{Lua, LuaString, Table, Value};
 
 use super::{Cjson, DEPTH_MAX, Settings, null};
 use crate::failure::Raised;
-use crate::machine::Run;
+use crate::interpreter::Run;
 use crate::number::leading;
 
 pub(super) fn decode(lua: &Lua, cjson: &Cjson, text: &[u8]) -> mlua::Result<Value> {

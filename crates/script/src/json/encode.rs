@@ -5,7 +5,7 @@ use quorate_api::limits::ENTRY_BYTES_MAX;
 
 use super::{Cjson, DEPTH_MAX, Invalid, Settings};
 use crate::failure::Raised;
-use crate::machine::{Run, TABLE_STEPS};
+use crate::interpreter::{Run, TABLE_STEPS};
 use crate::number::general;
 
 pub(super) fn encode(lua: &Lua, cjson: &Cjson, value: &Value) -> mlua::Result<Vec<u8>> {

@@ -6,7 +6,7 @@ use std::sync::atomic::AtomicBool;
 
 use quorate_consensus::{Index, Term};
 use quorate_env::{Lane, Mono, Tasks};
-use quorate_script::{Limits, Machine};
+use quorate_script::{Interpreter, Limits};
 
 use crate::read::script_reads::state::ScriptReads;
 use crate::write::batch::Taken;
@@ -26,7 +26,7 @@ pub(super) struct Trying {
 /// See the module.
 pub(crate) struct Scripts {
     /// The loop's Lua VM, made for its first script.
-    pub(crate) lua: Option<Machine>,
+    pub(crate) lua: Option<Interpreter>,
     pub(crate) reads: ScriptReads,
     pub(super) lane: Box<dyn Lane>,
     pub(super) trying: Option<Trying>,

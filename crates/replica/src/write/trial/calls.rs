@@ -15,12 +15,12 @@ use super::{Bounds, ENTRY_TIME_MAX, End, Halted, Stop, log};
 use crate::write::entry::{self, Effort};
 use crate::write::surroundings::{Called, Surroundings};
 
-/// One script may keep the loop for so long.
+/// How long one script may block the loop.
 const SCRIPT_TIME_MAX: Duration = Duration::from_millis(2);
 
-/// What a script may still write into its entry.
+/// The space that a script has left in its entry.
 #[derive(Clone, Copy, Debug, Default)]
-pub(super) struct Room {
+pub(super) struct EntrySpace {
     pub(super) bytes: usize,
     /// The highest position of a command.
     pub(super) position: u64,
@@ -35,10 +35,10 @@ pub(super) struct Calls<'t> {
     /// Elements that commands among them have gone through.
     walked: u64,
     is_on_loop: bool,
-    /// What each read may look at.
+    /// The budget of each read.
     budget: Budget,
-    room: Room,
-    /// What all parts so far publish takes memory, too.
+    room: EntrySpace,
+    /// The memory of the messages that all parts have published so far.
     pub(super) published_bytes: usize,
     pub(super) messages: Vec<Message>,
     /// Reused memory.
@@ -57,7 +57,7 @@ impl<'t> Calls<'t> {
             walked: 0,
             is_on_loop,
             budget: if is_on_loop { Budget::of_a_script() } else { Budget::unlimited() },
-            room: Room::default(),
+            room: EntrySpace::default(),
             published_bytes: 0,
             messages: Vec::new(),
             spans: Vec::new(),
@@ -82,7 +82,7 @@ impl<'t> Calls<'t> {
         if self.is_full() { Err(Halted::Full) } else { Ok(reply) }
     }
 
-    pub(super) fn begin(&mut self, room: Room) {
+    pub(super) fn begin(&mut self, room: EntrySpace) {
         self.out.clear();
         (self.count, self.args, self.walked, self.room) = (0, 0, 0, room);
     }
@@ -100,7 +100,7 @@ impl<'t> Calls<'t> {
             unreachable!("a span outside of what was just written")
         };
         let spec = spec.asked_for(args);
-        // What a read goes through, its budget limits.
+        // The budget limits how much a read visits.
         let walks =
             spec.flags.has(Flags::WALKS) && (spec.is_write() || spec.flags.has(Flags::SEEKS));
         let walked = if walks { self.keyspace.reach(db, spec, args) } else { 0 };
@@ -165,7 +165,7 @@ impl<'t> Calls<'t> {
         }
     }
 
-    /// Counts a message, which waits for its entry; false where there is no room for it.
+    /// Counts a message, which waits for its entry; false if there is no room for it.
     fn publish(&mut self, message: &Message) -> bool {
         let bytes = message.weight();
         self.published_bytes += bytes;
@@ -185,7 +185,7 @@ pub(super) struct Caller<'c, 't> {
     calls: &'c RefCell<Calls<'t>>,
     around: Surroundings,
     bounds: &'c Bounds<'c>,
-    /// When it began, where it must not take long.
+    /// When it began, if its time is limited.
     since: Option<Mono>,
     /// It was asked before whether it may go on.
     was_asked: bool,
@@ -229,17 +229,19 @@ impl Host for Caller<'_, '_> {
     }
 
     fn go_on(&mut self) -> Result<(), Halt> {
-        // Order matters: who ends one script only goes on with the others, which may have no end.
+        // Order matters: killing only this script would continue with the others, which may be
+        // endless.
         if self.bounds.is_given_up.load(Ordering::Relaxed) {
             return Err(Halt::TooLong);
         }
-        // Those behind it are tried again, and are not meant.
+        // The kill is not meant for later scripts, which are tried again.
         if self.bounds.killed.load(Ordering::Relaxed)
             && self.bounds.killed.swap(false, Ordering::Relaxed)
         {
             return Err(Halt::Killed);
         }
-        // Until it is asked again it has done little: if much time has passed, then others had it.
+        // At the first check the script has done little. If much time has passed, others have used
+        // it.
         let was_asked = std::mem::replace(&mut self.was_asked, true);
         let times = self.bounds.loop_since.zip(self.since).filter(|_| was_asked);
         let Some(((clock, began), since)) = times else {

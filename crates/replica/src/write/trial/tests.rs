@@ -30,7 +30,7 @@ impl Clock for Still {
 struct Play {
     leader: State,
     follower: State,
-    lua: Machine,
+    lua: Interpreter,
     stamp_ms: u64,
     messages: Vec<Message>,
     cut: Option<Cut>,
@@ -40,7 +40,7 @@ struct Play {
 impl Default for Play {
     fn default() -> Self {
         let state = || State::open(Box::new(MemoryEngine::new())).unwrap();
-        let lua = Machine::new(crate::write::scripts::state::limits());
+        let lua = Interpreter::new(crate::write::scripts::state::limits());
         Self {
             leader: state(),
             follower: state(),

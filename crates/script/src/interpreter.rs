@@ -97,7 +97,7 @@ impl Run {
 }
 
 /// One Lua VM with the scripts that it has compiled. Each thread has its own.
-pub struct Machine {
+pub struct Interpreter {
     limits: Limits,
     vm: Vm,
 }
@@ -110,14 +110,14 @@ struct Vm {
     run: Rc<Run>,
 }
 
-impl fmt::Debug for Machine {
+impl fmt::Debug for Interpreter {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Machine").field("limits", &self.limits).finish_non_exhaustive()
+        f.debug_struct("Interpreter").field("limits", &self.limits).finish_non_exhaustive()
     }
 }
 
-impl Machine {
-    /// A machine that has compiled nothing yet.
+impl Interpreter {
+    /// An interpreter that has compiled nothing yet.
     ///
     /// # Panics
     ///
@@ -165,7 +165,7 @@ impl Machine {
                 answer
             })?;
             run.host.replace(Some(call.clone()));
-            let result = work(&mut Session { machine: self, host: &host, call });
+            let result = work(&mut Session { interpreter: self, host: &host, call });
             run.host.replace(None);
             Ok(result)
         });
@@ -173,9 +173,9 @@ impl Machine {
     }
 }
 
-/// Runs scripts one after the other: see [`Machine::session`].
+/// Runs scripts one after the other: see [`Interpreter::session`].
 pub struct Session<'a, H> {
-    machine: &'a mut Machine,
+    interpreter: &'a mut Interpreter,
     /// The host of the script that is running.
     host: &'a RefCell<Option<H>>,
     call: Function,
@@ -183,17 +183,17 @@ pub struct Session<'a, H> {
 
 impl<H> fmt::Debug for Session<'_, H> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Session").field("machine", &self.machine).finish_non_exhaustive()
+        f.debug_struct("Session").field("interpreter", &self.interpreter).finish_non_exhaustive()
     }
 }
 
 impl<H: Host> Session<'_, H> {
-    /// As [`Machine::check`].
+    /// As [`Interpreter::check`].
     pub fn check(&mut self, body: &[u8]) -> Result<(), ReplyError> {
-        self.machine.check(body)
+        self.interpreter.check(body)
     }
 
-    /// As [`Machine::run`]; also gives the host back.
+    /// As [`Interpreter::run`]; also gives the host back.
     pub fn run(
         &mut self,
         body: &[u8],
@@ -201,7 +201,7 @@ impl<H: Host> Session<'_, H> {
         args: impl IntoIterator<Item: AsRef<[u8]>>,
         host: H,
     ) -> (Result<Reply, Halt>, H) {
-        let Machine { limits, vm } = &mut *self.machine;
+        let Interpreter { limits, vm } = &mut *self.interpreter;
         let script = match vm.script(body) {
             Ok(script) => script,
             Err(error) => return (Ok(Reply::Error(error)), host),
