@@ -17,7 +17,7 @@ use super::leaf::LEAF_MAX;
 
 /// Capacities are multiples of this. With few sizes, the allocator can reuse for one leaf what
 /// another one has freed.
-const GROWTH_BYTES: usize = 64;
+const GROWTH_BYTES: usize = 128;
 /// Bytes of a cache line.
 pub(super) const LINE_BYTES: usize = 64;
 

@@ -77,8 +77,11 @@ fn descend(ways: &mut [Way<'_>], level: u32) {
     for way in &mut *ways {
         if let Node::Inner(inner) = &**way.node {
             way.spot = inner.spot(&way.probe);
-            touched ^= way.spot.touch();
         }
+    }
+    if level > 0 {
+        // A loop of its own: the processor looks only so many instructions ahead.
+        touched = ways.iter().fold(touched, |all, way| all ^ way.spot.touch());
     }
     for way in ways {
         if let Node::Inner(inner) = &**way.node {

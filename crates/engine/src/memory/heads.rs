@@ -193,7 +193,7 @@ impl Heads {
     /// Loads the tops into the processor's cache; the result means nothing.
     pub(super) fn touch(&self) -> usize {
         let [first, .., last] = &self.lines.tops;
-        (first ^ last).count_ones() as usize
+        usize::from(first < last)
     }
 }
 
@@ -217,7 +217,7 @@ impl Spot<'_> {
         match self {
             Self::Rank(rank) => *rank,
             Self::Block { heads, block, .. } => {
-                heads.lines.blocks.get(*block).map_or(0, |[head, ..]| head.count_ones() as usize)
+                heads.lines.blocks.get(*block).map_or(0, |[head, ..]| usize::from(*head > 0))
             }
         }
     }

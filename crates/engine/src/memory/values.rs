@@ -6,7 +6,7 @@ use super::value::Value;
 
 /// Values for which an array makes room at a time. With few sizes, the allocator can reuse for one
 /// leaf what another one has freed.
-const GROWTH: usize = 4;
+const GROWTH: usize = 8;
 
 const _: () = assert!(LEAF_MAX < u64::BITS as usize, "a bit for each record");
 
@@ -63,7 +63,7 @@ impl Values {
         let value = self.has(at).then(|| self.array.remove(self.before(at)))?;
         self.places &= !(1 << at);
         // Not at each removal, since the next insertion may need the room.
-        if self.array.capacity() > self.array.len() + 3 * GROWTH {
+        if self.array.capacity() > self.array.len() + 2 * GROWTH {
             self.array.shrink_to(capacity_for(self.array.len()));
         }
         Some(value)
