@@ -37,6 +37,9 @@ impl Replica {
         let wanted = group.take_snapshot_wanted();
         let since = group.snapshot().map_or(Index(0), |mark| mark.index);
         let log_bytes = group.log_bytes_since(since);
+        // While the log is replayed it is always longer than the state, so one snapshot would
+        // follow the other and slow the start down.
+        let is_replayed = self.machine.applied() >= group.committed_at_start();
         self.cut_what_is_kept(since)?;
         let state_bytes = self.machine.keyspace().engine().stats().payload_bytes;
         // Leave room for entries that are written while a snapshot is made.
@@ -46,7 +49,9 @@ impl Replica {
         // reserved space that is not reported.)
         let pause = if self.lacks_room_for_snapshot() { 12 * RETRY } else { RETRY };
         let recently = self.snapshots.failed_at.is_some_and(|at| now.since(at) < pause);
-        if (wanted || has_grown || self.is_snapshot_due_for_room(log_bytes)) && !recently {
+        if (wanted || (has_grown && is_replayed) || self.is_snapshot_due_for_room(log_bytes))
+            && !recently
+        {
             self.make_snapshot();
         }
         self.note_whether_stuck(self.snapshots.making);
