@@ -22,7 +22,7 @@ use crate::revision::Moment;
 use crate::space;
 
 /// A piece ends at this many records or bytes, so that applying it takes about a millisecond.
-const PIECE_RECORDS: usize = 2048;
+const PIECE_RECORDS: usize = 1024;
 const PIECE_BYTES: usize = 256 * 1024;
 /// A larger result is not staged: all its pieces are in memory at once.
 const PLAN_BYTES_MAX: usize = 512 * 1024 * 1024;

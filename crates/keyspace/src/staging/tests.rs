@@ -134,7 +134,7 @@ fn there_is_no_plan_for_errors_for_streams_with_groups_or_after_cancelling() {
 
 #[test]
 fn steps_that_come_twice_early_or_late_do_no_harm() {
-    let mut play = filled(2500);
+    let mut play = filled(1500);
     let Plan { pieces, publish, .. } = plan_for(&mut play, "COPY s to REPLACE").unwrap();
     let steps = [&pieces[1], &pieces[0], &pieces[0], &publish, &pieces[1], &publish];
     let is_taken = steps.map(|step| send(&mut play, step) == Reply::Ok);
@@ -145,7 +145,7 @@ fn steps_that_come_twice_early_or_late_do_no_harm() {
     }
     play.apply(&[b"STAGE.DROP".to_vec(), publish.as_args().at(OBJECT).to_vec()]);
     clean(&mut play);
-    assert_eq!(play.run("SCARD to"), Reply::Int(2400));
+    assert_eq!(play.run("SCARD to"), Reply::Int(1400));
     audit(&play.keyspace);
 }
 
