@@ -9,9 +9,9 @@ use quorate_api::{Args, CommandId as Id, Spec};
 
 use crate::hint::Hint;
 use crate::keyspace::{EXPECTED_MAX, Keyspace};
-use crate::space;
 use crate::types::dictionary::Spread;
 use crate::types::sorted_set;
+use crate::{slot, space};
 
 /// A command with its database.
 pub type Upcoming<'a> = (u8, &'static Spec, Args<'a>);
@@ -40,6 +40,16 @@ impl Keyspace {
             }
         });
         hint.give();
+        // While keys come and go, most commands change the slot index, too.
+        if self.store.take_index_changes() >= EXPECTED_MAX / 4 {
+            for (db, spec, args) in commands.clone().filter(|(_, spec, _)| !spec.is_read()) {
+                if let Some(key) = spec.key_positions(args).next().map(|at| args.at(at)) {
+                    *hint.next_key() =
+                        space::slot(databases.row(db).physical, slot::position(key), key);
+                }
+            }
+            hint.give();
+        }
         // One sample decides, so that small collections do not pay for another lookup each.
         if first_with_element.is_some_and(|(db, key)| self.large(db, key).is_some()) {
             self.expect_elements(commands, &mut hint);

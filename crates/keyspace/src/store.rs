@@ -1,6 +1,7 @@
 //! Keys over an engine: every change of a record keeps the indexes, counts, tombstones and the
 //! digest right. Commands never write to the engine past this.
 
+use std::cell::Cell;
 use std::ops::ControlFlow;
 use std::sync::Arc;
 
@@ -104,6 +105,8 @@ pub(crate) struct Store {
     pub(crate) flushed: u64,
     /// Keys removed because their time had come, since the process started.
     pub(crate) expired: u64,
+    /// Keys that were created or removed since the last hint.
+    index_changes: Cell<usize>,
     /// Where small records are put together.
     scratch: Vec<u8>,
     /// Where the elements of a small collection lie while it is changed.
@@ -167,6 +170,7 @@ impl Store {
             garbage: false,
             flushed: 0,
             expired: 0,
+            index_changes: Cell::new(0),
             scratch: Vec::new(),
             elements: Vec::new(),
             long_hashes: LongHashes::default(),
@@ -196,6 +200,7 @@ impl Store {
             changes: Vec::new(),
             flushed: self.flushed,
             expired: self.expired,
+            index_changes: Cell::new(0),
             scratch: Vec::new(),
             elements: Vec::new(),
             engine,
@@ -413,6 +418,7 @@ impl Store {
             let index = space::slot(place.physical, slot::position(place.key), place.key);
             self.put_copy(index.as_slice(), b"")?;
             self.databases.change().row_mut(place.db).keys += 1;
+            *self.index_changes.get_mut() += 1;
         }
         self.move_expiry(place, old.and_then(Brief::expire_ms), new.expire_ms())?;
         let before = old.and_then(Brief::fields_expire_ms);
@@ -447,6 +453,7 @@ impl Store {
         let index = space::slot(place.physical, slot::position(place.key), place.key);
         self.delete(index.as_slice())?;
         self.databases.change().row_mut(place.db).keys -= 1;
+        *self.index_changes.get_mut() += 1;
         self.move_expiry(place, old.expire_ms(), None)?;
         self.move_fields_expiry(place, old.fields_expire_ms(), None)?;
         if let Some(object) = old.object().filter(|_| elements == Elements::Drop) {
@@ -578,6 +585,11 @@ impl Store {
         let indexes = keys.clone().map(|key| space::slot(physical, slot::position(key), key));
         hint::give(&*self.engine, indexes);
         hint::give(&*self.engine, keys.map(|key| space::meta(physical, key)));
+    }
+
+    /// How many keys were created or removed since the last call.
+    pub(crate) fn take_index_changes(&self) -> usize {
+        self.index_changes.take()
     }
 
     /// Puts a record of any space.

@@ -128,21 +128,21 @@ fn undo_double(number: u64) -> u64 {
 pub(crate) fn scan(on: &Reading<'_>, args: Args<'_>) -> Outcome {
     let cursor = cursor(args.at(1)).ok_or_else(|| Reply::err("invalid cursor"))?;
     let options = Options::parse(args.iter_from(2), true)?;
-    let (keys, next) =
-        if on.reader.get(system::node_key(system::CLUSTER_FORMAT).as_slice())?.is_some() {
-            let is_short =
-                cursor >> f64::MANTISSA_DIGITS == 0 && cursor % (1 << MARK_BITS) == SHORT_MARK;
-            let from =
-                if is_short { cursor >> MARK_BITS << LEFT_OUT_BITS } else { undo_double(cursor) };
-            let (keys, next) = page(on, from, options.count, LEFT_OUT_BITS)?;
-            (keys, if next == 0 { 0 } else { next >> FINE_BITS | SHORT_MARK })
-        } else if on.is_replicated {
-            // The reply to a named request is stored in the state. So all replicas must give the same
-            // reply, including those of the version with the other kind of cursors.
-            page(on, cursor, options.count, 0)?
-        } else {
-            page(on, undo_double(cursor), options.count, FINE_BITS)?
-        };
+    let format = system::node_key(system::CLUSTER_FORMAT);
+    let (keys, next) = if on.reader.get(format.as_slice())?.is_some() {
+        let is_short =
+            cursor >> f64::MANTISSA_DIGITS == 0 && cursor % (1 << MARK_BITS) == SHORT_MARK;
+        let from =
+            if is_short { cursor >> MARK_BITS << LEFT_OUT_BITS } else { undo_double(cursor) };
+        let (keys, next) = page(on, from, options.count, LEFT_OUT_BITS)?;
+        (keys, if next == 0 { 0 } else { next >> FINE_BITS | SHORT_MARK })
+    } else if on.is_replicated {
+        // The reply to a named request is stored in the state. So all replicas must give the same
+        // reply, including those of the version with the other kind of cursors.
+        page(on, cursor, options.count, 0)?
+    } else {
+        page(on, undo_double(cursor), options.count, FINE_BITS)?
+    };
     let mut found = Vec::new();
     for key in keys {
         if options.admits(on, &key)? {
