@@ -49,19 +49,19 @@ mod form {
 
 /// The memory that the elements of a dump may still take. It needs a limit, because a small dump
 /// can unpack to a huge value.
-pub(super) struct Allowance {
+pub(super) struct DecodingBudget {
     bytes: usize,
     elements: usize,
 }
 
-impl Default for Allowance {
+impl Default for DecodingBudget {
     /// More than one command's worth could not go into the log.
     fn default() -> Self {
         Self { bytes: COMMAND_BYTES_MAX, elements: ARGS_MAX }
     }
 }
 
-impl Allowance {
+impl DecodingBudget {
     pub(super) fn string(&mut self, bytes: &mut &[u8]) -> Option<Vec<u8>> {
         let string = string(bytes)?;
         self.take(string.len(), 1)?;
@@ -79,7 +79,7 @@ impl Content {
     /// Reads all of `bytes`.
     pub(super) fn decode(bytes: &[u8]) -> Option<Self> {
         let (&form, mut rest) = bytes.split_first()?;
-        let mut room = Allowance::default();
+        let mut room = DecodingBudget::default();
         let content = match form {
             form::STRING => Self::String(string(&mut rest)?),
             form::HASH => {
@@ -268,7 +268,7 @@ fn pairs(elements: Vec<Vec<u8>>) -> Option<Vec<Pair>> {
 }
 
 /// Lists in pieces: each a ziplist, or, since Redis 7, one element (1) or a listpack (2).
-fn quicklist(bytes: &mut &[u8], form: u8, room: &mut Allowance) -> Option<Vec<Vec<u8>>> {
+fn quicklist(bytes: &mut &[u8], form: u8, room: &mut DecodingBudget) -> Option<Vec<Vec<u8>>> {
     let mut elements = Vec::new();
     for _ in 0..length(bytes)? {
         let kind = if form == form::QUICKLIST { 0 } else { length(bytes)? };
@@ -299,7 +299,7 @@ fn triples(elements: Vec<Vec<u8>>) -> Option<Vec<(Pair, u64)>> {
 
 /// The earliest time u64 | number of fields | { 0, or how much later the field expires, plus 1 |
 /// field | value } ...
-fn fields_with_times(bytes: &mut &[u8], room: &mut Allowance) -> Option<Vec<(Pair, u64)>> {
+fn fields_with_times(bytes: &mut &[u8], room: &mut DecodingBudget) -> Option<Vec<(Pair, u64)>> {
     let (first, count) = (u64::from_le_bytes(array(bytes)?), length(bytes)?);
     let field = |_| {
         let later = number(bytes)?;

@@ -19,7 +19,7 @@ use std::collections::BTreeMap;
 use quorate_api::Reply;
 
 use super::compact::{Listpack, listpack};
-use super::content::Allowance;
+use super::content::DecodingBudget;
 use super::lengths::{array, number, put_number, put_string, string};
 
 /// Time and sequence.
@@ -96,7 +96,7 @@ impl Stream {
     pub(super) fn decode(
         bytes: &mut &[u8],
         version: Version,
-        room: &mut Allowance,
+        room: &mut DecodingBudget,
     ) -> Option<Self> {
         let mut stream = Self::default();
         for _ in 0..number(bytes)? {
@@ -219,7 +219,7 @@ impl Stream {
 }
 
 impl Group {
-    fn decode(bytes: &mut &[u8], version: Version, room: &mut Allowance) -> Option<Self> {
+    fn decode(bytes: &mut &[u8], version: Version, room: &mut DecodingBudget) -> Option<Self> {
         let (name, last) = (room.string(bytes)?, id(bytes)?);
         let read = if version >= Version::Second { number(bytes)? } else { UNKNOWN };
         let mut delivered = BTreeMap::new();
@@ -267,7 +267,11 @@ impl Group {
 }
 
 /// The entries of a node that were not deleted.
-fn node(first: Id, pack: Vec<Vec<u8>>, room: &mut Allowance) -> Option<Vec<(Id, Vec<Vec<u8>>)>> {
+fn node(
+    first: Id,
+    pack: Vec<Vec<u8>>,
+    room: &mut DecodingBudget,
+) -> Option<Vec<(Id, Vec<Vec<u8>>)>> {
     let mut words = pack.into_iter();
     let number =
         |word: Option<Vec<u8>>| -> Option<i64> { std::str::from_utf8(&word?).ok()?.parse().ok() };
