@@ -11,11 +11,13 @@ pub(crate) enum Work {
     Get,
     /// Sets a field in one of many small hashes.
     Hset,
-    /// Adds a member to one of many small sorted sets.
+    /// The same in one hash with a million fields.
+    HsetLarge,
+    /// Changes a score in one of many small sorted sets.
     Zadd,
-    /// Adds a member to one large sorted set.
+    /// The same in one sorted set with a million members.
     ZaddLarge,
-    /// The same with ZINCRBY.
+    /// Raises a score in one sorted set with as many members as there are keys.
     Zincrby,
     /// Adds an element at the head of a list with a million elements. The next ones use large
     /// collections, too: see [`crate::large`].
@@ -42,10 +44,11 @@ impl Work {
         match self {
             Self::Set => "SET",
             Self::Get => "GET",
-            Self::Hset => "HSET",
+            Self::Hset => "HSET, small",
+            Self::HsetLarge => "HSET, large",
             Self::Zadd => "ZADD, small",
             Self::ZaddLarge => "ZADD, large",
-            Self::Zincrby => "ZINCRBY, large",
+            Self::Zincrby => "ZINCRBY",
             Self::Lpush => "LPUSH, large",
             Self::Rpop => "RPOP, large",
             Self::Lrange => "LRANGE of 100, large",
@@ -158,6 +161,7 @@ const HTTP_CELLS: &[(usize, usize)] = &[(1, 1), (50, 1), (200, 1)];
 const TYPE_WORK: &[Work] = &[Work::Hset, Work::Zadd, Work::Zincrby, Work::Limit];
 /// Work without a target.
 const LARGE_WORK: &[Work] = &[
+    Work::HsetLarge,
     Work::ZaddLarge,
     Work::Lpush,
     Work::Rpop,
@@ -201,6 +205,19 @@ pub(crate) fn plan(flags: &Flags) -> Vec<Case> {
         http.retain(|it| flags.etcd || !it.kind.is_etcd());
         add(Work::HttpPut, &http, HTTP_CELLS, QUICK_HTTP);
         add(Work::HttpGet, &http, HTTP_CELLS, QUICK_HTTP);
+    }
+    if !flags.cases.is_empty() {
+        cases.retain(|case| flags.cases.iter().any(|part| case.to_string().contains(part)));
+        let ours = Contender::leader(Kind::Quorate3);
+        for case in &mut cases {
+            let baseline = case.baseline(ours);
+            case.contenders.retain(|contender| [baseline, ours].contains(contender));
+        }
+    }
+    if flags.before.is_some() {
+        cases
+            .iter_mut()
+            .for_each(|case| case.contenders.push(Contender::leader(Kind::Quorate3Before)));
     }
     cases
 }

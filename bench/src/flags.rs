@@ -9,7 +9,9 @@ pub(crate) const HELP: &str = "\
 Measures Quorate beside redis-server and etcd. See bench/README.md.
 
   --quick           about a minute: only the cases that have targets, one short run of each
-  --only LIST       of set,get,types,http,etcd (default: all; http is Quorate alone, etcd is both)
+  --only LIST       of set,get,types,http,etcd,memory (default: all but memory; http is Quorate alone, etcd is both)
+  --cases LIST      only cases whose name contains one of these, and only three nodes beside their baseline
+  --before PATH     an older binary, whose three nodes take turns with the others
   --requests N      per run (default: as many as take 3 s, with --quick 1 s)
   --runs K          of each, of which the median counts (default 3, with --quick 1)
   --keys N          distinct keys (default 100000)
@@ -37,6 +39,11 @@ pub(crate) struct Flags {
     pub(crate) http: bool,
     /// Measures etcd over HTTP, beside Quorate.
     pub(crate) etcd: bool,
+    /// Measures bytes per key and per element.
+    pub(crate) memory: bool,
+    /// Parts of the names of the only cases to run.
+    pub(crate) cases: Vec<String>,
+    pub(crate) before: Option<PathBuf>,
     pub(crate) requests: Option<u64>,
     runs: Option<usize>,
     pub(crate) keys: u64,
@@ -63,6 +70,9 @@ pub(crate) fn parse(mut args: impl Iterator<Item = String>) -> Result<Wish, Faul
         types: true,
         http: true,
         etcd: true,
+        memory: false,
+        cases: Vec::new(),
+        before: None,
         requests: None,
         runs: None,
         keys: 100_000,
@@ -80,6 +90,8 @@ pub(crate) fn parse(mut args: impl Iterator<Item = String>) -> Result<Wish, Faul
             "--runs" => flags.runs = Some(positive("--runs", &value()?)?),
             "--keys" => flags.keys = positive("--keys", &value()?)?,
             "--quorate" => flags.quorate = Some(value()?.into()),
+            "--before" => flags.before = Some(value()?.into()),
+            "--cases" => flags.cases = value()?.split(',').map(str::to_owned).collect(),
             "--dir" => flags.dir = Some(value()?.into()),
             _ => return Err(Fault::new(format!("unknown argument {arg}\n\n{HELP}"))),
         }
@@ -96,8 +108,13 @@ fn only(flags: &mut Flags, list: &str) -> Result<(), Fault> {
             "get" => flags.get = true,
             "types" => flags.types = true,
             "http" => flags.http = true,
+            "memory" => flags.memory = true,
             "etcd" => flags.etcd = true,
-            _ => return Err(Fault::new(format!("--only {word}: of set, get, types, http, etcd"))),
+            _ => {
+                return Err(Fault::new(format!(
+                    "--only {word}: of set, get, types, http, etcd, memory"
+                )));
+            }
         }
     }
     Ok(())

@@ -8,12 +8,14 @@ use crate::resp::Connection;
 /// The least number of elements that each has at the beginning of a run.
 pub(crate) const ELEMENTS: u64 = 1_000_000;
 /// How many elements are added at a time.
-const BATCH: u64 = 500;
+pub(crate) const BATCH: u64 = 500;
 
 /// The collection that `work` uses, and the command that returns its length.
 fn collection(work: Work) -> Option<(&'static str, &'static str)> {
     match work {
         Work::Lpush | Work::Rpop | Work::Lrange => Some(("list:large", "LLEN")),
+        Work::HsetLarge => Some(("hash:large", "HLEN")),
+        Work::ZaddLarge => Some(("sorted:large", "ZCARD")),
         Work::Sadd | Work::Spop => Some(("set:large", "SCARD")),
         Work::Xadd | Work::Xreadgroup => Some(("stream:large", "XLEN")),
         _ => None,
@@ -31,9 +33,7 @@ fn maker(work: Work) -> Option<fn(u64) -> String> {
     match work {
         Work::Hset => Some(|number| format!("HSET hash:{number:012} field value")),
         Work::Zadd => Some(|number| format!("ZADD small:{number:012} 5 member")),
-        Work::ZaddLarge | Work::Zincrby => {
-            Some(|number| format!("ZADD large {number} member:{number:012}"))
-        }
+        Work::Zincrby => Some(|number| format!("ZADD large {number} member:{number:012}")),
         _ => None,
     }
 }
@@ -63,6 +63,12 @@ pub(crate) fn fill(port: u16, work: Work, keys: u64) -> Result<(), Fault> {
         server.ask(&match length {
             "LLEN" => vec![all("RPUSH")],
             "SCARD" => vec![all("SADD")],
+            "HLEN" => elements.clone().map(|it| format!("HSET {name} {it} value")).collect(),
+            "ZCARD" => elements
+                .clone()
+                .zip(first..)
+                .map(|(it, score)| format!("ZADD {name} {score} {it}"))
+                .collect(),
             _ => elements.clone().map(|it| format!("XADD {name} * field {it}")).collect(),
         })?;
         first = end;

@@ -11,6 +11,7 @@ mod http;
 mod http_load;
 mod json;
 mod large;
+mod memory;
 mod meter;
 mod place;
 mod redis_benchmark;
@@ -65,6 +66,12 @@ fn run(flags: &Flags) -> Result<ExitCode, Fault> {
     let tools = tools::find(flags, &cases)?;
     let place = place::Place::new(flags.dir.as_deref())?;
     eprintln!("data in {} ({})", place.path().display(), place.filesystem());
+    if flags.memory {
+        memory::run(&tools, &place, flags.requests.unwrap_or(large::ELEMENTS))?;
+        if cases.is_empty() {
+            return Ok(ExitCode::SUCCESS);
+        }
+    }
     let mut stable = fleet::Stable::start(&cases, &tools, &place, flags)?;
     let results = round::run(&cases, &mut stable, &tools, flags)?;
     drop(stable);

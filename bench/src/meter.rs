@@ -60,11 +60,20 @@ fn stat_ticks(stat: &str) -> Option<u32> {
 
 /// The highest memory use since the start or the last `reset_peak`.
 pub(crate) fn peak_kib(pid: u32) -> Result<u64, Fault> {
+    status_kib(pid, "VmHWM:")
+}
+
+/// The present memory use.
+pub(crate) fn resident_kib(pid: u32) -> Result<u64, Fault> {
+    status_kib(pid, "VmRSS:")
+}
+
+fn status_kib(pid: u32, field: &str) -> Result<u64, Fault> {
     let status =
         fs::read_to_string(format!("/proc/{pid}/status")).context("read a server's status")?;
-    let line = status.lines().find_map(|line| line.strip_prefix("VmHWM:"));
+    let line = status.lines().find_map(|line| line.strip_prefix(field));
     line.and_then(|line| line.split_whitespace().next()?.parse().ok())
-        .ok_or_else(|| Fault::new(format!("no VmHWM of process {pid}")))
+        .ok_or_else(|| Fault::new(format!("no {field} of process {pid}")))
 }
 
 /// Makes the present memory use the new peak. If that is not allowed, the peak is that of the

@@ -38,8 +38,10 @@ fn command(load: Load) -> Result<Vec<String>, Fault> {
     let line = match load.work {
         Work::Set => return Ok(vec!["-t".to_owned(), "set".to_owned()]),
         Work::Hset => format!("HSET hash:{RANDOM} field value"),
-        Work::Zadd => format!("ZADD small:{RANDOM} 5 member"),
-        Work::ZaddLarge => format!("ZADD large {RANDOM} member:{RANDOM}"),
+        Work::HsetLarge => format!("HSET hash:large element:{RANDOM} value"),
+        // With the same score it would change nothing, and redis-server would not write or sync.
+        Work::Zadd => format!("ZADD small:{RANDOM} {RANDOM} member"),
+        Work::ZaddLarge => format!("ZADD sorted:large {RANDOM} element:{RANDOM}"),
         Work::Zincrby => format!("ZINCRBY large 1 member:{RANDOM}"),
         Work::Lpush => "LPUSH list:large element".to_owned(),
         Work::Rpop => "RPOP list:large".to_owned(),
@@ -70,11 +72,13 @@ fn load_script(port: u16) -> Result<String, Fault> {
 
 pub(crate) fn run(load: Load) -> Result<Seen, Fault> {
     let command = command(load)?;
+    let numbers =
+        if matches!(load.work, Work::HsetLarge | Work::ZaddLarge) { ELEMENTS } else { load.keys };
     let output = Command::new("redis-benchmark")
         .args(["-h", "127.0.0.1", "--csv"])
         .args(["-p".to_owned(), load.port.to_string()])
         .args(["-d".to_owned(), VALUE_BYTES.to_string()])
-        .args(["-r".to_owned(), load.keys.to_string()])
+        .args(["-r".to_owned(), numbers.to_string()])
         .args(["-n".to_owned(), load.requests.to_string()])
         .args(["-c".to_owned(), load.connections.to_string()])
         .args(["-P".to_owned(), load.pipeline.to_string()])

@@ -11,12 +11,13 @@ use crate::fleet::Kind;
 #[derive(Debug)]
 pub(crate) struct Tools {
     pub(crate) quorate: PathBuf,
+    pub(crate) before: Option<PathBuf>,
     /// Whether `serve` supports `--read-mode`: older binaries have no leases to measure.
     pub(crate) read_mode: bool,
 }
 
 pub(crate) fn find(flags: &Flags, cases: &[Case]) -> Result<Tools, Fault> {
-    if flags.set || flags.get {
+    if flags.set || flags.get || flags.types || flags.memory {
         present("redis-server", "redis-server")?;
         present("redis-benchmark", "redis-tools")?;
     }
@@ -36,7 +37,9 @@ pub(crate) fn find(flags: &Flags, cases: &[Case]) -> Result<Tools, Fault> {
     if wanted && !read_mode {
         eprintln!("{} has no --read-mode: no lease is measured", quorate.display());
     }
-    Ok(Tools { quorate, read_mode })
+    let before =
+        flags.before.as_ref().map(|path| std::fs::canonicalize(path).context(path.display()));
+    Ok(Tools { quorate, before: before.transpose()?, read_mode })
 }
 
 fn present(program: &str, package: &str) -> Result<(), Fault> {

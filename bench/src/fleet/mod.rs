@@ -27,6 +27,8 @@ pub(crate) enum Kind {
     Quorate3Lease,
     /// Its members share a secret, and encrypt their connections.
     Quorate3Secret,
+    /// The binary of `--before`.
+    Quorate3Before,
     Etcd1,
     Etcd3,
 }
@@ -47,6 +49,7 @@ impl Kind {
             Self::Quorate3 => "quorate, 3 nodes",
             Self::Quorate3Lease => "quorate, 3 nodes, lease",
             Self::Quorate3Secret => "quorate, 3 nodes, secret",
+            Self::Quorate3Before => "quorate before, 3 nodes",
             Self::Etcd1 => "etcd, 1 node",
             Self::Etcd3 => "etcd, 3 nodes",
         }
@@ -55,7 +58,11 @@ impl Kind {
     pub(crate) fn nodes(self) -> usize {
         match self {
             Self::RedisNone | Self::RedisAlways | Self::Quorate1 | Self::Etcd1 => 1,
-            Self::Quorate3 | Self::Quorate3Lease | Self::Quorate3Secret | Self::Etcd3 => 3,
+            Self::Quorate3
+            | Self::Quorate3Lease
+            | Self::Quorate3Secret
+            | Self::Quorate3Before
+            | Self::Etcd3 => 3,
         }
     }
 
@@ -70,9 +77,11 @@ impl Kind {
     pub(crate) fn dialect(self) -> Option<Dialect> {
         match self {
             Self::RedisNone | Self::RedisAlways => None,
-            Self::Quorate1 | Self::Quorate3 | Self::Quorate3Lease | Self::Quorate3Secret => {
-                Some(Dialect::Quorate)
-            }
+            Self::Quorate1
+            | Self::Quorate3
+            | Self::Quorate3Lease
+            | Self::Quorate3Secret
+            | Self::Quorate3Before => Some(Dialect::Quorate),
             Self::Etcd1 | Self::Etcd3 => Some(Dialect::Etcd),
         }
     }
@@ -108,7 +117,7 @@ pub(crate) struct Fleet {
 }
 
 impl Fleet {
-    fn start(kind: Kind, tools: &Tools, dir: &Path, keys: u64) -> Result<Self, Fault> {
+    pub(crate) fn start(kind: Kind, tools: &Tools, dir: &Path, keys: u64) -> Result<Self, Fault> {
         let nodes = match kind {
             Kind::RedisNone => redis::start(dir, redis::Persistence::None),
             Kind::RedisAlways => redis::start(dir, redis::Persistence::AppendFsyncAlways),
@@ -117,6 +126,10 @@ impl Fleet {
                 quorate::start(tools, dir, kind.nodes(), &["--read-mode", "lease"])
             }
             Kind::Quorate3Secret => quorate::start_with_secret(tools, dir, kind.nodes()),
+            Kind::Quorate3Before => {
+                let before = tools.before.as_ref().ok_or_else(|| Fault::new("no --before"))?;
+                quorate::start_with(before, dir, kind.nodes(), &[])
+            }
             Kind::Etcd1 | Kind::Etcd3 => etcd::start(dir, kind.nodes()),
         }?;
         let mut fleet = Self { kind, nodes };
