@@ -28,7 +28,7 @@ impl DirLock for RealLock {}
 
 /// How many blocks of zeros are written at once, without the page cache. A write of the log may
 /// have to wait behind them in the queue of the device.
-const FILL_BLOCKS: usize = 256 * 1024 / BLOCK_BYTES;
+const FILL_BLOCKS: usize = 128 * 1024 / BLOCK_BYTES;
 /// The unit in which the system counts the blocks of a file.
 const UNIT_BYTES: u64 = 512;
 /// Zeros that are written at once if blocks can't be reserved.
