@@ -44,7 +44,7 @@ impl DiskFile for SimFile {
 
     fn write_at(&self, parts: &[io::IoSlice<'_>], offset: u64) -> io::Result<()> {
         self.check_writable()?;
-        let bytes: Vec<u8> = parts.iter().flat_map(|part| part.iter().copied()).collect();
+        let bytes = parts.iter().map(|part| &**part).collect::<Vec<_>>().concat();
         let (len, print) = (bytes.len(), fold(0, &bytes));
         let what = format_args!("write {} {offset} {len} {print:016x}", self.path);
         self.operate(what, |device| device.write(self.inode, &bytes, offset))

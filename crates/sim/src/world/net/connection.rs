@@ -247,7 +247,8 @@ impl Wire {
         if self.chance.one_in(SHORT_ONE_IN) {
             len = 1 + self.chance.index(len);
         }
-        let bytes = inbox.arrived.drain(..len).collect();
+        let bytes = inbox.arrived.make_contiguous().split_at(len).0.to_vec();
+        inbox.arrived.drain(..len);
         if self.links.is_cut(this.host, other.host) {
             inbox.withheld += len;
         } else {
