@@ -7,7 +7,7 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use crate::command::CommandLine;
-use crate::{Outcome, Verdict, arrows, deny, gym, metadata, tidy};
+use crate::{Outcome, Verdict, arrows, deny, gym, instructions, metadata, tidy};
 
 /// One check of `ci`, with its name for `--only`.
 struct Step {
@@ -115,6 +115,14 @@ fn steps() -> Result<Vec<Step>, Box<dyn Error>> {
         "no cargo-deny: cargo install cargo-deny --locked",
         Work::Own(deny::run, "cargo xtask deny"),
     );
+    let counting = if instructions::are_comparable()? {
+        let work = Work::Own(instructions::check, "cargo xtask instructions");
+        wants("valgrind --version", "no valgrind: apt install valgrind", work)
+    } else {
+        Work::Skip(
+            "the baseline is of another compiler or architecture: cargo xtask instructions --record",
+        )
+    };
     // Fast steps come first. Code that only `cargo test` and `sim` need is built last.
     Ok([
         ("fmt", command("cargo fmt --all --check")),
@@ -130,6 +138,7 @@ fn steps() -> Result<Vec<Step>, Box<dyn Error>> {
         ("container", command("packaging/container/test")),
         ("gym", tests(&gym::tests("--no-fail-fast"))),
         ("sim", sim),
+        ("instructions", counting),
     ]
     .into_iter()
     .map(|(name, work)| Step { name, work })
@@ -250,10 +259,10 @@ impl Tally {
 }
 
 fn table(reports: &[Report]) -> String {
-    let mut text = String::from("\nstep       result     seconds\n");
+    let mut text = String::from("\nstep         result     seconds\n");
     for report in reports {
         text.push_str(&format!(
-            "{:<10} {:<8} {:>9.1}\n",
+            "{:<12} {:<8} {:>9.1}\n",
             report.step,
             report.result,
             report.time.as_secs_f64()

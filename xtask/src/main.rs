@@ -10,6 +10,7 @@
 )]
 
 mod arrows;
+mod chart;
 mod ci;
 mod command;
 mod deny;
@@ -17,6 +18,7 @@ mod fix;
 mod fuzz;
 mod generated;
 mod gym;
+mod instructions;
 mod metadata;
 mod packages;
 mod release;
@@ -60,9 +62,11 @@ cargo xtask <command>
   packages [--minutes M] [--only A,B]  job queues such as Celery and BullMQ, while leaders are killed; needs Node.js
   life [--minutes M]                   what applications do all day, on a small volume, on both engines
   fuzz [--seconds S] [TARGET ...]      every fuzz target (or these) under libFuzzer; needs cargo-fuzz
+  instructions [--record]              counts the instructions of the hot paths, and compares them with the baseline
+  chart                                draws the chart of docs/PERFORMANCE.md from its table
   deny                                 licences, advisories, sources and bans of the dependencies
 
-steps of ci: fmt, arrows, tidy, clippy, fuzz, deny, doc, package, test, deb, container, gym, sim";
+steps of ci: fmt, arrows, tidy, clippy, fuzz, deny, doc, package, test, deb, container, gym, sim, instructions";
 
 fn main() -> ExitCode {
     let arguments: Vec<String> = env::args().skip(1).collect();
@@ -86,6 +90,9 @@ fn run(arguments: &[&str]) -> Outcome {
         ["tidy"] => tidy::run(),
         ["deny"] => deny::run(),
         ["sim", options @ ..] => gym::run(options),
+        ["instructions"] => instructions::check(),
+        ["instructions", "--record"] => instructions::record(),
+        ["chart"] => chart::run(),
         ["planted"] => gym::planted(),
         ["fuzz", options @ ..] => fuzz::run(options),
         ["release", options @ ..] => release::run(options),

@@ -17,6 +17,7 @@ mod founding;
 mod full_disk;
 mod gym;
 mod handshakes;
+mod hot_paths;
 mod lanes;
 mod leaderless;
 mod links;

@@ -1,0 +1,63 @@
+//! A fixed load on three nodes, whose instructions `cargo xtask instructions` counts. In the
+//! simulator, the whole way of a command runs on one thread, and is the same every time.
+
+use std::time::Duration;
+
+use quorate_sim::resp::Frame;
+
+use crate::gym::Gym;
+
+const CLIENTS: usize = 8;
+const PIPELINE: usize = 250;
+const LIMITER: &str = "return redis.call('incr',KEYS[1])<=tonumber(ARGV[1])";
+
+/// Callgrind writes its count when this returns. It finds the function by its name.
+#[inline(never)]
+fn counted(work: &mut dyn FnMut()) {
+    work();
+    std::hint::black_box(());
+}
+
+#[test]
+fn frequent_commands_are_answered() {
+    let roomy = |_: &_, config: &mut quorate_node::Config| {
+        // No snapshot, scrub or new segment may fall into a count.
+        (config.segment_bytes, config.snapshot_log_bytes) = (16 << 20, 64 << 20);
+        config.scrub_every = Duration::from_secs(3600);
+    };
+    let mut gym = Gym::with(1, 3, |_| (), roomy, |_| ());
+    gym.run_for(Duration::from_secs(2));
+    let (leader, value) = (gym.leader().unwrap(), "v".repeat(100));
+    for words in [
+        &["SET", "key:#", &value][..],
+        &["GET", "key:#"],
+        &["HSET", "hash:#", "field", "value"],
+        &["ZINCRBY", "board", "1", "member:#"],
+        &["LPUSH", "queue", "job:#"],
+        &["EVAL", LIMITER, "1", "limit:#", "100"],
+    ] {
+        let command = |nth: usize| {
+            let number = format!("{:012}", nth * 61_803 % 100_000);
+            words.iter().map(|word| word.replace('#', &number)).collect()
+        };
+        let commands: Vec<Vec<String>> = (0..CLIENTS * PIPELINE).map(command).collect();
+        let commands: Vec<Vec<&str>> =
+            commands.iter().map(|words| words.iter().map(String::as_str).collect()).collect();
+        let commands: Vec<&[&str]> = commands.iter().map(Vec::as_slice).collect();
+        let mut run = |around: fn(&mut dyn FnMut())| {
+            let mut asked: Vec<_> =
+                commands.chunks(PIPELINE).map(|some| gym.begin(leader, some)).collect();
+            // Long enough for the followers to apply everything, too.
+            around(&mut || gym.run_for(Duration::from_millis(300)));
+            let finished = gym.world.now();
+            for (reply, _) in asked.drain(..).flat_map(|asked| gym.answers(asked)) {
+                assert!(!matches!(reply, Frame::Error(_)), "{words:?}: {reply:?}");
+            }
+            assert_eq!(gym.world.now(), finished, "{words:?}: some work was not counted");
+        };
+        // The first round creates the keys.
+        run(|work| work());
+        run(counted);
+        println!("\ncounted {} {}", words[0], commands.len());
+    }
+}
