@@ -95,6 +95,10 @@ fn the_readme_is_short_and_its_pages_are_all_there_are() {
     let docs = Path::new(env!("CARGO_MANIFEST_DIR")).join("docs");
     for entry in fs::read_dir(docs).unwrap() {
         let name = entry.unwrap().file_name().into_string().unwrap();
-        assert!(README.contains(&format!("(docs/{name}")), "{name} is not in the README's table");
+        let is_picture = name.ends_with(".svg");
+        assert!(
+            is_picture || README.contains(&format!("(docs/{name}")),
+            "{name} is not in the README's table"
+        );
     }
 }
