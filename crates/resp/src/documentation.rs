@@ -14,7 +14,7 @@ const HEAD: &str = "\
 
 Every command that Quorate understands over the Redis protocol, on any node.
 
-- **ArgumentKind**: a *read* returns the current value, unless the connection asks for less (`CLIENT CONSISTENCY`, `READONLY`). A *write* is
+- **Kind**: a *read* returns the current value, unless the connection asks for less (`CLIENT CONSISTENCY`, `READONLY`). A *write* is
   on the disks of a majority before it is answered. One that *may grow* the data is refused at the memory limit. A *local* command is
   about the connection or the node.
 - **Since** is the version of Redis that brought it, or 0.1.0 for our own.
@@ -118,7 +118,7 @@ pub fn commands_markdown() -> String {
             }
             page.push_str(&format!("\n## {title}\n\n"));
             page.push_str(
-                "| Command | What it does | ArgumentKind | Cost | Since |\n|---|---|---|---|---|\n",
+                "| Command | What it does | Kind | Cost | Since |\n|---|---|---|---|---|\n",
             );
         }
         let rows: Vec<_> = subcommands::of(spec.id).collect();

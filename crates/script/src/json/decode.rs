@@ -231,7 +231,7 @@ impl Parser<'_> {
         }
         let at = self.at;
         let text =
-            format!("CaptureValue too many nested data structures ({depth}) at character {at}");
+            format!("Found too many nested data structures ({depth}) at character {at}");
         Err(Raised::text(self.lua, text))
     }
 
