@@ -47,6 +47,9 @@ impl Group {
     /// # Errors
     /// The log can't be written: the node must stop.
     pub fn compact(&mut self, index: Index) -> Result<(), LogFailed> {
+        // A received snapshot is ahead of the state if raft did not take it because the log has its
+        // entries. These must stay until they are handed out, or raft-rs would skip them.
+        let index = index.min(Index(self.raw.raft.raft_log.applied));
         let Some(term) = self.term_at(index) else { return Ok(()) };
         if index < self.first() {
             return Ok(());

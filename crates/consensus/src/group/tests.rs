@@ -241,3 +241,12 @@ fn a_leader_that_was_just_elected_takes_nobody_for_silent() {
     }
     assert!(!group.leads_newly());
 }
+
+#[test]
+fn the_log_is_not_cut_beyond_what_was_handed_out() {
+    let mut group = started(1, Duration::ZERO);
+    group.compact(Index(1)).unwrap();
+    replay(&mut group);
+    group.compact(Index(1)).unwrap();
+    assert_eq!(group.first(), Index(2));
+}

@@ -230,8 +230,7 @@ impl Parser<'_> {
             return Ok(());
         }
         let at = self.at;
-        let text =
-            format!("Found too many nested data structures ({depth}) at character {at}");
+        let text = format!("Found too many nested data structures ({depth}) at character {at}");
         Err(Raised::text(self.lua, text))
     }
 
