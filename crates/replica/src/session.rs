@@ -6,6 +6,8 @@
 //! *held*, with all later commands, while writes are unfinished. Likewise a write is held while
 //! reads are unfinished.
 
+mod read_order;
+
 use std::cell::{Cell, RefCell};
 use std::collections::VecDeque;
 use std::rc::Rc;
@@ -15,6 +17,8 @@ use quorate_api::acl::Grade;
 use quorate_api::limits::UNREAD_BYTES_MAX;
 use quorate_api::{Answer, Consistency, Error, Reply};
 pub(crate) use quorate_keyspace::reply_size::bytes_of;
+
+use self::read_order::ReadOrder;
 
 /// A command that waits for the session's earlier ones, encoded as a part.
 #[derive(Debug)]
@@ -137,6 +141,7 @@ struct State {
     reads: usize,
     /// Those of them that may not overtake entries, see [`crate::read::overtaking`].
     held_back: usize,
+    read_order: ReadOrder,
     /// The number after the last write that was begun.
     last_begun: u64,
     /// The number after the last write that took effect, or may have.
@@ -351,6 +356,7 @@ impl Pipeline {
         } else {
             state.reads -= 1;
             state.held_back -= usize::from(waiter.is_held_back);
+            state.read_order.forget(number);
         }
         let at = usize::try_from(number - state.base).unwrap_or(usize::MAX);
         let weighed = state.weigh(waiter, answer);

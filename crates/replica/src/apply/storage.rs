@@ -305,7 +305,12 @@ impl Replica {
         for (waiter, read) in batch.waiters.into_iter().zip(reads) {
             let part = batch.parts.get(start..read.end).unwrap_or_default();
             match read.outcome {
+                Some(outcome) if let Some(stamp_ms) = waiter.must_wait() => {
+                    self.free(Box::new(outcome));
+                    self.park_read(stamp_ms, now_ms, part, waiter);
+                }
                 Some(Outcome::Reply(reply)) => {
+                    waiter.keep_part(now_ms, part);
                     let waiter = waiter.with_weight(read.weight);
                     let answer = match waiter.refusal(&reply) {
                         Some(refusal) => {
@@ -317,7 +322,7 @@ impl Replica {
                     self.answer_read(waiter, answer);
                 }
                 Some(Outcome::NeedsStamp(stamp_ms)) => {
-                    self.wait_for_stamp(stamp_ms, now_ms, part.to_vec(), waiter);
+                    self.wait_for_stamp(stamp_ms, now_ms, part, waiter);
                 }
                 None => long.push((waiter, part.to_vec())),
             }

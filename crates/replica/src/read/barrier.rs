@@ -265,6 +265,11 @@ impl Replica {
                 continue;
             }
             let (keyspace, has_scripts) = (self.machine.keyspace(), part.has_scripts());
+            let encoded = bytes.get(start..parts.position()).unwrap_or_default();
+            if let Some(stamp_ms) = waiter.must_wait() {
+                self.park_read(stamp_ms, now_ms, encoded, waiter);
+                continue;
+            }
             let outcome = if has_scripts {
                 let since = *scripts_since.get_or_insert_with(|| self.now());
                 self.read_script(now_ms, since, &budget, (&part, &parts))
@@ -273,18 +278,21 @@ impl Replica {
                     keyspace.read(&budget, now_ms, command.db, command.spec, parts.args(command))
                 })
             };
-            let part = || bytes.get(start..parts.position()).unwrap_or_default();
             match outcome {
-                Ok(Outcome::Reply(reply)) => self.answer_read(waiter, Ok(reply)),
+                Ok(Outcome::Reply(reply)) => {
+                    waiter.keep_part(now_ms, encoded);
+                    self.answer_read(waiter, Ok(reply));
+                }
                 Ok(Outcome::NeedsStamp(stamp_ms)) => {
-                    self.wait_for_stamp(stamp_ms, now_ms, part().to_vec(), waiter);
+                    self.wait_for_stamp(stamp_ms, now_ms, encoded, waiter);
                 }
                 Err(EngineError::Cold) => {
                     let since = batch.since;
                     let cold = if has_scripts { &mut cold_scripts } else { &mut cold };
                     let cold =
                         cold.get_or_insert_with(|| ReadBatch { since, ..Default::default() });
-                    cold.parts.extend_from_slice(part());
+                    waiter.leave_for_lane();
+                    cold.parts.extend_from_slice(encoded);
                     cold.waiters.push(waiter);
                 }
                 Err(error) => return Err(stop_for_engine(&error)),
@@ -313,18 +321,21 @@ impl Replica {
         &mut self,
         stamp_ms: u64,
         now_ms: u64,
-        parts: Vec<u8>,
+        part: &[u8],
         waiter: Waiter,
     ) {
-        let since = self.now();
-        let batch = ReadBatch { parts, waiters: vec![waiter], since };
-        self.reads.index(Indexed {
-            index: Index(0),
-            stamp_ms,
-            now_ms: now_ms.max(stamp_ms),
-            batch,
-        });
+        self.park_read(stamp_ms, now_ms, part, waiter);
         self.want_stamp(stamp_ms);
+    }
+
+    /// Executes a read again when `stamp_ms` is applied, and the later ones of its session after it.
+    pub(crate) fn park_read(&mut self, stamp_ms: u64, now_ms: u64, part: &[u8], waiter: Waiter) {
+        let (later, since) = (waiter.park(stamp_ms), self.now());
+        self.reads.park(stamp_ms, now_ms.max(stamp_ms), since, part, waiter);
+        for read in later {
+            self.free(Box::new(read.answer.0));
+            self.park_read(stamp_ms, read.now_ms, &read.part, read.waiter);
+        }
     }
 
     /// Gets a stamp of at least `stamp_ms` committed. A follower asks the leader.

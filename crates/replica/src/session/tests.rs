@@ -302,3 +302,27 @@ fn lost_reads_go_again_in_their_order_and_before_what_was_held_behind_them() {
     let released: Vec<_> = std::iter::from_fn(|| pipeline.release(true)).collect();
     assert_eq!(released.iter().map(|(_, part)| part[0]).collect::<Vec<_>>(), [1, 2, 3, 4]);
 }
+
+#[test]
+fn reads_behind_one_that_is_executed_again_are_executed_again() {
+    let pipeline = Pipeline::default();
+    let [before, cold, hot, other_cold, last] = [(); 5].map(|()| go(&pipeline, READ));
+    [&before, &cold, &other_cold].map(Waiter::leave_for_lane);
+    hot.keep_part(7, b"hot");
+    assert!(hot.answer(Ok(Reply::Int(-1)), 1).is_none());
+
+    let mut retracted = cold.park(40);
+    let hot = retracted.pop().unwrap();
+    assert_eq!((hot.now_ms, &hot.part[..], retracted.len()), (7, &b"hot"[..], 0));
+    assert!(hot.waiter.park(40).is_empty());
+    assert_eq!([&before, &cold, &last].map(Waiter::must_wait), [None, None, Some(40)]);
+    for (number, waiter) in (0..).zip([before, cold, hot.waiter]) {
+        assert_eq!(waiter.must_wait(), None);
+        assert!(waiter.answer(Ok(Reply::Int(number)), 2).is_none());
+    }
+    assert_eq!(answers(&pipeline), [0, 1, 2].map(Reply::Int));
+
+    assert_eq!(other_cold.must_wait(), Some(0), "its result is from the older state");
+    assert!(other_cold.park(0).is_empty());
+    assert_eq!([&other_cold, &last].map(Waiter::must_wait), [None, Some(0)]);
+}

@@ -74,6 +74,21 @@ fn a_read_does_not_overtake_an_earlier_read_of_its_connection() {
 }
 
 #[test]
+fn a_read_that_waits_for_the_time_of_a_key_holds_back_the_later_reads_of_its_connection() {
+    for engine in ENGINES {
+        let before: [&[&str]; 1] = [&["PEXPIRE", "a", "1000"]];
+        let (mut gym, leader, follower) = during_a_long_entry(engine, &before);
+        gym.run_for(TAKES / 4);
+        let asked = gym.begin(follower, &[&["GET", "a"], &["GET", "b"]]);
+        gym.run_for(SOON);
+        commit(&mut gym, leader, &["MSET", "a", "newer", "b", "newer"]);
+        let answers = gym.answers(asked);
+        let answers = [&answers[0].0, &answers[1].0];
+        assert_ne!(answers, [&bulk("newer"), &bulk("old")], "{engine:?}");
+    }
+}
+
+#[test]
 fn what_expires_during_a_long_entry_is_not_shown() {
     let before: [&[&str]; 3] = [
         &["HSET", "h", "f", "v"],

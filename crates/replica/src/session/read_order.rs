@@ -1,0 +1,110 @@
+//! Keeps the reads of one session in order when one of them is executed a second time.
+//!
+//! A read that meets a key which has just expired waits for a stamp, and then sees a newer state.
+//! The later reads of its session must not show an older one. So they wait with it. If it was on a
+//! lane, some of them are answered already. The client can't have those answers, because answers
+//! leave in order: they are taken back, and the reads are executed again.
+
+use std::collections::BTreeMap;
+
+use super::{CommandKind, Waiter, Weighed};
+
+/// A read that was answered while an earlier one was on a lane.
+#[derive(Debug)]
+struct Answered {
+    kind: CommandKind,
+    now_ms: u64,
+    part: Vec<u8>,
+}
+
+/// See the module. The keys are the numbers of the reads.
+#[derive(Debug, Default)]
+pub(super) struct ReadOrder {
+    /// The stamp for which each waits.
+    parked: BTreeMap<u64, u64>,
+    /// True if an earlier read was parked since this one left: its result is of no use.
+    on_lanes: BTreeMap<u64, bool>,
+    answered: BTreeMap<u64, Answered>,
+}
+
+impl ReadOrder {
+    #[inline]
+    fn is_empty(&self) -> bool {
+        self.parked.is_empty() && self.on_lanes.is_empty()
+    }
+
+    /// Read `number` neither waits nor is on a lane any more.
+    #[inline]
+    pub(super) fn forget(&mut self, number: u64) {
+        if !self.is_empty() {
+            self.parked.remove(&number);
+            self.on_lanes.remove(&number);
+            let first = self.on_lanes.keys().next().copied().unwrap_or(u64::MAX);
+            while let Some(answered) = self.answered.first_entry().filter(|it| *it.key() < first) {
+                answered.remove();
+            }
+        }
+    }
+}
+
+/// A read whose answer was taken back.
+pub(crate) struct Retracted {
+    pub(crate) waiter: Waiter,
+    /// The leader's time at which it judges expiry.
+    pub(crate) now_ms: u64,
+    pub(crate) part: Vec<u8>,
+    pub(crate) answer: Weighed,
+}
+
+impl Waiter {
+    /// The stamp for which this read must wait because of an earlier one. `None` if it may be
+    /// executed, or if its result from a lane may be used.
+    #[inline]
+    pub(crate) fn must_wait(&self) -> Option<u64> {
+        let order = &self.pipeline.0.borrow().read_order;
+        if order.is_empty() {
+            return None;
+        }
+        let earlier = order.parked.range(..self.number).next().map(|(_, stamp_ms)| *stamp_ms);
+        earlier.or_else(|| (order.on_lanes.get(&self.number) == Some(&true)).then_some(0))
+    }
+
+    /// This read is executed on a lane, on the present state.
+    pub(crate) fn leave_for_lane(&self) {
+        let order = &mut self.pipeline.0.borrow_mut().read_order;
+        order.parked.remove(&self.number);
+        order.on_lanes.insert(self.number, false);
+    }
+
+    /// This read is about to be answered. Keeps its `part` if it may have to be executed again.
+    #[inline]
+    pub(crate) fn keep_part(&self, now_ms: u64, part: &[u8]) {
+        let order = &mut self.pipeline.0.borrow_mut().read_order;
+        if order.on_lanes.keys().next().is_some_and(|first| *first < self.number) {
+            let answered = Answered { kind: self.kind, now_ms, part: part.to_vec() };
+            order.answered.insert(self.number, answered);
+        }
+    }
+
+    /// This read will be executed again when `stamp_ms` is applied. Returns the later reads that
+    /// were answered already, in order.
+    pub(crate) fn park(&self, stamp_ms: u64) -> Vec<Retracted> {
+        let state = &mut *self.pipeline.0.borrow_mut();
+        let order = &mut state.read_order;
+        let later = order.answered.split_off(&self.number);
+        order.forget(self.number);
+        // If an earlier read is parked, it has marked them, and none has left since.
+        if order.parked.range(..self.number).next().is_none() {
+            order.on_lanes.range_mut(self.number..).for_each(|(_, outdated)| *outdated = true);
+        }
+        order.parked.insert(self.number, stamp_ms);
+        let retract = |(number, Answered { kind, now_ms, part }): (u64, Answered)| {
+            let at = usize::try_from(number - state.base).ok()?;
+            let answer = state.answers.get_mut(at)?.take()?;
+            state.reads += 1;
+            let waiter = Waiter::new(&self.pipeline, number, kind, None);
+            Some(Retracted { waiter, now_ms, part, answer })
+        };
+        later.into_iter().filter_map(retract).collect()
+    }
+}
