@@ -102,7 +102,6 @@ impl Config {
     /// The settings that the replica needs.
     pub(crate) fn of_replica(&self) -> Settings {
         Settings {
-            data_dir: self.data_dir.clone(),
             engine_dir: self.data_dir.join(ENGINE_DIR),
             factory: Arc::clone(&self.cellar),
             consistency: self.consistency,

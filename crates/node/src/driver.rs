@@ -19,11 +19,13 @@ use crate::membership::Membership;
 use crate::pubsub::Hub;
 use crate::registration::Registration;
 use crate::requests::Requests;
+use crate::volume::Volume;
 
 /// See the module.
 pub(crate) struct Driver {
     pub(crate) local: LocalNode,
     pub(crate) replica: Replica,
+    pub(crate) volume: Volume,
     pub(crate) inbox: Inbox,
     pub(crate) registration: Registration,
     pub(crate) mailbox: Mailbox,

@@ -29,6 +29,7 @@ mod session;
 mod start;
 mod start_error;
 mod status;
+mod volume;
 mod wait_for_replicas;
 
 pub use config::{Config, Entrance, JoinMode};

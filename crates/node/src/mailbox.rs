@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::task::{Context, Poll};
 
 use quorate_env::Lane;
+use quorate_replica::snapshots::Measured;
 use quorate_replica::{Jobs, Report};
 use tokio::sync::mpsc;
 
@@ -17,6 +18,8 @@ pub(crate) enum Finished {
     IdentitySaved(Box<Identity>, io::Result<()>),
     /// The verdict on this node's state is saved.
     VerdictNoted(io::Result<()>),
+    /// The space on the volume.
+    Measured(io::Result<Measured>),
 }
 
 /// See the module.

@@ -18,7 +18,7 @@ use quorate_env::{Env, Mono};
 use quorate_replica::divergence::{OUTVOTED, Verdict};
 use quorate_replica::observer::Observer;
 use quorate_replica::snapshots::{self, Measured, Restored};
-use quorate_replica::{ApplyError, Machine, Replica, Start, fit_log, format};
+use quorate_replica::{ApplyError, Lanes, Machine, Replica, Start, fit_log, format};
 
 use crate::config::{Config, ENGINE_DIR, GROUP};
 use crate::directory;
@@ -35,6 +35,7 @@ use crate::registration::Registration;
 use crate::requests::Requests;
 use crate::start::enter;
 use crate::start_error::StartError;
+use crate::volume::{self, Volume};
 
 /// The log and the state that were found.
 struct DiskContents {
@@ -139,7 +140,7 @@ fn find(env: &Env, config: &Config, identity: &Identity) -> Result<DiskContents,
         return Err(Damaged::Yes(format!("{} is gone", gone.display())));
     }
     let settings = LogConfig { segment_bytes: config.segment_bytes, ..LogConfig::default() };
-    let volume = Measured::take(&*env.disk, dir).map_err(|error| Damaged::Not(error.into()))?;
+    let volume = volume::measure(&*env.disk, dir).map_err(|error| Damaged::Not(error.into()))?;
     let settings = LogConfig {
         reserve_bytes: settings.reserve_bytes.min(config.segment_bytes / 8),
         ..settings
@@ -359,6 +360,7 @@ fn assemble(
     let recovered = recovered.groups.get(&GROUP);
     let doubt = recovered.and_then(|group| group.doubt);
     let (mailbox, channels) = (Mailbox::default(), Hub::default());
+    let log = Rc::new(RefCell::new(log));
     let start = Start {
         id: GROUP,
         settings: config.of_replica(),
@@ -367,7 +369,8 @@ fn assemble(
         name: identity.name.clone(),
         waits_for: at_first(&config.entrance),
         listeners: Rc::new(channels.clone()),
-        log: Rc::new(RefCell::new(log)),
+        log: Rc::clone(&log),
+        lanes: Rc::new(Lanes::start(&*env.tasks, machine.keyspace().engine())),
         hard_state: recovered.map(|group| group.hard_state).unwrap_or_default(),
         doubt: doubt.map(|doubt| Doubted { index: doubt.index, term: doubt.term }),
         machine,
@@ -394,6 +397,7 @@ fn assemble(
     Ok(Driver {
         local,
         replica,
+        volume: Volume::new(log, &*env.tasks, mailbox.sender()),
         inbox: Inbox::default(),
         mailbox,
         backup_lane: None,

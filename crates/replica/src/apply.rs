@@ -9,9 +9,10 @@ pub(crate) mod machine;
 mod rehearsal;
 pub(crate) mod storage;
 
-use std::task::{Context, Poll};
+use std::task::Context;
 
 use quorate_consensus::codec::put_varint;
+use quorate_consensus::log::Done;
 use quorate_consensus::peers::{FrameKind, LinkKind};
 use quorate_consensus::{Body, Committed, GroupRole, LogFailed, Outgoing};
 use quorate_env::Mono;
@@ -28,19 +29,18 @@ use crate::write::placed::Interposed;
 const MAINTAIN_STEPS: usize = 64;
 
 impl Replica {
-    /// Takes the log's reports of entries and votes that are durable now.
-    pub fn take_log_done(&mut self, cx: &mut Context<'_>) -> Result<bool, Stop> {
-        let mut any = false;
-        let Some(group) = &mut self.group else { return Ok(false) };
-        while let Poll::Ready(done) = group.poll_log(cx, &mut self.out) {
-            done.map_err(|failed| stop_for_log(&failed))?;
-            any = true;
-        }
+    /// A write of the log has ended. It may have had entries and votes of this group.
+    pub fn log_done(&mut self, done: &Done) -> Result<(), Stop> {
+        let taken = self.group.as_mut().map_or(Ok(()), |group| group.log_done(done, &mut self.out));
+        taken.map_err(|failed| stop_for_log(&failed))
+    }
+
+    /// Sends the messages that have waited for the log, or for their bundle.
+    pub fn send_due(&mut self, cx: &mut Context<'_>) {
         self.send_messages();
         let mut due = Vec::new();
         self.bundles.poll(&*self.env.clock, cx, &mut due);
         self.send_now(due);
-        Ok(any)
     }
 
     /// Advances Raft by one step, and applies entries until the node has to act. False if there was

@@ -15,7 +15,6 @@ use crate::read::overtaking::state::WriteSet;
 use crate::scrub::state::Walk;
 use crate::snapshots::file::Restored;
 use crate::snapshots::receiving::state::NotTaken;
-use crate::snapshots::room::state::Measured;
 use crate::snapshots::sending::state::{ReadPiece, Unreadable};
 use crate::write::trial::{End, Made};
 
@@ -55,8 +54,6 @@ pub(crate) enum Job {
         answered: Result<Box<Answered>, EngineError>,
     },
     HousekeepingDue(Result<bool, EngineError>, Thawed),
-    /// The room for log and snapshots.
-    Measured(std::io::Result<Measured>),
     /// The log, read again, is not what was written.
     LogDamaged(String),
     /// The segment of the entry at this index is gone.
@@ -68,7 +65,7 @@ pub(crate) enum Job {
         thawed: Thawed,
     },
     /// A long entry is applied.
-    AppliedAway(Box<Returned>),
+    AppliedOnLane(Box<Returned>),
     /// The keys of entries that wait to be applied.
     WriteSet(Result<Box<WriteSet>, EngineError>),
     /// The plan for the staged object with this id.

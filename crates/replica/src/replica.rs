@@ -27,6 +27,7 @@ use crate::apply::storage::state::Storage;
 use crate::divergence::state::{Divergence, Verdict};
 use crate::effects::Effects;
 use crate::jobs::Jobs;
+use crate::lanes::Lanes;
 use crate::listeners::Listeners;
 use crate::members::Members;
 use crate::observer::Observer;
@@ -144,6 +145,7 @@ pub struct Replica {
     /// The hard state and the doubt that the log had at start.
     pub(crate) found_state: (HardState, Option<Doubted>),
     pub(crate) found_snapshot: Option<SnapshotMark>,
+    pub(crate) lanes: Rc<Lanes>,
 }
 
 /// The state of removed members.
@@ -179,6 +181,8 @@ pub struct Start {
     pub listeners: Rc<dyn Listeners>,
     /// The log, which all groups of a node share.
     pub log: SharedLog,
+    /// The lanes, which they share, too.
+    pub lanes: Rc<Lanes>,
     /// The vote that it has.
     pub hard_state: HardState,
     /// Where its end was cut in doubt.
@@ -191,7 +195,7 @@ pub struct Start {
     pub store: SnapshotStore,
     /// The size of the newest snapshot file.
     pub snapshot_bytes: u64,
-    /// The room for log and snapshots.
+    /// Its share of the volume.
     pub volume: Measured,
     /// The saved verdict on the state.
     pub verdict: Option<Verdict>,
@@ -214,10 +218,10 @@ impl Replica {
         let Start { id, settings, cluster, node, name, waits_for, listeners, verdict, .. } = start;
         let Start { log, hard_state, doubt, machine, mark, store, .. } = start;
         let (kind, told_to) = (settings.factory.kind(), log.borrow().last_index(id));
-        let storage = Storage::new(&machine, &*env.tasks);
+        let storage = Storage::new(&machine);
         let engine_bytes = machine.keyspace().engine().stats().disk_bytes;
         let room = Room::new(start.volume, engine_bytes, env.clock.now());
-        let mut snapshots = Snapshots::new(store, &*env.tasks, room);
+        let mut snapshots = Snapshots::new(store, room);
         snapshots.bytes = start.snapshot_bytes;
         Self {
             id,
@@ -238,10 +242,10 @@ impl Replica {
             log,
             group: None,
             machine,
-            long_entries: LongEntries::new(&*env.tasks),
+            long_entries: LongEntries::default(),
             out: Output::default(),
             writes: Writes::default(),
-            scripts: Scripts::new(&*env.tasks),
+            scripts: Scripts::default(),
             staging: Staging::default(),
             clients: Clients::default(),
             queue: Queue::default(),
@@ -260,7 +264,7 @@ impl Replica {
             released: Vec::new(),
             jobs,
             snapshots,
-            scrub: Scrub::new(&*env.tasks),
+            scrub: Scrub::new(),
             storage,
             listeners,
             users: Watch::default(),
@@ -274,6 +278,7 @@ impl Replica {
             forwarded: 0,
             found_state: (hard_state, doubt),
             found_snapshot: mark,
+            lanes: start.lanes,
             settings,
         }
     }

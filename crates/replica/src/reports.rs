@@ -24,10 +24,9 @@ impl Replica {
                 self.cold_read(number, now_ms, answered)?;
                 self.long_read_ended(number);
             }
-            Job::Measured(measured) => self.volume_measured(measured),
             Job::HousekeepingDue(due, thawed) => self.told_whether_due(due, thawed)?,
             Job::Tried { number, made, thawed } => self.tried(number, made, thawed)?,
-            Job::AppliedAway(returned) => self.applied_away(*returned)?,
+            Job::AppliedOnLane(returned) => self.applied_on_lane(*returned)?,
             Job::WriteSet(set) => self.write_set_known(set)?,
             Job::Planned(object, plan) => self.planned(object, plan)?,
             Job::ContentScrubbed(walk, more) => self.content_scrubbed(walk, more),
@@ -79,7 +78,7 @@ impl Replica {
                             Job::Fetched(fetch, Vec::new())
                         }
                     };
-                    self.jobs.run(&*self.snapshots.reading_lane, read);
+                    self.jobs.run(&*self.lanes.old_entries, read);
                 }
                 Err(error) => tracing::warn!(%error, "old entries can't be read"),
             }

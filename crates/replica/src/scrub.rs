@@ -80,7 +80,7 @@ impl Replica {
                     let more = walk.step();
                     Job::ContentScrubbed(walk, more)
                 };
-                self.jobs.run(&*self.scrub.lane, step);
+                self.jobs.run(&*self.lanes.scrub, step);
             }
             Stage::Log { next, end, reading } if !*reading => {
                 let log = self.log.borrow();
@@ -95,7 +95,7 @@ impl Replica {
                 };
                 *reading = true;
                 let read = move || Job::LogScrubbed(reader.read());
-                self.jobs.run(&*self.scrub.lane, read);
+                self.jobs.run(&*self.lanes.scrub, read);
             }
             Stage::Log { .. } | Stage::Idle => {}
         }

@@ -11,8 +11,6 @@ use quorate_engine::EngineFactory;
 /// See the module.
 #[derive(Clone, Debug)]
 pub struct Settings {
-    /// The node's data directory.
-    pub data_dir: PathBuf,
     /// The directory of this replica's engine.
     pub engine_dir: PathBuf,
     /// The factory of its engine.
@@ -21,7 +19,8 @@ pub struct Settings {
     pub consistency: Consistency,
     /// How the group keeps time.
     pub pace: Pace,
-    /// Writes that grow the data are refused when the engine holds more.
+    /// Writes that grow the data are refused when the engine holds more. This is the share of
+    /// this replica.
     pub max_memory_bytes: u64,
     /// A snapshot is made when the log since the last one is larger than this, and larger than the
     /// data.

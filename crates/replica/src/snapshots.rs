@@ -84,7 +84,7 @@ impl Replica {
         }
         let view = self.machine.keyspace().view();
         let store = self.snapshots.store.clone();
-        self.jobs.run(&*self.snapshots.making_lane, move || {
+        self.jobs.run(&*self.lanes.snapshot_make, move || {
             let result = write(&store, &mark, &*view);
             Job::Made(mark, result)
         });
@@ -140,7 +140,7 @@ impl Replica {
         self.snapshots.checked_at = Some(now);
         let store = self.snapshots.store.clone();
         let check = move || Job::Checked(index, check(&store, index));
-        self.jobs.run(&*self.snapshots.reading_lane, check);
+        self.jobs.run(&*self.lanes.old_entries, check);
     }
 
     /// Our file was checked. If it is damaged, a new one is made from the state in memory.

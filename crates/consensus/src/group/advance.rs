@@ -1,8 +1,6 @@
 //! The main step of a group: what raft-rs wants sent, written and applied, in the order that is
 //! safe.
 
-use std::task::{Context, Poll};
-
 use bytes::Bytes;
 use raft::eraftpb::{Entry, EntryType, Message, MessageType};
 use raft::{Ready, StateRole};
@@ -169,21 +167,12 @@ impl Group {
         self.waiting.push_back(HeldMessages { ticket, number, term, entries: entries.0, messages });
     }
 
-    /// Takes the log's completions, and sends the messages that waited for them. `Pending` when
-    /// none is left.
+    /// Takes a completion of the log, and sends the messages that waited for it. The owner of the
+    /// log must pass each one to all of its groups.
     ///
     /// # Errors
     /// A write or an fsync failed: the node must stop.
-    pub fn poll_log(
-        &mut self,
-        cx: &mut Context<'_>,
-        out: &mut Output,
-    ) -> Poll<Result<(), LogFailed>> {
-        let polled = self.log.borrow_mut().poll_done(cx);
-        polled.map(|done| self.log_done(&done, out))
-    }
-
-    fn log_done(&mut self, done: &Done, out: &mut Output) -> Result<(), LogFailed> {
+    pub fn log_done(&mut self, done: &Done, out: &mut Output) -> Result<(), LogFailed> {
         if let Err(failure) = &done.result {
             return Err(LogFailed(failure.to_string()));
         }

@@ -48,7 +48,8 @@ impl Driver {
                 busy = true;
             }
             busy |= self.take_events(cx)?;
-            busy |= self.replica.take_log_done(cx)?;
+            busy |= self.volume.poll_log(&mut self.replica, cx)?;
+            self.replica.send_due(cx);
             busy |= self.take_jobs(cx)?;
             busy |= self.replica.send_writes(cx)?;
             busy |= self.replica.ask_for_reads();
@@ -97,6 +98,7 @@ impl Driver {
         );
         self.registration.tend_registration(&self.local);
         self.replica.tend_state()?;
+        self.volume.tend(&self.local, &self.replica);
         self.health.gossip.exchange(&self.local, &mut self.replica, |replica| {
             self.health.disk.worst_disk_delay(replica)
         });
@@ -197,6 +199,7 @@ impl Driver {
                     saved,
                 ),
                 Finished::VerdictNoted(noted) => self.replica.verdict_noted(noted),
+                Finished::Measured(measured) => self.volume.measured(&mut self.replica, measured),
             }
             self.handle_effects()?;
         }

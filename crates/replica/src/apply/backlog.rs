@@ -79,7 +79,7 @@ impl Replica {
     /// Applies a committed entry, now or when its keys are known and those before it are applied.
     pub(crate) fn take_committed(&mut self, entry: Committed) -> Result<(), Stop> {
         if !self.storage.blocks() {
-            return self.apply_or_send_away(entry);
+            return self.apply_in_order(entry);
         }
         // Nothing else removes the prefetches of lost proposals.
         let later = self.storage.backlog.early.split_off(&entry.index.next());
@@ -254,7 +254,7 @@ impl Replica {
                 Body::Change { configuration, .. } => Some(configuration.clone()),
                 Body::Empty | Body::Normal(_) => None,
             };
-            self.apply_or_send_away(entry)?;
+            self.apply_in_order(entry)?;
             self.machine.keyspace_mut().release();
             if let Some(configuration) = changed {
                 self.note_configuration(index, configuration);

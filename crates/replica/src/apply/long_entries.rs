@@ -18,7 +18,7 @@ use crate::write::entry;
 
 impl Replica {
     /// Applies a committed entry after those that wait.
-    pub(crate) fn apply_or_send_away(&mut self, entry: Committed) -> Result<(), Stop> {
+    pub(crate) fn apply_in_order(&mut self, entry: Committed) -> Result<(), Stop> {
         if self.long_entries.under_way.is_some() {
             self.long_entries.queued_bytes += bytes_of(&entry);
             self.long_entries.queue.push_back(entry);
@@ -27,7 +27,7 @@ impl Replica {
         }
         match &entry.body {
             Body::Normal(bytes) if entry::is_long(bytes) || self.walks_far(bytes) => {
-                self.send_away(entry)
+                self.apply_on_lane(entry)
             }
             Body::Normal(_) | Body::Empty | Body::Change { .. } => self.apply(&entry),
         }
@@ -42,27 +42,27 @@ impl Replica {
         elements > entry::LONG_ARGS as u64
     }
 
-    fn send_away(&mut self, entry: Committed) -> Result<(), Stop> {
+    fn apply_on_lane(&mut self, entry: Committed) -> Result<(), Stop> {
         let Some(twin) = self.machine.twin() else { return self.apply(&entry) };
         let mut machine = std::mem::replace(&mut self.machine, twin);
         self.machine.keyspace_mut().take_listeners(machine.keyspace_mut());
         self.long_entries.under_way = Some(entry.clone());
         let placed = self.placed_in(&entry);
-        self.jobs.run(&*self.long_entries.lane, move || {
+        self.jobs.run(&*self.lanes.long_entries, move || {
             let mut answers = Vec::new();
             let mut note = |owner, told| answers.push((owner, told));
             let applied = machine.apply(&entry, &placed, &mut note);
-            Job::AppliedAway(Box::new(Returned { machine, entry, answers, applied }))
+            Job::AppliedOnLane(Box::new(Returned { machine, entry, answers, applied }))
         });
         Ok(())
     }
 
     /// The machine comes back.
-    pub(crate) fn applied_away(&mut self, returned: Returned) -> Result<(), Stop> {
+    pub(crate) fn applied_on_lane(&mut self, returned: Returned) -> Result<(), Stop> {
         let Returned { mut machine, entry, answers, applied } = returned;
         if self.long_entries.under_way.take_if(|it| it.index == entry.index).is_none() {
             // Freeing a large state takes long: not on this thread.
-            self.long_entries.lane.submit(Box::new(move || drop(machine)));
+            self.lanes.long_entries.submit(Box::new(move || drop(machine)));
             return Ok(());
         }
         self.apply_by(&entry, |twin, out| {
@@ -86,7 +86,7 @@ impl Replica {
             && let Some(next) = self.long_entries.queue.pop_front()
         {
             self.long_entries.queued_bytes -= bytes_of(&next);
-            self.apply_or_send_away(next)?;
+            self.apply_in_order(next)?;
         }
         self.judge_queue();
         Ok(())
@@ -94,7 +94,7 @@ impl Replica {
 
     /// A snapshot has replaced the state, so the entry on the lane and the queue are useless. Order
     /// matters: a full queue must stop blocking appends when it is dropped.
-    pub(crate) fn forget_away(&mut self) {
+    pub(crate) fn forget_long_entries(&mut self) {
         self.long_entries.under_way = None;
         self.long_entries.queue.clear();
         self.long_entries.queued_bytes = 0;

@@ -62,16 +62,13 @@ pub fn stop_for_engine(error: &EngineError) -> Stop {
 impl Replica {
     /// Does `job` on a reader's lane.
     pub(crate) fn read_elsewhere(&mut self, job: impl FnOnce() -> Job + Send + 'static) {
-        if let Some(lane) = self.storage.reader() {
-            self.jobs.run(lane, job);
-        }
+        self.storage.reader_jobs = self.storage.reader_jobs.wrapping_add(1);
+        self.jobs.run(self.lanes.reader(self.storage.reader_jobs), job);
     }
 
     /// Frees a large value on a lane.
     pub fn free(&self, garbage: Box<dyn Send>) {
-        if let Some(lane) = &self.storage.garbage {
-            lane.submit(Box::new(move || drop(garbage)));
-        }
+        self.lanes.garbage.submit(Box::new(move || drop(garbage)));
     }
 
     /// True when the engine can't take more because the disk is full.
@@ -83,7 +80,7 @@ impl Replica {
 
     /// Starts the engine's due background work.
     pub(crate) fn start_engine_work(&mut self) {
-        let Some(lanes) = &self.storage.lanes else { return };
+        let Some(lanes) = &self.lanes.engine else { return };
         while let Some(work) = self.machine.background().and_then(Background::take_work) {
             let lane = if work.kind == WorkKind::Flush { &lanes.flush } else { &lanes.compact };
             let jobs = self.jobs.clone();

@@ -78,10 +78,8 @@ impl Replica {
             }
             let batch = ReadBatch { parts: part.clone(), waiters: vec![waiter], since: self.now() };
             let number = self.await_cold(batch);
-            let long = &mut self.storage.long_reads;
-            long.under_way = Some(number);
-            let Some(lane) = &long.lane else { return };
-            self.jobs.run(&**lane, move || {
+            self.storage.long_reads.under_way = Some(number);
+            self.jobs.run(&*self.lanes.long_reads, move || {
                 let answered = answer(state, &part, now_ms).map(Box::new);
                 Job::ColdRead { number, now_ms, answered }
             });

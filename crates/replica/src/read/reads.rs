@@ -231,9 +231,8 @@ impl Reads {
         waiter: Waiter,
     ) {
         let index = Index(0);
-        let is_same = |last: &Indexed| {
-            (last.index, last.stamp_ms, last.now_ms) == (index, stamp_ms, now_ms)
-        };
+        let is_same =
+            |last: &Indexed| (last.index, last.stamp_ms, last.now_ms) == (index, stamp_ms, now_ms);
         if !self.indexed.back().is_some_and(is_same) {
             let batch = ReadBatch::default();
             self.indexed.push_back(Indexed { index, stamp_ms, now_ms, batch });

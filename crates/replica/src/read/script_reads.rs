@@ -71,7 +71,7 @@ impl Replica {
             let (frozen, time_us) = (self.machine.keyspace().freeze(), self.env.clock.wall_us());
             let format = self.format();
             let user = self.machine.keyspace().users().of_grade(cut.grade()).cloned();
-            self.jobs.run(&*self.scripts.reads.lane, move || {
+            self.jobs.run(&*self.lanes.script_reads, move || {
                 let reader = Reader {
                     lua: RefCell::default(),
                     clock: None,

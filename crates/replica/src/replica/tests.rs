@@ -173,7 +173,6 @@ impl World {
         let start = Start {
             id: GroupId(1),
             settings: Settings {
-                data_dir: dir.to_path_buf(),
                 engine_dir: dir.join("engine"),
                 factory: Arc::new(MemoryFactory),
                 consistency: Consistency::Linearizable,
@@ -190,13 +189,14 @@ impl World {
             waits_for: String::new(),
             listeners: Rc::new(Nobody),
             log: Rc::new(RefCell::new(log)),
+            lanes: Rc::new(crate::Lanes::start(&*env.tasks, &MemoryEngine::new())),
             hard_state: HardState::default(),
             doubt: None,
             machine: Machine::open(Box::new(MemoryEngine::new())).unwrap(),
             mark: None,
             store,
             snapshot_bytes: 0,
-            volume: Measured::take(&*env.disk, dir).unwrap(),
+            volume: Measured { free: 1 << 40, used: 0 },
             verdict: None,
         };
         let mut replica = Replica::new(&env, start, jobs);
@@ -237,7 +237,13 @@ impl World {
     /// Drives the replica as a node's turn does.
     fn turn(&mut self) -> bool {
         let cx = &mut Context::from_waker(Waker::noop());
-        let mut busy = self.replica.take_log_done(cx).unwrap();
+        let (mut busy, log) = (false, Rc::clone(&self.replica.log));
+        let mut poll = || log.borrow_mut().poll_done(cx);
+        while let Poll::Ready(done) = poll() {
+            self.replica.log_done(&done).unwrap();
+            busy = true;
+        }
+        self.replica.send_due(cx);
         while let Ok(report) = self.finished.try_recv() {
             self.replica.take_report(report).unwrap();
             busy = true;

@@ -2,7 +2,7 @@
 
 use quorate_consensus::Index;
 use quorate_engine::EngineError;
-use quorate_env::{Lane, Mono, Tasks};
+use quorate_env::Mono;
 use quorate_keyspace::snapshot::Export;
 use xxhash_rust::xxh3::Xxh3Default;
 
@@ -50,7 +50,6 @@ pub(super) struct Finding {
 
 /// All work on scrubs.
 pub(crate) struct Scrub {
-    pub(super) lane: Box<dyn Lane>,
     pub(super) stage: Stage,
     pub(super) finding: Option<Finding>,
     /// Damage that was found. The node stops when the others can do without it.
@@ -59,9 +58,8 @@ pub(crate) struct Scrub {
 }
 
 impl Scrub {
-    pub(crate) fn new(tasks: &dyn Tasks) -> Self {
-        let lane = tasks.background_lane("scrub");
-        Self { lane, stage: Stage::Idle, finding: None, damage: None, done: 0 }
+    pub(crate) fn new() -> Self {
+        Self { stage: Stage::Idle, finding: None, damage: None, done: 0 }
     }
 
     /// The hash over all records, at the index where this node took it last.

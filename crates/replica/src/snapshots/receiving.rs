@@ -77,7 +77,7 @@ impl Replica {
         let (store, jobs) = (self.snapshots.store.clone(), self.jobs.clone());
         let (factory, engine_dir) =
             (Arc::clone(&self.settings.factory), self.settings.engine_dir.clone());
-        self.snapshots.receiving_lane.submit(Box::new(move || {
+        self.lanes.snapshot_receive.submit(Box::new(move || {
             let (arrival, transfer) = (take_piece(&receiver, from, &piece), piece.transfer);
             drop(piece);
             // Order matters: there is room for the next snapshot's pieces while this one is
@@ -184,7 +184,7 @@ impl Replica {
         let Some(mut restored) = restored else { return };
         restored.keyspace.engine_mut().retire();
         // Freeing a large state takes long: not on this thread.
-        self.snapshots.making_lane.submit(Box::new(move || drop(restored)));
+        self.lanes.snapshot_make.submit(Box::new(move || drop(restored)));
     }
 
     /// Raft has accepted the snapshot: switches to its state, at once and whole.
@@ -214,9 +214,9 @@ impl Replica {
             observer.stood(self.node, self.machine.keyspace());
         }
         // Freeing a large state takes long: not on this thread.
-        self.snapshots.making_lane.submit(Box::new(move || drop(old)));
+        self.lanes.snapshot_make.submit(Box::new(move || drop(old)));
         self.snapshots.installed += 1;
-        self.forget_away();
+        self.forget_long_entries();
         self.storage_replaced();
         self.writes_lost_in_snapshot();
         self.effects.pause_for(Effect::Installed(Box::new((before, mark.clone()))));

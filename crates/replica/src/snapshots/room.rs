@@ -11,18 +11,14 @@
 
 pub(crate) mod state;
 
-use std::io;
 use std::time::Duration;
 
 use quorate_consensus::Index;
 use quorate_engine::EngineStats;
 
-use crate::jobs::Job;
 use crate::replica::{Replica, Stop};
 use crate::snapshots::room::state::{Division, Measured};
 
-/// The pause between two measurements. Other programs write to the disk, too.
-const MEASURED_EVERY: Duration = Duration::from_secs(1);
 /// The pause between two warnings that the disk is too small.
 const TOLD_EVERY: Duration = Duration::from_secs(60);
 /// This fraction of the volume is left for directories and the file system's metadata.
@@ -85,11 +81,9 @@ fn snapshot_bytes(stats: &EngineStats) -> u64 {
 impl Replica {
     /// On each tick: divides the volume anew.
     pub(crate) fn divide_volume(&mut self) {
-        self.measure_volume();
         let volume = self.snapshots.room.volume.bytes();
         let stats = self.machine.keyspace().engine().stats();
-        let mut log = self.log.borrow_mut();
-        let log_min = SEGMENTS_MIN * log.least_bytes();
+        let log_min = SEGMENTS_MIN * self.log.borrow().least_bytes();
         let state = if self.is_on_disk() {
             let merged = stats.disk_bytes / MERGED_PART;
             let flushes = FLUSHES_BYTES.min(volume / 8);
@@ -100,8 +94,6 @@ impl Replica {
             State { next, last: self.snapshots.bytes, then: next, log_min }
         };
         let division = state.divide(volume);
-        log.keep_within(division.log_bytes);
-        drop(log);
         self.snapshots.room.division = Some(division);
         if let Some(background) = self.machine.background() {
             background.save_room(division.is_short);
@@ -125,27 +117,15 @@ impl Replica {
         }
     }
 
-    fn measure_volume(&mut self) {
-        let now = self.now();
-        let room = &mut self.snapshots.room;
-        if room.is_asking || room.asked_at.is_some_and(|at| now.since(at) < MEASURED_EVERY) {
-            return;
-        }
-        (room.is_asking, room.asked_at) = (true, Some(now));
-        let (disk, data_dir) = (self.env.disk.clone(), self.settings.data_dir.clone());
-        let measure = move || Job::Measured(Measured::take(&*disk, &data_dir));
-        self.jobs.run(&*self.snapshots.reading_lane, measure);
+    /// The node has measured the volume, and gives `share` of it to this replica.
+    pub fn set_share_of_volume(&mut self, share: Measured) {
+        let (engine_bytes, now) = (self.machine.keyspace().engine().stats().disk_bytes, self.now());
+        self.snapshots.room.note(share, engine_bytes, now);
     }
 
-    /// The volume was looked at.
-    pub(crate) fn volume_measured(&mut self, measured: io::Result<Measured>) {
-        let engine_bytes = self.machine.keyspace().engine().stats().disk_bytes;
-        let (now, room) = (self.now(), &mut self.snapshots.room);
-        room.is_asking = false;
-        match measured {
-            Ok(measured) => room.note(measured, engine_bytes, now),
-            Err(error) => tracing::debug!(%error, "room on the disk can't be measured"),
-        }
+    /// The space of its share that the state leaves for the log.
+    pub fn log_bytes_max(&self) -> u64 {
+        self.snapshots.room.log_bytes()
     }
 
     /// On each tick, after deciding how to cut the log. `will_be_cut` is true if a cut is under

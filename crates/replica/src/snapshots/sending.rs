@@ -117,7 +117,7 @@ impl Replica {
             sending.reading = true;
             any = true;
             let (source, transfer) = (Arc::clone(&sending.source), sending.transfer);
-            self.jobs.run(&*self.snapshots.reading_lane, move || {
+            self.jobs.run(&*self.lanes.old_entries, move || {
                 let piece = source.lock().unwrap_or_else(PoisonError::into_inner).next_piece();
                 Job::Piece { transfer, piece }
             });

@@ -1,11 +1,11 @@
-//! The lanes for snapshots, and the transfers under way.
+//! The snapshots that are being made, sent and received.
 
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use quorate_consensus::snapshot::{Receiver, SnapshotStore};
 use quorate_consensus::{Index, NodeId};
-use quorate_env::{Lane, Mono, Tasks};
+use quorate_env::Mono;
 
 use crate::snapshots::file::Restored;
 use crate::snapshots::receiving::state::Answer;
@@ -15,10 +15,6 @@ use crate::snapshots::sending::state::Sending;
 /// All work on snapshots.
 pub(crate) struct Snapshots {
     pub(crate) store: SnapshotStore,
-    /// One lane per kind of work: a large snapshot being made must not keep followers waiting.
-    pub(super) making_lane: Box<dyn Lane>,
-    pub(super) receiving_lane: Box<dyn Lane>,
-    pub(crate) reading_lane: Box<dyn Lane>,
     pub(super) making: bool,
     pub(super) failed_at: Option<Mono>,
     /// When our own newest file was read again last.
@@ -47,13 +43,10 @@ pub(crate) struct Snapshots {
 pub(super) const RETRY: Duration = Duration::from_secs(5);
 
 impl Snapshots {
-    pub(crate) fn new(store: SnapshotStore, tasks: &dyn Tasks, room: Room) -> Self {
+    pub(crate) fn new(store: SnapshotStore, room: Room) -> Self {
         Self {
             receiver: Arc::new(Mutex::new(Receiver::new(store.clone()))),
             store,
-            making_lane: tasks.lane("snapshot-make"),
-            receiving_lane: tasks.lane("snapshot-recv"),
-            reading_lane: tasks.lane("old-entries"),
             making: false,
             failed_at: None,
             checked_at: None,

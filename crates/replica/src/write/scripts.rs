@@ -104,7 +104,7 @@ impl Replica {
         // Each of them has a time of its own.
         self.scripts.time_us.set(time_us + count as u64);
         let listeners = self.listeners.frozen();
-        self.jobs.run(&*self.scripts.lane, move || {
+        self.jobs.run(&*self.lanes.scripts, move || {
             let bounds = Bounds {
                 loop_since: None,
                 killed: &asked,

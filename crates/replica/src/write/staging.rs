@@ -120,8 +120,7 @@ impl Replica {
         build.object = Some(object);
         let planner = self.machine.keyspace().planner(Arc::clone(&build.cancelled));
         let (db, spec, args) = (build.request.db, build.request.spec, build.request.args.clone());
-        let lane = self.staging.lane.get_or_insert_with(|| self.env.tasks.lane("staging"));
-        self.jobs.run(&**lane, move || {
+        self.jobs.run(&*self.lanes.staging, move || {
             let plan = planner.plan(object, db, spec, args.as_args());
             Job::Planned(object, plan.map(|plan| plan.map(Box::new)))
         });

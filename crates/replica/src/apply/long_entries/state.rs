@@ -3,7 +3,6 @@
 use std::collections::VecDeque;
 
 use quorate_consensus::Committed;
-use quorate_env::{Lane, Tasks};
 
 use crate::apply::error::ApplyError;
 use crate::apply::machine::{Machine, Owner, Told};
@@ -16,9 +15,9 @@ pub(crate) struct Returned {
     pub(super) applied: Result<(), ApplyError>,
 }
 
-/// The lane, and what waits for it.
+/// The entry on the lane, and those that wait for it.
+#[derive(Default)]
 pub(crate) struct LongEntries {
-    pub(super) lane: Box<dyn Lane>,
     /// The entry on the lane. It changes or is cleared if the machine is replaced meanwhile.
     pub(super) under_way: Option<Committed>,
     pub(super) queue: VecDeque<Committed>,
@@ -26,11 +25,6 @@ pub(crate) struct LongEntries {
 }
 
 impl LongEntries {
-    pub(crate) fn new(tasks: &dyn Tasks) -> Self {
-        let lane = tasks.lane("long-entries");
-        Self { lane, under_way: None, queue: VecDeque::new(), queued_bytes: 0 }
-    }
-
     /// That entry, and those that wait here behind it.
     pub(crate) fn unapplied(&self) -> impl DoubleEndedIterator<Item = &Committed> {
         self.under_way.iter().chain(&self.queue)

@@ -1,10 +1,10 @@
-//! The lanes of the engine, and what is under way on them.
+//! What is under way on the lanes of the engine.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
 use quorate_consensus::{Configuration, Index};
-use quorate_env::{Lane, Mono, Tasks};
+use quorate_env::Mono;
 
 use crate::apply::backlog::state::Backlog;
 use crate::apply::machine::Machine;
@@ -12,28 +12,17 @@ use crate::read::long_reads::state::LongReads;
 use crate::read::reads::ReadBatch;
 use crate::session::Waiter;
 
-/// The number of lanes that read from the device in parallel.
-const READERS: usize = 4;
-
 /// A flush, and the step of compaction that it may wait for, take seconds on a slow disk.
 const STALLED_AFTER: Duration = Duration::from_secs(10);
-
-/// The lanes of an engine that waits for a device.
-pub(super) struct Lanes {
-    pub(super) flush: Box<dyn Lane>,
-    pub(super) compact: Box<dyn Lane>,
-}
 
 /// See the module.
 #[derive(Default)]
 pub(crate) struct Storage {
-    /// `None`: the engine never waits.
-    pub(super) lanes: Option<Lanes>,
-    readers: Vec<Box<dyn Lane>>,
-    next_reader: usize,
+    /// The engine may wait for a device.
+    blocks: bool,
+    /// Counts the jobs for readers.
+    pub(super) reader_jobs: usize,
     pub(crate) long_reads: LongReads,
-    /// Frees large answers that nobody takes.
-    pub(super) garbage: Option<Box<dyn Lane>>,
     pub(crate) backlog: Backlog,
     /// Reads on the lanes, by number.
     pub(super) cold: BTreeMap<u64, ReadBatch>,
@@ -59,20 +48,10 @@ pub(crate) struct Storage {
 
 impl Storage {
     /// For the engine of `machine`.
-    pub(crate) fn new(machine: &Machine, tasks: &dyn Tasks) -> Self {
+    pub(crate) fn new(machine: &Machine) -> Self {
         let engine = machine.keyspace().engine();
-        let lanes = engine.background().map(|_| Lanes {
-            flush: tasks.lane("engine-flush"),
-            compact: tasks.background_lane("engine-compact"),
-        });
-        let readers = match &lanes {
-            Some(_) => (1..=READERS).map(|n| tasks.lane(&format!("engine-read-{n}"))).collect(),
-            None => vec![tasks.lane("reads")],
-        };
-        let long_reads = LongReads::new(tasks.lane("long-reads"));
-        let garbage = Some(tasks.lane("garbage"));
         let durable = Index(engine.durable_applied());
-        Self { lanes, readers, long_reads, garbage, durable, ..Self::default() }
+        Self { blocks: engine.background().is_some(), durable, ..Self::default() }
     }
 
     /// The engine has room.
@@ -92,12 +71,7 @@ impl Storage {
 
     /// True when the engine may wait for a device.
     pub(crate) fn blocks(&self) -> bool {
-        self.lanes.is_some()
-    }
-
-    pub(super) fn reader(&mut self) -> Option<&dyn Lane> {
-        self.next_reader = (self.next_reader + 1) % self.readers.len().max(1);
-        self.readers.get(self.next_reader).map(|lane| &**lane)
+        self.blocks
     }
 
     /// Takes the reads on lanes that have timed out. `overdue` gets their start, and whether they

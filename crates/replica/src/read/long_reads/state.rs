@@ -3,7 +3,7 @@
 use std::collections::VecDeque;
 use std::sync::{Arc, Mutex};
 
-use quorate_env::{Lane, Mono};
+use quorate_env::Mono;
 use quorate_keyspace::Frozen;
 
 use crate::session::Waiter;
@@ -23,17 +23,12 @@ pub(super) struct Postponed {
 /// See the module.
 #[derive(Default)]
 pub(crate) struct LongReads {
-    pub(super) lane: Option<Box<dyn Lane>>,
     pub(super) waiting: VecDeque<Postponed>,
     /// The batch of the read that is on the lane.
     pub(super) under_way: Option<u64>,
 }
 
 impl LongReads {
-    pub(crate) fn new(lane: Box<dyn Lane>) -> Self {
-        Self { lane: Some(lane), ..Self::default() }
-    }
-
     /// Bytes of the reads that wait.
     pub(crate) fn bytes(&self) -> usize {
         self.waiting.iter().map(|read| read.part.len()).sum()

@@ -4,20 +4,14 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use quorate_env::{Lane, Tasks};
-
-/// The lane, and what is executed there.
+/// See the module.
+#[derive(Default)]
 pub(crate) struct ScriptReads {
-    pub(super) lane: Box<dyn Lane>,
     /// A flag for each read number. Setting it stops the script.
     pub(super) killed: BTreeMap<u64, Arc<AtomicBool>>,
 }
 
 impl ScriptReads {
-    pub(crate) fn new(tasks: &dyn Tasks) -> Self {
-        Self { lane: tasks.lane("script-reads"), killed: BTreeMap::new() }
-    }
-
     /// The read `number` is back.
     pub(crate) fn end(&mut self, number: u64) {
         self.killed.remove(&number);

@@ -1,10 +1,8 @@
-//! Measures the volume, and divides it between log and state.
+//! A replica's share of the volume, and how it is divided between log and state.
 
-use std::io;
-use std::path::Path;
 use std::time::Duration;
 
-use quorate_env::{Disk, Mono};
+use quorate_env::Mono;
 
 /// Half the time for which a removed file may still take space. Some file systems free it only with
 /// their next commit.
@@ -14,27 +12,15 @@ const FREED_WITHIN: Duration = Duration::from_secs(20);
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Measured {
     /// Free bytes.
-    pub(super) free: u64,
+    pub free: u64,
     /// Bytes of the log and the snapshots.
-    own: u64,
+    pub used: u64,
 }
 
 impl Measured {
-    /// Looks at the volume of `data_dir`. Waits for the device.
-    pub fn take(disk: &dyn Disk, data_dir: &Path) -> io::Result<Self> {
-        let mut own = 0;
-        for name in ["log", "snapshots"] {
-            let dir = data_dir.join(name);
-            if disk.exists(&dir)? {
-                own += disk.used_bytes(&dir)?;
-            }
-        }
-        Ok(Self { free: disk.free_bytes(data_dir)?, own })
-    }
-
     /// The space that is available for log and snapshots.
     pub fn bytes(self) -> u64 {
-        self.free.saturating_add(self.own)
+        self.free.saturating_add(self.used)
     }
 }
 
@@ -74,8 +60,6 @@ pub(crate) struct Room {
     pub(super) volume: Volume,
     pub(super) free: Option<u64>,
     pub(super) told_at: Option<Mono>,
-    pub(super) asked_at: Option<Mono>,
-    pub(super) is_asking: bool,
     pub(super) division: Option<Division>,
     /// Since when a disk engine, with its dead data, takes too much space.
     pub(super) spares_since: Option<Mono>,

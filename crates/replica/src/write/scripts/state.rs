@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 
 use quorate_consensus::{Index, Term};
-use quorate_env::{Lane, Mono, Tasks};
+use quorate_env::Mono;
 use quorate_script::{Interpreter, Limits};
 
 use crate::read::script_reads::state::ScriptReads;
@@ -24,11 +24,11 @@ pub(super) struct Trying {
 }
 
 /// See the module.
+#[derive(Default)]
 pub(crate) struct Scripts {
     /// The loop's Lua VM, made for its first script.
     pub(crate) lua: Option<Interpreter>,
     pub(crate) reads: ScriptReads,
-    pub(super) lane: Box<dyn Lane>,
     pub(super) trying: Option<Trying>,
     pub(super) next_number: u64,
     /// The time that the last script was told.
@@ -43,19 +43,6 @@ pub(crate) fn limits() -> Limits {
 }
 
 impl Scripts {
-    pub(crate) fn new(tasks: &dyn Tasks) -> Self {
-        let lane = tasks.lane("scripts");
-        Self {
-            lua: None,
-            reads: ScriptReads::new(tasks),
-            lane,
-            trying: None,
-            next_number: 0,
-            time_us: Cell::new(0),
-            failed: None,
-        }
-    }
-
     /// True while a lane tries an entry out: nothing else may enter the log.
     pub(crate) fn is_trying(&self) -> bool {
         self.trying.is_some()

@@ -6,7 +6,7 @@ use std::sync::atomic::AtomicBool;
 
 use quorate_api::acl::Grade;
 use quorate_api::{OwnedArgs, Spec};
-use quorate_env::{Lane, Mono};
+use quorate_env::Mono;
 use quorate_keyspace::Plan;
 
 use crate::session::{Load, Pipeline, Waiter};
@@ -47,8 +47,6 @@ pub(super) struct Build {
 /// See the top of this file.
 #[derive(Default)]
 pub(crate) struct Staging {
-    /// Started for the first plan.
-    pub(super) lane: Option<Box<dyn Lane>>,
     pub(super) waiting: VecDeque<Request>,
     pub(super) build: Option<Box<Build>>,
 }

@@ -1,0 +1,72 @@
+//! The worker threads on which replicas do what blocks. A node has one set for all its replicas.
+
+use quorate_engine::Engine;
+use quorate_env::{Lane, Tasks};
+
+/// The number of lanes that read from the device in parallel.
+const DEVICE_READERS: usize = 4;
+
+/// One lane for each kind of work, so that a long job delays only jobs of its own kind.
+pub struct Lanes {
+    /// Only for engines that wait for a device.
+    pub(crate) engine: Option<EngineLanes>,
+    readers: Vec<Box<dyn Lane>>,
+    pub(crate) long_reads: Box<dyn Lane>,
+    /// Frees large values.
+    pub(crate) garbage: Box<dyn Lane>,
+    pub(crate) snapshot_make: Box<dyn Lane>,
+    pub(crate) snapshot_receive: Box<dyn Lane>,
+    pub(crate) old_entries: Box<dyn Lane>,
+    pub(crate) long_entries: Box<dyn Lane>,
+    pub(crate) staging: Box<dyn Lane>,
+    pub(crate) scripts: Box<dyn Lane>,
+    pub(crate) script_reads: Box<dyn Lane>,
+    pub(crate) scrub: Box<dyn Lane>,
+}
+
+/// The lanes for the background work of engines.
+pub(crate) struct EngineLanes {
+    pub(crate) flush: Box<dyn Lane>,
+    pub(crate) compact: Box<dyn Lane>,
+}
+
+impl std::fmt::Debug for Lanes {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("Lanes").finish_non_exhaustive()
+    }
+}
+
+impl Lanes {
+    /// Starts the lanes for replicas whose engines are of the same kind as `engine`.
+    pub fn start(tasks: &dyn Tasks, engine: &dyn Engine) -> Self {
+        let engine = engine.background().map(|_| EngineLanes {
+            flush: tasks.lane("engine-flush"),
+            compact: tasks.background_lane("engine-compact"),
+        });
+        let readers = if engine.is_some() {
+            (1..=DEVICE_READERS).map(|n| tasks.lane(&format!("engine-read-{n}"))).collect()
+        } else {
+            vec![tasks.lane("reads")]
+        };
+        Self {
+            engine,
+            readers,
+            long_reads: tasks.lane("long-reads"),
+            garbage: tasks.lane("garbage"),
+            snapshot_make: tasks.lane("snapshot-make"),
+            snapshot_receive: tasks.lane("snapshot-recv"),
+            old_entries: tasks.lane("old-entries"),
+            long_entries: tasks.lane("long-entries"),
+            staging: tasks.lane("staging"),
+            scripts: tasks.lane("scripts"),
+            script_reads: tasks.lane("script-reads"),
+            scrub: tasks.background_lane("scrub"),
+        }
+    }
+
+    /// The lane for a replica's `nth` job of reading. The readers take turns.
+    #[expect(clippy::indexing_slicing, reason = "there is at least one")]
+    pub(crate) fn reader(&self, nth: usize) -> &dyn Lane {
+        &*self.readers[nth % self.readers.len()]
+    }
+}
