@@ -27,6 +27,7 @@
 mod base;
 mod below;
 mod cache;
+mod errors;
 mod factory;
 mod filter;
 mod gaps;
@@ -67,19 +68,10 @@ use self::view::DiskView;
 use self::wire::Meta;
 use crate::background::Background;
 use crate::engine::{Engine, EngineError, EngineStats, Found, Reader, Replaced, View, Visitor};
-use crate::memory::{GONE, MemoryEngine, Reclaim, is_gone};
+use crate::memory::{MemoryEngine, Reclaim, is_gone};
 use crate::twin::Twin;
 use crate::way::Way;
 use crate::work::{Fetch, Fetched, Prefetch, Work};
-
-/// True when the disk has no space, or this user's quota is used up.
-fn is_full(kind: std::io::ErrorKind) -> bool {
-    matches!(kind, std::io::ErrorKind::StorageFull | std::io::ErrorKind::QuotaExceeded)
-}
-
-fn damage(what: &str) -> EngineError {
-    EngineError::Damage(what.to_owned())
-}
 
 /// Writers must wait once this many times the flush size is in memory and not durable.
 const WAITING_MAX: u64 = 3;

@@ -23,6 +23,7 @@ mod ledger;
 mod node;
 mod path;
 mod reclaim;
+mod sizes;
 #[cfg(test)]
 mod tests;
 mod tree;

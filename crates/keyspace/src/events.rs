@@ -11,34 +11,12 @@ use quorate_api::command::Family;
 use quorate_api::{Args, CommandId as Id, KeyEvents, Reply, Spec, command};
 
 use crate::applying::Applying;
+use crate::feed::{Change, Fate, KeyEvent};
 use crate::stop::Outcome;
 use crate::{staging, system};
 
 #[cfg(test)]
 mod tests;
-
-/// What has become of a key's record.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Fate {
-    Written,
-    Removed,
-    /// Its time had come.
-    Expired,
-}
-
-/// A key whose record was written or removed by the command under way.
-pub(crate) type Change = (u8, Box<[u8]>, Fate);
-
-/// Something that has happened to a key.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct KeyEvent {
-    /// The logical database.
-    pub db: u8,
-    /// The key.
-    pub key: Box<[u8]>,
-    /// What has happened.
-    pub name: Cow<'static, str>,
-}
 
 /// `classes`: chooses which events are told.
 pub(crate) fn choose(on: &mut Applying<'_>, args: Args<'_>) -> Outcome {

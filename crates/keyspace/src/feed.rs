@@ -1,9 +1,31 @@
 //! Which of the keys that somebody listens to were touched. No part of the state: each node listens
 //! to what its clients, or those of all nodes, wait for.
 
+use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::events::KeyEvent;
+/// What has become of a key's record.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Fate {
+    Written,
+    Removed,
+    /// Its time had come.
+    Expired,
+}
+
+/// A key whose record was written or removed by the command under way.
+pub(crate) type Change = (u8, Box<[u8]>, Fate);
+
+/// Something that has happened to a key.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct KeyEvent {
+    /// The logical database.
+    pub db: u8,
+    /// The key.
+    pub key: Box<[u8]>,
+    /// What has happened.
+    pub name: Cow<'static, str>,
+}
 
 /// A logical database and a key in it.
 pub type DbKey = (u8, Box<[u8]>);

@@ -1,13 +1,15 @@
 //! Housekeeping: entries that the leader proposes remove old records, in limited steps, in the same
 //! way on every replica.
 
+pub(crate) mod state;
+
 use std::ops::ControlFlow;
 
 use quorate_engine::EngineError;
 
 use crate::codec::Decoder;
 use crate::record::Brief;
-use crate::store::Store;
+use crate::store::{Store, first_keys};
 use crate::types::hash::expiry;
 use crate::{once, slot, space, staging, system, watch};
 
@@ -31,40 +33,6 @@ pub struct Housekept {
     pub forgotten: usize,
     /// Another round would find more to remove at the same stamp.
     pub more: bool,
-}
-
-/// The state of housekeeping between entries.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Housekeeping {
-    /// Tombstones below this revision may be gone. So a watch of an absent key from before it
-    /// aborts.
-    pub(crate) floor: u64,
-    /// The next floor, and the stamp at which it was taken.
-    checkpoint: u64,
-    checkpoint_ms: u64,
-    /// Where the removal of tombstones continues; `None` when all below the floor are gone.
-    sweep: Option<(u8, u16)>,
-}
-
-impl Housekeeping {
-    /// The bytes of the system record.
-    pub(crate) fn encode(&self) -> Vec<u8> {
-        let mut bytes =
-            [self.floor, self.checkpoint, self.checkpoint_ms].map(u64::to_be_bytes).concat();
-        if let Some((db, bucket)) = self.sweep {
-            bytes.push(db);
-            bytes.extend_from_slice(&bucket.to_be_bytes());
-        }
-        bytes
-    }
-
-    /// The reverse of [`Housekeeping::encode`].
-    pub(crate) fn decode(bytes: &[u8]) -> Option<Self> {
-        let mut decoder = Decoder::new(bytes);
-        let (floor, checkpoint, checkpoint_ms) = (decoder.u64()?, decoder.u64()?, decoder.u64()?);
-        let sweep = if decoder.is_empty() { None } else { Some((decoder.u8()?, decoder.u16()?)) };
-        decoder.is_empty().then_some(Self { floor, checkpoint, checkpoint_ms, sweep })
-    }
 }
 
 /// Removes up to `budget` keys that have expired at `now_ms`; returns how many index entries were
@@ -254,23 +222,6 @@ fn expiry_due(store: &Store, now_ms: u64) -> Result<bool, EngineError> {
         }
     }
     Ok(false)
-}
-
-/// Up to `count` keys of records between `from` and `to`.
-pub(crate) fn first_keys(
-    store: &Store,
-    from: &[u8],
-    to: &[u8],
-    count: usize,
-) -> Result<Vec<Vec<u8>>, EngineError> {
-    let mut keys = Vec::new();
-    if count > 0 {
-        store.engine().visit(from, to, &mut |key, _| {
-            keys.push(key.to_vec());
-            if keys.len() < count { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
-        })?;
-    }
-    Ok(keys)
 }
 
 /// True when [`run`] at `now_ms` would find anything to do.

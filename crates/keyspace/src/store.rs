@@ -14,10 +14,9 @@ use quorate_engine::{Engine, EngineError, Replaced};
 use crate::copies::COPY_BYTES_MAX;
 use crate::database::Databases;
 use crate::digest::Digest;
-use crate::events::{Change, Fate, KeyEvent};
-use crate::feed::Feed;
+use crate::feed::{Change, Fate, Feed, KeyEvent};
 use crate::hint;
-use crate::housekeep::{Housekeeping, first_keys};
+use crate::housekeep::state::Housekeeping;
 use crate::long_hash::{Changed, LongHashes};
 use crate::once::OnceTable;
 use crate::record::{Brief, Head, Record};
@@ -629,4 +628,21 @@ impl Store {
             || self.first_of(&system::orphan_prefix())?.is_some();
         Ok(())
     }
+}
+
+/// Up to `count` keys of records between `from` and `to`.
+pub(crate) fn first_keys(
+    store: &Store,
+    from: &[u8],
+    to: &[u8],
+    count: usize,
+) -> Result<Vec<Vec<u8>>, EngineError> {
+    let mut keys = Vec::new();
+    if count > 0 {
+        store.engine().visit(from, to, &mut |key, _| {
+            keys.push(key.to_vec());
+            if keys.len() < count { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
+        })?;
+    }
+    Ok(keys)
 }

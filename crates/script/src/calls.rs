@@ -10,7 +10,7 @@ use quorate_api::{Reply, command, double};
 use crate::convert::{LuaReply, error_table, truncated};
 use crate::failure::Raised;
 use crate::host::{Halt, Host, LogLevel};
-use crate::interpreter::Run;
+use crate::run::Run;
 
 /// The first argument of host requests other than `redis.call`. Scripts can't create such a value.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -8,6 +8,9 @@ use std::fmt;
 
 use mlua::{Error, Lua, Value};
 
+/// The name of our own Lua code. Errors never name it as their place.
+pub(crate) const SANDBOX_NAME: &str = "=sandbox";
+
 /// An error that a function written in Rust raises.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Raised {
@@ -87,7 +90,7 @@ pub(crate) fn describe(value: &Value) -> Vec<u8> {
 fn place(lua: &Lua) -> Option<usize> {
     (1..).find_map(|level| {
         let frame = lua.inspect_stack(level, |frame| {
-            let ours = frame.source().source.is_some_and(|source| source == crate::sandbox::NAME);
+            let ours = frame.source().source.is_some_and(|source| source == SANDBOX_NAME);
             (!ours).then(|| frame.current_line())
         });
         // Skip our own frames, and stop when there are no more.
@@ -108,7 +111,7 @@ pub(crate) fn origin(lua: &Lua) -> Option<String> {
         })?;
         level += 1;
         // After `return string.gsub(..)`, Lua has forgotten who called.
-        if source == crate::sandbox::NAME || source == "=(tail call)" {
+        if source == SANDBOX_NAME || source == "=(tail call)" {
             continue;
         }
         // An error in a native function is reported at its caller.
@@ -118,5 +121,23 @@ pub(crate) fn origin(lua: &Lua) -> Option<String> {
         }
         let line = line.map_or_else(|| "-1".to_owned(), |line| line.to_string());
         return Some(format!("{source}:{line}"));
+    }
+}
+
+/// An argument that must be a number, without its fraction.
+pub(crate) fn number(
+    lua: &Lua,
+    given: &Value,
+    position: usize,
+    function: &str,
+) -> mlua::Result<f64> {
+    match lua.coerce_number(given.clone())? {
+        Some(number) => Ok(number.trunc()),
+        None => {
+            let kind = if given.is_nil() { "no value" } else { given.type_name() };
+            let text =
+                format!("bad argument #{position} to '{function}' (number expected, got {kind})");
+            Err(Raised::text(lua, text))
+        }
     }
 }

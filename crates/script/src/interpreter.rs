@@ -1,23 +1,21 @@
 //! One Lua VM with the scripts that it has compiled.
 
-use std::cell::{Cell, RefCell};
+use std::cell::RefCell;
 use std::fmt;
 use std::rc::Rc;
 
 use bytes::Bytes;
 use mlua::chunk::ChunkMode;
-use mlua::{
-    Function, HookTriggers, LightUserData, Lua, LuaString, MultiValue, Table, Value, VmState,
-};
+use mlua::{Function, HookTriggers, Lua, LuaString, Table, Value, VmState};
 use quorate_api::{Reply, ReplyError};
 
 use crate::cache::Cache;
-use crate::calls::{HostBridge, Request, Words};
+use crate::calls::{HostBridge, Words};
 use crate::convert::{self, Fields};
 use crate::failure::Raised;
 use crate::host::{Halt, Host};
-use crate::random::Random;
-use crate::{json, sandbox, sha1_hex, shebang};
+use crate::run::Run;
+use crate::{sandbox, sha1_hex, shebang};
 
 /// Instructions between two checks whether the script may continue.
 const INSTRUCTIONS_PER_QUESTION: u32 = 5000;
@@ -32,67 +30,6 @@ pub struct Limits {
 impl Default for Limits {
     fn default() -> Self {
         Self { memory_bytes: 256 * 1024 * 1024 }
-    }
-}
-
-/// Steps that are counted for each table that a library iterates, because its capacity is unknown.
-pub(crate) const TABLE_STEPS: usize = 100;
-
-/// The state of the running script that native functions need.
-#[derive(Default)]
-pub(crate) struct Run {
-    pub(crate) resp3: Cell<bool>,
-    pub(crate) random: Cell<Random>,
-    /// Set once the host has ended the script.
-    pub(crate) halt: RefCell<Option<Halt>>,
-    /// The error that ended it, and where.
-    pub(crate) failure: RefCell<Option<(Vec<u8>, Option<String>)>>,
-    /// The function that asks the host whether the script may continue.
-    host: RefCell<Option<Function>>,
-    /// Steps of the libraries since the host was asked.
-    steps: Cell<usize>,
-    pub(crate) memory_bytes: Cell<usize>,
-    pub(crate) json: Rc<Cell<json::Settings>>,
-}
-
-impl Run {
-    pub(crate) fn unless_halted(&self) -> mlua::Result<()> {
-        if self.halt.borrow().is_some() { Err(Raised::Halted.into()) } else { Ok(()) }
-    }
-
-    /// Asks the host whether the script may go on.
-    pub(crate) fn go_on(&self) -> mlua::Result<()> {
-        let host = self.host.borrow().clone();
-        let question = Value::LightUserData(LightUserData(Request::GoOn.marker()));
-        host.map_or(Ok(()), |host| host.call(question))
-    }
-
-    /// Asks the host whether the user may execute a command.
-    pub(crate) fn may(&self, mut words: MultiValue) -> mlua::Result<bool> {
-        let host = self.host.borrow().clone();
-        words.push_front(Value::LightUserData(LightUserData(Request::Check.marker())));
-        host.map_or(Ok(true), |host| host.call(words))
-    }
-
-    /// Counts the work of a library, and asks the host from time to time. Lua's hook does not run
-    /// inside of native functions.
-    pub(crate) fn step(&self, steps: usize) -> mlua::Result<()> {
-        const STEPS_MAX: usize = 1000;
-        self.steps.set(self.steps.get() + steps);
-        if self.steps.get() < STEPS_MAX {
-            return Ok(());
-        }
-        self.steps.set(0);
-        self.go_on()
-    }
-
-    fn begin(&self, limits: Limits) {
-        self.memory_bytes.set(limits.memory_bytes);
-        self.json.set(json::Settings::default());
-        self.resp3.set(false);
-        self.random.set(Random::default());
-        self.halt.replace(None);
-        self.failure.replace(None);
     }
 }
 
@@ -206,7 +143,7 @@ impl<H: Host> Session<'_, H> {
             Ok(script) => script,
             Err(error) => return (Ok(Reply::Error(error)), host),
         };
-        vm.run.begin(*limits);
+        vm.run.begin(limits.memory_bytes);
         self.host.replace(Some(host));
         let result = vm.execute(*limits, [&script, &self.call], keys, args);
         let mut host = self.host.take().expect("the host stays while its script runs");

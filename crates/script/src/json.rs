@@ -2,6 +2,7 @@
 
 mod decode;
 mod encode;
+pub(crate) mod settings;
 
 use std::cell::Cell;
 use std::ptr;
@@ -9,48 +10,9 @@ use std::rc::Rc;
 
 use mlua::{Function, LightUserData, Lua, Table, Value, Variadic};
 
-use crate::failure::Raised;
-use crate::interpreter::Run;
-use crate::sandbox::number;
-
-/// The deepest nesting, whatever a script sets. All enclosing tables are held at once.
-const DEPTH_MAX: u32 = 1000;
-
-/// The settings that a script may change, for its own run only.
-#[derive(Clone, Copy, Debug)]
-pub(crate) struct Settings {
-    sparse_convert: bool,
-    sparse_ratio: u32,
-    sparse_safe: u32,
-    encode_depth_max: u32,
-    decode_depth_max: u32,
-    precision: u32,
-    encode_invalid: Invalid,
-    decode_invalid: bool,
-}
-
-/// How to treat numbers that JSON can't represent.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Invalid {
-    Refused,
-    Written,
-    Null,
-}
-
-impl Default for Settings {
-    fn default() -> Self {
-        Self {
-            sparse_convert: false,
-            sparse_ratio: 2,
-            sparse_safe: 10,
-            encode_depth_max: DEPTH_MAX,
-            decode_depth_max: DEPTH_MAX,
-            precision: 14,
-            encode_invalid: Invalid::Refused,
-            decode_invalid: true,
-        }
-    }
-}
+use self::settings::{Invalid, Settings};
+use crate::failure::{Raised, number};
+use crate::run::Run;
 
 /// The state that the library's functions share.
 #[derive(Clone)]

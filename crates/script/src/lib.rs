@@ -22,6 +22,7 @@ mod number;
 mod pack;
 mod pattern;
 mod random;
+mod run;
 mod sandbox;
 mod shebang;
 mod text;

@@ -6,10 +6,9 @@ use mlua::{Lua, LuaString, Table, Value, Variadic};
 use quorate_api::limits::ENTRY_BYTES_MAX;
 
 use crate::convert::truncated;
-use crate::failure::Raised;
-use crate::interpreter::{Run, TABLE_STEPS};
+use crate::failure::{Raised, number};
 use crate::pack::RESULTS_MAX;
-use crate::sandbox::number;
+use crate::run::{Run, TABLE_STEPS};
 
 /// The deepest nesting that is packed. Deeper tables become nil, so that cycles end.
 const PACK_DEPTH_MAX: usize = 16;

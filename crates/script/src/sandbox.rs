@@ -9,13 +9,10 @@ use mlua::{
 };
 
 use crate::calls::{self, Request};
-use crate::failure::{self, Raised};
-use crate::interpreter::Run;
+use crate::failure::{self, Raised, SANDBOX_NAME, number};
 use crate::json::Cjson;
+use crate::run::Run;
 use crate::{bits, json, msgpack, pack, text};
-
-/// The name of our own Lua code. Errors never name it as their place.
-pub(crate) const NAME: &str = "=sandbox";
 
 /// Starts a script: `(script, keys, args, way to the host) -> (fine, result)`.
 pub(crate) type Start = Function;
@@ -31,7 +28,7 @@ pub(crate) fn open(run: &Rc<Run>) -> mlua::Result<(Lua, Start)> {
     text::extend(&lua, run, &globals.get("string")?, &native)?;
     let (start, seen): (Start, Table) = lua
         .load(include_str!("sandbox.lua"))
-        .set_name(NAME)
+        .set_name(SANDBOX_NAME)
         .set_mode(ChunkMode::Text)
         .call((native, clock))?;
     lua.set_globals(seen)?;
@@ -173,22 +170,4 @@ fn random(lua: &Lua, run: &Rc<Run>, math: &Table) -> mlua::Result<()> {
         Ok(())
     };
     math.set("randomseed", lua.create_function(seed)?)
-}
-
-/// An argument that must be a number, without its fraction.
-pub(crate) fn number(
-    lua: &Lua,
-    given: &Value,
-    position: usize,
-    function: &str,
-) -> mlua::Result<f64> {
-    match lua.coerce_number(given.clone())? {
-        Some(number) => Ok(number.trunc()),
-        None => {
-            let kind = if given.is_nil() { "no value" } else { given.type_name() };
-            let text =
-                format!("bad argument #{position} to '{function}' (number expected, got {kind})");
-            Err(Raised::text(lua, text))
-        }
-    }
 }

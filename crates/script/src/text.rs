@@ -6,10 +6,9 @@ use std::rc::Rc;
 use mlua::{Lua, LuaString, Table, Value, Variadic};
 
 use crate::convert::truncated;
-use crate::failure::Raised;
-use crate::interpreter::Run;
+use crate::failure::{Raised, number};
 use crate::pattern::{CaptureValue, Failure, Matcher};
-use crate::sandbox::number;
+use crate::run::Run;
 
 /// Adds the functions to `string`, and the helpers from which `sandbox.lua` builds `string.gsub`
 /// and `string.gmatch`.

@@ -21,13 +21,14 @@ use lsm_tree::{
     SeqNo, SequenceNumberCounter, UserValue,
 };
 
+use super::errors::damage;
 use super::home::Home;
 use super::pin::Pin;
 use super::tables::Tables;
 use super::waste::{Pace, Waste};
 use super::wire::{self, META, Meta};
-use super::{GONE, damage, is_gone};
 use crate::engine::{EngineError, Found, View};
+use crate::memory::{GONE, is_gone};
 use crate::point::{self, Moment};
 
 /// Values of at least this length are stored outside of the tree's tables, so that compaction does

@@ -8,9 +8,10 @@ use std::thread::JoinHandle;
 
 use lsm_tree::Cache;
 
+use super::DiskEngine;
 use super::base::Base;
+use super::errors::damage;
 use super::home::{self, Census, Home};
-use super::{DiskEngine, damage};
 use crate::engine::{Engine, EngineError};
 use crate::factory::{EngineFactory, EngineKind};
 

@@ -23,7 +23,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use tempfile::TempDir;
 
-use super::damage;
+use super::errors::damage;
 use crate::engine::EngineError;
 use crate::point::{self, Moment};
 

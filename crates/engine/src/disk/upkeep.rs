@@ -3,10 +3,11 @@
 
 use std::sync::Arc;
 
+use super::DiskEngine;
 use super::base::{Changes, Compacted, Compaction, Figures};
+use super::errors::is_full;
 use super::waste::Pace;
 use super::wire::Meta;
-use super::{DiskEngine, is_full};
 use crate::engine::{Engine, EngineError};
 use crate::memory::{MemoryEngine, Reclaim};
 use crate::work::{Work, WorkKind};

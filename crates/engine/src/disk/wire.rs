@@ -15,7 +15,7 @@
 use bytes::Bytes;
 use sha2::{Digest as _, Sha256};
 
-use super::damage;
+use super::errors::damage;
 use crate::engine::EngineError;
 
 /// The key of the meta record.

@@ -13,7 +13,7 @@ use std::cmp::Ordering;
 use std::ops::Range;
 
 use super::key::head;
-use super::leaf::LEAF_MAX;
+use super::sizes::LEAF_MAX;
 
 /// Capacities are multiples of this. With few sizes, the allocator can reuse for one leaf what
 /// another one has freed.

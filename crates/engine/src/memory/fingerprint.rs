@@ -5,7 +5,7 @@
 //! (1 in 256 per record) costs one comparison more. (FPTree, SIGMOD 2016, section 4.2.)
 
 use super::key::head;
-use super::leaf::LEAF_MAX;
+use super::sizes::LEAF_MAX;
 
 /// Odd, with well mixed bits (the golden ratio).
 const MIX: u64 = 0x9e37_79b9_7f4a_7c15;

@@ -14,8 +14,8 @@
 
 use std::cmp::Ordering;
 
-use super::inner::INNER_MAX;
 use super::key::{INLINE_BYTES_MAX, Key, Probe, Words, head, words_padded};
+use super::sizes::INNER_MAX;
 
 /// Heads of a block: a cache line.
 const BLOCK: usize = 8;

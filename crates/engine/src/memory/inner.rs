@@ -2,11 +2,10 @@
 
 use super::heads::{HEADS_BYTES, Heads, Spot};
 use super::key::{Key, Probe};
-use super::ledger::{ALLOCATION_BYTES, key_bytes};
+use super::ledger::key_bytes;
 use super::node::{Books, Node, SharedNode, own};
+use super::sizes::{ALLOCATION_BYTES, INNER_MAX};
 
-/// Children of a full inner node.
-pub(super) const INNER_MAX: usize = 128;
 /// A deletion that leaves fewer children than this merges or refills the node.
 const INNER_MIN: usize = INNER_MAX / 4;
 /// Two inner nodes are merged if their children fill at most this many places; otherwise they share

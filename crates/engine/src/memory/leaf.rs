@@ -3,16 +3,12 @@
 use super::cells::Cells;
 use super::fingerprint::Fingerprints;
 use super::key::{Key, Probe};
-use super::ledger::ALLOCATION_BYTES;
 use super::node::{Books, Node};
+use super::sizes::{ALLOCATION_BYTES, LEAF_MAX};
 use super::value::{NewValue, Value};
 use super::values::Values;
 use crate::engine::Found;
 
-/// Records of a full leaf. Copying a leaf that a view holds touches the reference count of every
-/// value, which costs a cache miss each. Larger leaves would make writes beside a view slower, and
-/// nothing else faster.
-pub(super) const LEAF_MAX: usize = 32;
 /// A deletion that leaves fewer records than this merges or refills the leaf. Well below half, so
 /// that alternating deletes and puts do not merge and split all the time.
 const LEAF_MIN: usize = LEAF_MAX / 4;
@@ -24,9 +20,6 @@ const LEAF_MERGED_MAX: usize = LEAF_MAX * 3 / 4;
 const CELLS_BYTES_MAX: usize = 32 * 1024;
 /// After this many insertions, each right behind the one before, keys are taken to arrive in order.
 const RUN_MIN: u8 = 8;
-/// Values up to this length are stored beside their keys, which saves an allocation and a cache
-/// miss. Longer ones would make insertions and copies of a leaf slow.
-pub(super) const CELL_VALUE_BYTES_MAX: usize = 96;
 /// Resident bytes of a leaf, without its cells and values.
 pub(super) const LEAF_BYTES: u64 =
     (size_of::<Node>() + size_of::<usize>()) as u64 + 2 * ALLOCATION_BYTES;

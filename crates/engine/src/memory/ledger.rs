@@ -3,10 +3,8 @@
 use super::inner::INNER_BYTES;
 use super::key::Key;
 use super::leaf::LEAF_BYTES;
+use super::sizes::ALLOCATION_BYTES;
 use super::value::Value;
-
-/// What the allocator adds to an allocation on average: a header, and rounding up to 16 bytes.
-pub(super) const ALLOCATION_BYTES: u64 = 16;
 
 /// Resident bytes of a key, besides its place in the node.
 pub(super) fn key_bytes(key: &Key) -> u64 {

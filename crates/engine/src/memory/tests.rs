@@ -3,11 +3,10 @@
 
 use bytes::Bytes;
 
-use super::inner::INNER_MAX;
 use super::key::{Key, Probe};
-use super::leaf::LEAF_MAX;
 use super::ledger::{Ledger, key_bytes};
 use super::node::{Node, SharedNode};
+use super::sizes::{INNER_MAX, LEAF_MAX};
 use super::tree::Tree;
 use super::value::NewValue;
 use super::{MemoryEngine, Reclaim};

@@ -4,8 +4,7 @@
 use bytes::{Bytes, BytesMut};
 use triomphe::Arc;
 
-use super::leaf::CELL_VALUE_BYTES_MAX;
-use super::ledger::ALLOCATION_BYTES;
+use super::sizes::{ALLOCATION_BYTES, CELL_VALUE_BYTES_MAX};
 use crate::engine::Found;
 
 /// Longer values are kept as they were given. Copying up to this many bytes costs less than sharing

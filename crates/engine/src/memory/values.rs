@@ -1,7 +1,7 @@
 //! The values of a leaf that are too long for its cells. Each has an allocation of its own, which
 //! a copy of the leaf shares.
 
-use super::leaf::LEAF_MAX;
+use super::sizes::LEAF_MAX;
 use super::value::Value;
 
 /// Values for which an array makes room at a time. With few sizes, the allocator can reuse for one

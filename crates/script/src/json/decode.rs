@@ -2,10 +2,11 @@
 
 use mlua::{Lua, LuaString, Table, Value};
 
-use super::{Cjson, DEPTH_MAX, Settings, null};
+use super::settings::{DEPTH_MAX, Settings};
+use super::{Cjson, null};
 use crate::failure::Raised;
-use crate::interpreter::Run;
 use crate::number::leading;
+use crate::run::Run;
 
 pub(super) fn decode(lua: &Lua, cjson: &Cjson, text: &[u8]) -> mlua::Result<Value> {
     if let [0, _, ..] | [_, 0, ..] = text {

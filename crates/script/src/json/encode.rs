@@ -3,10 +3,11 @@
 use mlua::{Function, Lua, Table, Value};
 use quorate_api::limits::ENTRY_BYTES_MAX;
 
-use super::{Cjson, DEPTH_MAX, Invalid, Settings};
+use super::Cjson;
+use super::settings::{DEPTH_MAX, Invalid, Settings};
 use crate::failure::Raised;
-use crate::interpreter::{Run, TABLE_STEPS};
 use crate::number::general;
+use crate::run::{Run, TABLE_STEPS};
 
 pub(super) fn encode(lua: &Lua, cjson: &Cjson, value: &Value) -> mlua::Result<Vec<u8>> {
     let mut text = Text { lua, run: &cjson.run, settings: cjson.settings.get(), out: Vec::new() };

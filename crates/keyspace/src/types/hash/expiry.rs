@@ -19,12 +19,12 @@ use quorate_engine::{EngineError, Reader};
 
 use crate::applying::Applying;
 use crate::codec::Decoder;
-use crate::housekeep::first_keys;
 use crate::reading::Reading;
 use crate::record::Record;
 use crate::space::{self, KeyBuf, damaged};
 use crate::stop::Stop;
 use crate::store::Store;
+use crate::store::first_keys;
 use crate::types::Kind;
 use crate::types::dictionary::{Spread, hash};
 use crate::types::editing::Editing;

@@ -1,0 +1,13 @@
+//! The errors of the disk engine.
+
+use crate::engine::EngineError;
+
+/// True when the disk has no space, or this user's quota is used up.
+pub(super) fn is_full(kind: std::io::ErrorKind) -> bool {
+    matches!(kind, std::io::ErrorKind::StorageFull | std::io::ErrorKind::QuotaExceeded)
+}
+
+/// Stored bytes are not what this engine writes.
+pub(super) fn damage(what: &str) -> EngineError {
+    EngineError::Damage(what.to_owned())
+}

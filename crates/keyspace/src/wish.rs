@@ -1,0 +1,148 @@
+//! What a command waits for that finds nothing (BLPOP). The replica does the waiting: here it answers
+//! nil at once, as it does in MULTI and in scripts.
+
+use quorate_api::command::{Family, Flags};
+use quorate_api::{Args, CommandId as Id, OwnedArgs, Reply, Spec, command};
+
+use crate::budget::Budget;
+use crate::keyspace::{Keyspace, Read};
+use crate::number;
+use crate::patience::Patience;
+use crate::reading::Reading;
+use crate::types::stream;
+
+/// What a command waits for that has found nothing.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Wish {
+    /// How long.
+    pub patience: Patience,
+    /// What must come to one of its keys.
+    pub good: Good,
+    /// How much of it the command takes at most.
+    pub most: u64,
+}
+
+/// What can come to a key.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Good {
+    /// Elements of a list.
+    Elements,
+    /// Members of a sorted set.
+    Members,
+    /// Entries of a stream that are new to this group.
+    Entries(Box<[u8]>),
+}
+
+/// What this command waits for after it has answered nil; `None` for one that does not wait.
+pub fn wish(spec: &Spec, args: Args<'_>) -> Option<Wish> {
+    if !spec.flags.has(Flags::BLOCKING) {
+        return None;
+    }
+    let good = match spec.family {
+        Family::List => Good::Elements,
+        Family::SortedSet => Good::Members,
+        _ => {
+            let (patience, group, most) = stream::awaits(spec, args)?;
+            return Some(Wish { patience, good: Good::Entries(group.into()), most });
+        }
+    };
+    let last = args.len() - 1;
+    let (at, most) = match spec.id {
+        Id::Blmpop | Id::Bzmpop if args.at(last - 1).eq_ignore_ascii_case(b"COUNT") => {
+            (1, number::parse(args.at(last)).and_then(|count| u64::try_from(count).ok()))
+        }
+        Id::Blmpop | Id::Bzmpop => (1, None),
+        _ => (last, None),
+    };
+    let patience = Patience::of_seconds(args.at(at)).ok()?;
+    Some(Wish { patience, good, most: most.unwrap_or(1) })
+}
+
+/// The positions of the keys for which a command waits.
+pub fn awaited_keys(spec: &Spec, args: Args<'_>) -> impl Iterator<Item = usize> + use<> {
+    // What is moved comes from the first one.
+    let most = if matches!(spec.id, Id::Blmove | Id::Brpoplpush) { 1 } else { usize::MAX };
+    spec.key_positions(args).take(most)
+}
+
+impl Keyspace {
+    /// How much of `good` there is at `key`, `most` at most, as far as can be told without a
+    /// device; 1 where only that can tell.
+    ///
+    /// # Panics
+    /// Within an entry.
+    pub fn supply(&self, db: u8, key: &[u8], good: &Good, most: u64) -> u64 {
+        let budget = Budget::least();
+        let counts = match good {
+            Good::Elements => command::spec(Id::Llen),
+            Good::Members => command::spec(Id::Zcard),
+            Good::Entries(group) => {
+                let supply = |on: &Reading<'_>| stream::supply(on, key, group, most);
+                return self.look_quietly(&budget, db, supply).unwrap_or(1);
+            }
+        };
+        let args = OwnedArgs::new([counts.name.as_bytes(), key]);
+        match self.read_quietly(&budget, db, counts, args.as_args()) {
+            Ok(Read::Reply(Reply::Int(count))) => {
+                u64::try_from(count).unwrap_or_default().min(most)
+            }
+            // Of another type, or about to expire.
+            Ok(_) => 0,
+            Err(_) => 1,
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::testing::Play;
+
+    #[test]
+    fn seconds_have_fractions_and_none_of_them_is_for_ever() {
+        let of = |text: &str| Patience::of_seconds(text.as_bytes()).ok();
+        assert_eq!(of("0"), Some(Patience::Forever));
+        assert_eq!(of("0.0"), Some(Patience::Forever));
+        assert_eq!(of("0.25"), Some(Patience::For(Duration::from_millis(250))));
+        assert_eq!(of("1e3"), Some(Patience::For(Duration::from_secs(1000))));
+        for wrong in ["", "x", "1 ", "nan", "-1", "-0.1", "inf", "1e30", "9999999999999999"] {
+            assert_eq!(of(wrong), None, "{wrong}");
+        }
+    }
+
+    #[test]
+    fn what_a_command_waits_for_is_read_from_its_arguments() {
+        let of = |line: &str| {
+            let call = quorate_api::OwnedCall::new(line.split(' ')).unwrap();
+            wish(call.spec, call.args.as_args())
+        };
+        let second = Patience::For(Duration::from_secs(1));
+        let entries = |group: &str| Good::Entries(group.as_bytes().into());
+        for (line, patience, good, most) in [
+            ("BLPOP a b 0", Patience::Forever, Good::Elements, 1),
+            ("BLMOVE a b LEFT LEFT 1", second, Good::Elements, 1),
+            ("BLMPOP 1 1 a LEFT", second, Good::Elements, 1),
+            ("BLMPOP 0 1 a LEFT COUNT 7", Patience::Forever, Good::Elements, 7),
+            ("BZMPOP 0 1 a MIN COUNT 7", Patience::Forever, Good::Members, 7),
+            ("XREAD BLOCK 0 STREAMS a $", Patience::Forever, entries(""), u64::MAX),
+            ("XREADGROUP GROUP g c COUNT 5 BLOCK 1000 STREAMS a >", second, entries("g"), 5),
+        ] {
+            assert_eq!(of(line), Some(Wish { patience, good, most }), "{line}");
+        }
+        for line in ["LPOP a", "BLPOP a x", "XREAD STREAMS a $", "XREAD BLOCK x STREAMS a $"] {
+            assert_eq!(of(line), None, "{line}");
+        }
+    }
+
+    #[test]
+    fn of_a_group_that_is_far_behind_many_are_served_at_a_time() {
+        let mut play = Play::default();
+        play.run("XGROUP CREATE s g $ MKSTREAM");
+        let supply =
+            |play: &Play, most| play.keyspace.supply(0, b"s", &Good::Entries((*b"g").into()), most);
+        assert_eq!(supply(&play, 1000), 0);
+        (1..=200).for_each(|n| drop(play.run(&format!("XADD s {n}-0 f v"))));
+        assert_eq!(supply(&play, 5), 5);
+        assert!((32..=200).contains(&supply(&play, 1000)));
+    }
+}
