@@ -129,17 +129,35 @@ pub trait Reader {
     /// As [`Reader::visit`].
     fn visit_back(&self, from: &[u8], to: &[u8], visitor: Visitor<'_>) -> Result<(), EngineError>;
 
+    /// The record after `before` others, among those with `from <= key < to` (`to` empty: to the
+    /// end). An engine may pass the others without looking at them.
+    ///
+    /// # Errors
+    /// As [`Reader::visit`].
+    fn nth(
+        &self,
+        from: &[u8],
+        to: &[u8],
+        mut before: usize,
+    ) -> Result<Option<(Vec<u8>, Bytes)>, EngineError> {
+        let mut found = None;
+        self.visit(from, to, &mut |key, value| {
+            if before > 0 {
+                before -= 1;
+                return ControlFlow::Continue(());
+            }
+            found = Some((key.to_vec(), value.to_bytes()));
+            ControlFlow::Break(())
+        })?;
+        Ok(found)
+    }
+
     /// The first record at or after `from` and before `to` (`to` empty: to the end).
     ///
     /// # Errors
     /// As [`Reader::visit`].
     fn first(&self, from: &[u8], to: &[u8]) -> Result<Option<(Vec<u8>, Bytes)>, EngineError> {
-        let mut found = None;
-        self.visit(from, to, &mut |key, value| {
-            found = Some((key.to_vec(), value.to_bytes()));
-            ControlFlow::Break(())
-        })?;
-        Ok(found)
+        self.nth(from, to, 0)
     }
 
     /// The last record at or after `from` and before `to` (`to` empty: to the end).
@@ -334,6 +352,15 @@ impl<E: Reader + ?Sized> Reader for Box<E> {
 
     fn visit_back(&self, from: &[u8], to: &[u8], visitor: Visitor<'_>) -> Result<(), EngineError> {
         (**self).visit_back(from, to, visitor)
+    }
+
+    fn nth(
+        &self,
+        from: &[u8],
+        to: &[u8],
+        before: usize,
+    ) -> Result<Option<(Vec<u8>, Bytes)>, EngineError> {
+        (**self).nth(from, to, before)
     }
 }
 

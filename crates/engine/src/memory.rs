@@ -145,6 +145,15 @@ impl Reader for MemoryEngine {
         visit::back(self.tree.root(), from, to, visitor);
         Ok(())
     }
+
+    fn nth(
+        &self,
+        from: &[u8],
+        to: &[u8],
+        before: usize,
+    ) -> Result<Option<(Vec<u8>, Bytes)>, EngineError> {
+        Ok(visit::nth(self.tree.root(), from, to, before))
+    }
 }
 
 impl Engine for MemoryEngine {

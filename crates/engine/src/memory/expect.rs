@@ -11,9 +11,10 @@ use std::hint::black_box;
 
 use super::cells::LINE_BYTES;
 use super::heads::Spot;
-use super::key::Probe;
+use super::key::{Key, Probe};
 use super::node::{Node, SharedNode};
 use super::path::{Path, Paths};
+use super::sizes::LEAF_MAX;
 
 /// Lookups under way at once: about as many as a core can have cache misses.
 const WIDTH: usize = 16;
@@ -28,6 +29,8 @@ const TOUCHED_BYTES: usize = 512;
 struct Way<'a> {
     probe: Probe<'a>,
     node: &'a SharedNode,
+    /// The separators around the node in its parent.
+    bounds: [Option<&'a Key>; 2],
     /// Where the key belongs in the inner node.
     spot: Spot<'a>,
     path: Path,
@@ -37,10 +40,12 @@ struct Way<'a> {
 
 /// Loads into the processor's cache what looking up `keys` below `root` will touch.
 pub(super) fn expect(root: &SharedNode, keys: &[&[u8]], paths: &Paths) {
-    for keys in keys.chunks(WIDTH) {
+    // A single lookup has nothing to overlap with.
+    for keys in keys.chunks(WIDTH).filter(|keys| keys.len() > 1) {
         let mut ways: [Way<'_>; WIDTH] = std::array::from_fn(|nth| Way {
             probe: keys.get(nth).map_or_else(Probe::default, |key| Probe::new(key)),
             node: root,
+            bounds: [None; 2],
             spot: Spot::Rank(0),
             path: Path::default(),
             at: None,
@@ -54,10 +59,7 @@ pub(super) fn expect(root: &SharedNode, keys: &[&[u8]], paths: &Paths) {
         }
         touch_leaves(ways);
         for Way { probe, path, at, .. } in ways {
-            if let Some(at) = *at {
-                path.set(level, at);
-                paths.set(probe.hash(), *path);
-            }
+            paths.set(probe.hash(), path.ending(level, at.unwrap_or(LEAF_MAX)));
         }
     }
 }
@@ -87,7 +89,7 @@ fn descend(ways: &mut [Way<'_>], level: u32) {
         if let Node::Inner(inner) = &**way.node {
             let at = way.spot.rank(&way.probe);
             way.path.set(level, at);
-            way.node = inner.child(at);
+            (way.node, way.bounds) = (inner.child(at), inner.bounds(at));
         }
     }
     black_box(touched);
@@ -110,7 +112,8 @@ fn touch_leaves(ways: &mut [Way<'_>]) {
     for (way, value) in ways.iter().zip(&mut values) {
         let Node::Leaf(leaf) = &**way.node else { continue };
         let Some(at) = way.at else {
-            // A key that is not there may be inserted next.
+            // A key that is not there may be inserted next, and the separators prove its path.
+            touched ^= way.bounds.iter().flatten().map(|key| key.as_slice().len()).sum::<usize>();
             touched ^= leaf.cells().touch_all();
             continue;
         };

@@ -103,6 +103,18 @@ impl Heads {
         self.set_within(separators, 0);
     }
 
+    /// Adds the head of the separator at `at`, which is new. Mostly the others stay as they are.
+    pub(super) fn insert(&mut self, separators: &[Key], at: usize) {
+        let new = separators.get(at).map_or(0, |key| head(key.as_slice(), self.common));
+        let mut neighbours = self.heads().iter().skip(at.saturating_sub(1)).take(2);
+        let begins_run = neighbours.any(|other| *other == new);
+        if self.run.is_some() || begins_run || common_bytes(separators) != self.common {
+            return self.set(separators);
+        }
+        self.lines.insert(at, self.len, new);
+        self.len += 1;
+    }
+
     /// Sets the heads, at `depth` runs. The depth is limited because somebody could choose keys
     /// that nest as many runs as there are separators.
     fn set_within(&mut self, separators: &[Key], depth: usize) {
@@ -205,6 +217,20 @@ impl Lines {
         for (place, head) in self.blocks.as_flattened_mut().iter_mut().zip(heads) {
             *place = head;
         }
+        self.set_tops();
+    }
+
+    /// Inserts `head` at `at`, among `len` others.
+    fn insert(&mut self, at: usize, len: usize, head: u64) {
+        let heads = self.blocks.as_flattened_mut();
+        heads.copy_within(at..len, at + 1);
+        if let Some(place) = heads.get_mut(at) {
+            *place = head;
+        }
+        self.set_tops();
+    }
+
+    fn set_tops(&mut self) {
         for (top, [.., last]) in self.tops.iter_mut().zip(&self.blocks) {
             *top = *last;
         }

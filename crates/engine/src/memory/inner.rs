@@ -100,6 +100,12 @@ impl Inner {
         self.children.get(at)
     }
 
+    /// The separators before and after the child at `at`, as far as this node has them.
+    #[inline]
+    pub(super) fn bounds(&self, at: usize) -> [Option<&Key>; 2] {
+        [self.separators.get(at.wrapping_sub(1)), self.separators.get(at)]
+    }
+
     /// The child at `at`, for changing it, if there is one.
     pub(super) fn nth_mut(&mut self, at: usize) -> Option<&mut SharedNode> {
         self.children.get_mut(at)
@@ -136,7 +142,7 @@ impl Inner {
     pub(super) fn insert(&mut self, at: usize, split: Split) -> Option<Split> {
         if self.len() < INNER_MAX {
             self.insert_at(at, split);
-            self.heads.set(&self.separators);
+            self.heads.insert(&self.separators, at);
             return None;
         }
         let ascending = split.ascending;

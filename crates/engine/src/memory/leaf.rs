@@ -37,13 +37,15 @@ pub(super) struct Leaf {
     run_at: u8,
     /// How many insertions in a row went there.
     run: u8,
+    /// How many insertions in a row went right before the one before them.
+    descent: u8,
 }
 
 impl Leaf {
     /// An empty leaf.
     pub(super) fn new() -> Self {
         let (prints, cells, values) = (Fingerprints::new(), Cells::new(), Values::default());
-        Self { prints, cells, values, run_at: 0, run: 0 }
+        Self { prints, cells, values, run_at: 0, run: 0, descent: 0 }
     }
 
     /// True when a deletion has left too few records.
@@ -160,19 +162,27 @@ impl Leaf {
     ) -> Option<Self> {
         let at = self.cells.rank(probe.as_slice());
         self.run = if at == usize::from(self.run_at) { self.run.saturating_add(1) } else { 0 };
+        let descends = at + 1 == usize::from(self.run_at);
+        self.descent = if descends { self.descent.saturating_add(1) } else { 0 };
         if !self.is_full() {
             self.insert_at(at, probe, value, books);
             return None;
         }
+        let descending = self.descent >= RUN_MIN && self.len() == LEAF_MAX;
         let ascending = self.is_ascending() && self.len() == LEAF_MAX;
         // Where to split: if keys ascend at the end of the leaf, a full leaf stays behind. If they
-        // ascend elsewhere, the records above them move out of their way. Otherwise both leaves get
-        // a half.
-        let cut = if ascending { at.max(LEAF_MIN) } else { self.len() / 2 };
+        // ascend elsewhere, the records above them move out of their way. Keys that descend move
+        // away from the records below them, and then leave full leaves behind. Otherwise both
+        // leaves get a half.
+        let cut = match (ascending, descending) {
+            (true, _) => at.max(LEAF_MIN),
+            (_, true) => at,
+            _ => self.len() / 2,
+        };
         let before = self.cells.capacity_bytes();
         let mut right = self.split_off(cut);
         books.live.cells_resized(before, self.capacity_bytes_with(&right));
-        if at < cut || (ascending && at < LEAF_MAX) {
+        if at < cut || at == 0 || (ascending && at < LEAF_MAX) {
             self.insert_at(at, probe, value, books);
         } else {
             right.insert_at(at - cut, probe, value, books);
@@ -254,6 +264,9 @@ impl Leaf {
 
     fn split_off(&mut self, cut: usize) -> Self {
         let mut right = Self::new();
+        if cut == 0 {
+            return std::mem::replace(self, right);
+        }
         if cut < self.len() {
             for at in cut..self.len() {
                 right.prints.set(at - cut, self.prints.at(at));

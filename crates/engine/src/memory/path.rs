@@ -2,16 +2,24 @@
 //!
 //! A write looks up its key twice (first the old record, then the place for the new one), and the
 //! batch has already looked it up before that to load its cache lines. The path is the same each
-//! time, so it is searched once and then followed. A path is a guess, not a promise: every user
-//! checks that it ends at the key, and searches if not. So paths need no update when the tree
-//! changes.
+//! time, so it is searched once and then followed. And the next key of a list, a stream or a
+//! snapshot mostly belongs into the leaf of the last one that began with the same bytes.
+//!
+//! A path is a guess, not a promise: every user checks that it ends at the key, or at the leaf
+//! where the key belongs, and searches if not. So paths need no update when the tree changes.
 
 use std::cell::Cell;
+
+use super::fingerprint::hash_of;
 
 /// Levels of inner nodes that a path can hold: more than any memory can fill.
 const LEVELS_MAX: u32 = 7;
 /// How many paths are remembered. Keys that are expected together rarely share a place.
 const PATHS: usize = 512;
+/// How many fingers are remembered: paths to the leaf that was used last for a run of keys.
+const FINGERS: usize = 64;
+/// Keys that agree in this many bytes are of one run: records of one kind in one collection.
+const RUN_BYTES: usize = 10;
 
 /// The places of the children from the root on, and then that of the record in its leaf: a byte
 /// each, the first one lowest.
@@ -23,6 +31,14 @@ impl Path {
     #[inline]
     pub(super) fn set(&mut self, level: u32, at: usize) {
         self.0 |= (at as u64) << (8 * level.min(LEVELS_MAX));
+    }
+
+    /// The same path to the leaf at `level`, and to the place `at` in it.
+    #[inline]
+    pub(super) fn ending(self, level: u32, at: usize) -> Self {
+        let mut path = Self(self.0 & !(u64::MAX << (8 * level.min(LEVELS_MAX))));
+        path.set(level, at);
+        path
     }
 
     /// Takes the next place.
@@ -37,12 +53,30 @@ impl Path {
 /// The paths to keys that were expected or used lately, each at the place that its hash gives. A
 /// free place has the hash 0. So a key with that hash gets a wrong path, which its user notices.
 #[derive(Debug)]
-pub(super) struct Paths(Box<[Cell<(u64, Path)>; PATHS]>);
+pub(super) struct Paths {
+    by_key: Box<[Cell<(u64, Path)>; PATHS]>,
+    fingers: Box<[Cell<Path>; FINGERS]>,
+}
 
 impl Paths {
     /// No paths.
     pub(super) fn new() -> Self {
-        Self(Box::new([const { Cell::new((0, Path(0))) }; PATHS]))
+        Self {
+            by_key: Box::new([const { Cell::new((0, Path(0))) }; PATHS]),
+            fingers: Box::new([const { Cell::new(Path(0)) }; FINGERS]),
+        }
+    }
+
+    /// The path to the leaf that was used last for a key that begins like `key`.
+    #[inline]
+    #[expect(
+        clippy::indexing_slicing,
+        clippy::cast_possible_truncation,
+        reason = "below `FINGERS`"
+    )]
+    pub(super) fn finger(&self, key: &[u8]) -> &Cell<Path> {
+        let hash = key.first_chunk::<RUN_BYTES>().map_or(0, |run| hash_of(run));
+        &self.fingers[(hash >> (u64::BITS - FINGERS.ilog2())) as usize]
     }
 
     /// Remembers the path to the key with `hash`.
@@ -61,6 +95,6 @@ impl Paths {
     #[inline]
     #[expect(clippy::indexing_slicing, clippy::cast_possible_truncation, reason = "below `PATHS`")]
     fn place(&self, hash: u64) -> &Cell<(u64, Path)> {
-        &self.0[(hash >> (u64::BITS - PATHS.ilog2())) as usize]
+        &self.by_key[(hash >> (u64::BITS - PATHS.ilog2())) as usize]
     }
 }

@@ -69,6 +69,9 @@ fn audit_below(
             let separators = inner.separators();
             assert!((2..=INNER_MAX).contains(&inner.len()), "{} children", inner.len());
             assert_eq!(inner.len(), separators.len() + 1);
+            for (at, separator) in separators.iter().enumerate() {
+                assert_eq!(inner.child_at(&Probe::new(separator.as_slice())), at + 1, "heads");
+            }
             found.key_bytes += separators.iter().map(key_bytes).sum::<u64>();
             let mut depths = inner.children(0).enumerate().map(|(at, child)| {
                 let low = at.checked_sub(1).map_or(low, |at| Some(&separators[at]));
@@ -115,6 +118,22 @@ fn ascending_keys_fill_the_leaves() {
     let found = audit(&tree);
     assert!(found.leaves <= 50_000 / LEAF_MAX as u64 + 2, "{} leaves", found.leaves);
     assert!(found.inners <= found.leaves / (INNER_MAX as u64 - 2) + 3, "{} inner", found.inners);
+}
+
+#[test]
+fn descending_keys_fill_the_leaves_also_after_others() {
+    for others in [0, 5, 20_000_u64] {
+        let mut tree = Tree::new(Reclaim::new());
+        for n in 0..others {
+            tree.put(&scattered(n).to_be_bytes(), NewValue::Copied(&value(n)));
+        }
+        let before = audit(&tree).leaves;
+        for n in 0..50_000_u64 {
+            tree.put(&((1 << 60) + 50_000 - n).to_be_bytes(), NewValue::Copied(&value(n)));
+        }
+        let added = audit(&tree).leaves - before;
+        assert!(added <= 50_000 / LEAF_MAX as u64 + 3, "{added} leaves after {others} records");
+    }
 }
 
 #[test]

@@ -10,6 +10,7 @@ use super::ledger::Ledger;
 use super::node::{Books, Node, SharedNode, own};
 use super::path::{Path, Paths};
 use super::reclaim::Reclaim;
+use super::sizes::LEAF_MAX;
 use super::value::{NewValue, Value};
 use crate::engine::Found;
 
@@ -55,34 +56,47 @@ impl Tree {
     #[inline]
     pub(super) fn get(&self, key: &[u8]) -> Option<Found<'_>> {
         let hash = hash_of(key);
-        let known = self.paths.find(hash).and_then(|path| follow(&self.root, path, key));
+        let guess = self.paths.find(hash);
+        let known = guess.and_then(|path| follow(&self.root, path, key));
         let (leaf, at) = known.or_else(|| {
-            let (leaf, at, path) = find(&self.root, &Probe::hashed(key, hash))?;
-            self.paths.set(hash, path);
-            Some((leaf, at))
+            let located = self.locate(&Probe::hashed(key, hash), guess);
+            Some((located.leaf, located.at?))
         })?;
         Some(leaf.value(at))
+    }
+
+    /// Finds the leaf to which `probe` belongs, and remembers the path. `guess` is the one that is
+    /// remembered for its hash.
+    fn locate(&self, probe: &Probe<'_>, guess: Option<Path>) -> Located<'_> {
+        let finger = self.paths.finger(probe.as_slice());
+        let known = covering(&self.root, guess.unwrap_or(finger.get()), probe);
+        let located = known.unwrap_or_else(|| search(&self.root, probe));
+        finger.set(located.path);
+        self.paths.set(probe.hash(), located.path);
+        located
     }
 
     /// Sets `key` to `value`.
     #[inline]
     pub(super) fn put(&mut self, key: &[u8], value: NewValue<'_>) {
         let hash = hash_of(key);
-        match self.paths.find(hash).and_then(|path| follow_sole(&mut self.root, path, key)) {
+        let guess = self.paths.find(hash);
+        match guess.and_then(|path| follow_sole(&mut self.root, path, key)) {
             Some((leaf, at)) => leaf.replace(at, value, &mut self.books),
-            None => self.search_and_put(&Probe::hashed(key, hash), value),
+            None => self.locate_and_put(&Probe::hashed(key, hash), guess, value),
         }
     }
 
-    fn search_and_put(&mut self, probe: &Probe<'_>, value: NewValue<'_>) {
-        let (leaf, mut path, level) = own_leaf(&mut self.root, probe, &mut self.books);
-        if let Some(at) = leaf.find(probe) {
-            path.set(level, at);
-            self.paths.set(probe.hash(), path);
+    fn locate_and_put(&mut self, probe: &Probe<'_>, guess: Option<Path>, value: NewValue<'_>) {
+        let Located { path, at, .. } = self.locate(probe, guess);
+        let leaf = own_leaf(&mut self.root, path, &mut self.books);
+        if let Some(at) = at {
             leaf.replace(at, value, &mut self.books);
         } else if !leaf.is_full() {
             leaf.insert(probe, value, &mut self.books);
-        } else if let Some(split) = insert_below(&mut self.root, probe, value, &mut self.books) {
+        } else if let Some(split) =
+            insert_below(&mut self.root, path, probe, value, &mut self.books)
+        {
             let old_root = std::mem::replace(&mut self.root, empty_root());
             self.root = SharedNode::new(Node::Inner(Inner::above(old_root, split)));
             self.books.live.inners += 1;
@@ -92,9 +106,10 @@ impl Tree {
     /// The value of `key` for changing it; the caller must put it back. A large one is taken out
     /// of the tree without a copy, unless somebody else holds it.
     pub(super) fn take(&mut self, key: &[u8]) -> BytesMut {
-        let probe = Probe::new(key);
-        let (leaf, ..) = own_leaf(&mut self.root, &probe, &mut self.books);
-        let Some(at) = leaf.find(&probe) else { return BytesMut::new() };
+        let Located { path, at: Some(at), .. } = self.locate(&Probe::new(key), None) else {
+            return BytesMut::new();
+        };
+        let leaf = own_leaf(&mut self.root, path, &mut self.books);
         let in_cell = BytesMut::from(leaf.cells().value(at));
         match leaf.exchange(at, NewValue::Copied(&[]), &mut self.books).map(Value::into_sole) {
             None => in_cell,
@@ -109,16 +124,17 @@ impl Tree {
     /// Removes `key`, if it is there.
     pub(super) fn remove(&mut self, key: &[u8]) {
         let hash = hash_of(key);
-        if self.paths.find(hash).is_some_and(|path| self.remove_at(path, key)) {
+        let guess = self.paths.find(hash);
+        if guess.is_some_and(|path| self.remove_at(path, key)) {
             return;
         }
         // Looks first, so that nodes which a view holds are not copied for nothing.
-        let probe = Probe::hashed(key, hash);
-        let Some((_, _, path)) = find(&self.root, &probe) else { return };
+        let located = self.locate(&Probe::hashed(key, hash), guess);
+        let Located { path, at: Some(_), .. } = located else { return };
         if self.remove_at(path, key) {
             return;
         }
-        remove_below(&mut self.root, &probe, &mut self.books);
+        remove_below(&mut self.root, path, &mut self.books);
         // An inner root with a single child is replaced by that child.
         while let Node::Inner(inner) = own(&mut self.root, &mut self.books) {
             if inner.len() > 1 {
@@ -153,11 +169,29 @@ impl Drop for Tree {
 
 /// The value of `key` below `root`.
 pub(super) fn get<'a>(root: &'a Node, key: &[u8]) -> Option<Found<'a>> {
-    find(root, &Probe::new(key)).map(|(leaf, at, _)| leaf.value(at))
+    let located = search(root, &Probe::new(key));
+    Some(located.leaf.value(located.at?))
 }
 
-/// The leaf with `probe`, its place there, and the path to it.
-fn find<'a>(root: &'a Node, probe: &Probe<'_>) -> Option<(&'a Leaf, usize, Path)> {
+/// The leaf to which a key belongs.
+struct Located<'a> {
+    leaf: &'a Leaf,
+    /// The place of the key, if it is there.
+    at: Option<usize>,
+    path: Path,
+}
+
+impl<'a> Located<'a> {
+    /// Looks for `probe` in `leaf`, which is at `level` on `path`.
+    #[inline]
+    fn in_leaf(leaf: &'a Leaf, probe: &Probe<'_>, path: Path, level: u32) -> Self {
+        let at = leaf.find(probe);
+        Self { leaf, at, path: path.ending(level, at.unwrap_or(LEAF_MAX)) }
+    }
+}
+
+/// Searches from the root down.
+fn search<'a>(root: &'a Node, probe: &Probe<'_>) -> Located<'a> {
     let (mut node, mut path, mut level) = (root, Path::default(), 0);
     loop {
         match node {
@@ -166,10 +200,28 @@ fn find<'a>(root: &'a Node, probe: &Probe<'_>) -> Option<(&'a Leaf, usize, Path)
                 path.set(level, at);
                 (node, level) = (inner.child(at), level + 1);
             }
+            Node::Leaf(leaf) => return Located::in_leaf(leaf, probe, path, level),
+        }
+    }
+}
+
+/// The leaf at the end of `path`, if `probe` is between the nearest separators on both sides of it.
+#[inline]
+fn covering<'a>(root: &'a Node, path: Path, probe: &Probe<'_>) -> Option<Located<'a>> {
+    let (mut node, mut rest, mut level) = (root, path, 0);
+    let (mut low, mut high) = (None, None);
+    loop {
+        match node {
+            Node::Inner(inner) => {
+                let at = rest.next_place();
+                let [before, after] = inner.bounds(at);
+                (low, high) = (before.or(low), after.or(high));
+                (node, level) = (inner.nth(at)?, level + 1);
+            }
             Node::Leaf(leaf) => {
-                let at = leaf.find(probe)?;
-                path.set(level, at);
-                return Some((leaf, at, path));
+                let is_within = low.is_none_or(|low| probe.compare(low).is_ge())
+                    && high.is_none_or(|high| probe.compare(high).is_lt());
+                return is_within.then(|| Located::in_leaf(leaf, probe, path, level));
             }
         }
     }
@@ -205,22 +257,14 @@ fn follow_sole<'a>(
     }
 }
 
-/// The leaf to which `probe` belongs, for changing it; the path to it; and its level.
+/// The leaf at the end of `path`, which must lead to one, for changing it.
 #[inline]
-fn own_leaf<'a>(
-    root: &'a mut SharedNode,
-    probe: &Probe<'_>,
-    books: &mut Books,
-) -> (&'a mut Leaf, Path, u32) {
-    let (mut node, mut path, mut level) = (root, Path::default(), 0);
+fn own_leaf<'a>(root: &'a mut SharedNode, mut path: Path, books: &mut Books) -> &'a mut Leaf {
+    let mut node = root;
     loop {
         match own(node, books) {
-            Node::Inner(inner) => {
-                let at = inner.child_at(probe);
-                path.set(level, at);
-                (node, level) = (inner.child_mut(at), level + 1);
-            }
-            Node::Leaf(leaf) => return (leaf, path, level),
+            Node::Inner(inner) => node = inner.child_mut(path.next_place()),
+            Node::Leaf(leaf) => return leaf,
         }
     }
 }
@@ -233,17 +277,19 @@ fn empty_ledger() -> Ledger {
     Ledger { leaves: 1, ..Ledger::default() }
 }
 
-/// Inserts `probe`, which must not be there; returns the upper part of `node` if that was split.
+/// Inserts `probe`, which must not be there, into the leaf at the end of `path`. Returns the upper
+/// part of `node` if that was split.
 fn insert_below(
     node: &mut SharedNode,
+    mut path: Path,
     probe: &Probe<'_>,
     value: NewValue<'_>,
     books: &mut Books,
 ) -> Option<Split> {
     match own(node, books) {
         Node::Inner(inner) => {
-            let at = inner.child_at(probe);
-            let split = insert_below(inner.child_mut(at), probe, value, books)?;
+            let at = path.next_place();
+            let split = insert_below(inner.child_mut(at), path, probe, value, books)?;
             let split = inner.insert(at, split)?;
             books.live.inners += 1;
             Some(split)
@@ -259,21 +305,19 @@ fn insert_below(
     }
 }
 
-/// Removes `probe`, which must be there; true when `node` has too few children or records
+/// Removes the record at the end of `path`; true when `node` has too few children or records
 /// afterwards.
-fn remove_below(node: &mut SharedNode, probe: &Probe<'_>, books: &mut Books) -> bool {
+fn remove_below(node: &mut SharedNode, mut path: Path, books: &mut Books) -> bool {
+    let at = path.next_place();
     match own(node, books) {
         Node::Inner(inner) => {
-            let at = inner.child_at(probe);
-            if remove_below(inner.child_mut(at), probe, books) {
+            if remove_below(inner.child_mut(at), path, books) {
                 inner.mend(at, books);
             }
             inner.is_scant()
         }
         Node::Leaf(leaf) => {
-            if let Some(at) = leaf.find(probe) {
-                leaf.remove(at, books);
-            }
+            leaf.remove(at, books);
             leaf.is_scant()
         }
     }

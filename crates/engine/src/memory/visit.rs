@@ -1,10 +1,14 @@
 //! Visits ranges of records, in either direction.
 
+use std::hint::black_box;
 use std::ops::ControlFlow;
+
+use bytes::Bytes;
 
 use super::key::Probe;
 use super::leaf::Leaf;
 use super::node::Node;
+use super::sizes::LEAF_MAX;
 use crate::engine::Visitor;
 
 /// Keys up to this length are put together on the stack.
@@ -20,6 +24,48 @@ pub(super) fn up(root: &Node, from: &[u8], to: &[u8], visitor: Visitor<'_>) {
 pub(super) fn back(root: &Node, from: &[u8], to: &[u8], visitor: Visitor<'_>) {
     let probe = Probe::new(to);
     let _ended = back_below(root, from, Some(&probe).filter(|_| !to.is_empty()), visitor);
+}
+
+/// The record after `before` others, among those with `from <= key < to`. Leaves in between are
+/// only counted.
+pub(super) fn nth(
+    root: &Node,
+    from: &[u8],
+    to: &[u8],
+    mut before: usize,
+) -> Option<(Vec<u8>, Bytes)> {
+    let (leaf, at) = nth_below(root, Some(&Probe::new(from)), &mut before)?;
+    let key = leaf.key(at);
+    (to.is_empty() || key.as_slice() < to).then(|| (key, leaf.value(at).into_bytes()))
+}
+
+fn nth_below<'a>(
+    node: &'a Node,
+    mut from: Option<&Probe<'_>>,
+    before: &mut usize,
+) -> Option<(&'a Leaf, usize)> {
+    match node {
+        Node::Inner(inner) => {
+            let first = from.map_or(0, |probe| inner.child_at(probe));
+            // The leaves that will be counted are loaded together, not one after the other.
+            let ahead = inner.children(first).take(2 + *before / (LEAF_MAX / 2));
+            let leaves = ahead.map_while(|child| match &**child {
+                Node::Leaf(leaf) => Some(leaf.touch()),
+                Node::Inner(_) => None,
+            });
+            black_box(leaves.fold(0, |all, touched| all ^ touched));
+            inner.children(first).find_map(|child| nth_below(child, from.take(), before))
+        }
+        Node::Leaf(leaf) => {
+            let first = from.map_or(0, |probe| {
+                black_box(leaf.cells().touch_all());
+                leaf.cells().rank(probe.as_slice())
+            });
+            let at = first.saturating_add(*before);
+            *before = at.saturating_sub(leaf.len());
+            (at < leaf.len()).then_some((leaf, at))
+        }
+    }
 }
 
 fn up_below(

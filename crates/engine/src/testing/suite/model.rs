@@ -347,6 +347,12 @@ impl Run {
     /// A visit that ends early has shown the first records.
     fn look_at_some(&mut self, from: &[u8], to: &[u8]) {
         let count = 1 + self.dice.index(40);
+        for before in [count - 1, 9 * count] {
+            let found = self.engine.nth(from, to, before).expect("nth");
+            let found = found.as_ref().map(|(key, value)| (key.as_slice(), &value[..]));
+            let expected = records_of(&self.model, Way::Up, from, to).nth(before);
+            assert_eq!(found, expected, "{}: after {before} from {from:?} to {to:?}", self.at());
+        }
         for way in [Way::Up, Way::Back] {
             let mut seen = Vec::new();
             let visited = way.visit(&self.engine, (from, to), &mut |key, value| {
