@@ -23,12 +23,14 @@ pub struct Args<'a> {
 
 impl<'a> Args<'a> {
     /// The arguments in `bytes`; `None` when a span is outside of it.
+    #[inline]
     pub fn new(bytes: &'a [u8], spans: &'a [Span]) -> Option<Self> {
         let inside = |span: &Span| span.start <= span.end && span.end as usize <= bytes.len();
         spans.iter().all(inside).then_some(Self { bytes, spans })
     }
 
     /// The number of arguments, including the name.
+    #[inline]
     pub fn len(&self) -> usize {
         self.spans.len()
     }
@@ -39,11 +41,13 @@ impl<'a> Args<'a> {
     }
 
     /// Argument `at`; an empty slice if there is none (the number of arguments is checked before).
+    #[inline]
     pub fn at(&self, at: usize) -> &'a [u8] {
         self.get(at).unwrap_or_default()
     }
 
     /// Argument `at`, if there is one.
+    #[inline]
     pub fn get(&self, at: usize) -> Option<&'a [u8]> {
         let span = self.spans.get(at)?;
         self.bytes.get(span.start as usize..span.end as usize)

@@ -122,6 +122,7 @@ const fn hash(name: &[u8]) -> usize {
     (hash ^ (hash >> 15)) as usize
 }
 
+#[inline]
 fn row((family, row): (u8, u8)) -> Option<&'static Spec> {
     FAMILIES.get(usize::from(family).checked_sub(1)?)?.get(usize::from(row))
 }
@@ -142,6 +143,7 @@ pub fn lookup(name: &[u8]) -> Option<&'static Spec> {
 }
 
 /// The row with this number in the log; `None` for a number this version does not know.
+#[inline]
 pub fn by_id(number: u16) -> Option<&'static Spec> {
     row(*BY_ID.get(usize::from(number))?)
 }

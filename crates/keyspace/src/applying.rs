@@ -30,7 +30,7 @@ pub(crate) struct Applying<'a> {
 impl Applying<'_> {
     /// A random number. For one command it is always the same, on every replica.
     pub(crate) fn random(&self) -> u64 {
-        xxh3_64(&[self.seed, self.revision].map(u64::to_le_bytes).concat())
+        xxh3_64([self.seed, self.revision].map(u64::to_le_bytes).as_flattened())
     }
 
     /// The place of `key` in the command's own database.
@@ -50,6 +50,28 @@ impl Applying<'_> {
             }
             found => Ok(found),
         }
+    }
+
+    /// What `take` makes of the collection at `place`, which must be of this `kind`. Unlike
+    /// [`Applying::find`], it does not copy the record.
+    #[inline]
+    pub(crate) fn find_collection<T>(
+        &mut self,
+        place: &Place<'_>,
+        kind: Kind,
+        take: impl FnOnce(&Record<'_>) -> Result<T, EngineError>,
+    ) -> Result<Option<(Brief, Head, T)>, Stop> {
+        let Some(record) = self.store.record(place)? else { return Ok(None) };
+        let brief = *record.brief();
+        if brief.expired_at(self.now_ms) {
+            let revision = record.revision();
+            self.store.remove_expired(place, &brief, revision)?;
+            return Ok(None);
+        }
+        if record.kind() != kind {
+            return Err(crate::types::wrong_type());
+        }
+        Ok(Some((brief, *record.head(), take(&record)?)))
     }
 
     /// As [`Applying::find`], for a command that does not need the payload.

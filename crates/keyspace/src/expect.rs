@@ -4,11 +4,12 @@
 //! A large collection takes up to three steps, because each record names the next: the key's record
 //! has the object id, and a member's record has the score that gives its place in the order.
 
+use quorate_api::command::Family;
 use quorate_api::limits::DATABASES;
 use quorate_api::{Args, CommandId as Id, Spec};
 
-use crate::hint::Hint;
-use crate::keyspace::{EXPECTED_MAX, Keyspace};
+use crate::hint::{EXPECTED_MAX, Hint};
+use crate::keyspace::Keyspace;
 use crate::types::dictionary::Spread;
 use crate::types::sorted_set;
 use crate::{slot, space};
@@ -23,26 +24,39 @@ impl Keyspace {
     /// A hint that `commands` come next. Worth its cost for up to [`EXPECTED_MAX`] keys. It never
     /// changes an answer.
     #[expect(single_use_lifetimes, reason = "a lifetime can't be left out within `impl Trait`")]
-    pub fn expect<'a>(&self, commands: impl Iterator<Item = Upcoming<'a>> + Clone) {
-        let commands = commands.take(EXPECTED_MAX).filter(|(db, ..)| *db < DATABASES);
+    pub fn expect<'a>(&self, commands: impl Iterator<Item = Upcoming<'a>>) {
+        let mut commands = commands.take(EXPECTED_MAX).filter(|(db, ..)| *db < DATABASES);
+        let Some(first) = commands.next() else { return };
+        let (mut all, mut count) = ([first; EXPECTED_MAX], 1);
+        commands.for_each(|command| {
+            all.get_mut(count).into_iter().for_each(|place| *place = command);
+            count += 1;
+        });
+        self.expect_all(all.get(..count).unwrap_or_default());
+    }
+
+    fn expect_all(&self, commands: &[Upcoming<'_>]) {
         let (databases, mut hint) = (self.store.databases.get(), Hint::new(self.engine()));
         let (mut last, mut first_with_element) = (None, None);
-        commands.clone().for_each(|(db, spec, args)| {
-            if element(spec.id, args).is_some() {
+        for &(db, spec, args) in commands {
+            if matches!(spec.family, Family::Hash | Family::List | Family::Set | Family::SortedSet)
+            {
                 // Commands on one collection often follow each other.
                 if last.replace((db, args.at(1))) == last {
-                    return;
+                    continue;
                 }
-                first_with_element = first_with_element.or(last);
+                if element(spec.id, args).is_some() {
+                    first_with_element = first_with_element.or(last);
+                }
             }
             for at in spec.key_positions(args).take(EXPECTED_MAX) {
-                *hint.next_key() = space::meta(databases.row(db).physical, args.at(at));
+                hint.next_key().set_meta(databases.row(db).physical, args.at(at));
             }
-        });
+        }
         hint.give();
         // While keys come and go, most commands change the slot index, too.
         if self.store.take_index_changes() >= EXPECTED_MAX / 4 {
-            for (db, spec, args) in commands.clone().filter(|(_, spec, _)| !spec.is_read()) {
+            for &(db, spec, args) in commands.iter().filter(|(_, spec, _)| !spec.is_read()) {
                 if let Some(key) = spec.key_positions(args).next().map(|at| args.at(at)) {
                     *hint.next_key() =
                         space::slot(databases.row(db).physical, slot::position(key), key);
@@ -56,15 +70,10 @@ impl Keyspace {
         }
     }
 
-    #[expect(single_use_lifetimes, reason = "a lifetime can't be left out within `impl Trait`")]
-    fn expect_elements<'a>(
-        &self,
-        commands: impl Iterator<Item = Upcoming<'a>>,
-        hint: &mut Hint<'_>,
-    ) {
+    fn expect_elements(&self, commands: &[Upcoming<'_>], hint: &mut Hint<'_>) {
         let (mut last, mut collection) = (None, None);
         let mut moving = [None; EXPECTED_MAX];
-        for ((db, spec, args), moves) in commands.zip(&mut moving) {
+        for (&(db, spec, args), moves) in commands.iter().zip(&mut moving) {
             let Some(name) = element(spec.id, args) else { continue };
             if last.replace((db, args.at(1))) != last {
                 collection = self.large(db, args.at(1));

@@ -70,6 +70,15 @@ impl KeyBuf {
         self
     }
 
+    /// Makes this the same as [`meta`], in place. Moving a key that was just written makes the
+    /// processor wait for its stores.
+    #[inline]
+    pub(crate) fn set_meta(&mut self, physical: u32, key: &[u8]) {
+        self.len = 0;
+        self.heap.clear();
+        self.push(&[META]).push(&physical.to_be_bytes()).push(key);
+    }
+
     #[cold]
     fn spill(&mut self, bytes: &[u8]) {
         if let Some(inline) = self.inline.get(..self.len) {

@@ -452,6 +452,7 @@ impl Spec {
 
     /// The positions of the keys among `args`. A number of keys that is none, or more than there
     /// are arguments, names no keys: executing the command says what is wrong with it.
+    #[inline]
     pub fn key_positions(&self, args: Args<'_>) -> impl Iterator<Item = usize> + use<> {
         let count = i32::try_from(args.len()).unwrap_or(i32::MAX);
         let last =

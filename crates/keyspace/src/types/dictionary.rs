@@ -40,11 +40,11 @@ pub(crate) struct Spread {
 
 impl Spread {
     /// The payload of its key's record.
-    pub(crate) fn encode(&self) -> Vec<u8> {
-        let mut payload = Vec::with_capacity(size_of::<Self>());
-        payload.extend_from_slice([self.object, self.count].map(u64::to_be_bytes).as_flattened());
+    pub(crate) fn encode(&self) -> KeyBuf {
+        let mut payload = KeyBuf::EMPTY;
+        payload.push([self.object, self.count].map(u64::to_be_bytes).as_flattened());
         if self.fences > 0 {
-            payload.extend_from_slice(&self.fences.to_be_bytes());
+            payload.push(&self.fences.to_be_bytes());
         }
         payload
     }
@@ -74,6 +74,27 @@ impl Spread {
         key
     }
 
+    /// The key after all elements whose names have hashes up to this one.
+    fn after(&self, hash: u32) -> KeyBuf {
+        let end = || space::sub(self.object, &[BY_NAME + 1]);
+        hash.checked_add(1).map_or_else(end, |next| self.from(next))
+    }
+
+    /// The element after `before` others, among those whose names have hashes in this range.
+    pub(crate) fn nth(
+        &self,
+        reader: &dyn Reader,
+        [first, last]: [u32; 2],
+        before: u64,
+    ) -> Result<Option<Element>, EngineError> {
+        let (from, before) = (self.from(first), usize::try_from(before).unwrap_or(usize::MAX));
+        let mut found = reader.nth(from.as_slice(), self.after(last).as_slice(), before)?;
+        if let Some((key, _)) = &mut found {
+            key.drain(..from.as_slice().len().min(key.len()));
+        }
+        Ok(found)
+    }
+
     /// Visits the elements whose names have hashes from `first` to `last`.
     pub(crate) fn visit(
         &self,
@@ -82,12 +103,9 @@ impl Spread {
         last: u32,
         visitor: Visitor<'_>,
     ) -> Result<(), EngineError> {
-        let end = match last.checked_add(1) {
-            Some(behind) => self.from(behind).as_slice().to_vec(),
-            None => space::sub(self.object, &[BY_NAME]).end(),
-        };
+        let end = self.after(last);
         let head = self.from(0).as_slice().len();
-        reader.visit(self.from(first).as_slice(), &end, &mut |key, value| {
+        reader.visit(self.from(first).as_slice(), end.as_slice(), &mut |key, value| {
             visitor(key.get(head..).unwrap_or_default(), value)
         })
     }

@@ -4,7 +4,7 @@
 use quorate_engine::{EngineError, Found};
 
 use super::dictionary::{self, Dictionary, Spread};
-use super::{Kind, packed, wrong_type};
+use super::{Kind, packed};
 use crate::applying::Applying;
 use crate::record::{Brief, Encoding, Head};
 use crate::stop::Stop;
@@ -43,27 +43,20 @@ impl<'k> Editing<'k> {
     pub(crate) fn open(on: &mut Applying<'_>, key: &'k [u8], kind: Kind) -> Result<Self, Stop> {
         let place = on.place(key);
         let mut bytes = on.store.take_elements();
-        let Some(record) = on.store.record(&place)? else {
-            return Ok(Self::with(on, place, None, kind, bytes));
-        };
-        let old = *record.brief();
-        if old.expired_at(on.now_ms) {
-            let revision = record.revision();
-            on.store.remove_expired(&place, &old, revision)?;
-            return Ok(Self::with(on, place, None, kind, bytes));
-        }
-        if record.kind() != kind {
-            return Err(wrong_type());
-        }
-        let (payload, head) = (record.payload(), *record.head());
-        let form = if head.is_spread {
-            let spread = Spread::decode(payload)?;
-            on.store.keep_elements(bytes);
-            Form::Spread(spread)
-        } else {
+        let found = on.find_collection(&place, kind, |record| {
+            let payload = record.payload();
+            if record.head().is_spread {
+                return Spread::decode(payload).map(Form::Spread);
+            }
             bytes.extend_from_slice(payload);
-            Form::Packed { count: packed::count(payload)?, bytes }
+            Ok(Form::Packed { count: packed::count(payload)?, bytes: std::mem::take(&mut bytes) })
+        })?;
+        let Some((old, head, form)) = found else {
+            return Ok(Self::with(on, place, None, kind, bytes));
         };
+        if head.is_spread {
+            on.store.keep_elements(bytes);
+        }
         Ok(Self { place, old: Some(old), head, form, changed: false })
     }
 
@@ -199,6 +192,26 @@ impl<'k> Editing<'k> {
         Ok(was_there)
     }
 
+    /// Adds an element called `name`; false if there is one, which stays as it is.
+    pub(crate) fn add(
+        &mut self,
+        on: &mut Applying<'_>,
+        name: &[u8],
+        value: &[u8],
+    ) -> Result<bool, EngineError> {
+        let Form::Spread(spread) = &mut self.form else {
+            return Ok(self.get(on, name)?.is_none() && !self.put(on, name, value)?);
+        };
+        let key = spread.key(name);
+        if on.store.engine().get(key.as_slice())?.is_some() {
+            return Ok(false);
+        }
+        on.store.put_copy(key.as_slice(), value)?;
+        spread.count += 1;
+        self.note_size(name.len().max(value.len()));
+        Ok(true)
+    }
+
     /// Adds elements with different names to an empty collection. Many are written in the order of
     /// their records, which is much faster than adding each by itself.
     pub(crate) fn fill<V: AsRef<[u8]>>(
@@ -320,7 +333,7 @@ impl<'k> Editing<'k> {
             }
             Form::Spread(spread) => {
                 let head = Head { is_spread: true, ..head };
-                on.store.write_whole(&place, old.as_ref(), head, &spread.encode())
+                on.store.write_whole(&place, old.as_ref(), head, spread.encode().as_slice())
             }
         }
     }

@@ -18,17 +18,17 @@ use super::packed;
 use crate::chance::Chance;
 use crate::stop::Stop;
 
-/// How many elements a range has on average, or half as many. Finding a range costs as much as
-/// passing some dozen elements.
-const STRETCH_ELEMENTS: u64 = 64;
-/// The number of places in a range. Unless somebody chooses names on purpose, a range never has
-/// more elements.
-const STRETCH_ELEMENTS_MAX: u64 = 128;
+/// How many elements a range has on average, or a little fewer. With smaller ranges more places are
+/// empty; with larger ones an engine on disk passes more elements.
+const STRETCH_ELEMENTS: u64 = 96;
+/// The number of places in a range: six standard deviations above the average. Unless somebody
+/// chooses names on purpose, one range in a hundred million has more elements.
+const STRETCH_ELEMENTS_MAX: u64 = 156;
 /// After this many places without an element, somebody has probably chosen names with similar
 /// hashes. Then one is chosen by going through all elements.
 const TRIES_MAX: usize = 64;
 /// The cost of choosing one element, measured in elements that are passed.
-const DRAW_COST: u64 = 64;
+const DRAW_COST: u64 = 128;
 /// The most elements that may be requested if they may be repeated, because the reply has them all.
 const REPEATED_MAX: u64 = 1 << 20;
 
@@ -57,38 +57,19 @@ fn of_spread(
         return Ok(None);
     }
     let hashes = u64::from(u32::MAX) + 1;
-    let stretches = (spread.count / STRETCH_ELEMENTS).clamp(1, hashes).next_power_of_two();
-    let length = hashes / stretches;
+    let stretches = spread.count.div_ceil(STRETCH_ELEMENTS).min(hashes / 2);
+    let start = |stretch: u64| stretch * hashes / stretches;
     let bound = |hash: u64| u32::try_from(hash).unwrap_or(u32::MAX);
-    let tries = if stretches == 1 { 0 } else { TRIES_MAX };
+    let tries = if spread.count <= STRETCH_ELEMENTS_MAX { 0 } else { TRIES_MAX };
     for _ in 0..tries {
-        let first = chance.below(stretches) * length;
-        let place = chance.below(STRETCH_ELEMENTS_MAX);
-        let found = nth(of, spread, [bound(first), bound(first + length - 1)], place)?;
+        let stretch = chance.below(stretches);
+        let range = [bound(start(stretch)), bound(start(stretch + 1) - 1)];
+        let found = spread.nth(of.reader(), range, chance.below(STRETCH_ELEMENTS_MAX))?;
         if found.is_some() {
             return Ok(found);
         }
     }
-    nth(of, spread, [0, u32::MAX], chance.below(spread.count))
-}
-
-/// The element after `before` others, among those whose names have hashes in this range.
-fn nth(
-    of: &Dictionary<'_>,
-    spread: &Spread,
-    [first, last]: [u32; 2],
-    mut before: u64,
-) -> Result<Option<Element>, EngineError> {
-    let mut found = None;
-    spread.visit(of.reader(), first, last, &mut |name, value| {
-        if before > 0 {
-            before -= 1;
-            return ControlFlow::Continue(());
-        }
-        found = Some((name.to_vec(), value.to_bytes()));
-        ControlFlow::Break(())
-    })?;
-    Ok(found)
+    spread.nth(of.reader(), [0, u32::MAX], chance.below(spread.count))
 }
 
 /// `count` different elements, or all if there are not more.
@@ -98,6 +79,9 @@ pub(crate) fn different(
     chance: &mut Chance,
 ) -> Result<Vec<Element>, EngineError> {
     let all = of.len();
+    if count == 1 {
+        return Ok(Vec::from_iter(one(of, chance)?));
+    }
     let mut found = Vec::new();
     if count.saturating_mul(DRAW_COST) < all {
         let mut names = BTreeSet::new();

@@ -337,6 +337,7 @@ impl<'a> Parts<'a> {
         EntryError { at: self.at, what }
     }
 
+    #[inline]
     fn take(&mut self, len: usize) -> Result<&'a [u8], EntryError> {
         let end = self.at.checked_add(len).ok_or_else(|| self.wrong("length"))?;
         let taken = self.bytes.get(self.at..end).ok_or_else(|| self.wrong("ends too early"))?;
@@ -344,6 +345,7 @@ impl<'a> Parts<'a> {
         Ok(taken)
     }
 
+    #[inline]
     fn u8(&mut self) -> Result<u8, EntryError> {
         let byte = *self.bytes.get(self.at).ok_or_else(|| self.wrong("ends too early"))?;
         self.at += 1;
@@ -355,11 +357,23 @@ impl<'a> Parts<'a> {
         <[u8; 8]>::try_from(bytes).map(u64::from_le_bytes).map_err(|_| self.wrong("number"))
     }
 
+    #[inline]
     fn varint(&mut self) -> Result<u64, EntryError> {
-        if let Some(&short @ 0..0x80) = self.bytes.get(self.at) {
-            self.at += 1;
-            return Ok(short.into());
+        match *self.bytes.get(self.at..).unwrap_or_default() {
+            [short @ 0..0x80, ..] => {
+                self.at += 1;
+                Ok(short.into())
+            }
+            [low, high @ 0..0x80, ..] => {
+                self.at += 2;
+                Ok(u64::from(low & 0x7f) | u64::from(high) << 7)
+            }
+            _ => self.long_varint(),
         }
+    }
+
+    #[inline(never)]
+    fn long_varint(&mut self) -> Result<u64, EntryError> {
         let mut value = 0;
         for shift in (0..64).step_by(7) {
             let byte = self.u8()?;
@@ -371,11 +385,13 @@ impl<'a> Parts<'a> {
         Err(self.wrong("number too long"))
     }
 
+    #[inline]
     fn count(&mut self, max: usize) -> Result<usize, EntryError> {
         let count = usize::try_from(self.varint()?).ok().filter(|count| *count <= max);
         count.ok_or_else(|| self.wrong("count over the limit"))
     }
 
+    #[inline]
     fn span(&mut self) -> Result<Span, EntryError> {
         let len = self.count(self.bytes.len())?;
         let start = self.at;
@@ -389,6 +405,7 @@ impl<'a> Parts<'a> {
     }
 
     /// Reads the head of a command: database, id, and number of arguments.
+    #[inline]
     fn command_head(&mut self) -> Result<(u8, &'static Spec, usize), EntryError> {
         let db = self.u8()?;
         let id = self.take(2)?;
@@ -497,12 +514,13 @@ impl<'a> Parts<'a> {
     }
 
     /// The commands that were read ahead.
-    pub(crate) fn upcoming(&self) -> impl Iterator<Item = Upcoming<'_>> + Clone {
+    pub(crate) fn upcoming(&self) -> impl Iterator<Item = Upcoming<'_>> {
         let commands = self.ahead.iter().flat_map(|(part, ..)| part.commands());
         commands.map(|command| (command.db, command.spec, self.args(command)))
     }
 
     /// The arguments of a command of the current part.
+    #[inline]
     pub(crate) fn args(&self, command: &Command) -> Args<'_> {
         let spans = self.spans.get(command.first..command.first + command.count);
         Args::new(self.bytes, spans.unwrap_or_default()).unwrap_or_else(|| {

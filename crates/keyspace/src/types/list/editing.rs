@@ -12,7 +12,7 @@ use crate::applying::Applying;
 use crate::record::{Brief, Head};
 use crate::stop::Stop;
 use crate::store::Place;
-use crate::types::{Kind, packed, wrong_type};
+use crate::types::{Kind, packed};
 
 /// The position of the first element of a large list, so that there is space on both sides.
 const MIDDLE: u64 = 1 << 63;
@@ -35,17 +35,16 @@ impl<'k> Editing<'k> {
     /// The list at `key`. It is empty if there is none, and the WRONGTYPE error for another type.
     pub(crate) fn open(on: &mut Applying<'_>, key: &'k [u8]) -> Result<Self, Stop> {
         let place = on.place(key);
-        let Some(record) = on.find(&place)? else { return Ok(Self::new(on, place, None)) };
-        if record.kind() != Kind::List {
-            return Err(wrong_type());
-        }
-        let payload = record.payload();
-        let form = if record.head().is_spread {
-            Form::Spread(Spread::decode(payload)?)
-        } else {
-            Form::Packed { bytes: payload.to_vec(), count: packed::count(payload)? as u64 }
-        };
-        Ok(Self { place, old: Some(*record.brief()), head: *record.head(), form, changed: false })
+        let found = on.find_collection(&place, Kind::List, |record| {
+            let payload = record.payload();
+            Ok(if record.head().is_spread {
+                Form::Spread(Spread::decode(payload)?)
+            } else {
+                Form::Packed { bytes: payload.to_vec(), count: packed::count(payload)? as u64 }
+            })
+        })?;
+        let Some((old, head, form)) = found else { return Ok(Self::new(on, place, None)) };
+        Ok(Self { place, old: Some(old), head, form, changed: false })
     }
 
     /// An empty list that will replace `old`.
@@ -243,7 +242,7 @@ impl<'k> Editing<'k> {
             }
             Form::Spread(spread) => {
                 let head = Head { is_spread: true, ..head };
-                on.store.write_whole(&place, old.as_ref(), head, &spread.encode())
+                on.store.write_whole(&place, old.as_ref(), head, spread.encode().as_flattened())
             }
         }
     }

@@ -22,8 +22,8 @@ pub(super) struct Spread {
 }
 
 impl Spread {
-    pub(super) fn encode(&self) -> Vec<u8> {
-        [self.object, self.count, self.first].map(u64::to_be_bytes).concat()
+    pub(super) fn encode(&self) -> [[u8; 8]; 3] {
+        [self.object, self.count, self.first].map(u64::to_be_bytes)
     }
 
     pub(super) fn decode(payload: &[u8]) -> Result<Self, EngineError> {

@@ -16,14 +16,12 @@ pub(crate) fn add(
     to: &mut Editing<'_>,
     member: &[u8],
 ) -> Result<bool, EngineError> {
-    if to.get(on, member)?.is_some() {
-        return Ok(false);
-    }
+    // Order matters: the encoding decides how many members the compact form may have. A member
+    // that exists has had this effect already.
     if number::parse(member).is_none() {
         to.note_text();
     }
-    to.put(on, member, b"")?;
-    Ok(true)
+    to.add(on, member, b"")
 }
 
 /// Adds different members to an empty set.

@@ -14,7 +14,7 @@ use crate::record::{Brief, Head};
 use crate::space::damaged;
 use crate::stop::Stop;
 use crate::store::Place;
-use crate::types::{Kind, packed, wrong_type};
+use crate::types::{Kind, packed};
 
 /// See the top of this file.
 pub(crate) struct Editing<'k> {
@@ -35,17 +35,16 @@ impl<'k> Editing<'k> {
     /// The stream at `key`. It is empty if there is none, and the WRONGTYPE error for another type.
     pub(super) fn open(on: &mut Applying<'_>, key: &'k [u8]) -> Result<Self, Stop> {
         let place = on.place(key);
-        let Some(record) = on.find(&place)? else { return Ok(Self::new(on, place, None)) };
-        if record.kind() != Kind::Stream {
-            return Err(wrong_type());
-        }
-        let (figures, form) = decode(&record)?;
-        let form = match form {
-            view::Form::Packed(entries) => Form::Packed(entries.to_vec()),
-            view::Form::Spread(object) => Form::Spread(object),
+        let found = on.find_collection(&place, Kind::Stream, |record| {
+            Ok(match decode(record)? {
+                (figures, view::Form::Packed(entries)) => (figures, Form::Packed(entries.to_vec())),
+                (figures, view::Form::Spread(object)) => (figures, Form::Spread(object)),
+            })
+        })?;
+        let Some((old, head, (figures, form))) = found else {
+            return Ok(Self::new(on, place, None));
         };
-        let (old, head) = (Some(*record.brief()), *record.head());
-        Ok(Self { place, old, head, figures, form, changed: false })
+        Ok(Self { place, old: Some(old), head, figures, form, changed: false })
     }
 
     /// An empty stream that will replace `old`.
@@ -233,18 +232,19 @@ impl<'k> Editing<'k> {
         let Self { place, old, head, figures, form, .. } = self;
         let head = Head { revision: on.revision, ..head };
         let Figures { count, first, last, deleted, added } = figures;
-        let ids = [last.to_bytes(), deleted.to_bytes()].concat();
+        let ids = [last.to_bytes(), deleted.to_bytes()];
+        let ids = ids.as_flattened();
         let added = added.to_be_bytes();
         match form {
             Form::Packed(entries) => {
                 let head = Head { is_spread: false, ..head };
-                let payload = [&ids, &added[..], &entries].concat();
+                let payload = [ids, &added[..], &entries].concat();
                 on.store.write_whole(&place, old.as_ref(), head, &payload)
             }
             Form::Spread(object) => {
                 let head = Head { is_spread: true, ..head };
-                let counts = [object, count].map(u64::to_be_bytes).concat();
-                let payload = [&counts, &ids, &added[..], &first.to_bytes()].concat();
+                let counts = [object, count].map(u64::to_be_bytes);
+                let payload = [counts.as_flattened(), ids, &added[..], &first.to_bytes()].concat();
                 on.store.write_whole(&place, old.as_ref(), head, &payload)
             }
         }
