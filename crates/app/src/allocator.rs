@@ -1,14 +1,13 @@
-//! Makes the memory allocator ask the kernel for huge pages.
+//! Tunes glibc's memory allocator. It reads its tunables only when a process starts. So the process
+//! sets them and starts itself once more, in place. A tunable that the user has set stays.
 //!
 //! A key-value store reads all over its memory. With pages of 4 KiB, nearly every lookup also
 //! misses the processor's table of pages, and in a virtual machine that costs more than the cache
 //! miss itself. So huge pages save much processor time. Most systems grant them to programs that
-//! ask (`/sys/kernel/mm/transparent_hugepage/enabled` is `madvise`). glibc's allocator asks if a
-//! tunable says so, but reads the tunable only when the process starts. So the process sets the
-//! tunable and starts itself once more, in place. If the user has set the tunable to something
-//! else, it stays.
+//! ask (`/sys/kernel/mm/transparent_hugepage/enabled` is `madvise`). The allocator asks if a
+//! tunable says so.
 //!
-//! glibc 2.36 follows the tunable in only about half of the starts, because it compares a string
+//! glibc 2.36 follows that tunable in only about half of the starts, because it compares a string
 //! without its end. So the process checks whether it has huge pages, and otherwise tries a few
 //! times. It counts its attempts by how often the tunable is repeated.
 
@@ -19,24 +18,45 @@ use std::os::unix::process::CommandExt as _;
 use std::process::Command;
 
 const TUNABLES: &str = "GLIBC_TUNABLES";
-const TUNABLE: &str = "glibc.malloc.hugetlb";
+/// Tunables that are the same on every system.
+const FIXED: [(&str, u32); 3] = [
+    // Freed chunks in fast bins are merged all at once, by whichever thread next asks for a large
+    // one. After a million elements that stops the loop for longer than a client may wait.
+    ("glibc.malloc.mxfast", 0),
+    // The replies of an entry are allocated together and freed together, so the cache of a thread
+    // must hold thousands of small chunks.
+    ("glibc.malloc.tcache_count", 2048),
+    // Keeps that cache to some megabytes.
+    ("glibc.malloc.tcache_max", 512),
+];
+const HUGE_PAGES: &str = "glibc.malloc.hugetlb";
 const ASKING: &str = "glibc.malloc.hugetlb=1";
 /// The most starts. With so many, hardly any process is left without huge pages, and each takes
 /// only some milliseconds.
 const STARTS_MAX: usize = 8;
 const POLICY: &str = "/sys/kernel/mm/transparent_hugepage/enabled";
 
-/// Starts again with huge pages if the system grants them on request. If that fails, the process
-/// goes on without them: it is only slower.
-pub(crate) fn ask() {
-    if !cfg!(all(target_os = "linux", target_env = "gnu")) {
+/// Starts again if a tunable is missing. If that fails, the process goes on: it is only slower.
+pub(crate) fn tune() {
+    if !cfg!(all(target_os = "linux", target_env = "gnu")) || is_privileged() {
         return;
     }
     let policy = std::fs::read_to_string(POLICY).unwrap_or_default();
     let set = std::env::var_os(TUNABLES);
     let Some(tunables) = tunables(&policy, set.as_deref(), has_them()) else { return };
     let Err(error) = start_again(&tunables);
-    tracing::debug!(%error, "no huge pages");
+    tracing::debug!(%error, "the allocator is not tuned");
+}
+
+/// True for a binary that has capabilities or another owner's rights. glibc removes the tunables
+/// from its environment, so it would start again for ever.
+fn is_privileged() -> bool {
+    /// `AT_SECURE`, see getauxval(3).
+    const SECURE: usize = 23;
+    let Ok(vector) = std::fs::read("/proc/self/auxv") else { return true };
+    #[expect(clippy::host_endian_bytes, reason = "the kernel writes this machine's words")]
+    let words: Vec<_> = vector.as_chunks().0.iter().copied().map(usize::from_ne_bytes).collect();
+    words.as_chunks().0.iter().any(|[kind, value]| *kind == SECURE && *value != 0)
 }
 
 /// True when some memory of this process is marked for huge pages. The allocator marks it from its
@@ -49,21 +69,24 @@ fn has_them() -> bool {
 
 /// The new value of the tunables; `None` when they must stay as they are.
 fn tunables(policy: &str, set: Option<&OsStr>, has_them: bool) -> Option<OsString> {
-    // All programs get huge pages, or none does, so there is nothing to ask for.
-    if has_them || !policy.contains("[madvise]") {
-        return None;
-    }
     let set = set.unwrap_or_default();
     let text = set.to_string_lossy();
+    let missing = FIXED.iter().filter(|(name, _)| !text.contains(name));
+    let mut added: Vec<_> = missing.map(|(name, value)| format!("{name}={value}")).collect();
     let asked = text.matches(ASKING).count();
-    if asked < text.matches(TUNABLE).count() || asked >= STARTS_MAX {
+    // With another policy all programs get huge pages, or none does.
+    let may_ask = policy.contains("[madvise]") && asked == text.matches(HUGE_PAGES).count();
+    if may_ask && !has_them && asked < STARTS_MAX {
+        added.push(ASKING.to_owned());
+    }
+    if added.is_empty() {
         return None;
     }
     let mut tunables = set.to_owned();
     if !tunables.is_empty() {
         tunables.push(":");
     }
-    tunables.push(ASKING);
+    tunables.push(added.join(":"));
     Some(tunables)
 }
 
@@ -82,9 +105,22 @@ mod tests {
 
     const ON_REQUEST: &str = "always [madvise] never\n";
 
+    const USUAL: &str =
+        "glibc.malloc.mxfast=0:glibc.malloc.tcache_count=2048:glibc.malloc.tcache_max=512";
+
+    /// What becomes of `set`, apart from the tunables that every start gets.
     fn after(policy: &str, set: &str, has_them: bool) -> Option<String> {
-        let tunables = tunables(policy, Some(OsStr::new(set)), has_them);
-        tunables.map(|tunables| tunables.into_string().unwrap())
+        let set = if set.is_empty() { USUAL.to_owned() } else { format!("{USUAL}:{set}") };
+        let tunables = tunables(policy, Some(OsStr::new(&set)), has_them)?.into_string().unwrap();
+        Some(tunables.strip_prefix(USUAL).unwrap().trim_start_matches(':').to_owned())
+    }
+
+    #[test]
+    fn tunables_that_the_user_has_not_set_are_added_once() {
+        assert_eq!(tunables("", None, false).unwrap(), USUAL);
+        let own = tunables("", Some(OsStr::new("glibc.malloc.mxfast=64")), false).unwrap();
+        assert_eq!(own, *USUAL.replace("mxfast=0", "mxfast=64"));
+        assert_eq!(tunables("", Some(&own), false), None);
     }
 
     #[test]

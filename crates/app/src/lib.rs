@@ -3,6 +3,7 @@
 //! from outside.
 
 mod advice;
+mod allocator;
 mod audit;
 mod backup;
 mod cli;
@@ -18,7 +19,6 @@ mod file;
 mod flags;
 mod health;
 mod http;
-mod huge_pages;
 mod inspect;
 mod joining;
 mod layers;

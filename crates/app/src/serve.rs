@@ -13,7 +13,7 @@ use crate::layers::{Layer, Layers};
 use crate::settings::Settings;
 use crate::stop::Stop;
 use crate::{
-    advice, credentials, defaults, file, huge_pages, inspect, joining, logging, notify, open_files,
+    advice, allocator, credentials, defaults, file, inspect, joining, logging, notify, open_files,
     path, progress, stop, variables,
 };
 
@@ -34,7 +34,7 @@ pub(crate) fn run(flags: Layer, out: &mut dyn Write) -> Result<(), Failure> {
     #[cfg(debug_assertions)]
     let server = fake_formats(server)?;
     let refilter = logging::start(logging);
-    huge_pages::ask();
+    allocator::tune();
     let strange = variables::strange();
     if !strange.is_empty() {
         tracing::warn!("not settings of this version, ignored: {}", strange.join(", "));
