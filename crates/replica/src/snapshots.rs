@@ -3,6 +3,7 @@
 //! All disk work runs on lanes. The loop only switches to a state that was read and checked before.
 
 pub(crate) mod file;
+mod pace;
 mod planted;
 pub(crate) mod receiving;
 pub(crate) mod room;
@@ -14,6 +15,7 @@ use quorate_consensus::snapshot::SnapshotError;
 use quorate_consensus::{Index, SnapshotMark};
 
 use self::file::check;
+use self::pace::Sizes;
 use crate::jobs::Job;
 use crate::replica::{Replica, Stop};
 use crate::snapshots::state::RETRY;
@@ -42,8 +44,10 @@ impl Replica {
         let is_replayed = self.machine.applied() >= group.committed_at_start();
         self.cut_what_is_kept(since)?;
         let state_bytes = self.machine.keyspace().engine().stats().payload_bytes;
+        let usual_bytes = self.settings.snapshot_log_bytes;
         // Leave room for entries that are written while a snapshot is made.
-        let has_grown = log_bytes > self.settings.snapshot_log_bytes.max(state_bytes)
+        let has_grown = log_bytes > usual_bytes.max(state_bytes)
+            || self.snapshots.pace.is_due(now, Sizes { log_bytes, state_bytes, usual_bytes })
             || (log_bytes > self.snapshots.room.log_bytes() / 2 && !self.snapshots.room.is_short());
         // A snapshot that does not fit fills the disk while it is tried. (The superuser has
         // reserved space that is not reported.)
@@ -75,6 +79,7 @@ impl Replica {
             return;
         };
         self.snapshots.making = true;
+        self.snapshots.pace.begin(self.env.clock.now());
         let mark =
             SnapshotMark { index, term, configuration: self.machine.configuration().clone() };
         if plants::is(Planted::LogCutTooEarly)
@@ -96,6 +101,7 @@ impl Replica {
         result: Result<u64, SnapshotError>,
     ) -> Result<(), Stop> {
         self.snapshots.making = false;
+        self.snapshots.pace.end(self.env.clock.now());
         let bytes = match result {
             Ok(bytes) => bytes,
             Err(error) => {

@@ -8,6 +8,7 @@ use quorate_consensus::{Index, NodeId};
 use quorate_env::Mono;
 
 use crate::snapshots::file::Restored;
+use crate::snapshots::pace::Pace;
 use crate::snapshots::receiving::state::Answer;
 use crate::snapshots::room::state::Room;
 use crate::snapshots::sending::state::Sending;
@@ -16,6 +17,7 @@ use crate::snapshots::sending::state::Sending;
 pub(crate) struct Snapshots {
     pub(crate) store: SnapshotStore,
     pub(super) making: bool,
+    pub(super) pace: Pace,
     pub(super) failed_at: Option<Mono>,
     /// When our own newest file was read again last.
     pub(super) checked_at: Option<Mono>,
@@ -48,6 +50,7 @@ impl Snapshots {
             receiver: Arc::new(Mutex::new(Receiver::new(store.clone()))),
             store,
             making: false,
+            pace: Pace::default(),
             failed_at: None,
             checked_at: None,
             damaged: None,

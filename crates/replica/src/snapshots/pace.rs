@@ -1,0 +1,100 @@
+//! When a large state gets a snapshot before its log has become as large as it is.
+//!
+//! A restart replays the log, which takes several times as long per key as loading a snapshot. But
+//! a snapshot of a large state costs too much to make it often beside many writes. So it is made
+//! early only while the log grows slowly, and only for a small share of the time.
+
+use std::time::Duration;
+
+use quorate_env::Mono;
+
+/// The log grows slowly if it gets at most [`CALM_BYTES`] in this time.
+const WINDOW: Duration = Duration::from_millis(250);
+const CALM_BYTES: u64 = 1024 * 1024;
+/// Early snapshots take at most this fraction of the time.
+const TIME_PART: u32 = 20;
+/// The log must have this fraction of the state's size, which limits what is written to the disk.
+const STATE_PART: u64 = 16;
+/// And this fraction of the size at which a small state gets its snapshot.
+const USUAL_PART: u64 = 4;
+
+/// The sizes that decide.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Sizes {
+    /// The log since the last snapshot.
+    pub(super) log_bytes: u64,
+    pub(super) state_bytes: u64,
+    /// The log at which a small state gets a snapshot.
+    pub(super) usual_bytes: u64,
+}
+
+/// See the module.
+#[derive(Debug, Default)]
+pub(super) struct Pace {
+    /// When the present window began, and the size of the log then.
+    window: (Mono, u64),
+    began_at: Mono,
+    rests_until: Mono,
+}
+
+impl Pace {
+    /// On each tick: true if an early snapshot is due.
+    pub(super) fn is_due(&mut self, now: Mono, sizes: Sizes) -> bool {
+        let (Sizes { log_bytes, state_bytes, usual_bytes }, (since, before)) = (sizes, self.window);
+        if now.since(since) < WINDOW {
+            return false;
+        }
+        self.window = (now, log_bytes);
+        log_bytes.abs_diff(before) <= CALM_BYTES
+            && state_bytes > usual_bytes
+            && log_bytes > (state_bytes / STATE_PART).max(usual_bytes / USUAL_PART)
+            && now >= self.rests_until
+    }
+
+    /// A snapshot is begun, for whatever reason.
+    pub(super) fn begin(&mut self, now: Mono) {
+        self.began_at = now;
+    }
+
+    /// It has ended.
+    pub(super) fn end(&mut self, now: Mono) {
+        self.rests_until = self.began_at + now.since(self.began_at).saturating_mul(TIME_PART);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const MIB: u64 = 1 << 20;
+
+    /// The seconds in which snapshots begin, in ten minutes. Each takes three seconds.
+    fn snapshots(state_bytes: u64, mut log_bytes: u64, bytes_per_second: u64) -> Vec<u64> {
+        let (mut pace, mut begun) = (Pace::default(), Vec::new());
+        for window in 1..2400 {
+            let now = Mono::default() + WINDOW * window;
+            log_bytes += bytes_per_second / 4;
+            if pace.is_due(now, Sizes { log_bytes, state_bytes, usual_bytes: 256 * MIB }) {
+                begun.push(now.0.as_secs());
+                pace.begin(now);
+                pace.end(now + Duration::from_secs(3));
+                log_bytes = 0;
+            }
+        }
+        begun
+    }
+
+    #[test]
+    fn a_large_state_gets_one_snapshot_when_the_writes_have_ended() {
+        assert_eq!(snapshots(1600 * MIB, 1500 * MIB, 0), [0]);
+        assert_eq!(snapshots(1600 * MIB, 90 * MIB, 0), [], "little to replay");
+        assert_eq!(snapshots(200 * MIB, 200 * MIB, 0), [], "a small state");
+    }
+
+    #[test]
+    fn early_snapshots_take_little_time_and_none_beside_many_writes() {
+        let begun = snapshots(1600 * MIB, 0, 4 * MIB);
+        assert!(begun.len() > 5 && begun.windows(2).all(|two| two[1] - two[0] >= 60), "{begun:?}");
+        assert_eq!(snapshots(1600 * MIB, 0, 5 * MIB), []);
+    }
+}
