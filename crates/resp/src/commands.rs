@@ -22,7 +22,7 @@ mod transaction;
 use std::time::Duration;
 
 use bytes::Bytes;
-use quorate_api::{Args, CommandId as Id, Consistency, Reply, Spec, glob};
+use quorate_api::{Args, CommandId as Id, Consistency, Reply, Spec};
 
 use crate::session::Session;
 
@@ -80,26 +80,7 @@ fn ping(args: Args<'_>) -> Reply {
     }
 }
 
-/// True if `argument` is the option `name`, in any case.
-pub(crate) fn is(argument: &[u8], name: &str) -> bool {
-    argument.eq_ignore_ascii_case(name.as_bytes())
-}
-
-/// True when the name of a command or setting, which is in lower case, matches `pattern` in any
-/// case.
-pub(crate) fn fits_name(pattern: &[u8], name: &str) -> bool {
-    // Limits the work that a client can ask for.
-    const PATTERN_BYTES_MAX: usize = 1024;
-    pattern.len() <= PATTERN_BYTES_MAX
-        && glob::matches(&pattern.to_ascii_lowercase(), name.as_bytes())
-}
-
 /// A text for humans: INFO, CLIENT LIST.
 pub(crate) fn text(text: String) -> Reply {
     Reply::Verbatim(*b"txt", Bytes::from(text))
-}
-
-/// Lossy text of an argument, for error messages.
-pub(crate) fn shown(argument: &[u8]) -> String {
-    String::from_utf8_lossy(argument.get(..128).unwrap_or(argument)).into_owned()
 }

@@ -5,40 +5,25 @@
 //! Those that the node answers alone do not: operators and monitoring need them most when there is
 //! no leader.
 
+pub(crate) mod unconfirmed;
+
 use std::task::{Context, Poll};
 use std::time::Duration;
 
 use quorate_api::acl::{Proof, Users};
-use quorate_api::api::CatchingUp;
 use quorate_api::audit::{Outcome, Record};
 use quorate_api::command::Flags;
 use quorate_api::{Args, CommandId as Id, Consistency, Error, Spec};
-use quorate_env::Mono;
 
+use self::unconfirmed::{Barrier, Unconfirmed};
 use crate::access::Who;
 use crate::blocked::Blocked;
-use crate::commands::{config, is};
+use crate::commands::config;
 use crate::session::Session;
+use crate::words::is;
 
 /// The pause after a barrier has failed.
 const RETRY_PAUSE: Duration = Duration::from_secs(1);
-
-/// A login that the node has checked only against its own state.
-pub(crate) struct Unconfirmed {
-    proof: Proof,
-    barrier: Barrier,
-}
-
-enum Barrier {
-    /// It begins in this turn, so that a pipeline of logins needs only one.
-    Wanted,
-    Running(CatchingUp),
-    /// The commands of this turn get the error. Otherwise each command of a pipeline would wait for
-    /// a barrier of its own.
-    Failed(Error),
-    /// It begins again in the first turn after this time, or when a command needs it.
-    Idle(Mono),
-}
 
 impl Session {
     /// Logs the connection in as `who`, until the node knows whether `proof` is still valid.

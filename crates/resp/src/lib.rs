@@ -1,6 +1,6 @@
 //! Front-end: the Redis protocol, and a client for it.
 //!
-//! [`Server`] and [`serve`] serve clients of a member, through [`quorate_api::Api`]. [`Client`] is
+//! [`Server`] and [`serve()`] serve a member's clients through [`quorate_api::Api`]. [`Client`] is
 //! the other side. Nothing here knows what a key holds, that there is consensus, or how a socket is
 //! opened. The path of a command: `connection` reads, `decode` finds its arguments, `session`
 //! decides who answers, `replies` keeps the order, `encode` writes.
@@ -27,6 +27,7 @@ pub mod options;
 mod output;
 mod registry;
 mod replies;
+mod serve;
 pub mod server;
 mod session;
 mod settings;
@@ -39,11 +40,13 @@ mod translated;
 mod unread;
 pub mod value;
 mod watches;
+mod words;
 mod worker;
 
 pub use client::{Client, ClientError};
 pub use documentation::commands_markdown;
 pub use options::{Options, Setting};
-pub use server::{Server, serve, turn_away};
+pub use serve::{serve, turn_away};
+pub use server::Server;
 pub use stats::Stats;
 pub use value::Value;

@@ -15,7 +15,7 @@ use quorate_api::{Answer, Message, OwnedCall, Reply};
 use quorate_env::Stream;
 
 use crate::calls::Counted;
-use crate::commands::acl::SetUser;
+use crate::commands::acl::set_user::SetUser;
 use crate::encode::{self, Protocol};
 use crate::large::{LargeReply, Shape};
 use crate::output::Output;

@@ -1,27 +1,21 @@
-//! What all connections of a node share, and the function that serves one.
+//! What all connections of a node share.
 
 use std::cell::{Cell, OnceCell, RefCell};
-use std::future::poll_fn;
-use std::pin::pin;
 use std::rc::{Rc, Weak};
 use std::sync::Arc;
-use std::task::Poll;
-use std::time::Duration;
 
 use quorate_api::acl::{Roster, Users};
 use quorate_api::audit::Audit;
 use quorate_api::limits::PENDING_BYTES_MAX;
 use quorate_api::{Answer, Api, Channels, Consistency, Error, Reply};
-use quorate_env::{Env, Stream};
-use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use quorate_env::Env;
 
-use crate::commands::pause::Pause;
+use crate::commands::pause::state::Pause;
 use crate::commands::role::leading;
-use crate::connection::Connection;
 use crate::denials::Denials;
-use crate::encode::{self, Protocol};
 use crate::options::{MakeRoom, Options, Setting};
 use crate::registry::Registry;
+pub use crate::serve::{serve, turn_away};
 use crate::settings;
 use crate::stats::{self, Counters, Stats};
 use crate::strangers::Strangers;
@@ -190,7 +184,7 @@ impl Server {
     }
 
     /// Why no further connection is served.
-    fn refusal(&self) -> Option<Answer> {
+    pub(crate) fn refusal(&self) -> Option<Answer> {
         if self.is_draining() {
             // This tells clients that nothing was changed, and that they can ask another member.
             let status = self.api.status();
@@ -204,7 +198,7 @@ impl Server {
         (self.registry.len() >= self.connections_max.get()).then(|| self.too_many())
     }
 
-    fn too_many(&self) -> Answer {
+    pub(crate) fn too_many(&self) -> Answer {
         stats::add(&self.counters.refused, 1);
         Ok(Reply::err("max number of clients reached"))
     }
@@ -225,46 +219,6 @@ impl Server {
             spare.push(buffer);
         }
     }
-}
-
-/// A refused client has this long to stop writing and read the reason.
-const GOODBYE_TIME: Duration = Duration::from_secs(1);
-
-/// Serves one connection until either side closes it.
-pub async fn serve(server: Rc<Server>, stream: Box<dyn Stream>) {
-    if let Some(refusal) = server.refusal() {
-        return say_goodbye(&server, stream, &refusal).await;
-    }
-    stats::add(&server.counters.accepted, 1);
-    let mut connection = Connection::new(server, stream);
-    poll_fn(|cx| connection.poll(cx)).await;
-}
-
-/// Tells a client that there are too many connections, and closes.
-pub async fn turn_away(server: Rc<Server>, stream: Box<dyn Stream>) {
-    let refusal = server.refusal().unwrap_or_else(|| server.too_many());
-    say_goodbye(&server, stream, &refusal).await;
-}
-
-/// Sends `answer` once, and closes.
-async fn say_goodbye(server: &Server, mut stream: Box<dyn Stream>, answer: &Answer) {
-    let mut late = server.env.clock.sleep(GOODBYE_TIME);
-    let mut leaving = pin!(async {
-        let mut buffer = server.take_buffer();
-        encode::put_answer(&mut buffer, Protocol::Resp2, answer);
-        stream.write_all(&buffer).await?;
-        stream.shutdown().await?;
-        // Closing with unread bytes resets the connection, and the reset may overtake the answer.
-        while stream.read_buf(&mut buffer).await? > 0 {
-            buffer.clear();
-        }
-        std::io::Result::Ok(())
-    });
-    // Errors don't matter: the client may have disconnected.
-    poll_fn(|cx| {
-        if leaving.as_mut().poll(cx).is_ready() { Poll::Ready(()) } else { late.as_mut().poll(cx) }
-    })
-    .await;
 }
 
 /// Counts a connection's unfinished commands against the server's limit.

@@ -18,7 +18,7 @@ use crate::access::Access;
 use crate::audited_writes;
 use crate::blocked::Blocked;
 use crate::calls::{Counted, Meter};
-use crate::confirmation::Unconfirmed;
+use crate::confirmation::unconfirmed::Unconfirmed;
 use crate::decode::Trust;
 use crate::encode::Protocol;
 use crate::registry::Profile;

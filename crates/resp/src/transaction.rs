@@ -6,9 +6,9 @@ use quorate_api::{Answer, Args, CommandId, Consistency, Error, OwnedArgs, OwnedC
 use quorate_api::{Transaction, Watch, command::Flags};
 
 use crate::calls::Counted;
-use crate::commands::select;
 use crate::error;
 use crate::translated::{self, Effort, Finish, Translation};
+use crate::words::database;
 
 /// A command queued by MULTI.
 #[derive(Debug)]
@@ -100,7 +100,7 @@ impl Block {
                 By::Node
             } else {
                 if spec.id == CommandId::Select {
-                    db = select::database(args.as_args().at(1)).unwrap_or(db);
+                    db = database(args.as_args().at(1)).unwrap_or(db);
                 }
                 By::Connection(spec, args)
             };

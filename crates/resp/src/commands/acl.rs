@@ -1,34 +1,29 @@
 //! The ACL command. Changes go through the log; lists come from this node's state.
 
+pub(crate) mod set_user;
+
 use std::sync::Arc;
 
 use bytes::Bytes;
 use quorate_api::acl::{self, DEFAULT_USER, Known, Rules, User};
-use quorate_api::audit::{OpenRecord, Outcome, Record, Subject};
+use quorate_api::audit::{Outcome, Record, Subject};
 use quorate_api::command::{self, CATEGORIES, Categories, Flags, subcommand};
 use quorate_api::{Answer, Args, CommandId, Error, OwnedArgs, Reply};
 
+use self::set_user::SetUser;
 use crate::blocked::Blocked;
 use crate::calls::Counted;
-use crate::commands::{help, is, shown};
+use crate::commands::help;
 use crate::decode::integer;
 use crate::replies::{Awaited, Due};
 use crate::session::Session;
+use crate::words::{is, shown};
 
 /// How often a change is tried while other clients change the same user.
 const TRIES_MAX: usize = 64;
 /// The default length of a generated password.
 const PASSWORD_BITS: i64 = 256;
 const PASSWORD_BITS_MAX: i64 = 4096;
-
-/// An ACL SETUSER that waits for its answer.
-#[derive(Debug)]
-pub(crate) struct SetUser {
-    args: OwnedArgs,
-    /// Earlier attempts, which failed because another client changed the same user.
-    tries: usize,
-    record: OpenRecord,
-}
 
 /// A user for replies. `default` is shown even before it has a record.
 struct Shown {

@@ -4,11 +4,11 @@ use quorate_api::api::Administering;
 use quorate_api::{AdminRequest, Args, Reply};
 
 use crate::blocked::Blocked;
-use crate::commands::is;
 use crate::decode::integer;
 use crate::error;
 use crate::registry::Unblocked;
 use crate::session::{Flow, Session};
+use crate::words::is;
 
 /// The first word of the error after CLIENT UNBLOCK ... ERROR.
 const UNBLOCKED: &str = "UNBLOCKED";

@@ -7,10 +7,11 @@ use bytes::Bytes;
 use quorate_api::acl::DEFAULT_USER;
 use quorate_api::{Args, Consistency, Reply};
 
-use crate::commands::{help, is, shown, text};
+use crate::commands::{help, text};
 use crate::decode::integer;
 use crate::registry::Profile;
 use crate::session::{Replying, Session};
+use crate::words::{is, shown};
 
 /// A name that fits into a line of CLIENT LIST.
 pub(crate) fn name(argument: &[u8]) -> Result<String, Reply> {

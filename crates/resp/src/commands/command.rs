@@ -4,8 +4,9 @@ use quorate_api::command::{self, Categories, Flags, Keys};
 use quorate_api::{Args, OwnedArgs, Reply, Spec};
 
 use crate::commands::subcommands::{self, Subcommand};
-use crate::commands::{fits_name, help, is, syntax};
+use crate::commands::{help, syntax};
 use crate::family;
+use crate::words::{fits_name, is};
 
 /// Subcommand and number of arguments are already checked.
 pub(crate) fn command(args: Args<'_>) -> Reply {

@@ -10,11 +10,12 @@ use quorate_api::{Args, CommandId, KeyEvents, OwnedArgs, Reply, command};
 
 use crate::blocked::Blocked;
 use crate::calls::Counted;
+use crate::commands::help;
 use crate::commands::role::{host_and_port, leading};
-use crate::commands::{fits_name, help, is, shown};
 use crate::replies::Awaited;
 use crate::session::Session;
 use crate::settings;
+use crate::words::{fits_name, is, shown};
 
 const MAXCLIENTS: &str = "maxclients";
 /// More connections than any machine has ports.

@@ -5,10 +5,11 @@ use std::time::Duration;
 use quorate_api::{Args, Reply};
 
 use crate::blocked::Blocked;
-use crate::commands::{help, is, shown, text};
+use crate::commands::{help, text};
 use crate::encode::{self, Protocol};
 use crate::error;
 use crate::session::{Flow, Session};
+use crate::words::{is, shown};
 
 /// A day. The limit also prevents an overflow.
 const SLEEP_SECONDS_MAX: f64 = 86_400.0;

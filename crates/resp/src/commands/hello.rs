@@ -3,10 +3,11 @@
 use quorate_api::status::Role;
 use quorate_api::{Args, ErrorCode, Reply};
 
-use crate::commands::{client, is, shown};
+use crate::commands::client;
 use crate::decode::integer;
 use crate::encode::Protocol;
 use crate::session::{Flow, Replying, Session};
+use crate::words::{is, shown};
 
 /// The version of Redis by which clients detect features.
 pub(crate) const REDIS_VERSION: &str = "7.2.4";

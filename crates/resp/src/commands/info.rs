@@ -6,10 +6,11 @@ use quorate_env::Usage;
 
 use crate::commands::hello::REDIS_VERSION;
 use crate::commands::role::{host_and_port, leading};
-use crate::commands::{is, text};
+use crate::commands::text;
 use crate::denials::Reason;
 use crate::session::Session;
 use crate::stats::{NodeCounts, Stats};
+use crate::words::is;
 
 /// The input of all sections.
 struct Facts<'a> {

@@ -1,25 +1,21 @@
 //! CLIENT PAUSE and UNPAUSE: the commands of this node's Redis clients wait. HTTP clients and other
 //! nodes are not affected.
 
+pub(crate) mod state;
+
 use std::time::Duration;
 
 use quorate_api::{Args, CommandId, Reply, Spec, command::Flags};
-use quorate_env::Mono;
 
+use self::state::Pause;
 use crate::blocked::Blocked;
-use crate::commands::{is, subcommands};
+use crate::commands::subcommands;
 use crate::decode::integer;
 use crate::session::Session;
+use crate::words::is;
 
 /// A year. The limit also prevents an overflow.
 const PAUSE_MS_MAX: u64 = 365 * 24 * 3600 * 1000;
-
-/// Which commands wait, and until when.
-#[derive(Clone, Copy, Debug)]
-pub(crate) struct Pause {
-    until: Mono,
-    writes_only: bool,
-}
 
 impl Session {
     /// CLIENT PAUSE timeout [WRITE | ALL].

@@ -6,11 +6,12 @@ use quorate_api::{
 };
 
 use crate::calls::Counted;
-use crate::commands::{help, shown};
+use crate::commands::help;
 use crate::encode::Protocol;
 use crate::replies::Due;
 use crate::session::{Flow, Session};
 use crate::subscribing::Direction;
+use crate::words::shown;
 
 /// The size of a confirmation without the name.
 const CONFIRMATION_BYTES: usize = 64;

@@ -7,7 +7,6 @@ use quorate_api::{
 
 use crate::blocked::Blocked;
 use crate::calls::Counted;
-use crate::commands::is;
 use crate::commands::pubsub::subscribes;
 use crate::error;
 use crate::replies::{Awaited, Due};
@@ -15,6 +14,7 @@ use crate::session::{Flow, Session};
 use crate::transaction::Block;
 use crate::unread::{overloaded, returns_values};
 use crate::watches::Watches;
+use crate::words::is;
 
 impl Session {
     pub(crate) fn multi(&mut self) {

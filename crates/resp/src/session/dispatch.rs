@@ -14,13 +14,14 @@ use super::offloading::TRANSLATED_BYTES_MAX;
 use super::{Flow, Replying, Session};
 use crate::blocked::Blocked;
 use crate::calls::Counted;
+use crate::commands::config;
 use crate::commands::subcommands::{self, Subcommand};
-use crate::commands::{config, is};
 use crate::error;
 use crate::replies::{Awaited, Due};
 use crate::transaction::Block;
 use crate::translated::{self, Translation};
 use crate::unread::{overloaded, returns_values};
+use crate::words::is;
 
 /// Commands that the node executes.
 const DATA: Flags = Flags::READ.with(Flags::WRITE);

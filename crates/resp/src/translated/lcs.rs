@@ -4,8 +4,8 @@ use bytes::Bytes;
 use quorate_api::{Args, CommandId, OwnedArgs, Reply, command};
 
 use super::{Effort, Finish, Translation};
-use crate::commands::is;
 use crate::decode::integer;
+use crate::words::is;
 
 /// The limit on the product of both lengths, for all LCS of a transaction together. Other large
 /// replies wait meanwhile.

@@ -4,8 +4,8 @@ use quorate_api::{Args, CommandId, ErrorCode, OwnedArgs, Reply, command};
 
 use super::content::Content;
 use super::{Finish, Translation, payload};
-use crate::commands::is;
 use crate::decode::integer;
+use crate::words::is;
 
 #[derive(Default)]
 struct Options {

@@ -4,7 +4,8 @@
 use quorate_api::{Args, CommandId, OwnedArgs, Reply, command};
 
 use super::{Finish, Translation};
-use crate::commands::{help, is};
+use crate::commands::help;
+use crate::words::is;
 
 pub(super) fn translate(args: Args<'_>) -> Result<Translation, Reply> {
     let name = args.at(1);

@@ -1,0 +1,56 @@
+//! Serves a new connection, or tells its client why it is refused.
+
+use std::future::poll_fn;
+use std::pin::pin;
+use std::rc::Rc;
+use std::task::Poll;
+use std::time::Duration;
+
+use quorate_api::Answer;
+use quorate_env::Stream;
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+
+use crate::connection::Connection;
+use crate::encode::{self, Protocol};
+use crate::server::Server;
+use crate::stats;
+
+/// A refused client has this long to stop writing and read the reason.
+const GOODBYE_TIME: Duration = Duration::from_secs(1);
+
+/// Serves one connection until either side closes it.
+pub async fn serve(server: Rc<Server>, stream: Box<dyn Stream>) {
+    if let Some(refusal) = server.refusal() {
+        return say_goodbye(&server, stream, &refusal).await;
+    }
+    stats::add(&server.counters.accepted, 1);
+    let mut connection = Connection::new(server, stream);
+    poll_fn(|cx| connection.poll(cx)).await;
+}
+
+/// Tells a client that there are too many connections, and closes.
+pub async fn turn_away(server: Rc<Server>, stream: Box<dyn Stream>) {
+    let refusal = server.refusal().unwrap_or_else(|| server.too_many());
+    say_goodbye(&server, stream, &refusal).await;
+}
+
+/// Sends `answer` once, and closes.
+async fn say_goodbye(server: &Server, mut stream: Box<dyn Stream>, answer: &Answer) {
+    let mut late = server.env.clock.sleep(GOODBYE_TIME);
+    let mut leaving = pin!(async {
+        let mut buffer = server.take_buffer();
+        encode::put_answer(&mut buffer, Protocol::Resp2, answer);
+        stream.write_all(&buffer).await?;
+        stream.shutdown().await?;
+        // Closing with unread bytes resets the connection, and the reset may overtake the answer.
+        while stream.read_buf(&mut buffer).await? > 0 {
+            buffer.clear();
+        }
+        std::io::Result::Ok(())
+    });
+    // Errors don't matter: the client may have disconnected.
+    poll_fn(|cx| {
+        if leaving.as_mut().poll(cx).is_ready() { Poll::Ready(()) } else { late.as_mut().poll(cx) }
+    })
+    .await;
+}
