@@ -14,7 +14,8 @@ use serde_json::Value;
 
 use self::download::Source;
 use crate::failure::Failure;
-use crate::flags::{BACKUP_CREATE, BACKUP_RESTORE, BACKUP_VERIFY, CommandTable};
+use crate::flags::table::CommandTable;
+use crate::flags::{BACKUP_CREATE, BACKUP_RESTORE, BACKUP_VERIFY};
 use crate::layers::{Layer, Layers};
 use crate::login::Login;
 use crate::progress::{Progress, Unit};

@@ -5,7 +5,8 @@ use clap::builder::PossibleValuesParser;
 use clap::error::ErrorKind;
 use clap::{Arg, ArgAction, ArgMatches, Command, ValueHint};
 
-use crate::flags::{COMMANDS, CommandTable, Flag, GROUPS, Offer, ValueKind};
+use crate::flags::table::{CommandTable, Flag, Offer, ValueKind};
+use crate::flags::{COMMANDS, GROUPS};
 use crate::layers::{Layer, Source};
 
 /// What the user wants.

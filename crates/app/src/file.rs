@@ -1,10 +1,9 @@
 //! A TOML file as a layer. Its only keys are the names of flags.
 
-use crate::encoding;
 use crate::failure::Failure;
-use crate::flags::{CommandTable, Flag, ValueKind};
+use crate::flags::table::{CommandTable, Flag, ValueKind};
 use crate::layers::{Layer, Source};
-use crate::path;
+use crate::{encoding, path};
 
 /// Reads the file called `name`.
 ///

@@ -12,181 +12,12 @@ mod member;
 mod page;
 mod recover;
 mod serve;
+mod shared;
 mod shell;
 mod status;
+pub(crate) mod table;
 
-/// The kind of value that a flag has.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum ValueKind {
-    /// None, or `=true` or `=false`.
-    Switch,
-    /// A value.
-    Value,
-    /// Several values, separated by commas or given one by one.
-    List,
-    /// A word in a fixed place, without a name in front of it.
-    Word,
-}
-
-/// The values that a shell can complete.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Offer {
-    /// None: only the user knows the value.
-    Nothing,
-    /// These words; no others are allowed.
-    OneOf(&'static [&'static str]),
-    /// These words, but others are allowed, too.
-    Also(&'static [&'static str]),
-    /// The files of this machine.
-    File,
-    /// The directories of this machine.
-    Directory,
-}
-
-/// One flag.
-#[derive(Clone, Copy, Debug)]
-pub(crate) struct Flag {
-    /// Its name, without the dashes.
-    pub(crate) name: &'static str,
-    /// The kind of its value.
-    pub(crate) kind: ValueKind,
-    /// The name of its value in the help.
-    pub(crate) value: &'static str,
-    /// The values that a shell offers for it.
-    pub(crate) offer: Offer,
-    /// The default value; empty if there is none, or if it depends on the machine.
-    pub(crate) default: &'static str,
-    /// True when it may be given only on the command line.
-    pub(crate) on_command_line_only: bool,
-    /// What it does, and what the user must know about it.
-    pub(crate) help: &'static str,
-}
-
-impl Flag {
-    const fn new(
-        kind: ValueKind,
-        name: &'static str,
-        value: &'static str,
-        help: &'static str,
-    ) -> Self {
-        let offer = Offer::Nothing;
-        Self { name, kind, value, offer, default: "", on_command_line_only: false, help }
-    }
-
-    const fn switch(name: &'static str, help: &'static str) -> Self {
-        Self::new(ValueKind::Switch, name, "BOOL", help)
-    }
-
-    const fn value(name: &'static str, value: &'static str, help: &'static str) -> Self {
-        Self::new(ValueKind::Value, name, value, help)
-    }
-
-    const fn list(name: &'static str, value: &'static str, help: &'static str) -> Self {
-        Self::new(ValueKind::List, name, value, help)
-    }
-
-    const fn word(name: &'static str, value: &'static str, help: &'static str) -> Self {
-        Self::new(ValueKind::Word, name, value, help).on_command_line_only()
-    }
-
-    /// A value that is the name of a file.
-    const fn file(name: &'static str, help: &'static str) -> Self {
-        Self::value(name, "FILE", help).offer(Offer::File)
-    }
-
-    /// A value that is the name of a directory.
-    const fn dir(name: &'static str, help: &'static str) -> Self {
-        Self::value(name, "DIR", help).offer(Offer::Directory)
-    }
-
-    const fn offer(self, offer: Offer) -> Self {
-        Self { offer, ..self }
-    }
-
-    const fn default(self, default: &'static str) -> Self {
-        Self { default, ..self }
-    }
-
-    const fn on_command_line_only(self) -> Self {
-        Self { on_command_line_only: true, ..self }
-    }
-}
-
-/// Flags that the help shows together.
-#[derive(Debug)]
-pub(crate) struct Family {
-    /// Their heading.
-    pub(crate) heading: &'static str,
-    /// The flags.
-    pub(crate) flags: &'static [Flag],
-}
-
-/// A command of the binary.
-#[derive(Debug)]
-pub(crate) struct CommandTable {
-    /// Its name. It has two words if it belongs to one of the [`GROUPS`].
-    pub(crate) name: &'static str,
-    /// What it does, in a line.
-    pub(crate) about: &'static str,
-    /// The text after the flags in its long help.
-    pub(crate) after: &'static str,
-    /// The prefix of its environment variables.
-    pub(crate) env_prefix: &'static str,
-    /// Its flags.
-    pub(crate) families: &'static [Family],
-}
-
-impl CommandTable {
-    /// All flags.
-    pub(crate) fn flags(&self) -> impl Iterator<Item = &'static Flag> {
-        self.families.iter().flat_map(|family| family.flags)
-    }
-
-    /// The flag of this name.
-    pub(crate) fn flag(&self, name: &str) -> Option<&'static Flag> {
-        self.flags().find(|flag| flag.name == name)
-    }
-
-    /// The flag's environment variable.
-    pub(crate) fn env(&self, flag: &Flag) -> String {
-        format!("{}{}", self.env_prefix, flag.name.replace('-', "_").to_ascii_uppercase())
-    }
-}
-
-/// The output format, for every command that shows something.
-const OUTPUT: Flag = Flag::value("output", "FORMAT", "table, or json for programs.")
-    .offer(Offer::OneOf(&["table", "json"]))
-    .default("table");
-/// The user, for commands that connect to a node.
-const USER: Flag = Flag::value(
-    "user",
-    "NAME",
-    "The user whose password is in --password-file, if it is not default.",
-);
-/// The password, for commands that connect to a node.
-const PASSWORD: Flag = Flag::file("password-file", "The file with the nodes' password.");
-/// Whether to use TLS. If the environment has a node's own settings, these work as well.
-const TLS: Flag = Flag::switch("tls", "The node takes TLS.");
-/// The authorities to trust.
-const TLS_CA: Flag = Flag::file(
-    "tls-ca",
-    "The authorities that the node's certificate is checked with; implies --tls. Default: those of \
-     this machine.",
-);
-/// The expected name in the certificate: needed for tunnels, and when a node is asked at its
-/// loopback address.
-const TLS_NAME: Flag = Flag::value(
-    "tls-name",
-    "NAME",
-    "The name that the node's certificate must have. Default: that in the address.",
-);
-/// The client's certificate, for nodes that ask for one.
-const TLS_CERT: Flag =
-    Flag::file("tls-cert", "The certificate to show, if the node asks clients for one.");
-/// The key for [`TLS_CERT`].
-const TLS_KEY: Flag = Flag::file("tls-key", "Its private key.");
-/// The engines for the keys.
-const ENGINES: Offer = Offer::OneOf(&["memory", "disk"]);
+use self::table::CommandTable;
 
 /// Runs a node.
 pub(crate) const SERVE: &CommandTable = &serve::TABLE;
@@ -251,6 +82,7 @@ pub(crate) const GROUPS: &[(&str, &str)] = &[
 mod tests {
     use std::collections::BTreeSet;
 
+    use super::table::Offer;
     use super::*;
 
     #[test]

@@ -8,7 +8,8 @@ use quorate_offline::inspect::{self, InspectError, Member, Owner};
 use serde_json::{Value, json};
 
 use crate::failure::Failure;
-use crate::flags::{CommandTable, INSPECT_ENGINE, INSPECT_LOG, INSPECT_SNAPSHOT};
+use crate::flags::table::CommandTable;
+use crate::flags::{INSPECT_ENGINE, INSPECT_LOG, INSPECT_SNAPSHOT};
 use crate::layers::{Layer, Layers};
 use crate::{moment, path, settings, table};
 

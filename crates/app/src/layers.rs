@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use std::ffi::OsString;
 
 use crate::failure::Failure;
-use crate::flags::{CommandTable, Offer, ValueKind};
+use crate::flags::table::{CommandTable, Offer, ValueKind};
 use crate::path;
 
 /// The source of a value.

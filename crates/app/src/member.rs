@@ -8,7 +8,7 @@ use quorate_env::real::Executor;
 use serde_json::{Value, json};
 
 use crate::failure::Failure;
-use crate::flags::CommandTable;
+use crate::flags::table::CommandTable;
 use crate::http::{Server, segment};
 use crate::layers::{Layer, Layers};
 use crate::login::Login;

@@ -5,7 +5,7 @@ use std::io::{self, Write};
 use serde_json::json;
 
 use crate::failure::Failure;
-use crate::flags::CommandTable;
+use crate::flags::table::CommandTable;
 use crate::layers::{Layer, Layers};
 use crate::settings;
 

@@ -308,7 +308,8 @@ pub(crate) fn choice<T: Clone>(text: &str, words: &[(&str, T)]) -> Result<T, Str
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::flags::{Offer, SERVE};
+    use crate::flags::SERVE;
+    use crate::flags::table::Offer;
     use crate::layers::{Layer, Source};
 
     fn layer(source: Source, values: &[(&'static str, &str)]) -> Layer {

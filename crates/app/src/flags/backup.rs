@@ -1,9 +1,7 @@
 //! The flags of `quorate backup`.
 
-use super::{
-    CommandTable, ENGINES, Family, Flag, OUTPUT, Offer, PASSWORD, TLS, TLS_CA, TLS_CERT, TLS_KEY,
-    TLS_NAME, USER,
-};
+use super::shared::{ENGINES, OUTPUT, PASSWORD, TLS, TLS_CA, TLS_CERT, TLS_KEY, TLS_NAME, USER};
+use super::table::{CommandTable, Family, Flag, Offer};
 
 pub(super) const CREATE: CommandTable = CommandTable {
     name: "backup create",

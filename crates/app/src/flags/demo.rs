@@ -1,6 +1,6 @@
 //! The flags of `quorate demo`.
 
-use super::{CommandTable, Family, Flag};
+use super::table::{CommandTable, Family, Flag};
 
 pub(super) const TABLE: CommandTable = CommandTable {
     name: "demo",

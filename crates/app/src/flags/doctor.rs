@@ -1,8 +1,7 @@
 //! The flags of `quorate doctor`.
 
-use super::{
-    CommandTable, Family, Flag, OUTPUT, PASSWORD, TLS, TLS_CA, TLS_CERT, TLS_KEY, TLS_NAME, USER,
-};
+use super::shared::{OUTPUT, PASSWORD, TLS, TLS_CA, TLS_CERT, TLS_KEY, TLS_NAME, USER};
+use super::table::{CommandTable, Family, Flag};
 
 pub(super) const TABLE: CommandTable = CommandTable {
     name: "doctor",

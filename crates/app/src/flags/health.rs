@@ -1,6 +1,7 @@
 //! The flags of `quorate health`.
 
-use super::{CommandTable, Family, Flag, PASSWORD, TLS, TLS_CA, TLS_CERT, TLS_KEY, TLS_NAME, USER};
+use super::shared::{PASSWORD, TLS, TLS_CA, TLS_CERT, TLS_KEY, TLS_NAME, USER};
+use super::table::{CommandTable, Family, Flag};
 
 pub(super) const TABLE: CommandTable = CommandTable {
     name: "health",

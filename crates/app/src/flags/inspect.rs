@@ -1,6 +1,7 @@
 //! The flags of `quorate inspect`.
 
-use super::{CommandTable, Family, Flag, OUTPUT};
+use super::shared::OUTPUT;
+use super::table::{CommandTable, Family, Flag};
 
 const DATA_DIR: Flag = Flag::dir("data-dir", "The directory of a node that is not running.");
 const AFTER: &str = "The directory is never written: it is read through a copy in memory, what an \

@@ -2,7 +2,8 @@
 
 use std::path::Path;
 
-use super::{Flag, SERVE};
+use super::SERVE;
+use super::table::Flag;
 
 const MARKS: [&str; 2] = ["<!-- settings -->", "<!-- /settings -->"];
 

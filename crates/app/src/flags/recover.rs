@@ -1,6 +1,7 @@
 //! The flags of `quorate recover`.
 
-use super::{CommandTable, Family, Flag, OUTPUT};
+use super::shared::OUTPUT;
+use super::table::{CommandTable, Family, Flag};
 
 pub(super) const TABLE: CommandTable = CommandTable {
     name: "recover",

@@ -1,6 +1,7 @@
 //! The flags of `quorate serve`, by family.
 
-use super::{CommandTable, ENGINES, Family, Flag, Offer};
+use super::shared::ENGINES;
+use super::table::{CommandTable, Family, Flag, Offer};
 
 pub(super) const TABLE: CommandTable = CommandTable {
     name: "serve",

@@ -1,6 +1,6 @@
 //! The flags of `quorate completions` and `quorate man`.
 
-use super::{CommandTable, Family, Flag, Offer};
+use super::table::{CommandTable, Family, Flag, Offer};
 
 pub(super) const COMPLETIONS: CommandTable = CommandTable {
     name: "completions",

@@ -1,0 +1,38 @@
+//! Flags and values that several commands have.
+
+use super::table::{Flag, Offer};
+
+/// The output format, for every command that shows something.
+pub(super) const OUTPUT: Flag = Flag::value("output", "FORMAT", "table, or json for programs.")
+    .offer(Offer::OneOf(&["table", "json"]))
+    .default("table");
+/// The user, for commands that connect to a node.
+pub(super) const USER: Flag = Flag::value(
+    "user",
+    "NAME",
+    "The user whose password is in --password-file, if it is not default.",
+);
+/// The password, for commands that connect to a node.
+pub(super) const PASSWORD: Flag = Flag::file("password-file", "The file with the nodes' password.");
+/// Whether to use TLS. If the environment has a node's own settings, these work as well.
+pub(super) const TLS: Flag = Flag::switch("tls", "The node takes TLS.");
+/// The authorities to trust.
+pub(super) const TLS_CA: Flag = Flag::file(
+    "tls-ca",
+    "The authorities that the node's certificate is checked with; implies --tls. Default: those of \
+     this machine.",
+);
+/// The expected name in the certificate: needed for tunnels, and when a node is asked at its
+/// loopback address.
+pub(super) const TLS_NAME: Flag = Flag::value(
+    "tls-name",
+    "NAME",
+    "The name that the node's certificate must have. Default: that in the address.",
+);
+/// The client's certificate, for nodes that ask for one.
+pub(super) const TLS_CERT: Flag =
+    Flag::file("tls-cert", "The certificate to show, if the node asks clients for one.");
+/// The key for [`TLS_CERT`].
+pub(super) const TLS_KEY: Flag = Flag::file("tls-key", "Its private key.");
+/// The engines for the keys.
+pub(super) const ENGINES: Offer = Offer::OneOf(&["memory", "disk"]);

@@ -1,0 +1,139 @@
+//! The table of a command: its flags, and what is known about each of them.
+
+/// The kind of value that a flag has.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum ValueKind {
+    /// None, or `=true` or `=false`.
+    Switch,
+    /// A value.
+    Value,
+    /// Several values, separated by commas or given one by one.
+    List,
+    /// A word in a fixed place, without a name in front of it.
+    Word,
+}
+
+/// The values that a shell can complete.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Offer {
+    /// None: only the user knows the value.
+    Nothing,
+    /// These words; no others are allowed.
+    OneOf(&'static [&'static str]),
+    /// These words, but others are allowed, too.
+    Also(&'static [&'static str]),
+    /// The files of this machine.
+    File,
+    /// The directories of this machine.
+    Directory,
+}
+
+/// One flag.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Flag {
+    /// Its name, without the dashes.
+    pub(crate) name: &'static str,
+    /// The kind of its value.
+    pub(crate) kind: ValueKind,
+    /// The name of its value in the help.
+    pub(crate) value: &'static str,
+    /// The values that a shell offers for it.
+    pub(crate) offer: Offer,
+    /// The default value; empty if there is none, or if it depends on the machine.
+    pub(crate) default: &'static str,
+    /// True when it may be given only on the command line.
+    pub(crate) on_command_line_only: bool,
+    /// What it does, and what the user must know about it.
+    pub(crate) help: &'static str,
+}
+
+impl Flag {
+    const fn new(
+        kind: ValueKind,
+        name: &'static str,
+        value: &'static str,
+        help: &'static str,
+    ) -> Self {
+        let offer = Offer::Nothing;
+        Self { name, kind, value, offer, default: "", on_command_line_only: false, help }
+    }
+
+    pub(super) const fn switch(name: &'static str, help: &'static str) -> Self {
+        Self::new(ValueKind::Switch, name, "BOOL", help)
+    }
+
+    pub(super) const fn value(name: &'static str, value: &'static str, help: &'static str) -> Self {
+        Self::new(ValueKind::Value, name, value, help)
+    }
+
+    pub(super) const fn list(name: &'static str, value: &'static str, help: &'static str) -> Self {
+        Self::new(ValueKind::List, name, value, help)
+    }
+
+    pub(super) const fn word(name: &'static str, value: &'static str, help: &'static str) -> Self {
+        Self::new(ValueKind::Word, name, value, help).on_command_line_only()
+    }
+
+    /// A value that is the name of a file.
+    pub(super) const fn file(name: &'static str, help: &'static str) -> Self {
+        Self::value(name, "FILE", help).offer(Offer::File)
+    }
+
+    /// A value that is the name of a directory.
+    pub(super) const fn dir(name: &'static str, help: &'static str) -> Self {
+        Self::value(name, "DIR", help).offer(Offer::Directory)
+    }
+
+    pub(super) const fn offer(self, offer: Offer) -> Self {
+        Self { offer, ..self }
+    }
+
+    pub(super) const fn default(self, default: &'static str) -> Self {
+        Self { default, ..self }
+    }
+
+    pub(super) const fn on_command_line_only(self) -> Self {
+        Self { on_command_line_only: true, ..self }
+    }
+}
+
+/// Flags that the help shows together.
+#[derive(Debug)]
+pub(crate) struct Family {
+    /// Their heading.
+    pub(crate) heading: &'static str,
+    /// The flags.
+    pub(crate) flags: &'static [Flag],
+}
+
+/// A command of the binary.
+#[derive(Debug)]
+pub(crate) struct CommandTable {
+    /// Its name. It has two words if it belongs to one of the [`super::GROUPS`].
+    pub(crate) name: &'static str,
+    /// What it does, in a line.
+    pub(crate) about: &'static str,
+    /// The text after the flags in its long help.
+    pub(crate) after: &'static str,
+    /// The prefix of its environment variables.
+    pub(crate) env_prefix: &'static str,
+    /// Its flags.
+    pub(crate) families: &'static [Family],
+}
+
+impl CommandTable {
+    /// All flags.
+    pub(crate) fn flags(&self) -> impl Iterator<Item = &'static Flag> {
+        self.families.iter().flat_map(|family| family.flags)
+    }
+
+    /// The flag of this name.
+    pub(crate) fn flag(&self, name: &str) -> Option<&'static Flag> {
+        self.flags().find(|flag| flag.name == name)
+    }
+
+    /// The flag's environment variable.
+    pub(crate) fn env(&self, flag: &Flag) -> String {
+        format!("{}{}", self.env_prefix, flag.name.replace('-', "_").to_ascii_uppercase())
+    }
+}
