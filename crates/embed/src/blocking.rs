@@ -76,6 +76,13 @@ impl Node {
 #[derive(Clone, Debug)]
 pub struct Store(crate::Store);
 
+impl crate::Store {
+    /// The same store for code without a runtime.
+    pub fn blocking(&self) -> Store {
+        Store::new(self.clone())
+    }
+}
+
 /// As [`crate::Scan`], but an iterator.
 #[derive(Clone, Debug)]
 pub struct Scan(crate::Scan);

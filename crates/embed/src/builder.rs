@@ -9,7 +9,7 @@ use quorate_api::Consistency;
 use quorate_env::local::{Host, MemoryDisk, Network};
 use quorate_env::mux::Protocol;
 use quorate_env::net::Connecting;
-use quorate_env::{Disk, Env, Listener, Net};
+use quorate_env::{Disk, Listener, Net};
 use quorate_node::{JoinMode, Pace, Secret};
 use quorate_tls::{MemberFiles, Tls};
 
@@ -20,6 +20,7 @@ use crate::error::OpenError;
 use crate::guard::{self, Advertised, Exposure, Guards, Words};
 use crate::listen::Listen;
 use crate::node::Node;
+use crate::plan::Plan;
 use crate::server::ServerConfig;
 
 /// Where a node keeps the keys.
@@ -106,25 +107,6 @@ impl std::fmt::Debug for Change {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.write_str("Change")
     }
-}
-
-/// Everything that a node's thread needs to start.
-pub(crate) struct Plan {
-    pub(crate) env: Env,
-    pub(crate) config: ServerConfig,
-    pub(crate) exactly_once: bool,
-    pub(crate) join_time: Duration,
-    /// Whether nodes find each other by name.
-    pub(crate) by_name: bool,
-    /// The settings for clients that use TLS.
-    pub(crate) tls: Option<Tls>,
-    /// The certificates for connections between members.
-    pub(crate) members: Option<MemberFiles>,
-    pub(crate) audit: Option<AuditLog>,
-    /// The listeners that strangers might reach. They are checked on the node's thread, because
-    /// names must be looked up.
-    pub(crate) exposures: Vec<Exposure>,
-    pub(crate) guards: Guards,
 }
 
 /// Other members are on the network inside of the process, clients on real ports.

@@ -41,7 +41,6 @@
 //! The binary `quorate` runs a [`Server`] in an executor of its own. Your program can do the same:
 //! see there.
 
-#[doc(hidden)]
 pub mod address;
 mod audit;
 pub mod blocking;
@@ -61,6 +60,8 @@ mod members;
 mod node;
 mod pacer;
 mod places;
+#[doc(hidden)]
+mod plan;
 mod scan;
 mod server;
 mod store;

@@ -15,11 +15,11 @@ use quorate_node::JoinMode;
 use quorate_tls::TlsError;
 use tokio::sync::{oneshot, watch};
 
-use crate::builder::Plan;
 use crate::end::Ending;
 use crate::errand;
 use crate::error::{ErrorKind, OpenError};
 use crate::guard::Words;
+use crate::plan::Plan;
 use crate::server::{End, Server};
 use crate::store::Store;
 

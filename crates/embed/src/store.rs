@@ -10,11 +10,10 @@ use quorate_api::limits::{DATABASES, IDEMPOTENCY_KEY_BYTES_MAX};
 use quorate_api::{Consistency, Idempotency, OwnedArgs, OwnedCall, Reply, Status};
 use tokio::sync::oneshot;
 
-use crate::blocking;
-use crate::builder::Plan;
 use crate::end::Ending;
 use crate::errand::{Request, Requests, Work};
 use crate::error::Error;
+use crate::plan::Plan;
 
 /// How long a call tries by default.
 pub(crate) const TIMEOUT: Duration = Duration::from_secs(10);
@@ -116,11 +115,6 @@ impl Store {
     pub fn idempotency_key(&self, key: impl Into<Bytes>) -> Self {
         let key = key.into();
         self.with(|options| options.key = Some(key))
-    }
-
-    /// The same store for code without a runtime.
-    pub fn blocking(&self) -> blocking::Store {
-        blocking::Store::new(self.clone())
     }
 
     fn with(&self, change: impl FnOnce(&mut Options)) -> Self {
