@@ -8,6 +8,7 @@
 //! Raft can handle both.
 
 mod beat;
+mod cluster_id;
 mod dial;
 mod encrypted;
 mod frame;
@@ -15,6 +16,7 @@ mod handshake;
 mod inbox;
 mod incoming;
 mod link;
+mod node_info;
 mod nonce;
 mod secret;
 #[cfg(test)]
@@ -27,17 +29,16 @@ use std::time::Duration;
 
 use quorate_env::{Env, Stream};
 
-use crate::{Index, NodeId, Pace, Term};
+use crate::{NodeId, Pace};
 
+pub use cluster_id::ClusterId;
 pub use dial::{DialError, Dialled, all_addrs, dial};
 pub use frame::{FRAME_BYTES_MAX, FrameKind};
-pub use handshake::{Hello, Purpose, Welcome};
+pub use handshake::{Hello, Purpose, WIRE_FORMAT, Welcome};
 pub use inbox::{Event, Inbox};
 pub use incoming::accept;
+pub use node_info::{Formats, NodeInfo};
 pub use secret::Secret;
-
-/// The format of handshake and frames. Members with another format are refused.
-pub const WIRE_FORMAT: u64 = 2;
 
 /// One of the two links to a member.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -57,73 +58,6 @@ pub(crate) fn decode_handshake(bytes: &bytes::Bytes) -> usize {
 /// How many complete frames `buffer` starts with.
 pub(crate) fn decode_frames(buffer: &mut bytes::BytesMut) -> usize {
     std::iter::from_fn(|| frame::take(buffer).ok().flatten()).count()
-}
-
-/// A cluster's id: random, chosen when the cluster is founded, never changed.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
-pub struct ClusterId(pub u64);
-
-impl std::fmt::Display for ClusterId {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        write!(f, "{:016x}", self.0)
-    }
-}
-
-/// What a node says about itself in every handshake.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct NodeInfo {
-    /// Its cluster; 0: none yet, it waits to be added.
-    pub cluster: ClusterId,
-    /// Its number; 0: none yet.
-    pub node: NodeId,
-    /// Its name (`--id`).
-    pub name: String,
-    /// A random number from when its data directory was made. It distinguishes nodes with the same
-    /// name.
-    pub instance: u64,
-    /// A random number from the start of its process; while it is the same, its log has lost
-    /// nothing. 0: not known.
-    pub run: u64,
-    /// `host:port` for other members.
-    pub peer_addr: String,
-    /// `host:port` for clients.
-    pub client_addr: String,
-    /// The last entry of its log.
-    pub last: (Index, Term),
-    /// Its `--max-memory`.
-    pub max_memory_bytes: u64,
-    /// Its former number, which it can't use any more because it has lost a part of its log; 0:
-    /// none.
-    pub lost_node: NodeId,
-    /// Its log was cut in doubt: it may lack entries that the node has acknowledged, and the node
-    /// knows that.
-    pub in_doubt: bool,
-    /// It wants to be added without a vote.
-    pub learner: bool,
-    /// The member that it should replace when it is added; 0: none.
-    pub replaces: NodeId,
-    /// How many nodes, itself included, will found a cluster together; 0: it is not founding one.
-    pub expect: u64,
-    /// The cluster that it has promised for good to found with others; 0: none yet.
-    pub pledge: ClusterId,
-    /// The lowest and the highest cluster format that it supports.
-    pub formats: Formats,
-}
-
-/// The cluster formats that a binary supports.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Formats {
-    /// The lowest.
-    pub lowest: u64,
-    /// The highest.
-    pub highest: u64,
-}
-
-impl Formats {
-    /// Whether `format` is one of them.
-    pub fn contains(self, format: u64) -> bool {
-        (self.lowest..=self.highest).contains(&format)
-    }
 }
 
 /// Decides about handshakes; the node crate implements it.

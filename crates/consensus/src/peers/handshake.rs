@@ -26,10 +26,14 @@
 
 use bytes::Bytes;
 
+use super::cluster_id::ClusterId;
+use super::node_info::{Formats, NodeInfo};
 use super::nonce::Nonce;
-use super::{ClusterId, Formats, NodeInfo, WIRE_FORMAT};
 use crate::codec::{DecodeError, Reader, put_bytes, put_varint};
 use crate::{Index, NodeId, Term};
+
+/// The format of handshake and frames. Members with another format are refused.
+pub const WIRE_FORMAT: u64 = 2;
 
 /// The purpose of a connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

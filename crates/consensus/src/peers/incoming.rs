@@ -15,10 +15,11 @@ use tokio::io::{AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use super::beat::Beat;
 use super::dial::{HANDSHAKE_TIME, put_message, take_message, within};
 use super::inbox::Freight;
+use super::node_info::NodeInfo;
 use super::nonce::Nonce;
 use super::secret::{ACCEPTOR, DIALLER};
 use super::{
-    Admission, Event, FrameKind, Hello, Inbox, NodeInfo, Purpose, Secret, Welcome, encrypted, frame,
+    Admission, Event, FrameKind, Hello, Inbox, Purpose, Secret, Welcome, encrypted, frame,
 };
 
 /// How much is read at once.
