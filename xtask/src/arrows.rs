@@ -4,8 +4,9 @@
 //! Cargo refuses cycles; this refuses imports that are not in the table. A new one needs a decision
 //! record first.
 
+use crate::generated;
 use crate::metadata::{self, Package, Scope};
-use crate::{Outcome, Verdict, generated};
+use crate::outcome::{Outcome, Verdict};
 
 /// A crate and the crates that it may import.
 struct Room {

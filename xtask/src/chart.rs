@@ -2,7 +2,7 @@
 
 use std::fs;
 
-use crate::{Outcome, Verdict};
+use crate::outcome::{Outcome, Verdict};
 
 const PAGE: &str = "docs/PERFORMANCE.md";
 const CHART: &str = "docs/performance.svg";

@@ -7,7 +7,8 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use crate::command::CommandLine;
-use crate::{Outcome, Verdict, arrows, deny, gym, instructions, metadata, tidy};
+use crate::outcome::{Outcome, Verdict};
+use crate::{arrows, deny, gym, instructions, metadata, tidy};
 
 /// One check of `ci`, with its name for `--only`.
 struct Step {

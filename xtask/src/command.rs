@@ -6,7 +6,7 @@ use std::fmt;
 use std::io::{BufRead, BufReader};
 use std::process::{Command, Stdio};
 
-use crate::{Outcome, Verdict};
+use crate::outcome::{Outcome, Verdict};
 
 #[derive(Clone, Debug)]
 pub(crate) struct CommandLine {

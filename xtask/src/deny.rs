@@ -13,7 +13,7 @@ use std::os::unix::fs::symlink;
 use std::path::{Path, PathBuf};
 
 use crate::command::CommandLine;
-use crate::{Outcome, Verdict};
+use crate::outcome::{Outcome, Verdict};
 
 /// The variable with a directory that has the files of github.com/rustsec/advisory-db, with or
 /// without its git history.

@@ -2,7 +2,8 @@
 //! of the docs.
 
 use crate::command::CommandLine;
-use crate::{Outcome, Verdict, generated};
+use crate::generated;
+use crate::outcome::{Outcome, Verdict};
 
 pub(crate) fn run() -> Outcome {
     let mut verdict = Verdict::Passed;

@@ -6,7 +6,7 @@ use std::fs;
 use std::path::Path;
 
 use crate::command::CommandLine;
-use crate::{Outcome, Verdict};
+use crate::outcome::{Outcome, Verdict};
 
 const TARGETS: &str = "fuzz/fuzz_targets";
 const SECONDS: &str = "60";

@@ -3,8 +3,8 @@
 //!
 //! Only this build contains the planted bugs, and only tests can switch them on.
 
-use crate::Outcome;
 use crate::command::CommandLine;
+use crate::outcome::Outcome;
 
 const BUILD: &str = "--profile gym -p quorate-sim --features planted-bugs";
 

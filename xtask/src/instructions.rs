@@ -8,7 +8,8 @@ use std::fs;
 use serde_json::Value;
 
 use crate::command::CommandLine;
-use crate::{Outcome, Verdict, gym};
+use crate::gym;
+use crate::outcome::{Outcome, Verdict};
 
 /// Its first line names the compiler and the architecture; each other line has a command and its
 /// count.

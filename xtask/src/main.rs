@@ -20,6 +20,7 @@ mod generated;
 mod gym;
 mod instructions;
 mod metadata;
+mod outcome;
 mod packages;
 mod release;
 mod soak;
@@ -30,20 +31,7 @@ use std::error::Error;
 use std::path::Path;
 use std::process::ExitCode;
 
-/// A check either ran, with or without findings, or could not run at all.
-pub(crate) type Outcome = Result<Verdict, Box<dyn Error>>;
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Verdict {
-    Passed,
-    Failed,
-}
-
-impl Verdict {
-    pub(crate) fn passed_if(condition: bool) -> Self {
-        if condition { Self::Passed } else { Self::Failed }
-    }
-}
+use crate::outcome::{Outcome, Verdict};
 
 const USAGE: &str = "\
 cargo xtask <command>

@@ -2,8 +2,8 @@
 //! `tests/processes/packages/jobs/trial.py` with the binary of this checkout.
 
 use crate::command::CommandLine;
+use crate::outcome::{Outcome, Verdict};
 use crate::release::{BUILD, BUILT};
-use crate::{Outcome, Verdict};
 
 pub(crate) fn run(options: &[&str]) -> Outcome {
     let trial = ["python3", "-B", "tests/processes/packages/jobs/trial.py", BUILT];

@@ -7,7 +7,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use crate::command::CommandLine;
-use crate::{Outcome, Verdict};
+use crate::outcome::{Outcome, Verdict};
 
 /// Needs a clean checkout, because files that are not committed will not be published.
 const PACKAGE: &str = "cargo package --workspace --exclude quorate-sim --exclude xtask";

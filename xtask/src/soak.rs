@@ -3,8 +3,8 @@
 
 use std::error::Error;
 
-use crate::Outcome;
 use crate::command::CommandLine;
+use crate::outcome::Outcome;
 
 /// A test that reads its length from its environment.
 #[derive(Debug)]

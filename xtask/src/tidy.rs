@@ -3,6 +3,7 @@
 mod blobs;
 mod columns;
 mod commands;
+mod finding;
 mod flags;
 mod headers;
 mod leftovers;
@@ -16,34 +17,9 @@ mod titles;
 mod tree;
 mod whitespace;
 
-use std::fmt;
-
-use crate::{Outcome, Verdict};
+use crate::outcome::{Outcome, Verdict};
+use finding::Finding;
 use tree::Tree;
-
-/// A problem, and where it is.
-#[derive(Debug, PartialEq, Eq)]
-struct Finding {
-    path: String,
-    /// 0 for the whole file.
-    line: usize,
-    message: String,
-}
-
-impl Finding {
-    fn new(path: &str, line: usize, message: impl Into<String>) -> Self {
-        Self { path: path.to_owned(), line, message: message.into() }
-    }
-}
-
-impl fmt::Display for Finding {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self.line {
-            0 => write!(f, "{}: {}", self.path, self.message),
-            line => write!(f, "{}:{line}: {}", self.path, self.message),
-        }
-    }
-}
 
 type Rule = fn(&Tree) -> Vec<Finding>;
 
@@ -73,15 +49,4 @@ pub(crate) fn run() -> Outcome {
     println!("{}", commands::summary(&tree));
     println!("tidy: {} files, {} findings", tree.len(), findings.len());
     Ok(Verdict::passed_if(findings.is_empty()))
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn finding_prints_as_a_place_that_editors_open() {
-        assert_eq!(Finding::new("src/lib.rs", 3, "bad").to_string(), "src/lib.rs:3: bad");
-        assert_eq!(Finding::new("src/utils.rs", 0, "bad").to_string(), "src/utils.rs: bad");
-    }
 }

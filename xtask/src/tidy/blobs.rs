@@ -1,6 +1,6 @@
 //! No large binary files, because git keeps them for ever.
 
-use super::Finding;
+use super::finding::Finding;
 use super::tree::{Tree, as_text};
 
 const BYTES_MAX: usize = 64 * 1024;

@@ -2,7 +2,7 @@
 //! code, but not of these. Tables, and everything in a fence (drawings, layouts, examples), may be
 //! wider.
 
-use super::Finding;
+use super::finding::Finding;
 use super::ratchet::is_test_file;
 use super::tree::{Tree, extension};
 

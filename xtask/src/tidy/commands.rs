@@ -3,7 +3,7 @@
 //! The commands are found in the source text, not by calling the crate, so that this works even if
 //! the crate does not compile.
 
-use super::Finding;
+use super::finding::Finding;
 use super::leftovers::has_word;
 use super::tree::{Tree, extension, is_recorded};
 

@@ -1,6 +1,6 @@
 //! Only the binary's own code names flags, because programs that use the library have none.
 
-use super::Finding;
+use super::finding::Finding;
 use super::tree::Tree;
 
 /// True for crates whose messages are for programs as well as for operators. Texts that describe

@@ -1,6 +1,6 @@
 //! Every .rs file starts with a sentence that says what it is for.
 
-use super::Finding;
+use super::finding::Finding;
 use super::tree::Tree;
 
 pub(super) fn check(tree: &Tree) -> Vec<Finding> {

@@ -1,6 +1,6 @@
 //! Marks of unfinished work: they belong in an issue, not in the files.
 
-use super::Finding;
+use super::finding::Finding;
 use super::tree::{Tree, is_recorded};
 
 /// Each in two parts, so that this file does not report itself.

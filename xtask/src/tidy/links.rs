@@ -4,7 +4,7 @@
 //! A link whose text is code and whose target is a .rs file, such as `Group::propose` to group.rs,
 //! names a symbol. Its last part must be in that file. So the description of the code stays true.
 
-use super::Finding;
+use super::finding::Finding;
 use super::leftovers::has_word;
 use super::markdown::{Link, anchors, links};
 use super::tree::{Tree, extension};

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use super::Finding;
+use super::finding::Finding;
 use super::tree::{Tree, directories, file_name};
 
 const BANNED: &[&str] = &["utils", "util", "helpers", "helper", "common", "misc", "manager"];

@@ -1,7 +1,7 @@
 //! Files contain nothing from the machine on which they were written, such as its paths or
 //! registries.
 
-use super::Finding;
+use super::finding::Finding;
 use super::tree::{Tree, is_recorded};
 
 /// Absolute paths, each in two parts, so that this file does not report itself.

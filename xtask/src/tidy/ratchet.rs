@@ -1,7 +1,7 @@
 //! The size of files without their tests: a limit, a list of large files, and the median and p90
 //! that we aim at.
 
-use super::Finding;
+use super::finding::Finding;
 use super::tree::{Tree, directories, file_name};
 
 const LINES_MAX: usize = 1_000;

@@ -1,6 +1,6 @@
 //! A markdown file has exactly one title, which is its first heading.
 
-use super::Finding;
+use super::finding::Finding;
 use super::markdown::headings;
 use super::tree::Tree;
 

@@ -1,6 +1,6 @@
 //! No white space at the end of a line: it is invisible, and causes useless differences.
 
-use super::Finding;
+use super::finding::Finding;
 use super::tree::{Tree, extension, is_recorded};
 
 pub(super) fn check(tree: &Tree) -> Vec<Finding> {
