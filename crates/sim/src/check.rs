@@ -13,6 +13,7 @@ pub mod durable;
 pub mod election;
 pub mod expiry;
 pub mod honest;
+pub(crate) mod judgement;
 pub mod lifetime;
 pub mod linearizable;
 pub mod live;
@@ -28,49 +29,15 @@ pub mod removed;
 pub mod replies;
 #[cfg(test)]
 mod tests;
+pub(crate) mod violation;
 pub mod votes;
 pub mod whole;
 pub mod witness;
 mod writers;
 
-use std::fmt;
-
+pub use self::judgement::Judgement;
+pub use self::violation::Violation;
 use crate::history::History;
-
-/// A promise that was broken.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Violation {
-    /// The broken property.
-    pub property: &'static str,
-    /// The evidence.
-    pub evidence: String,
-}
-
-impl fmt::Display for Violation {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}: {}", self.property, self.evidence)
-    }
-}
-
-impl Violation {
-    /// A violation of `property`.
-    pub fn new(property: &'static str, evidence: impl Into<String>) -> Self {
-        Self { property, evidence: evidence.into() }
-    }
-}
-
-/// The result of the judges.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Judgement {
-    /// Broken promises.
-    pub violations: Vec<Violation>,
-    /// How many groups of keys have no result, because the search was given up.
-    pub undecided: u64,
-    /// Operations that were judged by the revisions in replies.
-    pub placed: u64,
-    /// Operations on the same keys without a known place.
-    pub loose: u64,
-}
 
 /// Runs all judges.
 pub fn judge(history: &History) -> Judgement {

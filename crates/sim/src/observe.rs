@@ -11,11 +11,11 @@ use quorate_keyspace::Keyspace;
 use quorate_keyspace::snapshot::export;
 use quorate_node::observer::{Applied, Observer};
 
-use crate::check::Violation;
 use crate::check::completeness::Committed;
 use crate::check::election::Elections;
 use crate::check::log_matching::Logs;
 use crate::check::machine::{Machines, State};
+use crate::check::violation::Violation;
 use crate::world::HostId;
 use crate::world::rng::fold;
 

@@ -7,10 +7,10 @@ use std::fmt;
 use std::rc::Rc;
 use std::time::Duration;
 
+use crate::check::judgement::Judgement;
 use crate::check::live::Healing;
-use crate::check::{
-    Judgement, Violation, judge, lifetime, live, panics, quiet, removed, votes, whole,
-};
+use crate::check::violation::Violation;
+use crate::check::{judge, lifetime, live, panics, quiet, removed, votes, whole};
 use crate::client::operator::{Office, Request, Verdict, Vote, operator};
 use crate::client::probe::{Progress, Roll, probe};
 use crate::client::workload::session;

@@ -10,12 +10,14 @@ mod clock;
 pub mod disk;
 mod executor;
 pub mod host;
+mod lane_queue;
+mod lock;
 mod logs;
 pub mod net;
 mod overlap;
 pub mod rng;
 mod shared;
-mod tasks;
+pub(crate) mod tasks;
 #[cfg(test)]
 mod tests;
 pub mod time;
@@ -37,27 +39,19 @@ use self::disk::SimDisk;
 use self::executor::{Executor, Polled, panic_message};
 use self::host::Life;
 pub use self::host::{Ending, HostId, Kill, Pause};
+use self::lane_queue::LaneQueue;
+use self::lock::lock;
 use self::net::{SimNet, WireControl};
 pub use self::rng::Chance;
 use self::rng::SimRng;
-use self::shared::{Shared, lock};
-use self::tasks::{LaneQueue, SimTasks, take_spawned};
+use self::shared::Shared;
+use self::tasks::{SimTasks, take_spawned};
 pub use self::time::SimTime;
 use self::timeline::Event;
 pub use self::trace::Recording;
 
 /// The time that a poll takes. So even for a loop that only yields, time passes.
 const POLL_COST: Duration = Duration::from_nanos(500);
-
-fn count(shared: &Shared, branch: &str) {
-    let mut said = lock(&shared.said);
-    match said.get_mut(branch) {
-        Some(times) => *times += 1,
-        None => {
-            said.insert(branch.to_owned(), 1);
-        }
-    }
-}
 
 /// Reads the true time of the world from inside a task. Meant for the clients' history, not for
 /// nodes.
@@ -89,7 +83,7 @@ impl Now {
     /// Counts a branch that was reached.
     pub fn count(&self, branch: &str) {
         if let Source::World(shared) = &self.0 {
-            count(shared, branch);
+            shared.count(branch);
         }
     }
 
@@ -453,7 +447,7 @@ impl World {
             return machine.parked.push(Arc::clone(lane));
         }
         let Some(job) = lane.next() else { return };
-        count(&self.shared, &lane.branch);
+        self.shared.count(&lane.branch);
         self.shared.detail(Some(host), format_args!("job {}", lane.name));
         *lock(&self.shared.current) = Some(host);
         let done = catch_unwind(AssertUnwindSafe(job));

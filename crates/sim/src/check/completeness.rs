@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 
 use quorate_consensus::{Index, NodeId, Term};
 
-use super::Violation;
+use super::violation::Violation;
 
 /// The entries that are known to be committed, because some member has applied them. For each it
 /// has the entry's term, and the earliest term in which it was known to be committed. (These can

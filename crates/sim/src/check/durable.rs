@@ -4,7 +4,7 @@
 //! This is judged by the reads after all faults have ended. (`GUARANTEES`, *Writes: durable*; the D
 //! of Haerder and Reuter, *Principles of transaction-oriented database recovery*, 1983.)
 
-use super::Violation;
+use super::violation::Violation;
 use super::writers::Writers;
 use crate::history::{Command, History, Key, Outcome, Reply};
 

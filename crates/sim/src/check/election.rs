@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 
 use quorate_consensus::{NodeId, Term};
 
-use super::Violation;
+use super::violation::Violation;
 
 /// The votes and leaders so far.
 #[derive(Debug, Default)]

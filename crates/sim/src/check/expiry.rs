@@ -7,7 +7,7 @@
 
 use std::collections::BTreeMap;
 
-use super::Violation;
+use super::violation::Violation;
 use crate::history::{Command, History, Key, Operation, Reply, Value};
 
 /// A value, the first operation that saw it, and the first later one that did not see it.

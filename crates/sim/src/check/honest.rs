@@ -5,7 +5,7 @@
 
 use std::collections::BTreeMap;
 
-use super::Violation;
+use super::violation::Violation;
 use crate::history::{Command, History, Key, Operation, Outcome, Reply, Value};
 
 /// Searches for values of refused writes, and for values that nobody wrote.

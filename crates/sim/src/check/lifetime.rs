@@ -9,7 +9,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use super::Violation;
+use super::violation::Violation;
 use crate::fault::FaultKind;
 use crate::fault::kind::Tally;
 use crate::history::{Command, History, Key, Operation, Outcome, Reply};

@@ -17,8 +17,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 
+use super::judgement::Judgement;
 use super::model::Model;
-use super::{Judgement, Violation, witness};
+use super::violation::Violation;
+use super::witness;
 use crate::history::{Command, History, Key, Operation, Outcome, Reply};
 
 /// After this many steps, the search on a group of keys is given up.

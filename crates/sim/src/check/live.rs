@@ -7,14 +7,17 @@
 
 use std::time::Duration;
 
-use super::Violation;
+use super::violation::Violation;
 use crate::client::operator::Request;
 use crate::client::probe::Progress;
 use crate::history::{Command, History};
 use crate::world::SimTime;
+use crate::world::tasks::JOB_TIME_MAX;
 
 /// The time between the end of all faults and the first request to the cluster.
 pub const AFTER_PEACE: Duration = Duration::from_secs(8);
+// Jobs that begin during the faults must have ended by then.
+const _: () = assert!(JOB_TIME_MAX.as_secs() < AFTER_PEACE.as_secs());
 /// Some node must accept a write within this time. It is much more than even slow seeds need: by
 /// then all nodes run, are connected and have had time for an election.
 pub const FIRST_WRITE: Duration = Duration::from_secs(2);

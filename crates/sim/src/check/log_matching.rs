@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use quorate_consensus::observer::Appended;
 use quorate_consensus::{Index, Term};
 
-use super::Violation;
+use super::violation::Violation;
 
 /// The entries so far, by index and term: the term of the entry before, if known, and a checksum.
 #[derive(Debug, Default)]

@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 
 use quorate_consensus::{Index, NodeId, Term};
 
-use super::Violation;
+use super::violation::Violation;
 
 /// The state of a member at an index.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

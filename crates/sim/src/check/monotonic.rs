@@ -10,7 +10,7 @@ mod revisions;
 
 use std::collections::BTreeMap;
 
-use super::Violation;
+use super::violation::Violation;
 use super::writers::Writers;
 use crate::history::{Asker, Command, History, Key, Operation, Reply, Value};
 

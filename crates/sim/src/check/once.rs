@@ -8,7 +8,7 @@
 
 use std::collections::BTreeMap;
 
-use super::Violation;
+use super::violation::Violation;
 use crate::history::{Command, History, Key, Outcome, Reply, Value};
 
 /// Checks every list that was read, and every named write that was answered twice.

@@ -1,7 +1,7 @@
 //! No panic: a node that can't go on gives the reason and stops (`GUARANTEES`, *A node that can't
 //! be right*). A panic means that it has reached a state which nobody has thought of.
 
-use super::Violation;
+use super::violation::Violation;
 use crate::world::Ending;
 
 /// Judges how the process of the node `name` has ended.

@@ -2,7 +2,7 @@
 //! behave like a member, ask for votes (Ongaro, *Consensus*, 2014, section 4.2.3: disruptive
 //! servers) or answer clients.
 
-use super::Violation;
+use super::violation::Violation;
 
 /// Reports each removed node that still runs.
 pub fn check(running: impl IntoIterator<Item = String>) -> Vec<Violation> {

@@ -1,7 +1,7 @@
 //! Replies: every command is answered with a reply that is allowed for it. That is defined in the
 //! *Reply* section of Redis' documentation, and for HTTP in `docs/HTTP.md`.
 
-use super::Violation;
+use super::violation::Violation;
 use crate::history::{Command, Condition, History, Outcome, Reply};
 
 /// Checks the form of each reply.

@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 
 use quorate_api::limits::VOTERS_MAX;
 
-use super::Violation;
+use super::violation::Violation;
 
 /// The vote that a member must have in the end, by its name.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -9,7 +9,7 @@
 
 use std::collections::BTreeMap;
 
-use super::Violation;
+use super::violation::Violation;
 use crate::fault::FaultKind;
 use crate::fault::kind::Tally;
 

@@ -27,7 +27,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
 use self::line::Line;
-use super::Violation;
+use super::violation::Violation;
 use crate::history::{Command, Condition, History, Key, Operation, Outcome, Reply};
 
 /// The beginning of keys whose values come with revisions.

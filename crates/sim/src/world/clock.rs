@@ -6,7 +6,8 @@
 //! time of sleep added, it is the boot time. The wall clock is the elapsed time, plus the time of
 //! sleep, plus the epoch, plus an offset that may jump.
 
-use std::collections::BTreeMap;
+pub(super) mod state;
+
 use std::future::Future;
 use std::pin::Pin;
 use std::sync::Arc;
@@ -16,161 +17,14 @@ use std::time::Duration;
 use quorate_env::clock::Sleep;
 use quorate_env::{Clock, Mono};
 
+use self::state::{HostClock, TimerKey};
 use super::host::{HostId, Life, Pause};
-use super::overlap::Overlap;
-use super::rng::Chance;
-use super::shared::{Shared, lock};
-use super::time::{SimTime, nanos};
-use super::timeline::{Event, Place, Timeline};
+use super::lock::lock;
+use super::shared::Shared;
+use super::time::nanos;
 
 /// The start of the world, in Unix milliseconds.
 const EPOCH_MS: u64 = 1_790_000_000_000;
-const MILLION: i128 = 1_000_000;
-
-type TimerKey = (u64, u64);
-
-struct HostClock {
-    /// The true time at the last change of the rate, and the host's elapsed time then.
-    since: SimTime,
-    elapsed: u64,
-    rates: Overlap<i64>,
-    frozen: bool,
-    /// When the present sleep began, and how long the host has slept before.
-    asleep_since: Option<SimTime>,
-    slept: u64,
-    origin: u64,
-    wall_offset_ms: i64,
-    /// Jumps that still have an effect.
-    jumps: Overlap<i64>,
-    /// Sorted by elapsed time.
-    timers: BTreeMap<TimerKey, Waker>,
-    armed: Option<Place>,
-}
-
-impl HostClock {
-    /// How much too fast the clock is, in millionths. If several faults change this, the last one
-    /// counts.
-    fn rate_ppm(&self) -> i64 {
-        self.rates.iter().next_back().unwrap_or(0)
-    }
-
-    /// Sets the clock to the right time, as a good NTP server would; jumps that still have an
-    /// effect stay.
-    fn set_wall(&mut self, now: SimTime) {
-        let behind = i128::from(now.0) - i128::from(self.elapsed + self.slept);
-        let jumps: i64 = self.jumps.iter().sum();
-        self.wall_offset_ms = i64::try_from(behind / MILLION).unwrap_or(0) + jumps;
-    }
-
-    fn elapsed(&self, now: SimTime) -> u64 {
-        if self.frozen {
-            return self.elapsed;
-        }
-        let real = i128::from(now.0.saturating_sub(self.since.0));
-        let bent = real * (MILLION + i128::from(self.rate_ppm())) / MILLION;
-        self.elapsed.saturating_add(u64::try_from(bent).unwrap_or(0))
-    }
-
-    /// The first true time at which `elapsed` is reached.
-    fn when(&self, elapsed: u64) -> SimTime {
-        let bent = i128::from(elapsed.saturating_sub(self.elapsed));
-        let rate = MILLION + i128::from(self.rate_ppm());
-        if rate == 0 && bent > 0 {
-            return SimTime(u64::MAX);
-        }
-        let real = (bent * MILLION + rate - 1) / rate.max(1);
-        SimTime(self.since.0.saturating_add(u64::try_from(real).unwrap_or(u64::MAX)))
-    }
-
-    fn rebase(&mut self, now: SimTime) {
-        self.elapsed = self.elapsed(now);
-        self.since = now;
-    }
-
-    /// Makes sure that there is exactly one event, for the first timer.
-    fn arm(&mut self, host: HostId, timeline: &mut Timeline) {
-        let first = self.timers.first_key_value().map(|(key, _)| key.0).filter(|_| !self.frozen);
-        let at = first.map(|elapsed| self.when(elapsed));
-        if at == self.armed.map(|place| place.at) {
-            return;
-        }
-        if let Some(place) = self.armed.take() {
-            timeline.remove(place);
-        }
-        self.armed = at.map(|at| timeline.insert(at, Event::Timers(host)));
-    }
-}
-
-/// All clocks.
-pub(crate) struct Clocks {
-    chance: Chance,
-    sequence: u64,
-    hosts: BTreeMap<HostId, HostClock>,
-}
-
-impl Clocks {
-    pub(crate) fn new(seed: u64) -> Self {
-        Self { chance: Chance::new(seed, "clocks"), sequence: 0, hosts: BTreeMap::new() }
-    }
-
-    pub(crate) fn add(&mut self, host: HostId) {
-        let clock = HostClock {
-            since: SimTime::ZERO,
-            elapsed: 0,
-            rates: Overlap::default(),
-            frozen: false,
-            asleep_since: None,
-            slept: 0,
-            origin: 0,
-            wall_offset_ms: 0,
-            jumps: Overlap::default(),
-            timers: BTreeMap::new(),
-            armed: None,
-        };
-        self.hosts.insert(host, clock);
-    }
-
-    /// A process starts: its monotonic clock gets another origin. Returns timers, which must be
-    /// dropped without the lock.
-    pub(crate) fn restart(&mut self, host: HostId, timeline: &mut Timeline) -> Vec<Waker> {
-        let origin = self.chance.below(1 << 50);
-        let Some(clock) = self.hosts.get_mut(&host) else { return Vec::new() };
-        clock.origin = origin;
-        let dropped = std::mem::take(&mut clock.timers).into_values().collect();
-        clock.arm(host, timeline);
-        dropped
-    }
-
-    /// The wakers of timers that are due.
-    pub(crate) fn due(
-        &mut self,
-        host: HostId,
-        now: SimTime,
-        timeline: &mut Timeline,
-    ) -> Vec<Waker> {
-        let Some(clock) = self.hosts.get_mut(&host) else { return Vec::new() };
-        clock.armed = None;
-        let elapsed = clock.elapsed(now);
-        let later = clock.timers.split_off(&(elapsed + 1, 0));
-        let due = std::mem::replace(&mut clock.timers, later).into_values().collect();
-        clock.arm(host, timeline);
-        due
-    }
-
-    fn change(
-        &mut self,
-        host: HostId,
-        now: SimTime,
-        timeline: &mut Timeline,
-        change: impl FnOnce(&mut HostClock),
-    ) {
-        if let Some(clock) = self.hosts.get_mut(&host) {
-            clock.rebase(now);
-            change(clock);
-            clock.arm(host, timeline);
-        }
-    }
-}
 
 /// What a test does to clocks.
 impl Shared {

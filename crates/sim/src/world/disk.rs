@@ -12,10 +12,10 @@ mod device;
 mod file;
 mod inode;
 mod names;
+pub(super) mod state;
 #[cfg(test)]
 mod tests;
 
-use std::collections::BTreeMap;
 use std::fmt;
 use std::io;
 use std::path::{Path, PathBuf};
@@ -29,41 +29,8 @@ use self::device::Device;
 pub use self::device::Struck;
 use self::file::SimFile;
 use super::host::{HostId, Life};
-use super::rng::Chance;
-use super::shared::{Shared, lock};
-
-/// The disks of all hosts.
-pub(crate) struct Disks {
-    seed: u64,
-    hosts: BTreeMap<HostId, Device>,
-}
-
-impl Disks {
-    pub(crate) fn new(seed: u64) -> Self {
-        Self { seed, hosts: BTreeMap::new() }
-    }
-
-    pub(crate) fn add(&mut self, host: HostId) {
-        let chance = Chance::new(self.seed, &format!("disk {}", host.0));
-        self.hosts.insert(host, Device::new(chance));
-    }
-
-    pub(crate) fn release_locks(&mut self, host: HostId) {
-        if let Some(device) = self.hosts.get_mut(&host) {
-            device.locks.clear();
-        }
-    }
-
-    pub(crate) fn slowness(&self, host: HostId) -> u32 {
-        self.hosts.get(&host).map_or(1, |device| device.slow.factor())
-    }
-
-    /// True, once, when the power has failed during an operation.
-    pub(crate) fn take_power_failure(&mut self, host: HostId) -> bool {
-        let device = self.hosts.get_mut(&host);
-        device.is_some_and(|device| std::mem::take(&mut device.failed))
-    }
-}
+use super::lock::lock;
+use super::shared::Shared;
 
 impl Shared {
     /// Removes the data from the disk of `host` that do not survive.

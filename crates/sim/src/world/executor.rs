@@ -10,8 +10,8 @@ use std::task::{Context, Poll, Wake, Waker};
 use quorate_env::tasks::Task;
 
 use super::host::{HostId, Life};
+use super::lock::lock;
 use super::rng::Chance;
-use super::shared::lock;
 
 /// Tasks that were woken, by host.
 #[derive(Default)]

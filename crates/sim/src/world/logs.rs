@@ -10,8 +10,8 @@ use tracing::span::{Attributes, Id, Record};
 use tracing::subscriber::{DefaultGuard, Interest};
 use tracing::{Event, Level, Metadata, Subscriber};
 
-use super::count;
-use super::shared::{Shared, lock};
+use super::lock::lock;
+use super::shared::Shared;
 use super::trace::Recording;
 
 struct Logs {
@@ -83,7 +83,7 @@ impl Subscriber for Logs {
         let host = *lock(&self.shared.current);
         lock(&self.shared.trace).log(self.shared.now(), host, &line.text);
         if *metadata.level() <= Level::INFO {
-            count(&self.shared, &line.message);
+            self.shared.count(&line.message);
         }
     }
 

@@ -8,14 +8,15 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::fmt;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use super::clock::Clocks;
-use super::disk::Disks;
+use super::clock::state::Clocks;
+use super::disk::state::Disks;
 use super::executor::Ready;
 use super::host::{Ending, HostId};
-use super::net::Wire;
+use super::lock::lock;
+use super::net::wire::Wire;
 use super::rng::Chance;
 use super::time::SimTime;
 use super::timeline::{Event, Place, Timeline};
@@ -70,6 +71,17 @@ impl Shared {
         lock(&self.timeline).insert(self.now() + after, event)
     }
 
+    /// Counts a branch that was reached.
+    pub(crate) fn count(&self, branch: &str) {
+        let mut said = lock(&self.said);
+        match said.get_mut(branch) {
+            Some(times) => *times += 1,
+            None => {
+                said.insert(branch.to_owned(), 1);
+            }
+        }
+    }
+
     /// As [`Shared::event`], for details that are left out of a short trace.
     pub(crate) fn detail(&self, host: Option<HostId>, what: fmt::Arguments<'_>) {
         lock(&self.trace).detail(self.now(), host, what);
@@ -78,10 +90,4 @@ impl Shared {
     pub(crate) fn event(&self, host: Option<HostId>, what: fmt::Arguments<'_>) {
         lock(&self.trace).event(self.now(), host, what);
     }
-}
-
-/// Locks `mutex`. After a panic on this thread it works nevertheless, so that the panic is not
-/// reported twice.
-pub(crate) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }

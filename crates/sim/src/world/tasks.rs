@@ -4,7 +4,6 @@
 //! list of this thread, until the executor takes it after the poll, on the same thread.
 
 use std::cell::RefCell;
-use std::collections::VecDeque;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
@@ -12,9 +11,10 @@ use quorate_env::tasks::{Job, Task};
 use quorate_env::{Lane, Tasks};
 
 use super::host::Life;
-use super::shared::{Shared, lock};
+use super::lane_queue::LaneQueue;
+use super::lock::lock;
+use super::shared::Shared;
 use super::timeline::Event;
-use crate::check::live::AFTER_PEACE;
 
 thread_local! {
     static SPAWNED: RefCell<Vec<Spawned>> = const { RefCell::new(Vec::new()) };
@@ -22,8 +22,7 @@ thread_local! {
 
 /// The longest time that a job takes on the slowest disk. So jobs that begin during the faults have
 /// ended when the cluster's recovery is judged.
-const JOB_TIME_MAX: Duration = Duration::from_secs(5);
-const _: () = assert!(JOB_TIME_MAX.as_secs() < AFTER_PEACE.as_secs());
+pub(crate) const JOB_TIME_MAX: Duration = Duration::from_secs(5);
 
 /// A new task that the executor does not have yet.
 pub(crate) struct Spawned {
@@ -69,44 +68,6 @@ impl Tasks for SimTasks {
             waiting: Mutex::default(),
         };
         Box::new(SimLane { shared: Arc::clone(&self.shared), queue: Arc::new(queue) })
-    }
-}
-
-/// The jobs of a lane. They live longer than its handle: until all have run or the process has
-/// ended.
-pub(crate) struct LaneQueue {
-    pub(crate) name: String,
-    /// The name under which its jobs are counted.
-    pub(crate) branch: String,
-    pub(crate) life: Arc<Life>,
-    waiting: Mutex<JobQueue>,
-}
-
-#[derive(Default)]
-struct JobQueue {
-    jobs: VecDeque<Job>,
-    /// There is an event for the first job, or the job before it is running right now.
-    busy: bool,
-}
-
-impl LaneQueue {
-    /// Takes the first job, if it may still run.
-    pub(crate) fn next(&self) -> Option<Job> {
-        let mut waiting = lock(&self.waiting);
-        if !self.life.is_dead() {
-            return waiting.jobs.pop_front();
-        }
-        let vanished = std::mem::take(&mut waiting.jobs);
-        drop(waiting);
-        drop(vanished);
-        None
-    }
-
-    /// After a job: true when another one is waiting.
-    pub(crate) fn goes_on(&self) -> bool {
-        let mut waiting = lock(&self.waiting);
-        waiting.busy = !waiting.jobs.is_empty();
-        waiting.busy
     }
 }
 

@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use super::host::HostId;
-use super::net::WireEvent;
-use super::tasks::LaneQueue;
+use super::lane_queue::LaneQueue;
+use super::net::event::WireEvent;
 use super::time::SimTime;
 
 /// Something that happens at some time.

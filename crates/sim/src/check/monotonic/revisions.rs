@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 
 use super::{Who, who};
-use crate::check::Violation;
+use crate::check::violation::Violation;
 use crate::check::writers::Writers;
 use crate::history::{Command, History, Key, Operation, Reply, Value};
 

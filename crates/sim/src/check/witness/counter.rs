@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use super::{Place, Step, is_judged, sweep};
-use crate::check::Violation;
+use crate::check::violation::Violation;
 use crate::history::{Command, Key, Operation, Outcome, Reply};
 
 /// Judges one counter.

@@ -3,7 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::check::Violation;
+use crate::check::violation::Violation;
 use crate::history::{Command, Condition, Key, Operation, Outcome, Reply, Value};
 
 /// One key's revisions.

@@ -4,7 +4,8 @@ use std::path::{Path, PathBuf};
 
 use super::device::{Copied, Device, Stray, Struck};
 use crate::world::host::HostId;
-use crate::world::shared::{Shared, lock};
+use crate::world::lock::lock;
+use crate::world::shared::Shared;
 
 /// A copy of a whole disk.
 #[derive(Clone, Debug)]

@@ -4,8 +4,11 @@ use std::collections::VecDeque;
 use std::io;
 use std::task::{Poll, Waker};
 
+use super::event::WireEvent;
+use super::id::{ConnectionId, Side};
 use super::tap::Tap;
-use super::{ConnectionId, Turn, Wire, WireEvent};
+use super::turn::Turn;
+use super::wire::{RETRANSMIT_MAX, Wire};
 use crate::world::host::HostId;
 use crate::world::rng::fold;
 use crate::world::time::SimTime;
@@ -16,26 +19,6 @@ const WINDOW: usize = 256 * 1024;
 const SEGMENT: usize = 16 * 1024;
 /// One read or write in this many is shorter than possible.
 const SHORT_ONE_IN: u64 = 16;
-
-/// One of the two ends.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Side {
-    /// The end that connected.
-    Dialer,
-    /// The end that accepted.
-    Acceptor,
-}
-
-impl Side {
-    pub(crate) const BOTH: [Self; 2] = [Self::Dialer, Self::Acceptor];
-
-    pub(crate) fn other(self) -> Self {
-        match self {
-            Self::Dialer => Self::Acceptor,
-            Self::Acceptor => Self::Dialer,
-        }
-    }
-}
 
 enum Packet {
     Data(Vec<u8>),
@@ -214,7 +197,7 @@ impl Wire {
             return;
         }
         if self.links.is_cut(other.host, this.host) {
-            turn.later(super::RETRANSMIT_MAX, WireEvent::Reset(id, side));
+            turn.later(RETRANSMIT_MAX, WireEvent::Reset(id, side));
             return;
         }
         turn.tell(this.host, format!("reset {id}"));
@@ -341,10 +324,10 @@ impl Wire {
                     this.inbox.stalled = false;
                     if self.chance.one_in(4) {
                         this.fail(turn);
-                        turn.later(super::RETRANSMIT_MAX, WireEvent::Reset(*id, side.other()));
+                        turn.later(RETRANSMIT_MAX, WireEvent::Reset(*id, side.other()));
                     } else {
                         let least = std::time::Duration::from_millis(1);
-                        let after = self.chance.duration(least..super::RETRANSMIT_MAX);
+                        let after = self.chance.duration(least..RETRANSMIT_MAX);
                         this.inbox.last_at = this.inbox.last_at.max(turn.now + after);
                         turn.later(after, WireEvent::Deliver(*id, side));
                     }
@@ -379,7 +362,7 @@ impl Wire {
                 *at = *at + after;
             }
             inbox.last_at = inbox.last_at.max(turn.now) + after;
-            let over = inbox.last_at - turn.now + super::RETRANSMIT_MAX;
+            let over = inbox.last_at - turn.now + RETRANSMIT_MAX;
             turn.later(over, WireEvent::Reset(*id, Side::Acceptor));
         }
     }

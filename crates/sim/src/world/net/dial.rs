@@ -1,19 +1,15 @@
 //! An attempt to connect: it is answered, refused, or repeated until it times out.
 
-use std::future::Future;
 use std::io;
-use std::pin::Pin;
-use std::sync::Arc;
-use std::task::{Context, Poll, Waker};
+use std::task::{Poll, Waker};
 use std::time::Duration;
 
-use quorate_env::Stream;
-
-use super::connection::{Connection, Side};
-use super::stream::SimStream;
-use super::{ConnectionId, DialId, Turn, Wire, WireEvent};
-use crate::world::host::{HostId, Life};
-use crate::world::shared::Shared;
+use super::connection::Connection;
+use super::event::WireEvent;
+use super::id::{ConnectionId, DialId, Side};
+use super::turn::Turn;
+use super::wire::Wire;
+use crate::world::host::HostId;
 
 /// How many connections may wait to be accepted. Further attempts get no answer.
 const BACKLOG_MAX: usize = 128;
@@ -93,7 +89,7 @@ impl Wire {
         }
     }
 
-    fn poll_dial(
+    pub(super) fn poll_dial(
         &mut self,
         turn: &mut Turn,
         id: DialId,
@@ -113,39 +109,11 @@ impl Wire {
     }
 
     /// The dialler no longer waits.
-    fn give_up(&mut self, turn: &mut Turn, id: DialId) {
+    pub(super) fn give_up(&mut self, turn: &mut Turn, id: DialId) {
         let Some(dial) = self.dials.remove(&id) else { return };
         turn.dropped.extend(dial.waker);
         if let Some(Ok(connection)) = dial.outcome {
             self.close(turn, connection, Side::Dialer);
-        }
-    }
-}
-
-/// The future of an attempt.
-pub(crate) struct SimConnecting {
-    pub(crate) shared: Arc<Shared>,
-    pub(crate) life: Arc<Life>,
-    pub(crate) dial: DialId,
-}
-
-impl Future for SimConnecting {
-    type Output = io::Result<Box<dyn Stream>>;
-
-    fn poll(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Self::Output> {
-        let polled = self.shared.turn(|wire, turn| wire.poll_dial(turn, self.dial, cx.waker()));
-        polled.map_ok(|connection| {
-            let stream: Box<dyn Stream> =
-                Box::new(SimStream::new(&self.shared, &self.life, connection, Side::Dialer));
-            stream
-        })
-    }
-}
-
-impl Drop for SimConnecting {
-    fn drop(&mut self) {
-        if !self.life.is_dead() {
-            self.shared.turn(|wire, turn| wire.give_up(turn, self.dial));
         }
     }
 }

@@ -1,24 +1,15 @@
 //! A bound port of a simulated process.
 
-use std::collections::VecDeque;
 use std::io;
 use std::sync::Arc;
-use std::task::{Context, Poll, Waker};
+use std::task::{Context, Poll};
 
 use quorate_env::{Listener, Stream};
 
-use super::ConnectionId;
-use super::connection::Side;
+use super::id::Side;
 use super::stream::SimStream;
 use crate::world::host::Life;
 use crate::world::shared::Shared;
-
-/// Connections that wait to be accepted.
-#[derive(Default)]
-pub(crate) struct Backlog {
-    pub(crate) waiting: VecDeque<ConnectionId>,
-    pub(crate) waker: Option<Waker>,
-}
 
 /// A listener.
 pub(crate) struct SimListener {

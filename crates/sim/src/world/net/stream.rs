@@ -8,10 +8,10 @@ use std::task::{Context, Poll};
 use quorate_env::Stream;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
-use super::ConnectionId;
-use super::connection::Side;
+use super::id::{ConnectionId, Side};
 use crate::world::host::Life;
-use crate::world::shared::{Shared, lock};
+use crate::world::lock::lock;
+use crate::world::shared::Shared;
 
 /// A byte stream.
 pub(crate) struct SimStream {

@@ -1,0 +1,25 @@
+//! What a check reports when a property does not hold.
+
+use std::fmt;
+
+/// A promise that was broken.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Violation {
+    /// The broken property.
+    pub property: &'static str,
+    /// The evidence.
+    pub evidence: String,
+}
+
+impl fmt::Display for Violation {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}: {}", self.property, self.evidence)
+    }
+}
+
+impl Violation {
+    /// A violation of `property`.
+    pub fn new(property: &'static str, evidence: impl Into<String>) -> Self {
+        Self { property, evidence: evidence.into() }
+    }
+}

@@ -1,0 +1,40 @@
+//! The state of all hosts' disks.
+
+use std::collections::BTreeMap;
+
+use super::device::Device;
+use crate::world::host::HostId;
+use crate::world::rng::Chance;
+
+/// The disks of all hosts.
+pub(crate) struct Disks {
+    seed: u64,
+    pub(super) hosts: BTreeMap<HostId, Device>,
+}
+
+impl Disks {
+    pub(crate) fn new(seed: u64) -> Self {
+        Self { seed, hosts: BTreeMap::new() }
+    }
+
+    pub(crate) fn add(&mut self, host: HostId) {
+        let chance = Chance::new(self.seed, &format!("disk {}", host.0));
+        self.hosts.insert(host, Device::new(chance));
+    }
+
+    pub(crate) fn release_locks(&mut self, host: HostId) {
+        if let Some(device) = self.hosts.get_mut(&host) {
+            device.locks.clear();
+        }
+    }
+
+    pub(crate) fn slowness(&self, host: HostId) -> u32 {
+        self.hosts.get(&host).map_or(1, |device| device.slow.factor())
+    }
+
+    /// True, once, when the power has failed during an operation.
+    pub(crate) fn take_power_failure(&mut self, host: HostId) -> bool {
+        let device = self.hosts.get_mut(&host);
+        device.is_some_and(|device| std::mem::take(&mut device.failed))
+    }
+}

@@ -1,0 +1,31 @@
+//! A turn: what one change of the network causes.
+
+use std::task::Waker;
+use std::time::Duration;
+
+use super::event::WireEvent;
+use crate::world::host::HostId;
+use crate::world::time::SimTime;
+
+/// Actions that follow from a change in the network. They are done once its lock is free.
+pub(crate) struct Turn {
+    pub(super) now: SimTime,
+    pub(super) later: Vec<(Duration, WireEvent)>,
+    pub(super) woken: Vec<Waker>,
+    pub(super) dropped: Vec<Waker>,
+    pub(super) told: Vec<(HostId, String)>,
+}
+
+impl Turn {
+    pub(super) fn later(&mut self, after: Duration, event: WireEvent) {
+        self.later.push((after, event));
+    }
+
+    pub(super) fn wake(&mut self, waker: &mut Option<Waker>) {
+        self.woken.extend(waker.take());
+    }
+
+    pub(super) fn tell(&mut self, host: HostId, what: String) {
+        self.told.push((host, what));
+    }
+}
