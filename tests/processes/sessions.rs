@@ -1,5 +1,6 @@
-//! The gym's clients, and after them the gym's judges, for real processes: sessions that speak RESP
-//! and HTTP over real sockets on one thread, which notes when they asked and what they heard.
+//! The simulator's clients, and after them the simulator's judges, for real processes: sessions
+//! that speak RESP and HTTP over real sockets on one thread, which notes when they asked and what
+//! they heard.
 
 use std::cell::Cell;
 use std::rc::Rc;
@@ -92,7 +93,7 @@ impl Sessions {
         let addrs = cluster.running().into_iter().map(|node| cluster.addr(node).to_owned());
         let verdict = self.judged(addrs.collect());
         say(&format!(
-            "the gym's clients: {} operations done, {} not applied, {} unknown",
+            "the simulator's clients: {} operations done, {} not applied, {} unknown",
             verdict.done, verdict.not_applied, verdict.unknown
         ));
         let wrong: Vec<_> = verdict.violations.iter().map(ToString::to_string).collect();

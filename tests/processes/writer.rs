@@ -82,13 +82,13 @@ pub(crate) struct Load {
     stop: Arc<AtomicBool>,
     timeline: Timeline,
     clients: Vec<JoinHandle<Ledger>>,
-    /// The gym's clients, on keys of their own.
+    /// The simulator's clients, on keys of their own.
     sessions: Option<Sessions>,
 }
 
 impl Load {
-    /// As [`Self::start`], with the gym's clients beside them, whose history the gym's judges judge
-    /// in the end.
+    /// As [`Self::start`], with the simulator's clients beside them, whose history the simulator's
+    /// judges judge in the end.
     pub(crate) fn judged(cluster: &Cluster, clients: usize) -> Self {
         let mut load = Self::start(cluster, clients);
         load.sessions = Some(Sessions::on(cluster));

@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 
 use crate::command::CommandLine;
 use crate::outcome::{Outcome, Verdict};
-use crate::{arrows, deny, gym, instructions, metadata, tidy};
+use crate::{arrows, deny, instructions, metadata, sim, tidy};
 
 /// One check of `ci`, with its name for `--only`.
 struct Step {
@@ -101,8 +101,8 @@ fn steps() -> Result<Vec<Step>, Box<dyn Error>> {
     };
     let packages = metadata::workspace()?;
     let has_sim = packages.iter().any(|it| it.name == SIM && !it.binaries.is_empty());
-    let sim = if has_sim {
-        command(&gym::seeds("--seeds 0..200"))
+    let seeds = if has_sim {
+        command(&sim::seeds("--seeds 0..200"))
     } else {
         Work::Skip("quorate-sim has no binary")
     };
@@ -137,8 +137,8 @@ fn steps() -> Result<Vec<Step>, Box<dyn Error>> {
         ("test", tests(TEST)),
         ("deb", command("packaging/deb/test")),
         ("container", command("packaging/container/test")),
-        ("gym", tests(&gym::tests("--no-fail-fast"))),
-        ("sim", sim),
+        ("sim-tests", tests(&sim::tests("--no-fail-fast"))),
+        ("sim", seeds),
         ("instructions", counting),
     ]
     .into_iter()

@@ -17,12 +17,12 @@ mod deny;
 mod fix;
 mod fuzz;
 mod generated;
-mod gym;
 mod instructions;
 mod metadata;
 mod outcome;
 mod packages;
 mod release;
+mod sim;
 mod soak;
 mod tidy;
 
@@ -41,9 +41,9 @@ cargo xtask <command>
   fix                                  what can be mended by machine: clippy --fix, fmt, generated docs
   arrows                               prints who may import whom, and checks it
   tidy                                 rules about files, words and links
-  sim [--seed N | --seeds A..B | ...]  the gym: a whole cluster from one seed; `sim --help` tells more
-  planted                              whether the gym finds every bug that is planted in it: 10 minutes
-  torture [--minutes M] [--seed S]     real processes under a storm of faults, judged by the gym; also
+  sim [--seed N | --seeds A..B | ...]  the simulator: a whole cluster from one seed; see `sim --help`
+  planted                              whether the simulator finds every planted bug: 10 minutes
+  torture [--minutes M] [--seed S]     real processes under a storm of faults, checked as in `sim`; also
           [--nodes 3|5] [--engine E]     `--nodes N` voters (else the seed chooses), `--engine E` for all nodes
                                        (memory, disk), or for every other one (mixed)
   release --old BINARY [--new BINARY]  what earlier releases have promised, before a new one: tests/release/README.md
@@ -54,7 +54,7 @@ cargo xtask <command>
   chart                                draws the chart of docs/PERFORMANCE.md from its table
   deny                                 licences, advisories, sources and bans of the dependencies
 
-steps of ci: fmt, arrows, tidy, clippy, fuzz, deny, doc, package, test, deb, container, gym, sim, instructions";
+steps of ci: fmt, arrows, tidy, clippy, fuzz, deny, doc, package, test, deb, container, sim-tests, sim, instructions";
 
 fn main() -> ExitCode {
     let arguments: Vec<String> = env::args().skip(1).collect();
@@ -77,11 +77,11 @@ fn run(arguments: &[&str]) -> Outcome {
         ["arrows"] => arrows::run(),
         ["tidy"] => tidy::run(),
         ["deny"] => deny::run(),
-        ["sim", options @ ..] => gym::run(options),
+        ["sim", options @ ..] => sim::run(options),
         ["instructions"] => instructions::check(),
         ["instructions", "--record"] => instructions::record(),
         ["chart"] => chart::run(),
-        ["planted"] => gym::planted(),
+        ["planted"] => sim::planted(),
         ["fuzz", options @ ..] => fuzz::run(options),
         ["release", options @ ..] => release::run(options),
         ["torture", options @ ..] => soak::TORTURE.run(options),

@@ -11,8 +11,8 @@ use crate::outcome::{Outcome, Verdict};
 
 /// Needs a clean checkout, because files that are not committed will not be published.
 const PACKAGE: &str = "cargo package --workspace --exclude quorate-sim --exclude xtask";
-pub(crate) const BUILD: &str = "cargo build --profile gym -p quorate --bin quorate";
-pub(crate) const BUILT: &str = "target/gym/quorate";
+pub(crate) const BUILD: &str = "cargo build --profile sim -p quorate --bin quorate";
+pub(crate) const BUILT: &str = "target/sim/quorate";
 /// The directory for builds of programs that use the library, kept between runs.
 const TARGET: (&str, &str) = ("RELEASED_TARGET", "target/release-check");
 /// The message if there is no old binary.

@@ -5,11 +5,11 @@ use quorate_sim::cluster::NodeSpec;
 use quorate_sim::resp::Frame;
 use quorate_sim::world::Kill;
 
-use crate::gym::{Gym, ok};
+use crate::sim::{Sim, ok};
 
 /// From the second start on, every node listens at another port. The second start gets the
 /// addresses `seeds`, later ones get none.
-fn gym(seeds: &'static [&'static str]) -> Gym {
+fn sim(seeds: &'static [&'static str]) -> Sim {
     let adjust = move |spec: &NodeSpec, config: &mut Config| {
         if spec.restarts == 0 {
             return;
@@ -19,28 +19,28 @@ fn gym(seeds: &'static [&'static str]) -> Gym {
         let seeds = seeds.iter().map(|seed| (*seed).to_owned()).collect();
         config.entrance = if spec.restarts == 1 { JoinMode::Join(seeds) } else { JoinMode::Wait };
     };
-    Gym::with(1, 3, |_| (), adjust, |_| ())
+    Sim::with(1, 3, |_| (), adjust, |_| ())
 }
 
-fn restart_all(gym: &mut Gym) {
-    (1..=3).for_each(|number| gym.stop(number, Kill::Process));
-    (1..=3).for_each(|number| gym.start(number));
+fn restart_all(sim: &mut Sim) {
+    (1..=3).for_each(|number| sim.stop(number, Kill::Process));
+    (1..=3).for_each(|number| sim.start(number));
 }
 
 fn comes_back_elsewhere(seeds: &'static [&'static str]) {
-    let mut gym = gym(seeds);
-    assert_eq!(gym.ask(1, &["SET", "k", "v"]).0, ok());
-    restart_all(&mut gym);
-    gym.until("all stand in the table with their new addresses", |gym| {
-        gym.leader().is_some_and(|leader| {
-            let members = gym.status(leader).members;
+    let mut sim = sim(seeds);
+    assert_eq!(sim.ask(1, &["SET", "k", "v"]).0, ok());
+    restart_all(&mut sim);
+    sim.until("all stand in the table with their new addresses", |sim| {
+        sim.leader().is_some_and(|leader| {
+            let members = sim.status(leader).members;
             members.iter().all(|member| member.addr.ends_with(":7101") && member.alive)
         })
     });
-    assert_eq!(gym.ask_at("n2:7101", &[&["GET", "k"]])[0].0, Frame::Bulk("v".to_owned()));
-    restart_all(&mut gym);
-    gym.until("a leader, without being told", |gym| gym.leader().is_some());
-    assert_eq!(gym.ask_at("n3:7101", &[&["SET", "k", "w"]])[0].0, ok());
+    assert_eq!(sim.ask_at("n2:7101", &[&["GET", "k"]])[0].0, Frame::Bulk("v".to_owned()));
+    restart_all(&mut sim);
+    sim.until("a leader, without being told", |sim| sim.leader().is_some());
+    assert_eq!(sim.ask_at("n3:7101", &[&["SET", "k", "w"]])[0].0, ok());
 }
 
 #[test]
@@ -55,8 +55,8 @@ fn one_member_that_all_know_is_enough() {
 
 #[test]
 fn without_an_address_they_do_not_guess() {
-    let mut gym = gym(&[]);
-    restart_all(&mut gym);
-    gym.run_for(std::time::Duration::from_secs(10));
-    assert_eq!(gym.leader(), None);
+    let mut sim = sim(&[]);
+    restart_all(&mut sim);
+    sim.run_for(std::time::Duration::from_secs(10));
+    assert_eq!(sim.leader(), None);
 }

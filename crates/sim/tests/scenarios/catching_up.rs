@@ -2,7 +2,7 @@
 
 use quorate_sim::world::Kill;
 
-use crate::gym::{Gym, ok};
+use crate::sim::{Sim, ok};
 
 const SEGMENT_BYTES: u64 = 64 * 1024;
 
@@ -10,7 +10,7 @@ const SEGMENT_BYTES: u64 = 64 * 1024;
 /// and the follower refused it for ever.
 #[test]
 fn a_member_takes_an_append_that_is_larger_than_a_segment_of_its_log() {
-    let mut gym = Gym::with(
+    let mut sim = Sim::with(
         1,
         3,
         |_| (),
@@ -21,17 +21,17 @@ fn a_member_takes_an_append_that_is_larger_than_a_segment_of_its_log() {
         },
         |_| (),
     );
-    let leader = gym.leader().unwrap();
+    let leader = sim.leader().unwrap();
     let away = leader % 3 + 1;
-    gym.stop(away, Kill::Process);
+    sim.stop(away, Kill::Process);
     let value = "v".repeat(20_000);
     for n in 0..20 {
-        assert_eq!(gym.ask(leader, &["SET", &format!("k{n}"), &value]).0, ok());
+        assert_eq!(sim.ask(leader, &["SET", &format!("k{n}"), &value]).0, ok());
     }
-    let last = gym.status(leader).applied;
-    gym.start(away);
-    gym.until("it has caught up", |gym| {
-        gym.statuses().iter().filter(|status| status.applied >= last).count() == 3
+    let last = sim.status(leader).applied;
+    sim.start(away);
+    sim.until("it has caught up", |sim| {
+        sim.statuses().iter().filter(|status| status.applied >= last).count() == 3
     });
-    assert_eq!(gym.status(away).snapshots_installed, 0);
+    assert_eq!(sim.status(away).snapshots_installed, 0);
 }

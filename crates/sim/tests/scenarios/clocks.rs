@@ -5,7 +5,7 @@ use std::time::Duration;
 use quorate_sim::resp::Frame;
 use quorate_sim::world::{Kill, Pause};
 
-use crate::gym::{Gym, ok};
+use crate::sim::{Sim, ok};
 
 const TWO_HOURS_MS: i64 = 7_200_000;
 
@@ -13,18 +13,18 @@ const TWO_HOURS_MS: i64 = 7_200_000;
 #[test]
 fn nobody_leads_before_a_majority_of_wall_clocks_agrees() {
     for seed in 0..4 {
-        let mut gym = Gym::new(seed, 3);
-        assert_eq!(gym.ask(2, &["SET", "k", "v", "EX", "3600"]).0, ok());
-        (1..=3).for_each(|number| gym.stop(number, Kill::Process));
-        gym.world.jump_clock(gym.host(1), TWO_HOURS_MS);
-        gym.start(1);
-        gym.start(2);
-        gym.run_for(Duration::from_secs(5));
-        assert_eq!(gym.leader(), None, "seed {seed}");
-        gym.start(3);
-        gym.until("a leader", |gym| gym.leader().is_some());
-        assert_ne!(gym.leader(), Some(1), "seed {seed}");
-        let Frame::Int(ttl) = gym.ask(2, &["TTL", "k"]).0 else { panic!("no number") };
+        let mut sim = Sim::new(seed, 3);
+        assert_eq!(sim.ask(2, &["SET", "k", "v", "EX", "3600"]).0, ok());
+        (1..=3).for_each(|number| sim.stop(number, Kill::Process));
+        sim.world.jump_clock(sim.host(1), TWO_HOURS_MS);
+        sim.start(1);
+        sim.start(2);
+        sim.run_for(Duration::from_secs(5));
+        assert_eq!(sim.leader(), None, "seed {seed}");
+        sim.start(3);
+        sim.until("a leader", |sim| sim.leader().is_some());
+        assert_ne!(sim.leader(), Some(1), "seed {seed}");
+        let Frame::Int(ttl) = sim.ask(2, &["TTL", "k"]).0 else { panic!("no number") };
         assert!(ttl > 3_000, "seed {seed}: the key was to live on, but has {ttl} s left");
     }
 }
@@ -33,32 +33,32 @@ fn nobody_leads_before_a_majority_of_wall_clocks_agrees() {
 #[test]
 fn a_jump_of_the_own_clock_shows_at_once() {
     for seed in 0..4 {
-        let mut gym = Gym::new(seed, 3);
-        let leader = gym.leader().unwrap();
+        let mut sim = Sim::new(seed, 3);
+        let leader = sim.leader().unwrap();
         let jumped = leader % 3 + 1;
         // Members tell each other the time once a second.
-        gym.run_for(Duration::from_secs(2));
-        gym.world.jump_clock(gym.host(jumped), TWO_HOURS_MS);
-        gym.stop(leader, Kill::Power);
-        gym.until("a leader", |gym| gym.leader().is_some());
-        assert_eq!(gym.leader(), Some(jumped % 3 + 1), "seed {seed}");
+        sim.run_for(Duration::from_secs(2));
+        sim.world.jump_clock(sim.host(jumped), TWO_HOURS_MS);
+        sim.stop(leader, Kill::Power);
+        sim.until("a leader", |sim| sim.leader().is_some());
+        assert_eq!(sim.leader(), Some(jumped % 3 + 1), "seed {seed}");
     }
 }
 
 /// The whole cluster sleeps, as on a laptop that is closed.
 #[test]
 fn keys_expire_by_the_time_that_passed_in_sleep() {
-    let mut gym = Gym::new(1, 3);
-    assert_eq!(gym.ask(2, &["SET", "session", "alice", "EX", "3600"]).0, ok());
-    assert_eq!(gym.ask(2, &["SET", "later", "v", "EX", "36000"]).0, ok());
+    let mut sim = Sim::new(1, 3);
+    assert_eq!(sim.ask(2, &["SET", "session", "alice", "EX", "3600"]).0, ok());
+    assert_eq!(sim.ask(2, &["SET", "later", "v", "EX", "36000"]).0, ok());
     for number in 1..=3 {
-        gym.world.pause(gym.host(number), Duration::from_secs(8 * 3_600), Pause::Sleep);
+        sim.world.pause(sim.host(number), Duration::from_secs(8 * 3_600), Pause::Sleep);
     }
-    gym.run_for(Duration::from_secs(8 * 3_600));
-    gym.until("a leader", |gym| gym.leader().is_some());
-    assert_eq!(gym.ask(2, &["GET", "session"]).0, Frame::Nil);
-    let Frame::Int(ttl) = gym.ask(2, &["TTL", "later"]).0 else { panic!("no number") };
+    sim.run_for(Duration::from_secs(8 * 3_600));
+    sim.until("a leader", |sim| sim.leader().is_some());
+    assert_eq!(sim.ask(2, &["GET", "session"]).0, Frame::Nil);
+    let Frame::Int(ttl) = sim.ask(2, &["TTL", "later"]).0 else { panic!("no number") };
     assert!((7_100..=7_200).contains(&ttl), "{ttl} s of ten hours are left after eight");
     // A stamp may be late by a part of a millisecond.
-    assert!((0..=1).contains(&gym.status(gym.leader().unwrap()).clock_ahead_ms));
+    assert!((0..=1).contains(&sim.status(sim.leader().unwrap()).clock_ahead_ms));
 }

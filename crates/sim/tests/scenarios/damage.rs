@@ -7,7 +7,7 @@ use quorate_sim::cluster::NodeSpec;
 use quorate_sim::resp::Frame;
 use quorate_sim::world::{DiskControl, Kill};
 
-use crate::gym::{Gym, LONG, ok};
+use crate::sim::{LONG, Sim, ok};
 
 /// Seed 522: a leader with damaged old entries went on leading, and a member that needed them asked
 /// for ever.
@@ -32,42 +32,42 @@ fn makes_room_for_another(harm: impl Fn(DiskControl<'_>, &Path)) {
         config.entries_kept = 10_000;
         config.snapshot_log_bytes = 1 << 30;
     };
-    let mut gym = Gym::with(1, 3, |_| (), adjust, |_| ());
-    let first = gym.leader().unwrap();
+    let mut sim = Sim::with(1, 3, |_| (), adjust, |_| ());
+    let first = sim.leader().unwrap();
     let (second, behind) = (first % 3 + 1, (first + 1) % 3 + 1);
-    gym.stop(behind, Kill::Process);
+    sim.stop(behind, Kill::Process);
     let value = "v".repeat(10_000);
     for _ in 0..40 {
-        assert_eq!(gym.ask(first, &["SET", "k", &value]).0, ok());
+        assert_eq!(sim.ask(first, &["SET", "k", &value]).0, ok());
     }
     // After a restart, old entries are only on the disk.
     for number in [first, second] {
-        gym.stop(number, Kill::Process);
+        sim.stop(number, Kill::Process);
     }
     for number in [first, second] {
-        gym.start(number);
+        sim.start(number);
     }
-    gym.until("somebody leads", |gym| gym.leader().is_some());
-    let damaged = gym.leader().unwrap();
+    sim.until("somebody leads", |sim| sim.leader().is_some());
+    let damaged = sim.leader().unwrap();
     let sound = if damaged == first { second } else { first };
-    assert_eq!(gym.ask(damaged, &["SET", "k", "last"]).0, ok());
-    let disk = || gym.world.disk(gym.host(damaged));
+    assert_eq!(sim.ask(damaged, &["SET", "k", "last"]).0, ok());
+    let disk = || sim.world.disk(sim.host(damaged));
     let is_segment = |path: &PathBuf| path.extension().is_some_and(|suffix| suffix == "log");
     for path in disk().paths().into_iter().filter(is_segment) {
         harm(disk(), &path);
     }
-    gym.start(behind);
-    gym.until("who was behind has caught up with who is sound", |gym| {
-        gym.leader() == Some(sound)
-            && gym.status(behind).applied == gym.status(sound).applied
-            && gym.status(behind).applied > gym.status(damaged).applied
+    sim.start(behind);
+    sim.until("who was behind has caught up with who is sound", |sim| {
+        sim.leader() == Some(sound)
+            && sim.status(behind).applied == sim.status(sound).applied
+            && sim.status(behind).applied > sim.status(damaged).applied
     });
-    assert!(!gym.world.is_up(gym.host(damaged)), "it has stopped");
-    gym.start(damaged);
-    gym.until("the damaged one has fetched the state", |gym| {
-        gym.status(damaged).applied == gym.status(sound).applied
+    assert!(!sim.world.is_up(sim.host(damaged)), "it has stopped");
+    sim.start(damaged);
+    sim.until("the damaged one has fetched the state", |sim| {
+        sim.status(damaged).applied == sim.status(sound).applied
     });
-    assert_eq!(gym.ask(damaged, &["GET", "k"]).0, Frame::Bulk("last".into()));
+    assert_eq!(sim.ask(damaged, &["GET", "k"]).0, Frame::Bulk("last".into()));
 }
 
 /// Seed 321: a recovery writes the end of the log to a new segment, and removes the old ones. This
@@ -77,28 +77,28 @@ fn makes_room_for_another(harm: impl Fn(DiskControl<'_>, &Path)) {
 fn a_member_whose_recovery_is_written_elsewhere_votes_for_nobody_without_what_it_acknowledged() {
     let mut served = 0;
     for seed in 1..=8 {
-        let mut gym = Gym::new(seed, 3);
-        let leader = gym.leader().unwrap();
+        let mut sim = Sim::new(seed, 3);
+        let leader = sim.leader().unwrap();
         let (strays, other) = (leader % 3 + 1, (leader + 1) % 3 + 1);
-        assert_eq!(gym.ask(leader, &["SET", "k", "old"]).0, ok());
+        assert_eq!(sim.ask(leader, &["SET", "k", "old"]).0, ok());
         for number in [leader, strays] {
-            gym.cut_both_ways(other, number);
+            sim.cut_both_ways(other, number);
         }
-        assert_eq!(gym.ask(leader, &["SET", "k", "new"]).0, ok());
-        gym.stop(leader, Kill::Power);
-        gym.stop(strays, Kill::Power);
+        assert_eq!(sim.ask(leader, &["SET", "k", "new"]).0, ok());
+        sim.stop(leader, Kill::Power);
+        sim.stop(strays, Kill::Power);
         let log = Path::new("/data/log");
-        gym.world.disk(gym.host(strays)).stray_writes(2, log, &[log]);
-        gym.world.wire().heal_all();
+        sim.world.disk(sim.host(strays)).stray_writes(2, log, &[log]);
+        sim.world.wire().heal_all();
         // Restarts nodes that have ended, as a supervisor would.
-        let until = gym.world.now() + LONG;
-        while gym.world.now() < until && gym.leader().is_none_or(|it| it == leader) {
-            gym.start(strays);
-            gym.run_for(std::time::Duration::from_millis(500));
+        let until = sim.world.now() + LONG;
+        while sim.world.now() < until && sim.leader().is_none_or(|it| it == leader) {
+            sim.start(strays);
+            sim.run_for(std::time::Duration::from_millis(500));
         }
-        if let Some(serving) = gym.leader() {
+        if let Some(serving) = sim.leader() {
             served += 1;
-            assert_eq!(gym.ask(serving, &["GET", "k"]).0, Frame::Bulk("new".into()), "seed {seed}");
+            assert_eq!(sim.ask(serving, &["GET", "k"]).0, Frame::Bulk("new".into()), "seed {seed}");
         }
     }
     assert!(served > 0, "nobody ever served: nothing was proved");

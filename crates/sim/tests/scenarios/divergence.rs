@@ -11,15 +11,15 @@ use quorate_sim::engines::WaitingFactory;
 use quorate_sim::resp::Frame;
 use quorate_sim::world::Kill;
 
-use crate::gym::{Gym, is_not_applied, ok};
 use crate::rotting::{Rot, Rotting};
+use crate::sim::{Sim, is_not_applied, ok};
 
 /// Keeps so little log that a restart finds the engine's state.
 const STATES: u64 = 2_000;
 /// Keeps so much log that a restart finds only the log, and applies it again.
 const LOGS: u64 = 1 << 30;
 
-fn gym(nodes: u64, kind: EngineKind, snapshot_log_bytes: u64) -> (Gym, Rot) {
+fn sim(nodes: u64, kind: EngineKind, snapshot_log_bytes: u64) -> (Sim, Rot) {
     let rot = Rot::default();
     let seen = rot.clone();
     let adjust = move |spec: &NodeSpec, config: &mut Config| {
@@ -32,47 +32,47 @@ fn gym(nodes: u64, kind: EngineKind, snapshot_log_bytes: u64) -> (Gym, Rot) {
         let factory: Arc<dyn EngineFactory> = Arc::clone(&config.cellar);
         config.cellar = Arc::new(Rotting::new(&factory, spec.number, &seen));
     };
-    (Gym::with(1, nodes, |_| (), adjust, |_| ()), rot)
+    (Sim::with(1, nodes, |_| (), adjust, |_| ()), rot)
 }
 
 /// From now on, the state of `victim` is wrong; that of `other` is right.
-fn diverge(gym: &mut Gym, rot: &Rot, victim: u64, other: u64) {
-    assert_eq!(gym.ask(other, &["SET", "precious", "4"]).0, ok());
-    let caught_up = |gym: &Gym| gym.status(victim).applied == gym.status(other).applied;
-    gym.until("both have the key", caught_up);
+fn diverge(sim: &mut Sim, rot: &Rot, victim: u64, other: u64) {
+    assert_eq!(sim.ask(other, &["SET", "precious", "4"]).0, ok());
+    let caught_up = |sim: &Sim| sim.status(victim).applied == sim.status(other).applied;
+    sim.until("both have the key", caught_up);
     rot.begin(victim);
-    assert_eq!(gym.ask(other, &["INCR", "precious"]).0, Frame::Int(5));
-    gym.until("both have counted", caught_up);
+    assert_eq!(sim.ask(other, &["INCR", "precious"]).0, Frame::Int(5));
+    sim.until("both have counted", caught_up);
     rot.end();
-    assert_ne!(gym.status(victim).digest, gym.status(other).digest);
+    assert_ne!(sim.status(victim).digest, sim.status(other).digest);
     for step in 0..100 {
-        gym.ask(other, &["SET", &format!("k{step}"), &"v".repeat(100)]);
+        sim.ask(other, &["SET", &format!("k{step}"), &"v".repeat(100)]);
     }
 }
 
-fn is_up(gym: &Gym, number: u64) -> bool {
-    gym.world.is_up(gym.host(number))
+fn is_up(sim: &Sim, number: u64) -> bool {
+    sim.world.is_up(sim.host(number))
 }
 
 /// Restarts nodes that have ended, as a supervisor would.
-fn restart_whoever_ended(gym: &mut Gym) {
-    for number in 1..=gym.cluster.hosts().len() as u64 {
-        if !is_up(gym, number) {
-            gym.start(number);
+fn restart_whoever_ended(sim: &mut Sim) {
+    for number in 1..=sim.cluster.hosts().len() as u64 {
+        if !is_up(sim, number) {
+            sim.start(number);
         }
     }
 }
 
 #[track_caller]
-fn assert_all_have_counted_to_five(gym: &mut Gym) {
-    for number in 1..=gym.cluster.hosts().len() as u64 {
-        assert_eq!(gym.ask(number, &["GET", "precious"]).0, Frame::Bulk("5".to_owned()));
+fn assert_all_have_counted_to_five(sim: &mut Sim) {
+    for number in 1..=sim.cluster.hosts().len() as u64 {
+        assert_eq!(sim.ask(number, &["GET", "precious"]).0, Frame::Bulk("5".to_owned()));
     }
 }
 
-fn has_healed(gym: &Gym, victim: u64) -> bool {
-    let Some(leader) = gym.leader() else { return false };
-    let (own, theirs) = (gym.status(victim), gym.status(leader));
+fn has_healed(sim: &Sim, victim: u64) -> bool {
+    let Some(leader) = sim.leader() else { return false };
+    let (own, theirs) = (sim.status(victim), sim.status(leader));
     let votes = theirs.members.iter().any(|it| it.id == own.id && it.voter && it.node > 3);
     votes && (own.applied, own.digest) == (theirs.applied, theirs.digest)
 }
@@ -82,17 +82,17 @@ fn who_is_outvoted_comes_back_with_the_state_of_the_others() {
     for (kind, leads) in
         [(EngineKind::Memory, true), (EngineKind::Disk, false), (EngineKind::Disk, true)]
     {
-        let (mut gym, rot) = gym(3, kind, STATES);
-        let leader = gym.leader().unwrap();
+        let (mut sim, rot) = sim(3, kind, STATES);
+        let leader = sim.leader().unwrap();
         let victim = if leads { leader } else { leader % 3 + 1 };
         let others = [victim % 3 + 1, (victim + 1) % 3 + 1];
-        diverge(&mut gym, &rot, victim, others[0]);
-        gym.until("the odd one out has ended", |gym| !is_up(gym, victim));
-        assert!(others.iter().all(|number| is_up(&gym, *number)), "the others are right");
-        gym.start(victim);
-        gym.until("it has the others' state, and a vote", |gym| has_healed(gym, victim));
-        assert_all_have_counted_to_five(&mut gym);
-        let kept = gym.world.disk(gym.host(victim)).paths();
+        diverge(&mut sim, &rot, victim, others[0]);
+        sim.until("the odd one out has ended", |sim| !is_up(sim, victim));
+        assert!(others.iter().all(|number| is_up(&sim, *number)), "the others are right");
+        sim.start(victim);
+        sim.until("it has the others' state, and a vote", |sim| has_healed(sim, victim));
+        assert_all_have_counted_to_five(&mut sim);
+        let kept = sim.world.disk(sim.host(victim)).paths();
         let kept = kept.iter().any(|path| path.display().to_string().contains("damaged-"));
         assert!(kept, "its own state is kept aside");
     }
@@ -100,46 +100,46 @@ fn who_is_outvoted_comes_back_with_the_state_of_the_others() {
 
 #[test]
 fn of_two_that_differ_none_answers_or_gives_its_state_up_until_one_is_removed() {
-    let (mut gym, rot) = gym(2, EngineKind::Disk, STATES);
-    diverge(&mut gym, &rot, 1, 2);
-    gym.until("both have ended", |gym| !is_up(gym, 1) && !is_up(gym, 2));
-    restart_whoever_ended(&mut gym);
-    gym.run_for(Duration::from_secs(20));
+    let (mut sim, rot) = sim(2, EngineKind::Disk, STATES);
+    diverge(&mut sim, &rot, 1, 2);
+    sim.until("both have ended", |sim| !is_up(sim, 1) && !is_up(sim, 2));
+    restart_whoever_ended(&mut sim);
+    sim.run_for(Duration::from_secs(20));
     for number in [1, 2] {
-        assert!(is_up(&gym, number), "it ends again and again");
-        let refused = gym.ask(number, &["GET", "precious"]).0;
+        assert!(is_up(&sim, number), "it ends again and again");
+        let refused = sim.ask(number, &["GET", "precious"]).0;
         assert!(is_not_applied(&refused), "{refused:?}");
-        let trouble = gym.status(number).trouble.unwrap();
+        let trouble = sim.status(number).trouble.unwrap();
         assert!(trouble.contains("quorate member remove"), "{trouble}");
-        let kept = gym.world.disk(gym.host(number)).paths();
+        let kept = sim.world.disk(sim.host(number)).paths();
         assert!(!kept.iter().any(|path| path.display().to_string().contains("damaged-")));
     }
     let addr = format!("n2:{OPERATOR_PORT}");
-    assert_eq!(gym.ask_at(&addr, &[&["LEAVE", "n1"]]).remove(0).0, ok());
-    gym.until("the one that is left serves", |gym| gym.status(2).trouble.is_none());
-    assert_eq!(gym.ask(2, &["GET", "precious"]).0, Frame::Bulk("5".to_owned()));
+    assert_eq!(sim.ask_at(&addr, &[&["LEAVE", "n1"]]).remove(0).0, ok());
+    sim.until("the one that is left serves", |sim| sim.status(2).trouble.is_none());
+    assert_eq!(sim.ask(2, &["GET", "precious"]).0, Frame::Bulk("5".to_owned()));
 }
 
 #[test]
 fn where_the_third_one_is_away_nobody_is_believed_before_it_is_back() {
-    let (mut gym, rot) = gym(3, EngineKind::Disk, LOGS);
+    let (mut sim, rot) = sim(3, EngineKind::Disk, LOGS);
     let (victim, right, away) = (1, 2, 3);
-    gym.stop(away, Kill::Process);
-    gym.until("somebody leads", |gym| gym.leader().is_some());
-    diverge(&mut gym, &rot, victim, right);
-    gym.until("neither can know that it is right", |gym| !is_up(gym, victim) && !is_up(gym, right));
+    sim.stop(away, Kill::Process);
+    sim.until("somebody leads", |sim| sim.leader().is_some());
+    diverge(&mut sim, &rot, victim, right);
+    sim.until("neither can know that it is right", |sim| !is_up(sim, victim) && !is_up(sim, right));
     // The state becomes wrong again while the log is applied.
     rot.begin(victim);
-    restart_whoever_ended(&mut gym);
-    gym.run_for(Duration::from_secs(1));
+    restart_whoever_ended(&mut sim);
+    sim.run_for(Duration::from_secs(1));
     rot.end();
     for _ in 0..120 {
-        restart_whoever_ended(&mut gym);
-        gym.run_for(Duration::from_secs(1));
-        if has_healed(&gym, victim) {
+        restart_whoever_ended(&mut sim);
+        sim.run_for(Duration::from_secs(1));
+        if has_healed(&sim, victim) {
             break;
         }
     }
-    assert!(has_healed(&gym, victim), "{:?}", gym.statuses());
-    assert_all_have_counted_to_five(&mut gym);
+    assert!(has_healed(&sim, victim), "{:?}", sim.statuses());
+    assert_all_have_counted_to_five(&mut sim);
 }

@@ -8,7 +8,7 @@ use quorate_node::{Config, JoinMode};
 use quorate_sim::cluster::NodeSpec;
 use quorate_sim::world::Kill;
 
-use crate::gym::{Gym, ok};
+use crate::sim::{Sim, ok};
 
 /// The random numbers of one run, from its seed (Steele, Lea and Flood, SplitMix64, 2014).
 struct Chance(u64);
@@ -22,22 +22,22 @@ impl Chance {
     }
 }
 
-fn expecting(seed: u64, nodes: u64) -> Gym {
+fn expecting(seed: u64, nodes: u64) -> Sim {
     let adjust = move |spec: &NodeSpec, config: &mut Config| {
         config.entrance = JoinMode::Expect(usize::try_from(nodes).unwrap());
         config.seeds = spec.members.iter().map(|member| member.addr.clone()).collect();
     };
-    Gym::unstarted(seed, nodes, |_| (), adjust, |_| ())
+    Sim::unstarted(seed, nodes, |_| (), adjust, |_| ())
 }
 
-fn clusters(gym: &Gym) -> BTreeSet<String> {
-    let statuses = gym.statuses().into_iter();
+fn clusters(sim: &Sim) -> BTreeSet<String> {
+    let statuses = sim.statuses().into_iter();
     statuses.map(|status| status.cluster).filter(|cluster| !cluster.is_empty()).collect()
 }
 
 /// One run: the nodes start at random times, with all kinds of faults for some seconds.
 fn run(seed: u64, nodes: u64) {
-    let mut gym = expecting(seed, nodes);
+    let mut sim = expecting(seed, nodes);
     let mut chance = Chance(seed);
     let mut running = BTreeSet::new();
     let mut seen = BTreeSet::new();
@@ -46,44 +46,44 @@ fn run(seed: u64, nodes: u64) {
         match chance.below(6) {
             0 | 1 => {
                 if running.insert(number) {
-                    gym.start(number);
+                    sim.start(number);
                 }
             }
             2 => {
                 if running.remove(&number) {
                     let how = if chance.below(2) == 0 { Kill::Process } else { Kill::Power };
-                    gym.stop(number, how);
+                    sim.stop(number, how);
                 }
             }
             3 => {
                 let ahead = chance.below(12) + 1;
-                let host = gym.host(number);
+                let host = sim.host(number);
                 if running.contains(&number) {
-                    gym.world.disk(host).fail_power_after(ahead);
+                    sim.world.disk(host).fail_power_after(ahead);
                 }
             }
             4 => {
                 let other = chance.below(nodes) + 1;
-                let (one, two) = (gym.host(number), gym.host(other));
+                let (one, two) = (sim.host(number), sim.host(other));
                 if one != two {
-                    gym.world.wire().cut(one, two);
+                    sim.world.wire().cut(one, two);
                 }
             }
-            _ => gym.world.wire().heal_all(),
+            _ => sim.world.wire().heal_all(),
         }
-        gym.run_for(Duration::from_millis(chance.below(300)));
-        seen.extend(clusters(&gym));
+        sim.run_for(Duration::from_millis(chance.below(300)));
+        seen.extend(clusters(&sim));
         assert!(seen.len() <= 1, "seed {seed}: two clusters: {seen:?}");
     }
-    gym.world.wire().heal_all();
+    sim.world.wire().heal_all();
     for number in 1..=nodes {
-        let host = gym.host(number);
-        gym.world.disk(host).mend();
-        gym.stop(number, Kill::Process);
-        gym.start(number);
+        let host = sim.host(number);
+        sim.world.disk(host).mend();
+        sim.stop(number, Kill::Process);
+        sim.start(number);
     }
-    gym.until("one cluster of all", |gym| {
-        let statuses = gym.statuses();
+    sim.until("one cluster of all", |sim| {
+        let statuses = sim.statuses();
         statuses.len() as u64 == nodes
             && statuses.iter().all(|status| {
                 let voters =
@@ -91,9 +91,9 @@ fn run(seed: u64, nodes: u64) {
                 status.leader != 0 && voters.count() as u64 == nodes
             })
     });
-    seen.extend(clusters(&gym));
+    seen.extend(clusters(&sim));
     assert_eq!(seen.len(), 1, "seed {seed}");
-    assert_eq!(gym.ask(nodes, &["SET", "k", "v"]).0, ok(), "seed {seed}");
+    assert_eq!(sim.ask(nodes, &["SET", "k", "v"]).0, ok(), "seed {seed}");
 }
 
 #[test]

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use crate::gym::{Gym, ok};
+use crate::sim::{Sim, ok};
 
 /// A follower acknowledged entries on one link while it did the handshake for the other one. Its
 /// card was made before that, so it named fewer entries than the follower had acknowledged when the
@@ -12,24 +12,24 @@ use crate::gym::{Gym, ok};
 #[test]
 fn who_shakes_hands_while_it_acknowledges_entries_is_not_told_that_its_disk_has_gone_back() {
     for seed in 1..=4 {
-        let mut gym = Gym::new(seed, 3);
-        let leader = gym.leader().unwrap();
+        let mut sim = Sim::new(seed, 3);
+        let leader = sim.leader().unwrap();
         let follower = leader % 3 + 1;
-        let (from, to) = (gym.host(follower), gym.host(leader));
+        let (from, to) = (sim.host(follower), sim.host(leader));
         for (one, two) in [(from, to), (to, from)] {
-            gym.world.wire().slow(one, two, 3);
+            sim.world.wire().slow(one, two, 3);
         }
         for client in 0..4 {
-            gym.write_on(leader, &format!("k{client}"));
+            sim.write_on(leader, &format!("k{client}"));
         }
-        let logs = gym.world.capture_logs();
+        let logs = sim.world.capture_logs();
         for _ in 0..20 {
-            gym.world.wire().break_last(from, to);
-            gym.run_for(Duration::from_millis(300));
+            sim.world.wire().break_last(from, to);
+            sim.run_for(Duration::from_millis(300));
         }
         drop(logs);
-        assert_eq!(gym.ask(follower, &["SET", "k", "v"]).0, ok(), "seed {seed}");
-        let said = gym.world.take_branches();
+        assert_eq!(sim.ask(follower, &["SET", "k", "v"]).0, ok(), "seed {seed}");
+        let said = sim.world.take_branches();
         let refused: Vec<_> = said.keys().filter(|line| line.contains("let us in")).collect();
         assert!(refused.is_empty(), "seed {seed}: {refused:?}");
     }

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use quorate_sim::resp::Frame;
 
-use crate::gym::Gym;
+use crate::sim::Sim;
 
 const CLIENTS: usize = 8;
 const PIPELINE: usize = 250;
@@ -25,9 +25,9 @@ fn frequent_commands_are_answered() {
         (config.segment_bytes, config.snapshot_log_bytes) = (16 << 20, 64 << 20);
         config.scrub_every = Duration::from_secs(3600);
     };
-    let mut gym = Gym::with(1, 3, |_| (), roomy, |_| ());
-    gym.run_for(Duration::from_secs(2));
-    let (leader, value) = (gym.leader().unwrap(), "v".repeat(100));
+    let mut sim = Sim::with(1, 3, |_| (), roomy, |_| ());
+    sim.run_for(Duration::from_secs(2));
+    let (leader, value) = (sim.leader().unwrap(), "v".repeat(100));
     for words in [
         &["SET", "key:#", &value][..],
         &["GET", "key:#"],
@@ -46,14 +46,14 @@ fn frequent_commands_are_answered() {
         let commands: Vec<&[&str]> = commands.iter().map(Vec::as_slice).collect();
         let mut run = |around: fn(&mut dyn FnMut())| {
             let mut asked: Vec<_> =
-                commands.chunks(PIPELINE).map(|some| gym.begin(leader, some)).collect();
+                commands.chunks(PIPELINE).map(|some| sim.begin(leader, some)).collect();
             // Long enough for the followers to apply everything, too.
-            around(&mut || gym.run_for(Duration::from_millis(300)));
-            let finished = gym.world.now();
-            for (reply, _) in asked.drain(..).flat_map(|asked| gym.answers(asked)) {
+            around(&mut || sim.run_for(Duration::from_millis(300)));
+            let finished = sim.world.now();
+            for (reply, _) in asked.drain(..).flat_map(|asked| sim.answers(asked)) {
                 assert!(!matches!(reply, Frame::Error(_)), "{words:?}: {reply:?}");
             }
-            assert_eq!(gym.world.now(), finished, "{words:?}: some work was not counted");
+            assert_eq!(sim.world.now(), finished, "{words:?}: some work was not counted");
         };
         // The first round creates the keys.
         run(|work| work());

@@ -10,7 +10,7 @@ use quorate_env::tasks::{Job, Task};
 use quorate_env::{Disk, DiskFile, Lane, OpenMode, Tasks};
 use quorate_sim::world::Kill;
 
-use crate::gym::{Gym, ok};
+use crate::sim::{Sim, ok};
 
 /// Watches what one node does with its disk.
 #[derive(Clone, Default)]
@@ -135,18 +135,18 @@ fn a_running_node_writes_and_syncs_on_lanes_only() {
     let started = move |spec: &quorate_sim::cluster::NodeSpec| {
         of(&begun, spec.number).runs.store(true, Ordering::Relaxed);
     };
-    let mut gym = Gym::with(1, 3, look, |_, _| (), started);
+    let mut sim = Sim::with(1, 3, look, |_, _| (), started);
     let value = "v".repeat(10_000);
     for n in 0..20 {
-        assert_eq!(gym.ask(n % 3 + 1, &["SET", &format!("k{n}"), &value]).0, ok());
+        assert_eq!(sim.ask(n % 3 + 1, &["SET", &format!("k{n}"), &value]).0, ok());
     }
-    gym.until("a snapshot", |gym| (1..=3).any(|number| gym.status(number).snapshots_made > 0));
-    let leader = gym.leader().unwrap();
-    gym.stop(leader, Kill::Process);
-    gym.until("another leader", |gym| gym.leader().is_some());
-    gym.start(leader);
-    gym.run_for(std::time::Duration::from_secs(2));
-    assert_eq!(gym.ask(leader, &["SET", "k", "v"]).0, ok());
+    sim.until("a snapshot", |sim| (1..=3).any(|number| sim.status(number).snapshots_made > 0));
+    let leader = sim.leader().unwrap();
+    sim.stop(leader, Kill::Process);
+    sim.until("another leader", |sim| sim.leader().is_some());
+    sim.start(leader);
+    sim.run_for(std::time::Duration::from_secs(2));
+    assert_eq!(sim.ask(leader, &["SET", "k", "v"]).0, ok());
     for (watch, number) in watches.iter().zip(1..) {
         assert_eq!(*watch.offences.lock().unwrap(), [""; 0], "node {number}");
     }

@@ -6,7 +6,7 @@ use std::time::Duration;
 use quorate_sim::resp::Frame;
 use quorate_sim::world::Kill;
 
-use crate::gym::{Gym, is_not_applied, ok};
+use crate::sim::{Sim, is_not_applied, ok};
 
 /// One election timeout with default settings, one tick, and the time to connect and ask on the
 /// slowest network. Far less than the three seconds that a request waits while there is a leader.
@@ -14,35 +14,35 @@ const SOON: Duration = Duration::from_millis(700);
 
 #[test]
 fn a_node_without_a_leader_for_long_refuses_soon_and_honestly() {
-    let mut gym = Gym::new(1, 3);
-    let lonely = gym.leader().unwrap();
+    let mut sim = Sim::new(1, 3);
+    let lonely = sim.leader().unwrap();
     for other in (1..=3).filter(|number| *number != lonely) {
-        gym.cut_both_ways(lonely, other);
+        sim.cut_both_ways(lonely, other);
     }
-    gym.run_for(Duration::from_secs(3));
+    sim.run_for(Duration::from_secs(3));
     for words in [&["SET", "k", "v"][..], &["GET", "k"], &["INCR", "n"]] {
-        let (frame, took) = gym.ask(lonely, words);
+        let (frame, took) = sim.ask(lonely, words);
         assert!(is_not_applied(&frame), "{words:?}: {frame:?}");
         assert!(took < SOON, "{words:?}: {took:?}");
     }
-    gym.world.wire().heal_all();
-    gym.until("a leader again", |gym| {
-        let leader = gym.leader().map(|leader| gym.status(leader).node);
-        (1..=3).all(|it| Some(gym.status(it).leader) == leader)
+    sim.world.wire().heal_all();
+    sim.until("a leader again", |sim| {
+        let leader = sim.leader().map(|leader| sim.status(leader).node);
+        (1..=3).all(|it| Some(sim.status(it).leader) == leader)
     });
-    assert_eq!(gym.ask(lonely, &["INCR", "n"]).0, Frame::Int(1), "what was refused never happens");
+    assert_eq!(sim.ask(lonely, &["INCR", "n"]).0, Frame::Int(1), "what was refused never happens");
 }
 
 #[test]
 fn a_pipeline_without_a_leader_does_not_wait_once_per_command() {
-    let mut gym = Gym::new(2, 3);
+    let mut sim = Sim::new(2, 3);
     for number in [2, 3] {
-        gym.stop(number, Kill::Power);
+        sim.stop(number, Kill::Power);
     }
-    gym.run_for(Duration::from_secs(3));
+    sim.run_for(Duration::from_secs(3));
     let commands: Vec<&[&str]> =
         (0..20).map(|n| if n % 2 == 0 { &["SET", "k", "v"][..] } else { &["GET", "k"] }).collect();
-    for (frame, took) in gym.ask_all(1, &commands) {
+    for (frame, took) in sim.ask_all(1, &commands) {
         assert!(is_not_applied(&frame), "{frame:?}");
         assert!(took < SOON, "{took:?}");
     }
@@ -50,13 +50,13 @@ fn a_pipeline_without_a_leader_does_not_wait_once_per_command() {
 
 #[test]
 fn stale_reads_go_on_without_a_leader_also_behind_a_write_of_their_session() {
-    let mut gym = Gym::new(3, 3);
-    assert_eq!(gym.ask(1, &["SET", "k", "v"]).0, ok());
+    let mut sim = Sim::new(3, 3);
+    assert_eq!(sim.ask(1, &["SET", "k", "v"]).0, ok());
     for number in [2, 3] {
-        gym.stop(number, Kill::Power);
+        sim.stop(number, Kill::Power);
     }
-    gym.run_for(Duration::from_secs(3));
-    let answers = gym.ask_all(1, &[&["READONLY"], &["SET", "k", "w"], &["GET", "k"]]);
+    sim.run_for(Duration::from_secs(3));
+    let answers = sim.ask_all(1, &[&["READONLY"], &["SET", "k", "w"], &["GET", "k"]]);
     assert!(is_not_applied(&answers[1].0), "{:?}", answers[1]);
     assert_eq!(answers[2].0, Frame::Bulk("v".to_owned()));
 }
@@ -65,15 +65,15 @@ fn stale_reads_go_on_without_a_leader_also_behind_a_write_of_their_session() {
 #[test]
 fn requests_during_a_change_of_leaders_succeed() {
     for seed in 10..40 {
-        let mut gym = Gym::new(seed, 3);
-        let leader = gym.leader().unwrap();
-        let old = gym.status(leader).node;
-        gym.stop(leader, Kill::Power);
+        let mut sim = Sim::new(seed, 3);
+        let leader = sim.leader().unwrap();
+        let old = sim.status(leader).node;
+        sim.stop(leader, Kill::Power);
         let asked = leader % 3 + 1;
         // From just before to long after the first node misses the leader.
-        gym.run_for(Duration::from_millis(300 + seed * 10));
-        let follows = gym.status(asked).leader == old;
-        let (frame, took) = gym.ask(asked, &["SET", "k", "v"]);
+        sim.run_for(Duration::from_millis(300 + seed * 10));
+        let follows = sim.status(asked).leader == old;
+        let (frame, took) = sim.ask(asked, &["SET", "k", "v"]);
         // A request that was sent to the old leader gets an answer about its outcome there.
         let honest = matches!(&frame, Frame::Error(_));
         assert!(frame == ok() || follows && honest, "seed {seed}: {frame:?} after {took:?}");

@@ -10,7 +10,7 @@ use quorate_node::Config;
 use quorate_sim::cluster::NodeSpec;
 use quorate_sim::resp::Frame;
 
-use crate::gym::{Gym, ok};
+use crate::sim::{Sim, ok};
 
 /// Longer than commands wait for a leader, and many election timeouts.
 pub(crate) const TAKES: Duration = Duration::from_secs(5);
@@ -56,43 +56,43 @@ impl Lane for SlowLane {
     }
 }
 
-fn gym() -> (Gym, u64, u64) {
+fn sim() -> (Sim, u64, u64) {
     let look = |spec: &mut NodeSpec| {
         spec.env.tasks = Arc::new(SlowTasks(spec.env.clone(), TAKES));
     };
-    let mut gym = Gym::with(1, 3, look, |_, _| (), |_| ());
-    let leader = gym.leader().unwrap();
-    assert_eq!(gym.ask(leader, &["SET", "k1", "old"]).0, ok());
-    (gym, leader, leader % 3 + 1)
+    let mut sim = Sim::with(1, 3, look, |_, _| (), |_| ());
+    let leader = sim.leader().unwrap();
+    assert_eq!(sim.ask(leader, &["SET", "k1", "old"]).0, ok());
+    (sim, leader, leader % 3 + 1)
 }
 
 pub(crate) const ENGINES: [EngineKind; 2] = [EngineKind::Memory, EngineKind::Disk];
 
 /// Three nodes whose `lanes` are slow; their leader, and a follower.
-pub(crate) fn slow_gym(engine: EngineKind, lanes: &'static [&'static str]) -> (Gym, u64, u64) {
+pub(crate) fn slow_sim(engine: EngineKind, lanes: &'static [&'static str]) -> (Sim, u64, u64) {
     let look = move |spec: &mut NodeSpec| {
         spec.engine = engine;
         spec.env.tasks = Arc::new(SlowLanes(SlowTasks(spec.env.clone(), TAKES), lanes));
     };
-    let gym = Gym::with(1, 3, look, |_, _| (), |_| ());
-    let leader = gym.leader().unwrap();
-    (gym, leader, leader % 3 + 1)
+    let sim = Sim::with(1, 3, look, |_, _| (), |_| ());
+    let leader = sim.leader().unwrap();
+    (sim, leader, leader % 3 + 1)
 }
 
 /// Only long entries take long here. There is a key k0, which a disk engine can find only on its
 /// disk.
-fn gym_on(engine: EngineKind) -> (Gym, u64, u64) {
-    let (mut gym, leader, _) = slow_gym(engine, &["long-entries"]);
-    assert_eq!(gym.ask(leader, &["SET", "k0", "cold"]).0, ok());
+fn sim_on(engine: EngineKind) -> (Sim, u64, u64) {
+    let (mut sim, leader, _) = slow_sim(engine, &["long-entries"]);
+    assert_eq!(sim.ask(leader, &["SET", "k0", "cold"]).0, ok());
     for _ in 0..50 {
-        assert_eq!(gym.ask(leader, &["SET", "k1", "old"]).0, ok());
+        assert_eq!(sim.ask(leader, &["SET", "k1", "old"]).0, ok());
     }
     if engine == EngineKind::Disk {
-        gym.until("all have flushed", |gym| {
-            (1..=3).all(|number| gym.status(number).engine_flushes > 0)
+        sim.until("all have flushed", |sim| {
+            (1..=3).all(|number| sim.status(number).engine_flushes > 0)
         });
     }
-    (gym, leader, leader % 3 + 1)
+    (sim, leader, leader % 3 + 1)
 }
 
 pub(crate) fn bulk(text: &str) -> Frame {
@@ -111,31 +111,31 @@ fn a_write_on_many_keys_costs_the_leader_no_lead_and_stale_readers_no_time() {
 }
 
 fn long_write(engine: EngineKind) {
-    let (mut gym, leader, follower) = gym_on(engine);
-    let term = gym.status(leader).term;
-    let (many, began) = (many(), gym.world.now());
+    let (mut sim, leader, follower) = sim_on(engine);
+    let term = sim.status(leader).term;
+    let (many, began) = (many(), sim.world.now());
     let many: Vec<&str> = many.iter().map(String::as_str).collect();
-    let long = gym.begin(leader, &[&many]);
-    gym.run_for(TAKES / 2);
+    let long = sim.begin(leader, &[&many]);
+    sim.run_for(TAKES / 2);
     for number in [leader, follower] {
         let reads: [&[&str]; 4] = [&["READONLY"], &["GET", "k0"], &["GET", "k1"], &["GET", "k2"]];
-        let stale = gym.ask_all(number, &reads);
+        let stale = sim.ask_all(number, &reads);
         let seen = [&stale[1].0, &stale[2].0, &stale[3].0];
         assert_eq!(seen, [&bulk("cold"), &bulk("old"), &Frame::Nil], "nothing of it is seen");
         assert!(stale[3].1 < SOON, "{stale:?}");
     }
     // Commands after it must wait for it, and are answered in order.
-    let other = gym.begin(follower, &[&["GET", "k4999"], &["SET", "k1", "newer"], &["GET", "k1"]]);
-    assert_eq!(gym.answers(long)[0].0, ok());
-    assert!(gym.world.now() - began >= TAKES);
-    let other: Vec<Frame> = gym.answers(other).into_iter().map(|answer| answer.0).collect();
+    let other = sim.begin(follower, &[&["GET", "k4999"], &["SET", "k1", "newer"], &["GET", "k1"]]);
+    assert_eq!(sim.answers(long)[0].0, ok());
+    assert!(sim.world.now() - began >= TAKES);
+    let other: Vec<Frame> = sim.answers(other).into_iter().map(|answer| answer.0).collect();
     assert_eq!(other, [bulk("new"), ok(), bulk("newer")]);
-    gym.until("all have it", |gym| {
-        let digests: Vec<_> = (1..=3).map(|number| gym.status(number).digest).collect();
+    sim.until("all have it", |sim| {
+        let digests: Vec<_> = (1..=3).map(|number| sim.status(number).digest).collect();
         digests.iter().all(|digest| *digest == digests[0])
     });
-    assert_eq!((gym.leader(), gym.status(leader).term), (Some(leader), term));
-    assert_eq!(gym.status(follower).databases[0].1, 5000);
+    assert_eq!((sim.leader(), sim.status(leader).term), (Some(leader), term));
+    assert_eq!(sim.status(follower).databases[0].1, 5000);
 }
 
 /// Nobody has seen any effect of the write yet, so a read may be answered as if it had come before
@@ -144,34 +144,34 @@ fn long_write(engine: EngineKind) {
 #[test]
 fn where_there_is_no_other_member_no_read_waits_for_a_long_write() {
     let look = |spec: &mut NodeSpec| spec.env.tasks = Arc::new(SlowTasks(spec.env.clone(), TAKES));
-    let mut gym = Gym::with(1, 1, look, |_, _| (), |_| ());
-    let only = gym.leader().unwrap();
-    assert_eq!(gym.ask(only, &["SET", "k1", "old"]).0, ok());
+    let mut sim = Sim::with(1, 1, look, |_, _| (), |_| ());
+    let only = sim.leader().unwrap();
+    assert_eq!(sim.ask(only, &["SET", "k1", "old"]).0, ok());
     let many = many();
     let many: Vec<&str> = many.iter().map(String::as_str).collect();
-    let long = gym.begin(only, &[&many, &["GET", "k1"]]);
-    gym.run_for(TAKES / 4);
-    let (read, took) = gym.ask(only, &["GET", "k1"]);
+    let long = sim.begin(only, &[&many, &["GET", "k1"]]);
+    sim.run_for(TAKES / 4);
+    let (read, took) = sim.ask(only, &["GET", "k1"]);
     assert_eq!(read, bulk("old"));
     assert!(took < SOON, "{took:?}");
     // Commands after the write are neither answered nor visible before it is.
-    let later = gym.begin(only, &[&["SET", "k2", "newer"], &["GET", "k2"]]);
-    gym.run_for(TAKES / 4);
-    assert_eq!(gym.ask(only, &["GET", "k2"]).0, Frame::Nil);
+    let later = sim.begin(only, &[&["SET", "k2", "newer"], &["GET", "k2"]]);
+    sim.run_for(TAKES / 4);
+    assert_eq!(sim.ask(only, &["GET", "k2"]).0, Frame::Nil);
     let answers = |answers: Vec<(Frame, Duration)>| -> Vec<Frame> {
         answers.into_iter().map(|answer| answer.0).collect()
     };
-    assert_eq!(answers(gym.answers(long)), [ok(), bulk("new")]);
-    assert_eq!(answers(gym.answers(later)), [ok(), bulk("newer")]);
-    assert_eq!(gym.ask(only, &["GET", "k1"]).0, bulk("new"));
+    assert_eq!(answers(sim.answers(long)), [ok(), bulk("new")]);
+    assert_eq!(answers(sim.answers(later)), [ok(), bulk("newer")]);
+    assert_eq!(sim.ask(only, &["GET", "k1"]).0, bulk("new"));
 }
 
 /// The number of elements that these commands take depends on the data.
 #[test]
 fn a_write_that_takes_thousands_of_elements_leaves_the_loop_and_one_that_takes_few_does_not() {
     let look = |spec: &mut NodeSpec| spec.env.tasks = Arc::new(SlowTasks(spec.env.clone(), TAKES));
-    let mut gym = Gym::with(1, 1, look, |_, _| (), |_| ());
-    let only = gym.leader().unwrap();
+    let mut sim = Sim::with(1, 1, look, |_, _| (), |_| ());
+    let only = sim.leader().unwrap();
     for first in (0..15_000).step_by(3000) {
         let numbers = || (first..first + 3000).map(|n| n.to_string());
         for (name, key) in [("RPUSH", "l"), ("SADD", "s"), ("ZADD", "z")] {
@@ -180,7 +180,7 @@ fn a_write_that_takes_thousands_of_elements_leaves_the_loop_and_one_that_takes_f
             let words: Vec<String> =
                 [name, key].map(str::to_owned).into_iter().chain(words).collect();
             let words: Vec<&str> = words.iter().map(String::as_str).collect();
-            assert!(gym.ask(only, &words).1 < SOON, "{name}");
+            assert!(sim.ask(only, &words).1 < SOON, "{name}");
         }
     }
     let few: [&[&str]; 5] = [
@@ -191,7 +191,7 @@ fn a_write_that_takes_thousands_of_elements_leaves_the_loop_and_one_that_takes_f
         &["ZREMRANGEBYSCORE", "z", "-inf", "99"],
     ];
     for command in few {
-        let (answer, took) = gym.ask(only, command);
+        let (answer, took) = sim.ask(only, command);
         assert!(took < SOON, "{command:?} {answer:?} {took:?}");
     }
     let many: [&[&str]; 4] = [
@@ -201,11 +201,11 @@ fn a_write_that_takes_thousands_of_elements_leaves_the_loop_and_one_that_takes_f
         &["ZREMRANGEBYSCORE", "z", "-inf", "14900"],
     ];
     for command in many {
-        let (answer, took) = gym.ask(only, command);
+        let (answer, took) = sim.ask(only, command);
         assert!(took >= TAKES, "{command:?} {answer:?} {took:?}");
     }
     let left = [["LLEN", "l"], ["SCARD", "s"], ["ZCARD", "to"], ["ZCARD", "z"]];
-    let left = left.map(|command| gym.ask(only, &command).0);
+    let left = left.map(|command| sim.ask(only, &command).0);
     assert_eq!(left, [1001, 997, 10_000, 99].map(Frame::Int));
 }
 
@@ -216,13 +216,13 @@ fn reads_behind_a_long_write_are_answered_with_it() {
 }
 
 fn reads_behind(engine: EngineKind) {
-    let (mut gym, leader, follower) = gym_on(engine);
+    let (mut sim, leader, follower) = sim_on(engine);
     let many = many();
     let many: Vec<&str> = many.iter().map(String::as_str).collect();
     for number in [leader, follower] {
         let reads: [&[&str]; 4] = [&["SET", "k1", "1"], &["GET", "k1"], &many, &["GET", "k1"]];
         let more: [&[&str]; 3] = [&["SET", "k1", "newer"], &["GET", "k1"], &["GET", "k4999"]];
-        let answers = gym.ask_all(number, &[&reads[..], &more].concat());
+        let answers = sim.ask_all(number, &[&reads[..], &more].concat());
         let answers: Vec<Frame> = answers.into_iter().map(|answer| answer.0).collect();
         let expected = [ok(), bulk("1"), ok(), bulk("new"), ok(), bulk("newer"), bulk("new")];
         assert_eq!(answers, expected);
@@ -230,12 +230,12 @@ fn reads_behind(engine: EngineKind) {
 }
 
 /// Sets `count` keys, in parts that are small enough to be fast.
-fn fill(gym: &mut Gym, leader: u64, count: usize) {
+fn fill(sim: &mut Sim, leader: u64, count: usize) {
     let names: Vec<String> = (0..count).map(|n| format!("k{n}")).collect();
     for names in names.chunks(4000) {
         let pairs = names.iter().flat_map(|name| [name.as_str(), "v"]);
         let many: Vec<&str> = std::iter::once("MSET").chain(pairs).collect();
-        assert_eq!(gym.ask(leader, &many).0, ok());
+        assert_eq!(sim.ask(leader, &many).0, ok());
     }
 }
 
@@ -245,43 +245,43 @@ fn count(answer: &Frame) -> usize {
 
 #[test]
 fn a_read_of_everything_is_answered_from_one_moment_and_holds_nobody_up() {
-    let (mut gym, leader, _) = gym();
+    let (mut sim, leader, _) = sim();
     // With few keys it is as fast as any command.
-    let (keys, took) = gym.ask(leader, &["KEYS", "*"]);
+    let (keys, took) = sim.ask(leader, &["KEYS", "*"]);
     assert_eq!(keys, Frame::Array(vec![bulk("k1")]));
     assert!(took < SOON, "{took:?}");
-    fill(&mut gym, leader, 5000);
+    fill(&mut sim, leader, 5000);
     let reads: [&[&str]; 3] = [&["KEYS", "*"], &["SCAN", "0", "COUNT", "5000"], &["KEYS", "*none"]];
-    let reads = reads.map(|read| gym.begin(leader, &[read, &["DBSIZE"]]));
-    gym.run_for(TAKES / 4);
-    let (set, took) = gym.ask(leader, &["SET", "later", "v"]);
+    let reads = reads.map(|read| sim.begin(leader, &[read, &["DBSIZE"]]));
+    sim.run_for(TAKES / 4);
+    let (set, took) = sim.ask(leader, &["SET", "later", "v"]);
     assert_eq!(set, ok());
     assert!(took < SOON, "{took:?}");
-    let answers = reads.map(|read| gym.answers(read).swap_remove(0));
+    let answers = reads.map(|read| sim.answers(read).swap_remove(0));
     assert!(answers.iter().all(|(_, took)| *took >= TAKES), "all of them look at much");
     assert_eq!([count(&answers[0].0), count(&answers[2].0)], [5000, 0]);
-    let scan = gym.ask(leader, &["SCAN", "0", "COUNT", "10"]);
+    let scan = sim.ask(leader, &["SCAN", "0", "COUNT", "10"]);
     assert!(scan.1 < SOON, "{scan:?}");
 }
 
 #[test]
 fn a_read_of_a_large_collection_between_writes_holds_nobody_up() {
-    let (mut gym, leader, follower) = gym();
+    let (mut sim, leader, follower) = sim();
     for first in (0..5000).step_by(1000) {
         let fields = (first..first + 1000).flat_map(|n| [format!("f{n}"), "v".to_owned()]);
         let words: Vec<String> = ["HSET".into(), "h".into()].into_iter().chain(fields).collect();
         let words: Vec<&str> = words.iter().map(String::as_str).collect();
-        assert_eq!(gym.ask(leader, &words).0, Frame::Int(1000));
+        assert_eq!(sim.ask(leader, &words).0, Frame::Int(1000));
     }
     for number in [leader, follower] {
         let pipeline: [&[&str]; 4] =
             [&["SET", "a", "1"], &["HKEYS", "h"], &["DEL", "a"], &["HLEN", "h"]];
-        let pipeline = gym.begin(number, &pipeline);
-        gym.run_for(TAKES / 4);
-        let (set, took) = gym.ask(leader, &["SET", "other", "v"]);
+        let pipeline = sim.begin(number, &pipeline);
+        sim.run_for(TAKES / 4);
+        let (set, took) = sim.ask(leader, &["SET", "other", "v"]);
         assert_eq!(set, ok());
         assert!(took < SOON, "{took:?}");
-        let answers = gym.answers(pipeline);
+        let answers = sim.answers(pipeline);
         assert!(answers[1].1 >= TAKES, "it looks at much: {:?}", answers[1].1);
         assert_eq!(count(&answers[1].0), 5000);
         assert_eq!([&answers[2].0, &answers[3].0], [&Frame::Int(1), &Frame::Int(5000)]);
@@ -295,15 +295,15 @@ fn a_read_that_looks_at_much_does_not_wait_for_one_that_looks_at_everything() {
         let env = spec.env.clone();
         spec.env.tasks = Arc::new(SlowLanes(SlowTasks(env, TAKES), &["long-reads"]));
     };
-    let mut gym = Gym::with(1, 1, look, |_, _| (), |_| ());
-    let leader = gym.leader().unwrap();
-    fill(&mut gym, leader, 36_000);
-    let all = gym.begin(leader, &[&["KEYS", "*"]]);
-    let some = gym.begin(leader, &[&["SCAN", "0", "COUNT", "5000"]]);
-    let some = gym.answers(some);
+    let mut sim = Sim::with(1, 1, look, |_, _| (), |_| ());
+    let leader = sim.leader().unwrap();
+    fill(&mut sim, leader, 36_000);
+    let all = sim.begin(leader, &[&["KEYS", "*"]]);
+    let some = sim.begin(leader, &[&["SCAN", "0", "COUNT", "5000"]]);
+    let some = sim.answers(some);
     assert!(some[0].1 < SOON, "{:?}", some[0].1);
-    assert_eq!(gym.ask(leader, &["DEL", "k7"]).0, Frame::Int(1));
-    let all = gym.answers(all);
+    assert_eq!(sim.ask(leader, &["DEL", "k7"]).0, Frame::Int(1));
+    let all = sim.answers(all);
     assert!(all[0].1 >= TAKES);
     assert_eq!(count(&all[0].0), 36_000, "all that there was when it was asked");
 }
@@ -314,22 +314,22 @@ fn a_leader_that_dies_in_the_midst_of_a_long_write_leaves_all_of_it_or_nothing()
 }
 
 fn death_in_the_midst(engine: EngineKind) {
-    let (mut gym, leader, follower) = gym_on(engine);
+    let (mut sim, leader, follower) = sim_on(engine);
     let many = many();
     let many: Vec<&str> = many.iter().map(String::as_str).collect();
-    let long = gym.begin(leader, &[&many]);
-    gym.run_for(TAKES / 2);
-    gym.stop(leader, quorate_sim::world::Kill::Process);
+    let long = sim.begin(leader, &[&many]);
+    sim.run_for(TAKES / 2);
+    sim.stop(leader, quorate_sim::world::Kill::Process);
     drop(long);
-    gym.until("another one leads", |gym| gym.leader().is_some());
+    sim.until("another one leads", |sim| sim.leader().is_some());
     assert_eq!(
-        gym.ask(follower, &["EXISTS", "k1", "k2", "k4999"]).0,
+        sim.ask(follower, &["EXISTS", "k1", "k2", "k4999"]).0,
         Frame::Int(3),
         "it was committed"
     );
-    gym.start(leader);
-    gym.until("it has all of it again", |gym| {
-        let all = gym.statuses();
+    sim.start(leader);
+    sim.until("it has all of it again", |sim| {
+        let all = sim.statuses();
         all.len() == 3 && all.iter().all(|status| status.databases[0].1 == 5000)
     });
 }
@@ -352,18 +352,18 @@ fn snapshot_in_the_midst(engine: EngineKind) {
         config.snapshot_log_bytes = 1 << 20;
         config.entries_kept = 0;
     };
-    let mut gym = Gym::with(1, 3, look, adjust, |_| ());
-    let leader = gym.leader().unwrap();
+    let mut sim = Sim::with(1, 3, look, adjust, |_| ());
+    let leader = sim.leader().unwrap();
     assert_ne!(leader, 3, "the seed has another one lead");
-    let installed = gym.status(3).snapshots_installed;
+    let installed = sim.status(3).snapshots_installed;
     let many = many();
     let many: Vec<&str> = many.iter().map(String::as_str).collect();
-    assert_eq!(gym.ask(leader, &many).0, ok());
+    assert_eq!(sim.ask(leader, &many).0, ok());
     let value = "v".repeat(1 << 20);
     for _ in 0..48 {
-        assert_eq!(gym.ask(leader, &["SET", "large", &value]).0, ok());
+        assert_eq!(sim.ask(leader, &["SET", "large", &value]).0, ok());
     }
-    gym.until("a snapshot has come", |gym| gym.status(3).snapshots_installed > installed);
-    assert_eq!(gym.ask(leader, &["SET", "k1", "newer"]).0, ok());
-    gym.until("it follows", |gym| gym.status(3).digest == gym.status(leader).digest);
+    sim.until("a snapshot has come", |sim| sim.status(3).snapshots_installed > installed);
+    assert_eq!(sim.ask(leader, &["SET", "k1", "newer"]).0, ok());
+    sim.until("it follows", |sim| sim.status(3).digest == sim.status(leader).digest);
 }

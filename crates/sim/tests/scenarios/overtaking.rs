@@ -5,32 +5,32 @@ use std::time::Duration;
 use quorate_engine::EngineKind;
 use quorate_sim::resp::Frame;
 
-use crate::gym::{Gym, ok};
-use crate::long::{ENGINES, SOON, TAKES, bulk, many, slow_gym};
+use crate::long::{ENGINES, SOON, TAKES, bulk, many, slow_sim};
+use crate::sim::{Sim, ok};
 
 /// Runs `before`, and starts a long entry that writes the keys k0, k1 and so on.
-fn during_a_long_entry(engine: EngineKind, before: &[&[&str]]) -> (Gym, u64, u64) {
-    let (mut gym, leader, follower) = slow_gym(engine, &["long-entries"]);
-    assert_eq!(gym.ask(leader, &["MSET", "a", "old", "b", "old"]).0, ok());
-    gym.ask_all(leader, before);
-    gym.begin(leader, &[&many().iter().map(String::as_str).collect::<Vec<_>>()]);
-    gym.run_for(SOON);
-    (gym, leader, follower)
+fn during_a_long_entry(engine: EngineKind, before: &[&[&str]]) -> (Sim, u64, u64) {
+    let (mut sim, leader, follower) = slow_sim(engine, &["long-entries"]);
+    assert_eq!(sim.ask(leader, &["MSET", "a", "old", "b", "old"]).0, ok());
+    sim.ask_all(leader, before);
+    sim.begin(leader, &[&many().iter().map(String::as_str).collect::<Vec<_>>()]);
+    sim.run_for(SOON);
+    (sim, leader, follower)
 }
 
 /// Commits a write behind the long entry.
-fn commit(gym: &mut Gym, leader: u64, write: &[&str]) {
-    gym.begin(leader, &[write]);
-    gym.run_for(SOON);
+fn commit(sim: &mut Sim, leader: u64, write: &[&str]) {
+    sim.begin(leader, &[write]);
+    sim.run_for(SOON);
 }
 
 #[test]
 fn only_reads_of_keys_that_waiting_entries_change_wait_for_them() {
     for engine in ENGINES {
-        let (mut gym, leader, follower) = during_a_long_entry(engine, &[]);
-        assert_eq!(gym.ask(follower, &["GET", "b"]).0, bulk("old"));
-        commit(&mut gym, leader, &["SET", "b", "new"]);
-        commit(&mut gym, leader, &["COPY", "a", "c"]);
+        let (mut sim, leader, follower) = during_a_long_entry(engine, &[]);
+        assert_eq!(sim.ask(follower, &["GET", "b"]).0, bulk("old"));
+        commit(&mut sim, leader, &["SET", "b", "new"]);
+        commit(&mut sim, leader, &["COPY", "a", "c"]);
         let script = "return redis.call('GET', 'k7')";
         let cases: [(&[&str], Frame, bool); 8] = [
             (&["GET", "a"], bulk("old"), false),
@@ -42,9 +42,9 @@ fn only_reads_of_keys_that_waiting_entries_change_wait_for_them() {
             (&["DBSIZE"], Frame::Int(5003), true),
             (&["EVAL_RO", script, "1", "a"], bulk("new"), true),
         ];
-        let asked = cases.map(|case| ([leader, follower].map(|at| gym.begin(at, &[case.0])), case));
+        let asked = cases.map(|case| ([leader, follower].map(|at| sim.begin(at, &[case.0])), case));
         for (asked, (read, expected, waits)) in asked {
-            for (answer, took) in asked.map(|asked| gym.answers(asked).remove(0)) {
+            for (answer, took) in asked.map(|asked| sim.answers(asked).remove(0)) {
                 assert_eq!((&answer, took > SOON), (&expected, waits), "{engine:?}: {read:?}");
             }
         }
@@ -54,21 +54,21 @@ fn only_reads_of_keys_that_waiting_entries_change_wait_for_them() {
 #[test]
 fn no_read_overtakes_a_write_that_names_no_keys() {
     for write in [&["FLUSHALL"][..], &["SWAPDB", "0", "1"]] {
-        let (mut gym, leader, follower) = during_a_long_entry(EngineKind::Memory, &[]);
-        commit(&mut gym, leader, write);
-        assert_eq!(gym.ask(follower, &["GET", "a"]).0, Frame::Nil, "{write:?}");
+        let (mut sim, leader, follower) = during_a_long_entry(EngineKind::Memory, &[]);
+        commit(&mut sim, leader, write);
+        assert_eq!(sim.ask(follower, &["GET", "a"]).0, Frame::Nil, "{write:?}");
     }
 }
 
 #[test]
 fn a_read_does_not_overtake_an_earlier_read_of_its_connection() {
-    let (mut gym, leader, follower) = during_a_long_entry(EngineKind::Memory, &[]);
+    let (mut sim, leader, follower) = during_a_long_entry(EngineKind::Memory, &[]);
     let reads: [&[&str]; 2] = [&["GET", "k7"], &["GET", "a"]];
-    let together = gym.begin(follower, &reads);
-    let apart = gym.begin_in_parts(follower, &reads, Duration::from_millis(100));
-    gym.run_for(SOON);
-    commit(&mut gym, leader, &["MSET", "k7", "newer", "a", "newer"]);
-    for answers in [together, apart].map(|asked| gym.answers(asked)) {
+    let together = sim.begin(follower, &reads);
+    let apart = sim.begin_in_parts(follower, &reads, Duration::from_millis(100));
+    sim.run_for(SOON);
+    commit(&mut sim, leader, &["MSET", "k7", "newer", "a", "newer"]);
+    for answers in [together, apart].map(|asked| sim.answers(asked)) {
         assert_eq!([&answers[0].0, &answers[1].0], [&bulk("newer"); 2]);
     }
 }
@@ -95,26 +95,26 @@ fn what_expires_during_a_long_entry_is_not_shown() {
         &["HPEXPIRE", "h", "1000", "FIELDS", "1", "f"],
         &["PEXPIRE", "a", "1000"],
     ];
-    let (mut gym, _, follower) = during_a_long_entry(EngineKind::Memory, &before);
-    gym.run_for(TAKES / 4);
-    let asked = ["a", "h", "b"].map(|key| gym.begin(follower, &[&["EXISTS", key]]));
-    let [a, h, b] = asked.map(|asked| gym.answers(asked).remove(0));
+    let (mut sim, _, follower) = during_a_long_entry(EngineKind::Memory, &before);
+    sim.run_for(TAKES / 4);
+    let asked = ["a", "h", "b"].map(|key| sim.begin(follower, &[&["EXISTS", key]]));
+    let [a, h, b] = asked.map(|asked| sim.answers(asked).remove(0));
     assert_eq!([a.0, h.0, b.0], [0, 0, 1].map(Frame::Int));
     assert!(b.1 < SOON, "housekeeping holds back other keys, too");
 }
 
 #[test]
 fn a_backup_waits_for_a_long_entry() {
-    let (mut gym, leader, follower) = during_a_long_entry(EngineKind::Memory, &[]);
-    let committed = gym.status(leader).commit;
-    assert!(gym.back_up(follower).unwrap() >= committed);
+    let (mut sim, leader, follower) = during_a_long_entry(EngineKind::Memory, &[]);
+    let committed = sim.status(leader).commit;
+    assert!(sim.back_up(follower).unwrap() >= committed);
 }
 
 #[test]
 fn no_read_overtakes_a_change_of_rights() {
     let user: &[&str] = &["ACL", "SETUSER", "ann", "on", ">pw", "~*", "+@all"];
-    let (mut gym, leader, follower) = during_a_long_entry(EngineKind::Memory, &[user]);
-    commit(&mut gym, leader, &["ACL", "SETUSER", "ann", "-get"]);
-    let answers = gym.ask_all(follower, &[&["AUTH", "ann", "pw"], &["GET", "a"]]);
+    let (mut sim, leader, follower) = during_a_long_entry(EngineKind::Memory, &[user]);
+    commit(&mut sim, leader, &["ACL", "SETUSER", "ann", "-get"]);
+    let answers = sim.ask_all(follower, &[&["AUTH", "ann", "pw"], &["GET", "a"]]);
     assert!(answers[0].0 == ok() && matches!(answers[1].0, Frame::Error(_)), "{answers:?}");
 }

@@ -6,7 +6,7 @@ use quorate_engine::EngineKind;
 use quorate_sim::resp::Frame;
 use quorate_sim::world::Kill;
 
-use crate::gym::{Gym, is_not_applied, ok};
+use crate::sim::{Sim, is_not_applied, ok};
 
 /// The most entries for a pipeline that arrives in a few parts.
 const FEW: u64 = 10;
@@ -15,8 +15,8 @@ fn bulk(text: &str) -> Frame {
     Frame::Bulk(text.into())
 }
 
-fn gym(engine: EngineKind) -> Gym {
-    Gym::with(1, 3, move |spec| spec.engine = engine, |_, _| (), |_| ())
+fn sim(engine: EngineKind) -> Sim {
+    Sim::with(1, 3, move |spec| spec.engine = engine, |_, _| (), |_| ())
 }
 
 fn frames(answers: Vec<(Frame, Duration)>) -> Vec<Frame> {
@@ -26,13 +26,13 @@ fn frames(answers: Vec<(Frame, Duration)>) -> Vec<Frame> {
 #[test]
 fn a_pipeline_of_pairs_is_answered_in_order_and_needs_few_entries() {
     for engine in [EngineKind::Memory, EngineKind::Disk] {
-        let mut gym = gym(engine);
-        let leader = gym.leader().unwrap();
+        let mut sim = sim(engine);
+        let leader = sim.leader().unwrap();
         // So many entries that an engine on disk has flushed, and must read their records from its
         // disk.
         for n in 0..60 {
             let key = format!("old{n}");
-            assert_eq!(gym.ask(leader, &["SET", &key, &key]).0, ok());
+            assert_eq!(sim.ask(leader, &["SET", &key, &key]).0, ok());
         }
         for (node, counter) in [(leader, "of the leader"), (leader % 3 + 1, "of a follower")] {
             let old: Vec<String> = (0..60).map(|n| format!("old{n}")).collect();
@@ -48,13 +48,13 @@ fn a_pipeline_of_pairs_is_answered_in_order_and_needs_few_entries() {
                 expected.extend([Frame::Int(n), count, bulk(old), Frame::Int(-1)]);
             }
             let commands: Vec<&[&str]> = commands.iter().map(Vec::as_slice).collect();
-            let before = gym.status(leader).applied;
-            assert_eq!(frames(gym.ask_all(node, &commands)), expected, "{engine:?} {counter}");
-            let entries = gym.status(leader).applied - before;
+            let before = sim.status(leader).applied;
+            assert_eq!(frames(sim.ask_all(node, &commands)), expected, "{engine:?} {counter}");
+            let entries = sim.status(leader).applied - before;
             assert!(entries <= FEW, "{engine:?} {counter}: {entries} entries");
         }
-        gym.until("all have one state", |gym| {
-            let digests = [1, 2, 3].map(|number| gym.status(number).digest);
+        sim.until("all have one state", |sim| {
+            let digests = [1, 2, 3].map(|number| sim.status(number).digest);
             digests[0] == digests[1] && digests[1] == digests[2]
         });
     }
@@ -62,41 +62,41 @@ fn a_pipeline_of_pairs_is_answered_in_order_and_needs_few_entries() {
 
 #[test]
 fn commands_that_the_connection_translates_share_entries_too() {
-    let mut gym = gym(EngineKind::Memory);
-    let leader = gym.leader().unwrap();
+    let mut sim = sim(EngineKind::Memory);
+    let leader = sim.leader().unwrap();
     let scripts: Vec<String> = (0..60).map(|n| format!("return {n}")).collect();
     let commands: Vec<_> = scripts.iter().map(|script| ["SCRIPT", "LOAD", script]).collect();
     let commands: Vec<&[&str]> = commands.iter().map(<[_; 3]>::as_slice).collect();
-    let before = gym.status(leader).applied;
-    for (answer, _) in gym.ask_all(leader, &commands) {
+    let before = sim.status(leader).applied;
+    for (answer, _) in sim.ask_all(leader, &commands) {
         assert!(matches!(&answer, Frame::Bulk(name) if name.len() == 40), "{answer:?}");
     }
-    let entries = gym.status(leader).applied - before;
+    let entries = sim.status(leader).applied - before;
     assert!(entries <= FEW, "{entries} entries");
 }
 
 #[test]
 fn large_answers_do_not_pile_up_among_writes_that_make_the_value_anew() {
-    let mut gym = gym(EngineKind::Memory);
-    let leader = gym.leader().unwrap();
+    let mut sim = sim(EngineKind::Memory);
+    let leader = sim.leader().unwrap();
     for (bytes, is_large) in [(1000, false), (20_000, true)] {
         let mut value = "v".repeat(bytes);
-        assert_eq!(gym.ask(leader, &["SET", "k", &value]).0, ok());
-        let before = gym.status(leader).applied;
+        assert_eq!(sim.ask(leader, &["SET", "k", &value]).0, ok());
+        let before = sim.status(leader).applied;
         let pair = [&["APPEND", "k", "w"][..], &["GET", "k"]];
-        for pair in frames(gym.ask_all(leader, &pair.repeat(20))).chunks(2) {
+        for pair in frames(sim.ask_all(leader, &pair.repeat(20))).chunks(2) {
             value.push('w');
             assert_eq!(pair[1], bulk(&value));
         }
-        let entries = gym.status(leader).applied - before;
+        let entries = sim.status(leader).applied - before;
         assert_eq!(entries > FEW, is_large, "{bytes} bytes: {entries} entries");
     }
 }
 
 #[test]
 fn blocks_of_reads_and_reads_of_everything_keep_their_place() {
-    let mut gym = gym(EngineKind::Memory);
-    let follower = gym.leader().unwrap() % 3 + 1;
+    let mut sim = sim(EngineKind::Memory);
+    let follower = sim.leader().unwrap() % 3 + 1;
     let queued = || Frame::Simple("QUEUED".to_owned());
     let pairs: [(&[&str], Frame); 15] = [
         (&["SET", "a", "1"], ok()),
@@ -116,7 +116,7 @@ fn blocks_of_reads_and_reads_of_everything_keep_their_place() {
         (&["SCAN", "0", "MATCH", "x"], Frame::Array(vec![bulk("0"), Frame::Array(vec![])])),
     ];
     let commands: Vec<&[&str]> = pairs.iter().map(|(command, _)| *command).collect();
-    let answers = frames(gym.ask_all(follower, &commands));
+    let answers = frames(sim.ask_all(follower, &commands));
     for (answer, (command, expected)) in answers.iter().zip(&pairs) {
         assert_eq!(answer, expected, "{command:?}");
     }
@@ -126,19 +126,19 @@ fn blocks_of_reads_and_reads_of_everything_keep_their_place() {
 /// others after it.
 #[test]
 fn a_read_that_comes_when_its_writes_have_left_sees_what_others_were_told_meanwhile() {
-    let mut gym = gym(EngineKind::Memory);
-    let leader = gym.leader().unwrap();
+    let mut sim = sim(EngineKind::Memory);
+    let leader = sim.leader().unwrap();
     let follower = leader % 3 + 1;
     let pause = Duration::from_millis(150);
-    let asked = gym.begin_in_parts(follower, &[&["SET", "k", "1"], &["GET", "k"]], pause);
+    let asked = sim.begin_in_parts(follower, &[&["SET", "k", "1"], &["GET", "k"]], pause);
     // The write reaches the leader, but no answer comes back.
-    gym.world.wire().cut(gym.host(leader), gym.host(follower));
-    gym.until("the first write is there", |gym| gym.status(leader).databases.len() == 1);
-    assert_eq!(gym.ask(leader, &["SET", "k", "2"]).0, ok());
-    assert_eq!(gym.status(follower).databases.len(), 0);
-    gym.run_for(pause);
-    gym.world.wire().heal(gym.host(leader), gym.host(follower));
-    assert_eq!(frames(gym.answers(asked)), [ok(), bulk("2")]);
+    sim.world.wire().cut(sim.host(leader), sim.host(follower));
+    sim.until("the first write is there", |sim| sim.status(leader).databases.len() == 1);
+    assert_eq!(sim.ask(leader, &["SET", "k", "2"]).0, ok());
+    assert_eq!(sim.status(follower).databases.len(), 0);
+    sim.run_for(pause);
+    sim.world.wire().heal(sim.host(leader), sim.host(follower));
+    assert_eq!(frames(sim.answers(asked)), [ok(), bulk("2")]);
 }
 
 #[test]
@@ -147,15 +147,15 @@ fn where_writes_are_refused_the_reads_between_them_are_answered() {
         spec.engine = EngineKind::Disk;
         spec.sizes.segment_bytes = 1024 * 1024;
     };
-    let mut gym = Gym::with(1, 1, look, |_, _| (), |_| ());
-    assert_eq!(gym.ask(1, &["SET", "k", "before"]).0, ok());
-    gym.world.disk(gym.host(1)).fill(0);
+    let mut sim = Sim::with(1, 1, look, |_, _| (), |_| ());
+    assert_eq!(sim.ask(1, &["SET", "k", "before"]).0, ok());
+    sim.world.disk(sim.host(1)).fill(0);
     for writer in 0..8 {
-        gym.write_on(1, &format!("k{writer}"));
+        sim.write_on(1, &format!("k{writer}"));
     }
-    gym.until("the node takes no more", |gym| gym.status(1).read_only.is_some());
+    sim.until("the node takes no more", |sim| sim.status(1).read_only.is_some());
     let commands: Vec<&[&str]> = [&["SET", "k", "after"][..], &["GET", "k"]].repeat(50);
-    for pair in frames(gym.ask_all(1, &commands)).chunks(2) {
+    for pair in frames(sim.ask_all(1, &commands)).chunks(2) {
         assert!(is_not_applied(&pair[0]), "{pair:?}");
         assert_eq!(pair[1], bulk("before"));
     }
@@ -163,33 +163,33 @@ fn where_writes_are_refused_the_reads_between_them_are_answered() {
 
 #[test]
 fn pipelines_that_lose_their_leader_are_answered_in_order_and_applied_once() {
-    let mut gym = gym(EngineKind::Memory);
-    let leader = gym.leader().unwrap();
+    let mut sim = sim(EngineKind::Memory);
+    let leader = sim.leader().unwrap();
     let others = [leader % 3 + 1, (leader + 1) % 3 + 1];
     for other in others {
-        gym.cut_both_ways(leader, other);
+        sim.cut_both_ways(leader, other);
     }
-    let begin = |gym: &mut Gym, number: u64| {
+    let begin = |sim: &mut Sim, number: u64| {
         let counter = format!("of {number}");
         let pair = [&["INCR", &counter][..], &["GET", &counter]];
-        gym.begin(number, &pair.repeat(20))
+        sim.begin(number, &pair.repeat(20))
     };
     let [asked, lost] = [&others[..], &[leader]]
-        .map(|numbers| numbers.iter().map(|number| begin(&mut gym, *number)).collect::<Vec<_>>());
+        .map(|numbers| numbers.iter().map(|number| begin(&mut sim, *number)).collect::<Vec<_>>());
     // One of these nodes leads now. Its own pipeline was never sent on, or came back, like that of
     // the other one.
     for asked in asked {
         let expected: Vec<_> =
             (1..=20).flat_map(|n| [Frame::Int(n), bulk(&n.to_string())]).collect();
-        assert_eq!(frames(gym.answers(asked)), expected);
+        assert_eq!(frames(sim.answers(asked)), expected);
     }
     // The entries in the old leader's log will never be applied. So its reads see other values
     // instead.
     for other in others {
-        gym.heal_both_ways(leader, other);
+        sim.heal_both_ways(leader, other);
     }
     for asked in lost {
-        for pair in frames(gym.answers(asked)).chunks(2) {
+        for pair in frames(sim.answers(asked)).chunks(2) {
             assert!(is_not_applied(&pair[0]), "{pair:?}");
             assert_eq!(pair[1], Frame::Nil);
         }
@@ -198,22 +198,22 @@ fn pipelines_that_lose_their_leader_are_answered_in_order_and_applied_once() {
 
 #[test]
 fn a_write_that_is_lost_on_its_way_to_the_leader_does_not_follow_later_ones() {
-    let mut gym = gym(EngineKind::Memory);
-    let leader = gym.leader().unwrap();
+    let mut sim = sim(EngineKind::Memory);
+    let leader = sim.leader().unwrap();
     let follower = leader % 3 + 1;
     // The leader receives nothing, and closes the link while the write is on its way. It goes on
     // leading.
-    gym.world.wire().cut(gym.host(follower), gym.host(leader));
+    sim.world.wire().cut(sim.host(follower), sim.host(leader));
     let pause = Duration::from_secs(3);
     let commands: [&[&str]; 2] = [&["SET", "k", "first"], &["SET", "k", "second"]];
-    let asked = gym.begin_in_parts(follower, &commands, pause);
-    gym.run_for(pause * 2 / 3);
-    gym.world.wire().heal(gym.host(follower), gym.host(leader));
-    gym.until("the second write is there", |gym| gym.status(follower).databases.len() == 1);
-    gym.stop(leader, Kill::Power);
-    gym.until("another one leads", |gym| gym.leader().is_some());
-    let answers = frames(gym.answers(asked));
+    let asked = sim.begin_in_parts(follower, &commands, pause);
+    sim.run_for(pause * 2 / 3);
+    sim.world.wire().heal(sim.host(follower), sim.host(leader));
+    sim.until("the second write is there", |sim| sim.status(follower).databases.len() == 1);
+    sim.stop(leader, Kill::Power);
+    sim.until("another one leads", |sim| sim.leader().is_some());
+    let answers = frames(sim.answers(asked));
     assert!(is_not_applied(&answers[0]), "{answers:?}");
     assert_eq!(answers[1], ok());
-    assert_eq!(gym.ask(follower, &["GET", "k"]).0, bulk("second"));
+    assert_eq!(sim.ask(follower, &["GET", "k"]).0, bulk("second"));
 }

@@ -13,7 +13,7 @@ use quorate_sim::resp::{Frame, Reader, encode_request};
 use quorate_sim::world::Kill;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
-use crate::gym::{Gym, is_not_applied, ok};
+use crate::sim::{Sim, is_not_applied, ok};
 
 const WORKERS: u64 = 3;
 const QUEUES: [&str; 2] = ["first", "second"];
@@ -125,13 +125,13 @@ async fn work(env: Env, addr: String, book: Book) {
 
 /// Makes leaders fail one after the other, and checks what became of the elements.
 fn play(seed: u64, engine: EngineKind, fault: Fault) -> (Queues, Vec<Violation>) {
-    let mut gym = Gym::with(seed, 3, move |spec| spec.engine = engine, |_, _| (), |_| ());
+    let mut sim = Sim::with(seed, 3, move |spec| spec.engine = engine, |_, _| (), |_| ());
     let book = Book::default();
     for number in 1..=3 {
-        let addr = gym.cluster.addresses()[usize::try_from(number - 1).unwrap()].clone();
-        let start = |gym: &mut Gym, run: Box<dyn FnOnce(Env) -> Task>| {
-            let host = gym.world.add_host("a client of queues");
-            gym.world.start(host, move |env| -> Task {
+        let addr = sim.cluster.addresses()[usize::try_from(number - 1).unwrap()].clone();
+        let start = |sim: &mut Sim, run: Box<dyn FnOnce(Env) -> Task>| {
+            let host = sim.world.add_host("a client of queues");
+            sim.world.start(host, move |env| -> Task {
                 let task = run(env);
                 Box::pin(async move {
                     task.await;
@@ -140,33 +140,33 @@ fn play(seed: u64, engine: EngineKind, fault: Fault) -> (Queues, Vec<Violation>)
             });
         };
         let (at, of) = (addr.clone(), book.clone());
-        start(&mut gym, Box::new(move |env| Box::pin(produce(env, at, number.to_string(), of))));
+        start(&mut sim, Box::new(move |env| Box::pin(produce(env, at, number.to_string(), of))));
         for _ in 0..WORKERS {
             book.at_work.set(book.at_work.get() + 1);
             let (at, of) = (addr.clone(), book.clone());
-            start(&mut gym, Box::new(move |env| Box::pin(work(env, at, of))));
+            start(&mut sim, Box::new(move |env| Box::pin(work(env, at, of))));
         }
     }
     for _ in 0..4 {
-        gym.run_for(Duration::from_millis(700));
-        let Some(leader) = gym.leader() else { continue };
+        sim.run_for(Duration::from_millis(700));
+        let Some(leader) = sim.leader() else { continue };
         let others = [leader % 3 + 1, (leader + 1) % 3 + 1];
         if fault == Fault::Killed {
-            gym.stop(leader, Kill::Process);
-            gym.run_for(Duration::from_millis(900));
-            gym.start(leader);
+            sim.stop(leader, Kill::Process);
+            sim.run_for(Duration::from_millis(900));
+            sim.start(leader);
         } else {
-            others.iter().for_each(|other| gym.cut_both_ways(leader, *other));
-            gym.run_for(Duration::from_millis(1_200));
-            others.iter().for_each(|other| gym.heal_both_ways(leader, *other));
+            others.iter().for_each(|other| sim.cut_both_ways(leader, *other));
+            sim.run_for(Duration::from_millis(1_200));
+            others.iter().for_each(|other| sim.heal_both_ways(leader, *other));
         }
     }
-    gym.run_for(Duration::from_secs(1));
+    sim.run_for(Duration::from_secs(1));
     book.is_over.set(true);
-    gym.until("all have stopped", |_| book.at_work.get() == 0);
-    gym.until("one leads", |gym| gym.leader().is_some());
+    sim.until("all have stopped", |_| book.at_work.get() == 0);
+    sim.until("one leads", |sim| sim.leader().is_some());
     for queue in QUEUES {
-        let (Frame::Array(left), _) = gym.ask(1, &["LRANGE", queue, "0", "-1"]) else { panic!() };
+        let (Frame::Array(left), _) = sim.ask(1, &["LRANGE", queue, "0", "-1"]) else { panic!() };
         let text = |frame: Frame| match frame {
             Frame::Bulk(text) => text,
             other => panic!("{other:?}"),
@@ -194,28 +194,28 @@ fn each_element_is_popped_once_and_none_is_lost_while_leaders_change() {
 /// Elements that are left of two, when `fault` befalls the leader that has popped one of them for a
 /// client whose node does not know it yet.
 fn left_of_two(seed: u64, fault: Fault) -> Frame {
-    let mut gym = Gym::new(seed, 3);
-    let leader = gym.leader().unwrap();
+    let mut sim = Sim::new(seed, 3);
+    let leader = sim.leader().unwrap();
     let behind = leader % 3 + 1;
-    let waiting = gym.begin(behind, &[&["BLPOP", "q", "0"]]);
-    gym.run_for(Duration::from_millis(300));
-    gym.cut_both_ways(leader, behind);
-    assert_eq!(gym.ask(leader, &["RPUSH", "q", "first", "second"]).0, Frame::Int(2));
-    gym.until("it has popped one", |gym| {
-        let next = gym.status((leader + 1) % 3 + 1);
-        next.applied == gym.status(leader).applied && next.applied > gym.status(behind).applied + 1
+    let waiting = sim.begin(behind, &[&["BLPOP", "q", "0"]]);
+    sim.run_for(Duration::from_millis(300));
+    sim.cut_both_ways(leader, behind);
+    assert_eq!(sim.ask(leader, &["RPUSH", "q", "first", "second"]).0, Frame::Int(2));
+    sim.until("it has popped one", |sim| {
+        let next = sim.status((leader + 1) % 3 + 1);
+        next.applied == sim.status(leader).applied && next.applied > sim.status(behind).applied + 1
     });
     if fault == Fault::Killed {
-        gym.stop(leader, Kill::Process);
+        sim.stop(leader, Kill::Process);
     } else {
-        gym.run_for(Duration::from_secs(3));
-        gym.heal_both_ways(leader, behind);
+        sim.run_for(Duration::from_secs(3));
+        sim.heal_both_ways(leader, behind);
     }
     let bulk = |text: &str| Frame::Bulk(text.to_owned());
-    let popped = gym.answers(waiting).remove(0).0;
+    let popped = sim.answers(waiting).remove(0).0;
     assert_eq!(popped, Frame::Array(vec![bulk("q"), bulk("first")]));
-    gym.run_for(Duration::from_secs(1));
-    gym.ask(behind, &["LLEN", "q"]).0
+    sim.run_for(Duration::from_secs(1));
+    sim.ask(behind, &["LLEN", "q"]).0
 }
 
 #[test]
@@ -240,17 +240,17 @@ fn a_node_that_hands_in_its_clients_too_early_is_found() {
 
 #[test]
 fn who_has_waited_longest_is_served_first_wherever_it_is() {
-    let mut gym = Gym::new(3, 3);
-    let leader = gym.leader().unwrap();
+    let mut sim = Sim::new(3, 3);
+    let leader = sim.leader().unwrap();
     let mut waiting = Vec::new();
     for number in [leader % 3 + 1, leader, (leader + 1) % 3 + 1, leader] {
-        waiting.push(gym.begin(number, &[&["BLPOP", "q", "0"], &["PING"]]));
-        gym.run_for(Duration::from_millis(300));
+        waiting.push(sim.begin(number, &[&["BLPOP", "q", "0"], &["PING"]]));
+        sim.run_for(Duration::from_millis(300));
     }
     for (nth, asked) in waiting.into_iter().enumerate() {
         let element = nth.to_string();
-        assert_eq!(gym.ask(1, &["RPUSH", "q", &element]).0, Frame::Int(1));
-        let answers: Vec<_> = gym.answers(asked).into_iter().map(|answer| answer.0).collect();
+        assert_eq!(sim.ask(1, &["RPUSH", "q", &element]).0, Frame::Int(1));
+        let answers: Vec<_> = sim.answers(asked).into_iter().map(|answer| answer.0).collect();
         let bulk = |text: &str| Frame::Bulk(text.to_owned());
         let popped = Frame::Array(vec![bulk("q"), bulk(&element)]);
         assert_eq!(answers, [popped, Frame::Simple("PONG".to_owned())]);
@@ -259,17 +259,17 @@ fn who_has_waited_longest_is_served_first_wherever_it_is() {
 
 #[test]
 fn who_reads_a_stream_hears_of_each_entry_wherever_it_is_added() {
-    let mut gym = Gym::new(5, 3);
-    let leader = gym.leader().unwrap();
+    let mut sim = Sim::new(5, 3);
+    let leader = sim.leader().unwrap();
     let follower = leader % 3 + 1;
-    assert!(matches!(gym.ask(1, &["XADD", "s", "1-1", "f", "old"]).0, Frame::Bulk(_)));
-    assert_eq!(gym.ask(1, &["XGROUP", "CREATE", "s", "g", "$"]).0, ok());
+    assert!(matches!(sim.ask(1, &["XADD", "s", "1-1", "f", "old"]).0, Frame::Bulk(_)));
+    assert_eq!(sim.ask(1, &["XGROUP", "CREATE", "s", "g", "$"]).0, ok());
     let of_group = |consumer: &'static str| {
         ["XREADGROUP", "GROUP", "g", consumer, "BLOCK", "0", "STREAMS", "s", ">"]
     };
     let mut begin = |node: u64, words: &[&str]| {
-        let asked = gym.begin(node, &[words]);
-        gym.run_for(Duration::from_millis(300));
+        let asked = sim.begin(node, &[words]);
+        sim.run_for(Duration::from_millis(300));
         asked
     };
     let readers = [
@@ -279,7 +279,7 @@ fn who_reads_a_stream_hears_of_each_entry_wherever_it_is_added() {
         begin(leader, &["XREAD", "BLOCK", "250", "STREAMS", "s", "$"]),
     ];
     let second = begin(leader, &of_group("second"));
-    assert_eq!(gym.ask(follower, &["XADD", "s", "2-1", "f", "new"]).0, Frame::Bulk("2-1".into()));
+    assert_eq!(sim.ask(follower, &["XADD", "s", "2-1", "f", "new"]).0, Frame::Bulk("2-1".into()));
     let bulk = |text: &str| Frame::Bulk(text.to_owned());
     let entry = |id: &str, value: &str| {
         let fields = Frame::Array(vec![bulk("f"), bulk(value)]);
@@ -287,19 +287,19 @@ fn who_reads_a_stream_hears_of_each_entry_wherever_it_is_added() {
         Frame::Array(vec![Frame::Array(vec![bulk("s"), entries])])
     };
     let new = entry("2-1", "new");
-    let answers = readers.map(|asked| gym.answers(asked).remove(0).0);
+    let answers = readers.map(|asked| sim.answers(asked).remove(0).0);
     assert_eq!(answers, [new.clone(), new.clone(), new, Frame::Nil]);
-    assert_eq!(gym.ask(1, &["XADD", "s", "3-1", "f", "next"]).0, bulk("3-1"));
-    assert_eq!(gym.answers(second).remove(0).0, entry("3-1", "next"));
+    assert_eq!(sim.ask(1, &["XADD", "s", "3-1", "f", "next"]).0, bulk("3-1"));
+    assert_eq!(sim.answers(second).remove(0).0, entry("3-1", "next"));
 }
 
 #[test]
 fn nothing_is_popped_for_a_client_that_has_gone() {
-    let mut gym = Gym::new(4, 3);
-    let leader = gym.leader().unwrap();
-    let addr = gym.cluster.addresses()[usize::try_from(leader % 3).unwrap()].clone();
-    let client = gym.world.add_host("one that hangs up");
-    gym.world.start(client, move |env| -> Task {
+    let mut sim = Sim::new(4, 3);
+    let leader = sim.leader().unwrap();
+    let addr = sim.cluster.addresses()[usize::try_from(leader % 3).unwrap()].clone();
+    let client = sim.world.add_host("one that hangs up");
+    sim.world.start(client, move |env| -> Task {
         Box::pin(async move {
             let mut connection = Connection::open(&env, &addr).await;
             let mut bytes = Vec::new();
@@ -310,9 +310,9 @@ fn nothing_is_popped_for_a_client_that_has_gone() {
             std::future::pending::<()>().await;
         })
     });
-    gym.run_for(Duration::from_secs(1));
-    assert_eq!(gym.ask(leader, &["RPUSH", "q", "a"]).0, Frame::Int(1));
-    gym.run_for(Duration::from_secs(1));
-    assert_eq!(gym.ask(leader, &["LLEN", "q"]).0, Frame::Int(1));
-    assert_eq!(gym.ask(leader, &["SET", "k", "v"]).0, ok());
+    sim.run_for(Duration::from_secs(1));
+    assert_eq!(sim.ask(leader, &["RPUSH", "q", "a"]).0, Frame::Int(1));
+    sim.run_for(Duration::from_secs(1));
+    assert_eq!(sim.ask(leader, &["LLEN", "q"]).0, Frame::Int(1));
+    assert_eq!(sim.ask(leader, &["SET", "k", "v"]).0, ok());
 }

@@ -12,7 +12,7 @@ use quorate_sim::cluster::NodeSpec;
 use quorate_sim::resp::Frame;
 use quorate_sim::world::Kill;
 
-use crate::gym::{Answer, Gym, ok};
+use crate::sim::{Answer, Sim, ok};
 
 /// How long a trial takes on another thread.
 const TAKES: Duration = Duration::from_secs(4);
@@ -78,9 +78,9 @@ fn bulk(text: &str) -> Frame {
     Frame::Bulk(text.to_owned())
 }
 
-fn until_equal(gym: &mut Gym) {
-    gym.until("all have the same state", |gym| {
-        let digests: Vec<_> = gym.statuses().iter().map(|status| status.digest).collect();
+fn until_equal(sim: &mut Sim) {
+    sim.until("all have the same state", |sim| {
+        let digests: Vec<_> = sim.statuses().iter().map(|status| status.digest).collect();
         digests.len() > 1 && digests.iter().all(|digest| *digest == digests[0])
     });
 }
@@ -88,28 +88,28 @@ fn until_equal(gym: &mut Gym) {
 #[test]
 fn scripts_that_lose_their_leader_are_applied_once_and_all_members_agree() {
     for engine in [EngineKind::Memory, EngineKind::Disk] {
-        let mut gym = Gym::with(2, 3, move |spec| spec.engine = engine, |_, _| (), |_| ());
-        let leader = gym.leader().unwrap();
+        let mut sim = Sim::with(2, 3, move |spec| spec.engine = engine, |_, _| (), |_| ());
+        let leader = sim.leader().unwrap();
         let others = [leader % 3 + 1, (leader + 1) % 3 + 1];
-        assert_eq!(gym.ask(others[0], &["EVAL", COUNT, "1", "warm", "v"]).0, Frame::Int(1));
+        assert_eq!(sim.ask(others[0], &["EVAL", COUNT, "1", "warm", "v"]).0, Frame::Int(1));
         for other in others {
-            gym.cut_both_ways(leader, other);
+            sim.cut_both_ways(leader, other);
         }
-        let begin = |gym: &mut Gym, number: u64| {
+        let begin = |sim: &mut Sim, number: u64| {
             let counter = format!("of {number}");
             let pair = [&["EVAL", COUNT, "1", &counter, "v"][..], &["GET", &counter]];
-            gym.begin(number, &pair.repeat(20))
+            sim.begin(number, &pair.repeat(20))
         };
-        let asked = others.map(|number| begin(&mut gym, number));
+        let asked = others.map(|number| begin(&mut sim, number));
         for asked in asked {
             let expected: Vec<_> =
                 (1..=20).flat_map(|n| [Frame::Int(n), bulk(&n.to_string())]).collect();
-            assert_eq!(frames(gym.answers(asked)), expected, "{engine:?}");
+            assert_eq!(frames(sim.answers(asked)), expected, "{engine:?}");
         }
         for other in others {
-            gym.heal_both_ways(leader, other);
+            sim.heal_both_ways(leader, other);
         }
-        until_equal(&mut gym);
+        until_equal(&mut sim);
     }
 }
 
@@ -119,27 +119,27 @@ fn a_script_that_takes_long_stops_writes_and_no_reads_and_outlives_its_leader() 
         spec.env.tasks = Arc::new(SlowTasks(spec.env.clone()));
         spec.env.clock = Arc::new(Busy(Arc::clone(&spec.env.clock), AtomicU64::new(0)));
     };
-    let mut gym = Gym::with(1, 3, look, |_, _| (), |_| ());
-    let leader = gym.leader().unwrap();
+    let mut sim = Sim::with(1, 3, look, |_, _| (), |_| ());
+    let leader = sim.leader().unwrap();
     let follower = leader % 3 + 1;
-    assert_eq!(gym.ask(follower, &["SET", "k", "v"]).0, ok());
-    let script = gym.begin(follower, &[&["EVAL", COUNT_SLOWLY, "1", "n"]]);
-    gym.run_for(TAKES / 4);
-    let write = gym.begin(follower, &[&["SET", "k", "later"]]);
+    assert_eq!(sim.ask(follower, &["SET", "k", "v"]).0, ok());
+    let script = sim.begin(follower, &[&["EVAL", COUNT_SLOWLY, "1", "n"]]);
+    sim.run_for(TAKES / 4);
+    let write = sim.begin(follower, &[&["SET", "k", "later"]]);
     for number in [leader, follower] {
-        let (value, took) = gym.ask(number, &["GET", "k"]);
+        let (value, took) = sim.ask(number, &["GET", "k"]);
         assert_eq!(value, bulk("v"));
         assert!(took < SOON, "{took:?}");
     }
-    gym.stop(leader, Kill::Process);
-    gym.until("another one leads", |gym| gym.leader().is_some());
-    let answers = gym.answers(script);
+    sim.stop(leader, Kill::Process);
+    sim.until("another one leads", |sim| sim.leader().is_some());
+    let answers = sim.answers(script);
     assert!(answers[0].1 > TAKES, "it was tried on the lane: {answers:?}");
     assert_eq!(frames(answers), [Frame::Int(1)]);
-    assert_eq!(frames(gym.answers(write)), [ok()]);
+    assert_eq!(frames(sim.answers(write)), [ok()]);
     assert_eq!(
-        gym.ask(follower, &["MGET", "n", "k"]).0,
+        sim.ask(follower, &["MGET", "n", "k"]).0,
         Frame::Array(vec![bulk("1"), bulk("later")])
     );
-    until_equal(&mut gym);
+    until_equal(&mut sim);
 }

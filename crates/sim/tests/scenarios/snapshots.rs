@@ -4,51 +4,51 @@ use quorate_node::Config;
 use quorate_sim::cluster::NodeSpec;
 use quorate_sim::world::{HostId, Kill};
 
-use crate::gym::{Gym, ok};
+use crate::sim::{Sim, ok};
 
 /// Two of three members run, and one of them needs a snapshot from the leader. `harm` is called for
 /// each snapshot file of the leader.
-fn one_needs_a_snapshot(harm: impl Fn(&Gym, HostId, &std::path::Path)) {
+fn one_needs_a_snapshot(harm: impl Fn(&Sim, HostId, &std::path::Path)) {
     let adjust = |_: &NodeSpec, config: &mut Config| config.entries_kept = 8;
-    let mut gym = Gym::with(1, 3, |_| (), adjust, |_| ());
-    let leader = gym.leader().unwrap();
+    let mut sim = Sim::with(1, 3, |_| (), adjust, |_| ());
+    let leader = sim.leader().unwrap();
     let behind = leader % 3 + 1;
-    let had = gym.status(behind).applied + 1;
-    gym.stop(behind, Kill::Process);
+    let had = sim.status(behind).applied + 1;
+    sim.stop(behind, Kill::Process);
     let value = "v".repeat(10_000);
     for _ in 0..40 {
-        assert_eq!(gym.ask(leader, &["SET", "k", &value]).0, ok());
+        assert_eq!(sim.ask(leader, &["SET", "k", &value]).0, ok());
     }
-    gym.until("the log is cut behind what the other has", |gym| gym.status(leader).log_first > had);
+    sim.until("the log is cut behind what the other has", |sim| sim.status(leader).log_first > had);
     // Nothing is left that would cause another snapshot by itself.
-    gym.run_for(std::time::Duration::from_secs(1));
-    let host = gym.host(leader);
+    sim.run_for(std::time::Duration::from_secs(1));
+    let host = sim.host(leader);
     let is_snapshot = |path: &std::path::PathBuf| path.to_string_lossy().contains("/snapshots/");
-    for path in gym.world.disk(host).paths().into_iter().filter(is_snapshot) {
-        harm(&gym, host, &path);
+    for path in sim.world.disk(host).paths().into_iter().filter(is_snapshot) {
+        harm(&sim, host, &path);
     }
-    gym.start(behind);
-    gym.run_for(std::time::Duration::from_millis(100));
-    gym.until("the one that was behind has caught up", |gym| {
-        gym.status(behind).applied == gym.status(leader).applied
+    sim.start(behind);
+    sim.run_for(std::time::Duration::from_millis(100));
+    sim.until("the one that was behind has caught up", |sim| {
+        sim.status(behind).applied == sim.status(leader).applied
     });
-    assert!(gym.status(behind).snapshots_installed > 0);
-    assert_eq!(gym.leader(), Some(leader));
+    assert!(sim.status(behind).snapshots_installed > 0);
+    assert_eq!(sim.leader(), Some(leader));
 }
 
 /// The leader would send it for ever, and the member that needs it would refuse it for ever. In
 /// seed 113 of the campaign, two of three members needed it, so the cluster was down.
 #[test]
 fn a_leader_whose_snapshot_is_damaged_makes_another_one_when_it_is_refused() {
-    one_needs_a_snapshot(|gym, host, path| {
-        assert!(gym.world.disk(host).flip_bit(path).is_some(), "{}", path.display());
+    one_needs_a_snapshot(|sim, host, path| {
+        assert!(sim.world.disk(host).flip_bit(path).is_some(), "{}", path.display());
     });
 }
 
 /// Seeds 100252 and 100353: the file was missing, so it could never be sent.
 #[test]
 fn a_leader_whose_snapshot_has_vanished_makes_another_one() {
-    one_needs_a_snapshot(|gym, host, path| {
-        assert!(gym.world.disk(host).vanish(path), "{}", path.display());
+    one_needs_a_snapshot(|sim, host, path| {
+        assert!(sim.world.disk(host).vanish(path), "{}", path.display());
     });
 }

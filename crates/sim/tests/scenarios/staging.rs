@@ -6,55 +6,55 @@ use quorate_engine::EngineKind;
 use quorate_sim::resp::Frame;
 use quorate_sim::world::Kill;
 
-use crate::gym::{Asked, Gym, is_not_applied, ok};
-use crate::long::{ENGINES, SOON, TAKES, slow_gym};
+use crate::long::{ENGINES, SOON, TAKES, slow_sim};
+use crate::sim::{Asked, Sim, is_not_applied, ok};
 
 const COUNT: i64 = 9000;
 const STORE: &[&str] = &["SUNIONSTORE", "to", "s"];
 
 /// A cluster with a large set, where plans and long entries take long; its leader and a follower.
-fn filled(engine: EngineKind) -> (Gym, u64, u64) {
-    let (mut gym, leader, follower) = slow_gym(engine, &["staging", "long-entries"]);
+fn filled(engine: EngineKind) -> (Sim, u64, u64) {
+    let (mut sim, leader, follower) = slow_sim(engine, &["staging", "long-entries"]);
     let members: Vec<String> = (0..COUNT).map(|n| n.to_string()).collect();
     for members in members.chunks(3000) {
         let words = ["SADD", "s"].into_iter().chain(members.iter().map(String::as_str));
-        assert_eq!(gym.ask(leader, &words.collect::<Vec<_>>()).0, Frame::Int(3000));
+        assert_eq!(sim.ask(leader, &words.collect::<Vec<_>>()).0, Frame::Int(3000));
     }
-    (gym, leader, follower)
+    (sim, leader, follower)
 }
 
 /// Sends `commands` when the node knows that the set is large.
-fn begin(gym: &mut Gym, number: u64, commands: &[&[&str]]) -> Asked {
-    assert!(matches!(gym.ask(number, &["SCARD", "s"]).0, Frame::Int(COUNT..)));
-    gym.begin(number, commands)
+fn begin(sim: &mut Sim, number: u64, commands: &[&[&str]]) -> Asked {
+    assert!(matches!(sim.ask(number, &["SCARD", "s"]).0, Frame::Int(COUNT..)));
+    sim.begin(number, commands)
 }
 
-fn frames(gym: &mut Gym, asked: Asked) -> Vec<Frame> {
-    gym.answers(asked).into_iter().map(|answer| answer.0).collect()
+fn frames(sim: &mut Sim, asked: Asked) -> Vec<Frame> {
+    sim.answers(asked).into_iter().map(|answer| answer.0).collect()
 }
 
 /// Lets time pass until `count` entries were applied after the plan.
-fn until_pieces(gym: &mut Gym, number: u64, count: u64) {
-    gym.run_for(TAKES);
-    let (before, limit) = (gym.status(number).applied, gym.world.now() + TAKES);
-    while gym.status(number).applied < before + count {
-        assert!(gym.world.now() < limit, "no pieces are written");
-        gym.run_for(Duration::from_micros(50));
+fn until_pieces(sim: &mut Sim, number: u64, count: u64) {
+    sim.run_for(TAKES);
+    let (before, limit) = (sim.status(number).applied, sim.world.now() + TAKES);
+    while sim.status(number).applied < before + count {
+        assert!(sim.world.now() < limit, "no pieces are written");
+        sim.run_for(Duration::from_micros(50));
     }
 }
 
-fn assert_stored(gym: &mut Gym, number: u64, count: i64) {
-    let Frame::Array(members) = gym.ask(number, &["SMEMBERS", "to"]).0 else { panic!("no set") };
+fn assert_stored(sim: &mut Sim, number: u64, count: i64) {
+    let Frame::Array(members) = sim.ask(number, &["SMEMBERS", "to"]).0 else { panic!("no set") };
     assert_eq!(i64::try_from(members.len()), Ok(count));
-    gym.until("all have the same state", |gym| {
-        gym.statuses().iter().all(|status| status.digest == gym.status(number).digest)
+    sim.until("all have the same state", |sim| {
+        sim.statuses().iter().all(|status| status.digest == sim.status(number).digest)
     });
 }
 
 #[test]
 fn other_clients_go_on_during_a_large_store_and_its_own_client_keeps_its_order() {
     for (engine, is_at_leader) in ENGINES.into_iter().zip([true, false]) {
-        let (mut gym, leader, follower) = filled(engine);
+        let (mut sim, leader, follower) = filled(engine);
         let number = if is_at_leader { leader } else { follower };
         let pipeline: [&[&str]; 6] = [
             &["SADD", "s", "before"],
@@ -64,76 +64,76 @@ fn other_clients_go_on_during_a_large_store_and_its_own_client_keeps_its_order()
             &["SADD", "s", "after"],
             &["SREM", "to", "before", "after"],
         ];
-        let pipeline = begin(&mut gym, number, &pipeline);
-        gym.run_for(TAKES / 2);
+        let pipeline = begin(&mut sim, number, &pipeline);
+        sim.run_for(TAKES / 2);
         for other in [leader, follower] {
-            let answers = gym.ask_all(other, &[&["SET", "k", "v"], &["SCARD", "to"]]);
+            let answers = sim.ask_all(other, &[&["SET", "k", "v"], &["SCARD", "to"]]);
             assert_eq!([&answers[0].0, &answers[1].0], [&ok(), &Frame::Int(0)]);
             assert!(answers[1].1 < SOON, "{engine:?}: {answers:?}");
         }
-        let began = gym.world.now();
-        assert_eq!(frames(&mut gym, pipeline), [1, 0, COUNT + 1, COUNT + 1, 1, 1].map(Frame::Int));
-        assert!(gym.world.now() - began < TAKES, "{engine:?}: there was a long entry");
-        assert_stored(&mut gym, number, COUNT);
+        let began = sim.world.now();
+        assert_eq!(frames(&mut sim, pipeline), [1, 0, COUNT + 1, COUNT + 1, 1, 1].map(Frame::Int));
+        assert!(sim.world.now() - began < TAKES, "{engine:?}: there was a long entry");
+        assert_stored(&mut sim, number, COUNT);
     }
 }
 
 #[test]
 fn a_store_has_what_was_written_to_its_source_while_it_was_staged() {
-    let (mut gym, leader, follower) = filled(EngineKind::Memory);
-    let store = begin(&mut gym, follower, &[STORE]);
-    gym.run_for(TAKES / 2);
-    assert_eq!(gym.ask(leader, &["SADD", "s", "late"]).0, Frame::Int(1));
-    assert_eq!(frames(&mut gym, store), [Frame::Int(COUNT + 1)]);
+    let (mut sim, leader, follower) = filled(EngineKind::Memory);
+    let store = begin(&mut sim, follower, &[STORE]);
+    sim.run_for(TAKES / 2);
+    assert_eq!(sim.ask(leader, &["SADD", "s", "late"]).0, Frame::Int(1));
+    assert_eq!(frames(&mut sim, store), [Frame::Int(COUNT + 1)]);
     // Only the last step notices that a source is gone.
-    let store = begin(&mut gym, follower, &[STORE]);
-    until_pieces(&mut gym, follower, 1);
-    assert_eq!(gym.ask(leader, &["DEL", "s"]).0, Frame::Int(1));
-    assert_eq!(frames(&mut gym, store), [Frame::Int(0)]);
-    assert_stored(&mut gym, leader, 0);
+    let store = begin(&mut sim, follower, &[STORE]);
+    until_pieces(&mut sim, follower, 1);
+    assert_eq!(sim.ask(leader, &["DEL", "s"]).0, Frame::Int(1));
+    assert_eq!(frames(&mut sim, store), [Frame::Int(0)]);
+    assert_stored(&mut sim, leader, 0);
 }
 
 #[test]
 fn a_store_through_a_follower_goes_on_under_the_next_leader() {
     for engine in ENGINES {
-        let (mut gym, leader, follower) = filled(engine);
-        let store = begin(&mut gym, follower, &[STORE]);
-        until_pieces(&mut gym, follower, 2);
-        gym.stop(leader, Kill::Process);
-        let (answer, took) = gym.answers(store).remove(0);
+        let (mut sim, leader, follower) = filled(engine);
+        let store = begin(&mut sim, follower, &[STORE]);
+        until_pieces(&mut sim, follower, 2);
+        sim.stop(leader, Kill::Process);
+        let (answer, took) = sim.answers(store).remove(0);
         assert_eq!(answer, Frame::Int(COUNT));
         assert!(took < 2 * TAKES, "{engine:?}: it began anew");
-        gym.start(leader);
-        gym.until("it is back", |gym| gym.statuses().len() == 3);
-        assert_stored(&mut gym, follower, COUNT);
+        sim.start(leader);
+        sim.until("it is back", |sim| sim.statuses().len() == 3);
+        assert_stored(&mut sim, follower, COUNT);
     }
 }
 
 #[test]
 fn a_store_whose_node_is_cut_off_is_not_applied_and_its_pieces_are_removed() {
-    let (mut gym, leader, follower) = filled(EngineKind::Memory);
-    let before = gym.status(leader).engine_payload_bytes;
-    let store = begin(&mut gym, leader, &[STORE]);
-    until_pieces(&mut gym, follower, 2);
-    (1..=3).filter(|other| *other != leader).for_each(|other| gym.cut_both_ways(leader, other));
-    let answer = frames(&mut gym, store).remove(0);
+    let (mut sim, leader, follower) = filled(EngineKind::Memory);
+    let before = sim.status(leader).engine_payload_bytes;
+    let store = begin(&mut sim, leader, &[STORE]);
+    until_pieces(&mut sim, follower, 2);
+    (1..=3).filter(|other| *other != leader).for_each(|other| sim.cut_both_ways(leader, other));
+    let answer = frames(&mut sim, store).remove(0);
     assert!(is_not_applied(&answer), "{answer:?}");
-    gym.stop(leader, Kill::Process);
-    assert_stored(&mut gym, follower, 0);
-    let has_pieces = |gym: &Gym| gym.status(follower).engine_payload_bytes > before + 10_000;
-    assert!(has_pieces(&gym));
-    gym.run_for(Duration::from_secs(110));
-    gym.until("housekeeping has removed them", |gym| !has_pieces(gym));
+    sim.stop(leader, Kill::Process);
+    assert_stored(&mut sim, follower, 0);
+    let has_pieces = |sim: &Sim| sim.status(follower).engine_payload_bytes > before + 10_000;
+    assert!(has_pieces(&sim));
+    sim.run_for(Duration::from_secs(110));
+    sim.until("housekeeping has removed them", |sim| !has_pieces(sim));
 }
 
 #[test]
 fn a_store_is_not_applied_if_its_user_loses_the_right_meanwhile() {
-    let (mut gym, leader, follower) = filled(EngineKind::Memory);
-    assert_eq!(gym.ask(leader, &["ACL", "SETUSER", "ann", "on", ">pw", "~*", "+@all"]).0, ok());
-    let store = begin(&mut gym, follower, &[&["AUTH", "ann", "pw"], STORE]);
-    gym.run_for(TAKES / 2);
-    assert_eq!(gym.ask(leader, &["ACL", "SETUSER", "ann", "-sunionstore"]).0, ok());
-    let answers = frames(&mut gym, store);
+    let (mut sim, leader, follower) = filled(EngineKind::Memory);
+    assert_eq!(sim.ask(leader, &["ACL", "SETUSER", "ann", "on", ">pw", "~*", "+@all"]).0, ok());
+    let store = begin(&mut sim, follower, &[&["AUTH", "ann", "pw"], STORE]);
+    sim.run_for(TAKES / 2);
+    assert_eq!(sim.ask(leader, &["ACL", "SETUSER", "ann", "-sunionstore"]).0, ok());
+    let answers = frames(&mut sim, store);
     assert!(answers[0] == ok() && is_not_applied(&answers[1]), "{answers:?}");
-    assert_stored(&mut gym, leader, 0);
+    assert_stored(&mut sim, leader, 0);
 }

@@ -9,8 +9,8 @@ use quorate_env::Env;
 use quorate_env::tasks::Task;
 use quorate_sim::resp::Frame;
 
-use crate::gym::{Gym, ok};
 use crate::queues::Connection;
+use crate::sim::{Sim, ok};
 
 const ROUNDS: u64 = 4;
 
@@ -28,42 +28,42 @@ async fn write(env: Env, addr: String, user: String, written: Rc<Cell<u64>>) {
 
 /// What was written, with a fence behind each user that was deleted.
 fn play(seed: u64, engine: EngineKind) -> Vec<String> {
-    let mut gym = Gym::with(seed, 3, move |spec| spec.engine = engine, |_, _| (), |_| ());
+    let mut sim = Sim::with(seed, 3, move |spec| spec.engine = engine, |_, _| (), |_| ());
     for round in 0..ROUNDS {
         let user = format!("u{round}");
         let rules = ["ACL", "SETUSER", &user, "on", ">pw", "+rpush", "~trail"];
-        assert_eq!(gym.ask(1, &rules).0, ok());
+        assert_eq!(sim.ask(1, &rules).0, ok());
         let written = Rc::new(Cell::new(0));
-        for addr in gym.cluster.addresses() {
+        for addr in sim.cluster.addresses() {
             let (addr, user, written) = (addr.clone(), user.clone(), Rc::clone(&written));
-            let host = gym.world.add_host("a user");
-            gym.world.start(host, move |env| -> Task {
+            let host = sim.world.add_host("a user");
+            sim.world.start(host, move |env| -> Task {
                 Box::pin(async move {
                     write(env, addr, user, written).await;
                     std::future::pending::<()>().await;
                 })
             });
         }
-        gym.until("they write", |_| written.get() > 20);
+        sim.until("they write", |_| written.get() > 20);
         // Commands wait on the node that is cut off, checked under the rights that it knows.
         let lonely = round % 3 + 1;
         let others = [lonely % 3 + 1, (lonely + 1) % 3 + 1];
-        others.iter().for_each(|other| gym.cut_both_ways(lonely, *other));
-        gym.run_for(Duration::from_millis(40 * round));
-        gym.until("one of the others leads", |gym| {
-            gym.leader().is_some_and(|leader| leader != lonely)
+        others.iter().for_each(|other| sim.cut_both_ways(lonely, *other));
+        sim.run_for(Duration::from_millis(40 * round));
+        sim.until("one of the others leads", |sim| {
+            sim.leader().is_some_and(|leader| leader != lonely)
         });
-        assert_eq!(gym.ask(others[0], &["ACL", "DELUSER", &user]).0, Frame::Int(1));
+        assert_eq!(sim.ask(others[0], &["ACL", "DELUSER", &user]).0, Frame::Int(1));
         let fence = format!("no more of {user}");
-        assert!(matches!(gym.ask(others[1], &["RPUSH", "trail", &fence]).0, Frame::Int(_)));
-        others.iter().for_each(|other| gym.heal_both_ways(lonely, *other));
-        gym.run_for(Duration::from_secs(1));
+        assert!(matches!(sim.ask(others[1], &["RPUSH", "trail", &fence]).0, Frame::Int(_)));
+        others.iter().for_each(|other| sim.heal_both_ways(lonely, *other));
+        sim.run_for(Duration::from_secs(1));
     }
-    gym.until("all have the same state", |gym| {
-        let digests: Vec<_> = gym.statuses().iter().map(|status| status.digest).collect();
+    sim.until("all have the same state", |sim| {
+        let digests: Vec<_> = sim.statuses().iter().map(|status| status.digest).collect();
         digests.len() == 3 && digests.iter().all(|digest| *digest == digests[0])
     });
-    let Frame::Array(trail) = gym.ask(1, &["LRANGE", "trail", "0", "-1"]).0 else { panic!() };
+    let Frame::Array(trail) = sim.ask(1, &["LRANGE", "trail", "0", "-1"]).0 else { panic!() };
     let text = |frame| match frame {
         Frame::Bulk(text) => text,
         other => panic!("{other:?}"),

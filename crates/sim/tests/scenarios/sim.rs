@@ -34,14 +34,14 @@ pub(crate) struct Asked {
 }
 
 /// A world with a cluster and a client.
-pub(crate) struct Gym {
+pub(crate) struct Sim {
     pub(crate) world: World,
     pub(crate) cluster: Cluster,
     nodes: Nodes,
     client: HostId,
 }
 
-impl Gym {
+impl Sim {
     /// `nodes` nodes, which all have a vote and serve clients.
     pub(crate) fn new(seed: u64, nodes: u64) -> Self {
         Self::with(seed, nodes, |_| (), |_, _| (), |_| ())
@@ -56,22 +56,22 @@ impl Gym {
         adjust: impl Fn(&NodeSpec, &mut Config) + 'static,
         started: impl Fn(&NodeSpec) + 'static,
     ) -> Self {
-        let mut gym = Self::unstarted(seed, count, look, adjust, started);
-        gym.start_all(count);
-        gym
+        let mut sim = Self::unstarted(seed, count, look, adjust, started);
+        sim.start_all(count);
+        sim
     }
 
-    /// As [`Gym::new`], with hosts for `spares` more nodes.
+    /// As [`Sim::new`], with hosts for `spares` more nodes.
     pub(crate) fn with_spares(seed: u64, count: u64, spares: u64) -> Self {
-        let mut gym = Self::of_hosts(seed, [count, spares], |_| (), |_, _| (), |_| ());
-        gym.start_all(count);
-        gym
+        let mut sim = Self::of_hosts(seed, [count, spares], |_| (), |_, _| (), |_| ());
+        sim.start_all(count);
+        sim
     }
 
     fn start_all(&mut self, count: u64) {
         self.cluster.start_all(&mut self.world);
-        self.until("all vote", |gym| {
-            let members = gym.leader().map(|leader| gym.status(leader).members);
+        self.until("all vote", |sim| {
+            let members = sim.leader().map(|leader| sim.status(leader).members);
             members.is_some_and(|all| {
                 all.len() as u64 == count && all.iter().all(|member| member.voter && member.alive)
             })

@@ -6,7 +6,7 @@
 use crate::command::CommandLine;
 use crate::outcome::Outcome;
 
-const BUILD: &str = "--profile gym -p quorate-sim --features planted-bugs";
+const BUILD: &str = "--profile sim -p quorate-sim --features planted-bugs";
 
 /// Runs seeds.
 pub(crate) fn seeds(options: &str) -> String {
