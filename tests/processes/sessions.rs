@@ -1,4 +1,4 @@
-//! The simulator's clients, and after them the simulator's judges, for real processes: sessions
+//! The simulator's clients, and after them the simulator's checks, for real processes: sessions
 //! that speak RESP and HTTP over real sockets on one thread, which notes when they asked and what
 //! they heard.
 
@@ -33,7 +33,7 @@ const FEW: u32 = 4;
 const WEB_EVERY: u32 = 3;
 const LOOK: Duration = Duration::from_millis(20);
 
-/// What the clients saw, and what the judges say.
+/// What the clients saw, and what the checks have found.
 #[derive(Debug)]
 pub(crate) struct Verdict {
     pub(crate) violations: Vec<Violation>,
@@ -107,8 +107,8 @@ impl Sessions {
         self.stop.done.load(Ordering::Acquire)
     }
 
-    /// Ends them, reads everything for the last time through each of `nodes`, and judges. All
-    /// faults must be over.
+    /// Ends them, reads everything for the last time through each of `nodes`, and runs the checks.
+    /// All faults must be over.
     pub(crate) fn judged(mut self, nodes: Vec<String>) -> Verdict {
         *self.stop.nodes.lock().unwrap() = nodes;
         self.stop.said.store(true, Ordering::Release);

@@ -1,5 +1,5 @@
 //! Torture: real processes under a storm of faults drawn from a seed, the simulator's clients on
-//! all nodes, and the simulator's judges over what they heard.
+//! all nodes, and the simulator's checks over what they heard.
 //!
 //! An episode is a new cluster, a storm, peace, the last reads, and a verdict. While processes,
 //! wires, clocks and disks fail, operators ([`operator`]) add, remove and replace nodes, move votes

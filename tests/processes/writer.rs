@@ -87,8 +87,8 @@ pub(crate) struct Load {
 }
 
 impl Load {
-    /// As [`Self::start`], with the simulator's clients beside them, whose history the simulator's
-    /// judges judge in the end.
+    /// As [`Self::start`], with the simulator's clients beside them, whose history is checked in
+    /// the end.
     pub(crate) fn judged(cluster: &Cluster, clients: usize) -> Self {
         let mut load = Self::start(cluster, clients);
         load.sessions = Some(Sessions::on(cluster));

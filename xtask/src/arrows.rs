@@ -45,7 +45,7 @@ const ROOMS: &[Room] = &[
     room("app", "quorate-app", &["env", "api", "node", "offline", "resp", "http", "embed"]),
     room("sim", "quorate-sim", &["env", "engine", "api", "keyspace", "consensus", "node", "embed"]),
     // The package that people install and depend on. Its tests run real processes, with the clients
-    // and judges of the simulator. That does not make any part of the product depend on the
+    // and checks of the simulator. That does not make any part of the product depend on the
     // simulator.
     Room { tests_see_all: true, ..room(PUBLISHED, "quorate", &["embed", "app"]) },
     room("xtask", "xtask", &[]),

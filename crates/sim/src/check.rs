@@ -1,4 +1,4 @@
-//! The judges: one file per property. Most of them look only at the clients' history. [`election`],
+//! The checks: one file per property. Most of them look only at the clients' history. [`election`],
 //! [`log_matching`], [`completeness`] and [`machine`] judge how the promises are kept; for that,
 //! members report what they do. [`whole`] looks at what members report about their disks.
 //! [`lifetime`] needs a run in which all clocks were right.
@@ -39,7 +39,7 @@ pub use self::judgement::Judgement;
 pub use self::violation::Violation;
 use crate::history::History;
 
-/// Runs all judges.
+/// Runs all checks.
 pub fn judge(history: &History) -> Judgement {
     let mut judgement = linearizable::check(history);
     let witnessed = witness::check(history);

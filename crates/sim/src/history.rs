@@ -1,4 +1,4 @@
-//! What the clients have sent and received. The judges accept no other evidence.
+//! What the clients have sent and received. The checks accept no other evidence.
 
 use std::fmt;
 use std::rc::Rc;
@@ -10,7 +10,7 @@ pub type Key = Rc<str>;
 /// A value. Every write of a register has a unique one, so a read shows which write it comes from.
 pub type Value = Rc<str>;
 
-/// One command, in the form that the judges need.
+/// One command, in the form that the checks need.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Command {
     /// GET.

@@ -7,8 +7,8 @@
 //! - [`engines`]: engines on simulated disks, which replace the disk engine.
 //! - [`client`], [`history`]: what clients do, and the answers that they get.
 //! - [`fault`]: the faults, and why the cluster must survive them.
-//! - [`check`]: the judges, one file per property.
-//! - [`observe`]: what members report to the judges.
+//! - [`check`]: the checks, one file per property.
+//! - [`observe`]: what members report to the checks.
 //! - [`mod@run`]: one run of all this, for one seed.
 //! - [`campaign`], [`mod@shrink`], [`coverage`]: running many seeds, making failing ones small, and
 //!   checking that nothing was left out.

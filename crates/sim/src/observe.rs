@@ -1,4 +1,4 @@
-//! Observation: members report what they do, and the judges check it at once.
+//! Observation: members report what they do, and the checks look at it at once.
 
 use std::cell::{Cell, RefCell};
 use std::fmt;
@@ -28,14 +28,14 @@ const TOLD_MAX: usize = 3;
 /// Observes the members of a run.
 #[derive(Default)]
 pub struct Watch {
-    judges: RefCell<Judges>,
+    checks: RefCell<Checks>,
     moments: RefCell<Vec<(HostId, Moment)>>,
     leased: Cell<u64>,
     /// True when all records are hashed at every index.
     every_index: Cell<bool>,
 }
 
-/// The connection between one process and the judges. Judges know nodes, but faults know hosts.
+/// The connection between one process and the checks. Checks know nodes, but faults know hosts.
 #[derive(Debug)]
 pub struct Seat {
     /// The host of the process.
@@ -45,7 +45,7 @@ pub struct Seat {
 }
 
 #[derive(Debug, Default)]
-struct Judges {
+struct Checks {
     elections: Elections,
     logs: Logs,
     committed: Committed,
@@ -53,7 +53,7 @@ struct Judges {
     violations: Vec<Violation>,
 }
 
-impl Judges {
+impl Checks {
     fn tell(&mut self, violation: Option<Violation>) {
         if self.violations.len() < TOLD_MAX {
             self.violations.extend(violation);
@@ -90,12 +90,12 @@ impl Watch {
 
     /// True when any node has ever led. Toys never do, and have no votes.
     pub fn has_leaders(&self) -> bool {
-        self.judges.borrow().elections.any()
+        self.checks.borrow().elections.any()
     }
 
     /// The violations that were found.
     pub fn violations(&self) -> Vec<Violation> {
-        self.judges.borrow().violations.clone()
+        self.checks.borrow().violations.clone()
     }
 }
 
@@ -111,23 +111,23 @@ fn content(state: &Keyspace) -> Option<u64> {
 
 impl GroupObserver for Seat {
     fn voted(&self, node: NodeId, term: Term, candidate: NodeId) {
-        let judges = &mut *self.watch.judges.borrow_mut();
-        let violation = judges.elections.voted(node, term, candidate);
-        judges.tell(violation);
+        let checks = &mut *self.watch.checks.borrow_mut();
+        let violation = checks.elections.voted(node, term, candidate);
+        checks.tell(violation);
     }
 
     fn elected(&self, node: NodeId, term: Term, term_at: &dyn Fn(Index) -> Option<Term>) {
-        let judges = &mut *self.watch.judges.borrow_mut();
-        let violation = judges.elections.elected(node, term);
-        judges.tell(violation);
-        let violation = judges.committed.elected(node, term, term_at);
-        judges.tell(violation);
+        let checks = &mut *self.watch.checks.borrow_mut();
+        let violation = checks.elections.elected(node, term);
+        checks.tell(violation);
+        let violation = checks.committed.elected(node, term, term_at);
+        checks.tell(violation);
     }
 
     fn appended(&self, _: NodeId, entry: Appended) {
-        let judges = &mut *self.watch.judges.borrow_mut();
-        let violation = judges.logs.appended(entry);
-        judges.tell(violation);
+        let checks = &mut *self.watch.checks.borrow_mut();
+        let violation = checks.logs.appended(entry);
+        checks.tell(violation);
     }
 
     fn at(&self, _: NodeId, moment: Moment) {
@@ -137,10 +137,10 @@ impl GroupObserver for Seat {
 
 impl Observer for Seat {
     fn stood(&self, node: NodeId, state: &Keyspace) {
-        let judges = &mut *self.watch.judges.borrow_mut();
+        let checks = &mut *self.watch.checks.borrow_mut();
         let held = State { digest: state.digest(), content: content(state) };
-        let violation = judges.machines.stood(node, Index(state.applied()), held);
-        judges.tell(violation);
+        let violation = checks.machines.stood(node, Index(state.applied()), held);
+        checks.tell(violation);
     }
 
     fn leased(&self, _: NodeId) {
@@ -148,13 +148,13 @@ impl Observer for Seat {
     }
 
     fn applied(&self, node: NodeId, entry: Applied, state: &Keyspace) {
-        let judges = &mut *self.watch.judges.borrow_mut();
+        let checks = &mut *self.watch.checks.borrow_mut();
         let Applied { index, term, known_in } = entry;
         let looks = self.watch.every_index.get() || index.0.is_multiple_of(CONTENT_EVERY);
         let content = if looks { content(state) } else { None };
         let held = State { digest: state.digest(), content };
-        let violation = judges.machines.applied(node, index, term, held);
-        judges.tell(violation);
-        judges.committed.applied(index, term, known_in);
+        let violation = checks.machines.applied(node, index, term, held);
+        checks.tell(violation);
+        checks.committed.applied(index, term, known_in);
     }
 }

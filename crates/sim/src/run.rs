@@ -198,7 +198,7 @@ pub struct Report {
     pub lines: u64,
     /// The trace, if it was recorded.
     pub text: String,
-    /// The result of the judges.
+    /// The result of the checks.
     pub judgement: Judgement,
     /// How the cluster came back.
     pub healing: Healing,

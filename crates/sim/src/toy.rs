@@ -1,7 +1,7 @@
-//! A toy that replaces the node: one server, and two "doors" that pass connections on to it. It
+//! A toy that replaces the node: one server, and two proxies that pass connections on to it. It
 //! tests the simulator: the right toy must pass, and the error of each wrong one must be found.
 
-mod door;
+mod proxy;
 mod server;
 mod store;
 
@@ -14,7 +14,7 @@ use crate::cluster::Boot;
 pub enum Defect {
     /// Nothing.
     None,
-    /// The doors answer reads with old replies.
+    /// The proxies answer reads with old replies.
     StaleReads,
     /// Writes are acknowledged before they are durable.
     LazySync,
@@ -54,7 +54,7 @@ pub fn boot(defect: Defect) -> Rc<Boot> {
     Rc::new(move |spec| -> quorate_env::tasks::Task {
         match spec.number {
             1 => Box::pin(server::serve(spec, defect)),
-            _ => Box::pin(door::serve(spec, defect)),
+            _ => Box::pin(proxy::serve(spec, defect)),
         }
     })
 }

@@ -1,4 +1,4 @@
-//! Every planted bug is found within a given number of seeds, by a judge of the promise that it
+//! Every planted bug is found within a given number of seeds, by a check of the promise that it
 //! breaks. Without the bug, the same seed passes.
 //!
 //! Each run of these tests searches for the bugs that many seeds find; `cargo xtask planted`

@@ -2,7 +2,7 @@
 
 use super::violation::Violation;
 
-/// The result of the judges.
+/// The result of the checks.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Judgement {
     /// Broken promises.

@@ -2,7 +2,7 @@
 //! it has already seen or done. If it reads only what its node has, this holds for each connection.
 //! (Terry et al., *Session guarantees for weakly consistent replicated data*, 1994.)
 //!
-//! No other judge checks how old a stale read may be. For one key, the order of its writes tells
+//! No other check tests how old a stale read may be. For one key, the order of its writes tells
 //! which value is older. An absent key is the oldest state, unless a deletion or a time to live
 //! explains it. Between keys, revisions tell the order, see [`revisions`].
 

@@ -1,7 +1,7 @@
 //! Good histories pass and bad ones fail. Some are written by hand, others are random.
 
 mod healing;
-mod judges;
+mod members;
 mod monotonic;
 mod witness;
 

@@ -4,7 +4,7 @@
 //! A revision is a place in the one order of all writes of all keys. So each operation has a place,
 //! or a range of places, in that order: a write is at its revision, and a read of it is anywhere
 //! from there up to the next write of the key. What remains is to check real time (Herlihy and Wing
-//! 1990): if one operation was over before another began, its place must come first. The judge goes
+//! 1990): if one operation was over before another began, its place must come first. The check goes
 //! through calls and returns in order. It gives each operation the first allowed place behind
 //! everything that was over when it was called. If there is none, no order explains the history.
 //! The first place is never a worse choice than a later one, so this decides the question, in `n

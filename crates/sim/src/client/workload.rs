@@ -166,7 +166,7 @@ impl Session {
             15 => Command::Get(self.key("a", 1)),
             16 => {
                 let ms = 100 + self.env.rng.below(1_500);
-                // The mark tells the judges that the value may expire.
+                // The mark tells the checks that the value may expire.
                 let value = format!("{}{EXPIRES}", self.value());
                 Command::SetPx(self.key("t", 2), value.into(), ms)
             }

@@ -125,5 +125,5 @@ async fn ask(writer: &mpsc::Sender<Request>, commands: Vec<Words>) -> Option<Vec
     receiver.await.ok()
 }
 
-/// How long a door uses an old reply.
+/// How long a proxy uses an old reply.
 pub(super) const STALE: Duration = Duration::from_millis(700);

@@ -1,4 +1,4 @@
-//! The judges of the time after the faults: each accepts a healthy cluster and finds a problem in
+//! The checks of the time after the faults: each accepts a healthy cluster and finds a problem in
 //! another one.
 
 use std::collections::BTreeMap;

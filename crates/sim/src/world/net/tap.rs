@@ -138,7 +138,7 @@ fn name(frame: &[u8]) -> &'static str {
             Some(2) => "refused",
             Some(3) => "ask-index",
             Some(4) => "index",
-            Some(6) => "pulse",
+            Some(6) => "health",
             Some(7) => "ask-admin",
             Some(10) => "pass-read",
             Some(11) => "read-passed",

@@ -1,4 +1,4 @@
-//! The toy's doors: they pass bytes to the server and back.
+//! The toy's proxies: they pass bytes to the server and back.
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
@@ -14,7 +14,7 @@ use super::store::{Words, words};
 use crate::cluster::NodeSpec;
 use crate::resp::{Frame, Reader, encode, encode_request};
 
-/// The replies that a door with stale reads remembers.
+/// The replies that a proxy with stale reads remembers.
 type Memory = Rc<RefCell<BTreeMap<String, (Mono, Frame)>>>;
 
 pub(super) async fn serve(spec: NodeSpec, defect: Defect) {

@@ -1,4 +1,4 @@
-//! The judges that watch how members keep the promises: each accepts what is right and finds what
+//! The checks that watch how members keep the promises: each accepts what is right and finds what
 //! is wrong.
 
 use quorate_consensus::observer::Appended;
