@@ -146,13 +146,13 @@ impl Wire {
         let node = cluster.addrs().len();
         let entrance = if node == 0 { JoinMode::Bootstrap } else { JoinMode::Join };
         cluster.add_as(entrance, |recipe| {
-            self.house(node, recipe);
+            self.place(node, recipe);
             change(recipe);
         })
     }
 
-    /// Has a node live on a host.
-    pub(crate) fn house(&self, host: usize, recipe: &mut Recipe) {
+    /// Puts a node on a host.
+    pub(crate) fn place(&self, host: usize, recipe: &mut Recipe) {
         recipe.addr = format!("10.99.0.{}:{PORT}", host + 1);
         recipe.wrapper = vec!["nsenter".to_owned(), format!("--net={}", self.namespace(host))];
         recipe.flags.extend(FLAGS.iter().map(|&flag| flag.to_owned()));

@@ -9,7 +9,7 @@ use crate::metadata::{self, Package, Scope};
 use crate::outcome::{Outcome, Verdict};
 
 /// A crate and the crates that it may import.
-struct Room {
+struct Row {
     name: &'static str,
     package: &'static str,
     imports: &'static [&'static str],
@@ -17,38 +17,34 @@ struct Room {
     tests_see_all: bool,
 }
 
-const fn room(name: &'static str, package: &'static str, imports: &'static [&'static str]) -> Room {
-    Room { name, package, imports, tests_see_all: false }
+const fn row(name: &'static str, package: &'static str, imports: &'static [&'static str]) -> Row {
+    Row { name, package, imports, tests_see_all: false }
 }
 
 /// From the lowest crate up: a crate imports only those in rows above its own. `sim` may import
 /// all, and no crate imports `sim`.
-const ROOMS: &[Room] = &[
-    room("env", "quorate-env", &[]),
-    room("engine", "quorate-engine", &[]),
-    room("api", "quorate-api", &[]),
-    room("script", "quorate-script", &["api"]),
-    room("keyspace", "quorate-keyspace", &["engine", "api"]),
-    room("consensus", "quorate-consensus", &["env"]),
-    room(
-        "replica",
-        "quorate-replica",
-        &["env", "engine", "api", "script", "keyspace", "consensus"],
-    ),
-    room("node", "quorate-node", &["env", "engine", "api", "keyspace", "consensus", "replica"]),
-    room("offline", "quorate-offline", &["env", "engine", "api", "keyspace", "consensus", "node"]),
-    room("resp", "quorate-resp", &["env", "api"]),
-    room("http", "quorate-http", &["env", "api"]),
-    room("tls", "quorate-tls", &["env"]),
-    room("embed", "quorate-embed", &["env", "api", "node", "offline", "resp", "http", "tls"]),
+const CRATES: &[Row] = &[
+    row("env", "quorate-env", &[]),
+    row("engine", "quorate-engine", &[]),
+    row("api", "quorate-api", &[]),
+    row("script", "quorate-script", &["api"]),
+    row("keyspace", "quorate-keyspace", &["engine", "api"]),
+    row("consensus", "quorate-consensus", &["env"]),
+    row("replica", "quorate-replica", &["env", "engine", "api", "script", "keyspace", "consensus"]),
+    row("node", "quorate-node", &["env", "engine", "api", "keyspace", "consensus", "replica"]),
+    row("offline", "quorate-offline", &["env", "engine", "api", "keyspace", "consensus", "node"]),
+    row("resp", "quorate-resp", &["env", "api"]),
+    row("http", "quorate-http", &["env", "api"]),
+    row("tls", "quorate-tls", &["env"]),
+    row("embed", "quorate-embed", &["env", "api", "node", "offline", "resp", "http", "tls"]),
     // The binary connects the command line to the library, so it imports it.
-    room("app", "quorate-app", &["env", "api", "node", "offline", "resp", "http", "embed"]),
-    room("sim", "quorate-sim", &["env", "engine", "api", "keyspace", "consensus", "node", "embed"]),
+    row("app", "quorate-app", &["env", "api", "node", "offline", "resp", "http", "embed"]),
+    row("sim", "quorate-sim", &["env", "engine", "api", "keyspace", "consensus", "node", "embed"]),
     // The package that people install and depend on. Its tests run real processes, with the clients
     // and checks of the simulator. That does not make any part of the product depend on the
     // simulator.
-    Room { tests_see_all: true, ..room(PUBLISHED, "quorate", &["embed", "app"]) },
-    room("xtask", "xtask", &[]),
+    Row { tests_see_all: true, ..row(PUBLISHED, "quorate", &["embed", "app"]) },
+    row("xtask", "xtask", &[]),
 ];
 
 /// The tests of any crate may use this one's real clock, disk and network, and its contract tests.
@@ -60,32 +56,32 @@ const PUBLISHED: &str = "quorate";
 /// A dependency from outside, and the only crates that may use it.
 struct Home {
     dependency: &'static str,
-    rooms: &'static [&'static str],
+    crates: &'static [&'static str],
 }
 
 const HOMES: &[Home] = &[
-    Home { dependency: "raft", rooms: &["consensus"] },
-    Home { dependency: "raft-proto", rooms: &["consensus"] },
-    Home { dependency: "protobuf", rooms: &["consensus"] },
-    Home { dependency: "lsm-tree", rooms: &["engine"] },
-    Home { dependency: "quick_cache", rooms: &["engine"] },
-    Home { dependency: "siphasher", rooms: &["engine"] },
-    Home { dependency: "libm", rooms: &["keyspace"] },
-    Home { dependency: "axum", rooms: &["http"] },
-    Home { dependency: "hyper", rooms: &["http"] },
-    Home { dependency: "hyper-util", rooms: &["http"] },
-    Home { dependency: "tower", rooms: &["http"] },
-    Home { dependency: "clap", rooms: &["app"] },
-    Home { dependency: "clap_complete", rooms: &["app"] },
-    Home { dependency: "clap_mangen", rooms: &["app"] },
-    Home { dependency: "anyhow", rooms: &["app"] },
-    Home { dependency: "zstd", rooms: &["node"] },
-    Home { dependency: "mlua", rooms: &["script"] },
-    Home { dependency: "sha1_smol", rooms: &["script"] },
-    Home { dependency: "ring", rooms: &["tls"] },
-    Home { dependency: "rustls", rooms: &["tls"] },
-    Home { dependency: "rustls-native-certs", rooms: &["tls"] },
-    Home { dependency: "rustls-webpki", rooms: &["tls"] },
+    Home { dependency: "raft", crates: &["consensus"] },
+    Home { dependency: "raft-proto", crates: &["consensus"] },
+    Home { dependency: "protobuf", crates: &["consensus"] },
+    Home { dependency: "lsm-tree", crates: &["engine"] },
+    Home { dependency: "quick_cache", crates: &["engine"] },
+    Home { dependency: "siphasher", crates: &["engine"] },
+    Home { dependency: "libm", crates: &["keyspace"] },
+    Home { dependency: "axum", crates: &["http"] },
+    Home { dependency: "hyper", crates: &["http"] },
+    Home { dependency: "hyper-util", crates: &["http"] },
+    Home { dependency: "tower", crates: &["http"] },
+    Home { dependency: "clap", crates: &["app"] },
+    Home { dependency: "clap_complete", crates: &["app"] },
+    Home { dependency: "clap_mangen", crates: &["app"] },
+    Home { dependency: "anyhow", crates: &["app"] },
+    Home { dependency: "zstd", crates: &["node"] },
+    Home { dependency: "mlua", crates: &["script"] },
+    Home { dependency: "sha1_smol", crates: &["script"] },
+    Home { dependency: "ring", crates: &["tls"] },
+    Home { dependency: "rustls", crates: &["tls"] },
+    Home { dependency: "rustls-native-certs", crates: &["tls"] },
+    Home { dependency: "rustls-webpki", crates: &["tls"] },
 ];
 
 pub(crate) fn run() -> Outcome {
@@ -101,85 +97,85 @@ pub(crate) fn run() -> Outcome {
 fn check(packages: &[Package]) -> Vec<String> {
     let mut complaints = Vec::new();
     for package in packages {
-        match ROOMS.iter().find(|room| room.package == package.name) {
-            Some(room) => check_room(room, package, &mut complaints),
+        match CRATES.iter().find(|row| row.package == package.name) {
+            Some(row) => check_row(row, package, &mut complaints),
             None => complaints.push(format!(
-                "{}: no room of this name: give it a row in xtask/src/arrows.rs, with a decision record",
+                "{}: no crate of this name: give it a row in xtask/src/arrows.rs, with a decision record",
                 package.name
             )),
         }
     }
-    for room in ROOMS {
-        if !packages.iter().any(|package| package.name == room.package) {
+    for row in CRATES {
+        if !packages.iter().any(|package| package.name == row.package) {
             complaints.push(format!(
                 "{}: has a row in xtask/src/arrows.rs but is no package",
-                room.package
+                row.package
             ));
         }
     }
     complaints
 }
 
-fn check_room(room: &Room, package: &Package, complaints: &mut Vec<String>) {
+fn check_row(row: &Row, package: &Package, complaints: &mut Vec<String>) {
     for dependency in &package.dependencies {
         let section = match dependency.scope {
             Scope::Product => "[dependencies]",
             Scope::Tests => "[dev-dependencies]",
         };
-        if let Some(other) = ROOMS.iter().find(|it| it.package == dependency.name)
-            && !may_import(room, other, dependency.scope)
+        if let Some(other) = CRATES.iter().find(|it| it.package == dependency.name)
+            && !may_import(row, other, dependency.scope)
         {
-            let allowed = if room.imports.is_empty() {
+            let allowed = if row.imports.is_empty() {
                 "nothing of ours".to_owned()
             } else {
-                room.imports.join(", ")
+                row.imports.join(", ")
             };
             complaints.push(format!(
                 "{} -> {}: arrow not allowed in {section} ({} imports {allowed})",
-                room.name, other.name, room.name
+                row.name, other.name, row.name
             ));
         }
         if let Some(home) = HOMES.iter().find(|home| home.dependency == dependency.name)
-            && !home.rooms.contains(&room.name)
+            && !home.crates.contains(&row.name)
         {
             complaints.push(format!(
                 "{} -> {}: not allowed in {section}, its home is {}",
-                room.name,
+                row.name,
                 home.dependency,
-                home.rooms.join(", ")
+                home.crates.join(", ")
             ));
         }
     }
 }
 
-fn may_import(room: &Room, other: &Room, scope: Scope) -> bool {
+fn may_import(row: &Row, other: &Row, scope: Scope) -> bool {
     let in_tests = scope == Scope::Tests
         // In its tests a crate may use itself. In its examples it may use the package that people
         // install.
-        && (room.tests_see_all
+        && (row.tests_see_all
             || other.name == TESTS_MAY_IMPORT
-            || other.name == room.name
-            || (other.name == PUBLISHED && other.imports.contains(&room.name)));
-    in_tests || room.imports.contains(&other.name)
+            || other.name == row.name
+            || (other.name == PUBLISHED && other.imports.contains(&row.name)));
+    in_tests || row.imports.contains(&other.name)
 }
 
 /// The picture: a row per crate, and a column per crate that others may import.
 pub(crate) fn markdown() -> String {
-    let imported: Vec<&str> = ROOMS
+    let imported: Vec<&str> = CRATES
         .iter()
-        .map(|room| room.name)
-        .filter(|name| ROOMS.iter().any(|room| room.imports.contains(name)))
+        .map(|row| row.name)
+        .filter(|name| CRATES.iter().any(|row| row.imports.contains(name)))
         .collect();
     let mut text = format!("| may import → | {} |\n", imported.join(" | "));
     text.push_str(&format!("| --- |{}\n", " :-: |".repeat(imported.len())));
-    for room in ROOMS {
+    for row in CRATES {
         let marks =
-            imported.iter().map(|name| if room.imports.contains(name) { " ● |" } else { "   |" });
-        text.push_str(&format!("| **{}** |{}\n", room.name, marks.collect::<String>()));
+            imported.iter().map(|name| if row.imports.contains(name) { " ● |" } else { "   |" });
+        text.push_str(&format!("| **{}** |{}\n", row.name, marks.collect::<String>()));
     }
     text.push_str("\n| from outside | only in |\n| --- | --- |\n");
     for home in HOMES {
-        text.push_str(&format!("| `{}` | {} |\n", home.dependency, home.rooms.join(", ")));
+        text.push_str(&format!("| `{}` | {} |\n", home.dependency, home.crates.join(", ")));
     }
     text
 }
@@ -190,11 +186,11 @@ mod tests {
     use crate::metadata::Dependency;
 
     /// All crates without dependencies, except that `package` has `dependency`.
-    fn house(package: &str, dependency: &str, scope: Scope) -> Vec<Package> {
-        let mut packages: Vec<Package> = ROOMS
+    fn workspace(package: &str, dependency: &str, scope: Scope) -> Vec<Package> {
+        let mut packages: Vec<Package> = CRATES
             .iter()
-            .map(|room| Package {
-                name: room.package.to_owned(),
+            .map(|row| Package {
+                name: row.package.to_owned(),
                 dependencies: vec![],
                 binaries: vec![],
             })
@@ -206,7 +202,7 @@ mod tests {
 
     #[test]
     fn forbidden_arrow_is_reported() {
-        let complaints = check(&house("quorate-consensus", "quorate-api", Scope::Product));
+        let complaints = check(&workspace("quorate-consensus", "quorate-api", Scope::Product));
         assert_eq!(
             complaints,
             ["consensus -> api: arrow not allowed in [dependencies] (consensus imports env)"]
@@ -215,62 +211,62 @@ mod tests {
 
     #[test]
     fn allowed_arrow_is_not_reported() {
-        assert!(check(&house("quorate-keyspace", "quorate-engine", Scope::Product)).is_empty());
-        assert!(check(&house("quorate-app", "quorate-embed", Scope::Product)).is_empty());
+        assert!(check(&workspace("quorate-keyspace", "quorate-engine", Scope::Product)).is_empty());
+        assert!(check(&workspace("quorate-app", "quorate-embed", Scope::Product)).is_empty());
     }
 
     #[test]
     fn nobody_imports_sim() {
-        for room in ROOMS {
-            assert!(!room.imports.contains(&"sim"), "{}", room.name);
+        for row in CRATES {
+            assert!(!row.imports.contains(&"sim"), "{}", row.name);
         }
-        assert_eq!(check(&house("quorate-node", "quorate-sim", Scope::Product)).len(), 1);
-        assert_eq!(check(&house("quorate-node", "quorate-sim", Scope::Tests)).len(), 1);
+        assert_eq!(check(&workspace("quorate-node", "quorate-sim", Scope::Product)).len(), 1);
+        assert_eq!(check(&workspace("quorate-node", "quorate-sim", Scope::Tests)).len(), 1);
     }
 
     #[test]
     fn only_tests_of_real_processes_are_judged_by_sim() {
-        assert!(check(&house("quorate", "quorate-sim", Scope::Tests)).is_empty());
-        assert_eq!(check(&house("quorate", "quorate-sim", Scope::Product)).len(), 1);
+        assert!(check(&workspace("quorate", "quorate-sim", Scope::Tests)).is_empty());
+        assert_eq!(check(&workspace("quorate", "quorate-sim", Scope::Product)).len(), 1);
     }
 
     #[test]
     fn tests_follow_the_arrows_but_for_env() {
-        assert!(check(&house("quorate-engine", "quorate-env", Scope::Tests)).is_empty());
-        assert_eq!(check(&house("quorate-engine", "quorate-api", Scope::Tests)).len(), 1);
-        assert!(check(&house("quorate", "quorate-engine", Scope::Tests)).is_empty());
-        assert_eq!(check(&house("quorate", "quorate-engine", Scope::Product)).len(), 1);
+        assert!(check(&workspace("quorate-engine", "quorate-env", Scope::Tests)).is_empty());
+        assert_eq!(check(&workspace("quorate-engine", "quorate-api", Scope::Tests)).len(), 1);
+        assert!(check(&workspace("quorate", "quorate-engine", Scope::Tests)).is_empty());
+        assert_eq!(check(&workspace("quorate", "quorate-engine", Scope::Product)).len(), 1);
     }
 
     #[test]
     fn dependency_away_from_its_home_is_reported() {
-        let complaints = check(&house("quorate-node", "raft", Scope::Product));
+        let complaints = check(&workspace("quorate-node", "raft", Scope::Product));
         assert_eq!(
             complaints,
             ["node -> raft: not allowed in [dependencies], its home is consensus"]
         );
-        assert!(check(&house("quorate-consensus", "raft", Scope::Product)).is_empty());
-        assert!(check(&house("quorate-node", "bytes", Scope::Product)).is_empty());
+        assert!(check(&workspace("quorate-consensus", "raft", Scope::Product)).is_empty());
+        assert!(check(&workspace("quorate-node", "bytes", Scope::Product)).is_empty());
     }
 
     #[test]
     fn package_without_a_row_and_row_without_a_package_are_reported() {
-        let mut packages = house("xtask", "serde_json", Scope::Product);
+        let mut packages = workspace("xtask", "serde_json", Scope::Product);
         packages.last_mut().unwrap().name = "quorate-attic".to_owned();
         let complaints = check(&packages);
         assert_eq!(complaints.len(), 2, "{complaints:?}");
-        assert!(complaints[0].starts_with("quorate-attic: no room"));
+        assert!(complaints[0].starts_with("quorate-attic: no crate"));
         assert!(complaints[1].starts_with("xtask: has a row"));
     }
 
     #[test]
     fn arrows_go_upward_only() {
-        for (index, room) in ROOMS.iter().enumerate() {
-            for import in room.imports {
+        for (index, row) in CRATES.iter().enumerate() {
+            for import in row.imports {
                 assert!(
-                    ROOMS[..index].iter().any(|it| it.name == *import),
+                    CRATES[..index].iter().any(|it| it.name == *import),
                     "{} -> {import}",
-                    room.name
+                    row.name
                 );
             }
         }

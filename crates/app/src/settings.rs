@@ -199,13 +199,13 @@ fn filter(text: &str) -> Result<EnvFilter, String> {
     let is_level = |word: &str| LEVELS.iter().any(|level| level.eq_ignore_ascii_case(word));
     let parts: Vec<&str> = text.split(',').map(str::trim).collect();
     for part in &parts {
-        let room = match part.split_once('=') {
-            Some((room, level)) if is_level(level) => room,
+        let target = match part.split_once('=') {
+            Some((target, level)) if is_level(level) => target,
             _ if is_level(part) => continue,
             _ => return Err(advice_on_levels()),
         };
-        if !ROOMS.contains(&room.split("::").next().unwrap_or_default()) {
-            return Err(format!("there is no room {room:?}; {}", advice_on_levels()));
+        if !CRATES.contains(&target.split("::").next().unwrap_or_default()) {
+            return Err(format!("there is no crate {target:?}; {}", advice_on_levels()));
         }
     }
     // If only some crates are named, the others keep their level.
@@ -221,7 +221,7 @@ fn filter(text: &str) -> Result<EnvFilter, String> {
 const LEVELS: [&str; 5] = ["error", "warn", "info", "debug", "trace"];
 
 /// The crates that `--log-level` can name.
-const ROOMS: [&str; 11] = [
+const CRATES: [&str; 11] = [
     "quorate",
     "quorate_api",
     "quorate_consensus",
@@ -236,10 +236,10 @@ const ROOMS: [&str; 11] = [
 ];
 
 fn advice_on_levels() -> String {
-    let rooms = ROOMS.join(", ");
+    let crates = CRATES.join(", ");
     format!(
         "it must be error, warn, info, debug or trace; or a list such as info,quorate_node=debug, \
-         with a level for each of {rooms}"
+         with a level for each of {crates}"
     )
 }
 
@@ -385,8 +385,8 @@ mod tests {
             ("log-level", "off", "error, warn"),
             ("log-level", "info,,debug", "error, warn"),
             ("log-level", "quorate_node=loud", "error, warn"),
-            ("log-level", "quorate_nod=debug", "there is no room \"quorate_nod\""),
-            ("log-level", "info,node=debug", "there is no room \"node\""),
+            ("log-level", "quorate_nod=debug", "there is no crate \"quorate_nod\""),
+            ("log-level", "info,node=debug", "there is no crate \"node\""),
             ("log-format", "xml", "json or text"),
             ("password-file", "/no/such/file", "No such file"),
             ("cluster-secret-file", "/no/such/file", "No such file"),
@@ -427,7 +427,7 @@ mod tests {
     }
 
     #[test]
-    fn levels_hold_for_all_rooms_or_for_some() {
+    fn levels_hold_for_all_crates_or_for_some() {
         for (text, shown) in [
             ("warn", "warn"),
             ("INFO", "info"),

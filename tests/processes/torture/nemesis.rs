@@ -91,7 +91,7 @@ impl<'a> Nemesis<'a> {
                 recipe.variables = clock.as_ref().map_or_else(Vec::new, WallClock::variables);
                 plan.choose_engine(node, recipe);
                 if let Some(wire) = &wire {
-                    wire.house(node, recipe);
+                    wire.place(node, recipe);
                 }
             };
             if node < plan.nodes {

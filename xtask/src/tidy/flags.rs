@@ -7,9 +7,9 @@ use super::tree::Tree;
 /// the binary may name flags.
 fn is_below_the_binary(path: &str) -> bool {
     let is_code = path.starts_with("src/")
-        || path.split_once("/src/").is_some_and(|(room, _)| room.starts_with("crates/"));
+        || path.split_once("/src/").is_some_and(|(dir, _)| dir.starts_with("crates/"));
     // Both have their own command lines.
-    let is_binary = ["crates/app/", "crates/sim/"].iter().any(|room| path.starts_with(room));
+    let is_binary = ["crates/app/", "crates/sim/"].iter().any(|dir| path.starts_with(dir));
     is_code && !is_binary && !path.ends_with("/documentation.rs")
 }
 

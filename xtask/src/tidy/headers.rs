@@ -16,7 +16,7 @@ pub(super) fn check(tree: &Tree) -> Vec<Finding> {
             findings.push(Finding::new(
                 path,
                 1,
-                "starts without a `//!` sentence: what is this room?",
+                "starts without a `//!` sentence: what is this file for?",
             ));
         } else if !paragraph.iter().any(|line| ends_a_sentence(line)) {
             findings.push(Finding::new(
