@@ -250,10 +250,10 @@ impl WriteQueue {
 
     /// Does one step; false when nothing can be done now.
     pub(super) fn step(&mut self, groups: &mut Groups) -> bool {
-        self.harvest_pen() | self.harvest_broom() | self.write(groups) | self.keep(groups.len() + 1)
+        self.poll_writer() | self.poll_files() | self.write(groups) | self.keep(groups.len() + 1)
     }
 
-    fn harvest_pen(&mut self) -> bool {
+    fn poll_writer(&mut self) -> bool {
         let WriterState::Busy(answer) = &mut self.writer else { return false };
         let (writer, written) = match poll_answer(answer, &self.waker) {
             Poll::Pending => return false,
@@ -284,7 +284,7 @@ impl WriteQueue {
         true
     }
 
-    fn harvest_broom(&mut self) -> bool {
+    fn poll_files(&mut self) -> bool {
         let FilesState::Busy(answer, asked) = &mut self.files else { return false };
         let answer = match poll_answer(answer, &self.waker) {
             Poll::Pending => return false,

@@ -22,7 +22,7 @@ pub(super) const HANDSHAKE_TIME: Duration = Duration::from_secs(3);
 /// When a name has several addresses, the time for each of them.
 const ONE_OF_SEVERAL_TIME: Duration = Duration::from_secs(1);
 /// Joining takes longer, because an entry must be committed.
-const ENROL_TIME: Duration = Duration::from_secs(30);
+const JOIN_TIME: Duration = Duration::from_secs(30);
 
 /// Why a connection failed.
 #[derive(Debug, thiserror::Error)]
@@ -100,7 +100,7 @@ pub async fn dial(
     addr: &str,
     hello: Hello,
 ) -> Result<Dialled, DialError> {
-    let limit = if hello.purpose == Purpose::Join { ENROL_TIME } else { HANDSHAKE_TIME };
+    let limit = if hello.purpose == Purpose::Join { JOIN_TIME } else { HANDSHAKE_TIME };
     within(env, limit, dial_any(env, secret, addr, &hello)).await.unwrap_or(Err(DialError::Slow))
 }
 

@@ -75,7 +75,7 @@ pub struct Welcome {
     pub wall_ms: u64,
 }
 
-fn put_card(out: &mut Vec<u8>, info: &NodeInfo) {
+fn put_info(out: &mut Vec<u8>, info: &NodeInfo) {
     put_varint(out, info.cluster.0);
     put_varint(out, info.node.0);
     put_bytes(out, info.name.as_bytes());
@@ -95,7 +95,7 @@ fn put_card(out: &mut Vec<u8>, info: &NodeInfo) {
     put_varint(out, info.formats.highest);
 }
 
-fn read_card(reader: &mut Reader) -> Result<NodeInfo, DecodeError> {
+fn read_info(reader: &mut Reader) -> Result<NodeInfo, DecodeError> {
     Ok(NodeInfo {
         cluster: ClusterId(reader.varint()?),
         node: NodeId(reader.varint()?),
@@ -139,7 +139,7 @@ impl Hello {
         put_varint(&mut out, WIRE_FORMAT);
         let tag = Purpose::ALL.iter().find(|(_, purpose)| *purpose == self.purpose);
         out.push(tag.map_or(0, |(tag, _)| *tag));
-        put_card(&mut out, &self.info);
+        put_info(&mut out, &self.info);
         put_varint(&mut out, self.to.0);
         put_varint(&mut out, self.to_instance);
         nonce.put(&mut out);
@@ -155,7 +155,7 @@ impl Hello {
         let tag = reader.u8()?;
         let purpose = Purpose::ALL.iter().find(|(known, _)| *known == tag);
         let (_, purpose) = *purpose.ok_or(DecodeError::Tag(tag.into()))?;
-        let info = read_card(&mut reader)?;
+        let info = read_info(&mut reader)?;
         let mut hello =
             Self { purpose, info, to: NodeId(reader.varint()?), to_instance: reader.varint()? };
         let nonce = Nonce::read(&mut reader)?;
@@ -169,7 +169,7 @@ impl Welcome {
     pub(super) fn encode(&self, nonce: &Nonce) -> Vec<u8> {
         let mut out = Vec::with_capacity(160);
         put_varint(&mut out, WIRE_FORMAT);
-        put_card(&mut out, &self.info);
+        put_info(&mut out, &self.info);
         put_varint(&mut out, self.wall_ms);
         nonce.put(&mut out);
         out
@@ -181,7 +181,7 @@ impl Welcome {
         if format != WIRE_FORMAT {
             return Err(HelloError::Format(format));
         }
-        let mut welcome = Self { info: read_card(&mut reader)?, wall_ms: reader.varint()? };
+        let mut welcome = Self { info: read_info(&mut reader)?, wall_ms: reader.varint()? };
         let nonce = Nonce::read(&mut reader)?;
         welcome.info.run = nonce.run();
         Ok((welcome, nonce))
