@@ -123,7 +123,7 @@ pub(crate) fn log(flags: Layer, out: &mut dyn Write) -> Result<(), Failure> {
     let mut lines = vec![
         owner_line(&view.owner),
         if view.last < view.first {
-            format!("no entries behind {}, committed to {}", view.last, view.commit)
+            format!("no entries after {}, committed to {}", view.last, view.commit)
         } else {
             format!("entries {} to {}, committed to {}", view.first, view.last, view.commit)
         },

@@ -112,7 +112,7 @@ fn order(layers: &Layers) -> Result<Option<Order>, Failure> {
         "promote" => Order {
             line: format!("POST {}", path("/promote")),
             body: Value::Null,
-            done: format!("{member} {} a vote", if waits { "has" } else { "shall have" }),
+            done: format!("{member} {} a vote", if waits { "has" } else { "will get" }),
             until: waits.then(|| Until::Votes(member.clone())),
         },
         "demote" => Order {
@@ -230,9 +230,9 @@ async fn wait(
         }
         if env.clock.now().since(moved_at) > STALLED {
             return Err(Failure::Other(format!(
-                "{name} has not moved on for {} s. The change stands: it comes about when {name} \
-                 can be reached and has caught up. Look at `quorate member list` and at the node's \
-                 log",
+                "{name} has not moved on for {} s. The change is still ordered: it takes effect \
+                 when {name} can be reached and has caught up. Look at `quorate member list` and \
+                 at the node's log",
                 STALLED.as_secs()
             )));
         }

@@ -120,7 +120,7 @@ fn lines(it: &Survivor, now_ms: u64) -> Vec<String> {
     let unsure = it.last.saturating_sub(it.commit);
     if unsure > 0 {
         lines.push(format!(
-            "Kept: {unsure} {} behind entry {} of which it does not know whether {} acknowledged.",
+            "Kept: {unsure} {} after entry {} of which it does not know whether {} acknowledged.",
             if unsure == 1 { "entry" } else { "entries" },
             it.commit,
             if unsure == 1 { "it was" } else { "they were" },
@@ -201,7 +201,7 @@ mod tests {
             "whose other members are n2 (h:2)",
             "last entry     95 of term 4",
             "last write     1970-01-01 00:16:40 UTC, 5 min ago",
-            "Kept: 5 entries behind entry 90",
+            "Kept: 5 entries after entry 90",
             "Lost: whatever other members have acknowledged beyond entry 95 of term 4",
         ] {
             assert!(text.contains(words), "{words}: {text}");
@@ -211,6 +211,6 @@ mod tests {
         (alone.last, alone.others) = (91, Vec::new());
         let text = lines(&alone, 1_000_000).join("\n");
         assert!(text.contains("n1 of cluster ab, which has no other members"), "{text}");
-        assert!(text.contains("Kept: 1 entry behind entry 90"), "{text}");
+        assert!(text.contains("Kept: 1 entry after entry 90"), "{text}");
     }
 }

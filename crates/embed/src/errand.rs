@@ -186,7 +186,7 @@ async fn carry_out(
     match look(env, api, &change.until, left).await {
         Ok(_) => Ok(reply),
         Err(_) => Err(Error::unknown(
-            "the cluster has agreed to the change, and it has not come about within the time",
+            "the cluster has agreed to the change, but it has not taken effect in time",
         )),
     }
 }

@@ -279,8 +279,8 @@ impl Client {
             Error::Unknown { reason } => Problem::new(
                 ProblemKind::Unknown,
                 format!(
-                    "The change may have come about, or may yet: {reason}. Look at the members \
-                     before you ask again."
+                    "The change may have taken effect, or may do so later: {reason}. Look at the \
+                     members before you ask again."
                 ),
             ),
             error => error.into(),

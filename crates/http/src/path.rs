@@ -73,7 +73,7 @@ fn key(raw: &str) -> Result<Vec<u8>, Problem> {
     })?;
     if key.is_empty() {
         return Err(Problem::bad(
-            "The path ends before the key. Put the key behind the last slash.",
+            "The path ends before the key. Put the key after the last slash.",
         ));
     }
     if key.len() > limits::KEY_BYTES_MAX {

@@ -123,7 +123,7 @@ pub(crate) fn replay(
     let (purged, _) = log.purged(GROUP);
     if applied.0 < purged {
         return Err(format!(
-            "the log begins behind entry {purged}, but the newest state ends at {}",
+            "the log begins after entry {purged}, but the newest state ends at {}",
             applied.0
         ));
     }

@@ -38,7 +38,7 @@ pub(super) const SNAPSHOT: CommandTable = CommandTable {
 
 pub(super) const ENGINE: CommandTable = CommandTable {
     name: "inspect engine",
-    about: "Shows a node's state: what is kept, and what the log says is committed behind it",
+    about: "Shows a node's state: what is kept, and what the log says is committed after it",
     after: AFTER,
     env_prefix: "QUORATE_",
     families: &[Family { heading: "Options", flags: &[DATA_DIR, OUTPUT] }],

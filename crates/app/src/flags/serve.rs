@@ -54,10 +54,10 @@ const NODE: Family = Family {
         Flag::value(
             "bootstrap-expect",
             "NUMBER",
-            "Found a cluster together with other nodes that have this flag: so many in all, from 1 \
-             to 7, with this one. The command is the same on all of them, except for --id and \
-             addresses, and can be repeated at each start. Nothing happens until all are running. \
-             If there is a cluster already, the node joins it. Needs --peers.",
+            "Found a cluster together with other nodes that have this flag. NUMBER counts all of \
+             them, including this one: 1 to 7. The command is the same on all of them, except for \
+             --id and addresses, and can be repeated at each start. Nothing happens until all are \
+             running. If there is a cluster already, the node joins it. Needs --peers.",
         ),
         Flag::list(
             "peers",
