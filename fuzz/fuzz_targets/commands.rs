@@ -57,7 +57,7 @@ const SMALL: DiskOptions = DiskOptions { cache_bytes: 4096, flush_bytes: 1024 };
 fn on_disk(factory: &DiskFactory, dir: &Path) -> Box<dyn Engine> {
     let mut fresh = factory.fresh(dir).expect("a new one");
     fresh.seal(b"").expect("there is room");
-    // Its work is done by the caller: a finding must come about again.
+    // Its work is done by the caller: a finding must be repeatable.
     Box::new(Attended::inline(fresh))
 }
 
@@ -69,7 +69,7 @@ fn engines(factory: &DiskFactory, dir: &Path) -> Vec<Box<dyn Engine>> {
     ]
 }
 
-/// What the disk engine kept is a state that there was: that behind the last entry which it calls
+/// What the disk engine kept is a state that there was: that after the last entry which it calls
 /// durable, or a later one.
 fn reopen(factory: &DiskFactory, dir: &Path, durable: u64, digests: &[u64]) {
     let kept = factory.open(&dir.join("disk")).expect("it opens").expect("it was sealed");
@@ -78,7 +78,7 @@ fn reopen(factory: &DiskFactory, dir: &Path, durable: u64, digests: &[u64]) {
     if let Some(at) = applied.checked_sub(1) {
         let keyspace = Keyspace::open(kept).expect("what it held");
         let at = usize::try_from(at).expect("few steps");
-        assert_eq!(keyspace.digest(), digests[at], "the state behind entry {applied}");
+        assert_eq!(keyspace.digest(), digests[at], "the state after entry {applied}");
     }
 }
 

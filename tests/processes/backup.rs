@@ -131,7 +131,7 @@ fn a_backup_becomes_a_new_cluster(flags: &[&str]) {
     assert!(revision(&new, "later") > late, "nobody can take one write for the other");
 }
 
-/// What a backup holds behind its header, which says when it was made.
+/// What a backup holds after its header, which says when it was made.
 fn behind_header(file: &str) -> Vec<u8> {
     let bytes = fs::read(file).unwrap();
     let length = u32::from_le_bytes(bytes[12..16].try_into().unwrap());

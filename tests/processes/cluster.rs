@@ -40,7 +40,7 @@ impl Status {
         self.0.pointer(pointer).and_then(Value::as_u64).unwrap_or_default()
     }
 
-    /// What a member is, as it stands in the table.
+    /// What a member is, as it is in the table.
     pub(crate) fn member(&self, name: &str) -> Option<&Value> {
         self.members().find(|member| member["id"] == name)
     }

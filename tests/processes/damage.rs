@@ -145,7 +145,7 @@ fn a_leader_that_meets_damage_while_it_sends_its_state_ends_and_another_one_send
     ends_and_is_healed(&mut cluster, victim);
 }
 
-/// Has the newest snapshot in `data_dir` say that its state came about in another way, with
+/// Has the newest snapshot in `data_dir` say that its state was made in another way, with
 /// checksums that are right.
 fn alter_snapshot(data_dir: &Path) {
     let disk = quorate_env::real::env().disk;
@@ -157,7 +157,7 @@ fn alter_snapshot(data_dir: &Path) {
     while let Some(chunk) = reader.next_chunk().unwrap() {
         state.extend_from_slice(&chunk);
     }
-    // Behind the header, which has the index too, comes the state's own record: index, stamp,
+    // After the header, which has the index too, comes the state's own record: index, stamp,
     // digest.
     const HEADER_BYTES: usize = 16;
     let (index, rest) = (mark.index.0.to_be_bytes(), &mut state[HEADER_BYTES..]);

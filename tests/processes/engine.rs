@@ -158,7 +158,7 @@ fn a_read_that_waits_for_the_device_delays_no_other() {
     for n in 0..4000 {
         cluster.tell(0, &["SET", &format!("key{n}"), &value]);
     }
-    // A graceful stop flushes: no flush ends beside the reads, behind which what was in memory is
+    // A graceful stop flushes: no flush ends beside the reads, after which what was in memory is
     // read once more.
     assert!(cluster.terminate(0).success());
     cluster.restart(0);

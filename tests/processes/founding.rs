@@ -125,7 +125,7 @@ fn a_node_too_many_is_named_and_a_later_one_joins() {
     let third = cluster.plan(&["--bootstrap-expect", "2", "--peers", &peers]);
     cluster.restart(0);
     cluster.restart(third);
-    // The third does not stand in the list, so the first sees it not; it sees the first.
+    // The third is not in the list, so the first does not see it; it sees the first.
     cluster.wait_for_log(third, "agreeing to found");
     cluster.restart(1);
     // Of the two that see each other first, one pair can agree; whoever is left over waits, or
@@ -228,7 +228,7 @@ fn one_member_that_moved_and_then_all_at_once_are_the_same_cluster() {
     cluster.restart(1);
     let stands_there = |cluster: &Cluster, node: usize| {
         let (name, addr) = (cluster.recipe(node).name.clone(), cluster.addr(node).to_owned());
-        until(&format!("{name} stands in the table with {addr}"), LONG, || {
+        until(&format!("{name} is in the table with {addr}"), LONG, || {
             let status = cluster.status(cluster.leader())?;
             let member = status.member(&name).cloned().unwrap_or_default();
             if member["addr"] == addr && member["alive"] == true {

@@ -89,7 +89,7 @@ fn applied(cluster: &Cluster, node: usize) -> u64 {
     cluster.status(node).map_or(0, |status| status.number("/applied"))
 }
 
-/// So many voters with these flags, of which the first, the leader, has a small disk.
+/// This many voters with these flags, of which the first, the leader, has a small disk.
 fn cluster_with_a_small_disk(nodes: usize, flags: &[&str]) -> Cluster {
     let mut cluster = Cluster::empty(flags);
     cluster.add_on_disk(JoinMode::Bootstrap, DISK_BYTES);

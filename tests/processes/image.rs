@@ -20,7 +20,7 @@ use tempfile::TempDir;
 
 use crate::patience::{LONG, say, until};
 
-/// Segments of the log before and behind a roll, one prepared ahead, and snapshots. Images are
+/// Segments of the log before and after a roll, one prepared ahead, and snapshots. Images are
 /// sparse.
 const IMAGE_BYTES: u64 = 512 << 20;
 /// Nothing here takes long, but the machine may.

@@ -359,7 +359,7 @@ const KEYS: usize = 3_000;
 struct Slowness {
     thread: &'static str,
     by: Duration,
-    /// So many are read beside.
+    /// This many are read beside.
     syncs: usize,
     read_max: Duration,
 }

@@ -1,4 +1,4 @@
-//! Python packages that keep their data in Redis; the scripts stand in `packages/`.
+//! Python packages that keep their data in Redis; the scripts are in `packages/`.
 
 use std::time::Duration;
 

@@ -21,7 +21,7 @@ const CLIENTS: usize = 4;
 const ROUNDS: usize = 6;
 /// No round begins later.
 const TIME_MAX: Duration = Duration::from_secs(30);
-/// At most so many writes are acknowledged between two failures, and at least a few.
+/// At most this many writes are acknowledged between two failures, and at least a few.
 const WRITES_MAX: usize = 300;
 const WRITES_MIN: usize = 20;
 /// Large enough for the log to roll to another segment every few rounds.

@@ -28,7 +28,7 @@ fn hear(connection: &mut Connection) -> String {
     payload
 }
 
-/// Waits until all of `nodes` know of so many subscribers.
+/// Waits until all of `nodes` know of this many subscribers.
 fn wait_for_subscribers(cluster: &Cluster, nodes: &[usize], channel: &str, count: usize) {
     until("all know how many listen", LONG, || {
         for node in nodes {

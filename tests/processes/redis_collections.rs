@@ -2,7 +2,7 @@
 //! the same.
 //!
 //! Three nodes, on either engine, asked through the leader or a follower. What may differ, and how
-//! words are drawn, stands in `redis_differential`. Not asked: what chance or the order of a hash
+//! words are drawn, is in `redis_differential`. Not asked: what chance or the order of a hash
 //! table decides (HSCAN, ZRANDMEMBER and their like), and ranges of names where scores differ, of
 //! which Redis promises nothing; nor does it for SORT by texts that are equal.
 

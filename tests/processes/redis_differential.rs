@@ -1,7 +1,7 @@
 //! Commands by chance, to Quorate and to a real redis-server: the replies must be the same.
 //!
 //! One by one and in blocks (MULTI), on either engine. Five seconds long;
-//! `QUORATE_DIFFERENTIAL_SECONDS=600` makes a soak of it. What may differ stands in [`same`], each
+//! `QUORATE_DIFFERENTIAL_SECONDS=600` makes a soak of it. What may differ is in [`same`], each
 //! with its reason. Not asked: what chance or the engine decides (RANDOMKEY, SCAN's cursors), and
 //! SELECT with a number that is no 32-bit one, which Quorate refuses in the words for any other
 //! wrong number.
@@ -374,7 +374,7 @@ fn word(random: &mut Random, text: &str) -> Vec<u8> {
         "j" if random.below(12) > 0 => random.below(90).to_string(),
         "j" => format!("{}{}", pick(random, &["#", "", "-"]), random.below(9)),
         "lon" | "lat" if random.below(30) == 0 => pick(random, &["181", "-86", "x"]).to_owned(),
-        // Redis writes 17 digits behind the point: too few for places that are closer to 0.
+        // Redis writes 17 digits after the point: too few for places that are closer to 0.
         "lon" | "lat" => {
             format!("{}{}.{}5", pick(random, &["", "-"]), random.below(80), 1 + random.below(9))
         }
@@ -534,7 +534,7 @@ fn play(seed: u64, (commands, test): (&[&str], &str), ours: &mut Client, theirs:
         let commands = drawn(&mut random, commands);
         let (one, two) = (ask(ours, &commands), ask(theirs, &commands));
         said.push(commands.iter().map(|words| shown(words)).collect::<Vec<_>>().join("; "));
-        // Behind the answers to be queued stand those of the commands, in their order.
+        // After the answers to be queued come those of the commands, in their order.
         let mean = commands.iter().cycle().zip(one.iter().zip(&two));
         let is_same = one.len() == two.len()
             && mean.fold(true, |fits, (words, (one, two))| fits && same(words, one, two));

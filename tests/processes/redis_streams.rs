@@ -1,5 +1,5 @@
 //! Commands on streams by chance, to Quorate and to a real redis-server: the replies must be the
-//! same. What may differ, and how words are drawn, stands in `redis_differential`. Not asked: XINFO
+//! same. What may differ, and how words are drawn, is in `redis_differential`. Not asked: XINFO
 //! CONSUMERS, which tells times only; what `~` removes, which depends on how Redis holds a stream
 //! in memory; and XSETID below a deleted ID, which 7.0 allows.
 

@@ -28,7 +28,7 @@ const LAST_REPLIES: Duration = Duration::from_secs(4);
 const LIVENESS: Duration = Duration::from_secs(60);
 /// Enough to contradict each other, and few enough to leave the machine to others.
 const FEW: u32 = 4;
-/// Each so many sessions one speaks HTTP: it is told revisions, by which what all others heard is
+/// One in this many sessions speaks HTTP: it is told revisions, by which what all others heard is
 /// judged, too.
 const WEB_EVERY: u32 = 3;
 const LOOK: Duration = Duration::from_millis(20);

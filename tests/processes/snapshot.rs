@@ -59,7 +59,7 @@ fn a_log_of_large_values_is_cut_by_bytes() {
     for step in 0..VALUES {
         cluster.tell(0, &["SET", &format!("key{}", step % 2), &value]);
     }
-    // 8 MiB behind the last snapshot and 2 MiB before it, and what came while it was made.
+    // 8 MiB after the last snapshot and 2 MiB before it, and what came while it was made.
     until("the log is cut", LIMIT, || {
         let status = cluster.status(0)?;
         let (first, last) = (status.number("/log/first"), status.number("/log/last"));

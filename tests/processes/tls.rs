@@ -125,7 +125,7 @@ async fn ping(stream: &mut Box<dyn Stream>) -> io::Result<()> {
     Ok(())
 }
 
-/// Connects so many clients at once, and waits until each has had an answer. Like real clients,
+/// Connects this many clients at once, and waits until each has had an answer. Like real clients,
 /// they try again if the connection is closed before that.
 async fn come(env: &Env, addr: &str, clients: usize) -> Vec<Box<dyn Stream>> {
     let (done, mut all) = mpsc::unbounded_channel();

@@ -29,7 +29,7 @@ const SESSIONS: u32 = 8;
 /// Operations that must be done, for each second that a storm is planned for: it goes on until they
 /// are.
 const DONE_A_SECOND: u64 = 20;
-/// So many times as long as planned may a storm last, where a busy machine does little meanwhile.
+/// A storm may last this many times as long as planned, because a busy machine gets little done.
 const STRETCH_MAX: u32 = 4;
 /// Kinds of faults of which something must have happened: a storm has some 20 in 10 seconds.
 const KINDS_MIN: usize = 4;

@@ -50,7 +50,7 @@ def port():
 
 
 def until(what, question, limit=None):
-    """Asks until the answer is true; its last trouble stands in the failure."""
+    """Asks until the answer is true; its last trouble is in the failure."""
     end, trouble = time.time() + (limit or PATIENCE), "no"
     while time.time() < end:
         try:
@@ -263,7 +263,7 @@ def kv_path(key):
 # A store, whole -------------------------------------------------------------------------------------------------
 
 def name_of(key):
-    """A key as it stands in a manifest, spelled as in a URL: long ones by their hash."""
+    """A key as it is in a manifest, spelled as in a URL: long ones by their hash."""
     if len(key) > 300:
         return f"{len(key)} bytes, sha256 {hash_of(key)}"
     return urllib.parse.quote(key, safe="")

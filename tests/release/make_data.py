@@ -109,7 +109,7 @@ def fill(node, large):
 
 
 def big_database(node, db, keys=12_000):
-    """So many keys that it takes a second to clear them."""
+    """Enough keys that it takes a second to clear them."""
     link = node.resp(db)
     names = [f"crowd:{number}" for number in range(keys)]
     link.pipe([["MSET"] + [part for name in names[at:at + 500] for part in (name, "1")] for at in range(0, keys, 500)])

@@ -83,7 +83,7 @@ pub trait Session {
     /// The highest log index whose effects this session has seen in an answer.
     fn seen_index(&self) -> u64;
     /// True while a command has found nothing and waits (BLPOP). Dropping the session ends that,
-    /// and nothing is removed for it any more. Commands behind it must not be submitted before its
+    /// and nothing is removed for it any more. Commands after it must not be submitted before its
     /// answer: they would not wait for it.
     fn is_waiting(&self) -> bool {
         false

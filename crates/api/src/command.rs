@@ -1,8 +1,8 @@
 //! The command table: one row per command feeds decoding, arity, flags, key positions, routing,
 //! COMMAND, COMMAND DOCS and `docs/commands.md`.
 //!
-//! The rows stand in one file per family; [`lookup`] finds a row by name, [`by_id`] by the number
-//! that stands in the log.
+//! The rows are in one file per family; [`lookup`] finds a row by name, [`by_id`] by the number
+//! that is in the log.
 
 mod bitmap;
 mod category;

@@ -39,7 +39,7 @@ pub enum ErrorCode {
 }
 
 impl ErrorCode {
-    /// The first word of the error as Redis spells it; that of a script's own error stands in its
+    /// The first word of the error as Redis spells it; that of a script's own error is in its
     /// message.
     pub fn word(self) -> &'static str {
         match self {
@@ -88,7 +88,7 @@ impl ErrorCode {
 pub struct ReplyError {
     /// Its kind.
     pub code: ErrorCode,
-    /// The text behind the code, in Redis' own words.
+    /// The text after the code, in Redis' own words.
     pub message: Cow<'static, str>,
 }
 

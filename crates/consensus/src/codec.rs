@@ -18,7 +18,7 @@ pub enum DecodeError {
     /// A tag that this version does not know.
     #[error("unknown tag {0}")]
     Tag(u64),
-    /// There are bytes behind the end.
+    /// There are bytes after the end.
     #[error("unexpected bytes after the end")]
     Trailing,
     /// A string is not UTF-8.

@@ -19,7 +19,7 @@ pub struct Index(pub u64);
 pub struct Term(pub u64);
 
 impl Index {
-    /// The position behind this one.
+    /// The position after this one.
     #[must_use]
     pub fn next(self) -> Self {
         Self(self.0.saturating_add(1))

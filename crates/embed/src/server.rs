@@ -427,7 +427,7 @@ fn certificates(env: &Env, node: &Config) -> Certificates {
 }
 
 /// The limits on this process's connections, besides the files of `config`'s engine, and how many
-/// of them Redis clients may use: `wanted`, if there are so many.
+/// of them Redis clients may use: `wanted`, if there are enough.
 fn room(env: &Env, config: &Config, wanted: usize) -> (Rc<Capacity>, usize) {
     let files = env.net.files_max(0);
     let room = Capacity::new(env, files.map_or(0, |files| config.cellar.claim_files(files)));

@@ -150,7 +150,7 @@ impl Client {
         }
     }
 
-    /// As [`Self::check`]. For a request that needs the cluster anyway, it checks again behind a
+    /// As [`Self::check`]. For a request that needs the cluster anyway, it checks again after a
     /// read barrier: a node that is behind may know a password that was removed.
     async fn confirm(
         &self,

@@ -1,4 +1,4 @@
-//! A log that begins behind a snapshot: of a cluster that is restored from a backup or recovered
+//! A log that begins after a snapshot: of a cluster that is restored from a backup or recovered
 //! from a disk.
 
 use std::future::poll_fn;
@@ -9,7 +9,7 @@ use quorate_consensus::{NodeId, SnapshotMark};
 use quorate_env::Env;
 use quorate_node::directory::GROUP;
 
-/// Writes an empty log to `dir` that goes on behind `mark`; when this returns, it is on the disk.
+/// Writes an empty log to `dir` that goes on after `mark`; when this returns, it is on the disk.
 ///
 /// # Errors
 /// Why it is not, in words.

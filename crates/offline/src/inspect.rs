@@ -271,7 +271,7 @@ pub fn snapshot(env: &Env, dir: &Path) -> Result<Option<SnapshotView>, InspectEr
     }))
 }
 
-/// Shows the state: what is durable apart from the log, and what the log says is committed behind
+/// Shows the state: what is durable apart from the log, and what the log says is committed after
 /// it.
 ///
 /// # Errors

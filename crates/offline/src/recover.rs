@@ -338,7 +338,7 @@ fn take_place(env: &Env, dir: &Path) -> Result<NewCluster, RecoverError> {
     identity.save(&*env.disk, dir)?;
     env.disk.remove(&workshop.join(FILE))?;
     env.disk.sync_dir(&workshop)?;
-    // The new log is empty behind the state.
+    // The new log is empty after the state.
     let above = Env { disk: Arc::new(Overlay::new(Arc::clone(&env.disk))), ..env.clone() };
     let (log, _) = Log::open(&above, &dir.join("log"), LogConfig::default()).map_err(unusable)?;
     let index = log.purged(GROUP).0.0;

@@ -109,7 +109,7 @@ pub(crate) fn each_entry(
     Ok(())
 }
 
-/// Applies what `log` has behind `applied`, up to entry `to` or its end; the last entry then.
+/// Applies what `log` has after `applied`, up to entry `to` or its end; the last entry then.
 ///
 /// # Errors
 /// The log does not reach back so far, or an entry can't be applied.

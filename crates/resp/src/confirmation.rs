@@ -1,4 +1,4 @@
-//! Confirms a login behind a read barrier (`docs/decisions/0025`).
+//! Confirms a login after a read barrier (`docs/decisions/0025`).
 //!
 //! A node that is behind may accept a password that was removed. So it answers a login at once, but
 //! then catches up and checks the login again. Until then, commands that need the cluster wait.

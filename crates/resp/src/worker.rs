@@ -8,8 +8,8 @@ use std::task::{Context, Poll};
 use quorate_env::{Lane, Tasks};
 use tokio::sync::oneshot;
 
-/// With so many unfinished jobs, the caller does the work itself. Each holds a large value that no
-/// other limit counts.
+/// With this many unfinished jobs, the caller does the work itself. Each holds a large value that
+/// no other limit counts.
 const JOBS_MAX: usize = 4;
 
 /// The thread of one server, which is started for its first job.

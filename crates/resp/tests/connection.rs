@@ -46,7 +46,7 @@ fn unread(world: &mut World) -> usize {
     fields.map(|number| number.parse::<usize>().unwrap()).sum()
 }
 
-/// A member with a value of 1 MB, and what asks for it so many times.
+/// A member with a value of 1 MB, and what asks for it the given number of times.
 fn world_with_a_big_value(times: usize) -> (World, Vec<u8>) {
     let world = World::new(Options::default());
     world.fake.put(b"big", Bytes::from(vec![b'v'; BIG]));
@@ -262,7 +262,7 @@ fn write_whole(world: &mut World, link: usize, input: &[u8]) {
             world.advance_ms(UNREAD_PAUSE_MS_MAX);
             assert!(!world.is_gone(link), "cut with {} bytes unsent", input.len() - sent);
         }
-        assert!(world.clock_ms() < UNREAD_STALL_MS_MAX, "it stands still behind {sent} bytes");
+        assert!(world.clock_ms() < UNREAD_STALL_MS_MAX, "it stands still after {sent} bytes");
     }
 }
 

@@ -1,5 +1,5 @@
 //! COMMAND INFO, compared with a real redis-server for every command that both know. What differs
-//! stands in [`DIFFERENCES`], each with its reason. Needs `redis-server`.
+//! is in [`DIFFERENCES`], each with its reason. Needs `redis-server`.
 
 #![allow(
     clippy::unwrap_used,
@@ -116,7 +116,7 @@ impl Redis {
         Self { child, dir }
     }
 
-    /// The bytes of one reply, behind which comes PONG.
+    /// The bytes of one reply, after which comes PONG.
     fn ask(&self, command: &str) -> Vec<u8> {
         let path = self.dir.path().join("redis.sock");
         let mut stream = (0..3_000)

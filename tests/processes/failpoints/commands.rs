@@ -15,7 +15,7 @@ use crate::quorate::{command, done, run};
 use crate::recovery::survivor;
 use crate::seed::Random;
 
-/// Each death costs seconds: so many points are drawn, with [`ALL`] it dies at every one.
+/// Each death costs seconds: this many points are drawn. With [`ALL`] it dies at every one.
 const DRAWN: usize = 8;
 
 /// At which points it dies, and when: of many arrivals at a point, one is drawn.

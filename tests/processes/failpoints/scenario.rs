@@ -141,7 +141,7 @@ pub(super) fn leave_behind(cluster: &Cluster) {
             drop(link.call::<String>(&["SET", "behind", "more"]));
             let first = cluster.status(node)?.number("/log/first");
             if first <= end {
-                return Err(format!("it begins at {first}, and is to begin behind {end}"));
+                return Err(format!("it begins at {first}, and is to begin after {end}"));
             }
         }
         Ok(())

@@ -220,7 +220,7 @@ impl Walk {
         let (victim, began_at) = (self.victim, self.began_at);
         self.wait_for("a snapshot is made", move |cluster| {
             let index = cluster.status(victim)?.number("/snapshot/index");
-            if index > began_at { Ok(()) } else { Err(format!("{index}, not behind {began_at}")) }
+            if index > began_at { Ok(()) } else { Err(format!("{index}, not after {began_at}")) }
         })
     }
 

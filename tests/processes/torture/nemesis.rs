@@ -20,9 +20,9 @@ use crate::wire::{Rule, Wire};
 
 /// Nodes that may come in during a storm.
 pub(super) const SPARES: usize = 6;
-/// By so many nodes may the cluster grow.
+/// The cluster may grow by this many nodes.
 const GROWTH_MAX: usize = 2;
-/// A cluster is not shrunk below so many voters.
+/// A cluster is not shrunk below this many voters.
 const VOTERS_MIN: usize = 2;
 /// They do not know of each other; but no two of them are told something about the same node.
 const OPERATORS: u64 = 2;

@@ -3,7 +3,7 @@
 //!
 //! An order is repeated, at any member, until its outcome is certain: so whenever no order is under
 //! way it is known who is a member. Where votes are is known as long as no order to give or take
-//! one was in doubt: such an order may still come about behind a later one.
+//! one was in doubt: such an order may still take effect after a later one.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -54,7 +54,7 @@ pub(super) enum Verdict {
     Refused,
     /// The newcomer has come in beside whom it was to replace.
     Beside,
-    /// Nobody knows, and it may come about yet.
+    /// Nobody knows, and it may still take effect.
     InDoubt,
 }
 

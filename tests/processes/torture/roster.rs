@@ -26,7 +26,7 @@ pub(super) enum Part {
 enum Vote {
     Given,
     Taken,
-    /// An order was in doubt, and may come about at any time.
+    /// An order was in doubt, and may take effect at any time.
     InDoubt,
 }
 
@@ -173,7 +173,7 @@ impl Roster {
         let now = &mut self.0[node].vote;
         match verdict {
             Verdict::InDoubt => *now = Vote::InDoubt,
-            // What was in doubt once may still come about.
+            // What was in doubt once may still take effect.
             Verdict::Done if *now != Vote::InDoubt => *now = vote,
             Verdict::Done | Verdict::Refused | Verdict::Beside => {}
         }

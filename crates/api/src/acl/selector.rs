@@ -104,7 +104,7 @@ fn is(rule: &[u8], names: [&str; 2]) -> bool {
     names.iter().any(|name| rule.eq_ignore_ascii_case(name.as_bytes()))
 }
 
-/// What can't stand in a rule: it could not be told from the next one.
+/// True if `text` can't be in a rule, because it would look like the start of the next one.
 pub(super) fn has_spaces(text: &[u8]) -> bool {
     text.iter().any(|byte| byte.is_ascii_whitespace() || matches!(byte, 0 | 0x0b))
 }
@@ -290,7 +290,7 @@ impl Selector {
         row: Option<&'static Subcommand>,
         args: Args<'_>,
     ) -> Option<Denied> {
-        // Who may not log in can't log in.
+        // Commands such as AUTH need no right. Otherwise a client could not log in as another user.
         let is_free = spec.flags.has(Flags::NO_AUTH);
         if !is_free && !self.allowed.allows(place(spec, row), args.get(1)) {
             return Some(Denied::Command);
@@ -339,7 +339,7 @@ impl Selector {
         self.all_keys || self.keys.iter().any(|it| it.access.reads && it.pattern == b"*")
     }
 
-    /// True for a channel that a pattern allows, or for a pattern that stands in the rules.
+    /// True for a channel that a pattern allows, or for a pattern that is in the rules.
     pub(super) fn has_channel(&self, channel: &[u8], is_pattern: bool) -> bool {
         let fits = |known: &Vec<u8>| {
             if is_pattern { known == channel } else { glob::matches(known, channel) }

@@ -49,7 +49,7 @@ impl From<&Selector> for Rules {
     }
 }
 
-/// Joins rules in parentheses that stand in several arguments.
+/// Joins rules in parentheses that span several arguments.
 ///
 /// # Errors
 /// The argument that opens a parenthesis which nothing closes.

@@ -16,7 +16,7 @@
 //! acceptor -> dialler    the same, VERDICT
 //! ```
 //!
-//! Later versions may add data behind the nonce; this version does not read them. (Versions up to
+//! Later versions may add data after the nonce; this version does not read them. (Versions up to
 //! 0.1.0 refuse such a message as malformed, and say so. To reach them, send it again without these
 //! data.)
 //!

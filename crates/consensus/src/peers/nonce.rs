@@ -6,7 +6,7 @@
 //!                            | or an offer: what the sender shows u8 | MAC, 7 bytes
 //! ```
 //!
-//! Version 0.1.0 takes an offer for random bytes. It would refuse any data behind the nonce.
+//! Version 0.1.0 takes an offer for random bytes. It would refuse any data after the nonce.
 //!
 //! The MAC uses the cluster's secret. It covers the nonce up to the MAC, and in WELCOME also the
 //! HELLO that it answers. So a node never starts an expensive TLS handshake for a stranger. Random

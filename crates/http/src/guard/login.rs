@@ -162,7 +162,7 @@ impl Login {
     }
 }
 
-/// What stands in `Authorization`; something else is nothing.
+/// What is in `Authorization`; something else is nothing.
 fn given(value: &HeaderValue) -> Given {
     let parts = value.to_str().ok().and_then(|text| text.split_once(' '));
     let Some((scheme, rest)) = parts else { return Given::Nothing };

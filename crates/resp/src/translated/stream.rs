@@ -10,7 +10,7 @@
 //!           | pending | { ID, 16 bytes } ... } ... } ...
 //!
 //! listpack   entries | deleted ones | fields | { name } ... | 0
-//!              | { 1: deleted, 2: the fields are those | ms and sequence behind the node's ID | [fields] | names and values
+//!              | { 1: deleted, 2: the fields are those | ms and sequence after the node's ID | [fields] | names and values
 //!              | elements } ...
 //! ```
 

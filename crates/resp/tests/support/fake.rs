@@ -22,7 +22,7 @@ type Stored = (Bytes, u64);
 pub struct Fake {
     store: RefCell<BTreeMap<(u8, Vec<u8>), Stored>>,
     revision: Cell<u64>,
-    /// When set, so many answers may still be given.
+    /// When set, this many answers may still be given.
     allowance: Cell<Option<usize>>,
     wakers: RefCell<Vec<Waker>>,
     /// What sessions were told.

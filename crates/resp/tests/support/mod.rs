@@ -39,7 +39,7 @@ pub struct Pipe {
 }
 
 impl Pipe {
-    /// Both ends of a pipe that holds so many bytes.
+    /// Both ends of a pipe that holds this many bytes.
     pub fn pair(bytes: usize) -> (Self, Self) {
         let (one, other) = tokio::io::duplex(bytes);
         let end = |inner| Self { inner, peer: "10.0.0.9:5001".to_owned(), shut: Arc::default() };
@@ -131,7 +131,7 @@ impl World {
         self.connect_with(PIPE_BYTES)
     }
 
-    /// Opens a connection whose pipe holds so many bytes.
+    /// Opens a connection whose pipe holds this many bytes.
     pub fn connect_with(&mut self, bytes: usize) -> usize {
         let (client, inner) = tokio::io::duplex(bytes);
         let peer = format!("10.0.0.9:{}", 5001 + self.links.len());

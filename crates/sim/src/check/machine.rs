@@ -53,7 +53,7 @@ impl Machines {
     ) -> Option<Violation> {
         let last = self.applied.insert(node, index);
         if last.is_some_and(|last| last.next() != index) {
-            let evidence = format!("node {} applied {index} behind {last:?}", node.0);
+            let evidence = format!("node {} applied {index} after {last:?}", node.0);
             return Some(Violation::new("state machine safety", evidence));
         }
         let first = *self.terms.entry(index).or_insert(term);

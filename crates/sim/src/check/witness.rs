@@ -5,7 +5,7 @@
 //! or a range of places, in that order: a write is at its revision, and a read of it is anywhere
 //! from there up to the next write of the key. What remains is to check real time (Herlihy and Wing
 //! 1990): if one operation was over before another began, its place must come first. The check goes
-//! through calls and returns in order. It gives each operation the first allowed place behind
+//! through calls and returns in order. It gives each operation the first allowed place after
 //! everything that was over when it was called. If there is none, no order explains the history.
 //! The first place is never a worse choice than a later one, so this decides the question, in `n
 //! log n` (after Gibbons and Korach, *Testing shared memories*, 1997, where the order of writes is
@@ -133,7 +133,7 @@ impl fmt::Display for Place<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::At(place) => write!(f, "stands at {place}"),
-            Self::Within(from, u64::MAX) => write!(f, "stands at {from} or behind it"),
+            Self::Within(from, u64::MAX) => write!(f, "stands at {from} or after it"),
             Self::Within(from, to) => write!(f, "stands between {from} and {to}"),
             Self::Absent(_) => f.write_str("stands where the key is absent"),
             Self::Present(_) => f.write_str("stands where the key is there"),
@@ -143,7 +143,7 @@ impl fmt::Display for Place<'_> {
 }
 
 impl Place<'_> {
-    /// The first possible place behind `floor`, the last place of everything that was over at the
+    /// The first possible place after `floor`, the last place of everything that was over at the
     /// call. `returned` is when the operation was over.
     fn first(&self, floor: u64, returned: u64) -> Option<u64> {
         match *self {
@@ -189,8 +189,8 @@ struct Step<'a> {
 /// The last place that is taken, and the operation that has it.
 type Floor<'a> = (u64, Option<&'a Operation>);
 
-/// The last places of what was already sent on a connection. A later read must be at or behind its
-/// writes, and a later write at or behind everything.
+/// The last places of what was already sent on a connection. A later read must be at or after its
+/// writes, and a later write at or after everything.
 #[derive(Clone, Copy, Default)]
 struct Sent<'a> {
     writes: Floor<'a>,
@@ -251,7 +251,7 @@ fn sweep(steps: &[Step<'_>]) -> Vec<Violation> {
             let mut evidence = format!("{operation} {place} in the order of writes");
             if let (last, Some(before)) = floor {
                 evidence.push_str(&format!(
-                    ", but before it comes {before}, which stands at {last} or behind it"
+                    ", but before it comes {before}, which stands at {last} or after it"
                 ));
             }
             violations.push(Violation::new("linearizable", evidence));

@@ -1,7 +1,7 @@
 //! The files of a state, in the engine's directory:
 //!
 //! ```text
-//! state-<n>     blocks of 4096 bytes, the last one shorter, each behind its checksum
+//! state-<n>     blocks of 4096 bytes, the last one shorter, each after its checksum
 //! whole-<n>     written when state n is complete: checksum | note
 //! damaged       what was found wrong
 //! ```

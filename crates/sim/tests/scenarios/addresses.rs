@@ -31,7 +31,7 @@ fn comes_back_elsewhere(seeds: &'static [&'static str]) {
     let mut sim = sim(seeds);
     assert_eq!(sim.ask(1, &["SET", "k", "v"]).0, ok());
     restart_all(&mut sim);
-    sim.until("all stand in the table with their new addresses", |sim| {
+    sim.until("all are in the table with their new addresses", |sim| {
         sim.leader().is_some_and(|leader| {
             let members = sim.status(leader).members;
             members.iter().all(|member| member.addr.ends_with(":7101") && member.alive)

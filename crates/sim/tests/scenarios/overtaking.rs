@@ -18,7 +18,7 @@ fn during_a_long_entry(engine: EngineKind, before: &[&[&str]]) -> (Sim, u64, u64
     (sim, leader, follower)
 }
 
-/// Commits a write behind the long entry.
+/// Commits a write after the long entry.
 fn commit(sim: &mut Sim, leader: u64, write: &[&str]) {
     sim.begin(leader, &[write]);
     sim.run_for(SOON);

@@ -28,7 +28,7 @@ fn a_pipeline_of_pairs_is_answered_in_order_and_needs_few_entries() {
     for engine in [EngineKind::Memory, EngineKind::Disk] {
         let mut sim = sim(engine);
         let leader = sim.leader().unwrap();
-        // So many entries that an engine on disk has flushed, and must read their records from its
+        // Enough entries that an engine on disk has flushed, and must read their records from its
         // disk.
         for n in 0..60 {
             let key = format!("old{n}");

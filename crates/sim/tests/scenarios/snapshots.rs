@@ -19,7 +19,7 @@ fn one_needs_a_snapshot(harm: impl Fn(&Sim, HostId, &std::path::Path)) {
     for _ in 0..40 {
         assert_eq!(sim.ask(leader, &["SET", "k", &value]).0, ok());
     }
-    sim.until("the log is cut behind what the other has", |sim| sim.status(leader).log_first > had);
+    sim.until("the log is cut after what the other has", |sim| sim.status(leader).log_first > had);
     // Nothing is left that would cause another snapshot by itself.
     sim.run_for(std::time::Duration::from_secs(1));
     let host = sim.host(leader);

@@ -26,7 +26,7 @@ async fn write(env: Env, addr: String, user: String, written: Rc<Cell<u64>>) {
     }
 }
 
-/// What was written, with a fence behind each user that was deleted.
+/// What was written, with a fence after each user that was deleted.
 fn play(seed: u64, engine: EngineKind) -> Vec<String> {
     let mut sim = Sim::with(seed, 3, move |spec| spec.engine = engine, |_, _| (), |_| ());
     for round in 0..ROUNDS {
@@ -80,7 +80,7 @@ fn no_command_of_a_user_takes_effect_behind_the_answer_to_its_deletion() {
             let (user, fence) = (format!("u{round}"), format!("no more of u{round}"));
             let fence = trail.iter().position(|it| *it == fence).expect("a fence");
             let last = trail.iter().rposition(|it| *it == user).expect("something written");
-            assert!(last < fence, "seed {seed}: {user} has written behind its fence");
+            assert!(last < fence, "seed {seed}: {user} has written after its fence");
         }
     }
 }

@@ -7,7 +7,7 @@ from dramatiq.brokers.redis import RedisBroker
 
 from record import ROLE, URL, done, produce
 
-# Of a million fetches, so many look for dead workers.
+# Of a million fetches, this many look for dead workers.
 broker = RedisBroker(url=f"{URL}/2", heartbeat_timeout=20_000, maintenance_chance=100_000)
 dramatiq.set_broker(broker)
 job = dramatiq.actor(done)
