@@ -48,12 +48,12 @@ impl Databases {
     /// # Panics
     /// There is no such database; every caller checks this.
     pub(crate) fn row(&self, db: u8) -> &Database {
-        self.rows.get(usize::from(db)).expect("the database's number was checked at the door")
+        self.rows.get(usize::from(db)).expect("the database's number was checked before")
     }
 
     /// As [`Databases::row`].
     pub(crate) fn row_mut(&mut self, db: u8) -> &mut Database {
-        self.rows.get_mut(usize::from(db)).expect("the database's number was checked at the door")
+        self.rows.get_mut(usize::from(db)).expect("the database's number was checked before")
     }
 
     /// All rows with their numbers.

@@ -323,8 +323,8 @@ mod tests {
     }
 
     #[test]
-    fn what_a_later_version_adds_to_a_pulse_is_left_out() {
-        let pulse = Frame::Health {
+    fn what_a_later_version_adds_to_health_gossip_is_left_out() {
+        let health = Frame::Health {
             wall_ms: 5,
             checkpoint: Some((Index(64), 7)),
             max_memory_bytes: 1,
@@ -332,9 +332,9 @@ mod tests {
             disk_delay_ms: 9,
         };
         let mut out = Vec::new();
-        pulse.encode(GroupId(1), &mut out);
+        health.encode(GroupId(1), &mut out);
         out.extend_from_slice(b"\x01\xff and more");
-        assert_eq!(Frame::decode(out.into()), Ok((GroupId(1), pulse)));
+        assert_eq!(Frame::decode(out.into()), Ok((GroupId(1), health)));
         let unknown = Frame::decode(Bytes::from_static(b"\xc8\x01to come"));
         assert_eq!(unknown, Err(DecodeError::Tag(200)));
     }

@@ -176,7 +176,7 @@ fn a_transaction_whose_watch_fails_does_nothing() {
 }
 
 #[test]
-fn what_the_door_refuses_is_a_reply() {
+fn a_command_that_is_refused_unseen_gets_an_error_reply() {
     let mut play = Play::default();
     let (spec, args) = args("GET");
     let reply = play.entry(|keyspace| keyspace.apply(0, spec, args.as_args()).unwrap());

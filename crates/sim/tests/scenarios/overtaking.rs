@@ -77,12 +77,12 @@ fn a_read_does_not_overtake_an_earlier_read_of_its_connection() {
 fn a_read_that_waits_for_the_time_of_a_key_holds_back_the_later_reads_of_its_connection() {
     for engine in ENGINES {
         let before: [&[&str]; 1] = [&["PEXPIRE", "a", "1000"]];
-        let (mut gym, leader, follower) = during_a_long_entry(engine, &before);
-        gym.run_for(TAKES / 4);
-        let asked = gym.begin(follower, &[&["GET", "a"], &["GET", "b"]]);
-        gym.run_for(SOON);
-        commit(&mut gym, leader, &["MSET", "a", "newer", "b", "newer"]);
-        let answers = gym.answers(asked);
+        let (mut sim, leader, follower) = during_a_long_entry(engine, &before);
+        sim.run_for(TAKES / 4);
+        let asked = sim.begin(follower, &[&["GET", "a"], &["GET", "b"]]);
+        sim.run_for(SOON);
+        commit(&mut sim, leader, &["MSET", "a", "newer", "b", "newer"]);
+        let answers = sim.answers(asked);
         let answers = [&answers[0].0, &answers[1].0];
         assert_ne!(answers, [&bulk("newer"), &bulk("old")], "{engine:?}");
     }
