@@ -9,6 +9,8 @@ use crate::fleet::Kind;
 pub(crate) enum Work {
     Set,
     Get,
+    /// GET with and without TLS.
+    GetTls,
     /// Sets a field in one of many small hashes.
     Hset,
     /// The same in one hash with a million fields.
@@ -29,6 +31,12 @@ pub(crate) enum Work {
     Spop,
     Xadd,
     Xreadgroup,
+    /// The same on many collections of a few elements.
+    LpushSmall,
+    RpopSmall,
+    SaddSmall,
+    SpopSmall,
+    XaddSmall,
     /// Runs a rate limiter's script.
     Limit,
     HttpPut,
@@ -37,13 +45,14 @@ pub(crate) enum Work {
 
 impl Work {
     pub(crate) fn writes(self) -> bool {
-        !matches!(self, Self::Get | Self::Lrange | Self::HttpGet)
+        !matches!(self, Self::Get | Self::GetTls | Self::Lrange | Self::HttpGet)
     }
 
     fn name(self) -> &'static str {
         match self {
             Self::Set => "SET",
             Self::Get => "GET",
+            Self::GetTls => "TLS, GET",
             Self::Hset => "HSET, small",
             Self::HsetLarge => "HSET, large",
             Self::Zadd => "ZADD, small",
@@ -56,6 +65,11 @@ impl Work {
             Self::Spop => "SPOP, large",
             Self::Xadd => "XADD, large",
             Self::Xreadgroup => "XREADGROUP, large",
+            Self::LpushSmall => "LPUSH, small",
+            Self::RpopSmall => "RPOP, small",
+            Self::SaddSmall => "SADD, small",
+            Self::SpopSmall => "SPOP, small",
+            Self::XaddSmall => "XADD, small",
             Self::Limit => "EVALSHA, limiter",
             Self::HttpPut => "HTTP put",
             Self::HttpGet => "HTTP get",
@@ -110,6 +124,8 @@ impl Case {
     pub(crate) fn baseline(&self, contender: Contender) -> Contender {
         Contender::leader(match (self.work, contender.kind.nodes()) {
             (Work::Get, _) => Kind::RedisNone,
+            (Work::GetTls, 1) => Kind::Quorate1,
+            (Work::GetTls, _) => Kind::Quorate3,
             (Work::HttpPut | Work::HttpGet, 1) => Kind::Etcd1,
             (Work::HttpPut | Work::HttpGet, _) => Kind::Etcd3,
             _ => Kind::RedisAlways,
@@ -147,6 +163,13 @@ const TYPES: &[Contender] = &[
     Contender::leader(Kind::Quorate3),
 ];
 
+const TLS: &[Contender] = &[
+    Contender::leader(Kind::Quorate1),
+    Contender::leader(Kind::Quorate1Tls),
+    Contender::leader(Kind::Quorate3),
+    Contender::leader(Kind::Quorate3Tls),
+];
+
 const HTTP: &[Contender] = &[
     Contender::leader(Kind::Etcd1),
     Contender::leader(Kind::Quorate1),
@@ -158,9 +181,9 @@ const HTTP: &[Contender] = &[
 const RESP_CELLS: &[(usize, usize)] = &[(1, 1), (50, 1), (200, 1), (1, 16), (50, 16), (200, 16)];
 const HTTP_CELLS: &[(usize, usize)] = &[(1, 1), (50, 1), (200, 1)];
 
-const TYPE_WORK: &[Work] = &[Work::Hset, Work::Zadd, Work::Zincrby, Work::Limit];
-/// Work without a target.
-const LARGE_WORK: &[Work] = &[
+pub(crate) const TYPE_WORK: &[Work] = &[Work::Hset, Work::Zadd, Work::Zincrby, Work::Limit];
+/// Work whose collections take long to fill.
+pub(crate) const MORE_WORK: &[Work] = &[
     Work::HsetLarge,
     Work::ZaddLarge,
     Work::Lpush,
@@ -170,6 +193,11 @@ const LARGE_WORK: &[Work] = &[
     Work::Spop,
     Work::Xadd,
     Work::Xreadgroup,
+    Work::LpushSmall,
+    Work::RpopSmall,
+    Work::SaddSmall,
+    Work::SpopSmall,
+    Work::XaddSmall,
 ];
 const TYPE_CELLS: &[(usize, usize)] = &[(50, 1), (50, 16)];
 
@@ -196,9 +224,12 @@ pub(crate) fn plan(flags: &Flags) -> Vec<Case> {
         for work in TYPE_WORK {
             add(*work, TYPES, TYPE_CELLS, TYPE_CELLS);
         }
-        for work in LARGE_WORK {
-            add(*work, TYPES, TYPE_CELLS, &[]);
+        for work in MORE_WORK {
+            add(*work, TYPES, TYPE_CELLS, if flags.cases.is_empty() { &[] } else { TYPE_CELLS });
         }
+    }
+    if flags.tls {
+        add(Work::GetTls, TLS, TYPE_CELLS, TYPE_CELLS);
     }
     if flags.http || flags.etcd {
         let mut http = HTTP.to_vec();
@@ -209,7 +240,7 @@ pub(crate) fn plan(flags: &Flags) -> Vec<Case> {
     if !flags.cases.is_empty() {
         cases.retain(|case| flags.cases.iter().any(|part| case.to_string().contains(part)));
         let ours = Contender::leader(Kind::Quorate3);
-        for case in &mut cases {
+        for case in cases.iter_mut().filter(|case| case.work != Work::GetTls) {
             let baseline = case.baseline(ours);
             case.contenders.retain(|contender| [baseline, ours].contains(contender));
         }

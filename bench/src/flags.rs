@@ -9,7 +9,7 @@ pub(crate) const HELP: &str = "\
 Measures Quorate beside redis-server and etcd. See bench/README.md.
 
   --quick           about a minute: only the cases that have targets, one short run of each
-  --only LIST       of set,get,types,http,etcd,memory (default: all but memory; http is Quorate alone, etcd is both)
+  --only LIST       of set,get,types,tls,http,etcd,memory (default: all but memory; http is Quorate alone, etcd is both)
   --cases LIST      only cases whose name contains one of these, and only three nodes beside their baseline
   --before PATH     an older binary, whose three nodes take turns with the others
   --requests N      per run (default: as many as take 3 s, with --quick 1 s)
@@ -35,6 +35,8 @@ pub(crate) struct Flags {
     pub(crate) get: bool,
     /// Measures hashes, sorted sets and scripts.
     pub(crate) types: bool,
+    /// Measures clients with TLS beside those without.
+    pub(crate) tls: bool,
     /// Measures Quorate over HTTP.
     pub(crate) http: bool,
     /// Measures etcd over HTTP, beside Quorate.
@@ -68,6 +70,7 @@ pub(crate) fn parse(mut args: impl Iterator<Item = String>) -> Result<Wish, Faul
         set: true,
         get: true,
         types: true,
+        tls: true,
         http: true,
         etcd: true,
         memory: false,
@@ -101,18 +104,19 @@ pub(crate) fn parse(mut args: impl Iterator<Item = String>) -> Result<Wish, Faul
 
 fn only(flags: &mut Flags, list: &str) -> Result<(), Fault> {
     (flags.set, flags.get, flags.types) = (false, false, false);
-    (flags.http, flags.etcd) = (false, false);
+    (flags.tls, flags.http, flags.etcd) = (false, false, false);
     for word in list.split(',') {
         match word {
             "set" => flags.set = true,
             "get" => flags.get = true,
             "types" => flags.types = true,
+            "tls" => flags.tls = true,
             "http" => flags.http = true,
             "memory" => flags.memory = true,
             "etcd" => flags.etcd = true,
             _ => {
                 return Err(Fault::new(format!(
-                    "--only {word}: of set, get, types, http, etcd, memory"
+                    "--only {word}: of set, get, types, tls, http, etcd, memory"
                 )));
             }
         }

@@ -24,7 +24,7 @@ fn collection(work: Work) -> Option<(&'static str, &'static str)> {
 
 /// How many requests of `work` find an element.
 pub(crate) fn requests_max(work: Work) -> u64 {
-    if collection(work).is_some() { ELEMENTS / 2 } else { u64::MAX }
+    if collection(work).is_some() || few(work).is_some() { ELEMENTS / 2 } else { u64::MAX }
 }
 
 /// Returns the command that creates the element or small collection with a given number, in the
@@ -38,15 +38,29 @@ fn maker(work: Work) -> Option<fn(u64) -> String> {
     }
 }
 
+/// The command that makes a small collection anew, and its elements. Pops must not empty it, and
+/// pushes must not make it large.
+fn few(work: Work) -> Option<(&'static str, &'static str)> {
+    const SOME: &str = "e0 e1 e2 e3 e4 e5 e6 e7 e8 e9 e10 e11 e12 e13 e14 e15";
+    match work {
+        Work::LpushSmall => Some(("RPUSH", "element")),
+        Work::RpopSmall => Some(("RPUSH", SOME)),
+        Work::SaddSmall => Some(("SADD", "element")),
+        Work::SpopSmall => Some(("SADD", SOME)),
+        Work::XaddSmall => Some(("XADD", "* field value")),
+        _ => None,
+    }
+}
+
 /// Adds the missing elements to the collections that `work` uses. Creating one costs more than
 /// changing it, but applications do that less often.
 pub(crate) fn fill(port: u16, work: Work, keys: u64) -> Result<(), Fault> {
     if let Some(make) = maker(work) {
-        let mut server = Connection::open(port)?;
-        for first in (0..keys).step_by(usize::try_from(BATCH).unwrap_or(1)) {
-            let commands: Vec<_> = (first..keys.min(first + BATCH)).map(make).collect();
-            server.ask(&commands)?;
-        }
+        for_each_key(port, keys, make)?;
+    }
+    if let Some((command, elements)) = few(work) {
+        for_each_key(port, keys, |number| format!("DEL few:{number:012}"))?;
+        for_each_key(port, keys, |number| format!("{command} few:{number:012} {elements}"))?;
     }
     let Some((name, length)) = collection(work) else { return Ok(()) };
     let mut server = Connection::open(port)?;
@@ -77,6 +91,15 @@ pub(crate) fn fill(port: u16, work: Work, keys: u64) -> Result<(), Fault> {
         // The new group has not read anything yet.
         server.ask(&[format!("XGROUP DESTROY {name} group")])?;
         server.ask(&[format!("XGROUP CREATE {name} group 0")])?;
+    }
+    Ok(())
+}
+
+/// Sends the command that `make` gives for each number below `keys`.
+fn for_each_key(port: u16, keys: u64, make: impl Fn(u64) -> String) -> Result<(), Fault> {
+    let mut server = Connection::open(port)?;
+    for first in (0..keys).step_by(usize::try_from(BATCH).unwrap_or(1)) {
+        server.ask(&(first..keys.min(first + BATCH)).map(&make).collect::<Vec<_>>())?;
     }
     Ok(())
 }

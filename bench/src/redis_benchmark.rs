@@ -4,6 +4,7 @@ use std::process::{Command, Stdio};
 
 use crate::case::Work;
 use crate::fault::{Context, Fault};
+use crate::fleet::quorate::AUTHORITY;
 use crate::large::ELEMENTS;
 use crate::resp::VALUE_BYTES;
 
@@ -24,6 +25,7 @@ pub(crate) struct Load {
     pub(crate) pipeline: usize,
     pub(crate) requests: u64,
     pub(crate) keys: u64,
+    pub(crate) is_tls: bool,
 }
 
 /// A script that allows this many requests per minute.
@@ -50,8 +52,13 @@ fn command(load: Load) -> Result<Vec<String>, Fault> {
         Work::Spop => "SPOP set:large".to_owned(),
         Work::Xadd => "XADD stream:large * field value".to_owned(),
         Work::Xreadgroup => "XREADGROUP GROUP group one COUNT 1 STREAMS stream:large >".to_owned(),
+        Work::LpushSmall => format!("LPUSH few:{RANDOM} element"),
+        Work::RpopSmall => format!("RPOP few:{RANDOM}"),
+        Work::SaddSmall => format!("SADD few:{RANDOM} {RANDOM}:{RANDOM}"),
+        Work::SpopSmall => format!("SPOP few:{RANDOM}"),
+        Work::XaddSmall => format!("XADD few:{RANDOM} * field value"),
         Work::Limit => format!("EVALSHA {} 1 limit:{RANDOM} 100 60000", load_script(load.port)?),
-        Work::Get | Work::HttpPut | Work::HttpGet => {
+        Work::Get | Work::GetTls | Work::HttpPut | Work::HttpGet => {
             return Ok(vec!["-t".to_owned(), "get".to_owned()]);
         }
     };
@@ -82,6 +89,7 @@ pub(crate) fn run(load: Load) -> Result<Seen, Fault> {
         .args(["-n".to_owned(), load.requests.to_string()])
         .args(["-c".to_owned(), load.connections.to_string()])
         .args(["-P".to_owned(), load.pipeline.to_string()])
+        .args(if load.is_tls { &["--tls", "--cacert", AUTHORITY][..] } else { &[] })
         .args(command)
         .stdin(Stdio::null())
         .output()

@@ -123,6 +123,7 @@ fn attempt(
         pipeline: case.pipeline,
         requests,
         keys: flags.keys,
+        is_tls: fleet.kind.is_tls(),
     };
     large::fill(load.port, load.work, load.keys)?;
     let counted_before = counters::read(fleet);

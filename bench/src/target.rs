@@ -1,7 +1,7 @@
 //! What Quorate is to reach: CPU of all three nodes per operation, against one redis-server in the
 //! same run.
 
-use crate::case::{Ask, Contender, Work};
+use crate::case::{Ask, Contender, MORE_WORK, TYPE_WORK, Work};
 use crate::fleet::Kind;
 use crate::round::Outcome;
 use crate::table::ratio;
@@ -23,19 +23,21 @@ const TARGETS: &[Target] = &[
     target(Work::Set, Kind::Quorate3, (50, 1), 2.8),
     target(Work::Set, Kind::Quorate3, (200, 1), 2.0),
     target(Work::Set, Kind::Quorate3, (50, 16), 1.7),
-    target(Work::Hset, Kind::Quorate3, (50, 1), 2.5),
-    target(Work::Hset, Kind::Quorate3, (50, 16), 2.0),
-    target(Work::Zadd, Kind::Quorate3, (50, 1), 2.5),
-    target(Work::Zadd, Kind::Quorate3, (50, 16), 2.0),
-    target(Work::Zincrby, Kind::Quorate3, (50, 1), 2.5),
-    target(Work::Zincrby, Kind::Quorate3, (50, 16), 2.0),
-    target(Work::Limit, Kind::Quorate3, (50, 1), 2.5),
-    target(Work::Limit, Kind::Quorate3, (50, 16), 2.0),
     target(Work::Get, Kind::Quorate3, (50, 1), 1.5),
     target(Work::Get, Kind::Quorate3, (50, 16), 1.1),
     target(Work::Get, Kind::Quorate3Lease, (50, 1), 1.1),
     target(Work::Get, Kind::Quorate3Lease, (50, 16), 0.8),
+    target(Work::GetTls, Kind::Quorate3Tls, (50, 1), 1.25),
+    target(Work::GetTls, Kind::Quorate3Tls, (50, 16), 1.4),
 ];
+
+/// All commands on collections, and scripts, have the same targets.
+fn targets() -> impl Iterator<Item = Target> {
+    let of_types = TYPE_WORK.iter().chain(MORE_WORK).flat_map(|&work| {
+        [target(work, Kind::Quorate3, (50, 1), 2.5), target(work, Kind::Quorate3, (50, 16), 2.0)]
+    });
+    TARGETS.iter().copied().chain(of_types)
+}
 
 #[derive(Debug)]
 pub(crate) struct Verdict {
@@ -54,7 +56,7 @@ impl Verdict {
 /// A verdict for each target whose case was in the plan.
 pub(crate) fn judge(outcomes: &[Outcome]) -> Vec<Verdict> {
     let mut verdicts = Vec::new();
-    for target in TARGETS {
+    for target in targets() {
         let same = |outcome: &&Outcome| {
             let case = &outcome.case;
             (case.work, case.connections, case.pipeline)
@@ -78,7 +80,7 @@ pub(crate) fn render(verdicts: &[Verdict]) -> String {
         let word = if verdict.is_met() { "met" } else { "MISSED" };
         let ratio = verdict.ratio.map_or("no numbers".to_owned(), |it| format!("{it:.2}"));
         format!(
-            "  {:<width$}  at most {:.1}: {ratio:>10}  {word}\n",
+            "  {:<width$}  at most {:.2}: {ratio:>10}  {word}\n",
             verdict.name, verdict.ratio_max
         )
     });

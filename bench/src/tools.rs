@@ -17,7 +17,7 @@ pub(crate) struct Tools {
 }
 
 pub(crate) fn find(flags: &Flags, cases: &[Case]) -> Result<Tools, Fault> {
-    if flags.set || flags.get || flags.types || flags.memory {
+    if flags.set || flags.get || flags.types || flags.tls || flags.memory {
         present("redis-server", "redis-server")?;
         present("redis-benchmark", "redis-tools")?;
     }

@@ -33,8 +33,8 @@ fn tiny_run_measures_every_contender() {
     // If another server is not installed, its cases are left out.
     let redis = is_there("redis-server") && is_there("redis-benchmark");
     let only = match (redis, is_there("etcd")) {
-        (true, true) => "set,get,etcd",
-        (true, false) => "set,get,http",
+        (true, true) => "set,get,tls,etcd",
+        (true, false) => "set,get,tls,http",
         (false, true) => "etcd",
         (false, false) => "http",
     };

@@ -27,6 +27,9 @@ pub(crate) enum Kind {
     Quorate3Lease,
     /// Its members share a secret, and encrypt their connections.
     Quorate3Secret,
+    /// Its clients speak TLS.
+    Quorate1Tls,
+    Quorate3Tls,
     /// The binary of `--before`.
     Quorate3Before,
     Etcd1,
@@ -49,6 +52,8 @@ impl Kind {
             Self::Quorate3 => "quorate, 3 nodes",
             Self::Quorate3Lease => "quorate, 3 nodes, lease",
             Self::Quorate3Secret => "quorate, 3 nodes, secret",
+            Self::Quorate1Tls => "quorate, 1 node, TLS",
+            Self::Quorate3Tls => "quorate, 3 nodes, TLS",
             Self::Quorate3Before => "quorate before, 3 nodes",
             Self::Etcd1 => "etcd, 1 node",
             Self::Etcd3 => "etcd, 3 nodes",
@@ -57,13 +62,22 @@ impl Kind {
 
     pub(crate) fn nodes(self) -> usize {
         match self {
-            Self::RedisNone | Self::RedisAlways | Self::Quorate1 | Self::Etcd1 => 1,
+            Self::RedisNone
+            | Self::RedisAlways
+            | Self::Quorate1
+            | Self::Quorate1Tls
+            | Self::Etcd1 => 1,
             Self::Quorate3
             | Self::Quorate3Lease
             | Self::Quorate3Secret
+            | Self::Quorate3Tls
             | Self::Quorate3Before
             | Self::Etcd3 => 3,
         }
+    }
+
+    pub(crate) fn is_tls(self) -> bool {
+        matches!(self, Self::Quorate1Tls | Self::Quorate3Tls)
     }
 
     pub(crate) fn is_etcd(self) -> bool {
@@ -81,6 +95,8 @@ impl Kind {
             | Self::Quorate3
             | Self::Quorate3Lease
             | Self::Quorate3Secret
+            | Self::Quorate1Tls
+            | Self::Quorate3Tls
             | Self::Quorate3Before => Some(Dialect::Quorate),
             Self::Etcd1 | Self::Etcd3 => Some(Dialect::Etcd),
         }
@@ -126,6 +142,9 @@ impl Fleet {
                 quorate::start(tools, dir, kind.nodes(), &["--read-mode", "lease"])
             }
             Kind::Quorate3Secret => quorate::start_with_secret(tools, dir, kind.nodes()),
+            Kind::Quorate1Tls | Kind::Quorate3Tls => {
+                quorate::start_with_tls(tools, dir, kind.nodes())
+            }
             Kind::Quorate3Before => {
                 let before = tools.before.as_ref().ok_or_else(|| Fault::new("no --before"))?;
                 quorate::start_with(before, dir, kind.nodes(), &[])
