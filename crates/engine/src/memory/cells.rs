@@ -101,6 +101,16 @@ impl Cells {
         low + usize::from(is_below(low))
     }
 
+    /// True when `key` is above all keys, and there are some.
+    #[inline]
+    pub(super) fn is_after_last(&self, key: &[u8]) -> bool {
+        let Some(last) = self.len().checked_sub(1) else { return false };
+        let Some((prefix, suffix)) = key.split_at_checked(self.start(0)) else { return false };
+        let (wanted, head) = (head(key, prefix.len()), self.head(last));
+        is_same(prefix, self.prefix())
+            && (head < wanted || (head == wanted && self.suffix(last) < suffix))
+    }
+
     /// Loads the cell at `at` into the processor's cache; the result means nothing.
     #[inline]
     pub(super) fn touch(&self, at: usize) -> usize {
@@ -134,6 +144,15 @@ impl Cells {
             self.shorten_prefix(common_len(self.prefix(), key));
         }
         let (suffix, start) = (&key[self.start(0)..], self.start(at));
+        if at == len {
+            self.reserve(start + suffix.len() + value.len());
+            self.bytes.extend_from_slice(suffix);
+            self.bytes.extend_from_slice(value);
+            (self.starts[len + 1], self.value_lens[len]) =
+                (offset(self.bytes.len()), value_len(value));
+            self.len += 1;
+            return;
+        }
         self.starts.copy_within(at..=len, at + 1);
         self.value_lens.copy_within(at..len, at + 1);
         self.value_lens[at] = value_len(value);
@@ -373,6 +392,7 @@ mod tests {
                 let at = model.partition_point(|(other, _)| *other < key);
                 let is_there = model.get(at).is_some_and(|(other, _)| *other == key);
                 prop_assert_eq!((cells.rank(&key), cells.is_at(at, &key)), (at, is_there));
+                prop_assert!(!cells.is_after_last(&key) || at == model.len());
                 if step == 0 {
                     let upper = cells.split_off(at);
                     prop_assert_eq!(all(&upper), &model[at..]);

@@ -160,7 +160,8 @@ impl Leaf {
         value: NewValue<'_>,
         books: &mut Books,
     ) -> Option<Self> {
-        let at = self.cells.rank(probe.as_slice());
+        let is_next = self.run > 0 && self.cells.is_after_last(probe.as_slice());
+        let at = if is_next { self.len() } else { self.cells.rank(probe.as_slice()) };
         self.run = if at == usize::from(self.run_at) { self.run.saturating_add(1) } else { 0 };
         let descends = at + 1 == usize::from(self.run_at);
         self.descent = if descends { self.descent.saturating_add(1) } else { 0 };

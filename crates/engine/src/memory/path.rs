@@ -2,8 +2,8 @@
 //!
 //! A write looks up its key twice (first the old record, then the place for the new one), and the
 //! batch has already looked it up before that to load its cache lines. The path is the same each
-//! time, so it is searched once and then followed. And the next key of a list, a stream or a
-//! snapshot mostly belongs into the leaf of the last one that began with the same bytes.
+//! time, so it is searched once and then followed. And the next key of a list or a stream
+//! mostly belongs into the leaf of the last one that began with the same bytes.
 //!
 //! A path is a guess, not a promise: every user checks that it ends at the key, or at the leaf
 //! where the key belongs, and searches if not. So paths need no update when the tree changes.
@@ -56,6 +56,8 @@ impl Path {
 pub(super) struct Paths {
     by_key: Box<[Cell<(u64, Path)>; PATHS]>,
     fingers: Box<[Cell<Path>; FINGERS]>,
+    /// The path to the leaf that was located last, for any keys that come in order.
+    pub(super) last: Cell<Path>,
 }
 
 impl Paths {
@@ -64,6 +66,7 @@ impl Paths {
         Self {
             by_key: Box::new([const { Cell::new((0, Path(0))) }; PATHS]),
             fingers: Box::new([const { Cell::new(Path(0)) }; FINGERS]),
+            last: Cell::default(),
         }
     }
 

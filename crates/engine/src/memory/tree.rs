@@ -70,8 +70,10 @@ impl Tree {
     fn locate(&self, probe: &Probe<'_>, guess: Option<Path>) -> Located<'_> {
         let finger = self.paths.finger(probe.as_slice());
         let known = covering(&self.root, guess.unwrap_or(finger.get()), probe);
+        let known = known.or_else(|| covering(&self.root, self.paths.last.get(), probe));
         let located = known.unwrap_or_else(|| search(&self.root, probe));
         finger.set(located.path);
+        self.paths.last.set(located.path);
         self.paths.set(probe.hash(), located.path);
         located
     }
