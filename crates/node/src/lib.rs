@@ -16,6 +16,7 @@ mod health;
 pub mod identity;
 mod join_status;
 mod joining;
+mod load;
 mod local;
 mod mailbox;
 mod membership;

@@ -2,7 +2,6 @@
 
 use std::cell::{Cell, RefCell};
 use std::future::poll_fn;
-use std::io;
 use std::rc::Rc;
 use std::time::Duration;
 
@@ -25,6 +24,7 @@ use crate::config::Config;
 use crate::driver::Driver;
 use crate::founding::found_together;
 use crate::joining::{join, seek};
+use crate::load;
 use crate::membership::joins::is_no_learner;
 use crate::open::{self, Opened};
 use crate::outcome::Outcome;
@@ -62,20 +62,12 @@ impl Node {
         Self::start_observed(env, config, None)
     }
 
-    /// As [`Node::start`], with the reading on another thread.
+    /// As [`Node::start`], while other tasks of this thread go on.
     ///
     /// # Errors
     /// [`StartError`].
     pub async fn start_async(env: &Env, config: Config) -> Result<Self, StartError> {
-        let lane = env.tasks.lane("start");
-        let (done, opened) = oneshot::channel();
-        let reader = env.clone();
-        // The caller may have stopped waiting.
-        lane.submit(Box::new(move || drop(done.send(open::read(&reader, config)))));
-        let opened = opened.await.unwrap_or_else(|_| {
-            Err(StartError::Io(io::Error::other("reading the data back has panicked")))
-        });
-        Self::of(env, opened?, None)
+        Self::of(env, load::read(env, config).await?, None)
     }
 
     /// As [`Node::start`], with an observer.

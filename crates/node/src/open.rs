@@ -10,14 +10,14 @@ use std::rc::Rc;
 
 use quorate_consensus::log::{Log, LogConfig, LogError, Recovered};
 use quorate_consensus::peers::Inbox;
-use quorate_consensus::snapshot::{SnapshotError, SnapshotStore};
+use quorate_consensus::snapshot::{SnapshotError, SnapshotReader, SnapshotStore};
 use quorate_consensus::{Doubted, Index, NodeId, SnapshotMark};
 use quorate_engine::{Engine, EngineError, EngineKind};
 use quorate_env::disk::DirLock;
 use quorate_env::{Env, Mono};
 use quorate_replica::divergence::{OUTVOTED, Verdict};
 use quorate_replica::observer::Observer;
-use quorate_replica::snapshots::{self, Measured, Restored};
+use quorate_replica::snapshots::{self, Loading, Measured, Restored};
 use quorate_replica::{ApplyError, Lanes, Machine, Replica, Start, fit_log, format};
 
 use crate::config::{Config, ENGINE_DIR, GROUP};
@@ -42,6 +42,8 @@ struct DiskContents {
     log: Log,
     recovered: Recovered,
     restored: Option<Restored>,
+    /// A snapshot of which only the header was read.
+    unread: Option<(SnapshotReader, Loading)>,
     volume: Measured,
 }
 
@@ -56,8 +58,58 @@ pub(crate) struct Opened {
     since: Mono,
 }
 
+/// What has come of loading a snapshot.
+pub(crate) enum Loaded {
+    Whole(Box<Opened>),
+    /// The directory is closed, and must be opened again with this damage.
+    Damaged(Box<Config>, String),
+}
+
+impl Opened {
+    /// The snapshot that must be loaded before the node is built.
+    pub(crate) fn take_snapshot(&mut self) -> Option<(SnapshotReader, Loading)> {
+        self.found.unread.take()
+    }
+
+    /// Takes the result of loading it.
+    pub(crate) fn with_snapshot(
+        mut self,
+        restored: Result<Restored, SnapshotError>,
+    ) -> Result<Loaded, StartError> {
+        match restored.map_err(|error| snapshot_failed(&error)) {
+            Ok(restored) => {
+                self.found.restored = Some(restored);
+                Ok(Loaded::Whole(Box::new(self)))
+            }
+            Err(Damaged::Yes(what)) => Ok(Loaded::Damaged(Box::new(self.config), what)),
+            Err(Damaged::Not(error)) => Err(error),
+        }
+    }
+}
+
 /// Opens the data directory and reads it back. Blocks.
 pub(crate) fn read(env: &Env, config: Config) -> Result<Opened, StartError> {
+    let mut opened = look(env, config, None)?;
+    let Some((mut file, mut loading)) = opened.take_snapshot() else { return Ok(opened) };
+    let load = || {
+        while let Some(chunk) = file.next_chunk()? {
+            loading.feed(&chunk)?;
+        }
+        loading.finish(&file)
+    };
+    match opened.with_snapshot(load())? {
+        Loaded::Whole(opened) => Ok(*opened),
+        Loaded::Damaged(config, what) => look(env, *config, Some(what)),
+    }
+}
+
+/// As [`read`], without the content of a snapshot. With `damage`, which an earlier attempt has
+/// found there, the state is set aside and no snapshot is left.
+pub(crate) fn look(
+    env: &Env,
+    config: Config,
+    damage: Option<String>,
+) -> Result<Opened, StartError> {
     let dir = config.data_dir.clone();
     let (mut identity, lock) =
         identity::open(&*env.disk, &*env.rng, &dir, &config.id, config.cellar.kind())?;
@@ -82,8 +134,9 @@ pub(crate) fn read(env: &Env, config: Config) -> Result<Opened, StartError> {
         Verdict::forget(&*env.disk, &dir)?;
         verdict = None;
     }
-    let found = match verdict {
-        Some(Verdict::Outvoted) if !identity.peers.is_empty() => {
+    let found = match (damage, verdict) {
+        (Some(what), _) => Err(Damaged::Yes(what)),
+        (None, Some(Verdict::Outvoted)) if !identity.peers.is_empty() => {
             Err(Damaged::Yes(OUTVOTED.to_owned()))
         }
         _ => find(env, &config, &identity),
@@ -158,30 +211,24 @@ fn find(env: &Env, config: &Config, identity: &Identity) -> Result<DiskContents,
             "end of the log"
         );
     }
-    let restored = if config.cellar.kind() == EngineKind::Disk {
-        find_state(config, &log)?
-    } else {
-        let newest = store.newest().map_err(not)?;
-        let fresh =
-            || config.cellar.fresh(&dir.join(ENGINE_DIR)).map_err(|error| engine_failed(&error));
-        let read = |index| Ok((store.path(index), fresh()?));
-        let opened = newest.map(read).transpose()?;
-        opened.map(|(path, engine)| snapshots::read(&store, &path, engine)).transpose().map_err(
-            |error| match error {
-                SnapshotError::Damage { .. } => Damaged::Yes(error.to_string()),
-                // Nothing is wrong with the bytes: another version, or a device that may recover.
-                SnapshotError::Io { .. } | SnapshotError::Version { .. } => not(error),
-            },
-        )?
-    };
-    let have = restored.as_ref().map_or(Index(0), |restored| restored.mark.index);
+    let (mut restored, mut unread) = (None, None);
+    if config.cellar.kind() == EngineKind::Disk {
+        restored = find_state(config, &log)?;
+    } else if let Some(index) = store.newest().map_err(not)? {
+        let path = store.path(index);
+        let file = store.reader(&path).map_err(|error| snapshot_failed(&error))?;
+        let engine = config.cellar.fresh(&dir.join(ENGINE_DIR));
+        unread = Some((file, Loading::new(&path, engine.map_err(|error| engine_failed(&error))?)));
+    }
+    let marks = (restored.as_ref().map(|it| &it.mark), unread.as_ref().map(|it| it.0.mark()));
+    let have = marks.0.or(marks.1).map_or(Index(0), |mark| mark.index);
     let (purged, _) = log.purged(GROUP);
     if have < purged {
         return Err(Damaged::Yes(format!(
             "the log begins after entry {purged}, but the newest state ends at {have}"
         )));
     }
-    Ok(DiskContents { log, recovered, restored, volume })
+    Ok(DiskContents { log, recovered, restored, unread, volume })
 }
 
 /// Opens the log, while a disk engine opens in the background.
@@ -203,6 +250,16 @@ fn open_log(
         drop(config.cellar.open(&engine));
     }
     opened
+}
+
+fn snapshot_failed(error: &SnapshotError) -> Damaged {
+    match error {
+        SnapshotError::Damage { .. } => Damaged::Yes(error.to_string()),
+        // Nothing is wrong with the bytes: another version, or a device that may recover.
+        SnapshotError::Io { .. } | SnapshotError::Version { .. } => {
+            Damaged::Not(StartError::Snapshot(error.to_string()))
+        }
+    }
 }
 
 fn engine_failed(error: &EngineError) -> Damaged {
@@ -351,7 +408,8 @@ fn assemble(
     store: SnapshotStore,
     verdict: Option<Verdict>,
 ) -> Result<Driver, StartError> {
-    let DiskContents { mut log, recovered, restored, volume } = found;
+    let DiskContents { mut log, recovered, restored, unread, volume } = found;
+    assert!(unread.is_none(), "an empty state in place of the snapshot would lose its keys");
     let snapshot_bytes = restored.as_ref().map_or(0, |restored| restored.bytes);
     let (machine, mark) = machine(&config, restored)?;
     if let Some(mark) = &mark {

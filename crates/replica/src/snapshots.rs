@@ -21,7 +21,7 @@ use crate::replica::{Replica, Stop};
 use crate::snapshots::state::RETRY;
 
 pub(crate) use self::file::write;
-pub use self::file::{Restored, note_of, place_of, read, read_telling};
+pub use self::file::{Loading, Restored, note_of, place_of, read, read_telling};
 pub use self::room::state::Measured;
 
 impl Replica {

@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use quorate_consensus::codec::{DecodeError, Reader, put_varint};
-use quorate_consensus::snapshot::{SnapshotError, SnapshotStore};
+use quorate_consensus::snapshot::{SnapshotError, SnapshotReader, SnapshotStore};
 use quorate_consensus::{Index, SnapshotMark, Term};
 use quorate_engine::{Engine, EngineError, View};
 use quorate_keyspace::Keyspace;
@@ -76,33 +76,63 @@ pub fn read_telling(
     engine: Box<dyn Engine>,
     tell: &mut dyn FnMut(u64, u64),
 ) -> Result<Restored, SnapshotError> {
-    let file = || path.display().to_string();
-    let malformed = |error: RestoreError| match error {
-        RestoreError::Malformed(what) => SnapshotError::Damage { file: file(), offset: 0, what },
+    let (mut reader, mut loading) = (store.reader(path)?, Loading::new(path, engine));
+    let total = reader.total_bytes()?;
+    while let Some(chunk) = reader.next_chunk()? {
+        loading.feed(&chunk)?;
+        tell(reader.read_bytes(), total);
+    }
+    loading.finish(&reader)
+}
+
+/// A state that is being built from the chunks of a snapshot file.
+#[derive(Debug)]
+pub struct Loading {
+    file: String,
+    restore: Restore,
+}
+
+impl Loading {
+    /// Starts to load the file at `path` into `engine`, a fresh one.
+    pub fn new(path: &std::path::Path, engine: Box<dyn Engine>) -> Self {
+        Self { file: path.display().to_string(), restore: Restore::new(engine) }
+    }
+
+    /// Takes the next chunk.
+    ///
+    /// # Errors
+    /// It is damaged, or the engine failed.
+    pub fn feed(&mut self, chunk: &[u8]) -> Result<(), SnapshotError> {
+        self.restore.feed(chunk).map_err(|error| malformed(self.file.clone(), error))
+    }
+
+    /// All chunks of `reader` were fed.
+    ///
+    /// # Errors
+    /// As [`Loading::feed`].
+    pub fn finish(self, reader: &SnapshotReader) -> Result<Restored, SnapshotError> {
+        let (mark, Self { file, restore }) = (reader.mark().clone(), self);
+        let keyspace = restore.finish().and_then(|keyspace| Ok(misread(keyspace, mark.index)?));
+        let keyspace = keyspace.map_err(|error| malformed(file.clone(), error))?;
+        if keyspace.applied() != mark.index.0 {
+            return Err(malformed(file, RestoreError::Malformed("content and header disagree")));
+        }
+        Ok(Restored { mark, keyspace, bytes: reader.total_bytes()? })
+    }
+}
+
+fn malformed(file: String, error: RestoreError) -> SnapshotError {
+    match error {
+        RestoreError::Malformed(what) => SnapshotError::Damage { file, offset: 0, what },
         RestoreError::Engine(error) => {
             // The caller needs to know whether the disk is full.
             let kind = match &error {
                 EngineError::Io(source) => source.kind(),
                 EngineError::Damage(_) | EngineError::Cold => std::io::ErrorKind::Other,
             };
-            SnapshotError::Io { file: file(), source: std::io::Error::new(kind, error) }
+            SnapshotError::Io { file, source: std::io::Error::new(kind, error) }
         }
-    };
-    let mut reader = store.reader(path)?;
-    let total = reader.total_bytes()?;
-    let mut restore = Restore::new(engine);
-    while let Some(chunk) = reader.next_chunk()? {
-        restore.feed(&chunk).map_err(malformed)?;
-        tell(reader.read_bytes(), total);
     }
-    let keyspace = restore.finish().map_err(malformed)?;
-    let keyspace = misread(keyspace, reader.mark().index)
-        .map_err(|error| malformed(RestoreError::Engine(error)))?;
-    if keyspace.applied() != reader.mark().index.0 {
-        let what = "content and header disagree";
-        return Err(SnapshotError::Damage { file: file(), offset: 0, what });
-    }
-    Ok(Restored { mark: reader.mark().clone(), keyspace, bytes: total })
 }
 
 /// The note beside a sealed state: its place in the log.
