@@ -276,8 +276,9 @@ const APPENDS_IN_FLIGHT: usize = 64;
 /// The most bytes that may be proposed but not committed. Beyond it proposals are refused with
 /// [`ProposeError::Busy`].
 const UNCOMMITTED_BYTES: u64 = 256 * 1024 * 1024;
-/// The most bytes of entries handed out for applying at once.
-const COMMITTED_BYTES: u64 = 8 * 1024 * 1024;
+/// The most bytes of entries handed out for applying at once, unless one entry has more. The owner
+/// sends no heartbeat while it applies them, and each few bytes may add an element.
+const COMMITTED_BYTES: u64 = 256 * 1024;
 
 impl Group {
     /// Starts the group on this node.
@@ -471,12 +472,23 @@ impl Group {
         // Entries that don't fit into one segment are written in parts, so they must not be refused
         // for ever.
         let piece = (bytes as u64).min(log.batch_bytes_max() / 2);
-        if bytes == 0 || self.crowded {
+        if bytes == 0 || self.is_crowded() {
             return bytes == 0;
         }
         let fits = log.has_room(piece);
         self.starved.set(!fits);
         fits
+    }
+
+    /// The log, which other groups may share.
+    pub fn log(&self) -> &SharedLog {
+        &self.log
+    }
+
+    /// True while entries come faster than they are applied, and too many wait in memory.
+    fn is_crowded(&self) -> bool {
+        let log = &self.raw.raft.raft_log;
+        self.crowded || (log.applied < log.committed && self.raw.store().is_overfull(log.applied))
     }
 
     /// Tells whether the owner has more committed entries than it can apply now. Appends are then
@@ -518,7 +530,7 @@ impl Group {
     /// The reason.
     pub fn accepts(&self, bytes: usize) -> Result<(), ProposeError> {
         self.check_leading()?;
-        if self.crowded {
+        if self.is_crowded() {
             return Err(ProposeError::Busy);
         }
         let mut log = self.log.borrow_mut();

@@ -190,6 +190,11 @@ impl Tail {
         self.forget_up_to(applied, self.bytes_max);
     }
 
+    /// True when far too many entries are in memory, and none of them is applied.
+    pub(crate) fn is_overfull(&self, applied: u64) -> bool {
+        self.bytes > 2 * self.bytes_max && self.front() > applied
+    }
+
     /// Removes most entries up to `index` from memory: they are applied, and need not be sent.
     pub(crate) fn forget_replicated(&mut self, index: u64) {
         self.forget_up_to(index, SPARE_BYTES);

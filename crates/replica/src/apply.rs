@@ -50,7 +50,9 @@ impl Replica {
         if !group.advance(&mut self.out).map_err(|failed| stop_for_log(&failed))? {
             return Ok(false);
         }
-        self.carry_out().map(|()| true)
+        self.carry_out()?;
+        // Entries that wait must not become more with each step.
+        self.apply_backlog().map(|_| true)
     }
 
     /// The next effect for the node. See [`Replica::proceed`].
@@ -63,11 +65,7 @@ impl Replica {
         if !self.effects.end_pause() {
             return Ok(());
         }
-        if self.storage.blocks() {
-            self.apply_backlog()?;
-        } else {
-            self.apply_queued()?;
-        }
+        self.apply_backlog()?;
         self.carry_out()
     }
 

@@ -53,12 +53,18 @@ fn flipped_bit_in_the_format_of_a_snapshot_is_damage() {
     assert_eq!(ending, Ending::Exited);
 }
 
+/// Passes the next completion of the log to `group`, if there is one.
+async fn poll_log(group: &mut Group, out: &mut Output) -> Poll<()> {
+    let done = std::future::poll_fn(|cx| Poll::Ready(group.log().borrow_mut().poll_done(cx))).await;
+    done.map(|done| group.log_done(&done, out).expect("the log is written"))
+}
+
 async fn settle(group: &mut Group, out: &mut Output) {
     loop {
         while group.advance(out).expect("the log takes it") {}
         out.messages.clear();
         out.install = None;
-        let done = std::future::poll_fn(|cx| Poll::Ready(group.poll_log(cx, out))).await;
+        let done = poll_log(group, out).await;
         if done.is_pending() && !group.is_writing() {
             return;
         }
@@ -156,7 +162,7 @@ impl Three {
         // A vote is written, too, and only the disk's time tells when it is durable.
         while quiet < 3 {
             while group.advance(&mut out).expect("the log takes it") {}
-            let done = std::future::poll_fn(|cx| Poll::Ready(group.poll_log(cx, &mut out))).await;
+            let done = poll_log(group, &mut out).await;
             said.append(&mut out.messages);
             quiet = if done.is_pending() { quiet + 1 } else { 0 };
             env.clock.sleep(Duration::from_millis(20)).await;

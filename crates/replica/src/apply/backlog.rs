@@ -20,6 +20,9 @@ use crate::write::placed::Interposed;
 const FETCHED_MAX: usize = 64;
 /// Above this size the backlog takes no new entries: appends are dropped, and proposals wait.
 pub(crate) const BACKLOG_BYTES_MAX: usize = 32 * 1024 * 1024;
+/// Waiting entries are applied in steps of this many bytes, or of one entry. Heartbeats go between
+/// the steps.
+pub(super) const STEP_BYTES: usize = 256 * 1024;
 /// Beyond this they are applied without waiting for anything: at a start, the log may hold many.
 const BACKLOG_BYTES_FORCED: usize = 128 * 1024 * 1024;
 
@@ -95,7 +98,10 @@ impl Replica {
         self.storage.backlog.bytes += bytes_of(&entry);
         let waiting = WaitingEntry { entry, read_set, rehearsed: false, unreadable: false };
         self.storage.backlog.entries.push_back(waiting);
-        self.apply_backlog().map(drop)
+        if self.storage.backlog.entries.len() == 1 {
+            self.apply_backlog()?;
+        }
+        Ok(())
     }
 
     /// Prefetches the read set of an entry while the entry is being replicated.
@@ -231,13 +237,17 @@ impl Replica {
         }
     }
 
-    /// Applies the entries that need not wait any more.
+    /// Applies the next entries that need not wait any more. If there were any, call it again.
     pub fn apply_backlog(&mut self) -> Result<bool, Stop> {
+        if !self.storage.blocks() {
+            return self.apply_queued();
+        }
         if self.storage.backlog.entries.is_empty() {
             return Ok(false);
         }
-        let mut any = false;
+        let (mut any, mut bytes) = (false, 0);
         while !self.storage.backlog.entries.is_empty()
+            && (bytes < STEP_BYTES || self.storage.backlog.bytes > BACKLOG_BYTES_FORCED)
             && !self.long_entries.is_busy()
             && !self.effects.are_pausing()
         {
@@ -249,12 +259,13 @@ impl Replica {
                 break;
             };
             self.storage.backlog.bytes -= bytes_of(&entry);
+            bytes += bytes_of(&entry);
             let index = entry.index;
             let changed = match &entry.body {
                 Body::Change { configuration, .. } => Some(configuration.clone()),
                 Body::Empty | Body::Normal(_) => None,
             };
-            self.apply_in_order(entry)?;
+            self.apply_next(entry)?;
             self.machine.keyspace_mut().release();
             if let Some(configuration) = changed {
                 self.note_configuration(index, configuration);

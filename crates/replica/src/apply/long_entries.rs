@@ -10,7 +10,7 @@ pub(crate) mod state;
 
 use quorate_consensus::{Body, Committed};
 
-use crate::apply::backlog::{BACKLOG_BYTES_MAX, bytes_of};
+use crate::apply::backlog::{BACKLOG_BYTES_MAX, STEP_BYTES, bytes_of};
 use crate::apply::long_entries::state::Returned;
 use crate::jobs::Job;
 use crate::replica::{Replica, Stop};
@@ -19,12 +19,17 @@ use crate::write::entry;
 impl Replica {
     /// Applies a committed entry after those that wait.
     pub(crate) fn apply_in_order(&mut self, entry: Committed) -> Result<(), Stop> {
-        if self.long_entries.under_way.is_some() {
+        if self.long_entries.is_busy() || !self.long_entries.queue.is_empty() {
             self.long_entries.queued_bytes += bytes_of(&entry);
             self.long_entries.queue.push_back(entry);
             self.judge_queue();
             return Ok(());
         }
+        self.apply_next(entry)
+    }
+
+    /// Applies the entry whose turn it is, here or on the lane.
+    pub(super) fn apply_next(&mut self, entry: Committed) -> Result<(), Stop> {
         match &entry.body {
             Body::Normal(bytes) if entry::is_long(bytes) || self.walks_far(bytes) => {
                 self.apply_on_lane(entry)
@@ -75,21 +80,26 @@ impl Replica {
         if self.storage.blocks() {
             return self.engine_returned();
         }
-        self.apply_queued()
+        self.apply_queued().map(drop)
     }
 
-    /// Applies the entries that wait, up to one that takes long or that the node has to know of
-    /// first.
-    pub(crate) fn apply_queued(&mut self) -> Result<(), Stop> {
-        while self.long_entries.under_way.is_none()
+    /// Applies one step of the entries that wait, up to one that takes long or that the node has to
+    /// know of first. True if there were any.
+    pub(super) fn apply_queued(&mut self) -> Result<bool, Stop> {
+        let (mut any, mut bytes) = (false, 0);
+        while bytes < STEP_BYTES
+            && !self.long_entries.is_busy()
             && !self.effects.are_pausing()
             && let Some(next) = self.long_entries.queue.pop_front()
         {
+            (any, bytes) = (true, bytes + bytes_of(&next));
             self.long_entries.queued_bytes -= bytes_of(&next);
-            self.apply_in_order(next)?;
+            self.apply_next(next)?;
         }
-        self.judge_queue();
-        Ok(())
+        if any {
+            self.judge_queue();
+        }
+        Ok(any)
     }
 
     /// A snapshot has replaced the state, so the entry on the lane and the queue are useless. Order

@@ -189,7 +189,7 @@ impl World {
             waits_for: String::new(),
             listeners: Rc::new(Nobody),
             log: Rc::new(RefCell::new(log)),
-            lanes: Rc::new(crate::Lanes::start(&*env.tasks, &MemoryEngine::new())),
+            lanes: Rc::new(Lanes::start(&*env.tasks, &MemoryEngine::new())),
             hard_state: HardState::default(),
             doubt: None,
             machine: Machine::open(Box::new(MemoryEngine::new())).unwrap(),
@@ -462,6 +462,64 @@ fn what_has_happened_to_keys_is_not_told_again_after_a_restart() {
     world.settle();
     let told: Vec<_> = world.shown.lines().filter(|line| line.starts_with("! told")).collect();
     assert_eq!(told, ["! told: set after"], "{}", world.shown);
+}
+
+/// Applies what it can without a lane, and returns the most entries that one step has applied.
+fn longest_step(world: &mut World) -> u64 {
+    let mut longest = 0;
+    loop {
+        let before = world.replica.machine.applied();
+        let any = match world.finished.try_recv() {
+            Ok(report) => world.replica.take_report(report).map(|()| true).unwrap(),
+            Err(_) => world.replica.apply_backlog().unwrap() || world.replica.advance().unwrap(),
+        };
+        world.heed();
+        longest = longest.max(world.replica.machine.applied().0 - before.0);
+        if !any {
+            return longest;
+        }
+    }
+}
+
+#[test]
+fn entries_that_have_waited_for_a_long_one_or_for_a_restart_are_applied_in_small_steps() {
+    let mut world = World::new();
+    world.pass_ms(1500);
+    let keys: Vec<_> = (0..10_000).map(|n| format!("k{n}")).collect();
+    let set = format!("SET large {}", "v".repeat(200_000));
+    let mut long_entry = None;
+    for command in [format!("DEL {}", keys.join(" "))].iter().chain([&set; 12]) {
+        world.command(command);
+        // The command does not wait for others then.
+        world.replica.stamp_wanted_ms = world.replica.machine.keyspace().stamp_ms() + 1;
+        loop {
+            let busy = world.turn();
+            let work = world.outside.work.lock().unwrap().pop_back();
+            match work {
+                Some(work) if long_entry.is_none() && world.replica.long_entries.is_busy() => {
+                    long_entry = Some(work);
+                }
+                Some(work) => work(),
+                None if !busy => break,
+                None => {}
+            }
+        }
+    }
+    assert_eq!(world.replica.long_entries.unapplied().count(), 13);
+    long_entry.unwrap()();
+    assert_eq!(longest_step(&mut world), 3, "the long entry, and two others");
+    assert_eq!(world.replica.long_entries.unapplied().count(), 0);
+
+    let (disk, applied) = (Arc::clone(&world.replica.env.disk), world.replica.machine.applied());
+    drop(world);
+    let mut world = World::on(disk);
+    let mut longest = longest_step(&mut world);
+    loop {
+        let Some(work) = world.outside.work.lock().unwrap().pop_front() else { break };
+        work();
+        longest = longest.max(longest_step(&mut world));
+    }
+    assert!(longest <= 3 && world.replica.machine.applied() >= Index(applied.0 - 1), "{longest}");
 }
 
 scripts! { write read transaction expiry waiting script members snapshot }
