@@ -9,6 +9,7 @@ use quorate_engine::EngineError;
 
 use crate::codec::Decoder;
 use crate::record::Brief;
+use crate::space::KeyBuf;
 use crate::store::{Store, first_keys};
 use crate::types::hash::expiry;
 use crate::{once, slot, space, staging, system, watch};
@@ -82,11 +83,7 @@ pub(crate) fn clear(store: &mut Store, budget: usize) -> Result<usize, EngineErr
     while let Some((key, _)) = store.first_of(&system::orphan_prefix())? {
         let (object, part) = system::parts_of_orphan_key(&key)?;
         let elements = space::sub(object, part);
-        let found = first_keys(store, elements.as_slice(), &elements.end(), budget - cleared)?;
-        for element in &found {
-            store.delete(element)?;
-        }
-        cleared += found.len();
+        cleared += clear_elements(store, &elements, budget - cleared)?;
         if cleared >= budget {
             return Ok(cleared);
         }
@@ -94,6 +91,25 @@ pub(crate) fn clear(store: &mut Store, budget: usize) -> Result<usize, EngineErr
     }
     store.look_for_garbage()?;
     Ok(cleared)
+}
+
+/// Removes up to `budget` records whose keys begin with `prefix`; returns their number.
+fn clear_elements(store: &mut Store, prefix: &KeyBuf, budget: usize) -> Result<usize, EngineError> {
+    // The keys share one buffer: an allocation for each would cost as much as removing it.
+    let (mut keys, mut ends) = (Vec::new(), Vec::new());
+    if budget > 0 {
+        store.engine().visit(prefix.as_slice(), &prefix.end(), &mut |key, _| {
+            keys.extend_from_slice(key);
+            ends.push(keys.len());
+            if ends.len() < budget { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
+        })?;
+    }
+    let mut start = 0;
+    for &end in &ends {
+        store.delete(keys.get(start..end).unwrap_or_default())?;
+        start = end;
+    }
+    Ok(ends.len())
 }
 
 /// Removes up to `budget` keys of a flushed database with their index entries; returns their
@@ -203,7 +219,7 @@ pub(crate) fn run(
 pub(crate) fn next_expiry_ms(store: &Store) -> Result<Option<u64>, EngineError> {
     let mut earliest = None;
     for space in [space::EXPIRY, space::FIELDS] {
-        if let Some((key, _)) = store.first_of(&space::KeyBuf::new(space))? {
+        if let Some((key, _)) = store.first_of(&KeyBuf::new(space))? {
             let (expire_ms, ..) = space::parts_of_expiry(&key)?;
             earliest = Some(earliest.map_or(expire_ms, |other: u64| other.min(expire_ms)));
         }

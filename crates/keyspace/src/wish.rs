@@ -1,5 +1,5 @@
-//! What a command waits for that finds nothing (BLPOP). The replica does the waiting: here it answers
-//! nil at once, as it does in MULTI and in scripts.
+//! What a command waits for that finds nothing (BLPOP). The replica does the waiting: here it
+//! answers nil at once, as it does in MULTI and in scripts.
 
 use quorate_api::command::{Family, Flags};
 use quorate_api::{Args, CommandId as Id, OwnedArgs, Reply, Spec, command};
@@ -95,6 +95,8 @@ impl Keyspace {
 
 #[cfg(test)]
 mod tests {
+    use std::time::Duration;
+
     use super::*;
     use crate::testing::Play;
 

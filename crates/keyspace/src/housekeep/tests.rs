@@ -3,6 +3,7 @@
 use quorate_engine::engine::Visitor;
 use quorate_engine::{EngineError, Found, Reader, View};
 
+use super::state::Housekeeping;
 use super::*;
 use crate::frozen::Rehearsal;
 use crate::testing::{Play, audit, hex, play, records};

@@ -6,6 +6,7 @@ use quorate_engine::{EngineError, Found};
 use super::dictionary::{self, Dictionary, Spread};
 use super::{Kind, packed};
 use crate::applying::Applying;
+use crate::hint;
 use crate::record::{Brief, Encoding, Head};
 use crate::stop::Stop;
 use crate::store::Place;
@@ -147,6 +148,23 @@ impl<'k> Editing<'k> {
                 Ok(packed::find(bytes, name).map(|element| Found::Small(element.value)))
             }
             Form::Spread(spread) => on.store.engine().get(spread.key(name).as_slice()),
+        }
+    }
+
+    /// A hint for a command with many elements that has come to its `nth`. `names` are those from
+    /// there on.
+    #[inline]
+    pub(crate) fn expect(
+        &self,
+        on: &Applying<'_>,
+        nth: usize,
+        names: impl ExactSizeIterator<Item: AsRef<[u8]>>,
+    ) {
+        if let Form::Spread(spread) = &self.form
+            && nth.is_multiple_of(hint::EXPECTED_MAX)
+            && names.len() > 2
+        {
+            hint::give(on.store.engine(), names.map(|name| spread.key(name.as_ref())));
         }
     }
 

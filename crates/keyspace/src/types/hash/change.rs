@@ -21,8 +21,9 @@ pub(crate) fn hset(on: &mut Applying<'_>, id: CommandId, args: Args<'_>) -> Outc
     }
     let mut hash = open(on, args)?;
     let mut added = 0;
-    let mut rest = args.iter_from(2);
-    while let (Some(field), Some(value)) = (rest.next(), rest.next()) {
+    for (nth, at) in (2..args.len()).step_by(2).enumerate() {
+        let (field, value) = (args.at(at), args.at(at + 1));
+        hash.expect(on, nth, args.iter_from(at).step_by(2));
         expiry::settle(on, &mut hash, field)?;
         // A new value does not expire.
         expiry::forget(on, &mut hash, field)?;

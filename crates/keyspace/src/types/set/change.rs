@@ -40,7 +40,8 @@ pub(super) fn fill(
 pub(super) fn sadd(on: &mut Applying<'_>, args: Args<'_>) -> Outcome {
     let mut set = Editing::open(on, args.at(1), Kind::Set)?;
     let mut added = 0;
-    for member in args.iter_from(2) {
+    for (nth, member) in args.iter_from(2).enumerate() {
+        set.expect(on, nth, args.iter_from(2 + nth));
         added += i64::from(add(on, &mut set, member)?);
     }
     set.close(on)?;
@@ -51,7 +52,8 @@ pub(super) fn sadd(on: &mut Applying<'_>, args: Args<'_>) -> Outcome {
 pub(super) fn srem(on: &mut Applying<'_>, args: Args<'_>) -> Outcome {
     let mut set = Editing::open(on, args.at(1), Kind::Set)?;
     let mut removed = 0;
-    for member in args.iter_from(2) {
+    for (nth, member) in args.iter_from(2).enumerate() {
+        set.expect(on, nth, args.iter_from(2 + nth));
         removed += i64::from(set.remove(on, member)?);
     }
     set.close(on)?;

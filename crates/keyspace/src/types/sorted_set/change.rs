@@ -125,7 +125,8 @@ pub(super) fn zadd(on: &mut Applying<'_>, id: Id, args: Args<'_>) -> Outcome {
     let scores = std::iter::once(first).chain(others.collect::<Result<Vec<_>, _>>()?);
     let mut set = Members::open(on, args.at(1))?;
     let (mut added, mut changed, mut last) = (0, 0, Reply::Nil);
-    for (score, member) in scores.zip(args.iter_from(at + 1).step_by(2)) {
+    for (nth, (score, member)) in scores.zip(args.iter_from(at + 1).step_by(2)).enumerate() {
+        set.all().expect(on, nth, args.iter_from(at + 1 + 2 * nth).step_by(2));
         let (what, score) = options.add(on, &mut set, member, score)?;
         last = if matches!(what, Added::Refused) { Reply::Nil } else { Reply::Double(score) };
         added += i64::from(matches!(what, Added::New));

@@ -32,6 +32,11 @@ impl<'k> Members<'k> {
         Ok(Self(Editing::new(on, place, old, Kind::Zset)))
     }
 
+    /// The members by name.
+    pub(super) fn all(&self) -> &Editing<'k> {
+        &self.0
+    }
+
     /// The number of members.
     pub(super) fn len(&self) -> u64 {
         self.0.len()
