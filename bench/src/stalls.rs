@@ -21,6 +21,9 @@ const ADDED: u32 = 200;
 /// For each element, housekeeping is given this long after a DEL.
 const CLEANING: Duration = Duration::from_micros(3);
 
+/// The pause between filling a collection and measuring.
+const SETTLE: Duration = Duration::from_millis(500);
+
 /// The commands of one type. The collection is `large`, and a result is `to`.
 struct Type {
     name: &'static str,
@@ -100,6 +103,8 @@ fn measure(port: u16, kind: &Type, elements: u32) -> Result<(), Fault> {
         let each = if kind.name == "stream" { 1 } else { batch.len() };
         client.ask(&batch.chunks(each).map(|some| add(&some.join(" "))).collect::<Vec<_>>())?;
     }
+    // The last commands of the filling are long, and followers apply them later.
+    thread::sleep(SETTLE);
     let name = |command: &str| format!("{command} ({})", kind.name);
     row(port, &name(&format!("{} of one, {ADDED} times", kind.add)), || {
         (0..ADDED).try_for_each(|n| client.ask(&[add(&(kind.element)(elements + n))]).map(drop))
