@@ -54,7 +54,6 @@ fn is_privileged() -> bool {
     /// `AT_SECURE`, see getauxval(3).
     const SECURE: usize = 23;
     let Ok(vector) = std::fs::read("/proc/self/auxv") else { return true };
-    #[expect(clippy::host_endian_bytes, reason = "the kernel writes this machine's words")]
     let words: Vec<_> = vector.as_chunks().0.iter().copied().map(usize::from_ne_bytes).collect();
     words.as_chunks().0.iter().any(|[kind, value]| *kind == SECURE && *value != 0)
 }

@@ -71,7 +71,7 @@ pub struct Config {
     /// Writes that grow the data are refused when the engine holds more.
     pub max_memory_bytes: u64,
     /// A snapshot is made when the log since the last one is larger than this, and larger than the
-    /// data.
+    /// data. Data that are larger than this get one sooner while writes are few.
     pub snapshot_log_bytes: u64,
     /// Entries that stay in the log after a snapshot, so that a member which lags a little needs no
     /// snapshot. They take at most a quarter of `snapshot_log_bytes`, or 1 MiB if that is more.

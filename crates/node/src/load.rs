@@ -1,8 +1,8 @@
 //! Loads the memory engine's snapshot at start, while other tasks of the thread go on.
 //!
 //! A lane reads and checks the file. The node's own thread builds the state, because the allocator
-//! keeps memory by thread: a state that a lane has built gets no huge pages, and what the node later
-//! frees of it can't be used for new keys.
+//! keeps memory by thread: a state that a lane has built gets no huge pages, and what the node
+//! later frees of it can't be used for new keys.
 
 use std::future::poll_fn;
 use std::io;

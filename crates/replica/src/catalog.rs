@@ -1,4 +1,5 @@
-//! The catalog: what is replicated about the cluster as a whole, and not about one group.
+//! The catalog: the table of members and the cluster format, as this group's log has set them
+//! (`docs/decisions/0030`).
 //!
 //! It is stored in system records, so it changes atomically with the entry that changes it, and it
 //! travels in snapshots.

@@ -23,7 +23,7 @@ pub struct Settings {
     /// this replica.
     pub max_memory_bytes: u64,
     /// A snapshot is made when the log since the last one is larger than this, and larger than the
-    /// data.
+    /// data. Data that are larger than this get one sooner while writes are few.
     pub snapshot_log_bytes: u64,
     /// Entries that stay in the log after a snapshot.
     pub entries_kept: u64,

@@ -259,9 +259,10 @@ const DATA: Family = Family {
         Flag::value(
             "snapshot-log-size",
             "SIZE",
-            "The log is cut when it has grown by this much, and with --engine memory by at least \
-             the size of the data. A snapshot is made before, or with --engine disk the data are \
-             flushed. At least 1kb.",
+            "The log is cut when it has grown by this much. A snapshot is made before, or with \
+             --engine disk the data are flushed. With --engine memory and more data than this, the \
+             log may grow to the size of the data while there are many writes, and is cut sooner \
+             while there are few. At least 1kb.",
         )
         .default("256mb"),
         Flag::value(

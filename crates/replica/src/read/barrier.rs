@@ -328,7 +328,7 @@ impl Replica {
         self.want_stamp(stamp_ms);
     }
 
-    /// Executes a read again when `stamp_ms` is applied, and the later ones of its session after it.
+    /// Executes a read again when `stamp_ms` is applied, and then the later ones of its session.
     pub(crate) fn park_read(&mut self, stamp_ms: u64, now_ms: u64, part: &[u8], waiter: Waiter) {
         let (later, since) = (waiter.park(stamp_ms), self.now());
         self.reads.park(stamp_ms, now_ms.max(stamp_ms), since, part, waiter);

@@ -102,7 +102,7 @@ impl Waiter {
             let at = usize::try_from(number - state.base).ok()?;
             let answer = state.answers.get_mut(at)?.take()?;
             state.reads += 1;
-            let waiter = Waiter::new(&self.pipeline, number, kind, None);
+            let waiter = Self::new(&self.pipeline, number, kind, None);
             Some(Retracted { waiter, now_ms, part, answer })
         };
         later.into_iter().filter_map(retract).collect()

@@ -307,7 +307,7 @@ fn lost_reads_go_again_in_their_order_and_before_what_was_held_behind_them() {
 fn reads_behind_one_that_is_executed_again_are_executed_again() {
     let pipeline = Pipeline::default();
     let [before, cold, hot, other_cold, last] = [(); 5].map(|()| go(&pipeline, READ));
-    [&before, &cold, &other_cold].map(Waiter::leave_for_lane);
+    [&before, &cold, &other_cold].into_iter().for_each(Waiter::leave_for_lane);
     hot.keep_part(7, b"hot");
     assert!(hot.answer(Ok(Reply::Int(-1)), 1).is_none());
 

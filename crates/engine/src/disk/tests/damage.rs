@@ -3,6 +3,7 @@
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
 use super::*;
+use crate::disk::errors::damage;
 
 /// One flipped bit in a table's index once became a read at a position that no file can have.
 #[test]
