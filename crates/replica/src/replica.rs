@@ -425,7 +425,8 @@ impl Replica {
     /// How long a command that may have taken effect waits. It waits longer during a long entry,
     /// which is known to end.
     pub(crate) fn long_patience(&self) -> Duration {
-        let times = if self.long_entries.is_busy() { PATIENCE_TIMES } else { 1 };
+        let is_delayed = self.long_entries.are_delaying(self.machine.applied());
+        let times = if is_delayed { PATIENCE_TIMES } else { 1 };
         self.settings.patience.saturating_mul(times)
     }
 

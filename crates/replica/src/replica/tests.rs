@@ -507,8 +507,13 @@ fn entries_that_have_waited_for_a_long_one_or_for_a_restart_are_applied_in_small
     }
     assert_eq!(world.replica.long_entries.unapplied().count(), 13);
     long_entry.unwrap()();
-    assert_eq!(longest_step(&mut world), 3, "the long entry, and two others");
+    let (patience, before) = (world.replica.settings.patience, world.replica.machine.applied());
+    world.replica.take_report(world.finished.try_recv().unwrap()).unwrap();
+    assert_eq!(world.replica.machine.applied().0 - before.0, 3, "the long entry, and two others");
+    assert!(world.replica.long_patience() > patience, "the others' clients are not given up");
+    assert_eq!(longest_step(&mut world), 2);
     assert_eq!(world.replica.long_entries.unapplied().count(), 0);
+    assert_eq!(world.replica.long_patience(), patience);
 
     let (disk, applied) = (Arc::clone(&world.replica.env.disk), world.replica.machine.applied());
     drop(world);
