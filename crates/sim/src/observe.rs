@@ -19,11 +19,22 @@ use crate::check::violation::Violation;
 use crate::world::HostId;
 use crate::world::rng::fold;
 
-/// All records are hashed at every index that is a multiple of this, unless they are hashed at
-/// every index.
+/// See [`Hashing::Sometimes`].
 const CONTENT_EVERY: u64 = 16;
 /// How many violations are reported; the others follow from them.
 const TOLD_MAX: usize = 3;
+
+/// At which indexes all records of a member are hashed, to compare them with the others'.
+#[derive(Clone, Copy, Debug, Default)]
+pub enum Hashing {
+    /// At none: for counting what the product itself costs.
+    Never,
+    /// At the multiples of a small number.
+    #[default]
+    Sometimes,
+    /// At every index.
+    Always,
+}
 
 /// Observes the members of a run.
 #[derive(Default)]
@@ -31,8 +42,7 @@ pub struct Watch {
     checks: RefCell<Checks>,
     moments: RefCell<Vec<(HostId, Moment)>>,
     leased: Cell<u64>,
-    /// True when all records are hashed at every index.
-    every_index: Cell<bool>,
+    hashing: Cell<Hashing>,
 }
 
 /// The connection between one process and the checks. Checks know nodes, but faults know hosts.
@@ -68,9 +78,9 @@ impl fmt::Debug for Watch {
 }
 
 impl Watch {
-    /// From now on all records are hashed at every index.
-    pub fn look_at_every_index(&self) {
-        self.every_index.set(true);
+    /// Sets when all records are hashed from here on.
+    pub fn set_hashing(&self, hashing: Hashing) {
+        self.hashing.set(hashing);
     }
 
     /// The moments since the last call, and their hosts.
@@ -150,7 +160,11 @@ impl Observer for Seat {
     fn applied(&self, node: NodeId, entry: Applied, state: &Keyspace) {
         let checks = &mut *self.watch.checks.borrow_mut();
         let Applied { index, term, known_in } = entry;
-        let looks = self.watch.every_index.get() || index.0.is_multiple_of(CONTENT_EVERY);
+        let looks = match self.watch.hashing.get() {
+            Hashing::Never => false,
+            Hashing::Sometimes => index.0.is_multiple_of(CONTENT_EVERY),
+            Hashing::Always => true,
+        };
         let content = if looks { content(state) } else { None };
         let held = State { digest: state.digest(), content };
         let violation = checks.machines.applied(node, index, term, held);

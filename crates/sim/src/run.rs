@@ -20,6 +20,7 @@ use crate::engines::Engines;
 use crate::fault::kind::Tally;
 use crate::fault::{Act, Ambush, Effects, FaultKind, Plan, Profile, Scene, Step};
 use crate::history::History;
+use crate::observe::Hashing;
 use crate::world::{Chance, Ending, HostId, Kill, Recording, SimTime, World};
 
 /// At the end, sessions have this much time to finish what they have begun.
@@ -297,7 +298,7 @@ impl<'a> Run<'a> {
         let cluster = Cluster::new(world, setup.nodes, setup.spares, boot, setup.sizes)
             .with_engines(setup.engines);
         if world.chance("content").one_in(CONTENT_SEEDS) {
-            cluster.watch().look_at_every_index();
+            cluster.watch().set_hashing(Hashing::Always);
         }
         let mut clients = Clients::new(world.clock(), cluster.addresses());
         clients.names = plan.rests() < NAMES_LAST;

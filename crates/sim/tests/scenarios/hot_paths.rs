@@ -3,6 +3,7 @@
 
 use std::time::Duration;
 
+use quorate_sim::observe::Hashing;
 use quorate_sim::resp::Frame;
 
 use crate::sim::Sim;
@@ -26,6 +27,7 @@ fn frequent_commands_are_answered() {
         config.scrub_every = Duration::from_secs(3600);
     };
     let mut sim = Sim::with(1, 3, |_| (), roomy, |_| ());
+    sim.cluster.watch().set_hashing(Hashing::Never);
     sim.run_for(Duration::from_secs(2));
     let (leader, value) = (sim.leader().unwrap(), "v".repeat(100));
     for words in [
