@@ -4,6 +4,7 @@ pub(crate) mod addressees;
 pub(crate) mod backlog;
 pub(crate) mod carry;
 pub(crate) mod error;
+pub(crate) mod lag;
 pub(crate) mod long_entries;
 pub(crate) mod machine;
 mod rehearsal;

@@ -21,6 +21,7 @@ use quorate_consensus::{
 use quorate_engine::EngineKind;
 use quorate_env::{Env, Mono};
 
+use crate::apply::lag::Lag;
 use crate::apply::long_entries::state::LongEntries;
 use crate::apply::machine::Machine;
 use crate::apply::storage::state::Storage;
@@ -99,6 +100,7 @@ pub struct Replica {
     /// The state.
     pub machine: Machine,
     pub(crate) long_entries: LongEntries,
+    pub(crate) lag: Lag,
     pub(crate) out: Output,
     pub(crate) writes: Writes,
     pub(crate) scripts: Scripts,
@@ -243,6 +245,7 @@ impl Replica {
             group: None,
             machine,
             long_entries: LongEntries::default(),
+            lag: Lag::default(),
             out: Output::default(),
             writes: Writes::default(),
             scripts: Scripts::default(),
@@ -422,10 +425,10 @@ impl Replica {
         }
     }
 
-    /// How long a command that may have taken effect waits. It waits longer during a long entry,
-    /// which is known to end.
+    /// How long a command that may have taken effect waits. It waits longer during a long entry
+    /// or another [lag](crate::apply::lag), which are known to end.
     pub(crate) fn long_patience(&self) -> Duration {
-        let is_delayed = self.long_entries.are_delaying(self.machine.applied());
+        let is_delayed = self.long_entries.is_busy() || self.lag.lasts(self.now());
         let times = if is_delayed { PATIENCE_TIMES } else { 1 };
         self.settings.patience.saturating_mul(times)
     }

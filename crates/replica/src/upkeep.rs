@@ -8,6 +8,7 @@ use quorate_consensus::{GroupRole, NodeId};
 use quorate_engine::EngineStats;
 use quorate_keyspace::Keyspace;
 
+use crate::apply::lag::Progress;
 use crate::effects::Effect;
 use crate::frames::Frame;
 use crate::replica::{PATIENCE_TIMES, Replica, Stop};
@@ -35,6 +36,7 @@ impl Replica {
                 self.leaderless_ticks = self.leaderless_ticks.saturating_add(1);
             }
         }
+        self.watch_lag();
         self.tend_scripts();
         self.tend_staging();
         self.expire_writes();
@@ -54,6 +56,16 @@ impl Replica {
         self.tend_scrub()?;
         self.tend_dispute();
         Ok(())
+    }
+
+    fn watch_lag(&mut self) {
+        let last = self.storage.backlog.unapplied().next_back();
+        let progress = Progress {
+            applied: self.machine.applied(),
+            waiting: last.or(self.long_entries.unapplied().next_back()).map(|entry| entry.index),
+            is_busy: self.long_entries.is_busy(),
+        };
+        self.lag.observe(self.now(), progress, self.settings.patience);
     }
 
     fn expire_reads(&mut self) {

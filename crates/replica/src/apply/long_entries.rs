@@ -70,8 +70,6 @@ impl Replica {
             self.lanes.long_entries.submit(Box::new(move || drop(machine)));
             return Ok(());
         }
-        let last = self.long_entries.queue.back().or(self.storage.backlog.unapplied().next_back());
-        self.long_entries.delayed_until = last.unwrap_or(&entry).index;
         self.apply_by(&entry, |twin, out| {
             machine.keyspace_mut().take_counts(twin.keyspace());
             machine.keyspace_mut().take_listeners(twin.keyspace_mut());

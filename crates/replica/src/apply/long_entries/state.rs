@@ -2,7 +2,7 @@
 
 use std::collections::VecDeque;
 
-use quorate_consensus::{Committed, Index};
+use quorate_consensus::Committed;
 
 use crate::apply::error::ApplyError;
 use crate::apply::machine::{Machine, Owner, Told};
@@ -22,8 +22,6 @@ pub(crate) struct LongEntries {
     pub(super) under_way: Option<Committed>,
     pub(super) queue: VecDeque<Committed>,
     pub(super) queued_bytes: usize,
-    /// The last entry that has waited for one on the lane.
-    pub(super) delayed_until: Index,
 }
 
 impl LongEntries {
@@ -35,10 +33,5 @@ impl LongEntries {
     /// True while an entry is applied there.
     pub(crate) fn is_busy(&self) -> bool {
         self.under_way.is_some()
-    }
-
-    /// True while an entry is applied there, and until those that have waited for it are `applied`.
-    pub(crate) fn are_delaying(&self, applied: Index) -> bool {
-        self.is_busy() || applied < self.delayed_until
     }
 }

@@ -1,0 +1,84 @@
+//! Notices that committed entries wait long for their turn, although applying goes on.
+//!
+//! That happens behind a long entry, and when clients send more work than the engine does in the
+//! meantime. Their commands are certain to be answered, so they must not be given up as if there
+//! were no majority.
+
+use std::time::Duration;
+
+use quorate_consensus::Index;
+use quorate_env::Mono;
+
+/// An entry waits long if it waits for this fraction of the commands' patience.
+const LONG_PART: u32 = 4;
+
+/// How far applying has come.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Progress {
+    pub(crate) applied: Index,
+    /// The last entry that waits for its turn.
+    pub(crate) waiting: Option<Index>,
+    /// A long entry is on its lane.
+    pub(crate) is_busy: bool,
+}
+
+/// See the module.
+#[derive(Debug, Default)]
+pub(crate) struct Lag {
+    /// An entry that waits, and since when that is known.
+    watched: Option<(Index, Mono)>,
+    applied: Index,
+    lasts_until: Mono,
+}
+
+impl Lag {
+    /// On each tick. A lag lasts for one more `patience`, so that commands which it has held up
+    /// before they were committed get their turn.
+    pub(crate) fn observe(&mut self, now: Mono, progress: Progress, patience: Duration) {
+        let Progress { applied, waiting, is_busy } = progress;
+        let goes_on = std::mem::replace(&mut self.applied, applied) != applied;
+        let still_waiting = self.watched.filter(|(index, _)| applied < *index);
+        let is_long = still_waiting.is_some_and(|(_, at)| now.since(at) > patience / LONG_PART);
+        if is_busy || (is_long && goes_on) {
+            self.lasts_until = now + patience;
+        }
+        self.watched = still_waiting.or(waiting.map(|index| (index, now)));
+    }
+
+    /// True while commands must wait longer than usual.
+    pub(crate) fn lasts(&self, now: Mono) -> bool {
+        now < self.lasts_until
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// The tenths of a second, of 200, in which a lag lasts. `at` gives what is applied and committed
+    /// in each, and whether the lane is busy.
+    fn lags(at: impl Fn(u64) -> (u64, u64, bool)) -> Vec<u64> {
+        let mut lag = Lag::default();
+        let lasts = |tenth: &u64| {
+            let now = Mono::default() + Duration::from_millis(100 * tenth);
+            let (applied, committed, is_busy) = at(*tenth);
+            let waiting = (committed > applied).then_some(Index(committed));
+            let progress = Progress { applied: Index(applied), waiting, is_busy };
+            lag.observe(now, progress, Duration::from_secs(3));
+            lag.lasts(now)
+        };
+        (0..200).filter(lasts).collect()
+    }
+
+    #[test]
+    fn a_lag_lasts_while_a_long_backlog_is_worked_off_and_for_one_patience_more() {
+        assert_eq!(lags(|tenth| (tenth.min(100), 100, false)), Vec::from_iter(8..129));
+        assert_eq!(lags(|tenth| (0, 0, tenth < 50)), Vec::from_iter(0..79), "a long entry");
+    }
+
+    #[test]
+    fn short_waits_are_no_lag_and_neither_is_an_engine_that_is_stuck() {
+        assert_eq!(lags(|tenth| (tenth, tenth + 5, false)), []);
+        assert_eq!(lags(|_| (7, 100, false)), []);
+    }
+}
