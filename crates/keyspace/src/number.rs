@@ -4,7 +4,7 @@ use quorate_api::Reply;
 
 use crate::stop::Stop;
 
-/// The most bytes of an `i64` in decimal.
+/// The most bytes of an `i64` or a `u64` in decimal.
 const DECIMAL_BYTES_MAX: usize = 20;
 
 /// The integer in `bytes`, if they are its *only* decimal form: no spaces, no `+`, no leading
@@ -56,8 +56,19 @@ pub(crate) struct Decimal {
 impl Decimal {
     /// `number` in decimal.
     pub(crate) fn new(number: i64) -> Self {
+        let Self { mut bytes, mut start } = Self::unsigned(number.unsigned_abs());
+        if let Some(sign) = start.checked_sub(1).filter(|_| number < 0) {
+            if let Some(room) = bytes.get_mut(sign) {
+                *room = b'-';
+            }
+            start = sign;
+        }
+        Self { bytes, start }
+    }
+
+    /// The same without a sign.
+    pub(crate) fn unsigned(mut rest: u64) -> Self {
         let mut bytes = [b'0'; DECIMAL_BYTES_MAX];
-        let mut rest = number.unsigned_abs();
         let mut start = DECIMAL_BYTES_MAX;
         for (at, room) in bytes.iter_mut().enumerate().rev() {
             *room = b'0' + u8::try_from(rest % 10).unwrap_or_default();
@@ -66,12 +77,6 @@ impl Decimal {
             if rest == 0 {
                 break;
             }
-        }
-        if let Some(sign) = start.checked_sub(1).filter(|_| number < 0) {
-            if let Some(room) = bytes.get_mut(sign) {
-                *room = b'-';
-            }
-            start = sign;
         }
         Self { bytes, start }
     }
@@ -94,6 +99,7 @@ mod tests {
             assert_eq!(parse(text.as_bytes()), Some(number));
             assert_eq!(Decimal::new(number).as_bytes(), text.as_bytes());
         }
+        assert_eq!(Decimal::unsigned(u64::MAX).as_bytes(), b"18446744073709551615");
     }
 
     #[test]

@@ -4,7 +4,7 @@
 use quorate_api::Reply;
 
 use crate::codec::Decoder;
-use crate::number;
+use crate::number::{self, Decimal};
 use crate::stop::Stop;
 
 /// Redis reads no more bytes of an ID.
@@ -82,7 +82,8 @@ impl StreamId {
 
     /// The text for clients.
     pub(super) fn reply(self) -> Reply {
-        Reply::Bulk(format!("{}-{}", self.ms, self.seq).into())
+        let [ms, seq] = [self.ms, self.seq].map(Decimal::unsigned);
+        Reply::Bulk([ms.as_bytes(), b"-", seq.as_bytes()].concat().into())
     }
 }
 
