@@ -18,6 +18,9 @@ use crate::tools::Tools;
 /// How often a run is repeated if the leader has changed, because it then says nothing about leader
 /// or follower.
 const ATTEMPTS: usize = 3;
+/// Requests of a run with TLS and without pipelines. The handshakes are part of each run, and would
+/// be most of a short one.
+const TLS_REQUESTS: u64 = 200_000;
 /// The time for work that servers do after their last answer: followers append and apply.
 const SETTLE: Duration = Duration::from_millis(30);
 const REQUESTS_MAX: f64 = 5e6;
@@ -85,6 +88,9 @@ fn warm_up(
     let few = u64::try_from(parallel).context("connections")? * 10;
     let few = few.clamp(200, 10_000).min(flags.requests.unwrap_or(u64::MAX));
     let sample = measure(case, contender, fleet, few, flags)?;
+    if case.work == Work::GetTls {
+        return Ok(flags.requests.unwrap_or(TLS_REQUESTS * (case.pipeline as u64).isqrt()));
+    }
     let enough = (sample.ops_per_second * flags.seconds_per_run()).clamp(few as f64, REQUESTS_MAX);
     Ok(flags.requests.unwrap_or(enough as u64).min(large::requests_max(case.work)))
 }
