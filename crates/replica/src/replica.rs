@@ -21,7 +21,7 @@ use quorate_consensus::{
 use quorate_engine::EngineKind;
 use quorate_env::{Env, Mono};
 
-use crate::apply::lag::Lag;
+use crate::apply::lag::{Cause, Lag};
 use crate::apply::long_entries::state::LongEntries;
 use crate::apply::machine::Machine;
 use crate::apply::storage::state::Storage;
@@ -57,6 +57,9 @@ const CHANGE_TIMEOUTS: u32 = 3;
 
 /// Commands wait this many times longer during long work, which can take many seconds.
 pub(crate) const PATIENCE_TIMES: u32 = 8;
+/// And this many times longer while a backlog is worked off: a full one of sorted sets takes a slow
+/// disk most of a minute.
+const BACKLOG_PATIENCE_TIMES: u32 = 40;
 
 /// How long a refusal counts as recent. A refused node dials again well within this time.
 const LATELY: Duration = Duration::from_secs(5);
@@ -428,8 +431,11 @@ impl Replica {
     /// How long a command that may have taken effect waits. It waits longer during a long entry
     /// or another [lag](crate::apply::lag), which are known to end.
     pub(crate) fn long_patience(&self) -> Duration {
-        let is_delayed = self.long_entries.is_busy() || self.lag.lasts(self.now());
-        let times = if is_delayed { PATIENCE_TIMES } else { 1 };
+        let times = match self.lag.cause(self.now()) {
+            Some(Cause::Backlog) => BACKLOG_PATIENCE_TIMES,
+            Some(Cause::LongEntry) => PATIENCE_TIMES,
+            None => 1,
+        };
         self.settings.patience.saturating_mul(times)
     }
 

@@ -22,13 +22,23 @@ pub(crate) struct Progress {
     pub(crate) is_busy: bool,
 }
 
+/// What commands wait for.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Cause {
+    /// One entry, of which no progress can be seen.
+    LongEntry,
+    /// Many entries, which are applied one after the other.
+    Backlog,
+}
+
 /// See the module.
 #[derive(Debug, Default)]
 pub(crate) struct Lag {
     /// An entry that waits, and since when that is known.
     watched: Option<(Index, Mono)>,
     applied: Index,
-    lasts_until: Mono,
+    long_entry_until: Mono,
+    backlog_until: Mono,
 }
 
 impl Lag {
@@ -39,15 +49,20 @@ impl Lag {
         let goes_on = std::mem::replace(&mut self.applied, applied) != applied;
         let still_waiting = self.watched.filter(|(index, _)| applied < *index);
         let is_long = still_waiting.is_some_and(|(_, at)| now.since(at) > patience / LONG_PART);
-        if is_busy || (is_long && goes_on) {
-            self.lasts_until = now + patience;
+        if is_busy {
+            self.long_entry_until = now + patience;
+        } else if is_long && goes_on {
+            self.backlog_until = now + patience;
         }
         self.watched = still_waiting.or(waiting.map(|index| (index, now)));
     }
 
-    /// True while commands must wait longer than usual.
-    pub(crate) fn lasts(&self, now: Mono) -> bool {
-        now < self.lasts_until
+    /// Why commands must wait longer than usual, if they must.
+    pub(crate) fn cause(&self, now: Mono) -> Option<Cause> {
+        if now < self.backlog_until {
+            return Some(Cause::Backlog);
+        }
+        (now < self.long_entry_until).then_some(Cause::LongEntry)
     }
 }
 
@@ -55,9 +70,9 @@ impl Lag {
 mod tests {
     use super::*;
 
-    /// The tenths of a second, of 200, in which a lag lasts. `at` gives what is applied and committed
-    /// in each, and whether the lane is busy.
-    fn lags(at: impl Fn(u64) -> (u64, u64, bool)) -> Vec<u64> {
+    /// The tenths of a second, of 200, in which a lag has this `cause`. `at` gives what is applied
+    /// and committed in each, and whether the lane is busy.
+    fn lags(cause: Cause, at: impl Fn(u64) -> (u64, u64, bool)) -> Vec<u64> {
         let mut lag = Lag::default();
         let lasts = |tenth: &u64| {
             let now = Mono::default() + Duration::from_millis(100 * tenth);
@@ -65,20 +80,23 @@ mod tests {
             let waiting = (committed > applied).then_some(Index(committed));
             let progress = Progress { applied: Index(applied), waiting, is_busy };
             lag.observe(now, progress, Duration::from_secs(3));
-            lag.lasts(now)
+            lag.cause(now) == Some(cause)
         };
         (0..200).filter(lasts).collect()
     }
 
     #[test]
     fn a_lag_lasts_while_a_long_backlog_is_worked_off_and_for_one_patience_more() {
-        assert_eq!(lags(|tenth| (tenth.min(100), 100, false)), Vec::from_iter(8..129));
-        assert_eq!(lags(|tenth| (0, 0, tenth < 50)), Vec::from_iter(0..79), "a long entry");
+        assert_eq!(
+            lags(Cause::Backlog, |tenth| (tenth.min(100), 100, false)),
+            Vec::from_iter(8..129)
+        );
+        assert_eq!(lags(Cause::LongEntry, |tenth| (0, 0, tenth < 50)), Vec::from_iter(0..79));
     }
 
     #[test]
     fn short_waits_are_no_lag_and_neither_is_an_engine_that_is_stuck() {
-        assert_eq!(lags(|tenth| (tenth, tenth + 5, false)), []);
-        assert_eq!(lags(|_| (7, 100, false)), []);
+        assert_eq!(lags(Cause::Backlog, |tenth| (tenth, tenth + 5, false)), []);
+        assert_eq!(lags(Cause::Backlog, |_| (7, 100, false)), []);
     }
 }
