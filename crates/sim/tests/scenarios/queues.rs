@@ -316,3 +316,19 @@ fn nothing_is_popped_for_a_client_that_has_gone() {
     assert_eq!(sim.ask(leader, &["LLEN", "q"]).0, Frame::Int(1));
     assert_eq!(sim.ask(leader, &["SET", "k", "v"]).0, ok());
 }
+
+#[test]
+fn a_push_reaches_a_waiting_client_within_two_commits_wherever_both_are() {
+    let mut sim = Sim::new(5, 3);
+    let leader = sim.leader().unwrap();
+    for (waits_at, pushes_at) in (1..=3).flat_map(|one| (1..=3).map(move |two| (one, two))) {
+        let waiting = sim.begin(waits_at, &[&["BRPOP", "q", "0"]]);
+        sim.run_for(Duration::from_millis(300));
+        let before = sim.status(leader).applied;
+        assert_eq!(sim.ask(pushes_at, &["LPUSH", "q", "job"]).0, Frame::Int(1));
+        let popped = Frame::Array(vec![Frame::Bulk("q".into()), Frame::Bulk("job".into())]);
+        assert_eq!(sim.answers(waiting).remove(0).0, popped);
+        let commits = sim.status(leader).applied - before;
+        assert!(commits <= 2, "{commits} commits, from node {pushes_at} to node {waits_at}");
+    }
+}
