@@ -11,6 +11,8 @@ use quorate_env::Mono;
 
 /// An entry waits long if it waits for this fraction of the commands' patience.
 const LONG_PART: u32 = 4;
+/// A backlog may stand still for this multiple of the patience: for a long entry in it, or a flush.
+const PAUSE_TIMES: u32 = 4;
 
 /// How far applying has come.
 #[derive(Clone, Copy, Debug)]
@@ -37,6 +39,7 @@ pub(crate) struct Lag {
     /// An entry that waits, and since when that is known.
     watched: Option<(Index, Mono)>,
     applied: Index,
+    applied_at: Mono,
     long_entry_until: Mono,
     backlog_until: Mono,
 }
@@ -51,7 +54,13 @@ impl Lag {
         let is_long = still_waiting.is_some_and(|(_, at)| now.since(at) > patience / LONG_PART);
         if is_busy {
             self.long_entry_until = now + patience;
-        } else if is_long && goes_on {
+        }
+        if goes_on {
+            self.applied_at = now;
+        }
+        let pauses =
+            now < self.backlog_until && now.since(self.applied_at) < patience * PAUSE_TIMES;
+        if is_long && (goes_on || pauses) {
             self.backlog_until = now + patience;
         }
         self.watched = still_waiting.or(waiting.map(|index| (index, now)));
@@ -92,6 +101,14 @@ mod tests {
             Vec::from_iter(8..129)
         );
         assert_eq!(lags(Cause::LongEntry, |tenth| (0, 0, tenth < 50)), Vec::from_iter(0..79));
+    }
+
+    #[test]
+    fn a_backlog_of_long_entries_is_one_too_unless_it_stands_still() {
+        let slowly = lags(Cause::Backlog, |tenth| (tenth / 50, 100, true));
+        assert_eq!(slowly, Vec::from_iter(50..200));
+        let stuck = lags(Cause::Backlog, |tenth| (tenth.min(10), 100, false));
+        assert_eq!(stuck, Vec::from_iter(8..159));
     }
 
     #[test]
