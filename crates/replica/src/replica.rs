@@ -57,8 +57,7 @@ const CHANGE_TIMEOUTS: u32 = 3;
 
 /// Commands wait this many times longer during long work, which can take many seconds.
 pub(crate) const PATIENCE_TIMES: u32 = 8;
-/// And this many times longer while a backlog is worked off: a full one of sorted sets takes a slow
-/// disk most of a minute.
+/// And this many times longer while a backlog is worked off: a full one has many long entries.
 const BACKLOG_PATIENCE_TIMES: u32 = 40;
 
 /// How long a refusal counts as recent. A refused node dials again well within this time.

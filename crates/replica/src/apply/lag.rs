@@ -1,7 +1,7 @@
 //! Notices that committed entries wait long for their turn, although applying goes on.
 //!
 //! That happens behind a long entry, and when clients send more work than the engine does in the
-//! meantime. Their commands are certain to be answered, so they must not be given up as if there
+//! meantime. Their commands only wait for their turn, so they must not be given up as if there
 //! were no majority.
 
 use std::time::Duration;
