@@ -114,6 +114,9 @@ pub trait Reader {
     /// at a time.
     fn expect(&self, _keys: &[&[u8]]) {}
 
+    /// The same for calls of [`Reader::nth`], each with its `from` and `before`.
+    fn expect_nth(&self, _places: &[(&[u8], usize)]) {}
+
     /// Visits the records with `from <= key < to` in ascending byte order (`to` empty: to the end).
     ///
     /// # Errors
@@ -344,6 +347,10 @@ impl<E: Reader + ?Sized> Reader for Box<E> {
 
     fn expect(&self, keys: &[&[u8]]) {
         (**self).expect(keys);
+    }
+
+    fn expect_nth(&self, places: &[(&[u8], usize)]) {
+        (**self).expect_nth(places);
     }
 
     fn visit(&self, from: &[u8], to: &[u8], visitor: Visitor<'_>) -> Result<(), EngineError> {

@@ -22,10 +22,12 @@ mod leaf;
 mod ledger;
 mod node;
 mod path;
+mod prefetch;
 mod reclaim;
 mod sizes;
 #[cfg(test)]
 mod tests;
+mod tombstone;
 mod tree;
 mod twin;
 mod value;
@@ -39,19 +41,11 @@ use bytes::{Bytes, BytesMut};
 
 use self::node::SharedNode;
 pub use self::reclaim::Reclaim;
+pub(crate) use self::tombstone::is_gone;
 use self::tree::Tree;
 use self::value::{NewValue, SMALL_BYTES_MAX};
 use crate::engine::{Engine, EngineError, EngineStats, Found, Reader, View, Visitor};
 use crate::twin::Twin;
-
-/// The tombstone of an engine that lies over another state. Its address tells it from any value: no
-/// other buffer has that address.
-pub(crate) static GONE: [u8; 1] = [0];
-
-/// True for the value that [`MemoryEngine::put_tombstone`] writes.
-pub(crate) fn is_gone(value: &[u8]) -> bool {
-    std::ptr::eq(value.as_ptr(), GONE.as_ptr())
-}
 
 /// An engine that keeps everything in memory.
 ///
@@ -102,13 +96,8 @@ impl MemoryEngine {
 
     /// Notes that `key` is deleted in the state below this one.
     pub(crate) fn put_tombstone(&mut self, key: &[u8]) {
-        self.put_as_given(key, Bytes::from_static(&GONE));
-    }
-
-    /// Sets `key` to `value` without copying it, however small it is: the value keeps its address.
-    fn put_as_given(&mut self, key: &[u8], value: Bytes) {
         self.in_batch = true;
-        self.tree.put(key, NewValue::Given(value));
+        self.tree.put(key, NewValue::Copied(&tombstone::GONE));
     }
 }
 
@@ -136,13 +125,17 @@ impl Reader for MemoryEngine {
         self.tree.expect(keys);
     }
 
+    fn expect_nth(&self, places: &[(&[u8], usize)]) {
+        self.tree.expect_nth(places);
+    }
+
     fn visit(&self, from: &[u8], to: &[u8], visitor: Visitor<'_>) -> Result<(), EngineError> {
-        visit::up(self.tree.root(), from, to, visitor);
+        self.tree.visit(from, to, visitor);
         Ok(())
     }
 
     fn visit_back(&self, from: &[u8], to: &[u8], visitor: Visitor<'_>) -> Result<(), EngineError> {
-        visit::back(self.tree.root(), from, to, visitor);
+        self.tree.visit_back(from, to, visitor);
         Ok(())
     }
 
@@ -152,7 +145,7 @@ impl Reader for MemoryEngine {
         to: &[u8],
         before: usize,
     ) -> Result<Option<(Vec<u8>, Bytes)>, EngineError> {
-        Ok(visit::nth(self.tree.root(), from, to, before))
+        Ok(self.tree.nth(from, to, before))
     }
 }
 
@@ -161,7 +154,8 @@ impl Engine for MemoryEngine {
         if value.len() <= SMALL_BYTES_MAX {
             return self.put_copy(key, &value);
         }
-        self.put_as_given(key, value);
+        self.in_batch = true;
+        self.tree.put(key, NewValue::Given(value));
         Ok(())
     }
 
@@ -256,14 +250,14 @@ impl Reader for MemoryView {
 
     fn visit(&self, from: &[u8], to: &[u8], visitor: Visitor<'_>) -> Result<(), EngineError> {
         if let Some(root) = &self.root {
-            visit::up(root, from, to, visitor);
+            visit::up(root, tree::start(root, from), to, visitor);
         }
         Ok(())
     }
 
     fn visit_back(&self, from: &[u8], to: &[u8], visitor: Visitor<'_>) -> Result<(), EngineError> {
         if let Some(root) = &self.root {
-            visit::back(root, from, to, visitor);
+            visit::back(root, from, (!to.is_empty()).then(|| tree::start(root, to)), visitor);
         }
         Ok(())
     }

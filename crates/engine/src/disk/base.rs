@@ -28,7 +28,7 @@ use super::tables::Tables;
 use super::waste::{Pace, Waste};
 use super::wire::{self, META, Meta};
 use crate::engine::{EngineError, Found, View};
-use crate::memory::{GONE, is_gone};
+use crate::memory::is_gone;
 use crate::point::{self, Moment};
 
 /// Values of at least this length are stored outside of the tree's tables, so that compaction does
@@ -601,6 +601,3 @@ fn check_manifest(path: &Path) -> Result<(), EngineError> {
     }
     Ok(())
 }
-
-/// The overlay's marker for deleted records must never be written to the tree as a value.
-const _: () = assert!(GONE.len() == 1);

@@ -13,13 +13,17 @@ use std::cmp::Ordering;
 use std::ops::Range;
 
 use super::key::head;
-use super::sizes::LEAF_MAX;
+use super::prefetch::Lines;
+use super::sizes::{CELL_VALUE_BYTES_MAX, LEAF_MAX};
+use super::tombstone::is_gone;
 
 /// Capacities are multiples of this. With few sizes, the allocator can reuse for one leaf what
 /// another one has freed.
 const GROWTH_BYTES: usize = 128;
-/// Bytes of a cache line.
-pub(super) const LINE_BYTES: usize = 64;
+/// Set in the length of a value that is a tombstone.
+const TOMBSTONE: u8 = 0x80;
+
+const _: () = assert!(CELL_VALUE_BYTES_MAX < TOMBSTONE as usize);
 
 /// Invariant: the cells are sorted by key, and `starts[len]` is the length of `bytes`.
 #[derive(Debug)]
@@ -68,6 +72,12 @@ impl Cells {
         &self.bytes[self.value_range(at)]
     }
 
+    /// True when the value at `at` is a tombstone.
+    #[inline]
+    pub(super) fn is_tombstone(&self, at: usize) -> bool {
+        self.value_lens[at] & TOMBSTONE != 0
+    }
+
     /// True when there is a key at `at`, and it is `key`.
     #[inline]
     pub(super) fn is_at(&self, at: usize, key: &[u8]) -> bool {
@@ -101,6 +111,17 @@ impl Cells {
         low + usize::from(is_below(low))
     }
 
+    /// True when their first bytes show that `key` is between the keys at `at - 1` and `at`.
+    #[inline]
+    pub(super) fn is_before(&self, at: usize, key: &[u8]) -> bool {
+        let Some(prefix) = key.get(..self.start(0)) else { return false };
+        let wanted = head(key, prefix.len());
+        (1..self.len()).contains(&at)
+            && is_same(prefix, self.prefix())
+            && self.head(at - 1) < wanted
+            && wanted < self.head(at)
+    }
+
     /// True when `key` is above all keys, and there are some.
     #[inline]
     pub(super) fn is_after_last(&self, key: &[u8]) -> bool {
@@ -111,25 +132,23 @@ impl Cells {
             && (head < wanted || (head == wanted && self.suffix(last) < suffix))
     }
 
-    /// Loads the cell at `at` into the processor's cache; the result means nothing.
+    /// Prefetches what a lookup of the cell at `at` reads.
     #[inline]
-    pub(super) fn touch(&self, at: usize) -> usize {
-        let byte = |at: usize| self.bytes.get(at).copied().unwrap_or_default();
-        usize::from(byte(0) ^ byte(self.start(at)) ^ byte(self.start(at + 1).wrapping_sub(1)))
+    pub(super) fn prefetch(&self, at: usize) {
+        Lines::of(self.prefix()).prefetch();
+        Lines::of(&self.bytes[self.start(at)..self.start(at + 1)]).prefetch();
     }
 
-    /// Loads the cells into the processor's cache, for a search or an insertion.
+    /// What a removal of the cell at `at` moves.
     #[inline]
-    pub(super) fn touch_all(&self) -> usize {
-        const LINES_MAX: usize = 16;
-        let lines = self.bytes.iter().step_by(LINE_BYTES).take(LINES_MAX);
-        usize::from(lines.fold(0, |all, byte| all ^ byte))
+    pub(super) fn lines_after(&self, at: usize) -> Lines {
+        Lines::of(&self.bytes[self.start(at + 1)..])
     }
 
-    /// Loads the positions of the cells into the processor's cache.
+    /// What a search or an insertion may touch.
     #[inline]
-    pub(super) fn touch_starts(&self) -> usize {
-        self.start(0) ^ self.start(LEAF_MAX / 2) ^ self.start(LEAF_MAX) ^ self.len()
+    pub(super) fn lines(&self) -> Lines {
+        Lines::of(self.bytes.as_slice())
     }
 
     /// Inserts a cell at `at`. There must be room for one more.
@@ -170,8 +189,8 @@ impl Cells {
     pub(super) fn set_value(&mut self, at: usize, value: &[u8]) {
         let old = self.value_range(at);
         let end = old.start + value.len();
+        self.value_lens[at] = value_len(value);
         if end != old.end {
-            self.value_lens[at] = value_len(value);
             self.move_end(at, end);
         }
         self.bytes[old.start..end].copy_from_slice(value);
@@ -232,7 +251,7 @@ impl Cells {
     #[inline]
     fn value_range(&self, at: usize) -> Range<usize> {
         let end = self.start(at + 1);
-        end - usize::from(self.value_lens[at])..end
+        end - usize::from(self.value_lens[at] & !TOMBSTONE)..end
     }
 
     /// The first eight bytes of the suffix at `at`, as [`head`] has them.
@@ -336,7 +355,8 @@ fn offset(bytes: usize) -> u32 {
 
 #[inline]
 fn value_len(value: &[u8]) -> u8 {
-    u8::try_from(value.len()).expect("long values are stored apart")
+    let flag = if is_gone(value) { TOMBSTONE } else { 0 };
+    flag | u8::try_from(value.len()).expect("long values are stored apart")
 }
 
 /// How many bytes both begin with.

@@ -9,28 +9,27 @@
 
 use std::hint::black_box;
 
-use super::cells::LINE_BYTES;
 use super::heads::Spot;
-use super::key::{Key, Probe};
+use super::inner::Inner;
+use super::key::Probe;
+use super::leaf::Leaf;
 use super::node::{Node, SharedNode};
 use super::path::{Path, Paths};
+use super::prefetch::{Lines, Queue};
 use super::sizes::LEAF_MAX;
 
 /// Lookups under way at once: about as many as a core can have cache misses.
 const WIDTH: usize = 16;
-/// How many bytes of a value are loaded; the processor loads the rest by itself as it is read.
-/// Missing a cache line costs more when a value is overwritten than when it is read: the store
-/// waits for its line, and some later operations wait for the store (a load that spans two stores,
-/// a locked operation).
-const TOUCHED_BYTES: usize = 512;
+/// Long runs of lines are asked for this many lookups before they are used.
+const LEAD: usize = 3;
 
 /// One lookup on its way.
 #[derive(Debug)]
 struct Way<'a> {
     probe: Probe<'a>,
-    node: &'a SharedNode,
-    /// The separators around the node in its parent.
-    bounds: [Option<&'a Key>; 2],
+    node: &'a Node,
+    /// The node's parent, and its place there.
+    parent: Option<(&'a Inner, usize)>,
     /// Where the key belongs in the inner node.
     spot: Spot<'a>,
     path: Path,
@@ -38,98 +37,139 @@ struct Way<'a> {
     at: Option<usize>,
 }
 
-/// Loads into the processor's cache what looking up `keys` below `root` will touch.
-pub(super) fn expect(root: &SharedNode, keys: &[&[u8]], paths: &Paths) {
-    // A single lookup has nothing to overlap with.
-    for keys in keys.chunks(WIDTH).filter(|keys| keys.len() > 1) {
-        let mut ways: [Way<'_>; WIDTH] = std::array::from_fn(|nth| Way {
-            probe: keys.get(nth).map_or_else(Probe::default, |key| Probe::new(key)),
-            node: root,
-            bounds: [None; 2],
-            spot: Spot::Rank(0),
-            path: Path::default(),
-            at: None,
-        });
-        let (ways, _) = ways.split_at_mut(keys.len());
-        let mut level = 0;
-        // All leaves are equally deep.
-        while ways.first().is_some_and(|way| matches!(**way.node, Node::Inner(_))) {
-            descend(ways, level);
-            level += 1;
+impl<'a> Way<'a> {
+    fn leaf(&self) -> Option<&'a Leaf> {
+        self.node.as_leaf()
+    }
+
+    /// The separators around a leaf prove that a path is right for a key that is not there.
+    fn prefetch_bounds(&self) {
+        if let Some((parent, at)) = self.parent {
+            parent.bounds(at).into_iter().flatten().for_each(|key| Lines::of(key).prefetch());
         }
-        touch_leaves(ways);
-        for Way { probe, path, at, .. } in ways {
-            paths.set(probe.hash(), path.ending(level, at.unwrap_or(LEAF_MAX)));
-        }
+    }
+
+    /// The leaves after its own, as far as they have the same parent.
+    fn neighbours(&self) -> impl Iterator<Item = &'a SharedNode> + use<'a> {
+        self.parent.into_iter().flat_map(|(parent, at)| parent.children(at + 1))
     }
 }
 
-/// Takes all lookups one level down. Each step learns from the one before where to look; within a
-/// step no load waits for another.
+/// Prefetches what looking up `keys` below `root` will touch.
+pub(super) fn expect(root: &Node, keys: &[&[u8]], paths: &Paths, queue: &Queue) {
+    for keys in keys.chunks(WIDTH) {
+        at_leaves(root, keys.iter().copied(), paths, |ways| {
+            for way in &mut *ways {
+                let Some(leaf) = way.leaf() else { continue };
+                way.at = leaf.guess(&way.probe);
+                if let Some(at) = way.at {
+                    leaf.prefetch(at);
+                } else {
+                    way.prefetch_bounds();
+                }
+            }
+            for (leaf, at) in ways.iter().filter_map(|way| Some((way.leaf()?, way.at))) {
+                // A key that is not there may be inserted next.
+                let lines = at.map_or(Some(leaf.cells().lines()), |at| leaf.lines_of_change(at));
+                lines.into_iter().for_each(|lines| queue.push(lines));
+            }
+        });
+    }
+    (0..LEAD).for_each(|_| queue.step());
+}
+
+/// Prefetches what [`super::visit::nth`] will touch for each key to begin at and number of records
+/// to pass, and what removing the record that it finds will move.
+pub(super) fn expect_nth(root: &Node, places: &[(&[u8], usize)], paths: &Paths, queue: &Queue) {
+    for places in places.chunks(WIDTH) {
+        at_leaves(root, places.iter().map(|(from, _)| *from), paths, |ways| {
+            let prefetch = |ways: &[Way<'_>], nth: usize| {
+                let Some((way, (_, before))) = ways.get(nth).zip(places.get(nth)) else { return };
+                way.leaf().into_iter().for_each(|leaf| leaf.cells().lines().prefetch());
+                way.neighbours().take(leaves_for(*before)).for_each(|leaf| leaf.prefetch());
+            };
+            prefetch(ways, 0);
+            for (nth, (from, before)) in places.iter().enumerate() {
+                prefetch(ways, nth + 1);
+                let Some(way) = ways.get_mut(nth) else { break };
+                let Some(first) = way.leaf() else { break };
+                let mut at = way.at.insert(first.cells().rank(from)).saturating_add(*before);
+                let neighbours = way.neighbours().filter_map(|node| node.as_leaf());
+                for leaf in [first].into_iter().chain(neighbours) {
+                    if at < leaf.len() {
+                        leaf.cells().prefetch(at);
+                        queue.push(leaf.cells().lines_after(at));
+                        break;
+                    }
+                    at -= leaf.len();
+                }
+            }
+        });
+    }
+    (0..LEAD).for_each(|_| queue.step());
+}
+
+/// How many leaves after the first one may have to be counted, to pass `records`.
+fn leaves_for(records: usize) -> usize {
+    records.div_ceil(LEAF_MAX * 5 / 8)
+}
+
+/// Takes up to [`WIDTH`] lookups down to their leaves, calls `finish`, and remembers their paths.
+#[inline]
+fn at_leaves<'a>(
+    root: &'a Node,
+    mut keys: impl ExactSizeIterator<Item = &'a [u8]>,
+    paths: &Paths,
+    finish: impl FnOnce(&mut [Way<'a>]),
+) {
+    let count = keys.len();
+    // A single lookup has nothing to overlap with.
+    if count < 2 {
+        return;
+    }
+    let mut ways: [Way<'_>; WIDTH] = std::array::from_fn(|_| Way {
+        probe: keys.next().map_or_else(Probe::default, Probe::new),
+        node: root,
+        parent: None,
+        spot: Spot::Rank(0),
+        path: Path::default(),
+        at: None,
+    });
+    let (ways, _) = ways.split_at_mut(count);
+    let mut level = 0;
+    // All leaves are equally deep.
+    while ways.first().is_some_and(|way| way.leaf().is_none()) {
+        descend(ways, level);
+        level += 1;
+    }
+    finish(ways);
+    for Way { probe, path, at, .. } in ways {
+        paths.set(probe.hash(), path.ending(level, at.unwrap_or(LEAF_MAX)));
+    }
+}
+
+/// Takes all lookups one level down. Each step reads what the one before has prefetched.
 fn descend(ways: &mut [Way<'_>], level: u32) {
-    let mut touched = 0;
     if level > 0 {
         for way in &*ways {
-            if let Node::Inner(inner) = &**way.node {
-                // Also the count of the node's owners, which a write needs.
-                touched ^= inner.touch() ^ SharedNode::count(way.node);
+            if let Node::Inner(inner) = way.node {
+                inner.prefetch();
             }
         }
     }
     for way in &mut *ways {
-        if let Node::Inner(inner) = &**way.node {
+        if let Node::Inner(inner) = way.node {
             way.spot = inner.spot(&way.probe);
         }
     }
-    if level > 0 {
-        // A loop of its own: the processor looks only so many instructions ahead.
-        touched = ways.iter().fold(touched, |all, way| all ^ way.spot.touch());
-    }
     for way in ways {
-        if let Node::Inner(inner) = &**way.node {
+        if let Node::Inner(inner) = way.node {
             let at = way.spot.rank(&way.probe);
             way.path.set(level, at);
-            (way.node, way.bounds) = (inner.child(at), inner.bounds(at));
+            (way.node, way.parent) = (inner.child(at), Some((inner, at)));
+            way.node.prefetch();
+            // A load must wait for its line, and so keeps the loop from asking for too many.
+            black_box(way.leaf().is_some());
         }
     }
-    black_box(touched);
-}
-
-/// Loads the leaves, then the cells, then the long values.
-fn touch_leaves(ways: &mut [Way<'_>]) {
-    let mut touched = 0;
-    for way in &*ways {
-        if let Node::Leaf(leaf) = &**way.node {
-            touched ^= leaf.touch() ^ SharedNode::count(way.node);
-        }
-    }
-    for way in &mut *ways {
-        if let Node::Leaf(leaf) = &**way.node {
-            way.at = leaf.guess(&way.probe);
-        }
-    }
-    let mut values: [&[u8]; WIDTH] = [&[]; WIDTH];
-    for (way, value) in ways.iter().zip(&mut values) {
-        let Node::Leaf(leaf) = &**way.node else { continue };
-        let Some(at) = way.at else {
-            // A key that is not there may be inserted next, and the separators prove its path.
-            touched ^= way.bounds.iter().flatten().map(|key| key.as_slice().len()).sum::<usize>();
-            touched ^= leaf.cells().touch_all();
-            continue;
-        };
-        touched ^= leaf.cells().touch(at);
-        if let Some(apart) = leaf.value_apart(at) {
-            *value = apart.as_slice();
-        }
-    }
-    for value in values {
-        let value = value.get(..TOUCHED_BYTES).unwrap_or(value);
-        let mut at = 0;
-        while let Some(byte) = value.get(at) {
-            touched ^= usize::from(*byte);
-            at += LINE_BYTES;
-        }
-        touched ^= value.last().map_or(0, |byte| usize::from(*byte));
-    }
-    black_box(touched);
 }

@@ -13,8 +13,10 @@
 //! nodes for the same reason.)
 
 use std::cmp::Ordering;
+use std::ops::Range;
 
 use super::key::{INLINE_BYTES_MAX, Key, Probe, Words, head, words_padded};
+use super::prefetch;
 use super::sizes::INNER_MAX;
 
 /// Heads of a block: a cache line.
@@ -202,10 +204,10 @@ impl Heads {
         self.lines.blocks.as_flattened().get(..self.len).unwrap_or_default()
     }
 
-    /// Loads the tops into the processor's cache; the result means nothing.
-    pub(super) fn touch(&self) -> usize {
-        let [first, .., last] = &self.lines.tops;
-        usize::from(first < last)
+    /// Prefetches the tops.
+    #[inline]
+    pub(super) fn prefetch(&self) {
+        prefetch::Lines::of(&self.lines.tops).prefetch();
     }
 }
 
@@ -238,12 +240,16 @@ impl Lines {
 }
 
 impl Spot<'_> {
-    /// Loads what [`Spot::rank`] will read into the processor's cache; the result means nothing.
-    pub(super) fn touch(&self) -> usize {
-        match self {
-            Self::Rank(rank) => *rank,
-            Self::Block { heads, block, .. } => {
-                heads.lines.blocks.get(*block).map_or(0, |[head, ..]| usize::from(*head > 0))
+    /// Prefetches what [`Spot::rank`] will read, and returns the ranks that are still possible.
+    #[inline]
+    pub(super) fn prefetch(&self) -> Range<usize> {
+        match *self {
+            Self::Rank(rank) => rank..rank + 1,
+            Self::Block { heads, before, block, .. } => {
+                if let Some(block) = heads.lines.blocks.get(block) {
+                    prefetch::Lines::of(block).prefetch();
+                }
+                before + BLOCK * block..before + BLOCK * (block + 1)
             }
         }
     }

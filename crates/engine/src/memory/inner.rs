@@ -4,6 +4,7 @@ use super::heads::{HEADS_BYTES, Heads, Spot};
 use super::key::{Key, Probe};
 use super::ledger::key_bytes;
 use super::node::{Books, Node, SharedNode, own};
+use super::prefetch::Lines;
 use super::sizes::{ALLOCATION_BYTES, INNER_MAX};
 
 /// A deletion that leaves fewer children than this merges or refills the node.
@@ -73,15 +74,20 @@ impl Inner {
         self.len() < INNER_MIN
     }
 
-    /// Loads what a search reads first into the processor's cache; the result means nothing.
-    pub(super) fn touch(&self) -> usize {
-        self.heads.touch()
+    /// Prefetches what [`Inner::spot`] reads.
+    #[inline]
+    pub(super) fn prefetch(&self) {
+        self.heads.prefetch();
     }
 
-    /// Where `probe` belongs, as far as the data loaded by [`Inner::touch`] tell.
+    /// About where `probe` belongs. Prefetches what tells it exactly, and the children there.
     #[inline]
     pub(super) fn spot(&self, probe: &Probe<'_>) -> Spot<'_> {
-        self.heads.spot(&self.separators, probe)
+        let spot = self.heads.spot(&self.separators, probe);
+        let ranks = spot.prefetch();
+        let children = self.children.get(ranks.start..ranks.end.min(self.len()));
+        Lines::of(children.unwrap_or_default()).prefetch();
+        spot
     }
 
     /// The place of the child that `probe` belongs to.
@@ -119,11 +125,6 @@ impl Inner {
     /// The children from place `from` on.
     pub(super) fn children(&self, from: usize) -> impl Iterator<Item = &SharedNode> {
         self.children.iter().skip(from)
-    }
-
-    /// The children up to place `last`, in reverse order.
-    pub(super) fn children_back(&self, last: usize) -> impl Iterator<Item = &SharedNode> {
-        self.children.iter().take(last + 1).rev()
     }
 
     /// The separators.

@@ -4,7 +4,9 @@ use super::cells::Cells;
 use super::fingerprint::Fingerprints;
 use super::key::{Key, Probe};
 use super::node::{Books, Node};
+use super::prefetch::Lines;
 use super::sizes::{ALLOCATION_BYTES, LEAF_MAX};
+use super::tombstone::GONE;
 use super::value::{NewValue, Value};
 use super::values::Values;
 use crate::engine::Found;
@@ -92,10 +94,19 @@ impl Leaf {
         self.prints.find(probe.fingerprint(), |at| at < self.len())
     }
 
-    /// Loads the node into the processor's cache; the result means nothing.
+    /// Prefetches the cell of the record at `at`, and the place of its value.
     #[inline]
-    pub(super) fn touch(&self) -> usize {
-        self.cells.touch_starts() ^ usize::from(self.prints.at(0) ^ self.run)
+    pub(super) fn prefetch(&self, at: usize) {
+        self.cells.prefetch(at);
+        self.values.get(at).into_iter().for_each(|value| Lines::of(value).prefetch());
+    }
+
+    /// What a change of the record at `at` will touch besides.
+    #[inline]
+    pub(super) fn lines_of_change(&self, at: usize) -> Option<Lines> {
+        // A record without a value is part of an index: it is not overwritten, only removed.
+        let of_removal = || self.cells.value(at).is_empty().then(|| self.cells.lines_after(at));
+        self.values.get(at).map(Value::lines).or_else(of_removal)
     }
 
     /// The key at `at`.
@@ -106,11 +117,15 @@ impl Leaf {
     /// The value at `at`.
     #[inline]
     pub(super) fn value(&self, at: usize) -> Found<'_> {
-        self.values.get(at).map_or_else(|| Found::Small(self.cells.value(at)), Value::lend)
+        match self.values.get(at) {
+            Some(value) => value.lend(),
+            None if self.cells.is_tombstone(at) => Found::Lent(&GONE),
+            None => Found::Small(self.cells.value(at)),
+        }
     }
 
     /// The value at `at`, if it has an allocation of its own.
-    #[inline]
+    #[cfg(test)]
     pub(super) fn value_apart(&self, at: usize) -> Option<&Value> {
         self.values.get(at)
     }

@@ -4,6 +4,7 @@ use super::inner::Inner;
 use super::key::Key;
 use super::leaf::Leaf;
 use super::ledger::{Ledger, key_bytes};
+use super::prefetch::Lines;
 use super::reclaim::Reclaim;
 use super::value::Value;
 
@@ -27,6 +28,21 @@ impl Node {
             Self::Leaf(leaf) => Self::Leaf(leaf.copy()),
             Self::Inner(inner) => Self::Inner(inner.copy()),
         }
+    }
+
+    /// The leaf, if it is one.
+    #[inline]
+    pub(super) fn as_leaf(&self) -> Option<&Leaf> {
+        match self {
+            Self::Leaf(leaf) => Some(leaf),
+            Self::Inner(_) => None,
+        }
+    }
+
+    /// Prefetches the node and the count of its owners, which a write needs.
+    #[inline]
+    pub(super) fn prefetch(&self) {
+        Lines::counted(self).prefetch();
     }
 
     /// Resident bytes of the node and its keys.

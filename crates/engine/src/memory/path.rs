@@ -15,7 +15,7 @@ use super::fingerprint::hash_of;
 /// Levels of inner nodes that a path can hold: more than any memory can fill.
 const LEVELS_MAX: u32 = 7;
 /// How many paths are remembered. Keys that are expected together rarely share a place.
-const PATHS: usize = 512;
+const PATHS: usize = 1024;
 /// How many fingers are remembered: paths to the leaf that was used last for a run of keys.
 const FINGERS: usize = 64;
 /// Keys that agree in this many bytes are of one run: records of one kind in one collection.
@@ -39,6 +39,12 @@ impl Path {
         let mut path = Self(self.0 & !(u64::MAX << (8 * level.min(LEVELS_MAX))));
         path.set(level, at);
         path
+    }
+
+    /// The same path from one level higher, where it takes the place `at`.
+    #[inline]
+    pub(super) fn below(self, at: usize) -> Self {
+        Self(self.0 << 8 | at as u64)
     }
 
     /// Takes the next place.

@@ -1,6 +1,6 @@
 //! The live tree: looks up, inserts and removes, from the root down.
 
-use bytes::BytesMut;
+use bytes::{Bytes, BytesMut};
 
 use super::fingerprint::hash_of;
 use super::inner::{Inner, Split};
@@ -9,10 +9,12 @@ use super::leaf::Leaf;
 use super::ledger::Ledger;
 use super::node::{Books, Node, SharedNode, own};
 use super::path::{Path, Paths};
+use super::prefetch::Queue;
 use super::reclaim::Reclaim;
 use super::sizes::LEAF_MAX;
 use super::value::{NewValue, Value};
-use crate::engine::Found;
+use super::visit::{self, Ended, Start};
+use crate::engine::{Found, Visitor};
 
 /// A persistent B+tree: cloning the root freezes it.
 #[derive(Debug)]
@@ -20,6 +22,8 @@ pub(super) struct Tree {
     root: SharedNode,
     books: Books,
     paths: Paths,
+    /// Each operation takes one step.
+    prefetches: Queue,
 }
 
 impl Tree {
@@ -29,6 +33,7 @@ impl Tree {
             root: empty_root(),
             books: Books { live: empty_ledger(), reclaim },
             paths: Paths::new(),
+            prefetches: Queue::new(),
         }
     }
 
@@ -49,12 +54,57 @@ impl Tree {
 
     /// Prepares the lookups of `keys`.
     pub(super) fn expect(&self, keys: &[&[u8]]) {
-        super::expect::expect(&self.root, keys, &self.paths);
+        super::expect::expect(&self.root, keys, &self.paths, &self.prefetches);
+    }
+
+    /// Prepares calls of [`Tree::nth`].
+    pub(super) fn expect_nth(&self, places: &[(&[u8], usize)]) {
+        super::expect::expect_nth(&self.root, places, &self.paths, &self.prefetches);
+    }
+
+    /// See [`crate::Reader::visit`].
+    pub(super) fn visit(&self, from: &[u8], to: &[u8], visitor: Visitor<'_>) {
+        self.remember(visit::up(&self.root, self.start(from), to, visitor));
+    }
+
+    /// See [`crate::Reader::visit_back`].
+    pub(super) fn visit_back(&self, from: &[u8], to: &[u8], visitor: Visitor<'_>) {
+        let to = (!to.is_empty()).then(|| self.start(to));
+        self.remember(visit::back(&self.root, from, to, visitor));
+    }
+
+    /// See [`crate::Reader::nth`].
+    pub(super) fn nth(&self, from: &[u8], to: &[u8], before: usize) -> Option<(Vec<u8>, Bytes)> {
+        let probe = Probe::new(from);
+        let guess = self.paths.find(probe.hash());
+        let is_right = |path: &Path| {
+            end_of(&self.root, *path).is_some_and(|(leaf, at)| leaf.cells().is_before(at, from))
+        };
+        let start = guess.filter(is_right).unwrap_or_else(|| {
+            let Reached { leaf, path, level } = self.find_leaf(&probe, guess);
+            leaf.cells().lines().prefetch();
+            path.ending(level, leaf.cells().rank(from))
+        });
+        let (leaf, at, path) = visit::nth(&self.root, start, before)?;
+        let key = Some(leaf.key(at)).filter(|key| to.is_empty() || key.as_slice() < to)?;
+        self.paths.set(hash_of(&key), path);
+        Some((key, leaf.value(at).into_bytes()))
+    }
+
+    fn start<'k>(&self, key: &'k [u8]) -> Start<'k> {
+        let probe = Probe::new(key);
+        (key, self.find_leaf(&probe, self.paths.find(probe.hash())).path)
+    }
+
+    /// The record at which a visit ends is often changed next.
+    fn remember(&self, ended: Ended) {
+        ended.into_iter().for_each(|(hash, path)| self.paths.set(hash, path));
     }
 
     /// The value of `key`.
     #[inline]
     pub(super) fn get(&self, key: &[u8]) -> Option<Found<'_>> {
+        self.prefetches.step();
         let hash = hash_of(key);
         let guess = self.paths.find(hash);
         let known = guess.and_then(|path| follow(&self.root, path, key));
@@ -65,22 +115,31 @@ impl Tree {
         Some(leaf.value(at))
     }
 
-    /// Finds the leaf to which `probe` belongs, and remembers the path. `guess` is the one that is
-    /// remembered for its hash.
+    /// As [`Tree::find_leaf`], and remembers the path for `probe`.
     fn locate(&self, probe: &Probe<'_>, guess: Option<Path>) -> Located<'_> {
+        let Reached { leaf, path, level } = self.find_leaf(probe, guess);
+        let at = leaf.find(probe);
+        let path = path.ending(level, at.unwrap_or(LEAF_MAX));
+        self.paths.set(probe.hash(), path);
+        Located { leaf, at, path }
+    }
+
+    /// Finds the leaf to which `probe` belongs. `guess` is the path remembered for its hash.
+    #[inline]
+    fn find_leaf(&self, probe: &Probe<'_>, guess: Option<Path>) -> Reached<'_> {
         let finger = self.paths.finger(probe.as_slice());
         let known = covering(&self.root, guess.unwrap_or(finger.get()), probe);
         let known = known.or_else(|| covering(&self.root, self.paths.last.get(), probe));
-        let located = known.unwrap_or_else(|| search(&self.root, probe));
-        finger.set(located.path);
-        self.paths.last.set(located.path);
-        self.paths.set(probe.hash(), located.path);
-        located
+        let reached = known.unwrap_or_else(|| search(&self.root, probe));
+        finger.set(reached.path);
+        self.paths.last.set(reached.path);
+        reached
     }
 
     /// Sets `key` to `value`.
     #[inline]
     pub(super) fn put(&mut self, key: &[u8], value: NewValue<'_>) {
+        self.prefetches.step();
         let hash = hash_of(key);
         let guess = self.paths.find(hash);
         match guess.and_then(|path| follow_sole(&mut self.root, path, key)) {
@@ -125,6 +184,7 @@ impl Tree {
 
     /// Removes `key`, if it is there.
     pub(super) fn remove(&mut self, key: &[u8]) {
+        self.prefetches.step();
         let hash = hash_of(key);
         let guess = self.paths.find(hash);
         if guess.is_some_and(|path| self.remove_at(path, key)) {
@@ -171,29 +231,34 @@ impl Drop for Tree {
 
 /// The value of `key` below `root`.
 pub(super) fn get<'a>(root: &'a Node, key: &[u8]) -> Option<Found<'a>> {
-    let located = search(root, &Probe::new(key));
-    Some(located.leaf.value(located.at?))
+    let probe = Probe::new(key);
+    let leaf = search(root, &probe).leaf;
+    Some(leaf.value(leaf.find(&probe)?))
+}
+
+/// Where a visit from `key` begins below `root`.
+pub(super) fn start<'k>(root: &Node, key: &'k [u8]) -> Start<'k> {
+    (key, search(root, &Probe::new(key)).path)
 }
 
 /// The leaf to which a key belongs.
+struct Reached<'a> {
+    leaf: &'a Leaf,
+    /// Meaningless from `level` on.
+    path: Path,
+    level: u32,
+}
+
+/// The same, with the place of the key.
 struct Located<'a> {
     leaf: &'a Leaf,
-    /// The place of the key, if it is there.
+    /// `None` if the key is not there.
     at: Option<usize>,
     path: Path,
 }
 
-impl<'a> Located<'a> {
-    /// Looks for `probe` in `leaf`, which is at `level` on `path`.
-    #[inline]
-    fn in_leaf(leaf: &'a Leaf, probe: &Probe<'_>, path: Path, level: u32) -> Self {
-        let at = leaf.find(probe);
-        Self { leaf, at, path: path.ending(level, at.unwrap_or(LEAF_MAX)) }
-    }
-}
-
 /// Searches from the root down.
-fn search<'a>(root: &'a Node, probe: &Probe<'_>) -> Located<'a> {
+fn search<'a>(root: &'a Node, probe: &Probe<'_>) -> Reached<'a> {
     let (mut node, mut path, mut level) = (root, Path::default(), 0);
     loop {
         match node {
@@ -202,14 +267,14 @@ fn search<'a>(root: &'a Node, probe: &Probe<'_>) -> Located<'a> {
                 path.set(level, at);
                 (node, level) = (inner.child(at), level + 1);
             }
-            Node::Leaf(leaf) => return Located::in_leaf(leaf, probe, path, level),
+            Node::Leaf(leaf) => return Reached { leaf, path, level },
         }
     }
 }
 
 /// The leaf at the end of `path`, if `probe` is between the nearest separators on both sides of it.
 #[inline]
-fn covering<'a>(root: &'a Node, path: Path, probe: &Probe<'_>) -> Option<Located<'a>> {
+fn covering<'a>(root: &'a Node, path: Path, probe: &Probe<'_>) -> Option<Reached<'a>> {
     let (mut node, mut rest, mut level) = (root, path, 0);
     let (mut low, mut high) = (None, None);
     loop {
@@ -223,23 +288,29 @@ fn covering<'a>(root: &'a Node, path: Path, probe: &Probe<'_>) -> Option<Located
             Node::Leaf(leaf) => {
                 let is_within = low.is_none_or(|low| probe.compare(low).is_ge())
                     && high.is_none_or(|high| probe.compare(high).is_lt());
-                return is_within.then(|| Located::in_leaf(leaf, probe, path, level));
+                return is_within.then_some(Reached { leaf, path, level });
             }
         }
     }
 }
 
-/// The leaf and the place at the end of `path`, if `key` is there.
+/// The leaf and the place at the end of `path`, if there is such a leaf.
 #[inline]
-fn follow<'a>(root: &'a Node, mut path: Path, key: &[u8]) -> Option<(&'a Leaf, usize)> {
+fn end_of(root: &Node, mut path: Path) -> Option<(&Leaf, usize)> {
     let mut node = root;
     loop {
         let at = path.next_place();
         match node {
             Node::Inner(inner) => node = inner.nth(at)?,
-            Node::Leaf(leaf) => return leaf.cells().is_at(at, key).then_some((leaf, at)),
+            Node::Leaf(leaf) => return Some((leaf, at)),
         }
     }
+}
+
+/// The same, if `key` is there.
+#[inline]
+fn follow<'a>(root: &'a Node, path: Path, key: &[u8]) -> Option<(&'a Leaf, usize)> {
+    end_of(root, path).filter(|(leaf, at)| leaf.cells().is_at(*at, key))
 }
 
 /// The same for a change, if nobody else holds a node on the path.

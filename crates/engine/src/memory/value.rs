@@ -4,6 +4,7 @@
 use bytes::{Bytes, BytesMut};
 use triomphe::Arc;
 
+use super::prefetch::Lines;
 use super::sizes::{ALLOCATION_BYTES, CELL_VALUE_BYTES_MAX};
 use crate::engine::Found;
 
@@ -28,7 +29,7 @@ const _: () = assert!(size_of::<Value>() == 16, "four values fill a cache line")
 pub(super) enum Value {
     /// At most [`SMALL_BYTES_MAX`] bytes.
     Small(Arc<[u8]>),
-    /// Longer values, and values that must keep their address.
+    /// Longer values.
     Large(Box<Bytes>),
 }
 
@@ -73,6 +74,15 @@ impl Value {
         match self {
             Self::Small(bytes) => bytes,
             Self::Large(bytes) => bytes,
+        }
+    }
+
+    /// What a use of it touches first.
+    #[inline]
+    pub(super) fn lines(&self) -> Lines {
+        match self {
+            Self::Small(bytes) => Lines::counted::<[u8]>(bytes),
+            Self::Large(bytes) => Lines::of::<Bytes>(bytes),
         }
     }
 

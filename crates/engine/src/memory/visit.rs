@@ -1,86 +1,83 @@
 //! Visits ranges of records, in either direction.
 
-use std::hint::black_box;
 use std::ops::ControlFlow;
 
-use bytes::Bytes;
-
-use super::key::Probe;
+use super::fingerprint::hash_of;
 use super::leaf::Leaf;
 use super::node::Node;
-use super::sizes::LEAF_MAX;
+use super::path::Path;
 use crate::engine::Visitor;
 
 /// Keys up to this length are put together on the stack.
 const STACK_KEY_BYTES: usize = 96;
 
-/// Visits the records with `from <= key < to` in ascending order (`to` empty: to the end).
-pub(super) fn up(root: &Node, from: &[u8], to: &[u8], visitor: Visitor<'_>) {
-    // The caller need not know whether the visitor or `to` ended the visit.
-    let _ended = up_below(root, Some(&Probe::new(from)), to, visitor);
+/// Where a visit begins: a key, and the path to the leaf where it belongs.
+pub(super) type Start<'a> = (&'a [u8], Path);
+
+/// The record at which a visitor has ended its visit: the hash of its key, and the path to it.
+pub(super) type Ended = Option<(u64, Path)>;
+
+/// Visits the records from `from` on with `key < to` in ascending order (`to` empty: to the end).
+pub(super) fn up(root: &Node, from: Start<'_>, to: &[u8], visitor: Visitor<'_>) -> Ended {
+    up_below(root, Some(from), to, visitor).break_value()?
 }
 
-/// The same in descending order.
-pub(super) fn back(root: &Node, from: &[u8], to: &[u8], visitor: Visitor<'_>) {
-    let probe = Probe::new(to);
-    let _ended = back_below(root, from, Some(&probe).filter(|_| !to.is_empty()), visitor);
+/// Visits the records before `to` with `from <= key` in descending order (no `to`: from the end).
+pub(super) fn back(root: &Node, from: &[u8], to: Option<Start<'_>>, visitor: Visitor<'_>) -> Ended {
+    back_below(root, from, to, visitor).break_value()?
 }
 
-/// The record after `before` others, among those with `from <= key < to`. Leaves in between are
-/// only counted.
-pub(super) fn nth(
-    root: &Node,
-    from: &[u8],
-    to: &[u8],
-    mut before: usize,
-) -> Option<(Vec<u8>, Bytes)> {
-    let (leaf, at) = nth_below(root, Some(&Probe::new(from)), &mut before)?;
-    let key = leaf.key(at);
-    (to.is_empty() || key.as_slice() < to).then(|| (key, leaf.value(at).into_bytes()))
+/// The leaf, the place in it and the path of the record after `before` others from the end of
+/// `from` on. Leaves in between are only counted.
+pub(super) fn nth(root: &Node, from: Path, mut before: usize) -> Option<(&Leaf, usize, Path)> {
+    nth_below(root, from, &mut before)
+}
+
+/// The place of the child that `start` leads to, which is one level lower afterwards.
+#[inline]
+fn descend(start: &mut Option<Start<'_>>) -> Option<usize> {
+    start.as_mut().map(|(_, path)| path.next_place())
+}
+
+/// The end of a visit, as seen from the parent of the child at `at`.
+#[inline]
+fn ended_below(flow: ControlFlow<Ended>, at: usize) -> ControlFlow<Ended> {
+    flow.map_break(|ended| ended.map(|(hash, path)| (hash, path.below(at))))
 }
 
 fn nth_below<'a>(
     node: &'a Node,
-    mut from: Option<&Probe<'_>>,
+    mut from: Path,
     before: &mut usize,
-) -> Option<(&'a Leaf, usize)> {
+) -> Option<(&'a Leaf, usize, Path)> {
+    let first = from.next_place();
     match node {
-        Node::Inner(inner) => {
-            let first = from.map_or(0, |probe| inner.child_at(probe));
-            // The leaves that will be counted are loaded together, not one after the other.
-            let ahead = inner.children(first).take(2 + *before / (LEAF_MAX / 2));
-            let leaves = ahead.map_while(|child| match &**child {
-                Node::Leaf(leaf) => Some(leaf.touch()),
-                Node::Inner(_) => None,
-            });
-            black_box(leaves.fold(0, |all, touched| all ^ touched));
-            inner.children(first).find_map(|child| nth_below(child, from.take(), before))
-        }
+        Node::Inner(inner) => (first..inner.len()).find_map(|place| {
+            // The children after the first one are counted from their beginning.
+            let (leaf, at, path) =
+                nth_below(inner.child(place), std::mem::take(&mut from), before)?;
+            Some((leaf, at, path.below(place)))
+        }),
         Node::Leaf(leaf) => {
-            let first = from.map_or(0, |probe| {
-                black_box(leaf.cells().touch_all());
-                leaf.cells().rank(probe.as_slice())
-            });
             let at = first.saturating_add(*before);
             *before = at.saturating_sub(leaf.len());
-            (at < leaf.len()).then_some((leaf, at))
+            (at < leaf.len()).then(|| (leaf, at, Path::default().below(at)))
         }
     }
 }
 
 fn up_below(
     node: &Node,
-    mut from: Option<&Probe<'_>>,
+    mut from: Option<Start<'_>>,
     to: &[u8],
     visitor: Visitor<'_>,
-) -> ControlFlow<()> {
+) -> ControlFlow<Ended> {
     match node {
-        Node::Inner(inner) => {
-            let first = from.map_or(0, |probe| inner.child_at(probe));
-            inner.children(first).try_for_each(|child| up_below(child, from.take(), to, visitor))
-        }
+        Node::Inner(inner) => (descend(&mut from).unwrap_or(0)..inner.len()).try_for_each(|at| {
+            ended_below(up_below(inner.child(at), from.take(), to, visitor), at)
+        }),
         Node::Leaf(leaf) => {
-            let first = from.map_or(0, |probe| leaf.cells().rank(probe.as_slice()));
+            let first = from.map_or(0, |(key, _)| leaf.cells().rank(key));
             // For most leaves, the prefix shows that all their records are before `to`.
             let prefix = leaf.cells().prefix();
             let all_within = to.is_empty() || prefix < to.get(..prefix.len()).unwrap_or(to);
@@ -92,17 +89,18 @@ fn up_below(
 fn back_below(
     node: &Node,
     from: &[u8],
-    mut to: Option<&Probe<'_>>,
+    mut to: Option<Start<'_>>,
     visitor: Visitor<'_>,
-) -> ControlFlow<()> {
+) -> ControlFlow<Ended> {
     match node {
         Node::Inner(inner) => {
-            let last = to.map_or(inner.len() - 1, |probe| inner.child_at(probe));
-            let mut children = inner.children_back(last);
-            children.try_for_each(|child| back_below(child, from, to.take(), visitor))
+            let last = descend(&mut to).unwrap_or(inner.len() - 1);
+            (0..last + 1).rev().try_for_each(|at| {
+                ended_below(back_below(inner.child(at), from, to.take(), visitor), at)
+            })
         }
         Node::Leaf(leaf) => {
-            let end = to.map_or(leaf.len(), |probe| leaf.cells().rank(probe.as_slice()));
+            let end = to.map_or(leaf.len(), |(key, _)| leaf.cells().rank(key));
             let all_within = leaf.cells().prefix() >= from;
             show(leaf, (0..end).rev(), |key| all_within || key >= from, visitor)
         }
@@ -116,7 +114,7 @@ fn show(
     places: impl Iterator<Item = usize>,
     is_within: impl Fn(&[u8]) -> bool,
     visitor: Visitor<'_>,
-) -> ControlFlow<()> {
+) -> ControlFlow<Ended> {
     let prefix = leaf.cells().prefix();
     let (mut short, mut long) = ([0; STACK_KEY_BYTES], Vec::new());
     if let Some(room) = short.get_mut(..prefix.len()) {
@@ -134,9 +132,11 @@ fn show(
             &long
         };
         if !is_within(key) {
-            return ControlFlow::Break(());
+            return ControlFlow::Break(None);
         }
-        visitor(key, &leaf.value(at))?;
+        if visitor(key, &leaf.value(at)).is_break() {
+            return ControlFlow::Break(Some((hash_of(key), Path::default().below(at))));
+        }
     }
     ControlFlow::Continue(())
 }

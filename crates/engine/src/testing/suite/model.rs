@@ -347,6 +347,10 @@ impl Run {
     /// A visit that ends early has shown the first records.
     fn look_at_some(&mut self, from: &[u8], to: &[u8]) {
         let count = 1 + self.dice.index(40);
+        if self.dice.below(2) == 0 {
+            // What it remembers outlives the next changes.
+            self.engine.expect_nth(&[(from, count - 1), (to, count), (from, 9 * count)]);
+        }
         for before in [count - 1, 9 * count] {
             let found = self.engine.nth(from, to, before).expect("nth");
             let found = found.as_ref().map(|(key, value)| (key.as_slice(), &value[..]));

@@ -1,0 +1,90 @@
+//! Asks the processor for cache lines, without waiting for them.
+//!
+//! A processor has room for a few dozen misses, and may drop prefetches beyond that. So long runs
+//! of lines wait in a [`Queue`], and are asked for one by one while the tree does other work.
+
+use std::cell::Cell;
+
+/// Bytes of a cache line.
+const LINE_BYTES: usize = 64;
+/// Beyond this, the processor sees by itself that bytes are read in order.
+const BYTES_MAX: usize = 1024;
+/// Enough for two lookups for each of the commands that are expected together.
+const QUEUED_MAX: usize = 64;
+
+/// Some memory. It may have been freed since, because a prefetch never faults.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct Lines {
+    address: usize,
+    bytes: usize,
+}
+
+impl Lines {
+    /// Those of `item`.
+    #[inline]
+    pub(super) fn of<T: ?Sized>(item: &T) -> Self {
+        Self { address: std::ptr::from_ref(item).addr(), bytes: size_of_val(item).min(BYTES_MAX) }
+    }
+
+    /// Those of an `item` in an `Arc`, with the count in front of it.
+    #[inline]
+    pub(super) fn counted<T: ?Sized>(item: &T) -> Self {
+        let Self { address, bytes } = Self::of(item);
+        Self { address: address - size_of::<usize>(), bytes: bytes + size_of::<usize>() }
+    }
+
+    #[inline]
+    pub(super) fn prefetch(self) {
+        let line = |at: usize| {
+            branches::prefetch_read_data::<u8, 0>(std::ptr::without_provenance(self.address + at));
+        };
+        let mut at = 0;
+        while at < self.bytes {
+            line(at);
+            at += LINE_BYTES;
+        }
+        // Bytes that don't begin with a line reach into one more.
+        line(self.bytes.saturating_sub(1));
+    }
+}
+
+/// Lines that will be needed soon, in the order of their use. If it is full, the oldest go.
+#[derive(Debug)]
+pub(super) struct Queue {
+    ring: Box<[Cell<Lines>; QUEUED_MAX]>,
+    first: Cell<usize>,
+    len: Cell<usize>,
+}
+
+#[expect(clippy::indexing_slicing, reason = "modulo the length")]
+impl Queue {
+    pub(super) fn new() -> Self {
+        let ring = Box::new(std::array::from_fn(|_| Cell::default()));
+        Self { ring, first: Cell::new(0), len: Cell::new(0) }
+    }
+
+    #[inline]
+    pub(super) fn push(&self, lines: Lines) {
+        if self.len.get() == QUEUED_MAX {
+            self.pop();
+        }
+        self.ring[(self.first.get() + self.len.get()) % QUEUED_MAX].set(lines);
+        self.len.update(|len| len + 1);
+    }
+
+    /// Prefetches the next lines, if there are any.
+    #[inline]
+    pub(super) fn step(&self) {
+        if self.len.get() > 0 {
+            self.pop().prefetch();
+        }
+    }
+
+    #[inline]
+    fn pop(&self) -> Lines {
+        let first = self.first.get() % QUEUED_MAX;
+        self.first.set(first + 1);
+        self.len.update(|len| len - 1);
+        self.ring[first].get()
+    }
+}

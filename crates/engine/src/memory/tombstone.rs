@@ -1,0 +1,16 @@
+//! The value of a deleted record, in an engine that lies over another state.
+//!
+//! In a leaf it is a flag, so that deleting allocates nothing. Outside it is told from any other
+//! value by its address.
+
+use bytes::Bytes;
+
+static BYTE: [u8; 1] = [0];
+/// Readers get it as `Bytes`, because a clone of these has the same address.
+pub(super) static GONE: Bytes = Bytes::from_static(&BYTE);
+
+/// True for the value that [`super::MemoryEngine::put_tombstone`] writes.
+#[inline]
+pub(crate) fn is_gone(value: &[u8]) -> bool {
+    std::ptr::eq(value, BYTE.as_slice())
+}
