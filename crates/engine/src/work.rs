@@ -2,6 +2,7 @@
 //! owner decides.
 
 use std::fmt;
+use std::ops::Range;
 
 use bytes::Bytes;
 
@@ -89,7 +90,37 @@ pub type FetchedRecord = (Box<[u8]>, Option<Bytes>);
 pub struct FetchedRange {
     pub(crate) from: Vec<u8>,
     pub(crate) to: Vec<u8>,
-    pub(crate) records: Vec<(Vec<u8>, Bytes)>,
+    pub(crate) records: Records,
+}
+
+/// Records whose keys share one allocation. One thread reads thousands of them and another one
+/// drops them, which is slow for both if each has its own.
+#[derive(Debug, Default)]
+pub(crate) struct Records {
+    keys: Vec<u8>,
+    /// The place of each key, and its value.
+    pub(crate) all: Vec<(Range<usize>, Bytes)>,
+}
+
+impl Records {
+    pub(crate) fn push(&mut self, key: &[u8], value: Bytes) {
+        self.all.push((self.keys.len()..self.keys.len() + key.len(), value));
+        self.keys.extend_from_slice(key);
+    }
+
+    /// The key at a place from [`Records::all`].
+    pub(crate) fn key(&self, place: &Range<usize>) -> &[u8] {
+        self.keys.get(place.clone()).unwrap_or_default()
+    }
+
+    /// Keeps the first `count`, and frees the memory of the others.
+    pub(crate) fn truncate(&mut self, count: usize) {
+        let Some((first_gone, _)) = self.all.get(count) else { return };
+        self.keys.truncate(first_gone.start);
+        self.keys.shrink_to_fit();
+        self.all.truncate(count);
+        self.all.shrink_to_fit();
+    }
 }
 
 /// What was read.

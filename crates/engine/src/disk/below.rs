@@ -5,7 +5,7 @@ use bytes::Bytes;
 use super::pin::{Next, Pin, Range};
 use crate::engine::EngineError;
 use crate::way::{Way, above};
-use crate::work::FetchedRange;
+use crate::work::{FetchedRange, Records};
 
 type Record = (Vec<u8>, Bytes);
 
@@ -15,7 +15,8 @@ pub(super) struct Below<'a> {
     way: Way,
     from: Vec<u8>,
     to: Vec<u8>,
-    held: &'a [Record],
+    /// The records that were read ahead, and which of them are still to come.
+    held: Option<(&'a Records, std::ops::Range<usize>)>,
     /// The range to read from the tree once it is needed; `None`: no such range is left, or reading
     /// it has begun.
     rest: Option<(Vec<u8>, Vec<u8>)>,
@@ -29,7 +30,7 @@ pub(super) struct Below<'a> {
 /// The records that [`Below::next`] has returned.
 #[derive(Default)]
 struct VisitedRecords {
-    records: Vec<Record>,
+    records: Records,
     /// The key up to which `records` is complete; `None`: not known for any key yet.
     until: Option<Vec<u8>>,
 }
@@ -51,10 +52,11 @@ impl<'a> Below<'a> {
     ) -> Self {
         let is_before_end = |key: &[u8]| to.is_empty() || key < to;
         let (held, rest) = match held {
-            None => (&[][..], Some((from.to_vec(), to.to_vec()))),
+            None => (None, Some((from.to_vec(), to.to_vec()))),
             Some(held) => {
-                let first = held.records.partition_point(|(key, _)| key.as_slice() < from);
-                let end = held.records.partition_point(|(key, _)| is_before_end(key));
+                let records = &held.records;
+                let first = records.all.partition_point(|(key, _)| records.key(key) < from);
+                let end = records.all.partition_point(|(key, _)| is_before_end(records.key(key)));
                 let rest = match way {
                     Way::Up => (!held.to.is_empty() && is_before_end(&held.to))
                         .then(|| (held.to.clone(), to.to_vec())),
@@ -62,7 +64,7 @@ impl<'a> Below<'a> {
                         (held.from.as_slice() > from).then(|| (from.to_vec(), held.from.clone()))
                     }
                 };
-                (held.records.get(first..end).unwrap_or_default(), rest)
+                (Some((records, first..end)), rest)
             }
         };
         let (from, to) = (from.to_vec(), to.to_vec());
@@ -76,18 +78,23 @@ impl<'a> Below<'a> {
 
     /// The records that it has returned, up to the first that `fits` refuses, and the range in
     /// which they are complete.
-    pub(super) fn into_seen(self, mut fits: impl FnMut(&Record) -> bool) -> Option<FetchedRange> {
+    pub(super) fn into_seen(
+        self,
+        mut fits: impl FnMut(&[u8], &[u8]) -> bool,
+    ) -> Option<FetchedRange> {
         let VisitedRecords { mut records, until } = self.seen?;
         let mut until = until?;
-        let count = records.iter().take_while(|record| fits(record)).count();
-        if let Some((left_out, _)) = records.get(count) {
-            until = if self.way == Way::Up { left_out.clone() } else { above(left_out) };
+        let count =
+            records.all.iter().take_while(|(key, value)| fits(records.key(key), value)).count();
+        if let Some((left_out, _)) = records.all.get(count) {
+            let left_out = records.key(left_out);
+            until = if self.way == Way::Up { left_out.to_vec() } else { above(left_out) };
         }
         records.truncate(count);
         Some(match self.way {
             Way::Up => FetchedRange { from: self.from, to: until, records },
             Way::Back => {
-                records.reverse();
+                records.all.reverse();
                 FetchedRange { from: until, to: self.to, records }
             }
         })
@@ -111,7 +118,7 @@ impl<'a> Below<'a> {
             match (&next, limit) {
                 (Next::Record(record), _) => {
                     seen.pass(self.way, &record.0);
-                    seen.records.push(record.clone());
+                    seen.records.push(&record.0, record.1.clone());
                 }
                 (Next::Passed, Some(limit)) => seen.pass(self.way, limit),
                 (Next::Passed, None) => {}
@@ -125,13 +132,11 @@ impl<'a> Below<'a> {
     }
 
     fn read(&mut self, limit: Option<&[u8]>) -> Result<Next, EngineError> {
-        let held = match self.way {
-            Way::Up => self.held.split_first(),
-            Way::Back => self.held.split_last(),
-        };
-        if let Some((record, held)) = held {
-            self.held = held;
-            return Ok(Next::Record(record.clone()));
+        if let Some((records, left)) = &mut self.held
+            && let Some(at) = if self.way == Way::Up { left.next() } else { left.next_back() }
+            && let Some((key, value)) = records.all.get(at)
+        {
+            return Ok(Next::Record((records.key(key).to_vec(), value.clone())));
         }
         if let Some((from, to)) = self.rest.take() {
             self.range = Some(self.pin.range(self.way, (&from, &to))?);

@@ -68,7 +68,7 @@ impl DiskView {
         let Some(ranges) = &self.ranges else { return };
         let (ranges, bytes) = &mut *ranges.borrow_mut();
         let (mut count, mut added) = (0, 0);
-        let seen = below.into_seen(|(key, value)| {
+        let seen = below.into_seen(|key, value| {
             count += 1;
             added += key.len() + value.len();
             count <= FETCHED_MAX && *bytes + added <= FETCHED_BYTES_MAX
