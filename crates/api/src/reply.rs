@@ -122,6 +122,9 @@ impl ReplyError {
 
 /// A command's answer, independent of protocol.
 #[derive(Clone, Debug, PartialEq)]
+// With a tag of one byte, the seven behind it are copied by two loads that overlap. Such a load
+// waits for the stores before it, in every function that passes a result on.
+#[repr(u32)]
 pub enum Reply {
     /// `+OK`.
     Ok,

@@ -3,8 +3,8 @@
 use quorate_api::Reply;
 use quorate_api::limits::VALUE_BYTES_MAX;
 use quorate_engine::EngineError;
-use xxhash_rust::xxh3::xxh3_64;
 
+use crate::chance;
 use crate::record::{Brief, Encoding, Head, Record};
 use crate::stop::Stop;
 use crate::store::{Elements, Place, Store};
@@ -30,7 +30,7 @@ pub(crate) struct Applying<'a> {
 impl Applying<'_> {
     /// A random number. For one command it is always the same, on every replica.
     pub(crate) fn random(&self) -> u64 {
-        xxh3_64([self.seed, self.revision].map(u64::to_le_bytes).as_flattened())
+        chance::seed_of_write(self.seed, self.revision)
     }
 
     /// The place of `key` in the command's own database.

@@ -1,6 +1,13 @@
 //! Random numbers that are the same on every replica, because they are computed from a command's
 //! seed.
 
+use xxhash_rust::xxh3::xxh3_64;
+
+/// The seed of the write with this `revision`, in an entry with `seed`.
+pub(crate) fn seed_of_write(seed: u64, revision: u64) -> u64 {
+    xxh3_64([seed, revision].map(u64::to_le_bytes).as_flattened())
+}
+
 /// SplitMix64 (Steele, Lea and Flood 2014).
 #[derive(Debug)]
 pub(crate) struct Chance(u64);

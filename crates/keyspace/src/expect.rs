@@ -8,10 +8,11 @@ use quorate_api::command::Family;
 use quorate_api::limits::DATABASES;
 use quorate_api::{Args, CommandId as Id, Spec};
 
+use crate::chance::Chance;
 use crate::hint::{EXPECTED_MAX, Hint};
 use crate::keyspace::Keyspace;
 use crate::types::dictionary::Spread;
-use crate::types::sorted_set;
+use crate::types::{random, sorted_set, stream};
 use crate::{slot, space};
 
 /// A command with its database.
@@ -37,9 +38,11 @@ impl Keyspace {
 
     fn expect_all(&self, commands: &[Upcoming<'_>]) {
         let (databases, mut hint) = (self.store.databases.get(), Hint::new(self.engine()));
-        let (mut last, mut first_with_element) = (None, None);
+        let (mut last, mut first_with_element, mut first_popped) = (None, None, None);
+        let mut has_groups = false;
         for &(db, spec, args) in commands {
             if matches!(spec.family, Family::Hash | Family::List | Family::Set | Family::SortedSet)
+                || spec.id == Id::Xadd
             {
                 // Commands on one collection often follow each other.
                 if last.replace((db, args.at(1))) == last {
@@ -47,8 +50,11 @@ impl Keyspace {
                 }
                 if element(spec.id, args).is_some() {
                     first_with_element = first_with_element.or(last);
+                } else if pops_one(spec.id, args) {
+                    first_popped = first_popped.or(last);
                 }
             }
+            has_groups |= uses_group(spec.id);
             for at in spec.key_positions(args).take(EXPECTED_MAX) {
                 hint.next_key().set_meta(databases.row(db).physical, args.at(at));
             }
@@ -68,6 +74,40 @@ impl Keyspace {
         if first_with_element.is_some_and(|(db, key)| self.large(db, key).is_some()) {
             self.expect_elements(commands, &mut hint);
         }
+        if first_popped.is_some_and(|(db, key)| self.large(db, key).is_some()) {
+            self.expect_pops(commands);
+        }
+        if has_groups {
+            self.expect_groups(commands, &mut hint);
+        }
+    }
+
+    fn expect_groups(&self, commands: &[Upcoming<'_>], hint: &mut Hint<'_>) {
+        let mut last = None;
+        for &(db, spec, args) in commands.iter().filter(|(_, spec, _)| uses_group(spec.id)) {
+            let Some(key) = spec.key_positions(args).next().map(|at| args.at(at)) else { continue };
+            if last.replace((db, key)) == last {
+                continue;
+            }
+            let object = self.record_in_memory(db, key).and_then(|record| record.brief().object());
+            object.into_iter().flat_map(stream::places).for_each(|place| *hint.next_key() = place);
+        }
+        hint.give();
+    }
+
+    fn expect_pops(&self, commands: &[Upcoming<'_>]) {
+        let (mut last, mut set) = (None, None);
+        let pops =
+            commands.iter().zip(self.next_seeds()).filter_map(|(&(db, spec, args), seed)| {
+                pops_one(spec.id, args).then_some(())?;
+                if last.replace((db, args.at(1))) != last {
+                    set = self.large(db, args.at(1));
+                }
+                let before = set?;
+                set = Some(Spread { count: before.count.saturating_sub(1), ..before });
+                Some((before, Chance::new(seed)))
+            });
+        random::expect(self.engine(), pops);
     }
 
     fn expect_elements(&self, commands: &[Upcoming<'_>], hint: &mut Hint<'_>) {
@@ -108,6 +148,14 @@ impl Keyspace {
         (record.elements_in_records() >= ELEMENTS_MIN)
             .then(|| Spread::decode(record.payload()).ok())?
     }
+}
+
+fn uses_group(id: Id) -> bool {
+    matches!(id, Id::Xreadgroup | Id::Xack)
+}
+
+fn pops_one(id: Id, args: Args<'_>) -> bool {
+    id == Id::Spop && args.len() == 2
 }
 
 /// The name of an element that a command looks up.

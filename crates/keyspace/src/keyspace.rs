@@ -9,12 +9,15 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use quorate_api::acl::Users;
-use quorate_api::limits::{DATABASES, IDEMPOTENCY_KEY_BYTES_MAX, KEY_BYTES_MAX};
+use quorate_api::limits::{
+    DATABASES, ENTRY_COMMANDS_MAX, IDEMPOTENCY_KEY_BYTES_MAX, KEY_BYTES_MAX,
+};
 use quorate_api::{Args, KeyEvents, Reply, Spec};
 use quorate_engine::{Engine, EngineError, Fetch, Found, Prefetch, Reader, View};
 
 use crate::applying::Applying;
 use crate::budget::{Budget, Budgeted};
+use crate::chance;
 use crate::commands;
 use crate::copies::Copies;
 use crate::events;
@@ -144,6 +147,14 @@ impl Keyspace {
     /// Without one.
     fn entry(&self) -> Open {
         self.open.expect("state changes only between begin and finish")
+    }
+
+    /// The seeds of the next writes, if an entry is under way.
+    pub(crate) fn next_seeds(&self) -> impl Iterator<Item = u64> + use<> {
+        self.open.into_iter().flat_map(|Open { moment, position }| {
+            let positions = position..ENTRY_COMMANDS_MAX as u64;
+            positions.map(move |at| chance::seed_of_write(moment.seed, revision(moment.index, at)))
+        })
     }
 
     /// Applies a command, write or read, at the entry's next position.

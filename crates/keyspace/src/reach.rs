@@ -72,6 +72,9 @@ impl Keyspace {
                 let Some(record) = self.record_in_memory(db, key).filter(large) else { return 0 };
                 sorted_set::reach(self.engine().resident(), &record, spec.id, args)
             }
+            Id::Xadd | Id::Xreadgroup if stream::is_short(spec.id, args) => {
+                u64::from(spec.id == Id::Xreadgroup)
+            }
             Id::Xadd | Id::Xtrim | Id::Xreadgroup | Id::Xautoclaim | Id::Xgroup => {
                 let reach = |at| {
                     let record = self.record_in_memory(db, args.at(at))?;

@@ -163,6 +163,7 @@ impl Brief {
     }
 
     /// Reads it from a stored record.
+    #[inline]
     pub(crate) fn decode(bytes: &[u8]) -> Result<Self, EngineError> {
         split(bytes).map(|(_, brief, _)| brief).ok_or_else(|| damaged("record"))
     }

@@ -339,12 +339,25 @@ impl Store {
         if value.len() > COPY_BYTES_MAX {
             return self.write(place, old, Record::new(head, value));
         }
-        let brief = Brief::of_parts(&head, value);
-        self.make_room(place, old, &brief)?;
+        self.write_small(place, old, head, |out| out.extend_from_slice(value))
+    }
+
+    /// The same for the payload that `encode` appends, which has at most [`COPY_BYTES_MAX`].
+    #[inline]
+    pub(crate) fn write_small(
+        &mut self,
+        place: &Place<'_>,
+        old: Option<&Brief>,
+        head: Head,
+        encode: impl FnOnce(&mut Vec<u8>),
+    ) -> Result<(), EngineError> {
         let mut record = std::mem::take(&mut self.scratch);
         record.clear();
         head.put(&mut record);
-        record.extend_from_slice(value);
+        let payload_at = record.len();
+        encode(&mut record);
+        let brief = Brief::of_parts(&head, record.get(payload_at..).unwrap_or_default());
+        self.make_room(place, old, &brief)?;
         self.digest.put(place.meta.as_slice(), &record);
         let put = self.engine.put_copy(place.meta.as_slice(), &record);
         self.scratch = record;
@@ -606,6 +619,24 @@ impl Store {
         } else {
             self.engine.put_copy(key, value)
         }
+    }
+
+    /// As [`Store::put_copy`], of the value that `encode` appends.
+    #[inline]
+    pub(crate) fn put_with(
+        &mut self,
+        key: &[u8],
+        encode: impl FnOnce(&mut Vec<u8>),
+    ) -> Result<(), EngineError> {
+        let mut value = std::mem::take(&mut self.scratch);
+        value.clear();
+        encode(&mut value);
+        let put = self.put_copy(key, &value);
+        // The name of a consumer may be long, and its memory must not stay in use.
+        if value.capacity() <= 4 * COPY_BYTES_MAX {
+            self.scratch = value;
+        }
+        put
     }
 
     /// Deletes a record of any space.

@@ -68,7 +68,7 @@ impl Spread {
     }
 
     /// The key from which on elements have names with this hash.
-    fn from(&self, hash: u32) -> KeyBuf {
+    pub(super) fn from(&self, hash: u32) -> KeyBuf {
         let mut key = space::sub(self.object, &[BY_NAME]);
         key.push(&hash.to_be_bytes());
         key

@@ -1,29 +1,31 @@
-//! HRANDFIELD, ZRANDMEMBER and similar commands: elements of a collection, each with the same
+//! HRANDFIELD, ZRANDMEMBER, SPOP and similar commands: elements of a collection, each with the same
 //! chance.
 //!
-//! A large collection is divided by the hashes of names into ranges ("stretches") of equal length.
-//! One of these is chosen, and a place in it, as if each range had as many places as the fullest
-//! one can have. If there is no element at that place, both are chosen again. So all elements have
-//! the same chance.
+//! In a large collection a range of hashes (a "window") is chosen, and a place in it, as if each
+//! window had more elements than most have. If there is no element at that place, both are chosen
+//! again. Windows begin anywhere, so each element is in equally many. It loses a chance only where
+//! a window has more elements before it than places: that shifts about a thousandth of all chances.
 
 use std::collections::BTreeSet;
 use std::ops::ControlFlow;
 
 use quorate_api::Reply;
 use quorate_api::limits::OUTPUT_BYTES_MAX;
-use quorate_engine::EngineError;
+use quorate_engine::{EngineError, Reader};
 
 use super::dictionary::{Dictionary, Element, Form, Spread};
 use super::packed;
 use crate::chance::Chance;
+use crate::hint::EXPECTED_MAX;
 use crate::stop::Stop;
 
-/// How many elements a range has on average, or a little fewer. With smaller ranges more places are
-/// empty; with larger ones an engine on disk passes more elements.
-const STRETCH_ELEMENTS: u64 = 96;
-/// The number of places in a range: six standard deviations above the average. Unless somebody
-/// chooses names on purpose, one range in a hundred million has more elements.
-const STRETCH_ELEMENTS_MAX: u64 = 156;
+/// How many elements a window has on average. With smaller windows more places must be empty; with
+/// larger ones an engine passes more elements.
+const WINDOW_ELEMENTS: u64 = 64;
+/// The number of places in a window: two standard deviations above the average.
+const WINDOW_PLACES: u64 = 80;
+/// Up to this many elements, one is chosen by going through all of them.
+const FEW: u64 = 256;
 /// After this many places without an element, somebody has probably chosen names with similar
 /// hashes. Then one is chosen by going through all elements.
 const TRIES_MAX: usize = 64;
@@ -56,20 +58,43 @@ fn of_spread(
     if spread.count == 0 {
         return Ok(None);
     }
-    let hashes = u64::from(u32::MAX) + 1;
-    let stretches = spread.count.div_ceil(STRETCH_ELEMENTS).min(hashes / 2);
-    let start = |stretch: u64| stretch * hashes / stretches;
-    let bound = |hash: u64| u32::try_from(hash).unwrap_or(u32::MAX);
-    let tries = if spread.count <= STRETCH_ELEMENTS_MAX { 0 } else { TRIES_MAX };
-    for _ in 0..tries {
-        let stretch = chance.below(stretches);
-        let range = [bound(start(stretch)), bound(start(stretch + 1) - 1)];
-        let found = spread.nth(of.reader(), range, chance.below(STRETCH_ELEMENTS_MAX))?;
+    for (range, before) in draws(spread.count, chance) {
+        let found = spread.nth(of.reader(), range, before)?;
         if found.is_some() {
             return Ok(found);
         }
     }
     spread.nth(of.reader(), [0, u32::MAX], chance.below(spread.count))
+}
+
+/// The places to try in a collection of `count` elements: a range of hashes, and how many of its
+/// elements come before the place.
+fn draws(count: u64, chance: &mut Chance) -> impl Iterator<Item = ([u32; 2], u64)> {
+    let hashes = u64::from(u32::MAX) + 1;
+    let width = (hashes * WINDOW_ELEMENTS / count.max(1)).max(1);
+    let bound = |hash: u64| u32::try_from(hash).unwrap_or(u32::MAX);
+    let tries = if count <= FEW { 0 } else { TRIES_MAX };
+    (0..tries).map(move |_| {
+        // Windows reach beyond both ends, or the elements there would be in fewer of them.
+        let last = chance.below(hashes + width - 1);
+        ([bound(last.saturating_sub(width - 1)), bound(last)], chance.below(WINDOW_PLACES))
+    })
+}
+
+/// Gives a hint about [`one`], for each of these collections with its generator.
+pub(crate) fn expect(reader: &dyn Reader, upcoming: impl Iterator<Item = (Spread, Chance)>) {
+    let mut places = Vec::with_capacity(3 * EXPECTED_MAX);
+    for (spread, mut chance) in upcoming {
+        for ([first, _], before) in draws(spread.count, &mut chance) {
+            places.push((spread.from(first), usize::try_from(before).unwrap_or_default()));
+            // Most windows have an element at such a place, and then no other one is tried.
+            if before < WINDOW_ELEMENTS {
+                break;
+            }
+        }
+    }
+    let places = places.iter().map(|(from, before)| (from.as_slice(), *before));
+    reader.expect_nth(&places.collect::<Vec<_>>());
 }
 
 /// `count` different elements, or all if there are not more.

@@ -36,7 +36,7 @@ mod wait;
 
 use quorate_api::{Args, CommandId as Id};
 
-pub(crate) use self::group::has_had_groups;
+pub(crate) use self::group::{has_had_groups, places};
 pub(crate) use self::wait::{awaits, supply};
 use crate::applying::Applying;
 use crate::reading::Reading;
@@ -72,7 +72,7 @@ pub(crate) fn read(on: &Reading<'_>, id: Id, args: Args<'_>) -> Option<Outcome> 
 
 pub(crate) use content::{content, restore};
 pub(crate) use editing::Editing;
-pub(crate) use reach::reach;
+pub(crate) use reach::{is_short, reach};
 pub(crate) use view::View;
 
 #[cfg(test)]

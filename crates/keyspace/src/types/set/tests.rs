@@ -1,8 +1,8 @@
 //! Sets as clients see them, and a model for both forms.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
-use quorate_api::Reply;
+use quorate_api::{CommandId, OwnedArgs, Reply, command};
 
 use crate::testing::{Dice, Play, audit, play, show};
 
@@ -140,4 +140,52 @@ fn a_long_member_is_not_repeated_beyond_the_size_of_a_reply() {
     let mut play = Play::default();
     play.run(&format!("SADD set {}", "m".repeat(100_000)));
     assert!(play.say("SRANDMEMBER set -3000").contains("ask for fewer elements"));
+}
+
+fn with_members(count: usize) -> Play {
+    let mut play = Play::default();
+    let members: Vec<_> = (0..count).map(|n| format!("m{n}")).collect();
+    play.run(&format!("SADD s {}", members.join(" ")));
+    play
+}
+
+#[test]
+fn pops_take_the_same_members_with_and_without_hints() {
+    let (spop, args) = (command::spec(CommandId::Spop), OwnedArgs::new(["SPOP", "s"]));
+    let digests = [false, true].map(|is_hinted| {
+        let mut play = with_members(12_000);
+        for _ in 0..250 {
+            play.entry(|keyspace| {
+                if is_hinted {
+                    keyspace.expect(std::iter::repeat_n((0, spop, args.as_args()), 16));
+                }
+                (0..16).for_each(|_| drop(keyspace.apply(0, spop, args.as_args()).unwrap()));
+            });
+        }
+        assert_eq!(play.say("SCARD s"), "8000");
+        play.keyspace.digest()
+    });
+    assert_eq!(digests[0], digests[1]);
+}
+
+#[test]
+fn members_of_a_large_set_are_drawn_as_evenly_as_by_dice() {
+    const MEMBERS: usize = 600;
+    const EACH: u32 = 100;
+    let (mut play, mut counts) = (with_members(MEMBERS), BTreeMap::<String, u32>::new());
+    let (draw, args) =
+        (command::spec(CommandId::Srandmember), OwnedArgs::new(["SRANDMEMBER", "s"]));
+    for _ in 0..EACH {
+        play.entry(|keyspace| {
+            for _ in 0..MEMBERS {
+                *counts
+                    .entry(show(&keyspace.apply(0, draw, args.as_args()).unwrap()))
+                    .or_default() += 1;
+            }
+        });
+    }
+    assert_eq!(counts.len(), MEMBERS);
+    // For fair dice, Pearson's statistic is 599 with a standard deviation of 35.
+    let statistic = counts.values().map(|count| count.abs_diff(EACH).pow(2)).sum::<u32>() / EACH;
+    assert!(statistic < 720, "{statistic}");
 }

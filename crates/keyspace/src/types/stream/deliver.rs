@@ -42,11 +42,14 @@ pub(super) fn xreadgroup(on: &mut Applying<'_>, args: Args<'_>) -> Outcome {
     let request = Request::parse(args, on.name, true)?;
     let (group, consumer) = request.group.unwrap_or_default();
     // Order matters: if there is any error, nothing is delivered.
+    let mut first = None;
     for (key, id) in request.keys() {
         let stream = Editing::open(on, key)?;
-        if group_of(on, &stream, group)?.is_none() {
+        let Some(sharing) = group_of(on, &stream, group)? else {
             return Err(no_key_or_group(key, group, " in XREADGROUP with GROUP option"));
-        }
+        };
+        // The others are opened again, because a key may be named twice.
+        first.get_or_insert((stream, sharing));
         match id {
             b"$" => {
                 let text = "The $ ID is meaningless in the context of XREADGROUP: you want to read \
@@ -58,10 +61,15 @@ pub(super) fn xreadgroup(on: &mut Applying<'_>, args: Args<'_>) -> Outcome {
             id => drop(StreamId::parse_strict(id, Missing::First)?),
         }
     }
-    let mut found = Vec::new();
+    let mut found = Vec::with_capacity(1);
     for (key, id) in request.keys() {
-        let stream = Editing::open(on, key)?;
-        let Some(mut sharing) = group_of(on, &stream, group)? else { continue };
+        let (stream, mut sharing) = if let Some(opened) = first.take() {
+            opened
+        } else {
+            let stream = Editing::open(on, key)?;
+            let Some(sharing) = group_of(on, &stream, group)? else { continue };
+            (stream, sharing)
+        };
         let consumer = sharing.see(on, consumer)?;
         let delivered = if id == NEW {
             let entries = deliver(on, &stream, &mut sharing, consumer, &request)?;

@@ -35,14 +35,24 @@ impl<'k> Editing<'k> {
     /// The stream at `key`. It is empty if there is none, and the WRONGTYPE error for another type.
     pub(super) fn open(on: &mut Applying<'_>, key: &'k [u8]) -> Result<Self, Stop> {
         let place = on.place(key);
+        let mut bytes = on.store.take_elements();
         let found = on.find_collection(&place, Kind::Stream, |record| {
             Ok(match decode(record)? {
-                (figures, view::Form::Packed(entries)) => (figures, Form::Packed(entries.to_vec())),
-                (figures, view::Form::Spread(object)) => (figures, Form::Spread(object)),
+                (figures, view::Form::Packed(entries)) => {
+                    bytes.extend_from_slice(entries);
+                    (figures, None)
+                }
+                (figures, view::Form::Spread(object)) => (figures, Some(object)),
             })
         })?;
-        let Some((old, head, (figures, form))) = found else {
-            return Ok(Self::new(on, place, None));
+        let Some((old, head, (figures, object))) = found else {
+            return Ok(Self { form: Form::Packed(bytes), ..Self::new(on, place, None) });
+        };
+        let form = if let Some(object) = object {
+            on.store.keep_elements(bytes);
+            Form::Spread(object)
+        } else {
+            Form::Packed(bytes)
         };
         Ok(Self { place, old: Some(old), head, figures, form, changed: false })
     }
@@ -232,21 +242,36 @@ impl<'k> Editing<'k> {
         let Self { place, old, head, figures, form, .. } = self;
         let head = Head { revision: on.revision, ..head };
         let Figures { count, first, last, deleted, added } = figures;
-        let ids = [last.to_bytes(), deleted.to_bytes()];
-        let ids = ids.as_flattened();
-        let added = added.to_be_bytes();
+        let put_figures = |out: &mut Vec<u8>| {
+            out.extend_from_slice(&last.to_bytes());
+            out.extend_from_slice(&deleted.to_bytes());
+            out.extend_from_slice(&added.to_be_bytes());
+        };
         match form {
             Form::Packed(entries) => {
-                let head = Head { is_spread: false, ..head };
-                let payload = [ids, &added[..], &entries].concat();
-                on.store.write_whole(&place, old.as_ref(), head, &payload)
+                on.store.write_small(
+                    &place,
+                    old.as_ref(),
+                    Head { is_spread: false, ..head },
+                    |out| {
+                        put_figures(out);
+                        out.extend_from_slice(&entries);
+                    },
+                )?;
+                on.store.keep_elements(entries);
+                Ok(())
             }
-            Form::Spread(object) => {
-                let head = Head { is_spread: true, ..head };
-                let counts = [object, count].map(u64::to_be_bytes);
-                let payload = [counts.as_flattened(), ids, &added[..], &first.to_bytes()].concat();
-                on.store.write_whole(&place, old.as_ref(), head, &payload)
-            }
+            Form::Spread(object) => on.store.write_small(
+                &place,
+                old.as_ref(),
+                Head { is_spread: true, ..head },
+                |out| {
+                    out.extend_from_slice(&object.to_be_bytes());
+                    out.extend_from_slice(&count.to_be_bytes());
+                    put_figures(out);
+                    out.extend_from_slice(&first.to_bytes());
+                },
+            ),
         }
     }
 }

@@ -59,13 +59,12 @@ impl Group {
         decoded.ok_or_else(|| damaged("group of consumers"))
     }
 
-    pub(super) fn encode(&self) -> Vec<u8> {
-        let mut bytes = self.number.to_be_bytes().to_vec();
-        bytes.extend(self.last.to_bytes());
-        bytes.extend(self.read.unwrap_or(UNKNOWN).to_be_bytes());
-        bytes.extend(self.pending.to_be_bytes());
-        bytes.extend(self.consumers.to_be_bytes());
-        bytes
+    pub(super) fn encode(&self, out: &mut Vec<u8>) {
+        out.extend_from_slice(&self.number.to_be_bytes());
+        out.extend_from_slice(&self.last.to_bytes());
+        out.extend_from_slice(&self.read.unwrap_or(UNKNOWN).to_be_bytes());
+        out.extend_from_slice(&self.pending.to_be_bytes());
+        out.extend_from_slice(&self.consumers.to_be_bytes());
     }
 }
 
@@ -92,9 +91,11 @@ impl Consumer {
         decoded.ok_or_else(|| damaged("consumer of a group"))
     }
 
-    pub(super) fn encode(&self) -> Vec<u8> {
-        let numbers = [self.seen_ms, self.active_ms.unwrap_or(UNKNOWN), self.pending];
-        [&numbers.map(u64::to_be_bytes).concat(), &self.name[..]].concat()
+    pub(super) fn encode(&self, out: &mut Vec<u8>) {
+        for number in [self.seen_ms, self.active_ms.unwrap_or(UNKNOWN), self.pending] {
+            out.extend_from_slice(&number.to_be_bytes());
+        }
+        out.extend_from_slice(&self.name);
     }
 }
 
@@ -120,9 +121,10 @@ impl Pending {
         decoded.ok_or_else(|| damaged("pending entry"))
     }
 
-    pub(super) fn encode(&self) -> Vec<u8> {
-        let numbers = [self.delivered_ms, self.count].map(u64::to_be_bytes).concat();
-        [&self.consumer.to_be_bytes()[..], &numbers].concat()
+    pub(super) fn encode(&self, out: &mut Vec<u8>) {
+        out.extend_from_slice(&self.consumer.to_be_bytes());
+        out.extend_from_slice(&self.delivered_ms.to_be_bytes());
+        out.extend_from_slice(&self.count.to_be_bytes());
     }
 
     /// How long ago the last delivery was, at `now_ms`.
@@ -325,4 +327,10 @@ impl Groups<'_> {
 /// True if the stream with this object id has groups, or had any.
 pub(crate) fn has_had_groups(reader: &dyn Reader, object: u64) -> Result<bool, EngineError> {
     Ok(reader.get(Groups::next_key(object).as_slice())?.is_some())
+}
+
+/// Keys before a stream's entries, before its groups, and after its pending entries. Hints about
+/// them reach all records of a short stream.
+pub(crate) fn places(object: u64) -> [KeyBuf; 3] {
+    [0, GROUPS, u8::MAX].map(|tag| space::sub(object, &[tag]))
 }

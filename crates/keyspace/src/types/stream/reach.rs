@@ -18,6 +18,16 @@ const MUCH: u64 = 16 * 1024;
 /// How many entries XAUTOCLAIM checks for each one that it may return.
 const ATTEMPTS: u64 = 10;
 
+/// True if its arguments show that a command takes one entry of a stream at most. Looking at its
+/// keys, before any hint was given, would take longer than applying it.
+pub(crate) fn is_short(id: Id, args: Args<'_>) -> bool {
+    match id {
+        Id::Xadd => Trim::of(args).is_ok_and(|trim| trim.is_none()),
+        Id::Xreadgroup => Request::parse(args, "XREADGROUP", true).is_ok_and(|it| it.count == 1),
+        _ => false,
+    }
+}
+
 /// How many entries of the stream at `key`, which has this record, a command reads.
 pub(crate) fn reach(
     reader: &dyn Reader,

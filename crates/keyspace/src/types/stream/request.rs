@@ -40,10 +40,13 @@ impl<'a> Request<'a> {
             let (word, left) = (args.at(at), args.len().saturating_sub(at + 1));
             let is = |name: &str| word.eq_ignore_ascii_case(name.as_bytes());
             let only_group = |option: &str| {
+                if of_group {
+                    return Ok(());
+                }
                 let text = format!(
                     "The {option} option is only supported by XREADGROUP. You called XREAD instead."
                 );
-                if of_group { Ok(()) } else { Err(Stop::from(Reply::err(text))) }
+                Err(Stop::from(Reply::err(text)))
             };
             if is("BLOCK") && left > 0 {
                 request.patience = Some(patience(args.at(at + 1))?);

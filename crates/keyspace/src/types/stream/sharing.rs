@@ -1,8 +1,6 @@
 //! A group during a write command. It is opened by its name and changed, and closing it writes each
 //! of its records once.
 
-use std::collections::BTreeMap;
-
 use quorate_api::Reply;
 use quorate_engine::EngineError;
 
@@ -22,8 +20,8 @@ pub(super) struct Sharing<'a> {
     pub(super) object: u64,
     name: &'a [u8],
     pub(super) group: Group,
-    /// The consumers that were read, by number.
-    consumers: BTreeMap<u32, Consumer>,
+    /// The consumers that were read, sorted by number. Mostly there is one.
+    consumers: Vec<Consumer>,
 }
 
 impl<'a> Sharing<'a> {
@@ -34,7 +32,7 @@ impl<'a> Sharing<'a> {
         name: &'a [u8],
     ) -> Result<Option<Self>, EngineError> {
         let found = Groups { reader: on.store.engine(), object }.find(name)?;
-        Ok(found.map(|group| Self { object, name, group, consumers: BTreeMap::new() }))
+        Ok(found.map(|group| Self { object, name, group, consumers: Vec::new() }))
     }
 
     /// A new group.
@@ -47,7 +45,7 @@ impl<'a> Sharing<'a> {
     ) -> Result<Self, Stop> {
         let number = next_number(on, object)?;
         let group = Group { number, last, read, pending: 0, consumers: 0 };
-        Ok(Self { object, name, group, consumers: BTreeMap::new() })
+        Ok(Self { object, name, group, consumers: Vec::new() })
     }
 
     /// The group for reading.
@@ -81,7 +79,8 @@ impl<'a> Sharing<'a> {
         self.group.consumers += 1;
         let name = name.to_vec();
         let consumer = Consumer { number, seen_ms: now_ms, active_ms: None, pending: 0, name };
-        self.consumers.insert(number, consumer);
+        // No number so far is higher.
+        self.consumers.push(consumer);
         Ok(number)
     }
 
@@ -91,11 +90,12 @@ impl<'a> Sharing<'a> {
         on: &Applying<'_>,
         number: u32,
     ) -> Result<&mut Consumer, EngineError> {
-        if !self.consumers.contains_key(&number) {
-            let consumer = self.groups(on).consumer(number)?;
-            self.consumers.insert(number, consumer);
+        let found = self.consumers.binary_search_by_key(&number, |consumer| consumer.number);
+        if let Err(at) = found {
+            self.consumers.insert(at, self.groups(on).consumer(number)?);
         }
-        self.consumers.get_mut(&number).ok_or_else(|| damaged("consumer"))
+        let (Ok(at) | Err(at)) = found;
+        self.consumers.get_mut(at).ok_or_else(|| damaged("consumer"))
     }
 
     /// The pending entry with this ID.
@@ -116,7 +116,7 @@ impl<'a> Sharing<'a> {
         new: Pending,
     ) -> Result<(), EngineError> {
         let key = Groups::pending_key(self.object, self.group.number, id);
-        on.store.put_copy(key.as_slice(), &new.encode())?;
+        on.store.put_with(key.as_slice(), |out| new.encode(out))?;
         let before = old.map(|old| old.consumer);
         if before == Some(new.consumer) {
             return Ok(());
@@ -164,7 +164,7 @@ impl<'a> Sharing<'a> {
         let name = Groups::name_key(self.object, self.group.number, &consumer.name);
         on.store.delete(name.as_slice())?;
         on.store.delete(Groups::consumer_key(self.object, consumer.number).as_slice())?;
-        self.consumers.remove(&consumer.number);
+        self.consumers.retain(|other| other.number != consumer.number);
         self.group.consumers -= 1;
         Ok(())
     }
@@ -183,11 +183,12 @@ impl<'a> Sharing<'a> {
 
     /// Writes the records of the group, and of the consumers that were read.
     pub(super) fn close(self, on: &mut Applying<'_>) -> Result<(), EngineError> {
-        for consumer in self.consumers.values() {
+        for consumer in &self.consumers {
             let key = Groups::consumer_key(self.object, consumer.number);
-            on.store.put_copy(key.as_slice(), &consumer.encode())?;
+            on.store.put_with(key.as_slice(), |out| consumer.encode(out))?;
         }
-        on.store.put_copy(Groups::key(self.object, self.name).as_slice(), &self.group.encode())
+        on.store
+            .put_with(Groups::key(self.object, self.name).as_slice(), |out| self.group.encode(out))
     }
 }
 

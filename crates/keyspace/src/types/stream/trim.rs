@@ -48,6 +48,11 @@ impl Trim {
         Ok(trim)
     }
 
+    /// True when nothing is to be removed.
+    pub(super) fn is_none(&self) -> bool {
+        self.bound.is_none()
+    }
+
     /// About how many entries it removes; stops counting at `most`.
     pub(super) fn reach(&self, stream: &View<'_>, most: u64) -> Result<u64, EngineError> {
         let too_many = match self.bound {

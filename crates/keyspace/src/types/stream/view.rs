@@ -129,7 +129,11 @@ impl Entry {
 
 /// Entries for clients.
 pub(super) fn replies(entries: &[Entry]) -> Result<Reply, EngineError> {
-    entries.iter().map(Entry::reply).collect::<Result<_, _>>().map(Reply::Array)
+    let mut replies = Vec::with_capacity(entries.len());
+    for entry in entries {
+        replies.push(entry.reply()?);
+    }
+    Ok(Reply::Array(replies))
 }
 
 /// The order in which entries are visited.
