@@ -47,6 +47,9 @@ impl Replica {
     /// Advances Raft by one step, and applies entries until the node has to act. False if there was
     /// nothing to do.
     pub fn advance(&mut self) -> Result<bool, Stop> {
+        if self.is_replay_ahead() {
+            return Ok(false);
+        }
         let Some(group) = &mut self.group else { return Ok(false) };
         if !group.advance(&mut self.out).map_err(|failed| stop_for_log(&failed))? {
             return Ok(false);

@@ -28,6 +28,17 @@ impl Replica {
         self.apply_next(entry)
     }
 
+    /// True while no more of the log may be read after a start, because much of it waits for a long
+    /// entry. Raft stands still then. Later that could cost a leader its lead, and is not needed:
+    /// a crowded member takes no new entries.
+    pub(super) fn is_replay_ahead(&self) -> bool {
+        let (queue, backlog) = (&self.long_entries, &self.storage.backlog);
+        queue.is_busy()
+            && queue.queued_bytes + backlog.bytes > BACKLOG_BYTES_MAX
+            && (queue.queue.back().or(backlog.unapplied().next_back()))
+                .is_some_and(|last| last.index < self.found_state.0.commit)
+    }
+
     /// Applies the entry whose turn it is, here or on the lane.
     pub(super) fn apply_next(&mut self, entry: Committed) -> Result<(), Stop> {
         match &entry.body {

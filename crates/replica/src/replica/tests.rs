@@ -301,10 +301,10 @@ impl World {
         }
     }
 
-    /// Lets replica and lanes work until nothing is left to do, and shows what came of it.
-    fn settle(&mut self) {
+    /// Lets replica and lanes work until nothing is left to do.
+    fn work_off(&mut self) {
         loop {
-            let busy = self.turn();
+            let busy = self.turn() | self.replica.apply_backlog().unwrap();
             let work = self.outside.work.lock().unwrap().pop_front();
             match work {
                 Some(work) => work(),
@@ -312,6 +312,11 @@ impl World {
                 None => {}
             }
         }
+    }
+
+    /// The same, and shows what came of it.
+    fn settle(&mut self) {
+        self.work_off();
         let last = self.replica.group.as_ref().unwrap().last().0;
         while self.shown_to < last {
             self.shown_to = self.shown_to.next();
@@ -527,6 +532,26 @@ fn entries_that_have_waited_for_a_long_one_or_for_a_restart_are_applied_in_small
         longest = longest.max(longest_step(&mut world));
     }
     assert!(longest <= 3 && world.replica.machine.applied() >= Index(applied.0 - 1), "{longest}");
+}
+
+#[test]
+fn a_start_does_not_read_the_whole_log_into_memory_while_a_long_entry_is_applied() {
+    let mut world = World::new();
+    world.pass_ms(1500);
+    let keys: Vec<_> = (0..10_000).map(|n| format!("k{n}")).collect();
+    let set = format!("SET large {}", "v".repeat(4 << 20));
+    for command in [format!("DEL {}", keys.join(" "))].iter().chain([&set; 14]) {
+        world.command(command);
+        world.replica.stamp_wanted_ms = world.replica.machine.keyspace().stamp_ms() + 1;
+        world.work_off();
+    }
+    let (disk, applied) = (Arc::clone(&world.replica.env.disk), world.replica.machine.applied());
+    drop(world);
+    let mut world = World::on(disk);
+    longest_step(&mut world);
+    assert_eq!(world.replica.long_entries.unapplied().count(), 1 + 8, "the long one, and 32 MiB");
+    world.work_off();
+    assert!(world.replica.machine.applied() >= Index(applied.0 - 1));
 }
 
 scripts! { write read transaction expiry waiting script members snapshot }

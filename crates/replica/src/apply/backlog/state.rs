@@ -41,7 +41,7 @@ pub(super) struct WaitingEntry {
 #[derive(Default)]
 pub(crate) struct Backlog {
     pub(super) entries: VecDeque<WaitingEntry>,
-    pub(super) bytes: usize,
+    pub(in crate::apply) bytes: usize,
     /// Proposals whose keys are being fetched.
     pub(super) early: BTreeMap<Index, ReadSet>,
     pub(super) crowded: bool,
