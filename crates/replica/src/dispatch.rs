@@ -267,7 +267,8 @@ impl Replica {
         encode: impl FnOnce(&mut Vec<u8>),
     ) {
         // This session may have seen a newer state than this node has: see `forwarded_reads`.
-        let behind = waiter.seen() > self.machine.applied().0;
+        // Or an earlier read of it has to wait, and will see a newer one.
+        let behind = waiter.seen() > self.machine.applied().0 || waiter.follows_detour();
         let goes_on = self.stopped.is_none() && !behind;
         let leased = consistency == Consistency::Lease && goes_on && self.is_current();
         let may_now = if leased {
@@ -276,12 +277,19 @@ impl Replica {
             self.may_read_now(consistency).map(|may| may && !behind)
         };
         let term = self.term();
-        let Self { env, reads, .. } = self;
+        let Self { env, reads, group, .. } = self;
         let now = || env.clock.now();
         match may_now {
             Ok(_) if leased => reads.push_leased(now, term, waiter, encode),
             Ok(true) => reads.immediate.push(now, waiter, encode),
-            Ok(false) => reads.push(now, consistency, waiter, encode),
+            Ok(false) => {
+                let is_alone = group.as_ref().is_some_and(quorate_consensus::Group::is_alone);
+                if is_alone || matches!(consistency, Consistency::Lease | Consistency::Stale { .. })
+                {
+                    waiter.take_detour();
+                }
+                reads.push(now, consistency, waiter, encode);
+            }
             Err(error) => self.answer(waiter, Err(error)),
         }
     }

@@ -270,6 +270,10 @@ impl Replica {
                 self.park_read(stamp_ms, now_ms, encoded, waiter);
                 continue;
             }
+            if waiter.follows_passed(keyspace.applied()) {
+                self.forwarded_reads.push(encoded, waiter, batch.since);
+                continue;
+            }
             let outcome = if has_scripts {
                 let since = *scripts_since.get_or_insert_with(|| self.now());
                 self.read_script(now_ms, since, &budget, (&part, &parts))

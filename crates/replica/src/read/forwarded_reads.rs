@@ -2,7 +2,8 @@
 //!
 //! Such a follower can't store new entries, so a read that must see them would wait in vain. The
 //! leader executes the read through its own barrier, and returns the answer with its index. Reads
-//! change nothing, so one that is lost, or reaches a former leader, is sent again.
+//! change nothing, so one that is lost, or reaches a former leader, is sent again. So a session
+//! has one read there at a time: an earlier one that is repeated would see a newer state.
 //!
 //! Writes are not forwarded then, because their answers come from applying them *here*.
 
@@ -73,17 +74,18 @@ impl Replica {
             return false;
         }
         if self.is_leading() || !self.lacks_room() {
-            let waiting = std::mem::take(&mut self.forwarded_reads.waiting);
-            for Passed { part, waiter, since, _load } in waiting.into_iter().rev() {
-                self.reads.put_back(ReadBatch { parts: part, waiters: vec![waiter], since });
+            let mut batch = ReadBatch::default();
+            for Passed { part, waiter, since, _load } in self.forwarded_reads.waiting.drain(..) {
+                batch.push(|| since, waiter, |out| out.extend_from_slice(&part));
             }
+            self.reads.put_back(batch);
             return true;
         }
         let own = self.node;
         let Some(leader) = self.leader().filter(|leader| *leader != own) else { return false };
         let mut any = false;
         while self.forwarded_reads.sent.len() < PASSED_MAX
-            && let Some(passed) = self.forwarded_reads.waiting.pop_front()
+            && let Some(passed) = self.forwarded_reads.take_next()
         {
             let number = self.reads.next_question();
             let part = Bytes::copy_from_slice(&passed.part);
@@ -181,7 +183,8 @@ impl Replica {
         let answer = decode_answer(answer)
             .unwrap_or_else(|_| Err(Error::not_applied("the leader's answer can't be read")));
         self.reads.served += 1;
-        // The session's stale reads must not see an older state than this answer.
+        // The session's later reads must not see an older state than this answer.
+        sent.passed.waiter.passed_at(index.0);
         self.released.extend(sent.passed.waiter.answer(answer, index.0));
     }
 }

@@ -136,6 +136,7 @@ impl Reads {
         if self.leased_in == term {
             self.leased.push(now, waiter, encode);
         } else {
+            waiter.take_detour();
             self.push(now, Consistency::Lease, waiter, encode);
         }
     }
@@ -151,6 +152,7 @@ impl Reads {
 
     /// Adds reads that found no valid lease, and need a round.
     pub(crate) fn gather_leased(&mut self, batch: ReadBatch) {
+        batch.waiters.iter().for_each(Waiter::take_detour);
         let strict = self.has_gathered() && self.strict;
         self.put_back(batch);
         self.strict = strict;
@@ -254,7 +256,9 @@ impl Reads {
         let behind = |at: &usize| self.indexed.get(*at).is_some_and(|one| one.index > last);
         let places: Vec<usize> = (0..self.indexed.len()).filter(behind).collect();
         let taken = places.into_iter().rev().filter_map(|at| self.indexed.remove(at));
-        taken.map(|one| one.batch).collect()
+        let mut batches: Vec<_> = taken.map(|one| one.batch).collect();
+        batches.reverse();
+        batches
     }
 
     /// Reads that have waited since before `limit`.

@@ -17,7 +17,7 @@ use std::time::Duration;
 
 use quorate_api::acl::{DEFAULT_USER, Grade};
 use quorate_api::{
-    AdminReply, Consistency, Error, Idempotency, OwnedCall, Reply, Topic, Transaction,
+    AdminReply, Call, Consistency, Error, Idempotency, OwnedCall, Reply, Topic, Transaction,
 };
 use quorate_consensus::log::{HardState, Log, LogConfig};
 use quorate_consensus::{Change, MemberChange, Pace};
@@ -33,6 +33,7 @@ use crate::effects::Effect;
 use crate::jobs::Report;
 use crate::members::{Member, Note, Wish};
 use crate::read::follow::Follow;
+use crate::session::{CommandKind, Reach, Turn};
 
 /// The wall clock at the beginning of every script.
 const WALL_MS: u64 = 1_700_000_000_000;
@@ -370,7 +371,8 @@ impl World {
             (_, Some(block)) => block.push(OwnedCall::new(words).unwrap()),
             (_, None) => {
                 let call = OwnedCall::new(&words).unwrap_or_else(|| panic!("{text}: no command"));
-                self.replica.submit(&pipeline, &call.as_call());
+                let call = Call { consistency: Consistency::Configured, ..call.as_call() };
+                self.replica.submit(&pipeline, &call);
             }
         }
     }
@@ -552,6 +554,32 @@ fn a_start_does_not_read_the_whole_log_into_memory_while_a_long_entry_is_applied
     assert_eq!(world.replica.long_entries.unapplied().count(), 1 + 8, "the long one, and 32 MiB");
     world.work_off();
     assert!(world.replica.machine.applied() >= Index(applied.0 - 1));
+}
+
+#[test]
+fn a_stale_read_does_not_overtake_one_of_its_session_that_had_to_wait() {
+    let mut world = World::new();
+    world.pass_ms(1500);
+    world.act("stale");
+    let session = world.clients[0].1.clone();
+    // Another member has answered a read of this session from the next entry.
+    let kind = CommandKind::Read(Consistency::Linearizable, Reach::Keys);
+    let Turn::Go(earlier) = session.enter(kind) else { panic!("it is held") };
+    earlier.answer(Ok(Reply::Nil), world.replica.machine.applied().0 + 1);
+    let is_immediate = |world: &mut World| {
+        world.speak_as("a");
+        world.command("GET k");
+        !world.replica.reads.immediate.waiters.is_empty()
+    };
+    assert!(!is_immediate(&mut world));
+    let waiting = world.replica.reads.take();
+    world.speak_as("b");
+    world.command("SET k v");
+    world.work_off();
+    assert!(!is_immediate(&mut world), "the node has caught up, but the first read still waits");
+    world.replica.reads.put_back(waiting);
+    world.work_off();
+    assert!(is_immediate(&mut world));
 }
 
 scripts! { write read transaction expiry waiting script members snapshot }

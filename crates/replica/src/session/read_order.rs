@@ -4,8 +4,11 @@
 //! The later reads of its session must not show an older one. So they wait with it. If it was on a
 //! lane, some of them are answered already. The client can't have those answers, because answers
 //! leave in order: they are taken back, and the reads are executed again.
+//!
+//! The same holds for a read that is [passed to the leader](crate::read::forwarded_reads): the
+//! later ones of its session wait until it is answered, and then see a state at least as new.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use super::{CommandKind, Waiter, Weighed};
 
@@ -25,6 +28,12 @@ pub(super) struct ReadOrder {
     /// True if an earlier read was parked since this one left: its result is of no use.
     on_lanes: BTreeMap<u64, bool>,
     answered: BTreeMap<u64, Answered>,
+    /// Those that were queued for the leader, until they are answered by anybody.
+    passed: BTreeSet<u64>,
+    /// The highest index at which the leader has answered one.
+    passed_index: u64,
+    /// The last read that waits at the barrier, although its kind mostly runs at once.
+    detour: Option<u64>,
 }
 
 impl ReadOrder {
@@ -36,6 +45,10 @@ impl ReadOrder {
     /// Read `number` neither waits nor is on a lane any more.
     #[inline]
     pub(super) fn forget(&mut self, number: u64) {
+        self.detour.take_if(|last| *last == number);
+        if !self.passed.is_empty() {
+            self.passed.remove(&number);
+        }
         if !self.is_empty() {
             self.parked.remove(&number);
             self.on_lanes.remove(&number);
@@ -69,10 +82,52 @@ impl Waiter {
         earlier.or_else(|| (order.on_lanes.get(&self.number) == Some(&true)).then_some(0))
     }
 
+    /// This read has to wait at the barrier, so the next ones of its kind must not run at once.
+    pub(crate) fn take_detour(&self) {
+        let order = &mut self.pipeline.0.borrow_mut().read_order;
+        order.detour = order.detour.max(Some(self.number));
+    }
+
+    /// True while an earlier read is on a [detour](Waiter::take_detour).
+    #[inline]
+    pub(crate) fn follows_detour(&self) -> bool {
+        self.pipeline.0.borrow().read_order.detour.is_some()
+    }
+
+    /// This read is queued for the leader.
+    pub(crate) fn pass_on(&self) {
+        let order = &mut self.pipeline.0.borrow_mut().read_order;
+        // If it still counted as parked, later reads would be parked for ever, in a busy loop.
+        order.forget(self.number);
+        order.passed.insert(self.number);
+    }
+
+    /// The leader's answer to this read is true at `index`.
+    pub(crate) fn passed_at(&self, index: u64) {
+        let order = &mut self.pipeline.0.borrow_mut().read_order;
+        order.passed_index = order.passed_index.max(index);
+    }
+
+    /// True if an earlier read was passed on, and may show a newer state than that at `applied`.
+    #[inline]
+    pub(crate) fn follows_passed(&self, applied: u64) -> bool {
+        let order = &self.pipeline.0.borrow().read_order;
+        order.passed_index > applied
+            || (!order.passed.is_empty() && order.passed.first() < Some(&self.number))
+    }
+
+    /// True when all earlier commands of its session are answered.
+    pub(crate) fn is_next(&self) -> bool {
+        let state = self.pipeline.0.borrow();
+        let before = usize::try_from(self.number - state.base).unwrap_or(usize::MAX);
+        state.answers.iter().take(before).rev().all(Option::is_some)
+    }
+
     /// This read is executed on a lane, on the present state.
     pub(crate) fn leave_for_lane(&self) {
         let order = &mut self.pipeline.0.borrow_mut().read_order;
         order.parked.remove(&self.number);
+        order.passed.remove(&self.number);
         order.on_lanes.insert(self.number, false);
     }
 

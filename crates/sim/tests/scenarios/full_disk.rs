@@ -53,33 +53,7 @@ fn a_leader_whose_engine_takes_no_more_answers_reads() {
 #[test]
 fn a_member_without_room_for_a_snapshot_passes_reads_on_and_refuses_writes_and_backups() {
     for seed in 1..4 {
-        let mut sim = Sim::with(
-            seed,
-            3,
-            |spec| spec.sizes.snapshot_log_bytes = 8 * 1024,
-            |_, config| config.segment_bytes = 64 * 1024,
-            |_| (),
-        );
-        let leader = sim.leader().unwrap();
-        let away = leader % 3 + 1;
-        sim.stop(away, Kill::Process);
-        let have = sim.status(leader).applied;
-        let value = "v".repeat(4_000);
-        while sim.status(leader).log_first <= have + 1 {
-            for n in 0..20 {
-                assert_eq!(sim.ask(leader, &["SET", &format!("k{n}"), &value]).0, ok());
-            }
-        }
-        assert_eq!(sim.ask(leader, &["SET", "last", "acknowledged"]).0, ok());
-        let others = [leader, 6 - leader - away];
-        others.iter().for_each(|other| sim.cut_both_ways(*other, away));
-        sim.start(away);
-        sim.run_for(Duration::from_secs(1));
-        // The log already has the space that it needs.
-        sim.world.disk(sim.host(away)).fill(20_000);
-        others.iter().for_each(|other| sim.heal_both_ways(*other, away));
-        sim.until("it knows that it has no room", |sim| sim.status(away).read_only.is_some());
-
+        let (mut sim, leader, away) = with_member_without_room(seed);
         let (answer, took) = sim.ask(away, &["GET", "last"]);
         assert_eq!(answer, Frame::Bulk("acknowledged".to_owned()), "seed {seed}");
         assert!(took < Duration::from_secs(2), "seed {seed}: {took:?}");
@@ -92,5 +66,58 @@ fn a_member_without_room_for_a_snapshot_passes_reads_on_and_refuses_writes_and_b
         sim.until("it has caught up", |sim| sim.status(away).applied >= sim.status(leader).applied);
         assert_eq!(sim.ask(away, &["SET", "after", "v"]).0, ok(), "seed {seed}");
         assert!(sim.back_up(away).is_ok(), "seed {seed}");
+    }
+}
+
+/// A cluster with its leader, and a member that is far behind and has no room for a snapshot.
+fn with_member_without_room(seed: u64) -> (Sim, u64, u64) {
+    let mut sim = Sim::with(
+        seed,
+        3,
+        |spec| spec.sizes.snapshot_log_bytes = 8 * 1024,
+        |_, config| config.segment_bytes = 64 * 1024,
+        |_| (),
+    );
+    let leader = sim.leader().unwrap();
+    let away = leader % 3 + 1;
+    sim.stop(away, Kill::Process);
+    let have = sim.status(leader).applied;
+    let value = "v".repeat(4_000);
+    while sim.status(leader).log_first <= have + 1 {
+        for n in 0..20 {
+            assert_eq!(sim.ask(leader, &["SET", &format!("k{n}"), &value]).0, ok());
+        }
+    }
+    assert_eq!(sim.ask(leader, &["SET", "last", "acknowledged"]).0, ok());
+    let others = [leader, 6 - leader - away];
+    others.iter().for_each(|other| sim.cut_both_ways(*other, away));
+    sim.start(away);
+    sim.run_for(Duration::from_secs(1));
+    // The log already has the space that it needs.
+    sim.world.disk(sim.host(away)).fill(20_000);
+    others.iter().for_each(|other| sim.heal_both_ways(*other, away));
+    sim.until("it knows that it has no room", |sim| sim.status(away).read_only.is_some());
+    (sim, leader, away)
+}
+
+/// The first read meets a key that has just expired, so the leader executes it again later.
+#[test]
+fn reads_of_one_connection_that_are_passed_on_never_go_back_in_time() {
+    let (mut sim, leader, away) = with_member_without_room(1);
+    assert_eq!(sim.ask(leader, &["INCR", "count"]).0, Frame::Int(1));
+    for step in 0..100 {
+        assert_eq!(sim.ask(leader, &["SET", "short", "v", "PX", "20"]).0, ok());
+        sim.run_for(Duration::from_millis(20));
+        let reads = sim.begin(away, &[&["MGET", "short", "count"], &["MGET", "count"]]);
+        sim.run_for(Duration::from_micros(50 * step));
+        sim.ask(leader, &["INCR", "count"]);
+        let count = |frame: &Frame| match frame {
+            Frame::Array(values) if let Some(Frame::Bulk(count)) = values.last() => {
+                count.parse::<u64>().unwrap()
+            }
+            other => panic!("{other:?}"),
+        };
+        let counts: Vec<_> = sim.answers(reads).iter().map(|answer| count(&answer.0)).collect();
+        assert!(counts.is_sorted(), "step {step}: {counts:?}");
     }
 }

@@ -60,11 +60,21 @@ impl ForwardedReads {
         for waiter in waiters {
             let start = parts.position();
             parts.next()?;
-            let part = bytes.get(start..parts.position()).unwrap_or_default().to_vec();
-            let _load = self.scale.put(part.len());
-            self.waiting.push_back(Passed { part, waiter, since, _load });
+            self.push(bytes.get(start..parts.position()).unwrap_or_default(), waiter, since);
         }
         Ok(())
+    }
+
+    /// Queues one read.
+    pub(crate) fn push(&mut self, part: &[u8], waiter: Waiter, since: Mono) {
+        waiter.pass_on();
+        let _load = self.scale.put(part.len());
+        self.waiting.push_back(Passed { part: part.to_vec(), waiter, since, _load });
+    }
+
+    /// Takes a read whose session waits for no earlier answer.
+    pub(super) fn take_next(&mut self) -> Option<Passed> {
+        self.waiting.remove(self.waiting.iter().position(|passed| passed.waiter.is_next())?)
     }
 
     /// Puts sent reads that will get no answer back at the front of the queue.
