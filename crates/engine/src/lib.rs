@@ -25,5 +25,5 @@ pub use engine::{Engine, EngineError, EngineStats, Found, Reader, Replaced, View
 pub use factory::{EngineFactory, EngineKind, MemoryFactory};
 pub use lent::{Lender, Lent};
 pub use memory::{MemoryEngine, Reclaim};
-pub use scratch::Scratch;
+pub use scratch::{Diversion, Scratch};
 pub use work::{Fetch, Fetched, Prefetch, Work, WorkKind};

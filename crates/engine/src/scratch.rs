@@ -1,6 +1,6 @@
 //! An engine on top of a view, to try something out: dropping it forgets what was written.
 
-use std::ops::ControlFlow;
+use std::ops::{ControlFlow, Range};
 use std::sync::{Arc, Mutex, PoisonError};
 
 use bytes::Bytes;
@@ -18,6 +18,35 @@ pub struct Scratch {
     written: MemoryEngine,
     applied: u64,
     fetched: Arc<Mutex<Fetched>>,
+    diversion: Option<Diversion>,
+}
+
+/// Takes the records in a range of keys, so that the trial need not keep them. Reading or deleting
+/// there returns [`EngineError::Cold`].
+pub struct Diversion {
+    /// The keys.
+    pub range: Range<Vec<u8>>,
+    /// Gets each key and value that is put.
+    pub take: Taker,
+}
+
+/// See [`Diversion`].
+pub type Taker = Box<dyn FnMut(&[u8], &[u8]) -> Result<(), EngineError> + Send>;
+
+impl Diversion {
+    fn has(&self, key: &[u8]) -> bool {
+        self.range.start.as_slice() <= key && key < self.range.end.as_slice()
+    }
+
+    fn overlaps(&self, from: &[u8], to: &[u8]) -> bool {
+        from < self.range.end.as_slice() && (to.is_empty() || self.range.start.as_slice() < to)
+    }
+}
+
+impl std::fmt::Debug for Diversion {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        write!(f, "Diversion({:?})", self.range)
+    }
 }
 
 impl std::fmt::Debug for Scratch {
@@ -32,7 +61,17 @@ impl Scratch {
     pub fn new(mut view: Box<dyn View>, fetched: &Arc<Mutex<Fetched>>) -> Self {
         view.remember_ranges();
         let applied = view.applied();
-        Self { view, written: MemoryEngine::new(), applied, fetched: Arc::clone(fetched) }
+        let (written, fetched) = (MemoryEngine::new(), Arc::clone(fetched));
+        Self { view, written, applied, fetched, diversion: None }
+    }
+
+    /// From now on, `diversion` takes its records.
+    pub fn divert(&mut self, diversion: Diversion) {
+        self.diversion = Some(diversion);
+    }
+
+    fn refuse_diverted(&self, is_it: impl FnOnce(&Diversion) -> bool) -> Result<(), EngineError> {
+        if self.diversion.as_ref().is_some_and(is_it) { Err(EngineError::Cold) } else { Ok(()) }
     }
 
     fn visit_either(
@@ -44,6 +83,7 @@ impl Scratch {
         if !to.is_empty() && from >= to {
             return Ok(());
         }
+        self.refuse_diverted(|diversion| diversion.overlaps(from, to))?;
         let mut cursor = Cursor::new(&self.written, way, (from, to));
         let written = std::iter::from_fn(|| {
             cursor.fill().expect("memory can be read");
@@ -95,6 +135,7 @@ impl Drop for Scratch {
 
 impl Reader for Scratch {
     fn get(&self, key: &[u8]) -> Result<Option<Found<'_>>, EngineError> {
+        self.refuse_diverted(|diversion| diversion.has(key))?;
         match self.written.get(key)? {
             Some(written) => Ok(Some(written).filter(|value| !is_gone(value))),
             None => self.view.get(key),
@@ -116,14 +157,21 @@ impl Reader for Scratch {
 
 impl Engine for Scratch {
     fn put(&mut self, key: &[u8], value: Bytes) -> Result<(), EngineError> {
-        self.written.put(key, value)
+        match &mut self.diversion {
+            Some(diversion) if diversion.has(key) => (diversion.take)(key, &value),
+            _ => self.written.put(key, value),
+        }
     }
 
     fn put_copy(&mut self, key: &[u8], value: &[u8]) -> Result<(), EngineError> {
-        self.written.put_copy(key, value)
+        match &mut self.diversion {
+            Some(diversion) if diversion.has(key) => (diversion.take)(key, value),
+            _ => self.written.put_copy(key, value),
+        }
     }
 
     fn delete(&mut self, key: &[u8]) -> Result<(), EngineError> {
+        self.refuse_diverted(|diversion| diversion.has(key))?;
         self.written.put_tombstone(key);
         Ok(())
     }
@@ -171,6 +219,27 @@ impl Engine for Scratch {
 mod tests {
     use super::*;
     use crate::MemoryEngine;
+
+    #[test]
+    fn diverted_records_are_handed_out_and_never_reported_as_absent() {
+        let mut trial = Scratch::new(MemoryEngine::new().view(), &Arc::default());
+        let (tell, told) = std::sync::mpsc::channel();
+        let take: Taker = Box::new(move |key, value| {
+            tell.send([key, value].concat()).unwrap();
+            Ok(())
+        });
+        trial.divert(Diversion { range: b"b".to_vec()..b"d".to_vec(), take });
+        trial.put(b"b", Bytes::from_static(b"1")).unwrap();
+        for key in [b"a", b"c", b"d"] {
+            trial.put_copy(key, b"2").unwrap();
+        }
+        assert_eq!(Vec::from_iter(told.try_iter()), [b"b1", b"c2"]);
+        assert!(matches!(trial.get(b"c"), Err(EngineError::Cold)));
+        assert!(matches!(trial.delete(b"b"), Err(EngineError::Cold)));
+        assert!(matches!(trial.first(b"a", b""), Err(EngineError::Cold)));
+        assert_eq!(trial.last(b"", b"b").unwrap().unwrap().0, b"a");
+        assert_eq!(trial.first(b"d", b"").unwrap().unwrap().0, b"d");
+    }
 
     #[test]
     fn a_trial_sees_its_writes_over_the_view_and_leaves_no_trace() {

@@ -9,6 +9,7 @@ use crate::record::{Brief, Encoding, Head, Record};
 use crate::stop::Stop;
 use crate::store::{Elements, Place, Store};
 use crate::types::Kind;
+use crate::types::gathered::Gathered;
 
 /// The context of a write command.
 #[derive(Debug)]
@@ -31,6 +32,11 @@ impl Applying<'_> {
     /// A random number. For one command it is always the same, on every replica.
     pub(crate) fn random(&self) -> u64 {
         chance::seed_of_write(self.seed, self.revision)
+    }
+
+    /// Room for the members of a result.
+    pub(crate) fn gather(&self) -> Gathered {
+        Gathered::within(self.store.gathered_bytes_max)
     }
 
     /// The place of `key` in the command's own database.

@@ -706,6 +706,11 @@ impl Keyspace {
         self.store.flushed
     }
 
+    /// Grows by at least one with each key and each record of an element that is added.
+    pub fn records_put(&self) -> u64 {
+        self.store.puts
+    }
+
     /// True when an entry stamped `now_ms` that housekeeps would find anything to do.
     ///
     /// # Errors

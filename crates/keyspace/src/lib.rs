@@ -66,7 +66,7 @@ pub use quorate_api::glob;
 pub use read_set::{Access, leaves_keys_known};
 pub use revision::Moment;
 pub use slot::{SLOTS, slot};
-pub use staging::plan::{Plan, Planner};
+pub use staging::plan::{Plan, Planned, Planner};
 pub use system::CLUSTER_FORMAT;
 pub use trial::Tried;
 pub use watch::WatchRef;

@@ -10,6 +10,7 @@
 //! Until then no command can see the elements. STAGE.DROP leaves them to housekeeping, and so does
 //! a long silence of their writer. [`plan`] computes the arguments.
 
+mod pieces;
 pub(crate) mod plan;
 #[cfg(test)]
 mod tests;

@@ -104,6 +104,11 @@ pub(crate) struct Store {
     pub(crate) flushed: u64,
     /// Keys removed because their time had come, since the process started.
     pub(crate) expired: u64,
+    /// Records of elements and indexes that were put since the process started.
+    pub(crate) puts: u64,
+    /// The memory for a result that is being computed. Only a plan may have a limit, because an
+    /// entry must have the same effect on every replica.
+    pub(crate) gathered_bytes_max: usize,
     /// Keys that were created or removed since the last hint.
     index_changes: Cell<usize>,
     /// Where small records are put together.
@@ -169,6 +174,8 @@ impl Store {
             garbage: false,
             flushed: 0,
             expired: 0,
+            puts: 0,
+            gathered_bytes_max: usize::MAX,
             index_changes: Cell::new(0),
             scratch: Vec::new(),
             elements: Vec::new(),
@@ -199,6 +206,8 @@ impl Store {
             changes: Vec::new(),
             flushed: self.flushed,
             expired: self.expired,
+            puts: self.puts,
+            gathered_bytes_max: usize::MAX,
             index_changes: Cell::new(0),
             scratch: Vec::new(),
             elements: Vec::new(),
@@ -606,6 +615,7 @@ impl Store {
 
     /// Puts a record of any space.
     pub(crate) fn put(&mut self, key: &[u8], value: Bytes) -> Result<(), EngineError> {
+        self.puts += 1;
         self.digest.put(key, &value);
         self.engine.put(key, value)
     }
@@ -613,6 +623,7 @@ impl Store {
     /// As [`Store::put`], of a value that is copied. A small one is written over the old one where
     /// it fits.
     pub(crate) fn put_copy(&mut self, key: &[u8], value: &[u8]) -> Result<(), EngineError> {
+        self.puts += 1;
         self.digest.put(key, value);
         if value.len() > COPY_BYTES_MAX {
             self.engine.put(key, Bytes::copy_from_slice(value))

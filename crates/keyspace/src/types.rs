@@ -3,6 +3,7 @@
 pub(crate) mod bitmap;
 pub(crate) mod dictionary;
 pub(crate) mod editing;
+pub(crate) mod gathered;
 pub(crate) mod hash;
 pub(crate) mod hyperloglog;
 pub(crate) mod list;

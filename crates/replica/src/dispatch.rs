@@ -34,7 +34,7 @@ impl Replica {
             return pipeline.refuse(refusal);
         }
         let kind = if call.spec.asked_for(call.args).is_write() {
-            if self.is_staged(call) { CommandKind::Staged } else { CommandKind::Write }
+            if self.may_be_staged(call) { CommandKind::Staged } else { CommandKind::Write }
         } else {
             let reach = match self.reach(call.spec, call.args, call.args.len()) {
                 Reach::Keys if pipeline.is_remaking() && self.is_large(call) => Reach::Wide,
@@ -182,7 +182,13 @@ impl Replica {
         if bytes > COMMAND_BYTES_MAX {
             return Some(Ok(Reply::err("transaction exceeds maximum allowed size")));
         }
-        calls.iter().filter_map(|call| self.refusal(call.db, call.spec, call.args.as_args())).next()
+        calls.iter().find_map(|call| {
+            let (db, spec, args) = (call.db, call.spec, call.args.as_args());
+            // A named request may be a repetition, whose own result has used up the memory.
+            let is_new = transaction.idempotency.is_none();
+            let too_large = || is_new.then(|| self.refusal_unstaged(db, spec, args))?.map(Ok);
+            self.refusal(db, spec, args).or_else(too_large)
+        })
     }
 
     fn consistency(&self, pipeline: &Pipeline, asked: Consistency) -> Consistency {

@@ -7,7 +7,7 @@ use quorate_consensus::snapshot::{Arrival, SnapshotError};
 use quorate_consensus::{Fetch, Index, NodeId, SnapshotMark};
 use quorate_engine::EngineError;
 use quorate_env::Lane;
-use quorate_keyspace::{Plan, Thawed};
+use quorate_keyspace::{Planned, Thawed};
 
 use crate::apply::long_entries::state::Returned;
 use crate::read::outcome::Answered;
@@ -68,8 +68,10 @@ pub(crate) enum Job {
     AppliedOnLane(Box<Returned>),
     /// The keys of entries that wait to be applied.
     WriteSet(Result<Box<WriteSet>, EngineError>),
+    /// The records of the sources of a command that may have to be staged.
+    SourcesRead(u64, Thawed),
     /// The plan for the staged object with this id.
-    Planned(u64, Result<Option<Box<Plan>>, EngineError>),
+    Planned(u64, Result<Planned, EngineError>),
     /// A part of the content was read again; whether more is left.
     ContentScrubbed(Box<Walk>, Result<bool, EngineError>),
     /// A part of the log was read again.

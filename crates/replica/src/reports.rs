@@ -28,6 +28,7 @@ impl Replica {
             Job::Tried { number, made, thawed } => self.tried(number, made, thawed)?,
             Job::AppliedOnLane(returned) => self.applied_on_lane(*returned)?,
             Job::WriteSet(set) => self.write_set_known(set)?,
+            Job::SourcesRead(number, thawed) => self.sources_read(number, thawed),
             Job::Planned(object, plan) => self.planned(object, plan)?,
             Job::ContentScrubbed(walk, more) => self.content_scrubbed(walk, more),
             Job::LogScrubbed(read) => self.log_scrubbed(read),

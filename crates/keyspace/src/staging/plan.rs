@@ -5,29 +5,41 @@
 
 use std::collections::VecDeque;
 use std::ops::ControlFlow;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Mutex, PoisonError};
 
-use quorate_api::limits::VALUE_BYTES_MAX;
 use quorate_api::{Args, CommandId as Id, OwnedArgs, Reply, Spec, command};
 use quorate_engine::engine::Visitor;
-use quorate_engine::{EngineError, Found, Reader, View};
+use quorate_engine::{
+    Diversion, Engine, EngineError, Fetch, Found, Prefetch, Reader, Scratch, View,
+};
 
-use crate::codec::put_slice;
-use crate::frozen::Rehearsal;
+use super::pieces::{Cutter, Overflow};
 use crate::generic::transfer::{COPY_DESTINATION, CopyOptions};
 use crate::keyspace::Keyspace;
 use crate::record::Record;
-use crate::revision::Moment;
+use crate::revision::{Moment, revision};
 use crate::space;
+use crate::types::gathered::too_large;
 
-/// A piece ends at this many records or bytes, so that applying it takes about a millisecond.
-const PIECE_RECORDS: usize = 1024;
-const PIECE_BYTES: usize = 256 * 1024;
-/// A larger result is not staged: all its pieces are in memory at once.
-const PLAN_BYTES_MAX: usize = 512 * 1024 * 1024;
 /// A command with more arguments is not staged: its sources are checked before each piece.
 const ARGS_MAX: usize = 1024;
+/// The memory that a long entry takes for a short element of its result, while it computes it and
+/// in the engine.
+const ELEMENT_BYTES: u64 = 160;
+
+/// What a [`Planner`] has found.
+#[derive(Debug)]
+pub enum Planned {
+    /// The command can be staged.
+    Plan(Box<Plan>),
+    /// It must be executed as it is, or the work was cancelled.
+    AsItIs,
+    /// It would fail or change nothing, so executing it as it is takes no memory.
+    StoresNothing,
+    /// It must not be executed; this is its reply.
+    Refused(Reply),
+}
 
 /// The commands that have the effect of one large command.
 #[derive(Debug)]
@@ -66,6 +78,37 @@ impl Keyspace {
         }
     }
 
+    /// What must be read from the device to know [`Keyspace::staged_reach`]. Nothing for sources
+    /// of which memory knows that they are absent or small.
+    pub fn fetch_sources(&mut self, db: u8, spec: &Spec, args: Args<'_>) -> Option<Fetch> {
+        use Id::{Copy, Sdiffstore, Sinterstore, Sunionstore};
+        use Id::{Zdiffstore, Zinterstore, Zrangestore, Zunionstore};
+        let is_of_sets = matches!(spec.id, Sunionstore | Sinterstore | Sdiffstore);
+        let is_sorted = matches!(spec.id, Zunionstore | Zinterstore | Zdiffstore | Zrangestore);
+        if !(is_of_sets || is_sorted || spec.id == Copy) || args.len() > ARGS_MAX {
+            return None;
+        }
+        let physical = self.store.databases.get().row(db).physical;
+        let record = |key| space::meta(physical, key).as_slice().to_vec();
+        // A record that a write could replace without reading it has no records of elements.
+        let need = |key| Prefetch { key: record(key), only_replaced: true };
+        self.fetch(&sources(spec, args).map(need).collect::<Vec<_>>())
+    }
+
+    /// The error for a command that could be staged, if executing it as it is would probably take
+    /// more memory than `bytes_max`.
+    #[must_use]
+    pub fn refusal_unstaged(
+        &self,
+        db: u8,
+        spec: &'static Spec,
+        args: Args<'_>,
+        bytes_max: u64,
+    ) -> Option<Reply> {
+        (self.staged_reach(db, spec, args).saturating_mul(ELEMENT_BYTES) > bytes_max)
+            .then(too_large)
+    }
+
     /// True if a source of the command is known to be written after `revision`. This only saves
     /// work: STAGE.PUBLISH decides.
     #[must_use]
@@ -74,22 +117,31 @@ impl Keyspace {
         records.any(|record| record.revision() > revision)
     }
 
-    /// The present state, to make a [`Plan`] on another thread. `cancelled` ends that early.
+    /// The present state, to make a [`Plan`] on another thread, with at most `bytes_max` of memory.
+    /// `cancelled` ends that early.
     ///
     /// # Panics
     /// Within an entry.
-    pub fn planner(&self, cancelled: Arc<AtomicBool>) -> Planner {
-        Planner(Rehearsal::new(Box::new(Cancellable { view: self.view(), cancelled })))
+    pub fn planner(&self, bytes_max: u64, cancelled: Arc<AtomicBool>) -> Planner {
+        let bytes_max = usize::try_from(bytes_max).unwrap_or(usize::MAX);
+        Planner { view: Cancellable { view: self.view(), cancelled }, bytes_max }
     }
 }
 
 /// See [`Keyspace::planner`].
-#[derive(Debug)]
-pub struct Planner(Rehearsal);
+pub struct Planner {
+    view: Cancellable,
+    bytes_max: usize,
+}
+
+impl std::fmt::Debug for Planner {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        write!(f, "Planner(at {})", self.view.applied())
+    }
+}
 
 impl Planner {
-    /// The plan for a command, with the `object` from STAGE.BEGIN. `None` if the command must be
-    /// executed as it is, or the work was cancelled.
+    /// Plans a command, with the `object` from STAGE.BEGIN.
     ///
     /// # Errors
     /// The engine failed.
@@ -99,43 +151,73 @@ impl Planner {
         db: u8,
         spec: &'static Spec,
         args: Args<'_>,
-    ) -> Result<Option<Plan>, EngineError> {
-        match self.0.on(|keyspace| plan(keyspace, object, db, spec, args)).0 {
-            Err(EngineError::Cold) => Ok(None),
-            planned => planned,
+    ) -> Result<Planned, EngineError> {
+        // A member of a sorted set takes about twice as much in the pieces.
+        let gathered_bytes_max = if spec.id == Id::Copy { 0 } else { self.bytes_max / 3 };
+        let cutter = Arc::new(Mutex::new(Cutter::new(object, self.bytes_max - gathered_bytes_max)));
+        let mut trial = Scratch::new(Box::new(self.view), &Arc::default());
+        trial.divert(into_pieces(tried_object(&trial), Arc::clone(&cutter)));
+        let planned = Keyspace::open(Box::new(trial)).and_then(|mut keyspace| {
+            keyspace.store.gathered_bytes_max = gathered_bytes_max;
+            plan(&mut keyspace, &cutter, object, (db, spec, args))
+        });
+        let overflow = cutter.lock().unwrap_or_else(PoisonError::into_inner).overflow();
+        match (planned, overflow) {
+            (Err(EngineError::Cold), Some(Overflow::Memory)) => Ok(Planned::Refused(too_large())),
+            (Err(EngineError::Cold), _) => Ok(Planned::AsItIs),
+            (planned, _) => planned,
         }
     }
 }
 
+/// The object id that the first command of the next entry gives to a new collection.
+fn tried_object(engine: &dyn Engine) -> u64 {
+    revision(engine.applied() + 1, 0)
+}
+
+/// Hands the elements of `object` to `cutter`, without the part of their keys that names it.
+fn into_pieces(object: u64, cutter: Arc<Mutex<Cutter>>) -> Diversion {
+    let all = space::sub(object, b"");
+    let head = all.as_slice().len();
+    let take = move |key: &[u8], value: &[u8]| {
+        let mut cutter = cutter.lock().unwrap_or_else(PoisonError::into_inner);
+        cutter.add(key.get(head..).unwrap_or_default(), value);
+        cutter.overflow().map_or(Ok(()), |_| Err(EngineError::Cold))
+    };
+    Diversion { range: all.as_slice().to_vec()..all.end(), take: Box::new(take) }
+}
+
 fn plan(
     keyspace: &mut Keyspace,
+    cutter: &Mutex<Cutter>,
     object: u64,
-    db: u8,
-    spec: &'static Spec,
-    args: Args<'_>,
-) -> Result<Option<Plan>, EngineError> {
+    (db, spec, args): (u8, &'static Spec, Args<'_>),
+) -> Result<Planned, EngineError> {
     let (to_db, replaces) = match (spec.id == Id::Copy).then(|| CopyOptions::parse(args)) {
         None => (db, true),
         Some(Ok(options)) => (options.db.unwrap_or(db), options.replace),
-        Some(Err(_)) => return Ok(None),
+        Some(Err(_)) => return Ok(Planned::StoresNothing),
     };
     let stamp_ms = keyspace.stamp_ms();
     // Order matters: the destination may be one of the sources.
     let versions = super::versions(&keyspace.store, db, stamp_ms, sources(spec, args))?;
-    let Some(versions) = versions else { return Ok(None) };
+    let Some(versions) = versions else { return Ok(Planned::AsItIs) };
     keyspace.begin(Moment { index: keyspace.applied() + 1, stamp_ms, seed: 0 });
     let reply = keyspace.apply(db, spec, args)?;
+    if reply == too_large() {
+        return Ok(Planned::Refused(reply));
+    }
     if reply.is_error() || (spec.id == Id::Copy && reply == Reply::Int(0)) {
-        return Ok(None);
+        return Ok(Planned::StoresNothing);
     }
     let destination = args.at(destination_at(spec));
     let record = keyspace.store.record(&keyspace.store.place(to_db, destination))?;
+    let tried = record.as_ref().and_then(|record| record.brief().object());
+    if tried.is_some_and(|object| object != tried_object(keyspace.engine())) {
+        return Ok(Planned::AsItIs);
+    }
     let object = object.to_string();
-    let pieces = match record.as_ref().and_then(|record| record.brief().object()) {
-        Some(tried) => cut(keyspace.engine(), tried, &object)?,
-        None => Some(VecDeque::new()),
-    };
-    let Some(pieces) = pieces else { return Ok(None) };
+    let pieces = cutter.lock().unwrap_or_else(PoisonError::into_inner).take();
     let record = record.map(Record::into_bytes).unwrap_or_default();
     let keys = sources(spec, args).count();
     let [count, to_db, keys] = [pieces.len(), to_db.into(), keys].map(|it| it.to_string());
@@ -152,37 +234,7 @@ fn plan(
         keys.as_bytes(),
     ];
     let publish = OwnedArgs::new(words.into_iter().chain(sources(spec, args)));
-    Ok(Some(Plan { pieces, publish, reply }))
-}
-
-/// The elements of `tried` as pieces for `object`; `None` if they are too large.
-fn cut(
-    reader: &dyn Reader,
-    tried: u64,
-    object: &str,
-) -> Result<Option<VecDeque<OwnedArgs>>, EngineError> {
-    let (all, name) = (space::sub(tried, b""), command::spec(Id::StagePut).name);
-    let mut pieces = VecDeque::new();
-    let mut close = |records: &[u8]| {
-        let number = pieces.len().to_string();
-        let words = [name.as_bytes(), object.as_bytes(), number.as_bytes(), records];
-        pieces.push_back(OwnedArgs::new(words));
-    };
-    let (mut records, mut count, mut closed_bytes, mut fits) = (Vec::new(), 0, 0, true);
-    reader.visit(all.as_slice(), &all.end(), &mut |key, value| {
-        if count == PIECE_RECORDS || records.len() >= PIECE_BYTES {
-            close(&records);
-            (count, closed_bytes) = (0, closed_bytes + records.len());
-            records.clear();
-        }
-        put_slice(&mut records, key.get(all.as_slice().len()..).unwrap_or_default());
-        put_slice(&mut records, value);
-        count += 1;
-        fits = records.len() <= VALUE_BYTES_MAX && closed_bytes + records.len() <= PLAN_BYTES_MAX;
-        if fits { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
-    })?;
-    close(&records);
-    Ok(fits.then_some(pieces))
+    Ok(Planned::Plan(Box::new(Plan { pieces, publish, reply })))
 }
 
 /// A view that answers [`EngineError::Cold`] once nobody wants the result. It keeps no ranges for

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use quorate_api::OwnedArgs;
 
-use super::plan::Plan;
+use super::plan::{Plan, Planned};
 use super::*;
 use crate::testing::{Play, audit, records, words};
 
@@ -24,10 +24,18 @@ fn filled(count: usize) -> Play {
 }
 
 fn plan_for(play: &mut Play, line: &str) -> Option<Plan> {
+    match plan_within(play, line, u64::MAX) {
+        Planned::Plan(plan) => Some(*plan),
+        Planned::AsItIs | Planned::StoresNothing => None,
+        Planned::Refused(reply) => panic!("{line}: {reply:?}"),
+    }
+}
+
+fn plan_within(play: &mut Play, line: &str, bytes_max: u64) -> Planned {
     let Reply::Int(object) = play.run("STAGE.BEGIN") else { panic!("no object") };
     let args = OwnedArgs::new(words(line));
     let spec = command::lookup(args.as_args().at(0)).unwrap();
-    let planner = play.keyspace.planner(Arc::default());
+    let planner = play.keyspace.planner(bytes_max, Arc::default());
     planner.plan(object.cast_unsigned(), 0, spec, args.as_args()).unwrap()
 }
 
@@ -90,6 +98,30 @@ fn a_staged_command_leaves_what_the_command_itself_leaves() {
 }
 
 #[test]
+fn a_result_is_refused_if_it_takes_too_much_memory_however_large_its_sources_are() {
+    let mut play = filled(2500);
+    for (line, fits) in [
+        ("ZUNIONSTORE to 1 z", false),
+        ("ZINTERSTORE to 2 z s", false),
+        ("ZDIFFSTORE to 2 z s", false),
+        ("ZRANGESTORE to z 0 -1", false),
+        ("SUNIONSTORE to s few", false),
+        ("COPY h to", false),
+        ("SDIFFSTORE to s s", true),
+        ("ZINTERSTORE to 2 z few", true),
+    ] {
+        match plan_within(&mut play, line, 30_000) {
+            Planned::Plan(_) if fits => {}
+            Planned::Refused(Reply::Error(error)) if !fits => {
+                assert_eq!(error.code, quorate_api::ErrorCode::Oom);
+            }
+            other => panic!("{line}: {other:?}"),
+        }
+        assert!(matches!(plan_within(&mut play, line, 300_000), Planned::Plan(_)), "{line}");
+    }
+}
+
+#[test]
 fn nothing_is_published_if_the_command_would_have_another_result_by_then() {
     for (line, meanwhile, is_published) in [
         ("ZUNIONSTORE to 2 z none", "ZINCRBY z 1 m1", false),
@@ -128,8 +160,8 @@ fn there_is_no_plan_for_errors_for_streams_with_groups_or_after_cancelling() {
         assert!(plan_for(&mut play, line).is_none(), "{line}");
     }
     let (args, copy) = (OwnedArgs::new(["COPY", "z", "to"]), command::spec(Id::Copy));
-    let cancelled = play.keyspace.planner(Arc::new(true.into()));
-    assert!(cancelled.plan(1, 0, copy, args.as_args()).unwrap().is_none());
+    let cancelled = play.keyspace.planner(u64::MAX, Arc::new(true.into()));
+    assert!(matches!(cancelled.plan(1, 0, copy, args.as_args()), Ok(Planned::AsItIs)));
 }
 
 #[test]

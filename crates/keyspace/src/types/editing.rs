@@ -4,6 +4,7 @@
 use quorate_engine::{EngineError, Found};
 
 use super::dictionary::{self, Dictionary, Spread};
+use super::gathered::Gathered;
 use super::{Kind, packed};
 use crate::applying::Applying;
 use crate::hint;
@@ -230,33 +231,31 @@ impl<'k> Editing<'k> {
         Ok(true)
     }
 
-    /// Adds elements with different names to an empty collection. Many are written in the order of
-    /// their records, which is much faster than adding each by itself.
+    /// Adds members with different names to an empty collection; `value` is made of their scores.
+    /// Few keep their order. Many are written in the order of their records, which is much faster.
     pub(crate) fn fill<V: AsRef<[u8]>>(
         &mut self,
         on: &mut Applying<'_>,
-        elements: &[(&[u8], V)],
+        members: &mut Gathered,
+        value: impl Fn(f64) -> V,
     ) -> Result<(), EngineError> {
-        let weights = elements.iter().map(|(name, value)| packed::weight(name, value.as_ref()));
-        if packed::is_small(elements.len(), weights.sum()) {
-            for (name, value) in elements {
-                self.put(on, name, value.as_ref())?;
+        let weights =
+            members.iter().map(|(name, score)| packed::weight(name, value(score).as_ref()));
+        if packed::is_small(members.len(), weights.sum()) {
+            for (name, score) in members.iter() {
+                self.put(on, name, value(score).as_ref())?;
             }
             return Ok(());
         }
-        let mut spread = self.make_spread(on)?;
-        let mut places: Vec<_> =
-            elements.iter().map(|element| (dictionary::hash(element.0), element)).collect();
-        places.sort_unstable_by(|(one, (name, _)), (other, (other_name, _))| {
-            (one, name).cmp(&(other, other_name))
-        });
-        for (_, (name, value)) in places {
-            on.store.put_copy(spread.key(name).as_slice(), value.as_ref())?;
+        let (mut spread, mut longest) = (self.make_spread(on)?, 0);
+        members.sort_by_hash();
+        for (name, score) in members.iter() {
+            on.store.put_copy(spread.key(name).as_slice(), value(score).as_ref())?;
+            longest = longest.max(name.len());
         }
-        spread.count = elements.len() as u64;
+        spread.count = members.len() as u64;
         self.form = Form::Spread(spread);
-        let sizes = elements.iter().map(|(name, value)| name.len().max(value.as_ref().len()));
-        self.note_size(sizes.max().unwrap_or_default());
+        self.note_size(longest);
         Ok(())
     }
 

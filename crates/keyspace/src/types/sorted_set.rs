@@ -10,7 +10,7 @@ mod members;
 mod order;
 mod read;
 mod request;
-mod score;
+pub(super) mod score;
 mod slice;
 
 use quorate_api::{Args, CommandId as Id};

@@ -16,9 +16,9 @@ use std::task::{Context, Poll};
 
 use quorate_api::acl::Grade;
 use quorate_api::command::{self, Flags};
-use quorate_api::{Answer, Args, Call, CommandId, Consistency, Error, OwnedArgs, Reply};
-use quorate_engine::EngineError;
-use quorate_keyspace::Plan;
+use quorate_api::{Answer, Args, Call, CommandId, Consistency, Error, OwnedArgs, Reply, Spec};
+use quorate_engine::{EngineError, Fetch};
+use quorate_keyspace::{Plan, Planned, Thawed};
 
 use crate::apply::storage::stop_for_engine;
 use crate::jobs::Job;
@@ -29,16 +29,50 @@ use crate::write::staging::state::{Build, Request, Step};
 
 /// How often one step is sent. A change of leaders makes one attempt fail.
 const ATTEMPTS_MAX: u32 = 3;
+/// A result may always take this fraction of the limit of memory.
+const SPARE_SHARE: u64 = 8;
 
 impl Replica {
-    /// True for a write that is staged. A named request is not, because its reply must be stored
-    /// by the entry that executes it.
+    /// True for a write that is staged, or of whose sources only the disk knows the size. A named
+    /// request is not staged, because its reply must be stored by the entry that executes it.
     #[inline]
-    pub(crate) fn is_staged(&self, call: &Call<'_>) -> bool {
-        call.spec.flags.has(Flags::WALKS)
+    pub(crate) fn may_be_staged(&mut self, call: &Call<'_>) -> bool {
+        let Call { db, spec, args, .. } = *call;
+        spec.flags.has(Flags::WALKS)
             && call.idempotency.is_none()
-            && self.machine.keyspace().staged_reach(call.db, call.spec, call.args)
-                > entry::LONG_ARGS as u64
+            && (self.stores_much(db, spec, args) || self.fetch_sources(db, spec, args).is_some())
+    }
+
+    fn fetch_sources(&mut self, db: u8, spec: &Spec, args: Args<'_>) -> Option<Fetch> {
+        self.storage.blocks().then(|| self.machine.keyspace_mut().fetch_sources(db, spec, args))?
+    }
+
+    #[inline]
+    fn stores_much(&self, db: u8, spec: &'static Spec, args: Args<'_>) -> bool {
+        spec.flags.has(Flags::WALKS)
+            && self.machine.keyspace().staged_reach(db, spec, args) > entry::LONG_ARGS as u64
+    }
+
+    /// The error for a command that is not staged, if its result is too large. Once it is in the
+    /// log, a member that is killed for its memory would meet it again at every start.
+    pub(crate) fn refusal_unstaged(
+        &self,
+        db: u8,
+        spec: &'static Spec,
+        args: Args<'_>,
+    ) -> Option<Reply> {
+        self.stores_much(db, spec, args).then_some(())?;
+        self.machine.keyspace().refusal_unstaged(db, spec, args, self.spare_memory_bytes())
+    }
+
+    /// How much memory is left below this node's own limit, with either engine. The limit leaves
+    /// room above it, so a little is always there.
+    fn spare_memory_bytes(&self) -> u64 {
+        let (stats, limit) =
+            (self.machine.keyspace().engine().stats(), self.settings.max_memory_bytes);
+        let waiting =
+            if self.is_on_disk() { stats.waiting_bytes } else { self.waiting_bytes(&stats) };
+        limit.saturating_sub(stats.memory_bytes.saturating_sub(waiting)).max(limit / SPARE_SHARE)
     }
 
     /// Queues the command in `part`. All earlier commands of its session are answered.
@@ -47,7 +81,7 @@ impl Replica {
         let Ok(Some(Part::Command(command))) = parts.next() else {
             unreachable!("only single commands are staged")
         };
-        self.staging.waiting.push_back(Request {
+        let request = Request {
             waiter,
             db: command.db,
             spec: command.spec,
@@ -55,12 +89,36 @@ impl Replica {
             grade: parts.grade(),
             since: self.now(),
             _load: self.writes.held.put(part.len()),
-        });
+        };
+        let Some(fetch) = self.fetch_sources(request.db, request.spec, request.args.as_args())
+        else {
+            return self.route(request);
+        };
+        self.staging.measured += 1;
+        let number = self.staging.measured;
+        self.staging.measuring.insert(number, request);
+        self.read_elsewhere(move || Job::SourcesRead(number, fetch.run().into()));
+    }
+
+    /// The records of a command's sources come back from the lane.
+    pub(crate) fn sources_read(&mut self, number: u64, thawed: Thawed) {
+        self.machine.keyspace_mut().thaw(thawed);
+        if let Some(request) = self.staging.measuring.remove(&number) {
+            self.route(request);
+        }
+    }
+
+    fn route(&mut self, request: Request) {
+        if self.stores_much(request.db, request.spec, request.args.as_args()) {
+            self.staging.waiting.push_back(request);
+        } else {
+            self.push_request(request);
+        }
     }
 
     /// Sends the next step, if the last one is answered.
     pub(crate) fn advance_staging(&mut self, cx: &mut Context<'_>) {
-        while !self.staging.is_idle() {
+        while self.staging.build.is_some() || !self.staging.waiting.is_empty() {
             if let Some(build) = self.staging.build.take() {
                 let Poll::Ready(answer) = build.session.poll_answer(cx) else {
                     self.staging.build = Some(build);
@@ -118,11 +176,11 @@ impl Replica {
     /// Starts the plan. STAGE.BEGIN is applied here, so the state is recent.
     fn plan(&mut self, mut build: Box<Build>, object: u64) {
         build.object = Some(object);
-        let planner = self.machine.keyspace().planner(Arc::clone(&build.cancelled));
+        let cancelled = Arc::clone(&build.cancelled);
+        let planner = self.machine.keyspace().planner(self.spare_memory_bytes(), cancelled);
         let (db, spec, args) = (build.request.db, build.request.spec, build.request.args.clone());
         self.jobs.run(&*self.lanes.staging, move || {
-            let plan = planner.plan(object, db, spec, args.as_args());
-            Job::Planned(object, plan.map(|plan| plan.map(Box::new)))
+            Job::Planned(object, planner.plan(object, db, spec, args.as_args()))
         });
         self.staging.build = Some(build);
     }
@@ -131,12 +189,20 @@ impl Replica {
     pub(crate) fn planned(
         &mut self,
         object: u64,
-        plan: Result<Option<Box<Plan>>, EngineError>,
+        plan: Result<Planned, EngineError>,
     ) -> Result<(), Stop> {
         let plan = plan.map_err(|error| stop_for_engine(&error))?;
         match (self.staging.build.take_if(|build| build.object == Some(object)), plan) {
-            (Some(build), Some(plan)) => self.follow_plan(build, *plan),
-            (Some(build), None) => self.fall_back(*build),
+            (Some(build), Planned::Plan(plan)) => self.follow_plan(build, *plan),
+            (Some(build), Planned::AsItIs) => self.fall_back(*build),
+            (Some(build), Planned::StoresNothing) => {
+                let request = self.give_up_build(*build);
+                self.push_unchecked(request);
+            }
+            (Some(build), Planned::Refused(reply)) => {
+                let request = self.give_up_build(*build);
+                self.answer(request.waiter, Ok(reply));
+            }
             (None, plan) => self.free(Box::new(plan)),
         }
         Ok(())
@@ -193,6 +259,13 @@ impl Replica {
     }
 
     fn push_request(&mut self, request: Request) {
+        match self.refusal_unstaged(request.db, request.spec, request.args.as_args()) {
+            Some(refusal) => self.answer(request.waiter, Ok(refusal)),
+            None => self.push_unchecked(request),
+        }
+    }
+
+    fn push_unchecked(&mut self, request: Request) {
         let Request { waiter, db, spec, args, grade, .. } = request;
         self.push_write(waiter, (grade, db), spec.id, args.as_args());
     }
@@ -235,7 +308,8 @@ impl Replica {
             let error = if matches!(build.step, Step::Publish(_)) { unknown } else { stopped };
             self.answer(build.request.waiter, Err(error.clone()));
         }
-        for request in std::mem::take(&mut self.staging.waiting) {
+        let measuring = std::mem::take(&mut self.staging.measuring).into_values();
+        for request in measuring.chain(std::mem::take(&mut self.staging.waiting)) {
             self.answer(request.waiter, Err(stopped.clone()));
         }
     }

@@ -15,12 +15,16 @@ const STORE: &[&str] = &["SUNIONSTORE", "to", "s"];
 /// A cluster with a large set, where plans and long entries take long; its leader and a follower.
 fn filled(engine: EngineKind) -> (Sim, u64, u64) {
     let (mut sim, leader, follower) = slow_sim(engine, &["staging", "long-entries"]);
+    fill(&mut sim, leader);
+    (sim, leader, follower)
+}
+
+fn fill(sim: &mut Sim, leader: u64) {
     let members: Vec<String> = (0..COUNT).map(|n| n.to_string()).collect();
     for members in members.chunks(3000) {
         let words = ["SADD", "s"].into_iter().chain(members.iter().map(String::as_str));
         assert_eq!(sim.ask(leader, &words.collect::<Vec<_>>()).0, Frame::Int(3000));
     }
-    (sim, leader, follower)
 }
 
 /// Sends `commands` when the node knows that the set is large.
@@ -136,4 +140,40 @@ fn a_store_is_not_applied_if_its_user_loses_the_right_meanwhile() {
     let answers = frames(&mut sim, store);
     assert!(answers[0] == ok() && is_not_applied(&answers[1]), "{answers:?}");
     assert_stored(&mut sim, leader, 0);
+}
+
+#[test]
+fn a_store_whose_result_does_not_fit_into_memory_is_refused_and_changes_nothing() {
+    let mut sim = Sim::with(1, 3, |_| (), |_, config| config.max_memory_bytes = 1 << 20, |_| ());
+    let leader = sim.leader().unwrap();
+    fill(&mut sim, leader);
+    let is_refused = |frame: &Frame| format!("{frame:?}").contains("OOM the result needs");
+    let large: &[&str] = &["SUNIONSTORE", "to", "s", "s", "s"];
+    for commands in [&[large][..], &[&["MULTI"], &["SET", "to", "text"], large, &["EXEC"]]] {
+        let asked = begin(&mut sim, leader, commands);
+        let answers = frames(&mut sim, asked);
+        assert!(answers.last().is_some_and(is_refused), "{answers:?}");
+        assert_stored(&mut sim, leader, 0);
+    }
+    assert_eq!(sim.ask(leader, &["SDIFFSTORE", "to", "s", "s"]).0, Frame::Int(0));
+}
+
+#[test]
+fn a_store_is_staged_even_if_only_the_disk_knows_that_its_source_is_large() {
+    let (mut sim, leader, follower) = filled(EngineKind::Disk);
+    assert_eq!(sim.ask(leader, &["SADD", "few", "a", "b"]).0, Frame::Int(2));
+    let flushes = sim.status(follower).engine_flushes;
+    while sim.status(follower).engine_flushes < flushes + 2 {
+        assert_eq!(sim.ask(leader, &["SET", "k", &"v".repeat(4000)]).0, ok());
+    }
+    sim.stop(follower, Kill::Process);
+    sim.start(follower);
+    sim.until("it is back", |sim| sim.statuses().len() == 3);
+    assert_eq!(sim.ask(follower, &["SET", "k", "v"]).0, ok());
+    let store = sim.begin(follower, &[STORE]);
+    sim.run_for(TAKES / 2);
+    let small = sim.ask(follower, &["COPY", "few", "other"]);
+    assert!(small.0 == Frame::Int(1) && small.1 < SOON, "{small:?}");
+    assert_eq!(frames(&mut sim, store), [Frame::Int(COUNT)]);
+    assert_stored(&mut sim, follower, COUNT);
 }

@@ -1,6 +1,5 @@
 //! Intersections, unions and differences: SINTER, SUNION, SDIFF, their STORE forms, SINTERCARD.
 
-use std::collections::BTreeSet;
 use std::ops::ControlFlow;
 
 use quorate_api::{Args, CommandId as Id, Reply};
@@ -12,8 +11,9 @@ use crate::number;
 use crate::reading::Reading;
 use crate::record::Record;
 use crate::stop::{Outcome, Stop};
-use crate::types::dictionary::{self, Dictionary};
+use crate::types::dictionary::Dictionary;
 use crate::types::editing::Editing;
+use crate::types::gathered::Gathered;
 use crate::types::{Kind, wrong_type};
 
 /// How sets are combined.
@@ -37,10 +37,36 @@ impl Operation {
     }
 }
 
-/// Receives the members of the result, each once.
+/// Receives members.
 type Take<'a> = &'a mut dyn FnMut(&[u8]) -> ControlFlow<()>;
 
-/// Does the operation; a key that does not exist is an empty set.
+/// Adds the members of the result to `members`, in the order in which they are first met.
+fn gather(
+    reader: &dyn Reader,
+    records: &[Option<Record<'_>>],
+    operation: Operation,
+    mut members: Gathered,
+) -> Result<Gathered, Stop> {
+    let add = |members: &mut Gathered, records| {
+        operate(reader, records, operation, &mut |member| {
+            members.push(member, 0.0);
+            ControlFlow::Continue(())
+        })
+    };
+    if matches!(operation, Operation::Unite) {
+        for set in records.chunks(1) {
+            add(&mut members, set)?;
+            members.end_set(|first, _| first);
+        }
+        members.unite(|first, _| first);
+    } else {
+        add(&mut members, records)?;
+    }
+    members.whole()
+}
+
+/// Does the operation; a key that does not exist is an empty set. A union shows a member once for
+/// each set that has it.
 fn operate(
     reader: &dyn Reader,
     records: &[Option<Record<'_>>],
@@ -51,19 +77,7 @@ fn operate(
     let mut sets: Vec<_> = records.iter().map(Option::as_ref).map(set).collect::<Result<_, _>>()?;
     match operation {
         Operation::Unite => {
-            // The members of large sets come in the order of their hashes, so this order is used
-            // here, too.
-            let mut met = BTreeSet::new();
-            for set in sets.into_iter().flatten() {
-                set.visit(&mut |member, _| {
-                    if met.insert((dictionary::hash(member), member.to_vec())) {
-                        take(member)
-                    } else {
-                        ControlFlow::Continue(())
-                    }
-                })?;
-            }
-            Ok(())
+            sets.iter().flatten().try_for_each(|set| set.visit(&mut |member, _| take(member)))
         }
         Operation::Intersect => {
             // Starting with the smallest set means the fewest lookups in the others.
@@ -108,12 +122,8 @@ fn select(
 pub(super) fn read(on: &Reading<'_>, id: Id, args: Args<'_>) -> Outcome {
     let find = |key| on.find_kind(key, Kind::Set);
     let records: Vec<_> = args.iter_from(1).map(find).collect::<Result<_, _>>()?;
-    let mut members = Vec::new();
-    operate(on.reader, &records, Operation::of(id), &mut |member| {
-        members.push(on.copies.reply(member));
-        ControlFlow::Continue(())
-    })?;
-    Ok(Reply::Set(members))
+    let members = gather(on.reader, &records, Operation::of(id), Gathered::new())?;
+    Ok(Reply::Set(members.iter().map(|(member, _)| on.copies.reply(member)).collect()))
 }
 
 /// SINTERCARD numkeys key [key ...] [LIMIT limit].
@@ -154,15 +164,11 @@ pub(super) fn store(on: &mut Applying<'_>, id: Id, args: Args<'_>) -> Outcome {
         }
         records.push(record);
     }
-    let mut members = Vec::new();
-    operate(on.store.engine(), &records, Operation::of(id), &mut |member| {
-        members.push(member.to_vec());
-        ControlFlow::Continue(())
-    })?;
+    let mut members = gather(on.store.engine(), &records, Operation::of(id), on.gather())?;
     let place = on.place(args.at(1));
     let old = on.find_brief(&place)?;
     let mut destination = Editing::new(on, place, old, Kind::Set);
-    change::fill(on, &mut destination, &members)?;
+    change::fill(on, &mut destination, &mut members)?;
     destination.close(on)?;
     Ok::<_, Stop>(Reply::Int(i64::try_from(members.len()).unwrap_or(i64::MAX)))
 }

@@ -8,6 +8,7 @@ use crate::chance::Chance;
 use crate::number;
 use crate::stop::Outcome;
 use crate::types::editing::Editing;
+use crate::types::gathered::Gathered;
 use crate::types::{Kind, random, wrong_type};
 
 /// Adds a member; false when it already existed, which changes nothing.
@@ -28,12 +29,12 @@ pub(crate) fn add(
 pub(super) fn fill(
     on: &mut Applying<'_>,
     set: &mut Editing<'_>,
-    members: &[Vec<u8>],
+    members: &mut Gathered,
 ) -> Result<(), EngineError> {
-    if members.iter().any(|member| number::parse(member).is_none()) {
+    if members.iter().any(|(member, _)| number::parse(member).is_none()) {
         set.note_text();
     }
-    set.fill(on, &members.iter().map(|member| (member.as_slice(), b"")).collect::<Vec<_>>())
+    set.fill(on, members, |_| b"")
 }
 
 /// SADD key member [member ...].

@@ -7,13 +7,14 @@ use super::members::Members;
 use super::order::Direction;
 use super::request::{By, Preset, Request, Wanted};
 use super::score;
-use super::slice::{self, Member, Slice};
+use super::slice::{Member, Slice};
 use crate::applying::Applying;
 use crate::number;
 use crate::patience::Patience;
 use crate::stop::{Outcome, Stop};
 use crate::types::dictionary::Dictionary;
 use crate::types::editing::Editing;
+use crate::types::gathered::Gathered;
 use crate::types::{Kind, wrong_type};
 
 /// The number of members as a reply.
@@ -290,10 +291,9 @@ pub(super) fn zmpop(on: &mut Applying<'_>, first: usize, args: Args<'_>) -> Outc
 }
 
 /// Replaces whatever is at `key` by `members`, and returns their number.
-pub(super) fn store(on: &mut Applying<'_>, key: &[u8], mut members: Vec<Member>) -> Outcome {
-    slice::sort(&mut members);
+pub(super) fn store(on: &mut Applying<'_>, key: &[u8], mut members: Gathered) -> Outcome {
     let mut set = Members::instead(on, key)?;
-    set.fill(on, &members)?;
+    set.fill(on, &mut members)?;
     set.close(on)?;
     Ok(length(members.len()))
 }
@@ -308,15 +308,16 @@ pub(super) fn source(args: Args<'_>) -> Result<Request<'_>, Stop> {
 pub(super) fn zrangestore(on: &mut Applying<'_>, args: Args<'_>) -> Outcome {
     let request = source(args)?;
     let place = on.place(args.at(2));
-    let members = match on.find(&place)? {
-        None => Vec::new(),
+    let mut members = on.gather();
+    match on.find(&place)? {
+        None => {}
         Some(record) if record.kind() != Kind::Zset => return Err(wrong_type()),
         Some(record) => {
             let set = Dictionary::of(on.store.engine(), &record)?;
-            request.slice(&set)?.members(&set)?
+            request.slice(&set)?.visit(&set, &mut |member, score| members.push(member, score))?;
         }
-    };
-    store(on, args.at(1), members)
+    }
+    store(on, args.at(1), members.whole()?)
 }
 
 /// Fills a new sorted set. Each member comes before the bytes of its score, as in KV.RESTORE from

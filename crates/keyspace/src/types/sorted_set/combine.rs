@@ -6,14 +6,14 @@ use std::ops::ControlFlow;
 use quorate_api::{Args, CommandId as Id, Reply};
 use quorate_engine::{EngineError, Reader};
 
-use super::slice::{self, Member};
 use super::{change, score};
 use crate::applying::Applying;
 use crate::number;
 use crate::reading::Reading;
 use crate::record::Record;
 use crate::stop::{Outcome, Stop};
-use crate::types::dictionary::{self, Dictionary, Form};
+use crate::types::dictionary::{Dictionary, Form};
+use crate::types::gathered::Gathered;
 use crate::types::{Kind, wrong_type};
 
 /// The members of the result.
@@ -185,66 +185,62 @@ impl<'a> Source<'a> {
     }
 }
 
-fn union(sources: &[Source<'_>], aggregate: Aggregate) -> Result<Vec<Member>, EngineError> {
-    let mut all = Vec::new();
+fn union(
+    sources: &[Source<'_>],
+    aggregate: Aggregate,
+    members: &mut Gathered,
+) -> Result<(), EngineError> {
+    let join = |one, other| aggregate.of(one, other);
     for source in sources {
         source.each(&mut |member, score| {
-            let score = number_or_0(source.weight * score);
-            all.push((dictionary::hash(member), (member.to_vec(), score)));
+            members.push(member, number_or_0(source.weight * score));
             Ok(ControlFlow::Continue(()))
         })?;
+        members.end_set(join);
     }
-    // Large sets are already in this order, so sorting only merges them. Order matters: equal
-    // members must stay in the order of their sets.
-    all.sort_by(|(one, (name, _)), (other, (other_name, _))| (one, name).cmp(&(other, other_name)));
-    let mut members: Vec<Member> = Vec::with_capacity(all.len());
-    for (_, (member, score)) in all {
-        match members.last_mut().filter(|(last, _)| *last == member) {
-            Some((_, known)) => *known = aggregate.of(*known, score),
-            None => members.push((member, score)),
-        }
-    }
-    Ok(members)
+    members.unite(join);
+    Ok(())
 }
 
-fn inter(sources: &[Source<'_>], options: &Options) -> Result<Vec<Member>, EngineError> {
-    let Some((first, others)) = sources.split_first() else { return Ok(Vec::new()) };
-    let mut members = Vec::new();
+fn inter(
+    sources: &[Source<'_>],
+    options: &Options,
+    members: &mut Gathered,
+) -> Result<(), EngineError> {
+    let Some((first, others)) = sources.split_first() else { return Ok(()) };
     first.each(&mut |member, score| {
         let mut sum = number_or_0(first.weight * score);
         for other in others {
             let Some(score) = other.score(member)? else { return Ok(ControlFlow::Continue(())) };
             sum = options.aggregate.of(sum, other.weight * score);
         }
-        members.push((member.to_vec(), sum));
+        members.push(member, sum);
         let is_enough = options.limit > 0 && members.len() as u64 >= options.limit;
         Ok(if is_enough { ControlFlow::Break(()) } else { ControlFlow::Continue(()) })
-    })?;
-    Ok(members)
+    })
 }
 
-fn diff(sources: &[Source<'_>]) -> Result<Vec<Member>, EngineError> {
-    let Some((first, others)) = sources.split_first() else { return Ok(Vec::new()) };
-    let mut members = Vec::new();
+fn diff(sources: &[Source<'_>], members: &mut Gathered) -> Result<(), EngineError> {
+    let Some((first, others)) = sources.split_first() else { return Ok(()) };
     first.each(&mut |member, score| {
         for other in others {
             if other.score(member)?.is_some() {
                 return Ok(ControlFlow::Continue(()));
             }
         }
-        members.push((member.to_vec(), score));
+        members.push(member, score);
         Ok(ControlFlow::Continue(()))
-    })?;
-    Ok(members)
+    })
 }
 
-/// The members of the result, in order.
+/// Adds the members of the result to `members`, in any order.
 fn combine(
     reader: &dyn Reader,
     records: &[Option<Record<'_>>],
     operation: Operation,
     options: &Options,
-) -> Result<Vec<Member>, EngineError> {
+    mut members: Gathered,
+) -> Result<Gathered, Stop> {
     let sources = records.iter().zip(&options.weights);
     let mut sources = sources
         .map(|(record, weight)| Source::new(reader, record.as_ref(), *weight))
@@ -253,16 +249,12 @@ fn combine(
         // The smallest set first, as in Redis, because sums of doubles depend on the order.
         sources.sort_by_key(|source| source.all.len());
     }
-    let mut members = match operation {
-        Operation::Union => union(&sources, options.aggregate)?,
-        Operation::Inter => inter(&sources, options)?,
-        Operation::Diff => diff(&sources)?,
-    };
-    for (_, score) in &mut members {
-        *score = score::plain(*score);
+    match operation {
+        Operation::Union => union(&sources, options.aggregate, &mut members)?,
+        Operation::Inter => inter(&sources, options, &mut members)?,
+        Operation::Diff => diff(&sources, &mut members)?,
     }
-    slice::sort(&mut members);
-    Ok(members)
+    members.whole()
 }
 
 /// The records of the keys. Sets count as sorted sets in which all scores are 1.
@@ -287,13 +279,18 @@ pub(super) fn read(on: &Reading<'_>, id: Id, args: Args<'_>) -> Option<Outcome> 
         let keys = count_keys(args, at, on.name)?;
         let records = records(args.iter_from(at + 1).take(keys), |key| on.find(key))?;
         let options = Options::parse(args, &command, keys)?;
-        let members = combine(on.reader, &records, command.operation, &options)?;
-        Ok(if command.only_counts {
-            change::length(members.len())
-        } else if options.with_scores {
-            change::pairs(members)
+        let mut members =
+            combine(on.reader, &records, command.operation, &options, Gathered::new())?;
+        if command.only_counts {
+            return Ok(change::length(members.len()));
+        }
+        members.sort_by_score();
+        let pairs =
+            members.iter().map(|(name, score)| (on.copies.reply(name), Reply::Double(score)));
+        Ok(if options.with_scores {
+            Reply::Map(pairs.collect())
         } else {
-            Reply::Array(members.into_iter().map(|(name, _)| Reply::Bulk(name.into())).collect())
+            Reply::Array(pairs.map(|(name, _)| name).collect())
         })
     };
     Some(answer())
@@ -311,7 +308,8 @@ pub(super) fn write(on: &mut Applying<'_>, id: Id, args: Args<'_>) -> Option<Out
             on.find(&place)
         })?;
         let options = Options::parse(args, &command, keys)?;
-        let members = combine(on.store.engine(), &records, command.operation, &options)?;
+        let members =
+            combine(on.store.engine(), &records, command.operation, &options, on.gather())?;
         change::store(on, args.at(1), members)
     };
     Some(answer())

@@ -8,6 +8,7 @@ use crate::applying::Applying;
 use crate::stop::Stop;
 use crate::types::dictionary::Dictionary;
 use crate::types::editing::{Editing, Form};
+use crate::types::gathered::Gathered;
 use crate::types::{Kind, packed};
 
 /// See the top of this file.
@@ -82,15 +83,18 @@ impl<'k> Members<'k> {
         Ok(())
     }
 
-    /// Adds `members`, which must be in order, to an empty set.
+    /// Adds `members`, which have different names, to an empty set.
     pub(super) fn fill(
         &mut self,
         on: &mut Applying<'_>,
-        members: &[Member],
+        members: &mut Gathered,
     ) -> Result<(), EngineError> {
-        let values = members.iter().map(|(name, score)| (name.as_slice(), score::encode(*score)));
-        self.0.fill(on, &values.collect::<Vec<_>>())?;
+        if members.len() <= packed::ELEMENTS_MAX {
+            members.sort_by_score();
+        }
+        self.0.fill(on, members, |score| score::encode(score::plain(score)))?;
         let Form::Spread(spread) = &mut self.0.form else { return Ok(()) };
+        members.sort_by_score();
         order::fill(on, spread, members)
     }
 

@@ -17,10 +17,10 @@ use std::ops::ControlFlow;
 use quorate_engine::{EngineError, Found, Reader};
 
 use super::score;
-use super::slice::Member;
 use crate::applying::Applying;
 use crate::space::{self, KeyBuf, damaged};
 use crate::types::dictionary::Spread;
+use crate::types::gathered::Gathered;
 
 /// The tag of the records in the order of scores, among all records of a sorted set.
 const MEMBERS: u8 = 1;
@@ -292,24 +292,28 @@ fn count_one_more(
     on.store.put_copy(fence.as_slice(), &count.to_be_bytes())
 }
 
-/// Adds the members of a set without an order yet. The fences are the same as if the members had
-/// been added one by one.
+/// Adds the members of a set without an order yet, sorted by score. The fences are the same as if
+/// the members had been added one by one.
 pub(super) fn fill(
     on: &mut Applying<'_>,
     set: &mut Spread,
-    members: &[Member],
+    members: &Gathered,
 ) -> Result<(), EngineError> {
-    for (member, score) in members {
-        on.store.put_copy(member_key(set, *score, member).as_slice(), b"")?;
+    for (member, score) in members.iter() {
+        on.store.put_copy(member_key(set, score, member).as_slice(), b"")?;
     }
-    let (mut first, mut left) = (START.to_vec(), members);
-    while set.count > STRETCH_MAX && !left.is_empty() {
-        let is_last = left.len() as u64 <= STRETCH_MAX;
-        let count = if is_last { left.len() } else { CUT_LEN };
-        set_fence(on, set, &first, count as u64)?;
+    if set.count <= STRETCH_MAX {
+        return Ok(());
+    }
+    for (before, (member, score)) in members.iter().enumerate().step_by(CUT_LEN) {
+        let fence = if before == 0 { START.to_vec() } else { place(score, member) };
+        let left = (members.len() - before) as u64;
+        let is_last = left <= STRETCH_MAX;
+        set_fence(on, set, &fence, if is_last { left } else { CUT_LEN as u64 })?;
         set.fences += 1;
-        left = left.get(count..).unwrap_or_default();
-        first = left.first().map(|(member, score)| place(*score, member)).unwrap_or_default();
+        if is_last {
+            break;
+        }
     }
     Ok(())
 }

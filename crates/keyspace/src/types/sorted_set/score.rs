@@ -11,7 +11,7 @@ use crate::stop::Stop;
 const SIGN: u64 = 1 << 63;
 
 /// A number that is in the order of scores. No score is -0: see [`plain`].
-pub(super) fn ordered(score: f64) -> u64 {
+pub(crate) fn ordered(score: f64) -> u64 {
     let bits = score.to_bits();
     if bits & SIGN == 0 { bits | SIGN } else { !bits }
 }
@@ -22,7 +22,7 @@ pub(super) fn disordered(number: u64) -> f64 {
 }
 
 /// The same score, but 0 for -0: they are equal, and must come to the same place.
-pub(super) fn plain(score: f64) -> f64 {
+pub(crate) fn plain(score: f64) -> f64 {
     if score == 0.0 { 0.0 } else { score }
 }
 

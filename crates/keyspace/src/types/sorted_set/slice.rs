@@ -16,13 +16,6 @@ const MUCH: u64 = 32 * 1024;
 /// A member and its score, in a form that stays valid.
 pub(super) type Member = (Vec<u8>, f64);
 
-/// Sorts members in the order of a sorted set.
-pub(super) fn sort(members: &mut [Member]) {
-    members.sort_unstable_by(|(one, first), (other, second)| {
-        (score::ordered(*first), one).cmp(&(score::ordered(*second), other))
-    });
-}
-
 /// Some members, and the end from which they are visited.
 #[derive(Debug)]
 pub(super) struct Slice {

@@ -1,6 +1,6 @@
 //! The large results that are being staged, and the commands that wait for their turn.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 
@@ -47,6 +47,10 @@ pub(super) struct Build {
 /// See the top of this file.
 #[derive(Default)]
 pub(crate) struct Staging {
+    /// Commands whose sources are read from the disk to learn their sizes, by number.
+    pub(super) measuring: BTreeMap<u64, Request>,
+    /// The last of those numbers.
+    pub(super) measured: u64,
     pub(super) waiting: VecDeque<Request>,
     pub(super) build: Option<Box<Build>>,
 }
@@ -54,6 +58,6 @@ pub(crate) struct Staging {
 impl Staging {
     /// True when no client waits here.
     pub(crate) fn is_idle(&self) -> bool {
-        self.build.is_none() && self.waiting.is_empty()
+        self.build.is_none() && self.waiting.is_empty() && self.measuring.is_empty()
     }
 }

@@ -87,9 +87,10 @@ pub(super) fn store(on: &mut Applying<'_>, id: Id, args: Args<'_>) -> Outcome {
     let request = Request::parse(id, args, set.as_ref())?;
     let Some(destination) = request.destination else { return Ok(Reply::syntax()) };
     let found = set.map_or(Ok(Vec::new()), |set| find(&set, &request))?;
-    let member = |found: FoundMember| {
+    let mut members = on.gather();
+    for found in found {
         let distance = found.meters / request.unit;
-        (found.member, if request.stores_distance { distance } else { found.score })
-    };
-    change::store(on, destination, found.into_iter().map(member).collect())
+        members.push(&found.member, if request.stores_distance { distance } else { found.score });
+    }
+    change::store(on, destination, members.whole()?)
 }

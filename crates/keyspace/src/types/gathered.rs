@@ -1,0 +1,164 @@
+//! The members of a result while it is computed, each with a score.
+//!
+//! They are in two allocations. One for each member would take twice the memory, and the allocator
+//! could not give it back to the system afterwards.
+
+use quorate_api::{ErrorCode, Reply};
+
+use super::dictionary;
+use super::sorted_set::score;
+use crate::stop::Stop;
+
+/// See the top of this file.
+pub(crate) struct Gathered {
+    names: Vec<u8>,
+    members: Vec<Member>,
+    bytes_max: usize,
+    is_over: bool,
+    /// How many members are known to be different.
+    different: usize,
+}
+
+#[derive(Clone, Copy)]
+struct Member {
+    /// Where its name begins. It is higher for each member that was added later.
+    start: usize,
+    len: u32,
+    hash: u32,
+    score: f64,
+}
+
+impl Member {
+    fn name<'a>(&self, names: &'a [u8]) -> &'a [u8] {
+        names.get(self.start..self.start + self.len as usize).unwrap_or_default()
+    }
+}
+
+/// The error for a result that does not fit into a node's memory.
+pub(crate) fn too_large() -> Reply {
+    let text = "the result needs more memory than is left below this node's limit; store \
+                it in smaller parts, or start the node with a higher limit";
+    Reply::error(ErrorCode::Oom, text)
+}
+
+impl Gathered {
+    /// No members, and no limit.
+    pub(crate) fn new() -> Self {
+        Self::within(usize::MAX)
+    }
+
+    /// No members. Beyond `bytes_max`, more are dropped and [`Gathered::whole`] fails.
+    pub(crate) fn within(bytes_max: usize) -> Self {
+        Self { names: Vec::new(), members: Vec::new(), bytes_max, is_over: false, different: 0 }
+    }
+
+    /// Itself, if no member was dropped.
+    pub(crate) fn whole(self) -> Result<Self, Stop> {
+        if self.is_over { Err(too_large().into()) } else { Ok(self) }
+    }
+
+    pub(crate) fn push(&mut self, name: &[u8], score: f64) {
+        self.is_over |= self.names.len() + size_of_val(self.members.as_slice()) > self.bytes_max;
+        if self.is_over {
+            return;
+        }
+        let len = u32::try_from(name.len()).expect("no value has 4 GiB");
+        let (start, hash) = (self.names.len(), dictionary::hash(name));
+        self.members.push(Member { start, len, hash, score });
+        self.names.extend_from_slice(if name.is_empty() { &[0] } else { name });
+    }
+
+    pub(crate) fn len(&self) -> usize {
+        self.members.len()
+    }
+
+    /// The names with their scores, in the present order.
+    pub(crate) fn iter(&self) -> impl Iterator<Item = (&[u8], f64)> {
+        self.members.iter().map(|member| (member.name(&self.names), member.score))
+    }
+
+    /// A set of a union is added. Unites from time to time, so that the memory follows the size of
+    /// the result and not the number of sets.
+    pub(crate) fn end_set(&mut self, join: impl Fn(f64, f64) -> f64) {
+        if self.different == 0 {
+            self.different = self.len();
+        } else if self.len() > self.different + self.different / 2 {
+            self.unite(join);
+        }
+    }
+
+    /// Makes one member of those with the same name, at the place of the first. `join` gets their
+    /// scores in the order in which they were added, because sums of doubles depend on it.
+    pub(crate) fn unite(&mut self, join: impl Fn(f64, f64) -> f64) {
+        if self.len() == self.different {
+            return;
+        }
+        self.sort_by_hash();
+        let names = &mut self.names;
+        self.members.dedup_by(|later, first| {
+            let is_same = later.hash == first.hash && later.name(names) == first.name(names);
+            if is_same {
+                first.score = join(first.score, later.score);
+            }
+            is_same
+        });
+        self.members.sort_unstable_by_key(|member| member.start);
+        let mut end = 0;
+        for member in &mut self.members {
+            let bytes = (member.len as usize).max(1);
+            names.copy_within(member.start..member.start + bytes, end);
+            (member.start, end) = (end, end + bytes);
+        }
+        names.truncate(end);
+        self.different = self.len();
+    }
+
+    /// Sorts them like the records of a large collection.
+    pub(crate) fn sort_by_hash(&mut self) {
+        let rest = |member: &Member| (member.name(&self.names), member.start);
+        self.members.sort_unstable_by(|one, other| {
+            one.hash.cmp(&other.hash).then_with(|| rest(one).cmp(&rest(other)))
+        });
+    }
+
+    /// Sorts them like a sorted set, in which -0 is 0.
+    pub(crate) fn sort_by_score(&mut self) {
+        self.members.iter_mut().for_each(|member| member.score = score::plain(member.score));
+        let names = &self.names;
+        self.members.sort_unstable_by(|one, other| {
+            let by_score = score::ordered(one.score).cmp(&score::ordered(other.score));
+            by_score.then_with(|| one.name(names).cmp(other.name(names)))
+        });
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_union_of_many_equal_sets_takes_the_memory_of_few() {
+        let names: Vec<_> = ["b", "", "a"]
+            .into_iter()
+            .map(str::to_owned)
+            .chain((0..97).map(|n| n.to_string()))
+            .collect();
+        let mut members = Gathered::within(3 * names.len() * (size_of::<Member>() + 2));
+        for _ in 0..50 {
+            names.iter().for_each(|name| members.push(name.as_bytes(), 1.0));
+            members.end_set(|one, other| one + other);
+        }
+        members.unite(|one, other| one + other);
+        let members = members.whole().unwrap();
+        assert!(members.iter().eq(names.iter().map(|name| (name.as_bytes(), 50.0))));
+    }
+
+    #[test]
+    fn a_result_that_has_lost_members_is_never_whole_again() {
+        let mut members = Gathered::within(10 * size_of::<Member>());
+        (0..20).for_each(|_| members.push(b"same", 0.0));
+        members.unite(|first, _| first);
+        members.push(b"other", 0.0);
+        assert!(members.whole().is_err());
+    }
+}
