@@ -145,7 +145,8 @@ impl Replica {
         if let Some(housekeep) =
             read_set.housekeep.filter(|_| self.storage.backlog.entries.is_empty())
         {
-            self.rehearse(index, housekeep, For::Later);
+            // Garbage is read by range, which no cache would keep until the entry's turn.
+            self.rehearse(index, Housekeep { clear_max: 0, ..housekeep }, For::Later);
             read_set.fetching += 1;
         }
         read_set
@@ -202,6 +203,7 @@ impl Replica {
                 Job::KeysRead(index, thawed, For::Now)
             });
         } else if let Some(housekeep) = housekeep {
+            self.rounds.rehearse(index, self.env.clock.now());
             self.rehearse(index, housekeep, For::Now);
         } else {
             return true;

@@ -33,8 +33,8 @@ const EXPIRE_MAX: usize = 256;
 const CLEAR_MAX: usize = 512;
 /// The largest round, as a multiple of the first. With slow disks, few rounds must be enough.
 const TIMES_MAX: usize = 4;
-/// Garbage records are cheaper to remove than keys. While a round takes less than this, the next
-/// one may remove more of them.
+/// The number of garbage records follows the time that a round takes, because reads wait for it.
+/// It grows below this time, and where commits take so long that rounds would not use their share.
 const SHORT_ROUND: Duration = Duration::from_millis(1);
 /// The most garbage in a round, as a multiple of the first round. A disk engine prefetches that
 /// much.
@@ -96,6 +96,10 @@ pub(crate) struct Rounds {
     allowance: Allowance,
     /// The entry that has one, until it is applied.
     under_way: Option<Index>,
+    /// When that entry was proposed.
+    proposed_at: Mono,
+    /// When a lane began to read its records from the disk.
+    rehearsed_at: Option<Mono>,
     /// The last one has left something.
     more: bool,
     /// Since when each has left something.
@@ -107,6 +111,10 @@ pub(crate) struct Rounds {
     /// The factor for the round that goes with the next entry, if it is larger.
     times_written: usize,
     times_written_max: usize,
+    /// Garbage records that rounds must still remove for what clients have added meanwhile.
+    owed: usize,
+    /// The count of added records when the last round began.
+    records_put: u64,
 }
 
 impl Rounds {
@@ -114,6 +122,10 @@ impl Rounds {
         Self {
             allowance: Allowance::new(ROUNDS_WINDOW),
             under_way: None,
+            proposed_at: Mono::default(),
+            rehearsed_at: None,
+            owed: 0,
+            records_put: 0,
             more: false,
             behind_since: None,
             times: 1,
@@ -143,17 +155,22 @@ impl Rounds {
         self.more && self.times_written > 0
     }
 
-    /// Starts the round for the entry at `index`.
-    pub(crate) fn begin(&mut self, index: Index) -> Round {
+    /// Starts the round for the entry at `index`. `records_put` counts what clients have added.
+    pub(crate) fn begin(&mut self, index: Index, now: Mono, records_put: u64) -> Round {
         // If several rounds are under way, the first one tells whether more is left.
-        self.under_way.get_or_insert(index);
+        if self.under_way.is_none() {
+            (self.under_way, self.proposed_at, self.rehearsed_at) = (Some(index), now, None);
+        }
+        let added =
+            records_put.saturating_sub(std::mem::replace(&mut self.records_put, records_put));
+        let owed = usize::try_from(added.saturating_mul(2)).unwrap_or(usize::MAX);
+        self.owed = if self.more { self.owed.saturating_add(owed) } else { 0 };
         // An element takes half the bytes of a key, and a sorted set has two records of each.
         let written = (2 * self.times_written).min(self.times_written_max);
-        let clear_times = self.clear_times.max(written);
-        Round {
-            expire_max: EXPIRE_MAX * self.times.max(self.times_written),
-            clear_max: CLEAR_MAX * clear_times,
-        }
+        let for_writes = self.owed.min(CLEAR_MAX * written.max(CLEAR_TIMES_MAX));
+        let clear_max = for_writes.max(CLEAR_MAX * self.clear_times);
+        self.owed = self.owed.saturating_sub(clear_max);
+        Round { expire_max: EXPIRE_MAX * self.times.max(self.times_written), clear_max }
     }
 
     /// True when the entry at `index` has the one that is under way.
@@ -161,9 +178,18 @@ impl Rounds {
         self.under_way == Some(index)
     }
 
+    /// The entry at `index` waits from `now` on for the records that its round reads. That counts
+    /// as the round's time, because later entries and reads wait, too.
+    pub(crate) fn rehearse(&mut self, index: Index, now: Mono) {
+        if self.are_at(index) {
+            self.rehearsed_at.get_or_insert(now);
+        }
+    }
+
     /// The one under way is applied: it `took` this long until `now`, and there is `more` to do or
     /// not.
     pub(crate) fn end(&mut self, took: Duration, now: Mono, more: bool) {
+        let took = self.rehearsed_at.map_or(took, |at| now.since(at));
         self.allowance.spend(took, now);
         self.under_way = None;
         self.more = more;
@@ -175,9 +201,10 @@ impl Rounds {
         let is_behind = now.since(behind_since) >= BEHIND_AFTER;
         self.allowance.share = if is_behind { SHARE_BEHIND } else { SHARE };
         self.times = (self.times * 2).min(TIMES_MAX);
-        let grows = self.clear_times < TIMES_MAX || took < SHORT_ROUND;
+        let commit = now.since(self.proposed_at).saturating_sub(took);
+        let grows = took < SHORT_ROUND.max(commit / (SHARE - 1));
         let clear_times = if grows { self.clear_times * 2 } else { self.clear_times / 2 };
-        self.clear_times = clear_times.clamp(self.times, CLEAR_TIMES_MAX);
+        self.clear_times = clear_times.clamp(1, CLEAR_TIMES_MAX);
     }
 
     /// Nothing is left to do, as far as anybody knows.
@@ -242,19 +269,19 @@ mod tests {
         assert!(!rounds.are_on() && !rounds.go_on(&clock));
         let mut sizes = Vec::new();
         for index in 1..=5 {
-            sizes.push(rounds.begin(Index(index)).expire_max / EXPIRE_MAX);
+            sizes.push(rounds.begin(Index(index), Mono::default(), 0).expire_max / EXPIRE_MAX);
             assert!(rounds.are_on() && !rounds.go_on(&clock), "one at a time");
             assert!(rounds.are_at(Index(index)) && !rounds.are_at(Index(index + 1)));
             rounds.end(MS, clock.0, index < 5);
             assert_eq!(rounds.go_on(&clock), index < 5);
         }
         assert_eq!(sizes, [1, 2, 4, 4, 4]);
-        rounds.begin(Index(6));
+        rounds.begin(Index(6), Mono::default(), 0);
         rounds.end(100 * MS, clock.0, true);
         assert!(rounds.are_on() && !rounds.go_on(&clock), "it has taken its share of the time");
         rounds.forget();
         assert!(!rounds.are_on());
-        assert_eq!(rounds.begin(Index(7)).clear_max, CLEAR_MAX);
+        assert_eq!(rounds.begin(Index(7), Mono::default(), 0).clear_max, CLEAR_MAX);
     }
 
     /// The time that rounds use within `seconds`, if each takes `round` and leaves something.
@@ -262,7 +289,7 @@ mod tests {
         let (end, mut spent) = (*now + 1000 * MS * seconds, Duration::ZERO);
         while *now < end {
             if rounds.allowance.is_left(*now) {
-                rounds.begin(Index(1));
+                rounds.begin(Index(1), Mono::default(), 0);
                 *now = *now + round;
                 spent += round;
                 rounds.end(round, *now, true);
@@ -281,22 +308,49 @@ mod tests {
         spent(&mut rounds, &mut now, 2, 2 * MS);
         let behind = spent(&mut rounds, &mut now, 1, 2 * MS);
         assert!((480 * MS..550 * MS).contains(&behind), "{behind:?}");
-        rounds.begin(Index(1));
+        rounds.begin(Index(1), Mono::default(), 0);
         rounds.end(MS, now, false);
         let again = spent(&mut rounds, &mut now, 1, 2 * MS);
         assert!(again < 300 * MS, "{again:?}");
     }
 
     #[test]
-    fn more_garbage_is_removed_at_once_while_that_is_quick() {
+    fn more_garbage_is_removed_at_once_while_that_is_quick_or_commits_are_slow() {
         let mut rounds = Rounds::new(EngineKind::Memory);
-        let mut times = |took| {
-            let round = rounds.begin(Index(1));
-            rounds.end(took, Mono::default(), true);
+        let mut times = |(took, commit)| {
+            let round = rounds.begin(Index(1), Mono::default(), 0);
+            rounds.end(took, Mono::default() + commit + took, true);
             round.clear_max / CLEAR_MAX
         };
-        assert_eq!([MS / 2; 6].map(&mut times), [1, 2, 4, 8, 8, 8]);
-        assert_eq!([3 * MS; 4].map(&mut times), [8, 4, 4, 4]);
+        assert_eq!([(MS / 2, MS); 6].map(&mut times), [1, 2, 4, 8, 8, 8]);
+        assert_eq!([(3 * MS, MS); 5].map(&mut times), [8, 4, 2, 1, 1]);
+        assert_eq!([(3 * MS, 20 * MS); 5].map(&mut times), [1, 2, 4, 8, 8]);
+    }
+
+    #[test]
+    fn the_time_for_reading_a_rounds_records_counts_as_its_own() {
+        let (mut rounds, now) = (Rounds::new(EngineKind::Disk), Mono::default() + 1000 * MS);
+        rounds.begin(Index(1), now, 0);
+        rounds.rehearse(Index(1), now + MS);
+        rounds.end(MS / 2, now + 20 * MS, true);
+        assert!(!rounds.allowance.is_left(now + 40 * MS));
+        assert_eq!(rounds.begin(Index(2), now, 0).clear_max, CLEAR_MAX);
+    }
+
+    #[test]
+    fn a_round_beside_writes_removes_twice_the_records_that_they_add() {
+        let (mut rounds, now) = (Rounds::new(EngineKind::Disk), Mono::default());
+        rounds.begin(Index(0), now, 1_000_000);
+        rounds.end(10 * MS, now, true);
+        let removed = [0, 1024, 2048, 5048, 5048].map(|added| {
+            assert!(rounds.go_with(64 * 1024));
+            rounds.begin(Index(1), now, 1_000_000 + added).clear_max
+        });
+        assert_eq!(removed, [CLEAR_MAX, 2048, 2048, 6000, CLEAR_MAX]);
+        // A few bytes have added many: rounds of a limited size make up for that.
+        assert!(!rounds.go_with(30));
+        let removed = [(); 4].map(|()| rounds.begin(Index(1), now, 1_010_048).clear_max);
+        assert_eq!(removed, [4096, 4096, 1808, CLEAR_MAX]);
     }
 
     #[test]
@@ -304,7 +358,7 @@ mod tests {
         const SET_BYTES: usize = 24;
         let (mut rounds, mut now) = (Rounds::new(EngineKind::Memory), Mono::default() + 1000 * MS);
         let (mut waiting, mut most) = (0_usize, 0);
-        rounds.begin(Index(0));
+        rounds.begin(Index(0), Mono::default(), 0);
         rounds.end(1000 * MS, now, true);
         for index in 1..=1000 {
             // Entries are full, and each is applied when two more have gone. All that they bring
@@ -312,7 +366,8 @@ mod tests {
             let bytes = ENTRY_BYTES_TARGET;
             waiting += bytes / SET_BYTES;
             if rounds.go_with(bytes) {
-                waiting = waiting.saturating_sub(rounds.begin(Index(index)).expire_max);
+                waiting = waiting
+                    .saturating_sub(rounds.begin(Index(index), Mono::default(), 0).expire_max);
             }
             now = now + MS;
             if let Some(applied) = (index % 3 == 0).then_some(rounds.under_way).flatten() {

@@ -104,7 +104,8 @@ impl Replica {
         let next = group.last().0.next();
         if self.rounds.go_with(bytes.len()) || cleans {
             self.housekeep = false;
-            let Round { expire_max, clear_max } = self.rounds.begin(next);
+            let (now, records_put) = (self.now(), self.machine.keyspace().records_put());
+            let Round { expire_max, clear_max } = self.rounds.begin(next, now, records_put);
             entry::put_housekeep(&mut bytes, expire_max, clear_max);
         }
         let sealed = self.writes.seal(taken, bytes);
