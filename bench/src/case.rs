@@ -37,6 +37,7 @@ pub(crate) enum Work {
     SaddSmall,
     SpopSmall,
     XaddSmall,
+    XreadgroupSmall,
     /// Runs a rate limiter's script.
     Limit,
     HttpPut,
@@ -46,6 +47,21 @@ pub(crate) enum Work {
 impl Work {
     pub(crate) fn writes(self) -> bool {
         !matches!(self, Self::Get | Self::GetTls | Self::Lrange | Self::HttpGet)
+    }
+
+    /// For a write to a large collection, the same on small ones.
+    pub(crate) fn small(self) -> Option<Self> {
+        Some(match self {
+            Self::HsetLarge => Self::Hset,
+            Self::ZaddLarge => Self::Zadd,
+            Self::Lpush => Self::LpushSmall,
+            Self::Rpop => Self::RpopSmall,
+            Self::Sadd => Self::SaddSmall,
+            Self::Spop => Self::SpopSmall,
+            Self::Xadd => Self::XaddSmall,
+            Self::Xreadgroup => Self::XreadgroupSmall,
+            _ => return None,
+        })
     }
 
     fn name(self) -> &'static str {
@@ -70,6 +86,7 @@ impl Work {
             Self::SaddSmall => "SADD, small",
             Self::SpopSmall => "SPOP, small",
             Self::XaddSmall => "XADD, small",
+            Self::XreadgroupSmall => "XREADGROUP, small",
             Self::Limit => "EVALSHA, limiter",
             Self::HttpPut => "HTTP put",
             Self::HttpGet => "HTTP get",
@@ -120,6 +137,12 @@ pub(crate) struct Case {
 }
 
 impl Case {
+    /// True when `other` does the same as this case, but on small collections.
+    pub(crate) fn is_large_form_of(&self, other: &Self) -> bool {
+        self.work.small() == Some(other.work)
+            && (self.connections, self.pipeline) == (other.connections, other.pipeline)
+    }
+
     /// The contender whose CPU time per operation counts as 1.0 for `contender`.
     pub(crate) fn baseline(&self, contender: Contender) -> Contender {
         Contender::leader(match (self.work, contender.kind.nodes()) {
@@ -198,6 +221,7 @@ pub(crate) const MORE_WORK: &[Work] = &[
     Work::SaddSmall,
     Work::SpopSmall,
     Work::XaddSmall,
+    Work::XreadgroupSmall,
 ];
 const TYPE_CELLS: &[(usize, usize)] = &[(50, 1), (50, 16)];
 

@@ -23,7 +23,10 @@ fn collection(work: Work) -> Option<(&'static str, &'static str)> {
 }
 
 /// How many requests of `work` find an element.
-pub(crate) fn requests_max(work: Work) -> u64 {
+pub(crate) fn requests_max(work: Work, keys: u64) -> u64 {
+    if work == Work::XreadgroupSmall {
+        return keys;
+    }
     if collection(work).is_some() || few(work).is_some() { ELEMENTS / 2 } else { u64::MAX }
 }
 
@@ -61,6 +64,13 @@ pub(crate) fn fill(port: u16, work: Work, keys: u64) -> Result<(), Fault> {
     if let Some((command, elements)) = few(work) {
         for_each_key(port, keys, |number| format!("DEL few:{number:012}"))?;
         for_each_key(port, keys, |number| format!("{command} few:{number:012} {elements}"))?;
+    }
+    if work == Work::XreadgroupSmall {
+        let entries = ["XADD few:# * field value"; 4];
+        let group = ["XGROUP CREATE few:# group 0", "XGROUP CREATECONSUMER few:# group one"];
+        for line in ["DEL few:#"].into_iter().chain(entries).chain(group) {
+            for_each_key(port, keys, |number| line.replace('#', &format!("{number:012}")))?;
+        }
     }
     let Some((name, length)) = collection(work) else { return Ok(()) };
     let mut server = Connection::open(port)?;

@@ -56,6 +56,9 @@ fn command(load: Load) -> Result<Vec<String>, Fault> {
         Work::RpopSmall => format!("RPOP few:{RANDOM}"),
         Work::SaddSmall => format!("SADD few:{RANDOM} {RANDOM}:{RANDOM}"),
         Work::SpopSmall => format!("SPOP few:{RANDOM}"),
+        Work::XreadgroupSmall => {
+            format!("XREADGROUP GROUP group one COUNT 1 STREAMS few:{RANDOM} >")
+        }
         Work::XaddSmall => format!("XADD few:{RANDOM} * field value"),
         Work::Limit => format!("EVALSHA {} 1 limit:{RANDOM} 100 60000", load_script(load.port)?),
         Work::Get | Work::GetTls | Work::HttpPut | Work::HttpGet => {

@@ -45,36 +45,51 @@ pub(crate) fn run(
     flags: &Flags,
 ) -> Result<Vec<Outcome>, Fault> {
     let mut outcomes = Vec::new();
-    for case in cases {
-        eprint!("{case}");
-        let mut rows = Vec::new();
-        let mut requests = Vec::new();
-        for &contender in &case.contenders {
-            let found = match stable.get(contender.kind) {
-                Some(fleet) => warm_up(case, contender, fleet, flags),
-                None if !tools.read_mode => Err(Fault::new("the binary has no --read-mode")),
-                None => Err(Fault::new("not started")),
-            };
-            requests.push(found.as_ref().copied().unwrap_or(0));
-            rows.push(Row { contender, samples: found.map(|_| Vec::new()) });
-        }
+    let is_twin = |case: &Case| cases.iter().any(|small| case.is_large_form_of(small));
+    for case in cases.iter().filter(|case| !is_twin(case)) {
+        // Small and large collections are compared, so their runs take turns, too.
+        let twins = cases.iter().filter(|large| large.is_large_form_of(case));
+        let together: Vec<_> = [case].into_iter().chain(twins).collect();
+        eprint!("{}", together.iter().map(ToString::to_string).collect::<Vec<_>>().join(" and "));
+        let mut runs: Vec<_> =
+            together.iter().map(|case| begin(case, stable, tools, flags)).collect();
         for _ in 0..flags.runs() {
-            for (row, &requests) in rows.iter_mut().zip(&requests) {
-                let (Ok(samples), Some(fleet)) = (&mut row.samples, stable.get(row.contender.kind))
-                else {
-                    continue;
-                };
-                eprint!(".");
-                match measure(case, row.contender, fleet, requests, flags) {
-                    Ok(sample) => samples.push(sample),
-                    Err(fault) => row.samples = Err(fault),
-                }
-            }
+            runs.iter_mut()
+                .for_each(|(outcome, requests)| run_once(outcome, requests, stable, flags));
         }
         eprintln!();
-        outcomes.push(Outcome { case: case.clone(), rows });
+        outcomes.extend(runs.into_iter().map(|(outcome, _)| outcome));
     }
     Ok(outcomes)
+}
+
+/// Rows without samples, and the number of requests for each.
+fn begin(case: &Case, stable: &mut Stable, tools: &Tools, flags: &Flags) -> (Outcome, Vec<u64>) {
+    let (mut rows, mut requests) = (Vec::new(), Vec::new());
+    for &contender in &case.contenders {
+        let found = match stable.get(contender.kind) {
+            Some(fleet) => warm_up(case, contender, fleet, flags),
+            None if !tools.read_mode => Err(Fault::new("the binary has no --read-mode")),
+            None => Err(Fault::new("not started")),
+        };
+        requests.push(found.as_ref().copied().unwrap_or(0));
+        rows.push(Row { contender, samples: found.map(|_| Vec::new()) });
+    }
+    (Outcome { case: case.clone(), rows }, requests)
+}
+
+/// Adds a sample to each row.
+fn run_once(outcome: &mut Outcome, requests: &[u64], stable: &mut Stable, flags: &Flags) {
+    for (row, &requests) in outcome.rows.iter_mut().zip(requests) {
+        let (Ok(samples), Some(fleet)) = (&mut row.samples, stable.get(row.contender.kind)) else {
+            continue;
+        };
+        eprint!(".");
+        match measure(&outcome.case, row.contender, fleet, requests, flags) {
+            Ok(sample) => samples.push(sample),
+            Err(fault) => row.samples = Err(fault),
+        }
+    }
 }
 
 /// A short run. Its speed shows how many requests are needed for a run of the wanted length.
@@ -92,7 +107,7 @@ fn warm_up(
         return Ok(flags.requests.unwrap_or(TLS_REQUESTS * (case.pipeline as u64).isqrt()));
     }
     let enough = (sample.ops_per_second * flags.seconds_per_run()).clamp(few as f64, REQUESTS_MAX);
-    Ok(flags.requests.unwrap_or(enough as u64).min(large::requests_max(case.work)))
+    Ok(flags.requests.unwrap_or(enough as u64).min(large::requests_max(case.work, flags.keys)))
 }
 
 fn measure(

@@ -79,12 +79,19 @@ fn cells(outcome: &Outcome, row: &Row) -> Vec<String> {
 /// The CPU time per operation relative to the baseline in the same round; the median over all
 /// rounds.
 pub(crate) fn ratio(outcome: &Outcome, contender: Contender) -> Option<f64> {
-    let samples_of = |contender: Contender| {
+    ratio_between((outcome, contender), (outcome, outcome.case.baseline(contender)))
+}
+
+/// The same for any two rows whose runs took turns.
+pub(crate) fn ratio_between(
+    one: (&Outcome, Contender),
+    base: (&Outcome, Contender),
+) -> Option<f64> {
+    let [samples, baseline] = [one, base].map(|(outcome, contender)| {
         let row = outcome.rows.iter().find(|row| row.contender == contender)?;
         row.samples.as_ref().ok()
-    };
-    let baseline = samples_of(outcome.case.baseline(contender))?;
-    let pairs = samples_of(contender)?.iter().zip(baseline);
+    });
+    let pairs = samples?.iter().zip(baseline?);
     median(pairs.map(|(sample, base)| sample.cpu_us / base.cpu_us))
 }
 

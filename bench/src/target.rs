@@ -4,7 +4,7 @@
 use crate::case::{Ask, Contender, MORE_WORK, TYPE_WORK, Work};
 use crate::fleet::Kind;
 use crate::round::Outcome;
-use crate::table::ratio;
+use crate::table::{ratio, ratio_between};
 
 #[derive(Debug, Clone, Copy)]
 struct Target {
@@ -30,6 +30,9 @@ const TARGETS: &[Target] = &[
     target(Work::GetTls, Kind::Quorate3Tls, (50, 1), 1.25),
     target(Work::GetTls, Kind::Quorate3Tls, (50, 16), 1.4),
 ];
+
+/// A write to a million elements, against the same to small collections.
+const LARGE_RATIO_MAX: f64 = 1.5;
 
 /// All commands on collections, and scripts, have the same targets.
 fn targets() -> impl Iterator<Item = Target> {
@@ -71,7 +74,20 @@ pub(crate) fn judge(outcomes: &[Outcome]) -> Vec<Verdict> {
             ratio: ratio(outcome, contender),
         });
     }
+    verdicts.extend(outcomes.iter().filter_map(|large| judge_size(large, outcomes)));
     verdicts
+}
+
+fn judge_size(large: &Outcome, outcomes: &[Outcome]) -> Option<Verdict> {
+    let small = outcomes.iter().find(|small| large.case.is_large_form_of(&small.case))?;
+    let ours = Contender { kind: Kind::Quorate3, ask: Ask::Leader };
+    let of = |contender| ratio_between((large, contender), (small, contender));
+    let redis = of(large.case.baseline(ours)).map(|ratio| format!(" (redis: {ratio:.2})"));
+    Some(Verdict {
+        name: format!("{}: {ours}, against small{}", large.case, redis.unwrap_or_default()),
+        ratio_max: LARGE_RATIO_MAX,
+        ratio: of(ours),
+    })
 }
 
 pub(crate) fn render(verdicts: &[Verdict]) -> String {
