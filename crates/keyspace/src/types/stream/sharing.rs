@@ -1,6 +1,9 @@
 //! A group during a write command. It is opened by its name and changed, and closing it writes each
 //! of its records once.
 
+use std::collections::BTreeMap;
+use std::collections::btree_map::Entry;
+
 use quorate_api::Reply;
 use quorate_engine::EngineError;
 
@@ -20,8 +23,9 @@ pub(super) struct Sharing<'a> {
     pub(super) object: u64,
     name: &'a [u8],
     pub(super) group: Group,
-    /// The consumers that were read, sorted by number. Mostly there is one.
-    consumers: Vec<Consumer>,
+    /// The consumers that were read, by number. In boxes, because mostly there is one, and a node
+    /// with room for many is too large for the allocator's cache.
+    consumers: BTreeMap<u32, Box<Consumer>>,
 }
 
 impl<'a> Sharing<'a> {
@@ -32,7 +36,7 @@ impl<'a> Sharing<'a> {
         name: &'a [u8],
     ) -> Result<Option<Self>, EngineError> {
         let found = Groups { reader: on.store.engine(), object }.find(name)?;
-        Ok(found.map(|group| Self { object, name, group, consumers: Vec::new() }))
+        Ok(found.map(|group| Self { object, name, group, consumers: BTreeMap::new() }))
     }
 
     /// A new group.
@@ -45,7 +49,7 @@ impl<'a> Sharing<'a> {
     ) -> Result<Self, Stop> {
         let number = next_number(on, object)?;
         let group = Group { number, last, read, pending: 0, consumers: 0 };
-        Ok(Self { object, name, group, consumers: Vec::new() })
+        Ok(Self { object, name, group, consumers: BTreeMap::new() })
     }
 
     /// The group for reading.
@@ -79,8 +83,7 @@ impl<'a> Sharing<'a> {
         self.group.consumers += 1;
         let name = name.to_vec();
         let consumer = Consumer { number, seen_ms: now_ms, active_ms: None, pending: 0, name };
-        // No number so far is higher.
-        self.consumers.push(consumer);
+        self.consumers.insert(number, Box::new(consumer));
         Ok(number)
     }
 
@@ -90,12 +93,11 @@ impl<'a> Sharing<'a> {
         on: &Applying<'_>,
         number: u32,
     ) -> Result<&mut Consumer, EngineError> {
-        let found = self.consumers.binary_search_by_key(&number, |consumer| consumer.number);
-        if let Err(at) = found {
-            self.consumers.insert(at, self.groups(on).consumer(number)?);
-        }
-        let (Ok(at) | Err(at)) = found;
-        self.consumers.get_mut(at).ok_or_else(|| damaged("consumer"))
+        let groups = self.groups(on);
+        Ok(match self.consumers.entry(number) {
+            Entry::Occupied(known) => known.into_mut(),
+            Entry::Vacant(place) => place.insert(Box::new(groups.consumer(number)?)),
+        })
     }
 
     /// The pending entry with this ID.
@@ -164,7 +166,7 @@ impl<'a> Sharing<'a> {
         let name = Groups::name_key(self.object, self.group.number, &consumer.name);
         on.store.delete(name.as_slice())?;
         on.store.delete(Groups::consumer_key(self.object, consumer.number).as_slice())?;
-        self.consumers.retain(|other| other.number != consumer.number);
+        self.consumers.remove(&consumer.number);
         self.group.consumers -= 1;
         Ok(())
     }
@@ -183,7 +185,7 @@ impl<'a> Sharing<'a> {
 
     /// Writes the records of the group, and of the consumers that were read.
     pub(super) fn close(self, on: &mut Applying<'_>) -> Result<(), EngineError> {
-        for consumer in &self.consumers {
+        for consumer in self.consumers.values() {
             let key = Groups::consumer_key(self.object, consumer.number);
             on.store.put_with(key.as_slice(), |out| consumer.encode(out))?;
         }
