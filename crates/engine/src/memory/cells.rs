@@ -13,7 +13,7 @@ use std::cmp::Ordering;
 use std::ops::Range;
 
 use super::key::head;
-use super::prefetch::Lines;
+use super::prefetch::Region;
 use super::sizes::{CELL_VALUE_BYTES_MAX, LEAF_MAX};
 use super::tombstone::is_gone;
 
@@ -135,20 +135,20 @@ impl Cells {
     /// Prefetches what a lookup of the cell at `at` reads.
     #[inline]
     pub(super) fn prefetch(&self, at: usize) {
-        Lines::of(self.prefix()).prefetch();
-        Lines::of(&self.bytes[self.start(at)..self.start(at + 1)]).prefetch();
+        Region::of(self.prefix()).prefetch();
+        Region::of(&self.bytes[self.start(at)..self.start(at + 1)]).prefetch();
     }
 
     /// What a removal of the cell at `at` moves.
     #[inline]
-    pub(super) fn lines_after(&self, at: usize) -> Lines {
-        Lines::of(&self.bytes[self.start(at + 1)..])
+    pub(super) fn lines_after(&self, at: usize) -> Region {
+        Region::of(&self.bytes[self.start(at + 1)..])
     }
 
     /// What a search or an insertion may touch.
     #[inline]
-    pub(super) fn lines(&self) -> Lines {
-        Lines::of(self.bytes.as_slice())
+    pub(super) fn lines(&self) -> Region {
+        Region::of(self.bytes.as_slice())
     }
 
     /// Inserts a cell at `at`. There must be room for one more.

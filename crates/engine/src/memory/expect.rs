@@ -15,7 +15,7 @@ use super::key::Probe;
 use super::leaf::Leaf;
 use super::node::{Node, SharedNode};
 use super::path::{Path, Paths};
-use super::prefetch::{Lines, Queue};
+use super::prefetch::{Queue, Region};
 use super::sizes::LEAF_MAX;
 
 /// Lookups under way at once: about as many as a core can have cache misses.
@@ -45,7 +45,7 @@ impl<'a> Way<'a> {
     /// The separators around a leaf prove that a path is right for a key that is not there.
     fn prefetch_bounds(&self) {
         if let Some((parent, at)) = self.parent {
-            parent.bounds(at).into_iter().flatten().for_each(|key| Lines::of(key).prefetch());
+            parent.bounds(at).into_iter().flatten().for_each(|key| Region::of(key).prefetch());
         }
     }
 

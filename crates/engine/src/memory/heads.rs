@@ -16,7 +16,7 @@ use std::cmp::Ordering;
 use std::ops::Range;
 
 use super::key::{INLINE_BYTES_MAX, Key, Probe, Words, head, words_padded};
-use super::prefetch;
+use super::prefetch::Region;
 use super::sizes::INNER_MAX;
 
 /// Heads of a block: a cache line.
@@ -207,7 +207,7 @@ impl Heads {
     /// Prefetches the tops.
     #[inline]
     pub(super) fn prefetch(&self) {
-        prefetch::Lines::of(&self.lines.tops).prefetch();
+        Region::of(&self.lines.tops).prefetch();
     }
 }
 
@@ -247,7 +247,7 @@ impl Spot<'_> {
             Self::Rank(rank) => rank..rank + 1,
             Self::Block { heads, before, block, .. } => {
                 if let Some(block) = heads.lines.blocks.get(block) {
-                    prefetch::Lines::of(block).prefetch();
+                    Region::of(block).prefetch();
                 }
                 before + BLOCK * block..before + BLOCK * (block + 1)
             }

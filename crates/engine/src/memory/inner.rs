@@ -4,7 +4,7 @@ use super::heads::{HEADS_BYTES, Heads, Spot};
 use super::key::{Key, Probe};
 use super::ledger::key_bytes;
 use super::node::{Books, Node, SharedNode, own};
-use super::prefetch::Lines;
+use super::prefetch::Region;
 use super::sizes::{ALLOCATION_BYTES, INNER_MAX};
 
 /// A deletion that leaves fewer children than this merges or refills the node.
@@ -86,7 +86,7 @@ impl Inner {
         let spot = self.heads.spot(&self.separators, probe);
         let ranks = spot.prefetch();
         let children = self.children.get(ranks.start..ranks.end.min(self.len()));
-        Lines::of(children.unwrap_or_default()).prefetch();
+        Region::of(children.unwrap_or_default()).prefetch();
         spot
     }
 

@@ -4,7 +4,7 @@ use super::cells::Cells;
 use super::fingerprint::Fingerprints;
 use super::key::{Key, Probe};
 use super::node::{Books, Node};
-use super::prefetch::Lines;
+use super::prefetch::Region;
 use super::sizes::{ALLOCATION_BYTES, LEAF_MAX};
 use super::tombstone::GONE;
 use super::value::{NewValue, Value};
@@ -98,12 +98,12 @@ impl Leaf {
     #[inline]
     pub(super) fn prefetch(&self, at: usize) {
         self.cells.prefetch(at);
-        self.values.get(at).into_iter().for_each(|value| Lines::of(value).prefetch());
+        self.values.get(at).into_iter().for_each(|value| Region::of(value).prefetch());
     }
 
     /// What a change of the record at `at` will touch besides.
     #[inline]
-    pub(super) fn lines_of_change(&self, at: usize) -> Option<Lines> {
+    pub(super) fn lines_of_change(&self, at: usize) -> Option<Region> {
         // A record without a value is part of an index: it is not overwritten, only removed.
         let of_removal = || self.cells.value(at).is_empty().then(|| self.cells.lines_after(at));
         self.values.get(at).map(Value::lines).or_else(of_removal)

@@ -4,7 +4,7 @@ use super::inner::Inner;
 use super::key::Key;
 use super::leaf::Leaf;
 use super::ledger::{Ledger, key_bytes};
-use super::prefetch::Lines;
+use super::prefetch::Region;
 use super::reclaim::Reclaim;
 use super::value::Value;
 
@@ -42,7 +42,7 @@ impl Node {
     /// Prefetches the node and the count of its owners, which a write needs.
     #[inline]
     pub(super) fn prefetch(&self) {
-        Lines::counted(self).prefetch();
+        Region::counted(self).prefetch();
     }
 
     /// Resident bytes of the node and its keys.

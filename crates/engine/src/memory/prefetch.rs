@@ -14,19 +14,19 @@ const QUEUED_MAX: usize = 64;
 
 /// Some memory. It may have been freed since, because a prefetch never faults.
 #[derive(Clone, Copy, Debug, Default)]
-pub(super) struct Lines {
+pub(super) struct Region {
     address: usize,
     bytes: usize,
 }
 
-impl Lines {
-    /// Those of `item`.
+impl Region {
+    /// That of `item`.
     #[inline]
     pub(super) fn of<T: ?Sized>(item: &T) -> Self {
         Self { address: std::ptr::from_ref(item).addr(), bytes: size_of_val(item).min(BYTES_MAX) }
     }
 
-    /// Those of an `item` in an `Arc`, with the count in front of it.
+    /// That of an `item` in an `Arc`, with the count in front of it.
     #[inline]
     pub(super) fn counted<T: ?Sized>(item: &T) -> Self {
         let Self { address, bytes } = Self::of(item);
@@ -51,7 +51,7 @@ impl Lines {
 /// Lines that will be needed soon, in the order of their use. If it is full, the oldest go.
 #[derive(Debug)]
 pub(super) struct Queue {
-    ring: Box<[Cell<Lines>; QUEUED_MAX]>,
+    ring: Box<[Cell<Region>; QUEUED_MAX]>,
     first: Cell<usize>,
     len: Cell<usize>,
 }
@@ -64,7 +64,7 @@ impl Queue {
     }
 
     #[inline]
-    pub(super) fn push(&self, lines: Lines) {
+    pub(super) fn push(&self, lines: Region) {
         if self.len.get() == QUEUED_MAX {
             self.pop();
         }
@@ -81,7 +81,7 @@ impl Queue {
     }
 
     #[inline]
-    fn pop(&self) -> Lines {
+    fn pop(&self) -> Region {
         let first = self.first.get() % QUEUED_MAX;
         self.first.set(first + 1);
         self.len.update(|len| len - 1);

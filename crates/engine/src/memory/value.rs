@@ -4,7 +4,7 @@
 use bytes::{Bytes, BytesMut};
 use triomphe::Arc;
 
-use super::prefetch::Lines;
+use super::prefetch::Region;
 use super::sizes::{ALLOCATION_BYTES, CELL_VALUE_BYTES_MAX};
 use crate::engine::Found;
 
@@ -79,10 +79,10 @@ impl Value {
 
     /// What a use of it touches first.
     #[inline]
-    pub(super) fn lines(&self) -> Lines {
+    pub(super) fn lines(&self) -> Region {
         match self {
-            Self::Small(bytes) => Lines::counted::<[u8]>(bytes),
-            Self::Large(bytes) => Lines::of::<Bytes>(bytes),
+            Self::Small(bytes) => Region::counted::<[u8]>(bytes),
+            Self::Large(bytes) => Region::of::<Bytes>(bytes),
         }
     }
 

@@ -27,8 +27,8 @@ pub(super) fn back(root: &Node, from: &[u8], to: Option<Start<'_>>, visitor: Vis
     back_below(root, from, to, visitor).break_value()?
 }
 
-/// The leaf, the place in it and the path of the record after `before` others from the end of
-/// `from` on. Leaves in between are only counted.
+/// Passes `before` records, from the one that the path `from` leads to. Returns the leaf, the place
+/// and the path of the next one. Leaves in between are only counted.
 pub(super) fn nth(root: &Node, from: Path, mut before: usize) -> Option<(&Leaf, usize, Path)> {
     nth_below(root, from, &mut before)
 }
