@@ -28,9 +28,9 @@ impl Replica {
         self.apply_next(entry)
     }
 
-    /// True while no more of the log may be read after a start, because much of it waits for a long
-    /// entry. Raft stands still then. Later that could cost a leader its lead, and is not needed:
-    /// a crowded member takes no new entries.
+    /// True after a start while much of the log waits for a long entry. Raft must stand still then,
+    /// or it would read the whole log into memory. New entries need no such pause, which could cost
+    /// a leader its lead: a crowded member refuses them.
     pub(super) fn is_replay_ahead(&self) -> bool {
         let (queue, backlog) = (&self.long_entries, &self.storage.backlog);
         queue.is_busy()

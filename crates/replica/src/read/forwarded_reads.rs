@@ -2,8 +2,8 @@
 //!
 //! Such a follower can't store new entries, so a read that must see them would wait in vain. The
 //! leader executes the read through its own barrier, and returns the answer with its index. Reads
-//! change nothing, so one that is lost, or reaches a former leader, is sent again. So a session
-//! has one read there at a time: an earlier one that is repeated would see a newer state.
+//! change nothing, so one that is lost, or reaches a former leader, is sent again. A session has
+//! one read there at a time, because one that is repeated could see more than a later one has.
 //!
 //! Writes are not forwarded then, because their answers come from applying them *here*.
 

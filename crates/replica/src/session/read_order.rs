@@ -7,6 +7,7 @@
 //!
 //! The same holds for a read that is [passed to the leader](crate::read::forwarded_reads): the
 //! later ones of its session wait until it is answered, and then see a state at least as new.
+//! And while a read that mostly runs at once waits at the barrier, later ones wait there, too.
 
 use std::collections::{BTreeMap, BTreeSet};
 
