@@ -27,6 +27,9 @@ const CHUNK_BYTES: usize = 256 * 1024;
 /// The largest length of a chunk. A damaged length above this is not believed.
 const CHUNK_BYTES_MAX: usize = CHUNK_BYTES;
 const HEADER_BYTES_MAX: usize = 64 * 1024;
+/// A file that is being made is synced after each so many bytes. Otherwise it would reach the
+/// device all at once, and the log would wait behind it.
+const UNSYNCED_BYTES_MAX: u64 = 2 * 1024 * 1024;
 
 /// Why a snapshot can't be read or written.
 #[derive(Debug, thiserror::Error)]
@@ -321,8 +324,13 @@ impl SnapshotWriter {
     /// # Errors
     /// The device failed, or is full.
     pub fn write(&mut self, bytes: &[u8]) -> Result<(), SnapshotError> {
+        let before = self.offset;
         self.encoder.push(bytes, &mut self.pending);
-        self.write_pending(CHUNK_BYTES)
+        self.write_pending(CHUNK_BYTES)?;
+        if self.offset / UNSYNCED_BYTES_MAX > before / UNSYNCED_BYTES_MAX {
+            self.file.sync_data().map_err(|source| failed(&self.path, source))?;
+        }
+        Ok(())
     }
 
     /// Ends the snapshot. When this returns, it is durable and has its name. Returns its size in
@@ -479,3 +487,6 @@ impl SnapshotReader {
         Ok(Some(chunk.into()))
     }
 }
+
+#[cfg(test)]
+mod tests;
