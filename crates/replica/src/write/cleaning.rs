@@ -35,7 +35,9 @@ const CLEAR_MAX: usize = 512;
 const TIMES_MAX: usize = 4;
 /// The number of garbage records follows the time that a round takes, because reads wait for it.
 /// It grows below this time, and where commits take so long that rounds would not use their share.
-const SHORT_ROUND: Duration = Duration::from_millis(1);
+const SHORT_ROUND: Duration = Duration::from_micros(400);
+/// The same on disk, where the time includes reading the records.
+const SHORT_ROUND_ON_DISK: Duration = Duration::from_millis(1);
 /// The most garbage in a round, as a multiple of the first round. A disk engine prefetches that
 /// much.
 const CLEAR_TIMES_MAX: usize = 8;
@@ -111,6 +113,7 @@ pub(crate) struct Rounds {
     /// The factor for the round that goes with the next entry, if it is larger.
     times_written: usize,
     times_written_max: usize,
+    short_round: Duration,
     /// Garbage records that rounds must still remove for what clients have added meanwhile.
     owed: usize,
     /// The count of added records when the last round began.
@@ -119,6 +122,10 @@ pub(crate) struct Rounds {
 
 impl Rounds {
     pub(crate) fn new(engine: EngineKind) -> Self {
+        let (times_written_max, short_round) = match engine {
+            EngineKind::Disk => (TIMES_WRITTEN_MAX_ON_DISK, SHORT_ROUND_ON_DISK),
+            EngineKind::Memory => (TIMES_WRITTEN_MAX, SHORT_ROUND),
+        };
         Self {
             allowance: Allowance::new(ROUNDS_WINDOW),
             under_way: None,
@@ -131,10 +138,8 @@ impl Rounds {
             times: 1,
             clear_times: 1,
             times_written: 0,
-            times_written_max: match engine {
-                EngineKind::Disk => TIMES_WRITTEN_MAX_ON_DISK,
-                EngineKind::Memory => TIMES_WRITTEN_MAX,
-            },
+            times_written_max,
+            short_round,
         }
     }
 
@@ -202,7 +207,7 @@ impl Rounds {
         self.allowance.share = if is_behind { SHARE_BEHIND } else { SHARE };
         self.times = (self.times * 2).min(TIMES_MAX);
         let commit = now.since(self.proposed_at).saturating_sub(took);
-        let grows = took < SHORT_ROUND.max(commit / (SHARE - 1));
+        let grows = took < self.short_round.max(commit / (SHARE - 1));
         let clear_times = if grows { self.clear_times * 2 } else { self.clear_times / 2 };
         self.clear_times = clear_times.clamp(1, CLEAR_TIMES_MAX);
     }
@@ -322,8 +327,8 @@ mod tests {
             rounds.end(took, Mono::default() + commit + took, true);
             round.clear_max / CLEAR_MAX
         };
-        assert_eq!([(MS / 2, MS); 6].map(&mut times), [1, 2, 4, 8, 8, 8]);
-        assert_eq!([(3 * MS, MS); 5].map(&mut times), [8, 4, 2, 1, 1]);
+        assert_eq!([(MS / 3, MS / 2); 6].map(&mut times), [1, 2, 4, 8, 8, 8]);
+        assert_eq!([(MS / 2, MS); 5].map(&mut times), [8, 4, 2, 1, 1]);
         assert_eq!([(3 * MS, 20 * MS); 5].map(&mut times), [1, 2, 4, 8, 8]);
     }
 
