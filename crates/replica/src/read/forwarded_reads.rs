@@ -21,8 +21,7 @@ use quorate_keyspace::reply_codec;
 
 use crate::failure;
 use crate::frames::Frame;
-use crate::read::forwarded_reads::state::{Passed, Sent, Taken};
-use crate::read::reads::ReadBatch;
+use crate::read::forwarded_reads::state::{Sent, Taken};
 use crate::replica::Replica;
 use crate::session::{CommandKind, Pipeline, Reach, Turn};
 use crate::write::entry;
@@ -70,15 +69,11 @@ impl Replica {
     }
 
     fn send_passed(&mut self) -> bool {
-        if self.forwarded_reads.waiting.is_empty() {
+        if !self.forwarded_reads.has_waiting() {
             return false;
         }
         if self.is_leading() || !self.lacks_room() {
-            let mut batch = ReadBatch::default();
-            for Passed { part, waiter, since, _load } in self.forwarded_reads.waiting.drain(..) {
-                batch.push(|| since, waiter, |out| out.extend_from_slice(&part));
-            }
-            self.reads.put_back(batch);
+            self.reads.put_back(self.forwarded_reads.take_waiting());
             return true;
         }
         let own = self.node;
@@ -90,7 +85,7 @@ impl Replica {
             let number = self.reads.next_question();
             let part = Bytes::copy_from_slice(&passed.part);
             if !self.send_frame(leader, LinkKind::Bulk, &Frame::ReadPass { number, part }) {
-                self.forwarded_reads.waiting.push_front(passed);
+                self.forwarded_reads.queue(passed);
                 return any;
             }
             let at = self.now();

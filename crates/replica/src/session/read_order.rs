@@ -31,6 +31,8 @@ pub(super) struct ReadOrder {
     answered: BTreeMap<u64, Answered>,
     /// Those that were queued for the leader, until they are answered by anybody.
     passed: BTreeSet<u64>,
+    /// The number of the queue in which they wait.
+    passed_queue: Option<u64>,
     /// The highest index at which the leader has answered one.
     passed_index: u64,
     /// The last read that waits at the barrier, although its kind mostly runs at once.
@@ -101,6 +103,13 @@ impl Waiter {
         // If it still counted as parked, later reads would be parked for ever, in a busy loop.
         order.forget(self.number);
         order.passed.insert(self.number);
+    }
+
+    /// The queue in which its session's reads wait for the leader, and its place there. A session
+    /// without a queue gets `unused`.
+    pub(crate) fn place_in_queue(&self, unused: u64) -> (u64, u64) {
+        let order = &mut self.pipeline.0.borrow_mut().read_order;
+        (*order.passed_queue.get_or_insert(unused), self.number)
     }
 
     /// The leader's answer to this read is true at `index`.

@@ -1,8 +1,37 @@
-//! The encoding of answers and errors, and malformed bytes.
+//! The queue of reads, the encoding of answers and errors, and malformed bytes.
 
 use quorate_api::Reply;
 
+use super::state::ForwardedReads;
 use super::*;
+
+#[test]
+fn sessions_take_turns_and_each_has_one_read_out_at_a_time() {
+    let (mut reads, sessions) = (ForwardedReads::default(), [(); 3].map(|()| Pipeline::default()));
+    let kind = CommandKind::Read(Consistency::Linearizable, Reach::Keys);
+    for (session, pipeline) in (0..).zip(&sessions) {
+        for nth in 0..3 {
+            let Turn::Go(waiter) = pipeline.enter(kind) else { panic!("a read is held") };
+            reads.push(&[session, nth], waiter, Mono::default());
+        }
+    }
+    let out = [(); 3].map(|()| reads.take_next().unwrap());
+    assert_eq!(out.each_ref().map(|passed| passed.part.clone()), [[0, 0], [1, 0], [2, 0]]);
+    assert!(reads.take_next().is_none());
+    // The second one is lost, and goes again before the later reads of its session.
+    let [first, second, third] = out;
+    reads.queue(second);
+    for answered in [first, third] {
+        drop(answered.waiter.answer(Ok(Reply::Nil), 0));
+    }
+    let order = std::iter::from_fn(|| {
+        let passed = reads.take_next()?;
+        drop(passed.waiter.answer(Ok(Reply::Nil), 0));
+        Some(passed.part)
+    });
+    assert_eq!(order.collect::<Vec<_>>(), [[0, 1], [1, 0], [2, 1], [0, 2], [1, 1], [2, 2], [1, 2]]);
+    assert_eq!(reads.bytes(), 0);
+}
 
 #[test]
 fn answers_and_failures_come_back_as_they_were_sent() {
