@@ -17,6 +17,8 @@ use std::io;
 use std::os::unix::process::CommandExt as _;
 use std::process::Command;
 
+use crate::memory;
+
 const TUNABLES: &str = "GLIBC_TUNABLES";
 /// Tunables that are the same on every system.
 const FIXED: [(&str, u32); 3] = [
@@ -29,6 +31,10 @@ const FIXED: [(&str, u32); 3] = [
     // Keeps that cache to some megabytes.
     ("glibc.malloc.tcache_max", 512),
 ];
+/// Each thread has an arena, and what it frees there is of no use to the others. With little memory
+/// that matters more than threads that wait for a common one.
+const ONE_ARENA: (&str, u32) = ("glibc.malloc.arena_max", 1);
+const LITTLE_MEMORY_BYTES: u64 = 1 << 30;
 const HUGE_PAGES: &str = "glibc.malloc.hugetlb";
 const ASKING: &str = "glibc.malloc.hugetlb=1";
 /// The most starts. With so many, hardly any process is left without huge pages, and each takes
@@ -43,7 +49,10 @@ pub(crate) fn tune() {
     }
     let policy = std::fs::read_to_string(POLICY).unwrap_or_default();
     let set = std::env::var_os(TUNABLES);
-    let Some(tunables) = tunables(&policy, set.as_deref(), has_them()) else { return };
+    let shares =
+        memory::in_all() <= LITTLE_MEMORY_BYTES && std::env::var_os("MALLOC_ARENA_MAX").is_none();
+    let wanted = FIXED.into_iter().chain(shares.then_some(ONE_ARENA));
+    let Some(tunables) = tunables(wanted, &policy, set.as_deref(), has_them()) else { return };
     let Err(error) = start_again(&tunables);
     tracing::debug!(%error, "the allocator is not tuned");
 }
@@ -67,10 +76,15 @@ fn has_them() -> bool {
 }
 
 /// The new value of the tunables; `None` when they must stay as they are.
-fn tunables(policy: &str, set: Option<&OsStr>, has_them: bool) -> Option<OsString> {
+fn tunables(
+    wanted: impl IntoIterator<Item = (&'static str, u32)>,
+    policy: &str,
+    set: Option<&OsStr>,
+    has_them: bool,
+) -> Option<OsString> {
     let set = set.unwrap_or_default();
     let text = set.to_string_lossy();
-    let missing = FIXED.iter().filter(|(name, _)| !text.contains(name));
+    let missing = wanted.into_iter().filter(|(name, _)| !text.contains(name));
     let mut added: Vec<_> = missing.map(|(name, value)| format!("{name}={value}")).collect();
     let asked = text.matches(ASKING).count();
     // With another policy all programs get huge pages, or none does.
@@ -110,16 +124,18 @@ mod tests {
     /// What becomes of `set`, apart from the tunables that every start gets.
     fn after(policy: &str, set: &str, has_them: bool) -> Option<String> {
         let set = if set.is_empty() { USUAL.to_owned() } else { format!("{USUAL}:{set}") };
-        let tunables = tunables(policy, Some(OsStr::new(&set)), has_them)?.into_string().unwrap();
+        let tunables =
+            tunables(FIXED, policy, Some(OsStr::new(&set)), has_them)?.into_string().unwrap();
         Some(tunables.strip_prefix(USUAL).unwrap().trim_start_matches(':').to_owned())
     }
 
     #[test]
     fn tunables_that_the_user_has_not_set_are_added_once() {
-        assert_eq!(tunables("", None, false).unwrap(), USUAL);
-        let own = tunables("", Some(OsStr::new("glibc.malloc.mxfast=64")), false).unwrap();
+        assert_eq!(tunables(FIXED, "", None, false).unwrap(), USUAL);
+        let own = tunables(FIXED, "", Some(OsStr::new("glibc.malloc.mxfast=64")), false).unwrap();
         assert_eq!(own, *USUAL.replace("mxfast=0", "mxfast=64"));
-        assert_eq!(tunables("", Some(&own), false), None);
+        assert_eq!(tunables(FIXED, "", Some(&own), false), None);
+        assert_eq!(tunables([ONE_ARENA], "", None, false).unwrap(), "glibc.malloc.arena_max=1");
     }
 
     #[test]
