@@ -4,12 +4,20 @@
 //! on the arguments. So whoever executes reads where others wait gives them a budget. One that
 //! exceeds it ends with [`EngineError::Cold`], as if the rest were not in memory, and is executed
 //! again elsewhere: a read changes nothing.
+//!
+//! Where a read may look at any number of records, its reply has a limit of memory instead. A
+//! collection on disk can be larger than the memory, and the limit for replies that clients have
+//! not read is checked only when the reply is complete.
 
 use std::cell::Cell;
 use std::ops::ControlFlow;
 
+use quorate_api::limits::OUTPUT_BYTES_MAX;
+use quorate_api::{ErrorCode, Reply};
 use quorate_engine::engine::Visitor;
 use quorate_engine::{EngineError, Found, Reader};
+
+use crate::copies::{Copies, ELEMENT_BYTES};
 
 /// What every read may look at, however much those before it did.
 const FREE: usize = 64;
@@ -17,6 +25,10 @@ const FREE: usize = 64;
 const BYTES: usize = 2048;
 /// Steps of matching a pattern that count as one record.
 const STEPS: usize = 128;
+/// A reply that takes more memory than this is also too long to be sent.
+const REPLY_BYTES_MAX: usize = 8 * OUTPUT_BYTES_MAX;
+/// The memory that a kept record takes in a reply, besides its own bytes: several nested replies.
+const KEPT_RECORD_BYTES: usize = 6 * ELEMENT_BYTES;
 
 /// A number of records for reads that are executed one after the other.
 #[derive(Debug)]
@@ -25,19 +37,25 @@ pub struct Budget {
     each: usize,
     /// All may that are still to come.
     left: Cell<usize>,
+    /// The memory for the reply of one.
+    reply_bytes: usize,
 }
 
 impl Budget {
+    fn new(each: usize, all: usize) -> Self {
+        Self { each, left: Cell::new(all), reply_bytes: REPLY_BYTES_MAX }
+    }
+
     /// For the reads of one turn of a thread that serves everybody: some two milliseconds.
     #[must_use]
     pub fn of_a_turn() -> Self {
-        Self { each: 4 * 1024, left: Cell::new(16 * 1024) }
+        Self::new(4 * 1024, 16 * 1024)
     }
 
     /// For reads on a thread on which only other reads wait: some ten milliseconds.
     #[must_use]
     pub fn of_a_lane() -> Self {
-        Self { each: 32 * 1024, left: Cell::new(64 * 1024) }
+        Self::new(32 * 1024, 64 * 1024)
     }
 
     /// For the reads of scripts on a thread that serves everybody: how many there are, its clock
@@ -49,19 +67,27 @@ impl Budget {
 
     /// For any number of reads, each of which may look at so many records.
     pub(crate) fn of_one(records: usize) -> Self {
-        Self { each: records, left: Cell::new(usize::MAX) }
+        Self::new(records, usize::MAX)
     }
 
     /// What a read may look at in any case.
     #[must_use]
     pub fn least() -> Self {
-        Self { each: FREE, left: Cell::new(0) }
+        Self::new(FREE, 0)
     }
 
-    /// For reads behind which nobody waits that has to be quick.
+    /// For reads behind which nobody waits that has to be quick. Each reply may take `bytes`.
     #[must_use]
-    pub fn unlimited() -> Self {
-        Self { each: usize::MAX, left: Cell::new(usize::MAX) }
+    pub fn of_memory(bytes: u64) -> Self {
+        let reply_bytes = usize::try_from(bytes).unwrap_or(usize::MAX).min(REPLY_BYTES_MAX);
+        Self { reply_bytes, ..Self::of_one(usize::MAX) }
+    }
+
+    /// The same within an entry or a script. The limit is fixed, because all members must give the
+    /// same reply.
+    #[must_use]
+    pub fn of_an_entry() -> Self {
+        Self::of_memory(OUTPUT_BYTES_MAX as u64)
     }
 }
 
@@ -71,13 +97,50 @@ pub(crate) struct Budgeted<'a> {
     budget: &'a Budget,
     /// It may look at so many more.
     left: Cell<usize>,
+    /// Counts the elements of the reply, from `elements_before` on.
+    copies: &'a Copies,
+    elements_before: usize,
+    /// The reply keeps every record that is visited.
+    keeps_all: Cell<bool>,
+    is_too_large: Cell<bool>,
 }
 
 impl<'a> Budgeted<'a> {
-    /// For the next read.
-    pub(crate) fn new(reader: &'a dyn Reader, budget: &'a Budget) -> Self {
-        let left = budget.left.get().max(FREE).min(budget.each);
-        Self { reader, budget, left: Cell::new(left) }
+    /// For the next read, whose reply is made by `copies`.
+    pub(crate) fn new(reader: &'a dyn Reader, budget: &'a Budget, copies: &'a Copies) -> Self {
+        let left = Cell::new(budget.left.get().max(FREE).min(budget.each));
+        let (elements_before, (keeps_all, is_too_large)) =
+            (copies.element_bytes(), Default::default());
+        Self { reader, budget, left, copies, elements_before, keeps_all, is_too_large }
+    }
+
+    /// From now on, each visited record counts as a part of the reply.
+    pub(crate) fn keep_all(&self) {
+        self.keeps_all.set(true);
+    }
+
+    /// The memory for the reply.
+    pub(crate) fn reply_bytes(&self) -> usize {
+        self.budget.reply_bytes
+    }
+
+    /// The error, if the read was ended because its reply had become too large.
+    pub(crate) fn refusal(&self) -> Option<Reply> {
+        let text = "the reply needs more memory than this node has for it; read it in smaller \
+                    parts, by ranges or with a cursor";
+        self.is_too_large.get().then(|| Reply::error(ErrorCode::Oom, text))
+    }
+
+    /// Counts a visited record of so many bytes.
+    fn spend_record(&self, bytes: usize) -> Result<(), EngineError> {
+        if self.keeps_all.get() {
+            self.copies.count_element(KEPT_RECORD_BYTES + bytes);
+        }
+        if self.copies.element_bytes().wrapping_sub(self.elements_before) > self.reply_bytes() {
+            self.is_too_large.set(true);
+            return Err(EngineError::Cold);
+        }
+        self.spend(1 + bytes / BYTES)
     }
 
     /// Counts the steps of matching a pattern, before they are done.
@@ -101,7 +164,7 @@ impl<'a> Budgeted<'a> {
     ) -> Result<(), EngineError> {
         let mut spent = Ok(());
         visit(&mut |key, value| {
-            spent = self.spend(1 + (key.len() + value.len()) / BYTES);
+            spent = self.spend_record(key.len() + value.len());
             if spent.is_ok() { visitor(key, value) } else { ControlFlow::Break(()) }
         })?;
         spent
@@ -149,7 +212,7 @@ mod tests {
             play.run(&format!("SET {name} v"));
         }
         let keyspace = &play.keyspace;
-        let budget = |each, left| Budget { each, left: Cell::new(left) };
+        let budget = Budget::new;
         let many: Vec<&str> =
             std::iter::once("MGET").chain(names.iter().map(String::as_str)).collect();
         for words in [&["KEYS", "*"][..], &["SCAN", "0", "COUNT", "300"], &many] {
@@ -186,6 +249,40 @@ mod tests {
     }
 
     #[test]
+    fn a_read_of_a_whole_collection_ends_when_its_reply_has_no_memory_left() {
+        let mut play = Play::default();
+        for n in 0..300 {
+            let text = format!("{n:01000}");
+            for write in ["RPUSH l #", "SADD s #", "ZADD z 1 #", "XADD x * f #", "SET # v"] {
+                play.run(&write.replace('#', &text));
+            }
+            play.run(&format!("HSET h {n} {text}"));
+        }
+        let is_refused = |line: &str, bytes| {
+            let words: Vec<_> = line.split(' ').collect();
+            match read(&play.keyspace, &Budget::of_memory(bytes), &words) {
+                Ok(Read::Reply(Reply::Error(error))) => {
+                    assert_eq!(error.code, ErrorCode::Oom, "{line}");
+                    true
+                }
+                Ok(Read::Reply(_)) => false,
+                other => panic!("{line}: {other:?}"),
+            }
+        };
+        let wholes = "LRANGE l 0 -1,SMEMBERS s,SUNION s,SINTER s s,HGETALL h,HVALS h,ZRANGE z 0 -1,\
+            ZUNION 2 z s,XRANGE x - +,XREAD STREAMS x 0,KV.CONTENT l,KV.CONTENT s,KV.CONTENT h,\
+            KV.CONTENT z,KV.CONTENT x";
+        for line in wholes.split(',') {
+            assert!(is_refused(line, 100_000) && !is_refused(line, 2_000_000), "{line}");
+        }
+        // They keep little of what they visit.
+        for line in ["HKEYS h", "LPOS l none", "SINTERCARD 2 s s", "XRANGE x - + COUNT 50"] {
+            assert!(!is_refused(line, 100_000), "{line}");
+        }
+        assert!(!is_refused("KEYS *", 100_000), "version 0.1.0 has no such limit");
+    }
+
+    #[test]
     fn large_values_count_as_many_records() {
         let mut play = Play::default();
         for name in ["a", "b", "c"] {
@@ -193,7 +290,7 @@ mod tests {
         }
         let keyspace = &play.keyspace;
         for (records, answers) in [(40, true), (30, false)] {
-            let budget = Budget { each: records, left: Cell::new(1000) };
+            let budget = Budget::new(records, 1000);
             assert_eq!(read(keyspace, &budget, &["KEYS", "*"]).is_ok(), answers);
         }
     }

@@ -4,7 +4,7 @@
 //! the value's reference count, which is in a cache line of its own. A chunk is used again when its
 //! last copy is dropped, which is as soon as the replies are encoded.
 
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
 
 use bytes::{Bytes, BytesMut};
 use quorate_api::Reply;
@@ -13,15 +13,27 @@ use quorate_api::Reply;
 pub(crate) const COPY_BYTES_MAX: usize = 1024;
 /// The most memory that a reply can keep in use if nobody reads it.
 const CHUNK_BYTES: usize = 32 * 1024;
+/// About the size of a [`Reply`]. It is a fixed number, because all members must count alike.
+pub(crate) const ELEMENT_BYTES: usize = 40;
 
-/// The chunk that is being filled.
+/// See the module.
 #[derive(Debug, Default)]
-pub(crate) struct Copies(RefCell<BytesMut>);
+pub(crate) struct Copies {
+    /// The chunk that is being filled.
+    chunk: RefCell<BytesMut>,
+    element_bytes: Cell<usize>,
+}
 
 impl Copies {
     /// A reply with a copy of `bytes`. Allocating memory for each of a million replies would take
     /// longer than everything else, and so would freeing it.
     pub(crate) fn reply(&self, bytes: &[u8]) -> Reply {
+        self.count_element(bytes.len());
+        self.uncounted_reply(bytes)
+    }
+
+    /// The same for a command of version 0.1.0, which a limit of memory must not refuse.
+    pub(crate) fn uncounted_reply(&self, bytes: &[u8]) -> Reply {
         if bytes.len() <= COPY_BYTES_MAX {
             Reply::Bulk(self.copy(bytes))
         } else {
@@ -29,9 +41,19 @@ impl Copies {
         }
     }
 
+    /// Counts an element of a reply that has `len` bytes.
+    pub(crate) fn count_element(&self, len: usize) {
+        self.element_bytes.update(|bytes| bytes.wrapping_add(ELEMENT_BYTES + len));
+    }
+
+    /// The memory of all elements so far. It wraps around, so only differences mean something.
+    pub(crate) fn element_bytes(&self) -> usize {
+        self.element_bytes.get()
+    }
+
     /// A copy of `bytes`, which may have at most [`COPY_BYTES_MAX`].
     pub(crate) fn copy(&self, bytes: &[u8]) -> Bytes {
-        let mut chunk = self.0.borrow_mut();
+        let mut chunk = self.chunk.borrow_mut();
         if chunk.capacity() - chunk.len() < bytes.len() {
             // This uses the same memory again if all copies in it were dropped.
             chunk.reserve(CHUNK_BYTES);

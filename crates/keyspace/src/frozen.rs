@@ -15,7 +15,6 @@ use crate::database::Databases;
 use crate::keyspace::{Keyspace, Read, refusal};
 use crate::reading::{Met, Reading};
 use crate::revision::{Moment, revision_after};
-use crate::stop::settle;
 use crate::{scripts, space};
 
 /// A state that is read between entries.
@@ -45,7 +44,7 @@ impl StateRead<'_> {
             return Ok(Read::Reply(refusal));
         }
         self.look(now_ms, db, spec.name, |reading| {
-            let reply = settle(commands::read(reading, spec.id, args))?;
+            let reply = reading.settle(commands::read(reading, spec.id, args))?;
             match reading.met.crossed_ms.get() {
                 0 => {
                     count(&reading.met);
@@ -64,10 +63,10 @@ impl StateRead<'_> {
         name: &'static str,
         look: impl FnOnce(&Reading<'_>) -> Result<T, EngineError>,
     ) -> Result<T, EngineError> {
-        let reader = Budgeted::new(self.reader, self.budget);
+        let reader = Budgeted::new(self.reader, self.budget, self.copies);
         look(&Reading {
             reader: &reader,
-            budgeted: Some(&reader),
+            budgeted: &reader,
             copies: self.copies,
             databases: self.databases,
             db,

@@ -13,7 +13,7 @@ use quorate_api::limits::{
     DATABASES, ENTRY_COMMANDS_MAX, IDEMPOTENCY_KEY_BYTES_MAX, KEY_BYTES_MAX,
 };
 use quorate_api::{Args, KeyEvents, Reply, Spec};
-use quorate_engine::{Engine, EngineError, Fetch, Found, Prefetch, Reader, View};
+use quorate_engine::{Engine, EngineError, Fetch, Found, Prefetch, View};
 
 use crate::applying::Applying;
 use crate::budget::{Budget, Budgeted};
@@ -185,7 +185,7 @@ impl Keyspace {
             self.store.tell_events(|changes, told| events::of_command(spec, args, &changes, told));
             return reply;
         }
-        self.read_within(None, db, spec, args, [revision, 0])
+        self.read_within(&Budget::of_an_entry(), db, spec, args, [revision, 0])
     }
 
     /// Applies a write as [`Keyspace::apply`] does, and says whether it has changed anything. One
@@ -239,7 +239,7 @@ impl Keyspace {
     /// # Panics
     /// Outside of an entry.
     pub fn look(&self, db: u8, spec: &'static Spec, args: Args<'_>) -> Result<Reply, EngineError> {
-        self.look_at(None, db, spec, args, 0)
+        self.look_again(&Budget::of_an_entry(), db, spec, args, 0)
     }
 
     /// As [`Keyspace::look`], with another chance for each `draw`, and no further than `budget`
@@ -247,17 +247,6 @@ impl Keyspace {
     pub(crate) fn look_again(
         &self,
         budget: &Budget,
-        db: u8,
-        spec: &'static Spec,
-        args: Args<'_>,
-        draw: u64,
-    ) -> Result<Reply, EngineError> {
-        self.look_at(Some(&Budgeted::new(self.store.engine(), budget)), db, spec, args, draw)
-    }
-
-    fn look_at(
-        &self,
-        budgeted: Option<&Budgeted<'_>>,
         db: u8,
         spec: &'static Spec,
         args: Args<'_>,
@@ -271,23 +260,24 @@ impl Keyspace {
             Some(last) => revision(moment.index, last),
             None => revision_after(moment.index - 1),
         };
-        self.read_within(budgeted, db, spec, args, [seen, draw])
+        self.read_within(budget, db, spec, args, [seen, draw])
     }
 
     /// Answers a read from the state within the entry under way, which is that of the revision
     /// `seen`.
     fn read_within(
         &self,
-        budgeted: Option<&Budgeted<'_>>,
+        budget: &Budget,
         db: u8,
         spec: &'static Spec,
         args: Args<'_>,
         [seen, draw]: [u64; 2],
     ) -> Result<Reply, EngineError> {
         let Moment { stamp_ms: now_ms, seed, .. } = self.entry().moment;
+        let reader = Budgeted::new(self.store.engine(), budget, &self.copies);
         let reading = Reading {
-            reader: budgeted.map_or(self.store.engine() as &dyn Reader, |reader| reader),
-            budgeted,
+            reader: &reader,
+            budgeted: &reader,
             copies: &self.copies,
             databases: self.store.databases.get(),
             db,
@@ -299,7 +289,7 @@ impl Keyspace {
             is_replicated: true,
             met: Met::default(),
         };
-        let reply = settle(commands::read(&reading, spec.id, args));
+        let reply = reading.settle(commands::read(&reading, spec.id, args));
         self.count(&reading.met);
         reply
     }

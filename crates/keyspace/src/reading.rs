@@ -2,8 +2,8 @@
 
 use std::cell::Cell;
 
-use quorate_api::Args;
 use quorate_api::glob::Pattern;
+use quorate_api::{Args, Reply};
 use quorate_engine::{EngineError, Reader};
 use xxhash_rust::xxh3::xxh3_64;
 
@@ -13,15 +13,16 @@ use crate::database::{Database, Databases};
 use crate::hint;
 use crate::record::Record;
 use crate::space;
-use crate::stop::Stop;
+use crate::stop::{Outcome, Stop, settle};
 use crate::types::Kind;
+use crate::types::gathered::Gathered;
 
 /// The context of a read command.
 pub(crate) struct Reading<'a> {
     /// The records.
     pub(crate) reader: &'a dyn Reader,
-    /// The same reader, if the read has a budget.
-    pub(crate) budgeted: Option<&'a Budgeted<'a>>,
+    /// The same reader, with its budget.
+    pub(crate) budgeted: &'a Budgeted<'a>,
     /// Copies of small values for the reply.
     pub(crate) copies: &'a Copies,
     /// The logical databases.
@@ -67,10 +68,18 @@ impl<'a> Reading<'a> {
 
     /// True when `name` matches `pattern`. The work counts towards the read's budget.
     pub(crate) fn matches(&self, pattern: &Pattern<'_>, name: &[u8]) -> Result<bool, EngineError> {
-        if let Some(budgeted) = self.budgeted {
-            budgeted.spend_steps(pattern.cost(name))?;
-        }
+        self.budgeted.spend_steps(pattern.cost(name))?;
         Ok(pattern.matches(name))
+    }
+
+    /// No members yet. The reply that is made of them takes the larger part of the memory.
+    pub(crate) fn gather(&self) -> Gathered {
+        Gathered::within(self.budgeted.reply_bytes() / 3)
+    }
+
+    /// The reply of the command, whichever way it ended.
+    pub(crate) fn settle(&self, outcome: Outcome) -> Result<Reply, EngineError> {
+        self.budgeted.refusal().map_or_else(|| settle(outcome), Ok)
     }
 
     /// The row of the database that is read.

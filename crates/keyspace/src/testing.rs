@@ -61,7 +61,7 @@ impl Play {
     pub(crate) fn read(&self, line: &str) -> Read {
         let args = OwnedArgs::new(words(line));
         let spec = command::lookup(args.as_args().at(0)).expect("a command of the table");
-        let budget = Budget::unlimited();
+        let budget = Budget::of_an_entry();
         self.keyspace.read(&budget, self.now_ms, self.db, spec, args.as_args()).expect("read")
     }
 

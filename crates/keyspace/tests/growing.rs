@@ -24,7 +24,7 @@ fn apply(keyspace: &mut Keyspace, words: &[&str]) -> Reply {
 fn value(keyspace: &mut Keyspace) -> bytes::Bytes {
     let (frozen, args) = (keyspace.freeze(), OwnedArgs::new(["GET", "log"]));
     let reply = frozen
-        .read(&Budget::unlimited(), 1_000, 0, command::lookup(b"GET").unwrap(), args.as_args())
+        .read(&Budget::of_an_entry(), 1_000, 0, command::lookup(b"GET").unwrap(), args.as_args())
         .unwrap();
     keyspace.thaw(frozen.end());
     let Read::Reply(Reply::Bulk(value)) = reply else { panic!("{reply:?}") };

@@ -531,7 +531,7 @@ fn read(keyspace: &mut Keyspace, dice: &mut Dice) {
     let answer = match keyspace.read(&Budget::of_a_turn(), now_ms, db, spec, args.as_args()) {
         Err(EngineError::Cold) => {
             let frozen = keyspace.freeze();
-            let answer = frozen.read(&Budget::unlimited(), now_ms, db, spec, args.as_args());
+            let answer = frozen.read(&Budget::of_an_entry(), now_ms, db, spec, args.as_args());
             keyspace.thaw(frozen.end());
             answer
         }

@@ -13,6 +13,12 @@ use crate::effects::Effect;
 use crate::frames::Frame;
 use crate::replica::{PATIENCE_TIMES, Replica, Stop};
 
+/// A result may always take this fraction of the limit of memory.
+const SPARE_SHARE: u64 = 8;
+/// What the disk engine needs and does not report: for flushes and compactions, and for caches that
+/// are still to fill.
+const UNCOUNTED_BYTES_ON_DISK: u64 = 128 * 1024 * 1024;
+
 /// Estimates the share of `bytes` that flushed databases take, assuming keys of average size.
 fn part_of_flushed(bytes: u64, keyspace: &Keyspace) -> u64 {
     let flushed = keyspace.flushed_keys();
@@ -109,6 +115,21 @@ impl Replica {
         // A member that keeps everything in memory must be able to apply what one on disk admits.
         let held = if self.is_on_disk() { stats.payload_bytes } else { stats.memory_bytes };
         held.saturating_sub(self.waiting_bytes(&stats)) > self.memory_limit
+    }
+
+    /// How much memory is left below this node's own limit, with either engine. The limit leaves
+    /// room above it, so a little is always there.
+    pub(crate) fn spare_memory_bytes(&self) -> u64 {
+        let (stats, limit) =
+            (self.machine.keyspace().engine().stats(), self.settings.max_memory_bytes);
+        let spare = if self.is_on_disk() {
+            let used = stats.memory_bytes.saturating_sub(stats.waiting_bytes);
+            // Its caches leave gaps all over the heap, in which a large result finds no room.
+            limit.saturating_sub(used + UNCOUNTED_BYTES_ON_DISK) / 2
+        } else {
+            limit.saturating_sub(stats.memory_bytes.saturating_sub(self.waiting_bytes(&stats)))
+        };
+        spare.max(limit / SPARE_SHARE)
     }
 
     /// Bytes that are about to be freed. They do not count against the limit.

@@ -22,6 +22,9 @@ const FIRST_ELEMENT: usize = 6;
 /// for a stream begins with the type. Fields that expire come with their time.
 pub(crate) fn content(on: &Reading<'_>, args: Args<'_>) -> Outcome {
     let Some(record) = on.find(args.at(1))? else { return Ok(Reply::Nil) };
+    if matches!(record.kind(), Kind::Zset | Kind::Stream) {
+        on.budgeted.keep_all();
+    }
     match record.kind() {
         Kind::String => Ok(record.reply(on.copies)),
         Kind::Hash => {

@@ -70,7 +70,7 @@ fn a_read_within_an_entry_is_a_defect() {
     let mut keyspace = Keyspace::open(engine()).unwrap();
     keyspace.begin(Moment { index: 1, ..Moment::default() });
     let (spec, args) = args("GET k");
-    drop(keyspace.read(&Budget::unlimited(), 0, 0, spec, args.as_args()));
+    drop(keyspace.read(&Budget::of_an_entry(), 0, 0, spec, args.as_args()));
 }
 
 #[test]

@@ -62,7 +62,7 @@ fn trial(keyspace: &mut Keyspace, moment: Moment, lines: &[String]) -> (Vec<(Str
     for (draw, line) in (1..).zip(lines) {
         let args = OwnedArgs::new(words(line));
         let spec = command::lookup(args.as_args().at(0)).unwrap();
-        let budget = Budget::unlimited();
+        let budget = Budget::of_an_entry();
         let tried = keyspace.try_command(&budget, 0, spec, args.as_args(), draw).unwrap();
         if tried.has_changed {
             changing.push((line.clone(), tried.reply));
@@ -112,7 +112,7 @@ fn a_script_that_draws_twice_draws_anew() {
     let args = OwnedArgs::new(["RANDOMKEY"]);
     let mut drawn = play.keyspace.try_out(|keyspace| {
         keyspace.begin(Moment { index: 65, stamp_ms: START_MS, seed: 1 });
-        let budget = Budget::unlimited();
+        let budget = Budget::of_an_entry();
         let mut draw = |n| {
             let tried = keyspace.try_command(&budget, 0, spec, args.as_args(), n);
             tried.unwrap().reply

@@ -229,6 +229,7 @@ impl<'a> Dictionary<'a> {
 
 /// An element's value as a reply. A small one is copied, as in [`Record::reply`].
 pub(crate) fn reply(value: &Found<'_>, copies: &Copies) -> Reply {
+    copies.count_element(value.len());
     Reply::Bulk(if value.len() <= COPY_BYTES_MAX { copies.copy(value) } else { value.to_bytes() })
 }
 

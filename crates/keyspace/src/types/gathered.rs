@@ -36,17 +36,12 @@ impl Member {
 
 /// The error for a result that does not fit into a node's memory.
 pub(crate) fn too_large() -> Reply {
-    let text = "the result needs more memory than is left below this node's limit; store \
+    let text = "the result needs more memory than is left below this node's limit; ask for \
                 it in smaller parts, or start the node with a higher limit";
     Reply::error(ErrorCode::Oom, text)
 }
 
 impl Gathered {
-    /// No members, and no limit.
-    pub(crate) fn new() -> Self {
-        Self::within(usize::MAX)
-    }
-
     /// No members. Beyond `bytes_max`, more are dropped and [`Gathered::whole`] fails.
     pub(crate) fn within(bytes_max: usize) -> Self {
         Self { names: Vec::new(), members: Vec::new(), bytes_max, is_over: false, different: 0 }

@@ -22,9 +22,14 @@ use crate::replica::{PATIENCE_TIMES, Replica};
 use crate::session::Waiter;
 
 /// Answers one read, however long that takes.
-fn answer(state: Shared, part: &[u8], now_ms: u64) -> Result<Answered, EngineError> {
+fn answer(
+    state: Shared,
+    part: &[u8],
+    now_ms: u64,
+    memory_bytes: u64,
+) -> Result<Answered, EngineError> {
     let frozen = state.lock().unwrap_or_else(PoisonError::into_inner);
-    let reads = read_frozen(&frozen, part, now_ms, &Budget::unlimited())?;
+    let reads = read_frozen(&frozen, part, now_ms, &Budget::of_memory(memory_bytes))?;
     drop(frozen);
     // The last one ends it.
     let frozen =
@@ -79,8 +84,9 @@ impl Replica {
             let batch = ReadBatch { parts: part.clone(), waiters: vec![waiter], since: self.now() };
             let number = self.await_cold(batch);
             self.storage.long_reads.under_way = Some(number);
+            let memory_bytes = self.spare_memory_bytes();
             self.jobs.run(&*self.lanes.long_reads, move || {
-                let answered = answer(state, &part, now_ms).map(Box::new);
+                let answered = answer(state, &part, now_ms, memory_bytes).map(Box::new);
                 Job::ColdRead { number, now_ms, answered }
             });
         }

@@ -99,7 +99,7 @@ fn read_frozen(
     let mut parts = Parts::bare(bytes, Vec::new());
     let part = parts.next().ok().flatten();
     let part = part.ok_or_else(|| EngineError::Io(std::io::Error::other("a read of ours")))?;
-    let (budget, parts) = (Budget::unlimited(), &parts);
+    let (budget, parts) = (Budget::of_an_entry(), &parts);
     let state = At(frozen, &budget, now_ms);
     outcome_of(&part, |command| reader.read(&state, command, parts.args(command)))
 }

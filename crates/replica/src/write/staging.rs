@@ -29,8 +29,6 @@ use crate::write::staging::state::{Build, Request, Step};
 
 /// How often one step is sent. A change of leaders makes one attempt fail.
 const ATTEMPTS_MAX: u32 = 3;
-/// A result may always take this fraction of the limit of memory.
-const SPARE_SHARE: u64 = 8;
 
 impl Replica {
     /// True for a write that is staged, or of whose sources only the disk knows the size. A named
@@ -63,16 +61,6 @@ impl Replica {
     ) -> Option<Reply> {
         self.stores_much(db, spec, args).then_some(())?;
         self.machine.keyspace().refusal_unstaged(db, spec, args, self.spare_memory_bytes())
-    }
-
-    /// How much memory is left below this node's own limit, with either engine. The limit leaves
-    /// room above it, so a little is always there.
-    fn spare_memory_bytes(&self) -> u64 {
-        let (stats, limit) =
-            (self.machine.keyspace().engine().stats(), self.settings.max_memory_bytes);
-        let waiting =
-            if self.is_on_disk() { stats.waiting_bytes } else { self.waiting_bytes(&stats) };
-        limit.saturating_sub(stats.memory_bytes.saturating_sub(waiting)).max(limit / SPARE_SHARE)
     }
 
     /// Queues the command in `part`. All earlier commands of its session are answered.

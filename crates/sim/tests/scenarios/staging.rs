@@ -159,6 +159,20 @@ fn a_store_whose_result_does_not_fit_into_memory_is_refused_and_changes_nothing(
 }
 
 #[test]
+fn a_read_whose_reply_does_not_fit_into_memory_is_refused_and_its_parts_are_not() {
+    let mut sim = Sim::with(1, 1, |_| (), |_, config| config.max_memory_bytes = 2 << 20, |_| ());
+    let leader = sim.leader().unwrap();
+    let push: Vec<_> = ["RPUSH", "l"].into_iter().chain(["x"; 6000]).collect();
+    for _ in 0..7 {
+        assert!(matches!(sim.ask(leader, &push).0, Frame::Int(_)));
+    }
+    let whole = format!("{:?}", sim.ask(leader, &["LRANGE", "l", "0", "-1"]).0);
+    assert!(whole.contains("OOM the reply needs"), "{whole:.200}");
+    let part = sim.ask(leader, &["LRANGE", "l", "0", "9999"]).0;
+    assert!(matches!(part, Frame::Array(elements) if elements.len() == 10_000));
+}
+
+#[test]
 fn a_store_is_staged_even_if_only_the_disk_knows_that_its_source_is_large() {
     let (mut sim, leader, follower) = filled(EngineKind::Disk);
     assert_eq!(sim.ask(leader, &["SADD", "few", "a", "b"]).0, Frame::Int(2));

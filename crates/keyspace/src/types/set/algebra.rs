@@ -122,7 +122,7 @@ fn select(
 pub(super) fn read(on: &Reading<'_>, id: Id, args: Args<'_>) -> Outcome {
     let find = |key| on.find_kind(key, Kind::Set);
     let records: Vec<_> = args.iter_from(1).map(find).collect::<Result<_, _>>()?;
-    let members = gather(on.reader, &records, Operation::of(id), Gathered::new())?;
+    let members = gather(on.reader, &records, Operation::of(id), on.gather())?;
     Ok(Reply::Set(members.iter().map(|(member, _)| on.copies.reply(member)).collect()))
 }
 

@@ -279,8 +279,7 @@ pub(super) fn read(on: &Reading<'_>, id: Id, args: Args<'_>) -> Option<Outcome> 
         let keys = count_keys(args, at, on.name)?;
         let records = records(args.iter_from(at + 1).take(keys), |key| on.find(key))?;
         let options = Options::parse(args, &command, keys)?;
-        let mut members =
-            combine(on.reader, &records, command.operation, &options, Gathered::new())?;
+        let mut members = combine(on.reader, &records, command.operation, &options, on.gather())?;
         if command.only_counts {
             return Ok(change::length(members.len()));
         }

@@ -99,6 +99,7 @@ pub(super) fn zrange(on: &Reading<'_>, id: Id, args: Args<'_>) -> Outcome {
         let set = Dictionary::of(on.reader, &record)?;
         request.slice(&set)?.visit(&set, &mut |member, score| {
             if request.with_scores {
+                on.copies.count_element(0);
                 pairs.push((on.copies.reply(member), Reply::Double(score)));
             } else {
                 members.push(on.copies.reply(member));

@@ -38,6 +38,7 @@ pub(super) fn xrange(on: &Reading<'_>, id: CommandId, args: Args<'_>) -> Outcome
     if count == 0 {
         return Ok(Reply::NilArray);
     }
+    on.budgeted.keep_all();
     Ok(replies(&View::of(on.reader, &record)?.entries(range, order, count)?)?)
 }
 
@@ -45,6 +46,7 @@ pub(super) fn xrange(on: &Reading<'_>, id: CommandId, args: Args<'_>) -> Outcome
 pub(super) fn xread(on: &Reading<'_>, args: Args<'_>) -> Outcome {
     let request = Request::parse(args, on.name, false)?;
     let mut found = Vec::new();
+    on.budgeted.keep_all();
     for (key, id) in request.keys() {
         let record = on.find_kind(key, Kind::Stream)?;
         let stream = record.as_ref().map(|record| View::of(on.reader, record)).transpose()?;

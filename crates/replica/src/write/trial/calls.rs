@@ -56,7 +56,7 @@ impl<'t> Calls<'t> {
             args: 0,
             walked: 0,
             is_on_loop,
-            budget: if is_on_loop { Budget::of_a_script() } else { Budget::unlimited() },
+            budget: if is_on_loop { Budget::of_a_script() } else { Budget::of_an_entry() },
             room: EntrySpace::default(),
             published_bytes: 0,
             messages: Vec::new(),
