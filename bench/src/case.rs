@@ -11,6 +11,8 @@ pub(crate) enum Work {
     Get,
     /// GET with and without TLS.
     GetTls,
+    /// The same from redis-benchmark, which TLS slows down more than the nodes.
+    GetOpenssl,
     /// Sets a field in one of many small hashes.
     Hset,
     /// The same in one hash with a million fields.
@@ -46,7 +48,11 @@ pub(crate) enum Work {
 
 impl Work {
     pub(crate) fn writes(self) -> bool {
-        !matches!(self, Self::Get | Self::GetTls | Self::Lrange | Self::HttpGet)
+        !(self.compares_tls() || matches!(self, Self::Get | Self::Lrange | Self::HttpGet))
+    }
+
+    pub(crate) fn compares_tls(self) -> bool {
+        matches!(self, Self::GetTls | Self::GetOpenssl)
     }
 
     /// For a write to a large collection, the same on small ones.
@@ -69,6 +75,7 @@ impl Work {
             Self::Set => "SET",
             Self::Get => "GET",
             Self::GetTls => "TLS, GET",
+            Self::GetOpenssl => "TLS of redis-benchmark, GET",
             Self::Hset => "HSET, small",
             Self::HsetLarge => "HSET, large",
             Self::Zadd => "ZADD, small",
@@ -147,8 +154,8 @@ impl Case {
     pub(crate) fn baseline(&self, contender: Contender) -> Contender {
         Contender::leader(match (self.work, contender.kind.nodes()) {
             (Work::Get, _) => Kind::RedisNone,
-            (Work::GetTls, 1) => Kind::Quorate1,
-            (Work::GetTls, _) => Kind::Quorate3,
+            (Work::GetTls | Work::GetOpenssl, 1) => Kind::Quorate1,
+            (Work::GetTls | Work::GetOpenssl, _) => Kind::Quorate3,
             (Work::HttpPut | Work::HttpGet, 1) => Kind::Etcd1,
             (Work::HttpPut | Work::HttpGet, _) => Kind::Etcd3,
             _ => Kind::RedisAlways,
@@ -254,6 +261,7 @@ pub(crate) fn plan(flags: &Flags) -> Vec<Case> {
     }
     if flags.tls {
         add(Work::GetTls, TLS, TYPE_CELLS, TYPE_CELLS);
+        add(Work::GetOpenssl, TLS, TYPE_CELLS, TYPE_CELLS);
     }
     if flags.http || flags.etcd {
         let mut http = HTTP.to_vec();
@@ -264,7 +272,7 @@ pub(crate) fn plan(flags: &Flags) -> Vec<Case> {
     if !flags.cases.is_empty() {
         cases.retain(|case| flags.cases.iter().any(|part| case.to_string().contains(part)));
         let ours = Contender::leader(Kind::Quorate3);
-        for case in cases.iter_mut().filter(|case| case.work != Work::GetTls) {
+        for case in cases.iter_mut().filter(|case| !case.work.compares_tls()) {
             let baseline = case.baseline(ours);
             case.contenders.retain(|contender| [baseline, ours].contains(contender));
         }

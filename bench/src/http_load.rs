@@ -7,6 +7,7 @@ use std::time::{Duration, Instant};
 use crate::fault::{Context, Fault};
 use crate::fleet::Dialect;
 use crate::http::Connection;
+use crate::random::Random;
 use crate::redis_benchmark::{Load, Seen};
 use crate::resp::VALUE_BYTES;
 
@@ -36,13 +37,7 @@ pub(crate) fn run(load: Load, dialect: Dialect) -> Result<Seen, Fault> {
         let result = result.map_err(|_| Fault::new("a load thread panicked"))?;
         latencies.extend(result.context("HTTP load")?);
     }
-    latencies.sort_unstable();
-    let percentile = |percent: usize| {
-        let at = (latencies.len() * percent / 100).min(latencies.len().saturating_sub(1));
-        latencies.get(at).map_or(0.0, |it| it.as_secs_f64() * 1e3)
-    };
-    let ops_per_second = latencies.len() as f64 / wall.as_secs_f64();
-    Ok(Seen { ops_per_second, p50_ms: percentile(50), p99_ms: percentile(99) })
+    Ok(Seen::of(load.requests, wall, latencies))
 }
 
 fn ask(
@@ -72,35 +67,4 @@ fn ask(
         }
     }
     Ok(latencies)
-}
-
-/// xorshift64*: the keys only have to differ.
-struct Random(u64);
-
-impl Random {
-    fn new(seed: u64) -> Self {
-        Self((seed + 1).wrapping_mul(0x9e37_79b9_7f4a_7c15))
-    }
-
-    fn below(&mut self, end: u64) -> u64 {
-        self.0 ^= self.0 >> 12;
-        self.0 ^= self.0 << 25;
-        self.0 ^= self.0 >> 27;
-        (self.0.wrapping_mul(0x2545_f491_4f6c_dd1d) >> 16) % end
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn random_keys_cover_the_range() {
-        let mut random = Random::new(0);
-        let mut seen = [0; 10];
-        for _ in 0..1_000 {
-            seen[usize::try_from(random.below(10)).unwrap()] += 1;
-        }
-        assert!(seen.iter().all(|times| *times > 50), "{seen:?}");
-    }
 }

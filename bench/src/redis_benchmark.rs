@@ -1,6 +1,7 @@
 //! Runs redis-benchmark and reads its CSV.
 
 use std::process::{Command, Stdio};
+use std::time::Duration;
 
 use crate::case::Work;
 use crate::fault::{Context, Fault};
@@ -14,6 +15,19 @@ pub(crate) struct Seen {
     pub(crate) ops_per_second: f64,
     pub(crate) p50_ms: f64,
     pub(crate) p99_ms: f64,
+}
+
+impl Seen {
+    /// Of `requests` that took `wall` in all.
+    pub(crate) fn of(requests: u64, wall: Duration, mut latencies: Vec<Duration>) -> Self {
+        latencies.sort_unstable();
+        let percentile = |percent: usize| {
+            let latency = latencies.get(latencies.len() * percent / 100);
+            latency.map_or(0.0, |it| it.as_secs_f64() * 1e3)
+        };
+        let ops_per_second = requests as f64 / wall.as_secs_f64();
+        Self { ops_per_second, p50_ms: percentile(50), p99_ms: percentile(99) }
+    }
 }
 
 /// One load on one port.
@@ -61,7 +75,7 @@ fn command(load: Load) -> Result<Vec<String>, Fault> {
         }
         Work::XaddSmall => format!("XADD few:{RANDOM} * field value"),
         Work::Limit => format!("EVALSHA {} 1 limit:{RANDOM} 100 60000", load_script(load.port)?),
-        Work::Get | Work::GetTls | Work::HttpPut | Work::HttpGet => {
+        Work::Get | Work::GetTls | Work::GetOpenssl | Work::HttpPut | Work::HttpGet => {
             return Ok(vec!["-t".to_owned(), "get".to_owned()]);
         }
     };

@@ -8,6 +8,7 @@ use crate::counters;
 use crate::fault::{Context, Fault};
 use crate::flags::Flags;
 use crate::fleet::{Fleet, Stable};
+use crate::get_load;
 use crate::http_load;
 use crate::large;
 use crate::meter;
@@ -23,6 +24,9 @@ const ATTEMPTS: usize = 3;
 const TLS_REQUESTS: u64 = 200_000;
 /// The time for work that servers do after their last answer: followers append and apply.
 const SETTLE: Duration = Duration::from_millis(30);
+/// Servers are idle if they use hardly any CPU for this long: more than one tick of a node.
+const IDLE_LOOK: Duration = Duration::from_millis(120);
+const IDLE_LOOKS_MAX: usize = 100;
 const REQUESTS_MAX: f64 = 5e6;
 
 /// All runs of one contender, or the reason why there are none.
@@ -103,7 +107,7 @@ fn warm_up(
     let few = u64::try_from(parallel).context("connections")? * 10;
     let few = few.clamp(200, 10_000).min(flags.requests.unwrap_or(u64::MAX));
     let sample = measure(case, contender, fleet, few, flags)?;
-    if case.work == Work::GetTls {
+    if case.work.compares_tls() {
         return Ok(flags.requests.unwrap_or(TLS_REQUESTS * (case.pipeline as u64).isqrt()));
     }
     let enough = (sample.ops_per_second * flags.seconds_per_run()).clamp(few as f64, REQUESTS_MAX);
@@ -147,6 +151,7 @@ fn attempt(
         is_tls: fleet.kind.is_tls(),
     };
     large::fill(load.port, load.work, load.keys)?;
+    wait_until_idle(&pids)?;
     let counted_before = counters::read(fleet);
     pids.iter().copied().for_each(meter::reset_peak);
     let before = read_all(&pids)?;
@@ -172,6 +177,21 @@ fn attempt(
     })
 }
 
+/// Quorate frees deleted collections after its reply, and redis-server before. Without this wait, a
+/// run would pay for what its preparation has deleted.
+fn wait_until_idle(pids: &[u32]) -> Result<(), Fault> {
+    for _ in 0..IDLE_LOOKS_MAX {
+        let before = read_all(pids)?;
+        thread::sleep(IDLE_LOOK);
+        let after = read_all(pids)?;
+        let used = after.iter().zip(&before).map(|(after, before)| after.since(before));
+        if used.sum::<Duration>() < IDLE_LOOK / 20 {
+            break;
+        }
+    }
+    Ok(())
+}
+
 fn read_all(pids: &[u32]) -> Result<Vec<meter::Reading>, Fault> {
     pids.iter().copied().map(meter::read).collect()
 }
@@ -180,6 +200,7 @@ fn drive(load: Load, fleet: &Fleet) -> Result<Seen, Fault> {
     match (load.work, fleet.kind.dialect()) {
         (Work::HttpPut | Work::HttpGet, Some(dialect)) => http_load::run(load, dialect),
         (Work::HttpPut | Work::HttpGet, None) => Err(Fault::new("speaks no HTTP")),
+        (Work::GetTls, _) => get_load::run(load),
         _ => redis_benchmark::run(load),
     }
 }

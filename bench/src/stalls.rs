@@ -33,6 +33,12 @@ struct Type {
     store: &'static str,
 }
 
+/// One line of the table.
+struct Row {
+    name: String,
+    times: [Duration; 5],
+}
+
 const TYPES: [Type; 5] = [
     Type {
         name: "zset",
@@ -76,6 +82,23 @@ pub(crate) fn run(args: impl Iterator<Item = String>) -> Result<(), Fault> {
         println!("{HELP}");
         return Ok(());
     };
+    let runs = (0..options.runs).map(|_| run_once(&options)).collect::<Result<Vec<_>, _>>()?;
+    println!("{} engine, {} elements, times in ms\n", options.engine, options.elements);
+    println!("| {:37} |   takes | GET max | GET p99 | SET max | SET p99 |", "beside");
+    println!("| {:-<37} |{}", "", " ------: |".repeat(5));
+    for (at, Row { name, times }) in runs.first().into_iter().flatten().enumerate() {
+        let cell = |column: usize| {
+            let mut all: Vec<_> = runs.iter().map(|rows| rows[at].times[column]).collect();
+            all.sort_unstable();
+            format!("{:7.1}", all[all.len() / 2].as_secs_f64() * 1000.0)
+        };
+        println!("| {name:37} | {} |", (0..times.len()).map(cell).collect::<Vec<_>>().join(" | "));
+    }
+    Ok(())
+}
+
+/// All rows, on fresh nodes.
+fn run_once(options: &Options) -> Result<Vec<Row>, Fault> {
     let place = Place::new(options.dir.as_deref())?;
     let flags = ["--engine".to_owned(), options.engine.clone()];
     let nodes = quorate::start_with(&options.quorate, place.path(), 3, &flags)?;
@@ -83,18 +106,18 @@ pub(crate) fn run(args: impl Iterator<Item = String>) -> Result<(), Fault> {
     let port = ports.find(|port| quorate::is_leader(*port) == options.is_through_leader);
     let port = port.ok_or_else(|| Fault::new("no node leads"))?;
     Connection::open(port)?.ask(&["SET read value".to_owned()])?;
-    println!("{} engine, {} elements, times in ms\n", options.engine, options.elements);
-    println!("| {:37} |   takes | GET max | GET p99 | SET max | SET p99 |", "beside");
-    println!("| {:-<37} |{}", "", " ------: |".repeat(5));
-    row(port, "idle", || {
+    let mut rows = vec![row(port, "idle", || {
         thread::sleep(CLEANING * options.elements);
         Ok(())
-    })?;
-    let mut types = TYPES.iter().filter(|kind| options.types.iter().any(|name| name == kind.name));
-    types.try_for_each(|kind| measure(port, kind, options.elements))
+    })?];
+    for kind in TYPES.iter().filter(|kind| options.types.iter().any(|name| name == kind.name)) {
+        eprintln!("measuring {}", kind.name);
+        rows.extend(measure(port, kind, options.elements)?);
+    }
+    Ok(rows)
 }
 
-fn measure(port: u16, kind: &Type, elements: u32) -> Result<(), Fault> {
+fn measure(port: u16, kind: &Type, elements: u32) -> Result<[Row; 4], Fault> {
     let mut client = Connection::open(port)?;
     let add = |elements: &str| format!("{} large {elements}", kind.add);
     for first in (0..elements).step_by(BATCH as usize) {
@@ -106,16 +129,17 @@ fn measure(port: u16, kind: &Type, elements: u32) -> Result<(), Fault> {
     // The last commands of the filling are long, and followers apply them later.
     thread::sleep(SETTLE);
     let name = |command: &str| format!("{command} ({})", kind.name);
-    row(port, &name(&format!("{} of one, {ADDED} times", kind.add)), || {
+    let added = row(port, &name(&format!("{} of one, {ADDED} times", kind.add)), || {
         (0..ADDED).try_for_each(|n| client.ask(&[add(&(kind.element)(elements + n))]).map(drop))
     })?;
-    row(port, &name(kind.read), || read_all(port, kind.read, elements))?;
-    row(port, &name(kind.store), || client.ask(&[kind.store.to_owned()]).map(drop))?;
-    row(port, &name("DEL large to"), || {
+    let read = row(port, &name(kind.read), || read_all(port, kind.read, elements))?;
+    let stored = row(port, &name(kind.store), || client.ask(&[kind.store.to_owned()]).map(drop))?;
+    let deleted = row(port, &name("DEL large to"), || {
         let deleted = client.ask(&["DEL large to".to_owned()])?;
         thread::sleep(CLEANING * elements);
         if deleted == "2" { Ok(()) } else { Err(Fault::new(format!("{deleted} keys of 2 exist"))) }
-    })
+    })?;
+    Ok([added, read, stored, deleted])
 }
 
 /// Receives a large reply without parsing it, which would take a processor from the nodes.
@@ -132,15 +156,13 @@ fn read_all(port: u16, command: &str, elements: u32) -> Result<(), Fault> {
     Err(Fault::new(format!("{command}: {start}")))
 }
 
-/// Does `work`, and prints the waits of the other clients.
-fn row(port: u16, name: &str, work: impl FnOnce() -> Result<(), Fault>) -> Result<(), Fault> {
+/// Does `work`, and measures the waits of the other clients.
+fn row(port: u16, name: &str, work: impl FnOnce() -> Result<(), Fault>) -> Result<Row, Fault> {
     let timed = || {
         let began = Instant::now();
         work().map(|()| began.elapsed())
     };
     let (took, [get, set]) = probe::beside(port, ["GET read", "SET written value"], timed)?;
     let times = [took, get.longest, get.p99, set.longest, set.p99];
-    let cells = times.map(|time| format!("{:7.1}", time.as_secs_f64() * 1000.0));
-    println!("| {name:37} | {} |", cells.join(" | "));
-    Ok(())
+    Ok(Row { name: name.to_owned(), times })
 }

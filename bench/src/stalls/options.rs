@@ -1,5 +1,6 @@
 //! The options of `stalls`.
 
+use std::num::NonZeroU32;
 use std::path::{Path, PathBuf};
 
 use super::TYPES;
@@ -10,6 +11,7 @@ Measures how long a GET and a SET wait on three nodes, beside commands on very l
 
   --engine NAME    memory or disk (default: memory)
   --elements N     of each collection (default 1000000)
+  --runs K         each time is the median of so many runs (default 1)
   --types LIST     of zset,hash,set,list,stream (default: all)
   --through ROLE   leader or follower: the node of all clients (default: leader)
   --quorate PATH   the binary (default: target/release/quorate of this checkout)
@@ -18,6 +20,7 @@ Measures how long a GET and a SET wait on three nodes, beside commands on very l
 pub(super) struct Options {
     pub(super) engine: String,
     pub(super) elements: u32,
+    pub(super) runs: u32,
     pub(super) types: Vec<String>,
     pub(super) is_through_leader: bool,
     pub(super) quorate: PathBuf,
@@ -30,6 +33,7 @@ impl Options {
         let mut options = Self {
             engine: "memory".to_owned(),
             elements: 1_000_000,
+            runs: 1,
             types: TYPES.iter().map(|kind| kind.name.to_owned()).collect(),
             is_through_leader: true,
             quorate: Path::new(env!("CARGO_MANIFEST_DIR")).join("../target/release/quorate"),
@@ -46,6 +50,9 @@ impl Options {
             match (flag.as_str(), value.as_str()) {
                 ("--engine", "memory" | "disk") => options.engine = value,
                 ("--elements", number) => options.elements = number.parse().context(both)?,
+                ("--runs", number) => {
+                    options.runs = number.parse::<NonZeroU32>().context(both)?.get()
+                }
                 ("--types", list) if list.split(',').all(is_type) => {
                     options.types = list.split(',').map(str::to_owned).collect();
                 }

@@ -1,0 +1,106 @@
+//! Generates GETs with or without TLS: one thread that serves its connections in turn.
+//!
+//! A node gathers as many reads as arrive during a round, so a slower client makes each read more
+//! expensive. OpenSSL slows redis-benchmark down by more than TLS costs the node; `rustls` costs
+//! this client what it costs the node.
+
+use std::io::{self, BufRead, BufReader, Read, Write};
+use std::net::{Ipv4Addr, TcpStream};
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use rustls::pki_types::CertificateDer;
+use rustls::pki_types::pem::PemObject;
+use rustls::{ClientConfig, ClientConnection, RootCertStore, StreamOwned};
+
+use crate::fault::{Context, Fault};
+use crate::fleet::quorate::AUTHORITY;
+use crate::random::Random;
+use crate::redis_benchmark::{Load, Seen};
+use crate::resp::{self, VALUE_BYTES};
+
+trait Stream: Read + Write {}
+impl<S: Read + Write> Stream for S {}
+
+struct Client {
+    stream: BufReader<Box<dyn Stream>>,
+    /// The GETs that are not answered yet, and when they were sent.
+    sent: Option<(u64, Instant)>,
+}
+
+pub(crate) fn run(load: Load) -> Result<Seen, Fault> {
+    let tls = load.is_tls.then(tls_config).transpose()?;
+    let clients = (0..load.connections).map(|_| Client::open(load.port, tls.as_ref()));
+    let mut clients: Vec<_> = clients.collect::<io::Result<_>>().context("GET load: connect")?;
+    let (mut random, mut latencies, mut text) = (Random::new(0), Vec::new(), Vec::new());
+    let (start, mut unsent) = (Instant::now(), load.requests);
+    while unsent > 0 || clients.iter().any(|client| client.sent.is_some()) {
+        for client in &mut clients {
+            latencies.extend(client.receive(&mut text).context("GET load")?);
+            let count = unsent.min(load.pipeline as u64);
+            client.send(count, || random.below(load.keys), &mut text).context("GET load")?;
+            unsent -= count;
+        }
+    }
+    Ok(Seen::of(load.requests, start.elapsed(), latencies))
+}
+
+fn tls_config() -> Result<Arc<ClientConfig>, Fault> {
+    let mut roots = RootCertStore::empty();
+    roots.add(CertificateDer::from_pem_file(AUTHORITY).context(AUTHORITY)?).context(AUTHORITY)?;
+    #[expect(deprecated, reason = "the nodes use the same: docs/decisions/0024")]
+    let provider = rustls::crypto::ring::default_provider();
+    let config = ClientConfig::builder_with_provider(Arc::new(provider));
+    let config = config.with_safe_default_protocol_versions().context("versions of TLS")?;
+    Ok(Arc::new(config.with_root_certificates(roots).with_no_client_auth()))
+}
+
+impl Client {
+    fn open(port: u16, tls: Option<&Arc<ClientConfig>>) -> io::Result<Self> {
+        let mut socket = TcpStream::connect((Ipv4Addr::LOCALHOST, port))?;
+        socket.set_nodelay(true)?;
+        socket.set_read_timeout(Some(Duration::from_secs(30)))?;
+        let stream: Box<dyn Stream> = if let Some(config) = tls {
+            let tls = ClientConnection::new(Arc::clone(config), Ipv4Addr::LOCALHOST.into());
+            let mut tls = tls.map_err(io::Error::other)?;
+            tls.complete_io(&mut socket)?;
+            Box::new(StreamOwned::new(tls, socket))
+        } else {
+            Box::new(socket)
+        };
+        Ok(Self { stream: BufReader::new(stream), sent: None })
+    }
+
+    fn send(
+        &mut self,
+        count: u64,
+        mut key: impl FnMut() -> u64,
+        text: &mut Vec<u8>,
+    ) -> io::Result<()> {
+        if count == 0 {
+            return Ok(());
+        }
+        text.clear();
+        for _ in 0..count {
+            let key = resp::key(key());
+            write!(text, "*2\r\n$3\r\nGET\r\n${}\r\n{key}\r\n", key.len())?;
+        }
+        self.sent = Some((count, Instant::now()));
+        self.stream.get_mut().write_all(text)
+    }
+
+    /// Waits for the replies to what was sent, and returns how long they took.
+    fn receive(&mut self, line: &mut Vec<u8>) -> io::Result<Option<Duration>> {
+        let Some((count, since)) = self.sent.take() else { return Ok(None) };
+        for _ in 0..count {
+            line.clear();
+            self.stream.read_until(b'\n', line)?;
+            let line = String::from_utf8_lossy(line);
+            if line.trim_end().strip_prefix('$').map(str::parse) != Some(Ok(VALUE_BYTES)) {
+                return Err(io::Error::other(format!("not a value: {line:?}")));
+            }
+            self.stream.read_exact(&mut [0; VALUE_BYTES + 2])?;
+        }
+        Ok(Some(since.elapsed()))
+    }
+}
