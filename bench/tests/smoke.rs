@@ -53,8 +53,11 @@ fn tiny_run_measures_every_contender() {
     let table = String::from_utf8_lossy(&output.stdout);
     let said = String::from_utf8_lossy(&output.stderr);
     assert!(output.status.success(), "{only}\n{table}\n{said}");
-    assert!(table.contains("| HTTP get 50x1 | quorate, 3 nodes, leader"), "{table}\n{said}");
+    // The width of a column depends on the longest name in it.
+    let words = table.split_whitespace().collect::<Vec<_>>().join(" ");
+    assert!(words.contains("| HTTP get 50x1 | quorate, 3 nodes, leader"), "{table}\n{said}");
     if redis {
+        assert!(words.contains("| TLS, GET 50x1 | quorate, 3 nodes, TLS"), "{table}\n{said}");
         assert!(table.contains("| SET 200x1"), "{table}\n{said}");
         assert!(table.contains("GET 50x16: quorate, 3 nodes, leader"), "{table}\n{said}");
     }

@@ -51,7 +51,7 @@ impl Options {
                 ("--engine", "memory" | "disk") => options.engine = value,
                 ("--elements", number) => options.elements = number.parse().context(both)?,
                 ("--runs", number) => {
-                    options.runs = number.parse::<NonZeroU32>().context(both)?.get()
+                    options.runs = number.parse::<NonZeroU32>().context(both)?.get();
                 }
                 ("--types", list) if list.split(',').all(is_type) => {
                     options.types = list.split(',').map(str::to_owned).collect();
