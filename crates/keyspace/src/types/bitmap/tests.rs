@@ -58,6 +58,21 @@ fn what_changes_no_bit_writes_nothing() {
 }
 
 #[test]
+fn a_string_becomes_raw_when_one_of_its_bits_changes() {
+    play(&[
+        ("MSET k a l a", "OK"),
+        ("SETBIT k 0 0", "0"),
+        ("BITFIELD l SET u1 0 0", "[0]"),
+        ("OBJECT ENCODING k", "\"embstr\""),
+        ("OBJECT ENCODING l", "\"embstr\""),
+        ("SETBIT k 0 1", "0"),
+        ("BITFIELD l SET u1 0 1", "[0]"),
+        ("OBJECT ENCODING k", "\"raw\""),
+        ("OBJECT ENCODING l", "\"raw\""),
+    ]);
+}
+
+#[test]
 fn a_string_that_is_named_often_is_combined_once() {
     let mut play = Play::default();
     play.say("SETBIT long 8388607 1");
