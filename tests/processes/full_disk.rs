@@ -362,8 +362,49 @@ fn fills_and_mends(nodes: usize, flags: &[&str]) {
         other => Err(brief(&other)),
     });
     measured("after the data had gone writes went on in", &emptied.elapsed());
+    // A member that has fallen behind needs room for the new state beside all that it has.
+    cluster.wait_until_equal();
     for step in 0..SMALL_KEYS {
         cluster.tell(0, &["SET", &format!("k{step}"), &value]);
     }
     cluster.wait_until_equal();
+}
+
+#[test]
+fn a_member_that_missed_the_deletions_takes_the_smaller_state_beside_its_own() {
+    if can_mount() {
+        ENGINES.iter().for_each(|flags| takes_the_smaller_state(flags));
+    }
+}
+
+fn takes_the_smaller_state(flags: &[&str]) {
+    // For the disk engine, the old state, the log and the new one fit, and nothing more as large.
+    let (old_keys, new_keys) = if flags.contains(&"disk") { (66, 55) } else { (55, 8) };
+    let mut cluster = Cluster::empty(flags);
+    cluster.add(JoinMode::Bootstrap);
+    cluster.add(JoinMode::Join);
+    let small = cluster.add_on_disk(JoinMode::Join, SMALL_DISK_BYTES);
+    cluster.wait_for_voters(3);
+    let value = "v".repeat(1_000_000);
+    let fill = |cluster: &Cluster, name: &str, keys: usize| {
+        (0..keys).for_each(|key| cluster.tell(0, &["SET", &format!("{name}{key}"), &value]));
+    };
+    fill(&cluster, "old", old_keys);
+    cluster.wait_until_equal();
+    let have = cluster.status(small).unwrap().number("/log/last");
+    cluster.pause(small);
+    until("the log no longer reaches back to the member", LONG, || {
+        fill(&cluster, "more", 120);
+        let first = cluster.status(0)?.number("/log/first");
+        if first > have + 50 { Ok(()) } else { Err(format!("it begins at {first}")) }
+    });
+    cluster.resume(small);
+    cluster.wait_for_log(small, "does not fit beside this node's own state");
+
+    cluster.pause(small);
+    cluster.tell(0, &["FLUSHALL"]);
+    fill(&cluster, "new", new_keys);
+    cluster.resume(small);
+    cluster.wait_until_equal();
+    assert_eq!(cluster.ask::<usize>(small, &["DBSIZE"]), new_keys);
 }

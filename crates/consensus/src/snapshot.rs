@@ -8,6 +8,8 @@ mod file;
 mod receive;
 mod send;
 
-pub use file::{SnapshotEncoder, SnapshotError, SnapshotReader, SnapshotStore, SnapshotWriter};
-pub use receive::{Arrival, Incoming, Receiver};
+pub use file::{
+    PieceReader, SnapshotEncoder, SnapshotError, SnapshotReader, SnapshotStore, SnapshotWriter,
+};
+pub use receive::{Arrival, Receiver, Sink};
 pub use send::{PIECE_BYTES, Piece, PieceSource, decode_done, encode_done};

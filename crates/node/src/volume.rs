@@ -48,6 +48,9 @@ impl Volume {
         replica: &mut Replica,
         cx: &mut Context<'_>,
     ) -> Result<bool, Stop> {
+        if replica.divide_volume_if_grown() {
+            self.log.borrow_mut().keep_within(replica.log_bytes_max());
+        }
         let mut any = false;
         // The replica uses the log, too, so it must not stay borrowed.
         let mut poll = || self.log.borrow_mut().poll_done(cx);

@@ -18,7 +18,7 @@ use self::file::check;
 use self::pace::Sizes;
 use crate::jobs::Job;
 use crate::replica::{Replica, Stop};
-use crate::snapshots::state::RETRY;
+use crate::snapshots::state::{Failed, RETRY};
 
 pub(crate) use self::file::write;
 pub use self::file::{Loading, Restored, note_of, place_of, read, read_telling};
@@ -29,6 +29,7 @@ impl Replica {
     pub(crate) fn tend_snapshots(&mut self) -> Result<(), Stop> {
         let now = self.now();
         self.give_up_stuck_transfers(now);
+        self.drop_abandoned_transfer(now);
         self.tell_of_refusals(now);
         self.repeat_lost_answer();
         self.divide_volume();
@@ -52,10 +53,13 @@ impl Replica {
         // A snapshot that does not fit fills the disk while it is tried. (The superuser has
         // reserved space that is not reported.)
         let pause = if self.lacks_room_for_snapshot() { 12 * RETRY } else { RETRY };
-        let recently = self.snapshots.failed_at.is_some_and(|at| now.since(at) < pause);
-        if (wanted || (has_grown && is_replayed) || self.is_snapshot_due_for_room(log_bytes))
-            && !recently
-        {
+        let failed = self.snapshots.failed;
+        let recently = failed.is_some_and(|failed| now.since(failed.at) < pause);
+        // Without a pause, or new writes would take the room that the deletions have made.
+        let may_fit = failed.is_some_and(|failed| state_bytes < failed.state_bytes / 4 * 3);
+        let is_due =
+            wanted || (has_grown && is_replayed) || self.is_snapshot_due_for_room(log_bytes);
+        if may_fit || (is_due && !recently) {
             self.make_snapshot();
         }
         self.note_whether_stuck(self.snapshots.making);
@@ -79,6 +83,7 @@ impl Replica {
             return;
         };
         self.snapshots.making = true;
+        self.snapshots.making_bytes = self.machine.keyspace().engine().stats().payload_bytes;
         self.snapshots.pace.begin(self.env.clock.now());
         let mark =
             SnapshotMark { index, term, configuration: self.machine.configuration().clone() };
@@ -101,17 +106,18 @@ impl Replica {
         result: Result<u64, SnapshotError>,
     ) -> Result<(), Stop> {
         self.snapshots.making = false;
+        let state_bytes = self.snapshots.making_bytes;
         self.snapshots.pace.end(self.env.clock.now());
         let bytes = match result {
             Ok(bytes) => bytes,
             Err(error) => {
                 // Nothing is lost: the log stays as it is until a snapshot succeeds.
                 tracing::warn!(%error, "snapshot could not be made");
-                self.snapshots.failed_at = Some(self.env.clock.now());
+                self.snapshots.failed = Some(Failed { at: self.now(), state_bytes });
                 return Ok(());
             }
         };
-        self.snapshots.bytes = bytes;
+        (self.snapshots.bytes, self.snapshots.failed) = (bytes, None);
         self.snapshots.made += 1;
         self.snapshots.damaged.take_if(|damaged| *damaged <= mark.index);
         let Some(group) = &mut self.group else { return Ok(()) };

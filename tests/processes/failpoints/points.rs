@@ -44,14 +44,9 @@ pub(super) const ALONE: &[&str] = &[
 ];
 /// The steps of a disk engine that a lone node takes.
 pub(super) const ENGINE: &[&str] = &["engine compaction", "engine flush", "engine seal"];
-/// Those that a member takes which a snapshot brings up to date, and where its file goes.
-pub(super) const ENGINE_AMONG_OTHERS: &[&str] = &[
-    "engine compaction",
-    "engine flush",
-    "engine removal",
-    "engine seal",
-    "snapshots/snapshot-#-receiving.tmp remove",
-];
+/// Those that a member takes which a snapshot brings up to date.
+pub(super) const ENGINE_AMONG_OTHERS: &[&str] =
+    &["engine compaction", "engine flush", "engine removal", "engine seal"];
 /// And where only a member of several can.
 pub(super) const AMONG_OTHERS: &[&str] = &[
     "log.damaged-# rename",

@@ -8,17 +8,20 @@
 //!
 //! All numbers are little endian. The header has group, index, term and the configuration.
 
+mod reader;
+
 use std::io::{self, IoSlice};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use bytes::Bytes;
 use quorate_env::{Disk, DiskFile, OpenMode};
 
-use crate::codec::{Reader, put_bytes, put_varint};
-use crate::configuration::Configuration;
+use self::reader::Source;
+use crate::codec::{put_bytes, put_varint};
 use crate::tail::SnapshotMark;
-use crate::{GroupId, Index, Term};
+use crate::{GroupId, Index};
+
+pub use self::reader::{PieceReader, SnapshotReader};
 
 const MAGIC: &[u8; 8] = b"QUORSNAP";
 const FORMAT: u32 = 1;
@@ -153,7 +156,10 @@ impl SnapshotStore {
     }
 
     /// Creates the temporary file `path`, replacing one that was left there.
-    pub(super) fn create(&self, path: &Path) -> Result<Box<dyn DiskFile>, SnapshotError> {
+    ///
+    /// # Errors
+    /// The device failed, or is full.
+    pub fn create(&self, path: &Path) -> Result<Box<dyn DiskFile>, SnapshotError> {
         let create = || -> io::Result<Box<dyn DiskFile>> {
             if self.disk.exists(path)? {
                 self.disk.remove(path)?;
@@ -199,20 +205,17 @@ impl SnapshotStore {
         Ok(writer)
     }
 
+    /// Starts reading a snapshot from its pieces. Errors call it `name`.
+    pub fn piece_reader(&self, name: String) -> PieceReader {
+        PieceReader::new(self.group, name)
+    }
+
     /// Opens a snapshot file and checks its header.
     ///
     /// # Errors
     /// [`SnapshotError`].
     pub fn reader(&self, path: &Path) -> Result<SnapshotReader, SnapshotError> {
-        let file = self.open_file(path)?;
-        let mut reader = SnapshotReader {
-            file,
-            name: name(path),
-            offset: 0,
-            chunks: 0,
-            bytes: 0,
-            mark: SnapshotMark::default(),
-        };
+        let mut reader = SnapshotReader::of(Source::File(self.open_file(path)?), name(path));
         reader.read_header(self.group)?;
         Ok(reader)
     }
@@ -337,8 +340,12 @@ impl SnapshotWriter {
     /// bytes.
     ///
     /// # Errors
-    /// The device failed, or is full.
+    /// The device failed, or is full. The temporary file is removed.
     pub fn finish(mut self) -> Result<u64, SnapshotError> {
+        self.end().inspect_err(|_| self.store.discard(&self.path))
+    }
+
+    fn end(&mut self) -> Result<u64, SnapshotError> {
         self.encoder.end_chunk(&mut self.pending);
         self.write_pending(0)?;
         self.encoder.end(&mut self.pending);
@@ -351,140 +358,6 @@ impl SnapshotWriter {
     /// Gives up the snapshot and removes its file.
     pub fn abandon(self) {
         self.store.discard(&self.path);
-    }
-}
-
-/// Reads a snapshot chunk by chunk; every byte is checked before it is returned.
-pub struct SnapshotReader {
-    file: Box<dyn DiskFile>,
-    name: String,
-    offset: u64,
-    chunks: u64,
-    bytes: u64,
-    mark: SnapshotMark,
-}
-
-impl std::fmt::Debug for SnapshotReader {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        write!(f, "SnapshotReader({})", self.name)
-    }
-}
-
-impl SnapshotReader {
-    /// The snapshot's last entry and members.
-    pub fn mark(&self) -> &SnapshotMark {
-        &self.mark
-    }
-
-    /// The file's length.
-    ///
-    /// # Errors
-    /// [`SnapshotError`].
-    pub fn total_bytes(&self) -> Result<u64, SnapshotError> {
-        self.file.len().map_err(|source| SnapshotError::Io { file: self.name.clone(), source })
-    }
-
-    /// How many bytes were read so far.
-    pub fn read_bytes(&self) -> u64 {
-        self.offset
-    }
-
-    fn damage(&self, what: &'static str) -> SnapshotError {
-        SnapshotError::Damage { file: self.name.clone(), offset: self.offset, what }
-    }
-
-    fn read(&mut self, len: usize) -> Result<Vec<u8>, SnapshotError> {
-        let mut bytes = vec![0; len];
-        let mut done = 0;
-        while let Some(rest) = bytes.get_mut(done..).filter(|rest| !rest.is_empty()) {
-            let read = self.file.read_at(rest, self.offset + done as u64);
-            let n = read.map_err(|source| SnapshotError::Io { file: self.name.clone(), source })?;
-            if n == 0 {
-                return Err(self.damage("ends too early"));
-            }
-            done += n;
-        }
-        self.offset += len as u64;
-        Ok(bytes)
-    }
-
-    fn read_u32(&mut self) -> Result<u32, SnapshotError> {
-        let bytes = self.read(4)?;
-        let array =
-            <[u8; 4]>::try_from(bytes.as_slice()).map_err(|_| self.damage("short number"))?;
-        Ok(u32::from_le_bytes(array))
-    }
-
-    fn read_checked_header(&mut self) -> Result<Vec<u8>, SnapshotError> {
-        let len = self.read_u32()? as usize;
-        let sum = self.read_u32()?;
-        if len > HEADER_BYTES_MAX {
-            return Err(self.damage("header too long"));
-        }
-        let header = self.read(len)?;
-        if crc32c::crc32c(&header) == sum {
-            Ok(header)
-        } else {
-            Err(self.damage("header checksum"))
-        }
-    }
-
-    fn read_header(&mut self, group: GroupId) -> Result<(), SnapshotError> {
-        if self.read(8)? != MAGIC {
-            return Err(self.damage("not a Quorate snapshot"));
-        }
-        let found = self.read_u32()?;
-        let header = self.read_checked_header();
-        if found != FORMAT {
-            // Later formats include their number in the checksum. So a header with a valid checksum
-            // of our format is ours, and only the number is damaged.
-            return Err(match header {
-                Ok(_) => self.damage("format number"),
-                Err(_) => SnapshotError::Version { file: self.name.clone(), found },
-            });
-        }
-        let header = header?;
-        let mut reader = Reader::new(header.into());
-        let mut parse = || -> Result<(u64, SnapshotMark), crate::codec::DecodeError> {
-            let group = reader.varint()?;
-            let (index, term) = (Index(reader.varint()?), Term(reader.varint()?));
-            let configuration = Configuration::decode(reader.bytes()?)?;
-            reader.end()?;
-            Ok((group, SnapshotMark { index, term, configuration }))
-        };
-        let (of, mark) = parse().map_err(|_| self.damage("header content"))?;
-        if of != group.0 {
-            return Err(self.damage("it belongs to another group"));
-        }
-        self.mark = mark;
-        Ok(())
-    }
-
-    /// The next chunk; `None` at the end, if the counts are right as well.
-    ///
-    /// # Errors
-    /// [`SnapshotError`].
-    pub fn next_chunk(&mut self) -> Result<Option<Bytes>, SnapshotError> {
-        let len = self.read_u32()? as usize;
-        let sum = self.read_u32()?;
-        if len == 0 {
-            let trailer = self.read(16)?;
-            let counts = [self.chunks.to_le_bytes(), self.bytes.to_le_bytes()].concat();
-            if crc32c::crc32c(&trailer) != sum || trailer != counts {
-                return Err(self.damage("trailer"));
-            }
-            return Ok(None);
-        }
-        if len > CHUNK_BYTES_MAX {
-            return Err(self.damage("chunk too long"));
-        }
-        let chunk = self.read(len)?;
-        if chunk_sum(self.chunks, &chunk) != sum {
-            return Err(self.damage("chunk checksum"));
-        }
-        self.chunks += 1;
-        self.bytes += len as u64;
-        Ok(Some(chunk.into()))
     }
 }
 

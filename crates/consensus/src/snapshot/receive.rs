@@ -1,16 +1,9 @@
-//! The receiving side: writes the parts to a temporary file, in order. The whole file is checked at
-//! the end.
+//! The receiving side: takes the pieces of one transfer at a time, in order.
 
-use std::io::IoSlice;
-use std::path::PathBuf;
-
-use quorate_env::DiskFile;
-
-use super::{Piece, SnapshotError, SnapshotStore};
+use super::Piece;
 use crate::{Index, NodeId, Term};
 
-/// A snapshot file that has arrived and is durable under its temporary name. Its content is not
-/// checked yet: read it once with [`SnapshotStore::reader`], then publish it.
+/// A transfer whose last piece has arrived.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Arrival {
     /// The sender.
@@ -21,77 +14,110 @@ pub struct Arrival {
     pub index: Index,
     /// The number of the transfer, for the answer.
     pub transfer: u64,
-    /// The file.
-    pub path: PathBuf,
 }
 
-/// The transfer that is being received.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Incoming {
-    from: NodeId,
-    transfer: u64,
-    next_offset: u64,
-}
+/// Where the pieces of one transfer go. Dropping it gives back the room that they have taken.
+pub trait Sink {
+    /// Why it can't take a piece.
+    type Error;
 
-/// Receives one snapshot at a time. Blocks, so use it on a thread of its own.
-pub struct Receiver {
-    store: SnapshotStore,
-    incoming: Option<Incoming>,
-    file: Option<Box<dyn DiskFile>>,
-}
-
-impl std::fmt::Debug for Receiver {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        write!(f, "Receiver({:?})", self.incoming)
-    }
-}
-
-impl Receiver {
-    /// Nothing received yet.
-    pub fn new(store: SnapshotStore) -> Self {
-        Self { store, incoming: None, file: None }
-    }
-
-    fn path(&self) -> PathBuf {
-        self.store.temporary("receiving")
-    }
-
-    /// Writes a part to the file. Returns the arrival after the last part. A part out of order ends
-    /// the transfer: one was lost, and the sender starts again.
+    /// Takes the next piece.
     ///
     /// # Errors
-    /// The device failed, or is full; the transfer has ended.
-    pub fn take(&mut self, from: NodeId, piece: &Piece) -> Result<Option<Arrival>, SnapshotError> {
-        if piece.offset == 0 {
-            self.file = Some(self.store.create(&self.path())?);
-            self.incoming = Some(Incoming { from, transfer: piece.transfer, next_offset: 0 });
+    /// The transfer has ended.
+    fn take(&mut self, piece: &Piece) -> Result<(), Self::Error>;
+}
+
+/// The piece that a transfer goes on with.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+struct Next {
+    from: NodeId,
+    transfer: u64,
+    offset: u64,
+}
+
+/// See the module. A sink may block, so use it on a thread of its own.
+#[derive(Debug)]
+pub struct Receiver<S> {
+    incoming: Option<(Next, S)>,
+}
+
+impl<S> Default for Receiver<S> {
+    fn default() -> Self {
+        Self { incoming: None }
+    }
+}
+
+impl<S: Sink> Receiver<S> {
+    /// Gives a piece to its transfer's sink, which `open` makes for a first one. Returns the sink
+    /// after the last piece. A piece out of order is ignored: one was lost, and the sender starts
+    /// again.
+    ///
+    /// # Errors
+    /// The sink failed, and is dropped.
+    pub fn take(
+        &mut self,
+        from: NodeId,
+        piece: &Piece,
+        open: impl FnOnce() -> Result<S, S::Error>,
+    ) -> Result<Option<(Arrival, S)>, S::Error> {
+        let Piece { term, index, transfer, offset, .. } = *piece;
+        let this = Next { from, transfer, offset };
+        if offset == 0 {
+            // Order matters: the new sink may need the room and the names of the old one.
+            self.give_up();
+            self.incoming = Some((this, open()?));
         }
-        let expected = Incoming { from, transfer: piece.transfer, next_offset: piece.offset };
-        let Some(file) = self.file.as_ref().filter(|_| self.incoming == Some(expected)) else {
+        let Some((_, mut sink)) = self.incoming.take_if(|(next, _)| *next == this) else {
             return Ok(None);
         };
-        let io = |source| SnapshotError::Io { file: self.path().display().to_string(), source };
-        let mut written = file.write_at(&[IoSlice::new(&piece.bytes)], piece.offset);
-        if written.is_ok() && piece.is_last() {
-            written = file.sync_all();
+        sink.take(piece)?;
+        if piece.is_last() {
+            return Ok(Some((Arrival { from, term, index, transfer }, sink)));
         }
-        if let Err(source) = written {
-            let error = io(source);
-            self.give_up();
-            return Err(error);
-        }
-        let next_offset = piece.offset + piece.bytes.len() as u64;
-        self.incoming = Some(Incoming { next_offset, ..expected });
-        if !piece.is_last() {
-            return Ok(None);
-        }
-        (self.incoming, self.file) = (None, None);
-        let Piece { term, index, transfer, .. } = *piece;
-        Ok(Some(Arrival { from, term, index, transfer, path: self.path() }))
+        self.incoming = Some((Next { offset: offset + piece.bytes.len() as u64, ..this }, sink));
+        Ok(None)
     }
 
-    fn give_up(&mut self) {
-        (self.incoming, self.file) = (None, None);
-        self.store.discard(&self.path());
+    /// Drops what has arrived of the present transfer.
+    pub fn give_up(&mut self) {
+        self.incoming = None;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::GroupId;
+
+    /// Fails at a piece that begins with `!`.
+    impl Sink for Vec<u8> {
+        type Error = ();
+
+        fn take(&mut self, piece: &Piece) -> Result<(), ()> {
+            self.extend(&piece.bytes);
+            if piece.bytes.starts_with(b"!") { Err(()) } else { Ok(()) }
+        }
+    }
+
+    /// What arrives of these pieces (transfer, offset, text) of three bytes in all.
+    fn arrived(pieces: &[(u64, u64, &'static str)]) -> Vec<Result<String, ()>> {
+        let mut receiver = Receiver::<Vec<u8>>::default();
+        let take = |&(transfer, offset, text): &(u64, u64, &'static str)| {
+            let (group, term, index, bytes) = (GroupId(1), Term(1), Index(1), text.into());
+            let piece = Piece { group, term, index, transfer, offset, total_bytes: 3, bytes };
+            receiver.take(NodeId(1), &piece, || Ok(Vec::new())).transpose()
+        };
+        let text = |(_, bytes)| String::from_utf8(bytes).unwrap();
+        pieces.iter().filter_map(take).map(|taken| taken.map(text)).collect()
+    }
+
+    #[test]
+    fn only_a_transfer_without_a_gap_or_a_failure_arrives() {
+        let whole = Ok("abc".to_owned());
+        assert_eq!(arrived(&[(1, 0, "a"), (1, 2, "c")]), []);
+        assert_eq!(arrived(&[(1, 0, "a"), (1, 1, "!"), (1, 2, "c")]), [Err(())]);
+        let again = [(1, 0, "x"), (2, 0, "a"), (1, 1, "y"), (2, 1, "b"), (2, 2, "c"), (2, 2, "c")];
+        assert_eq!(arrived(&again), [whole]);
     }
 }

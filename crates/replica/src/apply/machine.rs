@@ -75,6 +75,8 @@ pub struct Machine {
     checkpoints: VecDeque<(Index, u64)>,
     pub(crate) writes: u64,
     pub(crate) entries: u64,
+    /// Their bytes, since this state was loaded.
+    pub(crate) entry_bytes: u64,
     /// The last round of housekeeping has left something.
     pub(crate) more_to_clean: bool,
 }
@@ -102,6 +104,7 @@ impl Machine {
             checkpoints: VecDeque::new(),
             writes: 0,
             entries: 0,
+            entry_bytes: 0,
             more_to_clean: false,
         };
 
@@ -124,6 +127,7 @@ impl Machine {
             checkpoints: self.checkpoints.clone(),
             writes: self.writes,
             entries: self.entries,
+            entry_bytes: self.entry_bytes,
             more_to_clean: self.more_to_clean,
         })
     }
@@ -282,7 +286,10 @@ impl Machine {
     ) -> Result<(), ApplyError> {
         match &entry.body {
             Body::Empty => self.begin(entry, 0, 0),
-            Body::Normal(bytes) => self.apply_parts(entry, bytes, placed, answers)?,
+            Body::Normal(bytes) => {
+                self.entry_bytes += bytes.len() as u64;
+                self.apply_parts(entry, bytes, placed, answers)?;
+            }
             Body::Change { change, configuration } => {
                 self.begin(entry, 0, 0);
                 let note = Note::decode(change.context.clone());

@@ -1,20 +1,20 @@
 //! A snapshot that arrives, and how it replaces the state.
 
+pub(crate) mod landing;
 pub(crate) mod state;
 
-use std::path::Path;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
 
 use bytes::Bytes;
 use quorate_consensus::peers::{FrameKind, LinkKind};
 use quorate_consensus::planted::{self, Planted};
-use quorate_consensus::snapshot::{
-    Arrival, Piece, Receiver, SnapshotError, SnapshotStore, encode_done,
-};
+use quorate_consensus::snapshot::{Arrival, Piece, Receiver, encode_done};
 use quorate_consensus::{Index, NodeId, SnapshotMark};
-use quorate_engine::{EngineFactory, EngineKind};
+use quorate_env::Mono;
 
-use super::file::{Restored, note_of, read};
+use self::landing::{Landing, Site};
+use super::file::Restored;
 use super::planted::overlay;
 use crate::apply::machine::Machine;
 use crate::effects::Effect;
@@ -23,36 +23,12 @@ use crate::replica::{Replica, Stop};
 use crate::snapshots::receiving::state::{Answer, NotTaken};
 use crate::write::batch::Lost;
 
-fn take_piece(
-    receiver: &Mutex<Receiver>,
-    from: NodeId,
-    piece: &Piece,
-) -> Result<Option<Arrival>, SnapshotError> {
-    // A lane runs one job at a time; a panic in one stops the process.
-    receiver.lock().unwrap_or_else(PoisonError::into_inner).take(from, piece)
-}
+/// A transfer without a piece for so long has lost its sender, which gives up earlier.
+const ABANDONED_AFTER: Duration = Duration::from_secs(90);
 
-/// Reads and checks a received snapshot, and then makes it durable: as a file for the memory
-/// engine, as a sealed state for the disk engine.
-fn restore(
-    store: &SnapshotStore,
-    arrival: &Arrival,
-    factory: &dyn EngineFactory,
-    engine_dir: &Path,
-) -> Result<Box<Restored>, NotTaken> {
-    let engine = factory.fresh(engine_dir)?;
-    let mut restored = read(store, &arrival.path, engine)?;
-    if restored.mark.index != arrival.index {
-        return Err(NotTaken::of("not the snapshot that was announced".to_owned(), None));
-    }
-    if factory.kind() == EngineKind::Disk {
-        let note = note_of(&restored.mark);
-        restored.keyspace.engine_mut().seal(&note)?;
-        store.discard(&arrival.path);
-    } else {
-        store.publish(&arrival.path, arrival.index).and_then(|()| store.prune())?;
-    }
-    Ok(Box::new(restored))
+fn lock(receiver: &Mutex<Receiver<Landing>>) -> MutexGuard<'_, Receiver<Landing>> {
+    // A lane runs one job at a time; a panic in one stops the process.
+    receiver.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 impl Replica {
@@ -74,26 +50,41 @@ impl Replica {
         let total_bytes = Some(piece.total_bytes).filter(|total| *total < u64::MAX);
         self.snapshots.arriving = Some((piece.offset + piece.bytes.len() as u64, total_bytes));
         let receiver = Arc::clone(&self.snapshots.receiver);
-        let (store, jobs) = (self.snapshots.store.clone(), self.jobs.clone());
-        let (factory, engine_dir) =
-            (Arc::clone(&self.settings.factory), self.settings.engine_dir.clone());
+        self.snapshots.piece_at = Some(self.now());
+        let jobs = self.jobs.clone();
+        let site = Site {
+            store: self.snapshots.store.clone(),
+            factory: Arc::clone(&self.settings.factory),
+            engine_dir: self.settings.engine_dir.clone(),
+        };
         self.lanes.snapshot_receive.submit(Box::new(move || {
-            let (arrival, transfer) = (take_piece(&receiver, from, &piece), piece.transfer);
+            let (taken, transfer) =
+                (lock(&receiver).take(from, &piece, || site.open()), piece.transfer);
             drop(piece);
             // Order matters: there is room for the next snapshot's pieces while this one is
             // restored.
             jobs.tell(Job::PieceTaken(payload_bytes));
-            let job = match arrival {
+            let job = match taken {
                 Ok(None) => return,
-                Ok(Some(arrival)) => {
-                    let restored = restore(&store, &arrival, &*factory, &engine_dir);
+                Ok(Some((arrival, landing))) => {
+                    let restored = site.finish(landing, arrival.index);
                     Job::Restored(arrival, restored)
                 }
-                Err(error) => Job::ReceiveFailed { from, transfer, error: error.into() },
+                Err(error) => Job::ReceiveFailed { from, transfer, error },
             };
             jobs.tell(job);
         }));
         true
+    }
+
+    /// On each tick: gives back the room of a snapshot whose sender has gone. The next leader may
+    /// have the entries, and send no other one.
+    pub(super) fn drop_abandoned_transfer(&mut self, now: Mono) {
+        if self.snapshots.piece_at.take_if(|at| now.since(*at) > ABANDONED_AFTER).is_some() {
+            self.snapshots.arriving = None;
+            let receiver = Arc::clone(&self.snapshots.receiver);
+            self.lanes.snapshot_receive.submit(Box::new(move || lock(&receiver).give_up()));
+        }
     }
 
     pub(crate) fn answer_transfer(&mut self, to: NodeId, transfer: u64, arrived: bool) {
@@ -155,8 +146,15 @@ impl Replica {
         self.snapshots.arriving = None;
         if error.no_room {
             self.snapshots.no_room_at = Some(self.now());
+            tracing::warn!(
+                from = from.0,
+                error = error.why,
+                "a snapshot was not taken: it does not fit beside this node's own state. Delete \
+                 data, give the volume more room, or replace this member by an empty one"
+            );
+        } else {
+            tracing::warn!(from = from.0, error = error.why, "a snapshot was not taken");
         }
-        tracing::warn!(from = from.0, error = error.why, "a snapshot was not taken");
         self.answer_transfer(from, transfer, false);
     }
 

@@ -37,6 +37,9 @@ const CUT_WITHIN: Duration = Duration::from_millis(500);
 const FORCED_EVERY: Duration = Duration::from_secs(10);
 /// How long growing writes wait for a disk engine to reclaim dead data, before they are refused.
 const SPARED_WITHIN: Duration = Duration::from_secs(2);
+/// The volume is divided anew after entries of so many bytes. Large values can fill what was kept
+/// for the next snapshot within one tick.
+const DIVIDED_EVERY_BYTES: u64 = 512 * 1024;
 /// The overhead of a snapshot, and of each record in it.
 const HEAD_BYTES: u64 = 64 * 1024;
 const RECORD_BYTES: u64 = 9;
@@ -79,8 +82,19 @@ fn snapshot_bytes(stats: &EngineStats) -> u64 {
 }
 
 impl Replica {
+    /// Divides the volume anew if much was applied since the last time, and says so.
+    pub fn divide_volume_if_grown(&mut self) -> bool {
+        let applied_bytes = self.machine.entry_bytes.abs_diff(self.snapshots.room.divided_at_bytes);
+        let has_grown = applied_bytes >= DIVIDED_EVERY_BYTES;
+        if has_grown {
+            self.divide_volume();
+        }
+        has_grown
+    }
+
     /// On each tick: divides the volume anew.
     pub(crate) fn divide_volume(&mut self) {
+        self.snapshots.room.divided_at_bytes = self.machine.entry_bytes;
         let volume = self.snapshots.room.volume.bytes();
         let stats = self.machine.keyspace().engine().stats();
         let log_min = SEGMENTS_MIN * self.log.borrow().least_bytes();
@@ -138,10 +152,12 @@ impl Replica {
         room.is_stuck = room.uncut_since.is_some_and(|since| now.since(since) >= CUT_WITHIN);
     }
 
-    /// If the log is full, drops the entries up to `durable` that are kept only for lagging
-    /// members.
+    /// If the log is full, or a snapshot needs its room, drops the entries up to `durable` that
+    /// are kept only for lagging members.
     pub(crate) fn cut_what_is_kept(&mut self, durable: Index) -> Result<(), Stop> {
-        let ends = self.log.borrow().is_disk_full() || self.log.borrow().is_limited();
+        let ends = self.log.borrow().is_disk_full()
+            || self.log.borrow().is_limited()
+            || (!self.is_leading() && self.snapshots.lacks_room(self.now()));
         match &mut self.group {
             Some(group) if ends && group.first() <= durable => {
                 group.compact(durable).map_err(|error| Stop(error.to_string()))
@@ -150,14 +166,20 @@ impl Replica {
         }
     }
 
-    /// True when the log can't continue without the space that a snapshot would free.
+    /// True when the log, or a transfer, can't continue without the space that a snapshot would
+    /// free.
     pub(super) fn is_snapshot_due_for_room(&mut self, log_bytes: u64) -> bool {
         let now = self.now();
         let next = snapshot_bytes(&self.machine.keyspace().engine().stats());
-        let is_worth_it = log_bytes + self.snapshots.bytes.saturating_sub(next) > next / WORTH_PART;
+        let shrunk = self.snapshots.bytes.saturating_sub(next);
+        let is_worth_it = log_bytes + shrunk > next / WORTH_PART;
+        // The leader's snapshot may fit once the member's log is cut, or once it is made anew
+        // without the data that were deleted.
+        let helps_transfer = self.snapshots.lacks_room(now)
+            || (!self.snapshots.refused.is_empty() && shrunk > next / WORTH_PART);
         let (log, room) = (self.log.borrow(), &mut self.snapshots.room);
         if is_worth_it {
-            return log.is_disk_full() || log.is_limited() || room.is_short();
+            return log.is_disk_full() || log.is_limited() || room.is_short() || helps_transfer;
         }
         // Entries that the leader has appended are waiting, and block all later ones.
         let waits = room.uncut_since.is_some_and(|since| now.since(since) >= CUT_WITHIN);

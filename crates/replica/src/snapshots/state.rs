@@ -9,21 +9,33 @@ use quorate_env::Mono;
 
 use crate::snapshots::file::Restored;
 use crate::snapshots::pace::Pace;
+use crate::snapshots::receiving::landing::Landing;
 use crate::snapshots::receiving::state::Answer;
 use crate::snapshots::room::state::Room;
 use crate::snapshots::sending::state::Sending;
+
+/// The last attempt to make a snapshot, if it has failed.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Failed {
+    pub(super) at: Mono,
+    pub(super) state_bytes: u64,
+}
 
 /// All work on snapshots.
 pub(crate) struct Snapshots {
     pub(crate) store: SnapshotStore,
     pub(super) making: bool,
     pub(super) pace: Pace,
-    pub(super) failed_at: Option<Mono>,
+    /// The size of the state that is written, or was written last.
+    pub(super) making_bytes: u64,
+    pub(super) failed: Option<Failed>,
     /// When our own newest file was read again last.
     pub(super) checked_at: Option<Mono>,
     /// Our own file of this index is damaged.
     pub(super) damaged: Option<Index>,
-    pub(super) receiver: Arc<Mutex<Receiver>>,
+    pub(super) receiver: Arc<Mutex<Receiver<Landing>>>,
+    /// When the last piece came.
+    pub(super) piece_at: Option<Mono>,
     pub(super) sending: Vec<Sending>,
     /// Members that have refused a snapshot, and when to tell Raft.
     pub(super) refused: Vec<(NodeId, Mono)>,
@@ -47,11 +59,13 @@ pub(super) const RETRY: Duration = Duration::from_secs(5);
 impl Snapshots {
     pub(crate) fn new(store: SnapshotStore, room: Room) -> Self {
         Self {
-            receiver: Arc::new(Mutex::new(Receiver::new(store.clone()))),
+            receiver: Arc::default(),
+            piece_at: None,
             store,
             making: false,
             pace: Pace::default(),
-            failed_at: None,
+            making_bytes: 0,
+            failed: None,
             checked_at: None,
             damaged: None,
             sending: Vec::new(),

@@ -1,4 +1,4 @@
-//! How a snapshot reaches its device.
+//! How a snapshot reaches its device, and how it is read without one.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
@@ -6,32 +6,39 @@ use quorate_env::local::MemoryDisk;
 
 use super::*;
 
-/// A file that notes its length at each sync.
-struct Watched(Box<dyn DiskFile>, Arc<AtomicU64>);
+/// A file that notes its length at each sync, and can't grow beyond a limit.
+struct Watched {
+    file: Box<dyn DiskFile>,
+    synced: Arc<AtomicU64>,
+    bytes_max: u64,
+}
 
 impl DiskFile for Watched {
     fn read_at(&self, buf: &mut [u8], offset: u64) -> io::Result<usize> {
-        self.0.read_at(buf, offset)
+        self.file.read_at(buf, offset)
     }
 
     fn write_at(&self, parts: &[IoSlice<'_>], offset: u64) -> io::Result<()> {
-        self.0.write_at(parts, offset)
+        if offset >= self.bytes_max {
+            return Err(io::ErrorKind::StorageFull.into());
+        }
+        self.file.write_at(parts, offset)
     }
 
     fn allocate(&self, len: u64) -> io::Result<()> {
-        self.0.allocate(len)
+        self.file.allocate(len)
     }
 
     fn set_len(&self, len: u64) -> io::Result<()> {
-        self.0.set_len(len)
+        self.file.set_len(len)
     }
 
     fn len(&self) -> io::Result<u64> {
-        self.0.len()
+        self.file.len()
     }
 
     fn sync_data(&self) -> io::Result<()> {
-        self.len().map(|len| self.1.store(len, Ordering::Relaxed))
+        self.len().map(|len| self.synced.store(len, Ordering::Relaxed))
     }
 
     fn sync_all(&self) -> io::Result<()> {
@@ -39,16 +46,79 @@ impl DiskFile for Watched {
     }
 }
 
+fn store() -> SnapshotStore {
+    SnapshotStore::open(Arc::new(MemoryDisk::default()), Path::new("/snapshots"), GroupId(1))
+        .unwrap()
+}
+
 #[test]
 fn little_of_a_snapshot_is_ever_written_and_not_synced() {
-    let disk = Arc::new(MemoryDisk::default());
-    let store = SnapshotStore::open(disk, Path::new("/snapshots"), GroupId(1)).unwrap();
-    let (writer, synced) = (store.writer(&SnapshotMark::default()).unwrap(), Arc::default());
-    let file = Box::new(Watched(writer.file, Arc::clone(&synced)));
+    let (writer, synced) = (store().writer(&SnapshotMark::default()).unwrap(), Arc::default());
+    let file =
+        Box::new(Watched { file: writer.file, synced: Arc::clone(&synced), bytes_max: u64::MAX });
     let mut writer = SnapshotWriter { file, ..writer };
     for bytes in [60_000; 100].into_iter().chain([7_000_000]) {
         writer.write(&vec![1; bytes]).unwrap();
         assert!(writer.offset - synced.load(Ordering::Relaxed) < UNSYNCED_BYTES_MAX);
     }
     assert_eq!(writer.finish().unwrap(), synced.load(Ordering::Relaxed));
+}
+
+#[test]
+fn a_snapshot_whose_end_does_not_fit_leaves_no_file() {
+    let store = store();
+    let mut writer = store.writer(&SnapshotMark::default()).unwrap();
+    writer.write(&vec![1; 3 * CHUNK_BYTES]).unwrap();
+    let file =
+        Box::new(Watched { file: writer.file, synced: Arc::default(), bytes_max: writer.offset });
+    assert!(matches!(SnapshotWriter { file, ..writer }.finish(), Err(SnapshotError::Io { .. })));
+    assert_eq!(store.list().unwrap(), [""; 0]);
+}
+
+fn encoded(mark: &SnapshotMark, content: &[u8]) -> Vec<u8> {
+    let (mut encoder, mut bytes) = SnapshotEncoder::start(GroupId(1), mark);
+    encoder.push(content, &mut bytes);
+    encoder.end(&mut bytes);
+    bytes
+}
+
+/// The mark and the content of `bytes`, which arrive in pieces of `piece_bytes`.
+fn from_pieces(bytes: &[u8], piece_bytes: usize) -> Result<(SnapshotMark, Vec<u8>), SnapshotError> {
+    let (mut reader, mut content) = (store().piece_reader("pieces".to_owned()), Vec::new());
+    let count = bytes.len().div_ceil(piece_bytes);
+    for (at, piece) in bytes.chunks(piece_bytes).enumerate() {
+        reader.push(piece, at + 1 == count, |chunk| {
+            content.extend_from_slice(chunk);
+            Ok(())
+        })?;
+        let unread = reader.reader().total_bytes()? - reader.reader().read_bytes();
+        assert!(unread < CHUNK_BYTES as u64 + 8, "{unread}");
+    }
+    Ok((reader.reader().mark().clone(), content))
+}
+
+#[test]
+fn pieces_of_any_size_give_what_was_written() {
+    let mark = SnapshotMark { index: Index(7), ..SnapshotMark::default() };
+    for len in [0, 1, CHUNK_BYTES - 1, CHUNK_BYTES, 3 * CHUNK_BYTES + 5] {
+        let content: Vec<u8> = (0..251).cycle().take(len).collect();
+        for piece_bytes in [7, CHUNK_BYTES, CHUNK_BYTES + 8, usize::MAX] {
+            let read = from_pieces(&encoded(&mark, &content), piece_bytes).unwrap();
+            assert!(read == (mark.clone(), content.clone()), "{len} in pieces of {piece_bytes}");
+        }
+    }
+}
+
+#[test]
+fn pieces_that_are_changed_or_too_few_or_too_many_are_damage() {
+    let whole = encoded(&SnapshotMark::default(), &vec![1; 2 * CHUNK_BYTES]);
+    let is_damage =
+        |bytes: &[u8]| matches!(from_pieces(bytes, CHUNK_BYTES), Err(SnapshotError::Damage { .. }));
+    for at in (0..60).chain([CHUNK_BYTES]).chain(whole.len() - 30..whole.len()) {
+        let mut changed = whole.clone();
+        changed[at] ^= 1;
+        assert!(is_damage(&changed), "byte {at} changed");
+        assert!(at == 0 || is_damage(&whole[..at]), "cut at {at}");
+    }
+    assert!(is_damage(&[whole, vec![0; 3 * CHUNK_BYTES]].concat()));
 }

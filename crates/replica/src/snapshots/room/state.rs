@@ -61,6 +61,8 @@ pub(crate) struct Room {
     pub(super) free: Option<u64>,
     pub(super) told_at: Option<Mono>,
     pub(super) division: Option<Division>,
+    /// The bytes of all applied entries when it was made.
+    pub(super) divided_at_bytes: u64,
     /// Since when a disk engine, with its dead data, takes too much space.
     pub(super) spares_since: Option<Mono>,
     pub(super) is_sparing: bool,

@@ -1,0 +1,221 @@
+//! Reads and checks a snapshot: from its file, or from its pieces as they arrive.
+
+use bytes::{Bytes, BytesMut};
+use quorate_env::DiskFile;
+
+use super::{CHUNK_BYTES_MAX, FORMAT, HEADER_BYTES_MAX, MAGIC, SnapshotError, chunk_sum};
+use crate::codec::Reader;
+use crate::configuration::Configuration;
+use crate::tail::SnapshotMark;
+use crate::{GroupId, Index, Term};
+
+/// So many bytes hold the header, or the next chunk, however long it is.
+const PART_BYTES_MAX: usize = CHUNK_BYTES_MAX + 8;
+
+/// Where the bytes are.
+pub(super) enum Source {
+    File(Box<dyn DiskFile>),
+    /// Those that have arrived and were not read yet.
+    Pieces(BytesMut),
+}
+
+/// Reads a snapshot chunk by chunk; every byte is checked before it is returned.
+pub struct SnapshotReader {
+    source: Source,
+    name: String,
+    offset: u64,
+    chunks: u64,
+    bytes: u64,
+    mark: SnapshotMark,
+}
+
+impl std::fmt::Debug for SnapshotReader {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        write!(f, "SnapshotReader({})", self.name)
+    }
+}
+
+impl SnapshotReader {
+    pub(super) fn of(source: Source, name: String) -> Self {
+        Self { source, name, offset: 0, chunks: 0, bytes: 0, mark: SnapshotMark::default() }
+    }
+
+    /// The snapshot's last entry and members.
+    pub fn mark(&self) -> &SnapshotMark {
+        &self.mark
+    }
+
+    /// The file's length, or that of all pieces so far.
+    ///
+    /// # Errors
+    /// [`SnapshotError`].
+    pub fn total_bytes(&self) -> Result<u64, SnapshotError> {
+        match &self.source {
+            Source::File(file) => file.len().map_err(|source| self.failed(source)),
+            Source::Pieces(unread) => Ok(self.offset + unread.len() as u64),
+        }
+    }
+
+    /// How many bytes were read so far.
+    pub fn read_bytes(&self) -> u64 {
+        self.offset
+    }
+
+    fn damage(&self, what: &'static str) -> SnapshotError {
+        SnapshotError::Damage { file: self.name.clone(), offset: self.offset, what }
+    }
+
+    fn failed(&self, source: std::io::Error) -> SnapshotError {
+        SnapshotError::Io { file: self.name.clone(), source }
+    }
+
+    fn read(&mut self, len: usize) -> Result<Bytes, SnapshotError> {
+        let read = match &mut self.source {
+            Source::File(file) => read_exactly(&**file, self.offset, len),
+            Source::Pieces(unread) => {
+                Ok((len <= unread.len()).then(|| unread.split_to(len).freeze()))
+            }
+        };
+        let read = read.map_err(|source| self.failed(source))?;
+        let bytes = read.ok_or_else(|| self.damage("ends too early"))?;
+        self.offset += len as u64;
+        Ok(bytes)
+    }
+
+    fn read_u32(&mut self) -> Result<u32, SnapshotError> {
+        let bytes = self.read(4)?;
+        let array = <[u8; 4]>::try_from(&*bytes).map_err(|_| self.damage("short number"))?;
+        Ok(u32::from_le_bytes(array))
+    }
+
+    fn read_checked_header(&mut self) -> Result<Bytes, SnapshotError> {
+        let len = self.read_u32()? as usize;
+        let sum = self.read_u32()?;
+        if len > HEADER_BYTES_MAX {
+            return Err(self.damage("header too long"));
+        }
+        let header = self.read(len)?;
+        if crc32c::crc32c(&header) == sum {
+            Ok(header)
+        } else {
+            Err(self.damage("header checksum"))
+        }
+    }
+
+    pub(super) fn read_header(&mut self, group: GroupId) -> Result<(), SnapshotError> {
+        if self.read(8)? != MAGIC[..] {
+            return Err(self.damage("not a Quorate snapshot"));
+        }
+        let found = self.read_u32()?;
+        let header = self.read_checked_header();
+        if found != FORMAT {
+            // Later formats include their number in the checksum. So a header with a valid checksum
+            // of our format is ours, and only the number is damaged.
+            return Err(match header {
+                Ok(_) => self.damage("format number"),
+                Err(_) => SnapshotError::Version { file: self.name.clone(), found },
+            });
+        }
+        let header = header?;
+        let mut reader = Reader::new(header);
+        let mut parse = || -> Result<(u64, SnapshotMark), crate::codec::DecodeError> {
+            let group = reader.varint()?;
+            let (index, term) = (Index(reader.varint()?), Term(reader.varint()?));
+            let configuration = Configuration::decode(reader.bytes()?)?;
+            reader.end()?;
+            Ok((group, SnapshotMark { index, term, configuration }))
+        };
+        let (of, mark) = parse().map_err(|_| self.damage("header content"))?;
+        if of != group.0 {
+            return Err(self.damage("it belongs to another group"));
+        }
+        self.mark = mark;
+        Ok(())
+    }
+
+    /// The next chunk; `None` at the end, if the counts are right as well.
+    ///
+    /// # Errors
+    /// [`SnapshotError`].
+    pub fn next_chunk(&mut self) -> Result<Option<Bytes>, SnapshotError> {
+        let len = self.read_u32()? as usize;
+        let sum = self.read_u32()?;
+        if len == 0 {
+            let trailer = self.read(16)?;
+            let counts = [self.chunks.to_le_bytes(), self.bytes.to_le_bytes()].concat();
+            if crc32c::crc32c(&trailer) != sum || trailer != counts {
+                return Err(self.damage("trailer"));
+            }
+            return Ok(None);
+        }
+        if len > CHUNK_BYTES_MAX {
+            return Err(self.damage("chunk too long"));
+        }
+        let chunk = self.read(len)?;
+        if chunk_sum(self.chunks, &chunk) != sum {
+            return Err(self.damage("chunk checksum"));
+        }
+        self.chunks += 1;
+        self.bytes += len as u64;
+        Ok(Some(chunk))
+    }
+}
+
+/// `None` if the file ends before.
+fn read_exactly(file: &dyn DiskFile, offset: u64, len: usize) -> std::io::Result<Option<Bytes>> {
+    let mut bytes = vec![0; len];
+    let mut done = 0;
+    while let Some(rest) = bytes.get_mut(done..).filter(|rest| !rest.is_empty()) {
+        match file.read_at(rest, offset + done as u64)? {
+            0 => return Ok(None),
+            read => done += read,
+        }
+    }
+    Ok(Some(bytes.into()))
+}
+
+/// Reads a snapshot from its pieces, without a file. It holds two chunks at most.
+#[derive(Debug)]
+pub struct PieceReader {
+    reader: SnapshotReader,
+    group: GroupId,
+}
+
+impl PieceReader {
+    pub(super) fn new(group: GroupId, name: String) -> Self {
+        Self { reader: SnapshotReader::of(Source::Pieces(BytesMut::new()), name), group }
+    }
+
+    /// Takes the next piece, and gives the chunks that are certainly whole to `take`. With the last
+    /// piece it gives all others, and checks the end.
+    ///
+    /// # Errors
+    /// The snapshot is damaged, or `take` failed.
+    pub fn push(
+        &mut self,
+        piece: &[u8],
+        is_last: bool,
+        mut take: impl FnMut(&[u8]) -> Result<(), SnapshotError>,
+    ) -> Result<(), SnapshotError> {
+        if let Source::Pieces(unread) = &mut self.reader.source {
+            unread.extend_from_slice(piece);
+        }
+        while is_last || self.reader.total_bytes()? - self.reader.offset >= PART_BYTES_MAX as u64 {
+            if self.reader.offset == 0 {
+                self.reader.read_header(self.group)?;
+            } else if let Some(chunk) = self.reader.next_chunk()? {
+                take(&chunk)?;
+            } else if is_last {
+                break;
+            } else {
+                return Err(self.reader.damage("goes on behind its end"));
+            }
+        }
+        Ok(())
+    }
+
+    /// What was read so far.
+    pub fn reader(&self) -> &SnapshotReader {
+        &self.reader
+    }
+}

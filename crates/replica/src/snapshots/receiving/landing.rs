@@ -1,0 +1,111 @@
+//! Where the pieces of a snapshot go, and how they become a durable state. All of it blocks.
+//!
+//! The memory engine needs the file, and reads it back to check what the disk has. The disk engine
+//! takes the pieces at once: a file would need as much room again, beside the old and the new state.
+
+use std::io::IoSlice;
+use std::path::PathBuf;
+use std::sync::Arc;
+
+use quorate_consensus::Index;
+use quorate_consensus::snapshot::{Piece, PieceReader, Sink, SnapshotError, SnapshotStore};
+use quorate_engine::{EngineFactory, EngineKind};
+use quorate_env::DiskFile;
+
+use super::state::NotTaken;
+use crate::snapshots::file::{Loading, Restored, note_of, read};
+
+/// What a [`Landing`] is made from.
+pub(super) struct Site {
+    pub(super) store: SnapshotStore,
+    pub(super) factory: Arc<dyn EngineFactory>,
+    pub(super) engine_dir: PathBuf,
+}
+
+/// A snapshot that is arriving.
+pub(crate) enum Landing {
+    File(Temporary),
+    State(Box<(PieceReader, Loading)>),
+}
+
+/// A file that is removed unless it gets its name.
+pub(crate) struct Temporary {
+    store: SnapshotStore,
+    path: PathBuf,
+    file: Box<dyn DiskFile>,
+    is_published: bool,
+}
+
+impl Drop for Temporary {
+    fn drop(&mut self) {
+        if !self.is_published {
+            self.store.discard(&self.path);
+        }
+    }
+}
+
+impl Temporary {
+    fn write(&self, piece: &Piece) -> std::io::Result<()> {
+        self.file.write_at(&[IoSlice::new(&piece.bytes)], piece.offset)?;
+        if piece.is_last() { self.file.sync_all() } else { Ok(()) }
+    }
+}
+
+impl Sink for Landing {
+    type Error = NotTaken;
+
+    fn take(&mut self, piece: &Piece) -> Result<(), NotTaken> {
+        let taken = match self {
+            Self::File(temporary) => temporary.write(piece).map_err(|source| SnapshotError::Io {
+                file: temporary.path.display().to_string(),
+                source,
+            }),
+            Self::State(state) => {
+                let (pieces, loading) = &mut **state;
+                pieces.push(&piece.bytes, piece.is_last(), |chunk| loading.feed(chunk))
+            }
+        };
+        Ok(taken?)
+    }
+}
+
+impl Site {
+    /// For a first piece.
+    pub(super) fn open(&self) -> Result<Landing, NotTaken> {
+        let Self { store, factory, engine_dir } = self;
+        if factory.kind() == EngineKind::Disk {
+            let pieces = store.piece_reader(engine_dir.display().to_string());
+            let loading = Loading::new(engine_dir, factory.fresh(engine_dir)?);
+            return Ok(Landing::State(Box::new((pieces, loading))));
+        }
+        let path = store.temporary("receiving");
+        let file = store.create(&path)?;
+        Ok(Landing::File(Temporary { store: store.clone(), path, file, is_published: false }))
+    }
+
+    /// After the last piece: checks that this is the state at `index`, and makes it durable, as a
+    /// file with its name or as a sealed state.
+    pub(super) fn finish(&self, landing: Landing, index: Index) -> Result<Box<Restored>, NotTaken> {
+        let announced = |restored: Restored| {
+            let other = || NotTaken::of("not the snapshot that was announced".to_owned(), None);
+            (restored.mark.index == index).then(|| Box::new(restored)).ok_or_else(other)
+        };
+        match landing {
+            Landing::File(mut temporary) => {
+                let engine = self.factory.fresh(&self.engine_dir)?;
+                let restored = announced(read(&self.store, &temporary.path, engine)?)?;
+                self.store.publish(&temporary.path, index)?;
+                temporary.is_published = true;
+                self.store.prune()?;
+                Ok(restored)
+            }
+            Landing::State(state) => {
+                let (pieces, loading) = *state;
+                let mut restored = announced(loading.finish(pieces.reader())?)?;
+                let note = note_of(&restored.mark);
+                restored.keyspace.engine_mut().seal(&note)?;
+                Ok(restored)
+            }
+        }
+    }
+}
