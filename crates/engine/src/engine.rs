@@ -281,6 +281,14 @@ pub trait Engine: Reader + Send {
     /// # Errors
     /// The device failed; the replica must stop.
     fn delete(&mut self, key: &[u8]) -> Result<(), EngineError>;
+    /// As [`Engine::delete`] for each of `keys`. An engine may be much faster for keys that follow
+    /// each other in it, in ascending order.
+    ///
+    /// # Errors
+    /// As [`Engine::delete`].
+    fn delete_all(&mut self, keys: &[&[u8]]) -> Result<(), EngineError> {
+        keys.iter().try_for_each(|key| self.delete(key))
+    }
     /// Ends the open batch as one atomic step that also stores `applied`.
     ///
     /// Must: panic when `applied` is not above the last one (an entry applied twice is a bug).
@@ -394,6 +402,10 @@ impl<E: Engine + ?Sized> Engine for Box<E> {
 
     fn delete(&mut self, key: &[u8]) -> Result<(), EngineError> {
         (**self).delete(key)
+    }
+
+    fn delete_all(&mut self, keys: &[&[u8]]) -> Result<(), EngineError> {
+        (**self).delete_all(keys)
     }
 
     fn write(&mut self, applied: u64) -> Result<(), EngineError> {

@@ -177,6 +177,12 @@ impl Engine for MemoryEngine {
         Ok(())
     }
 
+    fn delete_all(&mut self, keys: &[&[u8]]) -> Result<(), EngineError> {
+        self.in_batch |= !keys.is_empty();
+        self.tree.remove_all(keys);
+        Ok(())
+    }
+
     fn write(&mut self, applied: u64) -> Result<(), EngineError> {
         assert!(
             applied > self.applied,

@@ -104,12 +104,10 @@ fn clear_elements(store: &mut Store, prefix: &KeyBuf, budget: usize) -> Result<u
             if ends.len() < budget { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
         })?;
     }
-    let mut start = 0;
-    for &end in &ends {
-        store.delete(keys.get(start..end).unwrap_or_default())?;
-        start = end;
-    }
-    Ok(ends.len())
+    let starts = [0].into_iter().chain(ends.iter().copied());
+    let keys: Vec<_> = starts.zip(&ends).filter_map(|(start, end)| keys.get(start..*end)).collect();
+    store.delete_all(&keys)?;
+    Ok(keys.len())
 }
 
 /// Removes up to `budget` keys of a flushed database with their index entries; returns their

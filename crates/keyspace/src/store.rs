@@ -656,6 +656,12 @@ impl Store {
         self.engine.delete(key)
     }
 
+    /// The same for each of `keys`, which should be neighbours in ascending order.
+    pub(crate) fn delete_all(&mut self, keys: &[&[u8]]) -> Result<(), EngineError> {
+        keys.iter().for_each(|key| self.digest.delete(key));
+        self.engine.delete_all(keys)
+    }
+
     /// The first record of those that start with `prefix`.
     pub(crate) fn first_of(
         &self,

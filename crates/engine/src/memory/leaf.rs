@@ -209,14 +209,30 @@ impl Leaf {
 
     /// Removes the record at `at`.
     pub(super) fn remove(&mut self, at: usize, books: &mut Books) {
-        let cells = &self.cells;
-        let bytes = cells.prefix().len() + cells.suffix(at).len() + cells.value(at).len();
-        let (before, apart) = (cells.capacity_bytes(), self.values.remove(at));
+        let (before, apart) = (self.cells.capacity_bytes(), self.values.remove(at));
+        self.write_off(at, apart, books);
         self.prints.remove(at, self.len());
         self.cells.remove(at);
+        books.live.cells_resized(before, self.cells.capacity_bytes());
+    }
+
+    /// Removes all records.
+    pub(super) fn clear(&mut self, books: &mut Books) {
+        for at in (0..self.len()).rev() {
+            let apart = self.values.take(at);
+            self.write_off(at, apart, books);
+        }
+        books.live.cells_resized(self.cells.capacity_bytes(), 0);
+        *self = Self::new();
+    }
+
+    /// Takes the record at `at` out of the books. `apart` is its value, if that is in no cell.
+    #[inline]
+    fn write_off(&self, at: usize, apart: Option<Value>, books: &mut Books) {
+        let cells = &self.cells;
+        let bytes = cells.prefix().len() + cells.suffix(at).len() + cells.value(at).len();
         books.live.records -= 1;
         books.live.removed(bytes, apart.as_ref());
-        books.live.cells_resized(before, self.cells.capacity_bytes());
         if let Some(value) = apart {
             books.value_let_go(&value);
         }
@@ -226,7 +242,8 @@ impl Leaf {
     /// was moved into `self`.
     pub(super) fn level(&mut self, right: &mut Self, books: &mut Books) -> Option<Key> {
         let (total, before) = (self.len() + right.len(), self.capacity_bytes_with(right));
-        let wanted = if total <= LEAF_MERGED_MAX { total } else { total / 2 };
+        let merges = total <= LEAF_MERGED_MAX || self.len() == 0 || right.len() == 0;
+        let wanted = if merges { total } else { total / 2 };
         if let Some(missing) = wanted.checked_sub(self.len()) {
             let upper = right.split_off(missing);
             self.append(std::mem::replace(right, upper));

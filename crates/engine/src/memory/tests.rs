@@ -110,6 +110,30 @@ fn filled(count: u64, index: impl Fn(u64) -> u64) -> Tree {
 }
 
 #[test]
+fn runs_of_records_go_from_any_place_and_leave_the_others_and_a_view_whole() {
+    for (index, run) in [(scattered as fn(u64) -> u64, 4096), (|n| n, 4096), (|n| n, 45)] {
+        let mut tree = filled(30_000, index);
+        let mut keys: Vec<_> = (0..30_000).map(|n| key(index(n))).collect();
+        keys.sort();
+        let (view, all) = (SharedNode::clone(tree.root()), keys.clone());
+        for round in 0.. {
+            let start = [0, keys.len() / 3, keys.len().saturating_sub(run)][round % 3];
+            let gone: Vec<_> = keys.drain(start..keys.len().min(start + run)).collect();
+            tree.remove_all(&gone.iter().map(Vec::as_slice).collect::<Vec<_>>());
+            assert!(gone.iter().all(|key| tree.get(key).is_none()));
+            if run > 100 || round % 50 == 0 || keys.is_empty() {
+                assert_eq!(audit(&tree).records, keys.len() as u64);
+            }
+            if keys.is_empty() {
+                break;
+            }
+        }
+        assert_eq!((tree.live().leaves, tree.live().inners), (1, 0));
+        assert!(all.iter().all(|key| super::tree::get(&view, key).is_some()));
+    }
+}
+
+#[test]
 fn ascending_keys_fill_the_leaves() {
     let mut tree = Tree::new(Reclaim::new());
     for n in 0..50_000_u64 {

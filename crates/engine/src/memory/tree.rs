@@ -193,10 +193,30 @@ impl Tree {
         // Looks first, so that nodes which a view holds are not copied for nothing.
         let located = self.locate(&Probe::hashed(key, hash), guess);
         let Located { path, at: Some(_), .. } = located else { return };
-        if self.remove_at(path, key) {
-            return;
+        if !self.remove_at(path, key) {
+            self.remove_run(path, 1);
         }
-        remove_below(&mut self.root, path, &mut self.books);
+    }
+
+    /// Removes those of `keys` that are there. Neighbours in a leaf go together, so that it is not
+    /// refilled from the next one, whose records are about to go as well.
+    pub(super) fn remove_all(&mut self, mut keys: &[&[u8]]) {
+        while let [first, others @ ..] = keys {
+            let Located { leaf, at, path } = self.locate(&Probe::new(first), None);
+            let Some(at) = at else {
+                keys = others;
+                continue;
+            };
+            let follows = |(key, at): &(&&[u8], usize)| leaf.cells().is_at(*at, key);
+            let more = others.iter().zip(at + 1..).take_while(follows).count();
+            self.remove_run(path, 1 + more);
+            keys = others.split_at(more).1;
+        }
+    }
+
+    /// Removes `count` records of a leaf, from the end of `path` on.
+    fn remove_run(&mut self, path: Path, count: usize) {
+        remove_below(&mut self.root, path, count, &mut self.books);
         // An inner root with a single child is replaced by that child.
         while let Node::Inner(inner) = own(&mut self.root, &mut self.books) {
             if inner.len() > 1 {
@@ -378,19 +398,23 @@ fn insert_below(
     }
 }
 
-/// Removes the record at the end of `path`; true when `node` has too few children or records
-/// afterwards.
-fn remove_below(node: &mut SharedNode, mut path: Path, books: &mut Books) -> bool {
+/// Removes `count` records from the end of `path` on; true when `node` has too few children or
+/// records afterwards.
+fn remove_below(node: &mut SharedNode, mut path: Path, count: usize, books: &mut Books) -> bool {
     let at = path.next_place();
     match own(node, books) {
         Node::Inner(inner) => {
-            if remove_below(inner.child_mut(at), path, books) {
+            if remove_below(inner.child_mut(at), path, count, books) {
                 inner.mend(at, books);
             }
             inner.is_scant()
         }
         Node::Leaf(leaf) => {
-            leaf.remove(at, books);
+            if count == leaf.len() {
+                leaf.clear(books);
+            } else {
+                (at..at + count).rev().for_each(|at| leaf.remove(at, books));
+            }
             leaf.is_scant()
         }
     }

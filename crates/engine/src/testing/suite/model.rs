@@ -182,7 +182,8 @@ pub fn random_operations_equal_the_model(open: Open<'_>, seed: u64) {
         let deletes = if step / 1_500 % 2 == 0 { 15 } else { 60 };
         match run.dice.below(120) {
             roll if roll < deletes => run.delete(),
-            0..84 => run.put(),
+            0..83 => run.put(),
+            83 => run.delete_run(),
             84..90 => run.hinted(),
             90..96 => run.end_batch(),
             96..99 => run.look(),
@@ -255,6 +256,25 @@ impl Run {
         self.in_batch = true;
         self.assert_replaced(&key);
         assert!(self.engine.get(&key).expect("get").is_none(), "{}", self.at());
+    }
+
+    /// Deletes neighbours, among which one may be left out, and another key may come.
+    fn delete_run(&mut self) {
+        let (from, count) = (self.dice.key(), 1 + self.dice.index(40));
+        let mut keys: Vec<_> =
+            self.model.range(from..).take(count).map(|it| it.0.clone()).collect();
+        keys.insert(self.dice.index(keys.len() + 1), self.dice.key());
+        let kept = (self.dice.below(2) == 0).then(|| keys.remove(self.dice.index(keys.len())));
+        let all: Vec<&[u8]> = keys.iter().map(Vec::as_slice).collect();
+        self.engine.delete_all(&all).expect("delete");
+        self.in_batch |= !keys.is_empty();
+        for key in &keys {
+            self.model.remove(key);
+            self.plain.remove(key);
+        }
+        for key in keys.iter().chain(&kept) {
+            self.assert_replaced(key);
+        }
     }
 
     /// Changes keys after a hint and before they are read: a hint is no promise.
