@@ -58,6 +58,8 @@ pub(crate) struct LargeReply {
     head: Vec<u8>,
     /// The end of a string that was begun.
     string: Option<Bytes>,
+    /// Items of all levels that were taken.
+    items: usize,
 }
 
 impl LargeReply {
@@ -71,7 +73,12 @@ impl LargeReply {
             }
             reply => Level::Items(vec![reply].into_iter()),
         };
-        Self { protocol, levels: vec![(first, 0)], spent: None, head, string: None }
+        Self { protocol, levels: vec![(first, 0)], spent: None, head, string: None, items: 0 }
+    }
+
+    /// How many items were encoded so far, at any depth.
+    pub(crate) fn items(&self) -> usize {
+        self.items
     }
 
     /// Appends the next part, until `out` has about `bytes`; false when nothing is left.
@@ -90,6 +97,7 @@ impl LargeReply {
             }
             let Some((level, taken)) = self.levels.last_mut() else { return false };
             *taken += 1;
+            self.items += 1;
             match level.next() {
                 Some(reply) => self.begin(out, reply),
                 None if self.spent.as_ref().is_none_or(|(_, most)| *most < *taken) => {

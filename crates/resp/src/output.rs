@@ -21,6 +21,9 @@ pub(crate) const PIECE_BYTES: usize = 256 * 1024;
 const ENCODED_BYTES: usize = BUFFER_KEPT_BYTES_MAX / 2;
 /// This much is encoded in one turn, so that other connections don't wait long.
 const TURN_BYTES_MAX: usize = 4 * ENCODED_BYTES;
+/// Encoding and freeing an item counts as so many bytes besides. Another client's write takes
+/// several turns of the loop, and waits in each.
+const ITEM_BYTES: usize = 128;
 
 /// Shared bytes of this size get a piece of their own. Shorter ones are cheaper to copy.
 const SHARED_BYTES_MIN: usize = BUFFER_BYTES;
@@ -150,11 +153,13 @@ impl Output {
         self.add_piece(Piece::Large(Box::new(reply), bytes));
     }
 
-    /// Encodes the next part of a large reply; false if the first piece is something else.
-    fn encode_next(&mut self) -> bool {
-        let Some(Piece::Large(reply, left)) = self.full.front_mut() else { return false };
-        let mut piece = self.server.take_buffer();
+    /// Encodes the next part of a large reply; returns what that counts in a turn, or 0 if the
+    /// first piece is something else.
+    fn encode_next(&mut self) -> usize {
+        let Some(Piece::Large(reply, left)) = self.full.front_mut() else { return 0 };
+        let (mut piece, items) = (self.server.take_buffer(), reply.items());
         let goes_on = reply.put_next(&mut piece, ENCODED_BYTES);
+        let work = ENCODED_BYTES + ITEM_BYTES * (reply.items() - items);
         let before = *left;
         *left = if goes_on { left.saturating_sub(piece.len()) } else { 0 };
         let gone = before - *left;
@@ -164,7 +169,7 @@ impl Output {
         self.full_bytes = self.full_bytes + piece.len() - gone;
         self.full_capacity = self.full_capacity + piece.capacity() - gone;
         self.full.push_front(Piece::Own(piece));
-        true
+        work
     }
 
     /// Makes room for a large reply at once: growing step by step would take up to twice as much.
@@ -196,13 +201,12 @@ impl Output {
     ) -> Poll<io::Result<()>> {
         let mut encoded = 0;
         loop {
-            if encoded >= TURN_BYTES_MAX {
+            // What is encoded is sent in the same turn.
+            if encoded >= TURN_BYTES_MAX && matches!(self.full.front(), Some(Piece::Large(..))) {
                 self.server.env.tasks.wake_later(cx.waker());
                 return Poll::Pending;
             }
-            if self.encode_next() {
-                encoded += ENCODED_BYTES;
-            }
+            encoded += self.encode_next();
             let piece = self.full.front().map_or(&self.last[..], Piece::bytes);
             let Some(unsent) = piece.get(self.sent..).filter(|bytes| !bytes.is_empty()) else {
                 if self.give_first_back() {
