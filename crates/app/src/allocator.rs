@@ -34,6 +34,9 @@ const FIXED: [(&str, u32); 3] = [
 /// Each thread has an arena, and what it frees there is of no use to the others. With little memory
 /// that matters more than threads that wait for a common one.
 const ONE_ARENA: (&str, u32) = ("glibc.malloc.arena_max", 1);
+/// Otherwise there are eight for each processor. A node has more threads than two processors get,
+/// and one of them would share the loop's.
+const OWN_ARENAS: (&str, u32) = (ONE_ARENA.0, 64);
 const LITTLE_MEMORY_BYTES: u64 = 1 << 30;
 const HUGE_PAGES: &str = "glibc.malloc.hugetlb";
 const ASKING: &str = "glibc.malloc.hugetlb=1";
@@ -49,12 +52,15 @@ pub(crate) fn tune() {
     }
     let policy = std::fs::read_to_string(POLICY).unwrap_or_default();
     let set = std::env::var_os(TUNABLES);
-    let shares =
-        memory::in_all() <= LITTLE_MEMORY_BYTES && std::env::var_os("MALLOC_ARENA_MAX").is_none();
-    let wanted = FIXED.into_iter().chain(shares.then_some(ONE_ARENA));
+    let arenas = std::env::var_os("MALLOC_ARENA_MAX").is_none().then(|| arenas(memory::in_all()));
+    let wanted = FIXED.into_iter().chain(arenas);
     let Some(tunables) = tunables(wanted, &policy, set.as_deref(), has_them()) else { return };
     let Err(error) = start_again(&tunables);
     tracing::debug!(%error, "the allocator is not tuned");
+}
+
+fn arenas(memory_bytes: u64) -> (&'static str, u32) {
+    if memory_bytes <= LITTLE_MEMORY_BYTES { ONE_ARENA } else { OWN_ARENAS }
 }
 
 /// True for a binary that has capabilities or another owner's rights. glibc removes the tunables
@@ -127,6 +133,14 @@ mod tests {
         let tunables =
             tunables(FIXED, policy, Some(OsStr::new(&set)), has_them)?.into_string().unwrap();
         Some(tunables.strip_prefix(USUAL).unwrap().trim_start_matches(':').to_owned())
+    }
+
+    #[test]
+    fn threads_share_an_arena_only_where_memory_is_small() {
+        let with = |bytes, set: &str| tunables([arenas(bytes)], "", Some(OsStr::new(set)), true);
+        assert_eq!(with(1 << 30, "").unwrap(), "glibc.malloc.arena_max=1");
+        assert_eq!(with(2 << 30, "").unwrap(), "glibc.malloc.arena_max=64");
+        assert_eq!(with(1 << 30, "glibc.malloc.arena_max=4"), None);
     }
 
     #[test]

@@ -46,6 +46,11 @@ pub trait Tasks: Send + Sync {
     fn background_lane(&self, name: &str) -> Box<dyn Lane> {
         self.lane(name)
     }
+    /// Opens a lane for long jobs that gather much memory. They must not make the thread that
+    /// submits them wait for the allocator.
+    fn gathering_lane(&self, name: &str) -> Box<dyn Lane> {
+        self.lane(name)
+    }
     /// The resources that this process has used. `None` if they are not known, or mean nothing
     /// because several nodes share the process (in the simulator).
     fn usage(&self) -> Option<Usage> {

@@ -5,7 +5,7 @@ use std::future::Future as _;
 use std::pin::pin;
 use std::sync::mpsc::{Sender, channel};
 use std::task::{Context, Waker};
-use std::thread::{self, JoinHandle};
+use std::thread::{self, JoinHandle, ScopedJoinHandle};
 use std::time::Duration;
 
 use super::usage;
@@ -37,6 +37,34 @@ struct RealLane {
     thread: Option<JoinHandle<()>>,
 }
 
+/// A lane that starts a thread for each job.
+///
+/// glibc caches the small chunks that a thread frees, also those of other threads' arenas. A list
+/// that begins in such a chunk stays in that arena, and holds its lock whenever it grows and is
+/// copied: with a million elements, that stops the other thread for tens of milliseconds. A new
+/// thread has no such chunks.
+#[derive(Debug)]
+struct GatheringLane(RealLane);
+
+impl Lane for GatheringLane {
+    fn submit(&self, job: Job) {
+        self.0.submit(Box::new(move || {
+            let name = thread::current().name().unwrap_or_default().to_owned();
+            let mut job = Some(job);
+            thread::scope(|scope| {
+                let run = || job.take().into_iter().for_each(|job| job());
+                let started = thread::Builder::new().name(name).spawn_scoped(scope, run);
+                // Only an explicit join waits until the thread has given its arena back.
+                if let Ok(Err(panic)) = started.map(ScopedJoinHandle::join) {
+                    std::panic::resume_unwind(panic);
+                }
+            });
+            // No thread could be started.
+            job.into_iter().for_each(|job| job());
+        }));
+    }
+}
+
 impl Tasks for RealTasks {
     fn spawn(&self, task: Task) {
         // The handle is dropped: a task ends by itself, or with the runtime.
@@ -65,6 +93,10 @@ impl Tasks for RealTasks {
                 tracing::debug!(%error, "a background thread keeps its normal priority");
             }
         }))
+    }
+
+    fn gathering_lane(&self, name: &str) -> Box<dyn Lane> {
+        Box::new(GatheringLane(RealLane::start(name, || {})))
     }
 
     fn usage(&self) -> Option<Usage> {
@@ -105,5 +137,27 @@ impl Drop for RealLane {
             // The panic was already reported on that thread.
             drop(thread.join());
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeSet;
+
+    use super::*;
+
+    #[test]
+    fn jobs_that_gather_run_in_order_and_each_on_a_thread_of_its_own() {
+        let (lane, (done, all)) = (RealTasks.gathering_lane("gathers"), channel());
+        for number in 0..20 {
+            let done = done.clone();
+            lane.submit(Box::new(move || done.send((number, thread::current())).unwrap()));
+        }
+        drop(lane);
+        let (numbers, threads): (Vec<_>, Vec<_>) = all.try_iter().unzip();
+        assert_eq!(numbers, Vec::from_iter(0..20));
+        assert!(threads.iter().all(|thread| thread.name() == Some("gathers")));
+        let ids: BTreeSet<_> = threads.iter().map(|thread| format!("{:?}", thread.id())).collect();
+        assert_eq!(ids.len(), 20);
     }
 }
