@@ -254,7 +254,7 @@ const DATA: Family = Family {
             "SIZE",
             "Refuse writes that grow the data when they take more memory than this. Among members \
              that keep their data in memory, the lowest limit counts for all. With either \
-             engine, it also limits a large STORE or COPY. At least 1mb. \
+             engine, it also limits large replies, STORE and COPY. At least 1mb. \
              Default: three quarters of the memory that the machine or the cgroup has.",
         ),
         Flag::value(
