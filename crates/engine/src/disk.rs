@@ -369,6 +369,8 @@ impl Engine for DiskEngine {
         if self.is_only_recent(key)? {
             // The next write of the key must not wait for the device to learn that it is absent.
             self.resident.cache.admit(key.into(), None);
+            // Nothing in the overlay will hide its mark, and the cache may forget it at any time.
+            self.resident.marks.turn_absent(key);
             return self.resident.recent.delete(key);
         }
         self.resident.recent.put_tombstone(key);

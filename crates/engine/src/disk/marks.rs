@@ -10,8 +10,9 @@
 //! Invariant: a mark describes the last put of its key, or the key was found absent and nothing was
 //! put since. Every put and delete passes here. The changes of the open batch are taken in when it
 //! ends, so that the batch never removes a mark that it is about to need. Until then the overlay,
-//! which is asked first, decides about their keys. Between batches, a caller that marks an absent
-//! key is told when another key has lost its mark for it.
+//! which is asked first, decides about their keys; one that leaves it without a tombstone needs
+//! [`Marks::turn_absent`]. Between batches, a caller that marks an absent key is told when another
+//! key has lost its mark for it.
 
 use std::hash::{BuildHasher, RandomState};
 
@@ -239,6 +240,19 @@ impl Marks {
         let placed = self.bucket_mut(bucket).map(|bucket| put(bucket, tag, Mark::Absent));
         self.placed += u64::from(placed == Some(Placed::Free));
         placed == Some(Placed::DrivingOut)
+    }
+
+    /// If `key` has a mark, that says at once that it is absent. No other mark is lost.
+    pub(super) fn turn_absent(&mut self, key: &[u8]) {
+        if !self.may_have(key) {
+            return;
+        }
+        let Identity { bucket, tag } = self.identity(key);
+        if let Some(bucket) = self.bucket_mut(bucket)
+            && let Some(at) = position(bucket, tag)
+        {
+            set_mark(bucket, at, Mark::Absent);
+        }
     }
 
     /// Notes the first byte of `key`. False for the empty key, which is never marked.

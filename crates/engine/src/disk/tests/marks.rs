@@ -192,3 +192,23 @@ fn whose_mark_gives_way_to_a_new_key_is_read_ahead() {
         engine.background_mut().unwrap().release();
     }
 }
+
+#[test]
+fn records_that_were_never_flushed_are_absent_in_the_batch_that_deletes_them() {
+    let dir = tempfile::tempdir().unwrap();
+    let options = DiskOptions { flush_bytes: 16 << 20, ..SMALL };
+    let mut engine = Attended::inline(fresh(dir.path(), options));
+    engine.put(b"below", Bytes::new()).unwrap();
+    engine.write(1).unwrap();
+    engine.rest().unwrap();
+    // More than the cache of records remembers.
+    let keys: Vec<_> = (0..2000).map(plain_key).collect();
+    for key in &keys {
+        engine.put(key, Bytes::new()).unwrap();
+        engine.mark_plain(key);
+    }
+    engine.write(2).unwrap();
+    keys.iter().for_each(|key| engine.delete(key).unwrap());
+    let is_absent = |key: &&Vec<u8>| matches!(engine.replaced(key).unwrap(), Replaced::Absent);
+    assert_eq!(keys.iter().filter(is_absent).count(), keys.len());
+}
