@@ -5,6 +5,7 @@
 
 pub mod codec;
 pub mod configuration;
+mod exact;
 pub mod group;
 pub mod id;
 mod lease;

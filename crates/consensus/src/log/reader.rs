@@ -10,6 +10,7 @@ use super::batch::LogEntry;
 use super::error::{Context, LogError};
 use super::record::{HEADER_BYTES, Header, Place, RecordKind};
 use super::segment;
+use crate::exact::read_exact;
 use crate::id::{GroupId, Index, Term};
 use crate::planted::{self, Planted};
 
@@ -123,20 +124,4 @@ fn read_range(file: &dyn DiskFile, start: u32, end: u32) -> std::io::Result<Byte
     let mut bytes = vec![0; (end - start) as usize];
     read_exact(file, &mut bytes, u64::from(start))?;
     Ok(Bytes::from(bytes))
-}
-
-/// Fills `bytes` from `offset` on.
-pub(super) fn read_exact(
-    file: &dyn DiskFile,
-    bytes: &mut [u8],
-    offset: u64,
-) -> std::io::Result<()> {
-    let mut done = 0;
-    while let Some(rest) = bytes.get_mut(done..).filter(|rest| !rest.is_empty()) {
-        match file.read_at(rest, offset + done as u64)? {
-            0 => return Err(std::io::ErrorKind::UnexpectedEof.into()),
-            n => done += n,
-        }
-    }
-    Ok(())
 }

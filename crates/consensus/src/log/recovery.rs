@@ -25,7 +25,7 @@ use super::error::{Context, LogError};
 use super::files::SegmentFiles;
 use super::index::Sink;
 use super::manifest::{MANIFEST, Manifest};
-use super::reader::{LogReader, Wanted, read_exact};
+use super::reader::{LogReader, Wanted};
 use super::record::{HEADER_BYTES, Position, RecordKind, record_bytes};
 use super::replay::Replay;
 use super::segment::{self, OpenSegment, SEGMENT_HEADER_BYTES, SegmentName, read_header};
@@ -33,6 +33,7 @@ use super::state::STATE_BYTES;
 use super::torn_write::{CutReason, Verdict, classify_end};
 use super::walk::Walk;
 use super::{Cut, LogConfig};
+use crate::exact::read_exact;
 use crate::id::GroupId;
 
 /// The size of a segment is a multiple of this.

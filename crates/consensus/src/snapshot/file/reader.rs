@@ -6,6 +6,7 @@ use quorate_env::DiskFile;
 use super::{CHUNK_BYTES_MAX, FORMAT, HEADER_BYTES_MAX, MAGIC, SnapshotError, chunk_sum};
 use crate::codec::Reader;
 use crate::configuration::Configuration;
+use crate::exact::read_exact;
 use crate::tail::SnapshotMark;
 use crate::{GroupId, Index, Term};
 
@@ -70,14 +71,18 @@ impl SnapshotReader {
     }
 
     fn read(&mut self, len: usize) -> Result<Bytes, SnapshotError> {
-        let read = match &mut self.source {
-            Source::File(file) => read_exactly(&**file, self.offset, len),
-            Source::Pieces(unread) => {
-                Ok((len <= unread.len()).then(|| unread.split_to(len).freeze()))
+        let bytes = match &mut self.source {
+            Source::File(file) => {
+                let mut bytes = vec![0; len];
+                match read_exact(&**file, &mut bytes, self.offset) {
+                    Ok(()) => Some(bytes.into()),
+                    Err(error) if error.kind() == std::io::ErrorKind::UnexpectedEof => None,
+                    Err(error) => return Err(self.failed(error)),
+                }
             }
+            Source::Pieces(unread) => (len <= unread.len()).then(|| unread.split_to(len).freeze()),
         };
-        let read = read.map_err(|source| self.failed(source))?;
-        let bytes = read.ok_or_else(|| self.damage("ends too early"))?;
+        let bytes = bytes.ok_or_else(|| self.damage("ends too early"))?;
         self.offset += len as u64;
         Ok(bytes)
     }
@@ -159,19 +164,6 @@ impl SnapshotReader {
         self.bytes += len as u64;
         Ok(Some(chunk))
     }
-}
-
-/// `None` if the file ends before.
-fn read_exactly(file: &dyn DiskFile, offset: u64, len: usize) -> std::io::Result<Option<Bytes>> {
-    let mut bytes = vec![0; len];
-    let mut done = 0;
-    while let Some(rest) = bytes.get_mut(done..).filter(|rest| !rest.is_empty()) {
-        match file.read_at(rest, offset + done as u64)? {
-            0 => return Ok(None),
-            read => done += read,
-        }
-    }
-    Ok(Some(bytes.into()))
 }
 
 /// Reads a snapshot from its pieces, without a file. It holds two chunks at most.

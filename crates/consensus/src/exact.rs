@@ -1,0 +1,19 @@
+//! Reads of files that give all that was asked for, or fail.
+
+use quorate_env::DiskFile;
+
+/// Fills `bytes` from `offset` on. `UnexpectedEof` if the file ends before.
+pub(crate) fn read_exact(
+    file: &dyn DiskFile,
+    bytes: &mut [u8],
+    offset: u64,
+) -> std::io::Result<()> {
+    let mut done = 0;
+    while let Some(rest) = bytes.get_mut(done..).filter(|rest| !rest.is_empty()) {
+        match file.read_at(rest, offset + done as u64)? {
+            0 => return Err(std::io::ErrorKind::UnexpectedEof.into()),
+            n => done += n,
+        }
+    }
+    Ok(())
+}
