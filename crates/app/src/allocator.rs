@@ -34,8 +34,8 @@ const FIXED: [(&str, u32); 3] = [
 /// Each thread has an arena, and what it frees there is of no use to the others. With little memory
 /// that matters more than threads that wait for a common one.
 const ONE_ARENA: (&str, u32) = ("glibc.malloc.arena_max", 1);
-/// Otherwise there are eight for each processor. A node has more threads than two processors get,
-/// and one of them would share the loop's.
+/// Enough for each thread to have its own. glibc's default is eight per processor, so on two
+/// processors a worker would share the loop's arena, and its lock.
 const OWN_ARENAS: (&str, u32) = (ONE_ARENA.0, 64);
 const LITTLE_MEMORY_BYTES: u64 = 1 << 30;
 const HUGE_PAGES: &str = "glibc.malloc.hugetlb";

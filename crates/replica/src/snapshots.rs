@@ -55,7 +55,7 @@ impl Replica {
         let pause = if self.lacks_room_for_snapshot() { 12 * RETRY } else { RETRY };
         let failed = self.snapshots.failed;
         let recently = failed.is_some_and(|failed| now.since(failed.at) < pause);
-        // Without a pause, or new writes would take the room that the deletions have made.
+        // If the state has shrunk, retry at once: otherwise new writes take the freed room.
         let may_fit = failed.is_some_and(|failed| state_bytes < failed.state_bytes / 4 * 3);
         let is_due =
             wanted || (has_grown && is_replayed) || self.is_snapshot_due_for_room(log_bytes);

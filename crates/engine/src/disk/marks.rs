@@ -242,7 +242,8 @@ impl Marks {
         placed == Some(Placed::DrivingOut)
     }
 
-    /// If `key` has a mark, that says at once that it is absent. No other mark is lost.
+    /// Changes the mark of `key`, if it has one, to absent, before the batch ends. No other mark is
+    /// lost.
     pub(super) fn turn_absent(&mut self, key: &[u8]) {
         if !self.may_have(key) {
             return;

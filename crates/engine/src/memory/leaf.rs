@@ -242,6 +242,7 @@ impl Leaf {
     /// was moved into `self`.
     pub(super) fn level(&mut self, right: &mut Self, books: &mut Books) -> Option<Key> {
         let (total, before) = (self.len() + right.len(), self.capacity_bytes_with(right));
+        // An empty leaf is not refilled: after a run of deletions, its neighbour often goes next.
         let merges = total <= LEAF_MERGED_MAX || self.len() == 0 || right.len() == 0;
         let wanted = if merges { total } else { total / 2 };
         if let Some(missing) = wanted.checked_sub(self.len()) {
