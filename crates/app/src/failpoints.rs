@@ -14,6 +14,7 @@
 use std::collections::BTreeMap;
 use std::fs::{File, OpenOptions};
 use std::io::{self, IoSlice, Write as _};
+use std::ops::Range;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, PoisonError};
 
@@ -242,6 +243,14 @@ impl DiskFile for DyingFile {
 
     fn allocate(&self, len: u64) -> io::Result<()> {
         self.points.around(&self.name, "allocate", || self.file.allocate(len))
+    }
+
+    fn begin_allocation(&self, len: u64) -> io::Result<()> {
+        self.points.around(&self.name, "allocate", || self.file.begin_allocation(len))
+    }
+
+    fn continue_allocation(&self, range: Range<u64>) -> io::Result<()> {
+        self.points.around(&self.name, "fill", || self.file.continue_allocation(range))
     }
 
     fn set_len(&self, len: u64) -> io::Result<()> {

@@ -28,6 +28,7 @@
 mod ballast;
 mod batch;
 mod config;
+mod draft;
 mod encoder;
 mod error;
 mod files;

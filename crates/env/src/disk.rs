@@ -5,6 +5,7 @@
 //! its directory.
 
 use std::io;
+use std::ops::Range;
 use std::path::Path;
 
 use crate::blocks::Blocks;
@@ -47,6 +48,22 @@ pub trait DiskFile: Send {
     /// # Errors
     /// `StorageFull` when there is no space; then the length is unchanged.
     fn allocate(&self, len: u64) -> io::Result<()>;
+    /// Begins to allocate an empty file, for a caller that spreads the work over time. The file
+    /// gets the length `len`, and reads as zeros. It counts as allocated only where
+    /// [`DiskFile::continue_allocation`] has been.
+    ///
+    /// # Errors
+    /// As [`DiskFile::allocate`].
+    fn begin_allocation(&self, len: u64) -> io::Result<()> {
+        self.allocate(len)
+    }
+    /// Does the slow part of an allocation for `range`, to which nothing may have been written.
+    ///
+    /// # Errors
+    /// As [`DiskFile::allocate`], but the file may be shorter afterwards.
+    fn continue_allocation(&self, range: Range<u64>) -> io::Result<()> {
+        self.allocate(range.end)
+    }
     /// Takes disk space up to `len` and extends the file to it. The space is meant for others, once
     /// this file is cut. Unlike allocated space, it is not guaranteed for writes to this file.
     ///

@@ -14,7 +14,7 @@ type Duty = fn(&dyn Disk, &Path);
 
 /// Checks every rule for a disk, below `dir`. That is created if missing, and not cleaned up.
 pub fn check(disk: &dyn Disk, dir: &Path) {
-    let duties: [(&str, Duty); 20] = [
+    let duties: [(&str, Duty); 21] = [
         ("create_dir", directories_are_created_with_their_parents),
         ("missing", what_is_missing_is_not_found),
         ("create_new", a_new_file_is_empty_and_must_not_exist),
@@ -26,6 +26,7 @@ pub fn check(disk: &dyn Disk, dir: &Path) {
         ("beyond", reads_are_short_only_at_the_end),
         ("gap", a_gap_reads_as_zeros),
         ("allocate", allocating_extends_with_zeros_and_never_cuts),
+        ("steps", a_file_is_allocated_in_steps_of_any_size),
         ("set_len", setting_the_length_cuts_and_extends),
         ("shared", two_handles_see_one_file),
         ("list", a_listing_is_sorted_and_marks_directories),
@@ -195,6 +196,21 @@ pub fn allocating_extends_with_zeros_and_never_cuts(disk: &dyn Disk, dir: &Path)
         assert_eq!(file.len().expect("len"), 100_000, "after {len}");
     }
     assert_eq!(content(&*file).get(99_996..), Some(&b"tail"[..]));
+}
+
+/// [`DiskFile::begin_allocation`] sets the length, and no step changes it or what lies elsewhere.
+pub fn a_file_is_allocated_in_steps_of_any_size(disk: &dyn Disk, dir: &Path) {
+    let file = create(disk, &dir.join("file"));
+    file.begin_allocation(300_001).expect("begin");
+    file.continue_allocation(0..4).expect("continue");
+    write(&*file, b"head", 0);
+    for range in [4..8192, 8192..8192, 8192..200_000, 200_000..300_001] {
+        file.continue_allocation(range).expect("continue");
+        assert_eq!(file.len().expect("len"), 300_001);
+    }
+    let found = content(&*file);
+    assert_eq!(found.get(..4), Some(&b"head"[..]));
+    assert!(found.iter().skip(4).all(|byte| *byte == 0));
 }
 
 /// [`DiskFile::set_len`] removes what is behind the new length for good.

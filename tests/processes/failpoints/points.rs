@@ -19,6 +19,7 @@ pub(super) const ALONE: &[&str] = &[
     "log sync-dir",
     "log/#.log allocate",
     "log/#.log create",
+    "log/#.log fill",
     "log/#.log remove",
     "log/#.log set-len",
     "log/#.log sync",

@@ -8,9 +8,10 @@ use quorate_env::disk::is_short_of_files;
 use quorate_env::{Disk, DiskFile, Rng};
 
 use super::ballast::{self, Ballast};
+use super::draft::{CreateError, Draft, Progress, Stepped};
 use super::error::{Context, LogError};
 use super::manifest::{MANIFEST, Manifest, SEGMENTS_MAX};
-use super::segment::{self, CreateError, OpenSegment, SegmentName};
+use super::segment::{self, OpenSegment, SegmentName};
 
 /// See the module. It moves to its thread with each job, and returns with the answer.
 pub(super) struct SegmentFiles {
@@ -21,6 +22,8 @@ pub(super) struct SegmentFiles {
     file: Box<dyn DiskFile>,
     next_id: u64,
     ballast: Ballast,
+    /// The next segment, between two steps.
+    draft: Option<Draft>,
     /// The last segment could not be made because too many files are open.
     short_of_files: bool,
 }
@@ -38,8 +41,8 @@ pub(super) struct Revision {
     pub(super) seal: Vec<(u64, u32)>,
     /// Segments that are no longer needed.
     pub(super) remove: Vec<u64>,
-    /// The size of a new segment.
-    pub(super) create: Option<u32>,
+    /// How far the next segment is to be made.
+    pub(super) create: Option<Progress>,
     /// The unused segment that the new one replaces.
     pub(super) replaces: Option<u64>,
     /// What to do about the ballast.
@@ -66,12 +69,27 @@ impl SegmentFiles {
         ballast: Ballast,
     ) -> Self {
         let (disk, rng) = (Arc::clone(&env.disk), Arc::clone(&env.rng));
-        Self { disk, rng, dir, manifest, file, next_id, ballast, short_of_files: false }
+        Self {
+            disk,
+            rng,
+            dir,
+            manifest,
+            file,
+            next_id,
+            ballast,
+            draft: None,
+            short_of_files: false,
+        }
     }
 
     /// The state of the ballast.
     pub(super) fn ballast(&self) -> ballast::State {
         self.ballast.state
+    }
+
+    /// The segment that is begun but not complete.
+    pub(super) fn draft(&self) -> Option<Progress> {
+        self.draft.as_ref().map(Draft::progress)
     }
 
     /// True when no segment could be made because too many files are open, not because the disk is
@@ -85,7 +103,7 @@ impl SegmentFiles {
         &self.manifest.segments
     }
 
-    /// Makes the changes. Returns the new segment, if there is space for one.
+    /// Makes the changes. Returns the new segment, if there is space for one and it is complete.
     ///
     /// # Errors
     /// A write or an fsync failed: nobody knows what is on the disk until the next start.
@@ -120,8 +138,8 @@ impl SegmentFiles {
             // otherwise look like damage.
             self.remove_files(&revision.remove)?;
         }
-        let Some(bytes) = revision.create else { return Ok(None) };
-        let Some(created) = self.create(bytes)? else { return Ok(None) };
+        let Some(progress) = revision.create else { return Ok(None) };
+        let Some(created) = self.create_up_to(progress)? else { return Ok(None) };
         // Order matters: both in one step, because only the last segment may have no records.
         self.manifest.segments.retain(|segment| revision.replaces != Some(segment.id));
         self.adopt(&created)?;
@@ -131,16 +149,29 @@ impl SegmentFiles {
 
     /// Creates a segment that the manifest does not name yet; None when there is no space.
     pub(super) fn create(&mut self, bytes: u32) -> Result<Option<OpenSegment>, LogError> {
-        if self.manifest.segments.len() >= SEGMENTS_MAX {
-            return Ok(None);
-        }
-        let name = SegmentName { id: self.next_id, salt: self.rng.next_u64(), bytes, end: None };
-        self.next_id += 1;
-        let created = segment::create(&*self.disk, &self.dir, name);
+        self.create_up_to(Progress::whole(bytes))
+    }
+
+    /// Begins or continues the draft. None when it is not complete yet, or there is no space.
+    fn create_up_to(&mut self, progress: Progress) -> Result<Option<OpenSegment>, LogError> {
+        let draft = match self.draft.take() {
+            Some(draft) => Ok(draft),
+            None if self.manifest.segments.len() >= SEGMENTS_MAX => return Ok(None),
+            None => {
+                let (id, salt, bytes) = (self.next_id, self.rng.next_u64(), progress.bytes);
+                self.next_id += 1;
+                Draft::begin(&*self.disk, &self.dir, SegmentName { id, salt, bytes, end: None })
+            }
+        };
+        let stepped = draft.and_then(|it| it.step(&*self.disk, &self.dir, progress.filled_bytes));
         self.short_of_files =
-            matches!(&created, Err(CreateError::Later(error)) if is_short_of_files(error));
-        match created {
-            Ok(created) => Ok(Some(created)),
+            matches!(&stepped, Err(CreateError::Later(error)) if is_short_of_files(error));
+        match stepped {
+            Ok(Stepped::Whole(created)) => Ok(Some(created)),
+            Ok(Stepped::Draft(draft)) => {
+                self.draft = Some(draft);
+                Ok(None)
+            }
             Err(CreateError::Later(error)) => {
                 tracing::warn!(%error, "no new log segment yet; trying again later");
                 Ok(None)

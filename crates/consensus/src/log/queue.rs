@@ -5,6 +5,7 @@
 //! answer. So there are no locks, there is never a second write under way, and each fsync causes
 //! only one wake-up.
 
+pub(super) mod pace;
 mod room;
 
 use std::collections::{BTreeMap, VecDeque};
@@ -19,9 +20,11 @@ use quorate_env::disk::DirLock;
 use quorate_env::{Clock, Disk, Env, Lane, Mono};
 use tokio::sync::oneshot;
 
+use self::pace::Activity;
 use self::room::Next;
 use super::ballast;
 use super::batch::LogBatch;
+use super::draft::Progress;
 use super::encoder::END_BYTES;
 use super::error::{LogError, SubmitError, WriteFailure};
 use super::files::{Revision, SegmentFiles};
@@ -70,7 +73,8 @@ enum FilesState {
 #[derive(Debug)]
 enum Asked {
     Nothing,
-    /// A new segment. If there already is a spare that is too small, the new one replaces it.
+    /// A new segment, or a step towards it. If there already is a spare that is too small, the new
+    /// one is made in one step and replaces it.
     Segment(Option<OpenSegment>),
 }
 
@@ -105,6 +109,9 @@ pub(super) struct WriteQueue {
     durable: Position,
     /// The next segment, ready for use.
     spare: Option<OpenSegment>,
+    /// The next segment, while it is being made.
+    draft: Option<Progress>,
+    activity: Activity,
     /// After a failed attempt: when to ask for a spare again.
     spare_retry: Option<Mono>,
     /// True if the last attempt failed because too many files are open, not because the disk is
@@ -175,6 +182,8 @@ impl WriteQueue {
             // The file worker will bring one. Filling a whole segment with zeros would take longer
             // than everything else that a start waits for.
             spare: None,
+            draft: None,
+            activity: Activity::default(),
             spare_retry: None,
             short_of_files: false,
             ballast,
@@ -263,7 +272,9 @@ impl WriteQueue {
                 return true;
             }
         };
-        let took = self.writing_since.take().map(|since| self.clock.now().since(since));
+        let now = self.clock.now();
+        let took = self.writing_since.take().map(|since| now.since(since));
+        self.activity.written_at = now;
         match written {
             Written::Synced(fsync) => {
                 self.writer = WriterState::Idle(writer);
@@ -276,8 +287,7 @@ impl WriteQueue {
                 }
             }
             Written::Full(job) => {
-                let retry = self.clock.now() + self.config.retry_after;
-                self.writer = WriterState::Refused(writer, job, retry);
+                self.writer = WriterState::Refused(writer, job, now + self.config.retry_after);
             }
             Written::Failed(failure) => self.close(failure),
         }
@@ -295,6 +305,7 @@ impl WriteQueue {
             Some((files, Ok(created))) => {
                 self.short_of_files = files.is_short_of_files();
                 self.note_ballast(files.ballast());
+                self.draft = files.draft();
                 self.files = FilesState::Idle(files);
                 self.take_spare(created, asked);
             }
@@ -315,6 +326,10 @@ impl WriteQueue {
         // The spare may have been used while the file worker only removed segments. Then nobody had
         // asked for a new one.
         let Asked::Segment(outgrown) = asked else { return };
+        if self.draft.is_some() {
+            self.activity.filled_at = self.clock.now();
+            return;
+        }
         let Some(segment) = created else {
             self.spare = outgrown;
             self.spare_retry = Some(self.clock.now() + self.config.retry_after);
@@ -439,7 +454,10 @@ impl WriteQueue {
             (self.wanted, self.spare_retry) = (0, self.spare_retry.filter(|_| !due));
         }
         let create = match next {
-            Next::Make(bytes) if due || !remove.is_empty() => Some(bytes),
+            Next::Continue(draft) => self.next_step(draft),
+            Next::Make(bytes) if due || !remove.is_empty() => {
+                self.next_step(Progress { bytes, filled_bytes: 0 })
+            }
             Next::Make(_) | Next::IsThere | Next::IsTooMuch => None,
         };
         let ballast = self.ballast_needs();
@@ -454,7 +472,10 @@ impl WriteQueue {
             self.segments.0.remove(id);
         }
         let asked = if create.is_some() {
-            self.wanted = 0;
+            // The size of a draft was chosen earlier, and may be too small for what is wanted.
+            if self.draft.is_none() {
+                self.wanted = 0;
+            }
             Asked::Segment(self.spare.take())
         } else {
             Asked::Nothing

@@ -8,13 +8,11 @@
 //! ```
 
 use std::collections::BTreeMap;
-use std::io;
 use std::path::{Path, PathBuf};
 
-use quorate_env::disk::is_short_of_files;
-use quorate_env::{Disk, DiskFile, OpenMode};
+use quorate_env::DiskFile;
 
-use super::error::{Context, LogError};
+use super::error::LogError;
 use super::record::{Place, Position, u32_at, u64_at};
 
 /// The format of segments and manifest.
@@ -117,48 +115,6 @@ impl std::fmt::Debug for OpenSegment {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         self.name.fmt(f)
     }
-}
-
-/// Creates a segment's file: allocated, with its header, and durable. If it can't be finished, it
-/// is removed again if possible. Otherwise the next start removes it, because the manifest does not
-/// list it.
-pub(super) fn create(
-    disk: &dyn Disk,
-    dir: &Path,
-    name: SegmentName,
-) -> Result<OpenSegment, CreateError> {
-    let path = path(dir, name.id);
-    let synced = |file| match disk.sync_dir(dir) {
-        Err(error) if is_short_of_files(&error) => Err(CreateError::Later(error)),
-        other => other.at("sync directory", dir).map_err(CreateError::Failed).map(|()| file),
-    };
-    let created = fill(disk, &path, name).and_then(synced);
-    if let Err(CreateError::Later(_)) = created {
-        // The space is needed now. If this fails, the log tries again later anyway.
-        disk.remove(&path).unwrap_or_default();
-    }
-    created.map(|file| OpenSegment { name, path, file })
-}
-
-/// Why a segment wasn't created.
-#[derive(Debug)]
-pub(super) enum CreateError {
-    /// There is no space, or too many files are open. Nothing is lost: try again later.
-    Later(io::Error),
-    /// An fsync or a write failed: the log is poisoned.
-    Failed(LogError),
-}
-
-fn fill(disk: &dyn Disk, path: &Path, name: SegmentName) -> Result<Box<dyn DiskFile>, CreateError> {
-    let file = disk.open(path, OpenMode::CreateNew).map_err(CreateError::Later)?;
-    file.allocate(u64::from(name.bytes)).map_err(CreateError::Later)?;
-    let header = name.header();
-    match file.write_at(&[io::IoSlice::new(&header)], 0) {
-        Err(error) if super::error::is_full(&error) => return Err(CreateError::Later(error)),
-        other => other.at("write segment", path).map_err(CreateError::Failed)?,
-    }
-    file.sync_all().at("sync segment", path).map_err(CreateError::Failed)?;
-    Ok(file)
 }
 
 /// What the running log knows about a segment.

@@ -7,6 +7,7 @@ mod disk;
 mod format;
 mod full;
 mod model;
+mod pace;
 mod random;
 mod real;
 mod small;

@@ -2,6 +2,7 @@
 
 use std::fs::{self, File, OpenOptions, TryLockError};
 use std::io::{self, IoSlice};
+use std::ops::Range;
 use std::os::unix::fs::{FileExt as _, MetadataExt as _};
 use std::path::{Path, PathBuf};
 use std::sync::Once;
@@ -104,6 +105,23 @@ impl DiskFile for RealFile {
                 Err(failed(error))
             }
         }
+    }
+
+    fn begin_allocation(&self, len: u64) -> io::Result<()> {
+        write_in_place(&self.0);
+        match reserve(&self.0, len) {
+            Ok(()) => Ok(()),
+            // The zeros will take the space.
+            Err(Errno::OPNOTSUPP | Errno::NOSYS) => self.0.set_len(len),
+            Err(error) => {
+                self.0.set_len(0)?;
+                Err(failed(error))
+            }
+        }
+    }
+
+    fn continue_allocation(&self, range: Range<u64>) -> io::Result<()> {
+        self.fill_past_the_cache(range.start, range.end)
     }
 
     /// Reserved blocks that were never written stay with this file when it is copied.

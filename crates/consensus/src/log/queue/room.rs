@@ -3,6 +3,7 @@
 
 use super::{WriteQueue, WriterState};
 use crate::log::ballast;
+use crate::log::draft::Progress;
 use crate::log::encoder::END_BYTES;
 use crate::log::files::Handling;
 use crate::log::record::record_bytes;
@@ -27,6 +28,8 @@ pub(super) enum Next {
     IsTooMuch,
     /// Create it, with this size.
     Make(u32),
+    /// Go on with the one that is begun.
+    Continue(Progress),
 }
 
 impl WriteQueue {
@@ -50,6 +53,9 @@ impl WriteQueue {
 
     /// What to do about the next segment, once `removed` are gone.
     pub(super) fn next_segment(&self, removed: &[u64], groups: usize) -> Next {
+        if let Some(draft) = self.draft {
+            return Next::Continue(draft);
+        }
         let spare = self.spare.as_ref().map(|spare| spare.name);
         let needed = match self.wanted {
             0 => 0,

@@ -4,6 +4,7 @@
 
 use std::collections::BTreeMap;
 use std::io::{self, ErrorKind, IoSlice};
+use std::ops::Range;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard};
 
@@ -74,6 +75,8 @@ struct State {
     locks: Vec<PathBuf>,
     capacity: u64,
     operations: u64,
+    /// The zeros of all allocations.
+    filled_bytes: u64,
     /// From this operation on, everything fails.
     power_cut_at: Option<u64>,
     fail_syncs: bool,
@@ -142,6 +145,10 @@ impl FaultyDisk {
 
     pub(super) fn operations(&self) -> u64 {
         self.state().operations
+    }
+
+    pub(super) fn filled_bytes(&self) -> u64 {
+        self.state().filled_bytes
     }
 
     pub(super) fn cut_power_at(&self, operation: u64) {
@@ -352,6 +359,13 @@ impl DiskFile for File {
         let length = usize::try_from(len.max(have)).unwrap();
         state.inodes[self.inode].change(Change::Length(length));
         state.during()
+    }
+
+    fn continue_allocation(&self, range: Range<u64>) -> io::Result<()> {
+        let bytes = range.end - range.start;
+        self.write_at(&[IoSlice::new(&vec![0; usize::try_from(bytes).unwrap()])], range.start)?;
+        self.disk.state().filled_bytes += bytes;
+        Ok(())
     }
 
     fn set_len(&self, len: u64) -> io::Result<()> {

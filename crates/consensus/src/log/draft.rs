@@ -1,0 +1,116 @@
+//! A segment that is being made. Its file is filled with zeros in steps, so that writes of the log
+//! can use the device in between.
+//!
+//! The manifest does not name a draft, so the next start removes one that was left.
+
+use std::io;
+use std::path::Path;
+
+use quorate_env::disk::is_short_of_files;
+use quorate_env::{Disk, OpenMode};
+
+use super::error::{Context, LogError, is_full};
+use super::segment::{self, OpenSegment, SegmentName};
+
+/// Why a segment wasn't created.
+#[derive(Debug)]
+pub(super) enum CreateError {
+    /// There is no space, or too many files are open. Nothing is lost: try again later.
+    Later(io::Error),
+    /// An fsync or a write failed: the log is poisoned.
+    Failed(LogError),
+}
+
+/// A segment's size, and how much of it is filled.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) struct Progress {
+    pub(super) bytes: u32,
+    pub(super) filled_bytes: u32,
+}
+
+impl Progress {
+    /// A segment of `bytes` that is filled completely.
+    pub(super) fn whole(bytes: u32) -> Self {
+        Self { bytes, filled_bytes: bytes }
+    }
+}
+
+/// See the module.
+pub(super) struct Draft {
+    segment: OpenSegment,
+    filled_bytes: u32,
+}
+
+/// What a step leaves.
+pub(super) enum Stepped {
+    /// More steps are needed.
+    Draft(Draft),
+    /// The file is allocated, has its header, and is durable.
+    Whole(OpenSegment),
+}
+
+impl Draft {
+    /// Creates the file, and reserves its space.
+    pub(super) fn begin(
+        disk: &dyn Disk,
+        dir: &Path,
+        name: SegmentName,
+    ) -> Result<Self, CreateError> {
+        let path = segment::path(dir, name.id);
+        let file = disk.open(&path, OpenMode::CreateNew).map_err(CreateError::Later)?;
+        let reserved = file.begin_allocation(name.bytes.into());
+        let draft = Self { segment: OpenSegment { name, path, file }, filled_bytes: 0 };
+        match reserved {
+            Ok(()) => Ok(draft),
+            Err(error) => Err(draft.give_up(disk, CreateError::Later(error))),
+        }
+    }
+
+    pub(super) fn progress(&self) -> Progress {
+        Progress { bytes: self.segment.name.bytes, filled_bytes: self.filled_bytes }
+    }
+
+    /// Fills the file up to `filled_bytes`, and completes it if that is its end.
+    pub(super) fn step(
+        mut self,
+        disk: &dyn Disk,
+        dir: &Path,
+        filled_bytes: u32,
+    ) -> Result<Stepped, CreateError> {
+        let zeros = self.filled_bytes.into()..filled_bytes.into();
+        if let Err(error) = self.segment.file.continue_allocation(zeros) {
+            return Err(self.give_up(disk, CreateError::Later(error)));
+        }
+        self.filled_bytes = filled_bytes;
+        if filled_bytes < self.segment.name.bytes {
+            return Ok(Stepped::Draft(self));
+        }
+        match self.complete(disk, dir) {
+            Ok(()) => Ok(Stepped::Whole(self.segment)),
+            Err(error) => Err(self.give_up(disk, error)),
+        }
+    }
+
+    fn complete(&self, disk: &dyn Disk, dir: &Path) -> Result<(), CreateError> {
+        let OpenSegment { name, path, file } = &self.segment;
+        match file.write_at(&[io::IoSlice::new(&name.header())], 0) {
+            Err(error) if is_full(&error) => return Err(CreateError::Later(error)),
+            other => other.at("write segment", path).map_err(CreateError::Failed)?,
+        }
+        file.sync_all().at("sync segment", path).map_err(CreateError::Failed)?;
+        match disk.sync_dir(dir) {
+            Err(error) if is_short_of_files(&error) => Err(CreateError::Later(error)),
+            other => other.at("sync directory", dir).map_err(CreateError::Failed),
+        }
+    }
+
+    /// Frees the space, unless the device has failed.
+    fn give_up(self, disk: &dyn Disk, error: CreateError) -> CreateError {
+        drop(self.segment.file);
+        if let CreateError::Later(_) = error {
+            // If this fails, the next start removes the file.
+            disk.remove(&self.segment.path).unwrap_or_default();
+        }
+        error
+    }
+}

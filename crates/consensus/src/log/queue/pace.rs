@@ -1,0 +1,52 @@
+//! The pace at which the next segment is filled with zeros.
+//!
+//! A write of the log needs several turns of the device, and at each it would wait behind a piece
+//! of zeros. So while the log is written, the next segment is filled only as fast as the present
+//! one is used up.
+
+use std::time::Duration;
+
+use quorate_env::Mono;
+
+use super::WriteQueue;
+use crate::log::ballast;
+use crate::log::draft::Progress;
+
+/// The least that a step fills.
+pub(in crate::log) const STEP_BYTES: u32 = 128 * 1024;
+/// Beside few writes, steps are this far apart. A log without a write for so long is idle.
+pub(in crate::log) const REST: Duration = Duration::from_millis(10);
+/// The next segment is complete when this part of the present one is used. Up to there the largest
+/// entry still fits into the present one, so it never waits for zeros that were put off.
+const COMPLETE_AT_PART: u64 = 3;
+
+/// When the log last used the device.
+#[derive(Debug, Default)]
+pub(super) struct Activity {
+    pub(super) written_at: Mono,
+    pub(super) filled_at: Mono,
+}
+
+impl WriteQueue {
+    /// How far a segment should be filled by the next job; None when no step is due.
+    pub(super) fn next_step(&self, draft: Progress) -> Option<Progress> {
+        // Writes are waiting or refused until there is a spare. The ballast is filled after it.
+        if self.wanted > 0 || self.spare_retry.is_some() || self.ballast != ballast::State::Full {
+            return Some(Progress::whole(draft.bytes));
+        }
+        let (bytes, filled) = (u64::from(draft.bytes), u64::from(draft.filled_bytes));
+        let used = u64::from(self.tail.at.offset) + self.queued_bytes;
+        let owed = bytes.saturating_mul(COMPLETE_AT_PART * used) / u64::from(self.active.bytes);
+        if filled > 0 && owed <= filled && self.is_resting() {
+            return None;
+        }
+        let filled = owed.max(filled + 1).next_multiple_of(STEP_BYTES.into()).min(bytes);
+        Some(Progress { filled_bytes: u32::try_from(filled).unwrap_or(draft.bytes), ..draft })
+    }
+
+    fn is_resting(&self) -> bool {
+        let (now, Activity { written_at, filled_at }) = (self.clock.now(), &self.activity);
+        let is_in_use = self.writing_since.is_some() || now.since(*written_at) < REST;
+        is_in_use && now.since(*filled_at) < REST
+    }
+}

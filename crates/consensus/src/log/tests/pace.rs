@@ -1,0 +1,147 @@
+//! The next segment is filled in steps, at a pace that follows the writes.
+
+use std::io::ErrorKind;
+
+use super::disk::Crash;
+use super::model::{Oracle, open, submit};
+use super::world::{GROUP, World, drain, entries, entry, write};
+use crate::log::queue::pace::{REST, STEP_BYTES};
+use crate::log::{Log, LogBatch};
+
+const STEP: u64 = STEP_BYTES as u64;
+const SEGMENT_BYTES: u64 = 16 * STEP;
+
+fn world() -> World {
+    let mut world = World::new();
+    world.config.segment_bytes = SEGMENT_BYTES;
+    world
+}
+
+fn next(log: &Log, bytes: u64) -> LogBatch {
+    let entry = entry(log.last_index(GROUP).next().0, 1, usize::try_from(bytes).unwrap());
+    LogBatch { entries: vec![entry], ..entries(1, 1, 1) }
+}
+
+fn append(log: &mut Log, bytes: u64) {
+    write(log, next(log, bytes));
+}
+
+/// A log that has just moved to a segment of the usual size, and the zeros written before that.
+fn rotated(world: &World) -> (Log, u64) {
+    let (mut log, _) = world.open().unwrap();
+    drain(&mut log);
+    let before = world.disk.filled_bytes();
+    while world.segments().len() < 3 {
+        append(&mut log, 1000);
+    }
+    assert_eq!(log.stats().segments, 2, "the third one is not complete");
+    (log, before)
+}
+
+#[test]
+fn the_next_segment_is_filled_as_the_present_one_is_used_and_is_ready_long_before_its_end() {
+    let world = world();
+    let (mut log, before) = rotated(&world);
+    let mut used = 0;
+    while log.stats().segments < 3 {
+        let filled = world.disk.filled_bytes() - before;
+        assert!((3 * used..=4 * used + STEP).contains(&filled), "{filled} after {used}");
+        assert!(log.fits(SEGMENT_BYTES / 2), "a large entry would wait");
+        append(&mut log, 1000);
+        used += 1000;
+    }
+    assert!(used > SEGMENT_BYTES / 4, "{used}");
+    assert_eq!(world.disk.filled_bytes() - before, SEGMENT_BYTES);
+}
+
+#[test]
+fn beside_few_writes_there_is_one_step_for_each_rest() {
+    let world = world();
+    let (mut log, before) = rotated(&world);
+    for steps in 2..10 {
+        for _ in 0..2 {
+            world.pass(REST / 2);
+            append(&mut log, 10);
+        }
+        assert_eq!(world.disk.filled_bytes() - before, steps * STEP);
+    }
+}
+
+#[test]
+fn an_idle_log_completes_the_next_segment_without_a_rest() {
+    let world = world();
+    let (mut log, _) = rotated(&world);
+    world.pass(REST);
+    drain(&mut log);
+    assert_eq!(log.stats().segments, 3);
+}
+
+#[test]
+fn an_entry_that_needs_the_next_segment_has_it_completed_at_once() {
+    let world = world();
+    let (mut log, _) = rotated(&world);
+    let bytes = log.batch_bytes_max() - 100;
+    assert!(!log.has_room(bytes));
+    assert!(log.has_room(bytes));
+    append(&mut log, bytes);
+}
+
+#[test]
+fn a_draft_that_is_too_small_for_an_entry_is_replaced() {
+    let world = world();
+    let (mut log, _) = world.open().unwrap();
+    // Segments of a sixteenth of this.
+    log.keep_within(16 * 4 * STEP);
+    drain(&mut log);
+    while world.segments().len() < 3 {
+        append(&mut log, 1000);
+    }
+    assert_eq!((log.stats().segments, log.usual_bytes()), (2, 4 * STEP));
+    assert!(!log.has_room(8 * STEP));
+    assert!(log.has_room(8 * STEP));
+    assert_eq!((log.stats().segments, world.segments().len()), (3, 3));
+}
+
+#[test]
+fn a_draft_without_space_for_its_zeros_is_removed_and_made_again_later() {
+    let world = world();
+    let (mut log, _) = rotated(&world);
+    world.disk.fail_writes(Some(ErrorKind::StorageFull));
+    world.pass(REST);
+    drain(&mut log);
+    assert!(log.is_disk_full() && log.failure().is_none());
+    assert_eq!(world.segments().len(), 2);
+
+    world.disk.fail_writes(None);
+    world.pass(world.config.retry_after);
+    append(&mut log, 10);
+    assert!(!log.is_disk_full());
+    assert_eq!(log.stats().segments, 3);
+}
+
+#[test]
+fn power_lost_between_or_within_steps_loses_nothing_and_leaves_no_draft() {
+    let run = |world: &World, oracle: &mut Oracle| {
+        let Ok((mut log, ..)) = open(world) else { return };
+        for _ in 0..8 {
+            let batch = next(&log, 150_000);
+            if !submit(&mut log, oracle, batch) {
+                return;
+            }
+        }
+    };
+    let whole = world();
+    run(&whole, &mut Oracle::default());
+    assert_eq!(whole.segments().len(), 3);
+    for operation in 1..=whole.disk.operations() {
+        for crash in [Crash::Kill, Crash::Power, Crash::Torn(500)] {
+            let (world, mut oracle) = (world(), Oracle::default());
+            world.disk.cut_power_at(operation);
+            run(&world, &mut oracle);
+            world.disk.crash(crash);
+            let (log, found, _) = open(&world).unwrap();
+            oracle.check(&found);
+            assert_eq!(world.segments().len() as u64, log.stats().segments, "{operation}");
+        }
+    }
+}
