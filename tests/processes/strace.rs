@@ -59,12 +59,12 @@ impl Strace {
         Self::attach(process, thread, "pread64", &format!("delay_enter={}", by.as_micros()))
     }
 
-    /// `None` when there is no such thread any more, or not yet.
+    /// Attaches to all threads of this name. `None` when there is none any more, or not yet.
     fn attach(process: u32, thread: &str, calls: &str, fault: &str) -> Option<Self> {
-        let task = task(process, thread)?;
+        let tasks = tasks(process, thread).filter(|tasks| !tasks.is_empty())?;
         let seen = NamedTempFile::with_prefix("quorate-test-").unwrap();
         let strace = Command::new("strace")
-            .args(["-qq", "-e", &format!("trace={calls}"), "-p", &task, "-o"])
+            .args(["-qq", "-e", &format!("trace={calls}"), "-p", &tasks.join(","), "-o"])
             .arg(seen.path())
             .args(["-e", &format!("inject={calls}:{fault}")])
             .stdin(Stdio::null())
@@ -72,15 +72,15 @@ impl Strace {
             .stderr(Stdio::null())
             .spawn();
         let mut strace = Self { child: strace.unwrap(), seen };
-        let status = format!("/proc/{process}/task/{task}/status");
+        let status = |task| fs::read_to_string(format!("/proc/{process}/task/{task}/status"));
         let pid = format!("TracerPid:\t{}", strace.child.id());
         until("strace is attached", LIMIT, || {
-            let text = fs::read_to_string(&status).unwrap_or_default();
+            let text: String = tasks.iter().flat_map(status).collect();
             match strace.child.try_wait().unwrap() {
                 // It ends well when the thread has ended meanwhile, and badly when it could not
                 // attach.
                 Some(status) => Ok(status.success()),
-                None if text.lines().any(|line| line == pid) => Ok(true),
+                None if text.lines().filter(|line| *line == pid).count() == tasks.len() => Ok(true),
                 None => Err(text),
             }
         })
@@ -95,14 +95,13 @@ impl Strace {
     }
 }
 
-/// The id of a process' thread of this name.
-fn task(process: u32, thread: &str) -> Option<String> {
+/// The ids of a process' threads of this name.
+fn tasks(process: u32, thread: &str) -> Option<Vec<String>> {
     let tasks = fs::read_dir(format!("/proc/{process}/task")).ok()?;
-    let mut tasks = tasks.filter_map(|task| Some(task.ok()?.path()));
-    let found = tasks.find(|task| {
+    let found = tasks.filter_map(|task| Some(task.ok()?.path())).filter(|task| {
         fs::read_to_string(task.join("comm")).is_ok_and(|name| name.trim_end() == thread)
-    })?;
-    Some(found.file_name()?.to_str()?.to_owned())
+    });
+    found.map(|task| Some(task.file_name()?.to_str()?.to_owned())).collect()
 }
 
 impl Drop for Strace {

@@ -21,13 +21,15 @@ pub enum WorkKind {
 pub struct Work {
     /// Its kind.
     pub kind: WorkKind,
+    /// Writes may soon wait for it, so it must not run at a lower priority than they do.
+    pub is_urgent: bool,
     job: Box<dyn FnOnce() + Send>,
 }
 
 impl Work {
-    /// Work that calls `job`.
+    /// Work that calls `job`. A flush is urgent.
     pub fn new(kind: WorkKind, job: impl FnOnce() + Send + 'static) -> Self {
-        Self { kind, job: Box::new(job) }
+        Self { kind, is_urgent: kind == WorkKind::Flush, job: Box::new(job) }
     }
 
     /// Does the work. Afterwards call [`crate::Background::settle`].

@@ -1,6 +1,6 @@
 //! The worker threads on which replicas do what blocks. A node has one set for all its replicas.
 
-use quorate_engine::Engine;
+use quorate_engine::{Engine, Work, WorkKind};
 use quorate_env::{Lane, Tasks};
 
 /// The number of lanes that read from the device in parallel.
@@ -26,8 +26,20 @@ pub struct Lanes {
 
 /// The lanes for the background work of engines.
 pub(crate) struct EngineLanes {
-    pub(crate) flush: Box<dyn Lane>,
-    pub(crate) compact: Box<dyn Lane>,
+    flush: Box<dyn Lane>,
+    compact: Box<dyn Lane>,
+    /// A thread can't take back the priority that it has given up, so this is another one.
+    compact_urgently: Box<dyn Lane>,
+}
+
+impl EngineLanes {
+    pub(crate) fn lane_for(&self, work: &Work) -> &dyn Lane {
+        match work.kind {
+            WorkKind::Flush => &*self.flush,
+            WorkKind::Compact if work.is_urgent => &*self.compact_urgently,
+            WorkKind::Compact => &*self.compact,
+        }
+    }
 }
 
 impl std::fmt::Debug for Lanes {
@@ -42,6 +54,7 @@ impl Lanes {
         let engine = engine.background().map(|_| EngineLanes {
             flush: tasks.lane("engine-flush"),
             compact: tasks.background_lane("engine-compact"),
+            compact_urgently: tasks.lane("engine-compact"),
         });
         let readers = if engine.is_some() {
             (1..=DEVICE_READERS).map(|n| tasks.lane(&format!("engine-read-{n}"))).collect()

@@ -36,6 +36,8 @@ use crate::point::{self, Moment};
 const SEPARATED_BYTES: u32 = 1024;
 /// Runs merged into the first level at a time. Half as many would rewrite it twice as often.
 const RUNS_MERGED: u8 = 16;
+/// With this many sorted runs, compaction has fallen behind the flushes.
+pub(super) const RUNS_BEHIND: u64 = 22;
 /// From this many sorted runs on, flushes wait for compaction.
 pub(super) const RUNS_MAX: u64 = 32;
 /// The same limit while all tables are merged, which may take long.

@@ -4,7 +4,7 @@
 use std::sync::Arc;
 
 use super::DiskEngine;
-use super::base::{Changes, Compacted, Compaction, Figures};
+use super::base::{Changes, Compacted, Compaction, Figures, RUNS_BEHIND};
 use super::errors::is_full;
 use super::waste::Pace;
 use super::wire::Meta;
@@ -35,6 +35,8 @@ pub(super) struct Busy {
 pub(super) struct Wanted {
     pub(super) flush: bool,
     pub(super) compaction: bool,
+    /// Compaction has fallen behind, and the engine has not been at rest since.
+    pub(super) is_urgent: bool,
     pub(super) reopening: Reopening,
     /// Tombstones are purged as soon as this index is durable.
     pub(super) purge_from: Option<u64>,
@@ -123,13 +125,15 @@ impl DiskEngine {
             purges: self.wanted.purge_from.take_if(|index| *index <= self.durable).is_some(),
             recent: self.take_what_may_give_back(),
         };
-        Work::new(WorkKind::Compact, move || {
+        let mut work = Work::new(WorkKind::Compact, move || {
             // Only one step: the engine asks for the next one, unless it was dropped.
             let compacted = base.compact(&step);
             let figures = base.figures();
             drop((step, base));
             drop(done.send((Outcome::Compacted(compacted), figures)));
-        })
+        });
+        work.is_urgent = self.wanted.is_urgent;
+        work
     }
 
     /// The overlay, if the engine is at rest and has not yet checked what a flush of it would free.
@@ -147,6 +151,9 @@ impl DiskEngine {
         self.base.note_free(free_bytes);
         self.clock.quiet = self.clock.quiet.saturating_add(1);
         self.wanted.compaction |= self.clock.quiet.is_multiple_of(QUIET);
+        // Not as soon as it has caught up: a step keeps the priority with which it began, and the
+        // next one that starves may hold up flushes.
+        self.wanted.is_urgent &= self.clock.quiet < QUIET || self.figures.runs >= RUNS_BEHIND;
         let stats = self.stats();
         let passed = stats.passed_records.saturating_sub(self.clock.passed_at_purge);
         if passed > PASSED_PER_RECORD * (stats.records + PURGE_RECORDS) {
@@ -247,6 +254,7 @@ impl DiskEngine {
     pub(super) fn take_reports(&mut self) -> Result<(), EngineError> {
         while let Ok((outcome, figures)) = self.outcomes.1.try_recv() {
             self.figures = figures;
+            self.wanted.is_urgent |= figures.runs >= RUNS_BEHIND;
             match outcome {
                 Outcome::Flushed(result) => {
                     self.busy.flush = false;

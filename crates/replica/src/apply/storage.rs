@@ -17,7 +17,7 @@ pub(crate) mod state;
 use std::time::Duration;
 
 use quorate_consensus::{Configuration, Index, SnapshotMark};
-use quorate_engine::{Background, EngineError, WorkKind};
+use quorate_engine::{Background, EngineError};
 use quorate_keyspace::{Budget, Frozen, Thawed};
 
 use crate::apply::backlog::state::Backlog;
@@ -82,9 +82,8 @@ impl Replica {
     pub(crate) fn start_engine_work(&mut self) {
         let Some(lanes) = &self.lanes.engine else { return };
         while let Some(work) = self.machine.background().and_then(Background::take_work) {
-            let lane = if work.kind == WorkKind::Flush { &lanes.flush } else { &lanes.compact };
             let jobs = self.jobs.clone();
-            lane.submit(Box::new(move || {
+            lanes.lane_for(&work).submit(Box::new(move || {
                 work.run();
                 jobs.tell(Job::EngineWorked);
             }));

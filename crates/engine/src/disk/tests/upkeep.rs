@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use lsm_tree::AbstractTree as _;
 
-use super::super::base::RUNS_MAX;
+use super::super::base::{RUNS_BEHIND, RUNS_MAX};
 use super::*;
 
 /// fjall-rs/fjall#288, #257: with flushes ahead of compaction, the number of sorted runs is
@@ -39,6 +39,60 @@ fn flushes_wait_for_compaction_and_compaction_for_nobody() {
     compactions.into_iter().for_each(Work::run);
     attended.rest().unwrap();
     assert_eq!(attended.durable_applied(), 200);
+}
+
+/// Flushes once, and returns the compaction that is due, if any.
+fn flush_once(engine: &mut dyn Engine) -> Option<Work> {
+    engine.put(b"key", Bytes::from(vec![1; 2_000])).unwrap();
+    engine.write(engine.applied() + 1).unwrap();
+    let mut compaction = None;
+    while let Some(work) = engine.background_mut().unwrap().take_work() {
+        match work.kind {
+            WorkKind::Flush => work.run(),
+            WorkKind::Compact => compaction = Some(work),
+        }
+        engine.background_mut().unwrap().settle().unwrap();
+    }
+    compaction
+}
+
+/// Does all due work, from `first` on; tells of each compaction whether it was urgent.
+fn compact_all(engine: &mut dyn Engine, first: Option<Work>) -> Vec<bool> {
+    let (mut next, mut urgent) = (first, Vec::new());
+    while let Some(work) = next {
+        urgent.extend((work.kind == WorkKind::Compact).then_some(work.is_urgent));
+        work.run();
+        engine.background_mut().unwrap().settle().unwrap();
+        next = engine.background_mut().unwrap().take_work();
+    }
+    urgent
+}
+
+#[test]
+fn compaction_is_urgent_from_when_it_falls_behind_until_the_engine_is_at_rest() {
+    let dir = tempfile::tempdir().unwrap();
+    let mut engine = fresh(dir.path(), DiskOptions { flush_bytes: 1024, ..SMALL });
+    let keep_up = |engine: &mut dyn Engine, is_urgent: bool| {
+        for _ in 0..2 * RUNS_MAX {
+            let due = flush_once(engine);
+            let steps = compact_all(engine, due);
+            assert!(!steps.is_empty() && !steps.contains(&!is_urgent), "{steps:?}");
+            engine.background_mut().unwrap().tidy(u64::MAX);
+        }
+    };
+    keep_up(&mut *engine, false);
+
+    let starved = flush_once(&mut *engine);
+    while engine.stats().runs < RUNS_BEHIND {
+        assert!(flush_once(&mut *engine).is_none());
+    }
+    assert!(compact_all(&mut *engine, starved).starts_with(&[false, true]));
+    keep_up(&mut *engine, true);
+
+    for _ in 0..10 {
+        engine.background_mut().unwrap().tidy(u64::MAX);
+    }
+    keep_up(&mut *engine, false);
 }
 
 /// The tree holds the lock of its own lookups while it writes its manifest, for five syncs.
