@@ -189,6 +189,10 @@ impl Disk for DyingDisk {
         self.points.around(&self.points.file(path), "remove", || self.disk.remove(path))
     }
 
+    fn remove_gently(&self, path: &Path) -> io::Result<()> {
+        self.points.around(&self.points.file(path), "remove", || self.disk.remove_gently(path))
+    }
+
     fn sync_dir(&self, dir: &Path) -> io::Result<()> {
         self.points.around(&self.points.file(dir), "sync-dir", || self.disk.sync_dir(dir))
     }

@@ -135,6 +135,14 @@ pub trait Disk: Send + Sync {
     /// # Errors
     /// Any error of the device.
     fn remove(&self, path: &Path) -> io::Result<()>;
+    /// As [`Disk::remove`], but leaves the device to other writes in between. May take a second
+    /// longer.
+    ///
+    /// # Errors
+    /// As [`Disk::remove`].
+    fn remove_gently(&self, path: &Path) -> io::Result<()> {
+        self.remove(path)
+    }
     /// Makes creates, renames and removes in `dir` durable.
     ///
     /// # Errors

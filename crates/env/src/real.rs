@@ -4,6 +4,7 @@ mod clock;
 mod disk;
 mod executor;
 mod net;
+mod removal;
 mod rng;
 mod shard;
 mod tasks;

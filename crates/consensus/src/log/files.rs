@@ -41,6 +41,8 @@ pub(super) struct Revision {
     pub(super) seal: Vec<(u64, u32)>,
     /// Segments that are no longer needed.
     pub(super) remove: Vec<u64>,
+    /// Nobody waits for the file worker, so it may take its time to remove them.
+    pub(super) is_gentle: bool,
     /// How far the next segment is to be made.
     pub(super) create: Option<Progress>,
     /// The unused segment that the new one replaces.
@@ -136,14 +138,14 @@ impl SegmentFiles {
             self.store()?;
             // Order matters: the manifest first, the files later. A crash in between would
             // otherwise look like damage.
-            self.remove_files(&revision.remove)?;
+            self.remove_files(&revision.remove, revision.is_gentle)?;
         }
         let Some(progress) = revision.create else { return Ok(None) };
         let Some(created) = self.create_up_to(progress)? else { return Ok(None) };
         // Order matters: both in one step, because only the last segment may have no records.
         self.manifest.segments.retain(|segment| revision.replaces != Some(segment.id));
         self.adopt(&created)?;
-        self.remove_files(revision.replaces.as_slice())?;
+        self.remove_files(revision.replaces.as_slice(), false)?;
         Ok(Some(created))
     }
 
@@ -194,7 +196,7 @@ impl SegmentFiles {
         let named = |id: &u64| self.manifest.segments.iter().any(|segment| segment.id == *id);
         let ids = names.iter().filter_map(|name| segment::id_of(name));
         let unnamed: Vec<u64> = ids.filter(|id| !named(id)).collect();
-        self.remove_files(&unnamed)
+        self.remove_files(&unnamed, false)
     }
 
     fn seal(&mut self, seals: &[(u64, u32)]) {
@@ -216,10 +218,12 @@ impl SegmentFiles {
         stored
     }
 
-    fn remove_files(&self, ids: &[u64]) -> Result<(), LogError> {
+    fn remove_files(&self, ids: &[u64], is_gentle: bool) -> Result<(), LogError> {
         for id in ids {
             let path = segment::path(&self.dir, *id);
-            if let Err(error) = self.disk.remove(&path) {
+            let removed =
+                if is_gentle { self.disk.remove_gently(&path) } else { self.disk.remove(&path) };
+            if let Err(error) = removed {
                 // The manifest no longer names it, so the next start removes it.
                 tracing::warn!(%error, file = %path.display(), "old log segment not removed");
             }

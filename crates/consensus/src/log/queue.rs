@@ -447,7 +447,8 @@ impl WriteQueue {
         if self.failure.is_some() || !matches!(self.files, FilesState::Idle(_)) {
             return false;
         }
-        let remove = self.segments.dead_prefix(self.durable, self.settled.0);
+        let mut remove = self.segments.dead_prefix(self.durable, self.settled.0);
+        let is_gentle = self.keep_gentle_part(&mut remove);
         let due = self.spare_retry.is_none_or(|retry| self.clock.now() >= retry);
         let next = self.next_segment(&remove, groups);
         if next == Next::IsThere {
@@ -485,7 +486,7 @@ impl WriteQueue {
             Asked::Nothing => None,
         };
         let seal = std::mem::take(&mut self.seals);
-        let revision = Revision { seal, remove, create, replaces, ballast };
+        let revision = Revision { seal, remove, is_gentle, create, replaces, ballast };
         let (sender, receiver) = oneshot::channel();
         self.files = FilesState::Busy(receiver, asked);
         self.files_lane.submit(Box::new(move || {

@@ -145,7 +145,7 @@ impl SnapshotStore {
             let index = file.strip_prefix(&prefix).and_then(|rest| rest.parse().ok()).map(Index);
             if index.is_some() && index < newest {
                 let path = self.dir.join(file);
-                match self.disk.remove(&path) {
+                match self.disk.remove_gently(&path) {
                     // Another thread has already removed it.
                     Err(error) if error.kind() == io::ErrorKind::NotFound => {}
                     removed => removed.map_err(|source| failed(&path, source))?,

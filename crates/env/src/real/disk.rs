@@ -10,6 +10,7 @@ use std::sync::Once;
 use rustix::fs::{Advice, FallocateFlags, IFlags, OFlags};
 use rustix::io::Errno;
 
+use super::removal;
 use crate::blocks::{BLOCK_BYTES, Blocks};
 use crate::disk::{DirLock, Disk, DiskFile, OpenMode};
 
@@ -288,7 +289,7 @@ impl Disk for RealDisk {
                 options.write(true).create_new(true);
             }
         }
-        Ok(Box::new(RealFile(options.open(path)?)))
+        Ok(Box::new(RealFile(removal::keep_whole(options.open(path)?, path)?)))
     }
 
     fn create_dir_all(&self, dir: &Path) -> io::Result<()> {
@@ -332,6 +333,10 @@ impl Disk for RealDisk {
 
     fn remove(&self, path: &Path) -> io::Result<()> {
         fs::remove_file(path)
+    }
+
+    fn remove_gently(&self, path: &Path) -> io::Result<()> {
+        removal::remove_gently(path)
     }
 
     fn sync_dir(&self, dir: &Path) -> io::Result<()> {

@@ -1,4 +1,4 @@
-//! The pace at which the next segment is filled with zeros.
+//! The pace at which the next segment is filled with zeros, and old ones are removed.
 //!
 //! A write of the log needs several turns of the device, and at each it would wait behind a piece
 //! of zeros. So while the log is written, the next segment is filled only as fast as the present
@@ -20,6 +20,9 @@ pub(in crate::log) const REST: Duration = Duration::from_millis(10);
 /// entry still fits into the present one, so it never waits for zeros that were put off.
 const COMPLETE_AT_PART: u64 = 3;
 
+/// One job removes segments gently until it has this many bytes. The next segment waits for it.
+pub(in crate::log) const REMOVED_BYTES_MAX: u64 = 16 * 1024 * 1024;
+
 /// When the log last used the device.
 #[derive(Debug, Default)]
 pub(super) struct Activity {
@@ -30,18 +33,47 @@ pub(super) struct Activity {
 impl WriteQueue {
     /// How far a segment should be filled by the next job; None when no step is due.
     pub(super) fn next_step(&self, draft: Progress) -> Option<Progress> {
-        // Writes are waiting or refused until there is a spare. The ballast is filled after it.
-        if self.wanted > 0 || self.spare_retry.is_some() || self.ballast != ballast::State::Full {
+        if self.is_in_a_hurry() {
             return Some(Progress::whole(draft.bytes));
         }
         let (bytes, filled) = (u64::from(draft.bytes), u64::from(draft.filled_bytes));
-        let used = u64::from(self.tail.at.offset) + self.queued_bytes;
+        let used = self.used_bytes();
         let owed = bytes.saturating_mul(COMPLETE_AT_PART * used) / u64::from(self.active.bytes);
         if filled > 0 && owed <= filled && self.is_resting() {
             return None;
         }
         let filled = owed.max(filled + 1).next_multiple_of(STEP_BYTES.into()).min(bytes);
         Some(Progress { filled_bytes: u32::try_from(filled).unwrap_or(draft.bytes), ..draft })
+    }
+
+    /// Shortens `dead` to what one job may remove gently. False, and all stay, if there is no time
+    /// for that.
+    pub(super) fn keep_gentle_part(&self, dead: &mut Vec<u64>) -> bool {
+        let is_spare_late = self.spare.is_none() && self.owes_whole_spare();
+        if dead.is_empty() || self.is_in_a_hurry() || is_spare_late {
+            return false;
+        }
+        let mut bytes = 0;
+        dead.retain(|id| {
+            let has_room = bytes < REMOVED_BYTES_MAX;
+            bytes += self.segments.0.get(id).map_or(0, |segment| u64::from(segment.name.bytes));
+            has_room
+        });
+        true
+    }
+
+    /// Writes are waiting or refused until there is a spare. The ballast is filled after it.
+    fn is_in_a_hurry(&self) -> bool {
+        self.wanted > 0 || self.spare_retry.is_some() || self.ballast != ballast::State::Full
+    }
+
+    fn owes_whole_spare(&self) -> bool {
+        COMPLETE_AT_PART * self.used_bytes() >= u64::from(self.active.bytes)
+    }
+
+    /// Of the present segment, with what is queued for it.
+    fn used_bytes(&self) -> u64 {
+        u64::from(self.tail.at.offset) + self.queued_bytes
     }
 
     fn is_resting(&self) -> bool {

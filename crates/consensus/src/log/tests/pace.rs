@@ -1,11 +1,12 @@
-//! The next segment is filled in steps, at a pace that follows the writes.
+//! The next segment is filled, and old ones are removed, at a pace that follows the writes.
 
 use std::io::ErrorKind;
 
 use super::disk::Crash;
 use super::model::{Oracle, open, submit};
 use super::world::{GROUP, World, drain, entries, entry, write};
-use crate::log::queue::pace::{REST, STEP_BYTES};
+use crate::id::Term;
+use crate::log::queue::pace::{REMOVED_BYTES_MAX, REST, STEP_BYTES};
 use crate::log::{Log, LogBatch};
 
 const STEP: u64 = STEP_BYTES as u64;
@@ -117,6 +118,40 @@ fn a_draft_without_space_for_its_zeros_is_removed_and_made_again_later() {
     append(&mut log, 10);
     assert!(!log.is_disk_full());
     assert_eq!(log.stats().segments, 3);
+}
+
+/// How many segments each job removes after a cut of the whole log.
+fn removed_by_each_job(is_waited_for: bool) -> Vec<usize> {
+    let mut world = World::new();
+    world.config.segment_bytes = REMOVED_BYTES_MAX / 2;
+    let (mut log, _) = world.open().unwrap();
+    while world.segments().len() < 7 {
+        append(&mut log, world.config.segment_bytes / 4 * 3);
+    }
+    if is_waited_for {
+        log.keep_within(1);
+        let bytes = world.config.segment_bytes / 4 * 3;
+        append(&mut log, bytes);
+        assert!(!log.has_room(bytes));
+    }
+    world.hold_jobs();
+    let purge = Some((log.last_index(GROUP), Term(1)));
+    log.submit(LogBatch { group: GROUP, purge, sync: true, ..LogBatch::default() }).unwrap();
+    let (mut before, mut removed) = (world.segments(), Vec::new());
+    while world.run_job() {
+        drain(&mut log);
+        let after = world.segments();
+        removed.push(before.iter().filter(|path| !after.contains(path)).count());
+        before = after;
+    }
+    removed.retain(|count| *count > 0);
+    removed
+}
+
+#[test]
+fn old_segments_are_removed_a_few_at_a_time_unless_a_write_waits_for_room() {
+    assert_eq!(removed_by_each_job(false), [2, 2, 1]);
+    assert_eq!(removed_by_each_job(true), [6]);
 }
 
 #[test]

@@ -1,0 +1,111 @@
+//! Removes a large file without holding up the device.
+//!
+//! On a volume that is mounted with `discard`, the device is told of all freed blocks at once, and
+//! other writes wait until it has dealt with them. So the file is cut in small steps first.
+//!
+//! A removed file must stay whole for whoever has it open. Each handle therefore holds a shared
+//! lock, and only a file that can be locked exclusively is cut.
+
+use std::fs::{self, File};
+use std::io;
+use std::os::unix::fs::MetadataExt as _;
+use std::path::Path;
+use std::thread;
+use std::time::{Duration, Instant};
+
+const STEP_BYTES: u64 = 512 * 1024;
+/// After a step, the device is left to others for this many times as long. Where freeing is quick,
+/// so is the rest.
+const REST_TIMES: u32 = 2;
+/// After this long, the remainder is freed at once: the caller has other work.
+const TIME_MAX: Duration = Duration::from_secs(1);
+
+/// Keeps a file that was just opened from being cut by [`remove_gently`].
+///
+/// # Errors
+/// `NotFound` if it was removed meanwhile, because then it may be cut already.
+pub(super) fn keep_whole(file: File, path: &Path) -> io::Result<File> {
+    // Where there are no locks, nothing is cut. A file that is being cut is noticed below.
+    file.try_lock_shared().unwrap_or_default();
+    if file.metadata()?.nlink() == 0 && !fs::exists(path)? {
+        return Err(io::ErrorKind::NotFound.into());
+    }
+    Ok(file)
+}
+
+/// See [`crate::Disk::remove_gently`].
+pub(super) fn remove_gently(path: &Path) -> io::Result<()> {
+    let file = File::options().write(true).open(path);
+    // Order matters: the name goes before the lock is taken, see `keep_whole`.
+    fs::remove_file(path)?;
+    if let Ok(file) = file
+        && let Err(error) = cut_in_steps(&file)
+    {
+        tracing::debug!(%error, file = %path.display(), "a removed file is freed at once");
+    }
+    Ok(())
+}
+
+fn cut_in_steps(file: &File) -> io::Result<()> {
+    let metadata = file.metadata()?;
+    // It lives on under another name: in a copy by `cp -al`, or as the target of a symbolic link.
+    if metadata.nlink() > 0 || file.try_lock().is_err() {
+        return Ok(());
+    }
+    let (began, mut len) = (Instant::now(), metadata.len());
+    while len > STEP_BYTES && began.elapsed() < TIME_MAX {
+        len -= STEP_BYTES;
+        let step_began = Instant::now();
+        file.set_len(len)?;
+        thread::sleep(step_began.elapsed() * REST_TIMES);
+    }
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::disk::{Disk as _, OpenMode};
+    use crate::real::disk::RealDisk;
+
+    const BYTES: u64 = 5 * STEP_BYTES + 1;
+
+    fn large_file() -> (tempfile::TempDir, std::path::PathBuf) {
+        let dir = tempfile::tempdir().unwrap();
+        let path = dir.path().join("file");
+        File::create(&path).unwrap().set_len(BYTES).unwrap();
+        (dir, path)
+    }
+
+    #[test]
+    fn a_file_that_nobody_holds_is_cut_and_a_late_opener_is_told_that_it_is_gone() {
+        let (_dir, path) = large_file();
+        let late = File::open(&path).unwrap();
+        remove_gently(&path).unwrap();
+        assert_eq!(late.metadata().unwrap().len(), 1);
+        assert_eq!(keep_whole(late, &path).unwrap_err().kind(), io::ErrorKind::NotFound);
+        assert_eq!(remove_gently(&path).unwrap_err().kind(), io::ErrorKind::NotFound);
+    }
+
+    #[test]
+    fn a_file_stays_whole_for_who_has_it_open() {
+        let (_dir, path) = large_file();
+        let open = RealDisk.open(&path, OpenMode::Read).unwrap();
+        remove_gently(&path).unwrap();
+        assert!(!path.exists());
+        assert_eq!(open.len().unwrap(), BYTES);
+    }
+
+    #[test]
+    fn a_file_stays_whole_under_its_other_names() {
+        let (dir, path) = large_file();
+        let (hard, symbolic) = (dir.path().join("hard"), dir.path().join("symbolic"));
+        fs::hard_link(&path, &hard).unwrap();
+        std::os::unix::fs::symlink(&path, &symbolic).unwrap();
+        for name in [symbolic, hard] {
+            remove_gently(&name).unwrap();
+            assert!(!name.exists());
+            assert_eq!(fs::metadata(&path).unwrap().len(), BYTES);
+        }
+    }
+}
