@@ -10,8 +10,9 @@ use quorate_sim::member::boot;
 use quorate_sim::run::{Disks, Setup, plan, run};
 use quorate_sim::world::Recording;
 
-/// Lying disks must be found within this many seeds.
-const LYING_SEEDS: u64 = 40;
+/// Lying disks must be found within this many seeds. Few seeds lose a write, and any change of the
+/// operations on the disk makes it other ones. The search ends at the first.
+const LYING_SEEDS: u64 = 250;
 
 #[test]
 fn real_node_alone_keeps_its_promises() {
