@@ -1,10 +1,10 @@
 //! Removes a large file without holding up the device.
 //!
 //! On a volume that is mounted with `discard`, the device is told of all freed blocks at once, and
-//! other writes wait until it has dealt with them. So the file is cut in small steps first.
+//! other writes wait until it has dealt with them. So the file is truncated in steps first.
 //!
 //! A removed file must stay whole for whoever has it open. Each handle therefore holds a shared
-//! lock, and only a file that can be locked exclusively is cut.
+//! lock, and only a file that can be locked exclusively is truncated.
 
 use std::fs::{self, File};
 use std::io;
@@ -20,12 +20,12 @@ const REST_TIMES: u32 = 2;
 /// After this long, the remainder is freed at once: the caller has other work.
 const TIME_MAX: Duration = Duration::from_secs(1);
 
-/// Keeps a file that was just opened from being cut by [`remove_gently`].
+/// Keeps a file that was just opened from being truncated by [`remove_gently`].
 ///
 /// # Errors
-/// `NotFound` if it was removed meanwhile, because then it may be cut already.
+/// `NotFound` if it was removed meanwhile, because then it may be truncated already.
 pub(super) fn keep_whole(file: File, path: &Path) -> io::Result<File> {
-    // Where there are no locks, nothing is cut. A file that is being cut is noticed below.
+    // Where there are no locks, nothing is truncated. If a remover has the lock, the name is gone.
     file.try_lock_shared().unwrap_or_default();
     if file.metadata()?.nlink() == 0 && !fs::exists(path)? {
         return Err(io::ErrorKind::NotFound.into());
@@ -39,14 +39,14 @@ pub(super) fn remove_gently(path: &Path) -> io::Result<()> {
     // Order matters: the name goes before the lock is taken, see `keep_whole`.
     fs::remove_file(path)?;
     if let Ok(file) = file
-        && let Err(error) = cut_in_steps(&file)
+        && let Err(error) = truncate_in_steps(&file)
     {
         tracing::debug!(%error, file = %path.display(), "a removed file is freed at once");
     }
     Ok(())
 }
 
-fn cut_in_steps(file: &File) -> io::Result<()> {
+fn truncate_in_steps(file: &File) -> io::Result<()> {
     let metadata = file.metadata()?;
     // It lives on under another name: in a copy by `cp -al`, or as the target of a symbolic link.
     if metadata.nlink() > 0 || file.try_lock().is_err() {
@@ -78,7 +78,7 @@ mod tests {
     }
 
     #[test]
-    fn a_file_that_nobody_holds_is_cut_and_a_late_opener_is_told_that_it_is_gone() {
+    fn a_file_that_nobody_holds_is_truncated_and_a_late_opener_is_told_that_it_is_gone() {
         let (_dir, path) = large_file();
         let late = File::open(&path).unwrap();
         remove_gently(&path).unwrap();

@@ -20,7 +20,8 @@ pub(in crate::log) const REST: Duration = Duration::from_millis(10);
 /// entry still fits into the present one, so it never waits for zeros that were put off.
 const COMPLETE_AT_PART: u64 = 3;
 
-/// One job removes segments gently until it has this many bytes. The next segment waits for it.
+/// A gentle job takes no further segment beyond this many bytes, because no next segment can be
+/// made while it runs.
 pub(in crate::log) const REMOVED_BYTES_MAX: u64 = 16 * 1024 * 1024;
 
 /// When the log last used the device.
@@ -46,8 +47,8 @@ impl WriteQueue {
         Some(Progress { filled_bytes: u32::try_from(filled).unwrap_or(draft.bytes), ..draft })
     }
 
-    /// Shortens `dead` to what one job may remove gently. False, and all stay, if there is no time
-    /// for that.
+    /// True if there is time to remove segments gently; then `dead` is shortened to those for one
+    /// job. Otherwise it is unchanged, and all are removed at once.
     pub(super) fn keep_gentle_part(&self, dead: &mut Vec<u64>) -> bool {
         let is_spare_late = self.spare.is_none() && self.owes_whole_spare();
         if dead.is_empty() || self.is_in_a_hurry() || is_spare_late {
@@ -55,9 +56,9 @@ impl WriteQueue {
         }
         let mut bytes = 0;
         dead.retain(|id| {
-            let has_room = bytes < REMOVED_BYTES_MAX;
+            let is_in_job = bytes < REMOVED_BYTES_MAX;
             bytes += self.segments.0.get(id).map_or(0, |segment| u64::from(segment.name.bytes));
-            has_room
+            is_in_job
         });
         true
     }
