@@ -93,7 +93,12 @@ pub(super) fn expect_nth(root: &Node, places: &[(&[u8], usize)], paths: &Paths, 
                 prefetch(ways, nth + 1);
                 let Some(way) = ways.get_mut(nth) else { break };
                 let Some(first) = way.leaf() else { break };
-                let mut at = way.at.insert(first.cells().rank(from)).saturating_add(*before);
+                let rank = *way.at.insert(first.cells().rank(from));
+                // Between two records of a leaf, these prove the place.
+                if rank == 0 || rank == first.len() {
+                    way.prefetch_bounds();
+                }
+                let mut at = rank.saturating_add(*before);
                 let neighbours = way.neighbours().filter_map(|node| node.as_leaf());
                 for leaf in [first].into_iter().chain(neighbours) {
                     if at < leaf.len() {
@@ -107,6 +112,18 @@ pub(super) fn expect_nth(root: &Node, places: &[(&[u8], usize)], paths: &Paths, 
         });
     }
     (0..LEAD).for_each(|_| queue.step());
+}
+
+/// Prefetches the leaves that a single [`super::visit::nth`] will count, after the one at the end of
+/// `path`.
+pub(super) fn expect_counted(root: &Node, mut path: Path, before: usize) {
+    let (mut node, mut parent) = (root, None);
+    while let Node::Inner(inner) = node {
+        let at = path.next_place();
+        (node, parent) = (inner.child(at), Some((inner, at)));
+    }
+    let neighbours = parent.into_iter().flat_map(|(parent, at)| parent.children(at + 1));
+    neighbours.take(leaves_for(before)).for_each(|leaf| leaf.prefetch());
 }
 
 /// How many leaves after the first one may have to be counted, to pass `records`.

@@ -16,8 +16,6 @@ use super::fingerprint::hash_of;
 const LEVELS_MAX: u32 = 7;
 /// How many paths are remembered. Keys that are expected together rarely share a place.
 const PATHS: usize = 1024;
-/// How many fingers are remembered: paths to the leaf that was used last for a run of keys.
-const FINGERS: usize = 64;
 /// Keys that agree in this many bytes are of one run: records of one kind in one collection.
 const RUN_BYTES: usize = 10;
 
@@ -56,12 +54,18 @@ impl Path {
     }
 }
 
+/// The hash under which the finger of `key` is remembered: the path to the leaf that was used last
+/// for its run. It is that of the run's common bytes, so a hint about those sets the finger.
+#[inline]
+pub(super) fn finger_hash(key: &[u8]) -> u64 {
+    key.first_chunk::<RUN_BYTES>().map_or(0, |run| hash_of(run))
+}
+
 /// The paths to keys that were expected or used lately, each at the place that its hash gives. A
 /// free place has the hash 0. So a key with that hash gets a wrong path, which its user notices.
 #[derive(Debug)]
 pub(super) struct Paths {
     by_key: Box<[Cell<(u64, Path)>; PATHS]>,
-    fingers: Box<[Cell<Path>; FINGERS]>,
     /// The path to the leaf that was located last, for any keys that come in order.
     pub(super) last: Cell<Path>,
 }
@@ -69,23 +73,8 @@ pub(super) struct Paths {
 impl Paths {
     /// No paths.
     pub(super) fn new() -> Self {
-        Self {
-            by_key: Box::new([const { Cell::new((0, Path(0))) }; PATHS]),
-            fingers: Box::new([const { Cell::new(Path(0)) }; FINGERS]),
-            last: Cell::default(),
-        }
-    }
-
-    /// The path to the leaf that was used last for a key that begins like `key`.
-    #[inline]
-    #[expect(
-        clippy::indexing_slicing,
-        clippy::cast_possible_truncation,
-        reason = "below `FINGERS`"
-    )]
-    pub(super) fn finger(&self, key: &[u8]) -> &Cell<Path> {
-        let hash = key.first_chunk::<RUN_BYTES>().map_or(0, |run| hash_of(run));
-        &self.fingers[(hash >> (u64::BITS - FINGERS.ilog2())) as usize]
+        let by_key = Box::new([const { Cell::new((0, Path(0))) }; PATHS]);
+        Self { by_key, last: Cell::default() }
     }
 
     /// Remembers the path to the key with `hash`.

@@ -8,7 +8,7 @@ use super::key::Probe;
 use super::leaf::Leaf;
 use super::ledger::Ledger;
 use super::node::{Books, Node, SharedNode, own};
-use super::path::{Path, Paths};
+use super::path::{Path, Paths, finger_hash};
 use super::prefetch::Queue;
 use super::reclaim::Reclaim;
 use super::sizes::LEAF_MAX;
@@ -83,6 +83,7 @@ impl Tree {
         let start = guess.filter(is_right).unwrap_or_else(|| {
             let Reached { leaf, path, level } = self.find_leaf(&probe, guess);
             leaf.cells().lines().prefetch();
+            super::expect::expect_counted(&self.root, path, before);
             path.ending(level, leaf.cells().rank(from))
         });
         let (leaf, at, path) = visit::nth(&self.root, start, before)?;
@@ -127,11 +128,12 @@ impl Tree {
     /// Finds the leaf to which `probe` belongs. `guess` is the path remembered for its hash.
     #[inline]
     fn find_leaf(&self, probe: &Probe<'_>, guess: Option<Path>) -> Reached<'_> {
-        let finger = self.paths.finger(probe.as_slice());
-        let known = covering(&self.root, guess.unwrap_or(finger.get()), probe);
+        let finger = finger_hash(probe.as_slice());
+        let guess = guess.or_else(|| self.paths.find(finger));
+        let known = guess.and_then(|path| covering(&self.root, path, probe));
         let known = known.or_else(|| covering(&self.root, self.paths.last.get(), probe));
         let reached = known.unwrap_or_else(|| search(&self.root, probe));
-        finger.set(reached.path);
+        self.paths.set(finger, reached.path);
         self.paths.last.set(reached.path);
         reached
     }
