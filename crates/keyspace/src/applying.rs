@@ -5,6 +5,7 @@ use quorate_api::limits::VALUE_BYTES_MAX;
 use quorate_engine::EngineError;
 
 use crate::chance;
+use crate::copies::Copies;
 use crate::record::{Brief, Encoding, Head, Record};
 use crate::stop::Stop;
 use crate::store::{Elements, Place, Store};
@@ -16,6 +17,8 @@ use crate::types::gathered::Gathered;
 pub(crate) struct Applying<'a> {
     /// The state.
     pub(crate) store: &'a mut Store,
+    /// Where small parts of its reply go.
+    pub(crate) copies: &'a Copies,
     /// The database the command runs in.
     pub(crate) db: u8,
     /// The command's revision, given to every record it writes.

@@ -8,6 +8,7 @@ use std::cell::{Cell, RefCell};
 
 use bytes::{Bytes, BytesMut};
 use quorate_api::Reply;
+use quorate_engine::Found;
 
 /// Longer values are shared instead of copied.
 pub(crate) const COPY_BYTES_MAX: usize = 1024;
@@ -32,13 +33,19 @@ impl Copies {
         self.uncounted_reply(bytes)
     }
 
-    /// The same for a command of version 0.1.0, which a limit of memory must not refuse.
+    /// The same where a limit of memory must not refuse it (a write, or a command of version
+    /// 0.1.0), or where the reply is counted by its records.
     pub(crate) fn uncounted_reply(&self, bytes: &[u8]) -> Reply {
         if bytes.len() <= COPY_BYTES_MAX {
             Reply::Bulk(self.copy(bytes))
         } else {
             Reply::bulk(bytes)
         }
+    }
+
+    /// `value` in a form that stays valid: a small one is copied, a large one shared.
+    pub(crate) fn keep(&self, value: &Found<'_>) -> Bytes {
+        if value.len() <= COPY_BYTES_MAX { self.copy(value) } else { value.to_bytes() }
     }
 
     /// Counts an element of a reply that has `len` bytes.
@@ -53,12 +60,18 @@ impl Copies {
 
     /// A copy of `bytes`, which may have at most [`COPY_BYTES_MAX`].
     pub(crate) fn copy(&self, bytes: &[u8]) -> Bytes {
+        self.join(&[bytes])
+    }
+
+    /// The same for `parts`, one after the other.
+    #[inline]
+    pub(crate) fn join(&self, parts: &[&[u8]]) -> Bytes {
         let mut chunk = self.chunk.borrow_mut();
-        if chunk.capacity() - chunk.len() < bytes.len() {
+        if chunk.capacity() - chunk.len() < parts.iter().map(|part| part.len()).sum() {
             // This uses the same memory again if all copies in it were dropped.
             chunk.reserve(CHUNK_BYTES);
         }
-        chunk.extend_from_slice(bytes);
+        parts.iter().for_each(|part| chunk.extend_from_slice(part));
         chunk.split().freeze()
     }
 }

@@ -83,14 +83,20 @@ impl Keyspace {
     }
 
     fn expect_groups(&self, commands: &[Upcoming<'_>], hint: &mut Hint<'_>) {
-        let mut last = None;
-        for &(db, spec, args) in commands.iter().filter(|(_, spec, _)| uses_group(spec.id)) {
+        let (mut last, mut objects) = (None, [None; EXPECTED_MAX]);
+        let of_groups = commands.iter().filter(|(_, spec, _)| uses_group(spec.id));
+        for (&(db, spec, args), object) in of_groups.zip(&mut objects) {
             let Some(key) = spec.key_positions(args).next().map(|at| args.at(at)) else { continue };
-            if last.replace((db, key)) == last {
-                continue;
+            if last.replace((db, key)) != last {
+                *object = self.record_in_memory(db, key).and_then(|record| record.brief().object());
             }
-            let object = self.record_in_memory(db, key).and_then(|record| record.brief().object());
-            object.into_iter().flat_map(stream::places).for_each(|place| *hint.next_key() = place);
+        }
+        // The places of one stream are mostly in one leaf. Only those of different streams have
+        // cache misses that can overlap, so those go side by side.
+        for tag in stream::HINTED_TAGS {
+            for object in objects.iter().flatten() {
+                *hint.next_key() = space::sub(*object, &[tag]);
+            }
         }
         hint.give();
     }

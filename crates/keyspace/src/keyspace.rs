@@ -178,9 +178,9 @@ impl Keyspace {
             return Ok(refusal);
         }
         if spec.is_write() {
-            let store = &mut self.store;
+            let (store, copies, seed) = (&mut self.store, &self.copies, open.moment.seed);
             let mut applying =
-                Applying { store, db, revision, now_ms, name: spec.name, seed: open.moment.seed };
+                Applying { store, copies, db, revision, now_ms, name: spec.name, seed };
             let reply = settle(commands::write(&mut applying, spec.id, args));
             self.store.tell_events(|changes, told| events::of_command(spec, args, &changes, told));
             return reply;

@@ -70,7 +70,7 @@ pub(crate) fn content(on: &Reading<'_>, args: Args<'_>) -> Outcome {
             Ok(Reply::Set(members))
         }
         Kind::Zset => sorted_set::content(&Dictionary::of(on.reader, &record)?),
-        Kind::Stream => Ok(stream::content(&stream::View::of(on.reader, &record)?)?),
+        Kind::Stream => Ok(stream::content(&stream::View::of(on.reader, &record)?, on.copies)?),
     }
 }
 

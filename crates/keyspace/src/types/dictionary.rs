@@ -20,7 +20,7 @@ use xxhash_rust::xxh3::xxh3_64;
 
 use super::packed;
 use crate::codec::Decoder;
-use crate::copies::{COPY_BYTES_MAX, Copies};
+use crate::copies::Copies;
 use crate::record::Record;
 use crate::space::{self, KeyBuf, damaged};
 
@@ -230,7 +230,7 @@ impl<'a> Dictionary<'a> {
 /// An element's value as a reply. A small one is copied, as in [`Record::reply`].
 pub(crate) fn reply(value: &Found<'_>, copies: &Copies) -> Reply {
     copies.count_element(value.len());
-    Reply::Bulk(if value.len() <= COPY_BYTES_MAX { copies.copy(value) } else { value.to_bytes() })
+    Reply::Bulk(copies.keep(value))
 }
 
 /// A name and its value, in a form that stays valid.

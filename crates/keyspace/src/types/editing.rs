@@ -285,6 +285,19 @@ impl<'k> Editing<'k> {
         Ok(true)
     }
 
+    /// The same for an element that has just been found.
+    pub(crate) fn remove_found(
+        &mut self,
+        on: &mut Applying<'_>,
+        name: &[u8],
+    ) -> Result<(), EngineError> {
+        let Form::Spread(spread) = &mut self.form else { return self.remove(on, name).map(drop) };
+        on.store.delete(spread.key(name).as_slice())?;
+        spread.count -= 1;
+        self.changed = true;
+        Ok(())
+    }
+
     /// Moves the elements to records of their own if they would not fit into one record any more:
     /// with one more element, or with one that replaces `freed` bytes.
     fn make_room(

@@ -20,6 +20,7 @@ mod claim;
 mod content;
 mod deliver;
 mod editing;
+mod entry;
 mod group;
 mod id;
 mod info;
@@ -36,7 +37,7 @@ mod wait;
 
 use quorate_api::{Args, CommandId as Id};
 
-pub(crate) use self::group::{has_had_groups, places};
+pub(crate) use self::group::{HINTED_TAGS, has_had_groups};
 pub(crate) use self::wait::{awaits, supply};
 use crate::applying::Applying;
 use crate::reading::Reading;

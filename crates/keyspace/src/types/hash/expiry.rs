@@ -19,6 +19,7 @@ use quorate_engine::{EngineError, Reader};
 
 use crate::applying::Applying;
 use crate::codec::Decoder;
+use crate::copies::Copies;
 use crate::reading::Reading;
 use crate::record::Record;
 use crate::space::{self, KeyBuf, damaged};
@@ -156,7 +157,8 @@ pub(crate) fn remove_due(
             removed += 1;
             continue;
         };
-        let mut on = Applying { store, db, revision, now_ms, name: "", seed: 0 };
+        let copies = &Copies::default();
+        let mut on = Applying { store, copies, db, revision, now_ms, name: "", seed: 0 };
         let wrong = |_: Stop| damaged("index of hashes with fields that expire");
         let mut hash = Editing::open(&mut on, key, Kind::Hash).map_err(wrong)?;
         // Otherwise the key itself had expired, and was removed together with its index entry.

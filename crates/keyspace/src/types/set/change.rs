@@ -95,15 +95,19 @@ pub(super) fn spop(on: &mut Applying<'_>, args: Args<'_>) -> Outcome {
     };
     let mut set = Editing::open(on, args.at(1), Kind::Set)?;
     let mut chance = Chance::new(on.random());
-    let popped = random::different(&set.dictionary(on), count.unwrap_or(1), &mut chance)?;
-    let mut members = Vec::with_capacity(popped.len());
-    for (member, _) in popped {
-        set.remove(on, &member)?;
-        members.push(Reply::Bulk(member.into()));
-    }
+    let reply = if let Some(count) = count {
+        let popped = random::different(&set.dictionary(on), count, &mut chance)?;
+        let members = popped.iter().map(|(member, _)| pop(on, &mut set, member));
+        Reply::Set(members.collect::<Result<_, _>>()?)
+    } else {
+        let popped = random::one(&set.dictionary(on), &mut chance)?;
+        popped.map_or(Ok(Reply::Nil), |(member, _)| pop(on, &mut set, &member))?
+    };
     set.close(on)?;
-    Ok(match count {
-        Some(_) => Reply::Set(members),
-        None => members.pop().unwrap_or(Reply::Nil),
-    })
+    Ok(reply)
+}
+
+fn pop(on: &mut Applying<'_>, set: &mut Editing<'_>, member: &[u8]) -> Result<Reply, EngineError> {
+    set.remove_found(on, member)?;
+    Ok(on.copies.uncounted_reply(member))
 }

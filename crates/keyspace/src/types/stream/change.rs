@@ -3,9 +3,9 @@
 use quorate_api::{Args, Reply};
 
 use super::editing::Editing;
+use super::entry::put_field;
 use super::id::{Missing, StreamId};
 use super::trim::Trim;
-use super::view::put_field;
 use crate::applying::Applying;
 use crate::number;
 use crate::stop::{Outcome, Stop, wrong_arity};
@@ -90,7 +90,7 @@ pub(super) fn xadd(on: &mut Applying<'_>, args: Args<'_>) -> Outcome {
     figures.added = figures.added.wrapping_add(1);
     trim.apply(on, &mut stream)?;
     stream.close(on)?;
-    Ok(id.reply())
+    Ok(id.reply_in(on.copies))
 }
 
 /// XTRIM key MAXLEN | MINID [= | ~] threshold [LIMIT count].

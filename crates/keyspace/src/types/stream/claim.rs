@@ -57,7 +57,7 @@ impl Claim {
         id: StreamId,
     ) -> Result<Outcomes, EngineError> {
         let old = sharing.pending(on, id)?;
-        let Some(entry) = stream.view(on).get(id)? else {
+        let Some(entry) = stream.view(on).get(id, on.copies)? else {
             let Some(old) = old else { return Ok(Outcomes::Left) };
             sharing.forget(on, id, old)?;
             return Ok(Outcomes::Deleted);
@@ -77,7 +77,7 @@ impl Claim {
         let new = Pending { consumer, delivered_ms: self.delivered_ms, count };
         sharing.give(on, id, old, new)?;
         sharing.consumer(on, consumer)?.active_ms = Some(on.now_ms);
-        Ok(Outcomes::Claimed(if self.only_ids { id.reply() } else { entry.reply()? }))
+        Ok(Outcomes::Claimed(if self.only_ids { id.reply() } else { entry.reply(on.copies)? }))
     }
 }
 

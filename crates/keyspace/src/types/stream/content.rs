@@ -20,6 +20,7 @@ use super::sharing::{self, Sharing};
 use super::view::{Figures, Order, View};
 use crate::applying::Applying;
 use crate::codec::Decoder;
+use crate::copies::Copies;
 use crate::stop::Outcome;
 
 const UNKNOWN: u64 = u64::MAX;
@@ -79,11 +80,11 @@ impl<'a> Word<'a> {
 }
 
 /// The words of a stream, after its type.
-pub(crate) fn content(stream: &View<'_>) -> Result<Reply, EngineError> {
+pub(crate) fn content(stream: &View<'_>, copies: &Copies) -> Result<Reply, EngineError> {
     let Figures { last, deleted, added, .. } = stream.figures;
     let first = [&last.to_bytes()[..], &deleted.to_bytes(), &added.to_be_bytes()].concat();
     let mut words = vec![Reply::Simple("stream".into()), Reply::Bulk(first.into())];
-    for entry in stream.entries(Range::ALL, Order::Forwards, usize::MAX)? {
+    for entry in stream.entries(Range::ALL, Order::Forwards, usize::MAX, copies)? {
         words.push(Word::Entry(entry.id, &entry.fields).encode());
     }
     let Some(groups) = stream.groups() else { return Ok(Reply::Array(words)) };

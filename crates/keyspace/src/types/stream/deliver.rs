@@ -5,11 +5,12 @@ use quorate_engine::EngineError;
 
 use super::change::count;
 use super::editing::Editing;
+use super::entry::{Entry, replies};
 use super::group::Pending;
 use super::id::{Missing, Range, StreamId};
 use super::request::Request;
 use super::sharing::Sharing;
-use super::view::{Entry, Order, replies};
+use super::view::Order;
 use crate::applying::Applying;
 use crate::stop::{Outcome, Stop};
 
@@ -73,13 +74,14 @@ pub(super) fn xreadgroup(on: &mut Applying<'_>, args: Args<'_>) -> Outcome {
         let consumer = sharing.see(on, consumer)?;
         let delivered = if id == NEW {
             let entries = deliver(on, &stream, &mut sharing, consumer, &request)?;
-            (!entries.is_empty()).then(|| replies(&entries)).transpose()?
+            (!entries.is_empty()).then(|| replies(&entries, on.copies)).transpose()?
         } else {
             let behind = StreamId::parse_strict(id, Missing::First)?;
             Some(deliver_again(on, &stream, &mut sharing, consumer, behind, request.count)?)
         };
         sharing.close(on)?;
-        found.extend(delivered.map(|entries| Reply::Array(vec![Reply::bulk(key), entries])));
+        let named = |entries| Reply::Array(vec![on.copies.uncounted_reply(key), entries]);
+        found.extend(delivered.map(named));
     }
     Ok(if found.is_empty() { Reply::NilArray } else { Reply::Array(found) })
 }
@@ -93,7 +95,7 @@ fn deliver(
     request: &Request<'_>,
 ) -> Result<Vec<Entry>, EngineError> {
     let range = Range::behind(sharing.group.last);
-    let entries = stream.view(on).entries(range, Order::Forwards, request.count)?;
+    let entries = stream.view(on).entries(range, Order::Forwards, request.count, on.copies)?;
     for entry in &entries {
         sharing.group.advance(&stream.figures, entry.id);
         if request.no_ack {
@@ -123,11 +125,11 @@ fn deliver_again(
     let pending = sharing.groups(on).pending_of(group, consumer, range, count, |_| true)?;
     let mut told = Vec::new();
     for (id, old) in pending {
-        let Some(entry) = stream.view(on).get(id)? else {
+        let Some(entry) = stream.view(on).get(id, on.copies)? else {
             told.push(Reply::Array(vec![id.reply(), Reply::NilArray]));
             continue;
         };
-        told.push(entry.reply()?);
+        told.push(entry.reply(on.copies)?);
         let new = Pending { delivered_ms: on.now_ms, count: old.count.saturating_add(1), ..old };
         sharing.give(on, id, Some(old), new)?;
     }

@@ -329,8 +329,6 @@ pub(crate) fn has_had_groups(reader: &dyn Reader, object: u64) -> Result<bool, E
     Ok(reader.get(Groups::next_key(object).as_slice())?.is_some())
 }
 
-/// Keys before a stream's entries, before its groups, and after its pending entries. Hints about
-/// them reach all records of a short stream.
-pub(crate) fn places(object: u64) -> [KeyBuf; 3] {
-    [0, GROUPS, u8::MAX].map(|tag| space::sub(object, &[tag]))
-}
+/// The places before a stream's groups, before its entries, and after its pending entries. Hints
+/// about them reach all records of a short stream.
+pub(crate) const HINTED_TAGS: [u8; 3] = [GROUPS, 0, u8::MAX];

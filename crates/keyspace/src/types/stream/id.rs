@@ -4,6 +4,7 @@
 use quorate_api::Reply;
 
 use crate::codec::Decoder;
+use crate::copies::Copies;
 use crate::number::{self, Decimal};
 use crate::stop::Stop;
 
@@ -78,6 +79,12 @@ impl StreamId {
     /// The reverse of [`StreamId::to_bytes`].
     pub(super) fn take(decoder: &mut Decoder<'_>) -> Option<Self> {
         Some(Self { ms: decoder.u64()?, seq: decoder.u64()? })
+    }
+
+    /// As [`StreamId::reply`], without an allocation of its own.
+    pub(super) fn reply_in(self, copies: &Copies) -> Reply {
+        let [ms, seq] = [self.ms, self.seq].map(Decimal::unsigned);
+        Reply::Bulk(copies.join(&[ms.as_bytes(), b"-", seq.as_bytes()]))
     }
 
     /// The text for clients.

@@ -8,10 +8,12 @@ use quorate_engine::EngineError;
 
 use super::change::count;
 use super::deliver::no_group;
+use super::entry::replies;
 use super::group::{Consumer, Group, Groups, Pending};
 use super::id::{Range, StreamId};
 use super::manage::{help, unknown};
-use super::view::{Entry, Order, View, replies};
+use super::view::{Order, View};
+use crate::copies::Copies;
 use crate::number;
 use crate::reading::Reading;
 use crate::stop::{Outcome, Stop, wrong_arity};
@@ -85,8 +87,8 @@ pub(super) fn xinfo(on: &Reading<'_>, args: Args<'_>) -> Outcome {
             Ok(Reply::Array(groups.collect()))
         }
         _ => match full_count(args)? {
-            None => short(&stream),
-            Some(count) => full(&stream, count),
+            None => short(&stream, on.copies),
+            Some(count) => full(&stream, count, on.copies),
         },
     }
 }
@@ -149,10 +151,10 @@ fn with<const N: usize>(stream: &View<'_>, more: [(&'static str, Reply); N]) -> 
     Reply::Map(fields.map(|(name, value)| (Reply::bulk(name.as_bytes()), value)).collect())
 }
 
-fn short(stream: &View<'_>) -> Outcome {
+fn short(stream: &View<'_>, copies: &Copies) -> Outcome {
     let edge = |order| -> Result<Reply, EngineError> {
-        let entry = stream.entries(Range::ALL, order, 1)?.pop();
-        entry.as_ref().map_or(Ok(Reply::Nil), Entry::reply)
+        let entry = stream.entries(Range::ALL, order, 1, copies)?.pop();
+        entry.map_or(Ok(Reply::Nil), |entry| entry.reply(copies))
     };
     let groups = stream.groups().map_or(Ok(Vec::new()), |groups| groups.all())?;
     Ok(with(
@@ -165,8 +167,8 @@ fn short(stream: &View<'_>) -> Outcome {
     ))
 }
 
-fn full(stream: &View<'_>, most: usize) -> Outcome {
-    let entries = replies(&stream.entries(Range::ALL, Order::Forwards, most)?)?;
+fn full(stream: &View<'_>, most: usize, copies: &Copies) -> Outcome {
+    let entries = replies(&stream.entries(Range::ALL, Order::Forwards, most, copies)?, copies)?;
     let mut told = Vec::new();
     if let Some(groups) = stream.groups() {
         for (name, group) in groups.all()? {

@@ -3,9 +3,10 @@
 use quorate_api::{Args, CommandId, Reply};
 
 use super::change::count;
+use super::entry::replies;
 use super::id::{Missing, Range, StreamId};
 use super::request::Request;
-use super::view::{Order, View, replies};
+use super::view::{Order, View};
 use crate::number;
 use crate::reading::Reading;
 use crate::stop::Outcome;
@@ -39,7 +40,8 @@ pub(super) fn xrange(on: &Reading<'_>, id: CommandId, args: Args<'_>) -> Outcome
         return Ok(Reply::NilArray);
     }
     on.budgeted.keep_all();
-    Ok(replies(&View::of(on.reader, &record)?.entries(range, order, count)?)?)
+    let entries = View::of(on.reader, &record)?.entries(range, order, count, on.copies)?;
+    Ok(replies(&entries, on.copies)?)
 }
 
 /// XREAD [COUNT count] [BLOCK milliseconds] STREAMS key [key ...] id [id ...].
@@ -60,9 +62,10 @@ pub(super) fn xread(on: &Reading<'_>, args: Args<'_>) -> Outcome {
             id => StreamId::parse_strict(id, Missing::First)?,
         };
         let Some(stream) = stream else { continue };
-        let entries = stream.entries(Range::behind(behind), Order::Forwards, request.count)?;
+        let range = Range::behind(behind);
+        let entries = stream.entries(range, Order::Forwards, request.count, on.copies)?;
         if !entries.is_empty() {
-            found.push(Reply::Array(vec![Reply::bulk(key), replies(&entries)?]));
+            found.push(Reply::Array(vec![Reply::bulk(key), replies(&entries, on.copies)?]));
         }
     }
     Ok(if found.is_empty() { Reply::NilArray } else { Reply::Array(found) })

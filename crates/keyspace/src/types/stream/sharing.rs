@@ -23,9 +23,10 @@ pub(super) struct Sharing<'a> {
     pub(super) object: u64,
     name: &'a [u8],
     pub(super) group: Group,
-    /// The consumers that were read, by number. In boxes, because mostly there is one, and a node
-    /// with room for many is too large for the allocator's cache.
-    consumers: BTreeMap<u32, Box<Consumer>>,
+    /// The consumer that was read first. Most commands read no other one, and need no map.
+    first: Option<Consumer>,
+    /// The other consumers that were read, by number.
+    others: BTreeMap<u32, Consumer>,
 }
 
 impl<'a> Sharing<'a> {
@@ -36,7 +37,7 @@ impl<'a> Sharing<'a> {
         name: &'a [u8],
     ) -> Result<Option<Self>, EngineError> {
         let found = Groups { reader: on.store.engine(), object }.find(name)?;
-        Ok(found.map(|group| Self { object, name, group, consumers: BTreeMap::new() }))
+        Ok(found.map(|group| Self { object, name, group, first: None, others: BTreeMap::new() }))
     }
 
     /// A new group.
@@ -49,7 +50,7 @@ impl<'a> Sharing<'a> {
     ) -> Result<Self, Stop> {
         let number = next_number(on, object)?;
         let group = Group { number, last, read, pending: 0, consumers: 0 };
-        Ok(Self { object, name, group, consumers: BTreeMap::new() })
+        Ok(Self { object, name, group, first: None, others: BTreeMap::new() })
     }
 
     /// The group for reading.
@@ -83,7 +84,7 @@ impl<'a> Sharing<'a> {
         self.group.consumers += 1;
         let name = name.to_vec();
         let consumer = Consumer { number, seen_ms: now_ms, active_ms: None, pending: 0, name };
-        self.consumers.insert(number, Box::new(consumer));
+        self.others.insert(number, consumer);
         Ok(number)
     }
 
@@ -94,9 +95,15 @@ impl<'a> Sharing<'a> {
         number: u32,
     ) -> Result<&mut Consumer, EngineError> {
         let groups = self.groups(on);
-        Ok(match self.consumers.entry(number) {
+        if self.first.is_none() && self.others.is_empty() {
+            self.first = Some(groups.consumer(number)?);
+        }
+        if let Some(first) = self.first.as_mut().filter(|first| first.number == number) {
+            return Ok(first);
+        }
+        Ok(match self.others.entry(number) {
             Entry::Occupied(known) => known.into_mut(),
-            Entry::Vacant(place) => place.insert(Box::new(groups.consumer(number)?)),
+            Entry::Vacant(place) => place.insert(groups.consumer(number)?),
         })
     }
 
@@ -166,7 +173,8 @@ impl<'a> Sharing<'a> {
         let name = Groups::name_key(self.object, self.group.number, &consumer.name);
         on.store.delete(name.as_slice())?;
         on.store.delete(Groups::consumer_key(self.object, consumer.number).as_slice())?;
-        self.consumers.remove(&consumer.number);
+        self.first.take_if(|first| first.number == consumer.number);
+        self.others.remove(&consumer.number);
         self.group.consumers -= 1;
         Ok(())
     }
@@ -185,7 +193,11 @@ impl<'a> Sharing<'a> {
 
     /// Writes the records of the group, and of the consumers that were read.
     pub(super) fn close(self, on: &mut Applying<'_>) -> Result<(), EngineError> {
-        for consumer in self.consumers.values() {
+        // In the order of their numbers, because the digest depends on the order of writes.
+        let split = self.first.as_ref().map_or(0, |first| first.number);
+        let [lower, higher] = [self.others.range(..split), self.others.range(split..)]
+            .map(|some| some.map(|(_, consumer)| consumer));
+        for consumer in lower.chain(&self.first).chain(higher) {
             let key = Groups::consumer_key(self.object, consumer.number);
             on.store.put_with(key.as_slice(), |out| consumer.encode(out))?;
         }

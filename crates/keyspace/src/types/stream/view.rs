@@ -2,13 +2,13 @@
 
 use std::ops::ControlFlow;
 
-use bytes::Bytes;
-use quorate_api::Reply;
 use quorate_engine::{EngineError, Found, Reader};
 
+use super::entry::Entry;
 use super::group::Groups;
 use super::id::{Range, StreamId};
 use crate::codec::Decoder;
+use crate::copies::Copies;
 use crate::record::Record;
 use crate::space::{self, KeyBuf, damaged};
 use crate::types::packed;
@@ -72,68 +72,6 @@ pub(super) fn key(object: u64, id: StreamId) -> KeyBuf {
     let mut key = space::sub(object, &[ENTRIES]);
     key.push(&id.to_bytes());
     key
-}
-
-/// An entry. Its fields come one after the other, each after its length, which has seven bits per
-/// byte.
-#[derive(Debug)]
-pub(super) struct Entry {
-    pub(super) id: StreamId,
-    pub(super) fields: Bytes,
-}
-
-/// Appends a field's name, or its value.
-pub(super) fn put_field(out: &mut Vec<u8>, field: &[u8]) {
-    let mut rest = field.len();
-    while rest >= 0x80 {
-        out.push(0x80 | u8::try_from(rest % 0x80).unwrap_or_default());
-        rest /= 0x80;
-    }
-    out.push(u8::try_from(rest).unwrap_or_default());
-    out.extend_from_slice(field);
-}
-
-impl Entry {
-    /// The names and values of its fields, in turn.
-    fn fields(&self) -> Result<Vec<Reply>, EngineError> {
-        let (mut fields, mut at) = (Vec::new(), 0);
-        while at < self.fields.len() {
-            let field = self.next_field(&mut at).ok_or_else(|| damaged("entry of a stream"))?;
-            fields.push(Reply::Bulk(field));
-        }
-        Ok(fields)
-    }
-
-    fn next_field(&self, at: &mut usize) -> Option<Bytes> {
-        let (mut length, mut shift) = (0_usize, 0);
-        loop {
-            let byte = usize::from(*self.fields.get(*at)?);
-            *at += 1;
-            length |= (byte % 0x80).checked_shl(shift)?;
-            shift += 7;
-            if byte < 0x80 {
-                break;
-            }
-        }
-        let end = at.checked_add(length).filter(|end| *end <= self.fields.len())?;
-        let field = self.fields.slice(*at..end);
-        *at = end;
-        Some(field)
-    }
-
-    /// The entry for clients.
-    pub(super) fn reply(&self) -> Result<Reply, EngineError> {
-        Ok(Reply::Array(vec![self.id.reply(), Reply::Array(self.fields()?)]))
-    }
-}
-
-/// Entries for clients.
-pub(super) fn replies(entries: &[Entry]) -> Result<Reply, EngineError> {
-    let mut replies = Vec::with_capacity(entries.len());
-    for entry in entries {
-        replies.push(entry.reply()?);
-    }
-    Ok(Reply::Array(replies))
 }
 
 /// The order in which entries are visited.
@@ -226,11 +164,12 @@ impl<'a> View<'a> {
         range: Range,
         order: Order,
         count: usize,
+        copies: &Copies,
     ) -> Result<Vec<Entry>, EngineError> {
         let mut entries = Vec::new();
         if count > 0 {
             self.visit(range, order, &mut |id, value| {
-                entries.push(Entry { id, fields: value.to_bytes() });
+                entries.push(Entry { id, fields: copies.keep(value) });
                 if entries.len() < count {
                     ControlFlow::Continue(())
                 } else {
@@ -252,12 +191,12 @@ impl<'a> View<'a> {
     }
 
     /// The entry with this ID.
-    pub(super) fn get(&self, id: StreamId) -> Result<Option<Entry>, EngineError> {
+    pub(super) fn get(&self, id: StreamId, copies: &Copies) -> Result<Option<Entry>, EngineError> {
         match self.form {
-            Form::Packed(_) => Ok(self.entries(Range::only(id), Order::Forwards, 1)?.pop()),
+            Form::Packed(_) => Ok(self.entries(Range::only(id), Order::Forwards, 1, copies)?.pop()),
             Form::Spread(object) => {
                 let found = self.reader.get(key(object, id).as_slice())?;
-                Ok(found.map(|value| Entry { id, fields: value.into_bytes() }))
+                Ok(found.map(|value| Entry { id, fields: copies.keep(&value) }))
             }
         }
     }
