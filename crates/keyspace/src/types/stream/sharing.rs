@@ -231,3 +231,39 @@ fn next_number(on: &mut Applying<'_>, object: u64) -> Result<u32, Stop> {
     on.store.put_copy(key.as_slice(), &next.to_be_bytes())?;
     Ok(number)
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::copies::Copies;
+    use crate::testing::Play;
+
+    /// The digest after a command that changes these consumers, in this order.
+    fn digest_after(consumers: &[&str]) -> u64 {
+        let mut play = Play::default();
+        play.run("XGROUP CREATE s g 0 MKSTREAM");
+        for name in ["a", "b", "c"] {
+            play.run(&format!("XGROUP CREATECONSUMER s g {name}"));
+        }
+        play.entry(|keyspace| {
+            let (store, copies) = (&mut keyspace.store, &Copies::default());
+            let on =
+                &mut Applying { store, copies, db: 0, revision: 0, now_ms: 0, name: "", seed: 0 };
+            let object = Editing::open(on, b"s").unwrap().object().unwrap();
+            let mut sharing = Sharing::open(on, object, b"g").unwrap().unwrap();
+            for name in consumers {
+                sharing.find(on, name.as_bytes()).unwrap().unwrap().seen_ms += 1;
+            }
+            sharing.close(on).unwrap();
+        });
+        play.keyspace.digest()
+    }
+
+    #[test]
+    fn each_consumer_is_written_once_with_all_its_changes_whichever_was_read_first() {
+        let expected = digest_after(&["a", "a", "b", "b", "c"]);
+        assert_eq!(digest_after(&["b", "c", "a", "b", "a"]), expected);
+        assert_eq!(digest_after(&["c", "b", "b", "a", "a"]), expected);
+        assert_ne!(digest_after(&["a", "b", "b", "c"]), expected);
+    }
+}
