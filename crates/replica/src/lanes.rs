@@ -33,6 +33,14 @@ pub(crate) struct EngineLanes {
 }
 
 impl EngineLanes {
+    fn start(tasks: &dyn Tasks) -> Self {
+        Self {
+            flush: tasks.lane("engine-flush"),
+            compact: tasks.background_lane("engine-compact"),
+            compact_urgently: tasks.lane("engine-compact"),
+        }
+    }
+
     pub(crate) fn lane_for(&self, work: &Work) -> &dyn Lane {
         match work.kind {
             WorkKind::Flush => &*self.flush,
@@ -51,11 +59,7 @@ impl std::fmt::Debug for Lanes {
 impl Lanes {
     /// Starts the lanes for replicas whose engines are of the same kind as `engine`.
     pub fn start(tasks: &dyn Tasks, engine: &dyn Engine) -> Self {
-        let engine = engine.background().map(|_| EngineLanes {
-            flush: tasks.lane("engine-flush"),
-            compact: tasks.background_lane("engine-compact"),
-            compact_urgently: tasks.lane("engine-compact"),
-        });
+        let engine = engine.background().map(|_| EngineLanes::start(tasks));
         let readers = if engine.is_some() {
             (1..=DEVICE_READERS).map(|n| tasks.lane(&format!("engine-read-{n}"))).collect()
         } else {
@@ -81,5 +85,56 @@ impl Lanes {
     #[expect(clippy::indexing_slicing, reason = "there is at least one")]
     pub(crate) fn reader(&self, nth: usize) -> &dyn Lane {
         &*self.readers[nth % self.readers.len()]
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use quorate_env::tasks::{Job, Task};
+
+    use super::*;
+
+    /// Its lanes of the normal priority run a job at once; the others starve.
+    struct Busy;
+
+    struct Priority {
+        is_low: bool,
+    }
+
+    impl Lane for Priority {
+        fn submit(&self, job: Job) {
+            if !self.is_low {
+                job();
+            }
+        }
+    }
+
+    impl Tasks for Busy {
+        fn spawn(&self, _: Task) {
+            unreachable!("lanes need no tasks");
+        }
+
+        fn lane(&self, _: &str) -> Box<dyn Lane> {
+            Box::new(Priority { is_low: false })
+        }
+
+        fn background_lane(&self, _: &str) -> Box<dyn Lane> {
+            Box::new(Priority { is_low: true })
+        }
+    }
+
+    #[test]
+    fn on_a_busy_machine_only_compaction_that_is_not_urgent_waits() {
+        let lanes = EngineLanes::start(&Busy);
+        let runs = |(kind, is_urgent)| {
+            let (done, was_done) = std::sync::mpsc::channel();
+            let mut work = Work::new(kind, move || done.send(()).unwrap());
+            work.is_urgent = is_urgent;
+            lanes.lane_for(&work).submit(Box::new(move || work.run()));
+            was_done.try_recv().is_ok()
+        };
+        let works =
+            [(WorkKind::Flush, true), (WorkKind::Compact, true), (WorkKind::Compact, false)];
+        assert_eq!(works.map(runs), [true, true, false]);
     }
 }

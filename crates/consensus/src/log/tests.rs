@@ -3,7 +3,7 @@
 mod contract;
 mod crash;
 mod damage;
-mod disk;
+pub(crate) mod disk;
 mod format;
 mod full;
 mod model;

@@ -77,6 +77,7 @@ struct State {
     operations: u64,
     /// The zeros of all allocations.
     filled_bytes: u64,
+    gentle_removals: usize,
     /// From this operation on, everything fails.
     power_cut_at: Option<u64>,
     fail_syncs: bool,
@@ -120,10 +121,10 @@ impl State {
 
 /// See the module.
 #[derive(Clone, Default)]
-pub(super) struct FaultyDisk(Arc<Mutex<State>>);
+pub(crate) struct FaultyDisk(Arc<Mutex<State>>);
 
 impl FaultyDisk {
-    pub(super) fn new() -> Self {
+    pub(crate) fn new() -> Self {
         let disk = Self::default();
         disk.state().capacity = u64::MAX;
         disk
@@ -145,6 +146,10 @@ impl FaultyDisk {
 
     pub(super) fn operations(&self) -> u64 {
         self.state().operations
+    }
+
+    pub(crate) fn gentle_removals(&self) -> usize {
+        self.state().gentle_removals
     }
 
     pub(super) fn filled_bytes(&self) -> u64 {
@@ -453,6 +458,11 @@ impl Disk for FaultyDisk {
         state.inode(path)?;
         state.names.remove(path);
         state.during()
+    }
+
+    fn remove_gently(&self, path: &Path) -> io::Result<()> {
+        self.state().gentle_removals += 1;
+        self.remove(path)
     }
 
     fn sync_dir(&self, dir: &Path) -> io::Result<()> {

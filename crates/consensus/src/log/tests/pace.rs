@@ -120,8 +120,8 @@ fn a_draft_without_space_for_its_zeros_is_removed_and_made_again_later() {
     assert_eq!(log.stats().segments, 3);
 }
 
-/// How many segments each job removes after a cut of the whole log.
-fn removed_by_each_job(is_waited_for: bool) -> Vec<usize> {
+/// How many segments each job removes after a cut of the whole log, and how many of all go gently.
+fn removed_by_each_job(is_waited_for: bool) -> (Vec<usize>, usize) {
     let mut world = World::new();
     world.config.segment_bytes = REMOVED_BYTES_MAX / 2;
     let (mut log, _) = world.open().unwrap();
@@ -145,13 +145,13 @@ fn removed_by_each_job(is_waited_for: bool) -> Vec<usize> {
         before = after;
     }
     removed.retain(|count| *count > 0);
-    removed
+    (removed, world.disk.gentle_removals())
 }
 
 #[test]
-fn old_segments_are_removed_a_few_at_a_time_unless_a_write_waits_for_room() {
-    assert_eq!(removed_by_each_job(false), [2, 2, 1]);
-    assert_eq!(removed_by_each_job(true), [6]);
+fn old_segments_are_removed_gently_and_a_few_at_a_time_unless_a_write_waits_for_room() {
+    assert_eq!(removed_by_each_job(false), (vec![2, 2, 1], 5));
+    assert_eq!(removed_by_each_job(true), (vec![6], 0));
 }
 
 #[test]

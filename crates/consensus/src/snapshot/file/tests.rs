@@ -5,6 +5,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use quorate_env::local::MemoryDisk;
 
 use super::*;
+use crate::log::tests::disk::FaultyDisk;
 
 /// A file that notes its length at each sync, and can't grow beyond a limit.
 struct Watched {
@@ -49,6 +50,19 @@ impl DiskFile for Watched {
 fn store() -> SnapshotStore {
     SnapshotStore::open(Arc::new(MemoryDisk::default()), Path::new("/snapshots"), GroupId(1))
         .unwrap()
+}
+
+#[test]
+fn all_snapshots_but_the_newest_are_removed_gently() {
+    let disk = FaultyDisk::new();
+    let store = SnapshotStore::open(Arc::new(disk.clone()), Path::new("/snapshots"), GroupId(1));
+    let store = store.unwrap();
+    for index in [3, 20, 100].map(Index) {
+        store.writer(&SnapshotMark { index, ..SnapshotMark::default() }).unwrap().finish().unwrap();
+    }
+    store.prune().unwrap();
+    assert_eq!((store.list().unwrap().len(), store.newest().unwrap()), (1, Some(Index(100))));
+    assert_eq!(disk.gentle_removals(), 2);
 }
 
 #[test]
