@@ -94,7 +94,7 @@ pub(super) fn expect_nth(root: &Node, places: &[(&[u8], usize)], paths: &Paths, 
                 let Some(way) = ways.get_mut(nth) else { break };
                 let Some(first) = way.leaf() else { break };
                 let rank = *way.at.insert(first.cells().rank(from));
-                // Between two records of a leaf, these prove the place.
+                // At the edge of a leaf, only the separators prove that this is the place.
                 if rank == 0 || rank == first.len() {
                     way.prefetch_bounds();
                 }
@@ -114,8 +114,8 @@ pub(super) fn expect_nth(root: &Node, places: &[(&[u8], usize)], paths: &Paths, 
     (0..LEAD).for_each(|_| queue.step());
 }
 
-/// Prefetches the leaves that a single [`super::visit::nth`] will count, after the one at the end of
-/// `path`.
+/// Prefetches the leaves that a single [`super::visit::nth`] will count, after the one at the end
+/// of `path`.
 pub(super) fn expect_counted(root: &Node, mut path: Path, before: usize) {
     let (mut node, mut parent) = (root, None);
     while let Node::Inner(inner) = node {
