@@ -56,7 +56,7 @@ impl Verdict {
     }
 }
 
-/// A verdict for each target whose case was in the plan.
+/// A verdict for each target whose case and contender were in the plan.
 pub(crate) fn judge(outcomes: &[Outcome]) -> Vec<Verdict> {
     let mut verdicts = Vec::new();
     for target in targets() {
@@ -67,6 +67,9 @@ pub(crate) fn judge(outcomes: &[Outcome]) -> Vec<Verdict> {
         };
         let Some(outcome) = outcomes.iter().find(same) else { continue };
         let contender = Contender { kind: target.kind, ask: Ask::Leader };
+        if !outcome.case.contenders.contains(&contender) {
+            continue;
+        }
         let against = outcome.case.baseline(contender);
         verdicts.push(Verdict {
             name: format!("{}: {contender}, against {against}", outcome.case),
@@ -101,4 +104,19 @@ pub(crate) fn render(verdicts: &[Verdict]) -> String {
         )
     });
     format!("targets, CPU per operation of all nodes:\n{}", lines.collect::<String>())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::case::Case;
+
+    #[test]
+    fn a_planned_contender_without_numbers_misses_and_one_that_was_left_out_is_not_judged() {
+        let contenders = vec![Contender { kind: Kind::Quorate3, ask: Ask::Leader }];
+        let case = Case { work: Work::Get, connections: 50, pipeline: 1, contenders };
+        let verdicts = judge(&[Outcome { case, rows: Vec::new() }]);
+        let told: Vec<_> = verdicts.iter().map(|it| (it.ratio_max, it.is_met())).collect();
+        assert_eq!(told, [(1.5, false)]);
+    }
 }
