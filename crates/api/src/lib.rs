@@ -22,6 +22,7 @@ pub mod key_events;
 pub mod limits;
 pub mod reply;
 pub mod status;
+pub mod stream_fields;
 
 pub use admin::{AdminReply, AdminRequest, Caution, Place};
 pub use api::{Answer, Api, Session};

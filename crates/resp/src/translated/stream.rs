@@ -16,7 +16,7 @@
 
 use std::collections::BTreeMap;
 
-use quorate_api::Reply;
+use quorate_api::{Reply, stream_fields};
 
 use super::compact::{Listpack, listpack};
 use super::content::DecodingBudget;
@@ -163,7 +163,7 @@ impl Stream {
         let mut words = vec![first];
         for (id, fields) in entries {
             let mut word = [vec![0], raw_id(id)].concat();
-            fields.iter().for_each(|field| put_field(&mut word, field));
+            fields.iter().for_each(|field| stream_fields::put(&mut word, field));
             words.push(word);
         }
         for Group { name, last, read, consumers } in groups {
@@ -320,35 +320,9 @@ fn packed(first: Id, entries: &[(Id, Vec<Vec<u8>>)]) -> Vec<u8> {
     pack.finish()
 }
 
-/// Appends a field as in the record of an entry: its length, seven bits to a byte, and its bytes.
-fn put_field(out: &mut Vec<u8>, field: &[u8]) {
-    let mut rest = field.len();
-    while rest >= 0x80 {
-        out.push(0x80 | u8::try_from(rest % 0x80).unwrap_or_default());
-        rest /= 0x80;
-    }
-    out.push(u8::try_from(rest).unwrap_or_default());
-    out.extend(field);
-}
-
 /// Reads all fields of an entry's record.
-fn fields(mut bytes: &[u8]) -> Option<Vec<Vec<u8>>> {
-    let mut fields = Vec::new();
-    while !bytes.is_empty() {
-        let (mut length, mut shift) = (0_usize, 0);
-        loop {
-            let [byte] = array(&mut bytes)?;
-            length |= usize::from(byte % 0x80).checked_shl(shift)?;
-            shift += 7;
-            if byte < 0x80 {
-                break;
-            }
-        }
-        let (field, rest) = bytes.split_at_checked(length)?;
-        fields.push(field.to_vec());
-        bytes = rest;
-    }
-    Some(fields)
+fn fields(bytes: &[u8]) -> Option<Vec<Vec<u8>>> {
+    stream_fields::read(bytes, |at| bytes.get(at).unwrap_or_default().to_vec())
 }
 
 #[cfg(test)]

@@ -1,9 +1,8 @@
 //! XADD, XTRIM, XDEL, XSETID.
 
-use quorate_api::{Args, Reply};
+use quorate_api::{Args, Reply, stream_fields};
 
 use super::editing::Editing;
-use super::entry::put_field;
 use super::id::{Missing, StreamId};
 use super::trim::Trim;
 use crate::applying::Applying;
@@ -84,7 +83,7 @@ pub(super) fn xadd(on: &mut Applying<'_>, args: Args<'_>) -> Outcome {
         return Ok(Reply::err(text));
     };
     let mut value = Vec::with_capacity(args.payload_bytes() + 2 * fields.len());
-    fields.for_each(|field| put_field(&mut value, field));
+    fields.for_each(|field| stream_fields::put(&mut value, field));
     stream.append(on, id, &value)?;
     let figures = stream.change();
     figures.added = figures.added.wrapping_add(1);

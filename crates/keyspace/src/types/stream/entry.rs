@@ -1,10 +1,7 @@
-//! An entry of a stream. Its fields come one after the other, each after its length, which has
-//! seven bits per byte.
-
-use std::ops::Range;
+//! An entry of a stream, and its reply.
 
 use bytes::Bytes;
-use quorate_api::Reply;
+use quorate_api::{Reply, stream_fields};
 use quorate_engine::EngineError;
 
 use super::id::StreamId;
@@ -15,52 +12,16 @@ use crate::space::damaged;
 #[derive(Debug)]
 pub(super) struct Entry {
     pub(super) id: StreamId,
+    /// As [`stream_fields`] encodes them.
     pub(super) fields: Bytes,
-}
-
-/// Appends a field's name, or its value.
-pub(super) fn put_field(out: &mut Vec<u8>, field: &[u8]) {
-    let mut rest = field.len();
-    while rest >= 0x80 {
-        out.push(0x80 | u8::try_from(rest % 0x80).unwrap_or_default());
-        rest /= 0x80;
-    }
-    out.push(u8::try_from(rest).unwrap_or_default());
-    out.extend_from_slice(field);
 }
 
 impl Entry {
     /// The entry for clients.
     pub(super) fn reply(&self, copies: &Copies) -> Result<Reply, EngineError> {
-        Ok(Reply::Array(vec![self.id.reply_in(copies), Reply::Array(self.fields()?)]))
-    }
-
-    /// The names and values of its fields, in turn.
-    fn fields(&self) -> Result<Vec<Reply>, EngineError> {
-        let places = || std::iter::successors(self.field_at(0), |field| self.field_at(field.end));
-        // Counted first, so that the reply takes no more memory than it needs.
-        let (count, end) = places().fold((0, 0), |(count, _), field| (count + 1, field.end));
-        if end != self.fields.len() {
-            return Err(damaged("entry of a stream"));
-        }
-        let mut fields = Vec::with_capacity(count);
-        fields.extend(places().map(|field| Reply::Bulk(self.fields.slice(field))));
-        Ok(fields)
-    }
-
-    /// Where the name or value is whose length begins at `at`.
-    fn field_at(&self, mut at: usize) -> Option<Range<usize>> {
-        let (mut length, mut shift) = (0_usize, 0);
-        loop {
-            let byte = usize::from(*self.fields.get(at)?);
-            at += 1;
-            length |= (byte % 0x80).checked_shl(shift)?;
-            shift += 7;
-            if byte < 0x80 {
-                break;
-            }
-        }
-        Some(at..at.checked_add(length).filter(|end| *end <= self.fields.len())?)
+        let fields = stream_fields::read(&self.fields, |at| Reply::Bulk(self.fields.slice(at)));
+        let fields = fields.ok_or_else(|| damaged("entry of a stream"))?;
+        Ok(Reply::Array(vec![self.id.reply_in(copies), Reply::Array(fields)]))
     }
 }
 
@@ -79,7 +40,7 @@ mod tests {
 
     fn entry(fields: &[&[u8]]) -> Entry {
         let mut bytes = Vec::new();
-        fields.iter().for_each(|field| put_field(&mut bytes, field));
+        fields.iter().for_each(|field| stream_fields::put(&mut bytes, field));
         Entry { id: StreamId::MAX, fields: bytes.into() }
     }
 

@@ -1,0 +1,44 @@
+//! The names and values of a stream's entry, as the keyspace stores them and hands them to DUMP:
+//! one after the other, each after its length, which has seven bits per byte.
+
+use std::ops::Range;
+
+/// Appends a name or a value.
+pub fn put(out: &mut Vec<u8>, field: &[u8]) {
+    let mut rest = field.len();
+    while rest >= 0x80 {
+        out.push(0x80 | u8::try_from(rest % 0x80).unwrap_or_default());
+        rest /= 0x80;
+    }
+    out.push(u8::try_from(rest).unwrap_or_default());
+    out.extend_from_slice(field);
+}
+
+/// What `take` makes of the place of each name and value; `None` if `bytes` end within one.
+#[inline]
+pub fn read<T>(bytes: &[u8], take: impl FnMut(Range<usize>) -> T) -> Option<Vec<T>> {
+    let places = || std::iter::successors(place(bytes, 0), |field| place(bytes, field.end));
+    // Counted first, so that a reply takes no more memory than it needs.
+    let (count, end) = places().fold((0, 0), |(count, _), field| (count + 1, field.end));
+    (end == bytes.len()).then(|| {
+        let mut fields = Vec::with_capacity(count);
+        fields.extend(places().map(take));
+        fields
+    })
+}
+
+/// Where the name or value is whose length begins at `at`.
+#[inline]
+fn place(bytes: &[u8], mut at: usize) -> Option<Range<usize>> {
+    let (mut length, mut shift) = (0_usize, 0);
+    loop {
+        let byte = usize::from(*bytes.get(at)?);
+        at += 1;
+        length |= (byte % 0x80).checked_shl(shift)?;
+        shift += 7;
+        if byte < 0x80 {
+            break;
+        }
+    }
+    Some(at..at.checked_add(length).filter(|end| *end <= bytes.len())?)
+}
