@@ -412,7 +412,12 @@ impl Keyspace {
     /// Outside of an entry.
     pub fn system_put(&mut self, name: &[u8], value: Bytes) -> Result<(), EngineError> {
         self.entry();
-        self.store.put(system::node_key(name).as_slice(), value)
+        self.store.put_of_node(name, value)
+    }
+
+    /// The cluster format in force.
+    pub fn format(&self) -> u64 {
+        self.store.format()
     }
 
     /// All users, also as a command of the entry under way has left them.

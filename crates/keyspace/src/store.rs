@@ -90,6 +90,8 @@ pub(crate) struct Store {
     engine: Box<dyn Engine>,
     digest: Digest,
     state: State,
+    /// The cluster format in force.
+    format: u64,
     /// The logical databases.
     pub(crate) databases: Cached<Databases>,
     /// What housekeeping remembers.
@@ -167,6 +169,7 @@ impl Store {
         let mut store = Self {
             digest: Digest::new(state.digest),
             state,
+            format: system::cluster_format(&*engine)?,
             databases: cached(&*engine, &databases, fresh, Databases::decode)?,
             housekeeping: cached(&*engine, &housekeeping, fresh, Housekeeping::decode)?,
             once: cached(&*engine, &once, fresh, OnceTable::decode)?,
@@ -194,6 +197,7 @@ impl Store {
         Self {
             digest: self.digest,
             state: self.state,
+            format: self.format,
             databases: self.databases.twin(),
             housekeeping: self.housekeeping.twin(),
             once: self.once.twin(),
@@ -224,6 +228,21 @@ impl Store {
     pub(crate) fn marks(&self) -> [u64; 4] {
         let Self { digest, databases, housekeeping, once, .. } = self;
         [digest.value(), databases.changes, housekeeping.changes, once.changes]
+    }
+
+    /// The cluster format in force. A command may write or answer in a new way only from the format
+    /// on that brought it: older members and older logs must come to the same digest.
+    pub(crate) fn format(&self) -> u64 {
+        self.format
+    }
+
+    /// Puts a record of the node's own.
+    pub(crate) fn put_of_node(&mut self, name: &[u8], value: Bytes) -> Result<(), EngineError> {
+        self.put(system::node_key(name).as_slice(), value)?;
+        if name == system::CLUSTER_FORMAT {
+            self.format = system::cluster_format(&*self.engine)?;
+        }
+        Ok(())
     }
 
     /// The events of keys that are told.

@@ -18,7 +18,7 @@
 //! [01][28]                        which events of keys are told, see `events`
 //! ```
 
-use quorate_engine::EngineError;
+use quorate_engine::{EngineError, Reader};
 
 use crate::codec::Decoder;
 use crate::space::{KeyBuf, SYSTEM, damaged};
@@ -157,6 +157,14 @@ pub(crate) fn once_order_key(number: u64) -> KeyBuf {
 
 /// The name of the node's record with the cluster format. Without it the format is 1.
 pub const CLUSTER_FORMAT: &[u8] = b"format";
+
+/// The cluster format in force in the state of `reader`.
+pub(crate) fn cluster_format(reader: &dyn Reader) -> Result<u64, EngineError> {
+    let Some(stored) = reader.get(node_key(CLUSTER_FORMAT).as_slice())? else { return Ok(1) };
+    // A varint: the lowest seven bits come first.
+    let format = stored.iter().rev().fold(0, |high, byte| high << 7 | u64::from(byte & 0x7f));
+    if format == 0 { Err(damaged("cluster format")) } else { Ok(format) }
+}
 
 /// Key of a record of the node's own.
 pub(crate) fn node_key(name: &[u8]) -> KeyBuf {
