@@ -125,6 +125,8 @@ pub struct Status {
     /// The problem that keeps a member from serving, and what to do. For example, the others refuse
     /// it, or its state differs from theirs.
     pub trouble: Option<String>,
+    /// The nodes at its seeds that are in other clusters, with their addresses and clusters.
+    pub other_clusters: Option<String>,
     /// On the leader: by how many milliseconds its wall clock is ahead of the time by which keys
     /// expire; negative if it is behind.
     pub clock_ahead_ms: i64,

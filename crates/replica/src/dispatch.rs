@@ -207,6 +207,9 @@ impl Replica {
         if self.group.is_none() {
             return Some(self.no_leader());
         }
+        if let Some(why) = &self.closed_to_clients {
+            return Some(Error::not_applied(why.clone()));
+        }
         if let Some(doubtful) = self.divergence.refusal() {
             return Some(doubtful);
         }

@@ -21,7 +21,8 @@ impl Replica {
             ..Status::default()
         };
         let doubtful = self.divergence.trouble().map(str::to_owned);
-        status.trouble = doubtful.or_else(|| self.refused_by_others());
+        let closed = || self.closed_to_clients.clone();
+        status.trouble = doubtful.or_else(closed).or_else(|| self.refused_by_others());
         if self.is_leading() {
             status.clock_ahead_ms = self.stamp.wall_ahead_ms(&*self.env.clock);
         }
@@ -66,8 +67,12 @@ impl Replica {
         status.log_segments = stats.segments;
         status.fsyncs = stats.fsyncs;
         status.fsync_p99_us = u64::try_from(stats.fsync_p99.as_micros()).unwrap_or(u64::MAX);
-        if stats.disk_full || self.lacks_room() || self.is_short_of_room() {
+        if stats.disk_full || self.lacks_room() {
             status.read_only = Some("the disk is full".to_owned());
+        } else if self.is_short_of_room() {
+            let why = "the disk is too small for more data: it would be full with the next snapshot \
+                and the log";
+            status.read_only = Some(why.to_owned());
         } else if let Some(waited) = self.storage.stalled_for(self.now()) {
             let waited = waited.as_secs();
             let why =

@@ -1,7 +1,8 @@
 //! The members table: who is in the cluster, under which number, and who was.
 //!
 //! It is part of the replicated state (system space), changed only by configuration entries, so
-//! that every member agrees on it at every index. Numbers and names are never given twice.
+//! that every member agrees on it at every index. Numbers are never given twice. A name passes
+//! only to a node that replaces its member ([`Note::Replace`]).
 
 use std::collections::BTreeMap;
 
@@ -54,7 +55,7 @@ pub enum Note {
     Put(NodeId, Member),
     /// A node has left for good.
     Gone(NodeId),
-    /// A node has lost part of its log and comes back under a new number.
+    /// A node has lost its log, or a part of it, and comes back under a new number.
     Replace(NodeId, NodeId, Member),
     /// The second node has taken the first one's place.
     Succeed(NodeId, NodeId),

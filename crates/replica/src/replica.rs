@@ -94,7 +94,9 @@ pub struct Replica {
     pub without_room: BTreeSet<NodeId>,
     /// What this node waits for, as long as it is in no cluster.
     pub waits_for: String,
-    /// The last reason for which a member has refused this node, and when.
+    /// Why the node lets it serve no client, although it is a member.
+    pub closed_to_clients: Option<String>,
+    /// What the last refusal by another member means for clients, and when it came.
     pub turned_away: Option<(String, Mono)>,
     pub(crate) log: SharedLog,
     /// `None` while the node waits to be added to a cluster.
@@ -242,6 +244,7 @@ impl Replica {
             memory_limit: 0,
             without_room: BTreeSet::new(),
             waits_for,
+            closed_to_clients: None,
             turned_away: None,
             log,
             group: None,
@@ -447,7 +450,7 @@ impl Replica {
     pub(crate) fn refused_by_others(&self) -> Option<String> {
         let (why, at) = self.turned_away.as_ref()?;
         let lately = self.leader().is_none() && self.now().since(*at) < LATELY;
-        lately.then(|| format!("another member refuses this node: {why}"))
+        lately.then(|| why.clone())
     }
 
     /// True when our control link to `node` is up.
