@@ -70,7 +70,6 @@ mod shutdown;
 mod snapshot;
 mod stored;
 mod strace;
-mod surface;
 mod tls;
 mod tool;
 mod torture;

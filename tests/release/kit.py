@@ -19,7 +19,8 @@ import urllib.parse
 HERE = os.path.dirname(os.path.abspath(__file__))
 FIRST, LAST = map(int, os.environ.get("RELEASED_PORTS", "25000-25999").split("-"))
 PATIENCE = float(os.environ.get("RELEASED_PATIENCE", "60"))
-LIVING, USED = [], set()
+LIVING: list[subprocess.Popen[bytes]] = []
+USED: set[int] = set()
 
 
 def home():
@@ -80,7 +81,7 @@ class Node:
         return f"127.0.0.1:{self.port}"
 
     def start(self, *more):
-        command = ["nice", "-n", "10", self.binary, "serve", "--id", self.name, "--data-dir", self.dir]
+        command = [self.binary, "serve", "--id", self.name, "--data-dir", self.dir]
         command += ["--listen", self.addr, *self.flags, *more]
         with open(self.log, "ab") as log:
             self.process = subprocess.Popen(
@@ -292,7 +293,7 @@ def read_all(node, etags=True):
         asked = [parts for key in order for parts in
                  (["GET", key], ["PEXPIRETIME", key], ["OBJECT", "ENCODING", key])]
         found = [link.must(*parts) if isinstance(reply, ReplyError) and reply.startswith(NOT_APPLIED) else reply
-                 for parts, reply in zip(asked, link.pipe(asked, 30))]
+                 for parts, reply in zip(asked, link.pipe(asked, 30), strict=True)]
         for at, key in enumerate(order):
             value, deadline, encoding = found[3 * at:3 * at + 3]
             if value is None:
@@ -315,6 +316,6 @@ def read_all(node, etags=True):
 
 def run(*command, limit=120, **options):
     """A command to its end: exit code, standard output and standard error."""
-    done = subprocess.run(["nice", "-n", "10", *command], capture_output=True, timeout=limit,
+    done = subprocess.run(command, capture_output=True, timeout=limit,
                           stdin=options.pop("stdin", subprocess.DEVNULL), **options)
     return done.returncode, done.stdout, done.stderr

@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 
 use crate::command::CommandLine;
 use crate::outcome::{Outcome, Verdict};
-use crate::{arrows, deny, instructions, metadata, sim, tidy};
+use crate::{arrows, deny, instructions, metadata, scripts, sim, tidy};
 
 /// One check of `ci`, with its name for `--only`.
 struct Step {
@@ -19,9 +19,10 @@ struct Step {
 enum Work {
     /// A check of our own, and the command that repeats it.
     Own(fn() -> Outcome, &'static str),
-    Command(CommandLine),
-    /// A command that reports on stdout how many tests have passed.
-    Tests(CommandLine),
+    /// All of them run, also after one has failed.
+    Commands(Vec<CommandLine>),
+    /// Commands that report on stdout how many tests have passed.
+    Tests(Vec<CommandLine>),
     Skip(&'static str),
 }
 
@@ -77,7 +78,7 @@ const DURATION: &str = "all checks and tests: about 25 minutes on 2 cores, more 
 /// The variable for how many tests of a binary run at the same time.
 const TEST_THREADS: &str = "RUST_TEST_THREADS";
 /// The steps of `--quick`, for the time between a change and its commit.
-const QUICK: &[&str] = &["fmt", "arrows", "tidy", "clippy", UNIT];
+const QUICK: &[&str] = &["fmt", "arrows", "tidy", "python", "shell", "clippy", UNIT];
 const UNIT: &str = "unit";
 /// The tests beside the code. Tests of whole nodes are left out, because they wait for elections
 /// and disks.
@@ -86,19 +87,13 @@ const UNIT_TEST: &str = "cargo test --quiet --workspace --exclude quorate-sim --
 /// them, real nodes die at every disk operation. Nodes can do that only if a test tells them to.
 const TEST: &str =
     "cargo test --workspace --exclude quorate-sim --features failpoints --no-fail-fast";
+/// What the tests of real processes have run.
+const BINARY: &str = "target/debug/quorate";
 
 fn steps() -> Result<Vec<Step>, Box<dyn Error>> {
-    let command = |line: &str| Work::Command(CommandLine::new(line));
+    let command = |line: &str| Work::Commands(vec![CommandLine::new(line)]);
     let doc =
         CommandLine::new("cargo doc --workspace --no-deps").variable("RUSTDOCFLAGS", "-D warnings");
-    let cores = thread::available_parallelism()?.get();
-    let tests = |line: &str| {
-        let line = CommandLine::new(line);
-        Work::Tests(match env::var_os(TEST_THREADS) {
-            Some(_) => line,
-            None => line.variable(TEST_THREADS, &test_threads(cores).to_string()),
-        })
-    };
     let packages = metadata::workspace()?;
     let has_sim = packages.iter().any(|it| it.name == SIM && !it.binaries.is_empty());
     let seeds = if has_sim {
@@ -106,10 +101,13 @@ fn steps() -> Result<Vec<Step>, Box<dyn Error>> {
     } else {
         Work::Skip("quorate-sim has no binary")
     };
-    // A machine may lack the tools for these steps. They then say so, and the others still run.
-    let wants = |probe: &str, reason: &'static str, work: Work| {
-        if CommandLine::new(probe).succeeds_quietly() { work } else { Work::Skip(reason) }
-    };
+    let python = wants(
+        "python3 -c __import__('ruff'),__import__('mypy')",
+        "no ruff or no mypy: pip install ruff mypy",
+        Work::Commands(scripts::python()?),
+    );
+    let shell = Work::Commands(scripts::shell()?);
+    let shell = wants("shellcheck --version", "no shellcheck: apt install shellcheck", shell);
     let fuzz = wants("c++ --version", "no C++ compiler: apt install g++", command(FUZZ));
     let deny = wants(
         "cargo deny --version",
@@ -129,21 +127,50 @@ fn steps() -> Result<Vec<Step>, Box<dyn Error>> {
         ("fmt", command("cargo fmt --all --check")),
         ("arrows", Work::Own(arrows::run, "cargo xtask arrows")),
         ("tidy", Work::Own(tidy::run, "cargo xtask tidy")),
+        ("python", python),
+        ("shell", shell),
         ("clippy", command("cargo clippy --workspace --all-targets -- -D warnings")),
         ("fuzz", fuzz),
         ("deny", deny),
-        ("doc", Work::Command(doc)),
+        ("doc", Work::Commands(vec![doc])),
         ("package", command(PACKAGE)),
-        ("test", tests(TEST)),
+        ("test", tests(&[TEST])?),
+        ("stored", wants("zstd --version", "no zstd: apt install zstd", released("check_stored"))),
+        (
+            "surface",
+            wants("curl --version", "no curl: apt install curl", released("check_surface")),
+        ),
         ("deb", command("packaging/deb/test")),
         ("container", command("packaging/container/test")),
-        ("sim-tests", tests(&sim::tests("--no-fail-fast"))),
+        ("sim-tests", tests(&[&sim::tests("--no-fail-fast")])?),
         ("sim", seeds),
         ("instructions", counting),
     ]
     .into_iter()
     .map(|(name, work)| Step { name, work })
     .collect())
+}
+
+/// A machine may lack the tools for a step. The step then says so, and the others still run.
+fn wants(probe: &str, reason: &'static str, work: Work) -> Work {
+    if CommandLine::new(probe).succeeds_quietly() { work } else { Work::Skip(reason) }
+}
+
+/// A script of `tests/release`, which compares the binary with what releases have promised.
+fn released(script: &str) -> Work {
+    let check = CommandLine::new(&format!("python3 -B tests/release/{script}.py {BINARY}"));
+    // In a whole run nothing is left to build.
+    let build = CommandLine::new(&format!("{TEST} --quiet --no-run"));
+    wants("python3 --version", "no Python: apt install python3", Work::Commands(vec![build, check]))
+}
+
+fn tests(lines: &[&str]) -> Result<Work, Box<dyn Error>> {
+    let threads = test_threads(thread::available_parallelism()?.get()).to_string();
+    let line = |line: &&str| match env::var_os(TEST_THREADS) {
+        Some(_) => CommandLine::new(line),
+        None => CommandLine::new(line).variable(TEST_THREADS, &threads),
+    };
+    Ok(Work::Tests(lines.iter().map(line).collect()))
 }
 
 /// Tests of real processes spend much of their time waiting, for elections and deadlines. So it is
@@ -155,7 +182,7 @@ fn test_threads(cores: usize) -> usize {
 pub(crate) fn run(options: &Options) -> Outcome {
     let mut steps = steps()?;
     if options.quick {
-        steps.push(Step { name: UNIT, work: Work::Tests(CommandLine::new(UNIT_TEST)) });
+        steps.push(Step { name: UNIT, work: Work::Tests(vec![CommandLine::new(UNIT_TEST)]) });
     }
     let steps = match &options.only[..] {
         [] if options.quick => select(steps, QUICK)?,
@@ -196,38 +223,43 @@ fn run_step(step: &Step, tally: &mut Tally) -> Report {
     println!("\n=== {}", step.name);
     let start = Instant::now();
     let mut tests = Tally::default();
-    let (outcome, repeat) = match &step.work {
+    let (mut verdict, mut failed) = (Verdict::Passed, Vec::new());
+    let mut note = |outcome: Outcome, repeat: String| {
+        let part = outcome.unwrap_or_else(|error| {
+            eprintln!("{}: {error}", step.name);
+            Verdict::Failed
+        });
+        verdict = verdict.and(part);
+        failed.extend((part == Verdict::Failed).then_some(repeat));
+    };
+    match &step.work {
         Work::Skip(reason) => {
             println!("skipped: {reason}");
-            return Report {
-                step: step.name,
-                result: "skipped",
-                time: start.elapsed(),
-                repeat: None,
-            };
+            note(Ok(Verdict::Skipped), String::new());
         }
-        Work::Own(check, repeat) => (check(), (*repeat).to_owned()),
-        Work::Command(line) => {
-            println!("$ {line}");
-            (line.run(), line.to_string())
+        Work::Own(check, repeat) => note(check(), (*repeat).to_owned()),
+        Work::Commands(lines) => {
+            for line in lines {
+                println!("$ {line}");
+                note(line.run(), line.to_string());
+            }
         }
-        Work::Tests(line) => {
-            println!("$ {line}");
-            (line.run_watched(|output| tests.count(output)), line.to_string())
+        Work::Tests(lines) => {
+            for line in lines {
+                println!("$ {line}");
+                note(line.run_watched(|output| tests.count(output)), line.to_string());
+            }
         }
-    };
-    let verdict = outcome.unwrap_or_else(|error| {
-        eprintln!("{}: {error}", step.name);
-        Verdict::Failed
-    });
+    }
     tests.settle(verdict);
     tally.passed += tests.passed;
     tally.failed += tests.failed;
-    let time = start.elapsed();
-    match verdict {
-        Verdict::Passed => Report { step: step.name, result: "passed", time, repeat: None },
-        Verdict::Failed => Report { step: step.name, result: "FAILED", time, repeat: Some(repeat) },
-    }
+    let (result, repeat) = match verdict {
+        Verdict::Passed => ("passed", None),
+        Verdict::Skipped => ("skipped", None),
+        Verdict::Failed => ("FAILED", Some(failed.join("; "))),
+    };
+    Report { step: step.name, result, time: start.elapsed(), repeat }
 }
 
 impl Tally {
@@ -286,6 +318,19 @@ mod tests {
         Step { name, work }
     }
 
+    fn exits(codes: &[u8]) -> Work {
+        let line = |code| CommandLine::of(&["sh", "-c", &format!("exit {code}")]);
+        Work::Commands(codes.iter().map(line).collect())
+    }
+
+    #[test]
+    fn script_that_skips_its_work_has_not_passed() {
+        let mut tally = Tally::default();
+        assert_eq!(run_step(&step("deb", exits(&[0, 77])), &mut tally).result, "skipped");
+        assert_eq!(tally, Tally::default());
+        assert_eq!(run_step(&step("deb", exits(&[1, 77])), &mut tally).result, "FAILED");
+    }
+
     #[test]
     fn options_are_parsed_and_unknown_ones_refused() {
         let options = Options::parse(&["--only", "fmt,tidy", "--fail-fast"]).unwrap();
@@ -336,9 +381,9 @@ mod tests {
     #[test]
     fn failed_step_says_how_to_repeat_it() {
         let mut tally = Tally::default();
-        let report = run_step(&step("fmt", Work::Command(CommandLine::new("false"))), &mut tally);
+        let report = run_step(&step("fmt", exits(&[1, 0])), &mut tally);
         assert_eq!(tally, Tally { passed: 0, failed: 1 });
-        assert!(table(&[report]).contains("fmt failed; repeat it with: false\n"));
+        assert!(table(&[report]).contains("fmt failed; repeat it with: sh -c exit 1\n"));
     }
 
     #[test]

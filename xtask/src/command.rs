@@ -8,6 +8,9 @@ use std::process::{Command, Stdio};
 
 use crate::outcome::{Outcome, Verdict};
 
+/// The exit code of a script that has skipped its work, as in Automake.
+const SKIPPED_CODE: i32 = 77;
+
 #[derive(Clone, Debug)]
 pub(crate) struct CommandLine {
     variables: Vec<(String, String)>,
@@ -32,7 +35,10 @@ impl CommandLine {
 
     pub(crate) fn run(&self) -> Outcome {
         let status = self.command()?.status().map_err(|error| format!("{self}: {error}"))?;
-        Ok(Verdict::passed_if(status.success()))
+        Ok(match status.code() {
+            Some(SKIPPED_CODE) => Verdict::Skipped,
+            _ => Verdict::passed_if(status.success()),
+        })
     }
 
     /// Runs the command. Each line of its output is printed, and also given to `see`.
@@ -78,6 +84,14 @@ impl CommandLine {
             _ => program.into(),
         };
         let mut command = Command::new(program);
+        // `cargo run` has set these for xtask. The build script of ring watches them, so a cargo
+        // started here and one started in a shell would each build everything above ring again.
+        for (name, _) in env::vars_os() {
+            let text = name.to_string_lossy();
+            if text.starts_with("CARGO_PKG_") || text.starts_with("CARGO_MANIFEST_") {
+                command.env_remove(&name);
+            }
+        }
         command.args(arguments).envs(self.variables.iter().map(|(name, value)| (name, value)));
         Ok(command)
     }
@@ -106,6 +120,13 @@ mod tests {
     fn failure_of_the_program_is_a_failed_check() {
         assert_eq!(CommandLine::new("false").run().unwrap(), Verdict::Failed);
         assert_eq!(CommandLine::new("true").run().unwrap(), Verdict::Passed);
+    }
+
+    #[test]
+    fn program_does_not_get_the_variables_of_our_package() {
+        assert!(env::var_os("CARGO_PKG_NAME").is_some());
+        assert!(!CommandLine::new("printenv CARGO_PKG_NAME").succeeds_quietly());
+        assert!(CommandLine::new("printenv PATH").succeeds_quietly());
     }
 
     #[test]

@@ -38,20 +38,21 @@ pub(crate) fn run() -> Outcome {
     if fetch.run()? == Verdict::Failed {
         return Err(format!("`{fetch}` failed").into());
     }
-    let line = match database()? {
+    let (line, advisories) = match database()? {
         Some(root) => {
             println!("advisories from {}", root.origin);
-            check("advisories bans licenses sources").variable(PATH_VARIABLE, root.db_path)
+            let line = check("advisories bans licenses sources");
+            (line.variable(PATH_VARIABLE, root.db_path), Verdict::Passed)
         }
         None => {
             println!(
                 "ADVISORIES SKIPPED: no database at hand; `cargo deny fetch db` fetches one, or {COPY_VARIABLE}=<dir> names a copy"
             );
-            check("bans licenses sources")
+            (check("bans licenses sources"), Verdict::Skipped)
         }
     };
     println!("$ {line}");
-    line.run()
+    Ok(line.run()?.and(advisories))
 }
 
 fn check(which: &str) -> CommandLine {

@@ -22,6 +22,7 @@ mod metadata;
 mod outcome;
 mod packages;
 mod release;
+mod scripts;
 mod sim;
 mod soak;
 mod tidy;
@@ -46,7 +47,9 @@ cargo xtask <command>
   torture [--minutes M] [--seed S]     real processes under a storm of faults, checked as in `sim`; also
           [--nodes 3|5] [--engine E]     `--nodes N` voters (else the seed chooses), `--engine E` for all nodes
                                        (memory, disk), or for every other one (mixed)
-  release --old BINARY [--new BINARY]  what earlier releases have promised, before a new one: tests/release/README.md
+  upgrade [--old BINARY]               a rolling upgrade under writes, from the last release to this checkout;
+          [--new BINARY]                 builds the binaries that are not given
+  release [--old ...] [--new ...]      `upgrade`, and a build of every published crate: before a release
   packages [--minutes M] [--only A,B]  job queues such as Celery and BullMQ, while leaders are killed; needs Node.js
   life [--minutes M]                   what applications do all day, on a small volume, on both engines
   fuzz [--seconds S] [TARGET ...]      every fuzz target (or these) under libFuzzer; needs cargo-fuzz
@@ -54,13 +57,14 @@ cargo xtask <command>
   chart                                draws the chart of docs/PERFORMANCE.md from its table
   deny                                 licences, advisories, sources and bans of the dependencies
 
-steps of ci: fmt, arrows, tidy, clippy, fuzz, deny, doc, package, test, deb, container, sim-tests, sim, instructions";
+steps of ci: fmt, arrows, tidy, python, shell, clippy, fuzz, deny, doc, package, test,
+             stored, surface, deb, container, sim-tests, sim, instructions";
 
 fn main() -> ExitCode {
     let arguments: Vec<String> = env::args().skip(1).collect();
     let arguments: Vec<&str> = arguments.iter().map(String::as_str).collect();
     match run(&arguments) {
-        Ok(Verdict::Passed) => ExitCode::SUCCESS,
+        Ok(Verdict::Passed | Verdict::Skipped) => ExitCode::SUCCESS,
         Ok(Verdict::Failed) => ExitCode::FAILURE,
         Err(error) => {
             eprintln!("xtask: {error}");
@@ -83,6 +87,7 @@ fn run(arguments: &[&str]) -> Outcome {
         ["chart"] => chart::run(),
         ["planted"] => sim::planted(),
         ["fuzz", options @ ..] => fuzz::run(options),
+        ["upgrade", options @ ..] => release::upgrade(options),
         ["release", options @ ..] => release::run(options),
         ["torture", options @ ..] => soak::TORTURE.run(options),
         ["packages", options @ ..] => packages::run(options),

@@ -1,6 +1,5 @@
-//! Checks before a release that the promises of earlier ones still hold. Every published crate must
-//! build outside of this directory. The scripts in `tests/release` need Python, the old release's
-//! binary and some minutes.
+//! The checks of a release that take too long for every run: a rolling upgrade from the last
+//! release, and a build of every published crate outside of this directory.
 
 use std::error::Error;
 use std::fs;
@@ -9,19 +8,17 @@ use std::path::{Path, PathBuf};
 use crate::command::CommandLine;
 use crate::outcome::{Outcome, Verdict};
 
+/// The commit of the last release.
+const RELEASED: &str = "52596862";
 /// Needs a clean checkout, because files that are not committed will not be published.
 const PACKAGE: &str = "cargo package --workspace --exclude quorate-sim --exclude xtask";
 pub(crate) const BUILD: &str = "cargo build --profile sim -p quorate --bin quorate";
 pub(crate) const BUILT: &str = "target/sim/quorate";
-/// The directory for builds of programs that use the library, kept between runs.
-const TARGET: (&str, &str) = ("RELEASED_TARGET", "target/release-check");
-/// The message if there is no old binary.
-const OLD: &str = "release: --old wants the binary of the last release: git worktree add ../old COMMIT && \
-                   (cd ../old && cargo build --release), then --old ../old/target/release/quorate";
 
 #[derive(Debug, Default, PartialEq, Eq)]
 struct Options {
-    old: PathBuf,
+    /// Built from the commit of the last release if it is not given.
+    old: Option<PathBuf>,
     /// Built from this checkout if it is not given.
     new: Option<PathBuf>,
 }
@@ -31,42 +28,52 @@ impl Options {
         let mut options = Self::default();
         for pair in words.chunks(2) {
             match pair {
-                ["--old", path] => options.old = PathBuf::from(path),
-                ["--new", path] => options.new = Some(PathBuf::from(path)),
-                _ => return Err(format!("release: unknown `{}`", pair.join(" ")).into()),
+                ["--old", path] => options.old = Some(whole(Path::new(path))?),
+                ["--new", path] => options.new = Some(whole(Path::new(path))?),
+                _ => {
+                    let given = pair.join(" ");
+                    return Err(format!("`{given}` is not --old BINARY or --new BINARY").into());
+                }
             }
         }
-        if options.old.as_os_str().is_empty() { Err(OLD.into()) } else { Ok(options) }
+        Ok(options)
     }
 }
 
 pub(crate) fn run(words: &[&str]) -> Outcome {
+    Ok(upgrade(words)?.and(told(&CommandLine::new(PACKAGE))?))
+}
+
+pub(crate) fn upgrade(words: &[&str]) -> Outcome {
     let options = Options::parse(words)?;
-    let old = whole(&options.old)?;
-    if options.new.is_none() && told(&CommandLine::new(BUILD))? == Verdict::Failed {
-        return Ok(Verdict::Failed);
+    let old = options.old.map_or_else(build_released, Ok)?;
+    let new = options.new.map_or_else(|| must(BUILD).map(|()| BUILT.into()), Ok)?;
+    let (old, new) = (old.to_string_lossy(), new.to_string_lossy());
+    told(&CommandLine::of(&["python3", "-B", "tests/release/rolling.py", &old, &new]))
+}
+
+/// The binary of the last release. It is built once, and kept below `target`.
+fn build_released() -> Result<PathBuf, Box<dyn Error>> {
+    let dir = format!("target/released/{RELEASED}");
+    let binary = Path::new(&dir).join(BUILT);
+    if !binary.is_file() {
+        fs::create_dir_all(&dir)?;
+        must(&format!("git archive --output {dir}.tar {RELEASED}")).map_err(|error| {
+            format!("{error}: get the history with `git fetch --unshallow`, or give --old BINARY")
+        })?;
+        must(&format!("tar -xf {dir}.tar -C {dir}"))?;
+        must(&format!(
+            "{BUILD} --locked --manifest-path {dir}/Cargo.toml --target-dir {dir}/target"
+        ))?;
     }
-    let new = whole(options.new.as_deref().unwrap_or(Path::new(BUILT)))?;
-    let checkout = whole(Path::new("."))?;
-    let target = Path::new(&checkout).join(TARGET.1);
-    let script = |words: [&str; 3]| {
-        CommandLine::of(&[&["python3", "-B"], &words[..]].concat())
-            .variable(TARGET.0, &target.to_string_lossy())
-    };
-    // The fast ones first. If one fails, the others still run.
-    let checks = [
-        script(["tests/release/rolling.py", &old, &new]),
-        script(["tests/release/check_surface.py", &new, &checkout]),
-        CommandLine::new(PACKAGE),
-    ];
-    let mut failed = Vec::new();
-    for check in &checks {
-        if told(check)? == Verdict::Failed {
-            failed.push(check);
-        }
+    Ok(binary)
+}
+
+fn must(line: &str) -> Result<(), Box<dyn Error>> {
+    match told(&CommandLine::new(line))? {
+        Verdict::Passed => Ok(()),
+        Verdict::Failed | Verdict::Skipped => Err(format!("`{line}` failed").into()),
     }
-    failed.iter().for_each(|check| println!("release: failed: {check}"));
-    Ok(Verdict::passed_if(failed.is_empty()))
 }
 
 fn told(line: &CommandLine) -> Outcome {
@@ -74,9 +81,8 @@ fn told(line: &CommandLine) -> Outcome {
     line.run()
 }
 
-fn whole(path: &Path) -> Result<String, String> {
-    let path = fs::canonicalize(path).map_err(|error| format!("{}: {error}", path.display()))?;
-    Ok(path.to_string_lossy().into_owned())
+fn whole(path: &Path) -> Result<PathBuf, String> {
+    fs::canonicalize(path).map_err(|error| format!("{}: {error}", path.display()))
 }
 
 #[cfg(test)]
@@ -84,12 +90,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn old_binary_must_be_named_and_the_new_one_may() {
-        let options = Options::parse(&["--old", "a b", "--new", "c"]).unwrap();
-        assert_eq!((options.old, options.new), ("a b".into(), Some("c".into())));
-        let error = Options::parse(&[]).unwrap_err().to_string();
-        assert!(error.contains("git worktree add"), "{error}");
+    fn binaries_may_be_named_and_must_exist_then() {
+        assert_eq!(Options::parse(&[]).unwrap(), Options::default());
+        let options = Options::parse(&["--old", "Cargo.toml", "--new", "src/main.rs"]).unwrap();
+        assert!(options.old.unwrap().ends_with("xtask/Cargo.toml"));
+        assert!(options.new.unwrap().ends_with("xtask/src/main.rs"));
+        let error = Options::parse(&["--old", "absent"]).unwrap_err().to_string();
+        assert!(error.starts_with("absent: "), "{error}");
         assert!(Options::parse(&["--old"]).is_err());
-        assert!(Options::parse(&["--old", "a", "--newer", "b"]).is_err());
+        assert!(Options::parse(&["--newer", "Cargo.toml"]).is_err());
     }
 }

@@ -21,8 +21,8 @@ import time
 HERE = pathlib.Path(__file__).resolve().parent
 sys.path.insert(0, str(HERE.parents[2] / "release"))
 
-from kit import Node, home, http_, until
-from verdict import PROMISES, Record
+from kit import Node, home, http_, until  # noqa: E402
+from verdict import PROMISES, Record  # noqa: E402
 
 INSTALLED = HERE.parents[3] / "target" / "packages"
 NODE_PACKAGES = [

@@ -7,17 +7,18 @@
     reason = "what is matched is all that this file is about"
 )]
 
-use ::quorate::address::Address;
-use ::quorate::api::status::{Role, Wish};
-use ::quorate::recover::{RecoverError, Step};
-use ::quorate::{
+use quorate::address::Address;
+use quorate::api::status::{Role, Wish};
+use quorate::recover::{RecoverError, Step};
+use quorate::tls::Plain;
+use quorate::{
     Consistency, End, Entrance, Entry, Expected, Formats, IdentityError, Listen, Pace, Protocol,
     Reply, Revision, ServeError, ServerConfig, StartError, Swap,
 };
 
 /// Used, and never called.
 const _: () = {
-    let _ = (settings, answers, errors, states, records);
+    let _ = (settings, answers, errors, states, records, ports);
 };
 
 fn settings(
@@ -38,6 +39,12 @@ fn settings(
     }
     let ServerConfig { node: _, listeners: _, password: _, connections_max: _, http_hosts: _ } =
         config;
+}
+
+fn ports(plain: Plain) {
+    match plain {
+        Plain::Refused | Plain::Allowed => {}
+    }
 }
 
 fn answers(expected: Expected, swap: Swap, reply: Reply) {

@@ -1,0 +1,33 @@
+//! Programs as they were written against each release of the library. They must compile and pass
+//! with every later version, so add to them, but never adapt them to a change.
+
+#![allow(
+    clippy::unwrap_used,
+    clippy::indexing_slicing,
+    clippy::disallowed_methods,
+    clippy::disallowed_types,
+    clippy::too_many_lines,
+    reason = "programs of users, who have real files and ports, and rules of their own"
+)]
+
+mod matches;
+mod v0_1_0;
+mod v0_2_0;
+
+use std::net::TcpListener;
+use std::sync::atomic::{AtomicU16, Ordering};
+
+type Outcome = Result<(), Box<dyn std::error::Error>>;
+
+/// A free port on loopback that no other test of this process gets. It is below those that the
+/// system gives to outgoing connections, so it stays free while a node restarts.
+fn free_port() -> u16 {
+    static TRIED: AtomicU16 = AtomicU16::new(0);
+    let first = 25_000 + u16::try_from(std::process::id() % 900).unwrap();
+    loop {
+        let port = first + TRIED.fetch_add(1, Ordering::Relaxed);
+        if TcpListener::bind(("127.0.0.1", port)).is_ok() {
+            return port;
+        }
+    }
+}

@@ -1,0 +1,249 @@
+#!/usr/bin/env python3
+"""check_stored.py BINARY: does it open, whole, the data of every type that releases have stored in tests/data/*/types?
+And does a replay of their logs come to the same digest? If not, members of two versions would stop over it.
+
+One line for each thing that is not as it was, then a last line; the exit code is 0 when there was none, else 1.
+
+check_stored.py --make BINARY FOLDER: adds the archives that FOLDER lacks, with the binary of a release."""
+
+import glob
+import hashlib
+import json
+import os
+import subprocess
+import sys
+from collections.abc import Iterable, Iterator, Sequence
+from typing import Any
+
+import exchanges
+from kit import HERE, Dead, Failed, Node, ReplyError, Resp, home, http_, run
+
+ENGINES = ("memory", "disk")
+FAR_MS = 4_000_000_000_000
+SCRIPT = "return redis.call('HGET', KEYS[1], ARGV[1])"
+# `stopped` and `killed` have every type, small and large; `stopped` also has a backup. `commands` is a log of every
+# command, of which only the digest is compared.
+CASES = [(engine, kind) for engine in ENGINES for kind in ("stopped", "killed", "commands")]
+Command = Sequence[str | bytes | float]
+
+
+def send(link: Resp, commands: Iterable[Command]) -> None:
+    listed = list(commands)
+    for command, reply in zip(listed, link.pipe(listed), strict=True):
+        if isinstance(reply, ReplyError):
+            raise Failed(f"{command[:2]}: {reply}")
+
+
+def collections(name: str, size: int) -> Iterator[Command]:
+    for n in range(size):
+        yield "HSET", f"hash:{name}", f"field {n}", n
+        yield "SADD", f"set:{name}", f"member {n}"
+        yield "SADD", f"numbers:{name}", n * 7
+        yield "ZADD", f"zset:{name}", n % 97 / 3, f"member {n}"
+        yield "RPUSH" if n % 3 else "LPUSH", f"list:{name}", f"element {n}"
+        yield "XADD", f"stream:{name}", f"{n + 1}-1", "n", n, f"field {n % 5}", "v"
+        yield "PFADD", f"hll:{name}", n
+    yield "HPEXPIREAT", f"hash:{name}", FAR_MS, "FIELDS", 2, "field 1", "field 2"
+    yield "LINSERT", f"list:{name}", "BEFORE", "element 1", "inserted"
+    yield "ZADD", f"zset:{name}", "-inf", "lowest", "inf", "highest"
+    yield "XGROUP", "CREATE", f"stream:{name}", "workers", 0
+    yield "XREADGROUP", "GROUP", "workers", "first", "COUNT", size // 2, "STREAMS", f"stream:{name}", ">"
+    yield "XACK", f"stream:{name}", "workers", "1-1"
+    yield "XCLAIM", f"stream:{name}", "workers", "second", 0, "2-1"
+    yield "XDEL", f"stream:{name}", "3-1"
+    yield "PEXPIREAT", f"set:{name}", FAR_MS
+
+
+def fill(node: Node) -> None:
+    link = node.resp()
+    send(link, [*collections("small", 8), *collections("middle", 300), *collections("large", 9000)])
+    send(link, [
+        ("SET", b"bytes \x00\xff", bytes(range(256))), ("SETBIT", "bits", 3_000_000, 1), ("GEOADD", "places", 13.4, 52.5, "here"),
+        ("SADD", "long member", "m" * 200_000), ("SCRIPT", "LOAD", SCRIPT), ("CONFIG", "SET", "notify-keyspace-events", "Ex"),
+        ("ACL", "SETUSER", "reader", "on", ">sesame", "%R~hash:*", "&news", "+@read", "(~list:* +lrange)"),
+        ("ZUNIONSTORE", "union", 2, "zset:large", "zset:small"), ("COPY", "hash:large", "copy", "DB", 5),
+        ("COPY", "list:large", "deleted"), ("DEL", "deleted"), ("EVAL", "return redis.call('LPUSH', 'by script', 'x')", 0)])
+    for _ in range(5):
+        link.must("SPOP", "set:large", 10)
+
+
+def changes(name: str) -> Iterator[Command]:
+    """Writes at both ends and in the middle of `collections`."""
+    a_list, a_set, zset, stream = (f"{kind}:{name}" for kind in ("list", "set", "zset", "stream"))
+    for count in (1, -1, 0):
+        yield "LINSERT", a_list, "AFTER", "element 4", "again"
+        yield "RPUSH", a_list, "again", "last"
+        yield "LREM", a_list, count, "again"
+    yield "LSET", a_list, 3, "set"
+    yield "LTRIM", a_list, 2, -3
+    yield "LMOVE", a_list, a_list, "LEFT", "RIGHT"
+    yield "SORT", a_list, "ALPHA", "LIMIT", 1, 5, "STORE", "sorted"
+    yield "SPOP", a_set, 3
+    for operation in ("SINTERSTORE", "SUNIONSTORE", "SDIFFSTORE"):
+        yield operation, "result", a_set, "set:small"
+    for operation in ("ZINTERSTORE", "ZUNIONSTORE", "ZDIFFSTORE"):
+        yield operation, "result", 2, zset, "zset:small"
+    yield "ZRANGESTORE", "result", zset, 2, -2
+    yield "ZREMRANGEBYRANK", zset, 2, 4
+    yield "ZREMRANGEBYSCORE", zset, 5, 9
+    yield "ZPOPMAX", zset, 2
+    yield "XAUTOCLAIM", stream, "workers", "third", 0, 0, "COUNT", 5
+    yield "XGROUP", "CREATE", stream, "late", 0
+    yield "XTRIM", stream, "MAXLEN", "~", 150
+    yield "XTRIM", stream, "MAXLEN", 3
+    for group in ("workers", "late"):
+        yield "XREADGROUP", "GROUP", group, "first", "COUNT", 1, "STREAMS", stream, ">"
+        yield "XREADGROUP", "GROUP", group, "first", "STREAMS", stream, ">"
+    yield "XGROUP", "DELCONSUMER", stream, "workers", "first"
+    yield "COPY", f"hash:{name}", "result", "REPLACE"
+    yield "RENAME", zset, "result"
+    yield "EVAL", "return redis.call('SET', KEYS[1], math.random(1000000))", 1, "result"
+
+
+def send_every_command(node: Node) -> None:
+    for _, commands in exchanges.sessions():
+        link = node.resp()
+        for _, words in commands:
+            link(*words)
+    link = node.resp()
+    for name, size in (("small", 8), ("large", 1500)):
+        send(link, collections(name, size))
+        for command in changes(name):
+            link.must(*command)
+    # A replay ends at the commit index in the log, which is behind the last entry.
+    for turn in range(3):
+        link.must("SET", "last", turn)
+
+
+def content(link: Resp, key: bytes, kind: str) -> object:
+    if kind == "hash":
+        flat = link.must("HGETALL", key)
+        return sorted(zip(flat[::2], flat[1::2], strict=True)), link.must("HPEXPIRETIME", key, "FIELDS", 2, "field 1", "field 3")
+    if kind == "stream":
+        pending = [(it[0], it[1], it[3]) for it in link.must("XPENDING", key, "workers", "-", "+", 100_000)]
+        return link.must("XRANGE", key, "-", "+"), link.must("XINFO", "GROUPS", key)[0][:8], pending
+    if kind == "set":
+        return sorted(link.must("SMEMBERS", key))
+    words = {"string": ("GET", key), "list": ("LRANGE", key, 0, -1), "zset": ("ZRANGE", key, 0, -1, "WITHSCORES")}
+    return link.must(*words[kind])
+
+
+def read(node: Node) -> dict[str, Any]:
+    found: dict[str, Any] = {}
+    for db in (0, 5):
+        link = node.resp(db)
+        for key in link.must("KEYS", "*"):
+            kind = link.must("TYPE", key)
+            digest = hashlib.sha256(repr(content(link, key, kind)).encode()).hexdigest()[:24]
+            found[f"{db} {key!r}"] = [kind, digest, link.must("PEXPIRETIME", key)]
+    link = node.resp()
+    found["script"] = repr(link("EVALSHA", hashlib.sha1(SCRIPT.encode()).hexdigest(), 1, "hash:small", "field 3"))
+    found["events"] = sorted(link.must("CONFIG", "GET", "notify-keyspace-events")[1].decode())
+    asked = [("AUTH", "reader", "sesame"), ("HLEN", "hash:small"), ("LRANGE", "list:small", 0, 0), ("DEL", "hash:small"), ("GET", "bits")]
+    found["user"] = [repr(link(*words))[:7] for words in asked]
+    return found
+
+
+def output_of(*command: str) -> bytes:
+    code, text, trouble = run(*command, limit=600)
+    if code:
+        raise Failed(f"{' '.join(command)}: {trouble.decode().strip()}")
+    return text
+
+
+def unpack(data: str, name: str) -> str:
+    folder = home()
+    output_of("tar", "-xf", os.path.join(data, name + ".tar.zst"), "-C", folder)
+    return folder
+
+
+def replay(binary: str, folder: str) -> dict[str, Any]:
+    said = json.loads(output_of(binary, "inspect", "engine", "--data-dir", os.path.join(folder, "n1"), "--output", "json"))
+    return {key: said[key] for key in ("applied", "digest")}
+
+
+def load(data: str, name: str) -> dict[str, Any]:
+    with open(os.path.join(data, name)) as file:
+        return json.load(file)
+
+
+def make(binary: str, data: str) -> None:
+    os.makedirs(data, exist_ok=True)
+    manifest = load(data, "manifest.json") if os.path.exists(os.path.join(data, "manifest.json")) else {}
+    digests = {}
+    for engine, kind in CASES:
+        name = f"{engine}-{kind}"
+        archive = os.path.join(data, name + ".tar.zst")
+        if not os.path.exists(archive):
+            folder = home()
+            node = Node(binary, "n1", os.path.join(folder, "n1"), "--engine", engine).start("--bootstrap").ready()
+            if kind == "commands":
+                send_every_command(node)
+            else:
+                fill(node)
+                manifest[name] = read(node)
+            if kind == "stopped":
+                with open(os.path.join(folder, "backup"), "wb") as backup:
+                    backup.write(http_("GET", node.port, "/v1/backup").body)
+                node.stop()
+            else:
+                node.kill()
+            output_of("tar", "-I", "zstd -19", "--sparse", "--exclude=n1.log", "-cf", archive, "-C", folder, ".")
+        digests[name] = replay(binary, unpack(data, name))
+    for name, value in (("manifest.json", manifest), ("digests.json", digests)):
+        with open(os.path.join(data, name), "w") as file:
+            file.write(json.dumps(value, indent=1, sort_keys=True) + "\n")
+
+
+def differences(where: str, wanted: dict[str, Any], found: dict[str, Any]) -> Iterator[str]:
+    for key in sorted(wanted.keys() | found.keys()):
+        if wanted.get(key) != found.get(key):
+            yield f"{where}{key} was {wanted.get(key)}, is {found.get(key)}"
+
+
+def check_case(binary: str, data: str, engine: str, kind: str) -> Iterator[str]:
+    name = f"{engine}-{kind}"
+    folder = unpack(data, name)
+    yield from differences("after a replay, ", load(data, "digests.json")[name], replay(binary, folder))
+    nodes = {"": Node(binary, "n1", os.path.join(folder, "n1"), "--engine", engine)}
+    if kind == "stopped":
+        other = next(one for one in ENGINES if one != engine)
+        node = nodes[f"restored into {other}, "] = Node(binary, "r1", os.path.join(folder, "r1"), "--engine", other)
+        output_of(binary, "backup", "restore", os.path.join(folder, "backup"), "--id", "r1", "--data-dir", node.dir, "--engine", other)
+    for where, node in nodes.items():
+        node.start().ready()
+        if kind != "commands":
+            yield from differences(where, load(data, "manifest.json")[name], read(node))
+        node.kill()
+
+
+def check(binary: str) -> bool:
+    folders = sorted(glob.glob(os.path.join(glob.escape(os.path.dirname(HERE)), "data", "*", "types")))
+    if not folders:
+        sys.exit("FAILED: there is no tests/data/*/types")
+    wrong = 0
+    for data in folders:
+        for engine, kind in CASES:
+            try:
+                lines = list(check_case(binary, data, engine, kind))
+            except (Dead, Failed, OSError, subprocess.TimeoutExpired) as error:
+                lines = [f"can't be opened: {error}"]
+            wrong += len(lines)
+            for line in lines:
+                print(f"{os.path.basename(os.path.dirname(data))}/{engine}-{kind}: {line}", flush=True)
+    print(f"FAILED: {wrong} things are not as they were stored" if wrong else f"PASSED: {len(folders) * len(CASES)} archives open whole")
+    return not wrong
+
+
+def main() -> None:
+    match sys.argv[1:]:
+        case ["--make", binary, data]:
+            make(os.path.abspath(binary), os.path.abspath(data))
+        case [binary] if not binary.startswith("-"):
+            sys.exit(not check(os.path.abspath(binary)))
+        case _:
+            sys.exit(__doc__)
+
+
+if __name__ == "__main__":
+    main()
