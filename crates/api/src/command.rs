@@ -7,6 +7,7 @@
 mod bitmap;
 mod category;
 mod connection;
+mod cost;
 mod generic;
 mod geo;
 mod hash;
@@ -27,8 +28,13 @@ pub mod subcommand;
 mod transaction;
 
 pub use category::{CATEGORIES, Categories};
+pub use cost::Cost;
 pub use id::CommandId;
 pub use spec::{Family, Flags, Keys, Spec, arity_fits};
+
+/// The cluster format from which on the log may hold a command. A new command gets the newest one
+/// that is not released: members of a release stop at a command that they don't know.
+struct Format(u64);
 
 /// The families in the order of the documentation.
 const FAMILIES: [&[Spec]; 16] = [
@@ -102,6 +108,11 @@ const fn index_by_id() -> [(u8, u8); id::COUNT] {
         while row < rows.len() {
             let id = rows[row].id as usize;
             assert!(index[id].0 == 0, "two rows have the same id");
+            let flags = rows[row].flags;
+            assert!(
+                flags.has(Flags::STATED) || !flags.has(Flags::READ.with(Flags::WRITE)),
+                "a command on data must state its format and its cost: use Spec::data"
+            );
             index[id] = (family as u8 + 1, row as u8);
             row += 1;
         }
@@ -254,6 +265,20 @@ mod tests {
             }
             assert_eq!(by_id(spec.id as u16).map(|found| found.name), Some(spec.name));
         }
+    }
+
+    /// The file lists what the logs of releases may hold. Its lines never change; a release adds
+    /// those of its format.
+    #[test]
+    fn released_commands_keep_their_number_and_format_and_new_ones_have_a_newer_format() {
+        let released: Vec<&str> = include_str!("command/released.txt").lines().collect();
+        let format_of = |line: &&str| line.rsplit(' ').next().unwrap().parse::<u64>().unwrap();
+        let newest = released.iter().map(format_of).max().unwrap();
+        let rows = FAMILIES.into_iter().flatten().filter(|spec| spec.flags.has(Flags::STATED));
+        let mut rows: Vec<_> = rows.filter(|spec| spec.format <= newest).collect();
+        rows.sort_by_key(|spec| spec.id as u16);
+        let line = |spec: &&Spec| format!("{} {} {}", spec.id as u16, spec.name, spec.format);
+        assert_eq!(rows.iter().map(line).collect::<Vec<_>>(), released);
     }
 
     #[test]

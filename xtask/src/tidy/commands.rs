@@ -8,6 +8,7 @@ use super::leftovers::has_word;
 use super::tree::{Tree, extension, is_recorded};
 
 const TABLE: &str = "crates/api/src/command/";
+const CONSTRUCTORS: [&str; 2] = ["Spec::new(", "Spec::data("];
 /// Commands of our own front-ends, which no client can send.
 const INTERNAL: &str = "crates/api/src/command/internal.rs";
 const DOCS: &str = "docs/commands.md";
@@ -46,11 +47,11 @@ fn rows(tree: &Tree) -> Vec<Row<'_>> {
         tree.texts_with(&["rs"]).filter(|(path, _)| path.starts_with(TABLE) && *path != INTERNAL);
     let mut rows = Vec::new();
     for (path, text) in files {
-        for (start, _) in text.match_indices("Spec::new(") {
+        for (start, constructor) in CONSTRUCTORS.iter().flat_map(|it| text.match_indices(it)) {
             // `Spec::new(Id::Get, "GET", ...)`: the number in the log, then the name.
             let (before, behind) = text.split_at(start);
             let mut arguments =
-                behind.trim_start_matches("Spec::new(").splitn(3, ',').map(str::trim);
+                behind.trim_start_matches(constructor).splitn(3, ',').map(str::trim);
             if let (Some(id), Some(name)) = (arguments.next(), arguments.next())
                 && id.contains("Id::")
                 && let Some(name) = name.strip_prefix('"').and_then(|it| it.strip_suffix('"'))
@@ -77,7 +78,7 @@ fn has_code(line: &str, name: &str) -> bool {
 mod tests {
     use super::*;
 
-    const ROWS: &str = "//! Strings.\nconst C: &[Spec] = &[\n    Spec::new(Id::Get, \"GET\", 2, Family::String),\n    Spec::new(\n        Id::Set,\n        \"SET\",\n        -3,\n    ),\n];\n";
+    const ROWS: &str = "//! Strings.\nconst C: &[Spec] = &[\n    Spec::new(Id::Get, \"GET\", 2, Family::String),\n    Spec::data(\n        Id::Set,\n        \"SET\",\n        -3,\n    ),\n];\n";
 
     fn tree(docs: &str, script: &str) -> Tree {
         Tree::of(&[

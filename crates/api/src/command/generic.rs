@@ -1,6 +1,6 @@
 //! Keys of any type, and databases.
 
-use super::{CommandId as Id, Family, Flags, Spec};
+use super::{CommandId as Id, Cost, Family, Flags, Format, Spec};
 
 /// The first cluster format with anything to sort.
 const SORTING: u64 = 2;
@@ -9,7 +9,7 @@ const SORT_COMPLEXITY: &str = "O(N+M*log(M)) where N is the number of elements, 
 
 /// The rows.
 pub(super) const COMMANDS: &[Spec] = &[
-    Spec::new(Id::Del, "DEL", -2, Family::Generic)
+    Spec::data(Id::Del, "DEL", -2, Family::Generic, Format(1), Cost::ByArguments)
         .write()
         .keys(1, -1, 1)
         .uses(&["RM delete"])
@@ -20,7 +20,7 @@ pub(super) const COMMANDS: &[Spec] = &[
             "Deletes one or more keys.",
             "key [key ...]",
         ),
-    Spec::new(Id::Unlink, "UNLINK", -2, Family::Generic)
+    Spec::data(Id::Unlink, "UNLINK", -2, Family::Generic, Format(1), Cost::ByArguments)
         .write()
         .fast()
         .keys(1, -1, 1)
@@ -32,7 +32,7 @@ pub(super) const COMMANDS: &[Spec] = &[
             "Deletes one or more keys; large values are reclaimed later.",
             "key [key ...]",
         ),
-    Spec::new(Id::Exists, "EXISTS", -2, Family::Generic)
+    Spec::data(Id::Exists, "EXISTS", -2, Family::Generic, Format(1), Cost::ByArguments)
         .read()
         .fast()
         .keys(1, -1, 1)
@@ -44,13 +44,13 @@ pub(super) const COMMANDS: &[Spec] = &[
             "Determines whether one or more keys exist.",
             "key [key ...]",
         ),
-    Spec::new(Id::Type, "TYPE", 2, Family::Generic).read().fast().keys(1, 1, 1).uses(&["RO"]).doc(
-        "1.0.0",
-        "O(1)",
-        "Determines the type of value stored at a key.",
-        "key",
-    ),
-    Spec::new(Id::Touch, "TOUCH", -2, Family::Generic)
+    Spec::data(Id::Type, "TYPE", 2, Family::Generic, Format(1), Cost::ByArguments)
+        .read()
+        .fast()
+        .keys(1, 1, 1)
+        .uses(&["RO"])
+        .doc("1.0.0", "O(1)", "Determines the type of value stored at a key.", "key"),
+    Spec::data(Id::Touch, "TOUCH", -2, Family::Generic, Format(1), Cost::ByArguments)
         .read()
         .fast()
         .keys(1, -1, 1)
@@ -62,7 +62,7 @@ pub(super) const COMMANDS: &[Spec] = &[
             "Returns the number of existing keys out of those specified.",
             "key [key ...]",
         ),
-    Spec::new(Id::Expire, "EXPIRE", -3, Family::Generic)
+    Spec::data(Id::Expire, "EXPIRE", -3, Family::Generic, Format(1), Cost::ByValues)
         .write()
         .fast()
         .keys(1, 1, 1)
@@ -73,7 +73,7 @@ pub(super) const COMMANDS: &[Spec] = &[
             "Sets the expiration time of a key in seconds.",
             "key seconds [NX | XX | GT | LT]",
         ),
-    Spec::new(Id::Pexpire, "PEXPIRE", -3, Family::Generic)
+    Spec::data(Id::Pexpire, "PEXPIRE", -3, Family::Generic, Format(1), Cost::ByValues)
         .write()
         .fast()
         .keys(1, 1, 1)
@@ -84,7 +84,7 @@ pub(super) const COMMANDS: &[Spec] = &[
             "Sets the expiration time of a key in milliseconds.",
             "key milliseconds [NX | XX | GT | LT]",
         ),
-    Spec::new(Id::Expireat, "EXPIREAT", -3, Family::Generic)
+    Spec::data(Id::Expireat, "EXPIREAT", -3, Family::Generic, Format(1), Cost::ByValues)
         .write()
         .fast()
         .keys(1, 1, 1)
@@ -95,7 +95,7 @@ pub(super) const COMMANDS: &[Spec] = &[
             "Sets the expiration time of a key to a Unix timestamp.",
             "key unix-time-seconds [NX | XX | GT | LT]",
         ),
-    Spec::new(Id::Pexpireat, "PEXPIREAT", -3, Family::Generic)
+    Spec::data(Id::Pexpireat, "PEXPIREAT", -3, Family::Generic, Format(1), Cost::ByValues)
         .write()
         .fast()
         .keys(1, 1, 1)
@@ -106,27 +106,27 @@ pub(super) const COMMANDS: &[Spec] = &[
             "Sets the expiration time of a key to a Unix milliseconds timestamp.",
             "key unix-time-milliseconds [NX | XX | GT | LT]",
         ),
-    Spec::new(Id::Ttl, "TTL", 2, Family::Generic)
+    Spec::data(Id::Ttl, "TTL", 2, Family::Generic, Format(1), Cost::ByArguments)
         .read()
         .fast()
         .keys(1, 1, 1)
         .uses(&["RO access"])
         .tips(&["nondeterministic_output"])
         .doc("1.0.0", "O(1)", "Returns the expiration time in seconds of a key.", "key"),
-    Spec::new(Id::Pttl, "PTTL", 2, Family::Generic)
+    Spec::data(Id::Pttl, "PTTL", 2, Family::Generic, Format(1), Cost::ByArguments)
         .read()
         .fast()
         .keys(1, 1, 1)
         .uses(&["RO access"])
         .tips(&["nondeterministic_output"])
         .doc("2.6.0", "O(1)", "Returns the expiration time in milliseconds of a key.", "key"),
-    Spec::new(Id::Expiretime, "EXPIRETIME", 2, Family::Generic)
+    Spec::data(Id::Expiretime, "EXPIRETIME", 2, Family::Generic, Format(1), Cost::ByArguments)
         .read()
         .fast()
         .keys(1, 1, 1)
         .uses(&["RO access"])
         .doc("7.0.0", "O(1)", "Returns the expiration time of a key as a Unix timestamp.", "key"),
-    Spec::new(Id::Pexpiretime, "PEXPIRETIME", 2, Family::Generic)
+    Spec::data(Id::Pexpiretime, "PEXPIRETIME", 2, Family::Generic, Format(1), Cost::ByArguments)
         .read()
         .fast()
         .keys(1, 1, 1)
@@ -137,19 +137,21 @@ pub(super) const COMMANDS: &[Spec] = &[
             "Returns the expiration time of a key as a Unix milliseconds timestamp.",
             "key",
         ),
-    Spec::new(Id::Persist, "PERSIST", 2, Family::Generic)
+    Spec::data(Id::Persist, "PERSIST", 2, Family::Generic, Format(1), Cost::ByValues)
         .write()
         .fast()
         .keys(1, 1, 1)
         .uses(&["RW update"])
         .doc("2.2.0", "O(1)", "Removes the expiration time of a key.", "key"),
-    Spec::new(Id::Rename, "RENAME", 3, Family::Generic)
+    Spec::data(Id::Rename, "RENAME", 3, Family::Generic, Format(1), Cost::ByValues)
         .write()
+        .renames()
         .keys(1, 2, 1)
         .uses(&["RW access delete", "OW update"])
         .doc("1.0.0", "O(1)", "Renames a key and overwrites the destination.", "key newkey"),
-    Spec::new(Id::Renamenx, "RENAMENX", 3, Family::Generic)
+    Spec::data(Id::Renamenx, "RENAMENX", 3, Family::Generic, Format(1), Cost::ByValues)
         .write()
+        .renames()
         .fast()
         .keys(1, 2, 1)
         .uses(&["RW access delete", "OW insert"])
@@ -159,9 +161,9 @@ pub(super) const COMMANDS: &[Spec] = &[
             "Renames a key only when the target key name doesn't exist.",
             "key newkey",
         ),
-    Spec::new(Id::Copy, "COPY", -3, Family::Generic)
+    Spec::data(Id::Copy, "COPY", -3, Family::Generic, Format(1), Cost::ByElements)
         .grow()
-        .walks()
+        .copies()
         .keys(1, 2, 1)
         .uses(&["RO access", "OW update"])
         .doc(
@@ -170,15 +172,15 @@ pub(super) const COMMANDS: &[Spec] = &[
             "Copies the value of a key to a new key.",
             "source destination [DB destination-db] [REPLACE]",
         ),
-    Spec::new(Id::Move, "MOVE", 3, Family::Generic)
+    Spec::data(Id::Move, "MOVE", 3, Family::Generic, Format(1), Cost::ByValues)
         .write()
+        .renames()
         .fast()
         .keys(1, 1, 1)
         .uses(&["RW access update"])
         .doc("1.0.0", "O(1)", "Moves a key to another database.", "key db"),
-    Spec::new(Id::Keys, "KEYS", 2, Family::Generic)
+    Spec::data(Id::Keys, "KEYS", 2, Family::Generic, Format(1), Cost::ByElements)
         .read()
-        .walks()
         .flags(Flags::DANGEROUS)
         .tips(&["request_policy:all_shards", "nondeterministic_output_order"])
         .doc(
@@ -187,8 +189,8 @@ pub(super) const COMMANDS: &[Spec] = &[
             "Returns all key names that match a pattern.",
             "pattern",
         ),
-    Spec::new(Id::Scan, "SCAN", -2, Family::Generic)
-        .read().walks()
+    Spec::data(Id::Scan, "SCAN", -2, Family::Generic, Format(1), Cost::ByElements)
+        .read()
         .tips(&["nondeterministic_output", "request_policy:special"])
         .doc(
             "2.8.0",
@@ -196,17 +198,17 @@ pub(super) const COMMANDS: &[Spec] = &[
             "Iterates over the key names in the database.",
             "cursor [MATCH pattern] [COUNT count] [TYPE type]",
         ),
-    Spec::new(Id::Randomkey, "RANDOMKEY", 1, Family::Generic)
+    Spec::data(Id::Randomkey, "RANDOMKEY", 1, Family::Generic, Format(1), Cost::ByElements)
         .read()
         .flags(Flags::RANDOM)
         .tips(&["request_policy:all_shards", "nondeterministic_output"])
         .doc("1.0.0", "O(1)", "Returns a random key name from the database.", ""),
-    Spec::new(Id::Dbsize, "DBSIZE", 1, Family::Generic)
+    Spec::data(Id::Dbsize, "DBSIZE", 1, Family::Generic, Format(1), Cost::ByArguments)
         .read()
         .fast()
         .tips(&["request_policy:all_shards", "response_policy:agg_sum"])
         .doc("1.0.0", "O(1)", "Returns the number of keys in the database.", ""),
-    Spec::new(Id::Flushdb, "FLUSHDB", -1, Family::Generic)
+    Spec::data(Id::Flushdb, "FLUSHDB", -1, Family::Generic, Format(1), Cost::ByArguments)
         .write()
         .flags(Flags::DANGEROUS)
         .tips(&["request_policy:all_shards", "response_policy:all_succeeded"])
@@ -216,7 +218,7 @@ pub(super) const COMMANDS: &[Spec] = &[
             "Removes all keys from the current database.",
             "[ASYNC | SYNC]",
         ),
-    Spec::new(Id::Flushall, "FLUSHALL", -1, Family::Generic)
+    Spec::data(Id::Flushall, "FLUSHALL", -1, Family::Generic, Format(1), Cost::ByArguments)
         .write()
         .flags(Flags::DANGEROUS)
         .tips(&["request_policy:all_shards", "response_policy:all_succeeded"])
@@ -226,18 +228,18 @@ pub(super) const COMMANDS: &[Spec] = &[
             "Removes all keys from all databases.",
             "[ASYNC | SYNC]",
         ),
-    Spec::new(Id::Swapdb, "SWAPDB", 3, Family::Generic).write().fast().flags(Flags::DANGEROUS).doc(
-        "4.0.0",
-        "O(1)",
-        "Swaps two databases.",
-        "index1 index2",
-    ),
-    Spec::new(Id::Object, "OBJECT", -2, Family::Generic)
+    Spec::data(Id::Swapdb, "SWAPDB", 3, Family::Generic, Format(1), Cost::ByArguments)
+        .write()
+        .renames()
+        .fast()
+        .flags(Flags::DANGEROUS)
+        .doc("4.0.0", "O(1)", "Swaps two databases.", "index1 index2"),
+    Spec::data(Id::Object, "OBJECT", -2, Family::Generic, Format(1), Cost::ByArguments)
         .read()
         .keys(2, 2, 1)
         .doc("2.2.3", "O(1)", "Inspects the stored value of a key.", "subcommand key")
         .sub(&["ENCODING", "FREQ", "HELP", "IDLETIME", "REFCOUNT"]),
-    Spec::new(Id::Dump, "DUMP", 2, Family::Generic)
+    Spec::data(Id::Dump, "DUMP", 2, Family::Generic, Format(1), Cost::ByElements)
         .read()
         .translated()
         .keys(1, 1, 1)
@@ -249,7 +251,7 @@ pub(super) const COMMANDS: &[Spec] = &[
             "Returns a value as RESTORE takes it, here and in Redis.",
             "key",
         ),
-    Spec::new(Id::Restore, "RESTORE", -4, Family::Generic)
+    Spec::data(Id::Restore, "RESTORE", -4, Family::Generic, Format(1), Cost::ByArguments)
         .grow()
         .translated()
         .flags(Flags::DANGEROUS)
@@ -261,10 +263,9 @@ pub(super) const COMMANDS: &[Spec] = &[
             "Creates a key from what DUMP returned, here or in Redis.",
             "key ttl serialized-value [REPLACE] [ABSTTL] [IDLETIME seconds] [FREQ frequency]",
         ),
-    Spec::new(Id::Sort, "SORT", -2, Family::Generic)
-        .from_format(SORTING)
+    Spec::data(Id::Sort, "SORT", -2, Family::Generic, Format(SORTING), Cost::ByElements)
         .grow()
-        .walks()
+        .copies()
         .seeks()
         .keys(1, 1, 1)
         .stored_key(2)
@@ -274,15 +275,13 @@ pub(super) const COMMANDS: &[Spec] = &[
         .doc(
             "1.0.0",
             SORT_COMPLEXITY,
-            "Sorts the elements of a list, a set or a sorted set, returns them or what lies under keys named after them, or \
-             stores that as a list.",
-            "key [BY by-pattern] [LIMIT offset count] [GET get-pattern [GET get-pattern ...]] [ASC | DESC] [ALPHA] \
-             [STORE destination]",
+            "Sorts the elements of a list, a set or a sorted set, returns them or what lies \
+             under keys named after them, or stores that as a list.",
+            "key [BY by-pattern] [LIMIT offset count] [GET get-pattern [GET get-pattern ...]] \
+             [ASC | DESC] [ALPHA] [STORE destination]",
         ),
-    Spec::new(Id::SortRo, "SORT_RO", -2, Family::Generic)
-        .from_format(SORTING)
+    Spec::data(Id::SortRo, "SORT_RO", -2, Family::Generic, Format(SORTING), Cost::ByElements)
         .read()
-        .walks()
         .seeks()
         .keys(1, 1, 1)
         .uses(&["RO access"])
@@ -291,7 +290,9 @@ pub(super) const COMMANDS: &[Spec] = &[
         .doc(
             "7.0.0",
             SORT_COMPLEXITY,
-            "Sorts the elements of a list, a set or a sorted set, and returns them or what lies under keys named after them.",
-            "key [BY by-pattern] [LIMIT offset count] [GET get-pattern [GET get-pattern ...]] [ASC | DESC] [ALPHA]",
+            "Sorts the elements of a list, a set or a sorted set, and returns them or what lies \
+             under keys named after them.",
+            "key [BY by-pattern] [LIMIT offset count] [GET get-pattern [GET get-pattern ...]] \
+             [ASC | DESC] [ALPHA]",
         ),
 ];

@@ -1,17 +1,17 @@
 //! What Quorate's own front-ends need beyond Redis' commands; no client can send these over RESP.
 
-use super::{CommandId as Id, Family, Flags, Spec};
+use super::{CommandId as Id, Cost, Family, Flags, Format, Spec};
 
 /// The rows.
 pub(super) const COMMANDS: &[Spec] = &[
-    Spec::new(Id::KvGet, "KV.GET", 2, Family::Internal)
+    Spec::data(Id::KvGet, "KV.GET", 2, Family::Internal, Format(1), Cost::ByArguments)
         .read()
         .fast()
         .keys(1, 1, 1)
         .uses(&["RO access"])
         .flags(Flags::INTERNAL)
         .doc("0.1.0", "O(1)", "Value, revision and expiry of a string key.", "key"),
-    Spec::new(Id::KvPut, "KV.PUT", 5, Family::Internal)
+    Spec::data(Id::KvPut, "KV.PUT", 5, Family::Internal, Format(1), Cost::ByArguments)
         .grow()
         .keeps_keys()
         .fast()
@@ -19,14 +19,14 @@ pub(super) const COMMANDS: &[Spec] = &[
         .uses(&["RW access update"])
         .flags(Flags::INTERNAL)
         .doc("0.1.0", "O(1)", "Sets a string under a condition.", "key value condition ttl-ms"),
-    Spec::new(Id::KvDelete, "KV.DELETE", 3, Family::Internal)
+    Spec::data(Id::KvDelete, "KV.DELETE", 3, Family::Internal, Format(1), Cost::ByArguments)
         .write()
         .fast()
         .keys(1, 1, 1)
         .uses(&["RW delete"])
         .flags(Flags::INTERNAL)
         .doc("0.1.0", "O(1)", "Deletes a key under a condition.", "key condition"),
-    Spec::new(Id::Revisions, "REVISIONS", -2, Family::Internal)
+    Spec::data(Id::Revisions, "REVISIONS", -2, Family::Internal, Format(1), Cost::ByArguments)
         .read()
         .fast()
         .keys(1, -1, 1)
@@ -38,17 +38,15 @@ pub(super) const COMMANDS: &[Spec] = &[
             "The revisions of keys, 0 where absent, and the revision of the state read, for WATCH.",
             "key [key ...]",
         ),
-    Spec::new(Id::KvContent, "KV.CONTENT", 2, Family::Internal)
+    Spec::data(Id::KvContent, "KV.CONTENT", 2, Family::Internal, Format(2), Cost::ByElements)
         .read()
-        .from_format(2)
         .keys(1, 1, 1)
         .uses(&["RO access"])
         .flags(Flags::INTERNAL)
         .doc("0.2.0", "O(N)", "A value of any type, whole, for DUMP.", "key"),
-    Spec::new(Id::KvRestore, "KV.RESTORE", -7, Family::Internal)
+    Spec::data(Id::KvRestore, "KV.RESTORE", -7, Family::Internal, Format(2), Cost::ByArguments)
         .grow()
         .keeps_keys()
-        .from_format(2)
         .keys(1, 1, 1)
         .uses(&["OW update"])
         .flags(Flags::INTERNAL)
@@ -58,73 +56,76 @@ pub(super) const COMMANDS: &[Spec] = &[
             "Makes a collection of its elements, unless the key exists, for RESTORE.",
             "key ttl [REPLACE] [ABSTTL] type name value [name value ...]",
         ),
-    Spec::new(Id::StageBegin, "STAGE.BEGIN", 1, Family::Internal)
+    Spec::data(Id::StageBegin, "STAGE.BEGIN", 1, Family::Internal, Format(2), Cost::ByArguments)
         .grow()
-        .from_format(2)
         .flags(Flags::INTERNAL)
         .doc("0.2.0", "O(1)", "Begins a collection that has no key yet.", ""),
-    Spec::new(Id::StagePut, "STAGE.PUT", 4, Family::Internal)
+    Spec::data(Id::StagePut, "STAGE.PUT", 4, Family::Internal, Format(2), Cost::ByArguments)
         .grow()
-        .from_format(2)
         .flags(Flags::INTERNAL)
         .doc("0.2.0", "O(N)", "Adds a piece to a staged collection.", "object number records"),
-    Spec::new(Id::StagePublish, "STAGE.PUBLISH", -11, Family::Internal)
+    Spec::data(
+        Id::StagePublish,
+        "STAGE.PUBLISH",
+        -11,
+        Family::Internal,
+        Format(2),
+        Cost::ByArguments,
+    )
+    .write()
+    .keys(8, 8, 1)
+    .counted_keys(9)
+    .uses(&["OW update", "RO access"])
+    .flags(Flags::INTERNAL)
+    .doc(
+        "0.2.0",
+        "O(N) where N is the number of sources.",
+        "Gives a staged collection its key, unless a source has changed.",
+        "object pieces command db replace record versions destination numkeys key [key ...]",
+    ),
+    Spec::data(Id::StageDrop, "STAGE.DROP", 2, Family::Internal, Format(2), Cost::ByArguments)
         .write()
-        .from_format(2)
-        .keys(8, 8, 1)
-        .counted_keys(9)
-        .uses(&["OW update", "RO access"])
-        .flags(Flags::INTERNAL)
-        .doc(
-            "0.2.0",
-            "O(N) where N is the number of sources.",
-            "Gives a staged collection its key, unless a source has changed.",
-            "object pieces command db replace record versions destination numkeys key [key ...]",
-        ),
-    Spec::new(Id::StageDrop, "STAGE.DROP", 2, Family::Internal)
-        .write()
-        .from_format(2)
         .flags(Flags::INTERNAL)
         .doc("0.2.0", "O(1)", "Gives up a staged collection.", "object"),
-    Spec::new(Id::AclPut, "ACL.PUT", 5, Family::Internal)
+    Spec::data(Id::AclPut, "ACL.PUT", 5, Family::Internal, Format(2), Cost::ByArguments)
         .write()
         .flags(Flags::INTERNAL)
-        .from_format(2)
         .doc(
             "0.2.0",
             "O(N) where N is the length of the rules.",
             "Gives a user its rules, unless it was changed since.",
             "name changed keeps rules",
         ),
-    Spec::new(Id::AclDelete, "ACL.DELETE", -2, Family::Internal)
+    Spec::data(Id::AclDelete, "ACL.DELETE", -2, Family::Internal, Format(2), Cost::ByArguments)
         .write()
         .flags(Flags::INTERNAL)
-        .from_format(2)
         .doc("0.2.0", "O(N)", "Deletes users.", "name [name ...]"),
-    Spec::new(Id::KeyEvents, "KEY.EVENTS", 2, Family::Internal)
+    Spec::data(Id::KeyEvents, "KEY.EVENTS", 2, Family::Internal, Format(2), Cost::ByArguments)
         .write()
-        .from_format(2)
         .flags(Flags::INTERNAL)
         .doc("0.2.0", "O(1)", "Chooses which events of keys are told to subscribers.", "classes"),
-    Spec::new(Id::ScriptLoad, "SCRIPT.LOAD", 2, Family::Internal)
+    Spec::data(Id::ScriptLoad, "SCRIPT.LOAD", 2, Family::Internal, Format(2), Cost::ByElements)
         .write()
         .tried()
         .flags(Flags::INTERNAL)
-        .from_format(2)
         .doc("0.1.0", "O(N)", "Checks a script and has it kept.", "script"),
-    Spec::new(Id::ScriptKeep, "SCRIPT.KEEP", 4, Family::Internal)
+    Spec::data(Id::ScriptKeep, "SCRIPT.KEEP", 4, Family::Internal, Format(2), Cost::ByValues)
         .write()
         .flags(Flags::INTERNAL)
-        .from_format(2)
         .doc("0.1.0", "O(1)", "Keeps a script under its SHA1.", "sha1 script origin"),
-    Spec::new(Id::ScriptExists, "SCRIPT.EXISTS", -2, Family::Internal)
-        .read()
-        .flags(Flags::INTERNAL)
-        .from_format(2)
-        .doc("0.1.0", "O(N)", "Whether there are scripts of these SHA1s.", "sha1 [sha1 ...]"),
-    Spec::new(Id::ScriptFlush, "SCRIPT.FLUSH", 1, Family::Internal)
+    Spec::data(
+        Id::ScriptExists,
+        "SCRIPT.EXISTS",
+        -2,
+        Family::Internal,
+        Format(2),
+        Cost::ByArguments,
+    )
+    .read()
+    .flags(Flags::INTERNAL)
+    .doc("0.1.0", "O(N)", "Whether there are scripts of these SHA1s.", "sha1 [sha1 ...]"),
+    Spec::data(Id::ScriptFlush, "SCRIPT.FLUSH", 1, Family::Internal, Format(2), Cost::ByElements)
         .write()
         .flags(Flags::INTERNAL)
-        .from_format(2)
         .doc("0.1.0", "O(N)", "Forgets all scripts.", ""),
 ];

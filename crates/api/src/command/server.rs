@@ -1,6 +1,6 @@
 //! The server; executed by the front-end from the node's status.
 
-use super::{CommandId as Id, Family, Flags, Spec};
+use super::{CommandId as Id, Cost, Family, Flags, Format, Spec};
 
 /// The rows.
 pub(super) const COMMANDS: &[Spec] = &[
@@ -39,12 +39,16 @@ pub(super) const COMMANDS: &[Spec] = &[
             "Returns information and statistics about the server.",
             "[section [section ...]]",
         ),
-    Spec::new(Id::Memory, "MEMORY", -2, Family::Server)
-        .from_format(2)
+    Spec::data(Id::Memory, "MEMORY", -2, Family::Server, Format(2), Cost::ByElements)
         .read()
         .keys(2, 2, 1)
         .uses(&["RO"])
-        .doc("4.0.0", "O(1)", "Tells how much memory a value takes.", "subcommand key")
+        .doc(
+            "4.0.0",
+            "O(1)",
+            "Tells how much memory a value takes.",
+            "subcommand key",
+        )
         .sub(&["HELP", "USAGE"]),
     Spec::new(Id::Role, "ROLE", 1, Family::Server)
         .fast()

@@ -1,28 +1,193 @@
 //! Sets.
 
-use super::{CommandId as Id, Family, Flags, Spec};
-
-/// The first cluster format with sets.
-const FORMAT: u64 = 2;
+use super::{CommandId as Id, Cost, Family, Flags, Format, Spec};
 
 /// The rows.
-#[rustfmt::skip]
 pub(super) const COMMANDS: &[Spec] = &[
-    Spec::new(Id::Sadd, "SADD", -3, Family::Set).from_format(FORMAT).grow().fast().keeps_keys().keys(1, 1, 1).uses(&["RW insert"]).doc("1.0.0", "O(N) where N is the number of members.", "Adds members to a set, which is created if it doesn't exist, and returns how many are new.", "key member [member ...]"),
-    Spec::new(Id::Srem, "SREM", -3, Family::Set).from_format(FORMAT).write().fast().keys(1, 1, 1).uses(&["RW delete"]).doc("1.0.0", "O(N) where N is the number of members.", "Removes members from a set, and the set with its last one.", "key member [member ...]"),
-    Spec::new(Id::Smove, "SMOVE", 4, Family::Set).from_format(FORMAT).write().fast().keys(1, 2, 1).uses(&["RW access delete", "RW insert"]).doc("1.0.0", "O(1)", "Moves a member from one set to another.", "source destination member"),
-    Spec::new(Id::Spop, "SPOP", -2, Family::Set).from_format(FORMAT).write().walks().fast().flags(Flags::RANDOM).returns_values().keys(1, 1, 1).uses(&["RW access delete"]).tips(&["nondeterministic_output"]).doc("1.0.0", "O(N) where N is the number of members returned.", "Removes and returns one or more random members of a set.", "key [count]"),
-    Spec::new(Id::Sismember, "SISMEMBER", 3, Family::Set).from_format(FORMAT).read().fast().keys(1, 1, 1).uses(&["RO"]).doc("1.0.0", "O(1)", "Determines whether a member belongs to a set.", "key member"),
-    Spec::new(Id::Smismember, "SMISMEMBER", -3, Family::Set).from_format(FORMAT).read().fast().keys(1, 1, 1).uses(&["RO access"]).doc("6.2.0", "O(N) where N is the number of members.", "Determines for each member whether it belongs to a set.", "key member [member ...]"),
-    Spec::new(Id::Scard, "SCARD", 2, Family::Set).from_format(FORMAT).read().fast().keys(1, 1, 1).uses(&["RO"]).doc("1.0.0", "O(1)", "Returns the number of members in a set.", "key"),
-    Spec::new(Id::Smembers, "SMEMBERS", 2, Family::Set).from_format(FORMAT).read().walks().keys(1, 1, 1).uses(&["RO access"]).tips(&["nondeterministic_output_order"]).doc("1.0.0", "O(N) where N is the size of the set.", "Returns all members of a set.", "key"),
-    Spec::new(Id::Srandmember, "SRANDMEMBER", -2, Family::Set).from_format(FORMAT).read().walks().flags(Flags::RANDOM).keys(1, 1, 1).uses(&["RO access"]).tips(&["nondeterministic_output"]).doc("1.0.0", "O(N) where N is the number of members returned.", "Returns one or more random members of a set.", "key [count]"),
-    Spec::new(Id::Sscan, "SSCAN", -3, Family::Set).from_format(FORMAT).read().walks().keys(1, 1, 1).uses(&["RO access"]).tips(&["nondeterministic_output"]).doc("2.8.0", "O(1) for every call. O(N) for a complete iteration, where N is the size of the set.", "Iterates over members of a set.", "key cursor [MATCH pattern] [COUNT count]"),
-    Spec::new(Id::Sinter, "SINTER", -2, Family::Set).from_format(FORMAT).read().walks().keys(1, -1, 1).uses(&["RO access"]).tips(&["nondeterministic_output_order"]).doc("1.0.0", "O(N*M) worst case where N is the size of the smallest set and M is the number of sets.", "Returns the members that all sets have.", "key [key ...]"),
-    Spec::new(Id::Sintercard, "SINTERCARD", -3, Family::Set).from_format(FORMAT).read().counted_keys(1).uses(&["RO access"]).doc("7.0.0", "O(N*M) worst case where N is the size of the smallest set and M is the number of sets.", "Returns the number of members that all sets have.", "numkeys key [key ...] [LIMIT limit]"),
-    Spec::new(Id::Sinterstore, "SINTERSTORE", -3, Family::Set).from_format(FORMAT).grow().walks().keys(1, -1, 1).uses(&["RW update", "RO access"]).doc("1.0.0", "O(N*M) worst case where N is the size of the smallest set and M is the number of sets.", "Stores the members that all sets have in a key, and returns how many they are.", "destination key [key ...]"),
-    Spec::new(Id::Sunion, "SUNION", -2, Family::Set).from_format(FORMAT).read().walks().keys(1, -1, 1).uses(&["RO access"]).tips(&["nondeterministic_output_order"]).doc("1.0.0", "O(N) where N is the number of members in all sets.", "Returns the members of all sets.", "key [key ...]"),
-    Spec::new(Id::Sunionstore, "SUNIONSTORE", -3, Family::Set).from_format(FORMAT).grow().walks().keys(1, -1, 1).uses(&["OW update", "RO access"]).doc("1.0.0", "O(N) where N is the number of members in all sets.", "Stores the members of all sets in a key, and returns how many they are.", "destination key [key ...]"),
-    Spec::new(Id::Sdiff, "SDIFF", -2, Family::Set).from_format(FORMAT).read().walks().keys(1, -1, 1).uses(&["RO access"]).tips(&["nondeterministic_output_order"]).doc("1.0.0", "O(N) where N is the number of members in all sets.", "Returns the members of the first set that none of the others has.", "key [key ...]"),
-    Spec::new(Id::Sdiffstore, "SDIFFSTORE", -3, Family::Set).from_format(FORMAT).grow().walks().keys(1, -1, 1).uses(&["OW update", "RO access"]).doc("1.0.0", "O(N) where N is the number of members in all sets.", "Stores the members of the first set that none of the others has in a key, and returns how many they are.", "destination key [key ...]"),
+    Spec::data(Id::Sadd, "SADD", -3, Family::Set, Format(2), Cost::ByArguments)
+        .grow()
+        .fast()
+        .keeps_keys()
+        .keys(1, 1, 1)
+        .uses(&["RW insert"])
+        .doc(
+            "1.0.0",
+            "O(N) where N is the number of members.",
+            "Adds members to a set, which is created if it doesn't exist, and returns how many \
+             are new.",
+            "key member [member ...]",
+        ),
+    Spec::data(Id::Srem, "SREM", -3, Family::Set, Format(2), Cost::ByArguments)
+        .write()
+        .fast()
+        .keys(1, 1, 1)
+        .uses(&["RW delete"])
+        .doc(
+            "1.0.0",
+            "O(N) where N is the number of members.",
+            "Removes members from a set, and the set with its last one.",
+            "key member [member ...]",
+        ),
+    Spec::data(Id::Smove, "SMOVE", 4, Family::Set, Format(2), Cost::ByArguments)
+        .write()
+        .fast()
+        .keys(1, 2, 1)
+        .uses(&["RW access delete", "RW insert"])
+        .doc(
+            "1.0.0",
+            "O(1)",
+            "Moves a member from one set to another.",
+            "source destination member",
+        ),
+    Spec::data(Id::Spop, "SPOP", -2, Family::Set, Format(2), Cost::ByElements)
+        .write()
+        .fast()
+        .flags(Flags::RANDOM)
+        .returns_values()
+        .keys(1, 1, 1)
+        .uses(&["RW access delete"])
+        .tips(&["nondeterministic_output"])
+        .doc(
+            "1.0.0",
+            "O(N) where N is the number of members returned.",
+            "Removes and returns one or more random members of a set.",
+            "key [count]",
+        ),
+    Spec::data(Id::Sismember, "SISMEMBER", 3, Family::Set, Format(2), Cost::ByArguments)
+        .read()
+        .fast()
+        .keys(1, 1, 1)
+        .uses(&["RO"])
+        .doc("1.0.0", "O(1)", "Determines whether a member belongs to a set.", "key member"),
+    Spec::data(Id::Smismember, "SMISMEMBER", -3, Family::Set, Format(2), Cost::ByArguments)
+        .read()
+        .fast()
+        .keys(1, 1, 1)
+        .uses(&["RO access"])
+        .doc(
+            "6.2.0",
+            "O(N) where N is the number of members.",
+            "Determines for each member whether it belongs to a set.",
+            "key member [member ...]",
+        ),
+    Spec::data(Id::Scard, "SCARD", 2, Family::Set, Format(2), Cost::ByArguments)
+        .read()
+        .fast()
+        .keys(1, 1, 1)
+        .uses(&["RO"])
+        .doc("1.0.0", "O(1)", "Returns the number of members in a set.", "key"),
+    Spec::data(Id::Smembers, "SMEMBERS", 2, Family::Set, Format(2), Cost::ByElements)
+        .read()
+        .keys(1, 1, 1)
+        .uses(&["RO access"])
+        .tips(&["nondeterministic_output_order"])
+        .doc(
+            "1.0.0",
+            "O(N) where N is the size of the set.",
+            "Returns all members of a set.",
+            "key",
+        ),
+    Spec::data(Id::Srandmember, "SRANDMEMBER", -2, Family::Set, Format(2), Cost::ByElements)
+        .read()
+        .flags(Flags::RANDOM)
+        .keys(1, 1, 1)
+        .uses(&["RO access"])
+        .tips(&["nondeterministic_output"])
+        .doc(
+            "1.0.0",
+            "O(N) where N is the number of members returned.",
+            "Returns one or more random members of a set.",
+            "key [count]",
+        ),
+    Spec::data(Id::Sscan, "SSCAN", -3, Family::Set, Format(2), Cost::ByElements)
+        .read()
+        .keys(1, 1, 1)
+        .uses(&["RO access"])
+        .tips(&["nondeterministic_output"])
+        .doc(
+            "2.8.0",
+            "O(1) for every call. O(N) for a complete iteration, where N is the size of the set.",
+            "Iterates over members of a set.",
+            "key cursor [MATCH pattern] [COUNT count]",
+        ),
+    Spec::data(Id::Sinter, "SINTER", -2, Family::Set, Format(2), Cost::ByElements)
+        .read()
+        .keys(1, -1, 1)
+        .uses(&["RO access"])
+        .tips(&["nondeterministic_output_order"])
+        .doc(
+            "1.0.0",
+            "O(N*M) worst case where N is the size of the smallest set and M is the number of \
+             sets.",
+            "Returns the members that all sets have.",
+            "key [key ...]",
+        ),
+    Spec::data(Id::Sintercard, "SINTERCARD", -3, Family::Set, Format(2), Cost::ByElements)
+        .read()
+        .counted_keys(1)
+        .uses(&["RO access"])
+        .doc(
+            "7.0.0",
+            "O(N*M) worst case where N is the size of the smallest set and M is the number of \
+             sets.",
+            "Returns the number of members that all sets have.",
+            "numkeys key [key ...] [LIMIT limit]",
+        ),
+    Spec::data(Id::Sinterstore, "SINTERSTORE", -3, Family::Set, Format(2), Cost::ByElements)
+        .grow()
+        .copies()
+        .keys(1, -1, 1)
+        .uses(&["RW update", "RO access"])
+        .doc(
+            "1.0.0",
+            "O(N*M) worst case where N is the size of the smallest set and M is the number of \
+             sets.",
+            "Stores the members that all sets have in a key, and returns how many they are.",
+            "destination key [key ...]",
+        ),
+    Spec::data(Id::Sunion, "SUNION", -2, Family::Set, Format(2), Cost::ByElements)
+        .read()
+        .keys(1, -1, 1)
+        .uses(&["RO access"])
+        .tips(&["nondeterministic_output_order"])
+        .doc(
+            "1.0.0",
+            "O(N) where N is the number of members in all sets.",
+            "Returns the members of all sets.",
+            "key [key ...]",
+        ),
+    Spec::data(Id::Sunionstore, "SUNIONSTORE", -3, Family::Set, Format(2), Cost::ByElements)
+        .grow()
+        .copies()
+        .keys(1, -1, 1)
+        .uses(&["OW update", "RO access"])
+        .doc(
+            "1.0.0",
+            "O(N) where N is the number of members in all sets.",
+            "Stores the members of all sets in a key, and returns how many they are.",
+            "destination key [key ...]",
+        ),
+    Spec::data(Id::Sdiff, "SDIFF", -2, Family::Set, Format(2), Cost::ByElements)
+        .read()
+        .keys(1, -1, 1)
+        .uses(&["RO access"])
+        .tips(&["nondeterministic_output_order"])
+        .doc(
+            "1.0.0",
+            "O(N) where N is the number of members in all sets.",
+            "Returns the members of the first set that none of the others has.",
+            "key [key ...]",
+        ),
+    Spec::data(Id::Sdiffstore, "SDIFFSTORE", -3, Family::Set, Format(2), Cost::ByElements)
+        .grow()
+        .copies()
+        .keys(1, -1, 1)
+        .uses(&["OW update", "RO access"])
+        .doc(
+            "1.0.0",
+            "O(N) where N is the number of members in all sets.",
+            "Stores the members of the first set that none of the others has in a key, and \
+             returns how many they are.",
+            "destination key [key ...]",
+        ),
 ];

@@ -1,6 +1,6 @@
 //! One row of the command table.
 
-use super::CommandId;
+use super::{CommandId, Cost, Format};
 use crate::args::Args;
 use crate::reply::Reply;
 
@@ -94,19 +94,31 @@ impl Flags {
     /// The reverse: a list of pairs in its reply is a map in RESP3.
     pub const NAMED: Self = Self(1 << 20);
 
+    /// Its row states [`Cost::ByArguments`].
+    const BY_ARGUMENTS: Self = Self(1 << 21);
+    /// Its row states [`Cost::ByValues`].
+    const BY_VALUES: Self = Self(1 << 22);
+    /// Its row states a cost and a format: see [`Spec::data`].
+    pub(super) const STATED: Self = Self(1 << 23);
+
     /// About messages between clients.
     pub const PUBSUB: Self = Self(1 << 24);
     /// It runs a script. The leader finds out what that writes, and logs this in its place.
     pub const TRIED: Self = Self(1 << 25);
 
-    /// Goes through all elements of its keys, or through as many as its arguments say: with large
-    /// collections it takes long.
+    /// Its cost is [`Cost::ByElements`].
     pub const WALKS: Self = Self(1 << 26);
     /// Where it finds nothing it may wait for others, as long as its client wishes.
     pub const BLOCKING: Self = Self(1 << 27);
     /// Looks at keys whose names it makes of what it finds. As with a script, the leader finds out
     /// what it writes.
     pub const SEEKS: Self = Self(1 << 28);
+    /// Stores what it reads from other keys, so its arguments don't tell how much the data grow.
+    pub const COPIES: Self = Self(1 << 29);
+    /// Gives values other keys, so what was known of a key's size before it is not true after it.
+    pub const RENAMES: Self = Self(1 << 30);
+    /// Removes as much as it adds. Workers take jobs with it, so it is allowed in a full store.
+    pub const DRAINS: Self = Self(1 << 31);
 
     /// True when any flag of `other` is in `self`.
     pub const fn has(self, other: Self) -> bool {
@@ -217,6 +229,41 @@ impl Spec {
         }
     }
 
+    /// A row of a command that reads or writes data. The table takes no such row from elsewhere.
+    pub(super) const fn data(
+        id: CommandId,
+        name: &'static str,
+        arity: i32,
+        family: Family,
+        Format(format): Format,
+        cost: Cost,
+    ) -> Self {
+        let row = Self::new(id, name, arity, family).from_format(format).flags(Flags::STATED);
+        match cost {
+            Cost::ByArguments => row.flags(Flags::BY_ARGUMENTS),
+            Cost::ByValues => row.flags(Flags::BY_VALUES),
+            Cost::ByElements => row.walks(),
+        }
+    }
+
+    /// What its work depends on.
+    #[inline]
+    pub const fn cost(&self) -> Cost {
+        if self.flags.has(Flags::BY_ARGUMENTS) {
+            Cost::ByArguments
+        } else if self.flags.has(Flags::BY_VALUES) {
+            Cost::ByValues
+        } else {
+            Cost::ByElements
+        }
+    }
+
+    /// True for a write that is refused while the memory or the disk is full.
+    #[inline]
+    pub const fn needs_free_space(&self) -> bool {
+        self.flags.has(Flags::DENYOOM) && !self.flags.has(Flags::DRAINS)
+    }
+
     /// With these flags.
     pub const fn flags(mut self, flags: Flags) -> Self {
         self.flags = self.flags.with(flags);
@@ -256,6 +303,21 @@ impl Spec {
     /// Which goes through the elements of its keys.
     pub const fn walks(self) -> Self {
         self.flags(Flags::WALKS)
+    }
+
+    /// Which stores what it reads from other keys.
+    pub(super) const fn copies(self) -> Self {
+        self.flags(Flags::COPIES)
+    }
+
+    /// Which gives values other keys.
+    pub(super) const fn renames(self) -> Self {
+        self.flags(Flags::RENAMES)
+    }
+
+    /// Which removes as much as it adds.
+    pub(super) const fn drains(self) -> Self {
+        self.flags(Flags::DRAINS)
     }
 
     /// Which may wait for others.

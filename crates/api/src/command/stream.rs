@@ -1,26 +1,188 @@
 //! Streams.
 
-use super::{CommandId as Id, Family, Spec};
-
-/// The first cluster format with streams.
-const FORMAT: u64 = 2;
+use super::{CommandId as Id, Cost, Family, Format, Spec};
 
 /// The rows.
-#[rustfmt::skip]
 pub(super) const COMMANDS: &[Spec] = &[
-    Spec::new(Id::Xadd, "XADD", -5, Family::Stream).from_format(FORMAT).grow().walks().fast().keeps_keys().keys(1, 1, 1).uses(&["RW update"]).tips(&["nondeterministic_output"]).doc("5.0.0", "O(1) when adding a new entry, O(N) when trimming where N being the number of entries evicted.", "Appends an entry to a stream, which is created if it doesn't exist, and returns its ID.", "key [NOMKSTREAM] [<MAXLEN | MINID> [= | ~] threshold [LIMIT count]] <* | id> field value [field value ...]"),
-    Spec::new(Id::Xlen, "XLEN", 2, Family::Stream).from_format(FORMAT).read().fast().keys(1, 1, 1).uses(&["RO"]).doc("5.0.0", "O(1)", "Returns the number of entries in a stream.", "key"),
-    Spec::new(Id::Xrange, "XRANGE", -4, Family::Stream).from_format(FORMAT).read().walks().keys(1, 1, 1).uses(&["RO access"]).doc("5.0.0", "O(N) with N being the number of entries returned.", "Returns the entries of a stream whose IDs are in a range.", "key start end [COUNT count]"),
-    Spec::new(Id::Xrevrange, "XREVRANGE", -4, Family::Stream).from_format(FORMAT).read().walks().keys(1, 1, 1).uses(&["RO access"]).doc("5.0.0", "O(N) with N being the number of entries returned.", "Returns the entries of a stream whose IDs are in a range, from the last one on.", "key end start [COUNT count]"),
-    Spec::new(Id::Xdel, "XDEL", -3, Family::Stream).from_format(FORMAT).write().fast().keeps_keys().keys(1, 1, 1).uses(&["RW delete"]).doc("5.0.0", "O(N) with N being the number of IDs.", "Removes entries from a stream, and returns how many there were.", "key id [id ...]"),
-    Spec::new(Id::Xtrim, "XTRIM", -4, Family::Stream).from_format(FORMAT).write().walks().keeps_keys().keys(1, 1, 1).uses(&["RW delete"]).tips(&["nondeterministic_output"]).doc("5.0.0", "O(N) with N being the number of entries removed.", "Removes entries from the beginning of a stream.", "key <MAXLEN | MINID> [= | ~] threshold [LIMIT count]"),
-    Spec::new(Id::Xread, "XREAD", -4, Family::Stream).from_format(FORMAT).read().blocking().named().keys_behind("STREAMS", 1).uses(&["RO access"]).doc("5.0.0", "O(N) with N being the number of entries returned.", "Returns the entries of streams after given IDs.", "[COUNT count] [BLOCK milliseconds] STREAMS key [key ...] id [id ...]"),
-    Spec::new(Id::Xsetid, "XSETID", -3, Family::Stream).from_format(FORMAT).grow().fast().keeps_keys().keys(1, 1, 1).uses(&["RW update"]).doc("5.0.0", "O(1)", "Sets the last ID of a stream.", "key last-id [ENTRIESADDED entries-added] [MAXDELETEDID max-deleted-id]"),
-    Spec::new(Id::Xreadgroup, "XREADGROUP", -7, Family::Stream).from_format(FORMAT).write().walks().blocking().named().returns_values().keeps_keys().keys_behind("STREAMS", 4).uses(&["RO access"]).doc("5.0.0", "O(M) with M being the number of entries returned.", "Returns entries that are new to a group, or pending for one of its consumers.", "GROUP group consumer [COUNT count] [BLOCK milliseconds] [NOACK] STREAMS key [key ...] id [id ...]"),
-    Spec::new(Id::Xack, "XACK", -4, Family::Stream).from_format(FORMAT).write().fast().keeps_keys().keys(1, 1, 1).uses(&["RW update"]).doc("5.0.0", "O(1) for each ID.", "Acknowledges entries: they are no longer pending for the group.", "key group id [id ...]"),
-    Spec::new(Id::Xpending, "XPENDING", -3, Family::Stream).from_format(FORMAT).read().keys(1, 1, 1).uses(&["RO access"]).tips(&["nondeterministic_output"]).doc("5.0.0", "O(N) with N being the number of entries returned, or of consumers.", "Returns which entries are pending for a group.", "key group [[IDLE min-idle-time] start end count [consumer]]"),
-    Spec::new(Id::Xclaim, "XCLAIM", -6, Family::Stream).from_format(FORMAT).write().fast().returns_values().keeps_keys().keys(1, 1, 1).uses(&["RW update"]).tips(&["nondeterministic_output"]).doc("5.0.0", "O(N) with N being the number of IDs.", "Gives pending entries to a consumer.", "key group consumer min-idle-time id [id ...] [IDLE ms] [TIME unix-time-milliseconds] [RETRYCOUNT count] [FORCE] [JUSTID] [LASTID lastid]"),
-    Spec::new(Id::Xautoclaim, "XAUTOCLAIM", -6, Family::Stream).from_format(FORMAT).write().walks().fast().returns_values().keeps_keys().keys(1, 1, 1).uses(&["RW delete"]).tips(&["nondeterministic_output"]).doc("6.2.0", "O(1) if COUNT is small.", "Gives entries that have been pending for long to a consumer.", "key group consumer min-idle-time start [COUNT count] [JUSTID]"),
-    Spec::new(Id::Xgroup, "XGROUP", -2, Family::Stream).from_format(FORMAT).write().walks().keeps_keys().keys(2, 2, 1).uses(&["RW"]).doc("5.0.0", "O(1), or O(N) with N being the number of pending entries of a consumer that is deleted.", "Creates, changes and removes groups and their consumers.", "subcommand key group").sub(&["CREATE", "CREATECONSUMER", "DELCONSUMER", "DESTROY", "HELP", "SETID"]),
-    Spec::new(Id::Xinfo, "XINFO", -2, Family::Stream).from_format(FORMAT).read().keys(2, 2, 1).uses(&["RO"]).doc("5.0.0", "O(N) with N being the number of groups or consumers.", "Tells about a stream, its groups or their consumers.", "subcommand key").sub(&["CONSUMERS", "GROUPS", "HELP", "STREAM"]),
+    Spec::data(Id::Xadd, "XADD", -5, Family::Stream, Format(2), Cost::ByElements)
+        .grow()
+        .fast()
+        .keeps_keys()
+        .keys(1, 1, 1)
+        .uses(&["RW update"])
+        .tips(&["nondeterministic_output"])
+        .doc(
+            "5.0.0",
+            "O(1) when adding a new entry, O(N) when trimming where N being the number of \
+             entries evicted.",
+            "Appends an entry to a stream, which is created if it doesn't exist, and returns its \
+             ID.",
+            "key [NOMKSTREAM] [<MAXLEN | MINID> [= | ~] threshold [LIMIT count]] <* | id> field \
+             value [field value ...]",
+        ),
+    Spec::data(Id::Xlen, "XLEN", 2, Family::Stream, Format(2), Cost::ByArguments)
+        .read()
+        .fast()
+        .keys(1, 1, 1)
+        .uses(&["RO"])
+        .doc("5.0.0", "O(1)", "Returns the number of entries in a stream.", "key"),
+    Spec::data(Id::Xrange, "XRANGE", -4, Family::Stream, Format(2), Cost::ByElements)
+        .read()
+        .keys(1, 1, 1)
+        .uses(&["RO access"])
+        .doc(
+            "5.0.0",
+            "O(N) with N being the number of entries returned.",
+            "Returns the entries of a stream whose IDs are in a range.",
+            "key start end [COUNT count]",
+        ),
+    Spec::data(Id::Xrevrange, "XREVRANGE", -4, Family::Stream, Format(2), Cost::ByElements)
+        .read()
+        .keys(1, 1, 1)
+        .uses(&["RO access"])
+        .doc(
+            "5.0.0",
+            "O(N) with N being the number of entries returned.",
+            "Returns the entries of a stream whose IDs are in a range, from the last one on.",
+            "key end start [COUNT count]",
+        ),
+    Spec::data(Id::Xdel, "XDEL", -3, Family::Stream, Format(2), Cost::ByValues)
+        .write()
+        .fast()
+        .keeps_keys()
+        .keys(1, 1, 1)
+        .uses(&["RW delete"])
+        .doc(
+            "5.0.0",
+            "O(N) with N being the number of IDs.",
+            "Removes entries from a stream, and returns how many there were.",
+            "key id [id ...]",
+        ),
+    Spec::data(Id::Xtrim, "XTRIM", -4, Family::Stream, Format(2), Cost::ByElements)
+        .write()
+        .keeps_keys()
+        .keys(1, 1, 1)
+        .uses(&["RW delete"])
+        .tips(&["nondeterministic_output"])
+        .doc(
+            "5.0.0",
+            "O(N) with N being the number of entries removed.",
+            "Removes entries from the beginning of a stream.",
+            "key <MAXLEN | MINID> [= | ~] threshold [LIMIT count]",
+        ),
+    Spec::data(Id::Xread, "XREAD", -4, Family::Stream, Format(2), Cost::ByElements)
+        .read()
+        .blocking()
+        .named()
+        .keys_behind("STREAMS", 1)
+        .uses(&["RO access"])
+        .doc(
+            "5.0.0",
+            "O(N) with N being the number of entries returned.",
+            "Returns the entries of streams after given IDs.",
+            "[COUNT count] [BLOCK milliseconds] STREAMS key [key ...] id [id ...]",
+        ),
+    Spec::data(Id::Xsetid, "XSETID", -3, Family::Stream, Format(2), Cost::ByValues)
+        .grow()
+        .fast()
+        .keeps_keys()
+        .keys(1, 1, 1)
+        .uses(&["RW update"])
+        .doc(
+            "5.0.0",
+            "O(1)",
+            "Sets the last ID of a stream.",
+            "key last-id [ENTRIESADDED entries-added] [MAXDELETEDID max-deleted-id]",
+        ),
+    Spec::data(Id::Xreadgroup, "XREADGROUP", -7, Family::Stream, Format(2), Cost::ByElements)
+        .write()
+        .blocking()
+        .named()
+        .returns_values()
+        .keeps_keys()
+        .keys_behind("STREAMS", 4)
+        .uses(&["RO access"])
+        .doc(
+            "5.0.0",
+            "O(M) with M being the number of entries returned.",
+            "Returns entries that are new to a group, or pending for one of its consumers.",
+            "GROUP group consumer [COUNT count] [BLOCK milliseconds] [NOACK] STREAMS key [key \
+             ...] id [id ...]",
+        ),
+    Spec::data(Id::Xack, "XACK", -4, Family::Stream, Format(2), Cost::ByArguments)
+        .write()
+        .fast()
+        .keeps_keys()
+        .keys(1, 1, 1)
+        .uses(&["RW update"])
+        .doc(
+            "5.0.0",
+            "O(1) for each ID.",
+            "Acknowledges entries: they are no longer pending for the group.",
+            "key group id [id ...]",
+        ),
+    Spec::data(Id::Xpending, "XPENDING", -3, Family::Stream, Format(2), Cost::ByElements)
+        .read()
+        .keys(1, 1, 1)
+        .uses(&["RO access"])
+        .tips(&["nondeterministic_output"])
+        .doc(
+            "5.0.0",
+            "O(N) with N being the number of entries returned, or of consumers.",
+            "Returns which entries are pending for a group.",
+            "key group [[IDLE min-idle-time] start end count [consumer]]",
+        ),
+    Spec::data(Id::Xclaim, "XCLAIM", -6, Family::Stream, Format(2), Cost::ByValues)
+        .write()
+        .fast()
+        .returns_values()
+        .keeps_keys()
+        .keys(1, 1, 1)
+        .uses(&["RW update"])
+        .tips(&["nondeterministic_output"])
+        .doc(
+            "5.0.0",
+            "O(N) with N being the number of IDs.",
+            "Gives pending entries to a consumer.",
+            "key group consumer min-idle-time id [id ...] [IDLE ms] [TIME \
+             unix-time-milliseconds] [RETRYCOUNT count] [FORCE] [JUSTID] [LASTID lastid]",
+        ),
+    Spec::data(Id::Xautoclaim, "XAUTOCLAIM", -6, Family::Stream, Format(2), Cost::ByElements)
+        .write()
+        .fast()
+        .returns_values()
+        .keeps_keys()
+        .keys(1, 1, 1)
+        .uses(&["RW delete"])
+        .tips(&["nondeterministic_output"])
+        .doc(
+            "6.2.0",
+            "O(1) if COUNT is small.",
+            "Gives entries that have been pending for long to a consumer.",
+            "key group consumer min-idle-time start [COUNT count] [JUSTID]",
+        ),
+    Spec::data(Id::Xgroup, "XGROUP", -2, Family::Stream, Format(2), Cost::ByElements)
+        .write()
+        .keeps_keys()
+        .keys(2, 2, 1)
+        .uses(&["RW"])
+        .doc(
+            "5.0.0",
+            "O(1), or O(N) with N being the number of pending entries of a consumer that is \
+             deleted.",
+            "Creates, changes and removes groups and their consumers.",
+            "subcommand key group",
+        )
+        .sub(&["CREATE", "CREATECONSUMER", "DELCONSUMER", "DESTROY", "HELP", "SETID"]),
+    Spec::data(Id::Xinfo, "XINFO", -2, Family::Stream, Format(2), Cost::ByElements)
+        .read()
+        .keys(2, 2, 1)
+        .uses(&["RO"])
+        .doc(
+            "5.0.0",
+            "O(N) with N being the number of groups or consumers.",
+            "Tells about a stream, its groups or their consumers.",
+            "subcommand key",
+        )
+        .sub(&["CONSUMERS", "GROUPS", "HELP", "STREAM"]),
 ];
