@@ -155,6 +155,10 @@ pub enum Reply {
 }
 
 impl Reply {
+    /// The format of a [`Reply::Verbatim`] that is a script's big number: RESP3 sends its digits
+    /// after `(`. No script can choose these letters for a text.
+    pub const BIG_NUMBER: [u8; 3] = *b"(\0\0";
+
     /// An `ERR` error.
     pub fn err(message: impl Into<Cow<'static, str>>) -> Self {
         Self::error(ErrorCode::Err, message)

@@ -71,6 +71,11 @@ pub fn put(out: &mut Vec<u8>, protocol: Protocol, reply: &Reply) {
             (false, true) => b":1\r\n",
             (false, false) => b":0\r\n",
         }),
+        Reply::Verbatim(Reply::BIG_NUMBER, digits) if resp3 => {
+            out.push(b'(');
+            out.extend_from_slice(digits);
+            out.extend_from_slice(b"\r\n");
+        }
         Reply::Verbatim(format, bytes) if resp3 => {
             put_header(out, b'=', bytes.len() + 4);
             out.extend_from_slice(format);
@@ -202,6 +207,11 @@ mod tests {
                 Reply::Verbatim(*b"txt", Bytes::from_static(b"hi")),
                 r"$2\r\nhi\r\n",
                 r"=6\r\ntxt:hi\r\n",
+            ),
+            (
+                Reply::Verbatim(Reply::BIG_NUMBER, Bytes::from_static(b"123")),
+                r"$3\r\n123\r\n",
+                r"(123\r\n",
             ),
         ];
         for (reply, resp2, resp3) in cases {

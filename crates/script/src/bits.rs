@@ -1,47 +1,49 @@
 //! `bit`: operations on 32 bits, as in LuaBitOp.
 
-use mlua::{Lua, Table, Value, Variadic};
+use std::rc::Rc;
+
+use mlua::{Lua, Table, Value};
 
 use crate::failure::Raised;
+use crate::run::Run;
 
 /// The library.
-pub(crate) fn library(lua: &Lua) -> mlua::Result<Table> {
+pub(crate) fn library(lua: &Lua, run: &Rc<Run>) -> mlua::Result<Table> {
     let library = lua.create_table()?;
     let one = |name: &'static str, operation: fn(u32) -> u32| {
-        let function = move |lua: &Lua, args: Variadic<Value>| {
-            Ok(signed(operation(bits(lua, &args, 0, name)?)))
+        let function = move |lua: &Lua, _: &Run, args: &[Value]| {
+            Ok(signed(operation(bits(lua, args, 0, name)?)))
         };
-        library.set(name, lua.create_function(function)?)
+        library.set(name, run.function(lua, function)?)
     };
     one("tobit", |bits| bits)?;
     one("bnot", |bits| !bits)?;
     one("bswap", u32::swap_bytes)?;
     let all = |name: &'static str, operation: fn(u32, u32) -> u32| {
-        let function = move |lua: &Lua, args: Variadic<Value>| {
-            let mut result = bits(lua, &args, 0, name)?;
+        let function = move |lua: &Lua, _: &Run, args: &[Value]| {
+            let mut result = bits(lua, args, 0, name)?;
             for position in 1..args.len() {
-                result = operation(result, bits(lua, &args, position, name)?);
+                result = operation(result, bits(lua, args, position, name)?);
             }
             Ok(signed(result))
         };
-        library.set(name, lua.create_function(function)?)
+        library.set(name, run.function(lua, function)?)
     };
     all("band", |left, right| left & right)?;
     all("bor", |left, right| left | right)?;
     all("bxor", |left, right| left ^ right)?;
     let shift = |name: &'static str, operation: fn(u32, u32) -> u32| {
-        let function = move |lua: &Lua, args: Variadic<Value>| {
-            Ok(signed(operation(bits(lua, &args, 0, name)?, bits(lua, &args, 1, name)? & 31)))
+        let function = move |lua: &Lua, _: &Run, args: &[Value]| {
+            Ok(signed(operation(bits(lua, args, 0, name)?, bits(lua, args, 1, name)? & 31)))
         };
-        library.set(name, lua.create_function(function)?)
+        library.set(name, run.function(lua, function)?)
     };
     shift("lshift", |bits, by| bits << by)?;
     shift("rshift", |bits, by| bits >> by)?;
     shift("arshift", |bits, by| (bits.cast_signed() >> by).cast_unsigned())?;
     shift("rol", u32::rotate_left)?;
     shift("ror", u32::rotate_right)?;
-    library
-        .set("tohex", lua.create_function(|lua, args: Variadic<Value>| hexadecimal(lua, &args))?)?;
+    library.set("tohex", run.function(lua, |lua, _, args| hexadecimal(lua, args))?)?;
     Ok(library)
 }
 

@@ -1,48 +1,37 @@
 //! Calls from a script to the host: `redis.call`, `redis.pcall`, `redis.log`, and whether it may
 //! continue.
 
-use std::os::raw::c_void;
+use std::cell::RefCell;
 
 use bytes::{Bytes, BytesMut};
 use mlua::{IntoLua, Lua, MultiValue, Value};
+use quorate_api::limits::COMMAND_BYTES_MAX;
 use quorate_api::{Reply, command, double};
 
-use crate::convert::{LuaReply, error_table, truncated};
-use crate::failure::Raised;
+use crate::convert::{LuaReply, VALUE_BYTES, error_table, truncated};
+use crate::failure::{Raised, cut};
 use crate::host::{Halt, Host, LogLevel};
+use crate::meter::{COPIED_BYTES_PER_STEP, End, Request, VALUE_STEPS, unlimited};
 use crate::run::Run;
-
-/// The first argument of host requests other than `redis.call`. Scripts can't create such a value.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Request {
-    Quietly = 1,
-    Log = 2,
-    GoOn = 3,
-    Check = 4,
-}
-
-impl Request {
-    pub(crate) fn marker(self) -> *mut c_void {
-        std::ptr::without_provenance_mut(self as usize)
-    }
-
-    fn of(value: Option<&Value>) -> Option<Self> {
-        let Some(Value::LightUserData(marker)) = value else { return None };
-        [Self::Quietly, Self::Log, Self::GoOn, Self::Check]
-            .into_iter()
-            .find(|it| it.marker() == marker.0)
-    }
-}
 
 /// Room for the arguments of several calls: one allocation instead of one for each argument.
 const BUFFER_BYTES: usize = 512;
+/// The longest text of a number.
+const NUMBER_BYTES_MAX: usize = 32;
 
-/// Free memory is not checked for a smaller reply.
-const WEIGHED_BYTES_MIN: usize = 64 * 1024;
+/// The way to the host and back, without the command itself.
+const COMMAND_STEPS: usize = 600;
+const LOG_STEPS: usize = 10_000;
+
+fn request(value: Option<&Value>) -> Option<Request> {
+    let Some(Value::LightUserData(marker)) = value else { return None };
+    [Request::Quietly, Request::Log, Request::GoOn, Request::Check]
+        .into_iter()
+        .find(|it| it.marker() == *marker)
+}
 
 /// About how much memory a reply takes in Lua.
 fn weight(reply: &Reply) -> usize {
-    const VALUE_BYTES: usize = 40;
     let of_all = |items: &[Reply]| items.iter().map(weight).sum();
     VALUE_BYTES
         + match reply {
@@ -54,124 +43,161 @@ fn weight(reply: &Reply) -> usize {
 }
 
 /// Connects a running script to its host.
-pub(crate) struct HostBridge<'a> {
-    pub(crate) host: &'a mut dyn Host,
-    pub(crate) run: &'a Run,
-    pub(crate) words: &'a mut Words,
+pub(crate) struct HostBridge<'a, H> {
+    /// The host of the script that is running. It is not borrowed while work is charged, because a
+    /// charge may ask it.
+    pub(crate) host: RefCell<Option<H>>,
+    run: &'a Run,
+    words: RefCell<Words>,
 }
 
 /// Memory for the arguments of calls. It is used again when the host has let go of them.
-pub(crate) struct Words {
+struct Words {
     buffer: BytesMut,
     args: Vec<Bytes>,
 }
 
-impl Default for Words {
-    fn default() -> Self {
-        Self { buffer: BytesMut::with_capacity(BUFFER_BYTES), args: Vec::new() }
+impl<'a, H: Host> HostBridge<'a, H> {
+    pub(crate) fn new(run: &'a Run) -> Self {
+        let words = Words { buffer: BytesMut::with_capacity(BUFFER_BYTES), args: Vec::new() };
+        Self { host: RefCell::new(None), run, words: RefCell::new(words) }
     }
-}
 
-impl HostBridge<'_> {
-    pub(crate) fn ask(&mut self, lua: &Lua, mut values: MultiValue) -> mlua::Result<Value> {
-        self.run.unless_halted()?;
-        let request = Request::of(values.front());
+    pub(crate) fn ask(&self, lua: &Lua, mut values: MultiValue) -> mlua::Result<Value> {
+        self.run.meter.unless_ended()?;
+        let request = request(values.front());
         if request.is_some() {
             values.pop_front();
         }
         match request {
-            None | Some(Request::Quietly) => self.call(lua, &values, request.is_some()),
-            Some(Request::Log) => {
-                self.log(&values);
-                Ok(Value::Nil)
+            None | Some(Request::Quietly) => {
+                unlimited(lua, || self.call(lua, &values, request.is_some()))
             }
+            Some(Request::Log) => self.log(lua, &values).map(|()| Value::Nil),
             Some(Request::Check) => {
-                self.read(&values).map_err(|why| Raised::Reply(why.into()))?;
-                let may = self.host.may(&self.words.args);
-                self.words.args.clear();
-                Ok(Value::Boolean(may))
+                let may = self.with_words(lua, &values, |host, words| host.may(words))?;
+                may.map(Value::Boolean).map_err(|why| Raised::Reply(why.into()).into())
             }
             Some(Request::GoOn) => {
-                self.host.go_on().map(|()| Value::Nil).map_err(|halt| self.halt(halt))
+                self.go_on(values.front().and_then(Value::as_usize).unwrap_or(1));
+                Ok(Value::Nil)
             }
         }
     }
 
-    fn call(&mut self, lua: &Lua, values: &MultiValue, quietly: bool) -> mlua::Result<Value> {
-        let fail = |line: String| {
-            if quietly { error_table(lua, &line) } else { Err(Raised::Reply(line.into()).into()) }
+    fn go_on(&self, times: usize) {
+        let mut host = self.host.borrow_mut();
+        let Some(host) = host.as_mut() else { return };
+        if let Err(halt) = (0..times).try_for_each(|_| host.go_on()) {
+            self.run.meter.end.replace(Some(End::Halted(halt)));
+        }
+    }
+
+    fn call(&self, lua: &Lua, values: &MultiValue, quietly: bool) -> mlua::Result<Value> {
+        let (meter, resp3) = (&self.run.meter, self.run.resp3.get());
+        let answered = self.with_words(lua, values, |host, words| {
+            let spec = words.first().filter(|_| resp3).and_then(|name| command::lookup(name));
+            let reply = host.call(words)?;
+            Ok(match spec {
+                Some(spec) if !matches!(reply, Reply::Error(_) | Reply::Bulk(_)) => {
+                    spec.resp3(reply)
+                }
+                _ => reply,
+            })
+        })?;
+        let line = match answered {
+            Ok(Ok(Reply::Error(error))) => error.spelled().into_owned(),
+            Ok(Ok(reply)) => {
+                meter.make_room(lua, weight(&reply))?;
+                return LuaReply { reply: &reply, resp3, meter }.into_lua(lua);
+            }
+            Ok(Err(halt)) => return Err(self.halt(halt)),
+            Err(refusal) => refusal.to_owned(),
         };
-        if let Err(refusal) = self.read(values) {
-            return fail(refusal.to_owned());
+        if !quietly {
+            return Err(Raised::Reply(cut(line.as_bytes()).to_vec()).into());
         }
-        let answer = self.host.call(&self.words.args);
-        let resp3 = self.run.resp3.get();
-        let spec = self.words.args.first().filter(|_| resp3).and_then(|name| command::lookup(name));
-        self.words.args.clear();
-        let answer = answer.map_err(|halt| self.halt(halt))?;
-        self.make_room(lua, &answer)?;
-        match answer {
-            Reply::Error(error) => fail(error.spelled().into_owned()),
-            // Plain bytes only need to be copied into Lua.
-            Reply::Bulk(bytes) => lua.create_string(&bytes).map(Value::String),
-            reply => {
-                let reply = if let Some(spec) = spec { spec.resp3(reply) } else { reply };
-                LuaReply { reply: &reply, resp3 }.into_lua(lua)
-            }
-        }
+        meter.make_room(lua, 3 * VALUE_BYTES + line.len())?;
+        error_table(lua, &line)
     }
 
-    /// Refuses a reply for which the script has no memory. The limit is off during the conversion
-    /// to Lua.
-    fn make_room(&self, lua: &Lua, reply: &Reply) -> mlua::Result<()> {
-        let (bytes, limit) = (weight(reply), self.run.memory_bytes.get());
-        let fits = || lua.used_memory().saturating_add(bytes) <= limit;
-        if bytes < WEIGHED_BYTES_MIN || fits() {
-            return Ok(());
-        }
-        lua.gc_collect()?;
-        if fits() { Ok(()) } else { Err(Raised::Text(b"not enough memory".to_vec()).into()) }
-    }
-
-    /// The arguments of a command, as Redis takes them.
-    fn read(&mut self, values: &MultiValue) -> Result<(), &'static str> {
-        self.words.args.clear();
-        if values.is_empty() {
-            return Err("ERR Please specify at least one argument for this redis lib call");
-        }
+    /// Gives the host the arguments of a command, or says why Redis would refuse them.
+    fn with_words<T>(
+        &self,
+        lua: &Lua,
+        values: &MultiValue,
+        work: impl FnOnce(&mut H, &[Bytes]) -> T,
+    ) -> mlua::Result<Result<T, &'static str>> {
+        // Order matters: a script can pass one string thousands of times, so the size is checked
+        // before anything is copied.
+        let bytes = match size(values) {
+            Ok(bytes) => bytes,
+            Err(refusal) => return Ok(Err(refusal)),
+        };
+        let meter = &self.run.meter;
+        meter.make_room(lua, bytes)?;
+        let steps = COMMAND_STEPS + values.len() * VALUE_STEPS + bytes / COPIED_BYTES_PER_STEP;
+        meter.charge(lua, steps)?;
+        let Words { buffer, args } = &mut *self.words.borrow_mut();
+        // A large buffer is not kept, because it would count for no later script.
+        let mut large = (bytes > 64 * BUFFER_BYTES).then(|| BytesMut::with_capacity(bytes));
+        let buffer = large.as_mut().unwrap_or(buffer);
         for value in values {
             match value {
-                Value::String(text) => self.words.buffer.extend_from_slice(&text.as_bytes()),
+                Value::String(text) => buffer.extend_from_slice(&text.as_bytes()),
                 #[allow(clippy::cast_precision_loss, reason = "Lua has doubles only: it was one")]
                 Value::Integer(number) => {
-                    self.words.buffer.extend_from_slice(digits(*number as f64).as_bytes());
+                    buffer.extend_from_slice(digits(*number as f64).as_bytes());
                 }
-                Value::Number(number) => {
-                    self.words.buffer.extend_from_slice(digits(*number).as_bytes());
-                }
-                _ => return Err("ERR Lua redis lib command arguments must be strings or integers"),
+                Value::Number(number) => buffer.extend_from_slice(digits(*number).as_bytes()),
+                _ => {}
             }
-            self.words.args.push(self.words.buffer.split().freeze());
+            args.push(buffer.split().freeze());
         }
-        Ok(())
+        let result = self.host.borrow_mut().as_mut().map(|host| work(host, args));
+        args.clear();
+        result.map(Ok).ok_or_else(|| Raised::Halted.into())
     }
 
-    fn log(&mut self, values: &MultiValue) {
+    fn log(&self, lua: &Lua, values: &MultiValue) -> mlua::Result<()> {
         let level = match values.front() {
             Some(Value::Integer(1)) => LogLevel::Verbose,
             Some(Value::Integer(2)) => LogLevel::Notice,
             Some(Value::Integer(3)) => LogLevel::Warning,
             _ => LogLevel::Debug,
         };
-        if let Some(Value::String(message)) = values.get(1) {
-            self.host.log(level, &message.as_bytes());
+        let Some(Value::String(message)) = values.get(1) else { return Ok(()) };
+        let message = message.as_bytes();
+        self.run.meter.charge(lua, LOG_STEPS + cut(&message).len())?;
+        if let Some(host) = self.host.borrow_mut().as_mut() {
+            host.log(level, cut(&message));
         }
+        Ok(())
     }
 
     fn halt(&self, halt: Halt) -> mlua::Error {
-        self.run.halt.replace(Some(halt));
+        self.run.meter.end.replace(Some(End::Halted(halt)));
         Raised::Halted.into()
     }
+}
+
+/// The most bytes that the arguments of a command take.
+fn size(values: &MultiValue) -> Result<usize, &'static str> {
+    if values.is_empty() {
+        return Err("ERR Please specify at least one argument for this redis lib call");
+    }
+    let (mut texts, mut numbers) = (0, 0);
+    for value in values {
+        match value {
+            Value::String(text) => texts += text.as_bytes().len(),
+            Value::Integer(_) | Value::Number(_) => numbers += NUMBER_BYTES_MAX,
+            _ => return Err("ERR Lua redis lib command arguments must be strings or integers"),
+        }
+    }
+    if texts > COMMAND_BYTES_MAX {
+        return Err("ERR string exceeds maximum allowed size (proto-max-bulk-len)");
+    }
+    Ok(texts + numbers)
 }
 
 /// Formats a number as an argument: integers up to a limit in full, others with the fewest digits.
@@ -185,12 +211,13 @@ fn digits(number: f64) -> String {
 }
 
 /// `redis.acl_check_cmd`.
-pub(crate) fn check_command(run: &Run, args: MultiValue) -> mlua::Result<bool> {
-    match args.front() {
-        Some(Value::String(name)) if command::lookup(&name.as_bytes()).is_some() => run.may(args),
-        _ => {
-            Err(Raised::Reply(b"ERR Invalid command passed to redis.acl_check_cmd()".to_vec())
-                .into())
-        }
+pub(crate) fn check_command(run: &Run, mut args: MultiValue) -> mlua::Result<bool> {
+    let is_known = |name: &mlua::LuaString| command::lookup(&name.as_bytes()).is_some();
+    if !args.front().and_then(Value::as_string).is_some_and(is_known) {
+        let line = b"ERR Invalid command passed to redis.acl_check_cmd()";
+        return Err(Raised::Reply(line.to_vec()).into());
     }
+    let host = run.meter.host.borrow().clone();
+    args.push_front(Value::LightUserData(Request::Check.marker()));
+    host.map_or(Ok(true), |host| host.call(args))
 }

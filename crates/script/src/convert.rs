@@ -1,26 +1,45 @@
 //! Replies as Lua values, and Lua values as replies: the tables of
 //! <https://redis.io/docs/latest/develop/programmability/lua-api/>.
 
-use std::borrow::Cow;
-
 use bytes::Bytes;
 use mlua::{IntoLua, Lua, LuaString, Table, Value};
 use quorate_api::limits::{ENTRY_BYTES_MAX, NESTING_MAX};
 use quorate_api::{Reply, ReplyError, double};
 
-use crate::host::{Halt, Host};
+use crate::failure::Raised;
+use crate::meter::{COPIED_BYTES_PER_STEP, Meter, TABLE_STEPS, VALUE_STEPS};
+use crate::run::Run;
+
+/// About the memory of a value in a table of Lua, without the bytes of a string.
+pub(crate) const VALUE_BYTES: usize = 64;
+
+/// Bytes on their way into a table.
+pub(crate) struct LuaBytes<'a, B> {
+    pub(crate) bytes: B,
+    pub(crate) meter: &'a Meter,
+}
+
+impl<B: AsRef<[u8]>> IntoLua for LuaBytes<'_, B> {
+    fn into_lua(self, lua: &Lua) -> mlua::Result<Value> {
+        self.meter.string(lua, self.bytes.as_ref()).map(Value::String)
+    }
+}
 
 /// A reply as the script gets to see it.
 pub(crate) struct LuaReply<'a> {
     pub(crate) reply: &'a Reply,
     pub(crate) resp3: bool,
+    pub(crate) meter: &'a Meter,
 }
 
 impl IntoLua for LuaReply<'_> {
     fn into_lua(self, lua: &Lua) -> mlua::Result<Value> {
-        let Self { reply, resp3 } = self;
-        let seen = |reply| LuaReply { reply, resp3 };
-        let text = |bytes: &[u8]| lua.create_string(bytes).map(Value::String);
+        let Self { reply, resp3, meter } = self;
+        let seen = |reply| LuaReply { reply, resp3, meter };
+        let text = |bytes: &[u8]| meter.string(lua, bytes).map(Value::String);
+        if !matches!(reply, Reply::Bulk(_)) {
+            meter.charge(lua, VALUE_STEPS)?;
+        }
         Ok(match reply {
             Reply::Int(number) => Value::Integer(*number),
             Reply::Bulk(bytes) => text(bytes)?,
@@ -56,7 +75,7 @@ impl IntoLua for LuaReply<'_> {
             Reply::Verbatim(format, bytes) if resp3 => {
                 let verbatim = lua.create_table_with_capacity(0, 2)?;
                 verbatim.raw_set("format", LuaString::wrap(format))?;
-                verbatim.raw_set("string", LuaString::wrap(bytes))?;
+                verbatim.raw_set("string", text(bytes)?)?;
                 field(lua, "verbatim_string", verbatim)?
             }
             Reply::Verbatim(_, bytes) => text(bytes)?,
@@ -97,72 +116,70 @@ impl Fields {
     }
 }
 
-/// Converts a script's result to a reply; `Err` if the host ends the script meanwhile.
-pub(crate) fn reply(
-    fields: &Fields,
-    resp3: bool,
-    value: &Value,
-    host: &mut dyn Host,
-) -> Result<Reply, Halt> {
-    let converted =
-        Conversion { fields, resp3, host, values: 0, bytes: 0 }.reply(value, NESTING_MAX - 1);
-    match converted {
-        Ok(reply) | Err(Unmade::Refused(reply)) => Ok(reply),
-        Err(Unmade::Halted(halt)) => Err(halt),
-    }
+/// Converts a script's result to a reply.
+pub(crate) fn reply(lua: &Lua, run: &Run, fields: &Fields, value: &Value) -> mlua::Result<Reply> {
+    Conversion { lua, run, fields, bytes: 0, memory_bytes: 0 }.reply(value, NESTING_MAX - 1)
 }
 
-/// Why the conversion failed.
-enum Unmade {
-    /// The value does not fit into a reply. This error is sent instead.
-    Refused(Reply),
-    Halted(Halt),
+fn refused(why: &str) -> mlua::Error {
+    Raised::Text(why.into()).into()
 }
 
 struct Conversion<'a> {
+    lua: &'a Lua,
+    run: &'a Run,
     fields: &'a Fields,
-    host: &'a mut dyn Host,
-    values: usize,
-    /// Whether the script has asked for RESP3, which has booleans.
-    resp3: bool,
-    /// The estimated size of the reply. Small tables that contain each other repeatedly make a
-    /// large reply.
+    /// The estimated size of the reply in an entry, and in memory. Small tables that contain each
+    /// other repeatedly make a large reply.
     bytes: usize,
+    memory_bytes: usize,
 }
 
 impl Conversion<'_> {
-    fn reply(&mut self, value: &Value, nesting: usize) -> Result<Reply, Unmade> {
-        const ITEM_BYTES: usize = 16;
-        const VALUES_PER_QUESTION: usize = 1000;
-        self.values += 1;
-        if self.values.is_multiple_of(VALUES_PER_QUESTION) {
-            self.host.go_on().map_err(Unmade::Halted)?;
+    /// Counts a part of the reply before it is made.
+    fn add(&mut self, bytes: usize, memory_bytes: usize) -> mlua::Result<()> {
+        self.bytes += bytes;
+        self.memory_bytes += memory_bytes;
+        if self.bytes > ENTRY_BYTES_MAX {
+            return Err(refused("the reply of the script is too large"));
         }
-        self.bytes += ITEM_BYTES;
-        let reply = match value {
-            Value::String(text) => {
-                let bytes = text.as_bytes();
-                self.bytes += bytes.len();
-                Reply::Bulk(Bytes::copy_from_slice(&bytes))
-            }
-            Value::Boolean(truth) if self.resp3 => Reply::Bool(*truth),
+        self.run.meter.make_room(self.lua, self.memory_bytes)?;
+        self.run.meter.charge(self.lua, VALUE_STEPS + memory_bytes / COPIED_BYTES_PER_STEP)
+    }
+
+    fn bytes(&mut self, text: &LuaString) -> mlua::Result<Bytes> {
+        let bytes = text.as_bytes();
+        self.add(bytes.len(), bytes.len())?;
+        Ok(Bytes::copy_from_slice(&bytes))
+    }
+
+    /// Status and error replies are lines.
+    fn line(&mut self, text: &LuaString) -> mlua::Result<String> {
+        let bytes = text.as_bytes();
+        // An invalid byte becomes three, and the line is copied once more.
+        self.add(bytes.len(), 6 * bytes.len())?;
+        Ok(String::from_utf8_lossy(&bytes).replace(['\r', '\n'], " "))
+    }
+
+    fn reply(&mut self, value: &Value, nesting: usize) -> mlua::Result<Reply> {
+        const ITEM_BYTES: usize = 16;
+        self.add(ITEM_BYTES, size_of::<Reply>())?;
+        Ok(match value {
+            Value::String(text) => Reply::Bulk(self.bytes(text)?),
+            // Only RESP3 has booleans.
+            Value::Boolean(truth) if self.run.resp3.get() => Reply::Bool(*truth),
             Value::Boolean(false) => Reply::Nil,
             Value::Boolean(true) => Reply::Int(1),
             Value::Integer(number) => Reply::Int(*number),
             Value::Number(number) => Reply::Int(truncated(*number)),
             Value::Table(table) => self.table(table, nesting)?,
             _ => Reply::Nil,
-        };
-        if self.bytes > ENTRY_BYTES_MAX {
-            return Err(Unmade::Refused(Reply::err("the reply of the script is too large")));
-        }
-        Ok(reply)
+        })
     }
 
-    fn table(&mut self, table: &Table, nesting: usize) -> Result<Reply, Unmade> {
-        let Some(nesting) = nesting.checked_sub(1) else {
-            return Err(Unmade::Refused(Reply::err("reached lua stack limit")));
-        };
+    fn table(&mut self, table: &Table, nesting: usize) -> mlua::Result<Reply> {
+        let nesting = nesting.checked_sub(1).ok_or_else(|| refused("reached lua stack limit"))?;
+        self.run.meter.charge(self.lua, self.fields.0.len() * VALUE_STEPS)?;
         if let Some(other) = self.marked(table, nesting)? {
             return Ok(other);
         }
@@ -173,18 +190,20 @@ impl Conversion<'_> {
                 Ok(value) => items.push(self.reply(&value, nesting)?),
             }
         }
+        // A list with a hole can be much shorter than Lua says.
+        items.shrink_to_fit();
         Ok(Reply::Array(items))
     }
 
     /// Converts a table with one of the marking fields.
-    fn marked(&mut self, table: &Table, nesting: usize) -> Result<Option<Reply>, Unmade> {
+    fn marked(&mut self, table: &Table, nesting: usize) -> mlua::Result<Option<Reply>> {
         let [err, ok, double, big_number, verbatim, map, set] = &self.fields.0;
         let get = |name: &LuaString| table.raw_get::<Value>(name).unwrap_or(Value::Nil);
         if let Value::String(text) = get(err) {
-            return Ok(Some(Reply::Error(ReplyError::from_spelled(one_line(&text)))));
+            return Ok(Some(Reply::Error(ReplyError::from_spelled(self.line(&text)?))));
         }
         if let Value::String(text) = get(ok) {
-            return Ok(Some(Reply::Simple(one_line(&text).into())));
+            return Ok(Some(Reply::Simple(self.line(&text)?.into())));
         }
         match get(double) {
             Value::Number(number) => return Ok(Some(Reply::Double(number))),
@@ -192,9 +211,8 @@ impl Conversion<'_> {
             Value::Integer(number) => return Ok(Some(Reply::Double(number as f64))),
             _ => {}
         }
-        // `Reply` has no big numbers, so this is their text, as in RESP2.
         if let Value::String(digits) = get(big_number) {
-            return Ok(Some(Reply::Bulk(one_line(&digits).into())));
+            return Ok(Some(Reply::Verbatim(Reply::BIG_NUMBER, self.line(&digits)?.into())));
         }
         if let Value::Table(verbatim) = get(verbatim)
             && let Ok(Value::String(format)) = verbatim.raw_get("format")
@@ -202,10 +220,13 @@ impl Conversion<'_> {
         {
             let bytes = format.as_bytes();
             let mut format = [b' '; 3];
-            format.iter_mut().zip(bytes.iter()).for_each(|(to, from)| *to = *from);
-            return Ok(Some(Reply::Verbatim(format, Bytes::copy_from_slice(&text.as_bytes()))));
+            // It ends at a zero byte, as in Redis. So it never is that of a big number.
+            let letters = bytes.iter().take_while(|byte| **byte != 0);
+            format.iter_mut().zip(letters).for_each(|(to, from)| *to = *from);
+            return Ok(Some(Reply::Verbatim(format, self.bytes(&text)?)));
         }
         if let Value::Table(map) = get(map) {
+            self.run.meter.charge(self.lua, TABLE_STEPS)?;
             let mut pairs = Vec::new();
             for (key, value) in map.pairs::<Value, Value>().flatten() {
                 pairs.push((self.reply(&key, nesting)?, self.reply(&value, nesting)?));
@@ -213,6 +234,7 @@ impl Conversion<'_> {
             return Ok(Some(Reply::Map(pairs)));
         }
         if let Value::Table(set) = get(set) {
+            self.run.meter.charge(self.lua, TABLE_STEPS)?;
             let mut items = Vec::new();
             for (item, _) in set.pairs::<Value, Value>().flatten() {
                 items.push(self.reply(&item, nesting)?);
@@ -221,13 +243,6 @@ impl Conversion<'_> {
         }
         Ok(None)
     }
-}
-
-/// Status and error replies are lines.
-fn one_line(text: &LuaString) -> String {
-    let bytes = text.as_bytes();
-    let line: Cow<'_, str> = String::from_utf8_lossy(&bytes);
-    line.replace(['\r', '\n'], " ")
 }
 
 /// Casts a double as C does on x86: a value that does not fit becomes the smallest integer.

@@ -11,6 +11,21 @@ use mlua::{Error, Lua, Value};
 /// The name of our own Lua code. Errors never name it as their place.
 pub(crate) const SANDBOX_NAME: &str = "=sandbox";
 
+/// Lua's own words for a failed allocation.
+pub(crate) const NO_MEMORY: &str = "not enough memory";
+
+/// Errors and log lines are cut here: they are copied outside of the script's memory.
+const LINE_BYTES_MAX: usize = 64 * 1024;
+
+/// Frames that are searched for the place of an error. Every tail call counts as a frame, and an
+/// endless loop makes millions.
+const FRAMES_MAX: usize = 64;
+
+/// The part of an error or a log line that is kept.
+pub(crate) fn cut(line: &[u8]) -> &[u8] {
+    line.get(..LINE_BYTES_MAX).unwrap_or(line)
+}
+
 /// An error that a function written in Rust raises.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Raised {
@@ -34,11 +49,15 @@ impl fmt::Display for Raised {
 impl std::error::Error for Raised {}
 
 impl Raised {
+    pub(crate) fn no_memory() -> Self {
+        Self::Text(NO_MEMORY.into())
+    }
+
     /// A text with the place in the script in front of it, like `luaL_error`.
     pub(crate) fn text(lua: &Lua, message: impl AsRef<[u8]>) -> Error {
         let place = place(lua);
         let mut text = place.map_or_else(Vec::new, |line| format!("user_script:{line}: ").into());
-        text.extend_from_slice(message.as_ref());
+        text.extend_from_slice(cut(message.as_ref()));
         Self::Text(text).into()
     }
 
@@ -64,7 +83,15 @@ pub(crate) fn raised(error: &Error) -> Raised {
         Error::CallbackError { cause, .. } => cause,
         other => other,
     };
-    Raised::Text(cause.to_string().into())
+    match cause {
+        Error::MemoryError(_) => Raised::no_memory(),
+        Error::StackError | Error::BindError => {
+            Raised::Text(b"stack overflow (too many values at once)".to_vec())
+        }
+        // Without the traceback that mlua appends.
+        Error::RuntimeError(text) => Raised::Text(text.lines().next().unwrap_or_default().into()),
+        other => Raised::Text(other.to_string().into()),
+    }
 }
 
 /// The text that Redis makes of a raised value.
@@ -75,10 +102,10 @@ pub(crate) fn describe(value: &Value) -> Vec<u8> {
             other => format!("ERR {other}").into(),
         },
         Value::Table(table) => match table.raw_get::<Value>("err") {
-            Ok(Value::String(text)) => text.as_bytes().to_vec(),
+            Ok(Value::String(text)) => cut(&text.as_bytes()).to_vec(),
             _ => b"ERR the script raised a table without a text in its field 'err'".to_vec(),
         },
-        Value::String(text) => [b"ERR ", &*text.as_bytes()].concat(),
+        Value::String(text) => [b"ERR ", cut(&text.as_bytes())].concat(),
         other => {
             format!("ERR {}", other.to_string().unwrap_or_else(|_| other.type_name().to_owned()))
                 .into()
@@ -88,7 +115,7 @@ pub(crate) fn describe(value: &Value) -> Vec<u8> {
 
 /// The line of the script from which the running function was called, if it was called by one.
 fn place(lua: &Lua) -> Option<usize> {
-    (1..).find_map(|level| {
+    (1..FRAMES_MAX).find_map(|level| {
         let frame = lua.inspect_stack(level, |frame| {
             let ours = frame.source().source.is_some_and(|source| source == SANDBOX_NAME);
             (!ours).then(|| frame.current_line())
@@ -101,15 +128,15 @@ fn place(lua: &Lua) -> Option<usize> {
 /// The place of an error in the script: `@user_script:3`. The error handler calls this, one frame
 /// above the function that raised it.
 pub(crate) fn origin(lua: &Lua) -> Option<String> {
-    let mut level = 1;
     let mut natives = 0;
-    loop {
+    for level in 1..FRAMES_MAX {
         let (source, line, native) = lua.inspect_stack(level, |frame| {
             let source = frame.source();
-            let name = source.source.map(|name| name.into_owned()).unwrap_or_default();
+            let name = source.source.as_deref().unwrap_or_default();
+            // The name of a chunk from `loadstring` is its whole text.
+            let name = String::from_utf8_lossy(cut(name.as_bytes())).into_owned();
             (name, frame.current_line(), source.what == "C")
         })?;
-        level += 1;
         // After `return string.gsub(..)`, Lua has forgotten who called.
         if source == SANDBOX_NAME || source == "=(tail call)" {
             continue;
@@ -122,6 +149,7 @@ pub(crate) fn origin(lua: &Lua) -> Option<String> {
         let line = line.map_or_else(|| "-1".to_owned(), |line| line.to_string());
         return Some(format!("{source}:{line}"));
     }
+    None
 }
 
 /// An argument that must be a number, without its fraction.

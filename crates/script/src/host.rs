@@ -18,8 +18,17 @@ pub trait Host {
         true
     }
 
-    /// Whether the script may go on; asked every few thousand instructions.
+    /// Whether the script may go on. Each call stands for the same amount of work, some tens of
+    /// microseconds, so the host can count calls instead of reading a clock. What the host does in
+    /// [`Host::call`] is not part of it.
     fn go_on(&mut self) -> Result<(), Halt>;
+
+    /// Decides the numbers of `math.random`, unless the script calls `math.randomseed`.
+    ///
+    /// Must: differ between runs of scripts. Counting up is enough.
+    fn seed(&self) -> u64 {
+        0
+    }
 
     /// `redis.log`.
     fn log(&mut self, level: LogLevel, message: &[u8]);
@@ -36,6 +45,10 @@ impl<H: Host + ?Sized> Host for &mut H {
 
     fn go_on(&mut self) -> Result<(), Halt> {
         (**self).go_on()
+    }
+
+    fn seed(&self) -> u64 {
+        (**self).seed()
     }
 
     fn log(&mut self, level: LogLevel, message: &[u8]) {

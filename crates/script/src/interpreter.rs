@@ -5,25 +5,28 @@ use std::fmt;
 use std::rc::Rc;
 
 use bytes::Bytes;
-use mlua::chunk::ChunkMode;
-use mlua::{Function, HookTriggers, Lua, LuaString, Table, Value, VmState};
+use mlua::{Function, HookTriggers, Lua, Table, Value, VmState};
 use quorate_api::{Reply, ReplyError};
 
 use crate::cache::Cache;
-use crate::calls::{HostBridge, Words};
-use crate::convert::{self, Fields};
-use crate::failure::Raised;
+use crate::calls::HostBridge;
+use crate::convert::{self, Fields, LuaBytes, VALUE_BYTES};
+use crate::failure::{self, NO_MEMORY};
 use crate::host::{Halt, Host};
+use crate::meter::{End, HOOK_INSTRUCTIONS, limited};
 use crate::run::Run;
-use crate::{sandbox, sha1_hex, shebang};
+use crate::sandbox::{self, Sandbox};
+use crate::{sha1_hex, shebang};
 
-/// Instructions between two checks whether the script may continue.
-const INSTRUCTIONS_PER_QUESTION: u32 = 5000;
+/// Starting and ending a script, and finding it in the cache.
+const START_STEPS: usize = 2000;
+const COMPARED_BYTES_PER_STEP: usize = 8;
 
 /// The limits of a script.
 #[derive(Clone, Copy, Debug)]
 pub struct Limits {
-    /// The memory of the VM: the script's data and the compiled scripts.
+    /// The memory of a script: its data, the arguments of its calls and its reply. Compiled scripts
+    /// that are kept take up to a quarter of it.
     pub memory_bytes: usize,
 }
 
@@ -41,7 +44,7 @@ pub struct Interpreter {
 
 struct Vm {
     lua: Lua,
-    start: sandbox::Start,
+    sandbox: Sandbox,
     fields: Fields,
     scripts: Cache,
     run: Rc<Run>,
@@ -61,12 +64,38 @@ impl Interpreter {
     /// If our own Lua code fails to run. No script or setting can cause that.
     #[allow(clippy::expect_used, reason = "said above")]
     pub fn new(limits: Limits) -> Self {
-        Self { limits, vm: Vm::open().expect("the sandbox is ours") }
+        let vm = Vm::open().expect("the sandbox is ours");
+        let mut interpreter = Self { limits, vm };
+        interpreter.set_limits(limits);
+        interpreter
     }
 
-    /// Compiles a script without running it. Errors have the same text as in Redis.
+    /// Changes the limits for the scripts to come. It costs nothing if they stay the same.
+    pub fn set_limits(&mut self, limits: Limits) {
+        self.limits = limits;
+        let Vm { lua, scripts, run, .. } = &mut self.vm;
+        // For mlua, 0 means no limit.
+        let bytes = limits.memory_bytes.max(1);
+        if run.meter.limit_bytes.replace(bytes) != bytes {
+            scripts.fit(lua, bytes);
+            if lua.used_memory() > bytes / 2 {
+                run.meter.shrink(lua);
+            }
+        }
+    }
+
+    /// The memory that the VM has now.
+    pub fn memory_bytes(&self) -> usize {
+        self.vm.lua.used_memory()
+    }
+
+    /// Compiles a script without running it. Errors have the same text as in Redis. Nobody can halt
+    /// it; see [`Session::compile`].
     pub fn check(&mut self, body: &[u8]) -> Result<(), ReplyError> {
-        self.vm.script(body).map(drop)
+        match self.vm.metered(body, |vm| vm.script(body).map(drop)) {
+            Ok(checked) => checked,
+            Err(halt) => unreachable!("{halt:?} without a host"),
+        }
     }
 
     /// Runs a script to its end. Errors of the script are replies; `Err` means that the host has
@@ -88,22 +117,15 @@ impl Interpreter {
     ///
     /// The process is out of memory.
     pub fn session<H: Host, T>(&mut self, work: impl FnOnce(&mut Session<'_, H>) -> T) -> T {
-        let (lua, run, limits) = (self.vm.lua.clone(), Rc::clone(&self.vm.run), self.limits);
-        let (host, mut words) = (RefCell::new(None::<H>), Words::default());
+        let (lua, run) = (self.vm.lua.clone(), Rc::clone(&self.vm.run));
+        let bridge = HostBridge::new(&run);
         let outcome = lua.scope(|scope| {
-            let call = scope.create_function_mut(|lua, values| {
-                let mut host = host.borrow_mut();
-                let host = host.as_mut().ok_or(Raised::Halted)?;
-                // The limit is for the script. Without one, mlua needs no protection against failed
-                // allocations.
-                lua.set_memory_limit(0)?;
-                let answer = HostBridge { host, run: &run, words: &mut words }.ask(lua, values);
-                lua.set_memory_limit(limits.memory_bytes)?;
-                answer
-            })?;
-            run.host.replace(Some(call.clone()));
-            let result = work(&mut Session { interpreter: self, host: &host, call });
-            run.host.replace(None);
+            let call = scope.create_function(|lua, values| bridge.ask(lua, values))?;
+            run.meter.host.replace(Some(call.clone()));
+            let result = work(&mut Session { interpreter: self, host: &bridge.host, call });
+            run.meter.host.replace(None);
+            // A session without scripts leaves garbage, too.
+            run.meter.charge(&lua, 0)?;
             Ok(result)
         });
         outcome.expect("no limit is in force between scripts")
@@ -130,6 +152,11 @@ impl<H: Host> Session<'_, H> {
         self.interpreter.check(body)
     }
 
+    /// As [`Interpreter::check`], but the host is asked meanwhile; also gives the host back.
+    pub fn compile(&mut self, body: &[u8], host: H) -> (Result<Result<(), ReplyError>, Halt>, H) {
+        self.hosted(body, host, |vm, _| vm.script(body).map(drop))
+    }
+
     /// As [`Interpreter::run`]; also gives the host back.
     pub fn run(
         &mut self,
@@ -138,99 +165,157 @@ impl<H: Host> Session<'_, H> {
         args: impl IntoIterator<Item: AsRef<[u8]>>,
         host: H,
     ) -> (Result<Reply, Halt>, H) {
-        let Interpreter { limits, vm } = &mut *self.interpreter;
-        let script = match vm.script(body) {
-            Ok(script) => script,
-            Err(error) => return (Ok(Reply::Error(error)), host),
-        };
-        vm.run.begin(limits.memory_bytes);
+        self.interpreter.vm.run.begin(host.seed());
+        let (ran, host) = self.hosted(body, host, |vm, call| {
+            let script = vm.script(body)?;
+            vm.execute(body, [&script, call], keys, args)
+        });
+        (ran.map(|reply| reply.unwrap_or_else(Reply::Error)), host)
+    }
+
+    fn hosted<T>(
+        &mut self,
+        body: &[u8],
+        host: H,
+        work: impl FnOnce(&mut Vm, &Function) -> Result<T, Failed>,
+    ) -> (Result<Result<T, ReplyError>, Halt>, H) {
         self.host.replace(Some(host));
-        let result = vm.execute(*limits, [&script, &self.call], keys, args);
-        let mut host = self.host.take().expect("the host stays while its script runs");
-        let reply = match (vm.run.halt.take(), result) {
-            (Some(halt), _) => Err(halt),
-            (None, Ok(Ok(value))) => {
-                convert::reply(&vm.fields, vm.run.resp3.get(), &value, &mut host)
-            }
-            (None, Ok(Err(value))) => Ok(vm.failed(body, &value)),
-            (None, Err(error)) => Ok(Reply::err(error.to_string())),
-        };
-        (reply, host)
+        let outcome = self.interpreter.vm.metered(body, |vm| work(vm, &self.call));
+        (outcome, self.host.take().expect("the host stays while its script runs"))
+    }
+}
+
+/// Why a script has no result.
+enum Failed {
+    /// The error for the client.
+    Reply(ReplyError),
+    /// An error from before or after the script's own code.
+    Lua(mlua::Error),
+}
+
+impl From<mlua::Error> for Failed {
+    fn from(error: mlua::Error) -> Self {
+        Self::Lua(error)
     }
 }
 
 impl Vm {
     fn open() -> mlua::Result<Self> {
         let run = Rc::new(Run::default());
-        let (lua, start) = sandbox::open(&run)?;
+        let (lua, sandbox) = sandbox::open(&run)?;
+        let fields = Fields::new(&lua)?;
+        run.meter.shrink(&lua);
         let at = Rc::clone(&run);
         // Coroutines inherit it.
         lua.set_global_hook(
-            HookTriggers::new().every_nth_instruction(INSTRUCTIONS_PER_QUESTION),
-            move |_, _| at.go_on().map(|()| VmState::Continue),
+            HookTriggers::new().every_nth_instruction(HOOK_INSTRUCTIONS),
+            move |lua, _| at.meter.charge_instructions(lua).map(|()| VmState::Continue),
         )?;
-        Ok(Self { fields: Fields::new(&lua)?, lua, start, scripts: Cache::default(), run })
+        Ok(Self { fields, lua, sandbox, scripts: Cache::default(), run })
+    }
+
+    /// Does `work` for the script `body`, and cleans up.
+    fn metered<T>(
+        &mut self,
+        body: &[u8],
+        work: impl FnOnce(&mut Self) -> Result<T, Failed>,
+    ) -> Result<Result<T, ReplyError>, Halt> {
+        self.run.meter.begin(&self.lua, body.len());
+        let result = work(self).map_err(|failed| match failed {
+            Failed::Reply(error) => error,
+            Failed::Lua(error) => self.error(failure::describe(&Value::Error(error.into())), ""),
+        });
+        let end = self.run.meter.end.take();
+        self.run.meter.finish(&self.lua);
+        match end {
+            None => Ok(result),
+            Some(End::Halted(halt)) => Err(halt),
+            Some(End::TooDeep) => {
+                let line = "ERR stack overflow: the script's calls are nested too deeply";
+                Ok(Err(ReplyError::from_spelled(line.to_owned())))
+            }
+        }
     }
 
     /// The compiled script.
-    fn script(&mut self, body: &[u8]) -> Result<Function, ReplyError> {
-        if let Some(script) = self.scripts.get(body) {
+    fn script(&mut self, body: &[u8]) -> Result<Function, Failed> {
+        let (lua, meter) = (&self.lua, &self.run.meter);
+        meter.charge(lua, START_STEPS + body.len() / COMPARED_BYTES_PER_STEP)?;
+        if let Some(script) = self.scripts.get(lua, body) {
             return Ok(script);
         }
-        let (_, text) = shebang::split(body)?;
-        let compiled =
-            self.lua.load(text).set_name("@user_script").set_mode(ChunkMode::Text).into_function();
-        let script = compiled.map_err(|error| {
-            let why = match error {
-                mlua::Error::SyntaxError { message, .. } => message,
-                other => other.to_string(),
-            };
-            ReplyError::from_spelled(format!("ERR Error compiling script (new function): {why}"))
-        })?;
-        self.scripts.insert(body, script.clone());
-        Ok(script)
+        let (_, text) = shebang::split(body).map_err(Failed::Reply)?;
+        let before = meter.allocated_bytes.get();
+        let text = meter.string(lua, text)?;
+        let compile = || self.sandbox.compile.call((text, "@user_script"));
+        match limited(lua, meter.limit_bytes.get(), compile)? {
+            (Some(script), _) => {
+                meter.charge(lua, 0)?;
+                // The text was copied twice, as a whole and in pieces, and is garbage now.
+                let allocated = meter.allocated_bytes.get().wrapping_sub(before);
+                let code_bytes = allocated.saturating_sub(2 * body.len());
+                self.scripts.insert(lua, body, &script, code_bytes)?;
+                Ok(script)
+            }
+            (None, why) => {
+                let mut line = failure::describe(&why);
+                if !is_no_memory(&line) {
+                    line.splice(..3, *b"ERR Error compiling script (new function):");
+                }
+                Err(Failed::Reply(self.error(line, "")))
+            }
+        }
     }
 
-    /// The script's result or error.
+    /// The script's reply.
     fn execute(
         &self,
-        limits: Limits,
+        body: &[u8],
         [script, call]: [&Function; 2],
         keys: impl IntoIterator<Item: AsRef<[u8]>>,
         args: impl IntoIterator<Item: AsRef<[u8]>>,
-    ) -> mlua::Result<Result<Value, Value>> {
-        let lua = &self.lua;
-        // Lua starts a collection by how much it has allocated, and ignores the limit.
-        if lua.used_memory() > limits.memory_bytes / 4 {
-            lua.gc_collect()?;
+    ) -> Result<Reply, Failed> {
+        let (lua, meter) = (&self.lua, &self.run.meter);
+        let (keys, args) = (self.strings(keys)?, self.strings(args)?);
+        let start = || self.sandbox.start.call((script, keys, args, call));
+        let outcome = limited(lua, meter.limit_bytes.get(), start);
+        let (fine, value): (bool, Value) = outcome.or_else(|error| {
+            self.sandbox.forget_arguments()?;
+            Err(error)
+        })?;
+        if fine {
+            return Ok(convert::reply(lua, &self.run, &self.fields, &value)?);
         }
-        let keys = strings(lua, keys)?;
-        let args = strings(lua, args)?;
-        lua.set_memory_limit(limits.memory_bytes)?;
-        let outcome = self.start.call::<(bool, Value)>((script, keys, args, call));
-        lua.set_memory_limit(0)?;
-        outcome.map(|(fine, value)| if fine { Ok(value) } else { Err(value) })
+        // Lua calls no handler when it is out of memory, or when the handler itself fails.
+        let unreported = || (failure::describe(&value), None);
+        let (line, origin) = self.run.failure.take().unwrap_or_else(unreported);
+        let place = origin.map(|origin| {
+            format!(" script: {}, on {origin}.", String::from_utf8_lossy(&sha1_hex(body)))
+        });
+        Err(Failed::Reply(self.error(line, &place.unwrap_or_default())))
     }
 
-    /// The reply of a script that ended with an error.
-    fn failed(&self, body: &[u8], value: &Value) -> Reply {
-        let (mut line, origin) = match self.run.failure.take() {
-            Some(failure) => failure,
-            // Lua calls no handler when it is out of memory, or when the handler itself fails.
-            None => (crate::failure::describe(value), None),
-        };
-        if let Some(origin) = origin {
-            let sha = sha1_hex(body);
-            line.extend_from_slice(b" script: ");
-            line.extend_from_slice(&sha);
-            line.extend_from_slice(format!(", on {origin}.").as_bytes());
+    /// The error for the client.
+    fn error(&self, mut line: Vec<u8>, place: &str) -> ReplyError {
+        if is_no_memory(&line) {
+            let limit = self.run.meter.limit_bytes.get();
+            let more = format!(
+                ": a script may use {limit} bytes on this node; let it work on less data at a time"
+            );
+            line.extend_from_slice(more.as_bytes());
         }
-        Reply::Error(ReplyError::from_spelled(
-            String::from_utf8_lossy(&line).replace(['\r', '\n'], " "),
-        ))
+        line.extend_from_slice(place.as_bytes());
+        ReplyError::from_spelled(String::from_utf8_lossy(&line).replace(['\r', '\n'], " "))
+    }
+
+    fn strings(&self, items: impl IntoIterator<Item: AsRef<[u8]>>) -> mlua::Result<Table> {
+        let (items, meter) = (items.into_iter(), &self.run.meter);
+        meter.make_room(&self.lua, items.size_hint().0 * VALUE_BYTES)?;
+        self.lua.create_sequence_from(items.map(|bytes| LuaBytes { bytes, meter }))
     }
 }
 
-fn strings(lua: &Lua, items: impl IntoIterator<Item: AsRef<[u8]>>) -> mlua::Result<Table> {
-    lua.create_sequence_from(items.into_iter().map(LuaString::wrap))
+/// Lua puts a place in front of the error when it leaves a coroutine.
+fn is_no_memory(line: &[u8]) -> bool {
+    line.ends_with(NO_MEMORY.as_bytes())
 }

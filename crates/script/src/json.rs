@@ -11,7 +11,7 @@ use std::rc::Rc;
 use mlua::{Function, LightUserData, Lua, Table, Value, Variadic};
 
 use self::settings::{Invalid, Settings};
-use crate::failure::{Raised, number};
+use crate::failure::{Raised, cut, number};
 use crate::run::Run;
 
 /// The state that the library's functions share.
@@ -30,16 +30,16 @@ pub(crate) fn library(lua: &Lua, cjson: &Cjson) -> mlua::Result<Table> {
     let library = lua.create_table()?;
     let add =
         |name: &str, function: fn(&Lua, &Cjson, &[Value]) -> mlua::Result<Variadic<Value>>| {
-            let cjson = cjson.clone();
-            let function = lua
-                .create_function(move |lua, args: Variadic<Value>| function(lua, &cjson, &args))?;
+            let own = cjson.clone();
+            let function =
+                cjson.run.function(lua, move |lua, _, args| function(lua, &own, args))?;
             library.set(name, function)
         };
     add("encode", |lua, cjson, args| {
         let [value] = args else {
             return Err(Raised::argument(lua, 1, "encode", "expected 1 argument"));
         };
-        one(lua.create_string(encode::encode(lua, cjson, value)?).map(Value::String))
+        one(cjson.run.meter.string(lua, &encode::encode(lua, cjson, value)?).map(Value::String))
     })?;
     add("decode", |lua, cjson, args| {
         let [text] = args else {
@@ -190,7 +190,7 @@ fn choice(
                     lua,
                     1,
                     name,
-                    &format!("invalid option '{}'", word.to_string_lossy()),
+                    &format!("invalid option '{}'", String::from_utf8_lossy(cut(&word.as_bytes()))),
                 )
             })
         }

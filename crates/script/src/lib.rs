@@ -5,9 +5,9 @@
 //! leaves nothing for the next one, and can't crash the process: memory, depth and time are
 //! limited. A script can't catch a halt by the host.
 //!
-//! The host is asked between instructions and during pattern matching. It is not asked inside of
-//! Lua's C functions, such as `table.sort` without a comparator, `table.concat` or a full garbage
-//! collection. The memory limit bounds their time.
+//! The host is asked in proportion to the script's work: instructions, bytes that are allocated or
+//! copied, values that are converted, compiling and collecting garbage. The same memory limit holds
+//! for the VM and for what is built beside it: arguments, encoded texts and the reply.
 
 mod bits;
 mod cache;
@@ -17,6 +17,7 @@ mod failure;
 mod host;
 mod interpreter;
 mod json;
+mod meter;
 mod msgpack;
 mod number;
 mod pack;

@@ -7,9 +7,12 @@ use quorate_api::limits::ENTRY_BYTES_MAX;
 
 use crate::convert::truncated;
 use crate::failure::{Raised, number};
+use crate::meter::{Meter, TABLE_STEPS, VALUE_STEPS};
 use crate::pack::RESULTS_MAX;
-use crate::run::{Run, TABLE_STEPS};
+use crate::run::Run;
 
+/// The longest number, and more than the longest header.
+const HEAD_BYTES_MAX: usize = 9;
 /// The deepest nesting that is packed. Deeper tables become nil, so that cycles end.
 const PACK_DEPTH_MAX: usize = 16;
 /// The deepest nesting that is unpacked. Each level uses the thread's stack.
@@ -18,28 +21,20 @@ const UNPACK_DEPTH_MAX: usize = 200;
 /// The library.
 pub(crate) fn library(lua: &Lua, run: &Rc<Run>) -> mlua::Result<Table> {
     let library = lua.create_table()?;
-    let at = Rc::clone(run);
-    let packing = move |lua: &Lua, args: Variadic<Value>| pack(lua, &at, &args);
-    library.set("pack", lua.create_function(packing)?)?;
-    library.set(
-        "unpack",
-        lua.create_function(|lua, args: Variadic<Value>| unpack(lua, &args, "unpack", None, 0.0))?,
-    )?;
-    library.set(
-        "unpack_one",
-        lua.create_function(|lua, args: Variadic<Value>| {
-            let from = optional(lua, &args, 1, "unpack_one")?;
-            unpack(lua, &args, "unpack_one", Some(1.0), from)
-        })?,
-    )?;
-    library.set(
-        "unpack_limit",
-        lua.create_function(|lua, args: Variadic<Value>| {
-            let limit = number(lua, args.get(1).unwrap_or(&Value::Nil), 2, "unpack_limit")?;
-            let from = optional(lua, &args, 2, "unpack_limit")?;
-            unpack(lua, &args, "unpack_limit", Some(limit), from)
-        })?,
-    )?;
+    library.set("pack", run.function(lua, pack)?)?;
+    let all = |lua: &Lua, run: &Run, args: &[Value]| unpack((lua, run), args, "unpack", None, 0.0);
+    library.set("unpack", run.function(lua, all)?)?;
+    let one = |lua: &Lua, run: &Run, args: &[Value]| {
+        let from = optional(lua, args, 1, "unpack_one")?;
+        unpack((lua, run), args, "unpack_one", Some(1.0), from)
+    };
+    library.set("unpack_one", run.function(lua, one)?)?;
+    let some = |lua: &Lua, run: &Run, args: &[Value]| {
+        let limit = number(lua, args.get(1).unwrap_or(&Value::Nil), 2, "unpack_limit")?;
+        let from = optional(lua, args, 2, "unpack_limit")?;
+        unpack((lua, run), args, "unpack_limit", Some(limit), from)
+    };
+    library.set("unpack_limit", run.function(lua, some)?)?;
     library.set("_NAME", "cmsgpack")?;
     library.set("_VERSION", "lua-cmsgpack 0.4.0")?;
     library.set("_COPYRIGHT", "Copyright (C) 2012, Salvatore Sanfilippo")?;
@@ -62,7 +57,7 @@ fn pack(lua: &Lua, run: &Run, args: &[Value]) -> mlua::Result<LuaString> {
     for value in args {
         put((lua, run), &mut out, value, 0)?;
     }
-    lua.create_string(out)
+    run.meter.string(lua, &out)
 }
 
 fn put(
@@ -71,7 +66,7 @@ fn put(
     value: &Value,
     depth: usize,
 ) -> mlua::Result<()> {
-    run.step(1)?;
+    run.meter.reserve(lua, out, HEAD_BYTES_MAX)?;
     // Small tables that contain each other repeatedly can make a huge output.
     if out.len() > ENTRY_BYTES_MAX {
         return Err(Raised::text(lua, "the packed values are too large"));
@@ -80,7 +75,7 @@ fn put(
         Value::String(text) => {
             let text = text.as_bytes();
             put_length(out, text.len(), (0xA0, 31), [Some(0xD9), Some(0xDA), Some(0xDB)]);
-            out.extend_from_slice(&text);
+            run.meter.append(lua, out, &text)?;
         }
         Value::Boolean(truth) => out.push(if *truth { 0xC3 } else { 0xC2 }),
         Value::Integer(number) => put_integer(out, *number),
@@ -146,10 +141,11 @@ fn put_double(out: &mut Vec<u8>, number: f64) {
 }
 
 fn put_table(at: (&Lua, &Run), out: &mut Vec<u8>, table: &Table, depth: usize) -> mlua::Result<()> {
-    // An emptied table keeps its capacity, and iterating it still takes time.
-    at.1.step(TABLE_STEPS)?;
+    let (lua, run) = at;
+    run.meter.charge(lua, TABLE_STEPS)?;
     let (mut count, mut last, mut is_list) = (0, 0, true);
     for pair in table.pairs::<Value, Value>() {
+        run.meter.charge(lua, VALUE_STEPS)?;
         count += 1;
         match pair? {
             (Value::Integer(key), _) if key > 0 => last = last.max(key),
@@ -175,7 +171,7 @@ fn put_table(at: (&Lua, &Run), out: &mut Vec<u8>, table: &Table, depth: usize) -
 /// Unpacks all values of a string. With `limit` it unpacks at most that many, and also returns the
 /// next offset (-1 at the end).
 fn unpack(
-    lua: &Lua,
+    (lua, run): (&Lua, &Run),
     args: &[Value],
     function: &str,
     limit: Option<f64>,
@@ -201,7 +197,7 @@ fn unpack(
             format!("Start offset {start} greater than input length {length}."),
         ));
     };
-    let mut reader = Reader { lua, rest };
+    let mut reader = Reader { lua, meter: &run.meter, rest };
     let mut values = Vec::new();
     while !reader.rest.is_empty() && values.len() < limit {
         if values.len() >= RESULTS_MAX {
@@ -220,6 +216,7 @@ fn unpack(
 
 struct Reader<'a> {
     lua: &'a Lua,
+    meter: &'a Meter,
     rest: &'a [u8],
 }
 
@@ -247,6 +244,7 @@ impl<'a> Reader<'a> {
         if depth > UNPACK_DEPTH_MAX {
             return Err(Raised::text(self.lua, "stack overflow (too many tables within tables)"));
         }
+        self.meter.charge(self.lua, 2 * VALUE_STEPS)?;
         let [tag] = self.array()?;
         Ok(match tag {
             0..=0x7F => Value::Integer(i64::from(tag)),
@@ -286,7 +284,7 @@ impl<'a> Reader<'a> {
     }
 
     fn text(&mut self, length: usize) -> mlua::Result<Value> {
-        self.lua.create_string(self.take(length)?).map(Value::String)
+        self.meter.string(self.lua, self.take(length)?).map(Value::String)
     }
 
     fn list(&mut self, length: usize, depth: usize) -> mlua::Result<Value> {

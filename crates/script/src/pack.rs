@@ -1,16 +1,20 @@
 //! `struct`: values as bytes by a format, as in Lua's struct 0.2.
 
-use mlua::{Lua, Table, Value, Variadic};
+use std::rc::Rc;
+
+use mlua::{Lua, LuaString, Table, Value, Variadic};
 use quorate_api::limits::VALUE_BYTES_MAX;
 
 use crate::failure::Raised;
+use crate::meter::{Meter, VALUE_STEPS};
+use crate::run::Run;
 
 /// The library.
-pub(crate) fn library(lua: &Lua) -> mlua::Result<Table> {
+pub(crate) fn library(lua: &Lua, run: &Rc<Run>) -> mlua::Result<Table> {
     let library = lua.create_table()?;
-    library.set("pack", lua.create_function(|lua, args: Variadic<Value>| pack(lua, &args))?)?;
-    library.set("unpack", lua.create_function(|lua, args: Variadic<Value>| unpack(lua, &args))?)?;
-    library.set("size", lua.create_function(|lua, args: Variadic<Value>| size(lua, &args))?)?;
+    library.set("pack", run.function(lua, pack)?)?;
+    library.set("unpack", run.function(lua, unpack)?)?;
+    library.set("size", run.function(lua, size)?)?;
     Ok(library)
 }
 
@@ -35,6 +39,7 @@ enum Item {
 /// A format as it is read, and the options that it has set so far.
 struct Format<'a> {
     lua: &'a Lua,
+    meter: &'a Meter,
     function: &'static str,
     rest: &'a [u8],
     big_endian: bool,
@@ -42,16 +47,8 @@ struct Format<'a> {
 }
 
 impl<'a> Format<'a> {
-    fn new(lua: &'a Lua, function: &'static str, text: &'a [u8]) -> Self {
-        // The format is a C string: it ends at a zero byte.
-        let end = text.iter().position(|byte| *byte == 0).unwrap_or(text.len());
-        Self {
-            lua,
-            function,
-            rest: text.get(..end).unwrap_or_default(),
-            big_endian: false,
-            alignment: 1,
-        }
+    fn new(lua: &'a Lua, run: &'a Run, function: &'static str, rest: &'a [u8]) -> Self {
+        Self { lua, meter: &run.meter, function, rest, big_endian: false, alignment: 1 }
     }
 
     /// The digits next in the format.
@@ -59,6 +56,7 @@ impl<'a> Format<'a> {
         let count = self.rest.iter().take_while(|byte| byte.is_ascii_digit()).count();
         let (digits, rest) = self.rest.split_at_checked(count).unwrap_or_default();
         self.rest = rest;
+        self.meter.charge(self.lua, 2 * count)?;
         if digits.is_empty() {
             return Ok(otherwise);
         }
@@ -69,7 +67,9 @@ impl<'a> Format<'a> {
 
     /// The next item, its size, and the padding that aligns it after `length` bytes.
     fn next(&mut self, length: usize) -> mlua::Result<Option<(Item, usize, usize)>> {
-        while let Some((option, rest)) = self.rest.split_first() {
+        // The format is a C string: it ends at a zero byte.
+        while let Some((option @ 1.., rest)) = self.rest.split_first() {
+            self.meter.charge(self.lua, VALUE_STEPS)?;
             self.rest = rest;
             let integer = |bytes| (Item::Integer { signed: option.is_ascii_lowercase() }, bytes);
             let (item, size) = match option {
@@ -134,10 +134,10 @@ impl<'a> Format<'a> {
     }
 }
 
-fn text(lua: &Lua, args: &[Value], position: usize, function: &str) -> mlua::Result<Vec<u8>> {
+fn text(lua: &Lua, args: &[Value], position: usize, function: &str) -> mlua::Result<LuaString> {
     let given = args.get(position).cloned().unwrap_or(Value::Nil);
     if let Some(text) = lua.coerce_string(given.clone())? {
-        return Ok(text.as_bytes().to_vec());
+        return Ok(text);
     }
     let kind = if args.len() <= position { "no value" } else { given.type_name() };
     Err(Raised::argument(lua, position + 1, function, &format!("string expected, got {kind}")))
@@ -152,16 +152,17 @@ fn number(lua: &Lua, args: &[Value], position: usize, function: &str) -> mlua::R
     Err(Raised::argument(lua, position + 1, function, &format!("number expected, got {kind}")))
 }
 
-fn pack(lua: &Lua, args: &[Value]) -> mlua::Result<mlua::LuaString> {
+fn pack(lua: &Lua, run: &Run, args: &[Value]) -> mlua::Result<LuaString> {
     const NAME: &str = "pack";
-    let template = text(lua, args, 0, NAME)?;
-    let mut format = Format::new(lua, NAME, &template);
+    let template = text(lua, args, 0, NAME)?.as_bytes();
+    let mut format = Format::new(lua, run, NAME, &template);
     let mut out = Vec::new();
     let mut position = 1;
     while let Some((item, size, padding)) = format.next(out.len())? {
         if out.len() + size > VALUE_BYTES_MAX {
             return Err(Raised::text(lua, "the string is too large"));
         }
+        run.meter.reserve(lua, &mut out, padding + size.min(INTEGER_BYTES_MAX))?;
         out.resize(out.len() + padding, 0);
         match item {
             Item::Padding => {
@@ -184,18 +185,19 @@ fn pack(lua: &Lua, args: &[Value]) -> mlua::Result<mlua::LuaString> {
                 );
             }
             Item::Text | Item::Line => {
-                let text = text(lua, args, position, NAME)?;
+                let text = text(lua, args, position, NAME)?.as_bytes();
                 let wanted = if size == 0 { text.len() } else { size };
                 let Some(text) = text.get(..wanted) else {
                     return Err(Raised::argument(lua, position + 2, NAME, "string too short"));
                 };
+                run.meter.reserve(lua, &mut out, text.len() + 1)?;
                 out.extend_from_slice(text);
                 out.extend((item == Item::Line).then_some(0));
             }
         }
         position += 1;
     }
-    lua.create_string(out)
+    run.meter.string(lua, &out)
 }
 
 /// As C turns a double into a whole number of 64 bits.
@@ -208,18 +210,22 @@ fn integer(number: f64) -> u64 {
     if number < 0.0 { crate::convert::truncated(number).cast_unsigned() } else { number as u64 }
 }
 
-fn unpack(lua: &Lua, args: &[Value]) -> mlua::Result<Variadic<Value>> {
+fn unpack(lua: &Lua, run: &Run, args: &[Value]) -> mlua::Result<Variadic<Value>> {
     const NAME: &str = "unpack";
-    let template = text(lua, args, 0, NAME)?;
-    let data = text(lua, args, 1, NAME)?;
-    let from = if args.len() > 2 { number(lua, args, 2, NAME)? } else { 1.0 };
+    let template = text(lua, args, 0, NAME)?.as_bytes();
+    let data = text(lua, args, 1, NAME)?.as_bytes();
+    let from = if args.get(2).is_some_and(|from| !from.is_nil()) {
+        number(lua, args, 2, NAME)?
+    } else {
+        1.0
+    };
     let Some(mut at) =
         usize::try_from(crate::convert::truncated(from)).ok().and_then(|from| from.checked_sub(1))
     else {
         return Err(Raised::argument(lua, 3, NAME, "offset must be 1 or greater"));
     };
     let short = || Raised::argument(lua, 2, NAME, "data string too short");
-    let mut format = Format::new(lua, NAME, &template);
+    let mut format = Format::new(lua, run, NAME, &template);
     let mut values = Vec::new();
     while let Some((item, mut size, padding)) = format.next(at)? {
         if values.len() >= RESULTS_MAX {
@@ -246,12 +252,13 @@ fn unpack(lua: &Lua, args: &[Value]) -> mlua::Result<Variadic<Value>> {
                 let number = <[u8; 8]>::try_from(fixed()).map_err(|_| short())?;
                 values.push(Value::Number(f64::from_le_bytes(number)));
             }
-            Item::Text => values.push(Value::String(lua.create_string(bytes)?)),
+            Item::Text => values.push(Value::String(run.meter.string(lua, bytes)?)),
             Item::Line => {
-                let Some(end) = rest.iter().position(|byte| *byte == 0) else {
+                let Some(end) = memchr::memchr(0, rest) else {
                     return Err(Raised::text(lua, "unfinished string in data"));
                 };
-                values.push(Value::String(lua.create_string(rest.get(..end).unwrap_or_default())?));
+                let line = rest.get(..end).unwrap_or_default();
+                values.push(Value::String(run.meter.string(lua, line)?));
                 size = end + 1;
             }
         }
@@ -272,10 +279,10 @@ fn read(bytes: &[u8], signed: bool) -> f64 {
     if signed && unused < 64 { (low.cast_signed() << unused >> unused) as f64 } else { low as f64 }
 }
 
-fn size(lua: &Lua, args: &[Value]) -> mlua::Result<usize> {
+fn size(lua: &Lua, run: &Run, args: &[Value]) -> mlua::Result<usize> {
     const NAME: &str = "size";
-    let template = text(lua, args, 0, NAME)?;
-    let mut format = Format::new(lua, NAME, &template);
+    let template = text(lua, args, 0, NAME)?.as_bytes();
+    let mut format = Format::new(lua, run, NAME, &template);
     let mut length = 0;
     while let Some((item, size, padding)) = format.next(length)? {
         match item {

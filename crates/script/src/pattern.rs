@@ -9,8 +9,8 @@ use std::ops::Range;
 const DEPTH_MAX: usize = 200;
 /// As in Lua.
 const CAPTURES_MAX: usize = 32;
-/// Steps between two checks whether to continue.
-const STEPS_PER_QUESTION: u32 = 10_000;
+/// Steps that are reported together. A match with fewer costs no more than its call.
+const REPORTED_STEPS_MIN: usize = 128;
 
 /// Why matching failed.
 #[derive(Debug)]
@@ -49,8 +49,9 @@ pub(crate) struct Matcher<'a, E> {
     pattern: &'a [u8],
     captures: Vec<Capture>,
     depth: usize,
-    steps: u32,
-    go_on: &'a mut dyn FnMut() -> Result<(), E>,
+    steps: usize,
+    /// Hears of the steps, and may stop the matching.
+    go_on: &'a mut dyn FnMut(usize) -> Result<(), E>,
 }
 
 type Outcome<T, E> = Result<T, Failure<E>>;
@@ -59,7 +60,7 @@ impl<'a, E> Matcher<'a, E> {
     pub(crate) fn new(
         text: &'a [u8],
         pattern: &'a [u8],
-        go_on: &'a mut dyn FnMut() -> Result<(), E>,
+        go_on: &'a mut dyn FnMut(usize) -> Result<(), E>,
     ) -> Self {
         Self { text, pattern, captures: Vec::new(), depth: 0, steps: 0, go_on }
     }
@@ -97,13 +98,12 @@ impl<'a, E> Matcher<'a, E> {
         !self.captures.is_empty()
     }
 
-    fn step(&mut self) -> Outcome<(), E> {
-        self.steps += 1;
-        if self.steps < STEPS_PER_QUESTION {
+    fn step(&mut self, steps: usize) -> Outcome<(), E> {
+        self.steps += steps;
+        if self.steps < REPORTED_STEPS_MIN {
             return Ok(());
         }
-        self.steps = 0;
-        (self.go_on)().map_err(Failure::Stopped)
+        (self.go_on)(std::mem::take(&mut self.steps)).map_err(Failure::Stopped)
     }
 
     fn at(&self, place: usize) -> Option<u8> {
@@ -123,7 +123,7 @@ impl<'a, E> Matcher<'a, E> {
 
     fn run(&mut self, mut s: usize, mut p: usize) -> Outcome<Option<usize>, E> {
         loop {
-            self.step()?;
+            self.step(1)?;
             let Some(byte) = self.at(p) else { return Ok(Some(s)) };
             match (byte, self.at(p + 1)) {
                 (b'(', Some(b')')) => return self.open(Capture::Position(s), s, p + 2),
@@ -181,7 +181,7 @@ impl<'a, E> Matcher<'a, E> {
     fn longest(&mut self, s: usize, p: usize, end: usize) -> Outcome<Option<usize>, E> {
         let mut count = 0;
         while self.single(s + count, p, end) {
-            self.step()?;
+            self.step(end - p)?;
             count += 1;
         }
         for count in (0..=count).rev() {
@@ -201,6 +201,7 @@ impl<'a, E> Matcher<'a, E> {
             if !self.single(s, p, end) {
                 return Ok(None);
             }
+            self.step(end - p)?;
             s += 1;
         }
     }
@@ -249,7 +250,7 @@ impl<'a, E> Matcher<'a, E> {
         }
         let mut inside = 1;
         for at in s + 1..self.text.len() {
-            self.step()?;
+            self.step(1)?;
             match self.text.get(at) {
                 Some(byte) if *byte == close => {
                     inside -= 1;
@@ -265,18 +266,19 @@ impl<'a, E> Matcher<'a, E> {
     }
 
     /// `%1`: matches an earlier capture again.
-    fn again(&self, s: usize, digit: u8) -> Outcome<Option<usize>, E> {
+    fn again(&mut self, s: usize, digit: u8) -> Outcome<Option<usize>, E> {
         let capture = usize::from(digit).checked_sub(usize::from(b'1'));
         let Some(Capture::Closed(from, to)) = capture.and_then(|at| self.captures.get(at)) else {
             return Err("invalid capture index".into());
         };
         let found = self.text.get(*from..*to).unwrap_or_default();
         let rest = self.text.get(s..).unwrap_or_default();
+        self.step(found.len() / 16)?;
         Ok(rest.starts_with(found).then_some(s + found.len()))
     }
 
     /// The position after the character, class or set at `p`.
-    fn class_end(&self, p: usize) -> Outcome<usize, E> {
+    fn class_end(&mut self, p: usize) -> Outcome<usize, E> {
         match self.at(p) {
             Some(b'%') if self.at(p + 1).is_none() => {
                 Err("malformed pattern (ends with '%')".into())
@@ -286,6 +288,7 @@ impl<'a, E> Matcher<'a, E> {
                 let mut at = p + 1 + usize::from(self.at(p + 1) == Some(b'^'));
                 // A bracket that comes first is one of the set.
                 loop {
+                    self.step(1)?;
                     let byte = self.at(at).ok_or("malformed pattern (missing ']')")?;
                     at += 1;
                     if byte == b'%' {

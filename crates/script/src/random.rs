@@ -1,16 +1,17 @@
 //! The numbers of `math.random`: those of `lrand48`, the same on every machine.
 
-/// Starts anew with every script, so that equal scripts draw equal numbers.
-#[derive(Clone, Copy, Debug)]
+/// Starts anew with every script, so that no script decides the numbers of the next one.
+#[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Random(u64);
 
-impl Default for Random {
-    fn default() -> Self {
-        Self(0x1234_ABCD_330E)
-    }
-}
-
 impl Random {
+    /// Seeds that are close to each other give unrelated numbers.
+    pub(crate) fn mixed(seed: u64) -> Self {
+        let mix = |bits: u64| (bits ^ bits >> 31).wrapping_mul(0x9E37_79B9_7F4A_7C15);
+        Self(mix(mix(mix(!seed))) >> 16)
+    }
+
+    /// As `srand48`.
     pub(crate) fn seeded(seed: u32) -> Self {
         Self(u64::from(seed) << 16 | 0x330E)
     }

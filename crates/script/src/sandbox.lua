@@ -2,10 +2,18 @@
 -- written in Rust. Scripts get no hold of the tables below: they see them through locked ones.
 local native, clock = ...
 local error, next, rawget, rawset, select, type = error, next, rawget, rawset, select, type
-local getmetatable, setmetatable, loadstring, tostring = getmetatable, setmetatable, loadstring, tostring
-local pcall, xpcall, resume, insert, concat = pcall, xpcall, coroutine.resume, table.insert, table.concat
-local byte, find, gsub, collectgarbage = string.byte, string.find, string.gsub, collectgarbage
-local trade, plain, raised = native.trade, native.plain, native.raised
+local getmetatable, setmetatable, load, tonumber, tostring = getmetatable, setmetatable, load, tonumber, tostring
+local pcall, xpcall, unpack, collectgarbage = pcall, xpcall, unpack, collectgarbage
+local create, resume, wrap = coroutine.create, coroutine.resume, coroutine.wrap
+local concat, insert, remove, sort, modf = table.concat, table.insert, table.remove, table.sort, math.modf
+local byte, find, match, sub = string.byte, string.find, string.match, string.sub
+local trade, plain, raised, charge, collect = native.trade, native.plain, native.raised, native.charge, native.collect
+local advance, substitute = native.gmatch, native.gsub
+
+-- Lua's hook does not run inside of its C functions. So a loop over more values than this is written in Lua, or charged
+-- before it runs; meter.rs has the unit.
+local FEW = 64
+local BYTE_STEPS, VALUE_STEPS, COROUTINE_STEPS = 16, 10, 1000
 
 -- Locked tables. A metatable guards only against new fields, so a locked table is empty, and shows another one's fields.
 local contents = {}
@@ -20,17 +28,29 @@ local function lock(fields)
   return locked
 end
 
+local function wrong(value, what, position, name)
+  error("bad argument #" .. position .. " to '" .. name .. "' (" .. what .. " expected, got " .. type(value) .. ")", 4)
+end
+
 local function expect(value, what, position, name)
-  if type(value) ~= what then
-    local given = value == nil and "nil" or type(value)
-    error("bad argument #" .. position .. " to '" .. name .. "' (" .. what .. " expected, got " .. given .. ")", 3)
-  end
+  if type(value) ~= what then wrong(value, what, position, name) end
+end
+
+-- Lua's functions take a text for a number, and a number for a text.
+local function integer(value, position, name)
+  return (modf(tonumber(value) or wrong(value, "number", position, name)))
+end
+
+local function text_of(value, position, name)
+  if type(value) == "number" then return tostring(value) end
+  if type(value) ~= "string" then wrong(value, "string", position, name) end
+  return value
 end
 
 -- Base functions that must know about locked tables, or about errors that no script may catch.
 local globals = {
   _VERSION = _VERSION, assert = assert, error = error, gcinfo = gcinfo, ipairs = ipairs, rawequal = rawequal,
-  select = select, tonumber = tonumber, tostring = tostring, type = type, unpack = unpack,
+  select = select, tonumber = tonumber, tostring = tostring, type = type,
 }
 
 function globals.next(t, key)
@@ -61,36 +81,69 @@ function globals.setmetatable(t, metatable)
   return setmetatable(t, metatable)
 end
 
-local of_strings = lock({ __index = lock(string) })
+local function unknown(_, name)
+  error("Script attempted to access nonexistent global variable '" .. tostring(name) .. "'", 2)
+end
+
+local of_strings, of_globals = lock({ __index = lock(string) }), lock({ __index = unknown })
 function globals.getmetatable(value)
   if type(value) == "string" then return of_strings end
-  if contents[value] then return nil end
+  if contents[value] then return contents[value] == globals and of_globals or nil end
   return getmetatable(value)
 end
 
 -- Settings of the collector would outlive the script.
-function globals.collectgarbage(what, ...)
-  if what == nil or what == "collect" or what == "count" then return collectgarbage(what, ...) end
+function globals.collectgarbage(what)
+  if what == "count" then return collectgarbage(what) end
+  if what == nil or what == "collect" then collect() end
   return 0
 end
 
--- Lua trusts compiled chunks, so none is taken.
+function globals.unpack(t, ...)
+  expect(t, "table", 1, "unpack")
+  local first, last = ...
+  local count = (last == nil and #t or integer(last, 3, "unpack")) - (first == nil and 0 or integer(first, 2, "unpack") - 1)
+  if not (count > 0) then return end
+  if count > FEW then
+    -- Lua's own check overflows for a huge range.
+    if count + select("#", ...) >= 8000 then error("too many results to unpack", 2) end
+    charge(count * VALUE_STEPS)
+  end
+  return unpack(t, ...)
+end
+
+-- The compiler gets the text in pieces, so that it can be halted. Lua trusts compiled chunks, so none is taken.
+local function compile(text, name)
+  if byte(text) == 27 then return nil, "attempt to load a binary chunk" end
+  local from = 1
+  local function read()
+    local piece = sub(text, from, from + 1023)
+    from = from + 1024
+    charge(#piece * BYTE_STEPS)
+    return piece
+  end
+  local fine, chunk, problem = pcall(load, read, name)
+  if fine and chunk then return chunk end
+  return nil, plain(problem or chunk)
+end
+
 function globals.loadstring(text, name)
-  if type(text) == "string" and byte(text) == 27 then return nil, "attempt to load a binary chunk" end
-  return loadstring(text, name or text)
+  text = text_of(text, 1, "loadstring")
+  return compile(text, name == nil and text or text_of(name, 2, "loadstring"))
 end
 
 function globals.load(read, name)
   expect(read, "function", 1, "load")
+  name = name == nil and "=(load)" or text_of(name, 2, "load")
   local pieces = {}
   while true do
     local fine, piece = globals.pcall(read)
     if not fine then return nil, piece end
     if piece == nil or piece == "" then break end
-    if type(piece) ~= "string" then return nil, "reader function must return a string" end
+    if type(piece) ~= "string" and type(piece) ~= "number" then return nil, "reader function must return a string" end
     pieces[#pieces + 1] = piece
   end
-  return globals.loadstring(concat(pieces), name or "=(load)")
+  return compile(concat(pieces), name)
 end
 
 -- Code that catches an error converts it with `plain` or `raised`. They raise it again if the host has ended the script.
@@ -103,13 +156,21 @@ function globals.pcall(...)
   return caught(pcall(...))
 end
 
-local function handled(fine, ...)
-  if not fine then raised() end
-  return fine, ...
+-- The handler runs after the stack is unwound, because Lua would run it without the hook after an error of the hook.
+-- An error in the handler goes to the handler again, as in Lua.
+local function handled(handler, fine, ...)
+  if fine then return true, ... end
+  local result = ...
+  for _ = 1, 200 do
+    fine, result = pcall(handler, raised(result))
+    if fine then return false, result end
+  end
+  raised()
+  return false, "error in error handling"
 end
 
 function globals.xpcall(f, handler)
-  return handled(xpcall(f, function(problem) return handler(raised(problem)) end))
+  return handled(handler, pcall(f))
 end
 
 local function resumed(fine, ...)
@@ -121,31 +182,96 @@ function coroutine.resume(...)
   return resumed(resume(...))
 end
 
--- Lua moves every place from the end down to the position. Far below 1 that takes minutes, and no hook ends it.
+-- Each coroutine counts instructions for the hook from zero, so short ones would never be charged.
+for name, make in next, { create = create, wrap = wrap } do
+  coroutine[name] = function(f)
+    charge(COROUTINE_STEPS)
+    local fine, made = pcall(make, f)
+    if fine then return made end
+    if plain(made) == "not enough memory" then error(made, 0) end
+    error("bad argument #1 to '" .. name .. "' (Lua function expected)", 2)
+  end
+end
+
+-- A few keys can make `#t` a billion, so even a small table may need the loops below.
 function table.insert(t, ...)
   expect(t, "table", 1, "insert")
   if contents[t] then error("Attempt to modify a readonly table", 2) end
   local count = select("#", ...)
-  if count == 1 then
-    insert(t, (...))
-  elseif count == 2 then
-    local position, value = ...
-    expect(position, "number", 2, "insert")
-    if position < -1000 then
-      rawset(t, position, value)
-    else
-      insert(t, position, value)
-    end
+  if count == 1 then return insert(t, (...)) end
+  if count ~= 2 then error("wrong number of arguments to 'insert'", 2) end
+  local position, value = ...
+  position = integer(position, 2, "insert")
+  if position >= 1 and position <= #t and #t - position <= FEW then return insert(t, position, value) end
+  -- Lua moves every place from the end down to the position. Far below 1 that takes minutes.
+  if position >= -1000 then
+    for at = #t, position, -1 do rawset(t, at + 1, rawget(t, at)) end
+  end
+  if position == position then rawset(t, position, value) end
+end
+
+function table.remove(t, position)
+  expect(t, "table", 1, "remove")
+  local last = #t
+  position = position == nil and last or integer(position, 2, "remove")
+  if not (position >= 1 and position <= last) then return end
+  if last - position <= FEW then return remove(t, position) end
+  local value = rawget(t, position)
+  if getmetatable(t) == nil then
+    for at = position, last - 1 do t[at] = t[at + 1] end
   else
-    error("wrong number of arguments to 'insert'", 2)
+    for at = position, last - 1 do rawset(t, at, rawget(t, at + 1)) end
+  end
+  rawset(t, last, nil)
+  return value
+end
+
+local function ascending(left, right)
+  return left < right
+end
+
+-- The hook runs in the comparator, if that is written in Lua.
+function table.sort(t, less)
+  expect(t, "table", 1, "sort")
+  if less ~= nil then expect(less, "function", 2, "sort") end
+  local fine, problem = pcall(sort, t, less and function(left, right) return (less(left, right)) end or ascending)
+  if fine then return end
+  problem = raised(problem)
+  if problem == "invalid order function for sorting" then error(problem, 2) end
+  error(type(problem) == "string" and match(problem, "^sandbox:%d+: (.*)") or problem, 0)
+end
+
+function table.maxn(t)
+  expect(t, "table", 1, "maxn")
+  local most = 0
+  for key in next, t do
+    if type(key) == "number" and key > most then most = key end
+  end
+  return most
+end
+
+function table.foreach(t, f)
+  expect(t, "table", 1, "foreach")
+  expect(f, "function", 2, "foreach")
+  for key, value in next, t do
+    local result = f(key, value)
+    if result ~= nil then return result end
+  end
+end
+
+function table.foreachi(t, f)
+  expect(t, "table", 1, "foreachi")
+  expect(f, "function", 2, "foreachi")
+  for position = 1, #t do
+    local result = f(position, rawget(t, position))
+    if result ~= nil then return result end
   end
 end
 
 -- Patterns are matched in Rust, where they can be stopped. Functions are called from here, so that their errors stay
 -- what they are.
-local advance, substitute, sub = native.gmatch, native.gsub, string.sub
-
 function string.gmatch(text, pattern)
+  text, pattern = text_of(text, 1, "gmatch"), text_of(pattern, 2, "gmatch")
   local from = 1
   local function found(first, last, ...)
     if not first then return nil end
@@ -171,13 +297,12 @@ end
 
 function string.gsub(text, pattern, by, limit)
   if type(by) ~= "function" and type(by) ~= "table" then return substitute(text, pattern, by, limit) end
-  expect(pattern, "string", 2, "gsub")
-  text = type(text) == "number" and tostring(text) or text
-  expect(text, "string", 1, "gsub")
+  text, pattern = text_of(text, 1, "gsub"), text_of(pattern, 2, "gsub")
+  limit = limit == nil and #text + 1 or integer(limit, 4, "gsub")
   local anchored = sub(pattern, 1, 1) == "^"
   if anchored then pattern = sub(pattern, 2) end
   local pieces, count, from = {}, 0, 1
-  while count < (limit or #text + 1) do
+  while count < limit do
     local value, first, last = replacement(text, by, advance(text, pattern, from, anchored))
     if not first then break end
     count = count + 1
@@ -222,9 +347,9 @@ function redis.log(...)
   local level = tonumber((...))
   if not level then fail("First argument must be a number (log level).") end
   if level <= -1 or level >= 4 then fail("Invalid debug level.") end
-  local words = {}
+  local given, words = { ... }, {}
   for position = 2, select("#", ...) do
-    local word = select(position, ...)
+    local word = given[position]
     if type(word) == "string" or type(word) == "number" then words[#words + 1] = word end
   end
   trade(LOG, level, concat(words, " "))
@@ -236,11 +361,11 @@ end
 
 function redis.error_reply(...)
   if wants_one_string(...) then return { err = "ERR wrong number or type of arguments" } end
-  local line = gsub(..., "^%-", "")
+  local line = substitute(..., "^%-", "")
   local space = find(line, " ", 1, true)
   local word, text = "ERR", line
-  if space then word, text = string.sub(line, 1, space - 1), string.sub(line, space + 1) end
-  return { err = word .. " " .. gsub(gsub(text, "^[\r\n]+", ""), "[\r\n]+$", "") }
+  if space then word, text = sub(line, 1, space - 1), sub(line, space + 1) end
+  return { err = word .. " " .. substitute(substitute(text, "^[\r\n]+", ""), "[\r\n]+$", "") }
 end
 
 function redis.status_reply(...)
@@ -276,11 +401,7 @@ for name, library in next, native.libraries do
   globals[name] = lock(library)
 end
 
-setmetatable(globals, {
-  __index = function(_, name)
-    error("Script attempted to access nonexistent global variable '" .. tostring(name) .. "'", 2)
-  end,
-})
+setmetatable(globals, { __index = unknown })
 local seen = lock(globals)
 globals._G = seen
 
@@ -292,4 +413,4 @@ local function run(script, keys, args, call)
   return fine, result
 end
 
-return run, seen
+return run, compile, globals, seen

@@ -4,80 +4,98 @@
 use std::rc::Rc;
 
 use mlua::chunk::ChunkMode;
-use mlua::{
-    Function, LightUserData, Lua, LuaOptions, LuaString, MultiValue, StdLib, Table, Value, Variadic,
-};
+use mlua::{Function, Lua, LuaOptions, MultiValue, StdLib, Table, Value};
 
-use crate::calls::{self, Request};
+use crate::calls;
 use crate::failure::{self, Raised, SANDBOX_NAME, number};
 use crate::json::Cjson;
+use crate::meter::Request;
 use crate::run::Run;
 use crate::{bits, json, msgpack, pack, text};
 
-/// Starts a script: `(script, keys, args, way to the host) -> (fine, result)`.
-pub(crate) type Start = Function;
+/// Raising and catching an error. mlua writes a traceback for each of ours.
+const ERROR_STEPS: usize = 10_000;
+/// A byte that SHA-1 takes in.
+const DIGEST_STEPS: usize = 3;
 
-/// A new VM, and the function that starts a script in it.
-pub(crate) fn open(run: &Rc<Run>) -> mlua::Result<(Lua, Start)> {
+/// What `sandbox.lua` returns.
+pub(crate) struct Sandbox {
+    /// `(script, keys, args, way to the host) -> (fine, result)`.
+    pub(crate) start: Function,
+    /// `(text, name) -> (script, error)`.
+    pub(crate) compile: Function,
+    globals: Table,
+}
+
+impl Sandbox {
+    /// `start` does this itself, unless a halt ends it.
+    pub(crate) fn forget_arguments(&self) -> mlua::Result<()> {
+        self.globals.raw_set("KEYS", Value::Nil)?;
+        self.globals.raw_set("ARGV", Value::Nil)
+    }
+}
+
+/// A new VM, and the functions that run scripts in it.
+pub(crate) fn open(run: &Rc<Run>) -> mlua::Result<(Lua, Sandbox)> {
     let libraries = StdLib::TABLE | StdLib::STRING | StdLib::MATH | StdLib::OS;
     let lua = Lua::new_with(libraries, LuaOptions::default())?;
     let globals = lua.globals();
     let clock: Function = globals.get::<Table>("os")?.get("clock")?;
     random(&lua, run, &globals.get("math")?)?;
     let native = natives(&lua, run)?;
-    text::extend(&lua, run, &globals.get("string")?, &native)?;
-    let (start, seen): (Start, Table) = lua
+    text::extend(&lua, run, &native)?;
+    let (start, compile, globals, seen) = lua
         .load(include_str!("sandbox.lua"))
         .set_name(SANDBOX_NAME)
         .set_mode(ChunkMode::Text)
         .call((native, clock))?;
     lua.set_globals(seen)?;
-    Ok((lua, start))
+    Ok((lua, Sandbox { start, compile, globals }))
 }
 
 fn natives(lua: &Lua, run: &Rc<Run>) -> mlua::Result<Table> {
     let native = lua.create_table()?;
-    let marker = |request: Request| Value::LightUserData(LightUserData(request.marker()));
-    native.set("QUIETLY", marker(Request::Quietly))?;
-    native.set("LOG", marker(Request::Log))?;
+    native.set("QUIETLY", Request::Quietly.marker())?;
+    native.set("LOG", Request::Log.marker())?;
+    let at = Rc::clone(run);
+    native.set("charge", lua.create_function(move |lua, steps| at.meter.charge(lua, steps))?)?;
+    native.set("collect", run.function(lua, |lua, run, _| run.meter.collect(lua))?)?;
     let cjson = Cjson {
         settings: Rc::clone(&run.json),
         next: lua.globals().get("next")?,
         run: Rc::clone(run),
     };
     let libraries = [
-        ("bit", bits::library(lua)?),
+        ("bit", bits::library(lua, run)?),
         ("cjson", json::library(lua, &cjson)?),
         ("cmsgpack", msgpack::library(lua, run)?),
-        ("struct", pack::library(lua)?),
+        ("struct", pack::library(lua, run)?),
     ];
     native.set("libraries", lua.create_table_from(libraries)?)?;
     catching(lua, run, &native)?;
-    let digest = |lua: &Lua, args: Variadic<Value>| match args.as_slice() {
-        [Value::String(text)] => lua.create_string(crate::sha1_hex(&text.as_bytes())),
-        [other] => {
-            let text = lua.coerce_string(other.clone())?;
-            lua.create_string(crate::sha1_hex(
-                &text.map_or_else(Vec::new, |text| text.as_bytes().to_vec()),
-            ))
-        }
-        _ => Err(Raised::Reply(b"ERR wrong number of arguments".to_vec()).into()),
+    let digest = |lua: &Lua, run: &Run, args: &[Value]| {
+        let [given] = args else {
+            return Err(Raised::Reply(b"ERR wrong number of arguments".to_vec()).into());
+        };
+        let text = lua.coerce_string(given.clone())?.map(|text| text.as_bytes());
+        let text = text.as_deref().unwrap_or_default();
+        run.meter.charge(lua, DIGEST_STEPS * text.len())?;
+        lua.create_string(crate::sha1_hex(text))
     };
-    native.set("sha1hex", lua.create_function(digest)?)?;
-    let at = Rc::clone(run);
-    let setresp = move |lua: &Lua, args: Variadic<Value>| {
+    native.set("sha1hex", run.function(lua, digest)?)?;
+    let setresp = |lua: &Lua, run: &Run, args: &[Value]| {
         let fail = |text: &str| Err(Raised::Reply(format!("ERR {text}").into()).into());
-        let [version] = args.as_slice() else {
+        let [version] = args else {
             return fail("redis.setresp() requires one argument.");
         };
         match lua.coerce_number(version.clone())?.unwrap_or_default().trunc() {
-            2.0 => at.resp3.set(false),
-            3.0 => at.resp3.set(true),
+            2.0 => run.resp3.set(false),
+            3.0 => run.resp3.set(true),
             _ => return fail("RESP version must be 2 or 3."),
         }
         Ok(())
     };
-    native.set("setresp", lua.create_function(setresp)?)?;
+    native.set("setresp", run.function(lua, setresp)?)?;
     let at = Rc::clone(run);
     let check = move |_: &Lua, args: MultiValue| calls::check_command(&at, args);
     native.set("acl_check_cmd", lua.create_function(check)?)?;
@@ -89,7 +107,7 @@ fn catching(lua: &Lua, run: &Rc<Run>, native: &Table) -> mlua::Result<()> {
     // For `pcall`, which also extracts the text from a table.
     let at = Rc::clone(run);
     let plain = move |lua: &Lua, value: Value| {
-        at.unless_halted()?;
+        at.meter.charge(lua, ERROR_STEPS)?;
         match value {
             Value::Error(error) => match failure::raised(&error) {
                 Raised::Reply(text) | Raised::Text(text) => {
@@ -97,7 +115,7 @@ fn catching(lua: &Lua, run: &Rc<Run>, native: &Table) -> mlua::Result<()> {
                 }
                 halted @ Raised::Halted => Err(halted.into()),
             },
-            Value::Table(table) => match table.get::<Value>("err")? {
+            Value::Table(table) => match table.raw_get::<Value>("err")? {
                 text @ (Value::String(_) | Value::Integer(_) | Value::Number(_)) => Ok(text),
                 _ => Ok(Value::Table(table)),
             },
@@ -108,12 +126,12 @@ fn catching(lua: &Lua, run: &Rc<Run>, native: &Table) -> mlua::Result<()> {
     // For `xpcall` and coroutines, which give the table.
     let at = Rc::clone(run);
     let raised = move |lua: &Lua, value: Value| {
-        at.unless_halted()?;
+        at.meter.charge(lua, ERROR_STEPS)?;
         let Value::Error(error) = value else { return Ok(value) };
         match failure::raised(&error) {
             Raised::Reply(text) => {
                 let table = lua.create_table()?;
-                table.raw_set("err", LuaString::wrap(text))?;
+                table.raw_set("err", lua.create_string(text)?)?;
                 Ok(Value::Table(table))
             }
             Raised::Text(text) => lua.create_string(text).map(Value::String),
@@ -124,7 +142,9 @@ fn catching(lua: &Lua, run: &Rc<Run>, native: &Table) -> mlua::Result<()> {
     // For the end of the script: its reply, with the place.
     let at = Rc::clone(run);
     let report = move |lua: &Lua, value: Value| {
-        at.failure.replace(Some((failure::describe(&value), failure::origin(lua))));
+        if at.meter.unless_ended().is_ok() {
+            at.failure.replace(Some((failure::describe(&value), failure::origin(lua))));
+        }
         Ok(())
     };
     native.set("report", lua.create_function(report)?)
@@ -132,11 +152,10 @@ fn catching(lua: &Lua, run: &Rc<Run>, native: &Table) -> mlua::Result<()> {
 
 /// `math.random` and `math.randomseed`, as Redis has them.
 fn random(lua: &Lua, run: &Rc<Run>, math: &Table) -> mlua::Result<()> {
-    let at = Rc::clone(run);
-    let random = move |lua: &Lua, args: Variadic<Value>| {
-        let mut random = at.random.get();
+    let random = |lua: &Lua, run: &Run, args: &[Value]| {
+        let mut random = run.random.get();
         let fraction = random.fraction();
-        at.random.set(random);
+        run.random.set(random);
         let bound = |position: usize| {
             let given = args.get(position).cloned().unwrap_or(Value::Nil);
             number(lua, &given, position + 1, "random")
@@ -156,7 +175,7 @@ fn random(lua: &Lua, run: &Rc<Run>, math: &Table) -> mlua::Result<()> {
             _ => Err(Raised::text(lua, "wrong number of arguments")),
         }
     };
-    math.set("random", lua.create_function(random)?)?;
+    math.set("random", run.function(lua, random)?)?;
     let at = Rc::clone(run);
     let seed = move |lua: &Lua, seed: Value| {
         // Only the low 32 bits count.

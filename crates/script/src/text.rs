@@ -1,4 +1,5 @@
-//! The functions of `string` whose C versions can't be interrupted: patterns and repetitions.
+//! The functions that search or build strings. Their C versions can't be halted, and some leave
+//! many times their result as garbage.
 
 use std::ops::Range;
 use std::rc::Rc;
@@ -7,31 +8,43 @@ use mlua::{Lua, LuaString, Table, Value, Variadic};
 
 use crate::convert::truncated;
 use crate::failure::{Raised, number};
+use crate::meter::Meter;
+use crate::number::general;
 use crate::pattern::{CaptureValue, Failure, Matcher};
 use crate::run::Run;
 
-/// Adds the functions to `string`, and the helpers from which `sandbox.lua` builds `string.gsub`
-/// and `string.gmatch`.
-pub(crate) fn extend(lua: &Lua, run: &Rc<Run>, string: &Table, native: &Table) -> mlua::Result<()> {
+/// The meter's steps for a step of the matcher.
+const MATCHER_STEPS: usize = 5;
+/// The values that Lua's stack has room for.
+const RESULTS_MAX: usize = 7997;
+
+/// Adds the functions to `string` and `table`, and the helpers from which `sandbox.lua` builds
+/// `string.gsub` and `string.gmatch`.
+pub(crate) fn extend(lua: &Lua, run: &Rc<Run>, native: &Table) -> mlua::Result<()> {
     let add = |to: &Table,
                name: &'static str,
                function: fn(&Call<'_>) -> mlua::Result<Variadic<Value>>| {
-        let run = Rc::clone(run);
-        let function = move |lua: &Lua, args: Variadic<Value>| {
-            function(&Call { lua, run: &run, name, args: &args })
+        let function = move |lua: &Lua, run: &Run, args: &[Value]| {
+            function(&Call { lua, meter: &run.meter, name, args })
         };
-        to.set(name, lua.create_function(function)?)
+        to.set(name, run.function(lua, function)?)
     };
+    let string = &lua.globals().get("string")?;
     add(string, "find", |call| search(call, true))?;
     add(string, "match", |call| search(call, false))?;
     add(string, "rep", repeat)?;
+    add(string, "byte", bytes)?;
+    add(string, "lower", |call| changed(call, <[u8]>::make_ascii_lowercase))?;
+    add(string, "upper", |call| changed(call, <[u8]>::make_ascii_uppercase))?;
+    add(string, "reverse", |call| changed(call, <[u8]>::reverse))?;
+    add(&lua.globals().get("table")?, "concat", join)?;
     add(native, "gsub", substitute)?;
     add(native, "gmatch", next)
 }
 
 struct Call<'a> {
     lua: &'a Lua,
-    run: &'a Run,
+    meter: &'a Meter,
     name: &'static str,
     args: &'a [Value],
 }
@@ -39,16 +52,28 @@ struct Call<'a> {
 impl Call<'_> {
     fn text(&self, position: usize) -> mlua::Result<LuaString> {
         let given = self.args.get(position).cloned().unwrap_or(Value::Nil);
-        if let Some(text) = self.lua.coerce_string(given.clone())? {
+        if let Some(text) = self.lua.coerce_string(given)? {
             return Ok(text);
         }
-        let kind = if self.args.len() <= position { "no value" } else { given.type_name() };
-        Err(Raised::argument(
-            self.lua,
-            position + 1,
-            self.name,
-            &format!("string expected, got {kind}"),
-        ))
+        Err(self.wrong(position, "string"))
+    }
+
+    fn wrong(&self, position: usize, expected: &str) -> mlua::Error {
+        let kind = self.args.get(position).map_or("no value", kind);
+        let why = format!("{expected} expected, got {kind}");
+        Raised::argument(self.lua, position + 1, self.name, &why)
+    }
+
+    fn string(&self, bytes: &[u8]) -> mlua::Result<Value> {
+        self.meter.string(self.lua, bytes).map(Value::String)
+    }
+
+    fn append(&self, out: &mut Vec<u8>, bytes: Option<&[u8]>) -> mlua::Result<()> {
+        self.meter.append(self.lua, out, bytes.unwrap_or_default())
+    }
+
+    fn matched(&self, steps: usize) -> mlua::Result<()> {
+        self.meter.charge(self.lua, steps * MATCHER_STEPS)
     }
 
     fn number(&self, position: usize, otherwise: i64) -> mlua::Result<i64> {
@@ -69,11 +94,18 @@ impl Call<'_> {
     fn values(&self, text: &[u8], found: Vec<CaptureValue>) -> mlua::Result<Vec<Value>> {
         let value = |found| match found {
             CaptureValue::Position(at) => Ok(Value::Integer(i64::try_from(at).unwrap_or(i64::MAX))),
-            CaptureValue::Text(range) => {
-                self.lua.create_string(text.get(range).unwrap_or_default()).map(Value::String)
-            }
+            CaptureValue::Text(range) => self.string(text.get(range).unwrap_or_default()),
         };
         found.into_iter().map(value).collect()
+    }
+}
+
+/// The type of a value, as Lua 5.1 calls it.
+fn kind(value: &Value) -> &'static str {
+    match value {
+        Value::Integer(_) => "number",
+        Value::LightUserData(_) => "userdata",
+        other => other.type_name(),
     }
 }
 
@@ -91,14 +123,17 @@ fn search(call: &Call<'_>, find: bool) -> mlua::Result<Variadic<Value>> {
     let from = if from < 0 { (length + 1).saturating_add(from) } else { from };
     let from = usize::try_from(from.clamp(1, length + 1) - 1).unwrap_or_default();
     let plain = !matches!(call.args.get(3), None | Some(Value::Nil | Value::Boolean(false)));
+    call.meter.charge(call.lua, 2 * pattern.len())?;
     if find && (plain || !pattern.iter().any(|byte| b"^$*+?.([%-".contains(byte))) {
-        let found = position(text.get(from..).unwrap_or_default(), &pattern);
+        let rest = text.get(from..).unwrap_or_default();
+        let found = position(rest, &pattern);
+        call.meter.charge(call.lua, found.unwrap_or(rest.len()) / 8)?;
         let Some(start) = found.map(|at| from + at) else { return Ok(vec![Value::Nil].into()) };
         return Ok(vec![place(start + 1), place(start + pattern.len())].into());
     }
     let (pattern, anchored) =
         pattern.strip_prefix(b"^").map_or((&*pattern, false), |rest| (rest, true));
-    let mut go_on = || call.run.go_on();
+    let mut go_on = |steps| call.matched(steps);
     let mut matcher = Matcher::new(&text, pattern, &mut go_on);
     let Some(whole) = matcher.find(from, anchored).map_err(|failure| call.failed(failure))? else {
         return Ok(vec![Value::Nil].into());
@@ -124,13 +159,75 @@ fn repeat(call: &Call<'_>) -> mlua::Result<Variadic<Value>> {
     let count = number(call.lua, call.args.get(1).unwrap_or(&Value::Nil), 2, call.name)?;
     let count = usize::try_from(truncated(count)).unwrap_or_default();
     let text = text.as_bytes();
-    match text.len().checked_mul(count) {
-        Some(length) if length <= call.run.memory_bytes.get() => call
-            .lua
-            .create_string(text.repeat(if length == 0 { 0 } else { count }))
-            .map(|text| vec![Value::String(text)].into()),
-        _ => Err(Raised::Text(b"not enough memory".to_vec()).into()),
+    let length = text.len().saturating_mul(count);
+    let mut out = Vec::new();
+    call.meter.reserve(call.lua, &mut out, length)?;
+    out.extend_from_slice(text.get(..length).unwrap_or(&text));
+    while out.len() < length {
+        out.extend_from_within(..out.len().min(length - out.len()));
     }
+    Ok(vec![call.string(&out)?].into())
+}
+
+/// `string.byte`.
+fn bytes(call: &Call<'_>) -> mlua::Result<Variadic<Value>> {
+    let text = call.text(0)?.as_bytes();
+    let length = i64::try_from(text.len()).unwrap_or(i64::MAX);
+    // A negative position counts from the end.
+    let absolute = |at: i64| if at < 0 { (length + 1).saturating_add(at).max(0) } else { at };
+    let first = absolute(call.number(1, 1)?);
+    let last = absolute(call.number(2, first)?).min(length);
+    let index = |at: i64| usize::try_from(at).unwrap_or_default();
+    let bytes = text.get(index(first - 1)..index(last)).unwrap_or_default();
+    if bytes.len() > RESULTS_MAX {
+        return Err(Raised::text(call.lua, "stack overflow (string slice too long)"));
+    }
+    call.meter.charge(call.lua, 16 * bytes.len())?;
+    Ok(bytes.iter().map(|byte| Value::Integer(i64::from(*byte))).collect())
+}
+
+/// `string.lower`, `string.upper` and `string.reverse`.
+fn changed(call: &Call<'_>, change: fn(&mut [u8])) -> mlua::Result<Variadic<Value>> {
+    let mut out = Vec::new();
+    call.append(&mut out, Some(&call.text(0)?.as_bytes()))?;
+    change(&mut out);
+    Ok(vec![call.string(&out)?].into())
+}
+
+/// `table.concat`.
+fn join(call: &Call<'_>) -> mlua::Result<Variadic<Value>> {
+    let has_separator = call.args.get(1).is_some_and(|separator| !separator.is_nil());
+    let separator = has_separator.then(|| call.text(1)).transpose()?.map(|text| text.as_bytes());
+    let Some(Value::Table(table)) = call.args.first() else { return Err(call.wrong(0, "table")) };
+    let first = call.number(2, 1)?;
+    let last = call.number(3, i64::try_from(table.raw_len()).unwrap_or(i64::MAX))?;
+    let mut out = Vec::new();
+    for position in first..=last {
+        if position > first && separator.is_some() {
+            call.append(&mut out, separator.as_deref())?;
+        }
+        let number = match table.raw_get(position)? {
+            Value::String(text) => {
+                call.append(&mut out, Some(&text.as_bytes()))?;
+                continue;
+            }
+            Value::Integer(number) if number.unsigned_abs() < 100_000_000_000_000 => {
+                number.to_string()
+            }
+            #[allow(clippy::cast_precision_loss, reason = "it was a double before")]
+            Value::Integer(number) => general(number as f64, 14),
+            Value::Number(number) => general(number, 14),
+            other => {
+                let kind = kind(&other);
+                let why =
+                    format!("invalid value ({kind}) at index {position} in table for 'concat'");
+                return Err(Raised::text(call.lua, why));
+            }
+        };
+        call.meter.charge(call.lua, 30 * number.len())?;
+        call.append(&mut out, Some(number.as_bytes()))?;
+    }
+    Ok(vec![call.string(&out)?].into())
 }
 
 /// `string.gsub` with a string as the replacement.
@@ -143,7 +240,7 @@ fn substitute(call: &Call<'_>) -> mlua::Result<Variadic<Value>> {
     let limit = call.number(3, i64::MAX)?;
     let (pattern, anchored) =
         pattern.strip_prefix(b"^").map_or((&*pattern, false), |rest| (rest, true));
-    let mut go_on = || call.run.go_on();
+    let mut go_on = |steps| call.matched(steps);
     let mut matcher = Matcher::new(&text, pattern, &mut go_on);
     let (mut out, mut at, mut count) = (Vec::new(), 0, 0);
     while count < limit {
@@ -152,25 +249,22 @@ fn substitute(call: &Call<'_>) -> mlua::Result<Variadic<Value>> {
             break;
         };
         count += 1;
-        out.extend_from_slice(text.get(at..whole.start).unwrap_or_default());
+        call.append(&mut out, text.get(at..whole.start))?;
         let found = matcher.found(&whole).map_err(|failure| call.failed(failure))?;
         insert(call, &mut out, &text, &by, &whole, &found)?;
         at = whole.end;
-        if out.len() > call.run.memory_bytes.get() {
-            return Err(Raised::Text(b"not enough memory".to_vec()).into());
-        }
         // After an empty match, skip one character.
         if whole.is_empty() {
             let Some(byte) = text.get(at) else { break };
-            out.push(*byte);
+            call.append(&mut out, Some(&[*byte]))?;
             at += 1;
         }
         if anchored {
             break;
         }
     }
-    out.extend_from_slice(text.get(at..).unwrap_or_default());
-    Ok(vec![Value::String(call.lua.create_string(out)?), Value::Integer(count)].into())
+    call.append(&mut out, text.get(at..))?;
+    Ok(vec![call.string(&out)?, Value::Integer(count)].into())
 }
 
 /// Appends `by`, in which `%0` is the whole match and `%1` the first capture.
@@ -182,28 +276,23 @@ fn insert(
     whole: &Range<usize>,
     found: &[CaptureValue],
 ) -> mlua::Result<()> {
-    let mut bytes = by.iter();
-    while let Some(byte) = bytes.next() {
-        if *byte != b'%' {
-            out.push(*byte);
-            continue;
-        }
-        match bytes.next() {
-            Some(b'0') => out.extend_from_slice(text.get(whole.clone()).unwrap_or_default()),
+    let mut rest = by;
+    while let Some(at) = memchr::memchr(b'%', rest) {
+        call.append(out, rest.get(..at))?;
+        match rest.get(at + 1) {
+            Some(b'0') => call.append(out, text.get(whole.clone()))?,
             Some(digit @ b'1'..=b'9') => match found.get(usize::from(digit - b'1')) {
-                Some(CaptureValue::Text(range)) => {
-                    out.extend_from_slice(text.get(range.clone()).unwrap_or_default());
-                }
+                Some(CaptureValue::Text(range)) => call.append(out, text.get(range.clone()))?,
                 Some(CaptureValue::Position(at)) => {
-                    out.extend_from_slice(at.to_string().as_bytes());
+                    call.append(out, Some(at.to_string().as_bytes()))?;
                 }
                 None => return Err(Raised::text(call.lua, "invalid capture index")),
             },
-            Some(other) => out.push(*other),
-            None => out.push(0),
+            other => call.append(out, Some(&[other.copied().unwrap_or(0)]))?,
         }
+        rest = rest.get(at + 2..).unwrap_or_default();
     }
-    Ok(())
+    call.append(out, Some(rest))
 }
 
 /// For `string.gmatch`, and `string.gsub` with a function: the start, end and captures of the next
@@ -213,7 +302,7 @@ fn next(call: &Call<'_>) -> mlua::Result<Variadic<Value>> {
     let from = usize::try_from(call.number(2, 1)? - 1).unwrap_or_default();
     let anchored = matches!(call.args.get(3), Some(Value::Boolean(true)));
     let (text, pattern) = (text.as_bytes(), pattern.as_bytes());
-    let mut go_on = || call.run.go_on();
+    let mut go_on = |steps| call.matched(steps);
     let mut matcher = Matcher::new(&text, &pattern, &mut go_on);
     let Some(whole) = matcher.find(from, anchored).map_err(|failure| call.failed(failure))? else {
         return Ok(vec![Value::Nil].into());

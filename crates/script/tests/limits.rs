@@ -41,14 +41,136 @@ fn a_script_without_an_end_is_ended() {
     let loops = [
         "function() while true do end end",
         "function() local f f = function() return f() end f() end",
+        "function() xpcall(function() while true do end end, function() while true do end end) end",
+        "function() xpcall(error, function() while true do end end) end",
+        "function() local function f(n) if n > 0 then wrap(f)(n - 1) wrap(f)(n - 1) end end f(99) end",
+        "function() table.sort({1, 2, 3}, function() while true do end end) end",
+        "function() load(function() return ' ' end) end",
+        "function() pcall(error, setmetatable({}, {__index = function() while true do end end})) \
+            while true do end end",
     ];
     for catching in CATCHING.iter().chain(&["(ACT)()", "coroutine.wrap(ACT)()"]) {
         for endless in loops {
-            let script = catching.replace("ACT", endless);
-            let mut host = Keys { patience: Some(3), ..Keys::default() };
+            let script =
+                format!("local wrap = coroutine.wrap; {}", catching.replace("ACT", endless));
+            let mut host = Keys { patience: Some(10), ..Keys::default() };
             assert_eq!(run(&mut machine, &script, &mut host), Err(Halt::TooLong), "{script}");
         }
     }
+}
+
+#[test]
+fn a_script_that_stays_where_the_stacks_are_full_is_ended() {
+    let mut machine = Interpreter::new(Limits::default());
+    let mut scripts = vec![
+        "local function try() if not pcall(try) then try() end end try()".to_owned(),
+        "local function try() while true do pcall(try) end end try()".to_owned(),
+        "local function try() while true do xpcall(try, try) end end try()".to_owned(),
+        "local function try() while true do coroutine.resume(coroutine.create(try)) end end try()"
+            .to_owned(),
+        "local function f(...) while true do select(1, ...) end end f(1, 2, 3, unpack({}, 1, 7995))"
+            .to_owned(),
+    ];
+    // One of these depths is the last that Lua allows, for calls through C and for others.
+    let endless = "if n == 0 then while true do end end";
+    scripts.extend((190..200).map(|depth| {
+        format!("local function f(n) {endless} pcall(f, n - 1) while true do end end f({depth})")
+    }));
+    scripts.extend((16_376..16_384).map(|depth| {
+        format!("local function f(n) {endless} f(n - 1) end pcall(f, {depth}) while true do end")
+    }));
+    for script in scripts {
+        let mut host = Keys { patience: Some(5000), ..Keys::default() };
+        match run(&mut machine, &script, &mut host) {
+            Ok(said) => assert!(said.contains("stack overflow"), "{script}: {said}"),
+            Err(halt) => assert_eq!(halt, Halt::TooLong, "{script}"),
+        }
+        assert_eq!(run(&mut machine, "return 2", &mut Keys::default()), Ok("2".to_owned()));
+    }
+}
+
+/// Each of these takes many milliseconds, in so few instructions that these alone ask a few times.
+#[test]
+fn the_host_is_asked_in_proportion_to_the_work() {
+    let text = "local s = string.rep('x', 1e5)";
+    let list = "local t = {s:byte(1, 7000)}";
+    let keys: String = (0..30).map(|power| format!("[{}] = 0, ", 1 << power)).collect();
+    let billion = format!("local t = {{{keys}}} assert(#t > 1e8)");
+    let often = |before: &str, work: &str| format!("{text} {before} for i = 1, 500 do {work} end");
+    for script in [
+        "local s, piece = '', ('x'):rep(2000) for i = 1, 1000 do s = s .. piece end".to_owned(),
+        often("", "redis.call('smembers', 'large')"),
+        often("", "redis.call('set', 'k', s)"),
+        often("", "redis.log(0, s)"),
+        often("", "redis.sha1hex(s)"),
+        often("", "local joined = s .. i"),
+        often("s = s:rep(10)", "local joined = s .. 'x'"),
+        often("s = s:rep(10) local r = s .. 'x'", "local less = s < r"),
+        often("", "s:upper()"),
+        often("", "s:byte(1, 7000)"),
+        often("", "string.rep('x', 1e5)"),
+        often("s = s:rep(5)", "s:find('y', 1, true)"),
+        often("s = s:sub(1, 9000)", "s:find('%d')"),
+        often("", "string.find('a', '[' .. s .. ']')"),
+        often("", "('a'):gsub('a', s)"),
+        often("s = s:gsub('x', ' ')", "loadstring(s)"),
+        often("", "cjson.encode(s)"),
+        often("s = cjson.encode(s)", "cjson.decode(s)"),
+        often("", "cmsgpack.pack(s)"),
+        often("", "struct.pack('c0', s)"),
+        often("", "struct.size(s)"),
+        often("", "unpack({}, 1, 7000)"),
+        often("", "collectgarbage()"),
+        often(list, "table.concat(t)"),
+        often(list, "table.sort(t)"),
+        often(list, "table.sort(t, rawequal)"),
+        often(list, "table.maxn(t)"),
+        often(list, "table.insert(t, 1, 0)"),
+        often(list, "table.remove(t, 1)"),
+        often(list, "table.foreachi(t, math.randomseed)"),
+        often(&format!("{list} t = cmsgpack.pack(t)"), "cmsgpack.unpack(t)"),
+        format!("{billion} table.insert(t, 1, 0)"),
+        format!("{text} {list} return {{t, t, t, t, t, t, t, t, t, t, t, t}}"),
+        format!("local n = 0 {}", "n = n + 1 ".repeat(60_000)),
+    ] {
+        let mut machine = Interpreter::new(Limits::default());
+        let mut host = Keys { patience: Some(250), ..Keys::default() };
+        let ran = run(&mut machine, &script, &mut host);
+        assert_eq!(ran, Err(Halt::TooLong), "asked {} times: {script:.200}", host.asked);
+    }
+}
+
+#[test]
+fn short_scripts_are_asked_seldom_and_add_up() {
+    let mut machine = Interpreter::new(Limits::default());
+    let mut host = Keys::default();
+    for _ in 0..1000 {
+        run(&mut machine, "return {redis.call('get', 'text'), redis.call('ping')}", &mut host)
+            .unwrap();
+    }
+    assert!((50..400).contains(&host.asked), "{}", host.asked);
+}
+
+#[test]
+fn compiling_alone_can_be_halted() {
+    let body = "n = n + 1 ".repeat(60_000);
+    let host = Keys { patience: Some(100), ..Keys::default() };
+    let mut machine = Interpreter::new(Limits::default());
+    let compiled = machine.session(|session| session.compile(body.as_bytes(), host).0);
+    assert_eq!(compiled, Err(Halt::TooLong));
+    assert_eq!(machine.check(body.as_bytes()), Ok(()));
+}
+
+#[test]
+fn random_numbers_follow_from_the_seed_of_the_host() {
+    let mut machine = Interpreter::new(Limits::default());
+    let mut draw = |seed| {
+        let mut host = Keys { seed, ..Keys::default() };
+        run(&mut machine, "return math.random(1000)", &mut host).unwrap()
+    };
+    assert_eq!(draw(7), draw(7));
+    let drawn: std::collections::BTreeSet<String> = (0..100).map(draw).collect();
+    assert!(drawn.len() > 85, "{drawn:?}");
 }
 
 #[test]
@@ -59,7 +181,7 @@ fn a_pattern_that_never_ends_is_ended() {
         "return string.gsub(string.rep('a', 10000), '.*.*.*.*b', '')",
         "for _ in string.gmatch(string.rep('a', 10000), 'a-a-a-a-b') do end",
     ] {
-        let mut host = Keys { patience: Some(3), ..Keys::default() };
+        let mut host = Keys { patience: Some(10), ..Keys::default() };
         assert_eq!(run(&mut machine, script, &mut host), Err(Halt::TooLong), "{script}");
     }
 }
@@ -75,7 +197,7 @@ fn a_library_that_never_ends_is_ended() {
         ("return cmsgpack.pack(t)", Err(Halt::TooLong)),
     ] {
         // The code that builds the tables asks the host, too.
-        let mut host = Keys { patience: Some(100), ..Keys::default() };
+        let mut host = Keys { patience: Some(600), ..Keys::default() };
         assert_eq!(run(&mut machine, &format!("{emptied} {end}"), &mut host), result, "{end}");
     }
 }
@@ -83,7 +205,7 @@ fn a_library_that_never_ends_is_ended() {
 #[test]
 fn a_small_table_that_is_a_large_reply_is_refused() {
     let mut machine = Interpreter::new(Limits::default());
-    let script = "local t = {} for _ = 1, 30 do t = {t, t} end return t";
+    let script = "local t = {('x'):rep(200)} for _ = 1, 30 do t = {t, t} end return t";
     let said = run(&mut machine, script, &mut Keys::default()).unwrap();
     assert!(said.contains("the reply of the script is too large"), "{said}");
     let mut host = Keys { patience: Some(100), ..Keys::default() };
@@ -139,9 +261,19 @@ fn depth_is_an_error() {
 #[test]
 fn thousands_of_arguments_reach_the_host() {
     let mut machine = Interpreter::new(Limits::default());
-    let script =
-        "local t = {'set'} for i = 2, 7000 do t[i] = i .. '' end return redis.call(unpack(t))";
-    assert_eq!(run(&mut machine, script, &mut Keys::default()), Ok("ok OK".to_owned()));
+    // The scripts that are kept take no room from the arguments.
+    for number in 0..500 {
+        machine.check(format!("return {number}").as_bytes()).unwrap();
+    }
+    let mut call = |count: usize| {
+        let script = format!(
+            "local t = {{'set'}} for i = 2, {count} do t[i] = i .. '' end return redis.call(unpack(t))"
+        );
+        run(&mut machine, &script, &mut Keys::default()).unwrap()
+    };
+    assert_eq!(call(7950), "ok OK");
+    assert!(call(7999).contains("too many values at once"), "{}", call(7999));
+    assert!(call(8000).contains("too many results to unpack"));
 }
 
 #[test]

@@ -109,3 +109,48 @@ return {bit.tohex(255), bit.tohex(255, 2), bit.tohex(255, -4), bit.bswap(1), bit
 
 return bit.band("x")
 --> err ERR user_script:1: bad argument #1 to 'band' (number expected, got string) script: SHA, on @user_script:1.
+
+-- Functions take a text for a number, and a number for a text.
+local t = {1, 2}
+table.insert(t, "1", 5)
+return {table.concat(t, 0, "1", "3"), table.remove(t, "2"), unpack(t, "2", "2"), string.byte(123, "2"), (string.rep(1, "2"))}
+--> ["50102", 1, 2, 50, "11"]
+
+local found = {}
+for digit in string.gmatch(121, 1) do found[#found + 1] = digit end
+return {found, string.gsub("aaa", "a", function() return "b" end, "1"), string.gsub("a1a", 1, {["1"] = "b"}), loadstring(1) == nil}
+--> [["1", "1"], "baa", "aba", 1]
+
+return {string.upper(1e100), ("aB\200"):lower(), ("abc"):reverse(), {("abc"):byte(-2, 10)}, {("abc"):byte(0)}, {("abc"):byte(-10, 1)}}
+--> ["1E+100", "ab\xc8", "cba", [98, 99], [], [97]]
+
+return {table.concat({1.5, 1e15, "x", -3}, ", "), table.concat({}, "x"), table.concat({1, 2}, nil, 2), struct.unpack("b", "a", nil)}
+--> ["1.5, 1e+15, x, -3", "", "2", 97, 2]
+
+local joined = table.concat({1, {}})
+--> err ERR user_script:1: invalid value (table) at index 2 in table for 'concat' script: SHA, on @user_script:1.
+
+-- Long tables are moved as short ones are.
+local t = {}
+for i = 1, 200 do table.insert(t, 1, i) end
+local first, last = table.remove(t, 1), table.remove(t)
+table.sort(t)
+return {first, last, #t, t[1], t[198], table.maxn(t), select("#", table.remove(t, 500)), select("#", table.remove({}))}
+--> [200, 1, 198, 2, 199, 198, 0, 0]
+
+local t = {"a", "c", "b"}
+table.sort(t, function(left, right) return left > right end)
+return {t, table.foreachi(t, function(i, v) if v == "b" then return i end end), table.foreach({x = 1}, function(k) return k end)}
+--> [["c", "b", "a"], 2, "x"]
+
+return {select(2, pcall(table.sort, {{}, {}})), select(2, pcall(table.sort, {1, 2}, function() error({1}) end))}
+--> ["attempt to compare two table values", [1]]
+
+table.sort({1, 2, 3, 4, 5}, function() return true end)
+--> err ERR user_script:1: invalid order function for sorting script: SHA, on @user_script:1.
+
+local all = {unpack({}, 1, 1e9)}
+--> err ERR user_script:1: too many results to unpack script: SHA, on @user_script:1.
+
+table.insert({}, "first", 1)
+--> err ERR user_script:1: bad argument #2 to 'insert' (number expected, got string) script: SHA, on @user_script:1.

@@ -95,3 +95,6 @@ t[1] = t
 return t
 --! redis-server says the same in a list of lists.
 --> err ERR reached lua stack limit
+
+return {big_number = "123456789012345678901234567890"}
+--> big 123456789012345678901234567890

@@ -87,3 +87,16 @@ table.insert(list, "a")
 table.insert(list, 1, "b")
 return list
 --> ["b", "a"]
+
+-- The metatable of the globals can be seen, but not changed.
+return {type(getmetatable(_G).__index), getmetatable(string) == nil}
+--> ["function", 1]
+
+getmetatable(_G).__index = {}
+--> err ERR user_script:1: Attempt to modify a readonly table script: SHA, on @user_script:1.
+
+-- An error in a handler goes to the handler.
+local calls = 0
+local function handler(problem) calls = calls + 1 if calls < 3 then error(calls) end return "handled" end
+return {select(2, xpcall(error, handler)), calls, select(2, xpcall(error, error)), xpcall(function() return 1, 2 end, error)}
+--> ["handled", 3, "error in error handling", 1, 1, 2]

@@ -5,6 +5,7 @@ use mlua::{Lua, LuaString, Table, Value};
 use super::settings::{DEPTH_MAX, Settings};
 use super::{Cjson, null};
 use crate::failure::Raised;
+use crate::meter::VALUE_STEPS;
 use crate::number::leading;
 use crate::run::Run;
 
@@ -12,10 +13,11 @@ pub(super) fn decode(lua: &Lua, cjson: &Cjson, text: &[u8]) -> mlua::Result<Valu
     if let [0, _, ..] | [_, 0, ..] = text {
         return Err(Raised::text(lua, "JSON parser does not support UTF-16 or UTF-32"));
     }
+    cjson.run.meter.charge(lua, 2 * text.len())?;
     let mut parser = Parser { lua, run: &cjson.run, settings: cjson.settings.get(), text, at: 0 };
-    let token = parser.next();
+    let token = parser.next()?;
     let value = parser.value(token)?;
-    match parser.next() {
+    match parser.next()? {
         (Token::End, _) => Ok(value),
         other => Err(parser.unexpected("the end", &other)),
     }
@@ -28,7 +30,7 @@ enum Token {
     ListEnd,
     Colon,
     Comma,
-    String(Vec<u8>),
+    String(LuaString),
     Number(f64),
     Truth(bool),
     Null,
@@ -64,19 +66,19 @@ struct Parser<'a> {
     at: usize,
 }
 
-impl Parser<'_> {
+impl<'a> Parser<'a> {
     fn unexpected(&self, expected: &str, (found, place): &(Token, usize)) -> mlua::Error {
         let place = place + 1;
         let text = format!("Expected {expected} but found {} at character {place}", found.name());
         Raised::text(self.lua, text)
     }
 
-    fn rest(&self) -> &[u8] {
+    fn rest(&self) -> &'a [u8] {
         self.text.get(self.at..).unwrap_or_default()
     }
 
     /// The next token and its position, or the position of an error.
-    fn next(&mut self) -> (Token, usize) {
+    fn next(&mut self) -> mlua::Result<(Token, usize)> {
         self.at += self
             .rest()
             .iter()
@@ -84,7 +86,7 @@ impl Parser<'_> {
             .count();
         let place = self.at;
         let single = match self.rest().first() {
-            None | Some(0) => return (Token::End, place),
+            None | Some(0) => return Ok((Token::End, place)),
             Some(b'"') => return self.string(place),
             Some(b'{') => Token::ObjectBegin,
             Some(b'}') => Token::ObjectEnd,
@@ -92,10 +94,10 @@ impl Parser<'_> {
             Some(b']') => Token::ListEnd,
             Some(b':') => Token::Colon,
             Some(b',') => Token::Comma,
-            Some(_) => return (self.word(), place),
+            Some(_) => return Ok((self.word(), place)),
         };
         self.at += 1;
-        (single, place)
+        Ok((single, place))
     }
 
     fn word(&mut self) -> Token {
@@ -128,22 +130,30 @@ impl Parser<'_> {
         token
     }
 
-    fn string(&mut self, place: usize) -> (Token, usize) {
+    fn string(&mut self, place: usize) -> mlua::Result<(Token, usize)> {
+        let (lua, meter) = (self.lua, &self.run.meter);
         self.at += 1;
         let mut string = Vec::new();
         loop {
-            let plain =
+            let length =
                 self.rest().iter().take_while(|byte| !matches!(byte, b'"' | b'\\' | 0)).count();
-            string.extend_from_slice(self.rest().get(..plain).unwrap_or_default());
-            self.at += plain;
+            let plain = self.rest().get(..length).unwrap_or_default();
+            self.at += length;
+            // Without escapes, the string needs no buffer.
+            if string.is_empty() && self.rest().starts_with(b"\"") {
+                self.at += 1;
+                return Ok((Token::String(meter.string(lua, plain)?), place));
+            }
+            meter.reserve(lua, &mut string, length + size_of::<char>())?;
+            string.extend_from_slice(plain);
             let escaped = match self.rest() {
                 [b'"', ..] => {
                     self.at += 1;
-                    return (Token::String(string), place);
+                    return Ok((Token::String(meter.string(lua, &string)?), place));
                 }
                 [b'\\', b'u', ..] => {
                     let Some((character, length)) = character(self.rest()) else {
-                        return (Token::Wrong("invalid unicode escape code"), self.at);
+                        return Ok((Token::Wrong("invalid unicode escape code"), self.at));
                     };
                     string.extend_from_slice(character.encode_utf8(&mut [0; 4]).as_bytes());
                     self.at += length;
@@ -155,8 +165,8 @@ impl Parser<'_> {
                 [b'\\', b'n', ..] => b'\n',
                 [b'\\', b'f', ..] => 0x0C,
                 [b'\\', b'r', ..] => b'\r',
-                [b'\\', ..] => return (Token::Wrong("invalid escape code"), self.at),
-                _ => return (Token::Wrong("unexpected end of string"), self.at),
+                [b'\\', ..] => return Ok((Token::Wrong("invalid escape code"), self.at)),
+                _ => return Ok((Token::Wrong("unexpected end of string"), self.at)),
             };
             string.push(escaped);
             self.at += 2;
@@ -168,9 +178,9 @@ impl Parser<'_> {
     fn value(&mut self, mut token: (Token, usize)) -> mlua::Result<Value> {
         let mut around: Vec<Open> = Vec::new();
         loop {
-            self.run.step(1)?;
+            self.run.meter.charge(self.lua, 2 * VALUE_STEPS)?;
             let mut value = match token.0 {
-                Token::String(text) => self.lua.create_string(text).map(Value::String)?,
+                Token::String(text) => Value::String(text),
                 Token::Number(number) => Value::Number(number),
                 Token::Truth(truth) => Value::Boolean(truth),
                 Token::Null => null(),
@@ -178,13 +188,13 @@ impl Parser<'_> {
                     let is_object = matches!(token.0, Token::ObjectBegin);
                     let table = self.lua.create_table()?;
                     self.check_depth(around.len() + 1)?;
-                    token = self.next();
+                    token = self.next()?;
                     match (is_object, &token.0) {
                         (true, Token::ObjectEnd) | (false, Token::ListEnd) => Value::Table(table),
                         (true, _) => {
                             let key = self.key(token)?;
                             around.push(Open { table, key: Value::String(key) });
-                            token = self.next();
+                            token = self.next()?;
                             continue;
                         }
                         (false, _) => {
@@ -199,17 +209,17 @@ impl Parser<'_> {
             loop {
                 let Some(Open { table, key }) = around.last_mut() else { return Ok(value) };
                 table.raw_set(&*key, value)?;
-                token = self.next();
+                token = self.next()?;
                 match (&*key, &token.0) {
                     (Value::Integer(position), Token::Comma) => {
                         *key = Value::Integer(position + 1);
-                        token = self.next();
+                        token = self.next()?;
                         break;
                     }
                     (_, Token::Comma) => {
-                        let name = self.next();
+                        let name = self.next()?;
                         *key = Value::String(self.key(name)?);
-                        token = self.next();
+                        token = self.next()?;
                         break;
                     }
                     (Value::Integer(_), Token::ListEnd) | (Value::String(_), Token::ObjectEnd) => {}
@@ -240,8 +250,8 @@ impl Parser<'_> {
         let (Token::String(name), _) = token else {
             return Err(self.unexpected("object key string", &token));
         };
-        match self.next() {
-            (Token::Colon, _) => self.lua.create_string(name),
+        match self.next()? {
+            (Token::Colon, _) => Ok(name),
             other => Err(self.unexpected("colon", &other)),
         }
     }

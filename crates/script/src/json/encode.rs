@@ -6,8 +6,14 @@ use quorate_api::limits::ENTRY_BYTES_MAX;
 use super::Cjson;
 use super::settings::{DEPTH_MAX, Invalid, Settings};
 use crate::failure::Raised;
+use crate::meter::{TABLE_STEPS, VALUE_STEPS};
 use crate::number::general;
-use crate::run::{Run, TABLE_STEPS};
+use crate::run::Run;
+
+/// More than a number with its quotes, or an escape, and the punctuation around it.
+const TOKEN_BYTES_MAX: usize = 64;
+/// Finding the digits of a number with a fraction.
+const FRACTION_STEPS: usize = 500;
 
 pub(super) fn encode(lua: &Lua, cjson: &Cjson, value: &Value) -> mlua::Result<Vec<u8>> {
     let mut text = Text { lua, run: &cjson.run, settings: cjson.settings.get(), out: Vec::new() };
@@ -23,6 +29,11 @@ struct Text<'a> {
 }
 
 impl Text<'_> {
+    /// Makes room for `bytes`, and a token after them.
+    fn reserve(&mut self, bytes: usize) -> mlua::Result<()> {
+        self.run.meter.reserve(self.lua, &mut self.out, bytes + TOKEN_BYTES_MAX)
+    }
+
     fn refuse(&self, value: &Value, why: &str) -> mlua::Error {
         let kind = match value {
             Value::Integer(_) => "number",
@@ -40,13 +51,14 @@ impl Text<'_> {
             if self.out.len() > ENTRY_BYTES_MAX {
                 return Err(Raised::text(self.lua, "Cannot serialise, the text is too large"));
             }
-            self.run.step(1)?;
+            self.reserve(0)?;
             match value {
                 Value::Table(table) => around.push(self.open(table, around.len() + 1)?),
                 single => self.single(&single)?,
             }
             loop {
                 let Some(open) = around.last_mut() else { return Ok(()) };
+                self.reserve(0)?;
                 if let Some(inner) = self.next(next, open)? {
                     value = inner;
                     break;
@@ -106,7 +118,7 @@ impl Text<'_> {
 
     fn key(&mut self, key: &Value) -> mlua::Result<()> {
         match key {
-            Value::String(name) => self.string(&name.as_bytes()),
+            Value::String(name) => self.string(&name.as_bytes())?,
             Value::Integer(_) | Value::Number(_) => {
                 self.out.push(b'"');
                 self.number(key)?;
@@ -120,7 +132,7 @@ impl Text<'_> {
 
     fn single(&mut self, value: &Value) -> mlua::Result<()> {
         match value {
-            Value::String(text) => self.string(&text.as_bytes()),
+            Value::String(text) => self.string(&text.as_bytes())?,
             Value::Integer(_) | Value::Number(_) => self.number(value)?,
             Value::Boolean(truth) => {
                 self.out.extend_from_slice(if *truth { b"true" } else { b"false" });
@@ -134,13 +146,15 @@ impl Text<'_> {
         Ok(())
     }
 
-    fn string(&mut self, text: &[u8]) {
+    fn string(&mut self, text: &[u8]) -> mlua::Result<()> {
+        self.run.meter.charge(self.lua, text.len())?;
         self.out.push(b'"');
         let mut rest = text;
         while let Some(at) =
             rest.iter().position(|byte| matches!(byte, 0..0x20 | b'"' | b'/' | b'\\' | 0x7F))
         {
             let (plain, special) = rest.split_at(at);
+            self.reserve(plain.len())?;
             self.out.extend_from_slice(plain);
             let Some((byte, behind)) = special.split_first() else { break };
             match byte {
@@ -154,8 +168,10 @@ impl Text<'_> {
             }
             rest = behind;
         }
+        self.reserve(rest.len())?;
         self.out.extend_from_slice(rest);
         self.out.push(b'"');
+        Ok(())
     }
 
     fn number(&mut self, value: &Value) -> mlua::Result<()> {
@@ -171,6 +187,7 @@ impl Text<'_> {
             Value::Number(number) => *number,
             _ => return Ok(()),
         };
+        self.run.meter.charge(self.lua, FRACTION_STEPS)?;
         let text = match self.settings.encode_invalid {
             Invalid::Refused if !number.is_finite() => {
                 return Err(self.refuse(value, "must not be NaN or Inf"));
@@ -185,10 +202,10 @@ impl Text<'_> {
 
     /// The last index of a list; `None` if the table is not a list.
     fn length(&self, table: &Table) -> mlua::Result<Option<u64>> {
-        // An emptied table keeps its capacity, and iterating it still takes time.
-        self.run.step(TABLE_STEPS)?;
+        self.run.meter.charge(self.lua, TABLE_STEPS)?;
         let (mut last, mut items) = (0, 0);
         for pair in table.pairs::<Value, Value>() {
+            self.run.meter.charge(self.lua, VALUE_STEPS)?;
             let (Value::Integer(key), _) = pair? else { return Ok(None) };
             let Some(key) = u64::try_from(key).ok().filter(|key| *key > 0) else { return Ok(None) };
             last = last.max(key);

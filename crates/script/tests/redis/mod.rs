@@ -97,6 +97,7 @@ impl Redis {
             ":" => Reply::Int(rest.parse().unwrap()),
             "," => Reply::Double(rest.parse().unwrap()),
             "#" => Reply::Bool(rest == "t"),
+            "(" => Reply::Verbatim(Reply::BIG_NUMBER, rest.to_owned().into()),
             "_" => Reply::Nil,
             "$" if rest == "-1" => Reply::Nil,
             "$" => Reply::Bulk(self.bytes(count()).into()),

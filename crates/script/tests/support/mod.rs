@@ -13,13 +13,17 @@ pub(crate) struct Keys {
     pub(crate) logged: Vec<(LogLevel, Vec<u8>)>,
     /// How many checks the script passes before it is halted.
     pub(crate) patience: Option<usize>,
+    /// How many it has passed.
+    pub(crate) asked: usize,
+    pub(crate) seed: u64,
 }
 
 impl Host for Keys {
     fn call(&mut self, args: &[Bytes]) -> Result<Reply, Halt> {
         let bulk = |text: &str| Reply::bulk(text.as_bytes());
-        let words: Vec<String> =
-            args.iter().map(|word| String::from_utf8_lossy(word).to_lowercase()).collect();
+        let start =
+            |word: &Bytes| String::from_utf8_lossy(&word[..word.len().min(64)]).to_lowercase();
+        let words: Vec<String> = args.iter().map(start).collect();
         let words: Vec<&str> = words.iter().map(String::as_str).collect();
         Ok(match *words {
             ["get", "text"] => bulk("hello"),
@@ -35,6 +39,9 @@ impl Host for Keys {
             }
             ["mget", "text", "none"] => Reply::Array(vec![bulk("hello"), Reply::Nil]),
             ["hgetall", "hash"] => Reply::Map(vec![(bulk("field"), bulk("value"))]),
+            ["smembers", "large"] => {
+                Reply::Set((0..3000).map(|number| bulk(&format!("user:{number}"))).collect())
+            }
             ["smembers", "set"] => Reply::Set(vec![bulk("member")]),
             ["zscore", "zset", "member"] => Reply::Double(1.5),
             ["ping"] => Reply::Simple("PONG".into()),
@@ -48,7 +55,12 @@ impl Host for Keys {
         if let Some(patience) = &mut self.patience {
             *patience = patience.checked_sub(1).ok_or(Halt::TooLong)?;
         }
+        self.asked += 1;
         Ok(())
+    }
+
+    fn seed(&self) -> u64 {
+        self.seed
     }
 
     fn log(&mut self, level: LogLevel, message: &[u8]) {
@@ -74,6 +86,7 @@ pub(crate) fn show(reply: &Reply) -> String {
         }
         Reply::Double(number) => format!("double {}", double(*number)),
         Reply::Bool(truth) => truth.to_string(),
+        Reply::Verbatim(Reply::BIG_NUMBER, digits) => format!("big {}", digits.escape_ascii()),
         Reply::Verbatim(format, bytes) => {
             format!("{} \"{}\"", format.escape_ascii(), bytes.escape_ascii())
         }

@@ -1,0 +1,280 @@
+//! Counts the work and the memory of a script, and asks the host in proportion to the work.
+//!
+//! Lua's hook only counts instructions, and one instruction can copy megabytes. So Lua's collector
+//! is stopped, and [`Meter::charge`] runs it instead. Between two charges the memory can then only
+//! grow, and the growth is exactly what the script has allocated.
+//!
+//! The unit of work is a *step*: about a nanosecond of an optimized build.
+
+use std::cell::{Cell, RefCell};
+
+use mlua::{Function, LightUserData, Lua, LuaString};
+
+use crate::failure::Raised;
+use crate::host::Halt;
+
+/// The work for which one call of `Host::go_on` stands.
+const QUESTION_STEPS: usize = 32 * 1024;
+
+/// Instructions between two charges. They are few, because a string can double in four.
+pub(crate) const HOOK_INSTRUCTIONS: u32 = 25;
+const INSTRUCTION_STEPS: usize = 6;
+/// An instruction can go through a whole string or table without allocating: it compares, joins
+/// what was joined before, or looks for the next key. Each one is charged a step for so many bytes
+/// of the largest such value.
+const LARGEST_BYTES_PER_STEP: usize = 256;
+/// Without a limit to that charge, a script with one huge value would do nothing but ask.
+const LARGEST_STEPS_MAX: usize = 4 * QUESTION_STEPS;
+
+/// A call of a function that is written in Rust.
+pub(crate) const CALL_STEPS: usize = 300;
+/// A value that passes between Lua and Rust.
+pub(crate) const VALUE_STEPS: usize = 80;
+/// Iterating a table, besides its values. An emptied table keeps its capacity, which is unknown.
+pub(crate) const TABLE_STEPS: usize = 3000;
+/// Bytes that are copied or allocated in one step.
+pub(crate) const COPIED_BYTES_PER_STEP: usize = 2;
+
+/// The collector makes one step for so many allocated bytes, as in Lua.
+const COLLECTOR_BYTES: usize = 1024;
+const COLLECTOR_STEPS: usize = 2000;
+
+/// Garbage that a script may leave to later ones.
+const GARBAGE_BYTES_MAX: usize = 512 * 1024;
+
+/// Asking is a call, which fails where Lua's stacks are full. A script that stays there is ended,
+/// because nobody could halt it.
+const UNASKED_MAX: u32 = 16;
+
+/// The first argument of host requests other than `redis.call`. Scripts can't create such a value.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Request {
+    Quietly = 1,
+    Log = 2,
+    GoOn = 3,
+    Check = 4,
+}
+
+impl Request {
+    pub(crate) fn marker(self) -> LightUserData {
+        LightUserData(std::ptr::without_provenance_mut(self as usize))
+    }
+}
+
+/// Why a script has ended in a way that it can't catch.
+#[derive(Clone, Debug)]
+pub(crate) enum End {
+    Halted(Halt),
+    /// See [`UNASKED_MAX`].
+    TooDeep,
+}
+
+/// See the module.
+#[derive(Default)]
+pub(crate) struct Meter {
+    /// The function that leads to the host.
+    pub(crate) host: RefCell<Option<Function>>,
+    pub(crate) end: RefCell<Option<End>>,
+    pub(crate) limit_bytes: Cell<usize>,
+    /// Work for which the host was not asked yet. It passes to the next script, so that many short
+    /// scripts count as a long one does.
+    steps: Cell<usize>,
+    /// Attempts to ask that have failed in a row.
+    unasked: Cell<u32>,
+    /// The VM's memory at the last charge.
+    used_bytes: Cell<usize>,
+    /// The same when the script began, and its highest value since.
+    first_bytes: Cell<usize>,
+    peak_bytes: Cell<usize>,
+    /// The same at the end of the collector's last cycle.
+    live_bytes: Cell<usize>,
+    /// The sum of all growth.
+    pub(crate) allocated_bytes: Cell<usize>,
+    /// No string or table of the script is much larger.
+    largest_bytes: Cell<usize>,
+    /// While the collector is in a cycle: the bytes for which it has not made steps yet.
+    owed_bytes: Cell<Option<usize>>,
+}
+
+impl Meter {
+    /// Starts a script with a text of this length, which bounds its constants.
+    pub(crate) fn begin(&self, lua: &Lua, text_bytes: usize) {
+        self.end.replace(None);
+        self.unasked.set(0);
+        self.largest_bytes.set(text_bytes);
+        self.first_bytes.set(lua.used_memory());
+        self.peak_bytes.set(0);
+    }
+
+    /// Frees the memory of a script that has used much. The time for that is in proportion to what
+    /// the script was charged.
+    pub(crate) fn finish(&self, lua: &Lua) {
+        let (first, peak) = (self.first_bytes.get(), self.peak_bytes.get().max(lua.used_memory()));
+        if peak > first + GARBAGE_BYTES_MAX.max(first / 2).min(self.limit_bytes.get() / 8) {
+            self.shrink(lua);
+        }
+    }
+
+    /// Frees all that can be freed. Lua only halves its buffers and stacks in each cycle.
+    pub(crate) fn shrink(&self, lua: &Lua) {
+        let mut before = lua.used_memory();
+        while lua.gc_collect().is_ok() && lua.used_memory() < before - before / 8 {
+            before = lua.used_memory();
+        }
+        lua.gc_stop();
+        self.used_bytes.set(lua.used_memory());
+        self.live_bytes.set(lua.used_memory());
+        self.owed_bytes.set(None);
+    }
+
+    pub(crate) fn unless_ended(&self) -> mlua::Result<()> {
+        if self.end.borrow().is_some() { Err(Raised::Halted.into()) } else { Ok(()) }
+    }
+
+    /// Charges the instructions between two calls of Lua's hook.
+    pub(crate) fn charge_instructions(&self, lua: &Lua) -> mlua::Result<()> {
+        let count = HOOK_INSTRUCTIONS as usize;
+        let largest = count * (self.largest_bytes.get() / LARGEST_BYTES_PER_STEP);
+        self.charge(lua, count * INSTRUCTION_STEPS + largest.min(LARGEST_STEPS_MAX))
+    }
+
+    /// Charges `steps` and what was allocated since the last charge. Call it before the work, so
+    /// that the host can prevent it.
+    pub(crate) fn charge(&self, lua: &Lua, steps: usize) -> mlua::Result<()> {
+        self.unless_ended()?;
+        let used = lua.used_memory();
+        let grown = used.saturating_sub(self.used_bytes.replace(used));
+        self.work(lua, steps.saturating_add(grown / COPIED_BYTES_PER_STEP))?;
+        if grown == 0 {
+            return Ok(());
+        }
+        self.allocated_bytes.set(self.allocated_bytes.get().wrapping_add(grown));
+        self.largest_bytes.set(self.largest_bytes.get().max(grown));
+        self.peak_bytes.set(self.peak_bytes.get().max(used));
+        self.keep_up(lua, used, grown)
+    }
+
+    /// Fails unless the script has memory for `bytes` more, inside of the VM or beside it.
+    pub(crate) fn make_room(&self, lua: &Lua, bytes: usize) -> mlua::Result<()> {
+        let limit = self.limit_bytes.get();
+        let fits = || lua.used_memory().saturating_add(bytes) <= limit;
+        if !fits() && bytes <= limit {
+            self.collect(lua)?;
+        }
+        if fits() { Ok(()) } else { Err(Raised::no_memory().into()) }
+    }
+
+    /// Copies `bytes` into the VM.
+    pub(crate) fn string(&self, lua: &Lua, bytes: &[u8]) -> mlua::Result<LuaString> {
+        self.make_room(lua, bytes.len())?;
+        self.charge(lua, VALUE_STEPS + bytes.len() / COPIED_BYTES_PER_STEP)?;
+        // Lua allocates nothing for a string that it has already.
+        self.largest_bytes.set(self.largest_bytes.get().max(bytes.len()));
+        lua.create_string(bytes)
+    }
+
+    /// Prepares `out`, which will become a string of the script, for `bytes` more.
+    pub(crate) fn reserve(&self, lua: &Lua, out: &mut Vec<u8>, bytes: usize) -> mlua::Result<()> {
+        let needed = out.len().saturating_add(bytes);
+        if needed > out.capacity() {
+            // The buffer and its copy in the VM exist at the same time.
+            self.make_room(lua, needed.saturating_mul(2))?;
+            let most = self.limit_bytes.get().saturating_sub(lua.used_memory()) / 2;
+            out.reserve_exact((2 * out.capacity()).max(128).min(most).max(needed) - out.len());
+        }
+        self.charge(lua, VALUE_STEPS + bytes / COPIED_BYTES_PER_STEP)
+    }
+
+    /// Appends to `out`, which will become a string of the script.
+    pub(crate) fn append(&self, lua: &Lua, out: &mut Vec<u8>, bytes: &[u8]) -> mlua::Result<()> {
+        self.reserve(lua, out, bytes.len())?;
+        out.extend_from_slice(bytes);
+        Ok(())
+    }
+
+    /// Collects all garbage. A cycle that is under way does not see the latest.
+    pub(crate) fn collect(&self, lua: &Lua) -> mlua::Result<()> {
+        self.charge(lua, 0)?;
+        for _ in 0..=usize::from(self.owed_bytes.get().is_some()) {
+            self.owed_bytes.set(Some(0));
+            while self.collector_step(lua)? {}
+        }
+        Ok(())
+    }
+
+    /// Runs the collector as Lua would, but it pays for a large allocation at once, and finishes
+    /// its cycle when half of the free memory is gone. Lua itself would fail with its memory full
+    /// of garbage.
+    fn keep_up(&self, lua: &Lua, used: usize, grown: usize) -> mlua::Result<()> {
+        let live = self.live_bytes.get();
+        let is_short = used > live.midpoint(self.limit_bytes.get());
+        if self.owed_bytes.get().is_none() && used < 2 * live && !is_short {
+            return Ok(());
+        }
+        let owed = self.owed_bytes.get().unwrap_or(0) + grown;
+        self.owed_bytes.set(Some(owed % COLLECTOR_BYTES));
+        for _ in 0..if is_short { usize::MAX } else { owed / COLLECTOR_BYTES } {
+            if !self.collector_step(lua)? {
+                break;
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns whether the cycle can continue.
+    fn collector_step(&self, lua: &Lua) -> mlua::Result<bool> {
+        // The collector allocates when it makes a table smaller.
+        let stepped = unlimited(lua, || lua.gc_step());
+        lua.gc_stop();
+        self.used_bytes.set(lua.used_memory());
+        if matches!(stepped, Ok(true)) {
+            self.live_bytes.set(lua.used_memory());
+            self.owed_bytes.set(None);
+        }
+        // A step is a call, too. Where it fails, a later one makes up for it.
+        self.work(lua, if stepped.is_ok() { COLLECTOR_STEPS } else { QUESTION_STEPS })?;
+        Ok(matches!(stepped, Ok(false)))
+    }
+
+    /// Asks the host once for every [`QUESTION_STEPS`].
+    fn work(&self, lua: &Lua, steps: usize) -> mlua::Result<()> {
+        let steps = self.steps.get().saturating_add(steps);
+        if steps < QUESTION_STEPS {
+            self.steps.set(steps);
+            return Ok(());
+        }
+        let host = self.host.borrow().clone();
+        let question = (Request::GoOn.marker(), steps / QUESTION_STEPS);
+        if host.is_none_or(|host| unlimited(lua, || host.call::<()>(question)).is_ok()) {
+            self.steps.set(steps % QUESTION_STEPS);
+            self.unasked.set(0);
+        } else {
+            // The failure is not raised: an error of the hook destroys the running function's
+            // variables, so no script may catch one.
+            self.steps.set(steps.saturating_add(QUESTION_STEPS));
+            self.unasked.set(self.unasked.get() + 1);
+            if self.unasked.get() >= UNASKED_MAX {
+                self.end.borrow_mut().get_or_insert(End::TooDeep);
+            }
+        }
+        self.unless_ended()
+    }
+}
+
+/// Does `work` without the VM's own limit. Without one, mlua needs no protection against failed
+/// allocations, which is faster. `work` must check what it allocates with [`Meter::make_room`].
+pub(crate) fn unlimited<T>(lua: &Lua, work: impl FnOnce() -> mlua::Result<T>) -> mlua::Result<T> {
+    limited(lua, 0, work)
+}
+
+/// Does `work` with a limit on the VM's memory.
+pub(crate) fn limited<T>(
+    lua: &Lua,
+    bytes: usize,
+    work: impl FnOnce() -> mlua::Result<T>,
+) -> mlua::Result<T> {
+    let before = lua.set_memory_limit(bytes)?;
+    let result = work();
+    lua.set_memory_limit(before)?;
+    result
+}

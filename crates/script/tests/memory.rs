@@ -1,0 +1,93 @@
+//! A script's memory limit holds for all that it makes the process allocate.
+//!
+//! One test looks at the memory of the whole process, so the others here must stay small.
+
+#![allow(clippy::unwrap_used, reason = "test code")]
+
+mod support;
+
+use quorate_script::{Interpreter, Limits};
+use support::{Keys, show};
+
+const MIB: usize = 1024 * 1024;
+const LIMITS: Limits = Limits { memory_bytes: 8 * MIB };
+
+fn run(machine: &mut Interpreter, script: &str) -> String {
+    show(&machine.run(script.as_bytes(), &[], &[], &mut Keys::default()).unwrap())
+}
+
+/// The most memory that this process has had.
+fn peak_bytes() -> usize {
+    #[allow(clippy::disallowed_methods, reason = "a test looks at its own process")]
+    let status = std::fs::read_to_string("/proc/self/status").unwrap();
+    let line = status.lines().find_map(|line| line.strip_prefix("VmHWM:")).unwrap();
+    line.trim_end_matches("kB").trim().parse::<usize>().unwrap() * 1024
+}
+
+#[test]
+fn nothing_is_copied_before_the_limit_is_checked() {
+    let mut machine = Interpreter::new(LIMITS);
+    let before = peak_bytes();
+    let many = "local s = string.rep('x', 1e6) local t = {} for i = 1, 300 do t[i] = s end";
+    let no_memory = "not enough memory: a script may use 8388608 bytes";
+    for (work, error) in [
+        ("redis.call('mset', unpack(t))", "string exceeds maximum allowed size"),
+        ("redis.acl_check_cmd('mset', unpack(t))", "string exceeds maximum allowed size"),
+        ("redis.call('mset', unpack(t, 1, 30))", no_memory),
+        ("redis.log(0, unpack(t))", no_memory),
+        ("s:gsub('.+', ('%0'):rep(300))", no_memory),
+        ("('x'):rep(300):gsub('.', s)", no_memory),
+        ("('x'):rep(300):gsub('.', {x = s})", no_memory),
+        ("s:rep(300)", no_memory),
+        ("table.concat(t)", no_memory),
+        ("string.format(('%s'):rep(300), unpack(t))", no_memory),
+        ("cjson.encode(t)", no_memory),
+        ("cjson.encode(('\\1'):rep(1e6))", no_memory),
+        ("cjson.decode('[' .. ('{},'):rep(3e5) .. '1]')", no_memory),
+        ("cmsgpack.pack(t)", no_memory),
+        ("cmsgpack.unpack('\\221\\0\\15\\0\\0' .. ('\\144'):rep(1e6))", no_memory),
+        ("struct.pack(('c0'):rep(300), unpack(t))", no_memory),
+        ("assert(loadstring(('a=1 '):rep(7e5)))", "not enough memory"),
+        ("return t", no_memory),
+        ("for i = 1, 300 do t[i] = {ok = s} end return t", no_memory),
+        ("for i = 1, 300 do t[i] = {err = s} end return t", no_memory),
+        ("for i = 1, 300 do t[i] = {big_number = s} end return t", no_memory),
+        (
+            "for i = 1, 300 do t[i] = {verbatim_string = {format = 'txt', string = s}} end return t",
+            no_memory,
+        ),
+        ("for i = 1, 300 do t[i] = redis.call('echo', s:sub(1, 6e4 - i)) end", no_memory),
+    ] {
+        let said = run(&mut machine, &format!("{many} {work}"));
+        assert!(said.contains(error), "{work}: {said:.200}");
+        let grown = peak_bytes() - before;
+        assert!(grown < 8 * LIMITS.memory_bytes, "{work}: the process has grown by {grown}");
+        assert!(machine.memory_bytes() < MIB, "{work}: {} stay", machine.memory_bytes());
+    }
+}
+
+#[test]
+fn arguments_and_the_code_count() {
+    let mut machine = Interpreter::new(Limits { memory_bytes: MIB });
+    let args = [vec![b'x'; MIB].into()];
+    let said = show(&machine.run(b"return 1", &[], &args, &mut Keys::default()).unwrap());
+    assert!(said.contains("not enough memory"), "{said}");
+    let error = machine.check("a=1 ".repeat(100_000).as_bytes()).unwrap_err();
+    assert!(error.message.contains("not enough memory"), "{error:?}");
+    machine.set_limits(LIMITS);
+    let reply = machine.run(b"return #ARGV[1]", &[], &args, &mut Keys::default());
+    assert_eq!(show(&reply.unwrap()), "1048576");
+}
+
+#[test]
+fn garbage_and_kept_scripts_leave_a_script_its_memory() {
+    let mut machine = Interpreter::new(Limits { memory_bytes: 2 * MIB });
+    for number in 0..200 {
+        let body = format!("local n = {number} {}", "n = n + 1 ".repeat(1000));
+        machine.check(body.as_bytes()).unwrap();
+    }
+    let joins =
+        "local s, piece = '', ('x'):rep(100) for _ = 1, 1000 do s = s .. piece end return #s";
+    assert_eq!(run(&mut machine, joins), "100000");
+    assert_eq!(run(&mut machine, "for i = 1, 1e5 do local t = {i} end return 1"), "1");
+}
