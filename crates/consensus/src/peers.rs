@@ -80,8 +80,9 @@ pub trait Admission {
     /// # Errors
     /// Why we refuse it; the connection is closed.
     fn met(&self, info: &NodeInfo, wall_ms: u64) -> Result<(), String>;
-    /// A peer that has proved that it knows the secret refuses us, because of `reason`.
-    fn turned_away(&self, reason: &str);
+    /// The node at the address of member `by` has proved that it knows the secret, and refuses us
+    /// because of `reason`.
+    fn turned_away(&self, by: NodeId, reason: &str);
     /// A node without a cluster asks to be added; the returned future gives the answer.
     fn add_member(
         &self,

@@ -77,7 +77,8 @@ impl Store {
 
     /// Replaces the voter `old` by the node `new` at `addr`, in one step, and returns when that is
     /// done. The old one is removed for good. The new one may wait to be added, or may already be a
-    /// learner.
+    /// learner. If `old` has lost its data and does not run, an empty node may have its name and its
+    /// address.
     ///
     /// ```
     /// # quorate::blocking::run(async {
@@ -98,7 +99,12 @@ impl Store {
     /// [`Store::timeout`]; or another [`Error`].
     pub async fn replace_member(&self, old: &str, new: &str, addr: &str) -> Result<(), Error> {
         let (leaves, comes) = (old.to_owned(), votes(new));
-        let done = move |status: &Status| comes(status) && find(status, &leaves).is_none();
+        // Under the same name, only the number tells the new member from the old one.
+        let number = find(&self.status().await?, old).map(|member| member.node);
+        let done = move |status: &Status| match find(status, &leaves) {
+            None => comes(status),
+            Some(it) => Some(it.node) != number && (comes(status) || it.wish == Wish::StaysLearner),
+        };
         self.add(new, addr, Place::Of(old.to_owned()), Box::new(done)).await
     }
 

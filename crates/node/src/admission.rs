@@ -14,7 +14,9 @@ use crate::driver::Driver;
 use crate::health::gossip::HealthReport;
 use crate::membership::formats::check_format;
 use crate::membership::handshake::Decision;
-use crate::outcome::{ENDING, IN_NO_CLUSTER, Outcome, REMOVED, parse_refusal, refused};
+use crate::outcome::{
+    ANOTHER_MEMBER, ENDING, IN_NO_CLUSTER, NOT_THAT_NODE, Outcome, REMOVED, parse_refusal, refused,
+};
 
 /// Answers handshakes for a node.
 pub(crate) struct PeerAdmission(pub(crate) Weak<RefCell<Driver>>);
@@ -89,10 +91,17 @@ impl Admission for PeerAdmission {
         Ok(())
     }
 
-    fn turned_away(&self, reason: &str) {
+    fn turned_away(&self, by: NodeId, reason: &str) {
         let Some(driver) = self.0.upgrade() else { return };
         let driver = &mut *driver.borrow_mut();
-        driver.replica.turned_away = Some((reason.to_owned(), driver.local.now()));
+        let is_another_node = reason == NOT_THAT_NODE || reason.starts_with(ANOTHER_MEMBER);
+        let trouble = match driver.replica.members().get(by).filter(|_| is_another_node) {
+            Some(member) => {
+                format!("no leader is known; another node answers at {}'s address", member.name)
+            }
+            None => format!("another member refuses this node: {reason}"),
+        };
+        driver.replica.turned_away = Some((trouble, driver.local.now()));
         if reason == REMOVED {
             driver.registration.was_removed(&mut driver.local);
         }

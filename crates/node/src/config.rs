@@ -40,7 +40,7 @@ pub use JoinMode as Entrance;
 /// A node's settings. Later versions have more of them: begin with [`Config::new`].
 #[derive(Clone, Debug)]
 pub struct Config {
-    /// Its name; never given to another node of the cluster, not even after it has left.
+    /// Its name. Another node of the cluster gets it only by replacing this one.
     pub id: String,
     /// The directory for all durable data.
     pub data_dir: PathBuf,
@@ -57,6 +57,9 @@ pub struct Config {
     pub seeds: Vec<String>,
     /// When it is added, it stays a learner: it serves reads and never votes.
     pub learner: bool,
+    /// If its data directory is empty, and the cluster has a member with its name and peer address
+    /// that does not run, it takes that member's place when it joins.
+    pub replace_lost: bool,
     /// With the server's password, the user `default` has all rights on this node, whatever ACL
     /// SETUSER has changed. For administrators who have locked themselves out.
     pub unlock: bool,
@@ -145,6 +148,7 @@ impl Config {
             entrance: JoinMode::Wait,
             seeds: Vec::new(),
             learner: false,
+            replace_lost: false,
             unlock: false,
             formats: FORMATS,
             secret: Secret::default(),

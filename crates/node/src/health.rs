@@ -1,12 +1,14 @@
-//! The health of this node and of the other members: clocks, disks and links.
+//! The health of this node and of the other members: clocks, disks, links and splits.
 
 pub(crate) mod disk;
 pub(crate) mod failure_detector;
 pub(crate) mod gossip;
+pub(crate) mod split;
 
 use crate::health::disk::DiskWatch;
 use crate::health::failure_detector::FailureDetector;
 use crate::health::gossip::Gossip;
+use crate::health::split::Split;
 
 /// See the module.
 #[derive(Debug, Default)]
@@ -14,4 +16,5 @@ pub(crate) struct Health {
     pub(crate) gossip: Gossip,
     pub(crate) disk: DiskWatch,
     pub(crate) detector: FailureDetector,
+    pub(crate) split: Split,
 }

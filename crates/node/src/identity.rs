@@ -99,7 +99,7 @@ pub enum IdentityError {
     /// The identity file is damaged.
     #[error(
         "{dir}/identity is damaged ({what}); this node can't know who it is: move the directory \
-         away and let the node join again under a new id"
+         away, start the node again, and let it take its old place (`quorate member replace`)"
     )]
     Damaged {
         /// The directory.
@@ -135,7 +135,7 @@ pub enum IdentityError {
     /// It belongs to another node.
     #[error(
         "data directory {dir} belongs to node {found:?}, not to {asked:?}; a node keeps its name \
-         for life"
+         for life: start it under that name, or give the new node an empty directory"
     )]
     OtherName {
         /// The directory.
@@ -250,7 +250,8 @@ pub fn look(disk: &dyn Disk, dir: &Path) -> Option<Identity> {
     bytes.starts_with(MAGIC).then(|| Identity::decode(bytes).ok()).flatten()
 }
 
-/// Locks `dir` and reads its identity. A new or empty directory gets one with `name`.
+/// Locks `dir` and reads its identity. A new or empty directory gets one with `name`. So does one
+/// whose node has only waited for a cluster so far.
 ///
 /// # Errors
 /// [`IdentityError`].
@@ -285,11 +286,13 @@ pub fn open(
         io::ErrorKind::WouldBlock => IdentityError::Locked { dir: text.clone() },
         _ => failed(source),
     })?;
-    if !known {
+    let begin = || {
         let instance = rng.next_u64() | 1;
         let identity = Identity { name: name.to_owned(), instance, engine, ..Identity::default() };
-        identity.save(disk, dir).map_err(failed)?;
-        return Ok((identity, lock));
+        identity.save(disk, dir).map_err(failed).map(|()| identity)
+    };
+    if !known {
+        return Ok((begin()?, lock));
     }
     let bytes = read_file(disk, &dir.join(FILE)).map_err(failed)?;
     if !bytes.starts_with(MAGIC) && has_log {
@@ -311,6 +314,11 @@ pub fn open(
         };
         IdentityError::Damaged { dir: text.clone(), what }
     })?;
+    // It has promised nothing. The new instance keeps it from being taken for the old name.
+    let has_only_waited = identity.cluster.0 == 0 && identity.pledge.0 == 0 && !identity.removed;
+    if has_only_waited && (identity.name != name || identity.engine != engine) {
+        return Ok((begin()?, lock));
+    }
     if identity.name != name {
         let (found, asked) = (identity.name, name.to_owned());
         return Err(IdentityError::OtherName { dir: text, found, asked });

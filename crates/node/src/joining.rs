@@ -1,12 +1,15 @@
-//! Tasks that ask to be added to a cluster, and look for members that have moved.
+//! Tasks that ask to be added to a cluster, and look for members that have moved and for other
+//! clusters.
 
 use std::collections::VecDeque;
 use std::time::Duration;
 
-use quorate_consensus::peers::{DialError, Purpose, all_addrs};
+use quorate_consensus::peers::{DialError, Hello, NodeInfo, Purpose, all_addrs, dial};
 
+use crate::driver::Driver;
+use crate::membership::joins::OF_ITS_NAME;
 use crate::node::Node;
-use crate::outcome::{NAMES_ARE_FOR_LIFE, REMOVED};
+use crate::outcome::{NAME_IS_TAKEN, NAMES_ARE_FOR_LIFE, REMOVED};
 
 /// The pause between two attempts to join.
 const JOIN_PAUSE: Duration = Duration::from_millis(300);
@@ -18,7 +21,12 @@ const SEEK_PAUSE_MAX: Duration = Duration::from_secs(8);
 
 /// Asks the node at `addr` to add this one. A node that has missed its removal learns of it here.
 pub(crate) async fn ask_to_be_added(node: &Node, addr: &str) -> Result<(), DialError> {
-    let asked = node.peers.ask(addr, Purpose::Join).await;
+    let mut asked = node.peers.ask(addr, Purpose::Join).await.map(drop);
+    if matches!(&asked, Err(DialError::Refused(reason)) if reason.starts_with(NAME_IS_TAKEN))
+        && node.with(|driver| driver.local.config.replace_lost)
+    {
+        asked = ask_for_own_place(node, addr).await;
+    }
     match &asked {
         Err(DialError::Refused(reason)) if reason == REMOVED => {
             node.with(|driver| driver.registration.was_removed(&mut driver.local));
@@ -27,9 +35,19 @@ pub(crate) async fn ask_to_be_added(node: &Node, addr: &str) -> Result<(), DialE
         Err(DialError::Refused(reason)) if reason.contains(NAMES_ARE_FOR_LIFE) => {
             node.driver.borrow_mut().stop(format!("{addr} does not add it: {reason}"));
         }
-        Err(_) | Ok(_) => {}
+        Err(_) | Ok(()) => {}
     }
-    asked.map(|_| ())
+    asked
+}
+
+/// Asks for the place of the member that has this node's name. This is never the first request,
+/// because a leader of an earlier version would refuse it even if the name is new.
+async fn ask_for_own_place(node: &Node, addr: &str) -> Result<(), DialError> {
+    let (env, secret, info) = node.with(|Driver { local, replica, .. }| {
+        (local.env.clone(), local.config.secret.clone(), local.info(replica))
+    });
+    let hello = Hello::to_anyone(NodeInfo { replaces: OF_ITS_NAME, ..info }, Purpose::Join);
+    dial(&env, &secret, addr, hello).await.map(drop)
 }
 
 /// Asks until a member has added this node.
@@ -72,8 +90,8 @@ pub(crate) async fn join(node: Node) {
     }
 }
 
-/// Looks at the seeds for members that have moved. All of them may have restarted with new
-/// addresses at once.
+/// Looks at the seeds for members that have moved: all of them may have restarted with new
+/// addresses at once. And for other clusters, until every seed is known to be in this one.
 pub(crate) async fn seek(node: Node) {
     let (env, seeds) = {
         let driver = node.driver.borrow();
@@ -82,27 +100,57 @@ pub(crate) async fn seek(node: Node) {
     if seeds.is_empty() {
         return;
     }
-    let mut pause = SEEK_PAUSE_MIN;
+    let (mut pause, mut all_are_ours) = (SEEK_PAUSE_MIN, false);
+    // A node that is alone serves nobody before it has looked.
+    if node.with(|driver| driver.replica.closed_to_clients.is_some()) {
+        all_are_ours = look_at(&node, &all_addrs(&env, &seeds).await).await;
+    }
     loop {
         env.clock.sleep(pause).await;
         if node.driver.borrow().replica.stopped.is_some() {
             return;
         }
-        if !node.with(|driver| driver.membership.addresses.misses_members(&driver.replica)) {
+        let has_reason = node.with(|Driver { replica, membership, health, .. }| {
+            let is_members = |seed: &String| replica.members().find(seed).is_some();
+            let may_be_split = !all_are_ours && !seeds.iter().all(is_members);
+            membership.addresses.misses_members(replica)
+                || health.split.needs_a_look(replica)
+                || (replica.group.is_some() && may_be_split)
+        });
+        if !has_reason {
             pause = SEEK_PAUSE_MIN;
             continue;
         }
-        for addr in &all_addrs(&env, &seeds).await {
-            let Ok(welcome) = node.peers.ask(addr, Purpose::Probe).await else { continue };
-            node.with(|driver| {
-                driver.membership.addresses.found(&driver.local, &driver.replica, &welcome.info);
-            });
-            if node.driver.borrow().replica.leader().is_none() {
-                // That member tells the leader our address; without a leader we ask again. We may
-                // also learn here that we were removed, if all members that we knew have gone.
-                drop(ask_to_be_added(&node, addr).await);
-            }
-        }
+        all_are_ours = look_at(&node, &all_addrs(&env, &seeds).await).await;
         pause = (pause * 2).min(SEEK_PAUSE_MAX);
     }
+}
+
+/// Asks who is at each of `addrs`. True if all of them are in this node's cluster.
+async fn look_at(node: &Node, addrs: &[String]) -> bool {
+    let mut all_are_ours = true;
+    for addr in addrs {
+        let Ok(welcome) = node.peers.ask(addr, Purpose::Probe).await else {
+            node.with(|driver| driver.health.split.was_silent(&driver.replica, addr));
+            all_are_ours = false;
+            continue;
+        };
+        let is_lost = node.with(|Driver { local, replica, membership, health, .. }| {
+            all_are_ours &= welcome.info.cluster == local.identity.cluster;
+            health.split.answered(local, addr, &welcome.info);
+            health.split.update_replica(local, replica);
+            membership.addresses.found(local, replica, &welcome.info);
+            replica.leader().is_none() && membership.addresses.misses_members(replica)
+        });
+        if is_lost {
+            // That member tells the leader our address; without a leader we ask again. We may
+            // also learn here that we were removed, if all members that we knew have gone.
+            drop(ask_to_be_added(node, addr).await);
+        }
+    }
+    node.with(|Driver { local, replica, health, .. }| {
+        health.split.looked_at(addrs);
+        health.split.update_replica(local, replica);
+    });
+    all_are_ours
 }

@@ -20,7 +20,7 @@ use quorate_replica::observer::Observer;
 use quorate_replica::snapshots::{self, Loading, Measured, Restored};
 use quorate_replica::{ApplyError, Lanes, Machine, Replica, Start, fit_log, format};
 
-use crate::config::{Config, ENGINE_DIR, GROUP};
+use crate::config::{Config, ENGINE_DIR, GROUP, factory_of};
 use crate::directory;
 use crate::driver::Driver;
 use crate::events::Events;
@@ -174,6 +174,7 @@ pub(crate) fn build(
     driver.replica.observer = observer;
     driver.membership.doubt_departures(&driver.replica, driver.replica.found_term());
     enter(&mut driver.local, &mut driver.replica, &mut driver.membership.addresses)?;
+    driver.health.split.begin(&driver.local, &mut driver.replica);
     Ok(driver)
 }
 
@@ -380,7 +381,12 @@ pub fn clear_away(env: &Env, dir: &Path, identity: &Identity) -> Result<(), Star
 pub fn clear_engine(env: &Env, config: &Config) -> Result<(), StartError> {
     let engine = config.data_dir.join(ENGINE_DIR);
     if env.disk.exists(&engine)? {
-        let cleared = config.cellar.clear(&engine);
+        // A node that has never been a member may have been started with the other engine before.
+        let cleared = if config.keeps_on_disk() {
+            config.cellar.clear(&engine)
+        } else {
+            factory_of(EngineKind::Disk).clear(&engine)
+        };
         cleared.map_err(|error| StartError::Snapshot(error.to_string()))?;
     }
     Ok(())

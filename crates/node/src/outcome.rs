@@ -22,6 +22,16 @@ pub(crate) const REMOVED: &str = "this node was removed from the cluster";
 /// Part of the answer to a node that has the name of a former member.
 pub(crate) const NAMES_ARE_FOR_LIFE: &str = "names are never given twice";
 
+/// The beginning of the answer to a node that has the name of a present member.
+pub(crate) const NAME_IS_TAKEN: &str = "a member is called";
+
+/// The answer of a node without a cluster to a member that looks for another one at its address.
+pub(crate) const NOT_THAT_NODE: &str =
+    "this node is in no cluster yet, and is not the node you look for";
+
+/// The beginning of the same answer from a member.
+pub(crate) const ANOTHER_MEMBER: &str = "this is node";
+
 pub(crate) const ENDING: &str = "this node is shutting down";
 
 /// The answer of a node without a cluster to a request to join.

@@ -18,6 +18,7 @@ use crate::identity::Identity;
 use crate::local::LocalNode;
 use crate::mailbox::{Finished, ResultSender};
 use crate::membership::addresses::AddressBook;
+use crate::outcome::NOT_THAT_NODE;
 use crate::start::start_group;
 
 /// After a failure (a full disk) the next attempt waits.
@@ -71,9 +72,7 @@ impl Registration {
         hello: &Hello,
     ) -> Result<Registered, String> {
         if hello.to_instance != local.identity.instance || hello.to.0 == 0 {
-            return Err(
-                "this node is in no cluster yet, and is not the node you look for".to_owned()
-            );
+            return Err(NOT_THAT_NODE.to_owned());
         }
         self.check_pledge(local, hello.info.cluster)?;
         if hello.to <= local.identity.lost_node {

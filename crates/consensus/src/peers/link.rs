@@ -149,7 +149,7 @@ async fn dial_once(link: &Link, parts: &Parts) -> Result<Box<dyn Stream>, DialEr
     let dialled =
         dial(&parts.env, &parts.secret, &link.to.addr, hello).await.inspect_err(|error| {
             if let DialError::Refused(reason) = error {
-                parts.admission.turned_away(reason);
+                parts.admission.turned_away(link.to.node, reason);
             }
         })?;
     // Each member has two links; one warning is enough.

@@ -72,7 +72,7 @@ impl Admission for Open {
     fn met(&self, _: &NodeInfo, _: u64) -> Result<(), String> {
         Ok(())
     }
-    fn turned_away(&self, _: &str) {}
+    fn turned_away(&self, _: NodeId, _: &str) {}
     fn add_member(&self, _: NodeInfo) -> Pin<Box<dyn Future<Output = Result<(), String>>>> {
         Box::pin(std::future::ready(Ok(())))
     }

@@ -88,6 +88,7 @@ impl Driver {
         );
         self.membership.tend_members(&self.local, &mut self.replica, &self.health.gossip);
         self.health.detector.check_members(&self.local, &self.replica, &mut self.events);
+        self.health.split.update_replica(&self.local, &mut self.replica);
         self.channels.tend_messages(&self.replica);
         self.events.tend_readers(&self.local);
         self.health.disk.watch_disk(

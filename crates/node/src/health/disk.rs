@@ -78,7 +78,9 @@ impl DiskWatch {
     pub(crate) fn disk_trouble(&self, replica: &Replica) -> Option<String> {
         let delay = self.worst_disk_delay(replica);
         if delay >= HAD_NO_ROOM {
-            return Some("the disk is full, or was a moment ago".to_owned());
+            return Some(
+                "the disk is full or too small for more data, or was a moment ago".to_owned(),
+            );
         }
         let text = || format!("a write of the log takes up to {} ms", delay.as_millis());
         (delay >= SLOW).then(text)

@@ -6,7 +6,7 @@ use quorate_replica::Replica;
 use crate::local::LocalNode;
 use crate::membership::Membership;
 use crate::membership::formats::check_format;
-use crate::outcome::REMOVED;
+use crate::outcome::{ANOTHER_MEMBER, REMOVED};
 use crate::registration::{Registered, Registration};
 
 /// The decision about a peer that is not refused.
@@ -47,7 +47,7 @@ impl Membership {
             return Err(REMOVED.to_owned());
         }
         if hello.to != replica.node() {
-            return Err(format!("this is node {}, not {}", replica.node(), hello.to));
+            return Err(format!("{ANOTHER_MEMBER} {}, not {}", replica.node(), hello.to));
         }
         let member = replica.members().get(info.node);
         if member.is_some_and(|member| member.instance != info.instance) {
@@ -78,8 +78,8 @@ impl Membership {
         match seen {
             Some(seen) if info.last.0 < seen.matched && !info.in_doubt => Err(format!(
                 "node {} has acknowledged entries up to {}, but its log ends at {}: its disk has \
-                 gone back. Remove it and let it join again under a new id",
-                info.node, seen.matched, info.last.0
+                 gone back. Empty its data directory, start it, and run: quorate member replace {}",
+                info.node, seen.matched, info.last.0, info.name
             )),
             _ => {
                 if self.processes.let_in(info) {

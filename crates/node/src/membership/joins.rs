@@ -12,7 +12,11 @@ use crate::local::LocalNode;
 use crate::membership::Membership;
 use crate::membership::addresses::member_of;
 use crate::membership::formats::check_format;
-use crate::outcome::{NAMES_ARE_FOR_LIFE, Outcome, REMOVED, give, refused};
+use crate::outcome::{NAME_IS_TAKEN, NAMES_ARE_FOR_LIFE, Outcome, REMOVED, give, refused};
+
+/// As the member to be replaced: the one with the name and the address of the node that asks. A
+/// node with an empty directory does not know that member's number.
+pub(crate) const OF_ITS_NAME: NodeId = NodeId(u64::MAX);
 
 impl Membership {
     /// The node that `info` describes asks to be added.
@@ -27,7 +31,12 @@ impl Membership {
             return give(asker, refused(why));
         }
         let members = replica.members();
-        if let Some((node, member)) = members.by_name(&info.name) {
+        let namesake = members.by_name(&info.name);
+        // The directory of a member that was replaced under its name may turn up again.
+        let has_left = members.has_left(info.node) || members.has_left(info.lost_node);
+        if let Some((node, member)) =
+            namesake.filter(|(_, member)| member.instance == info.instance || !has_left)
+        {
             let same = member.instance == info.instance;
             // A copy of its directory, which may be damaged since it was made while the node was
             // running.
@@ -39,7 +48,7 @@ impl Membership {
                 let wish = member.wish;
                 return self.replace(replica, node, info, wish, asker);
             }
-            if same && info.replaces.0 != 0 {
+            if same && info.replaces.0 != 0 && info.replaces != OF_ITS_NAME {
                 return self.name_successor(replica, node, info, asker);
             }
             // It asks again because the first answer was lost, or because it has a new address.
@@ -49,12 +58,15 @@ impl Membership {
                 }
                 return give(asker, Ok(AdminReply::Done));
             }
-            let text =
-                format!("a member is called {:?} already; give the new node another id", info.name);
-            return give(asker, refused(text));
+            let wish = member.wish;
+            return match self.check_takeover(replica, (node, member), info) {
+                Ok(()) => self.replace(replica, node, info, wish, asker),
+                Err(outcome) => give(asker, outcome),
+            };
         }
         // It has lost its log and wants to come back, but has missed its removal.
-        if members.name_was_used(&info.name) && members.has_left(info.lost_node) {
+        let is_known = namesake.is_some() || members.name_was_used(&info.name);
+        if is_known && members.has_left(info.lost_node) {
             return give(asker, refused(REMOVED));
         }
         // A former member is looking for us. It must not stop while its vote may be needed.
@@ -72,12 +84,14 @@ impl Membership {
             );
             return give(asker, refused(text));
         }
-        if let Some((_, member)) =
-            members.iter().find(|(_, member)| member.peer_addr == info.peer_addr)
-        {
+        let has_its_address = |(node, it): &(NodeId, &Member)| {
+            *node != info.replaces && it.peer_addr == info.peer_addr
+        };
+        if let Some((_, member)) = members.iter().find(has_its_address) {
+            let (name, addr) = (&member.name, &info.peer_addr);
             let text = format!(
-                "member {:?} has the address {}; remove it first, or give the new node its own",
-                member.name, info.peer_addr
+                "member {name:?} has the address {addr}; give the new node its own, or let it take \
+                 that member's place: quorate member replace {name}"
             );
             return give(asker, refused(text));
         }
@@ -95,6 +109,41 @@ impl Membership {
             &Change { steps: vec![MemberChange::AddLearner(node)], context },
             asker,
         );
+    }
+
+    /// Checks that the node which `info` describes may take the place of the member of its name,
+    /// which has another data directory.
+    fn check_takeover(
+        &self,
+        replica: &Replica,
+        (old, member): (NodeId, &Member),
+        info: &NodeInfo,
+    ) -> Result<(), Outcome> {
+        let name = &member.name;
+        let is_at_its_address =
+            self.addresses.peer_addr(replica, old).is_some_and(|addr| addr == info.peer_addr);
+        let is_wanted = info.replaces == old || (info.replaces == OF_ITS_NAME && is_at_its_address);
+        if !is_wanted || info.cluster.0 != 0 {
+            let addr = if is_at_its_address { "" } else { &info.peer_addr };
+            let command = format!("quorate member replace {name} {addr}");
+            return Err(refused(format!(
+                "{NAME_IS_TAKEN} {name:?} already; give the new node another id. If that member \
+                 has lost its data, let the new node take its place: {}",
+                command.trim_end()
+            )));
+        }
+        // Two machines may have been given the same settings by mistake.
+        let runs = old == replica.node()
+            || replica.is_reachable(old)
+            || self.processes.check_duplicate(old, info).is_err();
+        if runs {
+            return Err(Err(Error::not_applied(format!(
+                "member {name} is still running at {}; stop it first, or give the new node another \
+                 id",
+                member.peer_addr
+            ))));
+        }
+        check_no_successor(replica, old, member).map_err(refused)
     }
 
     /// Makes `node`, which is a member already, the successor of `info.replaces`.
@@ -122,7 +171,11 @@ impl Membership {
         }
         let name = &row.name;
         if node == old {
-            return give(asker, refused(format!("{name} can't take its own place")));
+            let text = format!(
+                "{name} can't take its own place: it is a member and has its data directory. Give \
+                 the address of a new node that waits"
+            );
+            return give(asker, refused(text));
         }
         if replica.machine.configuration().is_voter(node) {
             let gone = members.get(old).map_or("the other", |member| member.name.as_str());
@@ -142,7 +195,8 @@ impl Membership {
         }
     }
 
-    /// A member that has lost part of its log comes back under a new number, without a vote.
+    /// A member that has lost its log, or a part of it, comes back under a new number, without a
+    /// vote. Under the old number it could vote twice in a term.
     fn replace(
         &mut self,
         replica: &mut Replica,
@@ -205,10 +259,15 @@ fn wish_of(replica: &Replica, info: &NodeInfo) -> Result<Wish, String> {
             "{name} has no vote that another could take over; remove it and add the new one"
         ));
     }
-    match members.iter().find(|(_, successor)| successor.wish == Wish::Replaces(old)) {
+    check_no_successor(replica, old, member).map(|()| Wish::Replaces(old))
+}
+
+/// Two successors of one member would both get a vote.
+fn check_no_successor(replica: &Replica, old: NodeId, member: &Member) -> Result<(), String> {
+    match replica.members().iter().find(|(_, successor)| successor.wish == Wish::Replaces(old)) {
         Some((_, successor)) => {
             Err(format!("{} is about to take the place of {} already", successor.name, member.name))
         }
-        None => Ok(Wish::Replaces(old)),
+        None => Ok(()),
     }
 }

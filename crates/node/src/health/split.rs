@@ -1,0 +1,154 @@
+//! Splits: nodes that were meant to be one cluster, and are several.
+//!
+//! A data directory that has founded a cluster stays in it, whatever the settings say later. If
+//! that has happened on several machines, each would grant the same lock. So a member reports other
+//! clusters at its seeds. And it serves no client while it is the only member, and
+//!
+//! - it expects more founders, and has never had another member. It need not meet the others for
+//!   this: they may be cut off.
+//! - or it has met another cluster at a seed, or has not looked there yet.
+//!
+//! A member that was left alone by removals or by a recovery serves, because its operator has
+//! decided so. It still adds nodes that ask, which is how a restored cluster gets its members.
+
+use std::collections::BTreeMap;
+
+use quorate_consensus::peers::{ClusterId, NodeInfo};
+use quorate_replica::Replica;
+
+use crate::config::JoinMode;
+use crate::local::LocalNode;
+
+/// How many nodes of other clusters a message names. A name may stand for many addresses.
+const NAMED_MAX: usize = 4;
+
+const WAY_OUT: &str = "Keep the nodes of one cluster. Stop all others, empty their data \
+    directories and start them again: they join it. If this node is meant to be alone, start it \
+    without the settings bootstrap-expect, peers and join";
+
+/// Why the only member of a cluster serves no client.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Cause {
+    /// It was told to expect this many founders.
+    Expects(usize),
+    OtherCluster,
+    NotLookedYet,
+}
+
+/// What this node has found at its seeds.
+#[derive(Debug, Default)]
+pub(crate) struct Split {
+    /// The cluster and the name of the nodes that are in other clusters, by address.
+    others: BTreeMap<String, (ClusterId, String)>,
+    /// The node was started alone, and has not looked at its seeds since.
+    must_look: bool,
+    cause: Option<Cause>,
+    is_cause_logged: bool,
+}
+
+/// True when this node is the only member of its cluster. While it replays its log, its table may
+/// say so although another node leads.
+fn is_alone(replica: &Replica) -> bool {
+    let (members, own) = (replica.members(), replica.node());
+    members.len() == 1 && members.get(own).is_some() && replica.leader().is_none_or(|it| it == own)
+}
+
+impl Split {
+    /// The node that `info` describes has answered at the seed `addr`.
+    pub(crate) fn answered(&mut self, local: &LocalNode, addr: &str, info: &NodeInfo) {
+        let own = local.identity.cluster;
+        if info.cluster.0 == 0 || info.cluster == own {
+            self.others.remove(addr);
+            return;
+        }
+        let other = (info.cluster, info.name.clone());
+        if self.others.insert(addr.to_owned(), other.clone()) != Some(other) {
+            tracing::warn!(
+                addr, node = info.name, cluster = %info.cluster, own_cluster = %own,
+                "a peer is in another cluster, and shares no data with this node. {WAY_OUT}"
+            );
+        }
+    }
+
+    /// Nobody has answered at the seed `addr`. A node that is alone remembers what was there: the
+    /// other cluster may only be cut off, and go on.
+    pub(crate) fn was_silent(&mut self, replica: &Replica, addr: &str) {
+        if !is_alone(replica) {
+            self.others.remove(addr);
+        }
+    }
+
+    /// The node has looked at all of `addrs`, which are its seeds at present.
+    pub(crate) fn looked_at(&mut self, addrs: &[String]) {
+        self.others.retain(|addr, _| addrs.contains(addr));
+        self.must_look = false;
+    }
+
+    /// True while findings must be kept up to date, or the service of clients depends on them.
+    pub(crate) fn needs_a_look(&self, replica: &Replica) -> bool {
+        !self.others.is_empty() || is_alone(replica)
+    }
+
+    /// The nodes of other clusters, as a sentence.
+    pub(crate) fn other_clusters(&self) -> Option<String> {
+        let describe = |(addr, (cluster, name)): (&String, &(ClusterId, String))| {
+            format!("{name} at {addr} is in cluster {cluster}")
+        };
+        let named: Vec<_> = self.others.iter().take(NAMED_MAX).map(describe).collect();
+        (!named.is_empty()).then(|| named.join(", "))
+    }
+
+    fn cause(&self, local: &LocalNode, replica: &Replica) -> Option<Cause> {
+        match local.config.entrance {
+            _ if !is_alone(replica) => None,
+            JoinMode::Expect(nodes @ 2..) if !replica.members().has_leavers() => {
+                Some(Cause::Expects(nodes))
+            }
+            _ if !self.others.is_empty() => Some(Cause::OtherCluster),
+            _ if self.must_look => Some(Cause::NotLookedYet),
+            _ => None,
+        }
+    }
+
+    /// Must be called before the first client is let in.
+    pub(crate) fn begin(&mut self, local: &LocalNode, replica: &mut Replica) {
+        self.must_look = is_alone(replica) && !local.config.all_seeds().is_empty();
+        self.update_replica(local, replica);
+    }
+
+    /// Decides whether the replica serves clients: on each tick, and after each finding.
+    pub(crate) fn update_replica(&mut self, local: &LocalNode, replica: &mut Replica) {
+        let cause = self.cause(local, replica);
+        if cause != self.cause {
+            if std::mem::take(&mut self.is_cause_logged) && cause.is_none() {
+                tracing::info!("this node serves clients again");
+            }
+            self.cause = cause;
+            replica.closed_to_clients = cause.map(explain);
+        }
+        // Only a leader knows that its table is the last one.
+        if let Some(cause @ (Cause::Expects(_) | Cause::OtherCluster)) = cause
+            && replica.is_leading()
+            && !std::mem::replace(&mut self.is_cause_logged, true)
+        {
+            tracing::warn!("not ready: {}", explain(cause));
+        }
+    }
+}
+
+/// The word "majority" makes the Redis front-end answer CLUSTERDOWN: an immediate retry is useless.
+fn explain(cause: Cause) -> String {
+    match cause {
+        Cause::Expects(nodes) => format!(
+            "this node is alone, which is no majority of the {nodes} nodes that it was told to \
+             expect: its data directory has a cluster of its own. {WAY_OUT}"
+        ),
+        Cause::OtherCluster => format!(
+            "this node is alone and a peer is in another cluster, so it is no majority of the \
+             nodes that were meant to be one. {WAY_OUT}"
+        ),
+        Cause::NotLookedYet => {
+            "this node is alone, and is looking whether its peers are in another cluster".to_owned()
+        }
+    }
+}
