@@ -1,4 +1,4 @@
-//! Data directories and ports that can't be had: an error, exit code 1, and nothing touched.
+//! Data directories and ports that can't be had: an error, and nothing touched.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -124,10 +124,28 @@ fn a_second_start_resumes() {
     let mut node = Node::start(&data, &["--bootstrap"]);
     assert_eq!(node.ask("SET k v"), "+OK");
     assert_eq!(node.process.terminate(), Some(0), "{}", node.process.text());
-    // How a node comes in does not matter any more; what it is called does.
+    // How a node comes in does not matter any more.
     let node = Node::start(&data, &["--join", "127.0.0.1:1"]);
     assert_eq!(node.ask("GET k"), "v");
-    drop(node);
-    let ended = refused("n2", "127.0.0.1:0", &data);
-    assert!(ended.err.contains("belongs to node \"n1\""), "{}", ended.err);
+}
+
+/// systemd starts a node again after exit code 1, but not after 2.
+#[test]
+fn settings_that_contradict_the_files_end_with_the_code_for_wrong_settings() {
+    let dir = tempfile::tempdir().unwrap();
+    let data = dir.path().join("n1");
+    let mut node = Node::start(&data, &["--bootstrap"]);
+    assert_eq!(node.process.terminate(), Some(0), "{}", node.process.text());
+    let before = content(&data);
+    for (args, why) in [
+        (&["--id", "n2"][..], "belongs to node \"n1\""),
+        (&["--engine", "disk"], "was made with the memory engine"),
+        (&["--tls-cert", "no.pem", "--tls-key", "no.key"], "no.pem"),
+    ] {
+        let mut command = quorate();
+        command.args(["serve", "--listen", "127.0.0.1:0", "--data-dir"]).arg(&data).args(args);
+        let ended = run_command(&mut command);
+        assert!(ended.code == Some(2) && ended.err.contains(why), "{ended:?}");
+        assert_eq!(content(&data), before);
+    }
 }

@@ -8,6 +8,7 @@ use std::io::{self, BufReader, IsTerminal as _, Read, Write};
 use std::path::{Path, PathBuf};
 
 use quorate::NodeConfig;
+use quorate_env::mux::Protocol;
 use quorate_env::real::Executor;
 use quorate_offline::backup::{self, Checked, RestoreError, Verified};
 use serde_json::Value;
@@ -16,10 +17,11 @@ use self::download::Source;
 use crate::failure::Failure;
 use crate::flags::table::CommandTable;
 use crate::flags::{BACKUP_CREATE, BACKUP_RESTORE, BACKUP_VERIFY};
+use crate::http::Server;
 use crate::layers::{Layer, Layers};
 use crate::login::Login;
 use crate::progress::{Progress, Unit};
-use crate::{moment, path, settings, tls};
+use crate::{advice, moment, path, settings, tls, tool};
 
 /// Standard input or output.
 const STANDARD: &str = "-";
@@ -55,19 +57,16 @@ fn within(path: &Path, error: &io::Error) -> Failure {
 /// # Errors
 /// There is no backup.
 pub(crate) fn create(flags: Layer, out: &mut dyn Write) -> Result<(), Failure> {
-    let layers = layers(BACKUP_CREATE, flags)?;
+    let layers = tool::layers(BACKUP_CREATE, flags, Protocol::Http)?;
     let json = wants_json(&layers)?;
     let target = file(&layers)?;
-    let addr = layers.require("addr", settings::other_node, "say whom to ask")?;
+    let addrs = tool::addrs(&layers)?;
     let stale = layers
         .parse("stale", |text| settings::choice(text, &[("true", true), ("false", false)]))?;
-    let source = Source {
-        net: tls::env(&layers)?.net,
-        addr,
-        login: Login::of(&layers)?,
-        stale: stale.unwrap_or(false),
-    };
-    let executor = Executor::new()?;
+    let (env, executor) = (tls::env(&layers)?, Executor::new()?);
+    let server = executor.run(Server::first_of(&env, &addrs, Login::of(&layers)?));
+    let Server { addr, login } = server.map_err(advice::on_asking)?;
+    let source = Source { net: env.net, addr, login, stale: stale.unwrap_or(false) };
     let fetch = |sink: &mut dyn Write| {
         let mut progress = Progress::new();
         let fetching = source.fetch(sink, &mut progress);
@@ -245,6 +244,7 @@ pub(crate) fn restore(flags: Layer, out: &mut dyn Write) -> Result<(), Failure> 
     let restored = executor.run(restoring);
     drop(progress);
     let restored = restored.map_err(|error| unusable(&name, &error))?;
+    let steps = next_steps(&dir, &id, config.cellar.kind().name());
     let mut all = vec![
         ("data_dir", Value::from(dir)),
         ("id", id.into()),
@@ -253,5 +253,21 @@ pub(crate) fn restore(flags: Layer, out: &mut dyn Write) -> Result<(), Failure> 
         ("new_index", restored.index.0.into()),
     ];
     all.extend(facts(&restored.verified));
-    show(&all, json, out)
+    show(&all, json, out)?;
+    if !json {
+        write!(out, "{steps}")?;
+    }
+    Ok(())
+}
+
+/// What to do after a restore. Users of etcd would restore on every machine.
+fn next_steps(dir: &str, id: &str, engine: &str) -> String {
+    format!(
+        "\nRestored: a new cluster of one member. Do not restore on other machines: each would be a \
+         cluster of its own.\n\
+         1. Start this node: quorate serve --data-dir {dir} --id {id} --engine {engine}, with its \
+         other settings.\n\
+         2. Start the other nodes with empty data directories, and with --join and this node's \
+         address, or with --bootstrap-expect and --peers as usual. They fetch the data from it.\n"
+    )
 }

@@ -1,13 +1,15 @@
 //! The command line: clap's commands are built from the flag tables, and the given flags become a
 //! layer.
 
+use std::ffi::OsString;
+
 use clap::builder::PossibleValuesParser;
-use clap::error::ErrorKind;
+use clap::error::{ContextKind, ContextValue, ErrorKind};
 use clap::{Arg, ArgAction, ArgMatches, Command, ValueHint};
 
 use crate::flags::table::{CommandTable, Flag, Offer, ValueKind};
-use crate::flags::{COMMANDS, GROUPS};
-use crate::layers::{Layer, Source};
+use crate::flags::{COMMANDS, GROUPS, foreign};
+use crate::layers::{Layer, Source, truth};
 
 /// What the user wants.
 #[derive(Debug)]
@@ -73,25 +75,38 @@ fn group(name: &'static str) -> Command {
 }
 
 fn subcommand(name: &'static str, table: &'static CommandTable, purpose: Use) -> Command {
-    let command = Command::new(name).about(table.about).after_help(table.after);
+    let command = Command::new(name).about(table.about).after_long_help(table.after);
     table.families.iter().fold(command, |command, family| {
-        let arg = |flag| offered(flag, arg(table, flag), purpose).help_heading(family.heading);
+        let arg = |flag: &'static Flag| {
+            // clap has headings of its own for words and for `--help`, and would show them twice.
+            let has_heading = flag.kind != ValueKind::Word && family.heading != "Options";
+            let heading = has_heading.then_some(family.heading);
+            offered(flag, arg(table, flag), purpose).help_heading(heading)
+        };
         command.args(family.flags.iter().map(arg))
     })
 }
 
+/// The beginning of a flag's help, for `-h`: up to the first full stop or colon.
+fn summary(help: &str) -> &str {
+    let end = [". ", ": "].iter().filter_map(|mark| help.find(mark)).min();
+    end.and_then(|end| help.get(..end)).unwrap_or(help).trim_end_matches('.')
+}
+
 fn arg(table: &CommandTable, flag: &'static Flag) -> Arg {
-    let mut help = flag.help.to_owned();
-    if !flag.default.is_empty() {
-        help.push_str(&format!(" [default: {}]", flag.default));
-    }
+    let default = match flag.default {
+        "" => String::new(),
+        default => format!(" [default: {default}]"),
+    };
+    let mut help = format!("{}{default}", flag.help);
     if !flag.on_command_line_only {
         help.push_str(&format!(" [env: {}]", table.env(flag)));
     }
-    let arg = Arg::new(flag.name).value_name(flag.value).help(help);
+    let arg = Arg::new(flag.name).value_name(flag.value).long_help(help);
+    let arg = arg.help(format!("{}{default}", summary(flag.help)));
     let arg = if flag.kind == ValueKind::Word { arg } else { arg.long(flag.name) };
     match flag.kind {
-        ValueKind::Word => arg.required(flag.default.is_empty()),
+        ValueKind::Word => arg.required(flag.default.is_empty() && !flag.is_optional),
         ValueKind::Switch => arg.num_args(0..=1).require_equals(true).default_missing_value("true"),
         ValueKind::Value => arg.action(ArgAction::Set),
         ValueKind::List => arg.action(ArgAction::Append),
@@ -119,17 +134,18 @@ fn offered(flag: &Flag, arg: Arg, purpose: Use) -> Arg {
 ///
 /// # Errors
 /// It can't be understood, or it asks for help.
-pub(crate) fn parse(
-    args: impl IntoIterator<Item = std::ffi::OsString>,
-) -> Result<Invocation, clap::Error> {
-    let mut args: Vec<std::ffi::OsString> = args.into_iter().collect();
+pub(crate) fn parse(args: impl IntoIterator<Item = OsString>) -> Result<Invocation, clap::Error> {
+    let mut args: Vec<OsString> = args.into_iter().collect();
     // Many programs accept `version` as a word.
     if let [_, word] = &mut args[..]
         && word == "version"
     {
         *word = "--version".into();
     }
-    let matches = tree(Use::Parse).try_get_matches_from(args)?;
+    let matches = match tree(Use::Parse).try_get_matches_from(&args) {
+        Ok(matches) => matches,
+        Err(error) => second_reading(&args, error)?,
+    };
     let found = matches.subcommand().and_then(|(name, matches)| match matches.subcommand() {
         Some((inner, matches)) => find(&format!("{name} {inner}")).zip(Some(matches)),
         None => find(name).zip(Some(matches)),
@@ -138,6 +154,46 @@ pub(crate) fn parse(
         tree(Use::Parse).error(ErrorKind::MissingSubcommand, "a command is missing")
     })?;
     Ok(Invocation { table, flags: layer(table, matches) })
+}
+
+/// What can be made of a command line with an argument that clap does not know.
+fn second_reading(args: &[OsString], error: clap::Error) -> Result<ArgMatches, clap::Error> {
+    let words: Vec<_> = args.iter().skip(1).take(2).filter_map(|word| word.to_str()).collect();
+    let table = find(&words.join(" ")).or_else(|| find(words.first()?));
+    let (Some(table), ErrorKind::UnknownArgument, Some(ContextValue::String(unknown))) =
+        (table, error.kind(), error.get(ContextKind::InvalidArg))
+    else {
+        return Err(error);
+    };
+    let name = unknown.strip_prefix("--").unwrap_or_default();
+    if let Some(instead) = foreign::instead_of(table, name) {
+        return Err(wrong_usage(table, &format!("there is no flag --{name}; use --{instead}")));
+    }
+    // Only now, because the word after a switch may be a member's name or a file.
+    let joined = with_values_of_switches(table, args);
+    if joined.len() == args.len() {
+        return Err(error);
+    }
+    tree(Use::Parse).try_get_matches_from(&joined).or_else(|error| second_reading(&joined, error))
+}
+
+/// `args` with `--switch=true` for `--switch true`.
+fn with_values_of_switches(table: &CommandTable, args: &[OsString]) -> Vec<OsString> {
+    let is_switch = |arg: &OsString| {
+        let flag = arg.to_str().and_then(|arg| table.flag(arg.strip_prefix("--")?));
+        flag.is_some_and(|flag| flag.kind == ValueKind::Switch)
+    };
+    let mut joined: Vec<OsString> = Vec::new();
+    for arg in args {
+        match joined.last_mut().filter(|last| is_switch(last)) {
+            Some(switch) if arg.to_str().is_some_and(|word| truth(word).is_ok()) => {
+                switch.push("=");
+                switch.push(arg);
+            }
+            Some(_) | None => joined.push(arg.clone()),
+        }
+    }
+    joined
 }
 
 fn find(name: &str) -> Option<&'static CommandTable> {
@@ -172,7 +228,7 @@ mod tests {
     use crate::flags::SERVE;
 
     fn parsed(args: &[&str]) -> Result<Invocation, clap::Error> {
-        parse(args.iter().map(std::ffi::OsString::from))
+        parse(args.iter().map(OsString::from))
     }
 
     #[test]
@@ -200,7 +256,7 @@ mod tests {
         assert_eq!(invocation.flags.get("member"), Some("n3"));
         assert_eq!(invocation.flags.get("with"), Some("h:1"));
         assert_eq!(invocation.flags.get("addr"), Some("a:1"));
-        assert!(parsed(&["quorate", "member", "replace", "n3"]).is_err());
+        assert!(parsed(&["quorate", "member", "replace"]).is_err());
         assert!(parsed(&["quorate", "member"]).is_err());
         let text = wrong_usage(invocation.table, "x").to_string();
         assert!(text.contains("Usage: quorate member replace"), "{text}");
@@ -215,10 +271,44 @@ mod tests {
     }
 
     #[test]
-    fn a_switch_takes_a_value_only_with_an_equals_sign() {
+    fn a_switch_takes_a_value_after_an_equals_sign_or_a_space() {
         let off = parsed(&["quorate", "serve", "--insecure=false"]).unwrap();
         assert_eq!(off.flags.get("insecure"), Some("false"));
-        assert!(parsed(&["quorate", "serve", "--insecure", "false"]).is_err());
+        let both = parsed(&["quorate", "serve", "--insecure", "false", "--bootstrap", "true"]);
+        let flags = both.unwrap().flags;
+        assert_eq!((flags.get("insecure"), flags.get("bootstrap")), (Some("false"), Some("true")));
+        assert!(parsed(&["quorate", "serve", "--insecure", "maybe"]).is_err());
+        let named = parsed(&["quorate", "member", "remove", "--force", "no"]).unwrap().flags;
+        assert_eq!((named.get("force"), named.get("member")), (Some("true"), Some("no")));
+    }
+
+    #[test]
+    fn a_flag_of_redis_is_answered_with_ours() {
+        for (args, advice) in [
+            (&["serve", "--port", "6379"][..], "use --listen, with HOST:PORT"),
+            (&["serve", "--bootstrap", "true", "--bind=::1"], "use --listen"),
+            (&["serve", "--requirepass", "x"], "use --password-file"),
+            (&["member", "list", "--port", "1"], "use --addr"),
+        ] {
+            let error = parsed(&[&["quorate"], args].concat()).unwrap_err();
+            assert!(error.exit_code() == 2 && error.to_string().contains(advice), "{error}");
+        }
+    }
+
+    #[test]
+    fn help_has_each_heading_once_and_the_short_one_is_short() {
+        let help = |table: &CommandTable, flag| {
+            let args: Vec<_> = ["quorate"].into_iter().chain(table.name.split(' ')).collect();
+            parsed(&[&args[..], &[flag]].concat()).unwrap_err().to_string()
+        };
+        for table in COMMANDS {
+            let text = help(table, "--help");
+            assert_eq!(text.matches("\nOptions:").count(), 1, "{text}");
+            let has_words = table.flags().any(|flag| flag.kind == ValueKind::Word);
+            assert_eq!(text.contains("\nArguments:"), has_words, "{text}");
+        }
+        let short = help(SERVE, "-h");
+        assert!(short.lines().count() < 5 * SERVE.flags().count() / 2, "{short}");
     }
 
     #[test]

@@ -12,13 +12,14 @@ use crate::{memory, path, size};
 
 /// If one of these is given, there may be other nodes, or the data directory was chosen on purpose.
 /// Founding a cluster could then be a mistake, so the user must ask for it.
-const NOT_ALONE: [&str; 10] = [
+const NOT_ALONE: [&str; 11] = [
     "data-dir",
     "bootstrap",
     "bootstrap-expect",
     "join",
     "peers",
     "learner",
+    "replace-lost",
     "cluster-secret-file",
     "advertise",
     "peer-advertise",

@@ -135,6 +135,9 @@ fn invitation(plan: &Plan, nodes: &Nodes, report: &Report) -> String {
     let pid = nodes.iter().find(|node| node.id == leader).map_or(0, |node| node.pid);
     let port = |number: Option<&usize>| plan.port(number.copied().unwrap_or(1));
     let (first, last) = (port(plan.nodes.first()), port(plan.nodes.last()));
+    // With all addresses, the command still works when a node was killed.
+    let addr = |number| format!("127.0.0.1:{}", port(Some(number)));
+    let addrs = plan.nodes.iter().map(addr).collect::<Vec<_>>().join(",");
     let exe = nodes::exe_shown();
     format!(
         "Every node answers everything. With Redis' tools:\n\
@@ -149,7 +152,7 @@ fn invitation(plan: &Plan, nodes: &Nodes, report: &Report) -> String {
          \n\
          The cluster, in another terminal:\n\
          \n  \
-           {exe} status --addr 127.0.0.1:{last}\n\
+           {exe} status --addr {addrs}\n\
          \n\
          Kill the leader, {leader}, and see another one take over here:\n\
          \n  \

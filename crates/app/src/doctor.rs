@@ -8,16 +8,17 @@ use std::path::Path;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use quorate_env::Env;
+use quorate_env::mux::Protocol;
 use quorate_env::real::Executor;
 use serde_json::json;
 
 use crate::failure::Failure;
 use crate::flags::DOCTOR;
-use crate::layers::{Layer, Layers};
+use crate::layers::Layer;
 use crate::login::Login;
 use crate::output::{self, Output};
 use crate::report::{self, Report};
-use crate::{path, settings, size, table, tls};
+use crate::{path, size, table, tls, tool};
 
 /// How serious a finding is.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -63,6 +64,8 @@ impl Finding {
 /// A member that was asked: its report, and how its clock compares with ours.
 #[derive(Clone, Debug)]
 struct MemberReport {
+    /// Its number.
+    node: u64,
     id: String,
     addr: String,
     report: Result<Report, String>,
@@ -75,15 +78,14 @@ struct MemberReport {
 /// # Errors
 /// The flags are wrong, the node can't be asked, or there is a problem.
 pub(crate) fn run(flags: Layer, out: &mut dyn Write) -> Result<(), Failure> {
-    let env = Layer::of_env(DOCTOR, |name| std::env::var_os(name))?;
-    let layers = Layers::new(DOCTOR, vec![flags, env, Layer::of_defaults(DOCTOR)]);
-    let addr = layers.require("addr", settings::other_node, "say whom to ask")?;
+    let layers = tool::layers(DOCTOR, flags, Protocol::Resp)?;
+    let addrs = tool::addrs(&layers)?;
     let login = Login::of(&layers)?;
     let output = output::chosen(&layers)?;
     let dir = layers.parse("data-dir", path::resolve)?;
     let executor = Executor::new()?;
     let env = tls::env(&layers)?;
-    let met = executor.run(meet(&env, &addr, login.as_ref()));
+    let met = executor.run(meet(&env, &addrs, login.as_ref()));
     let mut findings = match &met {
         Ok((from, met)) => cluster(from, met),
         Err(text) => {
@@ -160,9 +162,11 @@ async fn ask(
 
 async fn meet(
     env: &Env,
-    addr: &str,
+    addrs: &[String],
     login: Option<&Login>,
 ) -> Result<(Report, Vec<MemberReport>), String> {
+    // It is asked once more, because its clock is read against the time that one answer takes.
+    let (addr, _) = report::of_first(env, addrs, login).await?;
     let (from, ahead_ms) = ask(env, addr, login).await;
     let from = from?;
     let mut met = Vec::new();
@@ -173,7 +177,7 @@ async fn meet(
         } else {
             ask(env, &member.addr, login).await
         };
-        met.push(MemberReport { id, addr, report, ahead_ms });
+        met.push(MemberReport { node: member.node, id, addr, report, ahead_ms });
     }
     Ok((from, met))
 }
@@ -184,7 +188,16 @@ fn cluster(from: &Report, met: &[MemberReport]) -> Vec<Finding> {
         return vec![leader(from)];
     }
     let mut findings = vec![leader(from), voters(from)];
-    findings.extend(met.iter().map(answers));
+    let (mut members, mut strangers) = (Vec::new(), Vec::new());
+    for one in met {
+        match another_node(from, one) {
+            // What it says is not about this cluster.
+            Some(finding) => strangers.push(finding),
+            None => members.push(one.clone()),
+        }
+    }
+    let met = members.as_slice();
+    findings.extend(met.iter().map(answers).chain(strangers));
     findings.push(who_reaches_whom(met));
     findings.push(clocks(met));
     findings.push(versions(from, met));
@@ -192,6 +205,14 @@ fn cluster(from: &Report, met: &[MemberReport]) -> Vec<Finding> {
     for report in answered {
         if let Some((found, advice)) = report.stamps_apart() {
             findings.push(Finding::new("time to live", State::Wrong, found, advice));
+        }
+        if let Some((found, advice)) = report.split() {
+            findings.push(Finding::new(
+                &format!("{} peers", report.id),
+                State::Wrong,
+                found,
+                advice,
+            ));
         }
         findings.push(disk_of(report));
         findings.extend(limits_of(report));
@@ -263,6 +284,28 @@ fn voters(from: &Report) -> Finding {
         ),
         (None, _) => Finding::well("voters", found),
     }
+}
+
+/// The finding if another node than the member answers at the member's address.
+fn another_node(from: &Report, met: &MemberReport) -> Option<Finding> {
+    let (report, id) = (met.report.as_ref().ok()?, &met.id);
+    let (found, advice) = if report.cluster.is_empty() {
+        let advice = format!("let it take the place of {id}: quorate member replace {id}");
+        ("is in no cluster".to_owned(), advice)
+    } else if report.cluster != from.cluster {
+        let advice = format!(
+            "if it is meant to be {id}: stop it, empty its data directory, start it without \
+             --bootstrap, and run: quorate member replace {id}"
+        );
+        (format!("is in another cluster, {}", report.cluster), advice)
+    } else if report.node != met.node && report.id != *id {
+        let advice = format!("if {id} is gone for good: quorate member remove {id}");
+        ("is another member".to_owned(), advice)
+    } else {
+        return None;
+    };
+    let found = format!("no: the node at {} is called {} and {found}", met.addr, report.id);
+    Some(Finding::new(&format!("{id} answers"), State::Wrong, found, advice))
 }
 
 fn answers(met: &MemberReport) -> Finding {
@@ -380,8 +423,8 @@ fn judged_fsync(what: &str, p99_us: u64, found: String) -> Finding {
 fn disk_of(report: &Report) -> Finding {
     let what = format!("{} disk", report.id);
     if !report.disk_slow.is_empty() {
-        let advice =
-            "it does not lead while that is so; look at the device and at who else uses it";
+        let advice = "it hands leadership over if another voter has a better disk; look at the \
+            device, at its size and at who else uses it";
         return Finding::new(&what, State::Wrong, &report.disk_slow, advice);
     }
     let (whole, part) = (report.fsync_p99_us / 1000, report.fsync_p99_us % 1000 / 10);
@@ -512,7 +555,13 @@ mod tests {
 
     fn met(report: &Report, ahead_ms: i64) -> MemberReport {
         let (id, addr) = (report.id.clone(), "h:1".to_owned());
-        MemberReport { id, addr, report: Ok(report.clone()), ahead_ms: Some((ahead_ms, 1)) }
+        MemberReport {
+            node: report.node,
+            id,
+            addr,
+            report: Ok(report.clone()),
+            ahead_ms: Some((ahead_ms, 1)),
+        }
     }
 
     fn states(findings: &[Finding]) -> Vec<(&str, State)> {

@@ -11,6 +11,9 @@ pub(crate) enum Failure {
     Other(String),
     /// The command has already reported the reason: exit code 1.
     Told,
+    /// The settings do not fit the files that they name, and the node has reported that: exit code
+    /// 2. A supervisor need not start it again before somebody has changed them.
+    Settings,
     /// The node was removed from its cluster, and has reported that: exit code 3. It tells a
     /// supervisor that starting the node again is useless.
     Removed,
@@ -34,7 +37,7 @@ impl fmt::Display for Failure {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Usage(text) | Self::Other(text) => f.write_str(text),
-            Self::Told | Self::Removed | Self::OutputClosed => Ok(()),
+            Self::Told | Self::Settings | Self::Removed | Self::OutputClosed => Ok(()),
         }
     }
 }

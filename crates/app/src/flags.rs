@@ -5,6 +5,7 @@
 mod backup;
 mod demo;
 mod doctor;
+pub(crate) mod foreign;
 mod health;
 mod inspect;
 mod member;

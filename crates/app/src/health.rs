@@ -4,15 +4,16 @@
 use std::io::Write;
 use std::time::Duration;
 
+use quorate_env::mux::Protocol;
 use quorate_env::real::Executor;
 use serde_json::Value;
 
 use crate::failure::Failure;
 use crate::flags::HEALTH;
 use crate::http::Server;
-use crate::layers::{Layer, Layers};
+use crate::layers::Layer;
 use crate::login::Login;
-use crate::{advice, settings, tls};
+use crate::{advice, tls, tool};
 
 /// The program that runs this command often has a time limit of only a few seconds.
 const PATIENCE: Duration = Duration::from_secs(3);
@@ -22,14 +23,13 @@ const PATIENCE: Duration = Duration::from_secs(3);
 /// # Errors
 /// The flags are wrong, or the node is not healthy or does not answer.
 pub(crate) fn run(flags: Layer, out: &mut dyn Write) -> Result<(), Failure> {
-    let env = Layer::of_env(HEALTH, |name| std::env::var_os(name))?;
-    let layers = Layers::new(HEALTH, vec![flags, env, Layer::of_defaults(HEALTH)]);
-    let addr = layers.require("addr", settings::other_node, "say whom to ask")?;
+    let layers = tool::layers(HEALTH, flags, Protocol::Http)?;
+    let addrs = tool::addrs(&layers)?;
     let login = Login::of(&layers)?;
     let line = if layers.is_on("ready")? { "GET /readyz" } else { "GET /livez" };
     let executor = Executor::new()?;
     let env = tls::env(&layers)?;
-    let server = Server { addr, login };
+    let server = executor.run(Server::first_of(&env, &addrs, login)).map_err(advice::on_asking)?;
     let asked = executor
         .run(async { tokio::time::timeout(PATIENCE, server.ask(&env, line, &Value::Null)).await });
     match asked {

@@ -11,6 +11,8 @@ use crate::login::Login;
 
 /// A change of members needs a committed entry, or may wait for an election.
 const PATIENCE: Duration = Duration::from_secs(40);
+/// Longer than a node waits for a leader before it says that it is not ready.
+const ONE_OF_SEVERAL: Duration = Duration::from_secs(5);
 /// The largest answer of `/v1/cluster`.
 const ANSWER_BYTES_MAX: usize = 16 * 1024 * 1024;
 
@@ -32,7 +34,56 @@ pub(crate) struct Answer {
     pub(crate) body: Value,
 }
 
+impl Answer {
+    /// The body.
+    ///
+    /// # Errors
+    /// It is not a success; the text gives the reason.
+    pub(crate) fn success(self) -> Result<Value, String> {
+        if (200..300).contains(&self.status) {
+            return Ok(self.body);
+        }
+        let detail = self.body.get("detail").unwrap_or(&self.body);
+        let detail = detail.as_str().unwrap_or("no reason given");
+        let advice = match self.status {
+            401 => " Give the file with the nodes' password as --password-file.",
+            421 => {
+                " Start that node with --http-host and this name, or give its IP address as --addr."
+            }
+            _ => "",
+        };
+        Err(format!("{detail}{advice}"))
+    }
+}
+
 impl Server {
+    /// The first of `addrs` that is ready, or else the first that answers. The request itself goes
+    /// to one node only, because a change must not be sent twice.
+    ///
+    /// # Errors
+    /// None of several answers; the text gives the reasons.
+    pub(crate) async fn first_of(
+        env: &Env,
+        addrs: &[String],
+        login: Option<Login>,
+    ) -> Result<Self, String> {
+        if let [addr] = addrs {
+            return Ok(Self { addr: addr.clone(), login });
+        }
+        let (mut first, mut failures) = (None, Vec::new());
+        for addr in addrs {
+            let server = Self { addr: addr.clone(), login: login.clone() };
+            let asked = server.exchange(env, "GET /readyz", &Value::Null);
+            match tokio::time::timeout(ONE_OF_SEVERAL, asked).await {
+                Ok(Ok(answer)) if answer.status == 200 => return Ok(server),
+                Ok(Ok(_)) => first = first.or(Some(server)),
+                Ok(Err(text)) => failures.push(format!("{addr}: {text}")),
+                Err(_) => failures.push(format!("{addr}: no answer in time")),
+            }
+        }
+        first.ok_or_else(|| failures.join("; "))
+    }
+
     /// Sends `METHOD /path`, with `body` if that is not null.
     ///
     /// # Errors
@@ -46,22 +97,19 @@ impl Server {
                 return Err(format!("{}: no answer within {} s", self.addr, PATIENCE.as_secs()));
             }
         };
-        if (200..300).contains(&answer.status) {
-            return Ok(answer.body);
-        }
-        let detail = answer.body.get("detail").unwrap_or(&answer.body);
-        let detail = detail.as_str().unwrap_or("no reason given");
-        let advice = match answer.status {
-            401 => " Give the file with the nodes' password as --password-file.",
-            421 => {
-                " Start that node with --http-host and this name, or give its IP address as --addr."
-            }
-            _ => "",
-        };
-        Err(format!("{}: {detail}{advice}", self.addr))
+        answer.success().map_err(|text| format!("{}: {text}", self.addr))
     }
 
-    async fn exchange(&self, env: &Env, line: &str, body: &Value) -> Result<Answer, String> {
+    /// As [`Server::ask`], without a time limit, and with whatever the node answers.
+    ///
+    /// # Errors
+    /// There is no answer; the text gives the reason.
+    pub(crate) async fn exchange(
+        &self,
+        env: &Env,
+        line: &str,
+        body: &Value,
+    ) -> Result<Answer, String> {
         let text = |error: std::io::Error| error.to_string();
         let stream = env.net.connect(&self.addr).await;
         let mut stream = stream.map_err(|error| advice::unreachable(&error))?;

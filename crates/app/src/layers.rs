@@ -28,17 +28,24 @@ pub(crate) enum Source {
 pub(crate) struct Layer {
     source: Source,
     values: BTreeMap<&'static str, String>,
+    /// Settings that were given as an empty string, and count as not set.
+    empty: Vec<&'static str>,
 }
 
 impl Layer {
     /// A source without settings.
     pub(crate) fn new(source: Source) -> Self {
-        Self { source, values: BTreeMap::new() }
+        Self { source, values: BTreeMap::new(), empty: Vec::new() }
     }
 
     /// Adds a setting.
     pub(crate) fn put(&mut self, name: &'static str, text: impl Into<String>) {
         drop(self.values.insert(name, text.into()));
+    }
+
+    /// Notes that a setting was given as an empty string.
+    pub(crate) fn note_empty(&mut self, name: &'static str) {
+        self.empty.push(name);
     }
 
     /// The value of a setting.
@@ -162,6 +169,19 @@ impl Layers {
     /// The value is neither true nor false.
     pub(crate) fn is_on(&self, name: &str) -> Result<bool, Failure> {
         Ok(self.parse(name, truth)?.unwrap_or_default())
+    }
+
+    /// A warning for each empty string in a file. Templates leave them for what is not set, so they
+    /// are no error. But an empty `password-file` may be a password that was meant to be there.
+    pub(crate) fn warnings(&self) -> Vec<String> {
+        let of_layer = |layer: &Layer| match &layer.source {
+            Source::File(file) => {
+                let warning = |name| format!("{name} in {file} is empty, and counts as not set");
+                layer.empty.iter().map(warning).collect()
+            }
+            Source::Flag | Source::Env | Source::Default => Vec::new(),
+        };
+        self.layers.iter().flat_map(of_layer).collect()
     }
 
     /// The present settings as a file for `--config`.
@@ -307,7 +327,7 @@ mod tests {
         let text = layers.as_toml();
         assert!(text.contains("listen = \"127.0.0.1:7400\" # default\n"), "{text}");
         assert!(text.contains("# advertise is not set\n"), "{text}");
-        let read = crate::file::layer(SERVE, "q.toml", &text).unwrap();
+        let read = crate::file::layer(&[SERVE], "q.toml", &text).unwrap();
         assert_eq!(read.get("id"), Some("n\"1"));
         assert_eq!(read.get("join"), Some("a:1,b:2"));
         assert_eq!(read.get("insecure"), Some("true"));

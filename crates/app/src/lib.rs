@@ -44,6 +44,7 @@ mod status;
 mod stop;
 mod table;
 mod tls;
+mod tool;
 mod variables;
 mod watch;
 
@@ -52,6 +53,8 @@ use std::process::ExitCode;
 
 use failure::Failure;
 
+/// Exit code for wrong flags or settings, as clap has it.
+const USAGE_CODE: u8 = 2;
 /// Exit code of a node that was removed from its cluster.
 const REMOVED_CODE: u8 = 3;
 
@@ -92,6 +95,7 @@ pub fn main() -> ExitCode {
         Ok(()) | Err(Failure::OutputClosed) => ExitCode::SUCCESS,
         Err(Failure::Usage(text)) => told(&cli::wrong_usage(table, &text)),
         Err(Failure::Told) => ExitCode::FAILURE,
+        Err(Failure::Settings) => ExitCode::from(USAGE_CODE),
         Err(Failure::Removed) => ExitCode::from(REMOVED_CODE),
         Err(Failure::Other(text)) => {
             // If standard error is closed, there is no other place for the message.

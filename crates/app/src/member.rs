@@ -4,6 +4,7 @@ use std::io::Write;
 use std::time::Duration;
 
 use quorate_env::Env;
+use quorate_env::mux::Protocol;
 use quorate_env::real::Executor;
 use serde_json::{Value, json};
 
@@ -14,7 +15,7 @@ use crate::layers::{Layer, Layers};
 use crate::login::Login;
 use crate::output::{self, Output};
 use crate::progress::{Progress, Unit};
-use crate::{advice, settings, table, tls};
+use crate::{advice, settings, table, tls, tool};
 
 /// How often a member that is catching up is checked.
 const PAUSE: Duration = Duration::from_millis(200);
@@ -34,6 +35,8 @@ struct Order {
     done: String,
     /// What must happen before it is done.
     until: Option<Until>,
+    /// The member that has no vote afterwards.
+    takes_vote_of: Option<String>,
 }
 
 /// What to wait for.
@@ -43,6 +46,8 @@ enum Until {
     Votes(String),
     /// The member is a learner that has caught up.
     Follows(String),
+    /// The member has the role of the one that it replaces: a learner stays a learner.
+    Succeeds(String),
 }
 
 /// Runs the command of `table`.
@@ -54,17 +59,18 @@ pub(crate) fn run(
     flags: Layer,
     out: &mut dyn Write,
 ) -> Result<(), Failure> {
-    let env = Layer::of_env(table, |name| std::env::var_os(name))?;
-    let layers = Layers::new(table, vec![flags, env, Layer::of_defaults(table)]);
-    let server = Server {
-        addr: layers.require("addr", settings::other_node, "say whom to ask")?,
-        login: Login::of(&layers)?,
-    };
+    let layers = tool::layers(table, flags, Protocol::Http)?;
+    let (addrs, login) = (tool::addrs(&layers)?, Login::of(&layers)?);
     let output = output::chosen(&layers)?;
-    let order = order(&layers)?;
+    let mut order = order(&layers, None)?;
     let executor = Executor::new()?;
     let env = tls::env(&layers)?;
     executor.run(async {
+        let server = Server::first_of(&env, &addrs, login).await.map_err(advice::on_asking)?;
+        if let Some(member) = layers.get("member").filter(|_| order.is_none()) {
+            let addr = peer_addr(&env, &server, member.text).await?;
+            order = self::order(&layers, Some(addr))?;
+        }
         match order {
             None => list(&env, &server, output, out).await,
             Some(order) => carry_out(&env, &server, &order, output, out).await,
@@ -72,8 +78,20 @@ pub(crate) fn run(
     })
 }
 
-/// The request that a command makes; `None`: it only shows the members.
-fn order(layers: &Layers) -> Result<Option<Order>, Failure> {
+/// The address at which the other members reach `member`.
+async fn peer_addr(env: &Env, server: &Server, member: &str) -> Result<String, Failure> {
+    let view = server.ask(env, "GET /v1/cluster/members", &Value::Null).await;
+    let view = view.map_err(advice::on_asking)?;
+    let unknown = || Failure::other(format!("no member has the name or address {member:?}"));
+    let addr = find(&view, member).ok_or_else(unknown)?["peer_addr"].as_str();
+    addr.filter(|addr| !addr.is_empty()).map(str::to_owned).ok_or_else(|| {
+        Failure::other(format!("the address of {member} is not known; give that of the new node"))
+    })
+}
+
+/// The request that a command makes. `None`: it only shows the members, or it needs `at`, the
+/// address of the member that it names.
+fn order(layers: &Layers, at: Option<String>) -> Result<Option<Order>, Failure> {
     let word =
         |name: &str| layers.get(name).map_or_else(String::new, |given| given.text.to_owned());
     let addr = |name: &str| layers.require(name, settings::other_node, "say where the new node is");
@@ -98,15 +116,19 @@ fn order(layers: &Layers) -> Result<Option<Order>, Failure> {
                 body: with_id(json!({ "addr": node, "learner": learner })),
                 done: format!("{node} is a member"),
                 until: waits.then_some(until),
+                takes_vote_of: None,
             }
         }
         "replace" => {
-            let node = addr("with")?;
+            let Some(node) = layers.parse("with", settings::other_node)?.or(at) else {
+                return Ok(None);
+            };
             Order {
                 line: format!("POST {}", path("/replace")),
                 body: with_id(json!({ "addr": node })),
                 done: format!("{node} takes the place of {member}"),
-                until: waits.then_some(Until::Votes(node)),
+                until: waits.then_some(Until::Succeeds(node)),
+                takes_vote_of: None,
             }
         }
         "promote" => Order {
@@ -114,18 +136,21 @@ fn order(layers: &Layers) -> Result<Option<Order>, Failure> {
             body: Value::Null,
             done: format!("{member} {} a vote", if waits { "has" } else { "will get" }),
             until: waits.then(|| Until::Votes(member.clone())),
+            takes_vote_of: None,
         },
         "demote" => Order {
             line: format!("POST {}{}", path("/demote"), force()?),
             body: Value::Null,
             done: format!("{member} is a learner"),
             until: None,
+            takes_vote_of: Some(member.clone()),
         },
         "remove" => Order {
             line: format!("DELETE {}{}", path(""), force()?),
             body: Value::Null,
-            done: format!("{member} is no member any more; its process can be stopped"),
+            done: format!("{member} is no member any more; if it runs, it stops by itself"),
             until: None,
+            takes_vote_of: Some(member.clone()),
         },
         "transfer" => Order {
             line: "POST /v1/cluster/transfer".to_owned(),
@@ -137,6 +162,7 @@ fn order(layers: &Layers) -> Result<Option<Order>, Failure> {
                 format!("{member} leads")
             },
             until: None,
+            takes_vote_of: None,
         },
         _ => return Ok(None),
     }))
@@ -150,25 +176,40 @@ async fn carry_out(
     out: &mut dyn Write,
 ) -> Result<(), Failure> {
     let mut others = Vec::new();
-    if order.until.is_some() {
-        // Asked first, because the node at `server` may be the one that will be removed.
-        view(env, server, &mut others).await;
-    }
+    // Asked first, because the node at `server` may be the one that will be removed.
+    let before = view(env, server, &mut others).await;
     server.ask(env, &order.line, &order.body).await.map_err(advice::on_asking)?;
     if let Some(until) = &order.until {
         wait(env, server, others, until).await?;
     }
-    match output {
-        Output::Table => writeln!(out, "{}", order.done)?,
-        Output::Json => writeln!(out, "{}", json!({ "done": order.done }))?,
+    let warning = order.takes_vote_of.as_ref().and_then(|member| voters_left(&before, member));
+    match (output, warning) {
+        (Output::Table, None) => writeln!(out, "{}", order.done)?,
+        (Output::Table, Some(warning)) => writeln!(out, "{}\n\n{warning}", order.done)?,
+        (Output::Json, None) => writeln!(out, "{}", json!({ "done": order.done }))?,
+        (Output::Json, Some(warning)) => {
+            writeln!(out, "{}", json!({ "done": order.done, "warning": warning }))?;
+        }
     }
     Ok(())
+}
+
+/// A warning if the cluster in `view` survives no failure once `member` has lost its vote.
+fn voters_left(view: &Value, member: &str) -> Option<String> {
+    find(view, member).filter(|it| it["voter"] == true)?;
+    let left = match members(view).filter(|it| it["voter"] == true).count() {
+        3 => "Two voters are left, and both are needed",
+        2 => "One voter is left",
+        _ => return None,
+    };
+    Some(format!("{left}: the cluster survives no failure until it has three again."))
 }
 
 fn find<'a>(view: &'a Value, member: &str) -> Option<&'a Value> {
     let fits =
         |it: &&Value| it["id"] == member || it["addr"] == member || it["peer_addr"] == member;
-    view["members"].as_array()?.iter().find(fits)
+    // A successor may have the address of the member that it replaces, and has a higher number.
+    view["members"].as_array()?.iter().rfind(fits)
 }
 
 /// The members as the node at `server` sees them. If it does not answer, another member is asked;
@@ -192,7 +233,7 @@ async fn wait(
     mut others: Vec<String>,
     until: &Until,
 ) -> Result<(), Failure> {
-    let (Until::Votes(name) | Until::Follows(name)) = until;
+    let (Until::Votes(name) | Until::Follows(name) | Until::Succeeds(name)) = until;
     let (mut told, mut moved_at) = (Value::Null, env.clock.now());
     let mut progress = Progress::new();
     loop {
@@ -204,9 +245,12 @@ async fn wait(
         let follows =
             last.zip(matched).is_some_and(|(last, matched)| matched > 0 && matched + 256 > last);
         let done = match until {
+            Until::Succeeds(_) if member["wish"] == "learner" => follows,
             // When a node replaces the only voter, it gets its vote first, and then the old one
             // leaves.
-            Until::Votes(_) => member["voter"] == true && member["replaces"].is_null(),
+            Until::Votes(_) | Until::Succeeds(_) => {
+                member["voter"] == true && member["replaces"].is_null()
+            }
             Until::Follows(_) => follows,
         };
         if done {
@@ -365,7 +409,8 @@ fn remedies(view: &Value, addr: &str) -> Vec<String> {
             format!(
                 "{id} has been silent for {silent_s} s. If it is gone for good, start a new node \
                  (quorate serve --id NAME --listen HOST:PORT --data-dir DIR), and say: quorate \
-                 member replace {id} HOST:PORT --addr {addr}"
+                 member replace {id} HOST:PORT --addr {addr}. If it has only lost its disk, start it \
+                 as before, and leave HOST:PORT out"
             )
         } else {
             format!(
@@ -389,7 +434,7 @@ mod tests {
         let args = [&["quorate", "member"], args].concat();
         let parsed = cli::parse(args.iter().map(std::ffi::OsString::from)).unwrap();
         let defaults = Layer::of_defaults(parsed.table);
-        order(&Layers::new(parsed.table, vec![parsed.flags, defaults]))
+        order(&Layers::new(parsed.table, vec![parsed.flags, defaults]), None)
     }
 
     fn sent(args: &[&str]) -> (String, String) {
@@ -455,6 +500,15 @@ mod tests {
         view["members"][2]["silent_ms"] = 0.into();
         view["members"][2]["alive"] = true.into();
         assert_eq!(remedies(&view, "h:1"), Vec::<String>::new());
+    }
+
+    #[test]
+    fn a_change_that_leaves_fewer_than_three_voters_is_warned_of() {
+        let mut view = view();
+        assert!(voters_left(&view, "n3").unwrap().starts_with("Two voters are left"));
+        view["members"][2]["voter"] = false.into();
+        assert_eq!(voters_left(&view, "n3"), None, "a learner has no vote to lose");
+        assert!(voters_left(&view, "h:2").unwrap().starts_with("One voter is left"));
     }
 
     #[test]

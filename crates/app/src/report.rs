@@ -6,6 +6,7 @@ use quorate_env::Env;
 use quorate_resp::{Client, Value};
 
 use crate::advice;
+use crate::http::Server;
 use crate::login::Login;
 
 /// A node that needs longer than this to connect or to answer counts as unreachable.
@@ -64,6 +65,8 @@ pub(crate) struct Report {
     pub(crate) disk_slow: String,
     /// Why it can't serve clients; empty if it can.
     pub(crate) trouble: String,
+    /// Its peers that are in other clusters; empty if there are none.
+    pub(crate) other_clusters: String,
     /// On a leader: how much its wall clock is ahead of the time by which keys expire.
     pub(crate) clock_ahead_ms: i64,
     /// The last entry that it knows to be committed.
@@ -115,6 +118,7 @@ impl Report {
                 "stopped" => value.clone_into(&mut report.stopped),
                 "disk_slow" => value.clone_into(&mut report.disk_slow),
                 "trouble" => value.clone_into(&mut report.trouble),
+                "other_clusters" => value.clone_into(&mut report.other_clusters),
                 "clock_ahead_ms" => report.clock_ahead_ms = value.parse().ok()?,
                 "commit_index" => report.commit = value.parse().ok()?,
                 "applied_index" => report.applied = value.parse().ok()?,
@@ -146,6 +150,16 @@ impl Report {
     /// The leader among the members.
     pub(crate) fn leading(&self) -> Option<&Member> {
         self.members.iter().find(|member| self.leader != 0 && member.node == self.leader)
+    }
+
+    /// The peers that are in other clusters, if there are any; and what to do.
+    pub(crate) fn split(&self) -> Option<(String, &'static str)> {
+        let Self { id, cluster, other_clusters, .. } = self;
+        let advice = "Clusters share no data and no locks. Keep the nodes of one. Stop all others, \
+            empty their data directories and start them again: they join it. If the address is \
+            wrong, correct --peers or --join";
+        (!other_clusters.is_empty())
+            .then(|| (format!("{id} is in cluster {cluster}, but {other_clusters}"), advice))
     }
 
     /// The leader's wall clock and the time by which keys expire, if they differ; and what to do.
@@ -206,6 +220,29 @@ impl Member {
     }
 }
 
+/// The report of the first of `addrs` that knows a leader and serves, or else of the first that
+/// answers; and that address.
+///
+/// # Errors
+/// None can be reached; the text gives the reasons.
+pub(crate) async fn of_first<'a>(
+    env: &Env,
+    addrs: &'a [String],
+    login: Option<&Login>,
+) -> Result<(&'a str, Report), String> {
+    let (mut first, mut failures) = (None, Vec::new());
+    for addr in addrs {
+        match ask(env, addr, login, PATIENCE).await {
+            Ok(report) if report.leader != 0 && report.trouble.is_empty() => {
+                return Ok((addr, report));
+            }
+            Ok(report) => first = first.or(Some((addr.as_str(), report))),
+            Err(text) => failures.push(text),
+        }
+    }
+    first.ok_or_else(|| failures.join("; "))
+}
+
 /// Asks the node at `addr`.
 ///
 /// # Errors
@@ -223,26 +260,52 @@ pub(crate) async fn ask(
     }
 }
 
+/// Why there is no report.
+enum Unanswered {
+    /// The port may be one for HTTP clients only.
+    NoRedis(String),
+    Other(String),
+}
+
 async fn exchange(env: &Env, addr: &str, login: Option<&Login>) -> Result<Report, String> {
+    let text = match over_redis(env, addr, login).await {
+        Ok(report) => return Ok(report),
+        Err(Unanswered::Other(text)) => return Err(text),
+        Err(Unanswered::NoRedis(text)) => text,
+    };
+    // The other commands need the port for HTTP clients, so that one must do for all of them.
+    let server = Server { addr: addr.to_owned(), login: login.cloned() };
+    let Ok(answer) = server.exchange(env, "GET /v1/node", &serde_json::Value::Null).await else {
+        return Err(text);
+    };
+    let node = answer.success()?;
+    let addr = node.get("addr").and_then(serde_json::Value::as_str).ok_or(text)?;
+    over_redis(env, addr, login).await.map_err(
+        |(Unanswered::NoRedis(text) | Unanswered::Other(text))| {
+            format!("its address for Redis clients, {addr}: {text}")
+        },
+    )
+}
+
+async fn over_redis(env: &Env, addr: &str, login: Option<&Login>) -> Result<Report, Unanswered> {
     let stream = env.net.connect(addr).await;
-    let mut client = Client::new(stream.map_err(|error| advice::unreachable(&error))?);
+    let stream = stream.map_err(|error| Unanswered::Other(advice::unreachable(&error)))?;
+    let mut client = Client::new(stream);
     if let Some(login) = login {
         let reply = client.call(["HELLO", "3", "AUTH", &login.user, &login.password]).await;
-        if let Value::Error(text) = reply.map_err(|error| error.to_string())? {
-            return Err(advised(&text));
+        if let Value::Error(text) = reply.map_err(|error| Unanswered::NoRedis(error.to_string()))? {
+            return Err(Unanswered::Other(advised(&text)));
         }
     }
-    let reply = client
-        .call(["INFO", "raft", "server", "clients", "memory"])
-        .await
-        .map_err(|error| error.to_string())?;
-    let text = match reply {
-        Value::Bulk(bytes) | Value::Verbatim(_, bytes) => bytes,
-        Value::Error(text) => return Err(advised(&text)),
-        _ => return Err("this is no Quorate node".to_owned()),
-    };
-    Report::parse(&String::from_utf8_lossy(&text))
-        .ok_or_else(|| "this is no Quorate node".to_owned())
+    let reply = client.call(["INFO", "raft", "server", "clients", "memory"]).await;
+    let stranger = || Unanswered::Other("this is no Quorate node".to_owned());
+    match reply.map_err(|error| Unanswered::NoRedis(error.to_string()))? {
+        Value::Bulk(bytes) | Value::Verbatim(_, bytes) => {
+            Report::parse(&String::from_utf8_lossy(&bytes)).ok_or_else(stranger)
+        }
+        Value::Error(text) => Err(Unanswered::Other(advised(&text))),
+        _ => Err(stranger()),
+    }
 }
 
 fn advised(text: &str) -> String {

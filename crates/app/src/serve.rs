@@ -4,7 +4,7 @@ use std::io::Write;
 use std::path::Path;
 
 use quorate::tls::{MemberFiles, Renewal, Tls};
-use quorate::{AuditLog, End, Server};
+use quorate::{AuditLog, End, IdentityError, ServeError, Server, StartError};
 use quorate_env::real::Executor;
 
 use crate::failure::Failure;
@@ -27,6 +27,7 @@ pub(crate) fn run(flags: Layer, out: &mut dyn Write) -> Result<(), Failure> {
     let settings = Settings::check(&layers)?;
     if layers.is_on("print-config")? {
         out.write_all(layers.as_toml().as_bytes())?;
+        layers.warnings().iter().try_for_each(|warning| writeln!(out, "# {warning}"))?;
         let strange = variables::strange();
         return Ok(strange.iter().try_for_each(|name| writeln!(out, "# ignored: {name}"))?);
     }
@@ -38,6 +39,9 @@ pub(crate) fn run(flags: Layer, out: &mut dyn Write) -> Result<(), Failure> {
     let strange = variables::strange();
     if !strange.is_empty() {
         tracing::warn!("not settings of this version, ignored: {}", strange.join(", "));
+    }
+    for warning in layers.warnings() {
+        tracing::warn!("{warning}");
     }
     let executor = Executor::new();
     let executor = executor.map_err(|error| told(&format!("can't start the runtime: {error}")))?;
@@ -95,7 +99,7 @@ fn layers(
 ) -> Result<Layers, Failure> {
     let env = Layer::of_env(SERVE, &variable)?;
     let config = flags.get("config").or(env.get("config"));
-    let file = config.map(|name| file::read(SERVE, name)).transpose()?;
+    let file = config.map(|name| file::read(&[SERVE], name)).transpose()?;
     let credentials = variable("CREDENTIALS_DIRECTORY").map(|dir| credentials::layer(dir.as_ref()));
     let given = [Some(flags), Some(env), file, credentials];
     let mut layers = Layers::new(SERVE, given.into_iter().flatten().collect());
@@ -113,7 +117,7 @@ async fn serve(
 ) -> Result<(), Failure> {
     let (id, dir) = (config.node.id.clone(), path::in_full(&config.node.data_dir));
     let env = quorate::env::real::env();
-    let unusable = |error| ended(&dir, &format!("TLS: {error}"));
+    let unusable = |error| ended(&dir, &format!("TLS: {error}"), Failure::Settings);
     if let Some((files, renewal)) = members {
         let cipher = files.cipher(&env, renewal).map_err(unusable)?;
         config.node.secret = config.node.secret.encrypted_by(cipher);
@@ -128,7 +132,10 @@ async fn serve(
     let audit = audit.map(|log| log.open(&env, &id)).transpose();
     let audit = audit.map_err(|error| told(&error.to_string()))?;
     let server = Server::start_audited(&env, config, audit.unwrap_or_default()).await;
-    let server = server.map_err(|error| ended(&dir, &advice::on(&error)))?;
+    let server = server.map_err(|error| {
+        let failure = if is_of_settings(&error) { Failure::Settings } else { Failure::Told };
+        ended(&dir, &advice::on(&error), failure)
+    })?;
     tracing::info!(
         id,
         dir = %dir.display(),
@@ -150,13 +157,25 @@ async fn serve(
             tracing::info!("shut down");
             Ok(())
         }
-        End::Stopped(why) => Err(ended(&dir, &format!("this node had to stop: {why}"))),
+        End::Stopped(why) => {
+            Err(ended(&dir, &format!("this node had to stop: {why}"), Failure::Told))
+        }
     }
 }
 
-/// The failure of the node in `dir`, written to the log by [`told`].
-fn ended(dir: &Path, text: &str) -> Failure {
-    let failure = told(text);
+/// True when the settings contradict the data directory, so that another start would fail, too.
+fn is_of_settings(error: &ServeError) -> bool {
+    matches!(
+        error,
+        ServeError::Node(StartError::Identity(
+            IdentityError::OtherEngine { .. } | IdentityError::OtherName { .. }
+        ))
+    )
+}
+
+/// Logs why the node in `dir` has ended. That is `failure`, unless the node was removed.
+fn ended(dir: &Path, text: &str, failure: Failure) -> Failure {
+    tracing::error!("{text}");
     if inspect::was_removed(dir) { Failure::Removed } else { failure }
 }
 

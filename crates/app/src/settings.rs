@@ -82,6 +82,7 @@ impl Settings {
         server.node.entrance = entrance(layers)?;
         server.node.seeds = addrs(layers, "peers")?;
         server.node.learner = layers.is_on("learner")?;
+        server.node.replace_lost = layers.is_on("replace-lost")?;
         if server.node.seeds.is_empty()
             && let JoinMode::Expect(2..) = server.node.entrance
         {
@@ -119,7 +120,10 @@ impl Settings {
 }
 
 /// The addresses in a list.
-fn addrs(layers: &Layers, name: &str) -> Result<Vec<String>, Failure> {
+///
+/// # Errors
+/// One of them is no address.
+pub(crate) fn addrs(layers: &Layers, name: &str) -> Result<Vec<String>, Failure> {
     let Some(given) = layers.get(name) else { return Ok(Vec::new()) };
     let addrs = items(given.text).map(other_node);
     addrs.collect::<Result<_, _>>().map_err(|advice| given.refused(&advice))
@@ -293,12 +297,12 @@ pub(crate) fn number(text: &str, range: std::ops::RangeInclusive<u64>) -> Result
     number.ok_or_else(|| format!("it must be a number from {} to {}", range.start(), range.end()))
 }
 
-/// One of several words.
+/// One of several words, in upper or lower case.
 ///
 /// # Errors
 /// It is another word.
 pub(crate) fn choice<T: Clone>(text: &str, words: &[(&str, T)]) -> Result<T, String> {
-    let found = words.iter().find(|(word, _)| *word == text);
+    let found = words.iter().find(|(word, _)| word.eq_ignore_ascii_case(text));
     found.map(|(_, meaning)| meaning.clone()).ok_or_else(|| {
         let words: BTreeMap<_, _> = words.iter().map(|(word, _)| (*word, ())).collect();
         format!("it must be {}", words.into_keys().collect::<Vec<_>>().join(" or "))
@@ -448,7 +452,7 @@ mod tests {
     #[test]
     fn values_reach_the_node() {
         let flags = [
-            ("read-mode", "lease"),
+            ("read-mode", "LEASE"),
             ("max-memory", "5mb"),
             ("snapshot-log-size", "7kb"),
             ("segment-size", "128mb"),

@@ -5,6 +5,7 @@ use std::io::Write;
 use std::time::Duration;
 
 use quorate_env::Env;
+use quorate_env::mux::Protocol;
 use quorate_env::real::Executor;
 use serde_json::json;
 
@@ -14,12 +15,12 @@ use crate::layers::{Layer, Layers};
 use crate::login::Login;
 use crate::output::{self, Output};
 use crate::report::{self, Member, Report};
-use crate::{advice, settings, table, tls, watch};
+use crate::{advice, settings, table, tls, tool, watch};
 
 /// The request of the user.
 pub(crate) struct Question {
-    /// The address of the node to ask.
-    pub(crate) addr: String,
+    /// The addresses of the nodes that can be asked.
+    pub(crate) addrs: Vec<String>,
     /// The user and its password.
     pub(crate) login: Option<Login>,
     /// The format of the answer.
@@ -33,8 +34,7 @@ pub(crate) struct Question {
 /// # Errors
 /// The flags are wrong, the node can't be reached, or the cluster has no leader.
 pub(crate) fn run(flags: Layer, out: &mut dyn Write) -> Result<(), Failure> {
-    let env = Layer::of_env(STATUS, |name| std::env::var_os(name))?;
-    let layers = Layers::new(STATUS, vec![flags, env, Layer::of_defaults(STATUS)]);
+    let layers = tool::layers(STATUS, flags, Protocol::Resp)?;
     let question = check(&layers)?;
     let executor = Executor::new()?;
     let env = tls::env(&layers)?;
@@ -53,8 +53,7 @@ fn check(layers: &Layers) -> Result<Question, Failure> {
     let output = output::chosen(layers)?;
     let interval = layers.parse("interval", |text| settings::number(text, 1..=3600))?;
     let interval = interval.map(Duration::from_secs).filter(|_| layers.is_on("watch") == Ok(true));
-    let addr = layers.require("addr", settings::other_node, "say whom to ask")?;
-    Ok(Question { addr, login: Login::of(layers)?, output, interval })
+    Ok(Question { addrs: tool::addrs(layers)?, login: Login::of(layers)?, output, interval })
 }
 
 /// What is shown of a cluster.
@@ -69,8 +68,8 @@ pub(crate) struct View {
 impl View {
     async fn ask(env: &Env, question: &Question) -> Result<Self, Failure> {
         let login = question.login.as_ref();
-        let asked = report::ask(env, &question.addr, login, report::PATIENCE).await;
-        let asked = asked.map_err(advice::on_asking)?;
+        let asked = report::of_first(env, &question.addrs, login).await;
+        let (_, asked) = asked.map_err(advice::on_asking)?;
         let mut leader = None;
         if !asked.is_leaders() && !asked.leader_addr.is_empty() {
             // Without the leader's report, that of the asked node is shown.
@@ -126,7 +125,14 @@ impl View {
         if let Some((apart, remedy)) = best.stamps_apart() {
             lines.extend([String::new(), format!("{apart}. {remedy}")]);
         }
+        if let Some((split, remedy)) = self.split() {
+            lines.extend([String::new(), format!("{split}. {remedy}")]);
+        }
         lines
+    }
+
+    fn split(&self) -> Option<(String, &'static str)> {
+        self.asked.split().or_else(|| self.best().split())
     }
 
     fn row(&self, member: &Member) -> Vec<String> {
@@ -171,6 +177,7 @@ impl View {
                 "waits_for": Some(&self.asked.waits_for).filter(|text| !text.is_empty()),
             },
             "trouble": self.trouble(),
+            "other_clusters": self.split().map(|(split, _)| split),
             "members": self.members().into_iter().map(describe).collect::<Vec<_>>(),
         })
     }

@@ -61,7 +61,7 @@ pub(crate) async fn run(
     interval: Duration,
     out: &mut dyn Write,
 ) -> Result<(), Failure> {
-    let mut known = vec![question.addr.clone()];
+    let mut known = question.addrs.clone();
     let mut first = true;
     let mut before: Option<Look> = None;
     loop {
@@ -71,8 +71,9 @@ pub(crate) async fn run(
             (Ok(look), _) => {
                 look.rates = before.as_ref().map(|before| Rates::between(before, look));
                 // The node that was asked first may be removed, but the others know as much.
-                known = vec![question.addr.clone()];
-                known.extend(look.rows.iter().map(|(_, addr, _)| addr.clone()));
+                known.clone_from(&question.addrs);
+                let members = look.rows.iter().map(|(_, addr, _)| addr.clone());
+                known.extend(members.filter(|addr| !question.addrs.contains(addr)));
             }
             (Err(_), false) => {}
         }
@@ -85,28 +86,18 @@ pub(crate) async fn run(
 }
 
 async fn look(env: &Env, known: &[String], login: Option<&Login>) -> Result<Look, String> {
-    let mut failure = String::new();
-    for addr in known {
-        let from = match report::ask(env, addr, login, report::PATIENCE).await {
-            Ok(from) => from,
-            Err(text) => {
-                failure = text;
-                continue;
-            }
+    let (_, from) = report::of_first(env, known, login).await?;
+    let mut rows = Vec::new();
+    for member in &from.members {
+        let own = if member.node == from.node {
+            Ok(from.clone())
+        } else {
+            report::ask(env, &member.addr, login, report::PATIENCE).await
         };
-        let mut rows = Vec::new();
-        for member in &from.members {
-            let own = if member.node == from.node {
-                Ok(from.clone())
-            } else {
-                report::ask(env, &member.addr, login, report::PATIENCE).await
-            };
-            rows.push((member.id.clone(), member.addr.clone(), own));
-        }
-        rows.sort_by(|a, b| a.0.cmp(&b.0));
-        return Ok(Look { from, rows, rates: None });
+        rows.push((member.id.clone(), member.addr.clone(), own));
     }
-    Err(failure)
+    rows.sort_by(|a, b| a.0.cmp(&b.0));
+    Ok(Look { from, rows, rates: None })
 }
 
 fn show(look: Result<&Look, &String>, output: Output, out: &mut dyn Write) -> Result<(), Failure> {
@@ -177,6 +168,7 @@ impl Look {
                             lines.push(format!("{id}: {trouble}"));
                         }
                     }
+                    lines.extend(report.split().map(|(split, _)| split));
                 }
             }
         }
@@ -198,6 +190,7 @@ impl Look {
                 "read_only": Some(&it.read_only).filter(|text| !text.is_empty()),
                 "disk_slow": Some(&it.disk_slow).filter(|text| !text.is_empty()),
                 "trouble": Some(&it.trouble).filter(|text| !text.is_empty()),
+                "other_clusters": it.split().map(|(split, _)| split),
             }),
         };
         json!({

@@ -24,7 +24,7 @@ pub enum InspectError {
     #[error("{0} holds no node")]
     Nobody(String),
     /// A process works with it.
-    #[error("{0} is in use by a running node; stop that one, or look at a copy of the directory")]
+    #[error("{0} is in use by a running node; stop that one, or ask it (`quorate status`)")]
     InUse(String),
     /// It can't be read, or is damaged.
     #[error("{0}")]

@@ -1,6 +1,8 @@
 //! The flags of `quorate backup`.
 
-use super::shared::{ENGINES, OUTPUT, PASSWORD, TLS, TLS_CA, TLS_CERT, TLS_KEY, TLS_NAME, USER};
+use super::shared::{
+    ADDR, CONFIG, ENGINES, OUTPUT, PASSWORD, TLS, TLS_CA, TLS_CERT, TLS_KEY, TLS_NAME, USER,
+};
 use super::table::{CommandTable, Family, Flag, Offer};
 
 pub(super) const CREATE: CommandTable = CommandTable {
@@ -14,8 +16,8 @@ pub(super) const CREATE: CommandTable = CommandTable {
         heading: "Options",
         flags: &[
             Flag::word("file", "FILE", "Where it goes; - is standard output.").offer(Offer::File),
-            Flag::value("addr", "HOST[:PORT]", "A node, where it listens for HTTP clients.")
-                .default("127.0.0.1:7400"),
+            ADDR,
+            CONFIG,
             USER,
             PASSWORD,
             TLS,

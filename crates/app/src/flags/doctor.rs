@@ -1,6 +1,8 @@
 //! The flags of `quorate doctor`.
 
-use super::shared::{OUTPUT, PASSWORD, TLS, TLS_CA, TLS_CERT, TLS_KEY, TLS_NAME, USER};
+use super::shared::{
+    ADDR, CONFIG, OUTPUT, PASSWORD, TLS, TLS_CA, TLS_CERT, TLS_KEY, TLS_NAME, USER,
+};
 use super::table::{CommandTable, Family, Flag};
 
 pub(super) const TABLE: CommandTable = CommandTable {
@@ -16,8 +18,8 @@ pub(super) const TABLE: CommandTable = CommandTable {
     families: &[Family {
         heading: "Options",
         flags: &[
-            Flag::value("addr", "HOST[:PORT]", "A member, where it listens for Redis clients.")
-                .default("127.0.0.1:7400"),
+            ADDR,
+            CONFIG,
             USER,
             PASSWORD,
             TLS,

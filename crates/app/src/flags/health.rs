@@ -1,6 +1,6 @@
 //! The flags of `quorate health`.
 
-use super::shared::{PASSWORD, TLS, TLS_CA, TLS_CERT, TLS_KEY, TLS_NAME, USER};
+use super::shared::{ADDR, CONFIG, PASSWORD, TLS, TLS_CA, TLS_CERT, TLS_KEY, TLS_NAME, USER};
 use super::table::{CommandTable, Family, Flag};
 
 pub(super) const TABLE: CommandTable = CommandTable {
@@ -14,8 +14,8 @@ pub(super) const TABLE: CommandTable = CommandTable {
     families: &[Family {
         heading: "Options",
         flags: &[
-            Flag::value("addr", "HOST[:PORT]", "The node, where it listens for HTTP clients.")
-                .default("127.0.0.1:7400"),
+            ADDR,
+            CONFIG,
             Flag::switch(
                 "ready",
                 "Asks whether it can serve clients (`GET /readyz`): it is in a cluster with a \

@@ -1,11 +1,10 @@
 //! The flags of `quorate member ...`.
 
-use super::shared::{OUTPUT, PASSWORD, TLS, TLS_CA, TLS_CERT, TLS_KEY, TLS_NAME, USER};
+use super::shared::{
+    ADDR, CONFIG, OUTPUT, PASSWORD, TLS, TLS_CA, TLS_CERT, TLS_KEY, TLS_NAME, USER,
+};
 use super::table::{CommandTable, Family, Flag};
 
-const ADDR: Flag =
-    Flag::value("addr", "HOST[:PORT]", "A member, where it listens for HTTP clients.")
-        .default("127.0.0.1:7400");
 const MEMBER: Flag = Flag::word("member", "MEMBER", "Its name, or its address.");
 const FORCE: Flag = Flag::switch(
     "force",
@@ -46,7 +45,7 @@ const fn family(flags: &'static [Flag]) -> Family {
 pub(super) const LIST: CommandTable = table(
     "member list",
     "Shows the members, who is silent, and what can be done about it",
-    &[family(&[ADDR, USER, PASSWORD, TLS, TLS_CA, TLS_NAME, TLS_CERT, TLS_KEY, OUTPUT])],
+    &[family(&[ADDR, CONFIG, USER, PASSWORD, TLS, TLS_CA, TLS_NAME, TLS_CERT, TLS_KEY, OUTPUT])],
 );
 
 pub(super) const ADD: CommandTable = table(
@@ -58,6 +57,7 @@ pub(super) const ADD: CommandTable = table(
         LEARNER,
         NO_WAIT,
         ADDR,
+        CONFIG,
         USER,
         PASSWORD,
         TLS,
@@ -73,7 +73,8 @@ pub(super) const REMOVE: CommandTable = table(
     "member remove",
     "Removes a member for good; its name is never used again",
     &[family(&[
-        MEMBER, FORCE, ADDR, USER, PASSWORD, TLS, TLS_CA, TLS_NAME, TLS_CERT, TLS_KEY, OUTPUT,
+        MEMBER, FORCE, ADDR, CONFIG, USER, PASSWORD, TLS, TLS_CA, TLS_NAME, TLS_CERT, TLS_KEY,
+        OUTPUT,
     ])],
 );
 
@@ -81,7 +82,8 @@ pub(super) const PROMOTE: CommandTable = table(
     "member promote",
     "Gives a learner a vote, as soon as it has caught up",
     &[family(&[
-        MEMBER, NO_WAIT, ADDR, USER, PASSWORD, TLS, TLS_CA, TLS_NAME, TLS_CERT, TLS_KEY, OUTPUT,
+        MEMBER, NO_WAIT, ADDR, CONFIG, USER, PASSWORD, TLS, TLS_CA, TLS_NAME, TLS_CERT, TLS_KEY,
+        OUTPUT,
     ])],
 );
 
@@ -89,7 +91,8 @@ pub(super) const DEMOTE: CommandTable = table(
     "member demote",
     "Takes a voter's vote away; it stays as a learner and serves reads",
     &[family(&[
-        MEMBER, FORCE, ADDR, USER, PASSWORD, TLS, TLS_CA, TLS_NAME, TLS_CERT, TLS_KEY, OUTPUT,
+        MEMBER, FORCE, ADDR, CONFIG, USER, PASSWORD, TLS, TLS_CA, TLS_NAME, TLS_CERT, TLS_KEY,
+        OUTPUT,
     ])],
 );
 
@@ -100,6 +103,7 @@ pub(super) const TRANSFER: CommandTable = table(
         Flag::word("member", "MEMBER", "Its name, or its address; any: the most advanced voter.")
             .default("any"),
         ADDR,
+        CONFIG,
         USER,
         PASSWORD,
         TLS,
@@ -113,14 +117,20 @@ pub(super) const TRANSFER: CommandTable = table(
 
 pub(super) const REPLACE: CommandTable = table(
     "member replace",
-    "Puts a new node that waits in a voter's place: one gets the vote and the other leaves in one \
-     step",
+    "Puts a new node that waits in a member's place. After the loss of a disk, it may have that \
+     member's name and address",
     &[family(&[
         MEMBER,
-        Flag::word("with", "HOST[:PORT]", "Where the new node takes peers."),
+        Flag::word(
+            "with",
+            "HOST[:PORT]",
+            "Where the new node takes peers. Default: where the member did.",
+        )
+        .optional(),
         ID,
         NO_WAIT,
         ADDR,
+        CONFIG,
         USER,
         PASSWORD,
         TLS,

@@ -13,7 +13,7 @@ pub(super) const TABLE: CommandTable = CommandTable {
         1000; likewise mb, gb, tb.\n\n\
         SIGTERM or SIGINT: the node hands leadership over, finishes what is under way and exits \
         with 0. A second signal ends it at once. SIGHUP: it reads its settings again and applies \
-        the log level. Exit codes: 0 after a shutdown, 2 for wrong usage, 3 if the node was \
+        the log level. Exit codes: 0 after a shutdown, 2 for wrong settings, 3 if the node was \
         removed from its cluster for good, 1 for everything else.",
     env_prefix: "QUORATE_",
     families: &[NODE, ADDRESSES, ACCESS, TLS, AUDIT, DATA, BEHAVIOUR, LOGGING],
@@ -25,9 +25,9 @@ const NODE: Family = Family {
         Flag::value(
             "id",
             "NAME",
-            "This node's name: up to 64 letters, digits, dots, dashes and underscores. It belongs \
-             to the data directory for life. No other node of the cluster ever gets it, even after \
-             this one has left. Default: the host's name.",
+            "This node's name: up to 64 letters, digits, dots, dashes and underscores. A member \
+             keeps it for life. Another node gets it only by replacing this one, and never after \
+             `quorate member remove`. Default: the host's name.",
         ),
         Flag::dir(
             "data-dir",
@@ -57,7 +57,8 @@ const NODE: Family = Family {
             "Found a cluster together with other nodes that have this flag. NUMBER counts all of \
              them, including this one: 1 to 7. The command is the same on all of them, except for \
              --id and addresses, and can be repeated at each start. Nothing happens until all are \
-             running. If there is a cluster already, the node joins it. Needs --peers.",
+             running. If there is a cluster already, the node joins it. A node that has founded a \
+             cluster alone is not ready with this flag until another has joined. Needs --peers.",
         ),
         Flag::list(
             "peers",
@@ -70,6 +71,12 @@ const NODE: Family = Family {
             "learner",
             "Join as a learner: the node has all data and serves reads, but does not vote. \
              `quorate member promote` gives it a vote.",
+        ),
+        Flag::switch(
+            "replace-lost",
+            "After the loss of its disk, take this node's old place by itself. It does so if its \
+             data directory is empty, and the cluster that it finds with --join or \
+             --bootstrap-expect has a member with its name and address that does not run.",
         ),
         Flag::file("config", "A TOML file with settings. Its keys are the names of the flags."),
         Flag::switch(

@@ -6,6 +6,21 @@ use super::table::{Flag, Offer};
 pub(super) const OUTPUT: Flag = Flag::value("output", "FORMAT", "table, or json for programs.")
     .offer(Offer::OneOf(&["table", "json"]))
     .default("table");
+/// The nodes to ask.
+pub(super) const ADDR: Flag = Flag::list(
+    "addr",
+    "HOST[:PORT]",
+    "A node, where it listens for HTTP clients. Of several, separated by commas, the first that \
+     serves is asked.",
+)
+.default("127.0.0.1:7400");
+/// Never from the environment: the variable may be that of a node, whose files others can't read.
+pub(super) const CONFIG: Flag = Flag::file(
+    "config",
+    "A TOML file with addr, user, password-file and the settings for TLS; or a node's own file, to \
+     ask that node.",
+)
+.on_command_line_only();
 /// The user, for commands that connect to a node.
 pub(super) const USER: Flag = Flag::value(
     "user",

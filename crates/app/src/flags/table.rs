@@ -41,6 +41,8 @@ pub(crate) struct Flag {
     pub(crate) offer: Offer,
     /// The default value; empty if there is none, or if it depends on the machine.
     pub(crate) default: &'static str,
+    /// True for a word without a default that may be left out.
+    pub(crate) is_optional: bool,
     /// True when it may be given only on the command line.
     pub(crate) on_command_line_only: bool,
     /// What it does, and what the user must know about it.
@@ -55,7 +57,16 @@ impl Flag {
         help: &'static str,
     ) -> Self {
         let offer = Offer::Nothing;
-        Self { name, kind, value, offer, default: "", on_command_line_only: false, help }
+        Self {
+            name,
+            kind,
+            value,
+            offer,
+            default: "",
+            is_optional: false,
+            on_command_line_only: false,
+            help,
+        }
     }
 
     pub(super) const fn switch(name: &'static str, help: &'static str) -> Self {
@@ -90,6 +101,10 @@ impl Flag {
 
     pub(super) const fn default(self, default: &'static str) -> Self {
         Self { default, ..self }
+    }
+
+    pub(super) const fn optional(self) -> Self {
+        Self { is_optional: true, ..self }
     }
 
     pub(super) const fn on_command_line_only(self) -> Self {

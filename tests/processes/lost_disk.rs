@@ -1,0 +1,184 @@
+//! A member that has lost its disk comes back under its name and at its address, with a new number.
+
+use std::fs;
+use std::path::PathBuf;
+
+use crate::client::Outcome;
+use crate::cluster::{Cluster, ENGINES, JoinMode};
+use crate::patience::{LONG, until};
+use crate::quorate::{done, refused, run};
+use crate::writer::Load;
+
+/// Three founders, which all have `flags`.
+fn founded(flags: &[&str]) -> Cluster {
+    let mut cluster = Cluster::empty(flags);
+    for _ in 0..3 {
+        cluster.plan(&[]);
+    }
+    let peers = cluster.addrs().join(",");
+    for node in 0..3 {
+        cluster.recipe_mut(node).set(&["--bootstrap-expect", "3", "--peers", &peers]);
+        cluster.restart(node);
+    }
+    cluster.wait_for_voters(3);
+    cluster
+}
+
+/// Kills `node` and takes its directory away. Returns where that is now.
+fn lose_disk(cluster: &mut Cluster, node: usize) -> PathBuf {
+    cluster.kill(&[node]);
+    let dir = &cluster.recipe(node).data_dir;
+    let lost = tempfile::tempdir_in(cluster.dir()).unwrap().keep().join("lost");
+    fs::rename(dir, &lost).unwrap();
+    lost
+}
+
+/// Waits until `node` is a voter with this number.
+#[track_caller]
+fn votes_as(cluster: &Cluster, node: usize, number: u64) {
+    until("it votes under a new number", LONG, || {
+        let status = cluster.status(node)?;
+        let is_voter = ["follower", "leader"].contains(&status.text("/role").as_str());
+        if is_voter && status.number("/node") == number {
+            Ok(())
+        } else {
+            Err(format!("{status:?}"))
+        }
+    });
+    cluster.wait_for_voters(3);
+}
+
+#[test]
+fn one_command_puts_an_empty_node_in_the_place_of_the_member_of_its_name() {
+    for flags in ENGINES {
+        let mut cluster = founded(flags);
+        let load = Load::start(&cluster, 2);
+        load.go_on(30);
+        let lost = lose_disk(&mut cluster, 2);
+        cluster.restart(2);
+        cluster.wait_for_log(2, "quorate member replace n3");
+        cluster.leader_among(&[0, 1]);
+        let addr = cluster.addr(0).to_owned();
+        let doctor = run(&["doctor", "--addr", &addr]).out;
+        assert!(doctor.contains("is called n3 and is in no cluster"), "{doctor}");
+
+        done(&["member", "replace", "n3", "--addr", &addr]);
+        votes_as(&cluster, 2, 4);
+        load.go_on(30);
+        load.stop().verify(&cluster);
+        cluster.wait_until_equal();
+
+        // The old disk turns up again, and must not vote a second time.
+        let old = cluster.plan(&["--peers", &addr, "--replace-lost"]);
+        let engine = cluster.status(2).unwrap().text("/engine/kind");
+        let recipe = cluster.recipe_mut(old);
+        (recipe.name, recipe.data_dir) = ("n3".to_owned(), lost);
+        recipe.set(&["--engine", &engine]);
+        cluster.restart(old);
+        assert_eq!(cluster.wait_for_end(old, LONG).code(), Some(3));
+        votes_as(&cluster, 2, 4);
+    }
+}
+
+#[test]
+fn a_node_that_has_only_waited_takes_another_name_and_the_address_of_the_lost_member() {
+    let mut cluster = founded(&["--engine", "disk"]);
+    cluster.tell(0, &["SET", "k", "v"]);
+    lose_disk(&mut cluster, 2);
+    cluster.restart(2);
+    cluster.wait_for_log(2, "a member is called");
+    cluster.kill(&[2]);
+    "n3b".clone_into(&mut cluster.recipe_mut(2).name);
+    cluster.recipe_mut(2).set(&["--engine", "memory"]);
+    cluster.restart(2);
+    cluster.wait_for_log(2, "has the address");
+    let (addr, same) = (cluster.addr(0), cluster.addr(2));
+    let doctor = run(&["doctor", "--addr", addr]).out;
+    assert!(doctor.contains("is called n3b and is in no cluster"), "{doctor}");
+    done(&["member", "replace", "n3", same, "--addr", addr]);
+    assert_eq!(cluster.status(cluster.leader()).unwrap().voters(), ["n1", "n2", "n3b"]);
+    votes_as(&cluster, 2, 4);
+    assert_eq!(cluster.ask::<String>(2, &["GET", "k"]), "v");
+}
+
+#[test]
+fn where_it_is_allowed_every_member_comes_back_by_itself_in_turn() {
+    let mut cluster = founded(&["--replace-lost"]);
+    cluster.tell(0, &["SET", "k", "v"]);
+    for (node, number) in [(0, 4), (1, 5), (2, 6), (0, 7)] {
+        lose_disk(&mut cluster, node);
+        cluster.restart(node);
+        votes_as(&cluster, node, number);
+        assert_eq!(cluster.ask::<String>(node, &["GET", "k"]), "v");
+    }
+    cluster.wait_until_equal();
+}
+
+#[test]
+fn a_member_that_runs_is_not_replaced_by_a_node_of_its_name() {
+    let mut cluster = founded(&[]);
+    let (first, third) = (cluster.addr(0).to_owned(), cluster.addr(2).to_owned());
+    let namesake = |cluster: &mut Cluster, flags: &[&str]| {
+        let node = cluster.plan(&[&["--join", &first, "--replace-lost"], flags].concat());
+        "n3".clone_into(&mut cluster.recipe_mut(node).name);
+        cluster.restart(node);
+        node
+    };
+    // The settings of n3, copied to another machine.
+    let copy = namesake(&mut cluster, &["--advertise", &third]);
+    cluster.wait_for_log(copy, "member n3 is still running");
+    cluster.kill(&[copy]);
+    let other = namesake(&mut cluster, &[]);
+    let elsewhere = cluster.addr(other).to_owned();
+    cluster.wait_for_log(other, &format!("quorate member replace n3 {elsewhere}"));
+    let replace = ["member", "replace", "n3", &elsewhere, "--addr", &first];
+    assert!(refused(&replace).contains("member n3 is still running"));
+    assert!(refused(&["member", "replace", "n3", "--addr", &first]).contains("its own place"));
+    assert_eq!(cluster.status(2).unwrap().number("/node"), 3);
+
+    // At another address it needs the command, also when the member has stopped.
+    cluster.kill(&[2]);
+    until("the command replaces it", LONG, || {
+        let ended = run(&replace);
+        if ended.code == Some(0) { Ok(()) } else { Err(format!("{ended:?}")) }
+    });
+    votes_as(&cluster, other, 4);
+}
+
+#[test]
+fn without_a_majority_nobody_is_replaced_and_the_last_member_says_who_answers() {
+    let mut cluster = founded(&["--replace-lost"]);
+    cluster.tell(0, &["SET", "k", "v"]);
+    cluster.kill(&[1]);
+    lose_disk(&mut cluster, 2);
+    until("the last member knows no leader", LONG, || {
+        let leader = cluster.status(0)?.text("/leader/id");
+        if leader.is_empty() { Ok(()) } else { Err(leader) }
+    });
+    cluster.restart(2);
+    until("it says who answers", LONG, || match cluster.try_once(0, &["GET", "k"]).0 {
+        Outcome::NotApplied(why) if why.contains("another node answers at n3's address") => Ok(()),
+        other => Err(format!("{other:?}")),
+    });
+    assert_eq!(cluster.status(2).unwrap().text("/role"), "waiting");
+    cluster.restart(1);
+    votes_as(&cluster, 2, 4);
+    assert_eq!(cluster.ask::<String>(2, &["GET", "k"]), "v");
+}
+
+#[test]
+fn a_learner_that_has_lost_its_disk_comes_back_as_a_learner() {
+    let mut cluster = Cluster::of(1);
+    cluster.tell(0, &["SET", "k", "v"]);
+    let node = cluster.add(JoinMode::Wait);
+    cluster.wait_for_log(node, "listening on");
+    let addr = cluster.addr(0).to_owned();
+    done(&["member", "add", cluster.addr(node), "--learner", "--addr", &addr]);
+    lose_disk(&mut cluster, node);
+    cluster.restart(node);
+    until("the empty node answers", LONG, || cluster.status(node));
+    done(&["member", "replace", "n2", "--addr", &addr]);
+    assert_eq!(cluster.ask::<String>(node, &["GET", "k"]), "v");
+    let status = cluster.status(node).unwrap();
+    assert_eq!((status.text("/role").as_str(), status.number("/node")), ("learner", 3));
+}

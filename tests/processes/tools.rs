@@ -1,0 +1,64 @@
+//! The commands that ask a node find one: in a list, at either port, or in a file.
+
+use std::fs;
+
+use crate::cluster::{Cluster, JoinMode};
+use crate::patience::{LONG, until};
+use crate::process::free_addr;
+use crate::quorate::{done, refused, run};
+use crate::seed::Random;
+
+#[test]
+fn of_several_addresses_one_that_serves_is_asked() {
+    let mut cluster = Cluster::of(3);
+    let waiting = cluster.add(JoinMode::Wait);
+    cluster.wait_for_log(waiting, "listening on");
+    cluster.kill(&[0]);
+    cluster.leader_among(&[1, 2]);
+    let list = [0, waiting, 1].map(|node| cluster.addr(node)).join(",");
+    let file = cluster.dir().join("backup.qbk").display().to_string();
+    for command in [&["status"][..], &["health", "--ready"], &["backup", "create", &file]] {
+        done(&[command, &["--addr", &list]].concat());
+    }
+    let doctor = run(&["doctor", "--addr", &list]).out;
+    assert!(doctor.contains("2 of 3 voters are there"), "{doctor}");
+    let removed = done(&["member", "remove", "n1", "--addr", &list]);
+    assert!(removed.contains("Two voters are left"), "{removed}");
+
+    cluster.kill(&[1, waiting]);
+    for command in [&["status"][..], &["member", "list"]] {
+        let said = refused(&[command, &["--addr", &list]].concat());
+        assert!(list.split(',').all(|addr| said.contains(addr)), "{said}");
+    }
+}
+
+#[test]
+fn every_command_takes_the_port_for_http_clients_and_the_nodes_own_file() {
+    for own in ["http-listen", "resp-listen"] {
+        let mut cluster = Cluster::empty(&[]);
+        let apart = free_addr(&mut Random::new(cluster.seed() ^ 1));
+        let path = |name: &str| cluster.dir().join(name).display().to_string();
+        let (config, password) = (path("quorate.toml"), path("password"));
+        let node = cluster.plan(&["--config", &config]);
+        let listen = cluster.addr(node).to_owned();
+        fs::write(&password, "s3cret").unwrap();
+        let settings = format!(
+            "bootstrap = true\nlisten = '{listen}'\n{own} = '{apart}'\n\
+             password-file = '{password}'\naudit-log = ''\n"
+        );
+        fs::write(&config, settings).unwrap();
+        cluster.restart(node);
+        cluster.wait_for_log(node, "is empty, and counts as not set");
+        until("it is ready", LONG, || {
+            let ended = run(&["health", "--ready", "--config", &config]);
+            if ended.code == Some(0) { Ok(()) } else { Err(format!("{ended:?}")) }
+        });
+        let http = if own == "http-listen" { &apart } else { &listen };
+        for how in [&["--config", &config][..], &["--addr", http, "--password-file", &password]] {
+            assert!(done(&[&["status"], how].concat()).contains("leader n1"));
+            assert!(done(&[&["member", "list"], how].concat()).contains("leader"));
+            assert!(run(&[&["doctor"], how].concat()).out.contains("n1 leads"));
+        }
+        assert!(refused(&["status", "--addr", http]).contains("--password-file"));
+    }
+}
