@@ -1,5 +1,8 @@
 # Three nodes on this machine, to try Quorate: `make run`. Their ports are open to this machine only, which is why
 # they may run without a password and without a cluster secret.
+#
+# The containers have the names, and the ports 4001 to 4003, that the README of raft-kv-example uses, so that its
+# commands work as they are written.
 x-node: &node
   image: localhost/quorate
   restart: unless-stopped

@@ -7,11 +7,13 @@ ARG RUNTIME=docker.io/library/debian:bookworm-slim
 FROM ${BUILDER} AS build
 WORKDIR /src
 ENV CARGO_PROFILE_RELEASE_STRIP=true
+# The builder's own toolchain. Otherwise rust-toolchain.toml would fetch another one, without the tools below.
+ENV RUSTUP_TOOLCHAIN=${RUST_VERSION}
 # The tools for a profile-guided build. With PGO=no the build takes half the time, and the nodes are slower.
 ARG PGO=yes
 RUN [ "$PGO" = no ] || { rustup component add llvm-tools && apt-get update && apt-get install -y redis-tools curl; }
 COPY . .
-RUN packaging/pgo/build --or-plain \
+RUN if [ "$PGO" = no ]; then packaging/pgo/build --or-plain; else packaging/pgo/build; fi \
  && mkdir -p /image/data \
  && cp target/pgo/quorate /image/quorate
 
