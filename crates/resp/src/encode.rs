@@ -182,7 +182,7 @@ mod tests {
     #[test]
     fn every_reply_has_its_form_in_both_versions() {
         let one = || vec![Reply::Int(1)];
-        let cases: [(Reply, &str, &str); 17] = [
+        let cases: [(Reply, &str, &str); 18] = [
             (Reply::Ok, r"+OK\r\n", r"+OK\r\n"),
             (Reply::Simple("a\nb".into()), r"+a b\r\n", r"+a b\r\n"),
             (Reply::wrong_type(), WRONGTYPE, WRONGTYPE),
