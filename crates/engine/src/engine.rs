@@ -1,10 +1,13 @@
 //! The contract of an engine. The executable form of every "Must:" is in [`crate::testing::suite`].
 
-use std::ops::{ControlFlow, Deref};
+use std::borrow::Cow;
+use std::ops::{ControlFlow, Deref, Range};
+use std::sync::Arc;
 
 use bytes::{Bytes, BytesMut};
 
 use crate::background::Background;
+use crate::patch::{Patch, Patched};
 use crate::work::Fetched;
 
 /// Why an engine cannot go on. None of these is sent to a client: the replica stops.
@@ -39,6 +42,9 @@ pub enum Found<'a> {
     Lent(&'a Bytes),
     /// Read for the caller.
     Given(Bytes),
+    /// A long one that a trial has changed. To see it as one slice copies it, so a reader of a few
+    /// bytes uses [`Found::len`], [`Found::front`] and [`Found::part`].
+    Patched(Arc<Patched>),
 }
 
 impl Found<'_> {
@@ -51,6 +57,47 @@ impl Found<'_> {
         }
     }
 
+    /// The same in a form that stays valid when the engine changes. Copies a small one.
+    #[must_use]
+    pub fn into_owned(self) -> Found<'static> {
+        match self {
+            Self::Patched(patched) => Found::Patched(patched),
+            other => Found::Given(other.into_bytes()),
+        }
+    }
+
+    /// How many bytes the value has.
+    #[inline]
+    #[must_use]
+    pub fn len(&self) -> usize {
+        if let Self::Patched(patched) = self { patched.len() } else { (**self).len() }
+    }
+
+    /// True when it has none.
+    #[must_use]
+    pub fn is_empty(&self) -> bool {
+        self.len() == 0
+    }
+
+    /// The beginning of the value: at least [`crate::patch::PAGE_BYTES`], or all of it.
+    #[inline]
+    #[must_use]
+    pub fn front(&self) -> &[u8] {
+        if let Self::Patched(patched) = self { patched.front() } else { self }
+    }
+
+    /// The bytes in `range`, as far as the value reaches.
+    #[inline]
+    #[must_use]
+    pub fn part(&self, range: Range<usize>) -> Cow<'_, [u8]> {
+        let end = range.end.min(self.len());
+        let range = range.start.min(end)..end;
+        match self {
+            Self::Patched(patched) => patched.part(range),
+            whole => Cow::Borrowed(whole.get(range).unwrap_or_default()),
+        }
+    }
+
     /// The same value, borrowed once more.
     #[must_use]
     pub fn lend(&self) -> Found<'_> {
@@ -58,6 +105,7 @@ impl Found<'_> {
             Self::Small(bytes) => Found::Small(bytes),
             Self::Lent(bytes) => Found::Lent(bytes),
             Self::Given(bytes) => Found::Lent(bytes),
+            Self::Patched(patched) => Found::Patched(Arc::clone(patched)),
         }
     }
 
@@ -68,6 +116,7 @@ impl Found<'_> {
             Self::Small(bytes) => Bytes::copy_from_slice(bytes),
             Self::Lent(bytes) => (*bytes).clone(),
             Self::Given(bytes) => bytes.clone(),
+            Self::Patched(patched) => patched.whole().clone(),
         }
     }
 }
@@ -75,11 +124,13 @@ impl Found<'_> {
 impl Deref for Found<'_> {
     type Target = [u8];
 
+    #[inline]
     fn deref(&self) -> &[u8] {
         match self {
             Self::Small(bytes) => bytes,
             Self::Lent(bytes) => bytes,
             Self::Given(bytes) => bytes,
+            Self::Patched(patched) => patched.whole(),
         }
     }
 }
@@ -261,6 +312,26 @@ pub trait Engine: Reader + Send {
         edit(&mut value);
         self.put(key, value.freeze())
     }
+    /// Writes `patches` into the value of `key`, one after the other, as [`Engine::edit`] would. An
+    /// engine on top of another state does not copy the value for that, either.
+    ///
+    /// # Errors
+    /// As [`Engine::edit`].
+    fn patch(&mut self, key: &[u8], patches: &[Patch<'_>]) -> Result<(), EngineError> {
+        self.edit(key, &mut |value| patches.iter().for_each(|patch| patch.apply(value)))
+    }
+
+    /// Moves the value of `from`, if there is one, to `to` in the open batch. A long value is not
+    /// copied.
+    ///
+    /// # Errors
+    /// As [`Engine::put`] and [`Reader::get`].
+    fn rename(&mut self, from: &[u8], to: &[u8]) -> Result<(), EngineError> {
+        let Some(value) = self.get(from)?.map(Found::into_bytes) else { return Ok(()) };
+        self.delete(from)?;
+        self.put(to, value)
+    }
+
     /// Marks the record of `key`, which the last call has put, as plain: a write that replaces or
     /// removes it only needs to know that it exists. An engine that keeps records on a device can
     /// remember this for far more keys than it has memory for records. [`Engine::replaced`] returns
@@ -390,6 +461,14 @@ impl<E: Engine + ?Sized> Engine for Box<E> {
 
     fn edit(&mut self, key: &[u8], edit: &mut dyn FnMut(&mut BytesMut)) -> Result<(), EngineError> {
         (**self).edit(key, edit)
+    }
+
+    fn patch(&mut self, key: &[u8], patches: &[Patch<'_>]) -> Result<(), EngineError> {
+        (**self).patch(key, patches)
+    }
+
+    fn rename(&mut self, from: &[u8], to: &[u8]) -> Result<(), EngineError> {
+        (**self).rename(from, to)
     }
 
     fn mark_plain(&mut self, key: &[u8]) {

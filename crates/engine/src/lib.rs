@@ -10,8 +10,10 @@ mod cursor;
 pub mod disk;
 pub mod engine;
 pub mod factory;
+mod gaps;
 pub mod lent;
 pub mod memory;
+pub mod patch;
 pub mod point;
 pub mod scratch;
 pub mod testing;
@@ -25,5 +27,6 @@ pub use engine::{Engine, EngineError, EngineStats, Found, Reader, Replaced, View
 pub use factory::{EngineFactory, EngineKind, MemoryFactory};
 pub use lent::{Lender, Lent};
 pub use memory::{MemoryEngine, Reclaim};
+pub use patch::Patch;
 pub use scratch::{Diversion, Scratch};
 pub use work::{Fetch, Fetched, Prefetch, Work, WorkKind};

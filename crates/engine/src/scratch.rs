@@ -1,13 +1,17 @@
 //! An engine on top of a view, to try something out: dropping it forgets what was written.
 
+use std::cell::RefCell;
+use std::collections::BTreeMap;
 use std::ops::{ControlFlow, Range};
 use std::sync::{Arc, Mutex, PoisonError};
 
-use bytes::Bytes;
+use bytes::{Bytes, BytesMut};
 
 use crate::cursor::Cursor;
 use crate::engine::{Engine, EngineError, EngineStats, Found, Reader, View, Visitor};
+use crate::gaps::{Gaps, Trail};
 use crate::memory::{MemoryEngine, is_gone};
+use crate::patch::{Patch, Patched};
 use crate::way::Way;
 use crate::work::Fetched;
 
@@ -16,6 +20,9 @@ pub struct Scratch {
     view: Box<dyn View>,
     /// With tombstones.
     written: MemoryEngine,
+    /// Values that were changed in part. `written` has an empty value for each of them.
+    patched: BTreeMap<Vec<u8>, Arc<Patched>>,
+    gaps: RefCell<Gaps>,
     applied: u64,
     fetched: Arc<Mutex<Fetched>>,
     diversion: Option<Diversion>,
@@ -62,7 +69,8 @@ impl Scratch {
         view.remember_ranges();
         let applied = view.applied();
         let (written, fetched) = (MemoryEngine::new(), Arc::clone(fetched));
-        Self { view, written, applied, fetched, diversion: None }
+        let (patched, gaps) = Default::default();
+        Self { view, written, patched, gaps, applied, fetched, diversion: None }
     }
 
     /// From now on, `diversion` takes its records.
@@ -72,6 +80,35 @@ impl Scratch {
 
     fn refuse_diverted(&self, is_it: impl FnOnce(&Diversion) -> bool) -> Result<(), EngineError> {
         if self.diversion.as_ref().is_some_and(is_it) { Err(EngineError::Cold) } else { Ok(()) }
+    }
+
+    /// What a reader gets for a value of `written`.
+    fn shown<'a>(&self, key: &[u8], written: Found<'a>) -> Option<Found<'a>> {
+        match self.patched.get(key) {
+            Some(patched) => Some(Found::Patched(Arc::clone(patched))),
+            None => Some(written).filter(|value| !is_gone(value)),
+        }
+    }
+
+    /// The layer of writes, after everything else has been told that `key` is put there.
+    fn layer_for(&mut self, key: &[u8]) -> &mut MemoryEngine {
+        self.patched.remove(key);
+        self.gaps.get_mut().put(key);
+        &mut self.written
+    }
+
+    /// The value of `key`, for a caller that then puts or deletes this key.
+    fn take(&mut self, key: &[u8]) -> Result<Option<Arc<Patched>>, EngineError> {
+        if let Some(patched) = self.patched.remove(key) {
+            return Ok(Some(patched));
+        }
+        Ok(self.get(key)?.map(|found| Arc::new(Patched::new(found.into_bytes()))))
+    }
+
+    fn put_patched(&mut self, key: &[u8], value: Arc<Patched>) -> Result<(), EngineError> {
+        self.layer_for(key).put_copy(key, b"")?;
+        self.patched.insert(key.to_vec(), value);
+        Ok(())
     }
 
     fn visit_either(
@@ -84,45 +121,60 @@ impl Scratch {
             return Ok(());
         }
         self.refuse_diverted(|diversion| diversion.overlaps(from, to))?;
-        let mut cursor = Cursor::new(&self.written, way, (from, to));
+        let known = self.gaps.borrow().known();
+        let found = known.visit_around(way, (from, to), |from, to, trail| {
+            self.visit_both((from, to), trail, visitor)
+        })?;
+        // Order matters: gaps that are shared would be copied.
+        drop(known);
+        self.gaps.borrow_mut().learn(found);
+        Ok(())
+    }
+
+    /// Visits the writes together with the view, in the direction of `trail`.
+    fn visit_both(
+        &self,
+        range: (&[u8], &[u8]),
+        trail: &mut Trail,
+        visitor: Visitor<'_>,
+    ) -> Result<ControlFlow<()>, EngineError> {
+        let way = trail.way();
+        let mut cursor = Cursor::new(&self.written, way, range);
         let written = std::iter::from_fn(|| {
             cursor.fill().expect("memory can be read");
             let (key, value) = cursor.ahead.pop_front()?;
-            Some((key, Some(value).filter(|value| !is_gone(value))))
+            let value = self.shown(&key, Found::Given(value));
+            Some((key, value))
         });
         let mut above = written.peekable();
-        let mut ended = false;
-        way.visit(&self.view, (from, to), &mut |key, value| {
-            while let Some((next, written)) =
+        let mut show = |key: &[u8], value: Option<&Found<'_>>| {
+            let Some(value) = value else {
+                trail.pass(1);
+                return ControlFlow::Continue(());
+            };
+            trail.meet(key);
+            visitor(key, value)
+        };
+        let mut show_up_to = |key: &[u8], below: &Found<'_>| {
+            while let Some((next, value)) =
                 above.next_if(|(next, _)| way.compare(next, key).is_lt())
             {
-                if let Some(written) = written
-                    && visitor(&next, &Found::Given(written)).is_break()
-                {
-                    ended = true;
-                    return ControlFlow::Break(());
-                }
+                show(&next, value.as_ref())?;
             }
-            let written = above.next_if(|(next, _)| next.as_slice() == key);
-            let flow = match written {
-                Some((_, None)) => ControlFlow::Continue(()),
-                Some((_, Some(written))) => visitor(key, &Found::Given(written)),
-                None => visitor(key, value),
-            };
-            ended = flow.is_break();
+            match above.next_if(|(next, _)| next.as_slice() == key) {
+                Some((_, value)) => show(key, value.as_ref()),
+                None => show(key, Some(below)),
+            }
+        };
+        let mut flow = ControlFlow::Continue(());
+        way.visit(&self.view, range, &mut |key, value| {
+            flow = show_up_to(key, value);
             flow
         })?;
-        if ended {
-            return Ok(());
+        if flow.is_break() {
+            return Ok(flow);
         }
-        for (next, written) in above {
-            if let Some(written) = written
-                && visitor(&next, &Found::Given(written)).is_break()
-            {
-                return Ok(());
-            }
-        }
-        Ok(())
+        Ok(above.try_for_each(|(key, value)| show(&key, value.as_ref())))
     }
 }
 
@@ -137,7 +189,7 @@ impl Reader for Scratch {
     fn get(&self, key: &[u8]) -> Result<Option<Found<'_>>, EngineError> {
         self.refuse_diverted(|diversion| diversion.has(key))?;
         match self.written.get(key)? {
-            Some(written) => Ok(Some(written).filter(|value| !is_gone(value))),
+            Some(written) => Ok(self.shown(key, written)),
             None => self.view.get(key),
         }
     }
@@ -159,19 +211,43 @@ impl Engine for Scratch {
     fn put(&mut self, key: &[u8], value: Bytes) -> Result<(), EngineError> {
         match &mut self.diversion {
             Some(diversion) if diversion.has(key) => (diversion.take)(key, &value),
-            _ => self.written.put(key, value),
+            _ => self.layer_for(key).put(key, value),
         }
     }
 
     fn put_copy(&mut self, key: &[u8], value: &[u8]) -> Result<(), EngineError> {
         match &mut self.diversion {
             Some(diversion) if diversion.has(key) => (diversion.take)(key, value),
-            _ => self.written.put_copy(key, value),
+            _ => self.layer_for(key).put_copy(key, value),
         }
+    }
+
+    fn edit(&mut self, key: &[u8], edit: &mut dyn FnMut(&mut BytesMut)) -> Result<(), EngineError> {
+        let is_own = self.written.get(key)?.is_some_and(|value| !is_gone(&value));
+        if is_own && !self.patched.contains_key(key) {
+            return self.written.edit(key, edit);
+        }
+        let mut value = self.get(key)?.map_or_else(BytesMut::new, |found| BytesMut::from(&*found));
+        edit(&mut value);
+        self.put(key, value.freeze())
+    }
+
+    fn patch(&mut self, key: &[u8], patches: &[Patch<'_>]) -> Result<(), EngineError> {
+        let mut value = self.take(key)?.unwrap_or_else(|| Arc::new(Patched::new(Bytes::new())));
+        patches.iter().for_each(|patch| Arc::make_mut(&mut value).write(patch));
+        self.put_patched(key, value)
+    }
+
+    fn rename(&mut self, from: &[u8], to: &[u8]) -> Result<(), EngineError> {
+        self.refuse_diverted(|diversion| diversion.has(to))?;
+        let Some(value) = self.take(from)? else { return Ok(()) };
+        self.delete(from)?;
+        self.put_patched(to, value)
     }
 
     fn delete(&mut self, key: &[u8]) -> Result<(), EngineError> {
         self.refuse_diverted(|diversion| diversion.has(key))?;
+        self.patched.remove(key);
         self.written.put_tombstone(key);
         Ok(())
     }
@@ -206,8 +282,18 @@ impl Engine for Scratch {
         false
     }
 
+    /// The figures of what the trial has written, without the state below it.
     fn stats(&self) -> EngineStats {
-        EngineStats { estimated: true, ..EngineStats::default() }
+        let written = self.written.stats();
+        let patched = self.patched.values().map(|value| value.own_bytes() as u64).sum::<u64>();
+        EngineStats {
+            estimated: true,
+            records: written.records,
+            payload_bytes: written.payload_bytes + patched,
+            memory_bytes: written.memory_bytes + patched,
+            passed_records: self.gaps.borrow().passed(),
+            ..EngineStats::default()
+        }
     }
 
     fn resident(&self) -> &dyn Reader {
@@ -239,6 +325,45 @@ mod tests {
         assert!(matches!(trial.first(b"a", b""), Err(EngineError::Cold)));
         assert_eq!(trial.last(b"", b"b").unwrap().unwrap().0, b"a");
         assert_eq!(trial.first(b"d", b"").unwrap().unwrap().0, b"d");
+    }
+
+    #[test]
+    fn a_long_value_is_changed_and_renamed_without_a_copy() {
+        let mut engine = MemoryEngine::new();
+        engine.put(b"a", vec![7; 100_000].into()).unwrap();
+        engine.write(1).unwrap();
+        let mut trial = Scratch::new(engine.view(), &Arc::default());
+        trial.patch(b"a", &[Patch { offset: 50_000, bytes: b"x" }]).unwrap();
+        trial.rename(b"a", b"b").unwrap();
+        trial.patch(b"b", &[Patch { offset: 100_001, bytes: b"y" }]).unwrap();
+        let found = trial.get(b"b").unwrap().unwrap();
+        assert_eq!(*found.part(49_999..50_002), *b"\x07x\x07");
+        assert_eq!(*found.part(99_999..200_000), *b"\x07\0y");
+        assert!(trial.stats().payload_bytes < 5_000);
+        let (key, whole) = trial.first(b"", b"").unwrap().unwrap();
+        assert_eq!((&key[..], whole.len(), whole[50_000]), (&b"b"[..], 100_002, b'x'));
+        drop(found);
+        trial.edit(b"b", &mut |value| value.truncate(2)).unwrap();
+        assert_eq!(trial.get(b"b").unwrap().as_deref(), Some(&[7, 7][..]));
+        assert_eq!(engine.get(b"a").unwrap().unwrap()[50_000], 7);
+    }
+
+    #[test]
+    fn a_trial_that_empties_a_queue_passes_each_deleted_record_a_few_times_only() {
+        const RECORDS: u32 = 4_000;
+        let mut engine = MemoryEngine::new();
+        (0..RECORDS).for_each(|nth| engine.put_copy(&nth.to_be_bytes(), b"").unwrap());
+        engine.write(1).unwrap();
+        let mut trial = Scratch::new(engine.view(), &Arc::default());
+        for nth in 0..RECORDS / 2 {
+            let ends = [trial.first(b"", b"z"), trial.last(b"", b"z")];
+            let ends = ends.map(|end| end.unwrap().unwrap().0);
+            assert_eq!(ends, [nth, RECORDS - 1 - nth].map(u32::to_be_bytes));
+            ends.iter().for_each(|key| trial.delete(key).unwrap());
+        }
+        assert!(trial.stats().passed_records < 64 * u64::from(RECORDS));
+        trial.put_copy(&500_u32.to_be_bytes(), b"").unwrap();
+        assert_eq!(trial.last(b"", b"z").unwrap().unwrap().0, 500_u32.to_be_bytes());
     }
 
     #[test]

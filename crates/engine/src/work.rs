@@ -134,7 +134,7 @@ pub struct Fetched {
     /// Ranges that were visited, if [`crate::View::remember_ranges`] asked for them.
     pub(crate) ranges: Vec<FetchedRange>,
     /// Ranges without records.
-    pub(crate) gaps: Option<crate::disk::FoundGaps>,
+    pub(crate) gaps: Option<crate::gaps::FoundGaps>,
     /// The device failed, or its data are damaged.
     pub(crate) failed: Option<EngineError>,
 }

@@ -133,6 +133,23 @@ impl Applying<'_> {
         old.map_or(Ok(()), |old| self.remove(place, old))
     }
 
+    /// Gives `old` at `place` another expiry, or none. If that time has passed, it is removed.
+    pub(crate) fn set_expiry(
+        &mut self,
+        place: &Place<'_>,
+        old: Record<'static>,
+        expire_ms: Option<u64>,
+    ) -> Result<(), EngineError> {
+        let head = Head { expire_ms, revision: self.revision, ..*old.head() };
+        if Brief::of_whole(head).expired_at(self.now_ms) {
+            return self.remove(place, old.brief());
+        }
+        if self.store.can_replace_head(&old, &head) {
+            return self.store.splice(place, old, head, &[]);
+        }
+        self.store.write(place, Some(old.brief()), old.with_head(head))
+    }
+
     /// Puts a string at `place`, and replaces `old`.
     pub(crate) fn write_string(
         &mut self,
@@ -155,6 +172,7 @@ impl Applying<'_> {
         if Brief::of_whole(head).expired_at(self.now_ms) {
             return old.map_or(Ok(()), |old| self.remove(place, old));
         }
+        let head = self.store.head_for(head, value.len());
         self.store.write_whole(place, old, head, value)
     }
 

@@ -3,12 +3,15 @@
 //! Replicas compare it at the same index. It proves that they have written the same. Only reading
 //! all data again proves that they can still read it.
 
+use quorate_engine::Patch;
 use xxhash_rust::xxh3::xxh3_64;
 
 /// Numbers of the operations. They are part of the digest, and so of the format.
 const PUT: u64 = 1;
 const DELETE: u64 = 2;
 const ENTRY: u64 = 3;
+const PATCH: u64 = 4;
+const RENAME: u64 = 5;
 
 /// The hash so far.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -33,6 +36,17 @@ impl Digest {
     /// Adds a record that was put; only the hash of its value is known.
     pub(crate) fn put_hashed(&mut self, key: &[u8], value: u64) {
         self.chain(PUT, xxh3_64(key), value);
+    }
+
+    /// Adds bytes that were written into a record.
+    pub(crate) fn patch(&mut self, key: &[u8], patch: &Patch<'_>) {
+        self.chain(PATCH, xxh3_64(key), patch.offset as u64);
+        self.chain(PATCH, xxh3_64(patch.bytes), 0);
+    }
+
+    /// Adds a record that got another key.
+    pub(crate) fn rename(&mut self, from: &[u8], to: &[u8]) {
+        self.chain(RENAME, xxh3_64(from), xxh3_64(to));
     }
 
     /// Adds a record that was deleted.

@@ -12,10 +12,10 @@ use crate::copies::Copies;
 use crate::database::{Database, Databases};
 use crate::hint;
 use crate::record::Record;
-use crate::space;
 use crate::stop::{Outcome, Stop, settle};
 use crate::types::Kind;
 use crate::types::gathered::Gathered;
+use crate::{space, system};
 
 /// The context of a read command.
 pub(crate) struct Reading<'a> {
@@ -80,6 +80,12 @@ impl<'a> Reading<'a> {
     /// The reply of the command, whichever way it ended.
     pub(crate) fn settle(&self, outcome: Outcome) -> Result<Reply, EngineError> {
         self.budgeted.refusal().map_or_else(|| settle(outcome), Ok)
+    }
+
+    /// True when the read may answer in a way that came with this cluster format. The reply to a
+    /// named request is stored in the state, so within an entry all versions must answer alike.
+    pub(crate) fn may_answer_as_in(&self, format: u64) -> Result<bool, EngineError> {
+        Ok(!self.is_replicated || system::cluster_format(self.reader)? >= format)
     }
 
     /// The row of the database that is read.

@@ -4,9 +4,14 @@
 //! [type u8][flags u8][revision u64][expire ms u64, only if flagged][fields expire ms u64, only if flagged][payload]
 //! ```
 //!
+//! A long string without an expiry may have zeros in its place, see [`Head::keeps_room`].
+//!
 //! The payload of a string is its value. The payload of a small collection has all its elements.
 //! That of a large one, which has a flag, contains the object id (u64) of the elements, which have
 //! records of their own.
+
+use std::borrow::Cow;
+use std::ops::Range;
 
 use bytes::Bytes;
 use quorate_api::Reply;
@@ -23,6 +28,8 @@ const EXPIRES: u8 = 1;
 const SPREAD: u8 = 1 << 3;
 /// Flag: the time at which the first field of a hash expires follows.
 const FIELDS_EXPIRE: u8 = 1 << 4;
+/// Flag: there is no expiry, and zeros are in its place.
+const ROOM: u8 = 1 << 5;
 /// The position of the encoding among the flags.
 const ENCODING_SHIFT: u32 = 1;
 const ENCODING_MASK: u8 = 0b11;
@@ -58,6 +65,8 @@ pub(crate) struct Head {
     pub(crate) revision: u64,
     /// When it expires, in Unix milliseconds.
     pub(crate) expire_ms: Option<u64>,
+    /// Without an expiry, its place stays. So a long string can get or lose one without being moved.
+    pub(crate) keeps_room: bool,
     /// Whether its elements are records of their own.
     pub(crate) is_spread: bool,
     /// When the first field of a hash expires, if any field does.
@@ -72,15 +81,26 @@ impl Head {
             encoding: Encoding::Auto,
             revision,
             expire_ms: None,
+            keeps_room: false,
             is_spread: false,
             fields_expire_ms: None,
         }
     }
 
+    /// True when it has a place for an expiry, used or not.
+    pub(crate) fn has_room(&self) -> bool {
+        self.keeps_room || self.expire_ms.is_some()
+    }
+
+    /// The numbers that follow the revision.
+    fn times(&self) -> impl Iterator<Item = u64> {
+        self.expire_ms.or(self.keeps_room.then_some(0)).into_iter().chain(self.fields_expire_ms)
+    }
+
     /// Starts a record whose payload will have `payload_bytes`. This is the only allocation of a
     /// write.
     fn start(&self, payload_bytes: usize) -> Vec<u8> {
-        let times = [self.expire_ms, self.fields_expire_ms].into_iter().flatten().count();
+        let times = self.times().count();
         let mut bytes = Vec::with_capacity(HEAD_BYTES + times * EXPIRE_BYTES + payload_bytes);
         self.put(&mut bytes);
         bytes
@@ -88,13 +108,14 @@ impl Head {
 
     /// Appends the head.
     pub(crate) fn put(&self, bytes: &mut Vec<u8>) {
-        let expires = if self.expire_ms.is_some() { EXPIRES } else { 0 };
+        let room = if self.keeps_room { ROOM } else { 0 };
+        let expires = if self.expire_ms.is_some() { EXPIRES } else { room };
         bytes.push(self.kind as u8);
         let spread = if self.is_spread { SPREAD } else { 0 };
         let fields = if self.fields_expire_ms.is_some() { FIELDS_EXPIRE } else { 0 };
         bytes.push(expires | spread | fields | ((self.encoding as u8) << ENCODING_SHIFT));
         bytes.extend_from_slice(&self.revision.to_be_bytes());
-        for expire_ms in [self.expire_ms, self.fields_expire_ms].into_iter().flatten() {
+        for expire_ms in self.times() {
             bytes.extend_from_slice(&expire_ms.to_be_bytes());
         }
     }
@@ -109,22 +130,27 @@ impl Head {
             2 => Encoding::Raw,
             _ => return None,
         };
-        let known = EXPIRES | SPREAD | FIELDS_EXPIRE | (ENCODING_MASK << ENCODING_SHIFT);
+        let known = EXPIRES | ROOM | SPREAD | FIELDS_EXPIRE | (ENCODING_MASK << ENCODING_SHIFT);
         let is_spread = flags & SPREAD != 0;
         let fields_expire = flags & FIELDS_EXPIRE != 0;
         (flags & !known == 0 && !(is_spread && kind == Kind::String)).then_some(())?;
         (!fields_expire || (is_spread && kind == Kind::Hash)).then_some(())?;
         let revision = decoder.u64()?;
         let expire_ms = if flags & EXPIRES == 0 { None } else { Some(decoder.u64()?) };
+        let keeps_room = flags & ROOM != 0;
+        if keeps_room {
+            (kind == Kind::String && expire_ms.is_none() && decoder.u64()? == 0).then_some(())?;
+        }
         let fields_expire_ms = if fields_expire { Some(decoder.u64()?) } else { None };
-        Some(Self { kind, encoding, revision, expire_ms, is_spread, fields_expire_ms })
+        Some(Self { kind, encoding, revision, expire_ms, keeps_room, is_spread, fields_expire_ms })
     }
 }
 
 /// Returns the head of a stored record, the facts for a write that replaces it, and the start of
 /// the payload.
 #[inline]
-fn split(bytes: &[u8]) -> Option<(Head, Brief, usize)> {
+fn split(record: &Found<'_>) -> Option<(Head, Brief, usize)> {
+    let bytes = record.front();
     let mut decoder = Decoder::new(bytes);
     let head = Head::decode(&mut decoder)?;
     let payload = decoder.rest();
@@ -164,7 +190,7 @@ impl Brief {
 
     /// Reads it from a stored record.
     #[inline]
-    pub(crate) fn decode(bytes: &[u8]) -> Result<Self, EngineError> {
+    pub(crate) fn decode(bytes: &Found<'_>) -> Result<Self, EngineError> {
         split(bytes).map(|(_, brief, _)| brief).ok_or_else(|| damaged("record"))
     }
 
@@ -229,7 +255,7 @@ impl<'a> Record<'a> {
     /// The record in a form that stays valid when the engine changes. Copies a small one.
     pub(crate) fn into_owned(self) -> Record<'static> {
         let Self { head, brief, payload_at, bytes } = self;
-        Record { head, brief, payload_at, bytes: Found::Given(bytes.into_bytes()) }
+        Record { head, brief, payload_at, bytes: bytes.into_owned() }
     }
 
     /// What a write that replaces it must know.
@@ -262,9 +288,21 @@ impl<'a> Record<'a> {
         self.brief.expired_at(now_ms)
     }
 
-    /// The type's own data.
+    /// The type's own data. This copies a long string that a trial has changed, which
+    /// [`Record::payload_len`] and [`Record::part`] don't.
     pub(crate) fn payload(&self) -> &[u8] {
         self.bytes.get(self.payload_at..).unwrap_or_default()
+    }
+
+    /// How many bytes the payload has.
+    pub(crate) fn payload_len(&self) -> usize {
+        self.bytes.len() - self.payload_at
+    }
+
+    /// The bytes of the payload in `range`, as far as it reaches.
+    pub(crate) fn part(&self, range: Range<usize>) -> Cow<'_, [u8]> {
+        let [start, end] = [range.start, range.end].map(|at| at.saturating_add(self.payload_at));
+        self.bytes.part(start..end)
     }
 
     /// The payload as a reply. A small one in the engine's memory is copied: that costs less than
@@ -284,6 +322,7 @@ impl<'a> Record<'a> {
             Found::Small(_) => Bytes::copy_from_slice(self.payload()),
             Found::Lent(bytes) => bytes.slice(self.payload_at..),
             Found::Given(bytes) => bytes.slice(self.payload_at..),
+            Found::Patched(_) => self.bytes.to_bytes().slice(self.payload_at..),
         }
     }
 
@@ -325,6 +364,11 @@ mod tests {
         assert_eq!(plain.as_ref(), b"\x01\x00\0\0\0\0\0\0\x01\x02hi");
         let expiring = Record::new(head(Some(0x0304), Encoding::Raw), b"hi").into_bytes();
         assert_eq!(expiring.as_ref(), b"\x01\x05\0\0\0\0\0\0\x01\x02\0\0\0\0\0\0\x03\x04hi");
+        let roomy = Head { keeps_room: true, ..head(None, Encoding::Auto) };
+        let bytes = Record::new(roomy, b"hi").into_bytes();
+        assert_eq!(bytes.as_ref(), b"\x01\x20\0\0\0\0\0\0\x01\x02\0\0\0\0\0\0\0\0hi");
+        let record = Record::decode(Found::Lent(&bytes)).unwrap();
+        assert_eq!((*record.head(), record.payload()), (roomy, &b"hi"[..]));
         let text = Record::new(head(None, Encoding::Text), b"").into_bytes();
         assert_eq!(text.as_ref(), b"\x01\x02\0\0\0\0\0\0\x01\x02");
     }

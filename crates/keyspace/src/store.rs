@@ -1,6 +1,8 @@
 //! Keys over an engine: every change of a record keeps the indexes, counts, tombstones and the
 //! digest right. Commands never write to the engine past this.
 
+mod long;
+
 use std::cell::Cell;
 use std::ops::ControlFlow;
 use std::sync::Arc;
@@ -8,7 +10,6 @@ use std::sync::Arc;
 use bytes::Bytes;
 use quorate_api::KeyEvents;
 use quorate_api::acl::Users;
-use quorate_api::limits::VALUE_BYTES_MAX;
 use quorate_engine::{Engine, EngineError, Replaced};
 
 use crate::copies::COPY_BYTES_MAX;
@@ -17,7 +18,7 @@ use crate::digest::Digest;
 use crate::feed::{Change, Fate, Feed, KeyEvent};
 use crate::hint;
 use crate::housekeep::state::Housekeeping;
-use crate::long_hash::{Changed, LongHashes};
+use crate::long_hash::LongHashes;
 use crate::once::OnceTable;
 use crate::record::{Brief, Head, Record};
 use crate::space::{self, KeyBuf, damaged};
@@ -403,47 +404,6 @@ impl Store {
     pub(crate) fn keep_elements(&mut self, mut bytes: Vec<u8>) {
         bytes.clear();
         self.elements = bytes;
-    }
-
-    /// Puts `bytes` into the long string at `place`, from `offset` on, and a new head. That must
-    /// have an expiry if the one before it, of the revision `from`, had: the same.
-    pub(crate) fn splice(
-        &mut self,
-        place: &Place<'_>,
-        from: u64,
-        head: Head,
-        offset: usize,
-        bytes: &[u8],
-    ) -> Result<(), EngineError> {
-        self.touch(place, Fate::Written);
-        let key = place.meta.as_slice();
-        let mut front = std::mem::take(&mut self.scratch);
-        front.clear();
-        head.put(&mut front);
-        let start = front.len() + offset;
-        let end = start + bytes.len();
-        let (digest, hashes) = (&mut self.digest, &mut self.long_hashes);
-        let edited = self.engine.edit(key, &mut |record| {
-            let touched = start.min(record.len())..end;
-            if record.capacity() < end {
-                // What grows will grow again. No string is longer than that.
-                let room = (2 * end).min(front.len() + VALUE_BYTES_MAX);
-                record.reserve(room.max(end) - record.len());
-            }
-            if record.len() < end {
-                record.resize(end, 0);
-            }
-            for (at, new) in [(0, front.as_slice()), (start, bytes)] {
-                let old = record.get_mut(at..at + new.len());
-                old.expect("a record that is as long").copy_from_slice(new);
-            }
-            let changed = Changed { from, to: head.revision, bytes: touched };
-            digest.put_hashed(key, hashes.hash(key, &changed, record));
-        });
-        self.scratch = front;
-        edited?;
-        self.mark(place, Brief::of_whole(head));
-        Ok(())
     }
 
     /// Brings in line what goes with a record, before `new` comes to `place`, where `old` is now.

@@ -40,6 +40,14 @@ impl Default for Play {
 }
 
 impl Play {
+    /// A fresh keyspace of a cluster in this format. The default is format 1.
+    pub(crate) fn in_format(format: u8) -> Self {
+        let mut play = Self::default();
+        let record = Bytes::from(vec![format]);
+        play.entry(|keyspace| keyspace.system_put(system::CLUSTER_FORMAT, record).expect("put"));
+        play
+    }
+
     /// Runs `work` as one entry.
     pub(crate) fn entry<T>(&mut self, work: impl FnOnce(&mut Keyspace) -> T) -> T {
         let index = self.keyspace.applied() + 1;
@@ -119,7 +127,11 @@ impl Play {
 /// Executes command lines on a new keyspace and compares the replies. Then checks all records, and
 /// that a snapshot of them can be restored.
 pub(crate) fn play(lines: &[(&str, &str)]) {
-    let mut play = Play::default();
+    play_on(Play::default(), lines);
+}
+
+/// The same on the keyspace of `play`.
+pub(crate) fn play_on(mut play: Play, lines: &[(&str, &str)]) {
     println!("~ fresh");
     for (line, expected) in lines {
         let reply = play.say(line);

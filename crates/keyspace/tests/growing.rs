@@ -6,7 +6,7 @@
 use quorate_api::{OwnedArgs, Reply, command};
 use quorate_engine::testing::Attended;
 use quorate_engine::{DiskFactory, DiskOptions, Engine, EngineFactory, MemoryEngine};
-use quorate_keyspace::{Budget, Keyspace, Moment, Read};
+use quorate_keyspace::{Budget, CLUSTER_FORMAT, Keyspace, Moment, Read};
 
 const START_BYTES: usize = 1_000_000;
 const CHANGES: usize = 1_000;
@@ -32,8 +32,15 @@ fn value(keyspace: &mut Keyspace) -> bytes::Bytes {
 }
 
 /// Changes the string, and returns how often it had a new address.
-fn moves(engine: Box<dyn Engine>, change: impl Fn(&mut Keyspace, &mut Vec<u8>)) -> usize {
+fn moves(
+    engine: Box<dyn Engine>,
+    format: u8,
+    change: impl Fn(&mut Keyspace, &mut Vec<u8>),
+) -> usize {
     let mut keyspace = Keyspace::open(engine).unwrap();
+    keyspace.begin(Moment { index: 1, stamp_ms: 1_000, seed: 0 });
+    keyspace.system_put(CLUSTER_FORMAT, vec![format].into()).unwrap();
+    keyspace.finish().unwrap();
     let mut expected = vec![b'a'; START_BYTES];
     apply(&mut keyspace, &["SET", "log", str::from_utf8(&expected).unwrap(), "EX", "100"]);
     let (mut place, mut moves) = (value(&mut keyspace).as_ptr(), 0);
@@ -46,33 +53,47 @@ fn moves(engine: Box<dyn Engine>, change: impl Fn(&mut Keyspace, &mut Vec<u8>)) 
     moves
 }
 
-fn on_both_engines(change: impl Fn(&mut Keyspace, &mut Vec<u8>)) {
+fn on_both_engines(format: u8, change: impl Fn(&mut Keyspace, &mut Vec<u8>)) {
     let dir = tempfile::tempdir().unwrap();
     let options = DiskOptions { cache_bytes: 1 << 20, flush_bytes: 64 << 20 };
     let disk = DiskFactory::new(options).fresh(dir.path()).unwrap();
     let engines: [Box<dyn Engine>; 2] =
         [Box::new(MemoryEngine::new()), Box::new(Attended::inline(disk))];
     for engine in engines {
-        let moves = moves(engine, &change);
+        let moves = moves(engine, format, &change);
         assert!(moves < 10, "it was copied {moves} times");
     }
 }
 
 #[test]
 fn a_log_that_grows_is_copied_a_few_times_only() {
-    on_both_engines(|keyspace, expected| {
-        let line = "b".repeat(1_000);
-        expected.extend_from_slice(line.as_bytes());
-        let length = i64::try_from(expected.len()).unwrap();
-        assert_eq!(apply(keyspace, &["APPEND", "log", &line]), Reply::Int(length));
-    });
+    for format in [2, 3] {
+        on_both_engines(format, |keyspace, expected| {
+            let line = "b".repeat(1_000);
+            expected.extend_from_slice(line.as_bytes());
+            let length = i64::try_from(expected.len()).unwrap();
+            assert_eq!(apply(keyspace, &["APPEND", "log", &line]), Reply::Int(length));
+        });
+    }
 }
 
 #[test]
 fn a_byte_within_a_long_string_is_changed_in_its_place() {
-    on_both_engines(|keyspace, expected| {
-        let at = expected.iter().position(|byte| *byte == b'a').unwrap();
-        expected[at] = b'b';
-        apply(keyspace, &["SETRANGE", "log", &at.to_string(), "b"]);
+    for format in [2, 3] {
+        on_both_engines(format, |keyspace, expected| {
+            let at = expected.iter().position(|byte| *byte == b'a').unwrap();
+            expected[at] = b'b';
+            apply(keyspace, &["SETRANGE", "log", &at.to_string(), "b"]);
+        });
+    }
+}
+
+#[test]
+fn a_long_string_stays_in_its_place_when_its_expiry_or_its_name_changes() {
+    on_both_engines(3, |keyspace, _| {
+        assert_eq!(apply(keyspace, &["PERSIST", "log"]), Reply::Int(1));
+        assert_eq!(apply(keyspace, &["RENAME", "log", "other"]), Reply::Ok);
+        assert_eq!(apply(keyspace, &["EXPIRE", "other", "100"]), Reply::Int(1));
+        assert_eq!(apply(keyspace, &["RENAME", "other", "log"]), Reply::Ok);
     });
 }

@@ -30,7 +30,7 @@ use quorate_engine::testing::{Attended, MirrorEngine};
 use quorate_engine::{
     DiskFactory, DiskOptions, Engine, EngineError, EngineFactory, MemoryEngine, Reader as _,
 };
-use quorate_keyspace::{Access, Budget, Keyspace, Moment, Read, WatchRef};
+use quorate_keyspace::{Access, Budget, CLUSTER_FORMAT, Keyspace, Moment, Read, WatchRef};
 
 const SEED: &str = "QUORATE_MIRROR_SEED";
 const LIVES: &str = "QUORATE_MIRROR_LIVES";
@@ -40,6 +40,8 @@ const CHILD: &str = "QUORATE_MIRROR_CHILD";
 const LIVES_DEFAULT: u64 = 4;
 /// So small that everything is flushed, compacted, evicted and read back all the time.
 const SMALL: DiskOptions = DiskOptions { cache_bytes: 256 * 1024, flush_bytes: 96 * 1024 };
+/// This entry raises the cluster format, so that the newest one meets records of an older one.
+const UPGRADE_INDEX: u64 = 100;
 /// Commands that empty or scan everything are rare.
 const RARE: [&str; 4] = ["FLUSHDB", "FLUSHALL", "SWAPDB", "KEYS"];
 
@@ -500,6 +502,9 @@ fn apply(keyspace: &mut Keyspace, seed: u64, index: u64) {
     let mut dice = Dice(seed ^ index.wrapping_mul(0x2545_f491_4f6c_dd1d));
     let now_ms = stamp_of(index);
     keyspace.begin(Moment { index, stamp_ms: now_ms, seed: dice.roll() });
+    if index == UPGRADE_INDEX {
+        keyspace.system_put(CLUSTER_FORMAT, vec![3].into()).unwrap();
+    }
     for _ in 0..=dice.below(12) {
         let db = u8::try_from(dice.below(3)).unwrap();
         let (client, sequence) = (format!("client{}", dice.below(5)), dice.below(50));

@@ -5,10 +5,10 @@ use std::ops::ControlFlow;
 use bytes::Bytes;
 
 use super::below::Below;
-use super::gaps::Trail;
 use super::is_gone;
 use crate::cursor::Cursor;
 use crate::engine::{EngineError, Found, Reader, Visitor};
+use crate::gaps::Trail;
 use crate::way::Way;
 
 /// Takes the next record in memory out of `cursors`, the newest first.

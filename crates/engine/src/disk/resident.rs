@@ -4,11 +4,11 @@
 use std::cell::{Cell, RefCell};
 
 use super::cache::RecordCache;
-use super::gaps::Gaps;
 use super::held::HeldRecords;
 use super::marks::{Mark, Marks};
 use super::{is_gone, merge};
 use crate::engine::{EngineError, Found, Reader, Replaced, Visitor};
+use crate::gaps::Gaps;
 use crate::memory::MemoryEngine;
 use crate::way::Way;
 use crate::work::{Fetched, Prefetch};

@@ -7,10 +7,10 @@
 use std::sync::Arc;
 
 use super::base::Base;
-use super::gaps::Known;
 use super::view::DiskView;
 use super::{DiskEngine, is_gone, merge};
 use crate::engine::{Engine, EngineError, Found, Reader, View, Visitor};
+use crate::gaps::Known;
 use crate::twin::TwinState;
 use crate::way::Way;
 

@@ -6,10 +6,10 @@ use std::sync::Arc;
 use bytes::Bytes;
 
 use super::below::Below;
-use super::gaps::{self, Gap, Known};
 use super::pin::Pin;
 use super::{is_gone, merge};
 use crate::engine::{EngineError, Found, Reader, View, Visitor};
+use crate::gaps::{self, Gap, Known};
 use crate::way::Way;
 use crate::work::{Fetched, FetchedRange};
 

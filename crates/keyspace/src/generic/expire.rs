@@ -5,7 +5,6 @@ use quorate_api::{Args, CommandId, Reply};
 use crate::applying::Applying;
 use crate::expiry::{Origin, Time, Unit, rounded_seconds};
 use crate::reading::Reading;
-use crate::record::Head;
 use crate::stop::{Outcome, Stop};
 
 /// The conditions of EXPIRE, as a set of bits.
@@ -80,9 +79,7 @@ pub(crate) fn expire(on: &mut Applying<'_>, id: CommandId, args: Args<'_>) -> Ou
     }
     // A time before 1970 is always in the past. It counts as 0, which removes the key like any
     // past time.
-    let expire_ms = Some(u64::try_from(when).unwrap_or(0));
-    let head = Head { expire_ms, revision: on.revision, ..*old.head() };
-    on.write(&place, Some(old.brief()), old.with_head(head))?;
+    on.set_expiry(&place, old, Some(u64::try_from(when).unwrap_or(0)))?;
     Ok(Reply::Int(1))
 }
 
@@ -92,8 +89,7 @@ pub(crate) fn persist(on: &mut Applying<'_>, args: Args<'_>) -> Outcome {
     let Some(old) = on.find(&place)?.filter(|old| old.expire_ms().is_some()) else {
         return Ok(Reply::Int(0));
     };
-    let head = Head { expire_ms: None, revision: on.revision, ..*old.head() };
-    on.write(&place, Some(old.brief()), old.with_head(head))?;
+    on.set_expiry(&place, old, None)?;
     Ok(Reply::Int(1))
 }
 

@@ -69,14 +69,14 @@ pub(crate) fn object(on: &Reading<'_>, args: Args<'_>) -> Outcome {
 
 fn integer(record: &Record<'_>) -> Option<i64> {
     let counts = record.kind() == Kind::String && record.head().encoding == Encoding::Auto;
-    if counts { number::parse(record.payload()) } else { None }
+    if counts && !record.is_long_string() { number::parse(record.payload()) } else { None }
 }
 
 fn encoding(record: &Record<'_>) -> &'static str {
     match record.kind() {
         Kind::String if integer(record).is_some() => "int",
         Kind::String if record.head().encoding == Encoding::Raw => "raw",
-        Kind::String if record.payload().len() <= EMBSTR_BYTES_MAX => "embstr",
+        Kind::String if record.payload_len() <= EMBSTR_BYTES_MAX => "embstr",
         Kind::String => "raw",
         Kind::List if !record.head().is_spread => "listpack",
         Kind::List => "quicklist",

@@ -15,11 +15,14 @@ fn transfer(
     on: &mut Applying<'_>,
     from: &Place<'_>,
     to: &Place<'_>,
-    record: &Record<'_>,
+    record: Record<'static>,
     replaced: Option<&Brief>,
 ) -> Result<(), EngineError> {
-    on.store.remove(from, record.brief(), Elements::Keep, on.revision)?;
     let head = Head { revision: on.revision, ..*record.head() };
+    if on.store.can_replace_head(&record, &head) {
+        return on.store.move_long([from, to], record, replaced, head);
+    }
+    on.store.remove(from, record.brief(), Elements::Keep, on.revision)?;
     on.store.write(to, replaced, record.with_head(head))
 }
 
@@ -35,7 +38,7 @@ pub(crate) fn rename(on: &mut Applying<'_>, id: CommandId, args: Args<'_>) -> Ou
     if only_new && replaced.is_some() {
         return Ok(Reply::Int(0));
     }
-    transfer(on, &from, &to, &record, replaced.as_ref())?;
+    transfer(on, &from, &to, record, replaced.as_ref())?;
     Ok(if only_new { Reply::Int(1) } else { Reply::Ok })
 }
 
@@ -55,7 +58,7 @@ pub(crate) fn move_key(on: &mut Applying<'_>, args: Args<'_>) -> Outcome {
     if on.find_brief(&to)?.is_some() {
         return Ok(Reply::Int(0));
     }
-    transfer(on, &from, &to, &record, None)?;
+    transfer(on, &from, &to, record, None)?;
     Ok(Reply::Int(1))
 }
 

@@ -39,7 +39,8 @@ pub(crate) fn read(on: &Reading<'_>, id: Id, args: Args<'_>) -> Option<Outcome> 
     })
 }
 
-/// How many bytes a BITFIELD goes through: all between the first and the last one that it writes.
+/// How many bytes a BITFIELD goes through at most: all between the first and the last one that it
+/// writes.
 pub(crate) fn reach(args: Args<'_>) -> u64 {
     field::reach(args) as u64
 }

@@ -1,8 +1,10 @@
 //! Single bits, and how many there are: SETBIT, GETBIT, BITCOUNT, BITPOS.
 
+use std::borrow::Cow;
 use std::ops::RangeInclusive;
 
 use quorate_api::{Args, Reply};
+use quorate_engine::Patch;
 
 use super::{byte_of, offset};
 use crate::applying::Applying;
@@ -10,11 +12,19 @@ use crate::number;
 use crate::reading::Reading;
 use crate::record::Record;
 use crate::stop::{Outcome, Stop};
-use crate::types::string::range::put_part;
+use crate::types::string::range::put_parts;
+
+/// From this cluster format on, BITCOUNT and BITPOS refuse a wrong range whatever the key holds.
+const RANGE_FIRST_FORMAT: u64 = 3;
 
 /// The bit `offset` in its byte.
 fn mask(offset: u64) -> u8 {
     0x80 >> (offset % 8)
+}
+
+/// The byte at `at`, if the string is that long.
+fn byte(string: &Record<'_>, at: usize) -> Option<u8> {
+    string.part(at..at.saturating_add(1)).first().copied()
 }
 
 /// SETBIT key offset value.
@@ -27,12 +37,13 @@ pub(super) fn setbit(on: &mut Applying<'_>, args: Args<'_>) -> Outcome {
     let place = on.place(args.at(1));
     let old = on.find_string(&place)?;
     let (at, mask) = (byte_of(offset), mask(offset));
-    let before = old.as_ref().and_then(|old| old.payload().get(at).copied());
+    let before = old.as_ref().and_then(|old| byte(old, at));
     let was_set = before.unwrap_or(0) & mask != 0;
     // Without a change there is no new revision: it must not abort those who watch.
     if before.is_none() || was_set != is_set {
         let rest = before.unwrap_or(0) & !mask;
-        put_part(on, &place, old, at, &[if is_set { rest | mask } else { rest }])?;
+        let bytes = &[if is_set { rest | mask } else { rest }];
+        put_parts(on, &place, old, &[Patch { offset: at, bytes }])?;
     }
     Ok(Reply::Int(was_set.into()))
 }
@@ -41,7 +52,7 @@ pub(super) fn setbit(on: &mut Applying<'_>, args: Args<'_>) -> Outcome {
 pub(super) fn getbit(on: &Reading<'_>, args: Args<'_>) -> Outcome {
     let offset = offset(args.at(2))?;
     let found = on.find_string(args.at(1))?;
-    let byte = found.as_ref().and_then(|record| record.payload().get(byte_of(offset)));
+    let byte = found.as_ref().and_then(|record| byte(record, byte_of(offset)));
     Ok(Reply::Int(byte.is_some_and(|byte| byte & mask(offset) != 0).into()))
 }
 
@@ -72,6 +83,15 @@ fn range(start: i64, end: i64, unit: Unit, len: usize) -> Option<RangeInclusive<
     let (start, end) = (from_front(start), from_front(end).min(total - 1));
     let (start, end) = (usize::try_from(start).ok()?, usize::try_from(end).ok()?);
     (start <= end).then(|| start * bits..=end * bits + bits - 1)
+}
+
+/// The bytes of `string` in which the bits of `range` are, and the same range in these bytes.
+fn cut<'a>(
+    string: &'a Record<'_>,
+    range: &RangeInclusive<usize>,
+) -> (Cow<'a, [u8]>, RangeInclusive<usize>) {
+    let (first, last) = (range.start() / 8, range.end() / 8);
+    (string.part(first..last + 1), range.start() - 8 * first..=range.end() - 8 * first)
 }
 
 /// How many bits of `bytes` are set in `range`, which lies in them.
@@ -111,24 +131,56 @@ fn reply(number: usize) -> Reply {
     Reply::Int(i64::try_from(number).unwrap_or(i64::MAX))
 }
 
+/// The start, the end and the unit of a range, if the arguments are right.
+type Bounds<End> = Result<(i64, End, Unit), Stop>;
+
+/// The string that a command with these `bounds` is about, and the bounds; `None` without a string.
+fn string_and<'a, T>(
+    on: &Reading<'a>,
+    args: Args<'_>,
+    bounds: Result<T, Stop>,
+) -> Result<Option<(Record<'a>, T)>, Stop> {
+    if bounds.is_err() && on.may_answer_as_in(RANGE_FIRST_FORMAT)? {
+        return bounds.map(|_| None);
+    }
+    on.find_string(args.at(1))?.map(|string| Ok((string, bounds?))).transpose()
+}
+
+/// The range of BITCOUNT.
+fn counted(on: &Reading<'_>, args: Args<'_>) -> Bounds<i64> {
+    match args.len() {
+        2 => return Ok((0, -1, Unit::Bytes)),
+        4 | 5 => {}
+        _ => return Err(Reply::syntax().into()),
+    }
+    let (start, end) = (number::parse_or_error(args.at(2))?, number::parse_or_error(args.at(3))?);
+    let unit = Unit::parse(args.get(4));
+    // Such a range is empty, also where both of its ends lie before the string.
+    let is_backwards = end < start && start < 0;
+    if is_backwards && (unit.is_ok() || !on.may_answer_as_in(RANGE_FIRST_FORMAT)?) {
+        return Ok((1, 0, Unit::Bytes));
+    }
+    Ok((start, end, unit?))
+}
+
 /// BITCOUNT key [start end [BYTE | BIT]].
 pub(super) fn bitcount(on: &Reading<'_>, args: Args<'_>) -> Outcome {
-    let Some(record) = on.find_string(args.at(1))? else { return Ok(Reply::Int(0)) };
-    let bytes = record.payload();
-    let (start, end, unit) = match args.len() {
-        2 => (0, -1, Unit::Bytes),
-        4 | 5 => {
-            let bounds = (number::parse_or_error(args.at(2))?, number::parse_or_error(args.at(3))?);
-            // In this order: a range that is surely empty is not asked for its unit.
-            if bounds.0 < 0 && bounds.1 < 0 && bounds.0 > bounds.1 {
-                return Ok(Reply::Int(0));
-            }
-            (bounds.0, bounds.1, Unit::parse(args.get(4))?)
-        }
-        _ => return Ok(Reply::syntax()),
+    let Some((record, (start, end, unit))) = string_and(on, args, counted(on, args))? else {
+        return Ok(Reply::Int(0));
     };
-    let ones = range(start, end, unit, bytes.len()).map_or(0, |range| count(bytes, &range));
+    let part = range(start, end, unit, record.payload_len()).map(|range| cut(&record, &range));
+    let ones = part.map_or(0, |(bytes, range)| count(&bytes, &range));
     Ok(Reply::Int(i64::try_from(ones).unwrap_or(i64::MAX)))
+}
+
+/// The range of BITPOS.
+fn searched(args: Args<'_>) -> Bounds<Option<i64>> {
+    if args.len() > 6 {
+        return Err(Reply::syntax().into());
+    }
+    let start = args.get(3).map_or(Ok(0), number::parse_or_error)?;
+    let unit = Unit::parse(args.get(5))?;
+    Ok((start, args.get(4).map(number::parse_or_error).transpose()?, unit))
 }
 
 /// BITPOS key bit [start [end [BYTE | BIT]]].
@@ -137,23 +189,17 @@ pub(super) fn bitpos(on: &Reading<'_>, args: Args<'_>) -> Outcome {
         bit @ (0 | 1) => bit == 1,
         _ => return Ok(Reply::err("The bit argument must be 1 or 0.")),
     };
-    let found = on.find_string(args.at(1))?;
-    let Some(bytes) = found.as_ref().map(Record::payload) else {
+    let Some((record, (start, end, unit))) = string_and(on, args, searched(args))? else {
         return Ok(Reply::Int(if is_set { -1 } else { 0 }));
     };
-    if args.len() > 6 {
-        return Ok(Reply::syntax());
-    }
-    let start = args.get(3).map_or(Ok(0), number::parse_or_error)?;
-    let unit = Unit::parse(args.get(5))?;
-    let end = args.get(4).map(number::parse_or_error).transpose()?;
-    let Some(range) = range(start, end.unwrap_or(-1), unit, bytes.len()) else {
+    let Some(range) = range(start, end.unwrap_or(-1), unit, record.payload_len()) else {
         return Ok(Reply::Int(-1));
     };
-    Ok(match find(bytes, is_set, &range) {
-        Some(at) => reply(at),
+    let (bytes, inside) = cut(&record, &range);
+    Ok(match find(&bytes, is_set, &inside) {
+        Some(at) => reply(at + (range.start() - inside.start())),
         // Whoever names no end looks at a string that goes on with zeros.
-        None if !is_set && end.is_none() => reply(bytes.len() * 8),
+        None if !is_set && end.is_none() => reply(record.payload_len() * 8),
         None => Reply::Int(-1),
     })
 }

@@ -69,7 +69,8 @@ pub(super) fn bitop(on: &mut Applying<'_>, args: Args<'_>) -> Outcome {
         old.map_or(Ok(()), |old| on.remove(&place, &old))?;
         return Ok(Reply::Int(0));
     }
-    let new = Record::build(on.string_head(Encoding::Raw, None), length, |bytes| {
+    let head = on.store.head_for(on.string_head(Encoding::Raw, None), length);
+    let new = Record::build(head, length, |bytes| {
         let start = bytes.len();
         bytes.extend_from_slice(sources.next().unwrap_or_default());
         bytes.resize(start + length, 0);

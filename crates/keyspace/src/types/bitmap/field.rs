@@ -1,8 +1,10 @@
 //! Numbers of any width in a string: BITFIELD, BITFIELD_RO.
 
+use std::collections::BTreeMap;
 use std::ops::Range;
 
 use quorate_api::{Args, Reply};
+use quorate_engine::Patch;
 
 use super::{byte_of, in_range};
 use crate::applying::Applying;
@@ -10,7 +12,7 @@ use crate::number;
 use crate::reading::Reading;
 use crate::record::Record;
 use crate::stop::{Outcome, Stop};
-use crate::types::string::range::put_part;
+use crate::types::string::range::put_parts;
 
 /// The bits of one number.
 #[derive(Clone, Copy)]
@@ -162,22 +164,22 @@ fn parse(args: Args<'_>) -> Result<Vec<Step>, Stop> {
     Ok(steps)
 }
 
-/// All that is between the first and the last byte which any step writes.
-fn touched(steps: &[Step]) -> Range<usize> {
-    let written = steps.iter().filter(|step| !matches!(step.action, Action::Get));
-    let written = written.map(|step| step.field.bytes());
-    let all = written.reduce(|all, one| all.start.min(one.start)..all.end.max(one.end));
-    all.unwrap_or_default()
+/// The bytes that each step may write.
+fn written(steps: &[Step]) -> impl Iterator<Item = Range<usize>> {
+    steps.iter().filter(|step| !matches!(step.action, Action::Get)).map(|step| step.field.bytes())
 }
 
-/// How many bytes a BITFIELD goes through.
+/// How many bytes lie between the first and the last one that a BITFIELD writes.
 pub(super) fn reach(args: Args<'_>) -> usize {
-    parse(args).map_or(0, |steps| touched(&steps).len())
+    let steps = parse(args).unwrap_or_default();
+    let all = written(&steps).reduce(|all, one| all.start.min(one.start)..all.end.max(one.end));
+    all.unwrap_or_default().len()
 }
 
 /// The bytes of `old` from `range`, which go on with zeros.
-fn part(old: &[u8], range: Range<usize>) -> impl Iterator<Item = u8> {
-    range.map(|at| old.get(at).copied().unwrap_or_default())
+fn part(old: Option<&Record<'_>>, range: Range<usize>) -> impl Iterator<Item = u8> {
+    let stored = old.map(|old| old.part(range.clone())).unwrap_or_default();
+    (0..range.len()).map(move |at| stored.get(at).copied().unwrap_or_default())
 }
 
 fn reply(number: i128) -> Reply {
@@ -190,20 +192,16 @@ pub(super) fn bitfield(on: &mut Applying<'_>, args: Args<'_>) -> Outcome {
     let steps = parse(args)?;
     let place = on.place(args.at(1));
     let old = on.find_string(&place)?;
-    let before = old.as_ref().map_or(&b""[..], Record::payload);
-    let touched = touched(&steps);
-    Applying::check_length(touched.end)?;
-    let known = before.get(touched.start..touched.end.min(before.len()));
-    let mut window = known.unwrap_or_default().to_vec();
-    window.resize(touched.len(), 0);
+    let end = written(&steps).map(|bytes| bytes.end).max().unwrap_or_default();
+    Applying::check_length(end)?;
+    // The bytes that differ from the stored ones, by offset.
+    let mut changed = BTreeMap::<usize, u8>::new();
     let mut answers = Vec::with_capacity(steps.len());
     for Step { field, action } in &steps {
-        let bytes = field.bytes();
-        let now = |at: usize| {
-            let in_window = at.checked_sub(touched.start).and_then(|at| window.get(at));
-            in_window.or_else(|| before.get(at)).copied().unwrap_or_default()
-        };
-        let present = field.get(bytes.clone().map(now));
+        let stored = || field.bytes().zip(part(old.as_ref(), field.bytes()));
+        let mut bytes: Vec<_> =
+            stored().map(|(at, byte)| *changed.get(&at).unwrap_or(&byte)).collect();
+        let present = field.get(bytes.iter().copied());
         let (number, overflow) = match *action {
             Action::Get => {
                 answers.push(reply(present));
@@ -218,14 +216,27 @@ pub(super) fn bitfield(on: &mut Applying<'_>, args: Args<'_>) -> Outcome {
             answers.push(Reply::Nil);
             continue;
         };
-        let own = bytes.start - touched.start..bytes.end - touched.start;
-        field.set(window.get_mut(own).unwrap_or_default(), new);
+        field.set(&mut bytes, new);
+        for ((at, stored), byte) in stored().zip(bytes) {
+            if byte == stored {
+                changed.remove(&at)
+            } else {
+                changed.insert(at, byte)
+            };
+        }
         answers.push(reply(if matches!(action, Action::Set(..)) { present } else { new }));
     }
-    let is_longer = touched.end > before.len();
+    // The string grows to the end of the last field, even if no bit is set there.
+    if end > old.as_ref().map_or(0, Record::payload_len) {
+        changed.entry(end - 1).or_default();
+    }
     // Without a change there is no new revision: it must not abort those who watch.
-    if is_longer || before.get(touched.clone()).is_some_and(|before| before != window) {
-        put_part(on, &place, old, touched.start, &window)?;
+    if !changed.is_empty() {
+        let patch = |(offset, byte): (&usize, _)| Patch {
+            offset: *offset,
+            bytes: std::slice::from_ref(byte),
+        };
+        put_parts(on, &place, old, &changed.iter().map(patch).collect::<Vec<_>>())?;
     }
     Ok(Reply::Array(answers))
 }
@@ -237,7 +248,6 @@ pub(super) fn bitfield_ro(on: &Reading<'_>, args: Args<'_>) -> Outcome {
     if steps.iter().any(|step| !matches!(step.action, Action::Get)) {
         return Ok(Reply::err("BITFIELD_RO only supports the GET subcommand"));
     }
-    let bytes = found.as_ref().map_or(&b""[..], Record::payload);
-    let get = |step: &Step| reply(step.field.get(part(bytes, step.field.bytes())));
+    let get = |step: &Step| reply(step.field.get(part(found.as_ref(), step.field.bytes())));
     Ok(Reply::Array(steps.iter().map(get).collect()))
 }

@@ -91,3 +91,15 @@ fn a_string_that_is_named_often_is_combined_once() {
     assert_eq!(play.say(&format!("BITOP XOR d{often}")), "1048576");
     assert_eq!(play.say("BITCOUNT d"), "1");
 }
+
+#[test]
+fn a_wrong_range_is_refused_whatever_the_key_holds() {
+    let mut play = Play::in_format(3);
+    play.say("SET string v");
+    play.say("RPUSH list v");
+    for line in ["BITCOUNT key 1", "BITCOUNT key a 1", "BITCOUNT key -1 -2 x", "BITPOS key 1 a"] {
+        let [string, list, none] =
+            ["string", "list", "none"].map(|key| play.run(&line.replace("key", key)));
+        assert!(string.is_error() && string == list && string == none, "{line}");
+    }
+}

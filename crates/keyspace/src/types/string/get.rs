@@ -5,7 +5,6 @@ use quorate_api::{Args, Reply};
 use super::options::{Expiry, parse_getex};
 use crate::applying::Applying;
 use crate::reading::Reading;
-use crate::record::Head;
 use crate::stop::Outcome;
 use crate::types::Kind;
 
@@ -29,7 +28,7 @@ pub(crate) fn mget(on: &Reading<'_>, args: Args<'_>) -> Outcome {
 /// STRLEN key.
 pub(crate) fn strlen(on: &Reading<'_>, args: Args<'_>) -> Outcome {
     let found = on.find_string(args.at(1))?;
-    let length = found.map_or(0, |record| record.payload().len());
+    let length = found.map_or(0, |record| record.payload_len());
     Ok(Reply::Int(i64::try_from(length).unwrap_or(i64::MAX)))
 }
 
@@ -51,11 +50,11 @@ pub(crate) fn getex(on: &mut Applying<'_>, args: Args<'_>) -> Outcome {
         Expiry::Persist => None,
         Expiry::At(time) => Some(time.positive(on.now_ms, on.name)?),
     };
+    let value = old.value();
     // Without a change, the revision stays the same: a plain GETEX must not abort transactions that
     // watch the key.
     if expire_ms != old.expire_ms() {
-        let head = Head { expire_ms, revision: on.revision, ..*old.head() };
-        on.write(&place, Some(old.brief()), old.with_head(head))?;
+        on.set_expiry(&place, old, expire_ms)?;
     }
-    Ok(Reply::Bulk(old.value()))
+    Ok(Reply::Bulk(value))
 }

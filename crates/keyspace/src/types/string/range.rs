@@ -1,7 +1,7 @@
 //! Commands on a part of a string: APPEND, SETRANGE, GETRANGE, SUBSTR.
 
 use quorate_api::{Args, Reply};
-use quorate_engine::EngineError;
+use quorate_engine::Patch;
 
 use crate::applying::Applying;
 use crate::number;
@@ -15,47 +15,17 @@ fn length(bytes: usize) -> Reply {
     Reply::Int(i64::try_from(bytes).unwrap_or(i64::MAX))
 }
 
-/// A string of so many bytes is changed in its place; a shorter one is as well written anew.
-const LONG_BYTES: usize = 16 * 1024;
-
-fn is_long(old: &mut Record<'static>) -> bool {
-    old.payload().len() >= LONG_BYTES
-}
-
-/// Writes `bytes` into the long string `old` at `offset`.
-fn splice(
-    on: &mut Applying<'_>,
-    place: &Place<'_>,
-    old: Record<'static>,
-    offset: usize,
-    bytes: &[u8],
-) -> Result<(), EngineError> {
-    let (head, from) = (on.string_head(Encoding::Raw, old.expire_ms()), old.revision());
-    // Order matters: what somebody else holds is copied.
-    drop(old);
-    on.store.splice(place, from, head, offset, bytes)
-}
-
 /// APPEND key value.
 pub(crate) fn append(on: &mut Applying<'_>, args: Args<'_>) -> Outcome {
-    let place = on.place(args.at(1));
-    let mut old = on.find_string(&place)?;
-    let (end, added) = (old.as_ref().map_or(0, |old| old.payload().len()), args.at(2));
-    let total = end + added.len();
-    Applying::check_length(total)?;
-    if let Some(long) = old.take_if(is_long) {
-        splice(on, &place, long, end, added)?;
-        return Ok(length(total));
-    }
-    let before = old.as_ref().map_or(b"".as_slice(), Record::payload);
-    let encoding = if old.is_some() { Encoding::Raw } else { Encoding::Auto };
-    let head = on.string_head(encoding, old.as_ref().and_then(Record::expire_ms));
-    let new = Record::build(head, total, |bytes| {
-        bytes.extend_from_slice(before);
-        bytes.extend_from_slice(added);
-    });
-    on.write(&place, old.as_ref().map(Record::brief), new)?;
-    Ok(length(total))
+    let (place, bytes) = (on.place(args.at(1)), args.at(2));
+    let Some(old) = on.find_string(&place)? else {
+        Applying::check_length(bytes.len())?;
+        let head = on.store.head_for(on.string_head(Encoding::Auto, None), bytes.len());
+        on.write(&place, None, Record::new(head, bytes))?;
+        return Ok(length(bytes.len()));
+    };
+    let added = Patch { offset: old.payload_len(), bytes };
+    put_parts(on, &place, Some(old), &[added]).map(length)
 }
 
 /// SETRANGE key offset value.
@@ -67,35 +37,34 @@ pub(crate) fn setrange(on: &mut Applying<'_>, args: Args<'_>) -> Outcome {
     let place = on.place(args.at(1));
     let old = on.find_string(&place)?;
     if args.at(3).is_empty() {
-        return Ok(length(old.as_ref().map_or(0, |old| old.payload().len())));
+        return Ok(length(old.as_ref().map_or(0, Record::payload_len)));
     }
-    put_part(on, &place, old, offset, args.at(3)).map(length)
+    put_parts(on, &place, old, &[Patch { offset, bytes: args.at(3) }]).map(length)
 }
 
-/// Writes `part`, which is not empty, into the string `old` at `offset`. If `old` is shorter, zeros
-/// fill the gap. Returns the new length.
-pub(crate) fn put_part(
+/// Writes `patches` into the string `old`. If `old` is shorter, zeros fill the gap. Returns the new
+/// length.
+pub(crate) fn put_parts(
     on: &mut Applying<'_>,
     place: &Place<'_>,
     mut old: Option<Record<'static>>,
-    offset: usize,
-    part: &[u8],
+    patches: &[Patch<'_>],
 ) -> Result<usize, Stop> {
-    let end = offset.saturating_add(part.len());
+    let ends = patches.iter().map(|patch| patch.offset.saturating_add(patch.bytes.len()));
+    let end = ends.max().unwrap_or_default();
     Applying::check_length(end)?;
-    let total = end.max(old.as_ref().map_or(0, |old| old.payload().len()));
-    if let Some(long) = old.take_if(is_long) {
-        splice(on, place, long, offset, part)?;
+    let total = end.max(old.as_ref().map_or(0, Record::payload_len));
+    let head = on.string_head(Encoding::Raw, old.as_ref().and_then(Record::expire_ms));
+    if let Some(long) = old.take_if(|old| old.is_long_string()) {
+        on.store.splice(place, long, head, patches)?;
         return Ok(total);
     }
-    let before = old.as_ref().map_or(b"".as_slice(), Record::payload);
-    let head = on.string_head(Encoding::Raw, old.as_ref().and_then(Record::expire_ms));
-    let new = Record::build(head, total, |bytes| {
+    let new = Record::build(on.store.head_for(head, total), total, |bytes| {
         let start = bytes.len();
-        bytes.extend_from_slice(before.get(..offset).unwrap_or(before));
-        bytes.resize(start + offset, 0);
-        bytes.extend_from_slice(part);
-        bytes.extend_from_slice(before.get(end..).unwrap_or_default());
+        bytes.extend_from_slice(old.as_ref().map_or(b"".as_slice(), Record::payload));
+        bytes.resize(start + total, 0);
+        let payload = bytes.get_mut(start..).unwrap_or_default();
+        patches.iter().for_each(|patch| patch.apply_to_part(0, payload));
     });
     on.write(place, old.as_ref().map(Record::brief), new)?;
     Ok(total)
@@ -105,11 +74,14 @@ pub(crate) fn put_part(
 pub(crate) fn getrange(on: &Reading<'_>, args: Args<'_>) -> Outcome {
     let (start, end) = (number::parse_or_error(args.at(2))?, number::parse_or_error(args.at(3))?);
     let Some(record) = on.find_string(args.at(1))? else { return Ok(Reply::bulk(b"")) };
-    let value = record.value();
-    let part = value.slice(clamp(start, end, value.len()));
+    let range = clamp(start, end, record.payload_len());
     // An answer must not keep the memory of a much larger value that may be written over by then.
-    let is_small = part.len() < value.len() / 2;
-    Ok(if is_small { Reply::bulk(&part) } else { Reply::Bulk(part) })
+    let is_small = range.len() < record.payload_len() / 2;
+    Ok(if is_small {
+        Reply::bulk(&record.part(range))
+    } else {
+        Reply::Bulk(record.value().slice(range))
+    })
 }
 
 /// The bytes from `start` to `end`, both included, of a string of `len` bytes.

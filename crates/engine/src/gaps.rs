@@ -1,11 +1,11 @@
 //! Ranges of keys in which no record is left, so that a visit does not pass the same deleted
 //! records again and again.
 //!
-//! A deleted record leaves a tombstone until the last level of the tree is rewritten, and a visit
-//! passes each tombstone to find the next record. Housekeeping takes the first expired keys of a
-//! range over and over, and users do the same with a queue. Each time they would pass everything
-//! that was taken before, so the cost would grow with the square. So a visit that has passed many
-//! tombstones remembers the gap, and the next visit skips it.
+//! A deleted record leaves a tombstone: on disk until the last level of the tree is rewritten, in a
+//! trial until it ends. A visit passes each tombstone to find the next record. Housekeeping takes
+//! the first expired keys of a range over and over, and users do the same with a queue. Each time
+//! they would pass everything that was taken before, so the cost would grow with the square. So a
+//! visit that has passed many tombstones remembers the gap, and the next visit skips it.
 //!
 //! Gaps are known to one process only, are found again after a restart, and change no answer.
 //! Invariant: no record is in a known gap, because a put splits the gap that it falls into. A
@@ -51,7 +51,7 @@ pub(crate) struct FoundGaps {
 
 /// The gaps that an engine knows.
 #[derive(Debug, Default)]
-pub(super) struct Gaps {
+pub(crate) struct Gaps {
     /// In order; they don't touch each other.
     known: Arc<Vec<Gap>>,
     noted: Noted,
@@ -102,12 +102,12 @@ impl Noted {
 
 impl Gaps {
     /// How many deleted records all visits have passed.
-    pub(super) fn passed(&self) -> u64 {
+    pub(crate) fn passed(&self) -> u64 {
         self.passed.load(Ordering::Relaxed)
     }
 
     /// The known gaps, for a visit of the present state.
-    pub(super) fn known(&self) -> Known {
+    pub(crate) fn known(&self) -> Known {
         Known {
             gaps: Arc::clone(&self.known),
             since: self.noted.end(),
@@ -116,7 +116,7 @@ impl Gaps {
     }
 
     /// Takes `key`, which is put, out of its gap.
-    pub(super) fn put(&mut self, key: &[u8]) {
+    pub(crate) fn put(&mut self, key: &[u8]) {
         if Arc::strong_count(&self.passed) > 1 {
             self.noted.add(key);
         }
@@ -130,21 +130,21 @@ impl Gaps {
     }
 
     /// A batch has ended: forgets noted keys that no view needs any more.
-    pub(super) fn end_batch(&mut self) {
+    pub(crate) fn end_batch(&mut self) {
         if !self.noted.keys.is_empty() && Arc::strong_count(&self.passed) == 1 {
             self.noted.forget();
         }
     }
 
     /// Adds the gaps that a visit of the present state has found.
-    pub(super) fn learn(&mut self, found: Vec<Gap>) {
+    pub(crate) fn learn(&mut self, found: Vec<Gap>) {
         for gap in found {
             add(Arc::make_mut(&mut self.known), gap);
         }
     }
 
     /// Adds the gaps that a view has found, as far as they are still empty.
-    pub(super) fn admit(&mut self, found: FoundGaps) {
+    pub(crate) fn admit(&mut self, found: FoundGaps) {
         let FoundGaps { gaps, since, noting } = found;
         // The view belongs to an engine that this one has replaced.
         if !Arc::ptr_eq(&noting, &self.passed) {
@@ -161,13 +161,13 @@ impl Gaps {
     }
 
     /// Forgets everything, because another state begins.
-    pub(super) fn clear(&mut self) {
+    pub(crate) fn clear(&mut self) {
         *self = Self::default();
     }
 }
 
 /// Adds `new` to `known`, which is in order. Gaps that it touches become one with it.
-pub(super) fn add(known: &mut Vec<Gap>, new: Gap) {
+pub(crate) fn add(known: &mut Vec<Gap>, new: Gap) {
     let start = known.partition_point(|gap| gap.to < new.from);
     let end = known.partition_point(|gap| gap.from <= new.to);
     let merged = known.drain(start..end).fold(new, |merged, gap| Gap {
@@ -206,7 +206,7 @@ fn cut(known: &mut Vec<Gap>, at: usize, key: &[u8]) {
 
 /// The gaps of one state, for visits of it.
 #[derive(Clone, Debug)]
-pub(super) struct Known {
+pub(crate) struct Known {
     gaps: Arc<Vec<Gap>>,
     since: u64,
     passed: Arc<AtomicU64>,
@@ -215,7 +215,7 @@ pub(super) struct Known {
 impl Known {
     /// Calls `part` for each stretch from `from` to `to` (empty: to the end) that is not a known
     /// gap, and returns the gaps that it found.
-    pub(super) fn visit_around(
+    pub(crate) fn visit_around(
         &self,
         way: Way,
         (from, to): (&[u8], &[u8]),
@@ -250,14 +250,14 @@ impl Known {
     }
 
     /// The message from a view that has found `gaps`.
-    pub(super) fn found(&self, gaps: Vec<Gap>) -> FoundGaps {
+    pub(crate) fn found(&self, gaps: Vec<Gap>) -> FoundGaps {
         FoundGaps { gaps, since: self.since, noting: Arc::clone(&self.passed) }
     }
 }
 
 /// Counts the deleted records that a visit passes, and finds the gaps between records.
 #[derive(Debug, Default)]
-pub(super) struct Trail {
+pub(crate) struct Trail {
     way: Way,
     /// Where the current gap begins: right behind the last record on the way up, at the last record
     /// on the way back. On the way back from the very end it is empty at first, because a gap needs
@@ -276,17 +276,17 @@ impl Trail {
     }
 
     /// The direction of the visit.
-    pub(super) fn way(&self) -> Way {
+    pub(crate) fn way(&self) -> Way {
         self.way
     }
 
     /// Counts `records` deleted records that were passed.
-    pub(super) fn pass(&mut self, records: u64) {
+    pub(crate) fn pass(&mut self, records: u64) {
         self.passed += records;
     }
 
     /// The visit has reached the record at `key`.
-    pub(super) fn meet(&mut self, key: &[u8]) {
+    pub(crate) fn meet(&mut self, key: &[u8]) {
         self.leave(|way| if way == Way::Up { key.to_vec() } else { above(key) });
         self.way.set_bound(key, &mut self.edge);
     }

@@ -1,0 +1,99 @@
+//! Long strings, which are changed and renamed where they are in memory. A command then costs as
+//! much as it changes, however long the string is.
+
+use quorate_engine::{EngineError, Patch};
+
+use super::{Elements, Place, Store};
+use crate::long_hash::Changed;
+use crate::record::{Brief, Head, Record};
+use crate::types::Kind;
+
+/// A shorter string is as well written anew.
+const LONG_BYTES: usize = 16 * 1024;
+/// From this cluster format on, the digest covers a change instead of the whole changed string, and
+/// a long string keeps room for an expiry.
+const PATCH_FORMAT: u64 = 3;
+
+impl Record<'_> {
+    /// True for a string that [`Store::splice`] can change.
+    pub(crate) fn is_long_string(&self) -> bool {
+        self.kind() == Kind::String && self.payload_len() >= LONG_BYTES
+    }
+}
+
+impl Store {
+    /// `head`, as it must be for a new string of `bytes`.
+    pub(crate) fn head_for(&self, head: Head, bytes: usize) -> Head {
+        Head { keeps_room: bytes >= LONG_BYTES && self.format >= PATCH_FORMAT, ..head }
+    }
+
+    /// True when `old` can get `head` without being written anew.
+    pub(crate) fn can_replace_head(&self, old: &Record<'_>, head: &Head) -> bool {
+        let fits = old.head().has_room() || head.expire_ms.is_none();
+        old.is_long_string() && fits && self.format >= PATCH_FORMAT
+    }
+
+    /// Writes `head` and `patches` into the long string `old` at `place`. The expiry may be another
+    /// one only if [`Store::can_replace_head`] says so.
+    pub(crate) fn splice(
+        &mut self,
+        place: &Place<'_>,
+        old: Record<'static>,
+        head: Head,
+        patches: &[Patch<'_>],
+    ) -> Result<(), EngineError> {
+        let (brief, before) = (*old.brief(), *old.head());
+        // Order matters: what somebody else holds is copied.
+        drop(old);
+        self.make_room(place, Some(&brief), &Brief::of_whole(head))?;
+        self.patch(place, &before, head, patches)
+    }
+
+    /// Moves the long string `old` to `to`, where `replaced` is now, and gives it `head`.
+    /// [`Store::can_replace_head`] must allow that.
+    pub(crate) fn move_long(
+        &mut self,
+        [from, to]: [&Place<'_>; 2],
+        old: Record<'static>,
+        replaced: Option<&Brief>,
+        head: Head,
+    ) -> Result<(), EngineError> {
+        let (brief, before) = (*old.brief(), *old.head());
+        drop(old);
+        self.digest.rename(from.meta.as_slice(), to.meta.as_slice());
+        self.engine.rename(from.meta.as_slice(), to.meta.as_slice())?;
+        self.remove(from, &brief, Elements::Keep, head.revision)?;
+        self.make_room(to, replaced, &brief)?;
+        self.patch(to, &before, head, &[])
+    }
+
+    /// Changes the record at `place`, whose head is `before`. Offsets count from the payload.
+    fn patch(
+        &mut self,
+        place: &Place<'_>,
+        before: &Head,
+        head: Head,
+        patches: &[Patch<'_>],
+    ) -> Result<(), EngineError> {
+        let (key, mut front) = (place.meta.as_slice(), Vec::new());
+        Head { keeps_room: before.has_room(), ..head }.put(&mut front);
+        let mut all = vec![Patch { offset: 0, bytes: &front }];
+        all.extend(patches.iter().map(|it| Patch { offset: front.len() + it.offset, ..*it }));
+        if self.format >= PATCH_FORMAT {
+            all.iter().for_each(|patch| self.digest.patch(key, patch));
+            self.engine.patch(key, &all)?;
+        } else {
+            let (digest, hashes) = (&mut self.digest, &mut self.long_hashes);
+            self.engine.edit(key, &mut |record| {
+                let ranges = all.iter().skip(1).map(Patch::range);
+                let start = ranges.clone().map(|range| range.start).fold(record.len(), usize::min);
+                let bytes = start..ranges.map(|range| range.end).fold(start, usize::max);
+                all.iter().for_each(|patch| patch.apply(record));
+                let changed = Changed { from: before.revision, to: head.revision, bytes };
+                digest.put_hashed(key, hashes.hash(key, &changed, record));
+            })?;
+        }
+        self.mark(place, Brief::of_whole(head));
+        Ok(())
+    }
+}
