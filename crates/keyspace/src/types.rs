@@ -13,6 +13,7 @@ pub(crate) mod set;
 pub(crate) mod sorted_set;
 pub(crate) mod stream;
 pub(crate) mod string;
+pub(crate) mod subtracted;
 
 use quorate_api::Reply;
 

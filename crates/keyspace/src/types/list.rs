@@ -14,12 +14,12 @@ mod editing;
 mod read;
 mod view;
 
-use quorate_api::{Args, CommandId as Id};
+use quorate_api::{Args, CommandId as Id, Reply};
 
 use crate::applying::Applying;
 use crate::number;
 use crate::reading::Reading;
-use crate::stop::Outcome;
+use crate::stop::{Outcome, Stop};
 
 /// Executes a write of this family; `None` for a command of another one.
 pub(crate) fn write(on: &mut Applying<'_>, id: Id, args: Args<'_>) -> Option<Outcome> {
@@ -81,6 +81,16 @@ pub(crate) fn trimmed(count: u64, args: Args<'_>) -> u64 {
         },
         _ => 0,
     }
+}
+
+/// Parses a number whose sign tells the end at which a search begins.
+fn negatable(text: &[u8]) -> Result<i64, Stop> {
+    let (number, least, most) = (number::parse_or_error(text)?, -i64::MAX, i64::MAX);
+    if number < least {
+        let text = format!("value is out of range, value must between {least} and {most}");
+        return Err(Reply::err(text).into());
+    }
+    Ok(number)
 }
 
 /// The place of an index, which may count from the end, if there is such an element.

@@ -18,6 +18,7 @@ use quorate_engine::Reader;
 
 pub(crate) use self::change::restore;
 use self::order::Direction;
+pub(crate) use self::order::records_beside;
 pub(crate) use self::read::{content, members_in_order};
 use self::request::By;
 pub(crate) use self::score::parse_weight;

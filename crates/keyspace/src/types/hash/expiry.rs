@@ -54,6 +54,32 @@ fn time_key(object: u64, field: &[u8]) -> KeyBuf {
     key
 }
 
+/// The tags of the records of times, each with about how many of them this large hash has.
+pub(crate) fn records_beside(
+    reader: &dyn Reader,
+    record: &Record<'_>,
+    object: u64,
+) -> Result<Vec<(u8, u64)>, EngineError> {
+    /// So many give the number of all to about an eighth.
+    const SAMPLES: usize = 64;
+    if record.head().fields_expire_ms.is_none() {
+        return Ok(Vec::new());
+    }
+    let (all, mut seen, mut last) = (space::sub(object, &[TIMES]), 0, None);
+    reader.visit(all.as_slice(), &all.end(), &mut |key, _| {
+        (seen, last) =
+            (seen + 1, key.strip_prefix(all.as_slice()).and_then(|it| Decoder::new(it).u32()));
+        if seen < SAMPLES { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
+    })?;
+    // They are in the order of hashes, so the last one tells which share of them was seen.
+    let count = match last {
+        Some(hash) if seen == SAMPLES => ((seen as u64) << u32::BITS) / (u64::from(hash) + 1),
+        _ => seen as u64,
+    };
+    let count = count.min(record.elements_in_records());
+    Ok(vec![(BY_TIME, count), (TIMES, count)])
+}
+
 /// When a field expires, if it does.
 fn time(reader: &dyn Reader, object: u64, field: &[u8]) -> Result<Option<u64>, EngineError> {
     let found = reader.get(time_key(object, field).as_slice())?;

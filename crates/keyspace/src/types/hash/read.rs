@@ -16,6 +16,10 @@ use crate::stop::{Outcome, Stop};
 use crate::types::dictionary::{self, Dictionary, Element};
 use crate::types::{Kind, random};
 
+/// From this cluster format on, HRANDFIELD does not read a whole hash because some fields have
+/// expired.
+const DRAW_FORMAT: u64 = 3;
+
 fn find<'a>(on: &Reading<'a>, args: Args<'_>) -> Result<Option<Record<'a>>, Stop> {
     on.find_kind(args.at(1), Kind::Hash)
 }
@@ -120,13 +124,42 @@ pub(crate) fn hvals(on: &Reading<'_>, args: Args<'_>) -> Outcome {
 /// HSCAN key cursor [MATCH pattern] [COUNT count].
 pub(crate) fn hscan(on: &Reading<'_>, args: Args<'_>) -> Outcome {
     let record = on.peek(args.at(1))?;
-    let gone = record.map_or(Ok(BTreeSet::new()), |record| Gone::of(on, &record).all())?;
-    scan::elements(on, args, Kind::Hash, &mut |field, value, found| {
-        if !gone.contains(field) {
-            found.push(on.copies.reply(field));
-            found.push(dictionary::reply(value, on.copies));
-        }
-    })
+    let (gone, mut failed) = (record.map(|record| Gone::of(on, &record)), None);
+    let reply = scan::elements(on, args, Kind::Hash, &mut |field, value, found| match gone
+        .as_ref()
+        .map_or(Ok(false), |gone| gone.has(field))
+    {
+        Ok(false) => found.extend([on.copies.reply(field), dictionary::reply(value, on.copies)]),
+        Ok(true) => {}
+        Err(error) => failed = Some(error),
+    })?;
+    failed.map_or(Ok(reply), |error| Err(error.into()))
+}
+
+/// Draws `count` fields of `hash` that are not among those that are `gone`; if it is negative, that
+/// many, and each from all fields.
+fn draw_without(
+    on: &Reading<'_>,
+    (hash, gone): (&Dictionary<'_>, &BTreeSet<Vec<u8>>),
+    count: i64,
+    chance: &mut Chance,
+) -> Result<Vec<Element>, Stop> {
+    let (wanted, expired) = (count.unsigned_abs(), gone.len() as u64);
+    let is_left = |(field, _): &Element| !gone.contains(field);
+    let are_few = wanted.saturating_add(expired) < hash.len() / 2;
+    let reads_all = !are_few || !on.may_answer_as_in(DRAW_FORMAT)?;
+    if reads_all || count >= 0 {
+        let mut left =
+            random::different(hash, if reads_all { hash.len() } else { wanted + expired }, chance)?;
+        left.retain(is_left);
+        return random::among(left, count, chance);
+    }
+    // More than half of all draws count, so this ends soon.
+    let mut found = Vec::new();
+    while let missing @ 1.. = wanted - found.len() as u64 {
+        found.extend(random::repeated(hash, missing, chance)?.into_iter().filter(is_left));
+    }
+    Ok(found)
 }
 
 /// HRANDFIELD key [count [WITHVALUES]].
@@ -145,10 +178,7 @@ pub(crate) fn hrandfield(on: &Reading<'_>, args: Args<'_>) -> Outcome {
     let mut chance = Chance::new(on.random());
     let gone = Gone::of(on, &record).all()?;
     if !gone.is_empty() {
-        // This is rare, and ends with the next round of housekeeping.
-        let mut left = random::different(&hash, hash.len(), &mut chance)?;
-        left.retain(|(field, _)| !gone.contains(field));
-        let mut found = random::among(left, count.unwrap_or(1), &mut chance)?;
+        let mut found = draw_without(on, (&hash, &gone), count.unwrap_or(1), &mut chance)?;
         return Ok(match count {
             None => found.pop().map_or(Reply::Nil, |(field, _)| Reply::Bulk(field.into())),
             Some(_) => told(found, with_values),

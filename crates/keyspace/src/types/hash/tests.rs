@@ -329,3 +329,17 @@ fn a_field_that_has_expired_since_its_dump_is_not_restored() {
     play.run("KV.RESTORE hash 0 replace absolute hash-times gone 1 1 kept 2 0");
     assert_eq!([play.say("HEXISTS hash gone"), play.say("HEXISTS hash kept")], ["0", "1"]);
 }
+
+#[test]
+fn fields_that_have_expired_are_never_drawn() {
+    let mut play = Play::in_format(3);
+    for nth in 0..300 {
+        play.say(&format!("HSET h kept{nth} v gone{} v", nth % 100));
+    }
+    (0..100).for_each(|nth| drop(play.say(&format!("HPEXPIRE h 5 FIELDS 1 gone{nth}"))));
+    play.say("wait 5");
+    for (count, expected) in [(1, 1), (50, 50), (-50, 50), (999, 300), (-999, 999)] {
+        let told = play.say(&format!("HRANDFIELD h {count}"));
+        assert_eq!((told.matches("kept").count(), told.matches("gone").count()), (expected, 0));
+    }
+}

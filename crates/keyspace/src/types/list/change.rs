@@ -2,13 +2,19 @@
 //! RPOPLPUSH, LMPOP, and BLPOP, BRPOP, BLMOVE, BRPOPLPUSH, BLMPOP. If the last ones find no
 //! element, they return nothing, and other code does the waiting.
 
+use std::ops::{ControlFlow, Range};
+
 use quorate_api::{Args, CommandId as Id, Reply};
 
-use super::{Editing, End, place_of, range_of};
+use super::{Editing, End, negatable, place_of, range_of};
 use crate::applying::Applying;
 use crate::number;
 use crate::patience::Patience;
 use crate::stop::{Outcome, Stop};
+
+/// From this cluster format on, LREM closes gaps from both ends of a list, and refuses the lowest
+/// number as its count.
+const LREM_FORMAT: u64 = 3;
 
 fn length(count: u64) -> Reply {
     Reply::Int(i64::try_from(count).unwrap_or(i64::MAX))
@@ -82,6 +88,33 @@ pub(super) fn lset(on: &mut Applying<'_>, args: Args<'_>) -> Outcome {
     Ok(Reply::Ok)
 }
 
+/// The places of the `most` elements nearest to `end` that equal `wanted`, in ascending order.
+fn places(
+    on: &Applying<'_>,
+    list: &Editing<'_>,
+    end: End,
+    wanted: &[u8],
+    most: u64,
+) -> Result<Vec<u64>, Stop> {
+    let mut places = Vec::new();
+    list.view(on).search((end, u64::MAX), wanted, &mut |place| {
+        places.push(place);
+        if (places.len() as u64) < most {
+            ControlFlow::Continue(())
+        } else {
+            ControlFlow::Break(())
+        }
+    })?;
+    places.sort_unstable();
+    Ok(places)
+}
+
+/// The runs of elements before, between and after `places`, in a list of `count` elements.
+fn runs(places: &[u64], count: u64) -> impl Iterator<Item = Range<u64>> {
+    let starts = [0].into_iter().chain(places.iter().map(|place| place + 1));
+    starts.zip(places.iter().copied().chain([count])).map(|(start, end)| start..end)
+}
+
 /// LINSERT key BEFORE | AFTER pivot element.
 pub(super) fn linsert(on: &mut Applying<'_>, args: Args<'_>) -> Outcome {
     let is = |word: &str| args.at(2).eq_ignore_ascii_case(word.as_bytes());
@@ -94,27 +127,15 @@ pub(super) fn linsert(on: &mut Applying<'_>, args: Args<'_>) -> Outcome {
     if list.len() == 0 {
         return Ok(Reply::Int(0));
     }
-    let elements = list.from(on, 0)?;
-    let Some(pivot) = elements.iter().position(|element| element == args.at(3)) else {
+    let Some(pivot) = places(on, &list, End::Left, args.at(3), 1)?.pop() else {
         return Ok(Reply::Int(-1));
     };
-    let (before, rest) = elements.split_at(pivot + behind);
-    if before.len() < rest.len() {
-        // The shorter side is moved.
-        for _ in before {
-            list.pop(on, End::Left)?;
-        }
-        list.push(on, End::Left, args.at(4))?;
-        for element in before.iter().rev() {
-            list.push(on, End::Left, element)?;
-        }
-    } else {
-        list.replace_from(on, before.len() as u64, &[])?;
-        list.push(on, End::Right, args.at(4))?;
-        for element in rest {
-            list.push(on, End::Right, element)?;
-        }
-    }
+    let (before, rest) = (pivot + behind, list.len() - pivot - behind);
+    // The shorter side is moved.
+    let (end, moved) = if before < rest { (End::Left, before) } else { (End::Right, rest) };
+    let moved = list.lift(on, end, moved)?;
+    list.push(on, end, args.at(4))?;
+    moved.iter().try_for_each(|element| list.push(on, end, element))?;
     let count = list.len();
     list.close(on)?;
     Ok(length(count))
@@ -122,34 +143,29 @@ pub(super) fn linsert(on: &mut Applying<'_>, args: Args<'_>) -> Outcome {
 
 /// LREM key count element: a negative count begins at the end, 0 means all.
 pub(super) fn lrem(on: &mut Applying<'_>, args: Args<'_>) -> Outcome {
-    let count = number::parse_or_error(args.at(2))?;
+    let is_new = on.store.format() >= LREM_FORMAT;
+    let count = if is_new { negatable(args.at(2))? } else { number::parse_or_error(args.at(2))? };
     let mut list = Editing::open(on, args.at(1))?;
-    let mut elements = list.from(on, 0)?;
-    let matches = elements.iter().filter(|element| *element == args.at(3)).count();
-    let wanted = usize::try_from(count.unsigned_abs()).unwrap_or(usize::MAX);
-    let removed = if count == 0 { matches } else { matches.min(wanted) };
-    if removed == 0 {
+    let end = if count < 0 { End::Right } else { End::Left };
+    let most = if count == 0 { u64::MAX } else { count.unsigned_abs() };
+    let (removed, len) = (places(on, &list, end, args.at(3), most)?, list.len());
+    if removed.is_empty() {
         return Ok(Reply::Int(0));
     }
-    // How many equal elements stay: if the count starts at the end, they are the first ones.
-    let passed = if count < 0 { matches - removed } else { 0 };
-    let (mut met, mut first) = (0, elements.len());
-    let mut place = 0;
-    elements.retain(|element| {
-        place += 1;
-        if element != args.at(3) {
-            return true;
+    // The longest run stays where it is, so no more elements are moved than were searched.
+    let choices = if is_new { usize::MAX } else { 1 };
+    let stays = runs(&removed, len).take(choices).max_by_key(|run| run.end - run.start);
+    let stays = stays.unwrap_or_default();
+    for (end, count) in [(End::Left, stays.start), (End::Right, len - stays.end)] {
+        for (nth, element) in (0..).zip(list.lift(on, end, count)?) {
+            let place = if end == End::Left { stays.start - 1 - nth } else { stays.end + nth };
+            if removed.binary_search(&place).is_err() {
+                list.push(on, end, &element)?;
+            }
         }
-        met += 1;
-        let stays = met <= passed || met > passed + removed;
-        if !stays {
-            first = first.min(place - 1);
-        }
-        stays
-    });
-    list.replace_from(on, first as u64, elements.get(first..).unwrap_or_default())?;
+    }
     list.close(on)?;
-    Ok(length(removed as u64))
+    Ok(length(removed.len() as u64))
 }
 
 /// LTRIM key start stop.

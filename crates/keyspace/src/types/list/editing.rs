@@ -115,6 +115,13 @@ impl<'k> Editing<'k> {
         let Some(last) = self.len().checked_sub(1) else { return Ok(None) };
         let place = if end == End::Left { 0 } else { last };
         let value = self.view(on).get(place)?.map(|value| value.into_bytes());
+        self.discard(on, end)?;
+        Ok(value)
+    }
+
+    /// The same without reading it. The list must not be empty.
+    fn discard(&mut self, on: &mut Applying<'_>, end: End) -> Result<(), EngineError> {
+        let place = if end == End::Left { 0 } else { self.len() - 1 };
         self.changed = true;
         match &mut self.form {
             Form::Packed { bytes, count } => {
@@ -133,7 +140,7 @@ impl<'k> Editing<'k> {
                 }
             }
         }
-        Ok(value)
+        Ok(())
     }
 
     /// Replaces one element.
@@ -177,34 +184,32 @@ impl<'k> Editing<'k> {
             return Ok(());
         }
         for _ in 0..first {
-            self.pop(on, End::Left)?;
+            self.discard(on, End::Left)?;
         }
         for _ in 0..behind {
-            self.pop(on, End::Right)?;
+            self.discard(on, End::Right)?;
         }
         Ok(())
     }
 
-    /// Replaces all elements from `first` on by `elements`.
-    pub(super) fn replace_from(
+    /// Removes `count` elements at `end`, and returns them, the innermost first. Pushing them in
+    /// this order puts them back.
+    pub(super) fn lift(
         &mut self,
         on: &mut Applying<'_>,
-        first: u64,
-        elements: &[Bytes],
-    ) -> Result<(), EngineError> {
-        while self.len() > first {
-            self.pop(on, End::Right)?;
-        }
-        elements.iter().try_for_each(|element| self.push(on, End::Right, element))
-    }
-
-    /// All elements from `first` on.
-    pub(super) fn from(&self, on: &Applying<'_>, first: u64) -> Result<Vec<Bytes>, EngineError> {
-        let mut elements = Vec::new();
-        self.view(on).visit(first, self.len() - first, &mut |element| {
+        end: End,
+        count: u64,
+    ) -> Result<Vec<Bytes>, EngineError> {
+        let (mut elements, first) =
+            (Vec::new(), if end == End::Left { 0 } else { self.len() - count });
+        self.view(on).visit(first, count, &mut |element| {
             elements.push(element.to_bytes());
             ControlFlow::Continue(())
         })?;
+        if end == End::Left {
+            elements.reverse();
+        }
+        (0..count).try_for_each(|_| self.discard(on, end))?;
         Ok(elements)
     }
 

@@ -4,7 +4,7 @@ use std::ops::ControlFlow;
 
 use quorate_api::{Args, Reply};
 
-use super::{View, place_of, range_of};
+use super::{End, View, negatable, place_of, range_of};
 use crate::number;
 use crate::reading::Reading;
 use crate::stop::{Outcome, Stop};
@@ -65,13 +65,7 @@ impl Options {
                 number.ok_or_else(wrong)
             };
             if word.eq_ignore_ascii_case(b"RANK") {
-                let number = number::parse_or_error(number)?;
-                if number == i64::MIN {
-                    let (least, most) = (-i64::MAX, i64::MAX);
-                    let text =
-                        format!("value is out of range, value must between {least} and {most}");
-                    return Err(Reply::err(text).into());
-                }
+                let number = negatable(number)?;
                 if number == 0 {
                     let text = "RANK can't be zero: use 1 to start from the first match, 2 from \
                         the second ... or use negative to start from the end of the list";
@@ -99,25 +93,15 @@ pub(super) fn lpos(on: &Reading<'_>, args: Args<'_>) -> Outcome {
         Some(0) => usize::MAX,
         Some(count) => usize::try_from(count).unwrap_or(usize::MAX),
     };
-    // From the tail it is known only at the end which are the last ones.
-    let enough = if rank < 0 { usize::MAX } else { skipped.saturating_add(told) };
+    let enough = skipped.saturating_add(told);
     let mut places = Vec::new();
     if let Some(record) = on.find_kind(args.at(1), Kind::List)? {
-        let list = View::of(on.reader, &record)?;
-        let all = list.len();
-        let compared = if compared_max == 0 { all } else { all.min(compared_max) };
-        let first = if rank < 0 { all - compared } else { 0 };
-        let mut place = first;
-        list.visit(first, compared, &mut |element| {
-            if **element == *args.at(2) {
-                places.push(place);
-            }
-            place += 1;
+        let end = if rank < 0 { End::Right } else { End::Left };
+        let compared = if compared_max == 0 { u64::MAX } else { compared_max };
+        View::of(on.reader, &record)?.search((end, compared), args.at(2), &mut |place| {
+            places.push(place);
             if places.len() < enough { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
         })?;
-        if rank < 0 {
-            places.reverse();
-        }
     }
     let place = |place| Reply::Int(i64::try_from(place).unwrap_or(i64::MAX));
     let mut found = places.into_iter().skip(skipped).take(told).map(place);

@@ -4,6 +4,7 @@ use std::ops::ControlFlow;
 
 use quorate_engine::{EngineError, Found, Reader};
 
+use super::End;
 use crate::codec::Decoder;
 use crate::record::Record;
 use crate::space::{self, KeyBuf, damaged};
@@ -89,6 +90,39 @@ impl<'a> View<'a> {
                 Ok(packed::elements(bytes).nth(nth).map(|element| Found::Small(element.name)))
             }
             Form::Spread(spread) => self.reader.get(spread.key(place.into()).as_slice()),
+        }
+    }
+
+    /// Shows `found` the place of each element that equals `wanted`, among the `count` elements at
+    /// `end`, beginning there.
+    pub(super) fn search(
+        &self,
+        (end, count): (End, u64),
+        wanted: &[u8],
+        found: &mut dyn FnMut(u64) -> ControlFlow<()>,
+    ) -> Result<(), EngineError> {
+        let (len, mut passed) = (self.len(), 0);
+        let count = count.min(len);
+        let mut compare = |element: &[u8]| {
+            let place = if end == End::Left { passed } else { len - 1 - passed };
+            passed += 1;
+            if element == wanted { found(place) } else { ControlFlow::Continue(()) }
+        };
+        match (&self.form, end) {
+            (_, End::Left) => self.visit(0, count, &mut |element| compare(element)),
+            (Form::Packed { bytes, .. }, End::Right) => {
+                let elements: Vec<_> = packed::elements(bytes).collect();
+                for (element, _) in elements.iter().rev().zip(0..count) {
+                    if compare(element.name).is_break() {
+                        break;
+                    }
+                }
+                Ok(())
+            }
+            (Form::Spread(spread), End::Right) => {
+                let [from, to] = [len - count, len].map(|place| spread.key(place.into()));
+                self.reader.visit_back(from.as_slice(), to.as_slice(), &mut |_, it| compare(it))
+            }
         }
     }
 

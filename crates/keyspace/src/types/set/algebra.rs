@@ -14,6 +14,7 @@ use crate::stop::{Outcome, Stop};
 use crate::types::dictionary::Dictionary;
 use crate::types::editing::Editing;
 use crate::types::gathered::Gathered;
+use crate::types::subtracted::Subtracted;
 use crate::types::{Kind, wrong_type};
 
 /// How sets are combined.
@@ -84,36 +85,38 @@ fn operate(
             sets.sort_by_key(|set| set.as_ref().map_or(0, Dictionary::len));
             let Some(sets) = sets.into_iter().collect::<Option<Vec<_>>>() else { return Ok(()) };
             let Some((first, others)) = sets.split_first() else { return Ok(()) };
-            select(first, others, true, take)
+            let is_in_all = |member: &[u8]| {
+                for other in others {
+                    if other.get(member)?.is_none() {
+                        return Ok(false);
+                    }
+                }
+                Ok(true)
+            };
+            select(first, is_in_all, take)
         }
         Operation::Subtract => {
-            let mut sets = sets.into_iter();
-            let Some(first) = sets.next().flatten() else { return Ok(()) };
-            select(&first, &sets.flatten().collect::<Vec<_>>(), false, take)
+            let Some((Some(first), others)) = sets.split_first() else { return Ok(()) };
+            let others = Subtracted::new(others.iter().flatten().collect(), first.len())?;
+            select(first, |member| others.has(member).map(|has| !has), take)
         }
     }
 }
 
-/// The members of `first` that are in all other sets, or in none.
+/// The members of `first` for which `is_wanted` is true.
 fn select(
     first: &Dictionary<'_>,
-    others: &[Dictionary<'_>],
-    wanted: bool,
+    is_wanted: impl Fn(&[u8]) -> Result<bool, EngineError>,
     take: Take<'_>,
 ) -> Result<(), EngineError> {
     let mut failed = None;
-    first.visit(&mut |member, _| {
-        for other in others {
-            match other.get(member) {
-                Ok(found) if found.is_some() != wanted => return ControlFlow::Continue(()),
-                Ok(_) => {}
-                Err(error) => {
-                    failed = Some(error);
-                    return ControlFlow::Break(());
-                }
-            }
+    first.visit(&mut |member, _| match is_wanted(member) {
+        Ok(true) => take(member),
+        Ok(false) => ControlFlow::Continue(()),
+        Err(error) => {
+            failed = Some(error);
+            ControlFlow::Break(())
         }
-        take(member)
     })?;
     failed.map_or(Ok(()), Err)
 }

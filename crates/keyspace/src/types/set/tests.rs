@@ -189,3 +189,17 @@ fn members_of_a_large_set_are_drawn_as_evenly_as_by_dice() {
     let statistic = counts.values().map(|count| count.abs_diff(EACH).pow(2)).sum::<u32>() / EACH;
     assert!(statistic < 720, "{statistic}");
 }
+
+#[test]
+fn many_sets_of_any_size_are_subtracted() {
+    let mut play = Play::default();
+    let members = |range: std::ops::Range<u32>| range.map(|n| n.to_string()).collect::<Vec<_>>();
+    for (key, range) in
+        [("a", 0..500), ("b", 1..3), ("c", 2..250), ("d", 251..900), ("e", 900..901)]
+    {
+        play.say(&format!("SADD {key} {}", members(range).join(" ")));
+    }
+    assert_eq!(play.say("SDIFF a b c none d e"), r#"~["0" "250"]"#);
+    assert_eq!(play.say("ZDIFF 6 a b c none d e"), r#"["0" "250"]"#);
+    assert_eq!(play.say("SDIFF a b e a"), "~[]");
+}

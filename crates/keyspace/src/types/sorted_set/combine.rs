@@ -14,6 +14,7 @@ use crate::record::Record;
 use crate::stop::{Outcome, Stop};
 use crate::types::dictionary::{Dictionary, Form};
 use crate::types::gathered::Gathered;
+use crate::types::subtracted::Subtracted;
 use crate::types::{Kind, wrong_type};
 
 /// The members of the result.
@@ -222,13 +223,11 @@ fn inter(
 
 fn diff(sources: &[Source<'_>], members: &mut Gathered) -> Result<(), EngineError> {
     let Some((first, others)) = sources.split_first() else { return Ok(()) };
+    let others = Subtracted::new(others.iter().map(|other| &other.all).collect(), first.all.len())?;
     first.each(&mut |member, score| {
-        for other in others {
-            if other.score(member)?.is_some() {
-                return Ok(ControlFlow::Continue(()));
-            }
+        if !others.has(member)? {
+            members.push(member, score);
         }
-        members.push(member, score);
         Ok(ControlFlow::Continue(()))
     })
 }

@@ -18,6 +18,7 @@ use quorate_engine::{EngineError, Found, Reader};
 
 use super::score;
 use crate::applying::Applying;
+use crate::record::Record;
 use crate::space::{self, KeyBuf, damaged};
 use crate::types::dictionary::Spread;
 use crate::types::gathered::Gathered;
@@ -72,6 +73,12 @@ pub(super) fn member_key(set: &Spread, score: f64, member: &[u8]) -> KeyBuf {
     let mut key = key(set, MEMBERS, &score::ordered(score).to_be_bytes());
     key.push(member);
     key
+}
+
+/// The tags of the records of the order, each with how many of them this large set has.
+pub(crate) fn records_beside(record: &Record<'_>) -> Result<[(u8, u64); 2], EngineError> {
+    let set = Spread::decode(record.payload())?;
+    Ok([(MEMBERS, set.count), (FENCES, set.fences.into())])
 }
 
 /// The place in the key of a member or a fence.
@@ -134,24 +141,34 @@ impl Order<'_> {
 
     /// How many members come before `place`.
     pub(super) fn rank(&self, place: &[u8]) -> Result<u64, EngineError> {
-        if place >= END {
+        self.count([START, place])
+    }
+
+    /// How many members are between two places. Nothing outside of them is read.
+    pub(super) fn count(&self, [from, to]: [&[u8]; 2]) -> Result<u64, EngineError> {
+        if from == START && to >= END {
             return Ok(self.set.count);
         }
-        let (mut from, mut rank, mut stretch) = (Vec::new(), 0, 0);
+        let passed = |between: [&[u8]; 2]| {
+            let mut passed = 0;
+            let walked = self.walk(between, Direction::Up, &mut |_| {
+                passed += 1;
+                ControlFlow::Continue(())
+            });
+            walked.map(|()| passed)
+        };
+        let (mut first, mut last, mut inside, mut behind_last) = (None, Vec::new(), 0, 0);
         if self.set.fences > 0 {
-            // Includes a fence at exactly this place.
-            let behind = [place, b"\0"].concat();
-            self.fences([START, &behind], Direction::Up, &mut |fence, count| {
-                rank += stretch;
-                (from, stretch) = (fence.to_vec(), count);
+            self.fences([from, to], Direction::Up, &mut |fence, count| {
+                first.get_or_insert_with(|| fence.to_vec());
+                fence.clone_into(&mut last);
+                inside += std::mem::replace(&mut behind_last, count);
                 ControlFlow::Continue(())
             })?;
         }
-        self.walk([&from, place], Direction::Up, &mut |_| {
-            rank += 1;
-            ControlFlow::Continue(())
-        })?;
-        Ok(rank)
+        let Some(first) = &first else { return passed([from, to]) };
+        let rest = if to >= END { behind_last } else { passed([&last, to])? };
+        Ok(passed([from, first])? + inside + rest)
     }
 
     /// The place of the member with this rank, which must exist.

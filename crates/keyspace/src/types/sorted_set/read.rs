@@ -65,10 +65,10 @@ pub(super) fn zrank(on: &Reading<'_>, direction: Direction, args: Args<'_>) -> O
     let Some(record) = find(on, args)? else { return Ok(missing()) };
     let set = Dictionary::of(on.reader, &record)?;
     let Some(score) = score_of(&set, args.at(2))? else { return Ok(missing()) };
-    let before = slice::rank(&set, &order::place(score, args.at(2)))?;
+    let place = order::place(score, args.at(2));
     let rank = int(match direction {
-        Direction::Up => before,
-        Direction::Down => set.len().saturating_sub(before + 1),
+        Direction::Up => slice::count(&set, [order::START, &place])?,
+        Direction::Down => slice::count(&set, [&place, order::END])?.saturating_sub(1),
     });
     Ok(if with_score { Reply::Array(vec![rank, Reply::Double(score)]) } else { rank })
 }
@@ -79,7 +79,7 @@ pub(super) fn zcount(on: &Reading<'_>, by: By, args: Args<'_>) -> Outcome {
     let Some(record) = find(on, args)? else { return Ok(Reply::Int(0)) };
     let set = Dictionary::of(on.reader, &record)?;
     let [from, to] = wanted.between(&set)?;
-    Ok(int(slice::rank(&set, &to)?.saturating_sub(slice::rank(&set, &from)?)))
+    Ok(int(slice::count(&set, [&from, &to])?))
 }
 
 /// ZRANGE key start stop [BYSCORE | BYLEX] [REV] [LIMIT offset count] [WITHSCORES], and the

@@ -41,22 +41,35 @@ impl Slice {
         set: &Dictionary<'_>,
         receive: &mut dyn FnMut(&[u8], f64),
     ) -> Result<(), EngineError> {
+        self.visit_until(set, &mut |member, score| {
+            receive(member, score);
+            ControlFlow::Continue(())
+        })
+    }
+
+    /// The same until `receive` has enough.
+    pub(super) fn visit_until(
+        &self,
+        set: &Dictionary<'_>,
+        receive: &mut dyn FnMut(&[u8], f64) -> ControlFlow<()>,
+    ) -> Result<(), EngineError> {
         if self.take == 0 {
             return Ok(());
         }
         match &set.form {
             Form::Packed { bytes, .. } => {
                 let [from, to] = &self.between;
-                let mut inside = small(bytes)?;
-                inside.retain(|(member, score)| {
-                    !is_before(member, *score, from) && is_before(member, *score, to)
-                });
+                let mut inside = small(bytes, [from, to])?;
                 if self.direction == Direction::Down {
                     inside.reverse();
                 }
                 let bound = |number| usize::try_from(number).unwrap_or(usize::MAX);
                 let wanted = inside.into_iter().skip(bound(self.skip)).take(bound(self.take));
-                wanted.for_each(|(member, score)| receive(member, score));
+                for (member, score) in wanted {
+                    if receive(member, score).is_break() {
+                        break;
+                    }
+                }
                 Ok(())
             }
             Form::Spread(spread) => {
@@ -68,7 +81,7 @@ impl Slice {
     fn visit_order(
         &self,
         order: &Order<'_>,
-        receive: &mut dyn FnMut(&[u8], f64),
+        receive: &mut dyn FnMut(&[u8], f64) -> ControlFlow<()>,
     ) -> Result<(), EngineError> {
         let ([mut from, mut to], mut skip) = (self.between.clone(), self.skip);
         // If many members must be skipped, the fences are used.
@@ -101,7 +114,7 @@ impl Slice {
                 is_damaged = true;
                 return ControlFlow::Break(());
             };
-            receive(member, score);
+            receive(member, score)?;
             left -= 1;
             if left > 0 { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
         })?;
@@ -130,9 +143,16 @@ impl Slice {
     }
 }
 
-/// The members of a small sorted set with their scores.
-fn small(bytes: &[u8]) -> Result<Vec<(&[u8], f64)>, EngineError> {
-    packed::elements(bytes).map(|it| Ok((it.name, score::decode(it.value)?))).collect()
+/// The members of a small sorted set between two places, with their scores.
+fn small<'a>(bytes: &'a [u8], [from, to]: [&[u8]; 2]) -> Result<Vec<(&'a [u8], f64)>, EngineError> {
+    let mut inside = Vec::new();
+    for element in packed::elements(bytes) {
+        let (member, score) = (element.name, score::decode(element.value)?);
+        if !is_before(member, score, from) && is_before(member, score, to) {
+            inside.push((member, score));
+        }
+    }
+    Ok(inside)
 }
 
 /// True when a member comes before `place`.
@@ -142,13 +162,10 @@ fn is_before(member: &[u8], score: f64, place: &[u8]) -> bool {
     })
 }
 
-/// How many members come before `place`.
-pub(super) fn rank(set: &Dictionary<'_>, place: &[u8]) -> Result<u64, EngineError> {
+/// How many members are between two places.
+pub(super) fn count(set: &Dictionary<'_>, [from, to]: [&[u8]; 2]) -> Result<u64, EngineError> {
     match &set.form {
-        Form::Packed { bytes, .. } => {
-            let all = small(bytes)?.into_iter();
-            Ok(all.take_while(|(member, score)| is_before(member, *score, place)).count() as u64)
-        }
-        Form::Spread(spread) => Order { reader: set.reader(), set: spread }.rank(place),
+        Form::Packed { bytes, .. } => Ok(small(bytes, [from, to])?.len() as u64),
+        Form::Spread(spread) => Order { reader: set.reader(), set: spread }.count([from, to]),
     }
 }

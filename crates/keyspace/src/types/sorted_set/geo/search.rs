@@ -1,5 +1,7 @@
 //! Members near a place: GEOSEARCH, GEOSEARCHSTORE, GEORADIUS, GEORADIUSBYMEMBER.
 
+use std::ops::ControlFlow;
+
 use quorate_api::{Args, CommandId as Id, Reply};
 
 use super::area::Area;
@@ -34,13 +36,12 @@ fn find(set: &Dictionary<'_>, request: &Request<'_>) -> Result<Vec<FoundMember>,
         }
         let between = cell.scores().map(|score| order::place(score, b""));
         let slice = Slice { between, direction: Direction::Up, skip: 0, take: u64::MAX };
-        slice.visit(set, &mut |member, score| {
+        slice.visit_until(set, &mut |member, score| {
             let point = Point::of_score(score);
-            if found.len() < most
-                && let Some(meters) = area.distance(&point)
-            {
+            if let Some(meters) = area.distance(&point) {
                 found.push(FoundMember { member: member.to_vec(), score, point, meters });
             }
+            if found.len() < most { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
         })?;
     }
     match request.order {

@@ -1,0 +1,58 @@
+//! The sets that SDIFF and ZDIFF subtract from their first one.
+//!
+//! To look each member up in each of many small sets would cost the product of both numbers. So the
+//! small sets are read once, and the hashes of their members tell where a lookup is worth it.
+
+use std::ops::ControlFlow;
+
+use quorate_engine::EngineError;
+
+use super::dictionary::{Dictionary, hash};
+
+/// With no more sets than this, lookups are as cheap.
+const FEW_SETS: usize = 2;
+/// The most hashes that are kept. Members are looked up in the sets that don't fit.
+const HASHES_MAX: u64 = 1 << 20;
+
+/// See the top of this file.
+pub(crate) struct Subtracted<'a> {
+    /// The sets in which every member is looked up.
+    searched: Vec<&'a Dictionary<'a>>,
+    /// The hash of each member of the other sets, with its set; sorted by hash.
+    hashes: Vec<(u32, &'a Dictionary<'a>)>,
+}
+
+impl<'a> Subtracted<'a> {
+    /// `sets`, which will be asked about `questions` members.
+    pub(crate) fn new(sets: Vec<&'a Dictionary<'a>>, questions: u64) -> Result<Self, EngineError> {
+        let (mut searched, mut hashes) = (Vec::new(), Vec::new());
+        if sets.len() <= FEW_SETS {
+            return Ok(Self { searched: sets, hashes });
+        }
+        for set in sets {
+            if set.len() >= questions || hashes.len() as u64 + set.len() > HASHES_MAX {
+                searched.push(set);
+                continue;
+            }
+            set.visit(&mut |member, _| {
+                hashes.push((hash(member), set));
+                ControlFlow::Continue(())
+            })?;
+        }
+        hashes.sort_unstable_by_key(|(hash, _)| *hash);
+        Ok(Self { searched, hashes })
+    }
+
+    /// True when any of the sets has `member`.
+    pub(crate) fn has(&self, member: &[u8]) -> Result<bool, EngineError> {
+        let wanted = hash(member);
+        let from = self.hashes.partition_point(|(hash, _)| *hash < wanted);
+        let likely = self.hashes.iter().skip(from).take_while(|(hash, _)| *hash == wanted);
+        for set in likely.map(|(_, set)| set).chain(&self.searched) {
+            if set.get(member)?.is_some() {
+                return Ok(true);
+            }
+        }
+        Ok(false)
+    }
+}

@@ -1,0 +1,112 @@
+//! A memory engine that counts what is done with it.
+
+use std::cell::Cell;
+use std::sync::{Arc, Mutex};
+
+use bytes::{Bytes, BytesMut};
+use quorate_engine::engine::Visitor;
+use quorate_engine::{Engine, EngineError, EngineStats, Found, MemoryEngine, Reader, View};
+
+/// What something has cost.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct Cost {
+    /// Records that were looked up, visited, put or deleted.
+    pub(crate) records: u64,
+    /// Bytes of values that were written or copied.
+    pub(crate) bytes: u64,
+}
+
+/// See the top of this file.
+#[derive(Default)]
+pub(crate) struct Counting {
+    engine: MemoryEngine,
+    pub(crate) cost: Arc<Mutex<Cost>>,
+    /// The address of the last value that was looked up. To put that one again copies nothing.
+    lent: Cell<usize>,
+}
+
+impl Counting {
+    fn count(&self, bytes: usize) {
+        let mut cost = self.cost.lock().unwrap();
+        (cost.records, cost.bytes) = (cost.records + 1, cost.bytes + bytes as u64);
+    }
+}
+
+impl Reader for Counting {
+    fn get(&self, key: &[u8]) -> Result<Option<Found<'_>>, EngineError> {
+        self.count(0);
+        let found = self.engine.get(key)?;
+        self.lent.set(found.as_ref().map_or(0, |value| value.as_ptr().addr()));
+        Ok(found)
+    }
+
+    fn visit(&self, from: &[u8], to: &[u8], visitor: Visitor<'_>) -> Result<(), EngineError> {
+        self.engine.visit(from, to, &mut |key, value| {
+            self.count(0);
+            visitor(key, value)
+        })
+    }
+
+    fn visit_back(&self, from: &[u8], to: &[u8], visitor: Visitor<'_>) -> Result<(), EngineError> {
+        self.engine.visit_back(from, to, &mut |key, value| {
+            self.count(0);
+            visitor(key, value)
+        })
+    }
+}
+
+impl Engine for Counting {
+    fn put(&mut self, key: &[u8], value: Bytes) -> Result<(), EngineError> {
+        self.count(if value.as_ptr().addr() == self.lent.take() { 0 } else { value.len() });
+        self.engine.put(key, value)
+    }
+
+    fn edit(&mut self, key: &[u8], edit: &mut dyn FnMut(&mut BytesMut)) -> Result<(), EngineError> {
+        let place = |it: &Self| {
+            let found = it.engine.get(key).unwrap();
+            found.map_or((0, 0), |value| (value.as_ptr().addr(), value.len()))
+        };
+        let (address, bytes) = place(self);
+        self.engine.edit(key, edit)?;
+        let (new_address, new_bytes) = place(self);
+        self.count(if new_address == address { new_bytes - bytes } else { new_bytes });
+        Ok(())
+    }
+
+    fn delete(&mut self, key: &[u8]) -> Result<(), EngineError> {
+        self.count(0);
+        self.engine.delete(key)
+    }
+
+    fn write(&mut self, applied: u64) -> Result<(), EngineError> {
+        self.engine.write(applied)
+    }
+
+    fn applied(&self) -> u64 {
+        self.engine.applied()
+    }
+
+    fn durable_applied(&self) -> u64 {
+        self.engine.durable_applied()
+    }
+
+    fn view(&self) -> Box<dyn View> {
+        panic!("what is read from a view would not be counted")
+    }
+
+    fn reset(&mut self) {
+        self.engine.reset();
+    }
+
+    fn maintain(&mut self, budget: usize) -> bool {
+        self.engine.maintain(budget)
+    }
+
+    fn stats(&self) -> EngineStats {
+        self.engine.stats()
+    }
+
+    fn resident(&self) -> &dyn Reader {
+        self
+    }
+}

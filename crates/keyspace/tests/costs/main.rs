@@ -1,0 +1,106 @@
+//! What every command costs, directly and in a trial (as in a script), with few and with many
+//! elements. The cost is a count of records and of copied bytes, never a time.
+//!
+//! `cases.txt` has the commands. Each row of the command table and each of its options needs one.
+
+#![allow(clippy::unwrap_used, clippy::panic, reason = "test code outside of test functions")]
+
+mod counting;
+mod data;
+
+use std::collections::BTreeSet;
+
+use quorate_api::Spec;
+use quorate_api::command::{self, Flags};
+
+use self::counting::Cost;
+use self::data::Data;
+
+/// How many elements the collections have. Both sorted sets have fences.
+const FEW: u64 = 2_500;
+const MANY: u64 = 5 * FEW;
+/// So many records more may be due to chance ...
+const CHANCE_RECORDS: u64 = 400;
+/// ... and so many to the place of a rank among the fences of a sorted set.
+const RANK_RECORDS: u64 = 2 * 2048;
+/// What a record of these data has at most.
+const RECORD_BYTES: u64 = 64;
+
+/// A line of `cases.txt`, with one choice made for each word.
+struct Case {
+    growth: String,
+    setup: String,
+    commands: String,
+}
+
+fn cases() -> Vec<Case> {
+    let lines = include_str!("cases.txt").lines();
+    let mut cases = Vec::new();
+    for line in lines.filter(|line| !line.is_empty() && !line.starts_with('#')) {
+        let (growth, line) = line.split_once(' ').unwrap();
+        let (setup, commands) = line.split_once('|').unwrap_or(("", line));
+        let choose = |lines: Vec<String>, word: &str| -> Vec<String> {
+            let with = |choice| lines.iter().map(move |line| format!("{line} {choice}"));
+            word.split('/').flat_map(with).collect()
+        };
+        for commands in commands.split_whitespace().fold(vec![String::new()], choose) {
+            cases.push(Case { growth: growth.to_owned(), setup: setup.to_owned(), commands });
+        }
+    }
+    cases
+}
+
+/// True when the cost grows from `few` to `many` as the case says.
+fn fits(growth: &str, few: Cost, many: Cost) -> bool {
+    let at_most = |more: u64| {
+        many.records <= few.records + more && many.bytes <= few.bytes + more * RECORD_BYTES
+    };
+    let [few, many] = [few, many].map(|cost| cost.records + cost.bytes / RECORD_BYTES);
+    match growth {
+        "part" => at_most(CHANCE_RECORDS),
+        "rank" => at_most(RANK_RECORDS),
+        "whole" => (2 * few..2 * (MANY / FEW) * few).contains(&many),
+        other => panic!("{other} is no growth"),
+    }
+}
+
+#[test]
+fn no_command_costs_more_with_more_data_than_its_case_says() {
+    let mut sizes = [FEW, MANY].map(Data::new);
+    let mut wrong = Vec::new();
+    for Case { growth, setup, commands } in cases() {
+        let [few, many] = sizes.each_mut().map(|data| data.costs(&setup, &commands));
+        for (way, (few, many)) in ["in a trial", "directly"].iter().zip(few.into_iter().zip(many)) {
+            if !fits(&growth, few, many) {
+                wrong.push(format!("{growth}{commands}, {way}: {few:?}, then {many:?}"));
+            }
+        }
+    }
+    assert!(wrong.is_empty(), "\n{}", wrong.join("\n"));
+}
+
+/// The name of a command, its subcommands and its options.
+fn words_of(spec: &Spec) -> impl Iterator<Item = &'static str> {
+    let is_option = |word: &&str| !word.is_empty() && word.chars().all(|c| c.is_ascii_uppercase());
+    let options = spec.syntax.split([' ', '[', ']', '<', '>', '|']).filter(is_option);
+    options.chain(spec.subcommands.iter().copied()).chain([spec.name])
+}
+
+#[test]
+fn every_command_on_data_has_a_case_for_each_of_its_options() {
+    let (cases, mut covered) = (cases(), BTreeSet::new());
+    for command in cases.iter().flat_map(|case| case.commands.split(';')) {
+        let mut words = command.split_whitespace().filter(|word| *word != "*").peekable();
+        let name = *words.peek().unwrap();
+        covered.extend(words.map(|word| (name, word)));
+    }
+    // A script costs what its commands do.
+    let is_on_data =
+        |spec: &&Spec| (spec.is_read() || spec.is_write()) && !spec.flags.has(Flags::TRIED);
+    let needed = command::all().filter(is_on_data);
+    let needed = needed.flat_map(|spec| words_of(spec).map(|word| (spec.name, word)));
+    // A SORT that stores is tried like a script, and becomes a KV.RESTORE.
+    covered.insert(("SORT", "STORE"));
+    let missing: Vec<_> = needed.filter(|pair| !covered.contains(pair)).collect();
+    assert!(missing.is_empty(), "add these to crates/keyspace/tests/costs/cases.txt: {missing:?}");
+}
