@@ -3,11 +3,14 @@
 use std::ops::ControlFlow;
 
 use quorate_api::{Args, Reply};
+use quorate_engine::EngineError;
 
 use crate::number;
 use crate::reading::Reading;
-use crate::space;
+use crate::record::Record;
+use crate::space::{self, KeyBuf};
 use crate::stop::{Outcome, Stop, wrong_arity};
+use crate::types::{Kind, hash, sorted_set, stream};
 
 const HELP: [&str; 6] = [
     "MEMORY <subcommand> [<arg> [value] [opt] ...]. Subcommands are:",
@@ -22,6 +25,8 @@ const HELP: [&str; 6] = [
 const RECORD_BYTES: usize = 48;
 /// Elements that are looked at, unless the client says how many.
 const SAMPLES: usize = 5;
+/// From this cluster format on, the records beside the elements count, too.
+const BESIDE_FORMAT: u64 = 3;
 
 /// MEMORY HELP | USAGE key [SAMPLES count].
 pub(crate) fn memory(on: &Reading<'_>, args: Args<'_>) -> Outcome {
@@ -42,28 +47,69 @@ pub(crate) fn memory(on: &Reading<'_>, args: Args<'_>) -> Outcome {
         _ => return Ok(Reply::syntax()),
     };
     let Some(record) = on.peek(args.at(2))? else { return Ok(Reply::Nil) };
+    let key_bytes = (args.at(2).len() + RECORD_BYTES) as u64;
     // The key stands in the index of its database, too.
-    let mut bytes = (2 * (args.at(2).len() + RECORD_BYTES) + record.payload().len()) as u64;
-    if let Some(object) = record.brief().object() {
-        let (mut seen, mut sum) = (0, 0);
-        let all = space::sub(object, b"");
-        on.reader.visit(all.as_slice(), &all.end(), &mut |key, value| {
-            (seen, sum) = (seen + 1, sum + key.len() + value.len() + RECORD_BYTES);
-            if seen < samples { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
-        })?;
-        // Others are as large as these.
-        let is_all = seen < samples;
-        let elements = if is_all { 1 } else { record.elements_in_records() };
-        bytes += sum as u64 * elements / if is_all { 1 } else { seen.max(1) as u64 };
+    let mut bytes = 2 * key_bytes + record.payload_len() as u64;
+    let counts_all = on.may_answer_as_in(BESIDE_FORMAT)?;
+    if counts_all {
+        // And in an index for each of these times.
+        let times = [record.expire_ms(), record.head().fields_expire_ms];
+        bytes += key_bytes * times.into_iter().flatten().count() as u64;
+    }
+    match record.brief().object() {
+        None => {}
+        Some(object) if counts_all => {
+            for (tag, count) in records_by_tag(on, &record, object)? {
+                bytes += estimate(on, &space::sub(object, &[tag]), count, samples)?;
+            }
+        }
+        Some(object) => {
+            let count = record.elements_in_records();
+            bytes += estimate(on, &space::sub(object, b""), count, samples)?;
+        }
     }
     Ok(Reply::Int(i64::try_from(bytes).unwrap_or(i64::MAX)))
+}
+
+/// The tags of the records of a large collection, each with about how many records have it.
+fn records_by_tag(
+    on: &Reading<'_>,
+    record: &Record<'_>,
+    object: u64,
+) -> Result<Vec<(u8, u64)>, EngineError> {
+    // The elements of every type have the first tag.
+    let mut tags = vec![(0, record.elements_in_records())];
+    match record.kind() {
+        Kind::Zset => tags.extend(sorted_set::records_beside(record)?),
+        Kind::Hash => tags.extend(hash::expiry::records_beside(on.reader, record, object)?),
+        Kind::Stream => tags.extend(stream::records_beside(on.reader, object)?),
+        Kind::String | Kind::List | Kind::Set => {}
+    }
+    Ok(tags)
+}
+
+/// The bytes of the `count` records that begin with `prefix`, judged by the first `samples`.
+fn estimate(
+    on: &Reading<'_>,
+    prefix: &KeyBuf,
+    count: u64,
+    samples: usize,
+) -> Result<u64, EngineError> {
+    let (mut seen, mut sum) = (0, 0);
+    on.reader.visit(prefix.as_slice(), &prefix.end(), &mut |key, value| {
+        (seen, sum) = (seen + 1, sum + key.len() + value.len() + RECORD_BYTES);
+        if seen < samples { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
+    })?;
+    Ok(if seen < samples { sum as u64 } else { sum as u64 * count / seen as u64 })
 }
 
 #[cfg(test)]
 mod tests {
     use quorate_api::Reply;
 
-    use crate::testing::Play;
+    use super::RECORD_BYTES;
+    use crate::space;
+    use crate::testing::{Play, records, words};
 
     #[test]
     fn a_large_value_takes_as_much_as_it_has() {
@@ -87,5 +133,42 @@ mod tests {
             assert!(matches!(reply, Reply::Int(200_000..500_000)), "{samples}: {reply:?}");
         }
         assert_eq!(play.run("MEMORY USAGE nosuch"), Reply::Nil);
+    }
+
+    /// Lines that make `k` a collection with records beside its elements.
+    fn collections() -> [Vec<String>; 4] {
+        let each = |line: fn(u32) -> String| (1_000..4_000).map(line).collect::<Vec<_>>();
+        let fields = each(|n| format!("HSET k {n} v"));
+        let times = each(|n| format!("HEXPIRE k 1000 FIELDS 1 {n}"));
+        let read = ["XGROUP CREATE k g 0", "XREADGROUP GROUP g c STREAMS k >"].map(str::to_owned);
+        [
+            each(|n| format!("ZADD k {n} {n}")),
+            [&fields[..], &times].concat(),
+            [&fields[..], &times[..300]].concat(),
+            [each(|n| format!("XADD k {n}-1 f v")), read.into()].concat(),
+        ]
+    }
+
+    #[test]
+    fn the_records_beside_the_elements_count() {
+        for lines in collections() {
+            let mut play = Play::in_format(3);
+            lines.iter().for_each(|line| drop(play.say(line)));
+            let all = records(play.keyspace.engine(), &[space::SUB]).into_iter();
+            let all: usize = all.map(|(key, value)| key.len() + value.len() + RECORD_BYTES).sum();
+            for (line, tolerance) in
+                [("MEMORY USAGE k", all / 8), ("MEMORY USAGE k SAMPLES 0", 300)]
+            {
+                let told: usize = play.say(line).parse().unwrap();
+                assert!(told.abs_diff(all) <= tolerance, "{line}: {told} of {all}, {}", lines[0]);
+            }
+        }
+    }
+
+    #[test]
+    fn within_an_entry_of_format_2_only_the_elements_count() {
+        let mut play = Play::in_format(2);
+        (1_000..2_000).for_each(|n| drop(play.say(&format!("ZADD k {n} {n}"))));
+        assert_eq!(play.apply(&words("MEMORY USAGE k")), Reply::Int(74_114));
     }
 }

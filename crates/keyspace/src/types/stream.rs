@@ -37,7 +37,7 @@ mod wait;
 
 use quorate_api::{Args, CommandId as Id};
 
-pub(crate) use self::group::{HINTED_TAGS, has_had_groups};
+pub(crate) use self::group::{HINTED_TAGS, has_had_groups, records_beside};
 pub(crate) use self::wait::{awaits, supply};
 use crate::applying::Applying;
 use crate::reading::Reading;

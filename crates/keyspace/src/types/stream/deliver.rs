@@ -8,6 +8,7 @@ use super::editing::Editing;
 use super::entry::{Entry, replies};
 use super::group::Pending;
 use super::id::{Missing, Range, StreamId};
+use super::lag::Counting;
 use super::request::Request;
 use super::sharing::Sharing;
 use super::view::Order;
@@ -97,7 +98,7 @@ fn deliver(
     let range = Range::behind(sharing.group.last);
     let entries = stream.view(on).entries(range, Order::Forwards, request.count, on.copies)?;
     for entry in &entries {
-        sharing.group.advance(&stream.figures, entry.id);
+        sharing.group.advance(&stream.figures, entry.id, Counting::of(on.store.format()));
         if request.no_ack {
             continue;
         }

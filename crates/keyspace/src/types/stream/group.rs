@@ -324,6 +324,24 @@ impl Groups<'_> {
     }
 }
 
+/// The tags of the records of groups, each with how many of them the stream `object` has.
+pub(crate) fn records_beside(
+    reader: &dyn Reader,
+    object: u64,
+) -> Result<[(u8, u64); 6], EngineError> {
+    let groups = Groups { reader, object }.all()?;
+    let consumers = groups.iter().map(|(_, group)| u64::from(group.consumers)).sum();
+    let pending = groups.iter().map(|(_, group)| group.pending).sum();
+    Ok([
+        (GROUPS, groups.len() as u64),
+        (NEXT, 1),
+        (CONSUMERS, consumers),
+        (NAMES, consumers),
+        (PENDING, pending),
+        (OF_CONSUMER, pending),
+    ])
+}
+
 /// True if the stream with this object id has groups, or had any.
 pub(crate) fn has_had_groups(reader: &dyn Reader, object: u64) -> Result<bool, EngineError> {
     Ok(reader.get(Groups::next_key(object).as_slice())?.is_some())

@@ -11,6 +11,7 @@ use super::deliver::no_group;
 use super::entry::replies;
 use super::group::{Consumer, Group, Groups, Pending};
 use super::id::{Range, StreamId};
+use super::lag::{COUNTING_FORMAT, Counting};
 use super::manage::{help, unknown};
 use super::view::{Order, View};
 use crate::copies::Copies;
@@ -47,6 +48,11 @@ fn wrapped(number: u64) -> Reply {
     Reply::Int(number.cast_signed())
 }
 
+/// The rules by which this read reports the lag.
+fn counting(on: &Reading<'_>) -> Result<Counting, EngineError> {
+    Ok(if on.may_answer_as_in(COUNTING_FORMAT)? { Counting::Redis8 } else { Counting::Redis7 })
+}
+
 /// XINFO CONSUMERS key group | GROUPS key | HELP | STREAM key [FULL [COUNT count]].
 pub(super) fn xinfo(on: &Reading<'_>, args: Args<'_>) -> Outcome {
     let name = args.at(1).to_ascii_uppercase();
@@ -73,6 +79,7 @@ pub(super) fn xinfo(on: &Reading<'_>, args: Args<'_>) -> Outcome {
     match name.as_slice() {
         b"CONSUMERS" => consumers(on, &stream, args),
         b"GROUPS" => {
+            let counting = counting(on)?;
             let groups = stream.groups().map_or(Ok(Vec::new()), |groups| groups.all())?;
             let groups = groups.into_iter().map(|(name, group)| {
                 map([
@@ -81,14 +88,14 @@ pub(super) fn xinfo(on: &Reading<'_>, args: Args<'_>) -> Outcome {
                     ("pending", count(group.pending)),
                     ("last-delivered-id", group.last.reply()),
                     ("entries-read", group.read.map_or(Reply::Nil, wrapped)),
-                    ("lag", group.lag(&stream.figures).map_or(Reply::Nil, Reply::Int)),
+                    ("lag", group.lag(&stream.figures, counting).map_or(Reply::Nil, Reply::Int)),
                 ])
             });
             Ok(Reply::Array(groups.collect()))
         }
         _ => match full_count(args)? {
             None => short(&stream, on.copies),
-            Some(count) => full(&stream, count, on.copies),
+            Some(count) => full(on, &stream, count),
         },
     }
 }
@@ -167,12 +174,13 @@ fn short(stream: &View<'_>, copies: &Copies) -> Outcome {
     ))
 }
 
-fn full(stream: &View<'_>, most: usize, copies: &Copies) -> Outcome {
+fn full(on: &Reading<'_>, stream: &View<'_>, most: usize) -> Outcome {
+    let (copies, counting) = (on.copies, counting(on)?);
     let entries = replies(&stream.entries(Range::ALL, Order::Forwards, most, copies)?, copies)?;
     let mut told = Vec::new();
     if let Some(groups) = stream.groups() {
         for (name, group) in groups.all()? {
-            told.push(full_group(stream, groups, name, &group, most)?);
+            told.push(full_group(stream, groups, name, &group, most, counting)?);
         }
     }
     Ok(with(stream, [("entries", entries), ("groups", Reply::Array(told))]))
@@ -184,6 +192,7 @@ fn full_group(
     name: Vec<u8>,
     group: &Group,
     most: usize,
+    counting: Counting,
 ) -> Result<Reply, EngineError> {
     let consumers = groups.consumers(group.number)?;
     let names: BTreeMap<u32, &[u8]> =
@@ -215,7 +224,7 @@ fn full_group(
         ("name", Reply::Bulk(name.into())),
         ("last-delivered-id", group.last.reply()),
         ("entries-read", group.read.map_or(Reply::Nil, wrapped)),
-        ("lag", group.lag(&stream.figures).map_or(Reply::Nil, Reply::Int)),
+        ("lag", group.lag(&stream.figures, counting).map_or(Reply::Nil, Reply::Int)),
         ("pel-count", count(group.pending)),
         ("pending", Reply::Array(pending)),
         ("consumers", Reply::Array(told)),

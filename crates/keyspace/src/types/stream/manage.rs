@@ -7,6 +7,7 @@ use super::change::count;
 use super::deliver::{group_of, no_group};
 use super::editing::Editing;
 use super::id::{Missing, Range, StreamId};
+use super::lag::Counting;
 use super::sharing::{self, Sharing};
 use crate::applying::Applying;
 use crate::number;
@@ -152,7 +153,8 @@ fn create(
         return Ok(Reply::Error(ReplyError::own(text)));
     }
     let object = sharing::place(on, &mut stream)?;
-    Sharing::create(on, object, name, last, options.read)?.close(on)?;
+    let read = Counting::of(on.store.format()).given(options.read, &stream.figures);
+    Sharing::create(on, object, name, last, read)?.close(on)?;
     stream.close(on)?;
     Ok(Reply::Ok)
 }
@@ -176,7 +178,7 @@ fn set_id(
         b"$" => stream.figures.last,
         id => StreamId::parse(id, Missing::First)?,
     };
-    sharing.group.read = options.read;
+    sharing.group.read = Counting::of(on.store.format()).given(options.read, &stream.figures);
     sharing.close(on)?;
     Ok(Reply::Ok)
 }

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use crate::testing::{Dice, Play, START_MS, audit, play};
+use crate::testing::{Dice, Play, START_MS, audit, play, play_on};
 
 const WRONG_TYPE: &str = "(WrongType) Operation against a key holding the wrong kind of value";
 const INVALID: &str = "(Err) Invalid stream ID specified as stream command argument";
@@ -431,26 +431,29 @@ fn xinfo_tells_how_far_groups_are_behind() {
             "[{{\"name\" \"g\" \"consumers\" 1 \"pending\" 0 \"last-delivered-id\" \"2-0\" \"entries-read\" {read} \"lag\" {lag}}}]"
         )
     };
-    play(&[
-        ("XADD s 1 f 1", "\"1-0\""),
-        ("XADD s 2 f 2", "\"2-0\""),
-        ("XADD s 3 f 3", "\"3-0\""),
-        ("XADD s 4 f 4", "\"4-0\""),
-        ("XGROUP CREATE s g 0", "OK"),
-        (
-            "XREADGROUP GROUP g c COUNT 2 NOACK STREAMS s >",
-            "[[\"s\" [[\"1-0\" [\"f\" \"1\"]] [\"2-0\" [\"f\" \"2\"]]]]]",
-        ),
-        ("XINFO GROUPS s", &group("2", "2")),
-        ("XDEL s 3", "1"),
-        ("XINFO GROUPS s", &group("2", "nil")),
-        (
-            "XINFO STREAM s",
-            "{\"length\" 3 \"radix-tree-keys\" 1 \"radix-tree-nodes\" 2 \"last-generated-id\" \"4-0\" \"max-deleted-entry-id\" \"3-0\" \"entries-added\" 4 \"recorded-first-entry-id\" \"1-0\" \"groups\" 1 \"first-entry\" [\"1-0\" [\"f\" \"1\"]] \"last-entry\" [\"4-0\" [\"f\" \"4\"]]}",
-        ),
-        ("XTRIM s MAXLEN 0", "3"),
-        ("XINFO GROUPS s", &group("2", "2")),
-    ]);
+    play_on(
+        Play::in_format(3),
+        &[
+            ("XADD s 1 f 1", "\"1-0\""),
+            ("XADD s 2 f 2", "\"2-0\""),
+            ("XADD s 3 f 3", "\"3-0\""),
+            ("XADD s 4 f 4", "\"4-0\""),
+            ("XGROUP CREATE s g 0", "OK"),
+            (
+                "XREADGROUP GROUP g c COUNT 2 NOACK STREAMS s >",
+                "[[\"s\" [[\"1-0\" [\"f\" \"1\"]] [\"2-0\" [\"f\" \"2\"]]]]]",
+            ),
+            ("XINFO GROUPS s", &group("2", "2")),
+            ("XDEL s 3", "1"),
+            ("XINFO GROUPS s", &group("2", "nil")),
+            (
+                "XINFO STREAM s",
+                "{\"length\" 3 \"radix-tree-keys\" 1 \"radix-tree-nodes\" 2 \"last-generated-id\" \"4-0\" \"max-deleted-entry-id\" \"3-0\" \"entries-added\" 4 \"recorded-first-entry-id\" \"1-0\" \"groups\" 1 \"first-entry\" [\"1-0\" [\"f\" \"1\"]] \"last-entry\" [\"4-0\" [\"f\" \"4\"]]}",
+            ),
+            ("XTRIM s MAXLEN 0", "3"),
+            ("XINFO GROUPS s", &group("2", "0")),
+        ],
+    );
 }
 
 #[test]
@@ -526,4 +529,33 @@ fn a_stream_comes_back_from_its_content() {
         assert_eq!(crate::testing::show(&play.apply(&words)), "(Err) syntax error");
         audit(&play.keyspace);
     }
+}
+
+#[test]
+fn the_lag_comes_back_to_zero_after_unread_entries_were_removed() {
+    for removal in ["XTRIM s MAXLEN 3", "XTRIM s MINID 8", "XDEL s 2 3 4 5 6 7"] {
+        let mut play = Play::in_format(3);
+        (1..=10).for_each(|id| drop(play.say(&format!("XADD s {id} f v"))));
+        for line in ["XGROUP CREATE s g 0", "XREADGROUP GROUP g c COUNT 1 STREAMS s >", removal] {
+            play.say(line);
+        }
+        play.say("XREADGROUP GROUP g c STREAMS s >");
+        let told = play.say("XINFO GROUPS s");
+        assert!(told.ends_with(r#""entries-read" 10 "lag" 0}]"#), "{removal}: {told}");
+    }
+}
+
+#[test]
+fn a_group_has_never_read_more_than_was_added() {
+    let group = r#"[{"name" "g" "consumers" 0 "pending" 0 "last-delivered-id" "1-1" "entries-read" 1 "lag" 0}]"#;
+    play_on(
+        Play::in_format(3),
+        &[
+            ("XADD s 1-1 f v", "\"1-1\""),
+            ("XGROUP CREATE s g $ ENTRIESREAD 9", "OK"),
+            ("XINFO GROUPS s", group),
+            ("XGROUP SETID s g $ ENTRIESREAD 7", "OK"),
+            ("XINFO GROUPS s", group),
+        ],
+    );
 }

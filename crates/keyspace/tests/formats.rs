@@ -1,0 +1,155 @@
+//! Commands that cluster format 3 executes in a new way, drawn by chance. In format 2 they must
+//! come to the digest of version 0.2.0, and in both formats to the same data, also in a trial.
+
+#![allow(
+    clippy::unwrap_used,
+    clippy::indexing_slicing,
+    reason = "test code outside of test functions"
+)]
+
+use quorate_api::{OwnedArgs, Reply, Spec, command};
+use quorate_engine::MemoryEngine;
+use quorate_keyspace::{Budget, CLUSTER_FORMAT, Keyspace, Moment};
+
+/// Commands whose replies are the same in both formats. `#n` is a number below n, `@n` a text of up
+/// to n bytes, and a slash separates choices.
+const SAME: &[&str] = &[
+    "SET s/t @40000",
+    "SET s/t @40000 PX 100/100000",
+    "APPEND s/t @3000",
+    "SETRANGE s/t #45000 @3000",
+    "SETBIT s/t #360000 0/1",
+    "SETBIT s/t #360000 0/1",
+    "BITFIELD s/t SET u13 #360000 #9000 INCRBY i7 #30 #3 INCRBY u9 #30 #3 GET u16 #30",
+    "BITFIELD s/t OVERFLOW FAIL INCRBY u2 #360000 #5",
+    "BITOP OR s/t s t",
+    "PEXPIRE s/t 0/50/100000/100000",
+    "PERSIST s/t",
+    "GETEX s/t PX 100000",
+    "RENAME s/t s/t",
+    "COPY s/t s/t REPLACE",
+    "MOVE s/t 1",
+    "GET s/t",
+    "STRLEN s/t",
+    "PTTL s/t",
+    "OBJECT ENCODING s/t",
+    "GETRANGE s/t #45000 #45000",
+    "GETBIT s/t #360000",
+    "BITCOUNT s/t #360000 #360000 BIT",
+    "BITPOS s/t 0/1 #45000",
+    "BITPOS s/t 0/1 #360000 #360000 BIT",
+    "RPUSH l #9 #9 #9 #9 #9 #9 #9 #9 #9 #9 #9 #9 #9 #9 #9 #9 #9 #9 #9 #9 #9 #9 #9 #9 #9 @90",
+    "RPUSH l/m #9 #9 #9 #9 #9 #9",
+    "LREM l/m 0/1/2/5/-1/-2/-5 #10",
+    "LREM l/m 0/1/2/5/-1/-2/-5 #10",
+    "LINSERT l/m BEFORE/AFTER #11 #11",
+    "LPOS l/m #9 RANK 1/2/-1/-3 COUNT #3 MAXLEN 0/#50",
+    "LRANGE l/m 0 -1",
+    "LTRIM l/m #3 -2",
+];
+
+/// Commands whose replies or effects depend on the format, and those that give them data.
+const OTHERS: &[&str] = &[
+    "LREM l -9223372036854775808 1",
+    "BITCOUNT s/l/none -1/x -2 BIT/x",
+    "BITPOS s/l/none 1 0/x",
+    "XADD x * f v",
+    "XADD x * f v",
+    "XADD x 9000000000000-* f v",
+    "XDEL x 9000000000000-#120",
+    "XDEL x 9000000000000-#120",
+    "XTRIM x MAXLEN #30",
+    "XGROUP CREATE x g 0 ENTRIESREAD #200",
+    "XGROUP SETID x g 0/$ ENTRIESREAD -1/#200",
+    "XREADGROUP GROUP g c COUNT 1/2 STREAMS x >",
+    "XREADGROUP GROUP g c COUNT 1/2 STREAMS x >",
+    "XINFO GROUPS x",
+    "XINFO STREAM x FULL",
+    "HSET h #99 v #99 v #99 v",
+    "HPEXPIRE h 5/100000 FIELDS 1 #200",
+    "HRANDFIELD h 1/3/-3",
+    "HSCAN h 0",
+    "MEMORY USAGE s/l/x/h",
+    "MEMORY USAGE s/l/x/h SAMPLES #3",
+];
+
+struct Dice(u64);
+
+impl Dice {
+    fn below(&mut self, bound: usize) -> usize {
+        self.0 = self.0.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1);
+        usize::try_from(self.0 >> 33).unwrap() % bound
+    }
+
+    fn word(&mut self, choices: &str) -> Vec<u8> {
+        let choices: Vec<_> = choices.split('/').collect();
+        let word = choices[self.below(choices.len())];
+        if let Some((front, bound)) = word.split_once('#') {
+            return format!("{front}{}", self.below(bound.parse().unwrap())).into();
+        }
+        let Some(bytes) = word.strip_prefix('@') else { return word.into() };
+        let bytes = self.below(bytes.parse().unwrap());
+        b"\0\0\0\xff\xffabc".iter().copied().cycle().skip(self.below(8)).take(bytes).collect()
+    }
+
+    /// The commands of an entry.
+    fn entry(&mut self, lines: &[&str]) -> Vec<(&'static Spec, OwnedArgs)> {
+        let command = |_| {
+            let line = lines[self.below(lines.len())];
+            let words: Vec<_> = line.split(' ').map(|word| self.word(word)).collect();
+            (command::lookup(&words[0]).unwrap(), OwnedArgs::new(words))
+        };
+        (0..10).map(command).collect()
+    }
+}
+
+fn begin(keyspace: &mut Keyspace) {
+    let index = keyspace.applied() + 1;
+    keyspace.begin(Moment { index, stamp_ms: 20 * index, seed: index });
+}
+
+fn in_format(format: u8) -> Keyspace {
+    let mut keyspace = Keyspace::open(Box::new(MemoryEngine::new())).unwrap();
+    begin(&mut keyspace);
+    keyspace.system_put(CLUSTER_FORMAT, vec![format].into()).unwrap();
+    keyspace.finish().unwrap();
+    keyspace
+}
+
+#[test]
+fn in_format_2_named_requests_come_to_the_digest_of_version_0_2_0() {
+    let (mut keyspace, mut dice, mut sequence) = (in_format(2), Dice(1), 0);
+    for _ in 0..600 {
+        begin(&mut keyspace);
+        for (spec, args) in dice.entry(&[SAME, OTHERS].concat()) {
+            let reply = keyspace.apply(0, spec, args.as_args()).unwrap();
+            sequence += 1;
+            keyspace.once_after(b"client", sequence, 0, &reply).unwrap();
+        }
+        keyspace.finish().unwrap();
+    }
+    assert_eq!(keyspace.digest(), 4_438_868_428_122_965_097);
+}
+
+#[test]
+fn both_formats_give_the_same_replies_directly_and_in_a_trial() {
+    let (mut keyspaces, mut dice) = ([in_format(2), in_format(3)], Dice(2));
+    for nth in 0..400 {
+        let entry = dice.entry(SAME);
+        let run = |keyspace: &mut Keyspace| {
+            begin(keyspace);
+            let tried = |(spec, args): &(&'static Spec, OwnedArgs)| {
+                keyspace.try_command(&Budget::of_an_entry(), 0, spec, args.as_args(), 0).unwrap()
+            };
+            let replies: Vec<Reply> = entry.iter().map(tried).map(|tried| tried.reply).collect();
+            keyspace.finish().unwrap();
+            (replies, keyspace.digest())
+        };
+        let [old, new] = keyspaces.each_mut().map(|keyspace| {
+            let (tried, applied) = (keyspace.try_out(run), run(keyspace));
+            assert!(tried == applied, "the trial of entry {nth} differs");
+            applied.0
+        });
+        assert!(old == new, "entry {nth} differs between the formats");
+    }
+}
