@@ -4,7 +4,10 @@
 use std::collections::VecDeque;
 use std::time::Duration;
 
-use quorate_consensus::peers::{DialError, Hello, NodeInfo, Purpose, all_addrs, dial};
+use quorate_api::limits::MEMBERS_MAX;
+use quorate_consensus::peers::{DialError, Hello, NodeInfo, Purpose, Welcome, all_addrs, dial};
+use quorate_env::Env;
+use tokio::sync::mpsc;
 
 use crate::driver::Driver;
 use crate::membership::joins::OF_ITS_NAME;
@@ -101,9 +104,8 @@ pub(crate) async fn seek(node: Node) {
         return;
     }
     let (mut pause, mut all_are_ours) = (SEEK_PAUSE_MIN, false);
-    // A node that is alone serves nobody before it has looked.
     if node.with(|driver| driver.replica.closed_to_clients.is_some()) {
-        all_are_ours = look_at(&node, &all_addrs(&env, &seeds).await).await;
+        look_first(&node, &env, &seeds).await;
     }
     loop {
         env.clock.sleep(pause).await;
@@ -121,36 +123,59 @@ pub(crate) async fn seek(node: Node) {
             pause = SEEK_PAUSE_MIN;
             continue;
         }
-        all_are_ours = look_at(&node, &all_addrs(&env, &seeds).await).await;
+        let addrs = all_addrs(&env, &seeds).await;
+        all_are_ours = true;
+        for addr in &addrs {
+            all_are_ours &= look_at(&node, addr).await;
+        }
+        has_looked(&node, &addrs);
         pause = (pause * 2).min(SEEK_PAUSE_MAX);
     }
 }
 
-/// Asks who is at each of `addrs`. True if all of them are in this node's cluster.
-async fn look_at(node: &Node, addrs: &[String]) -> bool {
-    let mut all_are_ours = true;
-    for addr in addrs {
-        let Ok(welcome) = node.peers.ask(addr, Purpose::Probe).await else {
-            node.with(|driver| driver.health.split.was_silent(&driver.replica, addr));
-            all_are_ours = false;
-            continue;
-        };
-        let is_lost = node.with(|Driver { local, replica, membership, health, .. }| {
-            all_are_ours &= welcome.info.cluster == local.identity.cluster;
-            health.split.answered(local, addr, &welcome.info);
-            health.split.update_replica(local, replica);
-            membership.addresses.found(local, replica, &welcome.info);
-            replica.leader().is_none() && membership.addresses.misses_members(replica)
-        });
-        if is_lost {
-            // That member tells the leader our address; without a leader we ask again. We may
-            // also learn here that we were removed, if all members that we knew have gone.
-            drop(ask_to_be_added(node, addr).await);
+/// A node that is alone serves nobody before it has looked. So it asks several seeds at a time: each
+/// machine that is off takes seconds.
+async fn look_first(node: &Node, env: &Env, seeds: &[String]) {
+    let addrs = all_addrs(env, seeds).await;
+    for some in addrs.chunks(MEMBERS_MAX) {
+        let (looking, mut all_done) = mpsc::channel::<()>(1);
+        for addr in some {
+            let (node, addr, looking) = (node.clone(), addr.clone(), looking.clone());
+            env.tasks.spawn(Box::pin(async move {
+                look_at(&node, &addr).await;
+                drop(looking);
+            }));
         }
+        drop(looking);
+        all_done.recv().await;
     }
+    has_looked(node, &addrs);
+}
+
+fn has_looked(node: &Node, addrs: &[String]) {
     node.with(|Driver { local, replica, health, .. }| {
         health.split.looked_at(addrs);
         health.split.update_replica(local, replica);
     });
-    all_are_ours
+}
+
+/// Asks who is at `addr`. True if that node is in this node's cluster.
+async fn look_at(node: &Node, addr: &str) -> bool {
+    let Ok(Welcome { info, .. }) = node.peers.ask(addr, Purpose::Probe).await else {
+        node.with(|driver| driver.health.split.was_silent(&driver.replica, addr));
+        return false;
+    };
+    let (is_ours, is_lost) = node.with(|Driver { local, replica, membership, health, .. }| {
+        health.split.answered(local, addr, &info);
+        health.split.update_replica(local, replica);
+        membership.addresses.found(local, replica, &info);
+        let is_lost = replica.leader().is_none() && membership.addresses.misses_members(replica);
+        (info.cluster == local.identity.cluster, is_lost)
+    });
+    if is_lost {
+        // That member tells the leader our address; without a leader we ask again. We may also
+        // learn here that we were removed, if all members that we knew have gone.
+        drop(ask_to_be_added(node, addr).await);
+    }
+    is_ours
 }
