@@ -130,8 +130,7 @@ impl Net for Both {
 
 impl Builder {
     /// A node with this name, in memory, without a port. A name has letters, digits, dots, dashes
-    /// and underscores. It is never given to another node of the cluster, not even after this one
-    /// has left.
+    /// and underscores. Another node of the cluster gets it only by replacing this one.
     pub fn new(name: impl Into<String>) -> Self {
         let name = name.into();
         Self {
@@ -307,6 +306,14 @@ impl Builder {
     #[must_use]
     pub fn learner(mut self) -> Self {
         self.config.node.learner = true;
+        self
+    }
+
+    /// If the node has lost its data, it takes its old place when it joins: that of the member with
+    /// its name and address, if that member does not run.
+    #[must_use]
+    pub fn replace_lost(mut self) -> Self {
+        self.config.node.replace_lost = true;
         self
     }
 

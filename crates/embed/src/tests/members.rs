@@ -80,6 +80,29 @@ fn a_learner_that_is_there_takes_a_voters_place() {
 }
 
 #[test]
+fn an_empty_node_takes_the_place_of_the_member_of_its_name_when_told_or_by_itself() {
+    run(async {
+        let network = Network::new();
+        let n1 = founder(&network).await;
+        let _n2 = builder(&network, "n2").join(["n1"]).start().await.unwrap();
+        let n3 = builder(&network, "n3").join(["n1"]).start().await.unwrap();
+        let store = n1.store().timeout(LONG);
+        store.set("k", "v").await.unwrap();
+
+        n3.shutdown().await.unwrap();
+        let n3 = builder(&network, "n3").join(["n1"]).replace_lost().start().await.unwrap();
+        assert_eq!(n3.store().status().await.unwrap().node, 4);
+
+        n3.shutdown().await.unwrap();
+        let n3 = builder(&network, "n3").start().await.unwrap();
+        store.replace_member("n3", "n3", "n3").await.unwrap();
+        let members = store.status().await.unwrap().members;
+        assert!(members.iter().any(|it| it.node == 5 && it.voter), "{members:?}");
+        assert_eq!(n3.store().timeout(LONG).get("k").await.unwrap().unwrap(), "v");
+    });
+}
+
+#[test]
 fn a_voter_takes_nobodys_place_and_is_made_no_learner_by_adding_it_and_that_is_said() {
     run(async {
         let network = Network::new();
