@@ -68,9 +68,12 @@ fn certificates_between_members_are_introduced_node_by_node_and_then_required() 
     });
     // These know the secret, but have no certificate, or one of another authority.
     let (certificate, key) = (file("intruder.pem"), file("intruder.key"));
-    for flags in [&[][..], &["--peer-cert", &certificate, "--peer-key", &key]] {
+    for (flags, why) in [
+        (&[][..], "it requires a certificate"),
+        (&["--peer-cert", &certificate, "--peer-key", &key], "it refuses the certificate"),
+    ] {
         let stranger = cluster.add_with_flags(JoinMode::Join, flags);
-        cluster.wait_for_log(stranger, "the connection can't be encrypted: received fatal alert");
+        cluster.wait_for_log(stranger, &format!("the connection can't be encrypted: {why}"));
         assert_eq!(cluster.status(stranger).unwrap().text("/role"), "waiting");
         cluster.kill(&[stranger]);
     }

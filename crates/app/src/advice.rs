@@ -3,6 +3,7 @@
 
 use std::io;
 
+use quorate::tls::reasons;
 use quorate::{IdentityError, ServeError, StartError};
 
 use crate::failure::Failure;
@@ -44,15 +45,29 @@ pub(crate) fn unreachable(error: &io::Error) -> String {
 
 /// Why the node did not answer.
 pub(crate) fn on_asking(text: String) -> Failure {
+    if text.contains(NOBODY) {
+        return Failure::Other(
+            text + "; --addr names another node, and `quorate serve` starts one",
+        );
+    }
+    Failure::Other(on_tls(text))
+}
+
+/// Adds the flag to a failure of TLS.
+pub(crate) fn on_tls(text: String) -> String {
     let advice = [
-        (NOBODY, "; --addr names another node, and `quorate serve` starts one"),
         ("takes TLS only", "; here, that is --tls"),
         ("takes HTTPS only", "; here, that is --tls"),
-        ("UnknownIssuer", "; give the file with the authority that has signed it as --tls-ca"),
-        ("NotValidForName", "; give the name that it has as --tls-name"),
+        (
+            reasons::UNKNOWN_AUTHORITY,
+            "; give the certificate of its authority, or its own if it is self-signed, as --tls-ca",
+        ),
+        (reasons::CERTIFICATE_REQUIRED, "; give yours as --tls-cert and --tls-key"),
+        (reasons::NO_TLS, "; leave out --tls and --tls-ca, or set QUORATE_TLS=off"),
+        (reasons::OTHER_NAME, "; give the name that it has as --tls-name"),
     ];
     let found = advice.iter().find(|(said, _)| text.contains(said));
-    Failure::Other(text + found.map_or("", |(_, advice)| advice))
+    text + found.map_or("", |(_, advice)| advice)
 }
 
 #[cfg(test)]
@@ -77,7 +92,7 @@ mod tests {
         }
         let refused = unreachable(&io::ErrorKind::ConnectionRefused.into());
         assert!(on_asking(refused).to_string().contains("--addr"));
-        let stranger = on_asking("h:1: invalid peer certificate: UnknownIssuer".to_owned());
+        let stranger = on_asking(format!("h:1: {}", reasons::UNKNOWN_AUTHORITY));
         assert!(stranger.to_string().ends_with("--tls-ca"), "{stranger}");
         let taken = ServeError::Listen { addr: "h:1".to_owned(), source: source() };
         assert!(on(&taken).ends_with("Choose another address (--listen)"), "{}", on(&taken));

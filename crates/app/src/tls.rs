@@ -141,7 +141,12 @@ pub(crate) fn env(layers: &Layers) -> Result<Env, Failure> {
     let connector = Connector::new(ca.as_deref(), pair.as_ref());
     let mut connector = connector.map_err(|error| Failure::usage(error.to_string()))?;
     if let Some(name) = layers.get("tls-name") {
-        connector = connector.named(name.text);
+        // Commands go on to other members, whose certificates may have names of their own.
+        let asked = layers.get("addr").and_then(|given| items(given.text).next());
+        connector = match asked.map(settings::other_node) {
+            Some(Ok(addr)) => connector.named_at(addr, name.text),
+            Some(Err(_)) | None => connector.named(name.text),
+        };
     }
     let net = Arc::new(Secured::new(Arc::clone(&env.net), connector));
     Ok(Env { net, ..env })

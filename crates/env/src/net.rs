@@ -2,6 +2,7 @@
 
 use std::future::Future;
 use std::io;
+use std::net::IpAddr;
 use std::pin::Pin;
 use std::task::{Context, Poll};
 use std::time::Duration;
@@ -62,6 +63,21 @@ pub struct Certificate {
     pub file: String,
     /// When it expires, or the first of the certificates that it depends on: Unix seconds.
     pub expires_s: i64,
+    /// The host names that it is for; see [`is_named`].
+    pub names: Vec<String>,
+}
+
+/// True if `name`, which is from a certificate, is for `host`. A `*` at its start stands for
+/// exactly one label.
+pub fn is_named(name: &str, host: &str) -> bool {
+    let host = host.strip_suffix('.').unwrap_or(host);
+    match (name.strip_prefix("*."), host.split_once('.')) {
+        (None, _) => name.eq_ignore_ascii_case(host),
+        (Some(domain), Some((_, rest))) => {
+            host.parse::<IpAddr>().is_err() && domain.eq_ignore_ascii_case(rest)
+        }
+        (Some(_), None) => false,
+    }
 }
 
 /// A bound port.

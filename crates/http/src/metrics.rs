@@ -213,7 +213,7 @@ fn certificates(page: &mut Page, certificates: &[Certificate]) {
         "certificate_expiry_timestamp_seconds",
         "When each certificate that this node shows expires, as Unix time.",
     );
-    for Certificate { file, expires_s } in certificates {
+    for Certificate { file, expires_s, .. } in certificates {
         page.labelled(&[("file", file)], expires_s);
     }
 }

@@ -10,6 +10,7 @@ use rustls::{ServerConfig, ServerConnection};
 use crate::error::TlsError;
 use crate::files::Files;
 use crate::handshake::{Handshakes, Shared, locked, shake};
+use crate::reasons::failed;
 use crate::stream::TlsStream;
 use crate::user::UserField;
 use crate::watched::Watched;
@@ -67,7 +68,7 @@ impl Acceptor {
     /// we trust.
     pub async fn accept(&self, stream: Box<dyn Stream>) -> io::Result<Box<dyn Stream>> {
         let config = Arc::clone(&locked(&self.current).0);
-        let tls = ServerConnection::new(config).map_err(io::Error::other)?;
+        let tls = ServerConnection::new(config).map_err(failed)?;
         let (tls, wire) = shake(&self.handshakes, stream, tls).await?;
         let certificate = tls.peer_certificates().and_then(<[_]>::first);
         let names = self.user.zip(certificate).map(|(field, certificate)| field.names(certificate));

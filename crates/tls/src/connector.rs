@@ -11,15 +11,22 @@ use rustls::pki_types::ServerName;
 use rustls::{ClientConfig, ClientConnection, Connection, RootCertStore};
 
 use crate::error::TlsError;
-use crate::files::{Pair, authorities, certified_key, provider, read};
+use crate::files::{authorities, provider, trusting};
+use crate::pair::Pair;
+use crate::pem::read;
+use crate::reasons::{NO_TLS, explain, failed};
 use crate::stream::TlsStream;
+use crate::verifier::Server;
 use crate::wire::Wire;
 
 /// Connects to servers with a certificate from a trusted authority.
 #[derive(Clone, Debug)]
 pub struct Connector {
     config: Arc<ClientConfig>,
+    verifier: Server,
     name: Option<String>,
+    /// The only address at which a certificate must have `name`; `None`: all.
+    named_addr: Option<String>,
 }
 
 impl Connector {
@@ -30,34 +37,52 @@ impl Connector {
     /// [`TlsError`].
     pub fn new(ca: Option<&Path>, pair: Option<&Pair>) -> Result<Self, TlsError> {
         let provider = provider();
-        let roots = match ca {
+        let trust = match ca {
             Some(path) => authorities(path, &read(path)?)?,
-            None => of_this_machine()?,
+            None => trusting(of_this_machine()?),
         };
-        let unusable = |path: &Path, error: rustls::Error| TlsError::Unusable {
-            path: path.to_owned(),
-            reason: error.to_string(),
-        };
+        let algorithms = provider.signature_verification_algorithms;
+        let verifier = Server { trust, algorithms, second_name: None };
         let config = ClientConfig::builder_with_provider(Arc::clone(&provider));
         let config = config.with_safe_default_protocol_versions();
-        let config = config.map_err(|error| unusable(ca.unwrap_or(Path::new("")), error))?;
-        let config = config.with_root_certificates(roots);
+        let config = config
+            .map_err(|error| TlsError::unusable(ca.unwrap_or(Path::new("")), explain(&error)))?;
+        let config =
+            config.dangerous().with_custom_certificate_verifier(Arc::new(verifier.clone()));
         let config = match pair {
             None => config.with_no_client_auth(),
             Some(pair) => {
                 let (certificate, key) = (read(&pair.certificate)?, read(&pair.key)?);
-                let key = certified_key(pair, &certificate, &key, &provider)?;
+                let key = pair.load(&certificate, &key, &provider)?;
                 config
                     .with_client_cert_resolver(Arc::new(rustls::sign::SingleCertAndKey::from(key)))
             }
         };
-        Ok(Self { config: Arc::new(config), name: None })
+        Ok(Self { config: Arc::new(config), verifier, name: None, named_addr: None })
     }
 
     /// Expects this name in the server's certificate, whatever the server's address is.
     #[must_use]
     pub fn named(self, name: impl Into<String>) -> Self {
-        Self { name: Some(name.into()), ..self }
+        Self { name: Some(name.into()), named_addr: None, ..self }
+    }
+
+    /// Expects this name in the certificate of the server at `addr`. Other servers may have this
+    /// name or that of their address: the members of a cluster share a certificate, or each has its
+    /// own.
+    #[must_use]
+    pub fn named_at(self, addr: impl Into<String>, name: impl Into<String>) -> Self {
+        Self { name: Some(name.into()), named_addr: Some(addr.into()), ..self }
+    }
+
+    fn config_for(&self, addr: &str, host: &str) -> Arc<ClientConfig> {
+        if self.named_addr.as_ref().is_none_or(|named| named == addr) {
+            return Arc::clone(&self.config);
+        }
+        let verifier = Server { second_name: server_name(host).ok(), ..self.verifier.clone() };
+        let mut config = ClientConfig::clone(&self.config);
+        config.dangerous().set_certificate_verifier(Arc::new(verifier));
+        Arc::new(config)
     }
 
     /// Does the handshake with the server at `addr` (`host:port`). `stream` is a connection to it.
@@ -71,23 +96,28 @@ impl Connector {
     ) -> io::Result<Box<dyn Stream>> {
         let host = addr.rsplit_once(':').map_or(addr, |(host, _)| host);
         let host = host.trim_start_matches('[').trim_end_matches(']');
-        let name = self.name.as_deref().unwrap_or(host).to_owned();
-        let name = ServerName::try_from(name).map_err(io::Error::other)?;
-        let config = Arc::clone(&self.config);
-        let tls = ClientConnection::new(config, name).map_err(io::Error::other)?;
+        let name = server_name(self.name.as_deref().unwrap_or(host))?;
+        let tls = ClientConnection::new(self.config_for(addr, host), name).map_err(failed)?;
         let (mut tls, mut wire) = (Box::new(Connection::from(tls)), Wire::new(stream));
         poll_fn(|cx| wire.poll_send(cx, &mut tls)).await?;
         while tls.is_handshaking() {
             if poll_fn(|cx| wire.poll_receive(cx, &mut tls)).await? == 0 {
-                return Err(io::ErrorKind::UnexpectedEof.into());
+                let text = format!("it has closed the connection at once; probably {NO_TLS}");
+                return Err(io::Error::new(io::ErrorKind::UnexpectedEof, text));
             }
             let outcome = tls.process_new_packets();
             let sent = poll_fn(|cx| wire.poll_send(cx, &mut tls)).await;
-            outcome.map_err(|error| io::Error::new(io::ErrorKind::InvalidData, error))?;
+            outcome.map_err(failed)?;
             sent?;
         }
         Ok(Box::new(TlsStream::new(tls, wire)))
     }
+}
+
+fn server_name(name: &str) -> io::Result<ServerName<'static>> {
+    ServerName::try_from(name.to_owned()).map_err(|_| {
+        io::Error::other(format!("no certificate can be for {name:?}; give a host name alone"))
+    })
 }
 
 fn of_this_machine() -> Result<RootCertStore, TlsError> {

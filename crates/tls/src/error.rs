@@ -1,7 +1,7 @@
 //! Errors in the certificate files.
 
 use std::io;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 /// Why certificates can't be used.
 #[derive(Debug, thiserror::Error)]
@@ -51,4 +51,10 @@ pub enum TlsError {
         "no certificate authorities were found on this machine; name a file with those to trust"
     )]
     NoAuthorities,
+}
+
+impl TlsError {
+    pub(crate) fn unusable(path: &Path, reason: impl Into<String>) -> Self {
+        Self::Unusable { path: path.to_owned(), reason: reason.into() }
+    }
 }

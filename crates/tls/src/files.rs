@@ -3,36 +3,22 @@
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use quorate_env::net::Certificate;
-use rustls::client::verify_server_name;
+use quorate_env::net::{Certificate, is_named};
 use rustls::crypto::{CryptoProvider, ring};
-use rustls::pki_types::pem::PemObject;
-use rustls::pki_types::{CertificateDer, CertificateRevocationListDer, PrivateKeyDer, ServerName};
-use rustls::server::{ClientHello, ParsedCertificate, ResolvesServerCert, WebPkiClientVerifier};
+use rustls::pki_types::CertificateDer;
+use rustls::server::{ClientHello, ResolvesServerCert, WebPkiClientVerifier};
 use rustls::sign::CertifiedKey;
-use rustls::{InconsistentKeys, RootCertStore, ServerConfig};
+use rustls::{RootCertStore, ServerConfig};
 
 use crate::error::TlsError;
+use crate::pair::Pair;
+use crate::reasons::explain;
+use crate::revoked::Revoked;
+use crate::trust::Trust;
 use crate::user::UserField;
-use crate::validity;
 use crate::watched::Contents;
-
-/// A certificate and its key.
-#[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
-pub struct Pair {
-    /// The certificate, followed by the intermediate ones up to the authority.
-    pub certificate: PathBuf,
-    /// Its private key.
-    pub key: PathBuf,
-}
-
-impl Pair {
-    /// A certificate and its key from these files, both in PEM form.
-    pub fn new(certificate: impl Into<PathBuf>, key: impl Into<PathBuf>) -> Self {
-        Self { certificate: certificate.into(), key: key.into() }
-    }
-}
+use crate::x509::Fields;
+use crate::{names, pem, verifier};
 
 /// The certificates that clients need.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -99,42 +85,26 @@ impl Files {
         let mut next = || contents.next().unwrap_or_default();
         let mut keys = Vec::new();
         for pair in &self.pairs {
-            keys.push(Arc::new(certified_key(pair, next(), next(), &provider)?));
+            let key = pair.load(next(), next(), &provider)?;
+            keys.push((key.cert.first().map(names::hosts).unwrap_or_default(), Arc::new(key)));
         }
         let verifier = match &self.clients {
             None => WebPkiClientVerifier::no_client_auth(),
             Some(clients) => {
-                let unusable = |path: &Path, reason: String| TlsError::Unusable {
-                    path: path.to_owned(),
-                    reason,
-                };
-                let roots = Arc::new(authorities(&clients.authorities, next())?);
-                let mut builder =
-                    WebPkiClientVerifier::builder_with_provider(roots, Arc::clone(&provider));
+                let trust = authorities(&clients.authorities, next())?;
+                let mut verifier = verifier::Client::new(&provider, trust.clone())?;
                 if let Some(path) = &clients.revoked {
-                    let lists = CertificateRevocationListDer::pem_slice_iter(next());
-                    let lists: Result<Vec<_>, _> = lists.collect();
-                    let lists = lists.map_err(|error| unusable(path, error.to_string()))?;
-                    if lists.is_empty() {
-                        let what = "revocation list";
-                        return Err(TlsError::Missing { path: path.clone(), what });
-                    }
-                    // If an authority has no list, its certificates count as not revoked.
-                    builder = builder.with_crls(lists).allow_unknown_revocation_status();
+                    verifier.revoked = Revoked::read(path, next(), &trust)?;
                 }
-                if clients.optional {
-                    builder = builder.allow_unauthenticated();
-                }
-                builder
-                    .build()
-                    .map_err(|error| unusable(&clients.authorities, error.to_string()))?
+                verifier.is_optional = clients.optional;
+                Arc::new(verifier)
             }
         };
         let config = ServerConfig::builder_with_provider(provider);
         let config = config.with_safe_default_protocol_versions();
         let config = config.map_err(|error| TlsError::Unusable {
             path: self.paths().into_iter().next().unwrap_or_default(),
-            reason: error.to_string(),
+            reason: explain(&error),
         })?;
         let config = config.with_client_cert_verifier(verifier);
         Ok(Arc::new(config.with_cert_resolver(Arc::new(ByName(keys)))))
@@ -148,83 +118,44 @@ pub(crate) fn provider() -> Arc<CryptoProvider> {
     Arc::new(ring::default_provider())
 }
 
-/// Reads a text file as editors save it: with a byte-order mark, spaces, or the line ends of
-/// another system.
-#[expect(clippy::disallowed_methods, reason = "it is the operator's file, and no node's data")]
-pub(crate) fn read(path: &Path) -> Result<Vec<u8>, TlsError> {
-    let bytes =
-        std::fs::read(path).map_err(|source| TlsError::Read { path: path.to_owned(), source })?;
-    let bytes = bytes.strip_prefix(b"\xef\xbb\xbf").unwrap_or(&bytes);
-    let lines: Vec<&[u8]> = bytes.split(|byte| *byte == b'\n').map(<[u8]>::trim_ascii).collect();
-    Ok(lines.join(&b'\n'))
-}
-
 /// The certificates in a file. There must be at least one.
-fn certificates(path: &Path, pem: &[u8]) -> Result<Vec<CertificateDer<'static>>, TlsError> {
-    let all: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(pem).collect();
-    match all {
-        Ok(all) if !all.is_empty() => Ok(all),
-        Ok(_) => Err(TlsError::Missing { path: path.to_owned(), what: "certificate" }),
-        Err(error) => Err(TlsError::Unusable { path: path.to_owned(), reason: error.to_string() }),
-    }
+fn certificates(path: &Path, text: &[u8]) -> Result<Vec<CertificateDer<'static>>, TlsError> {
+    pem::all(path, text, "certificate")
 }
 
-/// Says when the first of the certificates in a file expires. `None` if none of them has a readable
-/// date; `rustls` may still accept them.
-pub(crate) fn certificate(path: &Path, pem: &[u8]) -> Result<Option<Certificate>, TlsError> {
-    let ends = certificates(path, pem)?.iter().filter_map(|one| validity::end(one)).min();
-    Ok(ends.map(|expires_s| Certificate { file: path.display().to_string(), expires_s }))
+/// The names of the certificate in a file, and when the first of its chain expires. `None` if none
+/// of them has a readable date; `rustls` may still accept them.
+pub(crate) fn certificate(path: &Path, text: &[u8]) -> Result<Option<Certificate>, TlsError> {
+    let chain = certificates(path, text)?;
+    let names = chain.first().map(names::hosts).unwrap_or_default();
+    let ends = chain.iter().filter_map(|one| Some(Fields::parse(one)?.expires_s)).min();
+    Ok(ends.map(|expires_s| Certificate { file: path.display().to_string(), expires_s, names }))
 }
 
 /// The authorities in a file.
-pub(crate) fn authorities(path: &Path, pem: &[u8]) -> Result<RootCertStore, TlsError> {
+pub(crate) fn authorities(path: &Path, text: &[u8]) -> Result<Trust, TlsError> {
     let mut roots = RootCertStore::empty();
-    for certificate in certificates(path, pem)? {
-        roots.add(certificate).map_err(|error| TlsError::Unusable {
-            path: path.to_owned(),
-            reason: error.to_string(),
+    for (certificate, nth) in certificates(path, text)?.into_iter().zip(1..) {
+        roots.add(certificate).map_err(|_| {
+            TlsError::unusable(path, format!("certificate {nth} is damaged; get it again"))
         })?;
     }
-    Ok(roots)
+    Ok(trusting(roots))
 }
 
-/// A certificate with its key.
-pub(crate) fn certified_key(
-    pair: &Pair,
-    certificate: &[u8],
-    key: &[u8],
-    provider: &CryptoProvider,
-) -> Result<CertifiedKey, TlsError> {
-    let chain = certificates(&pair.certificate, certificate)?;
-    let key = PrivateKeyDer::from_pem_slice(key).map_err(|_| TlsError::Missing {
-        path: pair.key.clone(),
-        what: "private key without a password",
-    })?;
-    CertifiedKey::from_der(chain, key, provider).map_err(|error| match error {
-        rustls::Error::InconsistentKeys(InconsistentKeys::KeyMismatch) => {
-            TlsError::Mismatch { certificate: pair.certificate.clone(), key: pair.key.clone() }
-        }
-        rustls::Error::InvalidCertificate(error) => {
-            let path = pair.certificate.clone();
-            TlsError::Unusable { path, reason: format!("{error:?}; it must be of version 3") }
-        }
-        error => TlsError::Unusable { path: pair.key.clone(), reason: error.to_string() },
-    })
+/// Trusts these authorities.
+pub(crate) fn trusting(roots: RootCertStore) -> Trust {
+    Trust { roots: Arc::new(roots), algorithms: provider().signature_verification_algorithms.all }
 }
 
-/// Chooses a certificate by the name that the client asks for.
+/// Chooses a certificate by the name that the client asks for. Each comes with its names.
 #[derive(Debug)]
-struct ByName(Vec<Arc<CertifiedKey>>);
+struct ByName(Vec<(Vec<String>, Arc<CertifiedKey>)>);
 
 impl ResolvesServerCert for ByName {
     fn resolve(&self, hello: ClientHello<'_>) -> Option<Arc<CertifiedKey>> {
-        let name = hello.server_name().and_then(|name| ServerName::try_from(name).ok());
-        let fits = |key: &&Arc<CertifiedKey>| name.as_ref().is_some_and(|name| is_for(key, name));
-        self.0.iter().find(fits).or(self.0.first()).cloned()
+        let fits = |name: &String| hello.server_name().is_some_and(|host| is_named(name, host));
+        let found = self.0.iter().find(|(names, _)| names.iter().any(fits));
+        found.or(self.0.first()).map(|(_, key)| Arc::clone(key))
     }
-}
-
-fn is_for(key: &CertifiedKey, name: &ServerName<'_>) -> bool {
-    let certificate = key.end_entity_cert().ok().map(ParsedCertificate::try_from);
-    matches!(certificate, Some(Ok(certificate)) if verify_server_name(&certificate, name).is_ok())
 }

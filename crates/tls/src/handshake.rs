@@ -11,6 +11,7 @@ use quorate_env::{Lane, Stream};
 use rustls::Connection;
 use tokio::sync::oneshot;
 
+use crate::reasons::failed;
 use crate::wire::Wire;
 
 /// A value that several threads use.
@@ -126,7 +127,7 @@ pub(crate) async fn shake(
         (tls, turn) = (back, Turn::Later);
         // This also sends the reason for a failed handshake to the other side.
         let sent = poll_fn(|cx| wire.poll_send(cx, &mut tls)).await;
-        outcome.map_err(|error| io::Error::new(io::ErrorKind::InvalidData, error))?;
+        outcome.map_err(failed)?;
         sent?;
     }
     Ok((tls, wire))

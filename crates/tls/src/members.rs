@@ -15,16 +15,19 @@ use rustls::client::danger::ServerCertVerifier;
 use rustls::client::{ClientConnection, Resumption};
 use rustls::crypto::CryptoProvider;
 use rustls::pki_types::{CertificateDer, PrivatePkcs8KeyDer, ServerName};
+use rustls::server::danger::ClientCertVerifier;
 use rustls::server::{AlwaysResolvesServerRawPublicKeys, ServerConnection, WebPkiClientVerifier};
 use rustls::sign::{CertifiedKey, SingleCertAndKey};
 use rustls::version::TLS13;
-use rustls::{ClientConfig, RootCertStore, ServerConfig};
+use rustls::{ClientConfig, ServerConfig};
 
 use crate::error::TlsError;
-use crate::files::{Pair, authorities, certificate, certified_key, provider};
+use crate::files::{authorities, certificate, provider};
 use crate::handshake::{Finished, Handshakes, Shared, Turn, locked, shake, shared};
+use crate::pair::Pair;
+use crate::reasons::{explain, failed};
 use crate::stream::TlsStream;
-use crate::verifier::Member;
+use crate::verifier::{Client, Member};
 use crate::watched::{Contents, Renewal, Watched};
 
 /// The label of the standard channel binding `tls-exporter`.
@@ -92,7 +95,7 @@ impl Members {
     /// # Errors
     /// The system has no random numbers.
     pub fn new(env: &Env) -> io::Result<Self> {
-        let roles = Arc::new(with_new_key().map_err(io::Error::other)?);
+        let roles = Arc::new(with_new_key().map_err(failed)?);
         Ok(Self::with_roles(env, shared(roles)))
     }
 
@@ -140,14 +143,14 @@ impl Cipher for Members {
             let name = ServerName::try_from(NAME).map_err(io::Error::other)?;
             // This already creates keys.
             let tls = handshakes.run(Turn::First, || ClientConnection::new(config, name)).await;
-            encrypted(shake(&handshakes, stream, tls.map_err(io::Error::other)?).await?)
+            encrypted(shake(&handshakes, stream, tls.map_err(failed)?).await?)
         })
     }
 
     fn accepted(&self, stream: Box<dyn Stream>) -> Encrypting {
         let (config, handshakes) = (Arc::clone(&self.roles().server), self.handshakes.clone());
         Box::pin(async move {
-            let tls = ServerConnection::new(config).map_err(io::Error::other)?;
+            let tls = ServerConnection::new(config).map_err(failed)?;
             encrypted(shake(&handshakes, stream, tls).await?)
         })
     }
@@ -158,7 +161,7 @@ impl Cipher for Members {
 }
 
 fn encrypted((tls, wire): Finished) -> io::Result<Encrypted> {
-    let binding = tls.export_keying_material([0; 32], BINDING, None).map_err(io::Error::other)?;
+    let binding = tls.export_keying_material([0; 32], BINDING, None).map_err(failed)?;
     Ok(Encrypted { stream: Box::new(TlsStream::new(tls, wire)), binding })
 }
 
@@ -189,17 +192,18 @@ fn with_certificate(files: &MemberFiles, contents: &Contents) -> Result<Roles, T
     let mut contents = contents.0.iter().map(Vec::as_slice);
     let mut next = || contents.next().unwrap_or_default();
     let (pem, key) = (next(), next());
-    let own = Arc::new(certified_key(&files.pair, pem, key, &provider)?);
+    let own = Arc::new(files.pair.load(pem, key, &provider)?);
     let required = match &files.authorities {
-        Some(path) => Some(Arc::new(authorities(path, next())?)),
+        Some(path) => Some(authorities(path, next())?),
         None => None,
     };
     let certificates = certificate(&files.pair.certificate, pem)?.into_iter().collect();
-    let unusable = |error: rustls::Error| TlsError::Unusable {
-        path: files.pair.certificate.clone(),
-        reason: error.to_string(),
+    let unusable = |error| TlsError::unusable(&files.pair.certificate, explain(&error));
+    let verifier = match &required {
+        None => WebPkiClientVerifier::no_client_auth(),
+        Some(trust) => Arc::new(Client::new(&provider, trust.clone())?),
     };
-    let server = server(&provider, Arc::clone(&own), required.clone()).map_err(unusable)?;
+    let server = server(&provider, Arc::clone(&own), verifier).map_err(unusable)?;
     let to = |member| client(&provider, member, Some(Arc::clone(&own))).map_err(unusable);
     Ok(Roles {
         shows: Shown::Certificate,
@@ -214,14 +218,8 @@ fn with_certificate(files: &MemberFiles, contents: &Contents) -> Result<Roles, T
 fn server(
     provider: &Arc<CryptoProvider>,
     own: Arc<CertifiedKey>,
-    required: Option<Arc<RootCertStore>>,
+    verifier: Arc<dyn ClientCertVerifier>,
 ) -> Result<Arc<ServerConfig>, rustls::Error> {
-    let verifier = match required {
-        None => WebPkiClientVerifier::no_client_auth(),
-        Some(roots) => WebPkiClientVerifier::builder_with_provider(roots, Arc::clone(provider))
-            .build()
-            .map_err(|error| rustls::Error::General(error.to_string()))?,
-    };
     let config = ServerConfig::builder_with_provider(Arc::clone(provider))
         .with_protocol_versions(&[&TLS13])?
         .with_client_cert_verifier(verifier)

@@ -9,6 +9,7 @@ use quorate_env::Stream;
 use rustls::Connection;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
+use crate::reasons::failed;
 use crate::wire::Wire;
 
 /// See the top of this file.
@@ -98,7 +99,7 @@ impl AsyncRead for TlsStream {
             {
                 return Poll::Ready(Err(error));
             }
-            outcome.map_err(|error| io::Error::new(io::ErrorKind::InvalidData, error))?;
+            outcome.map_err(failed)?;
         }
     }
 }

@@ -7,10 +7,10 @@
 use rustls::pki_types::CertificateDer;
 use webpki::EndEntityCert;
 
-use crate::der::{SEQUENCE, element};
+use crate::der::{OID, SEQUENCE, element};
+use crate::x509::Fields;
 
 const SET: u8 = 0x31;
-const OID: u8 = 0x06;
 const COMMON_NAME: [u8; 3] = [0x55, 0x04, 0x03];
 /// UTF8String, PrintableString and IA5String. Other string types are not UTF-8.
 const STRINGS: [u8; 3] = [0x0c, 0x13, 0x16];
@@ -32,18 +32,23 @@ pub enum UserField {
 impl UserField {
     /// The names in this field, in their order. The certificate must be verified already.
     pub(crate) fn names(self, certificate: &CertificateDer<'_>) -> Vec<String> {
-        let Ok(certificate) = EndEntityCert::try_from(certificate) else { return Vec::new() };
-        let names: Vec<&str> = match self {
-            Self::CommonName => common_name(certificate.subject()).into_iter().collect(),
-            Self::Dns => certificate.valid_dns_names().collect(),
-            Self::Uri => certificate.valid_uri_names().collect(),
+        let parsed = EndEntityCert::try_from(certificate);
+        let names: Vec<&str> = match (self, &parsed) {
+            (Self::CommonName, _) => {
+                let fields = Fields::parse(certificate);
+                fields.and_then(|fields| common_name(fields.subject)).into_iter().collect()
+            }
+            (Self::Dns, Ok(certificate)) => certificate.valid_dns_names().collect(),
+            (Self::Uri, Ok(certificate)) => certificate.valid_uri_names().collect(),
+            // Version 1 has no alternative names.
+            (Self::Dns | Self::Uri, Err(_)) => Vec::new(),
         };
         names.into_iter().take(NAMES_MAX).map(str::to_owned).collect()
     }
 }
 
 /// `None` unless there is exactly one: of several, the authority may have checked another one.
-fn common_name(mut subject: &[u8]) -> Option<&str> {
+pub(crate) fn common_name(mut subject: &[u8]) -> Option<&str> {
     let mut found = None;
     while !subject.is_empty() {
         let (mut attributes, rest) = element(subject, SET)?;

@@ -1,33 +1,23 @@
-//! Reads when a certificate expires. `rustls` checks this date, but does not return it.
+//! Reads the times in certificates and revocation lists.
 //!
 //! ```text
-//! certificate  30 { 30 { [a0 version] 02 serial, 30 algorithm, 30 issuer, 30 { not before, not after } ..
-//! time         17 "YYMMDDhhmmssZ", from 1950 to 2049, or 18 "YYYYMMDDhhmmssZ"
+//! time  17 "YYMMDDhhmmssZ", from 1950 to 2049, or 18 "YYYYMMDDhhmmssZ"
 //! ```
 
-use crate::der::{SEQUENCE, element};
+use crate::der::element;
 
-const VERSION: u8 = 0xa0;
 const SHORT_TIME: u8 = 0x17;
 const LONG_TIME: u8 = 0x18;
 
-/// When the certificate `der` expires, in Unix seconds.
-pub(crate) fn end(der: &[u8]) -> Option<i64> {
-    let (certificate, _) = element(der, SEQUENCE)?;
-    let (signed, _) = element(certificate, SEQUENCE)?;
-    let signed = element(signed, VERSION).map_or(signed, |(_, rest)| rest);
-    let (_serial, rest) = element(signed, 0x02)?;
-    let (_algorithm, rest) = element(rest, SEQUENCE)?;
-    let (_issuer, rest) = element(rest, SEQUENCE)?;
-    let (validity, _) = element(rest, SEQUENCE)?;
-    let begin = |tag| element(validity, tag).map(|(_, rest)| rest);
-    let end = begin(SHORT_TIME).or_else(|| begin(LONG_TIME))?;
-    if let Some((text, _)) = element(end, SHORT_TIME) {
+/// The time at the start of `der` in Unix seconds, and the rest.
+pub(crate) fn time(der: &[u8]) -> Option<(i64, &[u8])> {
+    if let Some((text, rest)) = element(der, SHORT_TIME) {
         let year = number(text.get(..2)?)?;
-        return seconds(if year < 50 { 2000 + year } else { 1900 + year }, text.get(2..)?);
+        let year = if year < 50 { 2000 + year } else { 1900 + year };
+        return Some((seconds(year, text.get(2..)?)?, rest));
     }
-    let (text, _) = element(end, LONG_TIME)?;
-    seconds(number(text.get(..4)?)?, text.get(4..)?)
+    let (text, rest) = element(der, LONG_TIME)?;
+    Some((seconds(number(text.get(..4)?)?, text.get(4..)?)?, rest))
 }
 
 fn number(digits: &[u8]) -> Option<i64> {
@@ -57,17 +47,12 @@ fn seconds(year: i64, rest: &[u8]) -> Option<i64> {
 mod tests {
     use super::*;
 
-    /// The beginning of a certificate that expires at `time`, which has this tag.
-    fn certificate(tag: u8, time: &str) -> Vec<u8> {
-        let element = |tag: u8, contents: &[u8]| {
-            let length = u16::try_from(contents.len()).unwrap().to_be_bytes();
-            [&[tag, 0x82], &length[..], contents].concat()
-        };
-        let begin = element(SHORT_TIME, b"200101000000Z");
-        let validity = element(SEQUENCE, &[begin, element(tag, time.as_bytes())].concat());
-        let head = [element(VERSION, &[2, 1, 2]), element(2, &[7; 200])].concat();
-        let names = [element(SEQUENCE, b"algorithm"), element(SEQUENCE, b"issuer")].concat();
-        element(SEQUENCE, &element(SEQUENCE, &[head, names, validity].concat()))
+    fn encoded(tag: u8, time: &str) -> Vec<u8> {
+        [&[tag, u8::try_from(time.len()).unwrap()], time.as_bytes()].concat()
+    }
+
+    fn end(der: &[u8]) -> Option<i64> {
+        time(der).map(|(seconds, _)| seconds)
     }
 
     #[test]
@@ -84,13 +69,13 @@ mod tests {
             (LONG_TIME, "", None),
             (LONG_TIME, "2050010100000xZ", None),
         ] {
-            assert_eq!(end(&certificate(tag, time)), expected, "{time}");
+            assert_eq!(end(&encoded(tag, time)), expected, "{time}");
         }
     }
 
     #[test]
-    fn broken_certificates_never_cause_a_panic() {
-        let whole = certificate(LONG_TIME, "20500101000000Z");
+    fn broken_times_never_cause_a_panic() {
+        let whole = encoded(LONG_TIME, "20500101000000Z");
         for at in 0..whole.len() {
             assert_eq!(end(&whole[..at]), None);
             for value in 0..=u8::MAX {

@@ -11,8 +11,8 @@ use quorate_env::Env;
 use tokio::sync::watch;
 
 use crate::error::TlsError;
-use crate::files::read;
 use crate::handshake::on_lane;
+use crate::pem::read;
 
 /// How often the files are read. Their contents are compared, because systems that mount secrets
 /// replace a link, and file system events do not report that.

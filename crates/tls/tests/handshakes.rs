@@ -6,6 +6,10 @@
     reason = "test code, which makes files as an operator does"
 )]
 
+mod handshakes {
+    mod made_by_openssl;
+}
+
 use std::future::{Future, poll_fn};
 use std::io;
 use std::path::{Path, PathBuf};
@@ -113,9 +117,13 @@ fn what_is_said_arrives_whole_in_both_directions() {
 #[test]
 fn a_server_is_trusted_for_its_authority_its_time_and_its_name() {
     assert_eq!(meet(files(&["server"]), client(None)).unwrap(), b"hello");
-    for wrong in ["expired", "other", "intruder"] {
+    for (wrong, why) in [
+        ("expired", "its certificate expired on 2001-02-01 00:00:00 UTC"),
+        ("other", "its certificate is not for the name localhost, but for other.example"),
+        ("intruder", "its certificate is not signed by a trusted authority"),
+    ] {
         let error = meet(files(&[wrong]), client(None)).unwrap_err();
-        assert!(error.to_string().contains("invalid peer certificate"), "{wrong}: {error}");
+        assert!(error.to_string().contains(why), "{wrong}: {error}");
     }
 }
 

@@ -10,6 +10,7 @@ use quorate_env::{Net, Stream};
 use quorate_offline::backup::{self, Checked};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 
+use crate::advice;
 use crate::login::Login;
 use crate::progress::{Progress, Unit};
 
@@ -76,7 +77,7 @@ impl Source {
 
     /// Returns the connection, and the bytes that came after the answer's headers.
     async fn ask(&self) -> Result<(Box<dyn Stream>, Vec<u8>), String> {
-        let text = |error: io::Error| error.to_string();
+        let text = |error: io::Error| advice::on_tls(error.to_string());
         let slow = |_| "no answer in time".to_owned();
         let dialled = tokio::time::timeout(PATIENCE, self.net.connect(&self.addr)).await;
         let mut stream = dialled.map_err(slow)?.map_err(text)?;

@@ -1,0 +1,73 @@
+//! A certificate with its private key.
+
+use std::path::PathBuf;
+
+use rustls::crypto::CryptoProvider;
+use rustls::pki_types::{CertificateDer, PrivateKeyDer};
+use rustls::server::ParsedCertificate;
+use rustls::sign::CertifiedKey;
+
+use crate::error::TlsError;
+use crate::pem;
+use crate::reasons::{KEYS, explain};
+use crate::x509::Fields;
+
+/// A certificate and its key.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Pair {
+    /// The certificate, followed by the intermediate ones up to the authority.
+    pub certificate: PathBuf,
+    /// Its private key.
+    pub key: PathBuf,
+}
+
+impl Pair {
+    /// A certificate and its key from these files, both in PEM form.
+    pub fn new(certificate: impl Into<PathBuf>, key: impl Into<PathBuf>) -> Self {
+        Self { certificate: certificate.into(), key: key.into() }
+    }
+
+    /// Makes the pair from the contents of its two files.
+    pub(crate) fn load(
+        &self,
+        certificate: &[u8],
+        key: &[u8],
+        provider: &CryptoProvider,
+    ) -> Result<CertifiedKey, TlsError> {
+        let chain: Vec<CertificateDer<'_>> =
+            pem::all(&self.certificate, certificate, "certificate")?;
+        let key = pem::all::<PrivateKeyDer<'_>>(&self.key, key, pem::KEY)?.swap_remove(0);
+        let key = provider.key_provider.load_private_key(key).map_err(|_| {
+            let reason = format!("this kind of key is not supported; make one with {KEYS}");
+            TlsError::unusable(&self.key, reason)
+        })?;
+        let mut place = None;
+        for (at, der) in chain.iter().enumerate() {
+            let public = match (Fields::of_version_1(der), ParsedCertificate::try_from(der)) {
+                (Some(fields), _) => fields.whole_key.to_vec(),
+                (None, Ok(parsed)) => parsed.subject_public_key_info().to_vec(),
+                // Only the clients read the intermediate ones.
+                (None, Err(_)) if at > 0 => continue,
+                (None, Err(error)) => {
+                    return Err(TlsError::unusable(&self.certificate, explain(&error)));
+                }
+            };
+            if key.public_key().is_some_and(|own| *own == *public) {
+                place = Some(at);
+                break;
+            }
+        }
+        match place {
+            Some(0) => Ok(CertifiedKey::new(chain, key)),
+            Some(_) => Err(TlsError::unusable(
+                &self.certificate,
+                "the certificate of the key must come first, and those of authorities after it",
+            )),
+            None => {
+                let Self { certificate, key } = self.clone();
+                Err(TlsError::Mismatch { certificate, key })
+            }
+        }
+    }
+}

@@ -1,0 +1,102 @@
+//! Revocation lists. A certificate is revoked if any of them names it. `rustls` would ask only the
+//! first list of each authority, and reads none of version 1, which openssl makes by default.
+//!
+//! ```text
+//! list   [02 version] 30 algorithm, 30 issuer, time, [time], [30 entries], [a0 extensions]
+//! entry  30 { 02 serial, time, [30 extensions] }
+//! ```
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::Path;
+
+use rustls::pki_types::CertificateRevocationListDer;
+use rustls::{CertificateError, Error};
+
+use crate::der::{INTEGER, SEQUENCE, after_optional, element, elements};
+use crate::error::TlsError;
+use crate::pem;
+use crate::trust::{Chain, Trust};
+use crate::validity;
+use crate::x509::{CERTIFICATE_ISSUER, Extensions, Fields, Signed};
+
+/// The tag of the extensions of a list.
+const EXTENSIONS: u8 = 0xa0;
+
+/// The serial numbers of revoked certificates, by the name of their authority.
+#[derive(Debug, Default)]
+pub(crate) struct Revoked(BTreeMap<Vec<u8>, BTreeSet<Vec<u8>>>);
+
+impl Revoked {
+    /// Reads all lists in the file. Those of an authority in `trust` must have its signature.
+    /// Those of intermediate authorities can't be checked here, and count because the operator has
+    /// given them.
+    pub(crate) fn read(path: &Path, text: &[u8], trust: &Trust) -> Result<Self, TlsError> {
+        let mut revoked = Self::default();
+        let lists = pem::all::<CertificateRevocationListDer<'_>>(path, text, "revocation list")?;
+        for (der, nth) in lists.iter().zip(1..) {
+            let unusable = |why| TlsError::unusable(path, format!("revocation list {nth} {why}"));
+            let list = List::parse(der).ok_or_else(|| unusable("is damaged; get it again"))?;
+            list.check(trust).map_err(unusable)?;
+            let serials = list.entries.iter().map(|(serial, _)| serial.to_vec());
+            revoked.0.entry(list.issuer.to_vec()).or_default().extend(serials);
+        }
+        Ok(revoked)
+    }
+
+    /// Refuses a chain with a revoked certificate.
+    pub(crate) fn check(&self, chain: Chain<'_>) -> Result<(), Error> {
+        if self.0.is_empty() {
+            return Ok(());
+        }
+        for der in std::iter::once(chain.own).chain(chain.intermediates) {
+            let fields = Fields::parse(der).ok_or(CertificateError::BadEncoding)?;
+            if self.0.get(fields.issuer).is_some_and(|serials| serials.contains(fields.serial)) {
+                return Err(CertificateError::Revoked.into());
+            }
+        }
+        Ok(())
+    }
+}
+
+struct List<'a> {
+    signed: Signed<'a>,
+    issuer: &'a [u8],
+    entries: Vec<(&'a [u8], Extensions<'a>)>,
+}
+
+impl<'a> List<'a> {
+    fn parse(der: &'a [u8]) -> Option<Self> {
+        let signed = Signed::parse(der)?;
+        let (_algorithm, rest) = element(after_optional(signed.body, INTEGER), SEQUENCE)?;
+        let (issuer, rest) = element(rest, SEQUENCE)?;
+        let (_issued, rest) = validity::time(rest)?;
+        // A list that is overdue still counts: without it, its certificates would be valid again.
+        let rest = validity::time(rest).map_or(rest, |(_next, rest)| rest);
+        let (entries, rest) = element(rest, SEQUENCE).unwrap_or((&[], rest));
+        let entry = |entry| {
+            let (serial, rest) = element(entry, INTEGER)?;
+            Some((serial, Extensions::parse(validity::time(rest)?.1)?))
+        };
+        let entries = elements(entries, SEQUENCE)?.into_iter().map(entry).collect::<Option<_>>()?;
+        after_optional(rest, EXTENSIONS).is_empty().then_some(Self { signed, issuer, entries })
+    }
+
+    /// Says why the list can't be used, if so.
+    fn check(&self, trust: &Trust) -> Result<(), &'static str> {
+        if self.entries.iter().any(|(_, more)| more.get(CERTIFICATE_ISSUER).is_some()) {
+            return Err("names certificates of other authorities (an indirect list); give each \
+                authority's own list");
+        }
+        let issuers = trust.roots.roots.iter().filter(|root| *root.subject == *self.issuer);
+        let keys = issuers.map(|root| &*root.subject_public_key_info);
+        match self.signed.verify(keys, trust.algorithms) {
+            Ok(()) | Err(Error::InvalidCertificate(CertificateError::UnknownIssuer)) => Ok(()),
+            Err(Error::InvalidCertificate(CertificateError::BadSignature)) => Err(
+                "has the name of a trusted authority, but not its signature; get the list of that \
+                 authority",
+            ),
+            Err(_) => Err("has a kind of signature that is not supported, or that does not fit \
+                the key of its authority; have it signed again, with SHA-256"),
+        }
+    }
+}

@@ -1,0 +1,83 @@
+//! How a command checks the certificate of the node that it connects to.
+
+use quorate_env::net::is_named;
+use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
+use rustls::crypto::WebPkiSupportedAlgorithms;
+use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
+use rustls::{DigitallySignedStruct, Error, SignatureScheme};
+
+use crate::names;
+use crate::reasons::{OTHER_NAME, refusal};
+use crate::trust::{Chain, Trust, check_tls12_signature, check_tls13_signature};
+use crate::x509::Fields;
+
+/// How many names of a certificate an error lists.
+const NAMES_SHOWN: usize = 5;
+
+/// See the top of this file.
+#[derive(Clone, Debug)]
+pub(crate) struct Server {
+    pub(crate) trust: Trust,
+    pub(crate) algorithms: WebPkiSupportedAlgorithms,
+    /// A name that is as good as the one that the handshake asks for.
+    pub(crate) second_name: Option<ServerName<'static>>,
+}
+
+impl Server {
+    fn has_name(&self, certificate: &CertificateDer<'_>, name: &ServerName<'_>) -> bool {
+        // The name constraints of authorities do not cover common names. So such a name counts only
+        // where there can be none.
+        let is_common = |fields: Fields<'_>| {
+            names::common(&fields).is_some_and(|common| is_named(common, &name.to_str()))
+                && self.trust.check_signed_directly(&fields).is_ok()
+        };
+        names::is_alternative(certificate, name)
+            || Fields::parse(certificate).is_some_and(is_common)
+    }
+}
+
+impl ServerCertVerifier for Server {
+    fn verify_server_cert(
+        &self,
+        own: &CertificateDer<'_>,
+        intermediates: &[CertificateDer<'_>],
+        name: &ServerName<'_>,
+        _: &[u8],
+        now: UnixTime,
+    ) -> Result<ServerCertVerified, Error> {
+        self.trust.check_server(Chain { own, intermediates, now })?;
+        if std::iter::once(name).chain(&self.second_name).any(|name| self.has_name(own, name)) {
+            return Ok(ServerCertVerified::assertion());
+        }
+        let (name, mut hosts) = (name.to_str(), names::hosts(own));
+        hosts.truncate(NAMES_SHOWN);
+        let has = if hosts.is_empty() || hosts.iter().any(|host| is_named(host, &name)) {
+            ": it has no host name in subjectAltName".to_owned()
+        } else {
+            format!(", but for {}", hosts.join(", ").escape_debug())
+        };
+        Err(refusal(format!("{OTHER_NAME} {name}{has}")))
+    }
+
+    fn verify_tls12_signature(
+        &self,
+        message: &[u8],
+        shown: &CertificateDer<'_>,
+        signature: &DigitallySignedStruct,
+    ) -> Result<HandshakeSignatureValid, Error> {
+        check_tls12_signature(message, shown, signature, &self.algorithms)
+    }
+
+    fn verify_tls13_signature(
+        &self,
+        message: &[u8],
+        shown: &CertificateDer<'_>,
+        signature: &DigitallySignedStruct,
+    ) -> Result<HandshakeSignatureValid, Error> {
+        check_tls13_signature(message, shown, signature, &self.algorithms)
+    }
+
+    fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
+        self.algorithms.supported_schemes()
+    }
+}

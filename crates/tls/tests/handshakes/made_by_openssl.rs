@@ -1,0 +1,196 @@
+//! Certificates, lists and files as people make them, and as they get them wrong.
+
+use quorate_tls::UserField;
+
+use crate::*;
+
+fn trusting(authority: &str, shows: Option<&str>) -> Connector {
+    Connector::new(Some(&data(&format!("{authority}.pem"))), shows.map(pair).as_ref()).unwrap()
+}
+
+fn said(outcome: io::Result<Vec<u8>>) -> String {
+    outcome.map_or_else(|error| error.to_string(), |_| "accepted".to_owned())
+}
+
+fn requiring(authority: &str, revoked: Option<&Path>) -> Files {
+    let mut clients = Clients::new(data(&format!("{authority}.pem")));
+    clients.revoked = revoked.map(Path::to_owned);
+    let mut files = files(&["server"]);
+    files.clients = Some(clients);
+    files
+}
+
+/// A file in `dir` with these files of `data`, one after the other.
+fn joined(dir: &Path, names: &[&str]) -> PathBuf {
+    let texts = names.iter().map(|name| std::fs::read_to_string(data(name)).unwrap());
+    let path = dir.join(names.join("+"));
+    std::fs::write(&path, texts.collect::<String>()).unwrap();
+    path
+}
+
+fn refusal(files: Files) -> String {
+    run(async { Acceptor::new(&env(), files).map(drop).unwrap_err().to_string() })
+}
+
+#[test]
+fn a_server_may_have_a_self_signed_certificate_or_one_of_version_1() {
+    for (shown, authority, expected) in [
+        ("self-signed", "self-signed", "accepted"),
+        ("marked", "plain", "accepted"),
+        ("version-1", "plain", "accepted"),
+        ("self-signed", "plain", "not signed by a trusted authority"),
+        ("namesake", "self-signed", "has a wrong signature"),
+        ("version-1-expired", "plain", "expired on 2020-02-01"),
+        ("version-1-limited", "limited", "name constraints"),
+        // Its common name fits, but an intermediate authority has signed it.
+        ("below", "plain", "no host name in subjectAltName"),
+    ] {
+        let said = said(meet(files(&[shown]), trusting(authority, None)));
+        assert!(said.contains(expected), "{shown} of {authority}: {said}");
+    }
+}
+
+#[test]
+fn a_common_name_counts_only_without_alternative_names() {
+    for (shown, name, is_accepted) in [
+        ("version-1", "LOCALHOST", true),
+        ("version-1", "other.example", false),
+        ("marked", "marked", false),
+        ("marked", "n1.pods.example", true),
+    ] {
+        let outcome = meet(files(&[shown]), trusting("plain", None).named(name));
+        assert_eq!(outcome.is_ok(), is_accepted, "{shown} as {name}: {outcome:?}");
+    }
+}
+
+#[test]
+fn a_client_may_have_a_self_signed_certificate_or_one_of_version_1() {
+    for (shown, authority, expected) in [
+        (Some("self-signed"), "self-signed", "accepted"),
+        (Some("version-1"), "plain", "accepted"),
+        (Some("below"), "plain", "accepted"),
+        (Some("namesake"), "self-signed", "it refuses the certificate"),
+        (Some("version-1"), "authority", "it does not trust the authority"),
+        (Some("version-1-expired"), "plain", "that has expired"),
+        (Some("version-1-limited"), "limited", "it refuses the certificate"),
+        (Some("marked"), "plain", "that is for another purpose"),
+        (None, "plain", "it requires a certificate"),
+    ] {
+        let said = said(meet(requiring(authority, None), client(shown)));
+        assert!(said.contains(expected), "{shown:?} of {authority}: {said}");
+    }
+}
+
+#[test]
+fn a_certificate_of_version_1_names_its_user() {
+    run(async {
+        let (env, network) = (env(), Network::new());
+        let mut files = requiring("plain", None);
+        files.clients.as_mut().unwrap().user = Some(UserField::CommonName);
+        let (acceptor, _) = Acceptor::new(&env, files).unwrap();
+        let mut listener = network.host("localhost").listen("localhost:0").unwrap();
+        let net = Secured::new(Arc::new(network.host("client")), client(Some("version-1")));
+        let connecting = net.connect(&listener.local_addr());
+        env.tasks.spawn(Box::pin(async move {
+            let mut stream = connecting.await.unwrap();
+            drop(stream.read_u8().await);
+        }));
+        let stream = poll_fn(|cx| listener.poll_accept(cx)).await.unwrap();
+        assert_eq!(acceptor.accept(stream).await.unwrap().certified_names(), ["localhost"]);
+    });
+}
+
+#[test]
+fn a_certificate_is_revoked_if_any_list_names_it_or_its_authority() {
+    let dir = tempfile::tempdir().unwrap();
+    for (lists, revoked) in [
+        (&["old.crl"][..], &[][..]),
+        (&["old.crl", "new.crl"], &["version-1", "below"]),
+        (&["new.crl", "old.crl"], &["version-1", "below"]),
+        (&["version-1.crl"], &["version-1", "below"]),
+        (&["old.crl", "revoked.crl", "middle.crl"], &["below"]),
+    ] {
+        let file = joined(dir.path(), lists);
+        for shown in ["version-1", "below"] {
+            let said = said(meet(requiring("plain", Some(&file)), client(Some(shown))));
+            let expected = if revoked.contains(&shown) { "that was revoked" } else { "accepted" };
+            assert!(said.contains(expected), "{shown} with {lists:?}: {said}");
+        }
+    }
+}
+
+#[test]
+fn a_list_that_its_authority_has_not_signed_is_refused_by_name() {
+    let said = refusal(requiring("self-signed", Some(&data("namesake.crl"))));
+    assert!(said.contains("namesake.crl") && said.contains("but not its signature"), "{said}");
+}
+
+#[test]
+fn a_name_for_one_address_is_one_of_two_at_the_others() {
+    let at = |addr: &str, shown: &str| {
+        run(async {
+            let (env, network) = (env(), Network::new());
+            let (acceptor, _) = Acceptor::new(&env, files(&[shown])).unwrap();
+            let real = echo(&env, &network.host("localhost"), "localhost", acceptor);
+            let stream = network.host("client").connect(&real).await.unwrap();
+            let connector = client(None).named_at("localhost:1", "other.example");
+            connector.connect(addr, stream).await.is_ok()
+        })
+    };
+    assert!(at("localhost:1", "other") && !at("localhost:1", "server"));
+    assert!(at("localhost:2", "other") && at("localhost:2", "server"));
+    assert!(!at("localhost:2", "client"));
+}
+
+#[test]
+fn a_file_that_is_no_pem_is_refused_with_the_way_out() {
+    let dir = tempfile::tempdir().unwrap();
+    let good = std::fs::read_to_string(data("server.pem")).unwrap();
+    let path = dir.path().join("given");
+    let utf16 = [0xfeff].into_iter().chain(good.encode_utf16()).flat_map(u16::to_le_bytes);
+    for (bytes, expected) in [
+        (good.replace('\n', "\\n").into_bytes(), "written out as \\n"),
+        (good.replace('\n', " ").into_bytes(), "have become spaces"),
+        (good.replace("CERTIFICATE", "CERTIFICATE REQUEST").into_bytes(), "a request"),
+        (good.replace("MII", "M?I").into_bytes(), "cut off or damaged"),
+        (good.as_bytes()[..200].to_vec(), "cut off or damaged"),
+        (b"LS0tLS1CRUdJTiBDRVJUSUZJQ0FURS0tLS0t".to_vec(), "base64 -d"),
+        (vec![0x30, 0x82, 1, 0x7f, 0x30], "binary"),
+        (utf16.collect(), "UTF-16"),
+    ] {
+        std::fs::write(&path, bytes).unwrap();
+        let said = refusal(Files::new([Pair::new(&path, data("server.key"))]));
+        assert!(said.contains("given") && said.contains(expected), "{expected}: {said}");
+    }
+    let key = std::fs::read_to_string(data("server.key")).unwrap();
+    std::fs::write(&path, key.replace("PRIVATE", "ENCRYPTED PRIVATE")).unwrap();
+    let backwards = joined(dir.path(), &["authority.pem", "server.pem"]);
+    for (certificate, key, expected) in [
+        (data("server.pem"), path, "the key has a password"),
+        (data("server.pem"), data("p-521.key"), "make one with ECDSA on P-256"),
+        (backwards, data("server.key"), "must come first"),
+    ] {
+        let said = refusal(Files::new([Pair::new(certificate, key)]));
+        assert!(said.contains(expected), "{expected}: {said}");
+    }
+}
+
+#[test]
+fn a_client_says_that_a_port_does_not_speak_tls() {
+    for answer in [&b"-ERR unknown command\r\n"[..], b""] {
+        run(async {
+            let (env, network) = (env(), Network::new());
+            let mut listener = network.host("localhost").listen("localhost:0").unwrap();
+            let addr = listener.local_addr();
+            env.tasks.spawn(Box::pin(async move {
+                let mut stream = poll_fn(|cx| listener.poll_accept(cx)).await.unwrap();
+                stream.write_all(answer).await.unwrap();
+                stream.shutdown().await.unwrap();
+                drop(stream.read_to_end(&mut Vec::new()).await);
+            }));
+            let net = Secured::new(Arc::new(network.host("client")), client(None));
+            let error = net.connect(&addr).await.map(drop).unwrap_err();
+            assert!(error.to_string().contains("does not speak TLS"), "{error}");
+        });
+    }
+}
