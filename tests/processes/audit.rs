@@ -55,7 +55,7 @@ const COMMANDS: [(&str, &str); 17] = [
 const REQUESTS: [(&str, &str, &str); 9] = [
     ("PUT /v1/kv/a", "Bearer hush", "write ok http ann set a"),
     ("PUT /v1/kv/b", "Bearer hush", "denial failed http ann set b key"),
-    ("GET /v1/backup", "Bearer hush", "denial failed http ann backup all rights"),
+    ("GET /v1/backup", "Bearer hush", "denial failed http ann backup sync on all keys"),
     ("DELETE /v1/cluster/members/n1", "Bearer hush", "denial failed http ann leave n1 command"),
     ("GET /v1/kv/a", "Bearer hush2", "login failed http bearer"),
     // ann:px

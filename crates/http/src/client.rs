@@ -227,8 +227,7 @@ impl Client {
 
     /// A backup.
     pub(crate) async fn back_up(&self, consistency: Consistency) -> Result<Backup, Problem> {
-        self.confirm(!self.is_stale(consistency), |known| rights::check_all(known, "backup"))
-            .await?;
+        self.confirm(!self.is_stale(consistency), rights::check_backup).await?;
         let record =
             self.audit.begin(|| Record::new(Subject::Backup, "backup").by(self.actor()))?;
         let backup = self.handle.back_up(consistency).await;

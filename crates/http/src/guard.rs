@@ -12,6 +12,7 @@ use axum::http::request::Parts;
 use quorate_api::acl::Grade;
 
 use crate::error::Problem;
+use crate::health::Probe;
 use crate::options::Options;
 use crate::peer::Peer;
 
@@ -19,6 +20,8 @@ pub(crate) use login::{CHALLENGE, Caller};
 
 /// Answered without a password: an orchestrator must be able to see that the process is alive.
 const OPEN_PATH: &str = "/livez";
+/// Answered without a password, too, for load balancers; but then only with yes or no.
+const PROBED_PATH: &str = "/readyz";
 
 /// All guards.
 #[derive(Debug)]
@@ -30,7 +33,10 @@ pub(crate) struct Guard {
 impl Guard {
     /// The checks that `options` ask for.
     pub(crate) fn new(options: &Options) -> Self {
-        Self { hosts: host::Hosts::new(&options.hosts), login: login::Login::new(options) }
+        Self {
+            hosts: host::Hosts::new(&options.hosts, options.certificates.clone()),
+            login: login::Login::new(options),
+        }
     }
 
     /// True if a request with this result of [`Guard::check`] has proved no user, on a node that
@@ -39,11 +45,22 @@ impl Guard {
         (checked.is_err() || head.uri.path() == OPEN_PATH) && self.login.is_needed()
     }
 
+    /// Recognizes a readiness check of a client that names no user, on a node that asks for one.
+    pub(crate) fn probe(&self, head: &Parts, peer: &Peer) -> Option<Probe> {
+        (head.uri.path() == PROBED_PATH && self.login.is_missing(&head.headers, peer))
+            .then_some(Probe)
+    }
+
     /// Allows the request and returns its user, or the reason for a refusal.
     ///
     /// # Errors
     /// One of the checks refuses it.
-    pub(crate) fn check(&self, head: &Parts, peer: &Peer) -> Result<Caller, Problem> {
+    pub(crate) fn check(
+        &self,
+        head: &Parts,
+        peer: &Peer,
+        probe: Option<Probe>,
+    ) -> Result<Caller, Problem> {
         // Health checks are answered for any name: proxies use names of their own, and a page could
         // learn nothing and change nothing with them.
         let authority = if crate::health::is_asked(head.uri.path()) {
@@ -55,6 +72,8 @@ impl Guard {
         };
         let caller = if head.uri.path() == OPEN_PATH {
             Caller::Free(Grade::IMPLIED)
+        } else if probe.is_some() {
+            Caller::Free(Grade::TRUSTED)
         } else {
             self.login.check(&head.headers, peer)?
         };

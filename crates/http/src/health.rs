@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use axum::Router;
+use axum::extract::Request;
 use axum::http::Uri;
 use axum::response::Response;
 use axum::routing::get;
@@ -41,10 +42,26 @@ fn gone(why: Option<String>) -> Error {
     Error::Stopped { reason: why.unwrap_or_else(|| "this node has stopped".to_owned()).into() }
 }
 
-async fn readyz(Through(client): Through, uri: Uri) -> Result<Response, Problem> {
+/// Marks a request of a client that has not logged in. It learns whether the node is ready, but no
+/// names, addresses or reasons.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Probe;
+
+async fn readyz(Through(client): Through, request: Request) -> Result<Response, Problem> {
+    let (head, _) = request.into_parts();
+    if head.extensions.get::<Probe>().is_none() {
+        return readiness(&client, &head.uri).await;
+    }
+    let detail =
+        "This node is not ready; log in to see why. Send requests to another node meanwhile.";
+    let outcome = readiness(&client, &Uri::default()).await;
+    outcome.map_err(|_| Problem::new(ProblemKind::NotReady, detail))
+}
+
+async fn readiness(client: &Client, uri: &Uri) -> Result<Response, Problem> {
     let mut checks = checks(&client.health().await?);
     if checks.iter().all(|check| check.ok) {
-        let current = current(&client).await;
+        let current = current(client).await;
         if !current.ok {
             checks.retain(|check| check.name != "writable");
             checks.push(no_writes());

@@ -21,7 +21,7 @@ pub struct Options {
     /// Our version, for the index, the metrics and the OpenAPI document.
     pub version: String,
     /// The password of the user `default`, until ACL SETUSER changes that user. Every path except
-    /// `/livez` needs one.
+    /// the health checks needs one.
     pub password: Option<String>,
     /// With that password the `default` user has all rights, whatever its record says.
     pub is_unlocked: bool,
@@ -34,7 +34,7 @@ pub struct Options {
     pub consistency: Consistency,
     /// The audit log.
     pub audit: Audit,
-    /// The certificates for the metrics.
+    /// The certificates, for the metrics and as further names of this node.
     pub certificates: Option<Certificates>,
     /// Becomes true when connections must end after their current request.
     pub shutdown: Option<watch::Receiver<bool>>,

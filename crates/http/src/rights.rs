@@ -54,9 +54,11 @@ pub(crate) fn check_look(known: &Known) -> Verdict {
 pub(crate) fn check_request(known: &Known, request: &AdminRequest) -> Verdict {
     match request {
         AdminRequest::ClusterStatus => check_look(known),
-        AdminRequest::ReadLog { .. } => check_all(known, "read-log"),
+        AdminRequest::ReadLog { .. } => check_all(known),
+        // A user who may change the members may see what becomes of them.
+        AdminRequest::Events { .. } => check_members(known).or_else(|_| check_look(known)),
         _ => {
-            check_as(known, CommandId::Config, &[b"SET", b"members", b""]).map_err(|mut denial| {
+            check_members(known).map_err(|mut denial| {
                 // The audit log names the request, not the command that it stands for.
                 if let Some(Record { action, targets, .. }) = audit::record(request) {
                     (denial.record.action, denial.record.targets) = (action, targets);
@@ -67,13 +69,28 @@ pub(crate) fn check_request(known: &Known, request: &AdminRequest) -> Verdict {
     }
 }
 
-/// Checks an `action` that shows the data of all users.
-pub(crate) fn check_all(known: &Known, action: &str) -> Verdict {
-    if known.user.is_unrestricted() {
-        return Ok(());
-    }
+fn check_members(known: &Known) -> Verdict {
+    check_as(known, CommandId::Config, &[b"SET", b"members", b""])
+}
+
+/// Checks a look at the log, which has the commands of all users.
+fn check_all(known: &Known) -> Verdict {
     let detail =
         "This shows the data of all: only a user with all rights (~* &* +@all) may have it.";
-    let record = Record::new(Subject::Denial, action).with("all rights");
+    demand(known.user.is_unrestricted(), "read-log", "all rights", detail)
+}
+
+/// Checks a request for a backup.
+pub(crate) fn check_backup(known: &Known) -> Verdict {
+    let detail =
+        "A backup has the data of all users. It needs the rules +sync %R~*, or all rights.";
+    demand(known.user.may_back_up(), "backup", "sync on all keys", detail)
+}
+
+fn demand(has_right: bool, action: &str, right: &'static str, detail: &'static str) -> Verdict {
+    if has_right {
+        return Ok(());
+    }
+    let record = Record::new(Subject::Denial, action).with(right);
     Err(Box::new(Denial { problem: Problem::new(ProblemKind::Forbidden, detail), record }))
 }

@@ -106,13 +106,17 @@ impl Server {
 
     async fn guarded(&self, peer: &Arc<Peer>, request: Request<Body>) -> Response {
         let (mut head, body) = request.into_parts();
-        let checked = self.guard.check(&head, peer);
-        let is_stranger = self.guard.is_stranger(&head, &checked);
+        let probe = self.guard.probe(&head, peer);
+        let checked = self.guard.check(&head, peer, probe);
+        let is_stranger = probe.is_some() || self.guard.is_stranger(&head, &checked);
         let mut response = match checked {
             Ok(caller) => {
                 // Health checks need no rights.
                 let is_limited = !health::is_asked(head.uri.path());
                 head.extensions.insert(Client::opened_for(&self.client, peer, caller, is_limited));
+                if let Some(probe) = probe {
+                    head.extensions.insert(probe);
+                }
                 let answer = self.router.clone().oneshot(Request::from_parts(head, body)).await;
                 answer.unwrap_or_else(|never| match never {})
             }

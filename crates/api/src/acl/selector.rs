@@ -40,6 +40,9 @@ pub enum Wrong {
     /// `+config|get|x`.
     #[error("Allowing first-arg of a subcommand is not supported")]
     FirstArgOfSubcommand,
+    /// `+select|0 +set` as one rule.
+    #[error("A rule can't contain spaces or null characters; send each as an argument of its own")]
+    Spaces,
 }
 
 /// What a command does with a key, or a pattern allows.
@@ -174,6 +177,10 @@ impl Selector {
     }
 
     fn change_commands(&mut self, allow: bool, name: &[u8]) -> Result<(), Wrong> {
+        // Rules are stored as text. What follows a `|` is free, and would come back as more rules.
+        if name.contains(&b'|') && has_spaces(name) {
+            return Err(Wrong::Spaces);
+        }
         if let [b'@', category @ ..] = name {
             let category = Categories::named(category).ok_or(Wrong::Unknown)?;
             self.allowed.change_category(category, allow);
@@ -281,6 +288,20 @@ impl Selector {
     /// True when it allows everything, now and later.
     pub(super) fn is_unrestricted(&self) -> bool {
         self.all_keys && self.all_channels && self.is_open && self.allowed.are_all()
+    }
+
+    /// True when it reads all keys and names SYNC or PSYNC, with which Redis sends all its data. A
+    /// category is not enough: `+@all` is often given to users who must not see the passwords.
+    pub(super) fn allows_backups(&self) -> bool {
+        let names = |command: &[u8]| {
+            let decides = |name: &[u8]| {
+                name == command || matches!(name, b"@admin" | b"@dangerous" | b"@slow")
+            };
+            let mut rules = self.rules.iter().rev().filter(|(_, name)| decides(name));
+            let last = rules.find(|(allow, name)| !allow || name == command);
+            last.is_some_and(|(allow, _)| *allow)
+        };
+        self.reads_all_keys() && (names(b"sync") || names(b"psync"))
     }
 
     /// Why `args` are not allowed, where that is so.

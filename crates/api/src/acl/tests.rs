@@ -127,6 +127,42 @@ fn a_rule_that_is_wrong_is_refused_in_the_words_of_redis() {
 }
 
 #[test]
+fn no_rule_with_a_space_is_stored_as_several() {
+    let heads = ["+select|0", "+get", "-sync|x", "+lolwut|x", "+@read", "~a", "%R~a", "&a", "on"];
+    for head in heads {
+        for space in [" ", "\t", "\n", "\r", "\0"] {
+            let rule = format!("{head}{space}+@all");
+            assert!(User::default().set(rule.as_bytes()).is_err(), "{rule:?}");
+        }
+    }
+    assert_eq!(User::default().set(b"+select|0 ~* +@all"), Err(Wrong::Spaces));
+    let mut user = User::default();
+    user.set(b">pass +@all").unwrap();
+    assert_eq!(User::decode(&user.encode()), user);
+}
+
+#[test]
+fn a_backup_needs_all_rights_or_sync_by_name_and_all_keys() {
+    for (rules, may) in [
+        ("+@all ~* &*", true),
+        ("+sync %R~*", true),
+        ("-@dangerous +PSYNC +@admin ~*", true),
+        ("+get ~a (+sync %R~*)", true),
+        ("+sync", false),
+        ("+sync %R~app:*", false),
+        ("+sync %W~*", false),
+        ("+sync (+get ~*)", false),
+        ("+@all -acl ~* &*", false),
+        ("+@admin ~*", false),
+        ("+sync ~* -sync", false),
+        ("+sync ~* -@dangerous", false),
+        ("+sync ~* -@all", false),
+    ] {
+        assert_eq!(User::decode(&user(rules).encode()).may_back_up(), may, "{rules}");
+    }
+}
+
+#[test]
 fn passwords_can_be_several_and_are_kept_as_digests() {
     const OF_SECRET: &str = "2bb80d537b1da3e38bd30361aa855686bde0eacd7162fef6a25fe97bf527a25b";
     let mut one = user("on >secret >other");

@@ -241,6 +241,11 @@ impl User {
         self.selectors().any(Selector::is_unrestricted)
     }
 
+    /// True when it may have a backup, which has all keys and all users.
+    pub fn may_back_up(&self) -> bool {
+        self.is_unrestricted() || self.selectors().any(Selector::allows_backups)
+    }
+
     /// Looks whether the command `args` is allowed; their number is possible.
     ///
     /// # Errors

@@ -5,26 +5,41 @@
 use std::collections::BTreeSet;
 use std::net::{Ipv4Addr, Ipv6Addr};
 
+use quorate_env::net::is_named;
+
 use super::authority::Authority;
 use crate::error::{Problem, ProblemKind};
+use crate::options::Certificates;
 
 /// The names that requests may use for this node.
-#[derive(Debug)]
 pub(super) struct Hosts {
     names: BTreeSet<String>,
     any: bool,
+    /// They are asked each time, because a renewed certificate may have other names.
+    certificates: Option<Certificates>,
+}
+
+impl std::fmt::Debug for Hosts {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("Hosts").field("names", &self.names).finish_non_exhaustive()
+    }
 }
 
 impl Hosts {
     /// `names` may have ports, which are ignored; `*` allows every name.
-    pub(super) fn new(names: &[String]) -> Self {
+    pub(super) fn new(names: &[String], certificates: Option<Certificates>) -> Self {
         let any = names.iter().any(|name| name == "*");
         let hosts = names.iter().filter_map(|name| Authority::parse(name));
-        Self { names: hosts.map(|authority| authority.host).collect(), any }
+        Self { names: hosts.map(|authority| authority.host).collect(), any, certificates }
     }
 
-    /// Allows IP addresses (without a name, there can be no rebinding), `localhost`, and the
-    /// configured names.
+    fn is_certified(&self, host: &str) -> bool {
+        let certificates = self.certificates.iter().flat_map(|certificates| certificates());
+        certificates.flat_map(|it| it.names).any(|name| is_named(&name, host))
+    }
+
+    /// Allows IP addresses (without a name, there can be no rebinding), `localhost`, the
+    /// configured names, and those in the node's certificates.
     ///
     /// # Errors
     /// Any other name.
@@ -32,7 +47,7 @@ impl Hosts {
         let Some(Authority { host, .. }) = authority else { return Ok(()) };
         let address = host.parse::<Ipv4Addr>().is_ok() || host.parse::<Ipv6Addr>().is_ok();
         let local = host == "localhost" || host.ends_with(".localhost");
-        if self.any || address || local || self.names.contains(host) {
+        if self.any || address || local || self.names.contains(host) || self.is_certified(host) {
             return Ok(());
         }
         let detail = format!(
@@ -49,7 +64,7 @@ mod tests {
 
     #[test]
     fn addresses_localhost_and_configured_names_pass() {
-        let hosts = Hosts::new(&["Node1:7000".to_owned(), "kv.example".to_owned()]);
+        let hosts = Hosts::new(&["Node1:7000".to_owned(), "kv.example".to_owned()], None);
         let passes = |text| hosts.check(Authority::parse(text).as_ref()).is_ok();
         for host in ["127.0.0.1:1", "[::1]:1", "localhost", "node1", "NODE1:9", "kv.example"] {
             assert!(passes(host), "{host}");
@@ -58,6 +73,6 @@ mod tests {
             assert!(!passes(host), "{host}");
         }
         let evil = Authority::parse("evil.example");
-        assert!(Hosts::new(&["*".to_owned()]).check(evil.as_ref()).is_ok());
+        assert!(Hosts::new(&["*".to_owned()], None).check(evil.as_ref()).is_ok());
     }
 }

@@ -76,6 +76,13 @@ impl Login {
         self.find(&self.users(), &Given::Nothing).is_none()
     }
 
+    /// True if a login is needed, and the request does not even try one.
+    pub(super) fn is_missing(&self, headers: &HeaderMap, peer: &Peer) -> bool {
+        !headers.contains_key(header::AUTHORIZATION)
+            && self.users().certified(&peer.certified_names).is_err()
+            && self.is_needed()
+    }
+
     /// Finds out for whom a request is.
     ///
     /// # Errors

@@ -1,5 +1,9 @@
 //! Host, password and Origin.
 
+use std::sync::Arc;
+
+use quorate_env::net::Certificate;
+
 use super::node::Node;
 use super::world::{Answer, World};
 use crate::Options;
@@ -17,6 +21,23 @@ fn addresses_localhost_and_own_names_are_answered() {
     }
     let options = Options { hosts: vec!["node1:7000".to_owned()], ..Options::new("") };
     assert_eq!(to("Host: Node1:11000\r\n", options), 200);
+}
+
+#[test]
+fn the_names_in_the_certificates_of_the_node_are_answered() {
+    let names = ["Node1.example", "*.pods.example"].map(str::to_owned).to_vec();
+    let own = Certificate { file: "node1.pem".to_owned(), expires_s: 0, names };
+    let certificates: crate::Certificates = Arc::new(move || vec![own.clone()]);
+    for (host, status) in [
+        ("node1.example:7400", 200),
+        ("a.pods.example", 200),
+        ("pods.example", 421),
+        ("a.b.pods.example", 421),
+        ("node1.example.evil.example", 421),
+    ] {
+        let options = Options { certificates: Some(Arc::clone(&certificates)), ..Options::new("") };
+        assert_eq!(to(&format!("Host: {host}\r\n"), options), status, "{host}");
+    }
 }
 
 #[test]
@@ -100,11 +121,9 @@ fn locked() -> World {
 }
 
 #[test]
-fn a_password_is_asked_for_everywhere_but_at_livez() {
+fn a_password_is_asked_for_everywhere_but_at_health_checks() {
     let mut world = locked();
-    for line in
-        ["GET /", "GET /key/a", "GET /readyz", "GET /metrics", "GET /nowhere", "PUT /v1/kv/a"]
-    {
+    for line in ["GET /", "GET /key/a", "GET /metrics", "GET /nowhere", "PUT /v1/kv/a"] {
         let answer = world.get(line);
         answer.problem(401, "unauthorized");
         let challenge = answer.header("www-authenticate");
@@ -112,6 +131,7 @@ fn a_password_is_asked_for_everywhere_but_at_livez() {
     }
     assert_eq!(world.get("GET /livez").exact(), (200, "ok\n"));
     assert!(world.node.calls.is_empty());
+    assert_eq!(world.get("GET /readyz").exact(), (200, "ok\n"));
 }
 
 #[test]

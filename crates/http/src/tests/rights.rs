@@ -93,7 +93,7 @@ fn what_is_free_needs_a_login_and_no_rights() {
     for path in FREE {
         let mut world = world("");
         assert_eq!(world.send(&format!("GET {path}"), &[ANN], b"").status, 200, "{path}");
-        let stranger = if path == "/livez" { 200 } else { 401 };
+        let stranger = if ["/livez", "/readyz"].contains(&path) { 200 } else { 401 };
         assert_eq!(world.get(&format!("GET {path}")).status, stranger, "{path}");
     }
 }
@@ -144,7 +144,7 @@ fn whoever_sends_a_name_of_his_own_is_default_as_before_there_were_users() {
 #[test]
 fn only_a_client_that_has_logged_in_keeps_its_connection() {
     let mut world = world("");
-    for line in ["GET /livez", "GET /metrics"] {
+    for line in ["GET /livez", "GET /readyz", "GET /metrics"] {
         assert_eq!(world.get(line).header("connection"), Some("close"), "{line}");
     }
     assert_eq!(world.send("GET /metrics", &[ANN], b"").header("connection"), None);
@@ -190,4 +190,31 @@ fn each_user_has_idempotency_keys_of_its_own() {
 #[test]
 fn a_reader_of_events_that_comes_back_needs_the_right_too() {
     world("").send("GET /v1/events", &[ANN, "Last-Event-ID: 1-1"], b"").problem(403, "forbidden");
+}
+
+#[test]
+fn routine_jobs_need_no_more_than_their_own_right() {
+    let status = |rules, line| world(rules).send(line, &[ANN], b"").status;
+    assert_eq!(status("+sync %R~*", "HEAD /v1/backup"), 200);
+    for line in ["GET /v1/kv/app:1", "GET /xdr/log/1", "GET /metrics"] {
+        assert_eq!(status("+sync %R~*", line), 403, "{line}");
+    }
+    for rules in ["+info", "+config|set"] {
+        let answer = world(rules).send("HEAD /v1/events", &[ANN, "Last-Event-ID: 1-1"], b"");
+        assert_eq!(answer.status, 200, "{rules}");
+    }
+    assert_eq!(status("+info", "DELETE /v1/cluster/members/n2"), 403);
+}
+
+#[test]
+fn a_probe_without_a_password_learns_whether_the_node_is_ready_and_no_more() {
+    let mut world = world("");
+    assert_eq!(world.get("GET /readyz?verbose").text(), "ok\n");
+    assert!(world.send("GET /readyz?verbose", &[ANN], b"").text().contains("[+] leader"));
+    world.send("GET /readyz", &["Authorization: Bearer wrong"], b"").problem(401, "unauthorized");
+    world.node.failure = Some(Error::not_applied("n2 is gone"));
+    assert!(world.send("GET /readyz", &[ANN], b"").text().contains("n2 is gone"));
+    let answer = world.get("GET /readyz?verbose");
+    assert!(answer.problem(503, "not-ready").get("checks").is_none());
+    assert!(!answer.text().contains("n2"), "{}", answer.text());
 }
