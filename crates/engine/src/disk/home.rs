@@ -17,6 +17,7 @@
 
 use std::fs;
 use std::io::{self, Write as _};
+use std::os::unix::fs::{DirBuilderExt as _, PermissionsExt as _};
 use std::path::{Path, PathBuf};
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -30,6 +31,8 @@ use crate::point::{self, Moment};
 const MAGIC: &[u8; 9] = b"QUORWHLE\x01";
 const DAMAGED: &str = "damaged";
 const LEAVING: &str = "leaving";
+/// The mode of a directory that only its owner may use.
+const PRIVATE: u32 = 0o700;
 
 /// The directory of one state. It is removed with its last user if the state is incomplete or was
 /// retired.
@@ -59,7 +62,8 @@ fn number_of(name: &str, prefix: &str) -> Option<u64> {
 impl Census {
     /// Lists the states in `dir`, which is created if missing.
     pub(super) fn take(dir: &Path) -> io::Result<Self> {
-        fs::create_dir_all(dir)?;
+        // The tree makes its files for everybody to read, so this directory must keep others out.
+        fs::DirBuilder::new().recursive(true).mode(PRIVATE).create(dir)?;
         Self::look(dir)
     }
 
@@ -116,7 +120,9 @@ impl Home {
     /// As [`Home::of_whole`].
     pub(super) fn shadow(dir: &Path, number: u64) -> Result<Self, EngineError> {
         let original = Self::of_whole(dir, number)?;
-        let within = tempfile::Builder::new().prefix("quorate-state-").tempdir()?;
+        let private = fs::Permissions::from_mode(PRIVATE);
+        let within =
+            tempfile::Builder::new().prefix("quorate-state-").permissions(private).tempdir()?;
         let mut shadow = Self::new(within.path(), number);
         *shadow.lock_note() = original.note();
         for entry in fs::read_dir(fs::canonicalize(original.path())?)? {
