@@ -97,6 +97,34 @@ fn a_node_that_reads_damage_from_its_disk_comes_back_without_it() {
     cluster.wait_until_equal();
 }
 
+/// The tree reserves memory for a wrong count, and panics on a directory among its tables.
+#[test]
+fn damage_that_the_tree_does_not_survive_is_healed_too() {
+    let mut cluster = cluster_with_tables();
+    let wrong_count = |tables: &Path| {
+        for table in std::fs::read_dir(tables).unwrap().map(|entry| entry.unwrap().path()) {
+            let mut bytes = std::fs::read(&table).unwrap();
+            let Some(at) = bytes.windows(4).rposition(|four| four == b"TOC!") else { continue };
+            bytes[at + 7] ^= 0x80;
+            std::fs::write(table, bytes).unwrap();
+        }
+    };
+    let directory = |tables: &Path| std::fs::create_dir(tables.join("999999")).unwrap();
+    let kinds: [&dyn Fn(&Path); 2] = [&wrong_count, &directory];
+    for (victim, damage) in cluster.followers().into_iter().zip(kinds) {
+        cluster.kill(&[victim]);
+        let states = std::fs::read_dir(cluster.recipe(victim).data_dir.join("engine")).unwrap();
+        let tables = states.map(|state| state.unwrap().path().join("tables"));
+        tables.filter(|tables| tables.is_dir()).for_each(|tables| damage(&tables));
+        cluster.restart(victim);
+        cluster.wait_for_log(victim, "damage found");
+        cluster.wait_for_voters(3);
+        cluster.wait_until_ready();
+        assert_eq!(cluster.ask::<String>(victim, &["GET", "key2999"]), value());
+        assert!(!cluster.log_text(victim).contains("please report it"));
+    }
+}
+
 #[test]
 fn a_node_that_meets_damage_while_a_backup_is_made_of_it_ends_and_the_backup_is_refused() {
     let mut cluster = cluster_with_tables();

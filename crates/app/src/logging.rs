@@ -1,8 +1,9 @@
-//! Logs go to standard error. A panic ends the process.
+//! Logs go to standard error. A panic ends the process, unless damaged data have caused it.
 
 use std::backtrace::Backtrace;
 use std::io::IsTerminal as _;
 
+use quorate_node::DiskFactory;
 use tracing_subscriber::EnvFilter;
 use tracing_subscriber::fmt::writer::BoxMakeWriter;
 use tracing_subscriber::reload;
@@ -84,6 +85,10 @@ pub(crate) fn start(logging: Logging) -> Refilter {
         }
     };
     std::panic::set_hook(Box::new(|panic| {
+        // Ending here would keep the node from noting the damage, and each start would end alike.
+        if panic.location().is_some_and(DiskFactory::takes_for_damage) {
+            return;
+        }
         let backtrace = Backtrace::capture();
         tracing::error!(%backtrace, "{panic}; this is a fault of quorate, please report it");
         end(PANIC_CODE);

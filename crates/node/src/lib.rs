@@ -38,6 +38,7 @@ pub use identity::IdentityError;
 pub use node::Node;
 pub use quorate_consensus::Pace;
 pub use quorate_consensus::peers::{Formats, Secret};
+pub use quorate_engine::DiskFactory;
 #[cfg(feature = "failpoints")]
 pub use quorate_engine::point;
 pub use quorate_replica::format::FORMATS;

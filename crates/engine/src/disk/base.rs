@@ -5,9 +5,10 @@
 //! file that names them (see `decisions/0010`), so it takes effect as a whole or not at all,
 //! applied index included.
 
+pub(super) mod guard;
+mod unchecked;
+
 use std::ops::ControlFlow;
-use std::panic::{AssertUnwindSafe, catch_unwind};
-use std::path::Path;
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock, RwLockReadGuard};
 
@@ -21,6 +22,8 @@ use lsm_tree::{
     SeqNo, SequenceNumberCounter, UserValue,
 };
 
+use self::guard::guarded;
+use self::unchecked::Checked;
 use super::errors::damage;
 use super::home::Home;
 use super::pin::Pin;
@@ -80,6 +83,7 @@ pub(super) struct Base {
     /// How many files may stay open.
     files_max: usize,
     waste: Mutex<Waste>,
+    checked: Mutex<Checked>,
     /// True while all tables are being merged.
     is_merging: AtomicBool,
     /// Free bytes on the volume, as far as known.
@@ -99,18 +103,6 @@ impl std::fmt::Debug for Base {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         write!(f, "Base({})", self.home.path().display())
     }
-}
-
-/// Runs a call into the tree. It may panic on wrong bytes: that is damage, too.
-fn guarded<T>(call: impl FnOnce() -> Result<T, EngineError>) -> Result<T, EngineError> {
-    catch_unwind(AssertUnwindSafe(call)).unwrap_or_else(|panic| {
-        let what = panic
-            .downcast_ref::<String>()
-            .map(String::as_str)
-            .or_else(|| panic.downcast_ref::<&str>().copied())
-            .unwrap_or("no text");
-        Err(EngineError::Damage(format!("the tree panicked: {what}")))
-    })
 }
 
 /// What an error of the tree means for a replica.
@@ -153,6 +145,7 @@ impl Base {
             filter_bytes_max,
             files_max,
             waste: Mutex::default(),
+            checked: Mutex::default(),
             is_merging: AtomicBool::new(false),
             free: AtomicU64::new(u64::MAX),
             spared: Mutex::default(),
@@ -163,8 +156,10 @@ impl Base {
         };
         base.home.keep_until_later();
         let (tree, meta) = base.open_tree()?;
-        base.renew_tables(&tree);
-        base.waste = Mutex::new(Waste::at_open(&tree));
+        base.waste = Mutex::new(guarded(|| {
+            base.renew_tables(&tree);
+            Ok(Waste::at_open(&tree))
+        })?);
         *base.tree.get_mut().unwrap_or_else(PoisonError::into_inner) = Some(tree);
         Ok((base, meta))
     }
@@ -172,7 +167,7 @@ impl Base {
     fn open_tree(&self) -> Result<(AnyTree, Meta), EngineError> {
         let path = self.home.path();
         guarded(|| {
-            check_manifest(&path)?;
+            unchecked::before_open(&path)?;
             let config = Config::new(&path, self.seqno.clone(), self.visible.clone())
                 .use_cache(Arc::clone(&self.cache))
                 .use_descriptor_table(Some(Arc::new(DescriptorTable::new(self.files_max))))
@@ -339,6 +334,10 @@ impl Base {
         self.waste.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
+    fn checked(&self) -> MutexGuard<'_, Checked> {
+        self.checked.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
     /// Estimates how many bytes of the tree `changes` replace or delete, from a sample of about
     /// `count` records.
     fn replaced_by(&self, changes: &Changes, count: u64) -> Result<u64, EngineError> {
@@ -429,6 +428,7 @@ impl Base {
         #[cfg(test)]
         self.find_room(crate::work::WorkKind::Compact)?;
         let compacted = self.with(|tree| {
+            self.checked().before_compaction(tree)?;
             let before = tree.current_version().id();
             let strategy = Leveled::default()
                 .with_l0_threshold(RUNS_MERGED)
@@ -482,6 +482,7 @@ impl Base {
     }
 
     fn merge_all(&self, tree: &AnyTree, table_bytes: u64) -> Result<(), EngineError> {
+        self.checked().before_compaction(tree)?;
         let before = self.waste().clone();
         self.is_merging.store(true, Ordering::Relaxed);
         let merged = tree.major_compact(table_bytes, self.visible.get()).map_err(told);
@@ -574,32 +575,4 @@ fn write_long(
 fn forget_unused(replaced: &mut Vec<Arc<Tables>>) -> bool {
     replaced.retain(|tables| Arc::strong_count(tables) > 1);
     replaced.is_empty()
-}
-
-/// The tree does not check the file that names its tables: a flipped bit there could move a table
-/// to another level, and bring back overwritten values.
-#[expect(clippy::disallowed_methods, reason = "the engine's own directory")]
-fn check_manifest(path: &Path) -> Result<(), EngineError> {
-    let current = match std::fs::read(path.join("current")) {
-        Ok(current) => current,
-        // The tree was never flushed.
-        Err(error) if error.kind() == std::io::ErrorKind::NotFound => return Ok(()),
-        Err(error) => return Err(error.into()),
-    };
-    let fields = current.split_first_chunk::<8>().and_then(|(id, rest)| {
-        let (sum, rest) = rest.split_first_chunk::<16>()?;
-        (rest == [0]).then_some((u64::from_le_bytes(*id), u128::from_le_bytes(*sum)))
-    });
-    let (id, sum) = fields.ok_or_else(|| damage("the tree's file `current`"))?;
-    let manifest = match std::fs::read(path.join(format!("v{id}"))) {
-        Ok(manifest) => manifest,
-        Err(error) if error.kind() == std::io::ErrorKind::NotFound => {
-            return Err(damage("the tree's manifest is missing"));
-        }
-        Err(error) => return Err(error.into()),
-    };
-    if xxhash_rust::xxh3::xxh3_128(&manifest) != sum {
-        return Err(damage("the tree's manifest has a wrong checksum"));
-    }
-    Ok(())
 }

@@ -9,7 +9,7 @@ use std::thread::JoinHandle;
 use lsm_tree::Cache;
 
 use super::DiskEngine;
-use super::base::Base;
+use super::base::{Base, guard};
 use super::errors::damage;
 use super::home::{self, Census, Home};
 use crate::engine::{Engine, EngineError};
@@ -110,6 +110,12 @@ impl fmt::Debug for DiskFactory {
 }
 
 impl DiskFactory {
+    /// For a panic hook: true if a disk engine will catch the panic at `place` on this thread, and
+    /// report it as damaged data. The hook must let the process go on then.
+    pub fn takes_for_damage(place: &std::panic::Location<'_>) -> bool {
+        guard::is_damage(place)
+    }
+
     /// Engines that share one block cache.
     #[must_use]
     pub fn new(options: DiskOptions) -> Self {

@@ -80,6 +80,66 @@ fn a_flipped_bit_anywhere_is_found_or_does_no_harm() {
     assert!(found > harmless);
 }
 
+/// Flips the highest bit of the count at `find` in each file of a folder that has one.
+fn flip_counts(folder: &Path, find: impl Fn(&[u8]) -> Option<usize>) {
+    let mut flipped = 0;
+    for entry in std::fs::read_dir(folder).unwrap() {
+        let path = entry.unwrap().path();
+        let mut bytes = std::fs::read(&path).unwrap();
+        let Some(at) = find(&bytes) else { continue };
+        bytes[at + 3] ^= 0x80;
+        std::fs::write(&path, bytes).unwrap();
+        flipped += 1;
+    }
+    assert!(flipped > 0, "nothing to flip in {}", folder.display());
+}
+
+fn last(bytes: &[u8], mark: &[u8]) -> Option<usize> {
+    bytes.windows(mark.len()).rposition(|window| window == mark)
+}
+
+#[test]
+fn no_memory_is_reserved_for_a_count_with_a_flipped_bit() {
+    let contents = |bytes: &[u8]| Some(last(bytes, b"TOC!")? + 4);
+    let links = |bytes: &[u8]| {
+        let section = last(bytes, b"linked_blob_files")? - 18;
+        usize::try_from(u64::from_le_bytes(*bytes[section..].first_chunk()?)).ok()
+    };
+    let first_value = |_: &[u8]| Some(separated::HEADER_BYTES - 4);
+    type Find = fn(&[u8]) -> Option<usize>;
+    let cases: [(&str, Find, &str); 4] = [
+        ("tables", contents, "the table of contents"),
+        ("blobs", contents, "the table of contents"),
+        ("tables", links, "the list of value files"),
+        ("blobs", first_value, "the length of a value"),
+    ];
+    for (folder, find, expected) in cases {
+        let dir = tempfile::tempdir().unwrap();
+        let mut engine = Attended::inline(fresh(dir.path(), SMALL));
+        for key in 0..400_u64 {
+            engine.put(&key.to_be_bytes(), Bytes::from(vec![1; 5_000])).unwrap();
+            engine.write(engine.applied() + 1).unwrap();
+        }
+        engine.seal(b"").unwrap();
+        drop(engine);
+        flip_counts(&dir.path().join("state-1").join(folder), find);
+        // Half of each value file is deleted, so that compaction rewrites the rest.
+        let met = DiskFactory::new(SMALL).open(dir.path()).and_then(|engine| {
+            let mut engine = Attended::inline(engine.unwrap());
+            for key in (0..400_u64).step_by(2) {
+                engine.delete(&key.to_be_bytes())?;
+            }
+            engine.write(engine.applied() + 1)?;
+            (0..120).try_for_each(|_| {
+                engine.background_mut().unwrap().tidy(u64::MAX);
+                engine.attend().map(drop)
+            })
+        });
+        let is_found = matches!(&met, Err(EngineError::Damage(what)) if what.contains(expected));
+        assert!(is_found, "{expected} in {folder}: {met:?}");
+    }
+}
+
 #[test]
 fn damage_that_a_read_meets_is_there_after_a_restart() {
     let dir = tempfile::tempdir().unwrap();

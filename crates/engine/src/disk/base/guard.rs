@@ -1,0 +1,44 @@
+//! The tree may panic on wrong bytes: that is damage, too.
+
+use std::cell::Cell;
+use std::panic::{AssertUnwindSafe, Location, catch_unwind};
+
+use crate::engine::EngineError;
+
+thread_local! {
+    /// True while this thread is in [`guarded`]. A panic hook has no other way to learn that.
+    static IS_GUARDED: Cell<bool> = const { Cell::new(false) };
+}
+
+/// Runs a call into the tree, and returns its panic as damage.
+pub(super) fn guarded<T>(call: impl FnOnce() -> Result<T, EngineError>) -> Result<T, EngineError> {
+    let before = IS_GUARDED.replace(true);
+    let outcome = catch_unwind(AssertUnwindSafe(call));
+    IS_GUARDED.set(before);
+    outcome.unwrap_or_else(|panic| {
+        let what = panic
+            .downcast_ref::<String>()
+            .map(String::as_str)
+            .or_else(|| panic.downcast_ref::<&str>().copied())
+            .unwrap_or("no text");
+        Err(EngineError::Damage(format!("a file of the disk engine makes no sense ({what})")))
+    })
+}
+
+/// True if the panic at `place`, on this thread, will be returned as damage and is none of this
+/// crate's own. A mistake of ours would happen on all members, and they must not all give up their
+/// data for it.
+pub(in crate::disk) fn is_damage(place: &Location<'_>) -> bool {
+    let ours = file!().trim_end_matches("disk/base/guard.rs");
+    IS_GUARDED.get() && !place.file().starts_with(ours)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_panic_of_our_own_is_no_damage() {
+        assert!(!guarded(|| Ok(is_damage(Location::caller()))).unwrap());
+    }
+}

@@ -1,0 +1,196 @@
+//! Checks the parts of the tree's files that the tree believes without a checksum, or before it.
+//!
+//! Most of them are counts and lengths, for which the tree reserves memory. A flipped bit there can
+//! ask for more than the machine has. That ends the process, and nobody can catch it.
+//!
+//! ```text
+//! table, value file   sections | contents | trailer
+//! contents            "TOC!" | count u32 | (position u64, length u64, name's length u16, name) ..
+//! trailer             "SFA!" | 1 | 0 | checksum u128 | position u64 | length u64, of the contents
+//! linked_blob_files   a section of a table: count u32 | 32 bytes for each value file that it uses
+//! ```
+//!
+//! Little endian (sfa 1.0 and lsm-tree 3.1). Values are drawn in [`crate::disk::separated`].
+
+#![expect(clippy::disallowed_methods, reason = "the engine's own directory")]
+
+use std::collections::BTreeSet;
+use std::fs::{self, File};
+use std::io::{self, BufReader, Read as _};
+use std::os::unix::fs::FileExt as _;
+use std::path::Path;
+
+use lsm_tree::blob_tree::FragmentationMap;
+use lsm_tree::file::{BLOBS_FOLDER, TABLES_FOLDER};
+use lsm_tree::{AbstractTree as _, AnyTree};
+
+use crate::disk::errors::damage;
+use crate::disk::separated::{HEADER_BYTES, MAGIC};
+use crate::engine::EngineError;
+
+const TRAILER_BYTES: u64 = 4 + 1 + 1 + 16 + 8 + 8;
+/// The fields of a section in the contents, without its name.
+const SECTION_BYTES: u64 = 8 + 8 + 2;
+const LINK_BYTES: u64 = 32;
+/// The tree rewrites a value file when a quarter of its values is unused. The file's length, which
+/// is compared here, has the keys, too.
+const STALE_PART: u64 = 8;
+
+/// `None` if the file ends before.
+fn read<const N: usize>(file: &File, at: u64, len: u64) -> io::Result<Option<[u8; N]>> {
+    if at.saturating_add(N as u64) > len {
+        return Ok(None);
+    }
+    let mut bytes = [0; N];
+    file.read_exact_at(&mut bytes, at).map(|()| Some(bytes))
+}
+
+/// The contents of a file.
+struct Contents {
+    file: File,
+    len: u64,
+    /// Where the first section is listed.
+    first: u64,
+    count: u32,
+}
+
+impl Contents {
+    /// `None` if the trailer does not lead to contents. The tree notices that by itself.
+    fn find(path: &Path) -> io::Result<Option<Self>> {
+        let file = File::open(path)?;
+        let len = file.metadata()?.len();
+        let Some(trailer) = len.checked_sub(TRAILER_BYTES) else { return Ok(None) };
+        if read(&file, trailer, len)? != Some(*b"SFA!") {
+            return Ok(None);
+        }
+        let at = read(&file, len - 16, len)?.map_or(len, u64::from_le_bytes);
+        let Some([b'T', b'O', b'C', b'!', count @ ..]) = read::<8>(&file, at, len)? else {
+            return Ok(None);
+        };
+        Ok(Some(Self { file, len, first: at + 8, count: u32::from_le_bytes(count) }))
+    }
+
+    /// False if the count of value files does not fit the length of its section.
+    fn has_right_links(&self) -> io::Result<bool> {
+        let (file, len, mut at) = (&self.file, self.len, self.first);
+        let word = |at| Ok::<_, io::Error>(read(file, at, len)?.map_or(0, u64::from_le_bytes));
+        for _ in 0..self.count {
+            let name_bytes = read(file, at + 16, len)?.map_or(0, u16::from_le_bytes);
+            if read(file, at + SECTION_BYTES, len)? == Some(*b"linked_blob_files") {
+                let count = read(file, word(at)?, len)?.map_or(0, u32::from_le_bytes);
+                return Ok(4 + u64::from(count) * LINK_BYTES == word(at + 8)?);
+            }
+            at += SECTION_BYTES + u64::from(name_bytes);
+        }
+        Ok(true)
+    }
+}
+
+fn damaged(what: &str, path: &Path) -> EngineError {
+    EngineError::Damage(format!("{what} in {}", path.display()))
+}
+
+/// Checks the state at `path` before the tree opens it. Files that a crash has left half written
+/// pass: the tree removes them.
+pub(super) fn before_open(path: &Path) -> Result<(), EngineError> {
+    check_manifest(path)?;
+    for folder in [TABLES_FOLDER, BLOBS_FOLDER] {
+        let entries = match fs::read_dir(path.join(folder)) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => continue,
+            entries => entries?,
+        };
+        for entry in entries {
+            let path = entry?.path();
+            let contents = if path.is_file() { Contents::find(&path)? } else { None };
+            if contents.is_some_and(|it| u64::from(it.count) * SECTION_BYTES > it.len - it.first) {
+                return Err(damaged("the table of contents", &path));
+            }
+        }
+    }
+    Ok(())
+}
+
+/// The files that were checked for compaction since the tree was opened.
+#[derive(Debug, Default)]
+pub(super) struct Checked {
+    tables: BTreeSet<u64>,
+    values: BTreeSet<u64>,
+}
+
+impl Checked {
+    /// Checks what the next compaction of `tree` may read; each file once.
+    pub(super) fn before_compaction(&mut self, tree: &AnyTree) -> Result<(), EngineError> {
+        let (version, mut now) = (tree.current_version(), Self::default());
+        for table in version.iter_tables() {
+            let is_right = self.tables.contains(&table.id())
+                || Contents::find(&table.path)?.map_or(Ok(false), |it| it.has_right_links())?;
+            if !is_right {
+                return Err(damaged("the list of value files", &table.path));
+            }
+            now.tables.insert(table.id());
+        }
+        for file in version.blob_files.iter() {
+            let Some(entry) = version.gc_stats().get(&file.id()) else { continue };
+            if !self.values.contains(&file.id()) {
+                let mut alone = FragmentationMap::default();
+                alone.insert(file.id(), *entry);
+                if alone.stale_bytes() < fs::metadata(file.path())?.len() / STALE_PART {
+                    continue;
+                }
+                check_values(file.path())?;
+            }
+            now.values.insert(file.id());
+        }
+        *self = now;
+        Ok(())
+    }
+}
+
+/// Checks that each value in a file ends within it, and that its two lengths agree.
+fn check_values(path: &Path) -> Result<(), EngineError> {
+    let file = File::open(path)?;
+    let mut left = file.metadata()?.len();
+    let mut reader = BufReader::new(file);
+    while left >= HEADER_BYTES as u64 {
+        let mut header = [0; HEADER_BYTES];
+        reader.read_exact(&mut header)?;
+        // The values end here, or the tree finds that the mark is wrong.
+        if !header.starts_with(MAGIC) {
+            break;
+        }
+        let [.., k0, k1, v0, v1, v2, v3, s0, s1, s2, s3] = header;
+        let (key, stored) = (u16::from_le_bytes([k0, k1]), u32::from_le_bytes([s0, s1, s2, s3]));
+        let rest = left.checked_sub(HEADER_BYTES as u64 + u64::from(key) + u64::from(stored));
+        let rest = rest.filter(|_| u32::from_le_bytes([v0, v1, v2, v3]) == stored);
+        left = rest.ok_or_else(|| damaged("the length of a value", path))?;
+        reader.seek_relative(i64::from(key) + i64::from(stored))?;
+    }
+    Ok(())
+}
+
+/// The tree does not check the file that names its tables: a flipped bit there could move a table
+/// to another level, and bring back overwritten values.
+fn check_manifest(path: &Path) -> Result<(), EngineError> {
+    let current = match fs::read(path.join("current")) {
+        Ok(current) => current,
+        // The tree was never flushed.
+        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(()),
+        Err(error) => return Err(error.into()),
+    };
+    let fields = current.split_first_chunk::<8>().and_then(|(id, rest)| {
+        let (sum, rest) = rest.split_first_chunk::<16>()?;
+        (rest == [0]).then_some((u64::from_le_bytes(*id), u128::from_le_bytes(*sum)))
+    });
+    let (id, sum) = fields.ok_or_else(|| damage("the tree's file `current`"))?;
+    let manifest = match fs::read(path.join(format!("v{id}"))) {
+        Ok(manifest) => manifest,
+        Err(error) if error.kind() == io::ErrorKind::NotFound => {
+            return Err(damage("the tree's manifest is missing"));
+        }
+        Err(error) => return Err(error.into()),
+    };
+    if xxhash_rust::xxh3::xxh3_128(&manifest) != sum {
+        return Err(damage("the tree's manifest has a wrong checksum"));
+    }
+    Ok(())
+}
