@@ -69,6 +69,7 @@ pub mod testkit;
 #[cfg(test)]
 mod tests;
 mod transaction;
+mod warnings;
 
 pub use audit::AuditLog;
 pub use builder::{Builder, Engine};

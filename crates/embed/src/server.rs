@@ -24,10 +24,10 @@ use tokio::sync::watch;
 use crate::audit::members;
 use crate::keep_alive::KeepAlive;
 use crate::listen::{self, Fronts, Listen};
-use crate::max_memory;
 use crate::member::Member;
 use crate::pacer::Pacer;
 use crate::places::Capacity;
+use crate::{max_memory, warnings};
 
 /// A server's settings.
 #[derive(Clone, Debug)]
@@ -253,6 +253,7 @@ impl Server {
         settings.extend([keep_alive.setting(), max_memory::setting(&member, &node)]);
         let api: Rc<dyn Api> = Rc::new(member.clone());
         let handle = handle_for(env, &api);
+        let certificates = certificates(env, &node);
         let options = quorate_resp::Options {
             password: password.clone(),
             is_unlocked: node.unlock,
@@ -265,6 +266,7 @@ impl Server {
             settings,
             consistency: node.consistency,
             audit: audit.clone(),
+            certificates: Some(Arc::clone(&certificates)),
             ..quorate_resp::Options::default()
         };
         let resp = quorate_resp::Server::new(api, env.clone(), options);
@@ -277,11 +279,12 @@ impl Server {
             hosts: http_hosts,
             consistency: node.consistency,
             audit: audit.clone(),
-            certificates: Some(certificates(env, &node)),
+            certificates: Some(certificates),
             shutdown: Some(shutdown),
             clock: Some(Arc::clone(&env.clock)),
             ..quorate_http::Options::new(env!("CARGO_PKG_VERSION"))
         };
+        let warnings = warnings::of(&options, &handle, env);
         let http_open = Rc::new(Cell::new(0));
         let fronts = Fronts {
             member: member.clone(),
@@ -299,6 +302,9 @@ impl Server {
         let server = move |node: Node| {
             show_users(&node, http_users);
             member.starts(node.clone());
+            warnings.into_iter().for_each(|task| {
+                env.tasks.spawn(Box::pin(while_held(listening.subscribe(), task)))
+            });
             if audit.is_on() {
                 audit.note(Outcome::Ok, || start);
                 let following = members::follow(node.clone(), audit, Arc::clone(&env.clock));

@@ -2,10 +2,12 @@
 
 use std::fmt;
 use std::rc::Rc;
+use std::sync::Arc;
 
 use quorate_api::Consistency;
 use quorate_api::audit::Audit;
 use quorate_api::limits::CONNECTIONS_MAX;
+use quorate_env::net::Certificate;
 
 /// Applies a new value and returns it as CONFIG GET will show it. An error says what the value must
 /// be (`argument must be a memory value`).
@@ -13,6 +15,9 @@ pub type Change = Rc<dyn Fn(&str) -> Result<String, String>>;
 
 /// Tries to allow this many connections, and returns how many are possible.
 pub type MakeRoom = Rc<dyn Fn(usize) -> usize>;
+
+/// Returns the certificates that the node uses at the moment.
+pub type Certificates = Arc<dyn Fn() -> Vec<Certificate> + Send + Sync>;
 
 /// One parameter of CONFIG.
 #[derive(Clone)]
@@ -70,6 +75,8 @@ pub struct Options {
     pub consistency: Consistency,
     /// The audit log.
     pub audit: Audit,
+    /// The certificates for INFO.
+    pub certificates: Option<Certificates>,
 }
 
 impl Default for Options {
@@ -84,6 +91,7 @@ impl Default for Options {
             facts: Vec::new(),
             consistency: Consistency::Linearizable,
             audit: Audit::default(),
+            certificates: None,
         }
     }
 }

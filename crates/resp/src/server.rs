@@ -13,7 +13,7 @@ use quorate_env::Env;
 use crate::commands::pause::state::Pause;
 use crate::commands::role::leading;
 use crate::denials::Denials;
-use crate::options::{MakeRoom, Options, Setting};
+use crate::options::{Certificates, MakeRoom, Options, Setting};
 use crate::registry::Registry;
 pub use crate::serve::{serve, turn_away};
 use crate::settings;
@@ -52,6 +52,7 @@ pub struct Server {
     me: Weak<Self>,
     pub(crate) version: String,
     pub(crate) facts: Vec<(String, String)>,
+    pub(crate) certificates: Option<Certificates>,
     /// 40 random hexadecimal digits, new after each start.
     pub(crate) run_id: String,
     pub(crate) settings: RefCell<Vec<Setting>>,
@@ -103,6 +104,7 @@ impl Server {
             password: options.password,
             version: options.version,
             facts: options.facts,
+            certificates: options.certificates,
             audit: options.audit,
             consistency: options.consistency,
             settings: RefCell::new(settings),

@@ -113,6 +113,10 @@ fn server(facts: &Facts<'_>, lines: &mut Lines) {
     lines.put("server_time_usec", server.env.clock.wall_us());
     lines.put("uptime_in_seconds", facts.status.uptime_ms / 1000);
     lines.put("uptime_in_days", facts.status.uptime_ms / 86_400_000);
+    for (nth, it) in server.certificates.iter().flat_map(|all| all()).enumerate() {
+        let value = format!("expires={},file={}", it.expires_s, it.file);
+        lines.put(&format!("certificate{nth}"), value);
+    }
     for (name, value) in &server.facts {
         lines.put(name, value);
     }
