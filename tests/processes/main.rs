@@ -64,6 +64,7 @@ mod redis_streams;
 mod redis_tools;
 mod replicas;
 mod scripts;
+mod security;
 mod seed;
 mod sessions;
 mod settings;

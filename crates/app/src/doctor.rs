@@ -7,6 +7,7 @@ use std::io::Write;
 use std::path::Path;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
+use quorate::tls::Expiry;
 use quorate_env::Env;
 use quorate_env::mux::Protocol;
 use quorate_env::real::Executor;
@@ -18,7 +19,7 @@ use crate::layers::Layer;
 use crate::login::Login;
 use crate::output::{self, Output};
 use crate::report::{self, Report};
-use crate::{path, size, table, tls, tool};
+use crate::{advice, path, size, table, tls, tool};
 
 /// How serious a finding is.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -92,7 +93,7 @@ pub(crate) fn run(flags: Layer, out: &mut dyn Write) -> Result<(), Failure> {
             vec![Finding::new(
                 "cluster",
                 State::Wrong,
-                text,
+                advice::on_tls(text.clone()),
                 "start the node, or ask another one (--addr)",
             )]
         }
@@ -216,6 +217,7 @@ fn cluster(from: &Report, met: &[MemberReport]) -> Vec<Finding> {
         }
         findings.push(disk_of(report));
         findings.extend(limits_of(report));
+        findings.extend(certificates_of(report));
     }
     findings
 }
@@ -334,7 +336,7 @@ fn answers(met: &MemberReport) -> Finding {
         Err(text) => Finding::new(
             &what,
             State::Wrong,
-            text.clone(),
+            advice::on_tls(text.clone()),
             "is its process there, and does its --advertise name an address that is reached from \
              here?",
         ),
@@ -429,6 +431,20 @@ fn disk_of(report: &Report) -> Finding {
     }
     let (whole, part) = (report.fsync_p99_us / 1000, report.fsync_p99_us % 1000 / 10);
     judged_fsync(&what, report.fsync_p99_us, format!("fsync p99 {whole}.{part:02} ms"))
+}
+
+fn certificates_of(report: &Report) -> Vec<Finding> {
+    let what = format!("{} certificate", report.id);
+    let judge = |(file, expires_s): &(String, i64)| {
+        let expiry = Expiry::at(*expires_s, report.wall_us / 1000);
+        let found = format!("{file} {expiry}");
+        if !expiry.is_due() {
+            return Finding::well(&what, found);
+        }
+        let state = if expiry.is_over() { State::Wrong } else { State::Advice };
+        Finding::new(&what, state, found, "replace its files; the node need not restart")
+    };
+    report.certificates.iter().map(judge).collect()
 }
 
 fn limits_of(report: &Report) -> Vec<Finding> {

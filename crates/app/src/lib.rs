@@ -32,6 +32,7 @@ mod notify;
 mod open_files;
 mod output;
 mod path;
+mod private;
 mod progress;
 mod recover;
 mod report;
@@ -65,6 +66,10 @@ pub fn main() -> ExitCode {
         Err(error) => return told(&error),
     };
     let table = invocation.table;
+    // Manual pages and completions are for everybody.
+    if !["completions", "man"].contains(&table.name) {
+        private::make_new_files_private();
+    }
     let for_programs = output::is_for_programs(table, &invocation.flags);
     let mut out = output::Said::new(std::io::stdout().lock());
     let outcome = match table.name {

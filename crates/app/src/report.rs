@@ -95,6 +95,8 @@ pub(crate) struct Report {
     pub(crate) commands: (u64, u64),
     /// Bytes of memory that its data take, and how many are allowed.
     pub(crate) memory: (u64, u64),
+    /// The files of its certificates, and when each expires: Unix seconds.
+    pub(crate) certificates: Vec<(String, i64)>,
     /// All members.
     pub(crate) members: Vec<Member>,
 }
@@ -136,6 +138,10 @@ impl Report {
                 "reads" => report.commands.1 = value.parse().ok()?,
                 "used_memory" => report.memory.0 = value.parse().ok()?,
                 "maxmemory" => report.memory.1 = value.parse().ok()?,
+                _ if name.trim_end_matches(|c: char| c.is_ascii_digit()) == "certificate" => {
+                    let (expires, file) = value.strip_prefix("expires=")?.split_once(",file=")?;
+                    report.certificates.push((file.to_owned(), expires.parse().ok()?));
+                }
                 _ => {
                     let number = name.strip_prefix("member").and_then(|n| n.parse::<u64>().ok());
                     if number.is_some() {

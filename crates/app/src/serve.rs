@@ -14,7 +14,7 @@ use crate::settings::Settings;
 use crate::stop::Stop;
 use crate::{
     advice, allocator, credentials, defaults, file, inspect, joining, logging, notify, open_files,
-    path, progress, stop, variables,
+    path, private, progress, stop, variables,
 };
 
 /// Runs the command.
@@ -40,7 +40,8 @@ pub(crate) fn run(flags: Layer, out: &mut dyn Write) -> Result<(), Failure> {
     if !strange.is_empty() {
         tracing::warn!("not settings of this version, ignored: {}", strange.join(", "));
     }
-    for warning in layers.warnings() {
+    let readable = private::warnings(&layers, &path::in_full(&server.node.data_dir));
+    for warning in layers.warnings().iter().chain(&readable) {
         tracing::warn!("{warning}");
     }
     let executor = Executor::new();
