@@ -70,6 +70,7 @@ mod sessions;
 mod settings;
 mod shutdown;
 mod snapshot;
+mod splits;
 mod stored;
 mod strace;
 mod tls;

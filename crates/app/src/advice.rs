@@ -23,9 +23,10 @@ fn flag(error: &ServeError) -> Option<&'static str> {
             IdentityError::Locked { .. }
             | IdentityError::File { .. }
             | IdentityError::Foreign { .. }
+            | IdentityError::Damaged { .. }
             | IdentityError::Removed { .. } => Some("data-dir"),
             IdentityError::OtherEngine { .. } => Some("engine"),
-            IdentityError::OtherName { .. } | IdentityError::Damaged { .. } => Some("id"),
+            IdentityError::OtherName { .. } => Some("id"),
             IdentityError::Io { .. } | IdentityError::Newer { .. } => None,
         },
         ServeError::Node(_) => None,
