@@ -3,13 +3,15 @@
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
 
-use quorate_api::Status;
+use quorate_api::{ErrorCode, ReplyError, Status};
 use quorate_env::Mono;
 
 use crate::calls::Calls;
 
-/// The most kinds of errors that are counted separately.
-const ERROR_KINDS_MAX: usize = 64;
+/// The most kinds of errors that are counted separately, as in Redis. Scripts can make up any.
+const ERROR_KINDS_MAX: usize = 128;
+/// A longer first word is not taken for the kind of an error.
+const ERROR_WORD_BYTES_MAX: usize = 31;
 
 /// The counters of one [`crate::Server`], since start or CONFIG RESETSTAT.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -29,7 +31,7 @@ pub struct Stats {
     /// Bytes sent.
     pub bytes_out: u64,
     /// Error replies by their first word.
-    pub errors: BTreeMap<&'static str, u64>,
+    pub errors: BTreeMap<String, u64>,
 }
 
 /// The live counters behind [`Stats`].
@@ -42,7 +44,7 @@ pub(crate) struct Counters {
     pub(crate) bytes_out: Cell<u64>,
     /// Subscribers that read too slowly.
     pub(crate) cut: Cell<u64>,
-    errors: RefCell<BTreeMap<&'static str, u64>>,
+    errors: RefCell<BTreeMap<String, u64>>,
     /// The figures of each command.
     pub(crate) calls: Calls,
     /// The current second, its commands, and those of the second before.
@@ -99,11 +101,28 @@ impl Counters {
     }
 
     /// An error reply.
-    pub(crate) fn count_error(&self, word: &'static str) {
+    pub(crate) fn count_error(&self, word: &str) {
         let mut errors = self.errors.borrow_mut();
-        if errors.len() < ERROR_KINDS_MAX || errors.contains_key(word) {
-            *errors.entry(word).or_default() += 1;
+        match errors.get_mut(word) {
+            Some(count) => *count += 1,
+            None => drop(errors.insert(word.to_owned(), 1)),
         }
+    }
+
+    /// An error reply whose first word may be its own, like `NOGROUP`.
+    pub(crate) fn count_reply(&self, error: &ReplyError) {
+        let is_plain = |byte: u8| byte.is_ascii_graphic() && !b"#:,".contains(&byte);
+        let has_room = |word: &str| {
+            let errors = self.errors.borrow();
+            errors.len() < ERROR_KINDS_MAX || errors.contains_key(word)
+        };
+        let own = (error.code == ErrorCode::Own).then(|| error.message.split_once(' ')).flatten();
+        let own = own.map(|(word, _)| word).filter(|word| {
+            (1..=ERROR_WORD_BYTES_MAX).contains(&word.len())
+                && word.bytes().all(is_plain)
+                && has_room(word)
+        });
+        self.count_error(own.unwrap_or(error.code.word()));
     }
 
     /// Starts again from zero. `status` has the node's present counters.
@@ -143,6 +162,21 @@ mod tests {
     use std::time::Duration;
 
     use super::*;
+
+    #[test]
+    fn errors_are_counted_by_their_first_word_and_made_up_words_have_a_limit() {
+        let counters = Counters::default();
+        let count = |text: &str| counters.count_reply(&ReplyError::from_spelled(text.to_owned()));
+        ["NOGROUP No such key", "NOGROUP again", "OOM full", "word", "a:b c"]
+            .into_iter()
+            .for_each(count);
+        let errors = || counters.stats(0, Mono::default()).errors;
+        let expected = [("ERR", 2), ("NOGROUP", 2), ("OOM", 1)];
+        assert_eq!(errors(), expected.map(|(word, count)| (word.to_owned(), count)).into());
+        (0..1000).for_each(|number| count(&format!("MINE{number} text")));
+        count("WRONGTYPE is still counted");
+        assert_eq!((errors().len(), errors().values().sum()), (ERROR_KINDS_MAX + 1, 1006));
+    }
 
     #[test]
     fn the_rate_is_that_of_the_last_full_second() {

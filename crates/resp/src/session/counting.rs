@@ -26,7 +26,7 @@ impl Session {
                 self.meter.answered(of);
                 if let Reply::Error(error) = reply {
                     self.note_script_denial(error);
-                    self.server.counters.count_error(error.code.word());
+                    self.server.counters.count_reply(error);
                     self.server.counters.calls.fail(of);
                 }
                 commands += 1;
@@ -39,16 +39,19 @@ impl Session {
     /// If `answer` is an error, counts it, and counts the command `of` as failed or rejected.
     #[inline]
     pub(super) fn count(&self, of: Option<Counted>, answer: &Answer) {
-        let (word, is_executed) = match answer {
+        let counters = &self.server.counters;
+        let is_executed = match answer {
             Ok(Reply::Error(error)) => {
                 self.note_script_denial(error);
-                (error.code.word(), error.code != ErrorCode::Oom)
+                counters.count_reply(error);
+                error.code != ErrorCode::Oom
             }
-            Err(failure) => (error::failure(failure).0, matches!(failure, Error::Unknown { .. })),
+            Err(failure) => {
+                counters.count_error(error::failure(failure).0);
+                matches!(failure, Error::Unknown { .. })
+            }
             Ok(_) => return,
         };
-        let counters = &self.server.counters;
-        counters.count_error(word);
         match of {
             Some(of) if is_executed => counters.calls.fail(of),
             Some(of) => {
