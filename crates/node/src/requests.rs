@@ -1,6 +1,7 @@
 //! Administrative requests: a follower forwards them, and the leader carries them out.
 
 pub(crate) mod codec;
+mod script_kill;
 mod transfers;
 mod voters;
 
@@ -135,7 +136,10 @@ impl Requests {
     ) {
         let (asker, answer) = oneshot::channel();
         let leads = replica.is_elected();
-        if leads && !replica.is_leading() && request != AdminRequest::ClusterStatus {
+        // The leader asks every member for the scripts that read.
+        if request == AdminRequest::KillScript && replica.kill_reading_scripts() {
+            give(asker, Ok(AdminReply::Done));
+        } else if leads && !replica.is_leading() && request != AdminRequest::ClusterStatus {
             let since = replica.now();
             self.early.push((request, asker, since));
         } else if leads {
@@ -170,11 +174,10 @@ impl Requests {
             AdminRequest::Transfer { to } => {
                 return self.transfers.transfer(replica, &health.gossip, to.as_deref(), asker);
             }
-            AdminRequest::KillScript => {
-                let killed = replica.kill_script();
-                let none = || refused("no script is executed");
-                Action::Answer(if killed { Ok(AdminReply::Done) } else { none() })
+            AdminRequest::KillScript if replica.kill_script() => {
+                Action::Answer(Ok(AdminReply::Done))
             }
+            AdminRequest::KillScript => return self.kill_elsewhere(local, replica, asker),
             AdminRequest::ClusterStatus => Action::Answer(Ok(AdminReply::Status(Box::new(
                 status(local, replica, &membership.addresses, health),
             )))),
