@@ -1,13 +1,15 @@
 //! Pub/sub: messages for whoever listens at the moment. They are delivered at most once, and in the
 //! order of each node that publishes.
 
+use std::fmt;
+use std::pin::Pin;
 use std::rc::Rc;
 use std::task::Waker;
 
 use bytes::Bytes;
 
 use crate::limits::CHANNEL_BYTES_MAX;
-use crate::{Error, KeyEvents};
+use crate::{Answer, Args, Error, KeyEvents, OwnedArgs, Reply, glob};
 
 /// What a name stands for when somebody subscribes to it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -97,11 +99,111 @@ impl TopicCounts {
     }
 }
 
+/// A question about the subscribers in the cluster. Its answer is the reply of a command.
+#[derive(Clone, Debug)]
+pub enum Inquiry {
+    /// What PUBLISH would answer.
+    Receivers(Topic),
+    /// PUBSUB CHANNELS and SHARDCHANNELS.
+    Topics {
+        /// Which of the two.
+        kind: TopicKind,
+        /// Only names that match.
+        pattern: Option<Bytes>,
+    },
+    /// PUBSUB NUMSUB and SHARDNUMSUB.
+    Subscribers {
+        /// Which of the two.
+        kind: TopicKind,
+        /// The whole command: the names follow its first two words.
+        command: OwnedArgs,
+    },
+    /// PUBSUB NUMPAT.
+    Patterns,
+}
+
+impl Inquiry {
+    /// That of a PUBSUB command; `None` if its subcommand or its number of arguments fits none.
+    #[must_use]
+    pub fn of(args: Args<'_>) -> Option<Self> {
+        let is = |word: &str| args.at(1).eq_ignore_ascii_case(word.as_bytes());
+        let is_shard = is("SHARDCHANNELS") || is("SHARDNUMSUB");
+        let kind = if is_shard { TopicKind::ShardChannel } else { TopicKind::Channel };
+        if (is("CHANNELS") || is("SHARDCHANNELS")) && args.len() <= 3 {
+            Some(Self::Topics { kind, pattern: args.get(2).map(Bytes::copy_from_slice) })
+        } else if is("NUMSUB") || is("SHARDNUMSUB") {
+            Some(Self::Subscribers { kind, command: args.into() })
+        } else {
+            (is("NUMPAT") && args.len() == 2).then_some(Self::Patterns)
+        }
+    }
+}
+
+/// An answer that is not there yet.
+pub type Telling = Pin<Box<dyn Future<Output = Answer>>>;
+
+/// An answer of the [`Channels`].
+pub enum Told {
+    /// It was little work.
+    Now(Answer),
+    /// It takes more turns of the node's loop. The caller should let other tasks run.
+    Later(Telling),
+}
+
+impl fmt::Debug for Told {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Now(answer) => f.debug_tuple("Now").field(answer).finish(),
+            Self::Later(_) => f.write_str("Later"),
+        }
+    }
+}
+
+fn number(count: usize) -> Reply {
+    Reply::Int(i64::try_from(count).unwrap_or(i64::MAX))
+}
+
 /// The channels of a cluster, as a front-end on the node's thread sees them.
 pub trait Channels {
     /// Hands a message to all subscribers of this node, then to the other members. Never blocks.
     /// Returns how many subscribers there are in the cluster, as far as this node has heard.
+    ///
+    /// Counting them takes as long as it takes. Front-ends use [`Channels::send`].
     fn publish(&self, message: Message) -> usize;
+    /// As [`Channels::publish`], with a bounded amount of work. Messages keep the order of the
+    /// calls, and are delivered even if nobody awaits the answer. [`Error::Overloaded`] means that
+    /// the message was not sent.
+    fn send(&self, message: Message) -> Told {
+        Told::Now(Ok(number(self.publish(message))))
+    }
+    /// Answers with a bounded amount of work, unlike [`Channels::topics`].
+    fn inquire(&self, inquiry: Inquiry) -> Told {
+        let count = |kind, name: &[u8]| {
+            self.subscribers(&Topic { kind, name: Bytes::copy_from_slice(name) })
+        };
+        Told::Now(Ok(match inquiry {
+            Inquiry::Receivers(Topic { kind, name }) => {
+                let patterns = self.topics(TopicKind::Pattern, None).into_iter();
+                let hears = |it: &Bytes| kind == TopicKind::Channel && glob::matches(it, &name);
+                let others = patterns.filter(hears).map(|it| count(TopicKind::Pattern, &it));
+                number(count(kind, &name) + others.sum::<usize>())
+            }
+            Inquiry::Topics { kind, pattern } => {
+                let names = self.topics(kind, pattern.as_deref());
+                Reply::Array(names.into_iter().map(Reply::Bulk).collect())
+            }
+            Inquiry::Subscribers { kind, command } => {
+                let row = |name| [Reply::bulk(name), number(count(kind, name))];
+                Reply::Array(command.as_args().iter_from(2).flat_map(row).collect())
+            }
+            Inquiry::Patterns => number(self.topics(TopicKind::Pattern, None).len()),
+        }))
+    }
+    /// True when so many subscriptions have changed that the node's loop should have a turn before
+    /// more do.
+    fn is_busy(&self) -> bool {
+        false
+    }
     /// Somebody new, who has subscribed to nothing.
     fn enter(&self) -> Box<dyn Subscriber>;
     /// How many subscribers `topic` has in the cluster.

@@ -7,7 +7,8 @@ use std::task::Poll;
 
 use bytes::Bytes;
 use quorate_api::limits::VALUE_BYTES_MAX;
-use quorate_api::{Delivery, Subscriber, Topic, TopicKind};
+use quorate_api::{Channels, Delivery, Subscriber, Topic, TopicKind};
+use quorate_env::Env;
 use tokio::sync::mpsc;
 
 use crate::errand::Request;
@@ -70,7 +71,7 @@ impl Store {
             return Err(Error::invalid(format!("a message has at most {VALUE_BYTES_MAX} bytes")));
         }
         let message = quorate_api::Message { topic, payload: Bytes::copy_from_slice(payload) };
-        self.ask(|answer| Request::Publish(message, answer)).await
+        self.ask(|answer| Request::Publish(message, answer)).await?
     }
 
     /// Receives everything that is published to any of `channels` from now on.
@@ -123,6 +124,28 @@ impl Subscription {
             None => Err(self.store.is_over()),
         }
     }
+}
+
+/// Subscribes to all of `topics` or to none, some in each turn of the node's loop.
+pub(crate) async fn subscribe(
+    env: &Env,
+    channels: &dyn Channels,
+    topics: &[Topic],
+) -> Result<Box<dyn Subscriber>, quorate_api::Error> {
+    const STEP_TOPICS: usize = 512;
+    let mut subscriber = channels.enter();
+    for topics in topics.chunks(STEP_TOPICS) {
+        poll_fn(|cx| {
+            if !channels.is_busy() {
+                return Poll::Ready(());
+            }
+            env.tasks.wake_later(cx.waker());
+            Poll::Pending
+        })
+        .await;
+        subscriber.subscribe(topics)?;
+    }
+    Ok(subscriber)
 }
 
 /// Passes messages on until the subscription is dropped or ended.

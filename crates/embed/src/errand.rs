@@ -11,13 +11,14 @@ use std::rc::Rc;
 use std::task::Poll;
 use std::time::Duration;
 
+use quorate_api::channels::Told;
 use quorate_api::{
     AdminReply, AdminRequest, Answer, Api, OwnedCall, Reply, Status, Topic, Transaction,
 };
 use quorate_env::{Env, Mono};
 use tokio::sync::{mpsc, oneshot};
 
-use crate::channels::{Message, relay};
+use crate::channels::{Message, relay, subscribe};
 use crate::error::Error;
 
 /// How many requests may wait for the node's thread; further callers wait.
@@ -72,7 +73,7 @@ pub(crate) enum Request {
     /// the time.
     Await(Condition, Duration, oneshot::Sender<Result<Status, Status>>),
     /// Answers with the number of subscribers.
-    Publish(quorate_api::Message, oneshot::Sender<usize>),
+    Publish(quorate_api::Message, oneshot::Sender<Result<usize, Error>>),
     /// First answers, then sends everything that is published to these topics.
     Subscribe(Vec<Topic>, mpsc::Sender<Result<Message, Error>>, oneshot::Sender<Result<(), Error>>),
 }
@@ -99,21 +100,32 @@ pub(crate) async fn serve(
         let tasks = std::sync::Arc::clone(&env.tasks);
         tasks.spawn(match request {
             Request::Publish(message, answer) => {
-                // Done at once, so that messages of one caller keep their order. If the caller has
-                // gone, it needs no count.
-                let _count = answer.send(api.channels().publish(message));
-                continue;
-            }
-            Request::Subscribe(topics, messages, answer) => {
-                let mut subscriber = api.channels().enter();
-                let subscribed = subscriber.subscribe(&topics);
-                let is_heard = subscribed.is_ok();
-                drop(answer.send(subscribed.map_err(Error::from)));
-                if !is_heard {
-                    continue;
+                let tell = |told: Answer| {
+                    let count = told.map(|reply| match reply {
+                        Reply::Int(count) => usize::try_from(count).unwrap_or_default(),
+                        _ => 0,
+                    });
+                    // If the caller has gone, it needs no count.
+                    drop(answer.send(count.map_err(Error::from)));
+                };
+                // Sent at once, so that messages of one caller keep their order.
+                match api.channels().send(message) {
+                    Told::Now(told) => {
+                        tell(told);
+                        continue;
+                    }
+                    Told::Later(telling) => Box::pin(async move { tell(telling.await) }),
                 }
-                Box::pin(relay(subscriber, messages))
             }
+            Request::Subscribe(topics, messages, answer) => Box::pin(async move {
+                match subscribe(&env, &*api.channels(), &topics).await {
+                    Ok(subscriber) => {
+                        drop((answer.send(Ok(())), api, topics));
+                        relay(subscriber, messages).await;
+                    }
+                    Err(refusal) => drop(answer.send(Err(refusal.into()))),
+                }
+            }),
             Request::Execute(work, patience, mut answer) => Box::pin(async move {
                 let limits = Limits { patience, refused_within };
                 let result = unless_gone(&mut answer, execute(&env, &*api, &work, limits)).await;

@@ -2,24 +2,30 @@
 //! frame to each other member, delivered at most once.
 
 pub(crate) mod channels;
+mod delivery;
+mod directory;
 mod hub;
 mod key_events;
 mod losses;
 mod mailbox;
+mod reports;
+mod table;
 #[cfg(test)]
 mod tests;
 
 use std::task::Context;
 
 use bytes::Bytes;
+use quorate_api::channels::Told;
 use quorate_api::{Message, Topic};
 use quorate_consensus::NodeId;
-use quorate_consensus::codec::{DecodeError, Reader, put_varint};
+use quorate_consensus::codec::put_varint;
 use quorate_consensus::peers::LinkKind;
 use quorate_replica::Replica;
-use quorate_replica::frames::{Frame, put_topic, read_topic};
+use quorate_replica::frames::{Frame, put_topic};
 
 use self::hub::News;
+use self::losses::Losses;
 use crate::local::LocalNode;
 use crate::membership::formats::MemberFormats;
 
@@ -36,17 +42,6 @@ const NEWS_BYTES: usize = 256 * 1024;
 /// memory.
 const KEPT_WHOLE_BYTES_MIN: usize = 64 * 1024;
 
-/// Topics with how many subscribers each has: `(topic | count)*`.
-fn read_counts(counts: Bytes) -> Result<Vec<(Topic, usize)>, DecodeError> {
-    let mut reader = Reader::new(counts);
-    let mut all = Vec::new();
-    while reader.left() > 0 {
-        let topic = read_topic(&mut reader)?;
-        all.push((topic, usize::try_from(reader.varint()?).unwrap_or(usize::MAX)));
-    }
-    Ok(all)
-}
-
 impl Hub {
     /// Sends `news` to `members` and to newcomers, which need not be members yet. `send` returns
     /// false if the link is full; then all topics are sent again later.
@@ -57,39 +52,23 @@ impl Hub {
         mut send: impl FnMut(NodeId, &Frame) -> bool,
     ) {
         let new = &news.newcomers;
-        let known = members.filter(|node| !new.contains(node));
-        let all = if new.is_empty() { Vec::new() } else { self.all() };
-        let told = known.map(|node| (node, false, &news.changes));
-        for (node, is_all, changes) in told.chain(new.iter().map(|node| (*node, true, &all))) {
-            if !tell_of_topics(is_all, changes, |frame| send(node, frame)) {
+        let known = members.filter(|node| !new.contains_key(node));
+        // The first part of a list replaces everything. Later ones lack the changes to earlier ones.
+        let begun = new.iter().filter(|(_, (is_first, _))| !is_first).map(|(node, _)| *node);
+        let changes = known.chain(begun).map(|node| (node, false, &news.changes));
+        let lists = new.iter().map(|(node, (is_first, counts))| (*node, *is_first, counts));
+        for (node, is_first, counts) in changes.chain(lists) {
+            if !tell_of_topics(is_first, counts, |frame| send(node, frame)) {
                 self.owe_news(node);
             }
         }
     }
 
-    /// Hands a message of a client or a script of this node to all subscribers; returns how many
-    /// there are.
-    pub(crate) fn broadcast(
-        &self,
-        replica: &Replica,
-        formats: &MemberFormats,
-        message: Message,
-    ) -> usize {
-        self.spread(replica, formats, &message);
-        self.publish(message)
-    }
-
-    /// Sends a message to the other members.
-    fn spread(&self, replica: &Replica, formats: &MemberFormats, message: &Message) {
-        let Some(peers) = &replica.peers else { return };
-        let frame = Frame::Publish { message: message.clone() };
-        for node in listening_members(replica, formats) {
-            if peers.queued_bytes(node, LinkKind::Bulk) <= QUEUED_BYTES_MAX {
-                // At most once: an unreachable member misses the message.
-                replica.send_frame(node, LinkKind::Bulk, &frame);
-            } else {
-                self.lose(Some(node));
-            }
+    /// Hands a message of a script of this node to all subscribers.
+    pub(crate) fn broadcast(&self, replica: &Replica, formats: &MemberFormats, message: Message) {
+        let told = self.send(message, &spread(replica, formats));
+        if matches!(told, Told::Now(Err(_))) {
+            self.lose(None);
         }
     }
 
@@ -101,8 +80,8 @@ impl Hub {
         self.arrive(message);
     }
 
-    /// At the end of a turn: delivers the messages of other members, and sends them changed
-    /// subscriptions.
+    /// At the end of a turn: delivers waiting messages, and exchanges subscriptions with the other
+    /// members.
     pub(crate) fn tend_channels(
         &self,
         local: &LocalNode,
@@ -110,14 +89,20 @@ impl Hub {
         formats: &MemberFormats,
         cx: &Context<'_>,
     ) {
-        if self.hand_out() | self.remove_leaving() {
+        self.mute();
+        // Order matters: a member's subscription counts before its next message is seen.
+        let has_more = self.take_reports()
+            | self.hand_out(&spread(replica, formats), &mut Context::from_waker(cx.waker()))
+            | self.remove_leaving();
+        self.submit_jobs(&*local.env.tasks);
+        let mut news = self.news(cx.waker());
+        if has_more || self.has_newcomers() {
             local.env.tasks.wake_later(cx.waker());
         }
-        let mut news = self.news(cx.waker());
         if news.changes.is_empty() && news.newcomers.is_empty() {
             return;
         }
-        news.newcomers.retain(|node| hears_messages(formats, *node));
+        news.newcomers.retain(|node, _| hears_messages(formats, *node));
         self.tell(&news, listening_members(replica, formats), |node, frame| {
             // An unreachable member gets all topics when its link is back.
             replica.send_frame(node, LinkKind::Bulk, frame)
@@ -131,12 +116,20 @@ impl Hub {
         self.repeat_news(|node| peers.queued_bytes(node, LinkKind::Bulk) <= QUEUED_BYTES_MAX);
         self.tell_of_losses(replica.now());
     }
+}
 
-    /// A member tells how many subscribers it has.
-    pub(crate) fn subscriptions_told(&self, from: NodeId, is_first: bool, counts: Bytes) {
-        match read_counts(counts) {
-            Ok(changes) => self.hear(from, is_first, changes),
-            Err(error) => tracing::warn!(from = from.0, %error, "malformed subscriptions"),
+/// What sends a message to the other members.
+fn spread(replica: &Replica, formats: &MemberFormats) -> impl Fn(&Message, &mut Losses) {
+    move |message, losses| {
+        let Some(peers) = &replica.peers else { return };
+        let frame = Frame::Publish { message: message.clone() };
+        for node in listening_members(replica, formats) {
+            if peers.queued_bytes(node, LinkKind::Bulk) <= QUEUED_BYTES_MAX {
+                // At most once: an unreachable member misses the message.
+                replica.send_frame(node, LinkKind::Bulk, &frame);
+            } else {
+                losses.add(Some(node));
+            }
         }
     }
 }

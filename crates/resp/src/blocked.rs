@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use quorate_api::admin::AdminReply;
 use quorate_api::api::Administering;
-use quorate_api::{Answer, CommandId, Error, ErrorCode, Reply};
+use quorate_api::{Answer, Args, CommandId, Error, ErrorCode, Reply, Spec};
 use quorate_env::clock::Sleep;
 
 use crate::calls::Counted;
@@ -174,13 +174,12 @@ impl Session {
             return;
         };
         self.muted = muted;
-        let answer = splice.splice(answer, |spec, args| match (spec.id, counted) {
-            (CommandId::Wait, Ok(Reply::Int(count))) => admin::counted(args, *count),
-            (CommandId::Wait, _) => admin::counted(args, 0),
-            _ => self.local(spec, args),
-        });
-        let answer = self.shaped(&splice, answer);
-        self.deliver_block(&splice, answer, Due::Write);
+        let local = |session: &mut Self, spec: &'static Spec, args: Args<'_>| match counted {
+            _ if spec.id != CommandId::Wait => session.local(spec, args),
+            Ok(Reply::Int(count)) => admin::counted(args, *count),
+            _ => admin::counted(args, 0),
+        };
+        self.deliver_block(&splice, answer, Due::Write, local);
     }
 
     /// `Ready` when the client has been idle for longer than `CONFIG SET timeout` allows. A client
@@ -212,6 +211,11 @@ impl Session {
                 return Poll::Ready(());
             }
         }
+    }
+
+    /// True while a blocking command has found nothing.
+    pub(crate) fn waits_for_element(&self) -> bool {
+        matches!(self.blocked, Blocked::Waiting { .. }) && self.node.is_waiting()
     }
 
     /// True while CLIENT PAUSE holds a command back.

@@ -9,7 +9,7 @@ use std::cell::{Cell, OnceCell};
 use std::time::Duration;
 
 use quorate_api::command::Flags;
-use quorate_api::{Reply, Spec, command};
+use quorate_api::{CommandId, Reply, Spec, command};
 use quorate_env::Mono;
 
 use crate::commands::subcommands::{self, SUBCOMMANDS, Subcommand};
@@ -29,6 +29,10 @@ impl Counted {
     #[inline]
     pub(crate) fn command(spec: &Spec) -> Self {
         Self(spec.id as usize)
+    }
+
+    pub(crate) fn is(self, id: CommandId) -> bool {
+        self.0 == id as usize
     }
 
     fn has(self, flag: Flags) -> bool {

@@ -34,8 +34,6 @@ impl Session {
                 Reply::Array(vec![Reply::bulk(b"pong"), Reply::bulk(args.at(1))])
             }
             Id::Ping => ping(args),
-            Id::Publish | Id::Spublish => self.publish_now(spec, args),
-            Id::Pubsub => self.pubsub(args),
             Id::Echo => Reply::bulk(args.at(1)),
             Id::Select => self.select(args),
             Id::Auth => self.auth(args),

@@ -32,6 +32,10 @@ const TURN_COMMANDS_MAX: usize = 1024;
 const TURN_BYTES_MAX: usize = 1024 * 1024;
 /// Bytes read ahead while no command may be executed, so that a closed connection is noticed.
 const READ_AHEAD_BYTES: usize = 16 * 1024;
+/// The same behind a command that waits for an element. The end of a connection arrives after all
+/// that was sent, and an element must not be popped for a client that has gone. With more behind
+/// it, the wait ends as if its time were over.
+const WAITING_BYTES_MAX: usize = 32 * 1024 * 1024;
 /// Spans kept between commands; a command with more arguments gives its memory back.
 const SPANS_KEPT_MAX: usize = 1024;
 /// After a fatal error, the client has this long to stop writing. Closing earlier would reset the
@@ -115,8 +119,10 @@ impl Connection {
         let mut budget = Budget { commands: TURN_COMMANDS_MAX, bytes: TURN_BYTES_MAX };
         loop {
             let mut progress = self.work(cx, &mut budget)?;
+            let was_waiting = self.session.waits_for_element();
             progress |= self.session.poll_answers(cx);
             progress |= self.session.poll_blocked(cx);
+            progress |= !was_waiting && self.session.waits_for_element();
             progress |= self.session.unconfirmed.is_some() && self.session.poll_confirmation(cx);
             if !progress || budget.is_spent() {
                 break;
@@ -177,7 +183,12 @@ impl Connection {
             if budget.is_spent() || !self.wants_to_read() {
                 return Ok(progress);
             }
-            if self.input.make_room(self.needed).is_err() {
+            if self.session.waits_for_element() {
+                if !self.input.make_room_ahead(WAITING_BYTES_MAX) {
+                    self.session.node.cut_short();
+                    return Ok(progress);
+                }
+            } else if self.input.make_room(self.needed).is_err() {
                 if self.session.is_ready() && self.decoder.refuse(Refusal::NoRoom) {
                     continue;
                 }
@@ -205,7 +216,7 @@ impl Connection {
         if self.is_at_end || self.session.ending || self.server.is_draining() {
             return false;
         }
-        if self.session.is_ready() {
+        if self.session.is_ready() || self.session.waits_for_element() {
             return true;
         }
         !self.session.replies.is_full() && self.input.unread().len() < READ_AHEAD_BYTES

@@ -73,6 +73,20 @@ impl Input {
         self.hold()
     }
 
+    /// Makes room for bytes that can't be consumed yet; false if there are `bytes_max` already, or
+    /// the server has no memory for more.
+    pub(crate) fn make_room_ahead(&mut self, bytes_max: usize) -> bool {
+        let unread = self.unread().len();
+        let needed = if self.free_bytes() < ROOM_BYTES_MIN { bytes_max } else { 0 };
+        if unread < bytes_max && self.make_room(needed).is_ok() {
+            return true;
+        }
+        // The commands that are there must not be refused for room that they don't need.
+        self.bytes.shrink_to_fit();
+        let _less = self.hold();
+        false
+    }
+
     /// Counts a large buffer against the server's limit. Small ones are not counted.
     fn hold(&mut self) -> Result<(), Overloaded> {
         let capacity = self.bytes.capacity();

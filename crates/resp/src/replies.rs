@@ -6,10 +6,11 @@
 use std::collections::VecDeque;
 use std::io;
 use std::rc::Rc;
-use std::task::{Context, Poll};
+use std::task::{Context, Poll, ready};
 
 use bytes::Bytes;
 use quorate_api::audit::OpenRecord;
+use quorate_api::channels::Telling;
 use quorate_api::limits::{OUTPUT_BYTES_PAUSE, PIPELINE_COMMANDS_MAX, UNREAD_BYTES_FREE};
 use quorate_api::{Answer, Message, OwnedCall, Reply};
 use quorate_env::Stream;
@@ -78,7 +79,9 @@ pub(crate) enum Awaited {
 /// A command that publishes, its message, and whether its reply is muted.
 type HeldMessage = (Counted, Message, bool);
 
-#[derive(Debug)]
+/// An answer that the channels owe, its command, and whether its reply is muted.
+type Owed = (Telling, Counted, bool);
+
 enum Slot {
     /// A run of the node's answers that are sent unchanged, and its length.
     Sent(Counted, Due, usize),
@@ -88,6 +91,8 @@ enum Slot {
     Local(Vec<u8>),
     /// A message that is published when all earlier commands are answered.
     Message(Box<HeldMessage>),
+    /// An answer of the channels.
+    Told(Owed),
 }
 
 /// What comes next.
@@ -98,6 +103,8 @@ pub(crate) enum Next {
     Answer,
     /// A message to be published.
     Message,
+    /// An answer of the channels.
+    Told,
 }
 
 /// Replies on their way out, in the order of their commands.
@@ -231,6 +238,7 @@ impl Replies {
                 None => return Next::Nothing,
                 Some(Slot::Sent(..) | Slot::Other(_)) => return Next::Answer,
                 Some(Slot::Message(_)) => return Next::Message,
+                Some(Slot::Told(_)) => return Next::Told,
                 Some(Slot::Local(bytes)) => {
                     let bytes = std::mem::take(bytes);
                     self.slot_bytes -= bytes.len();
@@ -270,7 +278,7 @@ impl Replies {
                 self.awaited -= due.count();
                 Awaited::Sent(of, due)
             }
-            Some(Slot::Local(_) | Slot::Message(_)) | None => {
+            Some(Slot::Local(_) | Slot::Message(_) | Slot::Told(_)) | None => {
                 unreachable!("an answer that nobody awaits")
             }
         }
@@ -290,6 +298,26 @@ impl Replies {
         self.slot_bytes -= held.1.weight();
         self.weigh();
         Some(*held)
+    }
+
+    /// The channels owe the answer to the latest command.
+    pub(crate) fn await_told(&mut self, owed: Owed) {
+        self.slots.push_back(Slot::Told(owed));
+    }
+
+    /// The channels owe the answer that is next.
+    pub(crate) fn await_told_first(&mut self, owed: Owed) {
+        self.slots.push_front(Slot::Told(owed));
+    }
+
+    /// The answer of the channels, if that is next.
+    pub(crate) fn poll_told(&mut self, cx: &mut Context<'_>) -> Poll<(Answer, Counted, bool)> {
+        let Some(Slot::Told((telling, of, muted))) = self.slots.front_mut() else {
+            return Poll::Pending;
+        };
+        let told = (ready!(telling.as_mut().poll(cx)), *of, *muted);
+        self.slots.pop_front();
+        Poll::Ready(told)
     }
 
     /// Moves messages of subscriptions to the output, between two replies.

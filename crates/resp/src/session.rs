@@ -30,7 +30,7 @@ use crate::watches::Watches;
 use crate::worker::Job;
 
 /// The most deliveries to subscribers in one turn of a publisher. Then the subscribers get a turn.
-const TURN_COPIES_MAX: usize = 4 * 1024;
+pub(crate) const TURN_COPIES_MAX: usize = 4 * 1024;
 
 /// What CLIENT REPLY has asked for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

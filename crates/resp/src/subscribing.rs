@@ -8,11 +8,13 @@ use quorate_api::{Answer, Args, OwnedArgs, Reply, Spec, Topic, TopicKind};
 
 use crate::blocked::Blocked;
 use crate::calls::Counted;
-use crate::session::Session;
+use crate::session::{Session, TURN_COPIES_MAX};
 use crate::subscriptions::put_confirmation;
 
 /// Topics of one step, which takes about a millisecond.
 const STEP_TOPICS: usize = 512;
+/// A command with at most so many arguments does not wait for other connections.
+const FEW_TOPICS: usize = 8;
 /// A topic costs as much of a turn as this many deliveries of a message.
 const TOPIC_COPIES: usize = 8;
 
@@ -88,6 +90,14 @@ impl Session {
     }
 
     fn step(&mut self, mut command: Box<Subscribing>) {
+        // Many connections together must not keep the node's loop waiting either.
+        if self.server.channels().is_busy() {
+            self.copies = TURN_COPIES_MAX;
+            if !(2..=FEW_TOPICS).contains(&command.args.as_args().len()) {
+                self.blocked = Blocked::Subscribing(command);
+                return;
+            }
+        }
         let is_done = match command.direction {
             Direction::Subscribe => self.add_topics(&mut command).unwrap_or_else(|refusal| {
                 command.direction = Direction::Undo(refusal);

@@ -176,11 +176,11 @@ impl Splice {
     }
 
     /// Puts local replies between those of the node. `local` is called only when the block took
-    /// effect, in the order of the commands.
+    /// effect, in the order of the commands, with the position of each.
     pub(crate) fn splice(
         &self,
         answer: Answer,
-        mut local: impl FnMut(&'static Spec, Args<'_>) -> Reply,
+        mut local: impl FnMut(usize, &'static Spec, Args<'_>) -> Reply,
     ) -> Answer {
         let replies = match answer? {
             Reply::Array(replies) => replies,
@@ -200,12 +200,12 @@ impl Splice {
         }
         let mut replies = replies.into_iter();
         let mut effort = Effort::default();
-        let spliced = self.parts.iter().map(|part| match &part.by {
+        let spliced = self.parts.iter().enumerate().map(|(at, part)| match &part.by {
             By::Node => replies.next().unwrap_or(Reply::Nil),
             By::Translation(finish) => {
                 finish.reply(replies.next().unwrap_or(Reply::Nil), &mut effort)
             }
-            By::Connection(spec, args) => local(spec, args.as_args()),
+            By::Connection(spec, args) => local(at, spec, args.as_args()),
             By::Nobody(reply) => reply.clone(),
         });
         Ok(Reply::Array(spliced.collect()))

@@ -660,3 +660,42 @@ fn many_channels_are_subscribed_in_several_turns_and_all_or_none() {
     assert!(replies == [told("subscribe", |n| n), told("unsubscribe", |n| 3000 - n)].concat());
     assert!(world.turns - before >= 10);
 }
+
+#[test]
+fn nothing_is_popped_for_a_client_that_has_gone_however_much_it_sent_behind() {
+    let value = vec![b'v'; 100_000];
+    for behind in [0, 1, 100, 400] {
+        let (mut world, worker) = world();
+        let more = encode(&[b"SET", b"heartbeat", &value]).repeat(behind);
+        let sent = [b"BLPOP jobs 0\r\n", &more[..]].concat();
+        assert_eq!(world.push(worker, &sent), sent.len());
+        // With too much behind it, the wait has ended as if its time were over.
+        assert_eq!(world.receive(worker).starts_with(b"*-1\r\n+OK\r\n"), behind == 400);
+        world.hang_up(worker);
+        assert!(world.is_gone(worker), "{behind}");
+        let other = world.connect();
+        assert_eq!(world.send(other, b"SET jobs job\r\n"), b"+OK\r\n");
+        assert_eq!(world.send(other, b"GET jobs\r\n"), b"$3\r\njob\r\n", "{behind}");
+    }
+}
+
+#[test]
+fn answers_that_the_channels_give_later_keep_their_places() {
+    let commands: &[u8] =
+        b"PUBLISH a 1\r\nPING\r\nPUBLISH b 2\r\nGET k\r\nPUBLISH a 3\r\nPUBSUB NUMSUB a\r\n\
+        MULTI\r\nPUBLISH a 4\r\nPING\r\nPUBSUB CHANNELS\r\nEXEC\r\nPING\r\n\
+        MULTI\r\nSET k v\r\nPUBLISH a 5\r\nGET k\r\nEXEC\r\n\
+        CLIENT REPLY SKIP\r\nPUBLISH a 6\r\nPING\r\n";
+    let [quick, slow] = [false, true].map(|is_slow| {
+        let (mut world, link) = world();
+        world.fake.channels.is_slow.set(is_slow);
+        let listener = world.connect();
+        world.send(listener, b"SUBSCRIBE a\r\n");
+        let replies = world.send(link, commands);
+        let stats = String::from_utf8(world.send(link, b"INFO commandstats\r\n")).unwrap();
+        let calls: Vec<_> = stats.lines().skip(1).filter_map(|it| it.split(',').next()).collect();
+        (replies.escape_ascii().to_string(), world.receive(listener), calls.join(" "))
+    });
+    assert_eq!(quick, slow);
+    assert!(slow.0.contains(r"*3\r\n:1\r\n+PONG\r\n*1\r\n$1\r\na\r\n+PONG"), "{}", slow.0);
+}

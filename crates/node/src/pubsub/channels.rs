@@ -4,10 +4,12 @@ use std::cell::RefCell;
 use std::rc::Rc;
 
 use bytes::Bytes;
+use quorate_api::channels::{Inquiry, Told};
 use quorate_api::{Channels, KeyEvents, Message, Subscriber, Topic, TopicCounts, TopicKind};
+use quorate_replica::Listeners;
 
 use crate::driver::Driver;
-use crate::pubsub::Hub;
+use crate::pubsub::{Hub, spread};
 
 /// See the module.
 pub(crate) struct NodeChannels {
@@ -17,8 +19,21 @@ pub(crate) struct NodeChannels {
 
 impl Channels for NodeChannels {
     fn publish(&self, message: Message) -> usize {
-        let driver = self.driver.borrow();
-        driver.channels.broadcast(&driver.replica, &driver.membership.formats, message)
+        let count = self.hub.count(&message.topic);
+        if matches!(self.send(message), Told::Now(Err(_))) { 0 } else { count }
+    }
+
+    fn send(&self, message: Message) -> Told {
+        let Driver { replica, membership, .. } = &*self.driver.borrow();
+        self.hub.send(message, &spread(replica, &membership.formats))
+    }
+
+    fn inquire(&self, inquiry: Inquiry) -> Told {
+        self.hub.inquire(inquiry)
+    }
+
+    fn is_busy(&self) -> bool {
+        self.hub.is_busy()
     }
 
     fn enter(&self) -> Box<dyn Subscriber> {
@@ -26,11 +41,12 @@ impl Channels for NodeChannels {
     }
 
     fn subscribers(&self, topic: &Topic) -> usize {
-        self.hub.subscribers(topic)
+        self.hub.directory().subscribers(topic.kind, &topic.name)
     }
 
     fn topics(&self, kind: TopicKind, pattern: Option<&[u8]>) -> Vec<Bytes> {
-        self.hub.topics(kind, pattern)
+        let names = self.hub.directory().topics(kind, pattern, &mut |_| Some(()));
+        names.into_iter().flatten().collect()
     }
 
     fn counts(&self) -> TopicCounts {

@@ -2,154 +2,115 @@
 //! members.
 
 use std::cell::RefCell;
-use std::collections::{BTreeMap, BTreeSet, VecDeque, btree_set};
+use std::collections::{BTreeMap, BTreeSet, btree_set};
 use std::rc::Rc;
 use std::task::Waker;
 
-use bytes::Bytes;
-use quorate_api::limits::{MESSAGE_BYTES_MAX, SUBSCRIPTION_BYTES_MAX};
-use quorate_api::{Delivery, Error, Message, Subscriber, Topic, TopicCounts, TopicKind};
+use quorate_api::limits::SUBSCRIPTION_BYTES_MAX;
+use quorate_api::{Delivery, Error, Subscriber, Topic, TopicCounts, TopicKind};
 use quorate_consensus::NodeId;
 use quorate_env::Mono;
-use quorate_keyspace::glob;
+use quorate_env::tasks::{Job, Lane, Tasks};
+use quorate_replica::Listeners;
 
+use super::delivery::Queue;
+use super::directory::Directory;
 use super::losses::Losses;
 use super::mailbox::{SubscriberQueue, UnreadBytes};
-use quorate_replica::Listeners;
+use super::reports::Reports;
+use super::table::Table;
 
 /// Memory that a subscription takes beside its name.
 const SUBSCRIPTION_BYTES: usize = 256;
-/// Copies of messages that are delivered in one turn. Then other tasks run, and subscribers read.
-const COPIES_MAX: usize = 4 * 1024;
-/// Subscriptions of closed connections that are removed at once, in about as long.
+/// Subscriptions of closed connections that are removed at once.
 const STRUCK_MAX: usize = 512;
+/// Topics in one turn: those that change here before subscribers are asked to wait, those that are
+/// listed for a member, and those that are taken from the reports of members.
+pub(super) const TURN_TOPICS: usize = 1024;
+/// Looking at so many letters in a mailbox takes as long as changing a topic.
+const LETTERS_PER_TOPIC: usize = 16;
 
-/// The subscribers of one topic.
-#[derive(Debug, Default)]
-struct Audience {
-    here: BTreeMap<u64, Rc<SubscriberQueue>>,
-    elsewhere: BTreeMap<NodeId, usize>,
-}
-
-#[derive(Debug, Default)]
-struct State {
-    audiences: BTreeMap<Topic, Audience>,
-    mailboxes: BTreeMap<u64, Rc<SubscriberQueue>>,
+#[derive(Default)]
+pub(super) struct State {
+    pub(super) directory: Directory,
+    /// This node's subscribers of each topic.
+    pub(super) audiences: BTreeMap<Topic, BTreeMap<u64, Rc<SubscriberQueue>>>,
+    pub(super) mailboxes: BTreeMap<u64, Rc<SubscriberQueue>>,
     /// Subscribers that have gone, with their topics that are not removed yet. These still count
     /// in `subscription_bytes`.
     leaving: Vec<(u64, btree_set::IntoIter<Topic>)>,
+    /// Tables of members that are outdated, and not freed yet.
+    outdated: Vec<Table>,
+    pub(super) reports: Reports,
     last_number: u64,
     counts: TopicCounts,
     subscription_bytes: usize,
-    waiting: UnreadBytes,
-    /// Messages of other members that are not delivered yet.
-    arrived: VecDeque<Message>,
-    arrived_bytes: usize,
+    pub(super) waiting: UnreadBytes,
+    /// Messages of this node, and of other members, that are not delivered yet.
+    pub(super) published: Queue,
+    pub(super) arrived: Queue,
+    /// The work for inquiries since the last turn.
+    pub(super) inquiry_steps: usize,
+    /// Searches that the loop will pass to the lane, which is opened for the first one.
+    pub(super) jobs: Vec<Job>,
+    lane: Option<Box<dyn Lane>>,
     /// Topics whose number of subscribers here has changed since the other members were told.
     changed: BTreeSet<Topic>,
-    /// Members that need the list of all topics.
-    newcomers: BTreeSet<NodeId>,
+    /// The work for these changes, in topics.
+    changes: usize,
+    /// Members that need the list of all topics, and the last topic that they were told.
+    newcomers: BTreeMap<NodeId, Option<Topic>>,
     /// Members that have missed news because the link was full.
     uninformed: BTreeSet<NodeId>,
     /// Messages that were dropped.
-    losses: Losses,
-    /// Members that can't be reached: their subscribers don't count.
-    absent: BTreeSet<NodeId>,
+    pub(super) losses: Losses,
     /// Wakes the node's loop.
     waker: Option<Waker>,
 }
 
 /// A node has one hub, which its loop and its connections share.
-#[derive(Clone, Debug, Default)]
-pub(crate) struct Hub(Rc<RefCell<State>>);
+#[derive(Clone, Default)]
+pub(crate) struct Hub(pub(super) Rc<RefCell<State>>);
+
+/// Topics, and how many subscribers they have on one node.
+pub(super) type Counts = Vec<(Topic, usize)>;
 
 /// Changes of subscriptions for the other members.
 #[derive(Debug, Default)]
 pub(super) struct News {
-    /// Topics and how many subscribers they have here now.
-    pub(super) changes: Vec<(Topic, usize)>,
-    /// Members that get all topics instead.
-    pub(super) newcomers: BTreeSet<NodeId>,
-}
-
-impl Audience {
-    fn is_empty(&self) -> bool {
-        self.here.is_empty() && self.elsewhere.is_empty()
-    }
-
-    fn len(&self, absent: &BTreeSet<NodeId>) -> usize {
-        let present = self.elsewhere.iter().filter(|(node, _)| !absent.contains(node));
-        self.here.len() + present.map(|(_, count)| count).sum::<usize>()
-    }
+    pub(super) changes: Counts,
+    /// Members that get the next part of the list of all topics, and whether it is the first.
+    pub(super) newcomers: BTreeMap<NodeId, (bool, Counts)>,
 }
 
 impl State {
-    fn wake(&mut self) {
+    pub(super) fn wake(&mut self) {
         if let Some(waker) = self.waker.take() {
             waker.wake();
         }
     }
 
-    /// The audiences of a message: that of its channel, and those of patterns with the pattern.
-    fn audiences_of(&self, topic: &Topic) -> impl Iterator<Item = (Option<&Bytes>, &Audience)> {
-        let named = self.audiences.get(topic).map(|audience| (None, audience));
-        let name = (topic.kind == TopicKind::Channel).then(|| topic.name.clone());
-        let matching = name.into_iter().flat_map(|name| {
-            let patterns = self.of_kind(TopicKind::Pattern);
-            patterns.filter(move |(pattern, _)| glob::matches(&pattern.name, &name))
-        });
-        named.into_iter().chain(matching.map(|(pattern, audience)| (Some(&pattern.name), audience)))
-    }
-
-    fn of_kind(&self, kind: TopicKind) -> impl Iterator<Item = (&Topic, &Audience)> {
-        let first = Topic { kind, name: Bytes::new() };
-        self.audiences.range(first..).take_while(move |(topic, _)| topic.kind == kind)
-    }
-
-    /// Puts a message into the mailboxes of this node. Returns how many, and how many subscribers
-    /// there are elsewhere.
-    fn deliver(&self, message: Message) -> (usize, usize) {
-        let audiences: Vec<_> = self.audiences_of(&message.topic).collect();
-        let everybody: usize = audiences.iter().map(|(_, all)| all.len(&self.absent)).sum();
-        let copies: usize = audiences.iter().map(|(_, audience)| audience.here.len()).sum();
-        if copies == 0 {
-            return (0, everybody);
-        }
-        let message = Rc::new(self.waiting.weigh(message));
-        for (pattern, audience) in audiences {
-            for mailbox in audience.here.values() {
-                let pattern = pattern.cloned();
-                mailbox.put(Delivery { message: Rc::clone(&message), pattern });
-            }
-        }
-        if self.waiting.is_too_much(0) {
-            self.cut_slowest();
-        }
-        (copies, everybody - copies)
-    }
-
-    /// Disconnects the subscriber with the most unread bytes, unless those that were disconnected
-    /// before will free enough.
-    fn cut_slowest(&self) {
-        let (gone, others): (Vec<_>, Vec<_>) =
-            self.mailboxes.values().partition(|mailbox| mailbox.is_cut());
-        if self.waiting.is_too_much(gone.iter().map(|mailbox| mailbox.bytes()).sum())
-            && let Some(slowest) = others.into_iter().max_by_key(|mailbox| mailbox.bytes())
-        {
-            slowest.cut();
-        }
-    }
-
     fn enrol(&mut self, topic: &Topic, number: u64, mailbox: &Rc<SubscriberQueue>) {
         let audience = self.audiences.entry(topic.clone()).or_default();
-        let is_first = audience.here.is_empty();
-        audience.here.insert(number, Rc::clone(mailbox));
-        if is_first {
+        audience.insert(number, Rc::clone(mailbox));
+        let count = audience.len();
+        if count == 1 {
             *self.counts.of(topic.kind) += 1;
         }
         self.subscription_bytes += cost(topic);
+        self.change(topic, count);
+    }
+
+    fn change(&mut self, topic: &Topic, count: usize) {
+        self.directory.own.set(topic, count);
         self.changed.insert(topic.clone());
+        self.changes += 1;
         self.wake();
+    }
+
+    /// Forgets the subscribers of a member.
+    pub(super) fn forget(&mut self, node: NodeId) {
+        self.outdated.extend(self.directory.others.remove(&node));
     }
 
     /// Removes some subscriptions of the subscriber that has gone last.
@@ -163,19 +124,16 @@ impl State {
 
     fn strike(&mut self, topic: &Topic, number: u64) {
         let Some(audience) = self.audiences.get_mut(topic) else { return };
-        if audience.here.remove(&number).is_none() {
+        if audience.remove(&number).is_none() {
             return;
         }
-        let was_last = audience.here.is_empty();
-        if audience.is_empty() {
+        let count = audience.len();
+        if count == 0 {
             self.audiences.remove(topic);
-        }
-        if was_last {
             *self.counts.of(topic.kind) -= 1;
         }
         self.subscription_bytes -= cost(topic);
-        self.changed.insert(topic.clone());
-        self.wake();
+        self.change(topic, count);
     }
 }
 
@@ -185,65 +143,52 @@ fn cost(topic: &Topic) -> usize {
 
 impl Listeners for Hub {
     fn count(&self, topic: &Topic) -> usize {
-        let state = self.0.borrow();
-        state.audiences_of(topic).map(|(_, audience)| audience.len(&state.absent)).sum()
+        self.0.borrow().directory.find(topic, &mut |_| Some(())).unwrap_or_default().count
     }
 
     fn frozen(&self) -> Box<dyn Fn(&Topic) -> usize + Send> {
-        let state = self.0.borrow();
-        let all = state.audiences.iter();
-        let all: Vec<_> =
-            all.map(|(topic, audience)| (topic.clone(), audience.len(&state.absent))).collect();
-        Box::new(move |asked| {
-            let hears = |topic: &Topic| match (topic.kind, asked.kind) {
-                (TopicKind::Pattern, TopicKind::Channel) => glob::matches(&topic.name, &asked.name),
-                _ => topic == asked,
-            };
-            all.iter().filter(|(topic, _)| hears(topic)).map(|(_, count)| count).sum()
-        })
+        let directory = self.directory();
+        Box::new(move |topic| directory.find(topic, &mut |_| Some(())).unwrap_or_default().count)
     }
 }
 
 impl Hub {
-    /// Hands a message of this node out. Returns how many subscribers it has in the cluster.
-    pub(super) fn publish(&self, message: Message) -> usize {
-        let (here, elsewhere) = self.0.borrow().deliver(message);
-        here + elsewhere
-    }
-
-    /// Another member has published a message.
-    pub(super) fn arrive(&self, message: Message) {
-        let mut state = self.0.borrow_mut();
-        let bytes = message.weight();
-        if state.arrived_bytes > 0 && state.arrived_bytes + bytes > MESSAGE_BYTES_MAX {
-            state.losses.add(None);
-            return;
-        }
-        state.arrived_bytes += bytes;
-        state.arrived.push_back(message);
-    }
-
-    /// Delivers as many arrived messages as one turn allows; true if more are left.
-    pub(super) fn hand_out(&self) -> bool {
-        let mut state = self.0.borrow_mut();
-        let mut copies = 0;
-        while copies < COPIES_MAX {
-            let Some(message) = state.arrived.pop_front() else { return false };
-            state.arrived_bytes -= message.weight();
-            copies += state.deliver(message).0 + 1;
-        }
-        !state.arrived.is_empty()
-    }
-
-    /// Removes as many subscriptions of closed connections as one turn may; true when more are
-    /// left.
+    /// Removes as many subscriptions of closed connections and of other members as one turn may;
+    /// true when more are left.
     pub(super) fn remove_leaving(&self) -> bool {
+        const FREED_CHUNKS: usize = 64;
         let mut state = self.0.borrow_mut();
-        // The caller is the loop. Woken at once, it would go on before any socket is read.
-        let waker = state.waker.take();
-        state.strike_leaving();
-        state.waker = waker;
-        !state.leaving.is_empty()
+        let end = state.changes + STRUCK_MAX;
+        for _ in 0..STRUCK_MAX {
+            if state.changes >= end || state.leaving.is_empty() {
+                break;
+            }
+            state.strike_leaving();
+        }
+        if let Some(table) = state.outdated.last_mut()
+            && !(0..FREED_CHUNKS).all(|_| table.free_some())
+        {
+            state.outdated.pop();
+        }
+        !state.leaving.is_empty() || !state.outdated.is_empty()
+    }
+
+    /// The caller is the loop. Woken at once by its own work, it would go on before any socket is
+    /// read. [`Hub::news`] ends this.
+    pub(super) fn mute(&self) {
+        self.0.borrow_mut().waker = None;
+    }
+
+    /// Passes the long searches to the lane.
+    pub(super) fn submit_jobs(&self, tasks: &dyn Tasks) {
+        for job in self.take_jobs() {
+            self.0.borrow_mut().lane.get_or_insert_with(|| tasks.lane("pubsub")).submit(job);
+        }
+    }
+
+    /// True when so many subscriptions have changed that the loop should have its turn.
+    pub(super) fn is_busy(&self) -> bool {
+        self.0.borrow().changes >= TURN_TOPICS
     }
 
     pub(super) fn enter(&self) -> Box<dyn Subscriber> {
@@ -260,19 +205,6 @@ impl Hub {
         !self.0.borrow().mailboxes.is_empty()
     }
 
-    pub(super) fn subscribers(&self, topic: &Topic) -> usize {
-        let state = self.0.borrow();
-        state.audiences.get(topic).map_or(0, |audience| audience.len(&state.absent))
-    }
-
-    pub(super) fn topics(&self, kind: TopicKind, pattern: Option<&[u8]>) -> Vec<Bytes> {
-        let state = self.0.borrow();
-        let pattern = pattern.map(glob::Pattern::new);
-        let fits = |name: &Bytes| pattern.as_ref().is_none_or(|pattern| pattern.matches(name));
-        let heard = state.of_kind(kind).filter(|(_, audience)| audience.len(&state.absent) > 0);
-        heard.map(|(topic, _)| &topic.name).filter(|name| fits(name)).cloned().collect()
-    }
-
     pub(super) fn counts(&self) -> TopicCounts {
         self.0.borrow().counts
     }
@@ -280,14 +212,16 @@ impl Hub {
     /// A member has connected, and needs all topics.
     pub(crate) fn meet(&self, node: NodeId) {
         let mut state = self.0.borrow_mut();
-        state.absent.remove(&node);
-        state.newcomers.insert(node);
+        state.directory.absent.remove(&node);
+        state.newcomers.insert(node, None);
         state.wake();
     }
 
     /// A member has missed changes. It gets all topics when its link has room.
     pub(super) fn owe_news(&self, node: NodeId) {
-        self.0.borrow_mut().uninformed.insert(node);
+        let mut state = self.0.borrow_mut();
+        state.newcomers.remove(&node);
+        state.uninformed.insert(node);
     }
 
     /// Queues all topics for the members that have missed changes, if their links have room now.
@@ -295,7 +229,7 @@ impl Hub {
         let mut state = self.0.borrow_mut();
         let ready: Vec<_> = state.uninformed.extract_if(.., |node| has_room(*node)).collect();
         if !ready.is_empty() {
-            state.newcomers.extend(ready);
+            state.newcomers.extend(ready.into_iter().map(|node| (node, None)));
             state.wake();
         }
     }
@@ -312,62 +246,47 @@ impl Hub {
 
     /// A member can't be reached.
     pub(crate) fn miss(&self, node: NodeId) {
-        self.0.borrow_mut().absent.insert(node);
+        self.0.borrow_mut().directory.absent.insert(node);
     }
 
     /// Keeps these members, and forgets the others, which have left.
     pub(crate) fn keep(&self, is_member: impl Fn(NodeId) -> bool) {
         let mut state = self.0.borrow_mut();
-        state.absent.retain(|node| is_member(*node));
-        state.newcomers.retain(|node| is_member(*node));
+        state.directory.absent.retain(|node| is_member(*node));
+        state.newcomers.retain(|node, _| is_member(*node));
         state.uninformed.retain(|node| is_member(*node));
-        state.audiences.retain(|_, audience| {
-            audience.elsewhere.retain(|node, _| is_member(*node));
-            !audience.is_empty()
-        });
+        state.reports.keep(&is_member);
+        let known = state.directory.others.keys().copied();
+        let gone: Vec<_> = known.filter(|node| !is_member(*node)).collect();
+        gone.into_iter().for_each(|node| state.forget(node));
     }
 
-    /// The changes that were not sent yet. `waker` is woken when there are more.
+    /// What was not sent yet. `waker` is woken when there are more changes.
     pub(super) fn news(&self, waker: &Waker) -> News {
-        let mut state = self.0.borrow_mut();
-        if state.waker.is_none() {
-            state.waker = Some(waker.clone());
-        }
-        let changed = std::mem::take(&mut state.changed);
+        let State { waker: kept, directory, changed, changes, newcomers, .. } =
+            &mut *self.0.borrow_mut();
+        kept.get_or_insert_with(|| waker.clone());
+        *changes = 0;
         let here = |topic: Topic| {
-            let count = state.audiences.get(&topic).map_or(0, |audience| audience.here.len());
+            let count = directory.own.count(topic.kind, &topic.name);
             (topic, count)
         };
-        let changes = changed.into_iter().map(here).collect();
-        News { changes, newcomers: std::mem::take(&mut state.newcomers) }
+        let changes = std::mem::take(changed).into_iter().map(here).collect();
+        let mut news = News { changes, newcomers: BTreeMap::new() };
+        newcomers.retain(|node, last| {
+            let rows = directory.own.after(last.as_ref()).take(TURN_TOPICS);
+            let counts: Counts = rows.map(|row| (row.topic.clone(), row.count)).collect();
+            let is_first = last.is_none();
+            *last = counts.get(TURN_TOPICS - 1).map(|(topic, _)| topic.clone());
+            news.newcomers.insert(*node, (is_first, counts));
+            last.is_some()
+        });
+        news
     }
 
-    /// All topics that have subscribers here.
-    pub(super) fn all(&self) -> Vec<(Topic, usize)> {
-        let state = self.0.borrow();
-        let heard = state.audiences.iter().filter(|(_, audience)| !audience.here.is_empty());
-        heard.map(|(topic, audience)| (topic.clone(), audience.here.len())).collect()
-    }
-
-    /// Sets a member's subscriber counts. With `is_first` they replace all earlier ones.
-    pub(super) fn hear(&self, node: NodeId, is_first: bool, changes: Vec<(Topic, usize)>) {
-        let mut state = self.0.borrow_mut();
-        if is_first {
-            state.audiences.retain(|_, audience| {
-                audience.elsewhere.remove(&node);
-                !audience.is_empty()
-            });
-        }
-        for (topic, count) in changes {
-            if count > 0 {
-                state.audiences.entry(topic).or_default().elsewhere.insert(node, count);
-            } else if let Some(audience) = state.audiences.get_mut(&topic) {
-                audience.elsewhere.remove(&node);
-                if audience.is_empty() {
-                    state.audiences.remove(&topic);
-                }
-            }
-        }
+    /// True while a member has only a part of the list of all topics.
+    pub(super) fn has_newcomers(&self) -> bool {
+        !self.0.borrow().newcomers.is_empty()
     }
 }
 
@@ -402,6 +321,10 @@ impl Subscriber for Listener {
         for topic in &gone {
             state.strike(topic, self.number);
         }
+        if gone.is_empty() {
+            return;
+        }
+        state.changes += self.mailbox.len() / LETTERS_PER_TOPIC;
         self.mailbox.retain(|letter| match &letter.pattern {
             Some(pattern) => {
                 !gone.contains(&Topic { kind: TopicKind::Pattern, name: pattern.clone() })
@@ -429,6 +352,9 @@ impl Drop for Listener {
         state.mailboxes.remove(&self.number);
         self.mailbox.cut();
         state.leaving.push((self.number, std::mem::take(&mut self.topics).into_iter()));
-        state.strike_leaving();
+        if state.changes < TURN_TOPICS {
+            state.strike_leaving();
+        }
+        state.wake();
     }
 }

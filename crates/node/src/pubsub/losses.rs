@@ -42,8 +42,7 @@ impl Losses {
                 ),
                 None => tracing::warn!(
                     messages,
-                    "messages of other nodes come faster than they can be handed out: some were \
-                     dropped"
+                    "messages come faster than they can be handed out: some were dropped"
                 ),
             }
         }

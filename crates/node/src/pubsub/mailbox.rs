@@ -156,6 +156,10 @@ impl SubscriberQueue {
         Delivery { message: Rc::new(message), pattern: letter.pattern }
     }
 
+    pub(super) fn len(&self) -> usize {
+        self.letters.borrow().len()
+    }
+
     pub(super) fn is_cut(&self) -> bool {
         self.is_cut.get()
     }

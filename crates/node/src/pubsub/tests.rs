@@ -2,11 +2,14 @@
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::task::{Wake, Waker};
+use std::task::{Poll, Wake, Waker};
 
+use quorate_api::channels::Inquiry;
 use quorate_api::limits::{MESSAGE_BYTES_MAX, SUBSCRIBER_BYTES_MAX, SUBSCRIPTION_BYTES_MAX};
-use quorate_api::{Subscriber, TopicCounts, TopicKind};
+use quorate_api::{Error, OwnedArgs, Reply, Subscriber, TopicCounts, TopicKind, glob};
 
+use super::delivery::{SEARCH_STEPS_MAX, TURN_STEPS};
+use super::hub::{Counts, TURN_TOPICS};
 use super::*;
 
 #[derive(Default)]
@@ -28,6 +31,63 @@ fn channel(name: &str) -> Topic {
 
 fn message(name: &str, payload: impl Into<Bytes>) -> Message {
     Message { topic: channel(name), payload: payload.into() }
+}
+
+fn patterns(names: impl IntoIterator<Item = String>) -> Vec<Topic> {
+    names.into_iter().map(|name| topic(TopicKind::Pattern, &name)).collect()
+}
+
+/// The parts of the loop, the lane and the other members.
+impl Hub {
+    /// Delivers for one turn; true if there is more to do.
+    fn turn(&self) -> bool {
+        let has_more = self.hand_out(&|_, _| {}, &mut Context::from_waker(Waker::noop()));
+        let state = self.0.borrow();
+        let steps = [state.published.steps, state.arrived.steps];
+        assert!(steps.iter().all(|steps| *steps <= TURN_STEPS + 2 * SEARCH_STEPS_MAX), "{steps:?}");
+        has_more
+    }
+
+    /// The reply, and how many jobs the lane did for it.
+    fn settle(&self, told: Told) -> (Reply, usize) {
+        let (mut jobs, mut cx) = (0, Context::from_waker(Waker::noop()));
+        let mut telling = match told {
+            Told::Now(answer) => return (answer.unwrap(), 0),
+            Told::Later(telling) => telling,
+        };
+        for _ in 0..10_000 {
+            if let Poll::Ready(answer) = telling.as_mut().poll(&mut cx) {
+                return (answer.unwrap(), jobs);
+            }
+            jobs += self.take_jobs().into_iter().map(|job| job()).count();
+            self.turn();
+        }
+        panic!("no answer")
+    }
+
+    fn post(&self, message: Message) -> Told {
+        self.send(message, &|_, _| {})
+    }
+
+    fn publish(&self, message: Message) -> i64 {
+        let (Reply::Int(count), _) = self.settle(self.post(message)) else { panic!("no count") };
+        count
+    }
+
+    fn subscribers(&self, topic: &Topic) -> usize {
+        self.directory().subscribers(topic.kind, &topic.name)
+    }
+
+    fn hear(&self, node: NodeId, is_first: bool, counts: &[(Topic, usize)]) {
+        tell_of_topics(is_first, counts, |frame| self.take_frame(node, frame));
+        while self.take_reports() {}
+    }
+
+    fn take_frame(&self, node: NodeId, frame: &Frame) -> bool {
+        let Frame::Subscriptions { is_first, counts } = frame else { panic!("{frame:?}") };
+        self.subscriptions_told(node, *is_first, counts.clone());
+        true
+    }
 }
 
 /// Everything that waits, as `[pattern>]channel=payload`.
@@ -157,7 +217,8 @@ fn news_for_which_a_link_had_no_room_are_told_again() {
                 told.push((node.0, *is_first));
             }
             if is_taken && node == NodeId(2) {
-                other.hear(NodeId(1), *is_first, read_counts(counts.clone()).unwrap());
+                other.subscriptions_told(NodeId(1), *is_first, counts.clone());
+                assert!(!other.take_reports());
             }
             is_taken
         });
@@ -179,18 +240,20 @@ fn news_for_which_a_link_had_no_room_are_told_again() {
 #[test]
 fn subscribers_of_other_members_count_while_those_can_be_reached() {
     let (hub, other) = (Hub::default(), NodeId(2));
-    let counts =
-        |hub: &Hub| (hub.subscribers(&channel("a")), hub.topics(TopicKind::Channel, None).len());
-    hub.hear(other, true, vec![(channel("a"), 3), (topic(TopicKind::Pattern, "a*"), 1)]);
+    let counts = |hub: &Hub| {
+        let names = hub.directory().topics(TopicKind::Channel, None, &mut |_| Some(()));
+        (hub.subscribers(&channel("a")), names.unwrap().len())
+    };
+    hub.hear(other, true, &[(channel("a"), 3), (topic(TopicKind::Pattern, "a*"), 1)]);
     assert_eq!((counts(&hub), hub.publish(message("a", "x"))), ((3, 1), 4));
     hub.miss(other);
     assert_eq!((counts(&hub), hub.publish(message("a", "x"))), ((0, 0), 0));
     hub.meet(other);
-    hub.hear(other, false, vec![(channel("a"), 2)]);
+    hub.hear(other, false, &[(channel("a"), 2)]);
     assert_eq!(counts(&hub), (2, 1));
-    hub.hear(other, true, Vec::new());
+    hub.hear(other, true, &[]);
     assert_eq!(counts(&hub), (0, 0));
-    hub.hear(other, true, vec![(channel("a"), 3)]);
+    hub.hear(other, true, &[(channel("a"), 3)]);
     hub.keep(|_| false);
     assert_eq!(counts(&hub), (0, 0));
 }
@@ -211,8 +274,7 @@ fn changes_are_told_once_and_newcomers_hear_of_everything() {
     hub.meet(NodeId(2));
     let news = hub.news(&waker);
     assert_eq!(news.changes, [(channel("a"), 1), (channel("b"), 0)]);
-    assert_eq!(news.newcomers.into_iter().collect::<Vec<_>>(), [NodeId(2)]);
-    assert_eq!(hub.all(), [(channel("a"), 1)]);
+    assert_eq!(news.newcomers, [(NodeId(2), (true, vec![(channel("a"), 1)]))].into());
 }
 
 #[test]
@@ -227,6 +289,7 @@ fn subscriptions_have_a_limit_and_come_all_or_none() {
         .find(|from| one.subscribe(&names(*from)).is_err());
     assert_eq!(hub.counts().channels, full.unwrap());
     drop(one);
+    while hub.remove_leaving() {}
     hub.enter().subscribe(&names(0)).unwrap();
 }
 
@@ -238,10 +301,10 @@ fn what_arrives_is_handed_out_turn_by_turn() {
     for at in 0..40 {
         hub.arrive(message("a", at.to_string()));
     }
-    assert!(hub.hand_out());
+    assert!(hub.turn());
     let first = heard(&mut all[0]);
     assert!((3..10).contains(&first.len()), "{}", first.len());
-    while hub.hand_out() {}
+    while hub.turn() {}
     let all: Vec<_> = first.into_iter().chain(heard(&mut all[0])).collect();
     assert_eq!(all, (0..40).map(|at| format!("a={at}")).collect::<Vec<_>>());
 }
@@ -252,8 +315,156 @@ fn many_subscriptions_of_a_closed_connection_are_removed_in_several_turns() {
     let (mut many, mut one) = (hub.enter(), hub.enter());
     many.subscribe(&(0..2000).map(|n| channel(&n.to_string())).collect::<Vec<_>>()).unwrap();
     one.subscribe(&[channel("other")]).unwrap();
+    hub.news(Waker::noop());
     drop((many, one));
     assert_eq!(hub.subscribers(&channel("other")), 0);
     assert_eq!([(); 3].map(|()| hub.remove_leaving()), [true, true, false]);
     assert!(hub.counts().is_zero());
+}
+
+#[test]
+fn a_message_is_compared_only_with_the_patterns_that_begin_as_its_channel() {
+    let hub = Hub::default();
+    let mut one = hub.enter();
+    let all = patterns((0..20_000).map(|team| format!("chat#/team{team}#*")));
+    one.subscribe(&all).unwrap();
+    hub.hear(NodeId(2), true, &all.into_iter().map(|topic| (topic, 2)).collect::<Counts>());
+    for team in 0..100 {
+        let told = hub.post(message(&format!("chat#/team{team}#room"), "hello"));
+        assert!(matches!(told, Told::Now(Ok(Reply::Int(3)))), "{team}: {told:?}");
+    }
+    assert_eq!(heard(&mut one).len(), 100);
+}
+
+#[test]
+fn the_index_finds_what_trying_every_pattern_finds() {
+    let words = |letters: &[&str], length: u32| {
+        let word = |number: usize, length| -> String {
+            (0..length).map(|at| letters[number / letters.len().pow(at) % letters.len()]).collect()
+        };
+        let of_length = |length| (0..letters.len().pow(length)).map(move |it| word(it, length));
+        (0..=length).flat_map(of_length).collect::<Vec<_>>()
+    };
+    // Every third, so that some prefixes are missing.
+    let all = patterns(words(&["a", "b", "*", "?", "[ab]", "\\a"], 4).into_iter().step_by(3));
+    let hub = Hub::default();
+    let mut one = hub.enter();
+    one.subscribe(&all).unwrap();
+    for name in words(&["a", "b", "c"], 4) {
+        let names = all.iter().map(|pattern| pattern.name.clone());
+        let mut expected: Vec<_> = names.filter(|it| glob::matches(it, name.as_bytes())).collect();
+        expected.sort();
+        let found = hub.directory().find(&channel(&name), &mut |_| Some(())).unwrap();
+        assert_eq!((found.count, found.patterns), (expected.len(), expected), "{name}");
+    }
+}
+
+#[test]
+fn a_long_search_leaves_the_loop_and_later_messages_wait_behind_it() {
+    let suffixes = patterns((0..5000).map(|team| format!("*:{team}")));
+    let backtracking = patterns([format!("*{}:7", "a?".repeat(500))]);
+    for (all, name) in [(suffixes, "a:7".to_owned()), (backtracking, "a".repeat(9000) + ":7")] {
+        let hub = Hub::default();
+        let mut one = hub.enter();
+        one.subscribe(&all).unwrap();
+        one.subscribe(&[topic(TopicKind::ShardChannel, "quick")]).unwrap();
+        let quick = Message { topic: topic(TopicKind::ShardChannel, "quick"), payload: "2".into() };
+        let (first, second) = (hub.post(message(&name, "1")), hub.post(quick));
+        hub.arrive(message(&name, "3"));
+        assert!(!hub.turn() && heard(&mut one).is_empty(), "nothing is done without the lane");
+        assert_eq!(hub.settle(second), (Reply::Int(1), 2));
+        assert_eq!(hub.settle(first), (Reply::Int(1), 0));
+        let payloads: String = heard(&mut one).iter().filter_map(|it| it.chars().last()).collect();
+        assert_eq!(payloads, "123");
+    }
+}
+
+#[test]
+fn many_publishers_share_the_work_of_a_turn_and_keep_their_order() {
+    let hub = Hub::default();
+    let mut one = hub.enter();
+    one.subscribe(&patterns((0..500).map(|team| format!("*:{team}")))).unwrap();
+    let told: Vec<_> = (0..300).map(|at| hub.post(message("a:7", at.to_string()))).collect();
+    let at_once = told.iter().take_while(|told| matches!(told, Told::Now(_))).count();
+    assert!((5..50).contains(&at_once), "{at_once}");
+    // Their publishers have gone.
+    drop(told);
+    while hub.turn() {}
+    assert_eq!(heard(&mut one), (0..300).map(|at| format!("*:7>a:7={at}")).collect::<Vec<_>>());
+}
+
+#[test]
+fn one_message_for_very_many_takes_several_turns_and_reaches_each_once() {
+    let hub = Hub::default();
+    let mut all: Vec<_> = (0..5000).map(|_| hub.enter()).collect();
+    let topics = [channel("a"), topic(TopicKind::Pattern, "a*")];
+    all.iter_mut().for_each(|one| one.subscribe(&topics).unwrap());
+    let told = hub.post(message("a", "1"));
+    assert!(heard(&mut all[4999]).is_empty());
+    assert_eq!(hub.settle(told).0, Reply::Int(10_000));
+    assert!(all.iter_mut().all(|one| heard(one) == ["a=1", "a*>a=1"]));
+}
+
+#[test]
+fn a_message_for_which_the_queue_has_no_room_is_refused() {
+    let hub = Hub::default();
+    let mut one = hub.enter();
+    one.subscribe(&patterns((0..5000).map(|team| format!("*:{team}")))).unwrap();
+    let payload = Bytes::from(vec![0; MESSAGE_BYTES_MAX / 4]);
+    let told = [(); 4].map(|()| hub.post(message("a", payload.clone())));
+    assert!(matches!(told, [.., Told::Later(_), Told::Now(Err(Error::Overloaded { .. }))]));
+}
+
+#[test]
+fn long_inquiries_are_answered_on_the_lane_and_short_ones_at_once() {
+    let hub = Hub::default();
+    let mut one = hub.enter();
+    let names: Vec<_> = (0..5000).map(|team| format!("team:{team}")).collect();
+    one.subscribe(&names.iter().map(|name| channel(name)).collect::<Vec<_>>()).unwrap();
+    one.subscribe(&patterns(names.clone())).unwrap();
+    hub.hear(NodeId(2), true, &[(channel("team:499"), 1), (channel("team:499x"), 1)]);
+    let ask = |words: &[&str]| {
+        hub.turn();
+        let inquiry = Inquiry::of(OwnedArgs::new(words).as_args()).unwrap();
+        match hub.settle(hub.inquire(inquiry)) {
+            (Reply::Array(items), jobs) => (items.len(), jobs),
+            (Reply::Int(count), jobs) => (usize::try_from(count).unwrap(), jobs),
+            other => panic!("{other:?}"),
+        }
+    };
+    assert_eq!(ask(&["pubsub", "channels", "team:499*"]), (12, 0));
+    assert_eq!(ask(&["pubsub", "channels", "*:499"]), (1, 1));
+    assert_eq!(ask(&["pubsub", "channels"]), (5001, 1));
+    assert_eq!(ask(&["pubsub", "shardchannels"]), (0, 0));
+    assert_eq!(ask(&["pubsub", "numpat"]), (5000, 1));
+    assert_eq!(ask(&["pubsub", "numsub", "a"]), (2, 0));
+    let many: Vec<_> =
+        ["pubsub", "numsub"].into_iter().chain(names.iter().map(|it| &**it)).collect();
+    assert_eq!(ask(&many), (10_000, 1));
+}
+
+#[test]
+fn members_exchange_many_topics_in_pieces_while_these_change() {
+    let (hub, other) = (Hub::default(), Hub::default());
+    let mut one = hub.enter();
+    let all: Vec<_> = (0..5000).map(|team| channel(&format!("{team:04}"))).collect();
+    one.subscribe(&all).unwrap();
+    assert!(hub.is_busy());
+    hub.news(Waker::noop());
+    assert!(!hub.is_busy());
+    hub.meet(NodeId(2));
+    let mut turns = 0;
+    while hub.has_newcomers() {
+        // One that is told already, and one that is not.
+        one.unsubscribe(&[all[turns].clone(), all[4999 - turns].clone()]);
+        let news = hub.news(Waker::noop());
+        assert!(news.newcomers[&NodeId(2)].1.len() <= TURN_TOPICS);
+        hub.tell(&news, std::iter::empty(), |_, frame| other.take_frame(NodeId(1), frame));
+        turns += 1;
+    }
+    assert_eq!([(); 3].map(|()| other.take_reports()), [true, true, false]);
+    assert!(all.iter().all(|topic| hub.subscribers(topic) == other.subscribers(topic)));
+    assert_eq!(all.iter().map(|topic| other.subscribers(topic)).sum::<usize>(), 5000 - 2 * turns);
+    other.keep(|_| false);
+    assert_eq!([(); 2].map(|()| other.remove_leaving()), [true, false]);
 }

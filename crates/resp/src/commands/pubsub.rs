@@ -1,17 +1,28 @@
 //! The commands of pub/sub.
 
+use std::task::{Context, Poll, ready};
+
 use bytes::Bytes;
+use quorate_api::channels::{Inquiry, Telling, Told};
+use quorate_api::limits::OUTPUT_BYTES_MAX;
 use quorate_api::{
-    Args, CommandId as Id, ErrorCode, Message, Reply, Spec, Topic, TopicCounts, TopicKind,
+    Answer, Args, CommandId as Id, ErrorCode, Message, Reply, ReplyError, Spec, Topic, TopicCounts,
+    TopicKind,
 };
 
+use crate::blocked::Blocked;
 use crate::calls::Counted;
 use crate::commands::help;
-use crate::encode::Protocol;
+use crate::encode::{self, Protocol};
+use crate::error;
 use crate::replies::Due;
-use crate::session::{Flow, Session};
+use crate::session::{Flow, Session, TURN_COPIES_MAX};
 use crate::subscribing::Direction;
-use crate::words::shown;
+use crate::transaction::Splice;
+use crate::words::{is, shown};
+
+/// The replies of a block that the channels still owe, with their positions.
+pub(crate) type Missing = Vec<(usize, Telling)>;
 
 /// The size of a confirmation without the name.
 const CONFIRMATION_BYTES: usize = 64;
@@ -25,8 +36,12 @@ fn kind(id: Id) -> TopicKind {
     }
 }
 
-fn topic(kind: TopicKind, name: &[u8]) -> Topic {
-    Topic { kind, name: Bytes::copy_from_slice(name) }
+/// A failure as one of the replies of a block.
+fn within_block(answer: Answer) -> Reply {
+    answer.unwrap_or_else(|failure| {
+        let (word, text) = error::failure(&failure);
+        Reply::Error(ReplyError::from_spelled(format!("{word} {text}")))
+    })
 }
 
 /// The message of a PUBLISH or SPUBLISH.
@@ -108,64 +123,130 @@ impl Session {
             Err(reply) => return self.reply(reply),
         };
         if self.replies.all_answered() {
-            let reply = self.say(message);
-            return self.reply(reply);
+            let told = self.say(message);
+            return self.tell(of, told);
         }
         self.replies.hold_message(of, message, self.muted);
     }
 
-    /// Publishes at once, also within EXEC.
-    pub(crate) fn publish_now(&mut self, spec: &Spec, args: Args<'_>) -> Reply {
-        message(spec, args).map_or_else(|reply| reply, |message| self.say(message))
-    }
-
-    fn say(&mut self, message: Message) -> Reply {
+    fn say(&mut self, message: Message) -> Told {
         if !self.access.may_reach(&message.topic.name) {
-            return Reply::error(ErrorCode::NoPerm, "No permissions to access a channel");
+            let text = "No permissions to access a channel";
+            return Told::Now(Ok(Reply::error(ErrorCode::NoPerm, text)));
         }
-        let receivers = self.server.channels().publish(message);
-        self.copies = self.copies.saturating_add(receivers);
-        Reply::Int(i64::try_from(receivers).unwrap_or(i64::MAX))
+        let told = self.server.channels().send(message);
+        let copies = match &told {
+            Told::Now(Ok(Reply::Int(receivers))) => usize::try_from(*receivers).unwrap_or_default(),
+            Told::Now(_) => 0,
+            Told::Later(_) => TURN_COPIES_MAX,
+        };
+        self.copies = self.copies.saturating_add(copies);
+        told
     }
 
-    /// Publishes a message that has waited for earlier commands.
-    pub(crate) fn say_held(&mut self) {
-        let Some((of, message, muted)) = self.replies.take_message() else { return };
-        let reply = self.say(message);
+    /// Answers the current command, now or in its turn.
+    fn tell(&mut self, of: Counted, told: Told) {
+        match told {
+            Told::Now(Ok(reply)) => self.reply(reply),
+            Told::Now(failure) => self.answer(&failure),
+            Told::Later(telling) => self.replies.await_told((telling, of, self.muted)),
+        }
+    }
+
+    /// Publishes a message that has waited for earlier commands, or takes an answer that the
+    /// channels owe: whichever is next.
+    pub(crate) fn poll_channels(&mut self, cx: &mut Context<'_>) -> Poll<()> {
+        let (answer, of, muted) = match self.replies.take_message() {
+            Some((of, message, muted)) => match self.say(message) {
+                Told::Now(answer) => (answer, of, muted),
+                Told::Later(telling) => {
+                    self.replies.await_told_first((telling, of, muted));
+                    return Poll::Ready(());
+                }
+            },
+            None => ready!(self.replies.poll_told(cx)),
+        };
         self.muted = muted;
-        self.meter.answered(of);
-        self.deliver(of, Ok(reply), Due::Write);
+        if !of.is(Id::Exec) {
+            self.meter.answered(of);
+        }
+        let has_effect = [Id::Exec, Id::Publish, Id::Spublish].into_iter().any(|id| of.is(id));
+        self.deliver(of, answer, if has_effect { Due::Write } else { Due::List });
+        Poll::Ready(())
     }
 
     /// PUBSUB; subcommand and number of arguments are already checked.
-    pub(crate) fn pubsub(&self, args: Args<'_>) -> Reply {
-        let channels = self.server.channels();
-        let number = |count: usize| Reply::Int(i64::try_from(count).unwrap_or(i64::MAX));
-        let list = |kind| {
-            if args.len() > 3 {
-                let name = shown(args.at(1));
-                return Reply::err(format!(
-                    "unknown subcommand or wrong number of arguments for '{name}'. Try PUBSUB HELP."
-                ));
-            }
-            let found = channels.topics(kind, args.get(2));
-            Reply::Array(found.into_iter().map(Reply::Bulk).collect())
-        };
-        let count = |kind| {
-            let row = |name| {
-                let topic = topic(kind, name);
-                let subscribers = channels.subscribers(&topic);
-                [Reply::Bulk(topic.name), number(subscribers)]
+    pub(crate) fn pubsub(&mut self, of: Counted, args: Args<'_>) {
+        let told = self.inquire(args);
+        if matches!(told, Told::Later(_)) {
+            // Order matters: it must not see what later commands subscribe to.
+            self.blocked = Blocked::Answers;
+        }
+        self.tell(of, told);
+    }
+
+    fn inquire(&self, args: Args<'_>) -> Told {
+        match Inquiry::of(args) {
+            Some(inquiry) => self.server.channels().inquire(inquiry),
+            None if is(args.at(1), "HELP") => Told::Now(Ok(help::help("PUBSUB"))),
+            None => Told::Now(Ok(Reply::err(format!(
+                "unknown subcommand or wrong number of arguments for '{}'. Try PUBSUB HELP.",
+                shown(args.at(1))
+            )))),
+        }
+    }
+
+    /// Puts the replies of a block's local commands between those of the node. `local` executes
+    /// those that are not about channels.
+    pub(crate) fn splice(
+        &mut self,
+        splice: &Splice,
+        answer: Answer,
+        mut local: impl FnMut(&mut Self, &'static Spec, Args<'_>) -> Reply,
+    ) -> (Answer, Missing) {
+        let mut missing = Missing::new();
+        let answer = splice.splice(answer, |at, spec, args| {
+            let told = match spec.id {
+                Id::Publish | Id::Spublish => match message(spec, args) {
+                    Ok(message) => self.say(message),
+                    Err(refusal) => return refusal,
+                },
+                Id::Pubsub => self.inquire(args),
+                _ => return local(self, spec, args),
             };
-            Reply::Array(args.iter_from(2).flat_map(row).collect())
+            match told {
+                Told::Now(answer) => within_block(answer),
+                Told::Later(telling) => {
+                    missing.push((at, telling));
+                    Reply::Nil
+                }
+            }
+        });
+        (answer, missing)
+    }
+
+    /// Sends the answer to EXEC when it has the `missing` replies. No reply is queued after it: a
+    /// block with local commands is the last command until it is answered.
+    pub(crate) fn await_block(&mut self, exec: Counted, answer: Answer, missing: Missing) {
+        let completed = async move {
+            let Ok(Reply::Array(mut replies)) = answer else { return answer };
+            let mut bytes = 0;
+            for (at, telling) in missing {
+                let mut reply = within_block(telling.await);
+                bytes += encode::bytes(&reply);
+                if bytes > OUTPUT_BYTES_MAX && matches!(reply, Reply::Array(_)) {
+                    reply =
+                        Reply::err("the replies of the transaction are too large; ask for less");
+                }
+                if let Some(place) = replies.get_mut(at) {
+                    *place = reply;
+                }
+            }
+            Ok(Reply::Array(replies))
         };
-        match args.at(1).to_ascii_uppercase().as_slice() {
-            b"CHANNELS" => list(TopicKind::Channel),
-            b"SHARDCHANNELS" => list(TopicKind::ShardChannel),
-            b"NUMSUB" => count(TopicKind::Channel),
-            b"SHARDNUMSUB" => count(TopicKind::ShardChannel),
-            b"NUMPAT" => number(channels.topics(TopicKind::Pattern, None).len()),
-            _ => help::help("PUBSUB"),
+        self.replies.await_told((Box::pin(completed), exec, self.muted));
+        if matches!(self.blocked, Blocked::No) {
+            self.blocked = Blocked::Answers;
         }
     }
 }

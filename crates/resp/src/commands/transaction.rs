@@ -77,12 +77,14 @@ impl Session {
             block.split(self.db, watches.into_vec(), || self.format(), denial);
         let muted = self.muted;
         if asks_nobody && transaction.calls.is_empty() && !splice.counts_replicas() {
-            let answer =
-                splice.splice(Ok(Reply::Array(Vec::new())), |spec, args| self.local(spec, args));
+            let (answer, missing) = self.splice(&splice, Ok(Reply::Array(Vec::new())), Self::local);
             self.muted = muted;
             let exec = self.count_block(&splice, &answer);
             self.server.counters.calls.begin(exec);
             self.under_way = None;
+            if !missing.is_empty() {
+                return self.await_block(exec, answer, missing);
+            }
             return self.reply(answer.unwrap_or(Reply::NilArray));
         }
         let due = due(&transaction);

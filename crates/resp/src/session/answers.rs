@@ -5,7 +5,7 @@ use std::task::{Context, Poll};
 
 use quorate_api::audit::Outcome;
 use quorate_api::limits::{OUTPUT_BYTES_MAX, UNREAD_BYTES_FREE};
-use quorate_api::{Answer, CommandId as Id, Error, Reply, command};
+use quorate_api::{Answer, Args, CommandId as Id, Error, Reply, Spec, command};
 
 use super::Session;
 use super::offloading::has_many_items;
@@ -73,15 +73,14 @@ impl Session {
         if self.meter.is_idle() && !self.replies.all_answered() {
             self.meter.start(self.server.env.clock.now());
         }
-        while let next @ (Next::Answer | Next::Message) = self.replies.next() {
+        while let next @ (Next::Answer | Next::Message | Next::Told) = self.replies.next() {
             if self.replies.is_output_full() {
                 break;
             }
-            if let Next::Message = next {
-                if self.has_said_much() {
+            if let Next::Message | Next::Told = next {
+                if self.has_said_much() || self.poll_channels(cx).is_pending() {
                     break;
                 }
-                self.say_held();
                 progress = true;
                 continue;
             }
@@ -148,9 +147,7 @@ impl Session {
             }
             Awaited::Block { splice, due, muted } => {
                 self.muted = muted;
-                let answer = splice.splice(answer, |spec, args| self.local(spec, args));
-                let answer = self.shaped(&splice, answer);
-                self.deliver_block(&splice, answer, due);
+                self.deliver_block(&splice, answer, due, Self::local);
             }
         }
     }
@@ -184,7 +181,7 @@ impl Session {
     }
 
     /// Converts the replies of a block to the connection's protocol.
-    pub(crate) fn shaped(&self, splice: &Splice, answer: Answer) -> Answer {
+    fn shaped(&self, splice: &Splice, answer: Answer) -> Answer {
         match answer {
             Ok(Reply::Array(replies)) if self.replies.protocol == Protocol::Resp3 => {
                 let replies = splice.counted().zip(replies).map(|(of, reply)| of.resp3(reply));
@@ -194,10 +191,22 @@ impl Session {
         }
     }
 
-    /// Sends the answer to EXEC, unless it is muted.
-    pub(crate) fn deliver_block(&mut self, splice: &Splice, answer: Answer, due: Due) {
+    /// Executes the local commands of a block that the node has answered, and sends the answer to
+    /// EXEC, unless it is muted.
+    pub(crate) fn deliver_block(
+        &mut self,
+        splice: &Splice,
+        answer: Answer,
+        due: Due,
+        local: impl FnMut(&mut Self, &'static Spec, Args<'_>) -> Reply,
+    ) {
+        let (answer, missing) = self.splice(splice, answer, local);
+        let answer = self.shaped(splice, answer);
         let exec = self.count_block(splice, &answer);
-        self.deliver(exec, answer, due);
+        if missing.is_empty() {
+            return self.deliver(exec, answer, due);
+        }
+        self.await_block(exec, answer, missing);
     }
 
     /// Sends the answer to a data command in the shape of the connection's protocol.

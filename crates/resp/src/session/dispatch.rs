@@ -151,6 +151,7 @@ impl Session {
             }
             Id::Exec => self.exec(),
             Id::Publish | Id::Spublish => self.publish(spec, of, args),
+            Id::Pubsub => self.pubsub(of, args),
             Id::Subscribe | Id::Psubscribe | Id::Ssubscribe => return self.subscribe(spec, args),
             Id::Unsubscribe | Id::Punsubscribe | Id::Sunsubscribe => {
                 return self.unsubscribe(spec, args);

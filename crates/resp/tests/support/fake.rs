@@ -8,6 +8,7 @@ use std::task::{Context, Poll, Waker};
 use bytes::Bytes;
 use quorate_api::acl::Roster;
 use quorate_api::api::Administering;
+use quorate_api::channels::{Inquiry, Told};
 use quorate_api::status::{MemberStatus, Role};
 use quorate_api::{
     AdminReply, AdminRequest, Answer, Api, Args, Call, Channels, CommandId, Consistency, Delivery,
@@ -222,6 +223,8 @@ impl quorate_api::Session for FakeSession {
 /// The channels of the fake member, and of all others: a list of who listens to what.
 #[derive(Default)]
 pub struct FakeChannels {
+    /// Answers come later.
+    pub is_slow: Cell<bool>,
     key_events: Cell<KeyEvents>,
     listeners: RefCell<Vec<Rc<Listener>>>,
 }
@@ -264,6 +267,44 @@ fn fits(pattern: &Topic, name: &[u8]) -> bool {
             .name
             .strip_suffix(b"*")
             .map_or(&pattern.name[..] == name, |it| name.starts_with(it))
+}
+
+/// The same channels, whose answers come a turn later.
+struct SlowChannels(Rc<FakeChannels>);
+
+fn later(told: Told) -> Told {
+    let Told::Now(answer) = told else { return told };
+    Told::Later(Box::pin(async {
+        quorate_env::tasks::yield_now().await;
+        answer
+    }))
+}
+
+impl Channels for SlowChannels {
+    fn send(&self, message: Message) -> Told {
+        later(self.0.send(message))
+    }
+    fn inquire(&self, inquiry: Inquiry) -> Told {
+        later(self.0.inquire(inquiry))
+    }
+    fn enter(&self) -> Box<dyn Subscriber> {
+        self.0.enter()
+    }
+    fn counts(&self) -> TopicCounts {
+        self.0.counts()
+    }
+    fn key_events(&self) -> KeyEvents {
+        self.0.key_events()
+    }
+    fn publish(&self, _: Message) -> usize {
+        panic!("its work has no limit")
+    }
+    fn subscribers(&self, _: &Topic) -> usize {
+        panic!("its work has no limit")
+    }
+    fn topics(&self, _: TopicKind, _: Option<&[u8]>) -> Vec<Bytes> {
+        panic!("its work has no limit")
+    }
 }
 
 impl Channels for FakeChannels {
@@ -366,6 +407,9 @@ impl Api for FakeApi {
         Rc::clone(&self.0.roster)
     }
     fn channels(&self) -> Rc<dyn Channels> {
+        if self.0.channels.is_slow.get() {
+            return Rc::new(SlowChannels(Rc::clone(&self.0.channels)));
+        }
         Rc::<FakeChannels>::clone(&self.0.channels)
     }
     fn status(&self) -> Status {
