@@ -1,5 +1,5 @@
-//! Commands on collections by chance, to Quorate and to a real redis-server: the replies must be
-//! the same.
+//! Commands on collections by chance, to Quorate and to a real Redis and Valkey: the replies must
+//! be the same.
 //!
 //! Three nodes, on either engine, asked through the leader or a follower. What may differ, and how
 //! words are drawn, is in `redis_differential`. Not asked: what chance or the order of a hash
@@ -7,8 +7,8 @@
 //! which Redis promises nothing; nor does it for SORT by texts that are equal.
 
 use crate::cluster::{Cluster, ENGINES};
-use crate::redis_differential::{Redis, play_for_a_while};
-use crate::{seed, tool};
+use crate::redis_differential::{play_for_a_while, reference};
+use crate::seed;
 
 const COMMANDS: &[&str] = &[
     "HSET h e v &",
@@ -28,6 +28,9 @@ const COMMANDS: &[&str] = &[
     "HVALS h",
     "HINCRBY h e n",
     "HINCRBYFLOAT h e f",
+    "HPEXPIREAT h 4102444800000/4102444900000/1 ?NX/XX/GT/LT FIELDS 3 e e e",
+    "HPERSIST h FIELDS 3 e e e",
+    "HPEXPIRETIME h FIELDS 3 e e e",
     "ZADD z w e &",
     "ZADD z 1 e 2 e &",
     "ZADD z 1 e 2 e &",
@@ -139,7 +142,8 @@ const LISTS_AND_SETS: &[&str] = &[
     "LPOS a c RANK s COUNT 0 MAXLEN s",
     "LPOS a c COUNT/MAXLEN n",
     "LSET a s c",
-    "LSET a n c",
+    // Both references take only 32 bits of an index.
+    "LSET a i/f c",
     "LINSERT a BEFORE/AFTER/beside c c",
     "LREM a s c",
     "LREM a n c",
@@ -167,7 +171,7 @@ const LISTS_AND_SETS: &[&str] = &[
     "SDIFFSTORE y y y",
     "ZADD z w c w c &",
     "HSET h e1 c e2 c",
-    "MSET k c w1 c w2 c w3 n",
+    "MSET k c w1 c w2 c w3 f",
     "SORT a ?ASC/DESC",
     "SORT a/y/z ?DESC ?ALPHA",
     "SORT a/y/z ALPHA LIMIT s s ?DESC",
@@ -175,7 +179,9 @@ const LISTS_AND_SETS: &[&str] = &[
     "SORT a/z BY p LIMIT s s ?DESC GET p",
     "SORT a/z BY nosort LIMIT s s ?DESC",
     "SORT a/y/z BY w* LIMIT 0 n",
-    "SORT a/y/z BY w* GET p STORE a",
+    // A missing value is stored as an empty element, which the references refuse to sort.
+    "SORT a/y/z BY w* GET p STORE got",
+    "LRANGE got 0 -1",
     "SORT a/y/z BY nosort STORE a ?DESC",
     "SORT a/y/z ALPHA ?LIMIT ?s ?s STORE a/y/k",
     "SORT_RO a/y/z ?ALPHA ?DESC ?STORE ?a",
@@ -192,15 +198,22 @@ const LISTS_AND_SETS: &[&str] = &[
 
 #[test]
 fn commands_on_collections_answer_as_redis_does_through_any_node() {
-    if !tool::is_there(&["redis-server", "--version"]) {
+    let servers = reference::servers();
+    if servers.is_empty() {
         return;
     }
     let seed = seed::draw();
     let flags = ENGINES[usize::try_from(seed % 2).unwrap()];
-    let (redis, cluster) = (Redis::start(), Cluster::with_flags(3, flags));
+    let cluster = Cluster::with_flags(3, flags);
     let node = if seed % 4 < 2 { cluster.leader() } else { cluster.followers()[0] };
-    for commands in [COMMANDS, LISTS_AND_SETS] {
-        let commands = (commands, "commands_on_collections");
-        play_for_a_while(seed, commands, cluster.addr(node), &redis.addr);
+    for server in &servers {
+        for commands in [COMMANDS, LISTS_AND_SETS] {
+            play_for_a_while(
+                seed,
+                (commands, "commands_on_collections"),
+                cluster.addr(node),
+                server,
+            );
+        }
     }
 }

@@ -1,4 +1,5 @@
-//! Commands by chance, to Quorate and to a real redis-server: the replies must be the same.
+//! Commands by chance, to Quorate and to a real Redis and Valkey: the replies must be the same.
+//! Where these two differ, Redis is the reference.
 //!
 //! One by one and in blocks (MULTI), on either engine. Five seconds long;
 //! `QUORATE_DIFFERENTIAL_SECONDS=600` makes a soak of it. What may differ is in [`same`], each
@@ -6,52 +7,20 @@
 //! SELECT with a number that is no 32-bit one, which Quorate refuses in the words for any other
 //! wrong number.
 
+pub(crate) mod reference;
+
 use std::io::{BufRead, BufReader, Read, Write};
-use std::net::{TcpListener, TcpStream};
-use std::process::{Child, Command, Stdio};
+use std::net::TcpStream;
 use std::time::{Duration, Instant};
 
+use self::reference::{Reference, Server};
 use crate::cluster::{Cluster, ENGINES};
-use crate::patience::{say, until};
+use crate::patience::say;
 use crate::seed::{self, Random};
-use crate::tool;
 
 const SECONDS: &str = "QUORATE_DIFFERENTIAL_SECONDS";
 /// Commands of one round, which begins with empty databases.
 const ROUND: usize = 400;
-
-/// A redis-server that keeps nothing and ends with its owner.
-pub(crate) struct Redis {
-    child: Child,
-    pub(crate) addr: String,
-}
-
-impl Redis {
-    pub(crate) fn start() -> Self {
-        let free = TcpListener::bind("127.0.0.1:0").unwrap();
-        let port = free.local_addr().unwrap().port();
-        drop(free);
-        let child = Command::new("redis-server")
-            .args(["--port", &port.to_string(), "--save", "", "--appendonly", "no"])
-            .stdin(Stdio::null())
-            .stdout(Stdio::null())
-            .spawn()
-            .unwrap();
-        let redis = Self { child, addr: format!("127.0.0.1:{port}") };
-        until("redis-server to listen", Duration::from_secs(10), || {
-            TcpStream::connect(&redis.addr).map(drop).map_err(|error| error.to_string())
-        });
-        redis
-    }
-}
-
-impl Drop for Redis {
-    fn drop(&mut self) {
-        // It may have ended by itself.
-        drop(self.child.kill());
-        drop(self.child.wait());
-    }
-}
 
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) enum Reply {
@@ -136,9 +105,9 @@ fn numerically(reply: &Reply) -> Reply {
     }
 }
 
-/// What is said of streams, without what depends on the moment, or on how Redis holds them in
-/// memory.
-pub(crate) fn without_times(reply: &Reply) -> Reply {
+/// What is said of streams, without what depends on the moment or on how Redis holds them in
+/// memory, and without what `reference` has its own rules for.
+pub(crate) fn without_times(reply: &Reply, reference: Reference) -> Reply {
     let Reply::Array(Some(items)) = reply else { return reply.clone() };
     let is_text = |item: &Reply| matches!(item, Reply::Bulk(Some(_)));
     if let [id, consumer, Reply::Int(_), Reply::Int(count)] = &items[..]
@@ -149,16 +118,19 @@ pub(crate) fn without_times(reply: &Reply) -> Reply {
     }
     let is_told = |name: &Reply| {
         let Reply::Bulk(Some(name)) = name else { return true };
-        // 7.0 makes a consumer when it first gets anything, 7.2 when it asks.
-        !["radix-tree-keys", "radix-tree-nodes", "consumers"]
-            .iter()
-            .any(|other| other.as_bytes() == name)
+        // Quorate has no producers that Redis 8.8 could count, and Valkey's counters of groups miss
+        // entries that were removed.
+        let own: &[&str] = match reference {
+            Reference::Redis => &["idmp-", "pids-", "iids-"],
+            Reference::Valkey => &["entries-read", "lag"],
+        };
+        !own.iter().chain(&["radix-tree-"]).any(|other| name.starts_with(other.as_bytes()))
     };
     let mut told = Vec::new();
     let mut rest = items.iter();
     while let Some(item) = rest.next() {
         if is_told(item) {
-            told.push(without_times(item));
+            told.push(without_times(item, reference));
         } else {
             rest.next();
         }
@@ -167,9 +139,11 @@ pub(crate) fn without_times(reply: &Reply) -> Reply {
 }
 
 /// True when both mean the same.
-fn same(words: &[Vec<u8>], ours: &Reply, theirs: &Reply) -> bool {
+fn same(words: &[Vec<u8>], ours: &Reply, theirs: &Reply, reference: Reference) -> bool {
     let name = String::from_utf8_lossy(&words[0]).into_owned();
     match (name.as_str(), ours, theirs) {
+        // Valkey has other words for some errors, and finds some in another order.
+        (_, Reply::Error(_), Reply::Error(_)) if reference == Reference::Valkey => true,
         // In no order.
         ("KEYS" | "HKEYS" | "HVALS" | "SMEMBERS" | "SINTER" | "SUNION" | "SDIFF", ..) => {
             sorted(ours) == sorted(theirs)
@@ -177,8 +151,10 @@ fn same(words: &[Vec<u8>], ours: &Reply, theirs: &Reply) -> bool {
         ("HGETALL", Reply::Array(Some(ours)), Reply::Array(Some(theirs))) => {
             pairs(ours) == pairs(theirs)
         }
-        _ if name.starts_with('X') => without_times(ours) == without_times(theirs),
-        // Redis 7.0 writes all 17 digits of a score, 7.2 the shortest ones.
+        _ if name.starts_with('X') => {
+            without_times(ours, reference) == without_times(theirs, reference)
+        }
+        // The same number has several spellings.
         _ if name.starts_with('Z') || name.starts_with("GEO") => {
             numerically(ours) == numerically(theirs)
         }
@@ -394,7 +370,11 @@ fn word(random: &mut Random, text: &str) -> Vec<u8> {
         "a" => format!("h{}", random.below(3)),
         "y" => format!("w{}", random.below(4)),
         "c" if random.below(40) > 0 => random.below(12).to_string(),
-        "c" => pick(random, VALUES).to_owned(),
+        // SORT of both references refuses a number that is empty or begins with a blank.
+        "c" => Some(pick(random, VALUES))
+            .filter(|it| !["", " 1"].contains(it))
+            .unwrap_or("x")
+            .to_owned(),
         "p" => pick(random, &["k*", "k*", "w*", "h*->e1", "#", "nosort", "k*->", "a*"]).to_owned(),
         "i" => random.below(400).to_string(),
         "w" => pick(random, SCORES).to_owned(),
@@ -444,28 +424,31 @@ fn shown(words: &[Vec<u8>]) -> String {
 
 #[test]
 fn commands_by_chance_answer_as_redis_does() {
-    if !tool::is_there(&["redis-server", "--version"]) {
-        return;
-    }
     let seed = seed::draw();
     let flags = ENGINES[usize::try_from(seed % 2).unwrap()];
-    let (redis, cluster) = (Redis::start(), Cluster::with_flags(1, flags));
-    play_for_a_while(seed, (COMMANDS, "commands_by_chance"), cluster.addr(0), &redis.addr);
+    for server in reference::servers() {
+        let cluster = Cluster::with_flags(1, flags);
+        play_for_a_while(seed, (COMMANDS, "commands_by_chance"), cluster.addr(0), &server);
+    }
 }
 
 /// Plays rounds until the time is over.
-pub(crate) fn play_for_a_while(seed: u64, commands: (&[&str], &str), ours: &str, theirs: &str) {
+pub(crate) fn play_for_a_while(seed: u64, commands: (&[&str], &str), ours: &str, theirs: &Server) {
     let seconds = std::env::var(SECONDS).map_or(5, |text| text.parse().unwrap());
     let end = Instant::now() + Duration::from_secs(seconds);
     let mut rounds = 0;
     while Instant::now() < end {
         // The engine stays the same.
         let seed = seed.wrapping_add(4 * rounds);
-        play(seed, commands, &mut Client::connect(ours), &mut Client::connect(theirs));
+        play(seed, commands, ours, theirs);
         rounds += 1;
     }
     assert!(rounds > 0);
-    say(&format!("{} commands by chance, as redis-server answers", rounds * ROUND as u64));
+    say(&format!(
+        "{} commands by chance, as {:?} answers",
+        rounds * ROUND as u64,
+        theirs.reference
+    ));
 }
 
 /// Dumps `value` at one server and restores it at the other.
@@ -491,10 +474,8 @@ fn carry(value: &[u8], from: &mut Client, to: &mut Client) {
 
 #[test]
 fn what_one_server_dumps_the_other_restores() {
-    if !tool::is_there(&["redis-server", "--version"]) {
-        return;
-    }
-    let (redis, cluster) = (Redis::start(), Cluster::with_flags(1, &[]));
+    let Some(redis) = Reference::Redis.start() else { return };
+    let cluster = Cluster::with_flags(1, &[]);
     let (mut ours, mut theirs) = (Client::connect(cluster.addr(0)), Client::connect(&redis.addr));
     let long: Vec<u8> = (0..100_000_u32).flat_map(|at| (at / 7 * at).to_le_bytes()).collect();
     for value in [&b""[..], b"a", b"12", b"-70000", &[b'x'; 5000], &long] {
@@ -537,21 +518,29 @@ fn ask(client: &mut Client, commands: &[Vec<Vec<u8>>]) -> Vec<Reply> {
 }
 
 /// Plays one round of `commands`; `test` repeats it.
-fn play(seed: u64, (commands, test): (&[&str], &str), ours: &mut Client, theirs: &mut Client) {
-    let mut random = Random::new(seed);
+fn play(seed: u64, (commands, test): (&[&str], &str), ours: &str, server: &Server) {
+    let [ours, theirs] = &mut [ours, &server.addr].map(Client::connect);
+    let (mut random, reference) = (Random::new(seed), server.reference);
     let flush = [b"FLUSHALL".to_vec()];
     assert_eq!(ours.ask(&flush), theirs.ask(&flush));
     let mut said: Vec<String> = Vec::new();
     for commands in (0..ROUND).flat_map(|_| drawn(&mut random, commands)) {
+        // Valkey takes no hexadecimal numbers.
+        if reference == Reference::Valkey
+            && commands.iter().flatten().any(|it| it.ends_with(b"0x10"))
+        {
+            continue;
+        }
         let (one, two) = (ask(ours, &commands), ask(theirs, &commands));
         said.push(commands.iter().map(|words| shown(words)).collect::<Vec<_>>().join("; "));
         // After the answers to be queued come those of the commands, in their order.
         let mean = commands.iter().cycle().zip(one.iter().zip(&two));
         let is_same = one.len() == two.len()
-            && mean.fold(true, |fits, (words, (one, two))| fits && same(words, one, two));
+            && mean
+                .fold(true, |fits, (words, (one, two))| fits && same(words, one, two, reference));
         assert!(
             is_same,
-            "{}: Quorate says {one:?}, Redis {two:?}\nbefore:\n{}\nagain: {} {SECONDS}=1 cargo test -p \
+            "{}: Quorate says {one:?}, {reference:?} {two:?}\nbefore:\n{}\nagain: {} {SECONDS}=1 cargo test -p \
              quorate --test processes {test}",
             said[said.len() - 1],
             said.iter().rev().take(12).rev().cloned().collect::<Vec<_>>().join("\n"),

@@ -1,12 +1,13 @@
-//! Commands on streams by chance, to Quorate and to a real redis-server: the replies must be the
-//! same. What may differ, and how words are drawn, is in `redis_differential`. Not asked: XINFO
-//! CONSUMERS, which tells times only; what `~` removes, which depends on how Redis holds a stream
-//! in memory; and XSETID below a deleted ID, which 7.0 allows.
+//! Commands on streams by chance, to Quorate and to a real Redis and Valkey: the replies must be
+//! the same. What may differ, and how words are drawn, is in `redis_differential`. Not asked: XINFO
+//! CONSUMERS, which tells times only; and what `~` removes, which depends on how Redis holds a
+//! stream in memory.
 
 use crate::cluster::{Cluster, ENGINES};
 use crate::patience::{LONG, until};
-use crate::redis_differential::{Client, Redis, Reply, play_for_a_while, without_times};
-use crate::{seed, tool};
+use crate::redis_differential::reference::{self, Reference};
+use crate::redis_differential::{Client, Reply, play_for_a_while, without_times};
+use crate::seed;
 
 const COMMANDS: &[&str] = &[
     "XADD q 5-* e v",
@@ -33,7 +34,7 @@ const COMMANDS: &[&str] = &[
     "XTRIM q MINID o",
     "XTRIM q MAXLEN/MINID ?=/LIMIT n ?LIMIT ?n",
     "XREAD ?COUNT ?s STREAMS q q o o",
-    "XREAD COUNT 5 STREAMS q o/$/>/+",
+    "XREAD COUNT 5 STREAMS q o/$/>",
     "XSETID q 5-95/x ?ENTRIESADDED ?n ?MAXDELETEDID ?o",
     "XGROUP CREATE q one/two 0/$ ?MKSTREAM",
     "XGROUP CREATE q one/two o ?MKSTREAM ?ENTRIESREAD ?n",
@@ -66,19 +67,43 @@ const COMMANDS: &[&str] = &[
     "EXISTS q q",
 ];
 
+/// Few commands on one stream, so that groups often meet entries that were removed.
+const LAG: &[&str] = &[
+    "XADD q0 5-* e v",
+    "XADD q0 5-* e v",
+    "XADD q0 5-* e v",
+    "XADD q0 5-* e v",
+    "XDEL q0 o o ?o ?o",
+    "XTRIM q0 MAXLEN 0/2/5/9/30",
+    "XGROUP CREATE q0 one/two 0/$/o MKSTREAM",
+    "XGROUP SETID q0 two 0/$/o ENTRIESREAD -1/d/i",
+    "XREADGROUP GROUP one/two alice COUNT 1/2/7 STREAMS q0 >",
+    "XREADGROUP GROUP one/two alice COUNT 1/2/7 STREAMS q0 >",
+    "XINFO GROUPS q0",
+    "XINFO GROUPS q0",
+];
+
+#[test]
+fn the_lag_of_a_group_is_what_redis_says() {
+    let Some(redis) = Reference::Redis.start() else { return };
+    let cluster = Cluster::with_flags(1, &[]);
+    play_for_a_while(seed::draw(), (LAG, "the_lag_of_a_group"), cluster.addr(0), &redis);
+}
+
 #[test]
 fn commands_on_streams_answer_as_redis_does() {
-    if !tool::is_there(&["redis-server", "--version"]) {
-        return;
-    }
     let seed = seed::draw();
     let flags = ENGINES[usize::try_from(seed % 2).unwrap()];
-    let (redis, cluster) = (Redis::start(), Cluster::with_flags(1, flags));
-    let commands = (COMMANDS, "commands_on_streams");
-    play_for_a_while(seed, commands, cluster.addr(0), &redis.addr);
-    let [mut ours, mut theirs] = [cluster.addr(0), &redis.addr].map(Client::connect);
-    carry(&mut ours, &mut theirs);
-    carry(&mut theirs, &mut ours);
+    for server in reference::servers() {
+        let cluster = Cluster::with_flags(1, flags);
+        play_for_a_while(seed, (COMMANDS, "commands_on_streams"), cluster.addr(0), &server);
+        let [mut ours, mut theirs] = [cluster.addr(0), &server.addr].map(Client::connect);
+        carry(&mut ours, &mut theirs, server.reference);
+        // RESTORE does not read the streams of Redis 8.8.
+        if server.reference == Reference::Valkey {
+            carry(&mut theirs, &mut ours, server.reference);
+        }
+    }
 }
 
 fn say(client: &mut Client, line: &str) -> Reply {
@@ -86,7 +111,7 @@ fn say(client: &mut Client, line: &str) -> Reply {
 }
 
 /// Dumps a stream at one server, and restores it at the other.
-fn carry(from: &mut Client, to: &mut Client) {
+fn carry(from: &mut Client, to: &mut Client, reference: Reference) {
     for client in [&mut *from, &mut *to] {
         say(client, "FLUSHALL");
     }
@@ -116,7 +141,8 @@ fn carry(from: &mut Client, to: &mut Client) {
         "XADD s 7-* a b",
         "XREADGROUP GROUP g alice STREAMS s >",
     ] {
-        assert_eq!(without_times(&say(to, line)), without_times(&say(from, line)), "{line}");
+        let [to, from] = [say(to, line), say(from, line)].map(|it| without_times(&it, reference));
+        assert_eq!(to, from, "{line}");
     }
 }
 

@@ -1,4 +1,4 @@
-//! Scripts of commands with the replies that redis-server 7.0.15 gave: a Quorate cluster answers
+//! Scripts of commands with the replies that Redis gives: a Quorate cluster answers
 //! the same, word for word. `QUORATE_SCRIPTS_AT=host:port` plays them against another server
 //! instead, to see whether a script is still what Redis says (its data is flushed!).
 

@@ -17,18 +17,23 @@ pub(crate) struct Said {
 /// False when `command` can't be run: then the test is skipped, and says so; in CI it fails
 /// instead.
 pub(crate) fn is_there(command: &[&str]) -> bool {
-    if works(command) {
-        return true;
+    let is_there = works(command);
+    if !is_there {
+        lacks(&does_not_work(command));
     }
-    let shown = command.join(" ");
-    assert!(std::env::var("CI").is_err(), "`{shown}` does not work, and CI must not skip");
-    skip(command)
+    is_there
+}
+
+/// Says that the test is skipped, and why; in CI it fails instead.
+pub(crate) fn lacks(why: &str) {
+    assert!(std::env::var("CI").is_err(), "{why}, and CI must not skip");
+    skip(why);
 }
 
 /// As [`is_there`], of what a container may forbid, or a package index lack, for good reasons: a
 /// skip that says so, also in CI.
 pub(crate) fn is_permitted(command: &[&str]) -> bool {
-    works(command) || skip(command)
+    works(command) || skip(&does_not_work(command))
 }
 
 fn works(command: &[&str]) -> bool {
@@ -37,9 +42,13 @@ fn works(command: &[&str]) -> bool {
     check.status().is_ok_and(|status| status.success())
 }
 
-fn skip(command: &[&str]) -> bool {
+fn does_not_work(command: &[&str]) -> String {
+    format!("`{}` does not work on this machine", command.join(" "))
+}
+
+fn skip(why: &str) -> bool {
     let test = thread::current().name().unwrap_or("a test").to_owned();
-    say(&format!("SKIPPED {test}: `{}` does not work on this machine", command.join(" ")));
+    say(&format!("SKIPPED {test}: {why}"));
     false
 }
 

@@ -66,6 +66,16 @@ const DIFFERENCES: &str = "
 - `RANDOMKEY` is nearly uniform. If very many keys share a hash tag, each of them comes up less often.
 - `SORT` with `ALPHA` compares bytes, whatever the locale. What it returns, and what it compares for that, may have 256 MiB together. A list
   that it stores may be as large as the writes of a script, see below.
+- `SORT` takes an empty text as 0 and allows blanks before a number, as Redis 7.0 does. `LSET` uses all 64 bits of its index.
+
+**Costs**
+
+A command costs what Redis documents, also in a script, with these exceptions:
+
+- A rank in a sorted set (`ZRANK`, `ZCOUNT`, a range by index, a large offset) reads one record for each 1,000 members that it passes, and up to
+  4,096 members.
+- `HLEN` and `HRANDFIELD` read the fields that have expired and are not yet removed. `XINFO STREAM` reads the groups.
+- The disk engine reads a string as a whole, and writes it as a whole with the next flush, however little of it a command uses.
 
 ## Scripts
 

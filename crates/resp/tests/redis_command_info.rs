@@ -1,5 +1,6 @@
 //! COMMAND INFO, compared with a real redis-server for every command that both know. What differs
-//! is in [`DIFFERENCES`], each with its reason. Needs `redis-server`.
+//! is in [`DIFFERENCES`], each with its reason. Needs Redis 8.8 or later: `redis-server`, or the
+//! program that `QUORATE_TEST_REDIS_SERVER` names.
 
 #![allow(
     clippy::unwrap_used,
@@ -16,18 +17,27 @@ use std::time::Duration;
 use quorate_resp::Options;
 use support::World;
 
-/// Command, what differs, and why.
+/// Commands, what differs, and why.
 const DIFFERENCES: &[(&str, &str, &str)] = &[
-    (
-        "command|getkeys",
-        "arity",
-        "7.0 asks for an argument too many: GETKEYS of PING is no wrong arity in 7.4",
-    ),
-    ("command|getkeysandflags", "arity", "as GETKEYS"),
     ("pfcount", "keys", "Redis writes a cache into the value, Quorate only reads"),
+    ("sinterstore", "keys", "RW as in earlier releases, for OW: both need the right to write"),
     ("script|load", "flags", "a script is kept by all members, so a leader must be there"),
-    ("zrank", "arity", "7.0 has no WITHSCORE, 7.2 has"),
-    ("zrevrank", "arity", "as ZRANK"),
+    (
+        "hexpire hpexpire hexpireat hpexpireat",
+        "flags",
+        "the time of a field takes two more records",
+    ),
+    ("blpop brpop blmove brpoplpush bzpopmin bzpopmax", "flags", "scripts can't call them"),
+    ("wait", "flags", "scripts can't call it, and it is not among the blocking commands"),
+    ("wait", "categories", "rules with -@blocking would take it from users who have it"),
+    ("subscribe psubscribe ssubscribe", "flags", "the memory limit is one of the data"),
+    ("httl hpttl", "tips", "as in earlier releases"),
+    (
+        "msetnx scan randomkey client|setinfo client|setname config|resetstat config|rewrite \
+         acl|deluser acl|save acl|setuser",
+        "tips",
+        "they route among the shards of a Redis Cluster, and Quorate is one shard",
+    ),
 ];
 
 const FIELDS: [&str; 9] =
@@ -98,22 +108,41 @@ fn all(reply: &[u8]) -> Vec<Vec<Node>> {
     rows
 }
 
+/// The first two numbers of the version that `program` says it has.
+fn version_of(program: &str) -> Option<[u32; 2]> {
+    let said =
+        String::from_utf8(Command::new(program).arg("--version").output().ok()?.stdout).ok()?;
+    let mut numbers = said.split_once(" v=")?.1.split('.').map(|number| number.parse().ok());
+    Some([numbers.next()??, numbers.next()??])
+}
+
 struct Redis {
     child: Child,
     dir: tempfile::TempDir,
 }
 
 impl Redis {
-    fn start() -> Self {
+    /// `None` if it is missing or too old: then the test is skipped, but fails in CI.
+    #[allow(clippy::disallowed_methods, reason = "a program of this machine")]
+    fn start() -> Option<Self> {
+        let program = std::env::var("QUORATE_TEST_REDIS_SERVER");
+        let program = program.as_deref().unwrap_or("redis-server");
+        if version_of(program).is_none_or(|version| version < [8, 8]) {
+            let why = format!("{program} is no Redis 8.8 or later; set QUORATE_TEST_REDIS_SERVER");
+            assert!(std::env::var("CI").is_err(), "{why}, and CI must not skip");
+            // Past the test harness, which shows nothing of a test that passes.
+            writeln!(std::io::stderr(), "SKIPPED a comparison with Redis: {why}").unwrap();
+            return None;
+        }
         let dir = tempfile::tempdir().unwrap();
-        let child = Command::new("redis-server")
+        let child = Command::new(program)
             .args(["--port", "0", "--save", "", "--unixsocket", "redis.sock", "--dir"])
             .arg(dir.path())
             .current_dir(dir.path())
             .stdout(Stdio::null())
             .spawn()
-            .expect("redis-server is installed");
-        Self { child, dir }
+            .unwrap();
+        Some(Self { child, dir })
     }
 
     /// The bytes of one reply, after which comes PONG.
@@ -157,21 +186,25 @@ impl Drop for Redis {
 
 #[test]
 fn what_command_info_says_is_what_redis_says() {
-    let redis = Redis::start();
+    let Some(redis) = Redis::start() else { return };
     let theirs = all(&redis.ask("COMMAND"));
     let mut world = World::new(Options::default());
     let link = world.connect();
     drop(world.send(link, b"HELLO 3\r\n"));
     let ours = all(&world.send(link, b"COMMAND\r\n"));
     let (mut compared, mut wrong) = (0, Vec::new());
-    let mut used = vec![false; DIFFERENCES.len()];
+    let each = |(names, field, _): &(&'static str, &'static str, _)| {
+        names.split(' ').map(|name| (name, *field)).collect::<Vec<_>>()
+    };
+    let differences: Vec<_> = DIFFERENCES.iter().flat_map(each).collect();
+    let mut used = vec![false; differences.len()];
     for row in &ours {
         let Some(their) = theirs.iter().find(|their| their[0] == row[0]) else { continue };
         compared += 1;
         let Node::Leaf(name) = &row[0] else { panic!("{:?}", row[0]) };
         for ((field, our), their) in FIELDS.iter().zip(row).zip(their).filter(|((_, a), b)| a != b)
         {
-            let known = DIFFERENCES.iter().position(|(of, what, _)| of == name && what == field);
+            let known = differences.iter().position(|(of, what)| of == name && what == field);
             match known {
                 Some(at) => used[at] = true,
                 None => wrong.push(format!("{name} {field}: {our:?}, Redis: {their:?}")),
@@ -180,7 +213,7 @@ fn what_command_info_says_is_what_redis_says() {
     }
     assert!(compared > 80, "only {compared} commands are known to both");
     assert!(wrong.is_empty(), "{}", wrong.join("\n"));
-    let stale: Vec<_> = DIFFERENCES.iter().zip(used).filter(|(_, used)| !used).collect();
+    let stale: Vec<_> = differences.iter().zip(used).filter(|(_, used)| !used).collect();
     assert!(stale.is_empty(), "no difference any more: {stale:?}");
 }
 
@@ -197,14 +230,15 @@ fn doc_field(reply: &[u8], field: &str) -> Node {
 
 fn without_history(node: Node) -> Node {
     let Node::List(mut items) = node else { return node };
-    let is_history = |item: &Node| matches!(item, Node::List(pair) if pair.first() == Some(&Node::Leaf("since".to_owned())));
+    let for_people = ["since", "display_text"].map(|name| Node::Leaf(name.to_owned()));
+    let is_history = |item: &Node| matches!(item, Node::List(pair) if pair.first().is_some_and(|name| for_people.contains(name)));
     items.retain(|item| !is_history(item));
     Node::List(items.into_iter().map(without_history).collect())
 }
 
 #[test]
 fn groups_and_arguments_of_command_docs_are_those_of_redis() {
-    let redis = Redis::start();
+    let Some(redis) = Redis::start() else { return };
     let mut world = World::new(Options::default());
     let link = world.connect();
     drop(world.send(link, b"HELLO 3\r\n"));

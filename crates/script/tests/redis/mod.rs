@@ -31,7 +31,9 @@ pub(crate) struct Redis {
 pub(crate) fn start() -> Option<Redis> {
     let directory = tempfile::tempdir().unwrap();
     let socket = directory.path().join("socket");
-    let started = Command::new("redis-server")
+    #[allow(clippy::disallowed_methods, reason = "names the program to compare with")]
+    let program = std::env::var("QUORATE_TEST_REDIS_SERVER");
+    let started = Command::new(program.as_deref().unwrap_or("redis-server"))
         .args(["--port", "0", "--save", "", "--unixsocket"])
         .arg(&socket)
         .current_dir(directory.path())

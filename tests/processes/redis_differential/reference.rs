@@ -1,0 +1,80 @@
+//! The servers whose replies are the reference: Redis 8.8 and Valkey 9.1, or later ones.
+
+use std::net::{TcpListener, TcpStream};
+use std::process::{Child, Command, Stdio};
+use std::time::Duration;
+
+use crate::patience::until;
+use crate::tool;
+
+/// Which server.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Reference {
+    Redis,
+    Valkey,
+}
+
+/// A server that keeps nothing and ends with its owner.
+pub(crate) struct Server {
+    child: Child,
+    pub(crate) reference: Reference,
+    pub(crate) addr: String,
+}
+
+impl Reference {
+    /// The variable that names its program, the program without it, and the oldest version.
+    fn facts(self) -> (&'static str, &'static str, [u32; 2]) {
+        match self {
+            Self::Redis => ("QUORATE_TEST_REDIS_SERVER", "redis-server", [8, 8]),
+            Self::Valkey => ("QUORATE_TEST_VALKEY_SERVER", "valkey-server", [9, 1]),
+        }
+    }
+
+    /// Starts it; `None` if it is missing or too old, which skips the test.
+    pub(crate) fn start(self) -> Option<Server> {
+        let (variable, program, oldest) = self.facts();
+        let program = std::env::var(variable).unwrap_or_else(|_| program.to_owned());
+        if version_of(&program).is_none_or(|version| version < oldest) {
+            let [major, minor] = oldest;
+            tool::lacks(&format!(
+                "{program} is no {self:?} {major}.{minor} or later; set {variable}"
+            ));
+            return None;
+        }
+        let free = TcpListener::bind("127.0.0.1:0").unwrap();
+        let port = free.local_addr().unwrap().port().to_string();
+        drop(free);
+        let child = Command::new(&program)
+            .args(["--bind", "127.0.0.1", "--port", &port, "--save", "", "--appendonly", "no"])
+            .stdin(Stdio::null())
+            .stdout(Stdio::null())
+            .spawn()
+            .unwrap();
+        let server = Server { child, reference: self, addr: format!("127.0.0.1:{port}") };
+        until(&format!("{program} to listen"), Duration::from_secs(10), || {
+            TcpStream::connect(&server.addr).map(drop).map_err(|error| error.to_string())
+        });
+        Some(server)
+    }
+}
+
+/// Starts those of both that are there.
+pub(crate) fn servers() -> Vec<Server> {
+    [Reference::Redis, Reference::Valkey].into_iter().filter_map(Reference::start).collect()
+}
+
+/// The first two numbers of the version that `program` says it has.
+fn version_of(program: &str) -> Option<[u32; 2]> {
+    let said =
+        String::from_utf8(Command::new(program).arg("--version").output().ok()?.stdout).ok()?;
+    let mut numbers = said.split_once(" v=")?.1.split('.').map(|number| number.parse().ok());
+    Some([numbers.next()??, numbers.next()??])
+}
+
+impl Drop for Server {
+    fn drop(&mut self) {
+        // It may have ended by itself.
+        drop(self.child.kill());
+        drop(self.child.wait());
+    }
+}
