@@ -120,10 +120,21 @@ pub(super) fn told(error: lsm_tree::Error) -> EngineError {
                     | ErrorKind::InvalidInput
             ) =>
         {
-            EngineError::Damage(error.to_string())
+            EngineError::Damage(format!(
+                "a file of the disk engine is missing or cut off ({error})"
+            ))
         }
         lsm_tree::Error::Io(error) => EngineError::Io(error),
-        other => EngineError::Damage(other.to_string()),
+        lsm_tree::Error::ChecksumMismatch { .. } => {
+            damage("a file of the disk engine has a wrong checksum")
+        }
+        lsm_tree::Error::Unrecoverable => {
+            damage("a file of the disk engine is missing or unreadable")
+        }
+        lsm_tree::Error::InvalidHeader(part) => {
+            EngineError::Damage(format!("a file of the disk engine has wrong bytes ({part})"))
+        }
+        _ => damage("a file of the disk engine has wrong bytes"),
     }
 }
 

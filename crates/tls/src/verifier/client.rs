@@ -80,3 +80,67 @@ impl ClientCertVerifier for Client {
         self.algorithms.supported_schemes()
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use std::path::{Path, PathBuf};
+
+    use rustls::sign::{CertifiedKey, SingleCertAndKey};
+    use rustls::version::{TLS12, TLS13};
+    use rustls::{ClientConfig, ClientConnection, Connection, ServerConnection};
+
+    use super::*;
+    use crate::files::{Clients, Files, authorities, provider};
+    use crate::pair::Pair;
+    use crate::pem::read;
+    use crate::watched::Contents;
+
+    fn data(name: &str) -> PathBuf {
+        Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/data").join(name)
+    }
+
+    fn pair(name: &str) -> Pair {
+        Pair::new(data(&format!("{name}.pem")), data(&format!("{name}.key")))
+    }
+
+    fn loaded(name: &str) -> CertifiedKey {
+        let pair = pair(name);
+        let (certificate, key) = (read(&pair.certificate).unwrap(), read(&pair.key).unwrap());
+        pair.load(&certificate, &key, &provider()).unwrap()
+    }
+
+    fn shake(client: ClientConfig) -> Result<(), Error> {
+        let mut files = Files::new([pair("server")]);
+        files.clients = Some(Clients::new(data("plain.pem")));
+        let contents = Contents(files.paths().iter().map(|path| read(path).unwrap()).collect());
+        let client = ClientConnection::new(Arc::new(client), "localhost".try_into().unwrap())?;
+        let server = ServerConnection::new(files.server(&contents).unwrap())?;
+        let (mut from, mut to) = (Connection::from(client), Connection::from(server));
+        while from.is_handshaking() || to.is_handshaking() {
+            let mut sent = Vec::new();
+            assert!(from.write_tls(&mut sent).unwrap() > 0, "both sides wait");
+            to.read_tls(&mut sent.as_slice()).unwrap();
+            to.process_new_packets()?;
+            std::mem::swap(&mut from, &mut to);
+        }
+        Ok(())
+    }
+
+    #[test]
+    fn a_certificate_of_version_1_is_useless_without_its_key() {
+        let ca = data("authority.pem");
+        let roots = authorities(&ca, &read(&ca).unwrap()).unwrap().roots;
+        let wrong = Err(rustls::CertificateError::BadSignature.into());
+        for version in [&TLS12, &TLS13] {
+            for (owner, expected) in [("version-1", &Ok(())), ("intruder", &wrong)] {
+                let shown = CertifiedKey::new(loaded("version-1").cert, loaded(owner).key);
+                let client = ClientConfig::builder_with_provider(provider())
+                    .with_protocol_versions(&[version])
+                    .unwrap()
+                    .with_root_certificates(Arc::clone(&roots))
+                    .with_client_cert_resolver(Arc::new(SingleCertAndKey::from(shown)));
+                assert_eq!(&shake(client), expected, "{version:?} with the key of {owner}");
+            }
+        }
+    }
+}
