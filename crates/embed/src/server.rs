@@ -253,20 +253,17 @@ impl Server {
         settings.extend([keep_alive.setting(), max_memory::setting(&member, &node)]);
         let api: Rc<dyn Api> = Rc::new(member.clone());
         let handle = handle_for(env, &api);
-        let certificates = certificates(env, &node);
+        let capacity = Rc::clone(&room);
         let options = quorate_resp::Options {
             password: password.clone(),
             is_unlocked: node.unlock,
             version: env!("CARGO_PKG_VERSION").to_owned(),
             connections_max: clients,
-            make_room: Some(Rc::new({
-                let room = Rc::clone(&room);
-                move |clients| room.make_for(clients, true)
-            })),
+            make_room: Some(Rc::new(move |clients| capacity.make_for(clients, true))),
             settings,
             consistency: node.consistency,
             audit: audit.clone(),
-            certificates: Some(Arc::clone(&certificates)),
+            certificates: Some(certificates(env, &node)),
             ..quorate_resp::Options::default()
         };
         let resp = quorate_resp::Server::new(api, env.clone(), options);
@@ -279,12 +276,12 @@ impl Server {
             hosts: http_hosts,
             consistency: node.consistency,
             audit: audit.clone(),
-            certificates: Some(certificates),
+            certificates: Some(certificates(env, &node)),
             shutdown: Some(shutdown),
             clock: Some(Arc::clone(&env.clock)),
             ..quorate_http::Options::new(env!("CARGO_PKG_VERSION"))
         };
-        let warnings = warnings::of(&options, &handle, env);
+        let mut tasks = warnings::of(&options, &handle, env);
         let http_open = Rc::new(Cell::new(0));
         let fronts = Fronts {
             member: member.clone(),
@@ -302,13 +299,12 @@ impl Server {
         let server = move |node: Node| {
             show_users(&node, http_users);
             member.starts(node.clone());
-            warnings.into_iter().for_each(|task| {
-                env.tasks.spawn(Box::pin(while_held(listening.subscribe(), task)))
-            });
             if audit.is_on() {
                 audit.note(Outcome::Ok, || start);
-                let following = members::follow(node.clone(), audit, Arc::clone(&env.clock));
-                env.tasks.spawn(Box::pin(while_held(listening.subscribe(), following)));
+                tasks.push(Box::pin(members::follow(node.clone(), audit, Arc::clone(&env.clock))));
+            }
+            for task in tasks {
+                env.tasks.spawn(Box::pin(while_held(listening.subscribe(), task)));
             }
             let _listening = listening;
             Self { env, node, resp, handle, addrs, http_shutdown, http_open, _listening }
