@@ -318,6 +318,15 @@ const VALUES: &[&str] = &[
     "\u{e9}\u{0}",
 ];
 
+/// An element of a list or a set: mostly a small number.
+fn element(random: &mut Random) -> String {
+    if random.below(40) > 0 {
+        return random.below(12).to_string();
+    }
+    // SORT of both references refuses a number that is empty or begins with a blank.
+    Some(pick(random, VALUES)).filter(|it| !["", " 1"].contains(it)).unwrap_or("x").to_owned()
+}
+
 fn word(random: &mut Random, text: &str) -> Vec<u8> {
     const NUMBERS: &[&str] = &[
         "0",
@@ -369,12 +378,7 @@ fn word(random: &mut Random, text: &str) -> Vec<u8> {
         // Of another type, but no set where lists are sorted: those have no order of their own.
         "a" => format!("h{}", random.below(3)),
         "y" => format!("w{}", random.below(4)),
-        "c" if random.below(40) > 0 => random.below(12).to_string(),
-        // SORT of both references refuses a number that is empty or begins with a blank.
-        "c" => Some(pick(random, VALUES))
-            .filter(|it| !["", " 1"].contains(it))
-            .unwrap_or("x")
-            .to_owned(),
+        "c" => element(random),
         "p" => pick(random, &["k*", "k*", "w*", "h*->e1", "#", "nosort", "k*->", "a*"]).to_owned(),
         "i" => random.below(400).to_string(),
         "w" => pick(random, SCORES).to_owned(),

@@ -65,7 +65,7 @@ pub(crate) struct Head {
     pub(crate) revision: u64,
     /// When it expires, in Unix milliseconds.
     pub(crate) expire_ms: Option<u64>,
-    /// Without an expiry, its place stays. So a long string can get or lose one without being moved.
+    /// Without an expiry, its place stays. So a long string need not move to get or lose one.
     pub(crate) keeps_room: bool,
     /// Whether its elements are records of their own.
     pub(crate) is_spread: bool,

@@ -131,7 +131,8 @@ impl Redis {
             let why = format!("{program} is no Redis 8.8 or later; set QUORATE_TEST_REDIS_SERVER");
             assert!(std::env::var("CI").is_err(), "{why}, and CI must not skip");
             // Past the test harness, which shows nothing of a test that passes.
-            writeln!(std::io::stderr(), "SKIPPED a comparison with Redis: {why}").unwrap();
+            let line = format!("SKIPPED a comparison with Redis: {why}\n");
+            std::io::stderr().write_all(line.as_bytes()).unwrap();
             return None;
         }
         let dir = tempfile::tempdir().unwrap();
