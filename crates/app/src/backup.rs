@@ -263,8 +263,8 @@ pub(crate) fn restore(flags: Layer, out: &mut dyn Write) -> Result<(), Failure> 
 /// What to do after a restore. Users of etcd would restore on every machine.
 fn next_steps(dir: &str, id: &str, engine: &str) -> String {
     format!(
-        "\nRestored: a new cluster of one member. Do not restore on other machines: each would be a \
-         cluster of its own.\n\
+        "\nRestored: a new cluster of one member. Do not restore on other machines: each would be \
+         a cluster of its own.\n\
          1. Start this node: quorate serve --data-dir {dir} --id {id} --engine {engine}, with its \
          other settings.\n\
          2. Start the other nodes with empty data directories, and with --join and this node's \

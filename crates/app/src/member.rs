@@ -35,8 +35,6 @@ struct Order {
     done: String,
     /// What must happen before it is done.
     until: Option<Until>,
-    /// The member that has no vote afterwards.
-    takes_vote_of: Option<String>,
 }
 
 /// What to wait for.
@@ -63,6 +61,8 @@ pub(crate) fn run(
     let (addrs, login) = (tool::addrs(&layers)?, Login::of(&layers)?);
     let output = output::chosen(&layers)?;
     let mut order = order(&layers, None)?;
+    let takes_a_vote = ["member remove", "member demote"].contains(&table.name);
+    let losing_vote = layers.get("member").map(|given| given.text).filter(|_| takes_a_vote);
     let executor = Executor::new()?;
     let env = tls::env(&layers)?;
     executor.run(async {
@@ -73,7 +73,7 @@ pub(crate) fn run(
         }
         match order {
             None => list(&env, &server, output, out).await,
-            Some(order) => carry_out(&env, &server, &order, output, out).await,
+            Some(order) => carry_out(&env, &server, &order, losing_vote, output, out).await,
         }
     })
 }
@@ -116,7 +116,6 @@ fn order(layers: &Layers, at: Option<String>) -> Result<Option<Order>, Failure> 
                 body: with_id(json!({ "addr": node, "learner": learner })),
                 done: format!("{node} is a member"),
                 until: waits.then_some(until),
-                takes_vote_of: None,
             }
         }
         "replace" => {
@@ -128,7 +127,6 @@ fn order(layers: &Layers, at: Option<String>) -> Result<Option<Order>, Failure> 
                 body: with_id(json!({ "addr": node })),
                 done: format!("{node} takes the place of {member}"),
                 until: waits.then_some(Until::Succeeds(node)),
-                takes_vote_of: None,
             }
         }
         "promote" => Order {
@@ -136,21 +134,18 @@ fn order(layers: &Layers, at: Option<String>) -> Result<Option<Order>, Failure> 
             body: Value::Null,
             done: format!("{member} {} a vote", if waits { "has" } else { "will get" }),
             until: waits.then(|| Until::Votes(member.clone())),
-            takes_vote_of: None,
         },
         "demote" => Order {
             line: format!("POST {}{}", path("/demote"), force()?),
             body: Value::Null,
             done: format!("{member} is a learner"),
             until: None,
-            takes_vote_of: Some(member.clone()),
         },
         "remove" => Order {
             line: format!("DELETE {}{}", path(""), force()?),
             body: Value::Null,
             done: format!("{member} is no member any more; if it runs, it stops by itself"),
             until: None,
-            takes_vote_of: Some(member.clone()),
         },
         "transfer" => Order {
             line: "POST /v1/cluster/transfer".to_owned(),
@@ -162,7 +157,6 @@ fn order(layers: &Layers, at: Option<String>) -> Result<Option<Order>, Failure> 
                 format!("{member} leads")
             },
             until: None,
-            takes_vote_of: None,
         },
         _ => return Ok(None),
     }))
@@ -172,6 +166,7 @@ async fn carry_out(
     env: &Env,
     server: &Server,
     order: &Order,
+    losing_vote: Option<&str>,
     output: Output,
     out: &mut dyn Write,
 ) -> Result<(), Failure> {
@@ -182,7 +177,7 @@ async fn carry_out(
     if let Some(until) = &order.until {
         wait(env, server, others, until).await?;
     }
-    let warning = order.takes_vote_of.as_ref().and_then(|member| voters_left(&before, member));
+    let warning = losing_vote.and_then(|member| voters_left(&before, member));
     match (output, warning) {
         (Output::Table, None) => writeln!(out, "{}", order.done)?,
         (Output::Table, Some(warning)) => writeln!(out, "{}\n\n{warning}", order.done)?,
@@ -409,8 +404,8 @@ fn remedies(view: &Value, addr: &str) -> Vec<String> {
             format!(
                 "{id} has been silent for {silent_s} s. If it is gone for good, start a new node \
                  (quorate serve --id NAME --listen HOST:PORT --data-dir DIR), and say: quorate \
-                 member replace {id} HOST:PORT --addr {addr}. If it has only lost its disk, start it \
-                 as before, and leave HOST:PORT out"
+                 member replace {id} HOST:PORT --addr {addr}. If it has only lost its disk, start \
+                 it as before, and leave HOST:PORT out"
             )
         } else {
             format!(

@@ -77,8 +77,8 @@ impl Store {
 
     /// Replaces the voter `old` by the node `new` at `addr`, in one step, and returns when that is
     /// done. The old one is removed for good. The new one may wait to be added, or may already be a
-    /// learner. If `old` has lost its data and does not run, an empty node may have its name and its
-    /// address.
+    /// learner. If `old` has lost its data and does not run, an empty node may have its name and
+    /// its address.
     ///
     /// ```
     /// # quorate::blocking::run(async {

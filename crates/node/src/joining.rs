@@ -133,8 +133,8 @@ pub(crate) async fn seek(node: Node) {
     }
 }
 
-/// A node that is alone serves nobody before it has looked. So it asks several seeds at a time: each
-/// machine that is off takes seconds.
+/// A node that is alone serves nobody before it has looked. So it asks several seeds at a time:
+/// each machine that is off takes seconds.
 async fn look_first(node: &Node, env: &Env, seeds: &[String]) {
     let addrs = all_addrs(env, seeds).await;
     for some in addrs.chunks(MEMBERS_MAX) {

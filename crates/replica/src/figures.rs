@@ -70,8 +70,8 @@ impl Replica {
         if stats.disk_full || self.lacks_room() {
             status.read_only = Some("the disk is full".to_owned());
         } else if self.is_short_of_room() {
-            let why = "the disk is too small for more data: it would be full with the next snapshot \
-                and the log";
+            let why = "the disk is too small for more data: it would be full with the next \
+                snapshot and the log";
             status.read_only = Some(why.to_owned());
         } else if let Some(waited) = self.storage.stalled_for(self.now()) {
             let waited = waited.as_secs();

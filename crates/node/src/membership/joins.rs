@@ -84,21 +84,7 @@ impl Membership {
             );
             return give(asker, refused(text));
         }
-        let has_its_address = |(node, it): &(NodeId, &Member)| {
-            *node != info.replaces && it.peer_addr == info.peer_addr
-        };
-        if let Some((_, member)) = members.iter().find(has_its_address) {
-            let (name, addr) = (&member.name, &info.peer_addr);
-            let text = format!(
-                "member {name:?} has the address {addr}; give the new node its own, or let it take \
-                 that member's place: quorate member replace {name}"
-            );
-            return give(asker, refused(text));
-        }
-        if members.len() >= MEMBERS_MAX {
-            return give(asker, refused(format!("a cluster has at most {MEMBERS_MAX} members")));
-        }
-        let wish = match wish_of(replica, info) {
+        let wish = match check_room(replica, info).and_then(|()| wish_of(replica, info)) {
             Ok(wish) => wish,
             Err(why) => return give(asker, refused(why)),
         };
@@ -225,6 +211,22 @@ fn check_origin(local: &LocalNode, replica: &Replica, info: &NodeInfo) -> Result
         ));
     }
     check_format(replica, info)
+}
+
+/// Checks that the new node's address is free, or will be, and that another member fits in.
+fn check_room(replica: &Replica, info: &NodeInfo) -> Result<(), String> {
+    let (members, addr) = (replica.members(), &info.peer_addr);
+    let mut staying = members.iter().filter(|(node, _)| *node != info.replaces);
+    if let Some((_, Member { name, .. })) = staying.find(|(_, member)| member.peer_addr == *addr) {
+        return Err(format!(
+            "member {name:?} has the address {addr}; give the new node its own, or let it take \
+             that member's place: quorate member replace {name}"
+        ));
+    }
+    if members.len() >= MEMBERS_MAX {
+        return Err(format!("a cluster has at most {MEMBERS_MAX} members"));
+    }
+    Ok(())
 }
 
 /// Why an operator can't add this node as a learner: it is a voter already, or about to be one. The
