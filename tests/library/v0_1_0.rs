@@ -393,7 +393,7 @@ fn a_program_runs_a_server() -> Outcome {
     let main = move || async move {
         let env: Env = quorate::env::real::env();
         let server = Server::start(&env, config).map_err(|error: ServeError| error.to_string())?;
-        assert_eq!(server.addrs(), [addr.clone()]);
+        assert_eq!(server.addrs(), [addr.as_str()]);
         let handle = server.handle();
         drop(server.api());
         let work = async {

@@ -89,11 +89,11 @@ class Node:
         LIVING.append(self.process)
         return self
 
-    def ready(self, limit=None):
+    def ready(self, limit=None, path="/readyz"):
         def ask():
             if self.process.poll() is not None:
                 raise Dead(f"{self.name} has ended with {self.process.returncode}: {self.tail()}")
-            return http_("GET", self.port, "/readyz").status == 200
+            return http_("GET", self.port, path).status == 200
         until(f"{self.name} ready", ask, limit)
         return self
 
