@@ -53,7 +53,7 @@ impl Hub {
     ) {
         let new = &news.newcomers;
         let known = members.filter(|node| !new.contains_key(node));
-        // The first part of a list replaces everything. Later ones lack the changes to earlier ones.
+        // The first part of a list replaces everything. Later parts lack changes to earlier ones.
         let begun = new.iter().filter(|(_, (is_first, _))| !is_first).map(|(node, _)| *node);
         let changes = known.chain(begun).map(|node| (node, false, &news.changes));
         let lists = new.iter().map(|(node, (is_first, counts))| (*node, *is_first, counts));
