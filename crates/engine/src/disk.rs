@@ -67,6 +67,7 @@ use self::wire::Meta;
 use crate::background::Background;
 use crate::engine::{Engine, EngineError, EngineStats, Found, Reader, Replaced, View, Visitor};
 use crate::memory::{MemoryEngine, Reclaim, is_gone};
+use crate::patch::Patch;
 use crate::twin::Twin;
 use crate::way::Way;
 use crate::work::{Fetch, Fetched, Prefetch, Work};
@@ -278,6 +279,22 @@ impl DiskEngine {
         self.waited_reads.set(self.waited_reads.get() + u64::from(!self.is_away.get()));
     }
 
+    /// The overlay, with the value of `key` in it, for changing that in place.
+    fn overlay_with(&mut self, key: &[u8]) -> Result<&mut MemoryEngine, EngineError> {
+        self.check_failed()?;
+        let is_recent = self.resident.recent.get(key)?.is_some_and(|value| !is_gone(&value));
+        if !is_recent {
+            let value = self.get(key)?.map_or_else(BytesMut::new, |found| BytesMut::from(&*found));
+            self.put(key, value.freeze())?;
+        }
+        self.in_batch = true;
+        // Order matters: the cache must not own the value too, or it could not be changed in place.
+        // The overlay finds it as well.
+        self.resident.cache.forget(key);
+        self.resident.marks.change(key);
+        Ok(&mut self.resident.recent)
+    }
+
     fn check_failed(&mut self) -> Result<(), EngineError> {
         self.failed.take().map_or(Ok(()), Err)
     }
@@ -327,18 +344,11 @@ impl Engine for DiskEngine {
     }
 
     fn edit(&mut self, key: &[u8], edit: &mut dyn FnMut(&mut BytesMut)) -> Result<(), EngineError> {
-        self.check_failed()?;
-        let is_recent = self.resident.recent.get(key)?.is_some_and(|value| !is_gone(&value));
-        if !is_recent {
-            let value = self.get(key)?.map_or_else(BytesMut::new, |found| BytesMut::from(&*found));
-            self.put(key, value.freeze())?;
-        }
-        self.in_batch = true;
-        // Order matters: the cache must not own the value too, or it could not be changed in place.
-        // The overlay finds it as well.
-        self.resident.cache.forget(key);
-        self.resident.marks.change(key);
-        self.resident.recent.edit(key, edit)
+        self.overlay_with(key)?.edit(key, edit)
+    }
+
+    fn patch(&mut self, key: &[u8], patches: &[Patch<'_>]) -> Result<(), EngineError> {
+        self.overlay_with(key)?.patch(key, patches)
     }
 
     fn mark_plain(&mut self, key: &[u8]) {
@@ -373,6 +383,26 @@ impl Engine for DiskEngine {
         }
         self.resident.recent.put_tombstone(key);
         Ok(())
+    }
+
+    fn set_savepoint(&mut self) -> bool {
+        self.resident.recent.set_savepoint()
+    }
+
+    fn release_savepoint(&mut self) {
+        self.resident.recent.release_savepoint();
+    }
+
+    /// A batch changes no records but those of the overlay. All else forgets the keys.
+    fn roll_back(&mut self) {
+        let Resident { recent, cache, marks, gaps, .. } = &mut self.resident;
+        recent.roll_back_telling(|key| {
+            cache.forget(key);
+            marks.change(key);
+            gaps.get_mut().put(key);
+        });
+        marks.end_batch();
+        self.in_batch = false;
     }
 
     fn write(&mut self, applied: u64) -> Result<(), EngineError> {

@@ -360,6 +360,20 @@ pub trait Engine: Reader + Send {
     fn delete_all(&mut self, keys: &[&[u8]]) -> Result<(), EngineError> {
         keys.iter().try_for_each(|key| self.delete(key))
     }
+    /// Lets the next batch be rolled back, until [`Engine::release_savepoint`]. False for an engine
+    /// that can't; entries whose work depends on the data are then applied on a lane. Called
+    /// between batches.
+    fn set_savepoint(&mut self) -> bool {
+        false
+    }
+    /// The open batch stays. Called before [`Engine::write`].
+    fn release_savepoint(&mut self) {}
+    /// Takes back all changes since [`Engine::set_savepoint`], which has returned true.
+    ///
+    /// Must: leave the engine between batches, and take no longer than the changes took.
+    fn roll_back(&mut self) {
+        unreachable!("a rollback without a savepoint")
+    }
     /// Ends the open batch as one atomic step that also stores `applied`.
     ///
     /// Must: panic when `applied` is not above the last one (an entry applied twice is a bug).
@@ -485,6 +499,18 @@ impl<E: Engine + ?Sized> Engine for Box<E> {
 
     fn delete_all(&mut self, keys: &[&[u8]]) -> Result<(), EngineError> {
         (**self).delete_all(keys)
+    }
+
+    fn set_savepoint(&mut self) -> bool {
+        (**self).set_savepoint()
+    }
+
+    fn release_savepoint(&mut self) {
+        (**self).release_savepoint();
+    }
+
+    fn roll_back(&mut self) {
+        (**self).roll_back();
     }
 
     fn write(&mut self, applied: u64) -> Result<(), EngineError> {

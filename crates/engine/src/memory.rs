@@ -30,6 +30,7 @@ mod tests;
 mod tombstone;
 mod tree;
 mod twin;
+mod undo;
 mod value;
 mod values;
 mod visit;
@@ -43,8 +44,10 @@ use self::node::SharedNode;
 pub use self::reclaim::Reclaim;
 pub(crate) use self::tombstone::is_gone;
 use self::tree::Tree;
-use self::value::{NewValue, SMALL_BYTES_MAX};
+use self::undo::UndoLog;
+use self::value::NewValue;
 use crate::engine::{Engine, EngineError, EngineStats, Found, Reader, View, Visitor};
+use crate::patch::Patch;
 use crate::twin::Twin;
 
 /// An engine that keeps everything in memory.
@@ -62,6 +65,7 @@ pub struct MemoryEngine {
     in_batch: bool,
     /// Counts the views: each of them holds a clone.
     views: Arc<()>,
+    undo: UndoLog,
 }
 
 impl MemoryEngine {
@@ -75,7 +79,13 @@ impl MemoryEngine {
     /// the other users leave behind, and its `memory_bytes` includes that.
     #[must_use]
     pub fn sharing(reclaim: &Reclaim) -> Self {
-        Self { tree: Tree::new(reclaim.clone()), applied: 0, in_batch: false, views: Arc::new(()) }
+        Self {
+            tree: Tree::new(reclaim.clone()),
+            applied: 0,
+            in_batch: false,
+            views: Arc::new(()),
+            undo: UndoLog::default(),
+        }
     }
 
     /// The queue, for an engine that will replace this one.
@@ -96,8 +106,21 @@ impl MemoryEngine {
 
     /// Notes that `key` is deleted in the state below this one.
     pub(crate) fn put_tombstone(&mut self, key: &[u8]) {
+        self.change(key).put(key, NewValue::Copied(&tombstone::GONE));
+    }
+
+    /// The tree, for changing `key`.
+    #[inline]
+    fn change(&mut self, key: &[u8]) -> &mut Tree {
         self.in_batch = true;
-        self.tree.put(key, NewValue::Copied(&tombstone::GONE));
+        self.undo.note(&self.tree, key);
+        &mut self.tree
+    }
+
+    /// As [`Engine::roll_back`]; tells `restored` each key that the batch had changed.
+    pub(crate) fn roll_back_telling(&mut self, restored: impl FnMut(&[u8])) {
+        self.undo.undo(&mut self.tree, restored);
+        self.in_batch = false;
     }
 }
 
@@ -151,36 +174,64 @@ impl Reader for MemoryEngine {
 
 impl Engine for MemoryEngine {
     fn put(&mut self, key: &[u8], value: Bytes) -> Result<(), EngineError> {
-        if value.len() <= SMALL_BYTES_MAX {
-            return self.put_copy(key, &value);
-        }
-        self.in_batch = true;
-        self.tree.put(key, NewValue::Given(value));
+        self.change(key).put_given(key, value);
         Ok(())
     }
 
     fn put_copy(&mut self, key: &[u8], value: &[u8]) -> Result<(), EngineError> {
-        self.in_batch = true;
-        self.tree.put(key, NewValue::Copied(value));
+        self.change(key).put(key, NewValue::Copied(value));
         Ok(())
     }
 
     fn edit(&mut self, key: &[u8], edit: &mut dyn FnMut(&mut BytesMut)) -> Result<(), EngineError> {
-        let mut value = self.tree.take(key);
+        let mut value = self.change(key).take(key);
         edit(&mut value);
-        self.put(key, value.freeze())
+        self.tree.put_given(key, value.freeze());
+        Ok(())
+    }
+
+    fn patch(&mut self, key: &[u8], patches: &[Patch<'_>]) -> Result<(), EngineError> {
+        self.in_batch = true;
+        self.undo.note_patches(&self.tree, key, patches);
+        let mut value = self.tree.take(key);
+        patches.iter().for_each(|patch| patch.apply(&mut value));
+        self.tree.put_given(key, value.freeze());
+        Ok(())
+    }
+
+    fn rename(&mut self, from: &[u8], to: &[u8]) -> Result<(), EngineError> {
+        let Some(value) = self.tree.get(from).map(Found::into_bytes) else { return Ok(()) };
+        self.in_batch = true;
+        self.undo.note_rename(&self.tree, from, to);
+        self.tree.remove(from);
+        self.tree.put_given(to, value);
+        Ok(())
     }
 
     fn delete(&mut self, key: &[u8]) -> Result<(), EngineError> {
-        self.in_batch = true;
-        self.tree.remove(key);
+        self.change(key).remove(key);
         Ok(())
     }
 
     fn delete_all(&mut self, keys: &[&[u8]]) -> Result<(), EngineError> {
         self.in_batch |= !keys.is_empty();
+        keys.iter().for_each(|key| self.undo.note(&self.tree, key));
         self.tree.remove_all(keys);
         Ok(())
+    }
+
+    fn set_savepoint(&mut self) -> bool {
+        assert!(!self.in_batch, "a savepoint is set between batches");
+        self.undo.begin();
+        true
+    }
+
+    fn release_savepoint(&mut self) {
+        self.undo.end();
+    }
+
+    fn roll_back(&mut self) {
+        self.roll_back_telling(|_| ());
     }
 
     fn write(&mut self, applied: u64) -> Result<(), EngineError> {
@@ -212,6 +263,7 @@ impl Engine for MemoryEngine {
 
     fn reset(&mut self) {
         self.tree.clear();
+        self.undo.end();
         self.applied = 0;
         self.in_batch = false;
     }

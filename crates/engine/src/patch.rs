@@ -48,7 +48,7 @@ impl Patch<'_> {
 #[derive(Clone, Debug)]
 pub struct Patched {
     base: Bytes,
-    /// True when `base` is a copy that was made here.
+    /// True when `base` takes memory only because of this value.
     owns_base: bool,
     /// The changed pages, by number. The first page is always among them.
     pages: BTreeMap<usize, Box<[u8]>>,
@@ -66,6 +66,11 @@ impl Patched {
         patched
     }
 
+    /// The same for a `base` that nobody else holds.
+    pub(crate) fn owning(base: Bytes) -> Self {
+        Self { owns_base: true, ..Self::new(base) }
+    }
+
     fn page(&mut self, number: usize) -> &mut [u8] {
         self.pages.entry(number).or_insert_with(|| {
             let mut page = vec![0; PAGE_BYTES];
@@ -77,7 +82,7 @@ impl Patched {
     /// Writes `patch` into it.
     pub(crate) fn write(&mut self, patch: &Patch<'_>) {
         if let Some(whole) = self.whole.take() {
-            *self = Self { owns_base: true, ..Self::new(whole) };
+            *self = Self::owning(whole);
         }
         let Range { start, end } = patch.range();
         for number in start / PAGE_BYTES..end.div_ceil(PAGE_BYTES) {

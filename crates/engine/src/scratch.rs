@@ -102,7 +102,9 @@ impl Scratch {
         if let Some(patched) = self.patched.remove(key) {
             return Ok(Some(patched));
         }
-        Ok(self.get(key)?.map(|found| Arc::new(Patched::new(found.into_bytes()))))
+        let on_top_of =
+            if self.written.get(key)?.is_some() { Patched::owning } else { Patched::new };
+        Ok(self.get(key)?.map(|found| Arc::new(on_top_of(found.into_bytes()))))
     }
 
     fn put_patched(&mut self, key: &[u8], value: Arc<Patched>) -> Result<(), EngineError> {

@@ -12,7 +12,7 @@ use super::path::{Path, Paths, finger_hash};
 use super::prefetch::Queue;
 use super::reclaim::Reclaim;
 use super::sizes::LEAF_MAX;
-use super::value::{NewValue, Value};
+use super::value::{NewValue, SMALL_BYTES_MAX, Value};
 use super::visit::{self, Ended, Start};
 use crate::engine::{Found, Visitor};
 
@@ -147,6 +147,16 @@ impl Tree {
         match guess.and_then(|path| follow_sole(&mut self.root, path, key)) {
             Some((leaf, at)) => leaf.replace(at, value, &mut self.books),
             None => self.locate_and_put(&Probe::hashed(key, hash), guess, value),
+        }
+    }
+
+    /// Sets `key` to `value`, which is kept as it is unless it is small.
+    #[inline]
+    pub(super) fn put_given(&mut self, key: &[u8], value: Bytes) {
+        if value.len() <= SMALL_BYTES_MAX {
+            self.put(key, NewValue::Copied(&value));
+        } else {
+            self.put(key, NewValue::Given(value));
         }
     }
 

@@ -149,6 +149,22 @@ impl<E: Engine> Engine for Attended<E> {
         self.engine.delete(key)
     }
 
+    fn patch(&mut self, key: &[u8], patches: &[crate::Patch<'_>]) -> Result<(), EngineError> {
+        self.engine.patch(key, patches)
+    }
+
+    fn set_savepoint(&mut self) -> bool {
+        self.engine.set_savepoint()
+    }
+
+    fn release_savepoint(&mut self) {
+        self.engine.release_savepoint();
+    }
+
+    fn roll_back(&mut self) {
+        self.engine.roll_back();
+    }
+
     fn write(&mut self, applied: u64) -> Result<(), EngineError> {
         self.engine.write(applied)?;
         self.attend()

@@ -208,6 +208,20 @@ impl<A: Engine, B: Engine> Engine for MirrorEngine<A, B> {
         self.both.first.delete(key)
     }
 
+    fn set_savepoint(&mut self) -> bool {
+        self.both.first.set_savepoint() & self.both.second.set_savepoint()
+    }
+
+    fn release_savepoint(&mut self) {
+        self.both.first.release_savepoint();
+        self.both.second.release_savepoint();
+    }
+
+    fn roll_back(&mut self) {
+        self.both.first.roll_back();
+        self.both.second.roll_back();
+    }
+
     fn write(&mut self, applied: u64) -> Result<(), EngineError> {
         self.both.second.write(applied)?;
         self.both.first.write(applied)

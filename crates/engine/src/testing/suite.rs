@@ -44,6 +44,7 @@ pub fn check(open: Open<'_>) {
     views_live_long_and_end_in_any_order(open);
     a_view_outlives_its_engine(open);
     a_twin_stays_as_it_was(open);
+    a_batch_that_is_rolled_back_leaves_no_trace(open);
     a_reset_empties_the_engine_but_not_its_views(open);
     maintaining_comes_to_an_end(open);
     the_figures_follow_the_content(open);
@@ -360,6 +361,58 @@ pub fn a_twin_stays_as_it_was(open: Open<'_>) {
         }
         drop(twin);
         assert_same(engine.as_ref(), &model, &|| "the engine itself".into());
+    }
+}
+
+/// After [`Engine::roll_back`] the engine, its views and what it knows without a device are as at
+/// the savepoint, whatever the batch has done.
+pub fn a_batch_that_is_rolled_back_leaves_no_trace(open: Open<'_>) {
+    let (mut engine, mut model, mut dice) = (open(), Model::new(), Dice::new(11));
+    for applied in 1..=200 {
+        if !engine.set_savepoint() {
+            return;
+        }
+        let (mut changed, mut keys) = (model.clone(), Vec::new());
+        for _ in 0..20 {
+            let (key, other, value) = (dice.key(), dice.key(), dice.value());
+            match dice.below(5) {
+                0 => {
+                    engine.delete_all(&[&key]).expect("delete");
+                    changed.remove(&key);
+                }
+                1 => {
+                    let patches = [3000, 2].map(|offset| crate::Patch { offset, bytes: &value });
+                    engine.patch(&key, &patches).expect("patch");
+                    let mut new = changed.get(&key).cloned().unwrap_or_default().into();
+                    patches.iter().for_each(|patch| patch.apply(&mut new));
+                    changed.insert(key.clone(), new.freeze());
+                }
+                2 if key != other => {
+                    engine.rename(&key, &other).expect("rename");
+                    changed.remove(&key).map(|value| changed.insert(other.clone(), value));
+                }
+                _ => {
+                    engine.put(&key, value.clone()).expect("put");
+                    engine.mark_plain(&key);
+                    changed.insert(key.clone(), value);
+                }
+            }
+            keys.extend([key, other]);
+        }
+        assert_same(engine.as_ref(), &changed, &|| format!("within batch {applied}"));
+        if dice.below(2) == 0 {
+            engine.roll_back();
+            assert_same(&*engine.view(), &model, &|| format!("a view after batch {applied}"));
+        } else {
+            engine.release_savepoint();
+            model = changed;
+        }
+        engine.write(applied).expect("write");
+        assert_same(engine.as_ref(), &model, &|| format!("after batch {applied}"));
+        for key in keys {
+            let is_absent = matches!(engine.replaced(&key), Ok(crate::Replaced::Absent));
+            assert_eq!(is_absent, !model.contains_key(&key), "after batch {applied}: {key:?}");
+        }
     }
 }
 

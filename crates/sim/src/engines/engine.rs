@@ -140,6 +140,19 @@ impl Engine for WaitingEngine {
         self.resident.content.delete(key)
     }
 
+    fn set_savepoint(&mut self) -> bool {
+        self.resident.content.set_savepoint()
+    }
+
+    fn release_savepoint(&mut self) {
+        self.resident.content.release_savepoint();
+    }
+
+    fn roll_back(&mut self) {
+        self.resident.plain.clear();
+        self.resident.content.roll_back();
+    }
+
     fn write(&mut self, applied: u64) -> Result<(), EngineError> {
         self.resident.content.write(applied)
     }

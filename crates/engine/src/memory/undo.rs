@@ -1,0 +1,133 @@
+//! What the open batch has replaced since a savepoint, so that it can be put back.
+
+use bytes::Bytes;
+
+use super::tombstone::{GONE, is_gone};
+use super::tree::Tree;
+use super::value::NewValue;
+use crate::engine::Found;
+use crate::patch::Patch;
+
+/// More memory than this is not kept for the next savepoint.
+const KEPT_BYTES_MAX: usize = 1024 * 1024;
+
+/// See the module.
+#[derive(Debug, Default)]
+pub(super) struct UndoLog {
+    is_on: bool,
+    /// For each step its key, and then the bytes that it has replaced.
+    bytes: Vec<u8>,
+    steps: Vec<Step>,
+}
+
+#[derive(Debug)]
+struct Step {
+    start: usize,
+    key_bytes: usize,
+    before: Before,
+}
+
+/// What a key had.
+#[derive(Debug)]
+enum Before {
+    Nothing,
+    Tombstone,
+    /// The bytes of the step.
+    Copied,
+    Shared(Bytes),
+    /// A value of `len` bytes, with the bytes of the step from `offset` on.
+    Part {
+        offset: usize,
+        len: usize,
+    },
+    /// The value that the key in the bytes of the step has got from it.
+    Renamed,
+}
+
+impl UndoLog {
+    pub(super) fn begin(&mut self) {
+        self.is_on = true;
+    }
+
+    /// Keeps the changes.
+    pub(super) fn end(&mut self) {
+        if std::mem::take(&mut self.is_on) {
+            self.bytes.clear();
+            self.steps.clear();
+            self.bytes.shrink_to(KEPT_BYTES_MAX);
+            self.steps.shrink_to(KEPT_BYTES_MAX / size_of::<Step>());
+        }
+    }
+
+    /// `key` is about to be put or removed.
+    #[inline]
+    pub(super) fn note(&mut self, tree: &Tree, key: &[u8]) {
+        if self.is_on {
+            self.note_record(tree, key);
+        }
+    }
+
+    fn note_record(&mut self, tree: &Tree, key: &[u8]) {
+        match tree.get(key) {
+            None => self.push(key, Before::Nothing, &[]),
+            Some(value) if is_gone(&value) => self.push(key, Before::Tombstone, &[]),
+            Some(Found::Small(value)) => self.push(key, Before::Copied, value),
+            Some(value) => self.push(key, Before::Shared(value.into_bytes()), &[]),
+        }
+    }
+
+    /// `key` is about to be patched. Holding on to its value would make the patch copy it.
+    pub(super) fn note_patches(&mut self, tree: &Tree, key: &[u8], patches: &[Patch<'_>]) {
+        if !self.is_on {
+            return;
+        }
+        let Some(value) = tree.get(key).filter(|value| !is_gone(value)) else {
+            return self.note_record(tree, key);
+        };
+        for patch in patches {
+            let before = Before::Part { offset: patch.offset, len: value.len() };
+            self.push(key, before, &value.part(patch.range()));
+        }
+    }
+
+    /// The value of `from` is about to move to `to`. Holding on to it would make the next patch copy
+    /// it.
+    pub(super) fn note_rename(&mut self, tree: &Tree, from: &[u8], to: &[u8]) {
+        if self.is_on {
+            self.note_record(tree, to);
+            self.push(from, Before::Renamed, to);
+        }
+    }
+
+    fn push(&mut self, key: &[u8], before: Before, replaced: &[u8]) {
+        self.steps.push(Step { start: self.bytes.len(), key_bytes: key.len(), before });
+        self.bytes.extend_from_slice(key);
+        self.bytes.extend_from_slice(replaced);
+    }
+
+    /// Puts everything back, and tells `restored` the keys.
+    pub(super) fn undo(&mut self, tree: &mut Tree, mut restored: impl FnMut(&[u8])) {
+        while let Some(Step { start, key_bytes, before }) = self.steps.pop() {
+            let (key, bytes) = self.bytes.split_at(start).1.split_at(key_bytes);
+            match before {
+                Before::Nothing => tree.remove(key),
+                Before::Tombstone => tree.put(key, NewValue::Copied(&GONE)),
+                Before::Copied => tree.put(key, NewValue::Copied(bytes)),
+                Before::Shared(value) => tree.put(key, NewValue::Given(value)),
+                Before::Renamed => {
+                    let value = tree.take(bytes);
+                    tree.put_given(key, value.freeze());
+                }
+                Before::Part { offset, len } => {
+                    let mut value = tree.take(key);
+                    value.truncate(len);
+                    Patch { offset, bytes }.apply_to_part(0, &mut value);
+                    tree.put_given(key, value.freeze());
+                }
+            }
+            restored(key);
+            self.bytes.truncate(start);
+        }
+        self.end();
+    }
+}
