@@ -44,6 +44,7 @@ mod loading;
 mod lost_disk;
 mod member_tls;
 mod members;
+mod memory;
 mod operations;
 mod other_syncs;
 mod packages;

@@ -68,6 +68,8 @@ bugs! {
     /// A node hands its waiting clients to a new leader before it knows what the old one has popped
     /// for them.
     TicketsHandedInEarly,
+    /// Entries and scripts run on the loop to their end, however much work they are.
+    NoBudget,
 }
 
 thread_local! {

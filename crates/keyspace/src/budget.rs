@@ -18,17 +18,27 @@ use quorate_engine::engine::Visitor;
 use quorate_engine::{EngineError, Found, Reader};
 
 use crate::copies::{Copies, ELEMENT_BYTES};
+use crate::meter::{Meter, records_in};
 
 /// What every read may look at, however much those before it did.
 const FREE: usize = 64;
-/// Bytes of a record that count as one more.
-const BYTES: usize = 2048;
 /// Steps of matching a pattern that count as one record.
 const STEPS: usize = 128;
 /// A reply that takes more memory than this is also too long to be sent.
 const REPLY_BYTES_MAX: usize = 8 * OUTPUT_BYTES_MAX;
 /// The memory that a kept record takes in a reply, besides its own bytes: several nested replies.
 const KEPT_RECORD_BYTES: usize = 6 * ELEMENT_BYTES;
+
+/// From this cluster format on, the limit of memory holds for every read within an entry.
+const COUNTS_ALL_FORMAT: u64 = 3;
+
+/// The error for a read whose reply does not fit into the memory.
+#[must_use]
+pub fn reply_too_large() -> Reply {
+    let text = "the reply needs more memory than this node has for it; read it in smaller parts, \
+                by ranges or with a cursor";
+    Reply::error(ErrorCode::Oom, text)
+}
 
 /// A number of records for reads that are executed one after the other.
 #[derive(Debug)]
@@ -39,11 +49,13 @@ pub struct Budget {
     left: Cell<usize>,
     /// The memory for the reply of one.
     reply_bytes: usize,
+    /// False where replies must be those of a cluster format that has left some out of the count.
+    counts_all: bool,
 }
 
 impl Budget {
     fn new(each: usize, all: usize) -> Self {
-        Self { each, left: Cell::new(all), reply_bytes: REPLY_BYTES_MAX }
+        Self { each, left: Cell::new(all), reply_bytes: REPLY_BYTES_MAX, counts_all: true }
     }
 
     /// For the reads of one turn of a thread that serves everybody: some two milliseconds.
@@ -58,8 +70,8 @@ impl Budget {
         Self::new(32 * 1024, 64 * 1024)
     }
 
-    /// For the reads of scripts on a thread that serves everybody: how many there are, its clock
-    /// limits.
+    /// For the reads of scripts on a thread that serves everybody. The work of each script limits
+    /// how many there are.
     #[must_use]
     pub fn of_a_script() -> Self {
         Self::of_one(4 * 1024)
@@ -89,12 +101,24 @@ impl Budget {
     pub fn of_an_entry() -> Self {
         Self::of_memory(OUTPUT_BYTES_MAX as u64)
     }
+
+    /// The same, in a cluster of `format`.
+    pub(crate) fn in_format(format: u64) -> Self {
+        Self { counts_all: format >= COUNTS_ALL_FORMAT, ..Self::of_an_entry() }
+    }
+
+    /// The memory for the reply to one request.
+    #[must_use]
+    pub fn reply_bytes(&self) -> usize {
+        self.reply_bytes
+    }
 }
 
 /// The records, as far as one read may look at them.
 pub(crate) struct Budgeted<'a> {
     reader: &'a dyn Reader,
     budget: &'a Budget,
+    meter: &'a Meter,
     /// It may look at so many more.
     left: Cell<usize>,
     /// Counts the elements of the reply, from `elements_before` on.
@@ -107,11 +131,16 @@ pub(crate) struct Budgeted<'a> {
 
 impl<'a> Budgeted<'a> {
     /// For the next read, whose reply is made by `copies`.
-    pub(crate) fn new(reader: &'a dyn Reader, budget: &'a Budget, copies: &'a Copies) -> Self {
+    pub(crate) fn new(
+        reader: &'a dyn Reader,
+        budget: &'a Budget,
+        meter: &'a Meter,
+        copies: &'a Copies,
+    ) -> Self {
         let left = Cell::new(budget.left.get().max(FREE).min(budget.each));
         let (elements_before, (keeps_all, is_too_large)) =
             (copies.element_bytes(), Default::default());
-        Self { reader, budget, left, copies, elements_before, keeps_all, is_too_large }
+        Self { reader, budget, meter, left, copies, elements_before, keeps_all, is_too_large }
     }
 
     /// From now on, each visited record counts as a part of the reply.
@@ -126,9 +155,7 @@ impl<'a> Budgeted<'a> {
 
     /// The error, if the read was ended because its reply had become too large.
     pub(crate) fn refusal(&self) -> Option<Reply> {
-        let text = "the reply needs more memory than this node has for it; read it in smaller \
-                    parts, by ranges or with a cursor";
-        self.is_too_large.get().then(|| Reply::error(ErrorCode::Oom, text))
+        self.is_too_large.get().then(reply_too_large)
     }
 
     /// Counts a visited record of so many bytes.
@@ -136,24 +163,46 @@ impl<'a> Budgeted<'a> {
         if self.keeps_all.get() {
             self.copies.count_element(KEPT_RECORD_BYTES + bytes);
         }
+        self.check_reply()?;
+        self.spend_bytes(1, bytes)
+    }
+
+    /// Counts `bytes` that are about to be put into the reply without [`Copies::reply`].
+    pub(crate) fn keep(&self, bytes: usize) -> Result<(), EngineError> {
+        if !self.budget.counts_all {
+            return Ok(());
+        }
+        self.copies.count_element(bytes);
+        self.check_reply()
+    }
+
+    /// Ends the read if its reply has become too large.
+    fn check_reply(&self) -> Result<(), EngineError> {
         if self.copies.element_bytes().wrapping_sub(self.elements_before) > self.reply_bytes() {
             self.is_too_large.set(true);
             return Err(EngineError::Cold);
         }
-        self.spend(1 + bytes / BYTES)
+        Ok(())
+    }
+
+    /// Counts `records` with so many `bytes` that are about to be copied.
+    pub(crate) fn spend_bytes(&self, records: u64, bytes: usize) -> Result<(), EngineError> {
+        self.spend(records.saturating_add(records_in(bytes)))
     }
 
     /// Counts the steps of matching a pattern, before they are done.
     pub(crate) fn spend_steps(&self, steps: usize) -> Result<(), EngineError> {
-        self.spend(steps / STEPS)
+        self.spend((steps / STEPS) as u64)
     }
 
-    fn spend(&self, records: usize) -> Result<(), EngineError> {
-        let all = &self.budget.left;
-        all.set(all.get().saturating_sub(records));
-        let left = self.left.get().checked_sub(records);
+    #[inline]
+    fn spend(&self, records: u64) -> Result<(), EngineError> {
+        let (all, count) = (&self.budget.left, usize::try_from(records).unwrap_or(usize::MAX));
+        all.set(all.get().saturating_sub(count));
+        let left = self.left.get().checked_sub(count);
         self.left.set(left.unwrap_or(0));
-        left.map(drop).ok_or(EngineError::Cold)
+        left.ok_or(EngineError::Cold)?;
+        self.meter.spend(records)
     }
 
     /// Visits with `visit` until too much was seen.
@@ -173,8 +222,14 @@ impl<'a> Budgeted<'a> {
 
 impl Reader for Budgeted<'_> {
     fn get(&self, key: &[u8]) -> Result<Option<Found<'_>>, EngineError> {
-        self.spend(1)?;
-        self.reader.get(key)
+        let found = self.reader.get(key)?;
+        let weight = self.meter.weight(key, found.as_ref().map_or(0, Found::len));
+        if weight > 0 && self.budget.counts_all {
+            self.check_reply()?;
+        }
+        // A value that was read from a disk is not shared with the engine.
+        let read = if let Some(Found::Given(bytes)) = &found { records_in(bytes.len()) } else { 0 };
+        self.spend(1 + weight.max(read)).map(|()| found)
     }
 
     fn expect(&self, keys: &[&[u8]]) {
@@ -241,9 +296,6 @@ mod tests {
                 let words = [command, &[pattern]].concat();
                 let answer = read(&play.keyspace, &Budget::of_a_turn(), &words);
                 assert_eq!(answer.is_ok(), is_quick, "{command:?}");
-                let spec = command::lookup(words[0].as_bytes()).unwrap();
-                let reach = play.keyspace.reach(0, spec, OwnedArgs::new(&words).as_args());
-                assert_eq!(reach < 8192, is_quick, "{command:?} in an entry");
             }
         }
     }
@@ -279,14 +331,16 @@ mod tests {
         for line in ["HKEYS h", "LPOS l none", "SINTERCARD 2 s s", "XRANGE x - + COUNT 50"] {
             assert!(!is_refused(line, 100_000), "{line}");
         }
-        assert!(!is_refused("KEYS *", 100_000), "version 0.1.0 has no such limit");
+        for line in ["KEYS *", "SCAN 0 COUNT 1000", "SRANDMEMBER s -1000", "HRANDFIELD h -9000"] {
+            assert!(is_refused(line, 100_000) && !is_refused(line, 3_000_000), "{line}");
+        }
     }
 
     #[test]
     fn large_values_count_as_many_records() {
         let mut play = Play::default();
         for name in ["a", "b", "c"] {
-            play.run(&format!("SET {name} {}", "v".repeat(10 * BYTES)));
+            play.run(&format!("SET {name} {}", "v".repeat(10 * 2048)));
         }
         let keyspace = &play.keyspace;
         for (records, answers) in [(40, true), (30, false)] {

@@ -7,7 +7,7 @@ use crate::applying::Applying;
 use crate::reading::Reading;
 use crate::stop::Outcome;
 use crate::types::{bitmap, hash, hyperloglog, list, set, sorted_set, stream, string};
-use crate::{events, generic, kv, scripts, staging, users};
+use crate::{events, generic, kv, scripts, staging, tables, users};
 
 /// Carries out a write.
 pub(crate) fn write(on: &mut Applying<'_>, id: Id, args: Args<'_>) -> Outcome {
@@ -37,7 +37,9 @@ pub(crate) fn write(on: &mut Applying<'_>, id: Id, args: Args<'_>) -> Outcome {
         Id::Flushdb | Id::Flushall => generic::databases::flush(on, id, args),
         Id::Swapdb => generic::databases::swap(on, args),
         Id::ScriptKeep => scripts::keep(on, args),
+        Id::ScriptUsed => scripts::used(on, args),
         Id::ScriptFlush => scripts::flush(on),
+        Id::MemoryLimit => tables::limit(on, args),
         Id::AclPut => users::put(on, args),
         Id::AclDelete => users::delete(on, args),
         Id::KeyEvents => events::choose(on, args),

@@ -33,7 +33,7 @@ impl Copies {
         self.uncounted_reply(bytes)
     }
 
-    /// The same where a limit of memory must not refuse it: a write, or a command of version 0.1.0.
+    /// The same where a limit of memory must not refuse it, as in a write, or where it is counted already.
     pub(crate) fn uncounted_reply(&self, bytes: &[u8]) -> Reply {
         if bytes.len() <= COPY_BYTES_MAX {
             Reply::Bulk(self.copy(bytes))

@@ -107,6 +107,17 @@ impl Feed {
         waiting.append(&mut events);
     }
 
+    /// How many events wait, and how many were lost: for [`Feed::take_back`].
+    pub(crate) fn told(&self) -> (usize, usize) {
+        (self.touched.events.len(), self.touched.events_lost)
+    }
+
+    /// Forgets the events since [`Feed::told`] gave these numbers.
+    pub(crate) fn take_back(&mut self, (waiting, lost): (usize, usize)) {
+        self.touched.events.truncate(waiting);
+        self.touched.events_lost = lost;
+    }
+
     /// Has told, too, what `other` has still to tell.
     pub(crate) fn tell_for(&mut self, mut other: Self) {
         let Touched { events, events_lost, .. } = other.take();

@@ -13,6 +13,7 @@ use crate::commands;
 use crate::copies::Copies;
 use crate::database::Databases;
 use crate::keyspace::{Keyspace, Read, refusal};
+use crate::meter::Meter;
 use crate::reading::{Met, Reading};
 use crate::revision::{Moment, revision_after};
 use crate::{scripts, space};
@@ -21,6 +22,7 @@ use crate::{scripts, space};
 pub(crate) struct StateRead<'a> {
     pub(crate) reader: &'a dyn Reader,
     pub(crate) budget: &'a Budget,
+    pub(crate) meter: &'a Meter,
     pub(crate) copies: &'a Copies,
     pub(crate) databases: &'a Databases,
     pub(crate) stamp_ms: u64,
@@ -44,7 +46,8 @@ impl StateRead<'_> {
             return Ok(Read::Reply(refusal));
         }
         self.look(now_ms, db, spec.name, |reading| {
-            let reply = reading.settle(commands::read(reading, spec.id, args))?;
+            let read = || reading.settle(commands::read(reading, spec.id, args));
+            let reply = self.meter.run(spec, args, read)?;
             match reading.met.crossed_ms.get() {
                 0 => {
                     count(&reading.met);
@@ -63,7 +66,7 @@ impl StateRead<'_> {
         name: &'static str,
         look: impl FnOnce(&Reading<'_>) -> Result<T, EngineError>,
     ) -> Result<T, EngineError> {
-        let reader = Budgeted::new(self.reader, self.budget, self.copies);
+        let reader = Budgeted::new(self.reader, self.budget, self.meter, self.copies);
         look(&Reading {
             reader: &reader,
             budgeted: &reader,
@@ -138,6 +141,7 @@ impl Frozen {
         let state = StateRead {
             reader: &*self.view,
             budget,
+            meter: &Meter::default(),
             copies: &self.copies,
             databases: &self.databases,
             stamp_ms: self.stamp_ms,

@@ -9,10 +9,11 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use quorate_api::acl::Users;
+use quorate_api::command::Flags;
 use quorate_api::limits::{
-    DATABASES, ENTRY_COMMANDS_MAX, IDEMPOTENCY_KEY_BYTES_MAX, KEY_BYTES_MAX,
+    DATABASES, ENTRY_COMMANDS_MAX, IDEMPOTENCY_KEY_BYTES_MAX, KEY_BYTES_MAX, OUTPUT_BYTES_MAX,
 };
-use quorate_api::{Args, KeyEvents, Reply, Spec};
+use quorate_api::{Args, ErrorCode, KeyEvents, Reply, Spec};
 use quorate_engine::{Engine, EngineError, Fetch, Found, Prefetch, View};
 
 use crate::applying::Applying;
@@ -25,6 +26,7 @@ use crate::feed::Touched;
 use crate::frozen::{Frozen, Rehearsal, StateRead, Thawed};
 pub use crate::hint::EXPECTED_MAX;
 use crate::housekeep::{self, Housekept};
+use crate::meter::Exceeded;
 use crate::once;
 use crate::read_set::{self, Access};
 use crate::reading::{Met, Reading};
@@ -141,6 +143,36 @@ impl Keyspace {
         self.open = Some(Open { moment: Moment { stamp_ms, ..moment }, position: 0 });
     }
 
+    /// Lets the next entry be taken back, and ends its commands with [`EngineError::Cold`] if they
+    /// take too long for the loop. False if the engine has no savepoints.
+    ///
+    /// # Panics
+    /// Within an entry.
+    #[must_use]
+    pub fn set_savepoint(&mut self) -> bool {
+        assert!(self.open.is_none(), "only a whole entry can be taken back");
+        self.store.set_savepoint()
+    }
+
+    /// The entry under way stays, and its work has no limit any more.
+    pub fn release_savepoint(&mut self) {
+        self.store.release_savepoint();
+    }
+
+    /// Takes the entry under way back. It can begin again.
+    ///
+    /// # Panics
+    /// Without a savepoint.
+    pub fn roll_back(&mut self) {
+        self.store.roll_back();
+        self.open = None;
+    }
+
+    /// False between [`Keyspace::begin`] and [`Keyspace::finish`].
+    pub(crate) fn is_between_entries(&self) -> bool {
+        self.open.is_none()
+    }
+
     /// The entry under way.
     ///
     /// # Panics
@@ -160,7 +192,8 @@ impl Keyspace {
     /// Applies a command, write or read, at the entry's next position.
     ///
     /// # Errors
-    /// The engine failed: the replica must stop.
+    /// The engine failed: the replica must stop. Or [`EngineError::Cold`]: the command has exceeded
+    /// a limit, and may be half done.
     ///
     /// # Panics
     /// Outside of an entry, or beyond [`quorate_api::limits::ENTRY_COMMANDS_MAX`] commands.
@@ -177,15 +210,44 @@ impl Keyspace {
         if let Some(refusal) = refusal(db, spec, args) {
             return Ok(refusal);
         }
-        if spec.is_write() {
-            let (store, copies, seed) = (&mut self.store, &self.copies, open.moment.seed);
-            let mut applying =
-                Applying { store, copies, db, revision, now_ms, name: spec.name, seed };
-            let reply = settle(commands::write(&mut applying, spec.id, args));
-            self.store.tell_events(|changes, told| events::of_command(spec, args, &changes, told));
-            return reply;
+        if !spec.is_write() {
+            return self.read_within(&self.budget_of_an_entry(), db, spec, args, [revision, 0]);
         }
-        self.read_within(&Budget::of_an_entry(), db, spec, args, [revision, 0])
+        let before = self.store.meter().begin(spec, args)?;
+        let returns_values = spec.flags.has(Flags::RETURNS_VALUES);
+        let replies = self.store.metered_mut().begin_reply(returns_values);
+        let (store, copies, seed) = (&mut self.store, &self.copies, open.moment.seed);
+        let mut applying = Applying { store, copies, db, revision, now_ms, name: spec.name, seed };
+        let reply = settle(commands::write(&mut applying, spec.id, args));
+        self.store.tell_events(|changes, told| events::of_command(spec, args, &changes, told));
+        self.store.metered_mut().end_reply(replies);
+        self.store.meter().end(before, args)?;
+        self.unless_out_of_memory(reply)
+    }
+
+    /// The budget of a read within an entry. A trial may have less memory.
+    fn budget_of_an_entry(&self) -> Budget {
+        match self.store.metered().memory_max() {
+            Some(bytes) => Budget::of_memory(bytes.min(OUTPUT_BYTES_MAX as u64)),
+            None => Budget::in_format(self.format()),
+        }
+    }
+
+    /// In a trial, a command that lacks memory ends it: the commands around it must not take effect
+    /// without it.
+    #[inline]
+    fn unless_out_of_memory(
+        &self,
+        reply: Result<Reply, EngineError>,
+    ) -> Result<Reply, EngineError> {
+        match &reply {
+            Ok(Reply::Error(error))
+                if error.code == ErrorCode::Oom && self.store.metered().memory_max().is_some() =>
+            {
+                Err(self.store.meter().exceed(Exceeded::Memory))
+            }
+            _ => reply,
+        }
     }
 
     /// Applies a write as [`Keyspace::apply`] does, and says whether it has changed anything. One
@@ -239,7 +301,7 @@ impl Keyspace {
     /// # Panics
     /// Outside of an entry.
     pub fn look(&self, db: u8, spec: &'static Spec, args: Args<'_>) -> Result<Reply, EngineError> {
-        self.look_again(&Budget::of_an_entry(), db, spec, args, 0)
+        self.look_again(&self.budget_of_an_entry(), db, spec, args, 0)
     }
 
     /// As [`Keyspace::look`], with another chance for each `draw`, and no further than `budget`
@@ -274,7 +336,7 @@ impl Keyspace {
         [seen, draw]: [u64; 2],
     ) -> Result<Reply, EngineError> {
         let Moment { stamp_ms: now_ms, seed, .. } = self.entry().moment;
-        let reader = Budgeted::new(self.store.engine(), budget, &self.copies);
+        let reader = Budgeted::new(self.engine(), budget, self.store.meter(), &self.copies);
         let reading = Reading {
             reader: &reader,
             budgeted: &reader,
@@ -289,16 +351,17 @@ impl Keyspace {
             is_replicated: true,
             met: Met::default(),
         };
-        let reply = reading.settle(commands::read(&reading, spec.id, args));
+        let read = || reading.settle(commands::read(&reading, spec.id, args));
+        let reply = self.store.meter().run(spec, args, read);
         self.count(&reading.met);
-        reply
+        self.unless_out_of_memory(reply)
     }
 
     /// True when `key` can be looked up without waiting for a device.
     pub fn knows(&self, db: u8, key: &[u8]) -> bool {
         db >= DATABASES || {
             let record = space::meta(self.store.databases.get().row(db).physical, key);
-            !matches!(self.store.engine().resident().get(record.as_slice()), Err(EngineError::Cold))
+            !matches!(self.engine().resident().get(record.as_slice()), Err(EngineError::Cold))
         }
     }
 
@@ -505,8 +568,9 @@ impl Keyspace {
         let draw = self.draws.get().wrapping_add(1);
         self.draws.set(draw);
         StateRead {
-            reader: self.store.engine().resident(),
+            reader: self.engine().resident(),
             budget,
+            meter: self.store.meter(),
             copies: &self.copies,
             databases: self.store.databases.get(),
             stamp_ms: self.stamp_ms(),
@@ -521,7 +585,7 @@ impl Keyspace {
             return None;
         }
         let meta = space::meta(self.store.databases.get().row(db).physical, key);
-        Record::decode(self.store.engine().resident().get(meta.as_slice()).ok()??).ok()
+        Record::decode(self.engine().resident().get(meta.as_slice()).ok()??).ok()
     }
 
     /// What must be read from the device before these are known: see
@@ -564,7 +628,7 @@ impl Keyspace {
     /// Within an entry.
     pub fn twin(&self) -> Option<Self> {
         assert!(self.open.is_none(), "a twin never shows half an entry");
-        let engine = self.store.engine().twin()?;
+        let engine = self.engine().twin()?;
         let mut twin = Self::of(self.store.over(engine));
         twin.take_counts(self);
         // It is asked for them while it stands here, also by those who tell older events.
@@ -722,7 +786,7 @@ impl Keyspace {
 
     /// The engine.
     pub fn engine(&self) -> &dyn Engine {
-        self.store.engine()
+        &*self.store.metered().engine
     }
 
     /// The engine, for [`Engine::maintain`]; records must not be changed past the keyspace.

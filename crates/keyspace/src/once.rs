@@ -14,7 +14,7 @@ use crate::codec::Decoder;
 use crate::reply_codec;
 use crate::space::{KeyBuf, damaged};
 use crate::store::Store;
-use crate::system;
+use crate::{system, tables};
 
 /// How long a request is remembered, measured by the stamps of entries.
 pub const ONCE_WINDOW_MS: u64 = 15 * 60 * 1000;
@@ -125,7 +125,9 @@ pub(crate) fn after(
     value.extend_from_slice(&fingerprint.to_be_bytes());
     value.extend_from_slice(&number.to_be_bytes());
     let head_bytes = value.len();
-    if !reply_codec::encode(reply, &mut value, REPLY_BYTES_MAX) {
+    // One reply must not drive out most other requests.
+    let share = usize::try_from(tables::share_of_requests(store.memory_limit) / 4);
+    if !reply_codec::encode(reply, &mut value, share.unwrap_or(usize::MAX).min(REPLY_BYTES_MAX)) {
         value.truncate(head_bytes);
     }
     value.shrink_to_fit();
@@ -137,12 +139,21 @@ pub(crate) fn after(
     table.next += 1;
     table.records += 1;
     table.bytes += bytes;
-    trim(store, ONCE_RECORDS_MAX, ONCE_BYTES_MAX)
+    fit(store)
 }
 
-/// Removes the oldest requests until the table is within its limits.
-fn trim(store: &mut Store, records_max: u64, bytes_max: u64) -> Result<(), EngineError> {
-    while store.once.get().records > records_max || store.once.get().bytes > bytes_max {
+/// Removes the oldest requests until the table is within its limits and its share of the memory.
+pub(crate) fn fit(store: &mut Store) -> Result<(), EngineError> {
+    let share = tables::share_of_requests(store.memory_limit);
+    trim(store, |table| {
+        table.records > ONCE_RECORDS_MAX
+            || table.bytes > ONCE_BYTES_MAX
+            || (table.records > 1 && table.bytes + table.records * tables::OVERHEAD_BYTES > share)
+    })
+}
+
+fn trim(store: &mut Store, is_too_large: impl Fn(&OnceTable) -> bool) -> Result<(), EngineError> {
+    while is_too_large(store.once.get()) {
         let Some(oldest) = oldest(store)? else { return Err(damaged("idempotency order")) };
         forget(store, &oldest)?;
     }

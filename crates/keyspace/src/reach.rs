@@ -1,29 +1,61 @@
-//! How many elements a command of an entry goes through, told at a glance before it is applied: a
-//! long one is applied where it holds up nobody. Reads are there in blocks: one that takes all of a
-//! list and empties it begins with a long LRANGE.
+//! An upper bound for the memory that a command of an entry takes, before it is proposed.
+//!
+//! It decides only whether the leader tries the entry out first, which tells exactly. So a bound
+//! that is too high costs time, and a command without a rule of its own gets the size of its keys.
 
+use quorate_api::command::{Cost, Family, Flags};
+use quorate_api::limits::OUTPUT_BYTES_MAX;
 use quorate_api::{Args, CommandId as Id, Spec};
-use quorate_engine::EngineError;
 
-use crate::budget::Budget;
 use crate::keyspace::Keyspace;
 use crate::number;
-use crate::record::Record;
-use crate::types::{bitmap, list, sorted_set, stream};
+use crate::types::stream;
 
-/// Commands that go through no more are short, whatever their keys hold: nobody need look.
-const FEW: u64 = 1024;
-/// A read that looks at more is long: it is tried out so far.
-const TRIED: usize = 8 * 1024;
+/// The memory for an element that is returned, or removed from a disk, if it is short.
+const ELEMENT_BYTES: u64 = 256;
+/// The most that the replies of a transaction can take: see [`crate::reply_size::block_reply`].
+const REPLIES_BYTES_MAX: u64 = 2 * OUTPUT_BYTES_MAX as u64;
+/// The bound of a command of which nothing can be told.
+const UNKNOWN: u64 = u64::MAX;
 
-/// Bytes of a string that take as long to go through as an element of a collection.
-const ELEMENT_BYTES: u64 = 8 * 1024;
+/// What is known of the state that a command will find.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Sizes {
+    /// Its keys are as large as they are now, and commands before it add at most so many bytes.
+    GrownBy(u64),
+    /// A command before it may give its keys other values.
+    Unknown,
+}
 
-/// The number that a command with `COUNT` or with a count behind its key ends with; 1 where there
-/// is none.
-fn last_number(args: Args<'_>) -> u64 {
-    let number = number::parse(args.at(args.len() - 1));
-    number.and_then(|number| u64::try_from(number).ok()).unwrap_or(1)
+/// The most elements that a write takes, if its arguments tell.
+fn elements_asked(spec: &Spec, args: Args<'_>) -> Option<u64> {
+    use Id::{Blmpop, Bzmpop, Lmpop, Lpop, Rpop, Spop, Zmpop, Zpopmax, Zpopmin};
+    match spec.id {
+        Lpop | Rpop | Lmpop | Blmpop | Spop | Zpopmin | Zpopmax | Zmpop | Bzmpop => {
+            let count = number::parse_u64(args.at(args.len() - 1)).filter(|_| args.len() > 2);
+            Some(count.unwrap_or(1))
+        }
+        _ if spec.family == Family::Stream => stream::entries_asked(spec.id, args),
+        _ => None,
+    }
+}
+
+/// The length that a write gives its string at least, if that is not that of an argument.
+fn length_asked(id: Id, args: Args<'_>) -> Option<u64> {
+    let end_of_field = |offset: &[u8]| match offset.strip_prefix(b"#") {
+        Some(nth) => number::parse_u64(nth).map(|nth| nth.saturating_add(1).saturating_mul(8)),
+        None => number::parse_u64(offset).map(|bit| bit / 8 + 9),
+    };
+    match id {
+        Id::Setrange => number::parse_u64(args.at(2)),
+        Id::Setbit => number::parse_u64(args.at(2)).map(|bit| bit / 8 + 1),
+        Id::Bitfield => {
+            let is = |at, word: &str| args.at(at).eq_ignore_ascii_case(word.as_bytes());
+            let writes = (2..args.len()).filter(|at| is(*at, "SET") || is(*at, "INCRBY"));
+            writes.filter_map(|at| end_of_field(args.get(at + 2)?)).max()
+        }
+        _ => None,
+    }
 }
 
 impl Keyspace {
@@ -33,85 +65,64 @@ impl Keyspace {
         self.record_in_memory(db, key).map_or(0, |record| record.elements_in_records())
     }
 
-    /// Tries a read out: 0 if it is short, and enough for a long entry otherwise.
-    fn tried_reach(&self, db: u8, spec: &'static Spec, args: Args<'_>) -> u64 {
-        let read = self.read_quietly(&Budget::of_one(TRIED), db, spec, args);
-        if matches!(read, Err(EngineError::Cold)) { 2 * TRIED as u64 } else { 0 }
-    }
-
-    /// About how many elements a command goes through that is flagged as one that
-    /// [walks](quorate_api::command::Flags::WALKS): those of all its keys, or as many as its
-    /// arguments say. 0 where only a device can tell.
+    /// The most memory that a command takes besides that of its arguments: for what it adds to the
+    /// data, for its reply, and for what it removes from a disk.
     ///
     /// # Panics
     /// For a read within an entry.
     #[must_use]
-    pub fn reach(&self, db: u8, spec: &'static Spec, args: Args<'_>) -> u64 {
-        let elements = |at: usize| self.elements_in_records(db, args.at(at));
-        match spec.id {
-            Id::Lpop
-            | Id::Rpop
-            | Id::Lmpop
-            | Id::Blmpop
-            | Id::Spop
-            | Id::Zpopmin
-            | Id::Zpopmax
-            | Id::Zmpop
-            | Id::Bzmpop => {
-                let count = if args.len() > 2 { last_number(args) } else { 1 };
-                if count <= FEW {
-                    return count;
-                }
-                let largest = spec.key_positions(args).map(elements).max();
-                largest.unwrap_or_default().min(count)
+    pub fn memory_bound(&self, db: u8, spec: &'static Spec, args: Args<'_>, sizes: Sizes) -> u64 {
+        let is_known = sizes != Sizes::Unknown;
+        match spec.cost() {
+            Cost::ByArguments => 0,
+            _ if spec.is_read() && is_known && self.is_quick(db, spec, args) => 0,
+            _ if spec.is_read() => REPLIES_BYTES_MAX,
+            _ if spec.flags.has(Flags::COPIES) => self.copied(db, spec, args, sizes),
+            Cost::ByValues => self.extension(db, spec, args, sizes),
+            _ if !spec.flags.has(Flags::RETURNS_VALUES) && self.engine().background().is_none() => {
+                0
             }
-            Id::Ltrim => list::trimmed(elements(1), args),
-            Id::Zremrangebyrank | Id::Zremrangebyscore | Id::Zremrangebylex | Id::Zrangestore => {
-                let key = args.at(if spec.id == Id::Zrangestore { 2 } else { 1 });
-                let large = |record: &Record<'_>| record.elements_in_records() > FEW;
-                let Some(record) = self.record_in_memory(db, key).filter(large) else { return 0 };
-                sorted_set::reach(self.engine().resident(), &record, spec.id, args)
-            }
-            Id::Xadd | Id::Xreadgroup if stream::is_short(spec.id, args) => {
-                u64::from(spec.id == Id::Xreadgroup)
-            }
-            Id::Xadd | Id::Xtrim | Id::Xreadgroup | Id::Xautoclaim | Id::Xgroup => {
-                let reach = |at| {
-                    let record = self.record_in_memory(db, args.at(at))?;
-                    let is_large = record.elements_in_records() > FEW;
-                    let stream = (args.at(at), &record);
-                    is_large.then(|| stream::reach(self.engine().resident(), stream, spec.id, args))
+            _ => {
+                // Looking at the keys would take longer than applying such a command.
+                const FEW: u64 = 16;
+                let asked = elements_asked(spec, args).unwrap_or(UNKNOWN);
+                let size = |at| match self.record_in_memory(db, args.at(at)) {
+                    Some(record) => record.elements_in_records(),
+                    None if self.knows(db, args.at(at)) => 0,
+                    None => UNKNOWN,
                 };
-                spec.key_positions(args).filter_map(reach).sum()
+                let sizes = spec.key_positions(args).map(size);
+                let there = if is_known && asked > FEW { sizes.max() } else { None };
+                asked.min(there.unwrap_or(UNKNOWN)).saturating_mul(ELEMENT_BYTES)
             }
-            Id::Bitop => {
-                let record = |at: usize| self.record_in_memory(db, args.at(at));
-                let strings = spec.key_positions(args).filter_map(record);
-                strings.map(|string| string.payload().len() as u64).sum::<u64>() / ELEMENT_BYTES
-            }
-            Id::Bitfield => bitmap::reach(args) / ELEMENT_BYTES,
-            Id::Keys | Id::Scan | Id::Hscan | Id::Sscan | Id::Zscan => {
-                self.tried_reach(db, spec, args)
-            }
-            Id::Lrange
-            | Id::Lpos
-            | Id::Zrange
-            | Id::Zrevrange
-            | Id::Zrangebyscore
-            | Id::Zrevrangebyscore
-            | Id::Zrangebylex
-            | Id::Zrevrangebylex
-            | Id::Zrandmember
-            | Id::Xrange
-            | Id::Xrevrange
-            | Id::Hrandfield
-            | Id::Srandmember => {
-                // Most ask for a few: to try that out costs little.
-                let is_large = spec.key_positions(args).any(|at| elements(at) > FEW);
-                if is_large { self.tried_reach(db, spec, args) } else { 0 }
-            }
-            _ => spec.key_positions(args).map(elements).sum(),
         }
+    }
+
+    /// The most that a command makes of its sources. A large collection does not tell how long its
+    /// elements are.
+    fn copied(&self, db: u8, spec: &Spec, args: Args<'_>, sizes: Sizes) -> u64 {
+        // A small collection may become a large one, and a short string a dense HyperLogLog.
+        const SMALL_BYTES: u64 = 32 * 1024;
+        let Sizes::GrownBy(added) = sizes else { return UNKNOWN };
+        let size = |at| match self.record_in_memory(db, args.at(at)) {
+            Some(record) if record.brief().object().is_some() => UNKNOWN,
+            Some(record) => SMALL_BYTES + record.payload_len() as u64,
+            None if self.knows(db, args.at(at)) => 0,
+            None => UNKNOWN,
+        };
+        spec.key_positions(args).map(size).fold(added.saturating_mul(2), u64::saturating_add)
+    }
+
+    /// How much longer a write makes its string because of an offset in its arguments.
+    #[must_use]
+    pub fn extension(&self, db: u8, spec: &Spec, args: Args<'_>, sizes: Sizes) -> u64 {
+        let Some(asked) = length_asked(spec.id, args) else { return 0 };
+        // A longer one is an error.
+        if asked > quorate_api::limits::VALUE_BYTES_MAX as u64 + 9 {
+            return 0;
+        }
+        let record = self.record_in_memory(db, args.at(1)).filter(|_| sizes != Sizes::Unknown);
+        asked.saturating_sub(record.map_or(0, |record| record.payload_len() as u64))
     }
 }
 
@@ -119,110 +130,43 @@ impl Keyspace {
 mod tests {
     use quorate_api::{OwnedArgs, command};
 
+    use super::*;
     use crate::testing::Play;
 
-    /// Collections of 10,000 elements.
-    fn large() -> Play {
+    #[test]
+    fn a_bound_follows_the_arguments_where_they_tell_and_the_keys_otherwise() {
         let mut play = Play::default();
-        for first in (0..10_000).step_by(1000) {
-            let numbers = || (first..first + 1000).map(|n| n.to_string());
-            let all: Vec<_> = numbers().collect();
-            play.run(&format!("RPUSH l {}", all.join(" ")));
-            play.run(&format!("SADD s {}", all.join(" ")));
-            let pairs: Vec<_> = numbers().map(|n| format!("{n} m{n}")).collect();
-            play.run(&format!("ZADD z {}", pairs.join(" ")));
-        }
-        let number = |n: u64| format!("XADD x {n}-1 f v");
-        (1..=10_000).for_each(|n| drop(play.run(&number(n))));
-        play
-    }
-
-    fn reach(play: &Play, line: &str) -> u64 {
-        let args = OwnedArgs::new(line.split(' '));
-        let spec = command::lookup(args.as_args().at(0)).unwrap();
-        play.keyspace.reach(0, spec, args.as_args())
-    }
-
-    #[test]
-    fn a_read_tells_whether_it_will_go_through_many_elements() {
-        let play = large();
-        for (line, is_long) in [
-            ("LRANGE l 0 -1", true),
-            ("LRANGE l -100 -1", false),
-            ("LPOS l none", true),
-            ("LPOS l 5", false),
-            ("LPOS l 5 RANK 2", true),
-            ("ZRANGE z 0 -1 REV", true),
-            ("ZRANGEBYSCORE z -inf +inf LIMIT 0 5", false),
-            ("XRANGE x - +", true),
-            ("XRANGE x - + COUNT 10", false),
-            ("SRANDMEMBER s", false),
-            ("SRANDMEMBER s -10000", true),
-            ("KEYS none*", false),
+        let all: Vec<_> = (0..1000).map(|n| n.to_string()).collect();
+        play.run(&format!("RPUSH l {}", all.join(" ")));
+        (1..=1000).for_each(|n| drop(play.run(&format!("XADD x {n}-1 f v"))));
+        play.run("SETRANGE long 99999 x");
+        let elements = |count: u64| count * ELEMENT_BYTES;
+        for (line, now, after_a_rename) in [
+            ("SET k v", 0, 0),
+            ("SETBIT new 7999999 1", 1_000_000, 1_000_000),
+            ("SETRANGE long 60000 x", 0, 60_000),
+            ("SETRANGE long 160000 x", 60_000, 160_000),
+            ("SETRANGE long 9999999999 x", 0, 0),
+            ("BITFIELD new GET u8 99999 SET u8 800 1 INCRBY u8 #99 1", 800, 800),
+            ("COPY l other", UNKNOWN, UNKNOWN),
+            ("COPY long other", 100_000 + 32 * 1024 + 14, UNKNOWN),
+            ("LPOP l", elements(1), elements(1)),
+            ("LPOP l 5000", elements(1000), elements(5000)),
+            ("LMPOP 2 none l LEFT COUNT 600", elements(600), elements(600)),
+            ("XREADGROUP GROUP g c COUNT 10 STREAMS x >", elements(10), elements(10)),
+            ("XREADGROUP GROUP COUNT 1 STREAMS x >", elements(1000), UNKNOWN),
+            ("LTRIM l 0 9", 0, 0),
+            ("LRANGE l 0 9", 0, REPLIES_BYTES_MAX),
+            ("LRANGE l 0 -1", REPLIES_BYTES_MAX, REPLIES_BYTES_MAX),
         ] {
-            assert_eq!(reach(&play, line) > 10_000, is_long, "{line}");
-        }
-    }
-
-    #[test]
-    fn a_write_tells_how_many_elements_it_will_go_through() {
-        let mut play = large();
-        play.run("SETBIT bits 81919999 1");
-        play.run("XGROUP CREATE x all 0");
-        play.run("XGROUP CREATE x some 9000-1");
-        play.run("XREADGROUP GROUP all one COUNT 2000 STREAMS x >");
-        for (line, elements) in [
-            ("COPY l l2", 10_000),
-            ("ZUNIONSTORE all 2 z s", 20_000),
-            ("BITOP NOT to bits", 1250),
-            ("BITFIELD bits SET u8 0 1 SET u8 8191992 1", 125),
-            ("BITFIELD bits GET u8 0 GET u8 8191992", 0),
-            ("LPOP l", 1),
-            ("RPOP l 10", 10),
-            ("LPOP l 5000", 5000),
-            ("SPOP s 50000", 10_000),
-            ("LMPOP 2 none l LEFT COUNT 6000", 6000),
-            ("ZMPOP 2 none z MAX", 1),
-            ("BLMPOP 0 1 l LEFT", 1),
-            ("BZMPOP 0 1 z MIN COUNT 7000", 7000),
-            ("ZPOPMIN z 7000", 7000),
-            ("ZPOPMAX none 7000", 0),
-            ("LTRIM l 0 99", 9900),
-            ("LTRIM l 0 -1", 0),
-            ("LTRIM l 5 -6", 10),
-            ("LTRIM l 1 nonsense", 0),
-            ("LTRIM l 20000 -1", 0),
-            ("ZREMRANGEBYRANK z 100 -101", 9800),
-            ("ZREMRANGEBYRANK z 0 4", 5),
-            ("ZRANGESTORE to z 0 5999", 6000),
-            ("ZRANGESTORE to z -inf +inf BYSCORE LIMIT 4000 20", 20),
-            ("ZREMRANGEBYSCORE l -inf +inf", 0),
-            ("XTRIM x MAXLEN 1000", 9000),
-            ("XTRIM x MINID = 3001", 3000),
-            ("XTRIM x MAXLEN ~ 1000 LIMIT 500", 500),
-            ("XADD x NOMKSTREAM MAXLEN 4000 * f v", 6000),
-            ("XADD x * maxlen 0", 0),
-            ("XREADGROUP GROUP some one STREAMS x >", 1000),
-            ("XREADGROUP GROUP all one COUNT 5000 STREAMS x none > >", 5000),
-            ("XREADGROUP GROUP all one STREAMS x 0", 10_000),
-            ("XREADGROUP GROUP none one STREAMS x >", 0),
-            ("XAUTOCLAIM x all two 0 0", 1000),
-            ("XAUTOCLAIM x all two 0 0 COUNT 700", 7000),
-            ("XGROUP DELCONSUMER x all one", 2000),
-            ("XGROUP DESTROY x all", 0),
-        ] {
-            assert_eq!(reach(&play, line), elements, "{line}");
-        }
-        // Of these it is known to the nearest fences.
-        for (line, elements) in [
-            ("ZREMRANGEBYSCORE z -inf +inf", 10_000),
-            ("ZREMRANGEBYSCORE z 3000 8999", 6000),
-            ("ZREMRANGEBYSCORE z 3000 (3010", 0),
-            ("ZREMRANGEBYLEX z - +", 10_000),
-            ("ZRANGESTORE to z +inf 5000 BYSCORE REV", 5000),
-        ] {
-            let told = reach(&play, line);
-            assert!(told <= elements && told + 4096 > elements, "{line}: {told}");
+            let args = OwnedArgs::new(line.split(' '));
+            let spec = command::lookup(args.as_args().at(0)).unwrap();
+            let bound = |sizes| play.keyspace.memory_bound(0, spec, args.as_args(), sizes);
+            assert_eq!(
+                [Sizes::GrownBy(7), Sizes::Unknown].map(bound),
+                [now, after_a_rename],
+                "{line}"
+            );
         }
     }
 }

@@ -13,8 +13,8 @@ use crate::database::{Database, Databases};
 use crate::hint;
 use crate::record::Record;
 use crate::stop::{Outcome, Stop, settle};
-use crate::types::Kind;
 use crate::types::gathered::Gathered;
+use crate::types::{Kind, random};
 use crate::{space, system};
 
 /// The context of a read command.
@@ -70,6 +70,20 @@ impl<'a> Reading<'a> {
     pub(crate) fn matches(&self, pattern: &Pattern<'_>, name: &[u8]) -> Result<bool, EngineError> {
         self.budgeted.spend_steps(pattern.cost(name))?;
         Ok(pattern.matches(name))
+    }
+
+    /// Counts the elements that a command is about to draw from `there`: up to `count` different
+    /// ones, or as many as a negative one says. Drawing need not read a record for each.
+    pub(crate) fn draw(&self, count: Option<i64>, there: u64) -> Result<(), EngineError> {
+        // An element, a copy of a short name, and two replies.
+        const DRAWN_BYTES: usize = 192;
+        let count = match count.unwrap_or(1) {
+            // More are an error.
+            repeated @ ..0 => repeated.unsigned_abs().min(random::REPEATED_MAX),
+            different => different.unsigned_abs().min(there),
+        };
+        self.budgeted.spend_bytes(count, 0)?;
+        self.budgeted.keep(usize::try_from(count).unwrap_or(usize::MAX).saturating_mul(DRAWN_BYTES))
     }
 
     /// No members yet. The reply that is made of them takes the larger part of the memory.

@@ -2,12 +2,15 @@
 //! and after a restart.
 //!
 //! Most come with EVAL, and some programs write values into the text of each script. So only a few
-//! of these are kept, and the oldest is removed first, as in Redis. SCRIPT LOAD promises more, and
-//! has a limit of its own. Clients react to NOSCRIPT by sending the text again.
+//! of these are kept. SCRIPT LOAD promises more, and has a limit of its own. Clients react to
+//! NOSCRIPT by sending the text again.
+//!
+//! The oldest script is removed first, unless it was used since it got its number: then it gets a
+//! new one. So a script in use stays, and costs a write only once for each round through the table.
 //!
 //! ```text
 //! [01][21]                            for each origin: records u64, bytes u64, next number u64
-//! [01][21][01][sha1, 40 digits]       -> origin u8, number u64, body
+//! [01][21][01][sha1, 40 digits]       -> origin u8 (0x80 added: used), number u64, body
 //! [01][21][02][origin u8][number u64] -> bytes u64, sha1
 //! ```
 
@@ -21,12 +24,14 @@ use crate::reading::Reading;
 use crate::space::{KeyBuf, damaged};
 use crate::stop::Outcome;
 use crate::store::Store;
-use crate::system;
+use crate::{system, tables};
 
 /// Digits of a SHA1.
 pub const SHA_DIGITS: usize = 40;
 /// The largest script that is kept without SCRIPT LOAD.
 pub const SEEN_BYTES_MAX: usize = 1024 * 1024;
+/// In the byte of a script's origin: it was used since it got its number.
+const USED: u8 = 0x80;
 
 /// The command that a script came with.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -71,6 +76,19 @@ struct Shelf {
     next: u64,
 }
 
+impl Shelf {
+    /// True when it has no room for `more` scripts of so many `bytes`.
+    fn overflows(&self, origin: Origin, memory_limit: u64, (more, bytes): (u64, u64)) -> bool {
+        let (records, bytes) = (self.records + more, self.bytes + bytes);
+        let (records_max, bytes_max) = origin.bounds();
+        let memory = bytes + records * tables::OVERHEAD_BYTES;
+        self.records > 0
+            && (records > records_max
+                || bytes > bytes_max
+                || memory > tables::share_of_scripts(memory_limit))
+    }
+}
+
 fn shelves(reader: &dyn Reader) -> Result<[Shelf; 2], EngineError> {
     let Some(stored) = reader.get(system::scripts_key().as_slice())? else {
         return Ok(Default::default());
@@ -91,6 +109,7 @@ fn put_shelves(store: &mut Store, shelves: [Shelf; 2]) -> Result<(), EngineError
 /// The place of a script, and its text.
 struct Kept {
     origin: u8,
+    is_used: bool,
     number: u64,
     body: Bytes,
 }
@@ -101,15 +120,89 @@ fn kept(reader: &dyn Reader, key: &KeyBuf) -> Result<Option<Kept>, EngineError> 
     let head = decoder.u8().zip(decoder.u64());
     let (origin, number) = head.ok_or_else(|| damaged("script"))?;
     let body = stored.slice_ref(decoder.rest());
-    Ok(Some(Kept { origin, number, body }))
+    Ok(Some(Kept { origin: origin & !USED, is_used: origin & USED != 0, number, body }))
 }
 
-/// The text of the script `sha`, in upper or lower case.
-pub(crate) fn body(reader: &dyn Reader, sha: &[u8]) -> Result<Option<Bytes>, EngineError> {
+/// The script `sha`, in upper or lower case.
+fn find(reader: &dyn Reader, sha: &[u8]) -> Result<Option<Kept>, EngineError> {
     if sha.len() != SHA_DIGITS {
         return Ok(None);
     }
-    Ok(kept(reader, &system::script_key(&sha.to_ascii_lowercase()))?.map(|kept| kept.body))
+    kept(reader, &system::script_key(&sha.to_ascii_lowercase()))
+}
+
+/// The text of the script `sha`.
+pub(crate) fn body(reader: &dyn Reader, sha: &[u8]) -> Result<Option<Bytes>, EngineError> {
+    Ok(find(reader, sha)?.map(|kept| kept.body))
+}
+
+/// The same, and whether a cluster in `format` has still to log its use.
+pub(crate) fn for_use(
+    reader: &dyn Reader,
+    sha: &[u8],
+    format: u64,
+) -> Result<Option<(Bytes, bool)>, EngineError> {
+    Ok(find(reader, sha)?.map(|kept| (kept.body, !kept.is_used && logs_use(format))))
+}
+
+fn logs_use(format: u64) -> bool {
+    format >= quorate_api::command::spec(quorate_api::CommandId::ScriptUsed).format
+}
+
+/// `sha`: notes that a script is in use.
+pub(crate) fn used(on: &mut Applying<'_>, args: Args<'_>) -> Outcome {
+    let sha = args.at(1).to_ascii_lowercase();
+    if let Some(kept) = find(on.store.engine(), &sha)?.filter(|kept| !kept.is_used) {
+        put_script(on.store, &sha, (kept.origin | USED, kept.number), &kept.body)?;
+    }
+    Ok(Reply::Ok)
+}
+
+fn put_script(
+    store: &mut Store,
+    sha: &[u8],
+    (origin, number): (u8, u64),
+    body: &[u8],
+) -> Result<(), EngineError> {
+    let value = [&[origin], &number.to_be_bytes()[..], body].concat();
+    store.put(system::script_key(sha).as_slice(), value.into())
+}
+
+/// Gives a script the next number of `shelf`.
+fn append(
+    store: &mut Store,
+    (shelf, origin): (&mut Shelf, Origin),
+    sha: &[u8],
+    body: &[u8],
+) -> Result<(), EngineError> {
+    let (number, bytes) = (shelf.next, body.len() as u64);
+    *shelf = Shelf { records: shelf.records + 1, bytes: shelf.bytes + bytes, next: shelf.next + 1 };
+    put_script(store, sha, (origin as u8, number), body)?;
+    let order = [&bytes.to_be_bytes()[..], sha].concat();
+    store.put(system::script_order_key(origin as u8, number).as_slice(), order.into())
+}
+
+/// Removes scripts until `shelf` has room for `more`.
+fn make_room(
+    store: &mut Store,
+    (shelf, origin): (&mut Shelf, Origin),
+    more: (u64, u64),
+) -> Result<(), EngineError> {
+    while shelf.overflows(origin, store.memory_limit, more) {
+        if let Some((sha, kept)) = forget_oldest(store, shelf, origin)?.filter(|it| it.1.is_used) {
+            append(store, (shelf, origin), &sha, &kept.body)?;
+        }
+    }
+    Ok(())
+}
+
+/// Removes scripts until they are within their shares of the memory.
+pub(crate) fn fit(store: &mut Store) -> Result<(), EngineError> {
+    let mut shelves = shelves(store.engine())?;
+    for origin in Origin::ALL {
+        make_room(store, (shelf_of(&mut shelves, origin), origin), (0, 0))?;
+    }
+    put_shelves(store, shelves)
 }
 
 /// `sha body origin`: stores a script. If it is already stored, it stays as it is, unless it now
@@ -126,15 +219,14 @@ pub(crate) fn keep(on: &mut Applying<'_>, args: Args<'_>) -> Outcome {
     }
     let mut shelves = shelves(on.store.engine())?;
     let shelf = shelf_of(&mut shelves, origin);
-    let (number, bytes) = (shelf.next, body.len() as u64);
-    *shelf = Shelf { records: shelf.records + 1, bytes: shelf.bytes + bytes, next: shelf.next + 1 };
-    let value = [&[origin as u8], &number.to_be_bytes()[..], body].concat();
-    on.store.put(key.as_slice(), value.into())?;
-    let order = [&bytes.to_be_bytes()[..], sha].concat();
-    on.store.put(system::script_order_key(origin as u8, number).as_slice(), order.into())?;
-    let (records_max, bytes_max) = origin.bounds();
-    while shelf.records > records_max || shelf.bytes > bytes_max {
-        forget_oldest(on.store, shelf, origin)?;
+    // Order matters: if all others are in use, the new one must not be the first to go. The digest
+    // of older formats covers the other order.
+    if logs_use(on.store.format()) {
+        make_room(on.store, (shelf, origin), (1, body.len() as u64))?;
+        append(on.store, (shelf, origin), sha, body)?;
+    } else {
+        append(on.store, (shelf, origin), sha, body)?;
+        make_room(on.store, (shelf, origin), (0, 0))?;
     }
     put_shelves(on.store, shelves)?;
     Ok(Reply::bulk(sha))
@@ -148,24 +240,31 @@ fn shelf_of(shelves: &mut [Shelf; 2], origin: Origin) -> &mut Shelf {
     }
 }
 
-fn forget_oldest(store: &mut Store, shelf: &mut Shelf, origin: Origin) -> Result<(), EngineError> {
+/// Returns the script that it has removed, with its SHA1.
+fn forget_oldest(
+    store: &mut Store,
+    shelf: &mut Shelf,
+    origin: Origin,
+) -> Result<Option<(Vec<u8>, Kept)>, EngineError> {
     let number = shelf.next - shelf.records;
     let order = system::script_order_key(origin as u8, number);
     let stored =
         store.engine().get(order.as_slice())?.ok_or_else(|| damaged("order of scripts"))?;
     let mut decoder = Decoder::new(&stored);
     let bytes = decoder.u64().ok_or_else(|| damaged("order of scripts"))?;
-    let key = system::script_key(decoder.rest());
+    let sha = decoder.rest().to_vec();
+    let key = system::script_key(&sha);
     drop(stored);
     shelf.records -= 1;
     shelf.bytes = shelf.bytes.saturating_sub(bytes);
     store.delete(order.as_slice())?;
     // The script may belong to SCRIPT LOAD now.
     let place = (origin as u8, number);
-    if kept(store.engine(), &key)?.is_some_and(|kept| (kept.origin, kept.number) == place) {
+    let kept = kept(store.engine(), &key)?.filter(|kept| (kept.origin, kept.number) == place);
+    if kept.is_some() {
         store.delete(key.as_slice())?;
     }
-    Ok(())
+    Ok(kept.map(|kept| (sha, kept)))
 }
 
 /// Removes all scripts.

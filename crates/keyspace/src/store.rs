@@ -2,6 +2,7 @@
 //! digest right. Commands never write to the engine past this.
 
 mod long;
+mod savepoint;
 
 use std::cell::Cell;
 use std::ops::ControlFlow;
@@ -10,7 +11,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use quorate_api::KeyEvents;
 use quorate_api::acl::Users;
-use quorate_engine::{Engine, EngineError, Replaced};
+use quorate_engine::{Engine, EngineError, Reader, Replaced};
 
 use crate::copies::COPY_BYTES_MAX;
 use crate::database::Databases;
@@ -19,6 +20,7 @@ use crate::feed::{Change, Fate, Feed, KeyEvent};
 use crate::hint;
 use crate::housekeep::state::Housekeeping;
 use crate::long_hash::LongHashes;
+use crate::meter::{Meter, Metered};
 use crate::once::OnceTable;
 use crate::record::{Brief, Head, Record};
 use crate::space::{self, KeyBuf, damaged};
@@ -88,11 +90,14 @@ impl<T> Cached<T> {
 
 /// The engine and the system records that are cached over it.
 pub(crate) struct Store {
-    engine: Box<dyn Engine>,
+    engine: Metered,
+    savepoint: Option<savepoint::Savepoint>,
     digest: Digest,
     state: State,
     /// The cluster format in force.
     format: u64,
+    /// The limit from which the system's tables get their shares: see [`crate::tables`].
+    pub(crate) memory_limit: u64,
     /// The logical databases.
     pub(crate) databases: Cached<Databases>,
     /// What housekeeping remembers.
@@ -109,8 +114,8 @@ pub(crate) struct Store {
     pub(crate) expired: u64,
     /// Records of elements and indexes that were put since the process started.
     pub(crate) puts: u64,
-    /// The memory for a result that is being computed. Only a plan may have a limit, because an
-    /// entry must have the same effect on every replica.
+    /// The memory for a result that is being computed. Only a plan or a trial may have a limit,
+    /// because an entry must have the same effect on every replica.
     pub(crate) gathered_bytes_max: usize,
     /// Keys that were created or removed since the last hint.
     index_changes: Cell<usize>,
@@ -171,6 +176,7 @@ impl Store {
             digest: Digest::new(state.digest),
             state,
             format: system::cluster_format(&*engine)?,
+            memory_limit: crate::tables::load(&*engine)?,
             databases: cached(&*engine, &databases, fresh, Databases::decode)?,
             housekeeping: cached(&*engine, &housekeeping, fresh, Housekeeping::decode)?,
             once: cached(&*engine, &once, fresh, OnceTable::decode)?,
@@ -187,7 +193,8 @@ impl Store {
             feed: Feed::default(),
             key_events,
             changes: Vec::new(),
-            engine,
+            savepoint: None,
+            engine: Metered::new(engine),
         };
         store.look_for_garbage()?;
         Ok(store)
@@ -199,6 +206,7 @@ impl Store {
             digest: self.digest,
             state: self.state,
             format: self.format,
+            memory_limit: self.memory_limit,
             databases: self.databases.twin(),
             housekeeping: self.housekeeping.twin(),
             once: self.once.twin(),
@@ -216,13 +224,14 @@ impl Store {
             index_changes: Cell::new(0),
             scratch: Vec::new(),
             elements: Vec::new(),
-            engine,
+            savepoint: None,
+            engine: Metered::new(engine),
         }
     }
 
     /// Puts `engine` in the place of the one that is there.
     pub(crate) fn replace_engine(&mut self, engine: Box<dyn Engine>) -> Box<dyn Engine> {
-        std::mem::replace(&mut self.engine, engine)
+        std::mem::replace(&mut self.engine.engine, engine)
     }
 
     /// What every change of the state changes, until the entry ends.
@@ -241,7 +250,7 @@ impl Store {
     pub(crate) fn put_of_node(&mut self, name: &[u8], value: Bytes) -> Result<(), EngineError> {
         self.put(system::node_key(name).as_slice(), value)?;
         if name == system::CLUSTER_FORMAT {
-            self.format = system::cluster_format(&*self.engine)?;
+            self.format = system::cluster_format(&self.engine)?;
         }
         Ok(())
     }
@@ -277,14 +286,29 @@ impl Store {
         }
     }
 
-    /// The engine.
+    /// The engine, for commands: what is read through it is counted.
     pub(crate) fn engine(&self) -> &dyn Engine {
-        &*self.engine
+        &self.engine
+    }
+
+    /// The engine with its meter.
+    pub(crate) fn metered(&self) -> &Metered {
+        &self.engine
+    }
+
+    /// The same, for setting its limits.
+    pub(crate) fn metered_mut(&mut self) -> &mut Metered {
+        &mut self.engine
+    }
+
+    /// The work so far, and its limit.
+    pub(crate) fn meter(&self) -> &Meter {
+        &self.engine.meter
     }
 
     /// The engine, for what does not change the state.
     pub(crate) fn engine_mut(&mut self) -> &mut dyn Engine {
-        &mut *self.engine
+        &mut *self.engine.engine
     }
 
     /// The state after the last entry.
@@ -566,7 +590,7 @@ impl Store {
         if keys == 0 {
             return Ok(());
         }
-        let engine = &*self.engine;
+        let engine = &self.engine;
         let taken = |physical| {
             Ok::<_, EngineError>(engine.get(system::garbage_key(physical).as_slice())?.is_some())
         };
@@ -583,8 +607,8 @@ impl Store {
     pub(crate) fn expect<'k>(&self, db: u8, keys: impl Iterator<Item = &'k [u8]> + Clone) {
         let physical = self.databases.get().row(db).physical;
         let indexes = keys.clone().map(|key| space::slot(physical, slot::position(key), key));
-        hint::give(&*self.engine, indexes);
-        hint::give(&*self.engine, keys.map(|key| space::meta(physical, key)));
+        hint::give(&*self.engine.engine, indexes);
+        hint::give(&*self.engine.engine, keys.map(|key| space::meta(physical, key)));
     }
 
     /// How many keys were created or removed since the last call.

@@ -38,6 +38,7 @@ const NODE: u8 = 0x20;
 const SCRIPTS: u8 = 0x21;
 const USERS: u8 = 0x22;
 const KEY_EVENTS: u8 = 0x28;
+const MEMORY_LIMIT: u8 = 0x29;
 
 /// The layout that this version reads and writes.
 const FORMAT: u8 = 1;
@@ -153,6 +154,11 @@ pub(crate) fn once_order_key(number: u64) -> KeyBuf {
     let mut key = kind(ONCE_ORDER);
     key.push(&number.to_be_bytes());
     key
+}
+
+/// Key of the memory limit that the system's tables are sized for.
+pub(crate) fn memory_limit_key() -> KeyBuf {
+    kind(MEMORY_LIMIT)
 }
 
 /// The name of the node's record with the cluster format. Without it the format is 1.

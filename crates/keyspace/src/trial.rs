@@ -31,6 +31,7 @@ impl Keyspace {
         let scratch = Scratch::new(Box::new(lent), &Arc::default());
         let mut trial = Self::of(self.store.over(Box::new(scratch)));
         let result = work(&mut trial);
+        self.store.meter().add(trial.spent());
         drop(trial);
         let engine = home.take().expect("a trial gives the engine back");
         self.store.replace_engine(engine);
@@ -63,6 +64,15 @@ impl Keyspace {
 }
 
 impl Keyspace {
+    /// The script with this SHA1, in hexadecimal digits, and whether its use must be logged with
+    /// SCRIPT.USED so that it is not forgotten.
+    ///
+    /// # Errors
+    /// As [`Keyspace::script`].
+    pub fn use_script(&self, sha: &[u8]) -> Result<Option<(Bytes, bool)>, EngineError> {
+        scripts::for_use(self.engine().resident(), sha, self.format())
+    }
+
     /// The body of the script with this SHA1, in hexadecimal digits; `None`: there is none.
     ///
     /// # Errors

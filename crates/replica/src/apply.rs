@@ -152,9 +152,9 @@ impl Replica {
         self.writes.placed_in(self.node, entry.index, entry.term)
     }
 
-    pub(crate) fn apply(&mut self, entry: &Committed) -> Result<(), Stop> {
-        let placed = self.placed_in(entry);
-        self.apply_by(entry, |machine, answers| machine.apply(entry, &placed, answers))
+    /// Applies `entry` on the loop, however long that takes.
+    pub(crate) fn apply(&mut self, entry: &Committed, placed: &[Interposed]) -> Result<(), Stop> {
+        self.apply_by(entry, |machine, answers| machine.apply(entry, placed, answers))
     }
 
     /// Does the work around applying `entry`. `by` applies it.
@@ -206,7 +206,8 @@ impl Replica {
                 *since = env.clock.now();
             }
         });
-        applied.map_err(|error| Stop(format!("entry {index} can't be applied: {error}")))?;
+        applied.map_err(|error| stop_for_entry(entry, &error))?;
+        self.snapshots.replay_records += self.machine.last_records;
         for message in addressees.messages {
             self.effects.push(Effect::Publish(message));
         }
@@ -310,6 +311,10 @@ impl Replica {
             freeing.spend(now.since(since), now);
         }
     }
+}
+
+pub(crate) fn stop_for_entry(entry: &Committed, error: &ApplyError) -> Stop {
+    Stop(format!("entry {} can't be applied: {error}", entry.index.0))
 }
 
 fn stop_for_log(failed: &LogFailed) -> Stop {

@@ -1,7 +1,7 @@
 //! Routes the commands of a session: into a batch, to the read barrier, or into the queue of their
 //! session.
 
-use quorate_api::command::{Family, Flags};
+use quorate_api::command::{Cost, Flags};
 use quorate_api::limits::{
     ARGS_MAX, COMMAND_BYTES_MAX, DATABASES, KEY_BYTES_MAX, PIPELINE_COMMANDS_MAX,
     TRANSACTION_COMMANDS_MAX, UNREAD_BYTES_MAX, VALUE_BYTES_MAX, WATCHES_MAX,
@@ -10,7 +10,7 @@ use quorate_api::{
     Args, Call, CommandId, Consistency, Error, ErrorCode, Idempotency, OwnedCall, Reply, Spec,
     Transaction,
 };
-use quorate_keyspace::{Budget, Read};
+use quorate_keyspace::Read;
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 use crate::replica::Replica;
@@ -18,6 +18,7 @@ use crate::session::{CommandKind, HeldCommand, Pipeline, Reach, Released, Turn, 
 use crate::users::Mark;
 use crate::write::batch::Side;
 use crate::write::entry;
+use crate::write::free_space::OVER_MEMORY;
 
 /// The most arguments of a read that is placed between writes. Its keys may have to be fetched
 /// first.
@@ -138,17 +139,17 @@ impl Replica {
         if is_narrow && count <= args_max { Reach::Keys } else { Reach::Wide }
     }
 
-    /// True for a read of many elements of a collection. Between writes it would block the loop;
-    /// alone it can go to a lane.
+    /// True for a read of many elements of a collection. Between writes it would make their entry
+    /// long; alone it can go to a lane by itself.
     fn may_walk(&self, db: u8, spec: &'static Spec, args: Args<'_>) -> bool {
-        let may_visit = !spec.flags.has(Flags::FAST) && spec.family != Family::String;
-        may_visit && !self.machine.keyspace().is_quick(db, spec, args)
+        spec.cost() == Cost::ByElements
+            && (self.is_turn_spent() || !self.machine.keyspace().is_quick(db, spec, args))
     }
 
     /// True for a read with a large answer, as far as that can be told without a device.
     fn is_large(&self, call: &Call<'_>) -> bool {
         let keyspace = self.machine.keyspace();
-        let (budget, now_ms) = (Budget::of_a_turn(), keyspace.stamp_ms());
+        let (budget, now_ms) = (self.read_budget(), keyspace.stamp_ms());
         let answer = keyspace.read(&budget, now_ms, call.db, call.spec, call.args);
         matches!(answer, Ok(Read::Reply(reply)) if bytes_of(&reply) > REMADE_BYTES_MAX)
     }
@@ -213,7 +214,7 @@ impl Replica {
         if let Some(doubtful) = self.divergence.refusal() {
             return Some(doubtful);
         }
-        if self.writes.is_full()
+        if self.writes.is_full(self.settings.max_memory_bytes)
             || self.reads.is_full(self.storage.cold_bytes() + self.forwarded_reads.bytes())
         {
             let reason = "too many commands wait on this node; retry later, with fewer at a time";
@@ -249,9 +250,8 @@ impl Replica {
             }
         }
         // Asked anew: a FLUSHALL makes room at once.
-        if self.over_memory && spec.flags.has(Flags::DENYOOM) && self.is_over_memory() {
-            let text = "command not allowed when used memory > 'maxmemory'.";
-            return Some(Ok(Reply::error(ErrorCode::Oom, text)));
+        if self.over_memory && spec.needs_free_space() && self.is_over_memory() {
+            return Some(Ok(Reply::error(ErrorCode::Oom, OVER_MEMORY)));
         }
         if args.iter_from(1).any(|arg| arg.len() > VALUE_BYTES_MAX) {
             return Some(Ok(Reply::err(

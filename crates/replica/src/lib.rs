@@ -31,6 +31,7 @@ mod settings;
 pub mod snapshots;
 mod stamp;
 mod tickets;
+pub mod turn;
 mod upkeep;
 mod users;
 mod write;

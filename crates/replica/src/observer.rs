@@ -2,7 +2,9 @@
 
 use quorate_consensus::observer::GroupObserver;
 use quorate_consensus::{Index, NodeId, Term};
-use quorate_keyspace::Keyspace;
+use quorate_keyspace::{Keyspace, Spent};
+
+pub use crate::turn::TURN_MAX;
 
 /// An entry that is applied.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -25,4 +27,6 @@ pub trait Observer: GroupObserver {
     fn leased(&self, node: NodeId);
     /// `node` has applied an entry.
     fn applied(&self, node: NodeId, entry: Applied, state: &Keyspace);
+    /// `node` has ended a turn of its loop, in which it has done this work.
+    fn turned(&self, node: NodeId, spent: Spent);
 }

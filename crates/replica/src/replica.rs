@@ -20,6 +20,7 @@ use quorate_consensus::{
 };
 use quorate_engine::EngineKind;
 use quorate_env::{Env, Mono};
+use quorate_keyspace::Spent;
 
 use crate::apply::lag::{Cause, Lag};
 use crate::apply::long_entries::state::LongEntries;
@@ -47,6 +48,7 @@ use crate::users::state::Watch;
 use crate::write::batch::Writes;
 use crate::write::bundles::Bundles;
 use crate::write::cleaning::{Allowance, Rounds};
+use crate::write::free_space::LowWater;
 use crate::write::group_commit::GroupCommit;
 use crate::write::scripts::state::Scripts;
 use crate::write::staging::state::Staging;
@@ -145,6 +147,11 @@ pub struct Replica {
     /// Ticks since then. As in Raft, time during which the process was paused does not count.
     pub(crate) leaderless_ticks: u32,
     pub(crate) over_memory: bool,
+    pub(crate) low_water: LowWater,
+    /// The work of this turn on machines that have been replaced since.
+    pub(crate) spent_before_swap: Spent,
+    /// When each member last sent a message of Raft.
+    pub(crate) heard_at: BTreeMap<NodeId, Mono>,
     /// The node is about to end.
     pub draining: bool,
     pub(crate) forwarded: u64,
@@ -227,8 +234,6 @@ impl Replica {
         let storage = Storage::new(&machine);
         let engine_bytes = machine.keyspace().engine().stats().disk_bytes;
         let room = Room::new(start.volume, engine_bytes, env.clock.now());
-        let mut snapshots = Snapshots::new(store, room);
-        snapshots.bytes = start.snapshot_bytes;
         Self {
             id,
             env: env.clone(),
@@ -271,7 +276,7 @@ impl Replica {
             peers: None,
             released: Vec::new(),
             jobs,
-            snapshots,
+            snapshots: Snapshots::new(store, room, start.snapshot_bytes),
             scrub: Scrub::new(),
             storage,
             listeners,
@@ -282,6 +287,9 @@ impl Replica {
             led_at: env.clock.now(),
             leaderless_ticks: 0,
             over_memory: false,
+            low_water: LowWater::default(),
+            spent_before_swap: Spent::default(),
+            heard_at: BTreeMap::new(),
             draining: false,
             forwarded: 0,
             found_state: (hard_state, doubt),

@@ -47,7 +47,7 @@ impl Replica {
         let state_bytes = self.machine.keyspace().engine().stats().payload_bytes;
         let usual_bytes = self.settings.snapshot_log_bytes;
         // Leave room for entries that are written while a snapshot is made.
-        let has_grown = log_bytes > usual_bytes.max(state_bytes)
+        let has_grown = log_bytes.max(self.snapshots.replay_bytes()) > usual_bytes.max(state_bytes)
             || self.snapshots.pace.is_due(now, Sizes { log_bytes, state_bytes, usual_bytes })
             || (log_bytes > self.snapshots.room.log_bytes() / 2 && !self.snapshots.room.is_short());
         // A snapshot that does not fit fills the disk while it is tried. (The superuser has
@@ -82,7 +82,7 @@ impl Replica {
         let Some(term) = group.term_at(index).filter(|_| newer && !self.snapshots.making) else {
             return;
         };
-        self.snapshots.making = true;
+        (self.snapshots.making, self.snapshots.replay_records) = (true, 0);
         self.snapshots.making_bytes = self.machine.keyspace().engine().stats().payload_bytes;
         self.snapshots.pace.begin(self.env.clock.now());
         let mark =

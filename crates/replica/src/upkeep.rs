@@ -53,6 +53,7 @@ impl Replica {
         self.repeat_question();
         self.repeat_stamp();
         self.watch_memory();
+        self.size_tables();
         self.housekeep_if_due()
     }
 
@@ -104,17 +105,9 @@ impl Replica {
         }
     }
 
-    /// Compares what the data take with the limit.
-    pub fn watch_memory(&mut self) {
-        self.over_memory = self.is_over_memory();
-    }
-
     /// True when the data takes more than the member with the least memory may use.
     pub(crate) fn is_over_memory(&self) -> bool {
-        let stats = self.machine.keyspace().engine().stats();
-        // A member that keeps everything in memory must be able to apply what one on disk admits.
-        let held = if self.is_on_disk() { stats.payload_bytes } else { stats.memory_bytes };
-        held.saturating_sub(self.waiting_bytes(&stats)) > self.memory_limit
+        self.used_bytes() > self.memory_limit
     }
 
     /// How much memory is left below this node's own limit, with either engine. The limit leaves
@@ -198,6 +191,7 @@ impl Replica {
         let mut reader = Reader::new(payload);
         let of_ours = reader.varint() == Ok(self.id.0);
         let Some(group) = self.group.as_mut().filter(|_| of_ours) else { return };
+        self.heard_at.insert(from, now);
         if let Err(error) = group.step(from, reader.rest(), now) {
             tracing::warn!(from = from.0, %error, "malformed message from a member");
         }

@@ -85,7 +85,9 @@ use any key, ask for the time and use random numbers. Differences from Redis:
 - A script keeps other writes waiting, but no reads. After 5 seconds, writes are answered with `BUSY`. `SCRIPT KILL`, sent to any node, always
   ends a script, and nothing of it has taken effect: there is no `UNKILLABLE`.
 - A script that ends with an error of its own keeps what it had written before, as in Redis.
-- Scripts are kept on all nodes and survive restarts: the last 500 that came with `EVAL`, and 64 MiB of `SCRIPT LOAD`. `EVAL_RO` keeps none.
+- Scripts are kept on all nodes and survive restarts: 500 that came with `EVAL`, and 64 MiB of `SCRIPT LOAD`, each in a sixteenth of
+  `maxmemory` at most. Those that were not used for a while leave first. `EVAL_RO` keeps none, and `EVALSHA_RO` does not count as a use.
+- In a full store a script that has begun to write goes on, but [not without end](GUARANTEES.md#the-memory-limit).
 - The writes and the reply of one script, and of those that are sent at the same time, have 48 MiB at most. What does not fit is refused, and
   changes nothing.
 - What a script publishes is sent when the script has taken effect.

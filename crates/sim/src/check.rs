@@ -29,6 +29,7 @@ pub mod removed;
 pub mod replies;
 #[cfg(test)]
 mod tests;
+pub mod turns;
 pub(crate) mod violation;
 pub mod votes;
 pub mod whole;

@@ -7,8 +7,8 @@ use std::rc::Rc;
 
 use quorate_consensus::observer::{Appended, GroupObserver, Moment};
 use quorate_consensus::{Index, NodeId, Term};
-use quorate_keyspace::Keyspace;
 use quorate_keyspace::snapshot::export;
+use quorate_keyspace::{Keyspace, Spent};
 use quorate_node::observer::{Applied, Observer};
 
 use crate::check::completeness::Committed;
@@ -42,6 +42,7 @@ pub struct Watch {
     checks: RefCell<Checks>,
     moments: RefCell<Vec<(HostId, Moment)>>,
     leased: Cell<u64>,
+    most_excess: Cell<u64>,
     hashing: Cell<Hashing>,
 }
 
@@ -96,6 +97,11 @@ impl Watch {
     /// How many reads were served by a lease alone.
     pub fn leased(&self) -> u64 {
         self.leased.get()
+    }
+
+    /// The most work beyond that of its requests that one turn has done since the last call.
+    pub fn take_most_excess(&self) -> u64 {
+        self.most_excess.take()
     }
 
     /// True when any node has ever led. Toys never do, and have no votes.
@@ -155,6 +161,13 @@ impl Observer for Seat {
 
     fn leased(&self, _: NodeId) {
         self.watch.leased.set(self.watch.leased.get() + 1);
+    }
+
+    fn turned(&self, node: NodeId, spent: Spent) {
+        self.watch.most_excess.update(|most| most.max(spent.excess));
+        if let Some(violation) = crate::check::turns::check(node, spent) {
+            self.watch.checks.borrow_mut().tell(Some(violation));
+        }
     }
 
     fn applied(&self, node: NodeId, entry: Applied, state: &Keyspace) {

@@ -37,7 +37,7 @@ const RARE: &[Planted] = &[
 
 /// Bugs that the tests in `scenarios` find, because they need clients that these campaigns do not
 /// have.
-const ELSEWHERE: &[Planted] = &[Planted::TicketsHandedInEarly];
+const ELSEWHERE: &[Planted] = &[Planted::TicketsHandedInEarly, Planted::NoBudget];
 
 /// In `beyond`, clocks are worse than leases allow. Even there, all reads without a lease must be
 /// right.

@@ -448,6 +448,10 @@ pub enum CommandId {
     ScriptExists = 467,
     /// SCRIPT.FLUSH.
     ScriptFlush = 468,
+    /// SCRIPT.USED.
+    ScriptUsed = 469,
+    /// MEMORY.LIMIT.
+    MemoryLimit = 470,
     /// SETBIT.
     Setbit = 512,
     /// GETBIT.

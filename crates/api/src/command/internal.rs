@@ -128,4 +128,12 @@ pub(super) const COMMANDS: &[Spec] = &[
         .write()
         .flags(Flags::INTERNAL)
         .doc("0.1.0", "O(N)", "Forgets all scripts.", ""),
+    Spec::data(Id::ScriptUsed, "SCRIPT.USED", 2, Family::Internal, Format(3), Cost::ByValues)
+        .write()
+        .flags(Flags::INTERNAL)
+        .doc("0.3.0", "O(1)", "Keeps a script from being the next that is forgotten.", "sha1"),
+    Spec::data(Id::MemoryLimit, "MEMORY.LIMIT", 2, Family::Internal, Format(3), Cost::ByElements)
+        .write()
+        .flags(Flags::INTERNAL)
+        .doc("0.3.0", "O(N)", "Sizes the tables of requests and of scripts for a limit.", "bytes"),
 ];

@@ -117,7 +117,7 @@ impl Flags {
     pub const COPIES: Self = Self(1 << 29);
     /// Gives values other keys, so what was known of a key's size before it is not true after it.
     pub const RENAMES: Self = Self(1 << 30);
-    /// Removes as much as it adds. Workers take jobs with it, so it is allowed in a full store.
+    /// May grow the data, but workers take jobs with it: a full store allows it while it has a reserve.
     pub const DRAINS: Self = Self(1 << 31);
 
     /// True when any flag of `other` is in `self`.
@@ -264,6 +264,14 @@ impl Spec {
         self.flags.has(Flags::DENYOOM) && !self.flags.has(Flags::DRAINS)
     }
 
+    /// True for a write that may add to the data, even if a full store allows it.
+    pub fn may_grow(&self, args: Args<'_>) -> bool {
+        let creates =
+            |word: &[u8]| word.get(..6).is_some_and(|it| it.eq_ignore_ascii_case(b"CREATE"));
+        self.flags.has(Flags::DENYOOM | Flags::DRAINS)
+            && (self.id != CommandId::Xgroup || args.get(1).is_some_and(creates))
+    }
+
     /// With these flags.
     pub const fn flags(mut self, flags: Flags) -> Self {
         self.flags = self.flags.with(flags);
@@ -315,7 +323,7 @@ impl Spec {
         self.flags(Flags::RENAMES)
     }
 
-    /// Which removes as much as it adds.
+    /// With which workers take jobs.
     pub(super) const fn drains(self) -> Self {
         self.flags(Flags::DRAINS)
     }

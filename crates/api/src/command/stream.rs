@@ -96,6 +96,7 @@ pub(super) const COMMANDS: &[Spec] = &[
         ),
     Spec::data(Id::Xreadgroup, "XREADGROUP", -7, Family::Stream, Format(2), Cost::ByElements)
         .write()
+        .drains()
         .blocking()
         .named()
         .returns_values()
@@ -134,6 +135,7 @@ pub(super) const COMMANDS: &[Spec] = &[
         ),
     Spec::data(Id::Xclaim, "XCLAIM", -6, Family::Stream, Format(2), Cost::ByValues)
         .write()
+        .drains()
         .fast()
         .returns_values()
         .keeps_keys()
@@ -149,6 +151,7 @@ pub(super) const COMMANDS: &[Spec] = &[
         ),
     Spec::data(Id::Xautoclaim, "XAUTOCLAIM", -6, Family::Stream, Format(2), Cost::ByElements)
         .write()
+        .drains()
         .fast()
         .returns_values()
         .keeps_keys()
@@ -163,6 +166,7 @@ pub(super) const COMMANDS: &[Spec] = &[
         ),
     Spec::data(Id::Xgroup, "XGROUP", -2, Family::Stream, Format(2), Cost::ByElements)
         .write()
+        .drains()
         .keeps_keys()
         .keys(2, 2, 1)
         .uses(&["RW"])

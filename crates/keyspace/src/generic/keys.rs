@@ -56,6 +56,7 @@ pub(crate) fn keys(on: &Reading<'_>, args: Args<'_>) -> Outcome {
         let mut take = || {
             let key = space::user_key_of_meta(meta)?;
             if (all || on.matches(&pattern, key)?) && on.visible(&Record::decode(value.lend())?) {
+                on.budgeted.keep(key.len())?;
                 found.push(on.copies.uncounted_reply(key));
             }
             Ok::<_, EngineError>(())

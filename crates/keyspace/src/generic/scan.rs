@@ -193,7 +193,8 @@ fn page(
     let (mut keys, mut last, mut next) = (Vec::new(), from, 0);
     let mut failed = None;
     on.reader.visit(start.as_slice(), &end, &mut |index, _| {
-        let (position, key) = match space::parts_of_slot(index) {
+        let parts = on.budgeted.keep(index.len()).and_then(|()| space::parts_of_slot(index));
+        let (position, key) = match parts {
             Ok(parts) => parts,
             Err(error) => {
                 failed = Some(error);

@@ -34,12 +34,14 @@ fn beyond_its_bounds_the_table_forgets_the_oldest_first() {
         let stored = |sequence| play.keyspace.once_before(b"me", sequence, 1).unwrap().is_some();
         (0..10).filter(|sequence| stored(*sequence)).collect::<Vec<u64>>()
     };
-    play.entry(|keyspace| trim(keyspace.store_for_test(), 4, u64::MAX).unwrap());
+    play.entry(|keyspace| trim(keyspace.store_for_test(), |table| table.records > 4).unwrap());
     assert_eq!(known(&play), [6, 7, 8, 9]);
     let each = play.keyspace.store_for_test().once.get().bytes / 4;
-    play.entry(|keyspace| trim(keyspace.store_for_test(), 4, each * 2 + 1).unwrap());
+    play.entry(|keyspace| {
+        trim(keyspace.store_for_test(), |table| table.bytes > each * 2 + 1).unwrap();
+    });
     assert_eq!(known(&play), [8, 9]);
-    play.entry(|keyspace| trim(keyspace.store_for_test(), 0, 0).unwrap());
+    play.entry(|keyspace| trim(keyspace.store_for_test(), |table| table.records > 0).unwrap());
     assert_eq!(known(&play), [0u64; 0]);
     assert_eq!((play.keyspace.store_for_test().once.get().records, each > 0), (0, true));
     assert_eq!(play.keyspace.store_for_test().once.get().bytes, 0);

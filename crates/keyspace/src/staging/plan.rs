@@ -21,6 +21,7 @@ use crate::record::Record;
 use crate::revision::{Moment, revision};
 use crate::space;
 use crate::types::gathered::too_large;
+use crate::types::sorted_set;
 
 /// A command with more arguments is not staged: its sources are checked before each piece.
 const ARGS_MAX: usize = 1024;
@@ -73,7 +74,9 @@ impl Keyspace {
             Id::Copy | Id::Sunionstore | Id::Zunionstore => sizes().sum(),
             Id::Sinterstore | Id::Zinterstore => sizes().min().unwrap_or_default(),
             Id::Sdiffstore | Id::Zdiffstore => sizes().next().unwrap_or_default(),
-            Id::Zrangestore => self.reach(db, spec, args),
+            Id::Zrangestore => self
+                .record_in_memory(db, args.at(2))
+                .map_or(0, |record| sorted_set::reach(self.engine().resident(), &record, args)),
             _ => 0,
         }
     }

@@ -1,11 +1,13 @@
 //! Long strings, which are changed and renamed where they are in memory. A command then costs as
 //! much as it changes, however long the string is.
 
-use quorate_engine::{EngineError, Patch};
+use quorate_engine::{Engine, EngineError, Patch, Reader};
 
 use super::{Elements, Place, Store};
 use crate::long_hash::Changed;
+use crate::meter::records_in;
 use crate::record::{Brief, Head, Record};
+use crate::space::damaged;
 use crate::types::Kind;
 
 /// A shorter string is as well written anew.
@@ -83,17 +85,30 @@ impl Store {
             all.iter().for_each(|patch| self.digest.patch(key, patch));
             self.engine.patch(key, &all)?;
         } else {
-            let (digest, hashes) = (&mut self.digest, &mut self.long_hashes);
-            self.engine.edit(key, &mut |record| {
-                let ranges = all.iter().skip(1).map(Patch::range);
-                let start = ranges.clone().map(|range| range.start).fold(record.len(), usize::min);
-                let bytes = start..ranges.map(|range| range.end).fold(start, usize::max);
-                all.iter().for_each(|patch| patch.apply(record));
-                let changed = Changed { from: before.revision, to: head.revision, bytes };
-                digest.put_hashed(key, hashes.hash(key, &changed, record));
-            })?;
+            self.patch_and_hash(key, [before.revision, head.revision], &all)?;
         }
         self.mark(place, Brief::of_whole(head));
+        Ok(())
+    }
+
+    /// Patches a record whose revision goes `from` one `to` another, and adds all of it to the
+    /// digest, as older formats do. The first patch is the head.
+    fn patch_and_hash(
+        &mut self,
+        key: &[u8],
+        [from, to]: [u64; 2],
+        patches: &[Patch<'_>],
+    ) -> Result<(), EngineError> {
+        let len = self.engine.get(key)?.map_or(0, |record| record.len());
+        let ranges = patches.iter().skip(1).map(Patch::range);
+        let start = ranges.clone().map(|range| range.start).fold(len, usize::min);
+        let bytes = start..ranges.map(|range| range.end).fold(start, usize::max);
+        // The sums of its blocks are a sixteenth of it.
+        self.meter().spend(records_in(len / 16))?;
+        self.engine.patch(key, patches)?;
+        let record = self.engine.get(key)?.ok_or_else(|| damaged("patched record"))?;
+        let hash = self.long_hashes.hash(key, &Changed { from, to, bytes }, &record);
+        self.digest.put_hashed(key, hash);
         Ok(())
     }
 }

@@ -39,12 +39,6 @@ pub(crate) fn read(on: &Reading<'_>, id: Id, args: Args<'_>) -> Option<Outcome> 
     })
 }
 
-/// How many bytes a BITFIELD goes through at most: all between the first and the last one that it
-/// writes.
-pub(crate) fn reach(args: Args<'_>) -> u64 {
-    field::reach(args) as u64
-}
-
 /// The offset of a bit.
 fn offset(text: &[u8]) -> Result<u64, Stop> {
     in_range(number::parse(text))

@@ -20,6 +20,9 @@ use crate::stop::{Outcome, Stop};
 use crate::store::Place;
 use sketch::{Registers, Sketch};
 
+/// Going through the registers of a sketch takes as long as reading so many records.
+const MERGE_RECORDS: u64 = 56;
+
 /// Carries out a write; `None` for a command that is not about sketches.
 pub(crate) fn write(on: &mut Applying<'_>, id: Id, args: Args<'_>) -> Option<Outcome> {
     Some(match id {
@@ -78,6 +81,7 @@ fn pfcount(on: &Reading<'_>, args: Args<'_>) -> Outcome {
     let mut all = Registers::default();
     for key in distinct(args) {
         if let Some(record) = on.find_string(key)? {
+            on.budgeted.spend_bytes(MERGE_RECORDS, 0)?;
             all.merge(&sketch(&record)?)?;
         }
     }
@@ -91,6 +95,7 @@ fn pfmerge(on: &mut Applying<'_>, args: Args<'_>) -> Outcome {
         let place = on.place(key);
         if let Some(record) = on.find_string(&place)? {
             let sketch = sketch(&record)?;
+            on.store.meter().spend(MERGE_RECORDS)?;
             is_dense |= sketch.is_dense();
             all.merge(&sketch)?;
         }

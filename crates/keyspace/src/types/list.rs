@@ -72,17 +72,6 @@ impl End {
     }
 }
 
-/// How many of `count` elements LTRIM removes one by one; 0 if it removes the whole list.
-pub(crate) fn trimmed(count: u64, args: Args<'_>) -> u64 {
-    match (number::parse(args.at(2)), number::parse(args.at(3))) {
-        (Some(start), Some(stop)) => match range_of(start, stop, count) {
-            (_, 0) => 0,
-            (_, kept) => count - kept,
-        },
-        _ => 0,
-    }
-}
-
 /// Parses a number whose sign tells the end at which a search begins.
 fn negatable(text: &[u8]) -> Result<i64, Stop> {
     let (number, least, most) = (number::parse_or_error(text)?, -i64::MAX, i64::MAX);

@@ -32,7 +32,7 @@ const TRIES_MAX: usize = 64;
 /// The cost of choosing one element, measured in elements that are passed.
 const DRAW_COST: u64 = 128;
 /// The most elements that may be requested if they may be repeated, because the reply has them all.
-const REPEATED_MAX: u64 = 1 << 20;
+pub(crate) const REPEATED_MAX: u64 = 1 << 20;
 
 /// One element; `None` when there are none.
 pub(crate) fn one(

@@ -71,21 +71,14 @@ pub(crate) fn read(on: &Reading<'_>, id: Id, args: Args<'_>) -> Option<Outcome> 
     })
 }
 
-/// How many members a write takes from a range of the set with this record, or copies of it: see
-/// [`crate::reach`].
-pub(crate) fn reach(reader: &dyn Reader, record: &Record<'_>, id: Id, args: Args<'_>) -> u64 {
+/// About how many members ZRANGESTORE copies of the set with this record.
+pub(crate) fn reach(reader: &dyn Reader, record: &Record<'_>, args: Args<'_>) -> u64 {
     let reach = || {
         if record.kind() != Kind::Zset {
             return Ok(0);
         }
         let set = Dictionary::of(reader, record)?;
-        let slice = match id {
-            Id::Zremrangebyrank => change::range(By::Rank, args)?.slice(&set, Direction::Up)?,
-            Id::Zremrangebyscore => change::range(By::Score, args)?.slice(&set, Direction::Up)?,
-            Id::Zremrangebylex => change::range(By::Name, args)?.slice(&set, Direction::Up)?,
-            _ => change::source(args)?.slice(&set)?,
-        };
-        Ok::<_, Stop>(slice.reach(&set)?)
+        Ok::<_, Stop>(change::source(args)?.slice(&set)?.reach(&set)?)
     };
     // What is wrong with it is answered when it is applied.
     reach().unwrap_or_default()

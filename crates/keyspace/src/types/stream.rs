@@ -73,7 +73,7 @@ pub(crate) fn read(on: &Reading<'_>, id: Id, args: Args<'_>) -> Option<Outcome> 
 
 pub(crate) use content::{content, restore};
 pub(crate) use editing::Editing;
-pub(crate) use reach::{is_short, reach};
+pub(crate) use reach::entries_asked;
 pub(crate) use view::View;
 
 #[cfg(test)]

@@ -40,6 +40,7 @@ impl Driver {
 
     fn turn(&mut self, cx: &mut Context<'_>, tick: &mut Sleep) -> Result<(), Stop> {
         let until = self.local.now() + TURN_TIME_MAX;
+        let mut is_cut_short = false;
         loop {
             let mut busy = false;
             while tick.as_mut().poll(cx).is_ready() {
@@ -65,14 +66,22 @@ impl Driver {
             if !busy {
                 break;
             }
-            if self.local.now() > until {
-                self.local.env.tasks.wake_later(cx.waker());
+            if self.is_over(until) {
+                is_cut_short = true;
                 break;
             }
+        }
+        if self.replica.end_turn() || is_cut_short {
+            self.local.env.tasks.wake_later(cx.waker());
         }
         self.channels.tend_channels(&self.local, &self.replica, &self.membership.formats, cx);
         self.replica.free_memory();
         Ok(())
+    }
+
+    /// True when the turn has used up its time or its work.
+    fn is_over(&self, until: Mono) -> bool {
+        self.local.now() > until || self.replica.is_turn_spent()
     }
 
     /// One tick has passed.
@@ -111,7 +120,7 @@ impl Driver {
         while self.replica.advance()? {
             any = true;
             self.handle_effects()?;
-            if self.local.now() > until {
+            if self.is_over(until) {
                 break;
             }
         }

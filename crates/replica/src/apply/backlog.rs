@@ -194,7 +194,6 @@ impl Replica {
         if has_elements
             && let Body::Normal(bytes) = next.entry.body.clone()
             && rehearsal::is_needed(self.machine.keyspace(), &bytes)
-            && !self.walks_far(&bytes)
         {
             let frozen = self.machine.keyspace().rehearsal();
             self.read_elsewhere(move || {
@@ -249,7 +248,8 @@ impl Replica {
         }
         let (mut any, mut bytes) = (false, 0);
         while !self.storage.backlog.entries.is_empty()
-            && (bytes < STEP_BYTES || self.storage.backlog.bytes > BACKLOG_BYTES_FORCED)
+            && ((bytes < STEP_BYTES && !self.is_turn_spent())
+                || self.storage.backlog.bytes > BACKLOG_BYTES_FORCED)
             && !self.long_entries.is_busy()
             && !self.effects.are_pausing()
         {

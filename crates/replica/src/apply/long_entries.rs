@@ -3,23 +3,30 @@
 //! to a lane with the entry. Meanwhile reads use a twin: the frozen state from before the entry.
 //! Later entries wait.
 //!
+//! An entry is long if it has very many arguments, or if it exceeds its budget on the loop. Then
+//! what it has done there is rolled back (`docs/decisions/0031`).
+//!
 //! If the engine has no twin, the loop applies the entry. Later entries wait in a queue here
 //! (memory engine) or in the [backlog](crate::apply::backlog) (disk engine).
 
 pub(crate) mod state;
 
+use quorate_consensus::planted::{self, Planted};
 use quorate_consensus::{Body, Committed};
 
 use crate::apply::backlog::{BACKLOG_BYTES_MAX, STEP_BYTES, bytes_of};
-use crate::apply::long_entries::state::Returned;
+use crate::apply::long_entries::state::{KeptAnswers, Returned};
+use crate::apply::stop_for_entry;
 use crate::jobs::Job;
 use crate::replica::{Replica, Stop};
-use crate::write::entry;
+use crate::write::batch::Proposed;
+use crate::write::entry::{self, Effort};
+use crate::write::placed::Interposed;
 
 impl Replica {
     /// Applies a committed entry after those that wait.
     pub(crate) fn apply_in_order(&mut self, entry: Committed) -> Result<(), Stop> {
-        if self.long_entries.is_busy() || !self.long_entries.queue.is_empty() {
+        if self.long_entries.unapplied().next().is_some() || self.is_turn_spent() {
             self.long_entries.queued_bytes += bytes_of(&entry);
             self.long_entries.queue.push_back(entry);
             self.judge_queue();
@@ -28,12 +35,12 @@ impl Replica {
         self.apply_next(entry)
     }
 
-    /// True after a start while much of the log waits for a long entry. Raft must stand still then,
+    /// True after a start while much of the log waits to be applied. Raft must stand still then,
     /// or it would read the whole log into memory. New entries need no such pause, which could cost
     /// a leader its lead: a crowded member refuses them.
     pub(super) fn is_replay_ahead(&self) -> bool {
         let (queue, backlog) = (&self.long_entries, &self.storage.backlog);
-        queue.is_busy()
+        queue.unapplied().next().is_some()
             && queue.queued_bytes + backlog.bytes > BACKLOG_BYTES_MAX
             && (queue.queue.back().or(backlog.unapplied().next_back()))
                 .is_some_and(|last| last.index < self.found_state.0.commit)
@@ -41,33 +48,47 @@ impl Replica {
 
     /// Applies the entry whose turn it is, here or on the lane.
     pub(super) fn apply_next(&mut self, entry: Committed) -> Result<(), Stop> {
-        match &entry.body {
-            Body::Normal(bytes) if entry::is_long(bytes) || self.walks_far(bytes) => {
-                self.apply_on_lane(entry)
-            }
-            Body::Normal(_) | Body::Empty | Body::Change { .. } => self.apply(&entry),
+        let placed = self.placed_in(&entry);
+        let Body::Normal(bytes) = &entry.body else { return self.apply(&entry, &placed) };
+        let effort =
+            placed.iter().map(|(_, reads)| reads.effort).fold(entry::effort(bytes), Ord::max);
+        if entry::is_long(bytes) {
+            return self.apply_on_lane(entry, placed);
         }
+        if effort == Effort::Short || planted::is(Planted::NoBudget) {
+            return self.apply(&entry, &placed);
+        }
+        // No client may hear of an entry that is rolled back: its answers would come twice.
+        let mut answers = std::mem::take(&mut self.long_entries.answers);
+        let mut note = |owner, told| answers.push((owner, told));
+        let tried = self.machine.try_parts((&entry, bytes), &placed, &mut note);
+        let Some(open) = tried.map_err(|error| stop_for_entry(&entry, &error))? else {
+            return self.apply_on_lane(entry, placed);
+        };
+        self.apply_by(&entry, |machine, out| {
+            answers.drain(..).for_each(|(owner, told)| out(owner, told));
+            machine.finish(&entry, open)
+        })?;
+        self.long_entries.answers = answers;
+        Ok(())
     }
 
-    /// True for an entry whose commands go through many elements.
-    pub(super) fn walks_far(&self, bytes: &[u8]) -> bool {
-        let mut elements = 0;
-        entry::walking(bytes, |db, spec, args| {
-            elements += self.machine.keyspace().reach(db, spec, args);
-        });
-        elements > entry::LONG_ARGS as u64
-    }
-
-    fn apply_on_lane(&mut self, entry: Committed) -> Result<(), Stop> {
-        let Some(twin) = self.machine.twin() else { return self.apply(&entry) };
+    fn apply_on_lane(&mut self, entry: Committed, placed: Vec<Interposed>) -> Result<(), Stop> {
+        let Some(twin) = self.machine.twin() else { return self.apply(&entry, &placed) };
+        tracing::debug!(index = entry.index.0, "a long entry");
+        self.note_spent();
         let mut machine = std::mem::replace(&mut self.machine, twin);
         self.machine.keyspace_mut().take_listeners(machine.keyspace_mut());
         self.long_entries.under_way = Some(entry.clone());
-        let placed = self.placed_in(&entry);
+        let is_ours = |one: &Proposed| (one.index, one.term) == (entry.index, entry.term);
+        let mut kept = KeptAnswers::new(self.node, self.writes.proposed.iter().any(is_ours));
         self.jobs.run(&*self.lanes.long_entries, move || {
-            let mut answers = Vec::new();
-            let mut note = |owner, told| answers.push((owner, told));
-            let applied = machine.apply(&entry, &placed, &mut note);
+            let applied = machine.apply(&entry, &placed, &mut |owner, told| kept.push(owner, told));
+            if applied.is_ok() {
+                // This was no work of the loop.
+                machine.keyspace_mut().take_spent();
+            }
+            let answers = kept.answers;
             Job::AppliedOnLane(Box::new(Returned { machine, entry, answers, applied }))
         });
         Ok(())
@@ -81,6 +102,7 @@ impl Replica {
             self.lanes.long_entries.submit(Box::new(move || drop(machine)));
             return Ok(());
         }
+        self.note_spent();
         self.apply_by(&entry, |twin, out| {
             machine.keyspace_mut().take_counts(twin.keyspace());
             machine.keyspace_mut().take_listeners(twin.keyspace_mut());
@@ -99,6 +121,7 @@ impl Replica {
     pub(super) fn apply_queued(&mut self) -> Result<bool, Stop> {
         let (mut any, mut bytes) = (false, 0);
         while bytes < STEP_BYTES
+            && !self.is_turn_spent()
             && !self.long_entries.is_busy()
             && !self.effects.are_pausing()
             && let Some(next) = self.long_entries.queue.pop_front()

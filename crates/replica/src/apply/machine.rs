@@ -8,8 +8,9 @@ use quorate_api::command::Flags;
 use quorate_api::{Answer, Reply};
 use quorate_consensus::{Body, Committed, Configuration, Index, NodeId, Term};
 use quorate_engine::{Background, Engine, EngineError};
-use quorate_keyspace::{Keyspace, Moment, Read, wish};
+use quorate_keyspace::{Budget, Keyspace, Moment, Read, wish};
 
+use crate::apply::backlog::bytes_of;
 use crate::apply::carry;
 use crate::apply::error::ApplyError;
 use crate::catalog::Catalog;
@@ -56,6 +57,13 @@ pub struct ClusterState {
     pub format: u64,
 }
 
+/// An entry whose clients' parts are applied.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Unfinished {
+    records_before: u64,
+    housekeep: Option<(usize, usize)>,
+}
+
 /// Receives the answers of an entry, in order.
 pub(crate) type Answers<'a> = &'a mut dyn FnMut(Owner, Told);
 
@@ -77,6 +85,8 @@ pub struct Machine {
     pub(crate) entries: u64,
     /// Their bytes, since this state was loaded.
     pub(crate) entry_bytes: u64,
+    /// The work of the last entry, in records.
+    pub(crate) last_records: u64,
     /// The last round of housekeeping has left something.
     pub(crate) more_to_clean: bool,
 }
@@ -105,6 +115,7 @@ impl Machine {
             writes: 0,
             entries: 0,
             entry_bytes: 0,
+            last_records: 0,
             more_to_clean: false,
         };
 
@@ -128,6 +139,7 @@ impl Machine {
             writes: self.writes,
             entries: self.entries,
             entry_bytes: self.entry_bytes,
+            last_records: self.last_records,
             more_to_clean: self.more_to_clean,
         })
     }
@@ -284,11 +296,12 @@ impl Machine {
         placed: &[Interposed],
         answers: Answers<'_>,
     ) -> Result<(), ApplyError> {
+        let mut open =
+            Unfinished { records_before: self.keyspace.spent().records, housekeep: None };
         match &entry.body {
             Body::Empty => self.begin(entry, 0, 0),
             Body::Normal(bytes) => {
-                self.entry_bytes += bytes.len() as u64;
-                self.apply_parts(entry, bytes, placed, answers)?;
+                open.housekeep = self.apply_parts(entry, bytes, placed, answers)?;
             }
             Body::Change { change, configuration } => {
                 self.begin(entry, 0, 0);
@@ -299,7 +312,41 @@ impl Machine {
                 self.save_configuration()?;
             }
         }
+        self.finish(entry, open)
+    }
+
+    /// Applies the clients' parts of an entry under a budget. `None`: they exceed it or the engine
+    /// has no savepoints, and nothing has changed. Otherwise [`Machine::finish`] must follow.
+    pub(crate) fn try_parts(
+        &mut self,
+        (entry, bytes): (&Committed, &Bytes),
+        placed: &[Interposed],
+        answers: Answers<'_>,
+    ) -> Result<Option<Unfinished>, ApplyError> {
+        if !self.keyspace.set_savepoint() {
+            return Ok(None);
+        }
+        let records_before = self.keyspace.spent().records;
+        match self.apply_parts(entry, bytes, placed, answers) {
+            Err(ApplyError::Engine(EngineError::Cold)) => {
+                self.keyspace.roll_back();
+                Ok(None)
+            }
+            applied => {
+                self.keyspace.release_savepoint();
+                Ok(Some(Unfinished { records_before, housekeep: applied? }))
+            }
+        }
+    }
+
+    /// Does the housekeeping of an entry, which limits its work itself, and ends the entry.
+    pub(crate) fn finish(&mut self, entry: &Committed, open: Unfinished) -> Result<(), ApplyError> {
+        if let Some((expire_max, clear_max)) = open.housekeep {
+            self.more_to_clean = self.keyspace.housekeep(expire_max, clear_max)?.more;
+        }
         self.keyspace.finish()?;
+        self.last_records = self.keyspace.spent().records - open.records_before;
+        self.entry_bytes += bytes_of(entry) as u64;
         self.entries += 1;
         self.applied_term = entry.term;
         if entry.index.0.is_multiple_of(CHECKPOINT_ENTRIES) {
@@ -315,13 +362,14 @@ impl Machine {
         self.keyspace.begin(Moment { index: entry.index.0, stamp_ms, seed });
     }
 
+    /// Returns the bounds of the housekeeping at the entry's end, which is left to the caller.
     fn apply_parts(
         &mut self,
         entry: &Committed,
         bytes: &Bytes,
         placed: &[Interposed],
         answers: Answers<'_>,
-    ) -> Result<(), ApplyError> {
+    ) -> Result<Option<(usize, usize)>, ApplyError> {
         let spans = std::mem::take(&mut self.spans);
         let (stamp_ms, seed, mut parts) = Parts::of_entry(bytes, spans)?;
         self.begin(entry, stamp_ms, seed);
@@ -329,7 +377,7 @@ impl Machine {
         self.look(&mut reads, Owner::Proposer, answers)?;
         let mut owner = Owner::Proposer;
         let mut owned = 0;
-        let mut name = None;
+        let (mut name, mut housekeep) = (None, None);
         loop {
             self.hint(&mut parts);
             let start = parts.position();
@@ -347,7 +395,10 @@ impl Machine {
                     continue;
                 }
                 Part::Housekeep { expire_max, clear_max } => {
-                    self.more_to_clean = self.keyspace.housekeep(expire_max, clear_max)?.more;
+                    if parts.position() < bytes.len() {
+                        return Err(parts.wrong("a part after housekeeping").into());
+                    }
+                    housekeep = Some((expire_max, clear_max));
                     continue;
                 }
                 Part::Attempt { ticket, command } => {
@@ -367,19 +418,8 @@ impl Machine {
                     answers(owner, Told::Answer(Err(rights_changed())));
                 }
                 Part::Command(_) | Part::Transaction { .. } | Part::Tried { .. } => {
-                    // A stored reply is final.
-                    let is_named = name.is_some();
-                    let apply = |keyspace: &mut Keyspace| carry::apply(keyspace, &parts, &part);
-                    let reply = carry::once(&mut self.keyspace, name.take(), apply)?;
-                    let told = if !is_named && waits(&parts, &part, &reply) {
-                        let ticket = self.keyspace.last_revision();
-                        Told::Waits { ticket, part: start..parts.position() }
-                    } else if changes_users(&part) && reply != Reply::Nil {
-                        Told::Everywhere(reply)
-                    } else {
-                        Told::Answer(Ok(reply))
-                    };
-                    answers(owner, told);
+                    let bytes = start..parts.position();
+                    answers(owner, self.apply_part((&parts, &part), name.take(), bytes)?);
                 }
             }
             reads.pass();
@@ -393,7 +433,27 @@ impl Machine {
         }
         self.spans = parts.into_spans();
         self.writes += self.keyspace.position();
-        Ok(())
+        Ok(housekeep)
+    }
+
+    /// Applies a client's part, which has these `bytes` of its entry.
+    #[inline]
+    fn apply_part(
+        &mut self,
+        (parts, part): (&Parts<'_>, &Part),
+        name: Option<carry::Name<'_>>,
+        bytes: std::ops::Range<usize>,
+    ) -> Result<Told, ApplyError> {
+        let apply = |keyspace: &mut Keyspace| carry::apply(keyspace, parts, part);
+        let reply = carry::once(&mut self.keyspace, name, apply)?;
+        // A stored reply is final.
+        Ok(if name.is_none() && waits(parts, part, &reply) {
+            Told::Waits { ticket: self.keyspace.last_revision(), part: bytes }
+        } else if changes_users(part) && reply != Reply::Nil {
+            Told::Everywhere(reply)
+        } else {
+            Told::Answer(Ok(reply))
+        })
     }
 
     /// Answers the reads that are placed at the present position in the entry.
@@ -412,7 +472,7 @@ impl Machine {
                 let args = reads.args(command);
                 self.keyspace.look(command.db, command.spec, args).map(Read::Reply)
             };
-            match outcome_of(&part, look)? {
+            match outcome_of(&part, &Budget::of_an_entry(), look)? {
                 Outcome::Reply(reply) => answers(owner, Told::Answer(Ok(reply))),
                 Outcome::NeedsStamp(_) => unreachable!("an entry has its stamp"),
             }

@@ -160,6 +160,7 @@ impl Replica {
         }
         // Entries that the running flush covers are no reason for another flush.
         let log_bytes = group.log_bytes_since(self.storage.durable.max(self.storage.checkpoint));
+        let log_bytes = log_bytes.max(self.snapshots.replay_bytes());
         let most = self.settings.snapshot_log_bytes;
         let limit = most.min(self.snapshots.room.log_bytes()) / REPLAYED_SHARE;
         let limit = limit.max(most.min(REPLAYED_BYTES_MIN));
@@ -176,7 +177,7 @@ impl Replica {
         let is_time = now >= self.storage.retry_at || room.is_sparing();
         let frees = room.takes_too_much() && is_time && applied > self.storage.checkpoint;
         if full || log_bytes > limit || frees {
-            self.storage.checkpoint = applied;
+            (self.storage.checkpoint, self.snapshots.replay_records) = (applied, 0);
             self.storage.retry_at = now + RETRY;
             self.machine.flush_soon();
             self.start_engine_work();
@@ -385,7 +386,7 @@ pub(crate) fn read_frozen(
         let read = |command: &crate::write::entry::Command| {
             frozen.read(budget, now_ms, command.db, command.spec, parts.args(command))
         };
-        let outcome = match outcome_of(&part, read) {
+        let outcome = match outcome_of(&part, budget, read) {
             Err(EngineError::Cold) => None,
             outcome => Some(outcome?),
         };

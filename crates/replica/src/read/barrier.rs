@@ -6,7 +6,6 @@ use quorate_consensus::peers::LinkKind;
 use quorate_consensus::planted::{self, Planted};
 use quorate_consensus::{Configuration, GroupRole, Index, NodeId};
 use quorate_engine::EngineError;
-use quorate_keyspace::Budget;
 
 use crate::apply::storage::stop_for_engine;
 use crate::frames::Frame;
@@ -252,7 +251,7 @@ impl Replica {
         let Indexed { now_ms, mut batch, .. } = ready;
         let bytes = std::mem::take(&mut batch.parts);
         let mut parts = Parts::bare(&bytes, std::mem::take(&mut self.reads.spans));
-        let budget = Budget::of_a_turn();
+        let budget = self.read_budget();
         let (mut cold, mut cold_scripts) = (None::<ReadBatch>, None::<ReadBatch>);
         let mut scripts_since = None;
         for waiter in batch.waiters.drain(..) {
@@ -278,7 +277,7 @@ impl Replica {
                 let since = *scripts_since.get_or_insert_with(|| self.now());
                 self.read_script(now_ms, since, &budget, (&part, &parts))
             } else {
-                outcome_of(&part, |command| {
+                outcome_of(&part, &budget, |command| {
                     keyspace.read(&budget, now_ms, command.db, command.spec, parts.args(command))
                 })
             };

@@ -2,7 +2,7 @@
 
 use quorate_api::Reply;
 use quorate_engine::EngineError;
-use quorate_keyspace::{Frozen, Read, Thawed};
+use quorate_keyspace::{Budget, Frozen, Read, Thawed, reply_too_large};
 
 use crate::session::bytes_of;
 use crate::write::entry::{Command, Part};
@@ -13,9 +13,11 @@ pub(crate) enum Outcome {
     NeedsStamp(u64),
 }
 
-/// Executes `part` with `read`, command by command.
+/// Executes `part` with `read`, command by command. The replies of a transaction share the memory
+/// that `budget` has for one.
 pub(crate) fn outcome_of(
     part: &Part,
+    budget: &Budget,
     read: impl Fn(&Command) -> Result<Read, EngineError>,
 ) -> Result<Outcome, EngineError> {
     match part {
@@ -25,9 +27,16 @@ pub(crate) fn outcome_of(
         }),
         Part::Transaction { commands, .. } => {
             let mut replies = Vec::with_capacity(commands.len());
+            let mut bytes = 0;
             for command in commands {
+                if bytes > budget.reply_bytes() {
+                    return Ok(Outcome::Reply(reply_too_large()));
+                }
                 match read(command)? {
-                    Read::Reply(reply) => replies.push(reply),
+                    Read::Reply(reply) => {
+                        bytes += bytes_of(&reply);
+                        replies.push(reply);
+                    }
                     Read::NeedsStamp(stamp_ms) => return Ok(Outcome::NeedsStamp(stamp_ms)),
                 }
             }

@@ -3,30 +3,28 @@
 
 pub(crate) mod state;
 
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::time::Duration;
 
 use bytes::Bytes;
 use quorate_api::acl::Known;
+use quorate_api::limits::OUTPUT_BYTES_MAX;
 use quorate_api::{Args, CommandId, OwnedArgs, Reply, Spec};
 use quorate_engine::EngineError;
 use quorate_env::{Clock, Mono};
 use quorate_keyspace::{Budget, Frozen, Keyspace, Read};
-use quorate_script::{Halt, Host, Interpreter, LogLevel};
+use quorate_script::{Halt, Host, Interpreter, Limits, LogLevel};
 
 use crate::jobs::Job;
 use crate::read::outcome::{Answered, Outcome, outcome_of};
 use crate::read::reads::ReadBatch;
 use crate::replica::Replica;
 use crate::write::entry::{Command, Part, Parts};
+use crate::write::script_budget::{RECORDS_MAX, ScriptBudget, TIME_MAX};
 use crate::write::scripts::state::limits;
 use crate::write::surroundings::{Called, Surroundings};
 use crate::write::trial;
-
-/// How long one script may block the loop.
-const TIME_MAX: Duration = Duration::from_millis(2);
 
 impl Replica {
     /// Executes a read with scripts on the loop, unless the scripts after `since` have used up the
@@ -38,19 +36,23 @@ impl Replica {
         budget: &Budget,
         (part, parts): (&Part, &Parts<'_>),
     ) -> Result<Outcome, EngineError> {
-        if self.now().since(since) > trial::ENTRY_TIME_MAX {
+        let keyspace = self.machine.keyspace();
+        if keyspace.spent().records > RECORDS_MAX || self.now().since(since) > TIME_MAX {
             return Err(EngineError::Cold);
         }
         let (clock, state) = (&*self.env.clock, At(self.machine.keyspace(), budget, now_ms));
         let reader = Reader {
             lua: RefCell::new(self.scripts.lua.take()),
-            clock: Some(clock),
+            limits: limits(self.settings.max_memory_bytes),
+            on_loop: Some((keyspace, (clock, since))),
             killed: None,
             time_us: clock.wall_us(),
+            seed: Cell::new(self.env.rng.next_u64()),
             format: self.format(),
             user: self.machine.keyspace().users().of_grade(parts.grade()).cloned(),
         };
-        let outcome = outcome_of(part, |command| reader.read(&state, command, parts.args(command)));
+        let outcome =
+            outcome_of(part, budget, |command| reader.read(&state, command, parts.args(command)));
         self.scripts.lua = reader.lua.into_inner();
         outcome
     }
@@ -69,18 +71,23 @@ impl Replica {
             let number = self.await_cold(batch);
             let killed = Arc::clone(self.scripts.reads.killed.entry(number).or_default());
             let (frozen, time_us) = (self.machine.keyspace().freeze(), self.env.clock.wall_us());
-            let format = self.format();
+            let (format, limits) = (self.format(), limits(self.settings.max_memory_bytes));
+            let seed = self.env.rng.next_u64();
+            let memory_bytes = self.spare_memory_bytes().min(OUTPUT_BYTES_MAX as u64);
             let user = self.machine.keyspace().users().of_grade(cut.grade()).cloned();
             self.jobs.run(&*self.lanes.script_reads, move || {
                 let reader = Reader {
                     lua: RefCell::default(),
-                    clock: None,
+                    limits,
+                    on_loop: None,
                     killed: Some(&killed),
                     time_us,
+                    seed: Cell::new(seed),
                     format,
                     user,
                 };
-                let outcome = read_frozen(&frozen, now_ms, &bytes, &reader);
+                let budget = Budget::of_memory(memory_bytes);
+                let outcome = read_frozen(&At(&frozen, &budget, now_ms), &bytes, &reader);
                 let end = |outcome| Answered::one(outcome, bytes.len(), frozen.end());
                 let answered = outcome.map(end).map(Box::new);
                 Job::ColdRead { number, now_ms, answered }
@@ -91,17 +98,14 @@ impl Replica {
 
 /// The outcome of the one read in `bytes`.
 fn read_frozen(
-    frozen: &Frozen,
-    now_ms: u64,
+    state: &At<'_, Frozen>,
     bytes: &[u8],
     reader: &Reader<'_>,
 ) -> Result<Outcome, EngineError> {
     let mut parts = Parts::bare(bytes, Vec::new());
     let part = parts.next().ok().flatten();
     let part = part.ok_or_else(|| EngineError::Io(std::io::Error::other("a read of ours")))?;
-    let (budget, parts) = (Budget::of_an_entry(), &parts);
-    let state = At(frozen, &budget, now_ms);
-    outcome_of(&part, |command| reader.read(&state, command, parts.args(command)))
+    outcome_of(&part, state.1, |command| reader.read(state, command, parts.args(command)))
 }
 
 /// A state that scripts read.
@@ -139,10 +143,14 @@ impl State for At<'_, Frozen> {
 struct Reader<'a> {
     /// Made for the first one.
     lua: RefCell<Option<Interpreter>>,
-    /// On the loop's thread: scripts that take long are stopped there.
-    clock: Option<&'a dyn Clock>,
+    limits: Limits,
+    /// On the loop's thread: the state that counts the work, the clock, and when the first script
+    /// began. Scripts that take long are stopped there.
+    on_loop: Option<(&'a Keyspace, (&'a dyn Clock, Mono))>,
     killed: Option<&'a AtomicBool>,
     time_us: u64,
+    /// For the random numbers of the next script.
+    seed: Cell<u64>,
     format: u64,
     user: Option<Arc<Known>>,
 }
@@ -180,10 +188,13 @@ impl Reader<'_> {
         if let Err(refusal) = around.heed(&body) {
             return Ok(Read::Reply(refusal));
         }
-        let since = self.clock.map(|clock| (clock, clock.now()));
-        let caller = Caller { state, around, since, killed: self.killed, why: None };
+        let budget =
+            self.on_loop.map(|(keyspace, since)| (keyspace, ScriptBudget::new(keyspace, since)));
+        let seed = self.seed.replace(self.seed.get().wrapping_add(1));
+        let caller = Caller { state, around, budget, killed: self.killed, seed, why: None };
         let mut lua = self.lua.borrow_mut();
-        let lua = lua.get_or_insert_with(|| Interpreter::new(limits()));
+        let lua = lua.get_or_insert_with(|| Interpreter::new(self.limits));
+        lua.set_limits(self.limits);
         let (ran, caller) = lua.session(|session| session.run(&body, keys, rest, caller));
         match (ran, caller.why) {
             (Ok(reply), _) => Ok(Read::Reply(reply)),
@@ -198,14 +209,24 @@ impl Reader<'_> {
 struct Caller<'a, S> {
     state: &'a S,
     around: Surroundings,
-    since: Option<(&'a dyn Clock, Mono)>,
+    budget: Option<(&'a Keyspace, ScriptBudget<'a>)>,
     killed: Option<&'a AtomicBool>,
+    seed: u64,
     /// The outcome of the read, if it is not the script's reply.
     why: Option<Result<Read, EngineError>>,
 }
 
+impl<S> Caller<'_, S> {
+    fn unless_killed(&self) -> Result<(), Halt> {
+        let is_killed = self.killed.is_some_and(|killed| killed.load(Ordering::Relaxed));
+        if is_killed { Err(Halt::Killed) } else { Ok(()) }
+    }
+}
+
 impl<S: State> Host for Caller<'_, S> {
     fn call(&mut self, words: &[Bytes]) -> Result<Reply, Halt> {
+        self.unless_killed()?;
+        self.budget.as_ref().map_or(Ok(()), |(keyspace, budget)| budget.call(keyspace))?;
         let spec = match self.around.call(words) {
             Called::Answered(reply) => return Ok(reply),
             Called::Command(spec) => spec,
@@ -226,11 +247,12 @@ impl<S: State> Host for Caller<'_, S> {
     }
 
     fn go_on(&mut self) -> Result<(), Halt> {
-        if self.killed.is_some_and(|killed| killed.load(Ordering::Relaxed)) {
-            return Err(Halt::Killed);
-        }
-        let late = |(clock, since): (&dyn Clock, Mono)| clock.now().since(since) > TIME_MAX;
-        if self.since.is_some_and(late) { Err(Halt::TooLong) } else { Ok(()) }
+        self.unless_killed()?;
+        self.budget.as_mut().map_or(Ok(()), |(keyspace, budget)| budget.question(keyspace))
+    }
+
+    fn seed(&self) -> u64 {
+        self.seed
     }
 
     fn log(&mut self, level: LogLevel, message: &[u8]) {

@@ -258,7 +258,7 @@ impl World {
         }
         busy |= self.replica.tend_tickets();
         busy |= self.replica.serve_reads().unwrap();
-        busy | self.replica.release_held()
+        busy | self.replica.release_held() | self.replica.end_turn()
     }
 
     fn heed(&mut self) {

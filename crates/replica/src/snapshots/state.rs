@@ -51,13 +51,17 @@ pub(crate) struct Snapshots {
     /// To a sender.
     pub(super) answer: Option<Answer>,
     pub(crate) room: Room,
+    /// The work of the entries since the last snapshot or flush that was asked for. A start would do
+    /// it again.
+    pub(crate) replay_records: u64,
 }
 
 /// After a failure (a full disk) the next attempt waits.
 pub(super) const RETRY: Duration = Duration::from_secs(5);
 
 impl Snapshots {
-    pub(crate) fn new(store: SnapshotStore, room: Room) -> Self {
+    /// The newest file in `store` has so many `bytes`.
+    pub(crate) fn new(store: SnapshotStore, room: Room, bytes: u64) -> Self {
         Self {
             receiver: Arc::default(),
             piece_at: None,
@@ -72,14 +76,22 @@ impl Snapshots {
             refused: Vec::new(),
             next_transfer: 0,
             restored: None,
-            bytes: 0,
+            bytes,
             made: 0,
             installed: 0,
             arriving: None,
             no_room_at: None,
             answer: None,
             room,
+            replay_records: 0,
         }
+    }
+
+    /// The size of a log of ordinary writes whose replay takes as long as that of ours. A few bytes
+    /// of log can stand for seconds of work.
+    pub(crate) fn replay_bytes(&self) -> u64 {
+        const BYTES_PER_RECORD: u64 = 8;
+        self.replay_records * BYTES_PER_RECORD
     }
 
     /// True when this node recently had no room for the leader's snapshot. The leader keeps

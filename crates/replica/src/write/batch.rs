@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use quorate_api::Message;
+use quorate_api::command::Flags;
 use quorate_api::limits::{
     COMMAND_BYTES_MAX, ENTRY_BYTES_MAX, ENTRY_BYTES_TARGET, ENTRY_COMMANDS_MAX, PENDING_BYTES_MAX,
     TRANSACTION_COMMANDS_MAX,
@@ -17,7 +18,8 @@ use quorate_keyspace::Keyspace;
 use crate::apply::machine::Owner;
 use crate::session::{Scale, Waiter};
 use crate::tickets::queue::{ATTEMPTS_MAX, Attempts};
-use crate::write::entry::{self, Work};
+use crate::write::entry::{self, Command, Effort, Part, Parts, Work};
+use crate::write::free_space::Bounds;
 use crate::write::growth::estimate::growth_in;
 use crate::write::placed::{Interposed, Placed, Warmed, each_command};
 
@@ -229,12 +231,14 @@ pub(crate) struct Proposed {
     pub(crate) answers: usize,
     /// The messages that its scripts publish when it is applied.
     pub(crate) messages: Vec<Message>,
+    pub(crate) bounds: Bounds,
     pub(crate) since: Mono,
 }
 
 /// A batch that was sent to the leader of `term`.
 #[derive(Debug)]
 pub(crate) struct Sent {
+    pub(crate) leader: NodeId,
     pub(crate) term: Term,
     pub(crate) batch: Batch,
     pub(crate) since: Mono,
@@ -272,6 +276,8 @@ pub(crate) struct Writes {
     inbound_bytes: usize,
     /// The last entry had no room for what members have forwarded: the next one has.
     is_their_turn: bool,
+    /// The next entry waits for a trial, because it may not fit into the free space.
+    pub(crate) needs_trial: bool,
     next_forward: u64,
     next_place: u64,
     pending_bytes: usize,
@@ -291,6 +297,7 @@ pub(crate) struct Sealed {
     pub(crate) answers: usize,
     /// The messages that its scripts publish when it is applied.
     pub(crate) messages: Vec<Message>,
+    pub(crate) bounds: Bounds,
     /// Its attempts for blocked clients.
     pub(crate) attempts: Attempts,
 }
@@ -346,6 +353,19 @@ impl Batch {
             || self.parts.len() + placed_bytes >= ENTRY_BYTES_TARGET
             || self.cold_keys >= COLD_KEYS_MAX
             || self.work.scripts >= SCRIPTS_MAX
+            || self.work.is_enough()
+            || self.placed.as_ref().is_some_and(|placed| placed.is_enough())
+    }
+
+    /// True when it has a script, a copy or a very large command: what is most likely to have ended
+    /// a leader that has not answered it.
+    pub(crate) fn may_harm(&self) -> bool {
+        let mut parts = Parts::bare(&self.parts, Vec::new());
+        let is_unbounded = |part: Part| {
+            let is_wide = |one: &Command| one.spec.flags.has(Flags::TRIED | Flags::COPIES);
+            part.commands().iter().any(is_wide) || Work::of(&part, 0).effort == Effort::Long
+        };
+        std::iter::from_fn(|| parts.next().ok()?).any(is_unbounded)
     }
 
     /// Counts the cold keys of a read, and returns whether any must be fetched.
@@ -365,10 +385,16 @@ impl Batch {
     }
 }
 
+/// The most bytes of writes that wait on a node, of its own clients and of other members each.
+fn pending_bytes_max(max_memory_bytes: u64) -> usize {
+    let share = usize::try_from(max_memory_bytes / 2).unwrap_or(usize::MAX);
+    share.clamp(2 * COMMAND_BYTES_MAX, PENDING_BYTES_MAX)
+}
+
 impl Writes {
-    /// True when no more may be taken in.
-    pub(crate) fn is_full(&self) -> bool {
-        self.pending_bytes + self.held.bytes() > PENDING_BYTES_MAX
+    /// True when no more may be taken in, by a node that has `max_memory_bytes` for its data.
+    pub(crate) fn is_full(&self, max_memory_bytes: u64) -> bool {
+        self.pending_bytes + self.held.bytes() > pending_bytes_max(max_memory_bytes)
     }
 
     pub(crate) fn has_open(&self) -> bool {
@@ -385,11 +411,28 @@ impl Writes {
         own + self.inbound.iter().map(|one| one.answers).sum::<usize>()
     }
 
+    /// The batches of the next entry: their parts, and their work.
+    fn next_batches(&self) -> impl Iterator<Item = (&[u8], Work)> {
+        let (takes_own, count) = self.choose_next();
+        let own = self.open.front().filter(|_| takes_own).map(|batch| (&*batch.parts, batch.work));
+        own.into_iter().chain(self.inbound.iter().take(count).map(|one| (&*one.parts, one.work)))
+    }
+
+    /// The parts of the next entry, batch by batch.
+    pub(crate) fn next_parts(&self) -> impl Iterator<Item = &[u8]> {
+        self.next_batches().map(|(parts, _)| parts)
+    }
+
     /// How large the next entry will be.
     pub(crate) fn next_bytes(&self) -> usize {
-        let (takes_own, count) = self.choose_next();
-        let own = self.open.front().filter(|_| takes_own).map_or(0, |batch| batch.parts.len());
-        own + self.inbound.iter().take(count).map(|one| one.parts.len()).sum::<usize>()
+        self.next_parts().map(<[u8]>::len).sum()
+    }
+
+    /// The work of the next entry.
+    pub(crate) fn next_work(&self) -> Work {
+        let mut all = Work::default();
+        self.next_batches().for_each(|(_, work)| all.add(work));
+        all
     }
 
     /// Chooses for the next entry: whether it takes this node's oldest batch, and how many
@@ -403,11 +446,11 @@ impl Writes {
             return (true, 0);
         }
         // The rest goes into the next entry.
-        let mut room = INBOUND_BYTES_MAX;
+        let mut work = Work::default();
         let fits = |(nth, one): &(usize, &Forwarded)| {
-            let fits = *nth == 0 || one.parts.len() < room;
-            room = room.saturating_sub(one.parts.len());
-            fits
+            let has_room = work.bytes + one.parts.len() < INBOUND_BYTES_MAX && !work.is_enough();
+            work.add(Work { bytes: one.parts.len(), ..one.work });
+            *nth == 0 || has_room
         };
         (takes_own, self.inbound.iter().enumerate().take_while(fits).count())
     }
@@ -606,8 +649,8 @@ impl Writes {
     }
 
     /// True when no more may be taken in from members.
-    pub(crate) fn inbound_is_full(&self) -> bool {
-        self.inbound_bytes > PENDING_BYTES_MAX
+    pub(crate) fn inbound_is_full(&self, max_memory_bytes: u64) -> bool {
+        self.inbound_bytes > pending_bytes_max(max_memory_bytes)
     }
 
     /// Everything members have sent that is not proposed.
@@ -690,6 +733,7 @@ impl Writes {
             forwarded: inbound.into_iter().map(|one| (one.from, one.number)).collect(),
             answers,
             messages: Vec::new(),
+            bounds: Bounds::default(),
             attempts: Attempts::default(),
         }
     }

@@ -33,7 +33,7 @@ use quorate_keyspace::{Upcoming, reply_codec};
 mod effort;
 
 use effort::FORMAT_LONG;
-pub(crate) use effort::{Effort, LONG_ARGS, Work, effort, is_long, mark, walking};
+pub(crate) use effort::{Effort, LONG_ARGS, Work, effort, is_long, mark};
 
 /// The format of entries.
 const FORMAT: u8 = 1;
@@ -217,11 +217,6 @@ impl Command {
     /// True for one that runs a script.
     pub(crate) fn is_script(&self) -> bool {
         self.spec.flags.has(Flags::TRIED)
-    }
-
-    /// True for one that may take long because of what its keys hold.
-    fn walks(&self) -> bool {
-        effort::walks(self.spec.id, self.spec.flags, self.count)
     }
 
     /// True for a command on keys with a possible number of arguments.
@@ -558,10 +553,10 @@ pub(crate) fn commands_in(bytes: &[u8]) -> usize {
 /// stop every replica. Returns the number of answers, and the work.
 pub(crate) fn check_forwarded(bytes: &[u8]) -> Result<(usize, Work), EntryError> {
     let mut parts = Parts::bare(bytes, Vec::new());
-    let (mut answers, mut work) = (0, Work::default());
+    let (mut answers, mut work) = (0, Work { bytes: bytes.len(), ..Work::default() });
     let mut named = false;
     while let Some(part) = parts.next()? {
-        work.add(Work::of(&part));
+        work.add(Work::of(&part, 0));
         let once = matches!(part, Part::Once { .. });
         if named && once {
             return Err(parts.wrong("a name for a name"));

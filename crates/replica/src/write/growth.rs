@@ -3,7 +3,7 @@
 //!
 //! A deletion needs space before it frees any: an entry in every log, and then a snapshot. So
 //! growth ends early, and the rest is for deletions, expiry and FLUSHALL. The same commands are
-//! refused as with full memory (`Flags::DENYOOM`).
+//! refused as with full memory (`Spec::needs_free_space`).
 
 pub(crate) mod estimate;
 
@@ -21,9 +21,14 @@ impl Replica {
             || self.group.as_ref().is_some_and(quorate_consensus::Group::is_short)
     }
 
+    /// True when this leader or a majority has no space for writes that grow the data.
+    pub(crate) fn is_disk_full(&self) -> bool {
+        self.is_short_of_room() || self.is_majority_without_room()
+    }
+
     /// A leader without space refuses the writes that may grow the data. None of them was proposed.
     pub(crate) fn refuse_growth(&mut self) -> bool {
-        if !self.is_short_of_room() && !self.is_majority_without_room() {
+        if !self.is_disk_full() {
             return false;
         }
         let refused = self.writes.take_growing();

@@ -26,7 +26,7 @@ use quorate_keyspace::leaves_keys_known;
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 use crate::apply::machine::Owner;
-use crate::write::entry::{Command, EntryError, Part, Parts};
+use crate::write::entry::{Command, Effort, EntryError, Part, Parts, Work};
 
 /// The position of a read in its batch.
 #[derive(Clone, Copy, Debug)]
@@ -42,17 +42,27 @@ struct Place {
 pub(crate) struct Placed {
     parts: Vec<u8>,
     places: Vec<Place>,
+    /// How long the longest may take.
+    pub(crate) effort: Effort,
+    args: usize,
 }
 
 impl Placed {
     /// Adds a read after `writes` writes, and after the reads that are there.
     pub(crate) fn push(&mut self, part: &[u8], writes: usize, wants_keys: bool) {
         self.parts.extend_from_slice(part);
+        let work = Work::of_parts(part);
+        (self.effort, self.args) = (self.effort.max(work.effort), self.args + work.args);
         self.places.push(Place { writes, wants_keys });
     }
 
     pub(crate) fn len(&self) -> usize {
         self.places.len()
+    }
+
+    /// True when no more reads should be added: see [`Work::is_enough`].
+    pub(crate) fn is_enough(&self) -> bool {
+        Work { effort: self.effort, args: self.args, ..Work::default() }.is_enough()
     }
 
     pub(crate) fn bytes(&self) -> usize {

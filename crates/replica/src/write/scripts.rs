@@ -1,4 +1,4 @@
-//! Batches with scripts: tried out on the loop, or on a lane if that takes long, and then proposed.
+//! Batches with scripts, or that may not fit into the memory: tried out on the loop, or on a lane if that takes long, and then proposed.
 //!
 //! During a trial on the lane nothing else may enter the log: writes wait, and reads continue. If a
 //! change of members enters it anyway, the trial starts again. If the leader loses its lead, the
@@ -24,9 +24,9 @@ use crate::jobs::Job;
 use crate::replica::{Replica, Stop};
 use crate::tickets::queue::Attempts;
 use crate::write::batch::{Lost, Taken};
+use crate::write::free_space::{self, FreeSpace};
 use crate::write::scripts::state::{Trying, limits};
 use crate::write::trial::{self, Bounds, End, Made};
-use crate::write::writes::FULL;
 
 /// After this time the others hear that a script keeps them waiting (Redis:
 /// `busy-reply-threshold`).
@@ -35,21 +35,29 @@ const BUSY_AFTER: Duration = Duration::from_secs(5);
 const TELLING_EVERY: Duration = Duration::from_secs(1);
 
 impl Replica {
-    /// Makes an entry of the sealed `bytes` of what was taken, and proposes it. True: something was
+    /// Makes an entry of the sealed `bytes` of what was taken, and proposes it. If its parts without
+    /// scripts are `known` to fit, those after the last script are not tried. True: something was
     /// done.
-    pub(crate) fn try_scripts(&mut self, taken: Taken, bytes: Vec<u8>) -> bool {
-        let (bytes, full) = (Bytes::from(bytes), self.why_full());
+    pub(crate) fn try_entry(
+        &mut self,
+        taken: Taken,
+        bytes: Vec<u8>,
+        (space, known): (FreeSpace, Option<free_space::Bounds>),
+    ) -> bool {
+        let (bytes, limits) = (Bytes::from(bytes), limits(self.settings.max_memory_bytes));
         let Self { env, scripts, machine, listeners, .. } = self;
         let time_us = env.clock.wall_us().max(scripts.time_us.get());
         scripts.time_us.set(time_us);
         let format = machine.catalog().format();
-        let lua = scripts.lua.get_or_insert_with(|| Interpreter::new(limits()));
+        let lua = scripts.lua.get_or_insert_with(|| Interpreter::new(limits));
+        lua.set_limits(limits);
         let bounds = Bounds {
             loop_since: Some((&*env.clock, env.clock.now())),
             killed: &AtomicBool::new(false),
             is_given_up: &AtomicBool::new(false),
             time_us: &scripts.time_us,
-            full,
+            space,
+            known,
             format,
             listeners: &|topic| listeners.count(topic),
         };
@@ -57,7 +65,7 @@ impl Replica {
         let made = trial::make_entry(machine.keyspace_mut(), lua, bytes.clone(), count, &bounds);
         match made {
             Ok(made) => return self.propose_tried(taken, made),
-            Err(End::Elsewhere) => self.try_elsewhere(taken, bytes, full),
+            Err(End::Elsewhere) => self.try_elsewhere(taken, bytes, (space, known)),
             Err(End::Failed(reason)) => {
                 self.writes.give_back(taken);
                 self.scripts.failed = Some(reason);
@@ -82,17 +90,13 @@ impl Replica {
         accepted
     }
 
-    /// Why a script may not grow the data.
-    fn why_full(&self) -> Option<&'static str> {
-        if self.is_short_of_room() {
-            return Some(FULL);
-        }
-        let is_over = self.over_memory && self.is_over_memory();
-        is_over.then_some("command not allowed when used memory > 'maxmemory'.")
-    }
-
     /// Starts the trial again on the lane.
-    fn try_elsewhere(&mut self, taken: Taken, bytes: Bytes, full: Option<&'static str>) {
+    fn try_elsewhere(
+        &mut self,
+        taken: Taken,
+        bytes: Bytes,
+        (space, known): (FreeSpace, Option<free_space::Bounds>),
+    ) {
         let Some(group) = &self.group else { return self.writes.give_back(taken) };
         let (last, since, count) = (group.last(), self.now(), taken.scripts());
         let (killed, is_given_up) = (Arc::<AtomicBool>::default(), Arc::<AtomicBool>::default());
@@ -103,19 +107,20 @@ impl Replica {
         let time_us = self.scripts.time_us.get() + 1;
         // Each of them has a time of its own.
         self.scripts.time_us.set(time_us + count as u64);
-        let listeners = self.listeners.frozen();
+        let (listeners, limits) = (self.listeners.frozen(), limits(self.settings.max_memory_bytes));
         self.jobs.run(&*self.lanes.scripts, move || {
             let bounds = Bounds {
                 loop_since: None,
                 killed: &asked,
                 is_given_up: &dropped,
                 time_us: &Cell::new(time_us),
-                full,
+                space,
+                known,
                 format,
                 listeners: &*listeners,
             };
             let (made, thawed) = rehearsal.try_out(|keyspace| {
-                let mut lua = Interpreter::new(limits());
+                let mut lua = Interpreter::new(limits);
                 trial::make_entry(keyspace, &mut lua, bytes, count, &bounds)
             });
             Job::Tried { number, made, thawed }

@@ -36,7 +36,7 @@ impl Replica {
     #[inline]
     pub(crate) fn may_be_staged(&mut self, call: &Call<'_>) -> bool {
         let Call { db, spec, args, .. } = *call;
-        spec.flags.has(Flags::WALKS)
+        spec.flags.has(Flags::COPIES)
             && call.idempotency.is_none()
             && (self.stores_much(db, spec, args) || self.fetch_sources(db, spec, args).is_some())
     }
@@ -47,7 +47,7 @@ impl Replica {
 
     #[inline]
     fn stores_much(&self, db: u8, spec: &'static Spec, args: Args<'_>) -> bool {
-        spec.flags.has(Flags::WALKS)
+        spec.flags.has(Flags::COPIES)
             && self.machine.keyspace().staged_reach(db, spec, args) > entry::LONG_ARGS as u64
     }
 
@@ -263,12 +263,18 @@ impl Replica {
         build.cancelled.store(true, Ordering::Relaxed);
         self.free(Box::new(build.step));
         if let Some(object) = build.object {
-            let (id, session) = (CommandId::StageDrop, Pipeline::default());
+            let id = CommandId::StageDrop;
             let args = OwnedArgs::new([command::spec(id).name, &object.to_string()]);
-            let grade = self.mark(&session).grade;
-            self.push_write(write_in(&session), (grade, 0), id, args.as_args());
+            self.push_own_write(id, args.as_args());
         }
         build.request
+    }
+
+    /// Queues a write of the node itself, for whose answer nobody waits.
+    pub(crate) fn push_own_write(&mut self, id: CommandId, args: Args<'_>) {
+        let session = Pipeline::default();
+        let grade = self.mark(&session).grade;
+        self.push_write(write_in(&session), (grade, 0), id, args);
     }
 
     /// By the clock: ends a plan that is of no use any more, and the wait of commands behind it.

@@ -17,7 +17,8 @@ pub(crate) struct Surroundings {
     /// The time at which it began: it stands still for the script, as in Redis.
     pub(crate) time_us: u64,
     pub(crate) may_write: bool,
-    /// Why writes that may grow the data are refused.
+    /// Why writes that may grow the data are refused. That ends with the script's first write, as
+    /// in Redis: it must not be stopped between taking a job and putting it elsewhere.
     pub(crate) full: Option<&'static str>,
     /// The cluster's format.
     pub(crate) format: u64,
@@ -76,7 +77,11 @@ impl Surroundings {
     pub(crate) fn call(&mut self, words: &[Bytes]) -> Called {
         match self.find(words) {
             Err(refusal) => Called::Answered(refusal),
-            Ok(spec) if spec.is_read() || spec.is_write() => Called::Command(spec),
+            Ok(spec) if spec.is_read() => Called::Command(spec),
+            Ok(spec) if spec.is_write() => {
+                self.full = None;
+                Called::Command(spec)
+            }
             Ok(spec) if publishes(spec) => Called::Message(message(spec, words)),
             Ok(spec) => Called::Answered(self.answer(spec, words)),
         }
@@ -113,7 +118,7 @@ impl Surroundings {
         if (spec.is_write() || publishes(spec)) && !self.may_write {
             return Err(Reply::err("Write commands are not allowed from read-only scripts."));
         }
-        if let Some(why) = self.full.filter(|_| spec.flags.has(Flags::DENYOOM)) {
+        if let Some(why) = self.full.filter(|_| spec.needs_free_space()) {
             return Err(Reply::error(ErrorCode::Oom, why));
         }
         let bytes: usize = words.iter().map(Bytes::len).sum();

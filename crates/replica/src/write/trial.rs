@@ -1,4 +1,5 @@
-//! Entries with scripts, tried out on the leader before they are proposed (`docs/decisions/0019`).
+//! Entries that are tried out on the leader before they are proposed: those with scripts
+//! (`docs/decisions/0019`), and those that may not fit into the memory (`docs/decisions/0032`).
 //!
 //! ```text
 //!   as handed in   | SET a 1 | EVAL ... | INCR b |
@@ -7,41 +8,41 @@
 //!   as proposed    | SET a 1 | tried: reply, SET c 1 | INCR b |
 //! ```
 //!
-//! The trial runs the entry up to its last script, with the entry's own index, time and seed. So
-//! the commands that a script has written have the same results when they are applied.
+//! The trial runs the entry with its own index, time and seed. So the commands that a script has
+//! written have the same results when they are applied. A part that is refused becomes a tried one
+//! with the error and without commands.
 
 mod calls;
+mod memory;
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::sync::atomic::AtomicBool;
-use std::time::Duration;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use bytes::Bytes;
-use quorate_api::acl::Known;
+use quorate_api::acl::{Grade, Known};
 use quorate_api::command;
 use quorate_api::limits::{ENTRY_BYTES_MAX, ENTRY_BYTES_TARGET, ENTRY_COMMANDS_MAX};
 use quorate_api::{Args, CommandId, ErrorCode, Message, Reply, Spec, Topic};
+use quorate_consensus::planted::{self, Planted};
 use quorate_engine::EngineError;
 use quorate_env::{Clock, Mono};
 use quorate_keyspace::scripts::{Origin, SEEN_BYTES_MAX};
-use quorate_keyspace::{Keyspace, Moment, reply_codec, reply_size};
+use quorate_keyspace::{Exceeded, Keyspace, Moment, reply_codec, reply_size};
 use quorate_script::{Halt, Interpreter, LogLevel, Session, sha1_hex};
 
 use self::calls::{Caller, Calls, EntrySpace};
 use crate::apply::carry::{self, Name};
 use crate::apply::error::ApplyError;
 use crate::write::batch::Cut;
-use crate::write::entry::{self, Command, Effort, EntryError, Part, Parts};
+use crate::write::entry::{self, Command, Effort, EntryError, Part, Parts, Work};
+use crate::write::free_space::{self, FreeSpace};
+use crate::write::script_budget::ENTRY_RECORDS;
 use crate::write::surroundings::Surroundings;
 
 /// Bytes that a script must leave free in its entry, for housekeeping and the heads of parts.
 const SPARE_BYTES: usize = 64 * 1024;
-
-/// How long all scripts of an entry, or of a batch of reads, may keep the loop. It is far below the
-/// time after which others miss a leader.
-pub(crate) const ENTRY_TIME_MAX: Duration = Duration::from_millis(50);
 
 /// The inputs and limits of a trial.
 pub(crate) struct Bounds<'a> {
@@ -54,8 +55,9 @@ pub(crate) struct Bounds<'a> {
     pub(crate) is_given_up: &'a AtomicBool,
     /// The time of the next script. It is unique, because some scripts make names from it.
     pub(crate) time_us: &'a Cell<u64>,
-    /// Why writes that may grow the data are refused.
-    pub(crate) full: Option<&'static str>,
+    pub(crate) space: FreeSpace,
+    /// The bounds of the parts without scripts, if they fit. Otherwise all parts are tried.
+    pub(crate) known: Option<free_space::Bounds>,
     pub(crate) format: u64,
     /// The subscriber counts.
     pub(crate) listeners: &'a dyn Fn(&Topic) -> usize,
@@ -69,6 +71,7 @@ pub(crate) struct Made {
     pub(crate) messages: Vec<Message>,
     /// Everything after the cut did not fit, and goes into the next entry.
     pub(crate) cut: Option<Cut>,
+    pub(crate) bounds: free_space::Bounds,
 }
 
 /// Why a trial has made no entry.
@@ -83,13 +86,13 @@ pub(crate) enum End {
 /// Why one attempt has ended.
 enum Stop {
     End(End),
-    /// This script has no place in the entry; this is its reply. The others are tried anew without
+    /// This part has no place in the entry; this is its reply. The others are tried anew without
     /// it.
     Without(usize, Reply),
-    /// The entry has become large, or has no room for this script: it ends there.
+    /// The entry has become large, or has no room for this part: it ends there.
     Full(Ending),
-    /// Applying the entry may need this effort, and its seed is not marked for that.
-    Unmarked(Effort),
+    /// Applying the entry will take long, and its seed does not say so.
+    Unmarked,
 }
 
 impl From<EngineError> for Stop {
@@ -128,15 +131,20 @@ pub(crate) fn make_entry(
     let mut refused = BTreeMap::new();
     loop {
         let attempt = keyspace.try_out(|keyspace| {
-            let calls = RefCell::new(Calls::new(keyspace, bounds.loop_since.is_some()));
+            if bounds.loop_since.is_some() && !planted::is(Planted::NoBudget) {
+                keyspace.limit_work();
+            }
+            let calls = RefCell::new(Calls::new(keyspace, bounds.space.memory));
             let mut out = Vec::with_capacity(input.len() + 256);
             let ran = lua.session(|lua| {
                 let (input, refused, calls, out) = (&input, &refused, &calls, &mut out);
-                let (ending, user, reply) = (None, None, Vec::new());
-                Attempt { lua, bounds, input, refused, calls, out, reply, ending, user }
+                let (ending, user, reply, growth) = (None, None, Vec::new(), 0);
+                Attempt { lua, bounds, input, refused, calls, out, reply, ending, user, growth }
                     .run(scripts)
             });
-            let mut messages = calls.into_inner().messages;
+            let Calls { keyspace, mut messages, .. } = calls.into_inner();
+            let untried = bounds.known.map_or(0, |known| known.growth);
+            let growth = untried.saturating_add(keyspace.growth(0));
             let cut = match ran {
                 Ok(()) => None,
                 Err(Stop::Full(ending)) => {
@@ -146,18 +154,23 @@ pub(crate) fn make_entry(
                 }
                 Err(stop) => return Err(stop),
             };
-            Ok(Made { entry: out, messages, cut })
+            Ok(Made {
+                entry: out,
+                messages,
+                cut,
+                bounds: free_space::Bounds { growth, renames: true },
+            })
         });
         match attempt {
             Ok(made) => return Ok(made),
             Err(Stop::End(end)) => return Err(end),
             Err(Stop::Full(_)) => unreachable!("that makes an entry"),
-            Err(Stop::Without(script, reply)) => {
-                refused.insert(script, reply);
+            Err(Stop::Without(nth, reply)) => {
+                refused.insert(nth, reply);
             }
-            Err(Stop::Unmarked(effort)) => {
+            Err(Stop::Unmarked) => {
                 let mut marked = input.to_vec();
-                entry::mark(&mut marked, effort);
+                entry::mark(&mut marked, Effort::Long);
                 input = marked.into();
             }
         }
@@ -170,6 +183,17 @@ struct Ending {
     cut: Cut,
     bytes: usize,
     messages: usize,
+}
+
+/// A client's part.
+struct Request<'a> {
+    /// Its place among those of the entry.
+    nth: usize,
+    name: Option<Name<'a>>,
+    /// The bytes of its name, and its own.
+    encoded: [&'a [u8]; 2],
+    /// The commands after it.
+    behind: usize,
 }
 
 /// One go at an entry.
@@ -188,6 +212,8 @@ struct Attempt<'a, 's, 'c, 't> {
     ending: Option<Ending>,
     /// The user of the current part, if the user's rights are limited.
     user: Option<Arc<Known>>,
+    /// About how many bytes the parts so far have added to the data.
+    growth: u64,
 }
 
 impl Attempt<'_, '_, '_, '_> {
@@ -199,12 +225,16 @@ impl Attempt<'_, '_, '_, '_> {
         let mut start = parts.position();
         self.out.extend_from_slice(input.get(..start).unwrap_or_default());
         let mut behind = commands_behind(input.get(start..).unwrap_or_default());
-        let (mut done, mut name) = (0, None);
+        let (mut done, mut nth, mut name) = (0, 0, None);
         let (mut writes, mut forwarded) = (0, 0);
-        while done < scripts {
+        while done < scripts || self.bounds.known.is_none() {
+            if self.bounds.is_given_up.load(Ordering::Relaxed) {
+                return Err(Stop::End(End::Elsewhere));
+            }
             if parts.read_ahead() {
                 self.calls.borrow().keyspace.expect(parts.upcoming());
             }
+            let name_end = parts.position();
             let Some(part) = parts.next()? else { break };
             let end = parts.position();
             if matches!(part, Part::Origin { .. }) {
@@ -215,100 +245,122 @@ impl Attempt<'_, '_, '_, '_> {
                 writes += 1;
             }
             behind = behind.saturating_sub(part.commands().len());
-            if part.is_tried() {
-                entry::put_grade(self.out, parts.grade());
-                self.make_part(done, name.take(), (&parts, &part), behind)?;
-                done += 1;
-                start = end;
-                continue;
-            }
-            self.out.extend_from_slice(input.get(start..end).unwrap_or_default());
-            start = end;
-            let keyspace = &mut *self.calls.borrow_mut().keyspace;
-            let is_upheld = keyspace.users().uphold(parts.grade());
+            let bytes = |range| input.get(range).unwrap_or_default();
             match part {
                 Part::Once { client, sequence, fingerprint } => {
                     name = Some((parts.client(client), sequence, fingerprint));
+                    continue;
                 }
-                Part::Origin { .. } | Part::Housekeep { .. } => {}
-                // Applying the part will refuse it, too.
-                _ if !is_upheld => name = None,
-                Part::Attempt { command, .. } => {
-                    carry::command(keyspace, &parts, &command)?;
+                Part::Origin { .. } => self.out.extend_from_slice(bytes(start..end)),
+                Part::Command(_) | Part::Transaction { .. } => {
+                    let (name, encoded) =
+                        (name.take(), [start..name_end, name_end..end].map(bytes));
+                    self.take_part(&Request { nth, name, encoded, behind }, (&parts, &part))?;
+                    (done, nth) = (done + usize::from(part.is_tried()), nth + 1);
                 }
-                Part::Command(_) | Part::Transaction { .. } | Part::Tried { .. } => {
-                    let apply = |keyspace: &mut Keyspace| carry::apply(keyspace, &parts, &part);
-                    carry::once(keyspace, name.take(), apply)?;
+                Part::Housekeep { .. } | Part::Attempt { .. } | Part::Tried { .. } => {
+                    unreachable!("clients send no such part")
                 }
             }
+            start = end;
         }
         self.out.extend_from_slice(input.get(start..).unwrap_or_default());
         Ok(())
     }
 
+    /// Runs a client's part, and puts it into the entry: as it is, as what its scripts have done, or
+    /// as its refusal.
+    fn take_part(
+        &mut self,
+        request: &Request<'_>,
+        (parts, part): (&Parts<'_>, &Part),
+    ) -> Result<(), Stop> {
+        let &Request { nth, name, encoded: [name_bytes, part_bytes], .. } = request;
+        let work = Work::of(part, part_bytes.len());
+        // Applying the part will refuse it, or find its stored reply.
+        let is_settled = {
+            let keyspace = &*self.calls.borrow().keyspace;
+            let stored = |(client, sequence, print)| keyspace.once_before(client, sequence, print);
+            !keyspace.users().uphold(parts.grade())
+                || name.map(stored).transpose()?.flatten().is_some()
+        };
+        if !is_settled && let Some(refusal) = self.admit(nth, (parts, part), work)? {
+            // Without its name, so that it can be sent again.
+            put_reply(self.out, parts.grade(), &refusal);
+            return Ok(());
+        }
+        self.out.extend_from_slice(name_bytes);
+        if !part.is_tried() {
+            self.out.extend_from_slice(part_bytes);
+        } else if is_settled {
+            put_reply(self.out, parts.grade(), &Reply::Nil);
+        }
+        if is_settled {
+            return Ok(());
+        }
+        let ran = if part.is_tried() {
+            self.make_part(request, (parts, part))
+        } else {
+            self.calls.borrow_mut().run_as_it_is(parts, part).map_err(Stop::from)
+        };
+        if self.calls.borrow().keyspace.exceeded() == Some(Exceeded::Memory) {
+            return Err(self.out_of_memory(nth));
+        }
+        let reply = ran?;
+        let may_grow = |one: &Command| one.spec.may_grow(parts.args(one));
+        let grows =
+            part.commands().iter().any(may_grow) || (part.is_tried() && self.calls.borrow().grows);
+        self.check_growth(nth, work, grows)?;
+        if let Some((client, sequence, fingerprint)) = name {
+            self.calls.borrow_mut().keyspace.once_after(client, sequence, fingerprint, &reply)?;
+        }
+        Ok(())
+    }
+
     /// Marks a possible end of the entry, if there are commands or batches `before` it, which had
-    /// `taken` bytes. The entry ends here if scripts have made it large, because a large entry
-    /// delays all clients.
+    /// `taken` bytes. The entry ends here if scripts have made it large or have kept the loop for
+    /// long, because that delays all clients.
     fn may_end(&mut self, cut: Cut, before: usize, taken: usize) -> Result<(), Stop> {
         let (bytes, messages) = (self.out.len(), self.calls.borrow().messages.len());
         self.ending = (before > 0).then_some(Ending { cut, bytes, messages });
         let is_large = bytes + self.calls.borrow().published_bytes > taken + ENTRY_BYTES_TARGET;
-        self.ending.filter(|_| is_large).map_or(Ok(()), |ending| Err(Stop::Full(ending)))
+        let is_long = self.bounds.loop_since.is_some()
+            && self.calls.borrow().keyspace.spent().records > ENTRY_RECORDS;
+        self.ending.filter(|_| is_large || is_long).map_or(Ok(()), |ending| Err(Stop::Full(ending)))
     }
 
     /// There is no room for what this script writes, publishes or answers.
-    fn full(&self, script: usize) -> Stop {
-        self.ending.map_or_else(|| Stop::Without(script, too_much()), Stop::Full)
+    fn full(&self, nth: usize) -> Stop {
+        self.ending.map_or_else(|| Stop::Without(nth, too_much()), Stop::Full)
     }
 
-    /// Runs a part with scripts, and puts its result into the entry. `behind` counts the commands
-    /// after it.
+    /// Runs a part with scripts, and puts its result into the entry.
     fn make_part(
         &mut self,
-        script: usize,
-        name: Option<Name<'_>>,
+        &Request { nth, behind, .. }: &Request<'_>,
         (parts, part): (&Parts<'_>, &Part),
-        behind: usize,
-    ) -> Result<(), Stop> {
+    ) -> Result<Reply, Stop> {
         let rest = self.input.len() - parts.position();
         let position = ENTRY_COMMANDS_MAX.saturating_sub(behind) as u64;
         let taken = rest + self.out.len() + self.calls.borrow().published_bytes;
         let bytes = ENTRY_BYTES_MAX.saturating_sub(SPARE_BYTES + taken);
         self.calls.borrow_mut().begin(EntrySpace { bytes, position });
-        if !self.calls.borrow().keyspace.users().uphold(parts.grade()) {
-            // Applying the part will refuse it.
-            put_nothing(self.out, bytes);
-            return Ok(());
-        }
-        if let Some((client, sequence, fingerprint)) = name
-            && self.calls.borrow().keyspace.once_before(client, sequence, fingerprint)?.is_some()
-        {
-            // Applying the part will find the stored reply, too.
-            put_nothing(self.out, bytes);
-            return Ok(());
-        }
-        let reply = match self.refused.get(&script) {
-            Some(refusal) => refusal.clone(),
-            None => self.execute(parts, part).map_err(|stop| match stop {
-                Halted::Stop(stop) => stop,
-                Halted::Refused(reply) => Stop::Without(script, reply),
-                Halted::Full => self.full(script),
-            })?,
-        };
-        let calls = &mut *self.calls.borrow_mut();
+        let reply = self.execute(parts, part).map_err(|stop| match stop {
+            Halted::Stop(stop) => stop,
+            Halted::Refused(reply) => Stop::Without(nth, reply),
+            Halted::Full => self.full(nth),
+        })?;
+        let calls = &*self.calls.borrow();
         self.reply.clear();
         if !reply_codec::encode(&reply, &mut self.reply, bytes.saturating_sub(calls.out.len())) {
-            return Err(self.full(script));
+            return Err(self.full(nth));
         }
-        let effort = calls.effort();
-        if effort > entry::effort(self.input) {
-            return Err(Stop::Unmarked(effort));
+        if calls.is_long() && entry::effort(self.input) < Effort::Long {
+            return Err(Stop::Unmarked);
         }
+        entry::put_grade(self.out, parts.grade());
         entry::put_tried(self.out, &self.reply, calls.count, &calls.out);
-        if let Some((client, sequence, fingerprint)) = name {
-            calls.keyspace.once_after(client, sequence, fingerprint, &reply)?;
-        }
-        Ok(())
+        Ok(reply)
     }
 
     fn execute(&mut self, parts: &Parts<'_>, part: &Part) -> Result<Reply, Halted> {
@@ -319,7 +371,16 @@ impl Attempt<'_, '_, '_, '_> {
                 if !carry::watches_hold(self.calls.borrow().keyspace, watches)? {
                     return Ok(Reply::NilArray);
                 }
-                let replies = commands.iter().map(|command| self.command(parts, command));
+                let replies =
+                    commands.iter().map(|command| match self.command(parts, command)? {
+                        // The commands after a script must not take effect without it.
+                        Reply::Error(error)
+                            if error.code == ErrorCode::Oom && self.is_held_back() =>
+                        {
+                            Err(Halted::Refused(Reply::Error(error)))
+                        }
+                        reply => Ok(self.calls.borrow_mut().keep(reply)?),
+                    });
                 reply_size::block_reply(replies)
             }
             Part::Once { .. }
@@ -330,6 +391,12 @@ impl Attempt<'_, '_, '_, '_> {
                 unreachable!("a part without a script")
             }
         }
+    }
+
+    /// True while the present part may not grow the data: they are at their limit, and it has not
+    /// begun to write.
+    fn is_held_back(&self) -> bool {
+        self.is_full() && !self.calls.borrow().has_written
     }
 
     fn command(&mut self, parts: &Parts<'_>, command: &Command) -> Result<Reply, Halted> {
@@ -351,16 +418,8 @@ impl Attempt<'_, '_, '_, '_> {
             Ok(found) => found,
             Err(reply) => return Ok(reply),
         };
-        let time_us = self.bounds.time_us.get();
-        self.bounds.time_us.set(time_us + 1);
-        let mut around = Surroundings {
-            db,
-            time_us,
-            may_write: !spec.is_read(),
-            full: self.bounds.full,
-            format: self.bounds.format,
-            user: self.user.clone(),
-        };
+        let mut around = self.surroundings(db, spec);
+        self.bounds.time_us.set(around.time_us + 1);
         if let Err(refusal) = around.heed(&body) {
             return Ok(refusal);
         }
@@ -373,6 +432,17 @@ impl Attempt<'_, '_, '_, '_> {
         }
     }
 
+    fn surroundings(&self, db: u8, spec: &Spec) -> Surroundings {
+        Surroundings {
+            db,
+            time_us: self.bounds.time_us.get(),
+            may_write: !spec.is_read(),
+            full: self.is_held_back().then_some(self.bounds.space.why),
+            format: self.bounds.format,
+            user: self.user.clone(),
+        }
+    }
+
     /// The body of the script that is called. One that is new is kept.
     fn body(
         &mut self,
@@ -382,22 +452,35 @@ impl Attempt<'_, '_, '_, '_> {
     ) -> Result<Result<Bytes, Reply>, Halted> {
         let origin = match spec.id {
             CommandId::Evalsha | CommandId::EvalshaRo => {
-                let found = self.calls.borrow().keyspace.script(args.at(1))?;
-                return Ok(found.ok_or_else(no_script));
+                return Ok(self
+                    .calls
+                    .borrow_mut()
+                    .use_script(db, args.at(1))?
+                    .ok_or_else(no_script));
             }
             CommandId::ScriptLoad => Origin::Load,
             _ => Origin::Eval,
         };
         let body = self.input.slice_ref(args.at(1));
+        if origin == Origin::Eval && self.calls.borrow().is_last_script(&body) {
+            return Ok(Ok(body));
+        }
         let sha = sha1_hex(&body);
-        if origin == Origin::Load || self.calls.borrow().keyspace.script(&sha)?.is_none() {
-            if let Err(error) = self.lua.check(&body) {
+        if origin == Origin::Load || self.calls.borrow_mut().use_script(db, &sha)?.is_none() {
+            let around = self.surroundings(db, spec);
+            let (compiled, caller) =
+                self.lua.compile(&body, Caller::new(self.calls, around, self.bounds));
+            if let Err(error) =
+                compiled.map_err(|halt| caller.why.unwrap_or_else(|| of_halt(halt)))?
+            {
                 return Ok(Err(Reply::Error(error)));
             }
             if origin == Origin::Load || body.len() <= SEEN_BYTES_MAX {
                 let spec = command::spec(CommandId::ScriptKeep);
                 let words = [spec.name.as_bytes(), &sha, &body, origin.word()];
-                self.calls.borrow_mut().call(db, spec, &words)?;
+                let calls = &mut *self.calls.borrow_mut();
+                calls.call(db, spec, &words)?;
+                calls.grows |= origin == Origin::Load;
             }
         }
         if origin == Origin::Load { Ok(Err(Reply::bulk(&sha))) } else { Ok(Ok(body)) }
@@ -413,9 +496,13 @@ fn commands_behind(parts: &[u8]) -> usize {
     count
 }
 
-/// Appends a part that changes nothing. Its answer is decided when it is applied.
-fn put_nothing(out: &mut Vec<u8>, bytes: usize) {
-    entry::put_tried(out, &encoded(&Reply::Nil, bytes).unwrap_or_default(), 0, &[]);
+/// Appends a part that changes nothing, and has this reply unless applying it finds another.
+fn put_reply(out: &mut Vec<u8>, grade: Grade, reply: &Reply) {
+    let mut encoded = Vec::new();
+    let fits = reply_codec::encode(reply, &mut encoded, ENTRY_BYTES_MAX);
+    assert!(fits, "a refusal is short");
+    entry::put_grade(out, grade);
+    entry::put_tried(out, &encoded, 0, &[]);
 }
 
 /// Why a part was not completed.
@@ -472,11 +559,6 @@ fn too_much() -> Reply {
          others that were sent at the same time, have {ENTRY_BYTES_MAX} bytes at most; do less at \
          a time"
     ))
-}
-
-fn encoded(reply: &Reply, bytes_max: usize) -> Option<Vec<u8>> {
-    let mut bytes = Vec::new();
-    reply_codec::encode(reply, &mut bytes, bytes_max).then_some(bytes)
 }
 
 /// `redis.log`.

@@ -17,8 +17,10 @@ use crate::write::entry;
 use crate::write::trial::Made;
 
 /// Writes that may grow the data get this error first, so that space is left for deletions.
-pub(crate) const FULL: &str = "the disk of the leader is full; delete data, or free space on it: \
+pub(crate) const FULL: &str = "the disk of the leader is full, or too small for more data; delete data, or free space on it: \
     writes then resume by themselves";
+/// What may have killed one leader does not go to the next unless its client sends it again.
+const SILENT: &str = "the leader went silent while it had this request; retry";
 const BROKEN: &str = "the way to the leader broke; retry";
 
 impl Replica {
@@ -57,11 +59,11 @@ impl Replica {
             return false;
         }
         let Some(group) = &mut self.group else { return false };
-        // Scripts must run on the state that their entry will find, so all earlier entries must be
+        // A trial must run on the state that its entry will find, so all earlier entries must be
         // applied. Attempts for blocked clients go first.
-        let has_scripts = self.writes.next_has_scripts();
-        let waits = self.scripts.is_trying()
-            || (has_scripts && !has_attempts && group.last().0 != self.machine.applied());
+        let is_applied = group.last().0 == self.machine.applied();
+        let has_trial = self.writes.next_has_scripts() || (self.writes.needs_trial && !is_applied);
+        let waits = self.scripts.is_trying() || (has_trial && !has_attempts && !is_applied);
         // Only one entry is written to the local disk at a time. Later writes become the next one.
         if waits
             || group.is_writing()
@@ -77,17 +79,32 @@ impl Replica {
                 return false;
             }
         }
+        self.propose_next(has_attempts, is_applied, cleans)
+    }
+
+    /// Makes the next entry, or its trial. False if that has to wait.
+    fn propose_next(&mut self, has_attempts: bool, is_applied: bool, cleans: bool) -> bool {
+        let space = self.free_space();
+        let bounds = self.bounds_of_next(&space);
+        self.writes.needs_trial = bounds.is_none();
+        let has_trial = bounds.is_none() || self.writes.next_has_scripts();
+        if has_trial && !has_attempts && (!is_applied || self.is_turn_spent()) {
+            return false;
+        }
         let stamp_ms = self.stamp.now_ms(&*self.env.clock).max(self.stamp_wanted_ms);
         let attempts = self.queue.take_ready();
-        let taken = if has_attempts && has_scripts { None } else { self.writes.take_next() };
+        let taken = if has_attempts && has_trial { None } else { self.writes.take_next() };
+        let is_tried = taken.is_some() && has_trial;
         let taken = taken.unwrap_or_default();
-        let mut bytes = taken.encode(&attempts);
-        entry::seal(&mut bytes, stamp_ms, self.env.rng.next_u64());
+        let mut entry = taken.encode(&attempts);
+        entry::seal(&mut entry, stamp_ms, self.env.rng.next_u64());
         self.stamp_wanted_ms = 0;
-        if taken.scripts() > 0 {
-            return self.try_scripts(taken, bytes);
+        if is_tried {
+            self.writes.needs_trial = false;
+            return self.try_entry(taken, entry, (space, bounds));
         }
-        self.propose_taken(taken, attempts, Made { entry: bytes, ..Made::default() }, cleans);
+        let made = Made { entry, bounds: bounds.unwrap_or_default(), ..Made::default() };
+        self.propose_taken(taken, attempts, made, cleans);
         true
     }
 
@@ -99,7 +116,7 @@ impl Replica {
         made: Made,
         cleans: bool,
     ) {
-        let Made { entry: mut bytes, messages, .. } = made;
+        let Made { entry: mut bytes, messages, bounds, .. } = made;
         let Some(group) = &self.group else { return };
         let next = group.last().0.next();
         if self.rounds.go_with(bytes.len()) || cleans {
@@ -109,7 +126,7 @@ impl Replica {
             entry::put_housekeep(&mut bytes, expire_max, clear_max);
         }
         let sealed = self.writes.seal(taken, bytes);
-        self.propose_sealed(Sealed { messages, attempts, ..sealed });
+        self.propose_sealed(Sealed { messages, bounds, attempts, ..sealed });
     }
 
     /// True while the next batch should gather more.
@@ -125,7 +142,8 @@ impl Replica {
     }
 
     fn propose_sealed(&mut self, sealed: Sealed) {
-        let Sealed { bytes, waiters, placed, forwarded, answers, messages, attempts } = sealed;
+        let Sealed { bytes, waiters, placed, forwarded, answers, messages, bounds, attempts } =
+            sealed;
         let since = self.now();
         if answers > 0 {
             self.group_commit.start_over();
@@ -137,7 +155,8 @@ impl Replica {
         let Some(group) = &mut self.group else { return };
         match group.propose(bytes) {
             Ok((index, term)) => {
-                let proposed = Proposed { index, term, waiters, placed, answers, messages, since };
+                let proposed =
+                    Proposed { index, term, waiters, placed, answers, messages, bounds, since };
                 self.writes.proposed.push_back(proposed);
             }
             Err(error) => {
@@ -261,7 +280,7 @@ impl Replica {
             }
             self.forwarded += batch.writes() as u64;
             let since = self.now();
-            self.writes.insert_sent(number, Sent { term, batch, since });
+            self.writes.insert_sent(number, Sent { leader, term, batch, since });
             any = true;
         }
         any
@@ -285,7 +304,7 @@ impl Replica {
                 Refusal::Unusable
             }
             Ok(_) if !leads => Refusal::NotLeader,
-            Ok(_) if self.writes.inbound_is_full() => Refusal::Busy,
+            Ok(_) if self.writes.inbound_is_full(self.settings.max_memory_bytes) => Refusal::Busy,
             Ok((answers, work)) => {
                 let forwarded = Forwarded { from, number, answers, work, parts };
                 if self.writes.take_in(forwarded) {
@@ -331,9 +350,25 @@ impl Replica {
         self.answer_lost(lost, &error);
         // Forwarded batches are still here, and go to the next leader. Order matters: no later
         // batch was sent there before (see `forward`), or was applied (see `refuse_overtaken`).
+        let mut suspects = Vec::new();
         for (number, sent) in self.writes.take_sent_numbered(|sent| sent.term < term) {
-            self.writes.put_back(sent.batch, number);
+            if self.fell_silent_over(&sent) && sent.batch.may_harm() {
+                suspects.push(Lost::from(sent.batch));
+            } else {
+                self.writes.put_back(sent.batch, number);
+            }
         }
+        self.answer_lost(suspects, &Error::not_applied(SILENT));
+    }
+
+    /// True if the leader has died or hung while it had this batch. One that hands over sends
+    /// heartbeats to the end, and one that had missed a heartbeat before was not harmed by it.
+    fn fell_silent_over(&self, sent: &Sent) -> bool {
+        let pace = self.settings.pace;
+        self.heard_at.get(&sent.leader).is_some_and(|at| {
+            self.now().since(*at) > self.election_timeout() / 2
+                && sent.since.since(*at) < pace.tick * (pace.heartbeat_ticks + 1)
+        })
     }
 
     /// Leadership is lost. Forwarded batches that were not proposed go back to their members.

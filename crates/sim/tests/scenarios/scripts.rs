@@ -12,7 +12,7 @@ use quorate_sim::cluster::NodeSpec;
 use quorate_sim::resp::Frame;
 use quorate_sim::world::Kill;
 
-use crate::sim::{Answer, Sim, ok};
+use crate::sim::{Answer, Sim, is_not_applied, ok};
 
 /// How long a trial takes on another thread.
 const TAKES: Duration = Duration::from_secs(4);
@@ -95,6 +95,8 @@ fn scripts_that_lose_their_leader_are_applied_once_and_all_members_agree() {
         for other in others {
             sim.cut_both_ways(leader, other);
         }
+        // They have missed a heartbeat, so what they send now is not why.
+        sim.run_for(Duration::from_millis(150));
         let begin = |sim: &mut Sim, number: u64| {
             let counter = format!("of {number}");
             let pair = [&["EVAL", COUNT, "1", &counter, "v"][..], &["GET", &counter]];
@@ -114,7 +116,8 @@ fn scripts_that_lose_their_leader_are_applied_once_and_all_members_agree() {
 }
 
 #[test]
-fn a_script_that_takes_long_stops_writes_and_no_reads_and_outlives_its_leader() {
+fn a_script_that_takes_long_stops_writes_and_no_reads_and_does_not_follow_a_leader_that_dies_over_it()
+ {
     let look = |spec: &mut NodeSpec| {
         spec.env.tasks = Arc::new(SlowTasks(spec.env.clone()));
         spec.env.clock = Arc::new(Busy(Arc::clone(&spec.env.clock), AtomicU64::new(0)));
@@ -133,10 +136,11 @@ fn a_script_that_takes_long_stops_writes_and_no_reads_and_outlives_its_leader() 
     }
     sim.stop(leader, Kill::Process);
     sim.until("another one leads", |sim| sim.leader().is_some());
-    let answers = sim.answers(script);
-    assert!(answers[0].1 > TAKES, "it was tried on the lane: {answers:?}");
-    assert_eq!(frames(answers), [Frame::Int(1)]);
+    let answers = frames(sim.answers(script));
+    assert!(is_not_applied(&answers[0]), "it may have ended the leader: {answers:?}");
     assert_eq!(frames(sim.answers(write)), [ok()]);
+    let (again, took) = sim.ask(follower, &["EVAL", COUNT_SLOWLY, "1", "n"]);
+    assert!(again == Frame::Int(1) && took > TAKES, "it is tried on the lane: {again:?}");
     assert_eq!(
         sim.ask(follower, &["MGET", "n", "k"]).0,
         Frame::Array(vec![bulk("1"), bulk("later")])

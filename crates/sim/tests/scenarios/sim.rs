@@ -33,6 +33,13 @@ pub(crate) struct Asked {
     began: SimTime,
 }
 
+impl Asked {
+    /// Only so many of the commands are answered.
+    pub(crate) fn only(self, count: usize) -> Self {
+        Self { count, ..self }
+    }
+}
+
 /// A world with a cluster and a client.
 pub(crate) struct Sim {
     pub(crate) world: World,

@@ -169,13 +169,6 @@ fn written(steps: &[Step]) -> impl Iterator<Item = Range<usize>> {
     steps.iter().filter(|step| !matches!(step.action, Action::Get)).map(|step| step.field.bytes())
 }
 
-/// How many bytes lie between the first and the last one that a BITFIELD writes.
-pub(super) fn reach(args: Args<'_>) -> usize {
-    let steps = parse(args).unwrap_or_default();
-    let all = written(&steps).reduce(|all, one| all.start.min(one.start)..all.end.max(one.end));
-    all.unwrap_or_default().len()
-}
-
 /// The bytes of `old` from `range`, which go on with zeros.
 fn part(old: Option<&Record<'_>>, range: Range<usize>) -> impl Iterator<Item = u8> {
     let stored = old.map(|old| old.part(range.clone())).unwrap_or_default();

@@ -175,6 +175,7 @@ pub(crate) fn hrandfield(on: &Reading<'_>, args: Args<'_>) -> Outcome {
         return Ok(if count.is_some() { Reply::Array(Vec::new()) } else { Reply::Nil });
     };
     let hash = Dictionary::of(on.reader, &record)?;
+    on.draw(count, hash.len())?;
     let mut chance = Chance::new(on.random());
     let gone = Gone::of(on, &record).all()?;
     if !gone.is_empty() {

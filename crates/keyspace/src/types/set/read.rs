@@ -61,6 +61,7 @@ pub(super) fn srandmember(on: &Reading<'_>, args: Args<'_>) -> Outcome {
         return Ok(if count.is_some() { Reply::Array(Vec::new()) } else { Reply::Nil });
     };
     let set = Dictionary::of(on.reader, &record)?;
+    on.draw(count, set.len())?;
     let mut chance = Chance::new(on.random());
     let found = match count {
         None => {

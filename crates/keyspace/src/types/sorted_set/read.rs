@@ -137,6 +137,7 @@ pub(super) fn zrandmember(on: &Reading<'_>, args: Args<'_>) -> Outcome {
         return Ok(if count.is_some() { Reply::Array(Vec::new()) } else { Reply::Nil });
     };
     let (set, mut chance) = (Dictionary::of(on.reader, &record)?, Chance::new(on.random()));
+    on.draw(count, set.len())?;
     let found = match count {
         None => {
             let member = random::one(&set, &mut chance)?;

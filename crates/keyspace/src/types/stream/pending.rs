@@ -79,6 +79,10 @@ fn summary(groups: Groups<'_>, group: &Group) -> Outcome {
 
 fn listed(on: &Reading<'_>, groups: Groups<'_>, group: &Group, request: &Request<'_>) -> Outcome {
     let &Request { idle_ms, range, count: most, consumer } = request;
+    // A pending entry, and five replies for it.
+    const LISTED_BYTES: usize = 320;
+    let listed = most.min(usize::try_from(group.pending).unwrap_or(usize::MAX));
+    on.budgeted.keep(listed.saturating_mul(LISTED_BYTES))?;
     let is_idle = |pending: &super::group::Pending| pending.idle_ms(on.now_ms) >= idle_ms;
     let found = match consumer {
         None => groups.pending_in(group.number, range, most, is_idle)?,

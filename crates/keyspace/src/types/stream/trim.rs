@@ -48,24 +48,10 @@ impl Trim {
         Ok(trim)
     }
 
-    /// True when nothing is to be removed.
-    pub(super) fn is_none(&self) -> bool {
-        self.bound.is_none()
-    }
-
-    /// About how many entries it removes; stops counting at `most`.
-    pub(super) fn reach(&self, stream: &View<'_>, most: u64) -> Result<u64, EngineError> {
-        let too_many = match self.bound {
-            None => 0,
-            Some(Bound::Length(length_max)) => stream.figures.count.saturating_sub(length_max),
-            Some(Bound::Id(id)) => in_front_of(stream, id, most)?,
-        };
-        Ok(too_many.min(self.most()))
-    }
-
     /// The most entries that it may remove.
-    fn most(&self) -> u64 {
+    pub(super) fn most(&self) -> u64 {
         match self.limit {
+            _ if self.bound.is_none() => 0,
             None if self.is_approximate => LIMIT,
             None | Some(0) => u64::MAX,
             Some(limit) => limit,

@@ -20,6 +20,7 @@ pub(crate) fn mget(on: &Reading<'_>, args: Args<'_>) -> Outcome {
     for (nth, key) in args.iter_from(1).enumerate() {
         on.expect(nth, args);
         let found = on.find(key)?.filter(|record| record.kind() == Kind::String);
+        on.budgeted.keep(found.as_ref().map_or(0, |record| record.payload_len()))?;
         values.push(found.map_or(Reply::Nil, |record| record.reply(on.copies)));
     }
     Ok(Reply::Array(values))

@@ -78,6 +78,8 @@ pub(crate) fn getrange(on: &Reading<'_>, args: Args<'_>) -> Outcome {
     // An answer must not keep the memory of a much larger value that may be written over by then.
     let is_small = range.len() < record.payload_len() / 2;
     Ok(if is_small {
+        on.budgeted.spend_bytes(0, range.len())?;
+        on.budgeted.keep(range.len())?;
         Reply::bulk(&record.part(range))
     } else {
         Reply::Bulk(record.value().slice(range))

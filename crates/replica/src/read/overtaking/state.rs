@@ -110,8 +110,10 @@ impl WriteSet {
 /// change of users.
 fn add_written(parts: &Parts<'_>, command: &Command, keys: &mut Vec<u64>) -> bool {
     let (spec, args) = (command.spec, parts.args(command));
-    let is_unseen =
-        matches!(spec.id, Id::ScriptKeep | Id::StageBegin | Id::StagePut | Id::StageDrop);
+    let is_unseen = matches!(
+        spec.id,
+        Id::ScriptKeep | Id::ScriptUsed | Id::StageBegin | Id::StagePut | Id::StageDrop
+    );
     if !spec.is_write() || is_unseen {
         return true;
     }

@@ -41,7 +41,10 @@ fn what_was_lost_on_its_way_does_not_follow_what_was_applied() {
     let send = |writes: &mut Writes, number: u64| {
         push(writes, format!("{number}").as_bytes());
         let batch = writes.pop().unwrap();
-        writes.insert_sent(number, Sent { term: Term(1), batch, since: Mono::default() });
+        writes.insert_sent(
+            number,
+            Sent { leader: NodeId(2), term: Term(1), batch, since: Mono::default() },
+        );
     };
     (1..=4).for_each(|number| send(&mut writes, number));
     let came_back = writes.remove_sent(1).unwrap().batch;
@@ -69,12 +72,12 @@ fn a_forward_that_comes_behind_a_later_one_or_twice_is_not_taken() {
 fn bytes_on_their_way_count_until_they_are_answered() {
     let mut writes = Writes::default();
     push(&mut writes, &vec![0; PENDING_BYTES_MAX + 1]);
-    assert!(writes.is_full());
+    assert!(writes.is_full(u64::MAX));
     let batch = writes.pop().unwrap();
-    writes.insert_sent(1, Sent { term: Term(1), batch, since: Mono::default() });
-    assert!(writes.is_full());
+    writes.insert_sent(1, Sent { leader: NodeId(2), term: Term(1), batch, since: Mono::default() });
+    assert!(writes.is_full(u64::MAX));
     assert!(writes.remove_sent(1).is_some());
-    assert!(!writes.is_full());
+    assert!(!writes.is_full(u64::MAX));
 }
 
 fn place(writes: &mut Writes, side: Side, part: &[u8]) {
@@ -115,7 +118,7 @@ fn waiters_stand_in_the_order_of_their_answers_and_reads_go_with_their_batch() {
     place(&mut writes, Side::Before, b"before the second");
     let batch = writes.pop().unwrap();
     assert_eq!(batch.waiters.len(), 4);
-    writes.insert_sent(3, Sent { term: Term(2), batch, since: Mono::default() });
+    writes.insert_sent(3, Sent { leader: NodeId(2), term: Term(2), batch, since: Mono::default() });
     assert!(writes.placed_in(NodeId(1), Index(9), Term(3)).is_empty(), "sent in another term");
     let placed = writes.placed_in(NodeId(1), Index(9), Term(2));
     let [(owner, placed)] = &*placed else { panic!("{placed:?}") };
@@ -159,7 +162,7 @@ fn an_entry_never_has_more_commands_than_positions_however_small_they_are() {
         assert!(writes.take_in(Forwarded { parts: parts.clone(), ..forwarded(number) }));
     }
     let entry = writes.take_next().unwrap().encode(&Attempts::default());
-    let (_, _, mut all) = entry::Parts::of_entry(&entry, Vec::new()).unwrap();
+    let (_, _, mut all) = Parts::of_entry(&entry, Vec::new()).unwrap();
     let mut commands = 0;
     while let Some(part) = all.next().unwrap() {
         commands += part.commands().len();

@@ -1,9 +1,9 @@
 //! How long parts and entries may take to apply, and what an entry's header says of that.
 
-use quorate_api::command::{Flags, by_id};
-use quorate_api::{Args, CommandId, Spec};
+use quorate_api::Spec;
+use quorate_api::command::{Cost, Flags, by_id};
 
-use super::{COMMAND, Command, Part, Parts, behind_grade};
+use super::{COMMAND, Part, Parts, behind_grade};
 
 /// An old format byte for long entries. It is read but never written, because not all builds can
 /// read it.
@@ -11,7 +11,7 @@ pub(super) const FORMAT_LONG: u8 = 2;
 /// The first bytes of the seed of a long entry. One in 65536 other entries has them by chance; it
 /// is then applied on a lane, with the same result.
 const SEED_LONG: [u8; 2] = *b"LO";
-/// The mark of an entry that is long only if its collections are large. Each member checks that.
+/// The mark of an entry that is long only if its keys are large. Each member finds that out.
 const SEED_WALKS: [u8; 2] = *b"LW";
 const SEED_AT: usize = 9;
 
@@ -23,7 +23,7 @@ pub(crate) const LONG_ARGS: usize = 8 * 1024;
 pub(crate) enum Effort {
     #[default]
     Short,
-    /// Long if it goes through a large collection.
+    /// It is applied under a budget, and is long if it exceeds that.
     ByState,
     Long,
 }
@@ -35,6 +35,13 @@ pub(crate) struct Work {
     pub(crate) effort: Effort,
     /// How many parts need a trial: scripts, and commands like them.
     pub(crate) scripts: usize,
+    /// The arguments of all commands, and their bytes.
+    pub(crate) args: usize,
+    pub(crate) bytes: usize,
+    /// A command may grow the data.
+    pub(crate) grows: bool,
+    /// A command may give values other keys.
+    pub(crate) renames: bool,
 }
 
 impl Work {
@@ -42,45 +49,57 @@ impl Work {
     /// every SET passes here.
     pub(crate) fn of_parts(bytes: &[u8]) -> Self {
         let bare = bytes.get(behind_grade(bytes)..).unwrap_or_default();
-        // An argument takes two bytes at least.
-        if bytes.len() <= 2 * LONG_ARGS
-            && let [COMMAND, _, low, high, args, ..] = *bare
+        if let [COMMAND, _, low, high, args @ 0..0x80, ..] = *bare
             && let Some(spec) = by_id(u16::from_le_bytes([low, high]))
         {
-            // One byte tells the number of arguments where that matters.
-            let walks = walks(spec.id, spec.flags, args.into());
-            let effort = if walks { Effort::ByState } else { Effort::Short };
-            let is_tried = spec.flags.has(Flags::TRIED | Flags::SEEKS);
-            return Self { effort, scripts: usize::from(is_tried) };
+            let scripts = usize::from(spec.flags.has(Flags::TRIED | Flags::SEEKS));
+            return Self { scripts, bytes: bytes.len(), ..Self::of_command(spec, args.into()) };
         }
         let (mut parts, mut work) = (Parts::bare(bytes, Vec::new()), Self::default());
         while let Ok(Some(part)) = parts.next() {
-            work.add(Self::of(&part));
+            work.add(Self::of(&part, 0));
         }
-        work
+        Self { bytes: bytes.len(), ..work }
     }
 
-    pub(super) fn of(part: &Part) -> Self {
-        let commands = part.commands();
-        let args: usize = commands.iter().map(|command| command.count).sum();
-        let effort = if args > LONG_ARGS {
-            Effort::Long
-        } else if commands.iter().any(Command::walks) {
-            Effort::ByState
-        } else {
-            Effort::Short
-        };
-        Self { effort, scripts: usize::from(part.is_tried()) }
+    fn of_command(spec: &Spec, args: usize) -> Self {
+        Self {
+            effort: if spec.cost() == Cost::ByArguments { Effort::Short } else { Effort::ByState },
+            args,
+            grows: spec.flags.has(Flags::DENYOOM | Flags::DRAINS),
+            renames: spec.flags.has(Flags::RENAMES | Flags::TRIED),
+            ..Self::default()
+        }
+    }
+
+    /// The work of a part that has so many `bytes`.
+    pub(crate) fn of(part: &Part, bytes: usize) -> Self {
+        let mut work = Self { scripts: usize::from(part.is_tried()), bytes, ..Self::default() };
+        part.commands().iter().for_each(|one| work.add(Self::of_command(one.spec, one.count)));
+        if work.args > LONG_ARGS {
+            work.effort = Effort::Long;
+        }
+        work
     }
 
     pub(crate) fn add(&mut self, more: Self) {
         self.effort = self.effort.max(more.effort);
         self.scripts += more.scripts;
+        self.args += more.args;
+        self.bytes += more.bytes;
+        self.grows |= more.grows;
+        self.renames |= more.renames;
+    }
+
+    /// True when no more parts should be added: the loop applies an entry without a pause, and each
+    /// argument brings a share of work that no budget limits.
+    pub(crate) fn is_enough(&self) -> bool {
+        self.args >= if self.effort == Effort::Short { 4 * LONG_ARGS } else { LONG_ARGS }
     }
 }
 
 /// True if the proposer has marked the entry as long. Many small commands do not make it long,
-/// because an entry is closed at [`quorate_api::limits::ENTRY_BYTES_TARGET`].
+/// because an entry is closed in time: see [`Work::is_enough`].
 pub(crate) fn is_long(entry: &[u8]) -> bool {
     // An argument takes two bytes at least.
     entry.len() > 2 * LONG_ARGS
@@ -108,32 +127,5 @@ pub(crate) fn mark(entry: &mut [u8], effort: Effort) {
     };
     if let Some(beginning) = entry.get_mut(SEED_AT..SEED_AT + mark.len()) {
         beginning.copy_from_slice(&mark);
-    }
-}
-
-/// True if the command, with this number of arguments, may go through many elements.
-pub(super) fn walks(id: CommandId, flags: Flags, args: usize) -> bool {
-    use CommandId::{Bitfield, Lpop, Rpop, Spop, Xadd, Zpopmax, Zpopmin};
-    // The frequent forms of these take one element, or none.
-    let is_short = match id {
-        Lpop | Rpop | Spop | Zpopmin | Zpopmax => args == 2,
-        Xadd => args <= 5,
-        Bitfield => args <= 6,
-        _ => false,
-    };
-    flags.has(Flags::WALKS) && !is_short
-}
-
-/// If `entry` is marked so: its commands whose time depends on their keys' sizes, each with its
-/// database.
-pub(crate) fn walking(entry: &[u8], mut visit: impl FnMut(u8, &'static Spec, Args<'_>)) {
-    if effort(entry) != Effort::ByState {
-        return;
-    }
-    let Ok((_, _, mut parts)) = Parts::of_entry(entry, Vec::new()) else { return };
-    while let Ok(Some(part)) = parts.next() {
-        for command in part.commands().iter().filter(|command| command.walks()) {
-            visit(command.db, command.spec, parts.args(command));
-        }
     }
 }

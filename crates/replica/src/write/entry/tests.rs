@@ -82,7 +82,10 @@ fn a_forwarded_batch_is_counted_and_checked() {
     put_once(&mut out, b"c", 1, 2);
     put_command(&mut out, &call(&["SET", "k", "v"]).as_call());
     put_command(&mut out, &call(&["DEL", "k"]).as_call());
-    assert_eq!(check_forwarded(&out), Ok((2, Work::default())));
+    assert_eq!(
+        check_forwarded(&out),
+        Ok((2, Work { args: 5, bytes: out.len(), grows: true, ..Work::default() }))
+    );
     let mut dangling = out.clone();
     put_once(&mut dangling, b"c", 2, 2);
     assert!(check_forwarded(&dangling).is_err());
@@ -116,11 +119,9 @@ fn what_takes_long_is_found_by_its_arguments_not_by_its_bytes() {
     put_transaction(&mut block, &Transaction { watches: vec![], calls, idempotency: None });
     assert_eq!(Work::of_parts(&block).effort, Effort::Long);
     let small = part(&["SET", "k", "v"]);
-    assert_eq!(check_forwarded(&small.repeat(LONG_ARGS)), Ok((LONG_ARGS, Work::default())));
-    assert_eq!(
-        check_forwarded(&[small, many].concat()),
-        Ok((2, Work { effort: Effort::Long, scripts: 0 }))
-    );
+    let checked = |parts: &[u8]| check_forwarded(parts).map(|(answers, it)| (answers, it.effort));
+    assert_eq!(checked(&small.repeat(LONG_ARGS)), Ok((LONG_ARGS, Effort::Short)));
+    assert_eq!(checked(&[small, many].concat()), Ok((2, Effort::Long)));
 }
 
 #[test]
@@ -150,7 +151,7 @@ fn an_entry_that_takes_long_says_so_and_is_one_that_versions_can_read_which_know
 }
 
 #[test]
-fn an_entry_names_the_commands_that_depend_on_what_their_keys_hold() {
+fn an_entry_says_whether_its_work_depends_on_what_its_keys_hold() {
     let entry = |words: &[&str]| {
         let mut out = Vec::new();
         put_header(&mut out);
@@ -161,17 +162,9 @@ fn an_entry_names_the_commands_that_depend_on_what_their_keys_hold() {
         seal(&mut out, 5, 7);
         out
     };
-    let walked = |entry: &[u8]| {
-        let mut names = Vec::new();
-        walking(entry, |_, spec, _| names.push(spec.name));
-        names
-    };
-    let copy = entry(&["COPY", "from", "to"]);
-    assert_eq!(walked(&copy), ["COPY"]);
-    assert!(!is_long(&copy), "that depends on what is there");
-    assert_eq!(walked(&entry(&["LPOP", "l", "10000"])), ["LPOP"]);
-    assert_eq!(walked(&entry(&["ZREMRANGEBYSCORE", "z", "0", "1"])), ["ZREMRANGEBYSCORE"]);
-    for short in [&["SET", "k", "v"][..], &["LPOP", "l"], &["ZPOPMIN", "z"]] {
-        assert!(walked(&entry(short)).is_empty(), "{short:?}");
+    for words in [&["COPY", "from", "to"][..], &["LPOP", "l"], &["SINTERCARD", "1", "s"]] {
+        assert_eq!(effort(&entry(words)), Effort::ByState, "{words:?}");
+        assert!(!is_long(&entry(words)), "that depends on what is there");
     }
+    assert_eq!(effort(&entry(&["SET", "k", "v"])), Effort::Short);
 }

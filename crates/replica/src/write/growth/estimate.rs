@@ -1,13 +1,11 @@
 //! Finds the writes of a batch that may grow the data.
 
-use quorate_api::command::Flags;
-
 use crate::write::entry::{Command, Part, Parts};
 
 /// For each client's part in `bytes`, which this node has encoded: its end, and whether it may grow
 /// the data.
 pub(crate) fn growth_in(bytes: &[u8]) -> Vec<(usize, bool)> {
-    let grows = |command: &Command| command.spec.flags.has(Flags::DENYOOM);
+    let grows = |command: &Command| command.spec.needs_free_space();
     let mut parts = Parts::bare(bytes, Vec::new());
     let mut found = Vec::new();
     while let Ok(Some(part)) = parts.next() {

@@ -4,6 +4,7 @@ use std::cell::Cell;
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 
+use quorate_api::limits::VALUE_BYTES_MAX;
 use quorate_consensus::{Index, Term};
 use quorate_env::Mono;
 use quorate_script::{Interpreter, Limits};
@@ -37,9 +38,11 @@ pub(crate) struct Scripts {
     pub(super) failed: Option<String>,
 }
 
-/// The limits of a script.
-pub(crate) fn limits() -> Limits {
-    Limits::default()
+/// The limits of a script on a node that has `max_memory_bytes` for its data. Up to three run at a
+/// time, and each must be able to hold the largest value.
+pub(crate) fn limits(max_memory_bytes: u64) -> Limits {
+    let share = usize::try_from(max_memory_bytes / 8).unwrap_or(usize::MAX);
+    Limits { memory_bytes: share.clamp(2 * VALUE_BYTES_MAX, Limits::default().memory_bytes) }
 }
 
 impl Scripts {

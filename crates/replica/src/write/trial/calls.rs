@@ -2,21 +2,24 @@
 
 use std::cell::RefCell;
 use std::sync::atomic::Ordering;
-use std::time::Duration;
 
 use bytes::Bytes;
 use quorate_api::command::{self, Flags};
-use quorate_api::{Args, Message, Reply, Span, Spec};
-use quorate_env::Mono;
-use quorate_keyspace::{Budget, Keyspace};
+use quorate_api::limits::OUTPUT_BYTES_MAX;
+use quorate_api::{Args, CommandId, Message, Reply, Span, Spec};
+use quorate_engine::EngineError;
+use quorate_keyspace::scripts::SHA_DIGITS;
+use quorate_keyspace::{Budget, Keyspace, reply_size};
 use quorate_script::{Halt, Host, LogLevel};
 
-use super::{Bounds, ENTRY_TIME_MAX, End, Halted, Stop, log};
-use crate::write::entry::{self, Effort};
+use super::{Bounds, Halted, Stop, log};
+use crate::apply::carry;
+use crate::write::entry::{self, Part, Parts};
+use crate::write::script_budget::ScriptBudget;
 use crate::write::surroundings::{Called, Surroundings};
 
-/// How long one script may block the loop.
-const SCRIPT_TIME_MAX: Duration = Duration::from_millis(2);
+/// A short script must not take the kill that is meant for a long one behind it.
+const ASKED_EVERY_RECORDS: u64 = 16 * 1024;
 
 /// The space that a script has left in its entry.
 #[derive(Clone, Copy, Debug, Default)]
@@ -32,15 +35,19 @@ pub(super) struct Calls<'t> {
     pub(super) out: Vec<u8>,
     pub(super) count: usize,
     args: usize,
-    /// Elements that commands among them have gone through.
-    walked: u64,
-    is_on_loop: bool,
+    /// The part has called a write of users, whether or not that has changed something.
+    pub(super) has_written: bool,
+    /// It has changed something with a command that may grow the data.
+    pub(super) grows: bool,
     /// The budget of each read.
     budget: Budget,
     room: EntrySpace,
     /// The memory of the messages that all parts have published so far.
     pub(super) published_bytes: usize,
     pub(super) messages: Vec<Message>,
+    /// The SHA1 and the body of the last script, while it is certainly still stored. Most entries
+    /// call one script many times.
+    last_script: Option<([u8; SHA_DIGITS], Bytes)>,
     /// Reused memory.
     spans: Vec<Span>,
     /// Calls so far: each has a chance of its own.
@@ -48,18 +55,19 @@ pub(super) struct Calls<'t> {
 }
 
 impl<'t> Calls<'t> {
-    pub(super) fn new(keyspace: &'t mut Keyspace, is_on_loop: bool) -> Self {
+    pub(super) fn new(keyspace: &'t mut Keyspace, memory: u64) -> Self {
         Self {
             keyspace,
             out: Vec::new(),
             count: 0,
             args: 0,
-            walked: 0,
-            is_on_loop,
-            budget: if is_on_loop { Budget::of_a_script() } else { Budget::of_an_entry() },
+            has_written: false,
+            grows: false,
+            budget: Budget::of_memory(memory.min(OUTPUT_BYTES_MAX as u64)),
             room: EntrySpace::default(),
             published_bytes: 0,
             messages: Vec::new(),
+            last_script: None,
             spans: Vec::new(),
             draws: 0,
         }
@@ -84,7 +92,56 @@ impl<'t> Calls<'t> {
 
     pub(super) fn begin(&mut self, room: EntrySpace) {
         self.out.clear();
-        (self.count, self.args, self.walked, self.room) = (0, 0, 0, room);
+        (self.count, self.args, self.room) = (0, 0, room);
+        (self.has_written, self.grows) = (false, false);
+    }
+
+    /// The body of the script `sha`, which counts as used.
+    pub(super) fn use_script(&mut self, db: u8, sha: &[u8]) -> Result<Option<Bytes>, Halted> {
+        if let Some((_, body)) = self.last_script.as_ref().filter(|(last, _)| last == sha) {
+            return Ok(Some(body.clone()));
+        }
+        let Some((body, is_news)) = self.keyspace.use_script(sha)? else { return Ok(None) };
+        if is_news {
+            let spec = command::spec(CommandId::ScriptUsed);
+            self.call(db, spec, &[spec.name.as_bytes(), sha])?;
+        }
+        self.last_script = sha.try_into().ok().map(|sha| (sha, body.clone()));
+        Ok(Some(body))
+    }
+
+    /// True if `body` is known to be stored, and to count as used.
+    pub(super) fn is_last_script(&self, body: &[u8]) -> bool {
+        self.last_script.as_ref().is_some_and(|(_, last)| last == body)
+    }
+
+    /// Runs a part without scripts, which goes into the entry as it is.
+    pub(super) fn run_as_it_is(
+        &mut self,
+        parts: &Parts<'_>,
+        part: &Part,
+    ) -> Result<Reply, EngineError> {
+        if part.commands().iter().any(|one| one.spec.flags.has(Flags::INTERNAL)) {
+            self.last_script = None;
+        }
+        if let Part::Transaction { watches, .. } = part
+            && !carry::watches_hold(self.keyspace, watches)?
+        {
+            return Ok(Reply::NilArray);
+        }
+        let mut run = |command| {
+            let reply = carry::command(self.keyspace, parts, command)?;
+            self.keep(reply)
+        };
+        match part {
+            Part::Command(command) => run(command),
+            _ => reply_size::block_reply(part.commands().iter().map(run)),
+        }
+    }
+
+    /// Counts a reply that stays in memory until its entry is applied.
+    pub(super) fn keep(&mut self, reply: Reply) -> Result<Reply, EngineError> {
+        self.keyspace.keep_reply(reply_size::bytes_of(&reply)).map(|()| reply)
     }
 
     /// Carries out a command that [`entry::put_words`] has put at the end of `out`, from `start`
@@ -100,15 +157,12 @@ impl<'t> Calls<'t> {
             unreachable!("a span outside of what was just written")
         };
         let spec = spec.asked_for(args);
-        // The budget limits how much a read visits.
-        let walks =
-            spec.flags.has(Flags::WALKS) && (spec.is_write() || spec.flags.has(Flags::SEEKS));
-        let walked = if walks { self.keyspace.reach(db, spec, args) } else { 0 };
+        if spec.flags.has(Flags::INTERNAL) {
+            self.last_script = None;
+        } else {
+            self.has_written |= spec.is_write();
+        }
         if spec.flags.has(Flags::SEEKS) {
-            // Each element may stand for a key in each of its patterns.
-            if self.is_on_loop && walked * args.len() as u64 > entry::LONG_ARGS as u64 {
-                return Err(Stop::End(End::Elsewhere));
-            }
             let reply = self.keyspace.look(db, spec, args)?;
             let destination = spec.destination(args).filter(|_| spec.is_write());
             let destination = destination.map(|at| args.at(at).to_vec());
@@ -118,14 +172,11 @@ impl<'t> Calls<'t> {
                 (reply, _) => Ok(reply),
             };
         }
-        if self.is_on_loop && walked > entry::LONG_ARGS as u64 {
-            return Err(Stop::End(End::Elsewhere));
-        }
         let tried = self.keyspace.try_command(&self.budget, db, spec, args, draw)?;
         if tried.has_changed {
             self.count += 1;
             self.args += spans.len();
-            self.walked += walked;
+            self.grows |= spec.may_grow(args);
         } else {
             self.out.truncate(start);
         }
@@ -154,15 +205,9 @@ impl<'t> Calls<'t> {
         Ok(Reply::Int(i64::try_from(count).unwrap_or(i64::MAX)))
     }
 
-    /// How long it may take to apply them.
-    pub(super) fn effort(&self) -> Effort {
-        if self.args > entry::LONG_ARGS {
-            Effort::Long
-        } else if self.walked > entry::LONG_ARGS as u64 {
-            Effort::ByState
-        } else {
-            Effort::Short
-        }
+    /// True when they have too many arguments to be applied on the loop.
+    pub(super) fn is_long(&self) -> bool {
+        self.args > entry::LONG_ARGS
     }
 
     /// Counts a message, which waits for its entry; false if there is no room for it.
@@ -185,10 +230,10 @@ pub(super) struct Caller<'c, 't> {
     calls: &'c RefCell<Calls<'t>>,
     around: Surroundings,
     bounds: &'c Bounds<'c>,
-    /// When it began, if its time is limited.
-    since: Option<Mono>,
-    /// It was asked before whether it may go on.
-    was_asked: bool,
+    /// `None` on a lane.
+    budget: Option<ScriptBudget<'c>>,
+    /// On a lane: the work at which the next call looks whether the script was ended.
+    asks_at: u64,
     pub(super) why: Option<Halted>,
 }
 
@@ -198,14 +243,38 @@ impl<'c, 't> Caller<'c, 't> {
         around: Surroundings,
         bounds: &'c Bounds<'c>,
     ) -> Self {
-        let since = bounds.loop_since.map(|(clock, _)| clock.now());
-        Self { calls, around, bounds, since, was_asked: false, why: None }
+        let budget = bounds.loop_since.map(|it| ScriptBudget::new(calls.borrow().keyspace, it));
+        let asks_at = calls.borrow().keyspace.spent().records + ASKED_EVERY_RECORDS;
+        Self { calls, around, bounds, budget, asks_at, why: None }
+    }
+}
+
+impl Bounds<'_> {
+    /// Halts a script that was killed, or whose entry nobody wants any more.
+    fn unless_ended(&self) -> Result<(), Halt> {
+        // Order matters: killing only this script would continue with the others, which may be
+        // endless.
+        if self.is_given_up.load(Ordering::Relaxed) {
+            return Err(Halt::TooLong);
+        }
+        // The kill is not meant for later scripts, which are tried again.
+        if self.killed.load(Ordering::Relaxed) && self.killed.swap(false, Ordering::Relaxed) {
+            return Err(Halt::Killed);
+        }
+        Ok(())
     }
 }
 
 impl Host for Caller<'_, '_> {
     fn call(&mut self, words: &[Bytes]) -> Result<Reply, Halt> {
         let mut calls = self.calls.borrow_mut();
+        if let Some(budget) = &self.budget {
+            budget.call(calls.keyspace)?;
+        } else if calls.keyspace.spent().records > self.asks_at {
+            // Few instructions can make many long calls.
+            self.asks_at = calls.keyspace.spent().records + ASKED_EVERY_RECORDS;
+            self.bounds.unless_ended()?;
+        }
         match self.around.call(words) {
             Called::Answered(reply) => Ok(reply),
             Called::Message(message) if !calls.publish(&message) => {
@@ -229,27 +298,13 @@ impl Host for Caller<'_, '_> {
     }
 
     fn go_on(&mut self) -> Result<(), Halt> {
-        // Order matters: killing only this script would continue with the others, which may be
-        // endless.
-        if self.bounds.is_given_up.load(Ordering::Relaxed) {
-            return Err(Halt::TooLong);
-        }
-        // The kill is not meant for later scripts, which are tried again.
-        if self.bounds.killed.load(Ordering::Relaxed)
-            && self.bounds.killed.swap(false, Ordering::Relaxed)
-        {
-            return Err(Halt::Killed);
-        }
-        // At the first check the script has done little. If much time has passed, others have used
-        // it.
-        let was_asked = std::mem::replace(&mut self.was_asked, true);
-        let times = self.bounds.loop_since.zip(self.since).filter(|_| was_asked);
-        let Some(((clock, began), since)) = times else {
-            return Ok(());
-        };
-        let now = clock.now();
-        let late = now.since(since) > SCRIPT_TIME_MAX || now.since(began) > ENTRY_TIME_MAX;
-        if late { Err(Halt::TooLong) } else { Ok(()) }
+        self.bounds.unless_ended()?;
+        let keyspace = &*self.calls.borrow().keyspace;
+        self.budget.as_mut().map_or(Ok(()), |budget| budget.question(keyspace))
+    }
+
+    fn seed(&self) -> u64 {
+        self.around.time_us
     }
 
     fn log(&mut self, level: LogLevel, message: &[u8]) {

@@ -1,5 +1,7 @@
 //! Entries with scripts, made and then applied by two replicas.
 
+use std::time::Duration;
+
 use quorate_api::{Call, Consistency, OwnedArgs, OwnedCall, Transaction, Watch};
 use quorate_consensus::{Body, Committed, Index, NodeId, Term};
 use quorate_engine::MemoryEngine;
@@ -35,12 +37,14 @@ struct Play {
     messages: Vec<Message>,
     cut: Option<Cut>,
     is_given_up: AtomicBool,
+    space: FreeSpace,
+    known: Option<free_space::Bounds>,
 }
 
 impl Default for Play {
     fn default() -> Self {
         let state = || State::open(Box::new(MemoryEngine::new())).unwrap();
-        let lua = Interpreter::new(crate::write::scripts::state::limits());
+        let lua = Interpreter::new(crate::write::scripts::state::limits(u64::MAX));
         Self {
             leader: state(),
             follower: state(),
@@ -49,6 +53,13 @@ impl Default for Play {
             messages: Vec::new(),
             cut: None,
             is_given_up: AtomicBool::new(false),
+            space: FreeSpace {
+                below_limit: u64::MAX,
+                below_ceiling: u64::MAX,
+                memory: u64::MAX,
+                why: "full",
+            },
+            known: Some(free_space::Bounds::default()),
         }
     }
 }
@@ -97,7 +108,8 @@ impl Play {
             killed,
             is_given_up: &self.is_given_up,
             time_us: &Cell::new(self.stamp_ms * 1000),
-            full: None,
+            space: self.space,
+            known: self.known,
             format: 2,
             listeners: &|_| 3,
         };
@@ -177,6 +189,20 @@ fn a_script_is_known_by_its_sha1_once_it_was_seen_or_loaded() {
     assert_eq!(play.say(&evalsha), Reply::bulk(b"v"));
     let wrong = play.say(&["SCRIPT.LOAD", "return return"]);
     assert!(wrong.is_error(), "{wrong:?}");
+}
+
+#[test]
+fn a_script_that_is_flushed_is_gone_for_the_rest_of_its_entry() {
+    let mut play = Play::default();
+    let sha = sha1_hex(b"return 1");
+    let evalsha = ["EVALSHA", std::str::from_utf8(&sha).unwrap(), "0"];
+    let (eval, flush) = (["EVAL", "return 1", "0"], ["SCRIPT.FLUSH"]);
+    let mut parts = Vec::new();
+    for words in [&eval[..], &evalsha, &flush, &evalsha, &eval, &evalsha] {
+        put(&mut parts, words);
+    }
+    let one = || Reply::Int(1);
+    assert_eq!(play.play(&parts), [one(), one(), Reply::Ok, no_script(), one(), one()]);
 }
 
 #[test]
@@ -273,7 +299,7 @@ fn a_script_that_writes_thousands_of_keys_says_so_in_its_entry() {
 }
 
 #[test]
-fn a_script_that_copies_a_large_collection_leaves_the_loop_and_says_so_in_its_entry() {
+fn a_script_that_copies_a_large_collection_leaves_the_loop() {
     let mut play = Play::default();
     let mut parts = Vec::new();
     let fill = "for i = 1, 9000 do redis.call('RPUSH', KEYS[1], i) end return 'done'";
@@ -286,9 +312,6 @@ fn a_script_that_copies_a_large_collection_leaves_the_loop_and_says_so_in_its_en
     let on_loop = play.make_on(Some(&Still), &parts, &killed);
     assert!(matches!(on_loop, Err(End::Elsewhere)), "{on_loop:?}");
     let entry = play.make(&parts, &killed).unwrap();
-    let mut walked = Vec::new();
-    entry::walking(&entry, |_, spec, args| walked.push((spec.name, args.at(1).to_vec())));
-    assert_eq!(walked, [("COPY", b"l".to_vec())]);
     assert_eq!(play.apply(entry), [Reply::Int(1)]);
 }
 

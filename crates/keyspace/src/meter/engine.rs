@@ -1,0 +1,293 @@
+//! An engine with a [`Meter`]: commands reach records only through it, so none can go uncounted.
+
+use std::cell::Cell;
+use std::ops::ControlFlow;
+
+use bytes::{Bytes, BytesMut};
+use quorate_engine::engine::Visitor;
+use quorate_engine::{
+    Background, Engine, EngineError, EngineStats, Found, Patch, Reader, Replaced, View,
+};
+
+use super::{Exceeded, Meter, Spent, records_in};
+
+/// The most memory that a record takes besides its bytes, in an engine or in a reply.
+const OVERHEAD_BYTES: usize = 128;
+/// So many records are passed in the time that it takes to read one.
+const PASSED_PER_RECORD: usize = 16;
+
+/// See the module.
+pub(crate) struct Metered {
+    pub(crate) engine: Box<dyn Engine>,
+    pub(crate) meter: Meter,
+    memory: Option<Memory>,
+}
+
+/// The memory of a trial, whose engine holds only what the trial has written.
+struct Memory {
+    bytes_max: u64,
+    /// What the engine had before the trial.
+    base: u64,
+    /// At least what the engine holds. Asking the engine for each record would take too long.
+    written: Cell<u64>,
+    /// How much long strings have grown. The engine of a trial does not fill their gaps.
+    extended: u64,
+    /// The replies that are kept, and what the present command has read for its reply.
+    replies: Cell<u64>,
+    /// The present command answers with what it reads.
+    returns_values: bool,
+}
+
+impl Metered {
+    pub(crate) fn new(engine: Box<dyn Engine>) -> Self {
+        Self { engine, meter: Meter::default(), memory: None }
+    }
+
+    /// From now on a command is ended if the trial would hold more than `bytes_max`.
+    pub(crate) fn limit_memory(&mut self, bytes_max: u64) {
+        let memory = self.memory.get_or_insert_with(|| Memory {
+            bytes_max,
+            base: self.engine.stats().memory_bytes,
+            written: Cell::new(0),
+            extended: 0,
+            replies: Cell::new(0),
+            returns_values: false,
+        });
+        memory.bytes_max = bytes_max;
+    }
+
+    /// The limit of memory, if there is one.
+    #[inline]
+    pub(crate) fn memory_max(&self) -> Option<u64> {
+        self.memory.as_ref().map(|memory| memory.bytes_max)
+    }
+
+    /// See [`crate::Keyspace::growth`].
+    pub(crate) fn growth(&self, exact_from: u64) -> u64 {
+        let Some(memory) = &self.memory else { return 0 };
+        let bound = memory.written.get() + memory.extended;
+        if bound < exact_from { bound } else { self.look_at(memory) + memory.extended }
+    }
+
+    /// Begins a command of a trial. The result is for [`Metered::end_reply`].
+    pub(crate) fn begin_reply(&mut self, returns_values: bool) -> u64 {
+        let Some(memory) = &mut self.memory else { return 0 };
+        memory.returns_values = returns_values;
+        memory.replies.get()
+    }
+
+    /// Ends it. What it has read is no longer held.
+    pub(crate) fn end_reply(&mut self, before: u64) {
+        if let Some(memory) = &mut self.memory {
+            memory.returns_values = false;
+            memory.replies.set(before);
+        }
+    }
+
+    /// Counts a reply that stays in memory.
+    pub(crate) fn keep_reply(&self, bytes: usize) -> Result<(), EngineError> {
+        self.memory.as_ref().map_or(Ok(()), |memory| self.hold(memory, &memory.replies, bytes))
+    }
+
+    fn look_at(&self, memory: &Memory) -> u64 {
+        memory.written.set(self.engine.stats().memory_bytes.saturating_sub(memory.base));
+        memory.written.get()
+    }
+
+    fn hold(&self, memory: &Memory, count: &Cell<u64>, bytes: usize) -> Result<(), EngineError> {
+        count.update(|held| held + (bytes + OVERHEAD_BYTES) as u64);
+        let fits = |written| written + memory.extended + memory.replies.get() <= memory.bytes_max;
+        if fits(memory.written.get()) || fits(self.look_at(memory)) {
+            return Ok(());
+        }
+        Err(self.meter.exceed(Exceeded::Memory))
+    }
+
+    /// Counts a write that the engine has taken.
+    #[inline]
+    fn written(&self, bytes: usize) -> Result<(), EngineError> {
+        self.memory.as_ref().map_or(Ok(()), |memory| self.hold(memory, &memory.written, bytes))
+    }
+
+    /// Counts a record that a command is about to get.
+    #[inline]
+    fn read(&self, records: u64, bytes: usize) -> Result<(), EngineError> {
+        self.meter.spend(records)?;
+        match &self.memory {
+            Some(memory) if memory.returns_values => self.hold(memory, &memory.replies, bytes),
+            _ => Ok(()),
+        }
+    }
+
+    #[inline]
+    fn visit_with(
+        &self,
+        visitor: Visitor<'_>,
+        visit: impl FnOnce(Visitor<'_>) -> Result<(), EngineError>,
+    ) -> Result<(), EngineError> {
+        let mut is_ended = false;
+        visit(&mut |key, value| {
+            let bytes = key.len() + value.len();
+            is_ended = self.read(1 + records_in(bytes), bytes).is_err();
+            if is_ended { ControlFlow::Break(()) } else { visitor(key, value) }
+        })?;
+        if is_ended { Err(EngineError::Cold) } else { Ok(()) }
+    }
+
+    /// Where the value of `key` is in memory, and its length.
+    fn place_of(&self, key: &[u8]) -> Result<(Option<usize>, usize), EngineError> {
+        Ok(match self.engine.get(key)? {
+            // The engine of a trial copies only the pages that are changed.
+            Some(found @ Found::Patched(_)) => (None, found.len()),
+            Some(found) => (Some(found.as_ptr().addr()), found.len()),
+            None => (Some(0), 0),
+        })
+    }
+}
+
+impl Reader for Metered {
+    #[inline]
+    fn get(&self, key: &[u8]) -> Result<Option<Found<'_>>, EngineError> {
+        let found = self.engine.get(key)?;
+        let bytes = found.as_ref().map_or(0, Found::len);
+        self.read(1 + self.meter.weight(key, bytes), bytes).map(|()| found)
+    }
+
+    fn expect(&self, keys: &[&[u8]]) {
+        self.engine.expect(keys);
+    }
+
+    fn expect_nth(&self, places: &[(&[u8], usize)]) {
+        self.engine.expect_nth(places);
+    }
+
+    fn visit(&self, from: &[u8], to: &[u8], visitor: Visitor<'_>) -> Result<(), EngineError> {
+        self.visit_with(visitor, |visitor| self.engine.visit(from, to, visitor))
+    }
+
+    fn visit_back(&self, from: &[u8], to: &[u8], visitor: Visitor<'_>) -> Result<(), EngineError> {
+        self.visit_with(visitor, |visitor| self.engine.visit_back(from, to, visitor))
+    }
+
+    fn nth(
+        &self,
+        from: &[u8],
+        to: &[u8],
+        before: usize,
+    ) -> Result<Option<(Vec<u8>, Bytes)>, EngineError> {
+        self.meter.spend(1 + (before / PASSED_PER_RECORD) as u64)?;
+        let found = self.engine.nth(from, to, before)?;
+        let bytes = found.as_ref().map_or(0, |(key, value)| key.len() + value.len());
+        self.read(records_in(bytes), bytes).map(|()| found)
+    }
+}
+
+impl Engine for Metered {
+    #[inline]
+    fn put(&mut self, key: &[u8], value: Bytes) -> Result<(), EngineError> {
+        let bytes = key.len() + value.len();
+        self.meter.spend_write(bytes)?;
+        self.engine.put(key, value)?;
+        self.written(bytes)
+    }
+
+    #[inline]
+    fn put_copy(&mut self, key: &[u8], value: &[u8]) -> Result<(), EngineError> {
+        let bytes = key.len() + value.len();
+        self.meter.spend_write(bytes)?;
+        self.engine.put_copy(key, value)?;
+        self.written(bytes)
+    }
+
+    /// Nothing tells what `edit` does, so the whole value counts.
+    fn edit(&mut self, key: &[u8], edit: &mut dyn FnMut(&mut BytesMut)) -> Result<(), EngineError> {
+        self.meter.spend(1)?;
+        self.engine.edit(key, edit)?;
+        let (_, bytes) = self.place_of(key)?;
+        self.meter.add(Spent { records: records_in(bytes), excess: 0 });
+        self.written(bytes)
+    }
+
+    fn patch(&mut self, key: &[u8], patches: &[Patch<'_>]) -> Result<(), EngineError> {
+        self.meter.spend(1)?;
+        let (before, old_bytes) = self.place_of(key)?;
+        self.engine.patch(key, patches)?;
+        let (after, bytes) = self.place_of(key)?;
+        let patched: usize = patches.iter().map(|patch| patch.bytes.len()).sum();
+        // A value that a view or a reply holds was copied.
+        let is_copied = after.is_some() && after != before;
+        let touched = if is_copied { bytes } else { patched + bytes - old_bytes };
+        self.meter.add(Spent { records: records_in(touched), excess: 0 });
+        if let Some(memory) = &mut self.memory {
+            memory.extended += (bytes - old_bytes) as u64;
+        }
+        self.written(patched + patches.len() * quorate_engine::patch::PAGE_BYTES)
+    }
+
+    fn rename(&mut self, from: &[u8], to: &[u8]) -> Result<(), EngineError> {
+        self.meter.spend_write(from.len() + to.len())?;
+        self.engine.rename(from, to)?;
+        self.written(from.len() + to.len())
+    }
+
+    #[inline]
+    fn mark_plain(&mut self, key: &[u8]) {
+        self.engine.mark_plain(key);
+    }
+
+    #[inline]
+    fn replaced(&self, key: &[u8]) -> Result<Replaced<'_>, EngineError> {
+        self.meter.spend(1)?;
+        self.engine.replaced(key)
+    }
+
+    #[inline]
+    fn delete(&mut self, key: &[u8]) -> Result<(), EngineError> {
+        self.meter.spend_write(key.len())?;
+        self.engine.delete(key)?;
+        self.written(key.len())
+    }
+
+    fn delete_all(&mut self, keys: &[&[u8]]) -> Result<(), EngineError> {
+        let bytes: usize = keys.iter().map(|key| key.len()).sum();
+        self.meter.spend(keys.len() as u64 + records_in(bytes))?;
+        self.engine.delete_all(keys)?;
+        self.written(bytes + keys.len() * OVERHEAD_BYTES)
+    }
+
+    fn write(&mut self, applied: u64) -> Result<(), EngineError> {
+        self.engine.write(applied)
+    }
+
+    fn applied(&self) -> u64 {
+        self.engine.applied()
+    }
+
+    fn durable_applied(&self) -> u64 {
+        self.engine.durable_applied()
+    }
+
+    fn view(&self) -> Box<dyn View> {
+        self.engine.view()
+    }
+
+    fn reset(&mut self) {
+        self.engine.reset();
+    }
+
+    fn maintain(&mut self, budget: usize) -> bool {
+        self.engine.maintain(budget)
+    }
+
+    fn stats(&self) -> EngineStats {
+        self.engine.stats()
+    }
+
+    fn resident(&self) -> &dyn Reader {
+        self.engine.resident()
+    }
+
+    fn background(&self) -> Option<&dyn Background> {
+        self.engine.background()
+    }
+}

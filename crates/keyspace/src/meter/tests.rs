@@ -1,0 +1,95 @@
+//! Commands are ended at their limits, and an entry that is rolled back leaves no trace.
+
+use quorate_api::{OwnedArgs, Reply, command};
+use quorate_engine::EngineError;
+
+use super::*;
+use crate::testing::{Play, audit, records};
+use crate::{Keyspace, Moment};
+
+const ELEMENTS: usize = 6000;
+
+/// A list, a set and a long string, on which events are told.
+fn large() -> Play {
+    let mut play = Play::in_format(3);
+    let all = Vec::from_iter((0..ELEMENTS).map(|n| n.to_string())).join(" ");
+    for line in ["RPUSH l #", "SADD s #", "SETRANGE long 999999 x", "SET k v", "KEY.EVENTS KEA"] {
+        play.run(&line.replace('#', &all));
+    }
+    play
+}
+
+/// Begins the next entry, and applies `lines` in it.
+fn apply(keyspace: &mut Keyspace, lines: &[&str]) -> Result<Vec<Reply>, EngineError> {
+    let (index, stamp_ms) = (keyspace.applied() + 1, keyspace.stamp_ms());
+    keyspace.begin(Moment { index, stamp_ms, seed: 7 });
+    let apply = |line: &&str| {
+        let args = OwnedArgs::new(line.split(' '));
+        keyspace.apply(0, command::lookup(args.as_args().at(0)).unwrap(), args.as_args())
+    };
+    lines.iter().map(apply).collect()
+}
+
+#[test]
+fn an_entry_that_is_rolled_back_and_applied_again_has_the_effect_of_one_that_was_not() {
+    let lines = [
+        "SET k other EX 100",
+        "SETBIT long 9 1",
+        "RENAME long longer",
+        "APPEND longer tail",
+        "LPOP l 10",
+        "DEL l",
+        "SWAPDB 1 2",
+        "MEMORY.LIMIT 1000000",
+        "KEY.EVENTS Kg",
+        "SUNIONSTORE all s",
+        "FLUSHDB",
+    ];
+    let (mut plain, mut limited) = (large(), large());
+    let before = records(limited.keyspace.engine(), &[]);
+    assert!(limited.keyspace.set_savepoint());
+    assert!(matches!(apply(&mut limited.keyspace, &lines), Err(EngineError::Cold)));
+    assert_eq!(limited.keyspace.exceeded(), Some(Exceeded::Work));
+    limited.keyspace.roll_back();
+    assert!(records(limited.keyspace.engine(), &[]) == before);
+    audit(&limited.keyspace);
+    let [one, other] = [&mut plain, &mut limited].map(|Play { keyspace, .. }| {
+        let replies = apply(keyspace, &lines).unwrap();
+        keyspace.finish().unwrap();
+        (replies, keyspace.digest(), keyspace.take_touched(), keyspace.flushed_keys())
+    });
+    assert_eq!(one, other);
+}
+
+#[test]
+fn commands_that_are_short_one_by_one_are_ended_when_they_add_up() {
+    let mut play = large();
+    for (line, times, is_ended) in [
+        ("LRANGE l 0 2999", 4, false),
+        ("LRANGE l 0 2999", 8, true),
+        ("LRANGE l 0 99", 1000, false),
+        ("BITCOUNT long", 100, true),
+        ("SETBIT long 5 1", 1000, false),
+        ("SRANDMEMBER s -5000", 1, true),
+    ] {
+        assert!(play.keyspace.set_savepoint());
+        assert_eq!(apply(&mut play.keyspace, &vec![line; times]).is_err(), is_ended, "{line}");
+        play.keyspace.roll_back();
+    }
+}
+
+#[test]
+fn a_trial_ends_a_command_for_which_it_has_no_memory() {
+    let mut play = large();
+    let lines =
+        ["COPY l m", "SUNIONSTORE t s", "SETRANGE long 1200000 x", "LPOP l 5000", "SMEMBERS s"];
+    for line in lines {
+        for (bytes, exceeded) in [(50_000, Some(Exceeded::Memory)), (5_000_000, None)] {
+            play.keyspace.try_out(|trial| {
+                trial.limit_memory(bytes);
+                assert_eq!(apply(trial, &[line]).is_err(), exceeded.is_some(), "{line}");
+                assert_eq!(trial.exceeded(), exceeded, "{line}");
+            });
+        }
+    }
+}

@@ -1,0 +1,98 @@
+//! Takes back the entry under way: its records, and all that the store keeps beside them.
+
+use std::sync::Arc;
+
+use quorate_api::KeyEvents;
+use quorate_api::acl::Users;
+
+use super::{Cached, Store};
+use crate::database::Databases;
+use crate::digest::Digest;
+use crate::housekeep::state::Housekeeping;
+use crate::long_hash::LongHashes;
+use crate::once::OnceTable;
+
+/// A store before an entry.
+pub(super) struct Savepoint {
+    digest: Digest,
+    databases: Cached<Databases>,
+    housekeeping: Cached<Housekeeping>,
+    once: Cached<OnceTable>,
+    users: Arc<Users>,
+    key_events: KeyEvents,
+    garbage: bool,
+    /// `memory_limit`, `flushed`, `expired` and `puts`.
+    numbers: [u64; 4],
+    events: (usize, usize),
+}
+
+impl Store {
+    /// Sets a savepoint and limits the work after it; false if the engine has no savepoints.
+    pub(crate) fn set_savepoint(&mut self) -> bool {
+        if !self.engine.engine.set_savepoint() {
+            return false;
+        }
+        // A new field must be named here, and saved if commands change it.
+        let Self {
+            engine,
+            digest,
+            databases,
+            housekeeping,
+            once,
+            users,
+            key_events,
+            garbage,
+            memory_limit,
+            flushed,
+            expired,
+            puts,
+            feed,
+            savepoint,
+            state: _,
+            format: _,
+            gathered_bytes_max: _,
+            index_changes: _,
+            scratch: _,
+            elements: _,
+            long_hashes: _,
+            changes: _,
+        } = self;
+        *savepoint = Some(Savepoint {
+            digest: *digest,
+            databases: databases.twin(),
+            housekeeping: housekeeping.twin(),
+            once: once.twin(),
+            users: Arc::clone(users),
+            key_events: *key_events,
+            garbage: *garbage,
+            numbers: [*memory_limit, *flushed, *expired, *puts],
+            events: feed.told(),
+        });
+        engine.meter.limit_work();
+        true
+    }
+
+    /// Keeps what was done since the savepoint.
+    pub(crate) fn release_savepoint(&mut self) {
+        self.savepoint = None;
+        self.engine.meter.lift_limit();
+        self.engine.engine.release_savepoint();
+    }
+
+    /// Goes back to the savepoint.
+    ///
+    /// # Panics
+    /// Without one.
+    pub(crate) fn roll_back(&mut self) {
+        let saved = self.savepoint.take().expect("there is a savepoint");
+        self.engine.meter.lift_limit();
+        self.engine.engine.roll_back();
+        (self.digest, self.key_events) = (saved.digest, saved.key_events);
+        (self.databases, self.housekeeping) = (saved.databases, saved.housekeeping);
+        (self.once, self.users, self.garbage) = (saved.once, saved.users, saved.garbage);
+        [self.memory_limit, self.flushed, self.expired, self.puts] = saved.numbers;
+        self.feed.take_back(saved.events);
+        self.changes.clear();
+        self.long_hashes = LongHashes::default();
+    }
+}

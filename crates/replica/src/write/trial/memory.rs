@@ -1,0 +1,91 @@
+//! What a trial does with a part for which the free space does not suffice: the entry ends before
+//! it, or the part is refused as a whole.
+
+use quorate_api::command::{Cost, Flags};
+use quorate_api::{ErrorCode, Reply};
+use quorate_keyspace::Sizes;
+
+use super::{Attempt, Stop};
+use crate::write::entry::{Part, Parts, Work};
+
+/// Each part that is refused after it has run makes the trial start again. After so many, the parts
+/// that may take much memory are refused without running.
+const REFUSALS_MAX: usize = 4;
+
+/// The reply to a part that takes more memory than is free.
+fn too_large() -> Reply {
+    let text = "nothing was changed: this needs more memory than is left below 'maxmemory'; do \
+                less at a time, delete data, or raise the limit";
+    Reply::error(ErrorCode::Oom, text)
+}
+
+impl Attempt<'_, '_, '_, '_> {
+    /// True when the data and the parts so far have reached the limit.
+    pub(super) fn is_full(&self) -> bool {
+        self.growth >= self.bounds.space.below_limit
+    }
+
+    /// The most that the entry may have added to the data after this part.
+    fn growth_max(&self, work: Work) -> u64 {
+        // As in Redis, a write that begins below the limit is not refused for its own size.
+        let own = if self.is_full() { 0 } else { work.memory_bytes() };
+        self.bounds.space.below_ceiling.saturating_add(own)
+    }
+
+    /// The reply to part `nth` if it must not run. Otherwise sets the limit under which it runs.
+    pub(super) fn admit(
+        &self,
+        nth: usize,
+        (parts, part): (&Parts<'_>, &Part),
+        work: Work,
+    ) -> Result<Option<Reply>, Stop> {
+        if let Some(refusal) = self.refused.get(&nth) {
+            return Ok(Some(refusal.clone()));
+        }
+        let (space, commands) = (&self.bounds.space, part.commands());
+        let keyspace = &mut *self.calls.borrow_mut().keyspace;
+        let memory_max = space.memory.saturating_add(work.memory_bytes());
+        let extension = match part {
+            Part::Command(one) if one.spec.cost() == Cost::ByValues => {
+                keyspace.extension(one.db, one.spec, parts.args(one), Sizes::GrownBy(0))
+            }
+            _ => 0,
+        };
+        let may_be_large = work.scripts == 0
+            && commands.iter().any(|one| {
+                one.spec.flags.has(Flags::DENYOOM) && one.spec.cost() != Cost::ByArguments
+            });
+        let refusal = if self.is_full() && commands.iter().any(|one| one.spec.needs_free_space()) {
+            Reply::error(ErrorCode::Oom, space.why)
+        } else if (extension > 0 && self.growth + extension > self.growth_max(work).min(memory_max))
+            || (may_be_large && self.refused.len() >= REFUSALS_MAX)
+        {
+            too_large()
+        } else {
+            keyspace.limit_memory(memory_max);
+            return Ok(None);
+        };
+        // The parts before it may have replaced more than they have added: the next entry will see.
+        match self.ending.filter(|_| self.growth > 0 && space.below_limit > 0) {
+            Some(ending) => Err(Stop::Full(ending)),
+            None => Ok(Some(refusal)),
+        }
+    }
+
+    /// Part `nth` has run. `grows`: one of its commands may grow the data.
+    pub(super) fn check_growth(&mut self, nth: usize, work: Work, grows: bool) -> Result<(), Stop> {
+        let growth = self.calls.borrow().keyspace.growth(self.bounds.space.below_limit);
+        if grows && growth > self.growth && growth > self.growth_max(work) {
+            return Err(self.out_of_memory(nth));
+        }
+        self.growth = growth;
+        Ok(())
+    }
+
+    /// Part `nth` has taken too much.
+    pub(super) fn out_of_memory(&self, nth: usize) -> Stop {
+        let why = self.bounds.space.why;
+        let reply = if self.is_full() { Reply::error(ErrorCode::Oom, why) } else { too_large() };
+        self.ending.map_or(Stop::Without(nth, reply), Stop::Full)
+    }
+}

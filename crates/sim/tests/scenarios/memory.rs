@@ -1,0 +1,150 @@
+//! At the memory limit nothing is half done, workers go on, and no request takes more than is free.
+
+use std::time::Duration;
+
+use quorate_engine::EngineKind;
+use quorate_node::Config;
+use quorate_sim::observe::Hashing;
+use quorate_sim::resp::Frame;
+
+use crate::long::{ENGINES, bulk};
+use crate::sim::{Sim, ok};
+
+const LIMIT: u64 = 8 << 20;
+/// What scripts may add beyond the limit.
+const RESERVE: u64 = 4 << 20;
+
+/// Three nodes. The leader has `engine`; the others keep their data in memory, within the limit.
+fn limited(engine: EngineKind) -> (Sim, [u64; 2]) {
+    let adjust = |_: &_, config: &mut Config| {
+        (config.max_memory_bytes, config.snapshot_log_bytes) = (LIMIT, 1 << 30);
+        (config.segment_bytes, config.scrub_every) = (16 << 20, Duration::from_secs(86_400));
+    };
+    let look = move |spec: &mut quorate_sim::cluster::NodeSpec| {
+        spec.engine = if spec.number == 1 { engine } else { EngineKind::Memory };
+    };
+    let mut sim = Sim::with(1, 3, look, adjust, |_| ());
+    sim.cluster.watch().set_hashing(Hashing::Never);
+    sim.until("it knows the limit", |sim| sim.status(1).max_memory_bytes == LIMIT);
+    assert_eq!(sim.leader(), Some(1));
+    (sim, [1, 2])
+}
+
+fn is_oom(frame: &Frame) -> bool {
+    let cause = |text: &str| text.rsplit("because of: ").next().unwrap().starts_with("OOM");
+    matches!(frame, Frame::Error(text) if cause(text))
+}
+
+fn send(sim: &mut Sim, number: u64, lines: impl IntoIterator<Item = String>) -> Vec<Frame> {
+    let lines = Vec::from_iter(lines);
+    let commands = Vec::from_iter(lines.iter().map(|line| Vec::from_iter(line.split(' '))));
+    let answers = sim.ask_all(number, &Vec::from_iter(commands.iter().map(Vec::as_slice)));
+    answers.into_iter().map(|(frame, _)| frame).collect()
+}
+
+fn fill(sim: &mut Sim) {
+    let is_full =
+        |n: &u32| is_oom(&sim.ask(1, &["SETRANGE", &format!("filler{n}"), "99999", "x"]).0);
+    assert!((0..200).find(is_full).is_some());
+}
+
+fn assert_within_the_ceiling(sim: &mut Sim) {
+    sim.until("all have applied it", |sim| sim.status(2).digest == sim.status(1).digest);
+    let used = sim.status(2).engine_memory_bytes;
+    assert!(used < LIMIT + RESERVE + (1 << 20), "{used}");
+}
+
+#[test]
+fn a_script_that_has_taken_a_job_in_a_full_store_puts_it_elsewhere_and_a_producer_is_refused() {
+    let take =
+        "local job = redis.call('RPOP', 'waiting') redis.call('LPUSH', 'working', job) return job";
+    let add = "redis.call('INCR', 'id') return redis.call('LPUSH', 'waiting', 'new')";
+    for engine in ENGINES {
+        let (mut sim, nodes) = limited(engine);
+        sim.ask(1, &["RPUSH", "waiting", "1", "2", "3", "4", "5"]);
+        fill(&mut sim);
+        for number in nodes {
+            assert!(matches!(sim.ask(number, &["EVAL", take, "0"]).0, Frame::Bulk(_)));
+            let moved = sim.ask(number, &["LMOVE", "waiting", "working", "RIGHT", "LEFT"]).0;
+            assert!(matches!(moved, Frame::Bulk(_)), "{moved:?}");
+            assert!(is_oom(&sim.ask(number, &["EVAL", add, "0"]).0));
+            let block = [&["MULTI"][..], &["EVAL", add, "0"], &["RPOP", "waiting"], &["EXEC"]];
+            assert!(is_oom(&sim.ask_all(number, &block)[3].0));
+        }
+        let left =
+            send(&mut sim, 1, ["LLEN waiting", "LLEN working", "EXISTS id"].map(String::from));
+        assert_eq!(left, [1, 4, 0].map(Frame::Int), "{engine:?}");
+    }
+}
+
+#[test]
+fn scripts_that_begin_with_a_deletion_fill_the_reserve_and_then_change_nothing() {
+    let grow = "redis.call('RPOP', 'jobs') return redis.call('SETRANGE', KEYS[1], 499999, 'x')";
+    for engine in ENGINES {
+        let (mut sim, nodes) = limited(engine);
+        send(&mut sim, 1, (0..40).map(|n| format!("RPUSH jobs {n}")));
+        fill(&mut sim);
+        let mut run = |n: usize| sim.ask(nodes[n % 2], &["EVAL", grow, "1", &n.to_string()]).0;
+        let done = (0..40).filter(|n| !is_oom(&run(*n))).count();
+        assert!((6..=10).contains(&done), "{done}");
+        let left = i64::try_from(40 - done).unwrap();
+        assert_eq!(sim.ask(1, &["LLEN", "jobs"]).0, Frame::Int(left));
+        assert_eq!(sim.ask(2, &["EVAL", "return redis.call('DEL', 'jobs')", "0"]).0, Frame::Int(1));
+        assert_within_the_ceiling(&mut sim);
+    }
+}
+
+#[test]
+fn short_commands_that_make_much_data_are_refused_as_a_sum() {
+    let value = "v".repeat(1 << 20);
+    for (engine, number) in ENGINES.into_iter().flat_map(|engine| [(engine, 1), (engine, 2)]) {
+        for line in [
+            "SETBIT k# 8000000 1",
+            "SETRANGE k# 1000000 x",
+            "BITFIELD k# SET u8 8000000 1",
+            "COPY from k#",
+            "BITOP NOT k# from",
+            &format!("SET k# {value}"),
+        ] {
+            let (mut sim, _) = limited(engine);
+            sim.ask(1, &["SET", "from", &value]);
+            let lines = (0..20).map(|n| line.replacen('#', &n.to_string(), 1));
+            let done = send(&mut sim, number, lines).iter().filter(|it| !is_oom(it)).count();
+            assert!((6..10).contains(&done), "{line:.30}: {done}");
+            let keys = i64::try_from(done + 1).unwrap();
+            assert_eq!(sim.ask(number, &["DBSIZE"]).0, Frame::Int(keys), "{line:.30}");
+            assert_within_the_ceiling(&mut sim);
+        }
+    }
+}
+
+#[test]
+fn a_block_that_makes_too_much_data_is_refused_as_a_whole() {
+    for (engine, number) in ENGINES.into_iter().flat_map(|engine| [(engine, 1), (engine, 2)]) {
+        let (mut sim, _) = limited(engine);
+        sim.ask(1, &["SETRANGE", "from", "999999", "x"]);
+        for lines in [&["COPY from k#"][..], &["RENAME from k#", "SETRANGE from 999999 x"]] {
+            let each = |n: u32| lines.iter().map(move |line| line.replace('#', &n.to_string()));
+            let block = ["MULTI".to_owned()].into_iter().chain((0..30).flat_map(each));
+            let replies = send(&mut sim, number, block.chain(["EXEC", "DBSIZE"].map(String::from)));
+            let [.., executed, keys] = replies.as_slice() else { unreachable!() };
+            assert!(is_oom(executed) && *keys == Frame::Int(1), "{executed:?} {keys:?}");
+        }
+        assert_eq!(sim.ask(number, &["COPY", "from", "to"]).0, Frame::Int(1));
+    }
+}
+
+#[test]
+fn scripts_take_only_their_share_of_the_memory_and_one_in_use_stays() {
+    let (mut sim, _) = limited(EngineKind::Memory);
+    let sha = "e0e1f9fabfc9d4800c877a703b823ac0578ff8db";
+    assert_eq!(sim.ask(2, &["EVAL", "return 1", "0"]).0, Frame::Int(1));
+    for n in 0..200 {
+        let long = format!("return '{n}' --{}", "x".repeat(100_000));
+        assert_eq!(sim.ask(2, &["EVAL", &long, "0"]).0, bulk(&n.to_string()));
+        assert!(matches!(sim.ask(2, &["SCRIPT", "LOAD", &(long + "y")]).0, Frame::Bulk(_)));
+        assert_eq!(sim.ask(2, &["EVALSHA", sha, "0"]).0, Frame::Int(1), "after {n} others");
+    }
+    assert_eq!(sim.ask(2, &["SET", "k", "v"]).0, ok());
+    assert!(sim.status(2).engine_memory_bytes < LIMIT / 4);
+}

@@ -1,0 +1,303 @@
+//! No command of the table holds the loop, however large its keys are and however it is sent. The
+//! measure is the work of a turn, in records.
+
+use quorate_api::command::{self, Flags};
+use quorate_engine::EngineKind;
+use quorate_sim::observe::Hashing;
+use quorate_sim::resp::Frame;
+
+use crate::sim::{Sim, ok};
+
+/// A turn that serves one client may have an entry's budget and its own, and overdraw them a little.
+const EXCESS_MAX: u64 = 32 * 1024;
+/// One command on a large collection exceeds that. So do `REPEATED` commands on a medium one or on
+/// the long string, of which each is within the budget of a command.
+const LARGE: usize = 40_000;
+const MEDIUM: usize = 2_500;
+const REPEATED: usize = 20;
+const LAST_BYTE: &str = "4194303";
+
+/// A call of each command that costs as much as it can. `$` marks the keys of [`Data`].
+const CALLS: &str = "
+    GET $b; SET $b x NX GET; SETNX $b x; SETEX $b 99 x; PSETEX $b 99999 x; GETSET $b x; GETDEL $b
+    GETEX $b EX 9999; MGET $b $b; MSET $b x; MSETNX $b x; APPEND $b x; STRLEN $b
+    GETRANGE $b 0 2000000; SUBSTR $b 0 2000000; SETRANGE $b 4194303 x; INCR n; DECR n; INCRBY n 2
+    DECRBY n 2; INCRBYFLOAT f 1.5; LCS n f; SETBIT $b 9 1; GETBIT $b 9; BITCOUNT $b; BITPOS $b 1 2
+    BITOP XOR to $b $b; BITFIELD $b SET u8 0 1 INCRBY u8 #4194303 1; BITFIELD_RO $b GET u8 0
+    PFADD p a; PFCOUNT p; PFMERGE q p
+
+    HSET $h f v; HMSET $h f v; HSETNX $h f v; HGET $h f; HMGET $h f; HDEL $h f; HEXISTS $h f
+    HLEN $h; HSTRLEN $h f; HGETALL $h; HKEYS $h; HVALS $h; HINCRBY $h 1 1; HINCRBYFLOAT $h 2 1
+    HSCAN $h 0 COUNT 99999; HRANDFIELD $h -99999; HEXPIRE $h 9999 FIELDS 1 1
+    HPEXPIRE $h 9999999 FIELDS 1 1; HEXPIREAT $h 9999999999 FIELDS 1 1
+    HPEXPIREAT $h 9999999999999 FIELDS 1 1; HPERSIST $h FIELDS 1 1; HTTL $h FIELDS 1 1
+    HPTTL $h FIELDS 1 1; HEXPIRETIME $h FIELDS 1 1; HPEXPIRETIME $h FIELDS 1 1
+
+    LPUSH $l x; RPUSH $l x; LPUSHX $l x; RPUSHX $l x; LPOP $l 99999; RPOP $l 99999; LLEN $l
+    LINDEX $l 2000; LRANGE $l 0 -1; LPOS $l none; LSET $l 2000 x; LINSERT $l BEFORE none x
+    LREM $l 0 none; LTRIM $l 0 9; LMOVE $l $l LEFT RIGHT; RPOPLPUSH $l $l
+    LMPOP 1 $l LEFT COUNT 99999; BLPOP $l 0.01; BRPOP $l 0.01; BLMOVE $l $l LEFT RIGHT 0.01
+    BRPOPLPUSH $l $l 0.01; BLMPOP 0.01 1 $l LEFT COUNT 99999
+
+    SADD $s x; SREM $s x; SMOVE $s other 1; SPOP $s 39999; SISMEMBER $s 2; SMISMEMBER $s 2; SCARD $s
+    SMEMBERS $s; SRANDMEMBER $s -99999; SSCAN $s 0 COUNT 99999; SINTER $s $s; SINTERCARD 2 $s $s
+    SINTERSTORE to $s $s; SUNION $s other; SUNIONSTORE to $s other; SDIFF $s other
+    SDIFFSTORE to $s other
+
+    ZADD $z 7 x; ZINCRBY $z 1 x; ZREM $z x; ZCARD $z; ZSCORE $z 1; ZMSCORE $z 1; ZRANK $z 2000
+    ZREVRANK $z 2000; ZCOUNT $z -inf +inf; ZLEXCOUNT $z - +; ZRANGE $z 0 -1; ZRANGESTORE to $z 0 -1
+    ZREVRANGE $z 0 -1; ZRANGEBYSCORE $z -inf +inf; ZREVRANGEBYSCORE $z +inf -inf; ZRANGEBYLEX $z - +
+    ZREVRANGEBYLEX $z + -; ZREMRANGEBYRANK $z 1 -1; ZREMRANGEBYSCORE $z 1 +inf
+    ZREMRANGEBYLEX $z (0 +; ZPOPMIN $z 39999; ZPOPMAX $z 39999; ZMPOP 1 $z MIN COUNT 39999
+    BZPOPMIN $z 0.01; BZPOPMAX $z 0.01; BZMPOP 0.01 1 $z MIN COUNT 39999; ZRANDMEMBER $z -99999
+    ZSCAN $z 0 COUNT 99999; ZUNION 1 $z; ZINTER 2 $z $s; ZDIFF 2 $z other; ZUNIONSTORE to 1 $z
+    ZINTERSTORE to 2 $z $s; ZDIFFSTORE to 2 $z other; ZINTERCARD 2 $z $s
+
+    GEOADD $z 0 0 x; GEODIST $z 1 2; GEOHASH $z 1; GEOPOS $z 1
+    GEOSEARCH $z FROMMEMBER 1 BYRADIUS 99 km; GEOSEARCHSTORE to $z FROMMEMBER 1 BYRADIUS 99 km
+    GEORADIUS $z -180 -85 99 km STORE to; GEORADIUS_RO $z -180 -85 99 km
+    GEORADIUSBYMEMBER $z 1 99 km STORE to; GEORADIUSBYMEMBER_RO $z 1 99 km
+
+    XADD $x MAXLEN 1 * f v; XLEN $x; XRANGE $x - +; XREVRANGE $x + -; XDEL $x 7-1; XTRIM $x MAXLEN 1
+    XREAD STREAMS $x 0; XSETID $x 9999999999999-1; XREADGROUP GROUP g c STREAMS $x 0; XACK $x g 8-1
+    XPENDING $x g - + 99999; XCLAIM $x g c 0 9-1; XAUTOCLAIM $x g c 0 0 COUNT 99999
+    XINFO STREAM $x FULL COUNT 0; XGROUP DELCONSUMER $x g c
+
+    DEL $l; UNLINK $l; EXISTS $l; TYPE $l; TOUCH $l; EXPIRE $b 9999; PEXPIRE $b 9999999
+    EXPIREAT $b 9999999999; PEXPIREAT $b 9999999999999; TTL $b; PTTL $b; EXPIRETIME $b
+    PEXPIRETIME $b; PERSIST $b; RENAME $b to; RENAMENX $b $b; COPY $l to REPLACE; MOVE $b 9; KEYS *
+    SCAN 0 COUNT 99999; RANDOMKEY; DBSIZE; SWAPDB 8 9; OBJECT ENCODING $z; DUMP $l
+    RESTORE $l 0 x; SORT $l ALPHA STORE to; SORT_RO $l ALPHA; MEMORY USAGE $h SAMPLES 0
+    EVAL LOOP 1 $s; EVAL_RO LOOP 1 $s; EVALSHA 0 0; EVALSHA_RO 0 0; SCRIPT FLUSH; FLUSHDB; FLUSHALL";
+
+/// What stands for `LOOP`: many calls of which each is short.
+const LOOP: &str = "for i = 1, 60 do redis.call('SSCAN', KEYS[1], 0, 'COUNT', 2000) end";
+
+type Words = Vec<String>;
+
+#[derive(Clone, Copy, Debug, PartialEq)]
+enum Way {
+    Alone,
+    InABlock,
+    InAScript,
+    BehindARename,
+    BeforeAScript,
+    RepeatedInABlock,
+    InAPipeline,
+}
+
+const WAYS: [Way; 7] = [
+    Way::Alone,
+    Way::InABlock,
+    Way::InAScript,
+    Way::BehindARename,
+    Way::BeforeAScript,
+    Way::RepeatedInABlock,
+    Way::InAPipeline,
+];
+
+fn calls() -> impl Iterator<Item = &'static str> {
+    CALLS.split([';', '\n']).map(str::trim).filter(|call| !call.is_empty())
+}
+
+fn words(line: &str) -> Words {
+    line.split(' ').map(|word| if word == "LOOP" { LOOP } else { word }.to_owned()).collect()
+}
+
+fn texts(commands: &[Words]) -> Vec<Vec<&str>> {
+    commands.iter().map(|words| words.iter().map(String::as_str).collect()).collect()
+}
+
+/// One node with keys of every type: `$l` is `l40000` or `l2500`.
+struct Data(Sim);
+
+impl Data {
+    fn new(engine: EngineKind) -> Self {
+        let adjust = |_: &_, config: &mut quorate_node::Config| {
+            // Snapshots and scrubs of this much would take most of the test's time.
+            (config.snapshot_log_bytes, config.segment_bytes) = (1 << 40, 16 << 20);
+            config.scrub_every = std::time::Duration::from_secs(86_400);
+        };
+        let sim = Sim::with(1, 1, move |spec| spec.engine = engine, adjust, |_| ());
+        sim.cluster.watch().set_hashing(Hashing::Never);
+        Self(sim)
+    }
+
+    fn send(&mut self, commands: &[Words]) -> Vec<Frame> {
+        let commands = texts(commands);
+        let commands = Vec::from_iter(commands.iter().map(Vec::as_slice));
+        self.0.ask_all(1, &commands).into_iter().map(|(frame, _)| frame).collect()
+    }
+
+    /// Executes commands whose replies are too large for this client.
+    fn send_unheard(&mut self, commands: Vec<Words>) {
+        let all = [vec![words("CLIENT REPLY OFF")], commands, vec![words("CLIENT REPLY ON")]];
+        let all = [all.concat(), vec![words("SET t 2")]].concat();
+        let asked = self.0.begin(1, &Vec::from_iter(texts(&all).iter().map(Vec::as_slice)));
+        assert_eq!(self.0.answers(asked.only(2))[1].0, ok());
+    }
+
+    /// Makes the key of this `kind` again, if an earlier call has taken much of it.
+    fn restore(&mut self, kind: char, size: usize) {
+        let key = format!("{kind}{size}");
+        let (length, add, element): (_, _, fn(usize) -> String) = match kind {
+            'l' => ("LLEN", "RPUSH", |n| format!(" {n}")),
+            's' => ("SCARD", "SADD", |n| format!(" {n}")),
+            'z' => ("ZCARD", "ZADD", |n| format!(" {n} {n}")),
+            'h' => ("HLEN", "HSET", |n| format!(" {n} {n}")),
+            'x' => ("XLEN", "XADD", |n| format!(" {}-1 f v", n + 1)),
+            'b' => ("STRLEN", "SETRANGE", |_| format!(" {LAST_BYTE} x")),
+            _ => ("DBSIZE", "MSET", |n| format!(" key{n} v")),
+        };
+        let of = |command| if kind == 'k' { command } else { format!("{command} {key}") };
+        let mut checks = vec![words(&of(length.to_owned()))];
+        checks.extend((kind == 'x').then(|| words(&format!("XPENDING {key} g"))));
+        let is_whole = |frame: &Frame| {
+            let count = if let Frame::Array(all) = frame { &all[0] } else { frame };
+            matches!(count, Frame::Int(count) if usize::try_from(*count).unwrap() > size - 50)
+        };
+        if self.send(&checks).iter().all(is_whole) {
+            return;
+        }
+        let numbers = Vec::from_iter(0..if kind == 'b' { 1 } else { size });
+        let chunks = numbers.chunks(if kind == 'x' { 1 } else { 2000 });
+        let line = |chunk: &[usize]| chunk.iter().fold(of(add.to_owned()), |a, n| a + &element(*n));
+        let mut lines = vec![format!("DEL {key}")];
+        lines.extend(chunks.map(line));
+        if kind == 'x' {
+            lines.push(format!("XGROUP CREATE {key} g 0"));
+            lines.push(format!("XREADGROUP GROUP g c STREAMS {key} >"));
+        }
+        for lines in lines.chunks(2000) {
+            self.send_unheard(lines.iter().map(|line| words(line)).collect());
+        }
+        assert!(self.send(&checks).iter().all(is_whole), "{key}");
+    }
+
+    /// The most excess of a turn while `call` is executed in this `way`.
+    fn excess(&mut self, call: &str, way: Way) -> u64 {
+        let size =
+            if matches!(way, Way::RepeatedInABlock | Way::InAPipeline) { MEDIUM } else { LARGE };
+        let mut kinds: Vec<char> =
+            call.split('$').skip(1).flat_map(|it| it.chars().next()).collect();
+        kinds.dedup();
+        kinds.iter().for_each(|kind| self.restore(*kind, size));
+        if call.starts_with("KEYS") || call.starts_with("SCAN") || call.starts_with("FLUSH") {
+            self.restore('k', LARGE);
+        }
+        let prefix = if way == Way::BehindARename { "renamed:" } else { "" };
+        let name = |line: String, kind| {
+            line.replace(&format!("${kind}"), &format!("{prefix}{kind}{size}"))
+        };
+        let line = kinds.iter().fold(call.to_owned(), name);
+        let (one, write) = (words(&line), words("SET t 1"));
+        let block = |inner: Vec<Words>| [vec![words("MULTI")], inner, vec![words("EXEC")]].concat();
+        let rename = |pattern: &str| {
+            Vec::from_iter(
+                kinds.iter().map(|it| words(&pattern.replace('#', &format!("{it}{size}")))),
+            )
+        };
+        let script = |text: &str| vec!["EVAL".to_owned(), text.to_owned(), "0".to_owned()];
+        let commands = match way {
+            Way::Alone => vec![one],
+            Way::InABlock => block(vec![write, one]),
+            Way::InAScript => vec![[script("redis.call(unpack(ARGV)) return 1"), one].concat()],
+            Way::BehindARename => {
+                let (away, back) = (rename("RENAME # renamed:#"), rename("RENAME renamed:# #"));
+                block([vec![write], away, vec![one], back].concat())
+            }
+            Way::BeforeAScript => [block(vec![write, one]), vec![script("return 1")]].concat(),
+            Way::RepeatedInABlock => block(vec![vec![write, one]; REPEATED].concat()),
+            Way::InAPipeline => vec![vec![write, one]; REPEATED].concat(),
+        };
+        self.0.cluster.watch().take_most_excess();
+        if way == Way::InAScript {
+            // A call that is an error would prove nothing.
+            let reply = self.send(&commands).remove(0);
+            let is_barred = matches!(&reply, Frame::Error(text) if text.contains("from script"));
+            assert!(reply == Frame::Int(1) || is_barred, "{call}: {reply:?}");
+        } else {
+            self.send_unheard(commands);
+        }
+        self.0.cluster.watch().take_most_excess()
+    }
+}
+
+#[test]
+fn every_command_on_data_has_a_call_here() {
+    let rows = command::all().filter(|spec| spec.flags.has(Flags::READ | Flags::WRITE));
+    let is_missing = |name: &&str| !calls().any(|call| call.split(' ').next() == Some(name));
+    assert_eq!(Vec::from_iter(rows.map(|spec| spec.name).filter(is_missing)), [""; 0]);
+}
+
+fn no_command_holds_the_loop(engine: EngineKind, ways: &[Way]) {
+    let mut data = Data::new(engine);
+    let mut held = Vec::new();
+    for call in calls() {
+        for &way in ways {
+            let excess = data.excess(call, way);
+            held.extend((excess > EXCESS_MAX).then(|| format!("{call}, {way:?}: {excess}")));
+        }
+    }
+    assert_eq!(held, [""; 0]);
+    assert_eq!(data.0.cluster.watch().violations(), []);
+}
+
+#[test]
+fn no_command_holds_the_loop_of_a_node_in_memory() {
+    no_command_holds_the_loop(EngineKind::Memory, &WAYS);
+}
+
+#[test]
+fn no_command_holds_the_loop_of_a_node_on_disk() {
+    // Each flush of the simulator's engine writes all of the state.
+    no_command_holds_the_loop(EngineKind::Disk, &[Way::Alone, Way::InAScript, Way::BehindARename]);
+}
+
+#[cfg(feature = "planted-bugs")]
+#[test]
+fn entries_and_scripts_without_a_budget_are_found() {
+    use quorate_consensus::planted::{Planted, plant};
+
+    let mut data = Data::new(EngineKind::Memory);
+    plant(Some(Planted::NoBudget));
+    let cases = [
+        ("SINTERCARD 2 $s $s", Way::InABlock),
+        ("LREM $l 0 none", Way::BehindARename),
+        ("ZUNIONSTORE to 1 $z", Way::BeforeAScript),
+        ("EVAL LOOP 1 $s", Way::Alone),
+        ("BITCOUNT $b", Way::RepeatedInABlock),
+    ];
+    let found = cases.map(|(call, way)| data.excess(call, way) > EXCESS_MAX);
+    plant(None);
+    assert_eq!(found, [true; 5]);
+    let violations = data.0.cluster.watch().violations();
+    assert!(violations.iter().any(|violation| violation.property == "turns"), "{violations:?}");
+}
+
+#[test]
+fn a_member_that_catches_up_on_many_costly_entries_ends_its_turns_between_them() {
+    let mut sim = Sim::new(1, 3);
+    let leader = sim.leader().unwrap();
+    let follower = leader % 3 + 1;
+    let elements = Vec::from_iter((0..MEDIUM).map(|n| n.to_string()));
+    let push = Vec::from_iter(["RPUSH", "l"].into_iter().chain(elements.iter().map(|it| &**it)));
+    sim.ask(leader, &push);
+    sim.cut_both_ways(leader, follower);
+    for _ in 0..60 {
+        assert_eq!(sim.ask(leader, &["LREM", "l", "0", "none"]).0, Frame::Int(0));
+    }
+    sim.heal_both_ways(leader, follower);
+    sim.until("it has caught up", |sim| sim.status(follower).digest == sim.status(leader).digest);
+    assert!(sim.cluster.watch().take_most_excess() <= EXCESS_MAX);
+}
+
+#[test]
+fn a_short_log_of_much_work_is_not_left_for_the_next_start_to_replay() {
+    let adjust = |_: &_, config: &mut quorate_node::Config| config.snapshot_log_bytes = 1 << 20;
+    let mut data = Data(Sim::with(1, 1, |_| (), adjust, |_| ()));
+    data.restore('l', LARGE);
+    let before = data.0.status(1).snapshots_made;
+    data.send(&vec![words(&format!("LREM l{LARGE} 0 none")); 10]);
+    data.0.until("a snapshot is made", |sim| sim.status(1).snapshots_made > before);
+}
