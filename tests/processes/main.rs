@@ -42,6 +42,7 @@ mod leaving;
 mod life;
 mod loading;
 mod lost_disk;
+mod lua;
 mod member_tls;
 mod members;
 mod memory;

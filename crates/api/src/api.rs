@@ -51,6 +51,10 @@ pub trait Api {
     fn catch_up(&self) -> CatchingUp {
         Box::pin(std::future::ready(Ok(())))
     }
+    /// True for EVAL or EVALSHA of a script with the flag `no-writes`. A test double knows none.
+    fn is_read_only_script(&self, _: &crate::Spec, _: crate::Args<'_>) -> bool {
+        false
+    }
     /// Pub/sub between the clients of all members. A test double may have none.
     fn channels(&self) -> Rc<dyn Channels> {
         Rc::new(NoChannels)

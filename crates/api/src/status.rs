@@ -1,5 +1,21 @@
 //! A member's view of itself and its group: plain figures, which the lower crates pass up.
 
+use crate::CommandId;
+
+/// The version of Redis that a node says it is.
+pub const REDIS_VERSION: &str = "7.2.4";
+
+/// How often scripts have called a command.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct ScriptCalls {
+    /// The command.
+    pub command: CommandId,
+    /// All calls.
+    pub calls: u64,
+    /// Those that were answered with an error.
+    pub failed: u64,
+}
+
 /// The role of a member.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Role {
@@ -218,6 +234,12 @@ pub struct Status {
     pub keyspace_hits: u64,
     /// Reads that did not find their key.
     pub keyspace_misses: u64,
+    /// Keys of flushed databases, and deleted large collections, that were freed in the background.
+    pub lazily_freed: u64,
+    /// Scripts that EVALSHA finds.
+    pub scripts: u64,
+    /// What the scripts that ran on this node have called.
+    pub script_calls: Vec<ScriptCalls>,
     /// Milliseconds since the node started.
     pub uptime_ms: u64,
     /// Elections this node has won since start.

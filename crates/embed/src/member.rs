@@ -114,6 +114,10 @@ impl Api for Member {
         })
     }
 
+    fn is_read_only_script(&self, spec: &quorate_api::Spec, args: quorate_api::Args<'_>) -> bool {
+        self.node().is_some_and(|node| node.is_read_only_script(spec, args))
+    }
+
     fn channels(&self) -> Rc<dyn Channels> {
         self.node().map_or_else(|| Rc::new(NoChannels) as _, Api::channels)
     }

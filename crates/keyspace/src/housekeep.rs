@@ -74,6 +74,7 @@ pub(crate) fn clear(store: &mut Store, budget: usize) -> Result<usize, EngineErr
         let physical = system::garbage_of_key(&key)?;
         let keys = clear_database(store, physical, budget - cleared)?;
         store.flushed = store.flushed.saturating_sub(keys as u64);
+        store.freed += keys as u64;
         cleared += keys;
         if cleared >= budget {
             return Ok(cleared);
@@ -88,6 +89,7 @@ pub(crate) fn clear(store: &mut Store, budget: usize) -> Result<usize, EngineErr
             return Ok(cleared);
         }
         store.delete(&key)?;
+        store.freed += 1;
     }
     store.look_for_garbage()?;
     Ok(cleared)

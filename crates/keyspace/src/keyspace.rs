@@ -57,6 +57,8 @@ pub struct Counters {
     pub misses: u64,
     /// Keys removed because their time had come.
     pub expired: u64,
+    /// Keys of flushed databases, and deleted collections, that housekeeping has cleared.
+    pub freed: u64,
 }
 
 /// What a logical database holds.
@@ -642,6 +644,7 @@ impl Keyspace {
         self.misses.set(other.misses.get());
         self.draws.set(other.draws.get());
         self.store.expired = self.store.expired.max(other.store.expired);
+        self.store.freed = self.store.freed.max(other.store.freed);
     }
 
     /// Has [`Keyspace::take_touched`] tell of `key`, until [`Keyspace::unlisten`] is called as
@@ -781,7 +784,7 @@ impl Keyspace {
     /// Figures since the process started.
     pub fn counters(&self) -> Counters {
         let (hits, misses) = (self.hits.get(), self.misses.get());
-        Counters { hits, misses, expired: self.store.expired }
+        Counters { hits, misses, expired: self.store.expired, freed: self.store.freed }
     }
 
     /// The engine.

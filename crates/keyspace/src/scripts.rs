@@ -100,6 +100,10 @@ fn shelves(reader: &dyn Reader) -> Result<[Shelf; 2], EngineError> {
     found.filter(|_| decoder.is_empty()).ok_or_else(|| damaged("scripts"))
 }
 
+pub(crate) fn count(reader: &dyn Reader) -> Result<u64, EngineError> {
+    Ok(shelves(reader)?.iter().map(|shelf| shelf.records).sum())
+}
+
 fn put_shelves(store: &mut Store, shelves: [Shelf; 2]) -> Result<(), EngineError> {
     let words = shelves.iter().flat_map(|shelf| [shelf.records, shelf.bytes, shelf.next]);
     let bytes: Vec<u8> = words.flat_map(u64::to_be_bytes).collect();

@@ -110,6 +110,8 @@ pub(crate) struct Store {
     pub(crate) garbage: bool,
     /// Keys of databases that were flushed since the process started, and wait for clearing.
     pub(crate) flushed: u64,
+    /// Such keys, and deleted collections, that were cleared.
+    pub(crate) freed: u64,
     /// Keys removed because their time had come, since the process started.
     pub(crate) expired: u64,
     /// Records of elements and indexes that were put since the process started.
@@ -183,6 +185,7 @@ impl Store {
             users: users::load(&*engine)?,
             garbage: false,
             flushed: 0,
+            freed: 0,
             expired: 0,
             puts: 0,
             gathered_bytes_max: usize::MAX,
@@ -218,6 +221,7 @@ impl Store {
             key_events: KeyEvents::default(),
             changes: Vec::new(),
             flushed: self.flushed,
+            freed: self.freed,
             expired: self.expired,
             puts: self.puts,
             gathered_bytes_max: usize::MAX,

@@ -80,6 +80,14 @@ impl Keyspace {
     pub fn script(&self, sha: &[u8]) -> Result<Option<Bytes>, EngineError> {
         scripts::body(self.engine().resident(), sha)
     }
+
+    /// How many scripts are kept.
+    ///
+    /// # Errors
+    /// The engine failed, or is [`EngineError::Cold`].
+    pub fn script_count(&self) -> Result<u64, EngineError> {
+        scripts::count(self.engine().resident())
+    }
 }
 
 impl Rehearsal {

@@ -284,6 +284,10 @@ impl Api for Node {
         self.driver.borrow().replica.roster()
     }
 
+    fn is_read_only_script(&self, spec: &quorate_api::Spec, args: quorate_api::Args<'_>) -> bool {
+        self.driver.borrow().replica.is_read_only_script(spec, args)
+    }
+
     fn channels(&self) -> Rc<dyn Channels> {
         let hub = self.driver.borrow().channels.clone();
         Rc::new(NodeChannels { driver: Rc::clone(&self.driver), hub })

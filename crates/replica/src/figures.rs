@@ -107,6 +107,10 @@ impl Replica {
         status.writes = self.machine.writes;
         status.entries = self.machine.entries;
         status.expired_keys = counters.expired;
+        status.lazily_freed = counters.freed;
+        // If the record is not in memory, the figure is not worth waiting for the disk.
+        status.scripts = keyspace.script_count().unwrap_or_default();
+        status.script_calls = self.scripts.counts.all();
         status.keyspace_hits = counters.hits;
         status.keyspace_misses = counters.misses;
         let mark = self.group.as_ref().and_then(Group::snapshot);

@@ -43,7 +43,7 @@ pub use beginning::fit_log;
 pub use catalog::Catalog;
 pub use jobs::{Jobs, Report};
 pub use lanes::Lanes;
-pub use listeners::Listeners;
+pub use listeners::{Inquirer, Listeners};
 pub use read::follow::Follow;
 pub use replica::{Replica, Start, Stop};
 pub use session::Pipeline;

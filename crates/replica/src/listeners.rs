@@ -1,12 +1,17 @@
-//! Counts subscribers, for PUBLISH in scripts.
+//! The subscribers, for PUBLISH and PUBSUB in scripts.
 
-use quorate_api::Topic;
+use quorate_api::Reply;
+use quorate_api::channels::Inquiry;
+
+/// Answers an inquiry. Its second argument hears of the work before it is done, in steps of about a
+/// nanosecond, and gives the search up with `None`.
+pub type Inquirer =
+    Box<dyn Fn(&Inquiry, &mut dyn FnMut(usize) -> Option<()>) -> Option<Reply> + Send>;
 
 /// The subscribers of all members, as far as this node knows them.
 pub trait Listeners {
-    /// How many hear a message to `topic`.
-    fn count(&self, topic: &Topic) -> usize;
-
-    /// A copy of the present counts, for another thread.
-    fn frozen(&self) -> Box<dyn Fn(&Topic) -> usize + Send>;
+    /// Answers from the present counts, on any thread.
+    ///
+    /// Must: cost little, however many subscriptions there are.
+    fn frozen(&self) -> Inquirer;
 }

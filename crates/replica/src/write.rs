@@ -9,6 +9,7 @@ pub(crate) mod group_commit;
 pub(crate) mod growth;
 pub(crate) mod placed;
 pub(crate) mod script_budget;
+pub(crate) mod script_node;
 pub(crate) mod scripts;
 pub(crate) mod staging;
 pub(crate) mod surroundings;

@@ -9,6 +9,7 @@ use std::cell::{Cell, OnceCell};
 use std::time::Duration;
 
 use quorate_api::command::Flags;
+use quorate_api::status::ScriptCalls;
 use quorate_api::{CommandId, Reply, Spec, command};
 use quorate_env::Mono;
 
@@ -25,6 +26,9 @@ fn commands() -> usize {
 }
 
 impl Counted {
+    /// For a command that is counted elsewhere.
+    pub(crate) const NONE: Self = Self(usize::MAX);
+
     /// A command that is not a subcommand.
     #[inline]
     pub(crate) fn command(spec: &Spec) -> Self {
@@ -66,6 +70,8 @@ pub(crate) struct Tally {
     failed: Cell<u64>,
     time: Cell<Duration>,
     latencies: OnceCell<Latencies>,
+    /// The node's counts of calls by scripts, and of their failures, that are added already.
+    of_scripts: Cell<(u64, u64)>,
 }
 
 impl Tally {
@@ -138,6 +144,16 @@ impl Calls {
     pub(crate) fn fail(&self, of: Counted) {
         if let Some(tally) = self.0.get(of.0) {
             add(&tally.failed, 1);
+        }
+    }
+
+    /// Adds what scripts have called since the last time. Their time is that of the script.
+    pub(crate) fn follow_scripts(&self, all: &[ScriptCalls]) {
+        for ScriptCalls { command, calls, failed } in all {
+            let Some(tally) = self.0.get(*command as usize) else { continue };
+            let (calls_before, failed_before) = tally.of_scripts.replace((*calls, *failed));
+            add(&tally.calls, calls.saturating_sub(calls_before));
+            add(&tally.failed, failed.saturating_sub(failed_before));
         }
     }
 

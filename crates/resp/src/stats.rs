@@ -59,13 +59,14 @@ pub(crate) struct NodeCounts {
     pub(crate) expired: u64,
     pub(crate) hits: u64,
     pub(crate) misses: u64,
+    pub(crate) freed: u64,
 }
 
 impl NodeCounts {
     pub(crate) fn of(status: &Status) -> Self {
         let Status { expired_keys: expired, keyspace_hits: hits, keyspace_misses: misses, .. } =
             *status;
-        Self { expired, hits, misses }
+        Self { expired, hits, misses, freed: status.lazily_freed }
     }
 
     /// The growth since `before`. After installing a snapshot, a node may have lower counts.
@@ -74,6 +75,7 @@ impl NodeCounts {
             expired: self.expired.saturating_sub(before.expired),
             hits: self.hits.saturating_sub(before.hits),
             misses: self.misses.saturating_sub(before.misses),
+            freed: self.freed.saturating_sub(before.freed),
         }
     }
 }
@@ -138,6 +140,7 @@ impl Counters {
         ] {
             counter.set(0);
         }
+        self.calls.follow_scripts(&status.script_calls);
         self.calls.reset();
         self.errors.borrow_mut().clear();
     }

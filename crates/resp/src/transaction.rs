@@ -1,9 +1,9 @@
 //! MULTI/EXEC on the side of the connection: what is queued, what goes to the node as one block,
 //! and where local replies are spliced into its answer.
 
-use quorate_api::limits::{COMMAND_BYTES_MAX, TRANSACTION_COMMANDS_MAX};
+use quorate_api::limits::{CHANNEL_BYTES_MAX, COMMAND_BYTES_MAX, TRANSACTION_COMMANDS_MAX};
 use quorate_api::{Answer, Args, CommandId, Consistency, Error, OwnedArgs, OwnedCall, Reply, Spec};
-use quorate_api::{Transaction, Watch, command::Flags};
+use quorate_api::{Transaction, Watch, command, command::Flags};
 
 use crate::calls::Counted;
 use crate::error;
@@ -36,6 +36,11 @@ impl Block {
     /// True if a command may change something.
     pub(crate) fn has_writes(&self) -> bool {
         self.queued.iter().any(|queued| queued.spec.flags.has(Flags::WRITE))
+    }
+
+    /// True if one of its commands `is_meant`.
+    pub(crate) fn has(&self, is_meant: impl Fn(&Spec, Args<'_>) -> bool) -> bool {
+        self.queued.iter().any(|queued| is_meant(queued.spec, queued.args.as_args()))
     }
 
     /// True if a message is in it.
@@ -82,11 +87,18 @@ impl Block {
     ) -> (Transaction, Splice) {
         let mut calls = Vec::with_capacity(self.queued.len());
         let mut parts = Vec::with_capacity(self.queued.len());
-        for Queued { spec, of, args } in self.queued {
+        let has_scripts =
+            self.has(|spec, _| matches!(spec.id, CommandId::Eval | CommandId::Evalsha));
+        for Queued { spec, mut of, args } in self.queued {
             let consistency = Consistency::Configured;
             let call = |spec, args| OwnedCall { spec, db, args, consistency, idempotency: None };
             let by = if let Some(denied) = denial(spec, args.as_args()) {
                 By::Nobody(denied)
+            } else if has_scripts && let Some(script) = publishing_script(spec, args.as_args()) {
+                calls.push(call(command::spec(CommandId::Eval), script));
+                // The node counts what scripts call.
+                of = Counted::NONE;
+                By::Node
             } else if spec.flags.has(Flags::TRANSLATED) {
                 match translated::translate(spec, args.as_args(), &format) {
                     Ok(Translation { spec, args, finish }) => {
@@ -108,6 +120,15 @@ impl Block {
         }
         (Transaction { watches, calls, idempotency: None }, Splice { parts })
     }
+}
+
+/// A PUBLISH as a script. The leader publishes the messages of scripts, and only it can keep those
+/// of a block with scripts in order.
+fn publishing_script(spec: &Spec, args: Args<'_>) -> Option<OwnedArgs> {
+    const EVAL: [&[u8]; 3] = [b"EVAL", b"return redis.call(ARGV[1], ARGV[2], ARGV[3])", b"0"];
+    let is_message = matches!(spec.id, CommandId::Publish | CommandId::Spublish);
+    (is_message && args.at(1).len() <= CHANNEL_BYTES_MAX)
+        .then(|| OwnedArgs::new(EVAL.into_iter().chain(args.iter_from(0))))
 }
 
 /// A command of a block that is being executed.

@@ -19,6 +19,9 @@ impl Host for Counter {
     fn go_on(&mut self) -> Result<(), Halt> {
         Ok(())
     }
+    fn seed(&self) -> u64 {
+        0
+    }
     fn log(&mut self, _: LogLevel, _: &[u8]) {}
 }
 

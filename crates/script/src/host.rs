@@ -26,9 +26,7 @@ pub trait Host {
     /// Decides the numbers of `math.random`, unless the script calls `math.randomseed`.
     ///
     /// Must: differ between runs of scripts. Counting up is enough.
-    fn seed(&self) -> u64 {
-        0
-    }
+    fn seed(&self) -> u64;
 
     /// `redis.log`.
     fn log(&mut self, level: LogLevel, message: &[u8]);

@@ -30,6 +30,7 @@ mod text;
 
 pub use host::{Halt, Host, LogLevel};
 pub use interpreter::{Interpreter, Limits, Session};
+pub use meter::QUESTION_STEPS;
 pub use shebang::{Flags, flags};
 
 /// The name of a script: the SHA-1 of its text, as `EVALSHA` takes it.

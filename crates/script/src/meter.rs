@@ -13,8 +13,8 @@ use mlua::{Function, LightUserData, Lua, LuaString};
 use crate::failure::Raised;
 use crate::host::Halt;
 
-/// The work for which one call of `Host::go_on` stands.
-const QUESTION_STEPS: usize = 32 * 1024;
+/// The work for which one call of `Host::go_on` stands, in steps of about a nanosecond.
+pub const QUESTION_STEPS: usize = 32 * 1024;
 
 /// Instructions between two charges. They are few, because a string can double in four.
 pub(crate) const HOOK_INSTRUCTIONS: u32 = 25;

@@ -21,8 +21,8 @@ pub(super) struct Savepoint {
     users: Arc<Users>,
     key_events: KeyEvents,
     garbage: bool,
-    /// `memory_limit`, `flushed`, `expired` and `puts`.
-    numbers: [u64; 4],
+    /// `memory_limit`, `flushed`, `freed`, `expired` and `puts`.
+    numbers: [u64; 5],
     events: (usize, usize),
 }
 
@@ -44,6 +44,7 @@ impl Store {
             garbage,
             memory_limit,
             flushed,
+            freed,
             expired,
             puts,
             feed,
@@ -65,7 +66,7 @@ impl Store {
             users: Arc::clone(users),
             key_events: *key_events,
             garbage: *garbage,
-            numbers: [*memory_limit, *flushed, *expired, *puts],
+            numbers: [*memory_limit, *flushed, *freed, *expired, *puts],
             events: feed.told(),
         });
         engine.meter.limit_work();
@@ -90,7 +91,7 @@ impl Store {
         (self.digest, self.key_events) = (saved.digest, saved.key_events);
         (self.databases, self.housekeeping) = (saved.databases, saved.housekeeping);
         (self.once, self.users, self.garbage) = (saved.once, saved.users, saved.garbage);
-        [self.memory_limit, self.flushed, self.expired, self.puts] = saved.numbers;
+        [self.memory_limit, self.flushed, self.freed, self.expired, self.puts] = saved.numbers;
         self.feed.take_back(saved.events);
         self.changes.clear();
         self.long_hashes = LongHashes::default();

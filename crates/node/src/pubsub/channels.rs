@@ -6,7 +6,6 @@ use std::rc::Rc;
 use bytes::Bytes;
 use quorate_api::channels::{Inquiry, Told};
 use quorate_api::{Channels, KeyEvents, Message, Subscriber, Topic, TopicCounts, TopicKind};
-use quorate_replica::Listeners;
 
 use crate::driver::Driver;
 use crate::pubsub::{Hub, spread};
@@ -19,8 +18,12 @@ pub(crate) struct NodeChannels {
 
 impl Channels for NodeChannels {
     fn publish(&self, message: Message) -> usize {
-        let count = self.hub.count(&message.topic);
-        if matches!(self.send(message), Told::Now(Err(_))) { 0 } else { count }
+        let found = self.hub.directory().find(&message.topic, &mut |_| Some(()));
+        if matches!(self.send(message), Told::Now(Err(_))) {
+            0
+        } else {
+            found.unwrap_or_default().count
+        }
     }
 
     fn send(&self, message: Message) -> Told {

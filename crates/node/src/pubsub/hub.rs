@@ -11,7 +11,7 @@ use quorate_api::{Delivery, Error, Subscriber, Topic, TopicCounts, TopicKind};
 use quorate_consensus::NodeId;
 use quorate_env::Mono;
 use quorate_env::tasks::{Job, Lane, Tasks};
-use quorate_replica::Listeners;
+use quorate_replica::{Inquirer, Listeners};
 
 use super::delivery::Queue;
 use super::directory::Directory;
@@ -142,13 +142,9 @@ fn cost(topic: &Topic) -> usize {
 }
 
 impl Listeners for Hub {
-    fn count(&self, topic: &Topic) -> usize {
-        self.0.borrow().directory.find(topic, &mut |_| Some(())).unwrap_or_default().count
-    }
-
-    fn frozen(&self) -> Box<dyn Fn(&Topic) -> usize + Send> {
+    fn frozen(&self) -> Inquirer {
         let directory = self.directory();
-        Box::new(move |topic| directory.find(topic, &mut |_| Some(())).unwrap_or_default().count)
+        Box::new(move |inquiry, spend| directory.answer(inquiry, spend))
     }
 }
 

@@ -22,6 +22,7 @@ use crate::read::reads::ReadBatch;
 use crate::replica::Replica;
 use crate::write::entry::{Command, Part, Parts};
 use crate::write::script_budget::{RECORDS_MAX, ScriptBudget, TIME_MAX};
+use crate::write::script_node::ScriptNode;
 use crate::write::scripts::state::limits;
 use crate::write::surroundings::{Called, Surroundings};
 use crate::write::trial;
@@ -42,6 +43,7 @@ impl Replica {
         }
         let (clock, state) = (&*self.env.clock, At(self.machine.keyspace(), budget, now_ms));
         let reader = Reader {
+            node: self.script_node(),
             lua: RefCell::new(self.scripts.lua.take()),
             limits: limits(self.settings.max_memory_bytes),
             on_loop: Some((keyspace, (clock, since))),
@@ -53,6 +55,7 @@ impl Replica {
         };
         let outcome =
             outcome_of(part, budget, |command| reader.read(&state, command, parts.args(command)));
+        reader.node.end_attempt(matches!(outcome, Ok(Outcome::Reply(_))));
         self.scripts.lua = reader.lua.into_inner();
         outcome
     }
@@ -72,11 +75,12 @@ impl Replica {
             let killed = Arc::clone(self.scripts.reads.killed.entry(number).or_default());
             let (frozen, time_us) = (self.machine.keyspace().freeze(), self.env.clock.wall_us());
             let (format, limits) = (self.format(), limits(self.settings.max_memory_bytes));
-            let seed = self.env.rng.next_u64();
+            let (seed, node) = (self.env.rng.next_u64(), self.script_node());
             let memory_bytes = self.spare_memory_bytes().min(OUTPUT_BYTES_MAX as u64);
             let user = self.machine.keyspace().users().of_grade(cut.grade()).cloned();
             self.jobs.run(&*self.lanes.script_reads, move || {
                 let reader = Reader {
+                    node,
                     lua: RefCell::default(),
                     limits,
                     on_loop: None,
@@ -88,6 +92,7 @@ impl Replica {
                 };
                 let budget = Budget::of_memory(memory_bytes);
                 let outcome = read_frozen(&At(&frozen, &budget, now_ms), &bytes, &reader);
+                reader.node.end_attempt(matches!(outcome, Ok(Outcome::Reply(_))));
                 let end = |outcome| Answered::one(outcome, bytes.len(), frozen.end());
                 let answered = outcome.map(end).map(Box::new);
                 Job::ColdRead { number, now_ms, answered }
@@ -141,6 +146,7 @@ impl State for At<'_, Frozen> {
 
 /// Executes the scripts of reads on one thread.
 struct Reader<'a> {
+    node: ScriptNode,
     /// Made for the first one.
     lua: RefCell<Option<Interpreter>>,
     limits: Limits,
@@ -191,7 +197,15 @@ impl Reader<'_> {
         let budget =
             self.on_loop.map(|(keyspace, since)| (keyspace, ScriptBudget::new(keyspace, since)));
         let seed = self.seed.replace(self.seed.get().wrapping_add(1));
-        let caller = Caller { state, around, budget, killed: self.killed, seed, why: None };
+        let caller = Caller {
+            state,
+            node: &self.node,
+            around,
+            budget,
+            killed: self.killed,
+            seed,
+            why: None,
+        };
         let mut lua = self.lua.borrow_mut();
         let lua = lua.get_or_insert_with(|| Interpreter::new(self.limits));
         lua.set_limits(self.limits);
@@ -208,6 +222,7 @@ impl Reader<'_> {
 
 struct Caller<'a, S> {
     state: &'a S,
+    node: &'a ScriptNode,
     around: Surroundings,
     budget: Option<(&'a Keyspace, ScriptBudget<'a>)>,
     killed: Option<&'a AtomicBool>,
@@ -216,20 +231,20 @@ struct Caller<'a, S> {
     why: Option<Result<Read, EngineError>>,
 }
 
-impl<S> Caller<'_, S> {
+impl<S: State> Caller<'_, S> {
     fn unless_killed(&self) -> Result<(), Halt> {
         let is_killed = self.killed.is_some_and(|killed| killed.load(Ordering::Relaxed));
         if is_killed { Err(Halt::Killed) } else { Ok(()) }
     }
-}
 
-impl<S: State> Host for Caller<'_, S> {
-    fn call(&mut self, words: &[Bytes]) -> Result<Reply, Halt> {
+    fn answer(&mut self, words: &[Bytes]) -> Result<Reply, Halt> {
         self.unless_killed()?;
         self.budget.as_ref().map_or(Ok(()), |(keyspace, budget)| budget.call(keyspace))?;
-        let spec = match self.around.call(words) {
+        let node = self.node;
+        let spec = match self.around.call(words, node) {
             Called::Answered(reply) => return Ok(reply),
             Called::Command(spec) => spec,
+            Called::Inquiry(inquiry) => return node.inquire(&inquiry, || self.go_on()),
             Called::Message(_) => unreachable!("a script that only reads publishes nothing"),
         };
         let args = OwnedArgs::new(words);
@@ -240,6 +255,12 @@ impl<S: State> Host for Caller<'_, S> {
                 Err(Halt::Killed)
             }
         }
+    }
+}
+
+impl<S: State> Host for Caller<'_, S> {
+    fn call(&mut self, words: &[Bytes]) -> Result<Reply, Halt> {
+        self.answer(words).inspect(|reply| self.node.note(words, reply))
     }
 
     fn may(&self, words: &[Bytes]) -> bool {

@@ -17,7 +17,7 @@ use std::time::Duration;
 
 use quorate_api::acl::{DEFAULT_USER, Grade};
 use quorate_api::{
-    AdminReply, Call, Consistency, Error, Idempotency, OwnedCall, Reply, Topic, Transaction,
+    AdminReply, Call, Consistency, Error, Idempotency, OwnedCall, Reply, Transaction,
 };
 use quorate_consensus::log::{HardState, Log, LogConfig};
 use quorate_consensus::{Change, MemberChange, Pace};
@@ -105,12 +105,8 @@ impl Tasks for Outside {
 struct Nobody;
 
 impl Listeners for Nobody {
-    fn count(&self, _: &Topic) -> usize {
-        0
-    }
-
-    fn frozen(&self) -> Box<dyn Fn(&Topic) -> usize + Send> {
-        Box::new(|_| 0)
+    fn frozen(&self) -> crate::Inquirer {
+        Box::new(|_, _| Some(Reply::Int(0)))
     }
 }
 

@@ -45,7 +45,8 @@ impl Replica {
         (space, known): (FreeSpace, Option<free_space::Bounds>),
     ) -> bool {
         let (bytes, limits) = (Bytes::from(bytes), limits(self.settings.max_memory_bytes));
-        let Self { env, scripts, machine, listeners, .. } = self;
+        let node = self.script_node();
+        let Self { env, scripts, machine, .. } = self;
         let time_us = env.clock.wall_us().max(scripts.time_us.get());
         scripts.time_us.set(time_us);
         let format = machine.catalog().format();
@@ -59,7 +60,7 @@ impl Replica {
             space,
             known,
             format,
-            listeners: &|topic| listeners.count(topic),
+            node: &node,
         };
         let count = taken.scripts();
         let made = trial::make_entry(machine.keyspace_mut(), lua, bytes.clone(), count, &bounds);
@@ -107,7 +108,7 @@ impl Replica {
         let time_us = self.scripts.time_us.get() + 1;
         // Each of them has a time of its own.
         self.scripts.time_us.set(time_us + count as u64);
-        let (listeners, limits) = (self.listeners.frozen(), limits(self.settings.max_memory_bytes));
+        let (node, limits) = (self.script_node(), limits(self.settings.max_memory_bytes));
         self.jobs.run(&*self.lanes.scripts, move || {
             let bounds = Bounds {
                 loop_since: None,
@@ -117,7 +118,7 @@ impl Replica {
                 space,
                 known,
                 format,
-                listeners: &*listeners,
+                node: &node,
             };
             let (made, thawed) = rehearsal.try_out(|keyspace| {
                 let mut lua = Interpreter::new(limits);

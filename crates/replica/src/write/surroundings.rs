@@ -4,10 +4,13 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use quorate_api::acl::Known;
+use quorate_api::channels::Inquiry;
 use quorate_api::command::{Flags, lookup};
 use quorate_api::limits::{ARGS_MAX, COMMAND_BYTES_MAX, DATABASES, VALUE_BYTES_MAX};
 use quorate_api::{CommandId, ErrorCode, Message, OwnedArgs, Reply, Spec, Topic, TopicKind};
 use quorate_script::Flags as Says;
+
+use crate::write::script_node::ScriptNode;
 
 /// The context of a script.
 #[derive(Clone, Debug)]
@@ -34,6 +37,8 @@ pub(crate) enum Called {
     Command(&'static Spec),
     /// It is to be published when the script has taken effect.
     Message(Message),
+    /// It asks about subscribers.
+    Inquiry(Inquiry),
 }
 
 fn publishes(spec: &Spec) -> bool {
@@ -74,7 +79,7 @@ impl Surroundings {
     }
 
     /// Looks at the call `words`.
-    pub(crate) fn call(&mut self, words: &[Bytes]) -> Called {
+    pub(crate) fn call(&mut self, words: &[Bytes], node: &ScriptNode) -> Called {
         match self.find(words) {
             Err(refusal) => Called::Answered(refusal),
             Ok(spec) if spec.is_read() => Called::Command(spec),
@@ -83,6 +88,15 @@ impl Surroundings {
                 Called::Command(spec)
             }
             Ok(spec) if publishes(spec) => Called::Message(message(spec, words)),
+            Ok(spec) if spec.id == CommandId::Pubsub => {
+                let text =
+                    "unknown subcommand or wrong number of arguments for 'PUBSUB' in a script";
+                let inquiry = Inquiry::of(OwnedArgs::new(words).as_args());
+                inquiry.map_or_else(|| Called::Answered(Reply::err(text)), Called::Inquiry)
+            }
+            Ok(spec) if spec.id == CommandId::Info => {
+                Called::Answered(node.info(words.get(1..).unwrap_or_default(), self.time_us))
+            }
             Ok(spec) => Called::Answered(self.answer(spec, words)),
         }
     }

@@ -24,7 +24,7 @@ use bytes::Bytes;
 use quorate_api::acl::{Grade, Known};
 use quorate_api::command;
 use quorate_api::limits::{ENTRY_BYTES_MAX, ENTRY_BYTES_TARGET, ENTRY_COMMANDS_MAX};
-use quorate_api::{Args, CommandId, ErrorCode, Message, Reply, Spec, Topic};
+use quorate_api::{Args, CommandId, ErrorCode, Message, Reply, Spec};
 use quorate_consensus::planted::{self, Planted};
 use quorate_engine::EngineError;
 use quorate_env::{Clock, Mono};
@@ -39,6 +39,7 @@ use crate::write::batch::Cut;
 use crate::write::entry::{self, Command, Effort, EntryError, Part, Parts, Work};
 use crate::write::free_space::{self, FreeSpace};
 use crate::write::script_budget::ENTRY_RECORDS;
+use crate::write::script_node::ScriptNode;
 use crate::write::surroundings::Surroundings;
 
 /// Bytes that a script must leave free in its entry, for housekeeping and the heads of parts.
@@ -59,8 +60,7 @@ pub(crate) struct Bounds<'a> {
     /// The bounds of the parts without scripts, if they fit. Otherwise all parts are tried.
     pub(crate) known: Option<free_space::Bounds>,
     pub(crate) format: u64,
-    /// The subscriber counts.
-    pub(crate) listeners: &'a dyn Fn(&Topic) -> usize,
+    pub(crate) node: &'a ScriptNode,
 }
 
 /// The entry that a trial has made.
@@ -161,6 +161,7 @@ pub(crate) fn make_entry(
                 bounds: free_space::Bounds { growth, renames: true },
             })
         });
+        bounds.node.end_attempt(attempt.is_ok());
         match attempt {
             Ok(made) => return Ok(made),
             Err(Stop::End(end)) => return Err(end),

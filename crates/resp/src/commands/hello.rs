@@ -10,7 +10,7 @@ use crate::session::{Flow, Replying, Session};
 use crate::words::{is, shown};
 
 /// The version of Redis by which clients detect features.
-pub(crate) const REDIS_VERSION: &str = "7.2.4";
+pub(crate) const REDIS_VERSION: &str = quorate_api::status::REDIS_VERSION;
 
 /// The arguments of HELLO.
 #[derive(Default)]

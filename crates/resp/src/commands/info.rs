@@ -192,6 +192,9 @@ fn memory(facts: &Facts<'_>, lines: &mut Lines) {
     // Unread replies, without the small buffer that every connection has.
     lines.put("mem_clients_normal", facts.session.server.unread.bytes());
     lines.put("lazyfree_pending_objects", facts.status.engine_waiting);
+    let counts = NodeCounts::of(&facts.status).since(facts.session.server.counters.before.get());
+    lines.put("lazyfreed_objects", counts.freed);
+    lines.put("number_of_cached_scripts", facts.status.scripts);
     lines.put("engine", facts.status.engine);
 }
 
@@ -284,7 +287,9 @@ fn replication(facts: &Facts<'_>, lines: &mut Lines) {
 }
 
 fn commandstats(facts: &Facts<'_>, lines: &mut Lines) {
-    for (name, tally) in facts.session.server.counters.calls.all() {
+    let calls = &facts.session.server.counters.calls;
+    calls.follow_scripts(&facts.status.script_calls);
+    for (name, tally) in calls.all() {
         lines.put(&format!("cmdstat_{name}"), tally.stats());
     }
 }

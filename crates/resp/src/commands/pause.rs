@@ -67,16 +67,19 @@ impl Session {
         if subcommands::check(spec, args).1.is_err() {
             return false;
         }
+        // The same commands as in Redis, although SCRIPT LOAD enters the log here and PFCOUNT does not.
+        let may_write = |spec: &Spec, args: Args<'_>| match spec.id {
+            CommandId::Publish | CommandId::Spublish | CommandId::Pfcount => true,
+            CommandId::Script => false,
+            _ => spec.flags.has(Flags::WRITE) && !self.server.api.is_read_only_script(spec, args),
+        };
         let waits = match spec.id {
             // Unlike in Redis, this does not wait. Otherwise nobody could end a pause of all
             // commands.
             CommandId::Client if is(args.at(1), "UNPAUSE") => false,
             _ if !pause.writes_only => true,
-            CommandId::Exec => {
-                self.block.as_ref().is_some_and(|it| it.has_writes() || it.publishes())
-            }
-            CommandId::Publish | CommandId::Spublish => true,
-            _ => spec.flags.has(Flags::WRITE),
+            CommandId::Exec => self.block.as_ref().is_some_and(|block| block.has(may_write)),
+            _ => may_write(spec, args),
         };
         if waits {
             self.blocked = Blocked::Pause(clock.sleep_until(pause.until));

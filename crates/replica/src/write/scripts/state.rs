@@ -11,6 +11,7 @@ use quorate_script::{Interpreter, Limits};
 
 use crate::read::script_reads::state::ScriptReads;
 use crate::write::batch::Taken;
+use crate::write::script_node::CallCounts;
 
 /// A trial on the lane.
 pub(super) struct Trying {
@@ -30,6 +31,7 @@ pub(crate) struct Scripts {
     /// The loop's Lua VM, made for its first script.
     pub(crate) lua: Option<Interpreter>,
     pub(crate) reads: ScriptReads,
+    pub(crate) counts: CallCounts,
     pub(super) trying: Option<Trying>,
     pub(super) next_number: u64,
     /// The time that the last script was told.
@@ -39,10 +41,10 @@ pub(crate) struct Scripts {
 }
 
 /// The limits of a script on a node that has `max_memory_bytes` for its data. Up to three run at a
-/// time, and each must be able to hold the largest value.
+/// time, and each must be able to pass the largest value on, which takes a copy of it.
 pub(crate) fn limits(max_memory_bytes: u64) -> Limits {
     let share = usize::try_from(max_memory_bytes / 8).unwrap_or(usize::MAX);
-    Limits { memory_bytes: share.clamp(2 * VALUE_BYTES_MAX, Limits::default().memory_bytes) }
+    Limits { memory_bytes: share.clamp(3 * VALUE_BYTES_MAX, Limits::default().memory_bytes) }
 }
 
 impl Scripts {

@@ -4,6 +4,7 @@ use std::cell::RefCell;
 use std::sync::atomic::Ordering;
 
 use bytes::Bytes;
+use quorate_api::channels::Inquiry;
 use quorate_api::command::{self, Flags};
 use quorate_api::limits::OUTPUT_BYTES_MAX;
 use quorate_api::{Args, CommandId, Message, Reply, Span, Spec};
@@ -265,9 +266,9 @@ impl Bounds<'_> {
     }
 }
 
-impl Host for Caller<'_, '_> {
-    fn call(&mut self, words: &[Bytes]) -> Result<Reply, Halt> {
-        let mut calls = self.calls.borrow_mut();
+impl Caller<'_, '_> {
+    fn answer(&mut self, words: &[Bytes]) -> Result<Reply, Halt> {
+        let (mut calls, node) = (self.calls.borrow_mut(), self.bounds.node);
         if let Some(budget) = &self.budget {
             budget.call(calls.keyspace)?;
         } else if calls.keyspace.spent().records > self.asks_at {
@@ -275,22 +276,33 @@ impl Host for Caller<'_, '_> {
             self.asks_at = calls.keyspace.spent().records + ASKED_EVERY_RECORDS;
             self.bounds.unless_ended()?;
         }
-        match self.around.call(words) {
+        match self.around.call(words, node) {
             Called::Answered(reply) => Ok(reply),
             Called::Message(message) if !calls.publish(&message) => {
                 self.why = Some(Halted::Full);
                 Err(Halt::Killed)
             }
             Called::Message(message) => {
-                let listeners = (self.bounds.listeners)(&message.topic);
+                let inquiry = Inquiry::Receivers(message.topic.clone());
                 calls.messages.push(message);
-                Ok(Reply::Int(i64::try_from(listeners).unwrap_or(i64::MAX)))
+                drop(calls);
+                node.inquire(&inquiry, || self.go_on())
+            }
+            Called::Inquiry(inquiry) => {
+                drop(calls);
+                node.inquire(&inquiry, || self.go_on())
             }
             Called::Command(spec) => calls.call(self.around.db, spec, words).map_err(|why| {
                 self.why = Some(why);
                 Halt::Killed
             }),
         }
+    }
+}
+
+impl Host for Caller<'_, '_> {
+    fn call(&mut self, words: &[Bytes]) -> Result<Reply, Halt> {
+        self.answer(words).inspect(|reply| self.bounds.node.note(words, reply))
     }
 
     fn may(&self, words: &[Bytes]) -> bool {

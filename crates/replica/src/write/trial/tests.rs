@@ -9,6 +9,7 @@ use quorate_engine::MemoryEngine;
 use super::*;
 use crate::apply::machine::{Machine as State, Told};
 use crate::write::growth::estimate::growth_in;
+use crate::write::script_node::CallCounts;
 
 /// No script is ended because it took long.
 struct Still;
@@ -85,6 +86,15 @@ fn put(out: &mut Vec<u8>, words: &[&str]) {
     entry::put_command(out, &Call { spec, db, args, consistency, idempotency: None });
 }
 
+/// Every channel has three subscribers.
+struct Three;
+
+impl crate::Listeners for Three {
+    fn frozen(&self) -> crate::Inquirer {
+        Box::new(|_, _| Some(Reply::Int(3)))
+    }
+}
+
 impl Play {
     /// The entry that is made of `parts`.
     fn make(&mut self, parts: &[u8], killed: &AtomicBool) -> Result<Vec<u8>, End> {
@@ -111,7 +121,7 @@ impl Play {
             space: self.space,
             known: self.known,
             format: 2,
-            listeners: &|_| 3,
+            node: &ScriptNode::new(&Three, CallCounts::default()),
         };
         let scripts = count(parts);
         let state = self.leader.keyspace_mut();

@@ -1,0 +1,154 @@
+//! What scripts learn of the node that runs them (subscribers, INFO), and what it counts of them.
+
+use std::cell::{Cell, RefCell};
+use std::fmt::Write;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+
+use bytes::Bytes;
+use quorate_api::channels::Inquiry;
+use quorate_api::status::{REDIS_VERSION, ScriptCalls};
+use quorate_api::{Args, CommandId, Reply, Spec, command};
+use quorate_script::{Flags, Halt, QUESTION_STEPS};
+
+use crate::listeners::{Inquirer, Listeners};
+use crate::replica::Replica;
+
+/// The calls of each command by scripts, and how many have failed. Lanes count, too.
+#[derive(Clone, Debug)]
+pub(crate) struct CallCounts(Arc<[[AtomicU64; 2]]>);
+
+impl Default for CallCounts {
+    fn default() -> Self {
+        let commands = command::all().map(|spec| spec.id as usize + 1).max().unwrap_or_default();
+        Self(std::iter::repeat_with(Default::default).take(commands).collect())
+    }
+}
+
+impl CallCounts {
+    /// The commands that were called.
+    pub(crate) fn all(&self) -> Vec<ScriptCalls> {
+        let of = |(id, [calls, failed]): (u16, &[AtomicU64; 2])| {
+            let (calls, failed) = (calls.load(Ordering::Relaxed), failed.load(Ordering::Relaxed));
+            let spec = (calls > 0).then(|| command::by_id(id))??;
+            Some(ScriptCalls { command: spec.id, calls, failed })
+        };
+        (0..).zip(self.0.iter()).filter_map(of).collect()
+    }
+}
+
+/// The node as it was when the scripts of an entry, or of a read, began. It can go to a lane.
+pub(crate) struct ScriptNode {
+    inquirer: Inquirer,
+    /// The work for inquiries that has not made a question to the host yet.
+    steps: Cell<usize>,
+    is_leader: bool,
+    used_bytes: u64,
+    max_bytes: u64,
+    /// The calls of the present attempt. One that starts again must not count twice.
+    calls: RefCell<Vec<ScriptCalls>>,
+    counts: CallCounts,
+}
+
+impl Replica {
+    pub(crate) fn script_node(&self) -> ScriptNode {
+        ScriptNode {
+            is_leader: self.is_elected(),
+            used_bytes: self.machine.keyspace().engine().stats().memory_bytes,
+            max_bytes: self.memory_limit,
+            ..ScriptNode::new(&*self.listeners, self.scripts.counts.clone())
+        }
+    }
+
+    /// True for EVAL or EVALSHA of a script with the flag `no-writes`, as far as this node knows it.
+    pub fn is_read_only_script(&self, spec: &Spec, args: Args<'_>) -> bool {
+        let reads =
+            |body: &[u8]| quorate_script::flags(body).is_ok_and(|it| it.has(Flags::NO_WRITES));
+        match spec.id {
+            CommandId::Eval => reads(args.at(1)),
+            CommandId::Evalsha => {
+                matches!(self.machine.keyspace().script(args.at(1)), Ok(Some(body)) if reads(&body))
+            }
+            _ => false,
+        }
+    }
+}
+
+impl ScriptNode {
+    /// That of a follower without data.
+    pub(crate) fn new(listeners: &dyn Listeners, counts: CallCounts) -> Self {
+        Self {
+            inquirer: listeners.frozen(),
+            steps: Cell::new(0),
+            is_leader: false,
+            used_bytes: 0,
+            max_bytes: u64::MAX,
+            calls: RefCell::default(),
+            counts,
+        }
+    }
+
+    /// Answers a script, and calls `go_on` as often as Lua would for as much work.
+    pub(crate) fn inquire(
+        &self,
+        inquiry: &Inquiry,
+        mut go_on: impl FnMut() -> Result<(), Halt>,
+    ) -> Result<Reply, Halt> {
+        let mut halt = None;
+        let reply = (self.inquirer)(inquiry, &mut |more| {
+            let steps = self.steps.get().saturating_add(more);
+            self.steps.set(steps % QUESTION_STEPS);
+            halt = (0..steps / QUESTION_STEPS).try_for_each(|_| go_on()).err();
+            halt.is_none().then_some(())
+        });
+        reply.ok_or_else(|| halt.unwrap_or(Halt::TooLong))
+    }
+
+    /// INFO. Most of its figures belong to the connections of a node, which a script does not see.
+    pub(crate) fn info(&self, wanted: &[Bytes], time_us: u64) -> Reply {
+        // In Redis, 0 means that there is no limit.
+        let max = if self.max_bytes == u64::MAX { 0 } else { self.max_bytes };
+        let role = if self.is_leader { "master" } else { "slave" };
+        let server = format!(
+            "redis_version:{REDIS_VERSION}\r\nserver_name:quorate\r\nredis_mode:standalone\r\n\
+             server_time_usec:{time_us}"
+        );
+        let used = self.used_bytes;
+        let memory =
+            format!("used_memory:{used}\r\nmaxmemory:{max}\r\nmaxmemory_policy:noeviction");
+        let sections = [
+            ("Server", server),
+            ("Memory", memory),
+            ("Replication", format!("role:{role}")),
+            ("Cluster", "cluster_enabled:0".to_owned()),
+        ];
+        let has = |name: &str| wanted.iter().any(|word| word.eq_ignore_ascii_case(name.as_bytes()));
+        let wants_all = wanted.is_empty() || ["all", "everything", "default"].into_iter().any(has);
+        let mut text = String::new();
+        for (name, lines) in sections.iter().filter(|(name, _)| wants_all || has(name)) {
+            let gap = if text.is_empty() { "" } else { "\r\n" };
+            let _infallible = write!(text, "{gap}# {name}\r\n{lines}\r\n");
+        }
+        Reply::Verbatim(*b"txt", text.into())
+    }
+
+    /// Notes that a script has called `words`.
+    pub(crate) fn note(&self, words: &[Bytes], reply: &Reply) {
+        let Some(spec) = words.first().and_then(|name| command::lookup(name)) else { return };
+        let (mut calls, failed) = (self.calls.borrow_mut(), u64::from(reply.is_error()));
+        match calls.iter_mut().find(|calls| calls.command == spec.id) {
+            Some(calls) => (calls.calls, calls.failed) = (calls.calls + 1, calls.failed + failed),
+            None => calls.push(ScriptCalls { command: spec.id, calls: 1, failed }),
+        }
+    }
+
+    /// Ends an attempt. Its calls count only if it `has_result`.
+    pub(crate) fn end_attempt(&self, has_result: bool) {
+        for noted in self.calls.borrow_mut().drain(..).filter(|_| has_result) {
+            if let Some([calls, failed]) = self.counts.0.get(noted.command as usize) {
+                calls.fetch_add(noted.calls, Ordering::Relaxed);
+                failed.fetch_add(noted.failed, Ordering::Relaxed);
+            }
+        }
+    }
+}

@@ -1,0 +1,102 @@
+//! What scripts do on real nodes besides working on keys.
+
+use std::io::Write as _;
+use std::net::TcpStream;
+
+use redis::Value;
+
+use crate::client::{command, connect};
+use crate::cluster::{Cluster, ENGINES};
+use crate::patience::{LONG, until};
+
+#[test]
+fn script_kill_ends_a_script_that_reads_on_any_other_node() {
+    let cluster = Cluster::of(3);
+    let (leader, followers) = (cluster.leader(), cluster.followers());
+    let kill = |node| {
+        command(&["SCRIPT", "KILL"]).query::<String>(&mut connect(cluster.addr(node)).unwrap())
+    };
+    assert_eq!(kill(followers[0]).unwrap_err().code(), Some("NOTBUSY"));
+    for (runs, kills) in
+        [(followers[0], followers[1]), (followers[0], leader), (leader, followers[1])]
+    {
+        let mut client = connect(cluster.addr(runs)).unwrap();
+        let endless = command(&["EVAL_RO", "while true do pcall(type, 1) end", "0"]);
+        client.send_packed_command(&endless.get_packed_command()).unwrap();
+        until("the script is found", LONG, || kill(kills).map_err(|error| error.to_string()));
+        let said = format!("{:?}", client.recv_response());
+        assert!(said.contains("killed by user"), "{said}");
+    }
+}
+
+#[test]
+fn scripts_see_subscribers_and_info_and_their_calls_are_counted() {
+    for engine in ENGINES {
+        let cluster = Cluster::with_flags(1, engine);
+        // So many that each search for a channel leaves the loop.
+        let mut listener = connect(cluster.addr(0)).unwrap();
+        let mut subscribe = command(&["PSUBSCRIBE"]);
+        subscribe.arg((0..40_000).map(|team| format!("*:{team}")).collect::<Vec<_>>());
+        listener.send_packed_command(&subscribe.get_packed_command()).unwrap();
+        listener.recv_response().unwrap();
+        cluster.tell(0, &["CONFIG", "RESETSTAT"]);
+        let script = "redis.call('set', 'k', 'v') redis.pcall('incr', 'k')
+            return {redis.call('publish', 'a:7', 'm'), redis.call('pubsub', 'numpat')}";
+        assert_eq!(cluster.ask::<(u64, u64)>(0, &["EVAL", script, "0"]), (1, 40_000));
+        assert_eq!(cluster.ask::<u64>(0, &["PUBLISH", "a:7", "m"]), 1);
+        let info: String = cluster.ask(0, &["EVAL_RO", "return redis.call('info')", "0"]);
+        assert!(info.contains("redis_version:7.") && info.contains("role:master\r\n"), "{info}");
+        let stats: String = cluster.ask(0, &["INFO", "commandstats", "memory"]);
+        for (name, end) in [("set", "failed_calls=0"), ("incr", "failed_calls=1")] {
+            let start = format!("cmdstat_{name}:calls=1,");
+            assert!(stats.lines().any(|it| it.starts_with(&start) && it.ends_with(end)), "{stats}");
+        }
+        assert!(stats.contains("number_of_cached_scripts:1\r\n"), "{stats}");
+        cluster.tell(0, &["CONFIG", "RESETSTAT"]);
+        assert!(!cluster.ask::<String>(0, &["INFO", "commandstats"]).contains("cmdstat_set"));
+        cluster.tell(0, &["FLUSHALL", "ASYNC"]);
+        until("the key is freed", LONG, || {
+            let memory: String = cluster.ask(0, &["INFO", "memory"]);
+            if memory.contains("lazyfreed_objects:1\r\n") { Ok(()) } else { Err(memory) }
+        });
+    }
+}
+
+#[test]
+fn the_messages_of_a_block_and_of_its_scripts_arrive_in_order() {
+    let cluster = Cluster::of(3);
+    let node = cluster.followers()[0];
+    let mut listener = connect(cluster.addr(node)).unwrap();
+    listener.send_packed_command(&command(&["SUBSCRIBE", "c"]).get_packed_command()).unwrap();
+    listener.recv_response().unwrap();
+    let mut block = redis::pipe();
+    block.atomic().add_command(command(&["PUBLISH", "c", "1"]));
+    block.add_command(command(&["EVAL", "redis.call('publish', 'c', '2')", "0"]));
+    block.add_command(command(&["PUBLISH", "c", "3"]));
+    let replies: Vec<Value> = block.query(&mut connect(cluster.addr(node)).unwrap()).unwrap();
+    assert!(matches!(replies[..], [Value::Int(_), Value::Nil, Value::Int(_)]), "{replies:?}");
+    let heard = [(); 3].map(|()| {
+        redis::from_redis_value::<(String, String, String)>(listener.recv_response().unwrap())
+    });
+    assert_eq!(heard.map(|message| message.unwrap().2), ["1", "2", "3"]);
+}
+
+#[test]
+fn a_pause_of_writes_holds_only_scripts_that_may_write() {
+    let cluster = Cluster::of(1);
+    let reading = "#!lua flags=no-writes\nreturn redis.call('exists', 'k')";
+    cluster.tell(0, &["CLIENT", "PAUSE", "3600000", "WRITE"]);
+    let mut writer = TcpStream::connect(cluster.addr(0)).unwrap();
+    let writing = command(&["EVAL", "return redis.call('set', 'k', 1)", "0"]);
+    writer.write_all(&writing.get_packed_command()).unwrap();
+    until("the writer is held", LONG, || {
+        let clients: String = cluster.ask(0, &["INFO", "clients"]);
+        if clients.contains("blocked_clients:1\r\n") { Ok(()) } else { Err(clients) }
+    });
+    let sha: String = cluster.ask(0, &["SCRIPT", "LOAD", reading]);
+    assert_eq!(cluster.ask::<u64>(0, &["EVAL", reading, "0"]), 0);
+    assert_eq!(cluster.ask::<u64>(0, &["EVALSHA", &sha, "0"]), 0);
+    let mut block = redis::pipe();
+    block.atomic().add_command(command(&["EVALSHA", &sha, "0"]));
+    assert_eq!(block.query::<(u64,)>(&mut connect(cluster.addr(0)).unwrap()).unwrap(), (0,));
+}
