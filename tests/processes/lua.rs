@@ -100,3 +100,20 @@ fn a_pause_of_writes_holds_only_scripts_that_may_write() {
     block.atomic().add_command(command(&["EVALSHA", &sha, "0"]));
     assert_eq!(block.query::<(u64,)>(&mut connect(cluster.addr(0)).unwrap()).unwrap(), (0,));
 }
+
+#[test]
+fn a_script_that_meets_a_limit_of_lua_changes_nothing() {
+    let cluster = Cluster::with_flags(1, &["--max-memory", "256mb"]);
+    let mut client = connect(cluster.addr(0)).unwrap();
+    cluster.tell(0, &["RPUSH", "jobs", "job"]);
+    for work in [
+        "local s = 'x' while true do s = s .. s end",
+        "local s = ('x'):rep(1e7) return {s, s, s, s, s, s}",
+        "local function try() if not pcall(try) then try() end end try()",
+    ] {
+        let script = format!("redis.call('rpop', 'jobs') {work}");
+        let error = command(&["EVAL", &script, "0"]).query::<Value>(&mut client).unwrap_err();
+        assert!(error.to_string().contains("Nothing was changed"), "{work}: {error}");
+        assert_eq!(cluster.ask::<u64>(0, &["LLEN", "jobs"]), 1, "{work}");
+    }
+}

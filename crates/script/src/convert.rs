@@ -6,7 +6,7 @@ use mlua::{IntoLua, Lua, LuaString, Table, Value};
 use quorate_api::limits::{ENTRY_BYTES_MAX, NESTING_MAX};
 use quorate_api::{Reply, ReplyError, double};
 
-use crate::failure::Raised;
+use crate::failure::{Raised, TOO_LARGE};
 use crate::meter::{COPIED_BYTES_PER_STEP, Meter, TABLE_STEPS, VALUE_STEPS};
 use crate::run::Run;
 
@@ -141,7 +141,7 @@ impl Conversion<'_> {
         self.bytes += bytes;
         self.memory_bytes += memory_bytes;
         if self.bytes > ENTRY_BYTES_MAX {
-            return Err(refused("the reply of the script is too large"));
+            return Err(refused(TOO_LARGE));
         }
         self.run.meter.make_room(self.lua, self.memory_bytes)?;
         self.run.meter.charge(self.lua, VALUE_STEPS + memory_bytes / COPIED_BYTES_PER_STEP)

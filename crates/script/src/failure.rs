@@ -14,6 +14,10 @@ pub(crate) const SANDBOX_NAME: &str = "=sandbox";
 /// Lua's own words for a failed allocation.
 pub(crate) const NO_MEMORY: &str = "not enough memory";
 
+/// The other limits that Redis does not have.
+pub(crate) const TOO_LARGE: &str = "the reply of the script is too large";
+pub(crate) const TOO_MANY: &str = "stack overflow (too many values at once)";
+
 /// Errors and log lines are cut here: they are copied outside of the script's memory.
 const LINE_BYTES_MAX: usize = 64 * 1024;
 
@@ -85,9 +89,7 @@ pub(crate) fn raised(error: &Error) -> Raised {
     };
     match cause {
         Error::MemoryError(_) => Raised::no_memory(),
-        Error::StackError | Error::BindError => {
-            Raised::Text(b"stack overflow (too many values at once)".to_vec())
-        }
+        Error::StackError | Error::BindError => Raised::Text(TOO_MANY.into()),
         // Without the traceback that mlua appends.
         Error::RuntimeError(text) => Raised::Text(text.lines().next().unwrap_or_default().into()),
         other => Raised::Text(other.to_string().into()),

@@ -1,7 +1,7 @@
 //! The interface between a script and the store.
 
 use bytes::Bytes;
-use quorate_api::Reply;
+use quorate_api::{Reply, ReplyError};
 
 /// Carries out what a script asks for.
 pub trait Host {
@@ -54,7 +54,8 @@ impl<H: Host + ?Sized> Host for &mut H {
     }
 }
 
-/// Why the host has stopped a script. The reason is returned unchanged.
+/// Why a script was stopped. Nothing that it has done may take effect. A reason of the host is
+/// returned unchanged.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Halt {
     /// A client asked to kill it.
@@ -65,6 +66,9 @@ pub enum Halt {
     Cold,
     /// The state can't be read or written.
     Engine(String),
+    /// It has met a limit that Redis does not have, such as that of its memory, so its author did
+    /// not expect to be stopped there. This is the error for the client.
+    Exceeded(ReplyError),
 }
 
 /// The levels of `redis.log`.

@@ -11,7 +11,7 @@ use quorate_api::{Reply, ReplyError};
 use crate::cache::Cache;
 use crate::calls::HostBridge;
 use crate::convert::{self, Fields, LuaBytes, VALUE_BYTES};
-use crate::failure::{self, NO_MEMORY};
+use crate::failure::{self, NO_MEMORY, TOO_LARGE, TOO_MANY};
 use crate::host::{Halt, Host};
 use crate::meter::{End, HOOK_INSTRUCTIONS, limited};
 use crate::run::Run;
@@ -94,12 +94,13 @@ impl Interpreter {
     pub fn check(&mut self, body: &[u8]) -> Result<(), ReplyError> {
         match self.vm.metered(body, |vm| vm.script(body).map(drop)) {
             Ok(checked) => checked,
+            Err(Halt::Exceeded(error)) => Err(error),
             Err(halt) => unreachable!("{halt:?} without a host"),
         }
     }
 
-    /// Runs a script to its end. Errors of the script are replies; `Err` means that the host has
-    /// halted it.
+    /// Runs a script to its end. Errors of the script are replies; `Err` means that the host or
+    /// a limit has stopped it.
     pub fn run(
         &mut self,
         body: &[u8],
@@ -189,6 +190,8 @@ impl<H: Host> Session<'_, H> {
 enum Failed {
     /// The error for the client.
     Reply(ReplyError),
+    /// The same, for [`Halt::Exceeded`].
+    Exceeded(ReplyError),
     /// An error from before or after the script's own code.
     Lua(mlua::Error),
 }
@@ -221,19 +224,25 @@ impl Vm {
         work: impl FnOnce(&mut Self) -> Result<T, Failed>,
     ) -> Result<Result<T, ReplyError>, Halt> {
         self.run.meter.begin(&self.lua, body.len());
-        let result = work(self).map_err(|failed| match failed {
-            Failed::Reply(error) => error,
-            Failed::Lua(error) => self.error(failure::describe(&Value::Error(error.into())), ""),
-        });
+        let result = match work(self) {
+            Err(Failed::Lua(error)) => {
+                Err(self.error(failure::describe(&Value::Error(error.into())), ""))
+            }
+            result => result,
+        };
         let end = self.run.meter.end.take();
         self.run.meter.finish(&self.lua);
-        match end {
-            None => Ok(result),
-            Some(End::Halted(halt)) => Err(halt),
-            Some(End::TooDeep) => {
-                let line = "ERR stack overflow: the script's calls are nested too deeply";
-                Ok(Err(ReplyError::from_spelled(line.to_owned())))
+        match (end, result) {
+            (Some(End::Halted(halt)), _) => Err(halt),
+            (Some(End::TooDeep), _) => {
+                let line = "ERR stack overflow: the script's calls are nested too deeply. Nothing \
+                            was changed.";
+                Err(Halt::Exceeded(ReplyError::from_spelled(line.to_owned())))
             }
+            (None, Ok(value)) => Ok(Ok(value)),
+            (None, Err(Failed::Reply(error))) => Ok(Err(error)),
+            (None, Err(Failed::Exceeded(error))) => Err(Halt::Exceeded(error)),
+            (None, Err(Failed::Lua(_))) => unreachable!("it is described above"),
         }
     }
 
@@ -262,7 +271,7 @@ impl Vm {
                 if !is_no_memory(&line) {
                     line.splice(..3, *b"ERR Error compiling script (new function):");
                 }
-                Err(Failed::Reply(self.error(line, "")))
+                Err(self.error(line, ""))
             }
         }
     }
@@ -292,11 +301,13 @@ impl Vm {
         let place = origin.map(|origin| {
             format!(" script: {}, on {origin}.", String::from_utf8_lossy(&sha1_hex(body)))
         });
-        Err(Failed::Reply(self.error(line, &place.unwrap_or_default())))
+        Err(self.error(line, &place.unwrap_or_default()))
     }
 
     /// The error for the client.
-    fn error(&self, mut line: Vec<u8>, place: &str) -> ReplyError {
+    fn error(&self, mut line: Vec<u8>, place: &str) -> Failed {
+        let limits = [NO_MEMORY, TOO_LARGE, TOO_MANY];
+        let is_exceeded = limits.iter().any(|limit| line.ends_with(limit.as_bytes()));
         if is_no_memory(&line) {
             let limit = self.run.meter.limit_bytes.get();
             let more = format!(
@@ -304,8 +315,13 @@ impl Vm {
             );
             line.extend_from_slice(more.as_bytes());
         }
+        if is_exceeded {
+            line.extend_from_slice(b". Nothing was changed.");
+        }
         line.extend_from_slice(place.as_bytes());
-        ReplyError::from_spelled(String::from_utf8_lossy(&line).replace(['\r', '\n'], " "))
+        let text = String::from_utf8_lossy(&line).replace(['\r', '\n'], " ");
+        let error = ReplyError::from_spelled(text);
+        if is_exceeded { Failed::Exceeded(error) } else { Failed::Reply(error) }
     }
 
     fn strings(&self, items: impl IntoIterator<Item: AsRef<[u8]>>) -> mlua::Result<Table> {

@@ -9,7 +9,10 @@ use quorate_script::{Halt, Interpreter, Limits, LogLevel};
 use support::{Keys, show};
 
 fn run(machine: &mut Interpreter, script: &str, host: &mut Keys) -> Result<String, Halt> {
-    machine.run(script.as_bytes(), &[], &[], host).map(|reply: Reply| show(&reply))
+    match machine.run(script.as_bytes(), &[], &[], host) {
+        Err(Halt::Exceeded(error)) => Ok(format!("stopped: {}", show(&Reply::Error(error)))),
+        ran => ran.map(|reply| show(&reply)),
+    }
 }
 
 /// Ways to catch an error and go on.
@@ -207,7 +210,7 @@ fn a_small_table_that_is_a_large_reply_is_refused() {
     let mut machine = Interpreter::new(Limits::default());
     let script = "local t = {('x'):rep(200)} for _ = 1, 30 do t = {t, t} end return t";
     let said = run(&mut machine, script, &mut Keys::default()).unwrap();
-    assert!(said.contains("the reply of the script is too large"), "{said}");
+    assert!(said.starts_with("stopped: err ERR the reply of the script is too large"), "{said}");
     let mut host = Keys { patience: Some(100), ..Keys::default() };
     assert_eq!(run(&mut machine, script, &mut host), Err(Halt::TooLong));
 }
@@ -237,7 +240,7 @@ fn a_script_that_wants_too_much_memory_hears_of_it_and_the_next_one_runs() {
         "return string.rep('x', 2^40)",
     ] {
         let said = run(&mut machine, script, &mut Keys::default()).unwrap();
-        assert!(said.contains("not enough memory"), "{script}: {said}");
+        assert!(said.starts_with("stopped: err ERR not enough memory"), "{script}: {said}");
         let next = "return #string.rep('x', 1024 * 1024)";
         assert_eq!(run(&mut machine, next, &mut Keys::default()), Ok("1048576".to_owned()));
     }

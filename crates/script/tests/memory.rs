@@ -6,14 +6,17 @@
 
 mod support;
 
-use quorate_script::{Interpreter, Limits};
+use quorate_script::{Halt, Interpreter, Limits};
 use support::{Keys, show};
 
 const MIB: usize = 1024 * 1024;
 const LIMITS: Limits = Limits { memory_bytes: 8 * MIB };
 
 fn run(machine: &mut Interpreter, script: &str) -> String {
-    show(&machine.run(script.as_bytes(), &[], &[], &mut Keys::default()).unwrap())
+    match machine.run(script.as_bytes(), &[], &[], &mut Keys::default()) {
+        Err(Halt::Exceeded(error)) => error.message.into_owned(),
+        ran => show(&ran.unwrap()),
+    }
 }
 
 /// The most memory that this process has had.
@@ -70,8 +73,8 @@ fn nothing_is_copied_before_the_limit_is_checked() {
 fn arguments_and_the_code_count() {
     let mut machine = Interpreter::new(Limits { memory_bytes: MIB });
     let args = [vec![b'x'; MIB].into()];
-    let said = show(&machine.run(b"return 1", &[], &args, &mut Keys::default()).unwrap());
-    assert!(said.contains("not enough memory"), "{said}");
+    let ran = machine.run(b"return 1", &[], &args, &mut Keys::default());
+    assert!(matches!(ran, Err(Halt::Exceeded(_))), "{ran:?}");
     let error = machine.check("a=1 ".repeat(100_000).as_bytes()).unwrap_err();
     assert!(error.message.contains("not enough memory"), "{error:?}");
     machine.set_limits(LIMITS);

@@ -214,6 +214,7 @@ impl Reader<'_> {
             (Ok(reply), _) => Ok(Read::Reply(reply)),
             (Err(_), Some(why)) => why,
             (Err(Halt::Killed), None) => Ok(Read::Reply(trial::killed())),
+            (Err(Halt::Exceeded(error)), None) => Ok(Read::Reply(Reply::Error(error))),
             (Err(Halt::Engine(text)), None) => Err(EngineError::Io(std::io::Error::other(text))),
             (Err(Halt::TooLong | Halt::Cold), None) => Err(EngineError::Cold),
         }

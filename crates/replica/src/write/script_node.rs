@@ -60,7 +60,7 @@ impl Replica {
         }
     }
 
-    /// True for EVAL or EVALSHA of a script with the flag `no-writes`, as far as this node knows it.
+    /// True for EVAL or EVALSHA of a script with the flag `no-writes`, if this node knows it.
     pub fn is_read_only_script(&self, spec: &Spec, args: Args<'_>) -> bool {
         let reads =
             |body: &[u8]| quorate_script::flags(body).is_ok_and(|it| it.has(Flags::NO_WRITES));

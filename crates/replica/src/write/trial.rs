@@ -524,6 +524,7 @@ impl<E: Into<Stop>> From<E> for Halted {
 fn of_halt(halt: Halt) -> Halted {
     match halt {
         Halt::Killed => Halted::Refused(killed()),
+        Halt::Exceeded(error) => Halted::Refused(Reply::Error(error)),
         Halt::Engine(text) => Halted::Stop(Stop::End(End::Failed(text))),
         Halt::TooLong | Halt::Cold => Halted::Stop(Stop::End(End::Elsewhere)),
     }

@@ -67,7 +67,7 @@ impl Session {
         if subcommands::check(spec, args).1.is_err() {
             return false;
         }
-        // The same commands as in Redis, although SCRIPT LOAD enters the log here and PFCOUNT does not.
+        // As in Redis, although SCRIPT LOAD enters the log here and PFCOUNT does not.
         let may_write = |spec: &Spec, args: Args<'_>| match spec.id {
             CommandId::Publish | CommandId::Spublish | CommandId::Pfcount => true,
             CommandId::Script => false,
