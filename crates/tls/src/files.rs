@@ -91,10 +91,12 @@ impl Files {
         let verifier = match &self.clients {
             None => WebPkiClientVerifier::no_client_auth(),
             Some(clients) => {
-                let trust = authorities(&clients.authorities, next())?;
+                let text = next();
+                let trust = authorities(&clients.authorities, text)?;
                 let mut verifier = verifier::Client::new(&provider, trust.clone())?;
                 if let Some(path) = &clients.revoked {
                     verifier.revoked = Revoked::read(path, next(), &trust)?;
+                    verifier.revoked.distrust(&certificates(&clients.authorities, text)?, &trust);
                 }
                 verifier.is_optional = clients.optional;
                 Arc::new(verifier)

@@ -9,7 +9,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
-use rustls::pki_types::CertificateRevocationListDer;
+use rustls::pki_types::{CertificateDer, CertificateRevocationListDer};
 use rustls::{CertificateError, Error};
 
 use crate::der::{INTEGER, SEQUENCE, after_optional, element, elements};
@@ -17,14 +17,20 @@ use crate::error::TlsError;
 use crate::pem;
 use crate::trust::{Chain, Trust};
 use crate::validity;
-use crate::x509::{CERTIFICATE_ISSUER, Extensions, Fields, Signed};
+use crate::x509::{Algorithms, CERTIFICATE_ISSUER, Extensions, Fields, Signed};
 
 /// The tag of the extensions of a list.
 const EXTENSIONS: u8 = 0xa0;
 
-/// The serial numbers of revoked certificates, by the name of their authority.
+/// What the lists say.
 #[derive(Debug, Default)]
-pub(crate) struct Revoked(BTreeMap<Vec<u8>, BTreeSet<Vec<u8>>>);
+pub(crate) struct Revoked {
+    /// The serial numbers of revoked certificates, by the name of their authority.
+    serials: BTreeMap<Vec<u8>, BTreeSet<Vec<u8>>>,
+    /// The names and keys of trusted authorities that are revoked themselves.
+    authorities: BTreeSet<(Vec<u8>, Vec<u8>)>,
+    algorithms: Algorithms<'static>,
+}
 
 impl Revoked {
     /// Reads all lists in the file. Those of an authority in `trust` must have its signature.
@@ -38,19 +44,40 @@ impl Revoked {
             let list = List::parse(der).ok_or_else(|| unusable("is damaged; get it again"))?;
             list.check(trust).map_err(unusable)?;
             let serials = list.entries.iter().map(|(serial, _)| serial.to_vec());
-            revoked.0.entry(list.issuer.to_vec()).or_default().extend(serials);
+            revoked.serials.entry(list.issuer.to_vec()).or_default().extend(serials);
         }
         Ok(revoked)
     }
 
+    /// Notes which of the `trusted` authorities are revoked. Their file often has intermediate
+    /// ones, and a client need not show those.
+    pub(crate) fn distrust(&mut self, trusted: &[CertificateDer<'_>], trust: &Trust) {
+        self.algorithms = trust.algorithms;
+        let all = trusted.iter().filter_map(|der| Fields::parse(der));
+        // A root may share its serial number with a certificate that it has signed.
+        let mut left: Vec<_> = all.filter(|it| it.subject != it.issuer).collect();
+        while let Some(at) = left.iter().position(|it| self.has(it)) {
+            let Fields { subject, key, .. } = left.swap_remove(at);
+            self.authorities.insert((subject.to_vec(), key.to_vec()));
+        }
+    }
+
+    /// True if a list names the certificate, or a revoked authority has signed it. The name of that
+    /// authority is not enough: its successor may have the same.
+    fn has(&self, fields: &Fields<'_>) -> bool {
+        let namesakes = self.authorities.iter().filter(|(name, _)| name == fields.issuer);
+        self.serials.get(fields.issuer).is_some_and(|serials| serials.contains(fields.serial))
+            || fields.signed.verify(namesakes.map(|(_, key)| key), self.algorithms).is_ok()
+    }
+
     /// Refuses a chain with a revoked certificate.
     pub(crate) fn check(&self, chain: Chain<'_>) -> Result<(), Error> {
-        if self.0.is_empty() {
+        if self.serials.is_empty() {
             return Ok(());
         }
         for der in std::iter::once(chain.own).chain(chain.intermediates) {
             let fields = Fields::parse(der).ok_or(CertificateError::BadEncoding)?;
-            if self.0.get(fields.issuer).is_some_and(|serials| serials.contains(fields.serial)) {
+            if self.has(&fields) {
                 return Err(CertificateError::Revoked.into());
             }
         }

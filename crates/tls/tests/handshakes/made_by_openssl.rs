@@ -120,6 +120,24 @@ fn a_certificate_is_revoked_if_any_list_names_it_or_its_authority() {
 }
 
 #[test]
+fn a_revoked_authority_lets_nobody_in_although_it_is_among_the_trusted_ones() {
+    let dir = tempfile::tempdir().unwrap();
+    let chain = std::fs::read_to_string(data("below.pem")).unwrap();
+    let (own, middle) = chain.split_at(chain.rfind("-----BEGIN").unwrap());
+    let (alone, trusted) = (dir.path().join("alone.pem"), dir.path().join("trusted.pem"));
+    std::fs::write(&alone, own).unwrap();
+    std::fs::write(&trusted, std::fs::read_to_string(data("plain.pem")).unwrap() + middle).unwrap();
+    let shown = Pair::new(alone, data("below.key"));
+    for (list, expected) in [("old.crl", "accepted"), ("new.crl", "that was revoked")] {
+        let mut files = requiring("plain", Some(&data(list)));
+        files.clients.as_mut().unwrap().authorities.clone_from(&trusted);
+        let connector = Connector::new(Some(&data("authority.pem")), Some(&shown)).unwrap();
+        let said = said(meet(files, connector));
+        assert!(said.contains(expected), "{list}: {said}");
+    }
+}
+
+#[test]
 fn a_list_that_its_authority_has_not_signed_is_refused_by_name() {
     let said = refusal(requiring("self-signed", Some(&data("namesake.crl"))));
     assert!(said.contains("namesake.crl") && said.contains("but not its signature"), "{said}");
