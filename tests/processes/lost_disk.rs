@@ -167,6 +167,32 @@ fn without_a_majority_nobody_is_replaced_and_the_last_member_says_who_answers() 
 }
 
 #[test]
+fn a_founder_that_has_lost_its_disk_and_founds_again_reports_its_old_cluster() {
+    let mut cluster = Cluster::empty(&[]);
+    let founder = cluster.plan(&["--bootstrap"]);
+    cluster.restart(founder);
+    let addr = cluster.addr(founder).to_owned();
+    for _ in 0..2 {
+        let node = cluster.plan(&["--join", &addr]);
+        cluster.restart(node);
+    }
+    cluster.wait_for_voters(3);
+    let lost = lose_disk(&mut cluster, founder);
+    cluster.restart(founder);
+    cluster.wait_for_log(founder, "another cluster has a member at this node's address");
+    let doctor = run(&["doctor", "--addr", &addr]);
+    assert!(doctor.code == Some(1) && doctor.out.contains("n1 peers"), "{doctor:?}");
+
+    let dir = lost.to_str().unwrap();
+    let both =
+        run(&["serve", "--listen", &addr, "--data-dir", dir, "--bootstrap", "--replace-lost"]);
+    assert!(both.code == Some(2) && both.err.contains("would found a second cluster"), "{both:?}");
+    let embedded = quorate::Builder::new("n1").bootstrap().replace_lost();
+    let error = quorate::blocking::run(embedded.start()).unwrap_err();
+    assert!(error.to_string().contains("would found a second cluster"), "{error}");
+}
+
+#[test]
 fn a_learner_that_has_lost_its_disk_comes_back_as_a_learner() {
     let mut cluster = Cluster::of(1);
     cluster.tell(0, &["SET", "k", "v"]);

@@ -83,6 +83,12 @@ impl Settings {
         server.node.seeds = addrs(layers, "peers")?;
         server.node.learner = layers.is_on("learner")?;
         server.node.replace_lost = layers.is_on("replace-lost")?;
+        if server.node.replace_lost && matches!(server.node.entrance, JoinMode::Bootstrap) {
+            return Err(Failure::usage(
+                "--replace-lost does not go with --bootstrap: after the loss of its disk, the node \
+                 would found a second cluster. Give it --join with the other members instead",
+            ));
+        }
         if server.node.seeds.is_empty()
             && let JoinMode::Expect(2..) = server.node.entrance
         {

@@ -437,6 +437,12 @@ impl Builder {
                     "a node that joins a cluster needs a port or a network for its peers",
                 ));
             }
+            (JoinMode::Bootstrap, _) if config.node.replace_lost => {
+                return Err(invalid(
+                    "replace_lost needs join in place of bootstrap: after the loss of its data, \
+                     the node would found a second cluster",
+                ));
+            }
             (JoinMode::Wait, false) => config.node.entrance = JoinMode::Bootstrap,
             _ => {}
         }

@@ -39,6 +39,7 @@ impl Admission for PeerAdmission {
                 let decision = {
                     let driver = driver.upgrade().ok_or(ENDING)?;
                     let driver = &mut *driver.borrow_mut();
+                    driver.health.split.was_called(&driver.local, &driver.replica, &hello.info);
                     let decision = driver.membership.admit(
                         &driver.local,
                         &mut driver.replica,

@@ -10,10 +10,16 @@
 //!
 //! A member that was left alone by removals or by a recovery serves, because its operator has
 //! decided so. It still adds nodes that ask, which is how a restored cluster gets its members.
+//!
+//! A founder that has lost its disk founds again, and has no seeds. But the members of its old
+//! cluster call it, and it reports them. It serves all the same: a cluster with an outdated address
+//! must not be able to close a node that has nothing to do with it.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use quorate_consensus::peers::{ClusterId, NodeInfo};
+use quorate_env::clock::Mono;
 use quorate_replica::Replica;
 
 use crate::config::JoinMode;
@@ -21,6 +27,9 @@ use crate::local::LocalNode;
 
 /// How many nodes of other clusters a message names. A name may stand for many addresses.
 const NAMED_MAX: usize = 4;
+
+/// How long a caller is reported. A member that misses another one calls every few seconds.
+const CALLER_KEPT: Duration = Duration::from_secs(30);
 
 const WAY_OUT: &str = "Keep the nodes of one cluster. Stop all others, empty their data \
     directories and start them again: they join it. If this node is meant to be alone, start it \
@@ -40,6 +49,8 @@ enum Cause {
 pub(crate) struct Split {
     /// The cluster and the name of the nodes that are in other clusters, by address.
     others: BTreeMap<String, (ClusterId, String)>,
+    /// The same for those that have called this node as one of theirs, and when they last did.
+    callers: BTreeMap<String, ((ClusterId, String), Mono)>,
     /// The node was started alone, and has not looked at its seeds since.
     must_look: bool,
     cause: Option<Cause>,
@@ -70,6 +81,28 @@ impl Split {
         }
     }
 
+    /// The node that `info` describes takes this one for a member of its cluster.
+    pub(crate) fn was_called(&mut self, local: &LocalNode, replica: &Replica, info: &NodeInfo) {
+        let (own, addr) = (local.identity.cluster, &info.peer_addr);
+        if info.cluster.0 == 0 || info.cluster == own {
+            self.callers.remove(addr);
+            return;
+        }
+        let is_new = !self.callers.contains_key(addr);
+        if !is_alone(replica) || (is_new && self.callers.len() >= NAMED_MAX) {
+            return;
+        }
+        self.callers.insert(addr.clone(), ((info.cluster, info.name.clone()), local.now()));
+        if is_new {
+            tracing::warn!(
+                addr, node = info.name, cluster = %info.cluster, own_cluster = %own,
+                "another cluster has a member at this node's address, and shares no data with this \
+                 node. If this node has lost its disk and founded a new cluster: stop it, empty \
+                 its data directory, and start it with the setting join in place of bootstrap"
+            );
+        }
+    }
+
     /// Nobody has answered at the seed `addr`. A node that is alone remembers what was there: the
     /// other cluster may only be cut off, and go on.
     pub(crate) fn was_silent(&mut self, replica: &Replica, addr: &str) {
@@ -94,7 +127,9 @@ impl Split {
         let describe = |(addr, (cluster, name)): (&String, &(ClusterId, String))| {
             format!("{name} at {addr} is in cluster {cluster}")
         };
-        let named: Vec<_> = self.others.iter().take(NAMED_MAX).map(describe).collect();
+        let callers = self.callers.iter().map(|(addr, (caller, _))| (addr, caller));
+        let all: BTreeMap<_, _> = callers.chain(&self.others).collect();
+        let named: Vec<_> = all.into_iter().take(NAMED_MAX).map(describe).collect();
         (!named.is_empty()).then(|| named.join(", "))
     }
 
@@ -118,6 +153,7 @@ impl Split {
 
     /// Decides whether the replica serves clients: on each tick, and after each finding.
     pub(crate) fn update_replica(&mut self, local: &LocalNode, replica: &mut Replica) {
+        self.callers.retain(|_, (_, called)| local.now().since(*called) < CALLER_KEPT);
         let cause = self.cause(local, replica);
         if cause != self.cause {
             if std::mem::take(&mut self.is_cause_logged) && cause.is_none() {
