@@ -15,7 +15,7 @@ Measures Quorate beside redis-server and etcd. See bench/README.md.
   --requests N      per run (default: as many as take 3 s, with --quick 1 s)
   --runs K          of each, of which the median counts (default 3, with --quick 1)
   --keys N          distinct keys (default 100000)
-  --quorate PATH    the binary (default: ../target/release/quorate, after building it)
+  --quorate PATH    the binary (default: ../target/dist/quorate, after building it)
   --dir PATH        where data goes: on a disk, not in memory (default: the system's temporary directory)
   --check           exit with 1 when a target is missed
 

@@ -57,11 +57,11 @@ fn present(program: &str, package: &str) -> Result<(), Fault> {
 fn build() -> Result<PathBuf, Fault> {
     let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("..");
     let mut cargo = Command::new("cargo");
-    cargo.args(["build", "--release", "--package", "quorate"]).current_dir(&root);
+    cargo.args(["build", "--profile", "dist", "--package", "quorate"]).current_dir(&root);
     let status = cargo.status().context("run cargo")?;
     if !status.success() {
         return Err(Fault::new("building quorate failed; --quorate PATH takes a finished binary"));
     }
-    let path = root.join("target/release/quorate");
+    let path = root.join("target/dist/quorate");
     std::fs::canonicalize(&path).context(path.display())
 }

@@ -53,10 +53,10 @@ fn the_first_commands_of_the_readme_work() {
                     });
                 }
             }
-            // What runs this test.
-            "cargo xtask ci" => {
+            // CI has run it before this test.
+            "cargo test" => {
                 let ci = concat!(env!("CARGO_MANIFEST_DIR"), "/.ci/run");
-                assert!(fs::read_to_string(ci).unwrap().trim_end().ends_with(line));
+                assert!(fs::read_to_string(ci).unwrap().lines().any(|it| it.starts_with(line)));
             }
             line => {
                 assert!(demo.is_some(), "{line}: before anything has started");

@@ -3,6 +3,7 @@
 
 use std::env;
 use std::error::Error;
+use std::fs;
 use std::thread;
 use std::time::{Duration, Instant};
 
@@ -24,6 +25,29 @@ enum Work {
     /// Commands that report on stdout how many tests have passed.
     Tests(Vec<CommandLine>),
     Skip(&'static str),
+    Done(Tested),
+}
+
+/// A run of `cargo test` that is over. `.ci/run` starts it as a user would, and passes on what came
+/// of it, for the table and the count.
+#[derive(Clone, Debug, PartialEq, Eq)]
+struct Tested {
+    verdict: Verdict,
+    time: Duration,
+    output: String,
+}
+
+impl Tested {
+    fn parse(words: [Option<&&str>; 3]) -> Result<Self, Box<dyn Error>> {
+        const USAGE: &str =
+            "--tested wants the exit code of `cargo test`, its seconds, and its output";
+        let [Some(code), Some(seconds), Some(file)] = words else { return Err(USAGE.into()) };
+        let number = |text: &str| text.parse::<u64>().map_err(|_| USAGE);
+        let (code, time) = (number(code)?, Duration::from_secs(number(seconds)?));
+        let output = fs::read(file).map_err(|error| format!("{file}: {error}"))?;
+        let output = String::from_utf8_lossy(&output).into_owned();
+        Ok(Self { verdict: Verdict::passed_if(code == 0), time, output })
+    }
 }
 
 #[derive(Debug, Default, PartialEq, Eq)]
@@ -45,6 +69,7 @@ pub(crate) struct Options {
     only: Vec<String>,
     fail_fast: bool,
     quick: bool,
+    tested: Option<Tested>,
 }
 
 impl Options {
@@ -55,6 +80,9 @@ impl Options {
             match *argument {
                 "--fail-fast" => options.fail_fast = true,
                 "--quick" => options.quick = true,
+                "--tested" => {
+                    options.tested = Some(Tested::parse([rest.next(), rest.next(), rest.next()])?);
+                }
                 "--only" => {
                     let names =
                         rest.next().ok_or("--only wants the names of steps: --only fmt,tidy")?;
@@ -74,19 +102,29 @@ const FUZZ: &str = "cargo check --manifest-path fuzz/Cargo.toml --target-dir tar
 /// compile: that takes minutes, and is done for a release.
 const PACKAGE: &str = "cargo package --quiet --workspace --exclude quorate-sim --exclude xtask --allow-dirty --no-verify";
 /// How long all checks take.
-const DURATION: &str = "all checks and tests: about 25 minutes on 2 cores, more at the first time";
+const DURATION: &str = "all checks and tests: about 30 minutes on 2 cores";
 /// The variable for how many tests of a binary run at the same time.
 const TEST_THREADS: &str = "RUST_TEST_THREADS";
 /// The steps of `--quick`, for the time between a change and its commit.
 const QUICK: &[&str] = &["fmt", "arrows", "tidy", "python", "shell", "clippy", UNIT];
 const UNIT: &str = "unit";
+/// The step that `--tested` stands for.
+const TESTED: &str = "test";
 /// The tests beside the code. Tests of whole nodes are left out, because they wait for elections
 /// and disks.
-const UNIT_TEST: &str = "cargo test --quiet --workspace --exclude quorate-sim --lib --no-fail-fast";
-/// All tests except those of the simulator, which are much slower without optimization. In some of
-/// them, real nodes die at every disk operation. Nodes can do that only if a test tells them to.
-const TEST: &str =
-    "cargo test --workspace --exclude quorate-sim --features failpoints --no-fail-fast";
+const UNIT_TEST: &str = "cargo test --quiet --lib --no-fail-fast";
+/// The README's test command.
+const TEST: &str = "cargo test --no-fail-fast";
+/// In some of these tests, real nodes die at every disk operation. Nodes can do that only with the
+/// feature, and only if a test tells them to.
+const PROCESSES: &str = "cargo test --features failpoints --test processes";
+/// The tests beside the code that exists only with that feature.
+const FAILPOINTS: &str = "cargo test --quiet --features failpoints --lib failpoints::";
+/// `--all-targets` leaves out the tests that `cargo test` leaves out.
+const CLIPPY: [&str; 2] = [
+    "cargo clippy --workspace --all-targets -- -D warnings",
+    "cargo clippy --workspace --test processes -- -D warnings",
+];
 /// What the tests of real processes have run.
 const BINARY: &str = "target/debug/quorate";
 
@@ -129,12 +167,14 @@ fn steps() -> Result<Vec<Step>, Box<dyn Error>> {
         ("tidy", Work::Own(tidy::run, "cargo xtask tidy")),
         ("python", python),
         ("shell", shell),
-        ("clippy", command("cargo clippy --workspace --all-targets -- -D warnings")),
+        ("clippy", Work::Commands(CLIPPY.map(CommandLine::new).into())),
         ("fuzz", fuzz),
         ("deny", deny),
         ("doc", Work::Commands(vec![doc])),
         ("package", command(PACKAGE)),
-        ("test", tests(&[TEST])?),
+        (TESTED, tests(&[TEST])?),
+        ("xtask", tests(&["cargo test --quiet -p xtask"])?),
+        ("processes", tests(&[FAILPOINTS, PROCESSES])?),
         ("stored", wants("zstd --version", "no zstd: apt install zstd", released("check_stored"))),
         (
             "surface",
@@ -160,7 +200,7 @@ fn wants(probe: &str, reason: &'static str, work: Work) -> Work {
 fn released(script: &str) -> Work {
     let check = CommandLine::new(&format!("python3 -B tests/release/{script}.py {BINARY}"));
     // In a whole run nothing is left to build.
-    let build = CommandLine::new(&format!("{TEST} --quiet --no-run"));
+    let build = CommandLine::new(&format!("{PROCESSES} --quiet --no-run"));
     wants("python3 --version", "no Python: apt install python3", Work::Commands(vec![build, check]))
 }
 
@@ -181,6 +221,11 @@ fn test_threads(cores: usize) -> usize {
 
 pub(crate) fn run(options: &Options) -> Outcome {
     let mut steps = steps()?;
+    if let Some(tested) = &options.tested
+        && let Some(step) = steps.iter_mut().find(|step| step.name == TESTED)
+    {
+        step.work = Work::Done(tested.clone());
+    }
     if options.quick {
         steps.push(Step { name: UNIT, work: Work::Tests(vec![CommandLine::new(UNIT_TEST)]) });
     }
@@ -237,6 +282,11 @@ fn run_step(step: &Step, tally: &mut Tally) -> Report {
             println!("skipped: {reason}");
             note(Ok(Verdict::Skipped), String::new());
         }
+        Work::Done(tested) => {
+            println!("`{TEST}` has run before the other steps");
+            tested.output.lines().for_each(|line| tests.count(line));
+            note(Ok(tested.verdict), TEST.to_owned());
+        }
         Work::Own(check, repeat) => note(check(), (*repeat).to_owned()),
         Work::Commands(lines) => {
             for line in lines {
@@ -259,7 +309,8 @@ fn run_step(step: &Step, tally: &mut Tally) -> Report {
         Verdict::Skipped => ("skipped", None),
         Verdict::Failed => ("FAILED", Some(failed.join("; "))),
     };
-    Report { step: step.name, result, time: start.elapsed(), repeat }
+    let time = if let Work::Done(tested) = &step.work { tested.time } else { start.elapsed() };
+    Report { step: step.name, result, time, repeat }
 }
 
 impl Tally {
@@ -329,6 +380,34 @@ mod tests {
         assert_eq!(run_step(&step("deb", exits(&[0, 77])), &mut tally).result, "skipped");
         assert_eq!(tally, Tally::default());
         assert_eq!(run_step(&step("deb", exits(&[1, 77])), &mut tally).result, "FAILED");
+    }
+
+    #[test]
+    fn tests_that_ran_before_are_counted_and_their_failure_is_ours() {
+        let path = env::temp_dir().join(format!("quorate-xtask-tested-{}", std::process::id()));
+        fs::write(&path, "test result: ok. 7 passed; 0 failed; 0 ignored\n").unwrap();
+        for (code, result, failed) in [("0", "passed", 0), ("101", "FAILED", 1)] {
+            let options = Options::parse(&["--tested", code, "9", path.to_str().unwrap()]).unwrap();
+            let mut tally = Tally::default();
+            let report = run_step(&step(TESTED, Work::Done(options.tested.unwrap())), &mut tally);
+            assert_eq!((report.result, report.time), (result, Duration::from_secs(9)));
+            assert_eq!(tally, Tally { passed: 7, failed });
+        }
+        fs::remove_file(&path).unwrap();
+        assert!(Options::parse(&["--tested", "0", "9", path.to_str().unwrap()]).is_err());
+        assert!(Options::parse(&["--tested", "0"]).is_err());
+    }
+
+    /// A crate that is missing there would have its tests run by nothing.
+    #[test]
+    fn cargo_test_covers_every_crate_that_has_no_step_of_its_own() {
+        let manifest = fs::read_to_string("../Cargo.toml").unwrap();
+        let (_, rest) = manifest.split_once("default-members = [").unwrap();
+        let (members, _) = rest.split_once(']').unwrap();
+        for entry in fs::read_dir("../crates").unwrap() {
+            let name = entry.unwrap().file_name().into_string().unwrap();
+            assert_eq!(members.contains(&format!("\"crates/{name}\"")), name != "sim", "{name}");
+        }
     }
 
     #[test]

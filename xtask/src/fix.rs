@@ -10,6 +10,7 @@ pub(crate) fn run() -> Outcome {
     // Order matters: clippy's edits may need formatting.
     for line in [
         "cargo clippy --fix --allow-dirty --allow-staged --workspace --all-targets",
+        "cargo clippy --fix --allow-dirty --allow-staged --workspace --test processes",
         "cargo fmt --all",
     ] {
         let line = CommandLine::new(line);

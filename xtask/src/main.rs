@@ -39,6 +39,7 @@ cargo xtask <command>
 
   ci [--only STEP,...] [--fail-fast]   every check, as in CI; writes nothing into the checkout
   ci --quick                           format, arrows, tidy, lints and unit tests: before each commit
+  ci --tested CODE SECONDS OUTPUT      for .ci/run: counts a `cargo test` that is over as the step `test`
   fix                                  what can be mended by machine: clippy --fix, fmt, generated docs
   arrows                               prints who may import whom, and checks it
   tidy                                 rules about files, words and links
@@ -58,7 +59,7 @@ cargo xtask <command>
   deny                                 licences, advisories, sources and bans of the dependencies
 
 steps of ci: fmt, arrows, tidy, python, shell, clippy, fuzz, deny, doc, package, test,
-             stored, surface, deb, container, sim-tests, sim, instructions";
+             xtask, processes, stored, surface, deb, container, sim-tests, sim, instructions";
 
 fn main() -> ExitCode {
     let arguments: Vec<String> = env::args().skip(1).collect();

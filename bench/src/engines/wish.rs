@@ -17,7 +17,7 @@ Measures quorate's engines one after the other, each in processes of its own.
                       (default: no limit); the memory engine is not limited
   --requests N        per measurement behind the load (default 300000)
   --phases LIST       of get,set,beside,snapshot,restart (default: all)
-  --quorate PATH      the binary (default: target/release/quorate of this checkout)
+  --quorate PATH      the binary (default: target/dist/quorate of this checkout)
   --dir PATH          where data goes: on a disk (default: the system's temporary directory)";
 
 pub(super) struct Wish {
@@ -46,7 +46,7 @@ impl Default for Wish {
             memory_bytes: None,
             requests: 300_000,
             phases: words("get,set,beside,snapshot,restart"),
-            quorate: root.join("target/release/quorate"),
+            quorate: root.join("target/dist/quorate"),
             dir: None,
         }
     }

@@ -14,7 +14,7 @@ Measures how long a GET and a SET wait on three nodes, beside commands on very l
   --runs K         each time is the median of so many runs (default 1)
   --types LIST     of zset,hash,set,list,stream (default: all)
   --through ROLE   leader or follower: the node of all clients (default: leader)
-  --quorate PATH   the binary (default: target/release/quorate of this checkout)
+  --quorate PATH   the binary (default: target/dist/quorate of this checkout)
   --dir PATH       where data goes: on a disk (default: the system's temporary directory)";
 
 pub(super) struct Options {
@@ -36,7 +36,7 @@ impl Options {
             runs: 1,
             types: TYPES.iter().map(|kind| kind.name.to_owned()).collect(),
             is_through_leader: true,
-            quorate: Path::new(env!("CARGO_MANIFEST_DIR")).join("../target/release/quorate"),
+            quorate: Path::new(env!("CARGO_MANIFEST_DIR")).join("../target/dist/quorate"),
             dir: None,
         };
         let is_type = |name: &str| TYPES.iter().any(|kind| kind.name == name);
