@@ -7,11 +7,12 @@ COMPOSE ?= $(shell command -v docker >/dev/null && echo docker compose || echo p
 BUILD_FLAGS ?=
 # Podman's own format of images has no health checks.
 FORMAT = $(if $(findstring podman,$(ENGINE)),--format docker)
+COMMIT = $(shell git --git-dir=.git rev-parse --verify HEAD 2>/dev/null)
 
 .PHONY: image run stop clean
 
 image:
-	$(ENGINE) build $(FORMAT) $(BUILD_FLAGS) --tag localhost/quorate --file packaging/container/Dockerfile .
+	$(ENGINE) build $(FORMAT) --build-arg SOURCE_COMMIT=$(COMMIT) $(BUILD_FLAGS) --tag localhost/quorate --file packaging/container/Dockerfile .
 
 run: image
 	$(COMPOSE) up

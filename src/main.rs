@@ -3,5 +3,5 @@
 use std::process::ExitCode;
 
 fn main() -> ExitCode {
-    quorate_app::main()
+    quorate_app::run(env!("BUILD_VERSION"))
 }

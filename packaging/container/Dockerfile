@@ -13,6 +13,8 @@ ENV RUSTUP_TOOLCHAIN=${RUST_VERSION}
 ARG PGO=yes
 RUN [ "$PGO" = no ] || { rustup component add llvm-tools && apt-get update && apt-get install -y redis-tools curl; }
 COPY . .
+# For `quorate --version`: the repository is not copied.
+ARG SOURCE_COMMIT
 RUN if [ "$PGO" = no ]; then packaging/pgo/build --or-plain; else packaging/pgo/build; fi \
  && mkdir -p /image/data \
  && cp target/pgo/quorate /image/quorate

@@ -1,8 +1,10 @@
 //! Wrong usage exits with 2 and shows how it is right; help exits with 0.
 
 use std::net::{Ipv4Addr, TcpListener};
+use std::path::Path;
+use std::process::Command;
 
-use crate::process::{quorate, run, run_command};
+use crate::process::{Node, quorate, run, run_command, until};
 
 /// Runs `quorate serve` with what is always needed, and these.
 fn refused(args: &[&str]) -> String {
@@ -10,7 +12,7 @@ fn refused(args: &[&str]) -> String {
     assert_eq!(ended.code, Some(2), "{ended:?}");
     assert!(ended.err.contains("Usage: quorate serve"), "{ended:?}");
     assert!(ended.out.is_empty(), "{ended:?}");
-    assert!(!std::path::Path::new("never-made").exists());
+    assert!(!Path::new("never-made").exists());
     ended.err
 }
 
@@ -83,10 +85,25 @@ fn help_lists_every_flag_with_its_variable() {
 }
 
 #[test]
-fn the_version_is_told() {
+fn the_version_is_told_with_its_commit_and_is_not_that_of_a_release() {
     let ended = run(&["--version"]);
     assert_eq!(ended.code, Some(0));
-    assert_eq!(ended.out.trim(), concat!("quorate ", env!("CARGO_PKG_VERSION")));
+    let version = ended.out.trim().strip_prefix("quorate ").unwrap();
+    let (number, commit) = version.split_once('+').unwrap_or((version, ""));
+    assert_eq!(number, env!("CARGO_PKG_VERSION"));
+    let root = Path::new(env!("CARGO_MANIFEST_DIR"));
+    assert!(!root.join("tests/release").join(number).exists(), "{number} is released");
+    // Sources without git have no commit.
+    let known = Command::new("git").args(["--git-dir=.git", "rev-parse", "HEAD"]).output();
+    if known.is_ok_and(|known| known.status.success()) {
+        assert_eq!(commit.len(), 8, "{version}");
+    }
+
+    let dir = tempfile::tempdir().unwrap();
+    let node = Node::start(dir.path(), &["--bootstrap"]);
+    until("doctor names the version that INFO has", || {
+        run(&["doctor", "--addr", &node.addr]).out.contains(version).then_some(())
+    });
 }
 
 #[test]

@@ -59,10 +59,20 @@ const USAGE_CODE: u8 = 2;
 /// Exit code of a node that was removed from its cluster.
 const REMOVED_CODE: u8 = 3;
 
-/// Runs the command line of this process.
+/// Runs the command line of this process, with the version of this crate.
 pub fn main() -> ExitCode {
+    run(env!("CARGO_PKG_VERSION"))
+}
+
+/// Runs the command line of this process. `version` is what it and its nodes call themselves.
+pub fn run(version: &'static str) -> ExitCode {
     let invocation = match cli::parse(std::env::args_os()) {
         Ok(invocation) => invocation,
+        Err(error) if error.kind() == clap::error::ErrorKind::DisplayVersion => {
+            // If the output is closed, nobody needs this.
+            drop(writeln!(std::io::stdout(), "quorate {version}"));
+            return ExitCode::SUCCESS;
+        }
         Err(error) => return told(&error),
     };
     let table = invocation.table;
@@ -73,7 +83,7 @@ pub fn main() -> ExitCode {
     let for_programs = output::is_for_programs(table, &invocation.flags);
     let mut out = output::Said::new(std::io::stdout().lock());
     let outcome = match table.name {
-        "serve" => serve::run(invocation.flags, &mut out),
+        "serve" => serve::run(invocation.flags, version, &mut out),
         "status" => status::run(invocation.flags, &mut out),
         "health" => health::run(invocation.flags, &mut out),
         "doctor" => doctor::run(invocation.flags, &mut out),

@@ -21,7 +21,7 @@ use crate::{
 ///
 /// # Errors
 /// The settings are wrong, or the node can't start, or it had to stop by itself.
-pub(crate) fn run(flags: Layer, out: &mut dyn Write) -> Result<(), Failure> {
+pub(crate) fn run(flags: Layer, version: &'static str, out: &mut dyn Write) -> Result<(), Failure> {
     let given = flags.clone();
     let layers = layers(flags, |name| std::env::var_os(name))?;
     let settings = Settings::check(&layers)?;
@@ -31,7 +31,8 @@ pub(crate) fn run(flags: Layer, out: &mut dyn Write) -> Result<(), Failure> {
         let strange = variables::strange();
         return Ok(strange.iter().try_for_each(|name| writeln!(out, "# ignored: {name}"))?);
     }
-    let Settings { server, mut tls, members, audit, logging, stop_on_eof } = settings;
+    let Settings { mut server, mut tls, members, audit, logging, stop_on_eof } = settings;
+    server.node.version = version;
     #[cfg(debug_assertions)]
     let server = fake_formats(server)?;
     let refilter = logging::start(logging);
@@ -117,6 +118,7 @@ async fn serve(
     mut stop: Stop,
 ) -> Result<(), Failure> {
     let (id, dir) = (config.node.id.clone(), path::in_full(&config.node.data_dir));
+    let version = config.node.version;
     let env = quorate::env::real::env();
     let unusable = |error| ended(&dir, &format!("TLS: {error}"), Failure::Settings);
     if let Some((files, renewal)) = members {
@@ -140,7 +142,7 @@ async fn serve(
     tracing::info!(
         id,
         dir = %dir.display(),
-        version = env!("CARGO_PKG_VERSION"),
+        version,
         "listening on {}",
         server.addrs().join(", ")
     );

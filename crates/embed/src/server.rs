@@ -257,7 +257,7 @@ impl Server {
         let options = quorate_resp::Options {
             password: password.clone(),
             is_unlocked: node.unlock,
-            version: env!("CARGO_PKG_VERSION").to_owned(),
+            version: node.version.to_owned(),
             connections_max: clients,
             make_room: Some(Rc::new(move |clients| capacity.make_for(clients, true))),
             settings,
@@ -279,7 +279,7 @@ impl Server {
             certificates: Some(certificates(env, &node)),
             shutdown: Some(shutdown),
             clock: Some(Arc::clone(&env.clock)),
-            ..quorate_http::Options::new(env!("CARGO_PKG_VERSION"))
+            ..quorate_http::Options::new(node.version)
         };
         let mut tasks = warnings::of(&options, &handle, env);
         let http_open = Rc::new(Cell::new(0));
@@ -381,7 +381,7 @@ fn accept_all(env: &Env, bound: Vec<Bound>, fronts: &Fronts) -> watch::Sender<()
 /// The first line of a run in the audit log.
 fn start_record(config: &Config) -> Record {
     let action = if config.unlock { "start-unlocked" } else { "start" };
-    Record::new(Subject::Start, action).with(concat!("version ", env!("CARGO_PKG_VERSION")))
+    Record::new(Subject::Start, action).with(format!("version {}", config.version))
 }
 
 /// Has HTTP requests find the users as they are on this node.

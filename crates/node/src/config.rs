@@ -65,6 +65,9 @@ pub struct Config {
     pub unlock: bool,
     /// The cluster formats that it supports. Only tests change this.
     pub formats: Formats,
+    /// What the node calls its version, in INFO, metrics and the audit log. The binary adds its
+    /// commit to that of this crate.
+    pub version: &'static str,
     /// The secret that the members share.
     pub secret: Secret,
     /// The default consistency of reads.
@@ -151,6 +154,7 @@ impl Config {
             replace_lost: false,
             unlock: false,
             formats: FORMATS,
+            version: env!("CARGO_PKG_VERSION"),
             secret: Secret::default(),
             consistency: Consistency::Linearizable,
             pace: Pace::default(),

@@ -1,0 +1,53 @@
+//! Gives the binary its version with the commit that it is built from: `0.3.0-dev+1a2b3c4d`.
+//!
+//! This is done in the last crate, so that a new commit builds nothing else again. Without git or
+//! a repository the version has no commit, unless `SOURCE_COMMIT` names one.
+
+use std::env;
+use std::path::Path;
+use std::process::Command;
+
+const COMMIT_VARIABLE: &str = "SOURCE_COMMIT";
+const COMMIT_DIGITS: usize = 8;
+
+fn main() {
+    println!("cargo::rerun-if-env-changed={COMMIT_VARIABLE}");
+    // Programs that only embed a node do not build the binary.
+    if env::var_os("CARGO_FEATURE_CLI").is_none() {
+        return;
+    }
+    let given = env::var(COMMIT_VARIABLE).ok().filter(|commit| !commit.is_empty());
+    let mut version = env!("CARGO_PKG_VERSION").to_owned();
+    if let Some(commit) = given.or_else(checked_out) {
+        if commit.bytes().all(|byte| byte.is_ascii_hexdigit()) {
+            version.push('+');
+            version.extend(commit.chars().take(COMMIT_DIGITS));
+        } else {
+            println!("cargo::error={COMMIT_VARIABLE} must be the hash of a commit, not {commit:?}");
+        }
+    }
+    // `cargo run` sets this variable, too. A node would warn of one that begins with QUORATE_.
+    println!("cargo::rustc-env=BUILD_VERSION={version}");
+}
+
+fn checked_out() -> Option<String> {
+    // Sources that are unpacked inside of another repository must not get its commit.
+    if !Path::new(".git").exists() {
+        return None;
+    }
+    // Each commit or checkout changes one of these. Cargo would run this script at every build if
+    // one were named that does not exist.
+    for name in ["HEAD", "refs/heads", "reftable"] {
+        let path = git(&["rev-parse", "--git-path", name])?;
+        if Path::new(&path).exists() {
+            println!("cargo::rerun-if-changed={path}");
+        }
+    }
+    git(&["rev-parse", "--verify", "HEAD"])
+}
+
+fn git(arguments: &[&str]) -> Option<String> {
+    let output = Command::new("git").args(arguments).output().ok()?;
+    let text = String::from_utf8(output.stdout).ok()?;
+    output.status.success().then(|| text.trim().to_owned())
+}
