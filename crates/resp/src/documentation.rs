@@ -31,13 +31,20 @@ const DIFFERENCES: &str = "
   flush removed is not kept, so nobody could tell whether the key had existed in between.
 - SUBSCRIBE, UNSUBSCRIBE and the like, `CLIENT REPLY`, `DEBUG ERROR`, `DEBUG PROTOCOL` and a `HELLO` that would change the protocol are
   refused inside MULTI.
+- At the memory limit a write in MULTI is `QUEUED`, and EXEC fails. Redis refuses the write at once. Nothing is written in either.
 
 **Connections**
 
 - On a port that takes more than Redis clients, a connection that sends nothing within 60 seconds is closed, whatever `CONFIG GET timeout`
   says. A port for Redis clients only (`--resp-listen`) has no such limit, and a connection that has sent something stays.
 - `CLIENT PAUSE` holds the commands that Redis clients send to this node. HTTP requests, and clients of other nodes, go on.
-  `CLIENT UNPAUSE` is never held.
+  `CLIENT UNPAUSE` is never held. Keys go on expiring during a pause.
+
+**Blocking commands**
+
+- A push is answered before the clients that wait are served. A client that pops in between, such as `LPOP` behind `RPUSH` in one pipeline, gets the
+  element first.
+- A command stops waiting, as if its time were over, when its client has sent 32 MiB of further commands.
 
 **Pub/sub**
 
@@ -54,7 +61,8 @@ const DIFFERENCES: &str = "
   shows that one, and `CONFIG GET` the node's own.
 - `used_memory` is what the data take by the engine's own count, `used_memory_peak` the most that the process ever had resident.
 - `lazyfree_pending_objects` counts the keys of flushed databases and the pieces of memory that wait to be freed. They are part of
-  `used_memory`, and refuse no write.
+  `used_memory`, and refuse no write. `lazyfreed_objects` counts such keys, and deleted large collections, once they are freed.
+- `INFO commandstats` counts the calls of a script on the node that runs it, which is the leader unless the script came with `EVAL_RO`. They add no time.
 - The times of `INFO commandstats` and `latencystats` are how long clients waited for the node, with the log's fsync and the other members.
   (In Redis: the execution alone.) The time for commands that are answered together is spread evenly over them.
 
@@ -84,14 +92,19 @@ use any key, ask for the time and use random numbers. Differences from Redis:
 
 - A script keeps other writes waiting, but no reads. After 5 seconds, writes are answered with `BUSY`. `SCRIPT KILL`, sent to any node, always
   ends a script, and nothing of it has taken effect: there is no `UNKILLABLE`.
-- A script that ends with an error of its own keeps what it had written before, as in Redis.
+- A script that ends with an error of its own keeps what it had written before, as in Redis. One that ends for lack of [memory in Lua](SIZING.md#memory)
+  changes nothing.
 - Scripts are kept on all nodes and survive restarts: 500 that came with `EVAL`, and 64 MiB of `SCRIPT LOAD`, each in a sixteenth of
   `maxmemory` at most. Those that were not used for a while leave first. `EVAL_RO` keeps none, and `EVALSHA_RO` does not count as a use.
 - In a full store a script that has begun to write goes on, but [not without end](GUARANTEES.md#the-memory-limit).
 - The writes and the reply of one script, and of those that are sent at the same time, have 48 MiB at most. What does not fit is refused, and
   changes nothing.
-- What a script publishes is sent when the script has taken effect.
-- `LCS`, `DUMP` and `RESTORE` can't be called from a script.
+- What a script publishes is sent when the script has taken effect. In a block with scripts, `PUBLISH` runs as a script, too, so that all messages keep their order.
+- `LCS`, `DUMP` and `RESTORE` can't be called from a script. `INFO` in a script has only the main fields of the sections `server`, `memory`,
+  `replication` and `cluster`.
+- A result that is nested more than 31 tables deep, such as a table that contains itself, gives one error. Redis sends a deep reply that ends in it.
+- One `redis.call` takes about 7,950 arguments, and Redis' takes 7,999. Errors and lines of `redis.log` are cut at 64 KiB.
+- A script that stays at Lua's limit of nested calls ends with `stack overflow`, which `pcall` does not catch.
 
 ## Locks
 
