@@ -19,12 +19,17 @@ fn small_node(flags: &[&str]) -> (Cluster, Connection) {
     (cluster, connection)
 }
 
-/// Sends all `lines` at once, and returns the error codes of their replies.
+/// Sends all `lines` at once, and returns the error codes of their replies, or of what has
+/// discarded a block.
 fn errors(connection: &mut Connection, lines: &[String]) -> Vec<String> {
     let pack = |line: &String| command(&Vec::from_iter(line.split(' '))).get_packed_command();
     connection.send_packed_command(&Vec::from_iter(lines.iter().flat_map(pack))).unwrap();
     let code = |_| match connection.recv_response().unwrap() {
-        Value::ServerError(error) => Some(error.code().to_owned()),
+        Value::ServerError(error) => {
+            let cause = error.details().and_then(|text| text.split_once("because of: "));
+            let code = cause.and_then(|(_, cause)| cause.split(' ').next());
+            Some(code.unwrap_or(error.code()).to_owned())
+        }
         _ => None,
     };
     lines.iter().filter_map(code).collect()
@@ -63,6 +68,53 @@ fn requests_that_make_gigabytes_are_refused_and_the_node_starts_again() {
         cluster.restart_after_kill(0);
         assert_eq!(cluster.ask::<usize>(0, &["DBSIZE"]), 41 - refused.len());
     }
+}
+
+#[test]
+fn writes_that_would_bring_gigabytes_from_a_disk_are_divided_or_refused() {
+    if !tool::is_there(&["prlimit", "--version"]) {
+        return;
+    }
+    let (cluster, mut client) = small_node(&["--engine", "disk"]);
+    let element = "v".repeat(30_000_000);
+    for n in 0..36 {
+        cluster.tell(0, &["SETRANGE", &format!("k{n}"), "30000000", "x"]);
+        cluster.tell(0, &["RPUSH", "list", &element]);
+    }
+    assert_eq!(errors(&mut client, &block(each("EXPIRE k# 9999", 36))), ["OOM"]);
+    assert_eq!(errors(&mut client, &each("LPOP list 36", 1)), ["OOM"]);
+    let refused = errors(&mut client, &each("SETBIT k# 1 1", 36));
+    assert!(refused.iter().all(|code| code == "OVERLOADED"), "{refused:?}");
+    assert_eq!(cluster.ask::<i64>(0, &["TTL", "k0"]), -1);
+    assert_eq!(cluster.ask::<u64>(0, &["LLEN", "list"]), 36);
+}
+
+/// What DUMP of Redis gives for a string of about so many equal bytes.
+fn compressed_string(bytes: usize) -> Vec<u8> {
+    // In LZF, these three bytes repeat the last one 264 times.
+    let lzf = [b"\x00a".to_vec(), b"\xe0\xff\x00".repeat(bytes / 264)].concat();
+    let length = |bytes| [&[0x80][..], &u32::try_from(bytes).unwrap().to_be_bytes()].concat();
+    let lengths = [length(lzf.len()), length(1 + bytes / 264 * 264)].concat();
+    let body = [&b"\x00\xc3"[..], &lengths, &lzf, b"\x09\x00"].concat();
+    let shift = |crc: u64, _| (crc >> 1) ^ ((crc & 1) * 0x95ac_9329_ac4b_c9b5);
+    let crc = body.iter().fold(0, |crc, byte| (0..8).fold(crc ^ u64::from(*byte), shift));
+    [body, crc.to_le_bytes().into()].concat()
+}
+
+#[test]
+fn a_block_of_compressed_values_is_refused_before_they_are_all_unpacked() {
+    if !tool::is_there(&["prlimit", "--version"]) {
+        return;
+    }
+    let (cluster, mut client) = small_node(&[]);
+    let payload = compressed_string(30_000_000);
+    let mut block = redis::pipe();
+    for n in 0..60 {
+        block.cmd("RESTORE").arg(n).arg(0).arg(&payload);
+    }
+    let error = block.atomic().exec(&mut client).unwrap_err();
+    assert!(error.to_string().contains("exceeds maximum allowed size"), "{error}");
+    assert_eq!(cluster.ask::<u64>(0, &["DBSIZE"]), 0);
 }
 
 #[test]

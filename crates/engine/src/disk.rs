@@ -471,7 +471,8 @@ impl Engine for DiskEngine {
     }
 
     fn stats(&self) -> EngineStats {
-        let Figures { bytes: disk_bytes, records: disk_records, runs } = self.figures;
+        let Figures { bytes: disk_bytes, long_value_bytes, records: disk_records, runs } =
+            self.figures;
         let recent: Vec<_> = self.resident.layers().map(MemoryEngine::stats).collect();
         let layers: u64 = recent.iter().map(|layer| layer.memory_bytes).sum();
         let garbage: u64 = self.garbage.iter().map(Reclaim::memory_bytes).sum();
@@ -490,6 +491,7 @@ impl Engine for DiskEngine {
             reclaimable: self.resident.recent.stats().reclaimable
                 + self.garbage.iter().map(Reclaim::waiting).sum::<u64>(),
             disk_bytes,
+            long_value_bytes,
             disk_full: self.room.full,
             flushes: self.flushes,
             runs,

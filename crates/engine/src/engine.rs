@@ -245,6 +245,9 @@ pub trait View: Reader + Send {
     }
 }
 
+/// See [`Engine::visit_changes`]. `None`: the key has no value.
+pub type ChangeVisitor<'a> = &'a mut dyn FnMut(&[u8], Option<usize>, Option<usize>);
+
 /// Figures about an engine.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct EngineStats {
@@ -266,6 +269,8 @@ pub struct EngineStats {
     pub reclaimable: u64,
     /// Bytes of the engine's files.
     pub disk_bytes: u64,
+    /// The part of `disk_bytes` that is in long values.
+    pub long_value_bytes: u64,
     /// The disk is full: what is applied stays in memory (and in the log) until there is space.
     pub disk_full: bool,
     /// Flushes that have become durable.
@@ -402,6 +407,14 @@ pub trait Engine: Reader + Send {
     fn reset(&mut self);
     /// Frees memory in up to `budget` small steps; true when more is left.
     fn maintain(&mut self, budget: usize) -> bool;
+    /// For the engine of a trial: calls `visitor` with each key that it has written, and the
+    /// lengths of its value before the trial and now. Other engines visit nothing.
+    ///
+    /// # Errors
+    /// As [`Reader::get`].
+    fn visit_changes(&self, _visitor: ChangeVisitor<'_>) -> Result<(), EngineError> {
+        Ok(())
+    }
     /// Figures for INFO and /metrics.
     fn stats(&self) -> EngineStats;
 
@@ -539,6 +552,10 @@ impl<E: Engine + ?Sized> Engine for Box<E> {
 
     fn maintain(&mut self, budget: usize) -> bool {
         (**self).maintain(budget)
+    }
+
+    fn visit_changes(&self, visitor: ChangeVisitor<'_>) -> Result<(), EngineError> {
+        (**self).visit_changes(visitor)
     }
 
     fn stats(&self) -> EngineStats {

@@ -8,7 +8,9 @@ use std::sync::{Arc, Mutex, PoisonError};
 use bytes::{Bytes, BytesMut};
 
 use crate::cursor::Cursor;
-use crate::engine::{Engine, EngineError, EngineStats, Found, Reader, View, Visitor};
+use crate::engine::{
+    ChangeVisitor, Engine, EngineError, EngineStats, Found, Reader, View, Visitor,
+};
 use crate::gaps::{Gaps, Trail};
 use crate::memory::{MemoryEngine, is_gone};
 use crate::patch::{Patch, Patched};
@@ -285,6 +287,16 @@ impl Engine for Scratch {
     }
 
     /// The figures of what the trial has written, without the state below it.
+    fn visit_changes(&self, visitor: ChangeVisitor<'_>) -> Result<(), EngineError> {
+        let mut cursor = Cursor::new(&self.written, Way::Up, (b"", b""));
+        loop {
+            cursor.fill()?;
+            let Some((key, value)) = cursor.ahead.pop_front() else { return Ok(()) };
+            let after = self.shown(&key, Found::Given(value)).map(|value| value.len());
+            visitor(&key, self.view.get(&key)?.map(|value| value.len()), after);
+        }
+    }
+
     fn stats(&self) -> EngineStats {
         let written = self.written.stats();
         let patched = self.patched.values().map(|value| value.own_bytes() as u64).sum::<u64>();

@@ -33,7 +33,8 @@ impl Copies {
         self.uncounted_reply(bytes)
     }
 
-    /// The same where a limit of memory must not refuse it, as in a write, or where it is counted already.
+    /// The same where a limit of memory must not refuse it, as in a write, or where it is counted
+    /// already.
     pub(crate) fn uncounted_reply(&self, bytes: &[u8]) -> Reply {
         if bytes.len() <= COPY_BYTES_MAX {
             Reply::Bulk(self.copy(bytes))

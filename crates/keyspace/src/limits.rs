@@ -56,6 +56,14 @@ impl Keyspace {
         self.store.metered().growth(exact_from)
     }
 
+    /// How many bytes a trial has added to the data beyond those that it has replaced or removed.
+    ///
+    /// # Errors
+    /// The engine failed, or is [`EngineError::Cold`].
+    pub fn net_growth(&self) -> Result<u64, EngineError> {
+        self.store.metered().net_growth()
+    }
+
     /// The limit at which a command was ended, if one was.
     pub fn exceeded(&self) -> Option<Exceeded> {
         self.store.meter().exceeded()

@@ -186,7 +186,8 @@ impl Meter {
         Ok(())
     }
 
-    /// Counts the write of `bytes`. They are copied already, so only later work is refused for them.
+    /// Counts the write of `bytes`. They are copied already, so only later work is refused for
+    /// them.
     #[inline]
     fn spend_write(&self, bytes: usize) -> Result<(), EngineError> {
         self.spend(1)?;

@@ -126,7 +126,7 @@ pub(crate) fn after(
     value.extend_from_slice(&number.to_be_bytes());
     let head_bytes = value.len();
     // One reply must not drive out most other requests.
-    let share = usize::try_from(tables::share_of_requests(store.memory_limit) / 4);
+    let share = usize::try_from(tables::share_of_requests(store.memory_limit) / 16);
     if !reply_codec::encode(reply, &mut value, share.unwrap_or(usize::MAX).min(REPLY_BYTES_MAX)) {
         value.truncate(head_bytes);
     }

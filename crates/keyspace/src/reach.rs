@@ -4,7 +4,7 @@
 //! that is too high costs time, and a command without a rule of its own gets the size of its keys.
 
 use quorate_api::command::{Cost, Family, Flags};
-use quorate_api::limits::OUTPUT_BYTES_MAX;
+use quorate_api::limits::{OUTPUT_BYTES_MAX, VALUE_BYTES_MAX};
 use quorate_api::{Args, CommandId as Id, Spec};
 
 use crate::keyspace::Keyspace;
@@ -98,6 +98,30 @@ impl Keyspace {
         }
     }
 
+    /// The most bytes of long values that a write brings from a disk and keeps until its entry is
+    /// applied: strings that it changes, and elements that it returns or moves.
+    #[must_use]
+    pub fn load_bound(&self, db: u8, spec: &Spec, args: Args<'_>, sizes: Sizes) -> u64 {
+        if spec.cost() == Cost::ByArguments || spec.is_read() {
+            return 0;
+        }
+        let moves = spec.family == Family::List && spec.cost() == Cost::ByElements;
+        let elements = if spec.flags.has(Flags::RETURNS_VALUES) || moves {
+            let by_cost = if spec.cost() == Cost::ByValues { 1 } else { UNKNOWN };
+            elements_asked(spec, args).unwrap_or(by_cost)
+        } else {
+            0
+        };
+        let values = |at| match self.record_in_memory(db, args.at(at)) {
+            _ if sizes == Sizes::Unknown => elements.max(1),
+            Some(record) => elements.min(record.elements_in_records()),
+            None if self.knows(db, args.at(at)) => 0,
+            None => elements.max(1),
+        };
+        let values = spec.key_positions(args).map(values).fold(0, u64::saturating_add);
+        values.saturating_mul(VALUE_BYTES_MAX as u64)
+    }
+
     /// The most that a command makes of its sources. A large collection does not tell how long its
     /// elements are.
     fn copied(&self, db: u8, spec: &Spec, args: Args<'_>, sizes: Sizes) -> u64 {
@@ -118,7 +142,7 @@ impl Keyspace {
     pub fn extension(&self, db: u8, spec: &Spec, args: Args<'_>, sizes: Sizes) -> u64 {
         let Some(asked) = length_asked(spec.id, args) else { return 0 };
         // A longer one is an error.
-        if asked > quorate_api::limits::VALUE_BYTES_MAX as u64 + 9 {
+        if asked > VALUE_BYTES_MAX as u64 + 9 {
             return 0;
         }
         let record = self.record_in_memory(db, args.at(1)).filter(|_| sizes != Sizes::Unknown);

@@ -89,6 +89,7 @@ impl Block {
         let mut parts = Vec::with_capacity(self.queued.len());
         let has_scripts =
             self.has(|spec, _| matches!(spec.id, CommandId::Eval | CommandId::Evalsha));
+        let mut translated_bytes = 0;
         for Queued { spec, mut of, args } in self.queued {
             let consistency = Consistency::Configured;
             let call = |spec, args| OwnedCall { spec, db, args, consistency, idempotency: None };
@@ -99,9 +100,13 @@ impl Block {
                 // The node counts what scripts call.
                 of = Counted::NONE;
                 By::Node
+            } else if spec.flags.has(Flags::TRANSLATED) && translated_bytes > COMMAND_BYTES_MAX {
+                // The node refuses the block for its size. Compressed values could fill the memory.
+                By::Nobody(Reply::Nil)
             } else if spec.flags.has(Flags::TRANSLATED) {
                 match translated::translate(spec, args.as_args(), &format) {
                     Ok(Translation { spec, args, finish }) => {
+                        translated_bytes += args.as_args().payload_bytes();
                         calls.push(call(spec, args));
                         By::Translation(finish)
                     }

@@ -117,7 +117,8 @@ impl Flags {
     pub const COPIES: Self = Self(1 << 29);
     /// Gives values other keys, so what was known of a key's size before it is not true after it.
     pub const RENAMES: Self = Self(1 << 30);
-    /// May grow the data, but workers take jobs with it: a full store allows it while it has a reserve.
+    /// May grow the data, but workers take jobs with it: a full store allows it while it has a
+    /// reserve.
     pub const DRAINS: Self = Self(1 << 31);
 
     /// True when any flag of `other` is in `self`.

@@ -523,6 +523,7 @@ fn weigh(tree: &AnyTree) -> Figures {
     Figures {
         // Separated values included.
         bytes: tree.disk_space(),
+        long_value_bytes: tree.current_version().blob_files.on_disk_size(),
         records: tree.approximate_len() as u64,
         runs: tree.l0_run_count() as u64,
     }
@@ -562,6 +563,8 @@ pub(super) struct Compacted {
 pub(super) struct Figures {
     /// Bytes of its files.
     pub(super) bytes: u64,
+    /// Those of them in the files of separated values.
+    pub(super) long_value_bytes: u64,
     /// Records, including tombstones and overwritten ones.
     pub(super) records: u64,
     /// Sorted runs of the first level.

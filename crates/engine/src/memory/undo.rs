@@ -90,8 +90,8 @@ impl UndoLog {
         }
     }
 
-    /// The value of `from` is about to move to `to`. Holding on to it would make the next patch copy
-    /// it.
+    /// The value of `from` is about to move to `to`. Holding on to it would make the next patch
+    /// copy it.
     pub(super) fn note_rename(&mut self, tree: &Tree, from: &[u8], to: &[u8]) {
         if self.is_on {
             self.note_record(tree, to);

@@ -32,6 +32,8 @@ struct Memory {
     written: Cell<u64>,
     /// How much long strings have grown. The engine of a trial does not fill their gaps.
     extended: u64,
+    /// Values from a disk that were changed in part or renamed. Applying that keeps them whole.
+    loaded: u64,
     /// The replies that are kept, and what the present command has read for its reply.
     replies: Cell<u64>,
     /// The present command answers with what it reads.
@@ -50,6 +52,7 @@ impl Metered {
             base: self.engine.stats().memory_bytes,
             written: Cell::new(0),
             extended: 0,
+            loaded: 0,
             replies: Cell::new(0),
             returns_values: false,
         });
@@ -69,6 +72,18 @@ impl Metered {
         if bound < exact_from { bound } else { self.look_at(memory) + memory.extended }
     }
 
+    /// See [`crate::Keyspace::net_growth`].
+    pub(crate) fn net_growth(&self) -> Result<u64, EngineError> {
+        let (mut added, mut replaced, mut records) = (0, 0, 0);
+        self.engine.visit_changes(&mut |key, before, after| {
+            let size = |value: Option<usize>| value.map_or(0, |it| key.len() + it + OVERHEAD_BYTES);
+            (added, replaced) = (added + size(after), replaced + size(before));
+            records += 2;
+        })?;
+        self.meter.add(Spent { records, excess: records });
+        Ok(added.saturating_sub(replaced) as u64)
+    }
+
     /// Begins a command of a trial. The result is for [`Metered::end_reply`].
     pub(crate) fn begin_reply(&mut self, returns_values: bool) -> u64 {
         let Some(memory) = &mut self.memory else { return 0 };
@@ -84,7 +99,7 @@ impl Metered {
         }
     }
 
-    /// Counts a reply that stays in memory.
+    /// Counts a reply that stays in memory, or what the present command gathers.
     pub(crate) fn keep_reply(&self, bytes: usize) -> Result<(), EngineError> {
         self.memory.as_ref().map_or(Ok(()), |memory| self.hold(memory, &memory.replies, bytes))
     }
@@ -96,7 +111,8 @@ impl Metered {
 
     fn hold(&self, memory: &Memory, count: &Cell<u64>, bytes: usize) -> Result<(), EngineError> {
         count.update(|held| held + (bytes + OVERHEAD_BYTES) as u64);
-        let fits = |written| written + memory.extended + memory.replies.get() <= memory.bytes_max;
+        let besides = memory.extended + memory.loaded + memory.replies.get();
+        let fits = |written| written + besides <= memory.bytes_max;
         if fits(memory.written.get()) || fits(self.look_at(memory)) {
             return Ok(());
         }
@@ -134,9 +150,13 @@ impl Metered {
         if is_ended { Err(EngineError::Cold) } else { Ok(()) }
     }
 
-    /// Where the value of `key` is in memory, and its length.
-    fn place_of(&self, key: &[u8]) -> Result<(Option<usize>, usize), EngineError> {
-        Ok(match self.engine.get(key)? {
+    /// Where the value of `key`, which is being changed, is in memory, and its length.
+    fn place_of(&mut self, key: &[u8]) -> Result<(Option<usize>, usize), EngineError> {
+        let found = self.engine.get(key)?;
+        if let (Some(memory), Some(Found::Given(value))) = (&mut self.memory, &found) {
+            memory.loaded += value.len() as u64;
+        }
+        Ok(match found {
             // The engine of a trial copies only the pages that are changed.
             Some(found @ Found::Patched(_)) => (None, found.len()),
             Some(found) => (Some(found.as_ptr().addr()), found.len()),
@@ -226,6 +246,9 @@ impl Engine for Metered {
 
     fn rename(&mut self, from: &[u8], to: &[u8]) -> Result<(), EngineError> {
         self.meter.spend_write(from.len() + to.len())?;
+        if self.memory.is_some() {
+            self.place_of(from)?;
+        }
         self.engine.rename(from, to)?;
         self.written(from.len() + to.len())
     }

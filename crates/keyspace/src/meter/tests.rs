@@ -79,6 +79,23 @@ fn commands_that_are_short_one_by_one_are_ended_when_they_add_up() {
 }
 
 #[test]
+fn the_net_growth_of_a_trial_leaves_out_what_it_has_replaced_or_removed() {
+    let mut play = large();
+    for (lines, range) in [
+        (&["SETRANGE new 4999 x"][..], 5000..5300),
+        (&["SETRANGE long 1000999 x"], 1000..1001),
+        (&["RENAME long LONG", "SET k w"], 0..200),
+        (&["LPOP l 100", "SETRANGE new 4999 x"], 0..1),
+    ] {
+        play.keyspace.try_out(|trial| {
+            apply(trial, lines).unwrap();
+            let growth = trial.net_growth().unwrap();
+            assert!(range.contains(&growth), "{lines:?}: {growth}");
+        });
+    }
+}
+
+#[test]
 fn a_trial_ends_a_command_for_which_it_has_no_memory() {
     let mut play = large();
     let lines =

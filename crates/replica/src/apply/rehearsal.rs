@@ -39,8 +39,8 @@ pub(super) fn is_needed(keyspace: &Keyspace, entry: &[u8]) -> bool {
     false
 }
 
-/// Executes `entry` as the next one of `keyspace`, as far as the loop would: a long entry is applied
-/// on a lane, which may wait for the disk.
+/// Executes `entry` as the next one of `keyspace`, as far as the loop would: a long entry is
+/// applied on a lane, which may wait for the disk.
 pub(super) fn run(keyspace: &mut Keyspace, entry: &[u8]) -> Result<(), ApplyError> {
     let (stamp_ms, seed, mut parts) = Parts::of_entry(entry, Vec::new())?;
     keyspace.limit_work();

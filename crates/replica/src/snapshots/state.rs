@@ -51,8 +51,8 @@ pub(crate) struct Snapshots {
     /// To a sender.
     pub(super) answer: Option<Answer>,
     pub(crate) room: Room,
-    /// The work of the entries since the last snapshot or flush that was asked for. A start would do
-    /// it again.
+    /// The work of the entries since the last snapshot or flush that was asked for. A start would
+    /// do it again.
     pub(crate) replay_records: u64,
 }
 

@@ -115,6 +115,8 @@ impl Replica {
         let are_renamed = bounds.renames || proposed().any(|bounds| bounds.renames);
         let added = proposed().map(|bounds| bounds.growth).fold(0, u64::saturating_add);
         let (records_max, mut memory) = (keyspace.spent().records + BOUNDS_RECORDS_MAX, 0_u64);
+        // A disk with few long values can give no more than those.
+        let (load_max, mut load) = (keyspace.engine().stats().long_value_bytes, 0_u64);
         for bytes in self.writes.next_parts() {
             let mut parts = Parts::bare(bytes, Vec::new());
             while let Ok(Some(part)) = parts.next() {
@@ -124,7 +126,13 @@ impl Replica {
                     let sizes = if are_renamed { Sizes::Unknown } else { grown };
                     let bound = keyspace.memory_bound(command.db, command.spec, args, sizes);
                     memory = memory.saturating_add(bound);
-                    if memory > space.memory || keyspace.spent().records > records_max {
+                    if load < load_max {
+                        let more = keyspace.load_bound(command.db, command.spec, args, sizes);
+                        load = load.saturating_add(more).min(load_max);
+                    }
+                    if memory.saturating_add(load) > space.memory
+                        || keyspace.spent().records > records_max
+                    {
                         return None;
                     }
                     if command.spec.may_grow(args) {

@@ -1,4 +1,5 @@
-//! Batches with scripts, or that may not fit into the memory: tried out on the loop, or on a lane if that takes long, and then proposed.
+//! Batches with scripts, or that may not fit into the memory: tried out on the loop, or on a lane
+//! if that takes long, and then proposed.
 //!
 //! During a trial on the lane nothing else may enter the log: writes wait, and reads continue. If a
 //! change of members enters it anyway, the trial starts again. If the leader loses its lead, the
@@ -35,9 +36,9 @@ const BUSY_AFTER: Duration = Duration::from_secs(5);
 const TELLING_EVERY: Duration = Duration::from_secs(1);
 
 impl Replica {
-    /// Makes an entry of the sealed `bytes` of what was taken, and proposes it. If its parts without
-    /// scripts are `known` to fit, those after the last script are not tried. True: something was
-    /// done.
+    /// Makes an entry of the sealed `bytes` of what was taken, and proposes it. If its parts
+    /// without scripts are `known` to fit, those after the last script are not tried. True:
+    /// something was done.
     pub(crate) fn try_entry(
         &mut self,
         taken: Taken,

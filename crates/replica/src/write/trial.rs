@@ -269,8 +269,8 @@ impl Attempt<'_, '_, '_, '_> {
         Ok(())
     }
 
-    /// Runs a client's part, and puts it into the entry: as it is, as what its scripts have done, or
-    /// as its refusal.
+    /// Runs a client's part, and puts it into the entry: as it is, as what its scripts have done,
+    /// or as its refusal.
     fn take_part(
         &mut self,
         request: &Request<'_>,
@@ -304,18 +304,20 @@ impl Attempt<'_, '_, '_, '_> {
         } else {
             self.calls.borrow_mut().run_as_it_is(parts, part).map_err(Stop::from)
         };
+        let stored = ran.and_then(|reply| {
+            let Some((client, sequence, fingerprint)) = name else { return Ok(()) };
+            let keyspace = &mut *self.calls.borrow_mut().keyspace;
+            Ok(keyspace.once_after(client, sequence, fingerprint, &reply)?)
+        });
+        // Order matters: taken for a cold record, the error would restart the trial for ever.
         if self.calls.borrow().keyspace.exceeded() == Some(Exceeded::Memory) {
             return Err(self.out_of_memory(nth));
         }
-        let reply = ran?;
+        stored?;
         let may_grow = |one: &Command| one.spec.may_grow(parts.args(one));
         let grows =
             part.commands().iter().any(may_grow) || (part.is_tried() && self.calls.borrow().grows);
-        self.check_growth(nth, work, grows)?;
-        if let Some((client, sequence, fingerprint)) = name {
-            self.calls.borrow_mut().keyspace.once_after(client, sequence, fingerprint, &reply)?;
-        }
-        Ok(())
+        self.check_growth(nth, work, grows)
     }
 
     /// Marks a possible end of the entry, if there are commands or batches `before` it, which had

@@ -17,8 +17,8 @@ use crate::write::entry;
 use crate::write::trial::Made;
 
 /// Writes that may grow the data get this error first, so that space is left for deletions.
-pub(crate) const FULL: &str = "the disk of the leader is full, or too small for more data; delete data, or free space on it: \
-    writes then resume by themselves";
+pub(crate) const FULL: &str = "the disk of the leader is full, or too small for more data; \
+    delete data, or free space on it: writes then resume by themselves";
 /// What may have killed one leader does not go to the next unless its client sends it again.
 const SILENT: &str = "the leader went silent while it had this request; retry";
 const BROKEN: &str = "the way to the leader broke; retry";
@@ -84,6 +84,10 @@ impl Replica {
 
     /// Makes the next entry, or its trial. False if that has to wait.
     fn propose_next(&mut self, has_attempts: bool, is_applied: bool, cleans: bool) -> bool {
+        // The log may have found just now that its disk is short. A trial would answer with `OOM`.
+        if self.refuse_growth() {
+            return true;
+        }
         let space = self.free_space();
         let bounds = self.bounds_of_next(&space);
         self.writes.needs_trial = bounds.is_none();

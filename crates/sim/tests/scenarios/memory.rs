@@ -89,6 +89,13 @@ fn scripts_that_begin_with_a_deletion_fill_the_reserve_and_then_change_nothing()
         assert!((6..=10).contains(&done), "{done}");
         let left = i64::try_from(40 - done).unwrap();
         assert_eq!(sim.ask(1, &["LLEN", "jobs"]).0, Frame::Int(left));
+        let nibble = "redis.call('DEL', 'none') return redis.call('SETRANGE', KEYS[1], ARGV[1], 1)";
+        for size in ["30000", "1000", "1"] {
+            let mut run = |n| sim.ask(1, &["EVAL", nibble, "1", &format!("{size}:{n}"), size]).0;
+            assert!((0..100).any(|n| is_oom(&run(n))), "the reserve is used up");
+        }
+        let consume = "redis.call('DEL', 'filler0') return redis.call('INCR', 'done')";
+        assert_eq!(sim.ask(2, &["EVAL", consume, "0"]).0, Frame::Int(1), "it frees more");
         assert_eq!(sim.ask(2, &["EVAL", "return redis.call('DEL', 'jobs')", "0"]).0, Frame::Int(1));
         assert_within_the_ceiling(&mut sim);
     }

@@ -8,7 +8,8 @@ use quorate_sim::resp::Frame;
 
 use crate::sim::{Sim, ok};
 
-/// A turn that serves one client may have an entry's budget and its own, and overdraw them a little.
+/// A turn that serves one client may have an entry's budget and its own, and overdraw them a
+/// little.
 const EXCESS_MAX: u64 = 32 * 1024;
 /// One command on a large collection exceeds that. So do `REPEATED` commands on a medium one or on
 /// the long string, of which each is within the budget of a command.

@@ -202,10 +202,14 @@ impl<'k> Editing<'k> {
     ) -> Result<Vec<Bytes>, EngineError> {
         let (mut elements, first) =
             (Vec::new(), if end == End::Left { 0 } else { self.len() - count });
+        let mut kept = Ok(());
         self.view(on).visit(first, count, &mut |element| {
-            elements.push(element.to_bytes());
-            ControlFlow::Continue(())
+            let element = element.to_bytes();
+            kept = on.store.metered().keep_reply(element.len());
+            elements.push(element);
+            if kept.is_ok() { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
         })?;
+        kept?;
         if end == End::Left {
             elements.reverse();
         }

@@ -75,7 +75,13 @@ impl Attempt<'_, '_, '_, '_> {
     /// Part `nth` has run. `grows`: one of its commands may grow the data.
     pub(super) fn check_growth(&mut self, nth: usize, work: Work, grows: bool) -> Result<(), Stop> {
         let growth = self.calls.borrow().keyspace.growth(self.bounds.space.below_limit);
-        if grows && growth > self.growth && growth > self.growth_max(work) {
+        let growth_max = self.growth_max(work);
+        // A worker that frees more than it adds must go on. That takes a pass over all that the
+        // entry has written, so a part that can wait for an entry of its own does.
+        if grows
+            && growth > self.growth.max(growth_max)
+            && (self.ending.is_some() || self.calls.borrow().keyspace.net_growth()? > growth_max)
+        {
             return Err(self.out_of_memory(nth));
         }
         self.growth = growth;
