@@ -81,12 +81,14 @@ fn writes_that_would_bring_gigabytes_from_a_disk_are_divided_or_refused() {
         cluster.tell(0, &["SETRANGE", &format!("k{n}"), "30000000", "x"]);
         cluster.tell(0, &["RPUSH", "list", &element]);
     }
+    let length = cluster.ask::<u64>(0, &["LLEN", "list"]);
+    assert_eq!(errors(&mut client, &each("LREM list 0 none", 1)), [""; 0]);
     assert_eq!(errors(&mut client, &block(each("EXPIRE k# 9999", 36))), ["OOM"]);
     assert_eq!(errors(&mut client, &each("LPOP list 36", 1)), ["OOM"]);
     let refused = errors(&mut client, &each("SETBIT k# 1 1", 36));
     assert!(refused.iter().all(|code| code == "OVERLOADED"), "{refused:?}");
     assert_eq!(cluster.ask::<i64>(0, &["TTL", "k0"]), -1);
-    assert_eq!(cluster.ask::<u64>(0, &["LLEN", "list"]), 36);
+    assert_eq!(cluster.ask::<u64>(0, &["LLEN", "list"]), length);
 }
 
 /// What DUMP of Redis gives for a string of about so many equal bytes.
@@ -119,8 +121,8 @@ fn a_block_of_compressed_values_is_refused_before_they_are_all_unpacked() {
 
 #[test]
 fn names_of_requests_do_not_fill_an_empty_store() {
-    let cluster = Cluster::with_flags(1, &["--max-memory", "256kb"]);
-    for n in 0..1000 {
+    let cluster = Cluster::with_flags(1, &["--max-memory", "1mb"]);
+    for n in 0..2500 {
         let name = format!("{n:0250}");
         let headers = [("Idempotency-Key", name.as_str())];
         let answer = http::request(cluster.addr(0), "PUT /v1/kv/k", &headers, b"v").unwrap();

@@ -33,6 +33,8 @@ struct VisitedRecords {
     records: Records,
     /// The key up to which `records` is complete; `None`: not known for any key yet.
     until: Option<Vec<u8>>,
+    /// How many more bytes are remembered; `None`: the last record has exceeded the limit.
+    bytes_left: Option<usize>,
 }
 
 impl VisitedRecords {
@@ -71,9 +73,10 @@ impl<'a> Below<'a> {
         Self { pin, way, from, to, held, rest, range: None, passed: 0, seen: None }
     }
 
-    /// Remembers the records that it returns from now on.
-    pub(super) fn remember(&mut self) {
-        self.seen = Some(VisitedRecords::default());
+    /// Remembers the records that it returns from now on, up to the first beyond `bytes_max`. A
+    /// visit may pass more than the memory holds.
+    pub(super) fn remember(&mut self, bytes_max: usize) {
+        self.seen = Some(VisitedRecords { bytes_left: Some(bytes_max), ..Default::default() });
     }
 
     /// The records that it has returned, up to the first that `fits` refuses, and the range in
@@ -82,7 +85,7 @@ impl<'a> Below<'a> {
         self,
         mut fits: impl FnMut(&[u8], &[u8]) -> bool,
     ) -> Option<FetchedRange> {
-        let VisitedRecords { mut records, until } = self.seen?;
+        let VisitedRecords { mut records, until, .. } = self.seen?;
         let mut until = until?;
         let count =
             records.all.iter().take_while(|(key, value)| fits(records.key(key), value)).count();
@@ -114,11 +117,14 @@ impl<'a> Below<'a> {
     /// passing deleted records behind it.
     pub(super) fn next(&mut self, limit: Option<&[u8]>) -> Result<Option<Record>, EngineError> {
         let next = self.read(limit)?;
-        if let Some(seen) = &mut self.seen {
+        if let Some(seen) = &mut self.seen
+            && let Some(bytes_left) = seen.bytes_left
+        {
             match (&next, limit) {
                 (Next::Record(record), _) => {
                     seen.pass(self.way, &record.0);
                     seen.records.push(&record.0, record.1.clone());
+                    seen.bytes_left = bytes_left.checked_sub(record.0.len() + record.1.len());
                 }
                 (Next::Passed, Some(limit)) => seen.pass(self.way, limit),
                 (Next::Passed, None) => {}

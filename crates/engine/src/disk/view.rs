@@ -88,7 +88,7 @@ impl DiskView {
         let found = self.known.visit_around(way, range, |from, to, trail| {
             let mut below = Below::new(&self.pin, None, way, (from, to));
             if self.ranges.is_some() {
-                below.remember();
+                below.remember(FETCHED_BYTES_MAX);
             }
             let flow = merge::visit(&layers, Some(&mut below), (from, to), trail, visitor)?;
             self.remember_range(below);
