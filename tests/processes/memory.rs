@@ -64,7 +64,6 @@ fn requests_that_make_gigabytes_are_refused_and_the_node_starts_again() {
         // A disk has room for all of them, but not in one entry.
         let refused = errors(&mut client, &each("SETBIT k# 250000000 1", 40));
         assert!(refused.iter().all(|code| code == "OOM" || code == "OVERLOADED"), "{refused:?}");
-        cluster.kill(&[0]);
         cluster.restart_after_kill(0);
         assert_eq!(cluster.ask::<usize>(0, &["DBSIZE"]), 41 - refused.len());
     }
@@ -114,8 +113,10 @@ fn a_block_of_compressed_values_is_refused_before_they_are_all_unpacked() {
     for n in 0..60 {
         block.cmd("RESTORE").arg(n).arg(0).arg(&payload);
     }
-    let error = block.atomic().exec(&mut client).unwrap_err();
-    assert!(error.to_string().contains("exceeds maximum allowed size"), "{error}");
+    client.send_packed_command(&block.atomic().get_packed_pipeline()).unwrap();
+    let replies = Vec::from_iter((0..62).map(|_| client.recv_response().unwrap()));
+    let exec = format!("{:?}", replies[61]);
+    assert!(exec.contains("exceeds maximum allowed size"), "{exec}");
     assert_eq!(cluster.ask::<u64>(0, &["DBSIZE"]), 0);
 }
 
