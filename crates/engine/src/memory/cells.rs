@@ -367,6 +367,7 @@ fn common_len(one: &[u8], other: &[u8]) -> usize {
 /// `one == other`, without a call into the C library for the lengths that most keys have.
 #[inline]
 fn is_same(one: &[u8], other: &[u8]) -> bool {
+    #[inline]
     fn ends<const N: usize>(one: &[u8], other: &[u8]) -> bool {
         one.first_chunk::<N>() == other.first_chunk() && one.last_chunk::<N>() == other.last_chunk()
     }

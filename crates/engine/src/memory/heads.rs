@@ -15,7 +15,7 @@
 use std::cmp::Ordering;
 use std::ops::Range;
 
-use super::key::{INLINE_BYTES_MAX, Key, Probe, Words, head, words_padded};
+use super::key::{INLINE_BYTES_MAX, Key, Probe, Words, compare_words, head, words_padded};
 use super::prefetch::Region;
 use super::sizes::INNER_MAX;
 
@@ -295,12 +295,8 @@ impl Beginning {
     /// as equal if only zeros follow: its head is then zero, and whole keys are compared.
     #[inline]
     fn compare(&self, probe: &Probe<'_>) -> Ordering {
-        for ((ours, mask), theirs) in self.words.iter().zip(&self.mask).zip(probe.words()) {
-            if ours != &(theirs & mask) {
-                return (theirs & mask).cmp(ours);
-            }
-        }
-        Ordering::Equal
+        let (&[a, b, c, d], mask) = (probe.words(), &self.mask);
+        compare_words([a & mask[0], b & mask[1], c & mask[2], d & mask[3]], self.words)
     }
 }
 

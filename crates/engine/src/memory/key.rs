@@ -68,6 +68,20 @@ impl Key {
 /// A padded key as numbers that compare like it.
 pub(super) type Words = [u64; 4];
 
+/// Written out, because whether `zip` is inlined depends on how the compiler divides the crate.
+#[inline]
+pub(super) fn compare_words(one: Words, other: Words) -> Ordering {
+    if one[0] != other[0] {
+        one[0].cmp(&other[0])
+    } else if one[1] != other[1] {
+        one[1].cmp(&other[1])
+    } else if one[2] != other[2] {
+        one[2].cmp(&other[2])
+    } else {
+        one[3].cmp(&other[3])
+    }
+}
+
 /// A key to look for, prepared once per operation for the comparisons on the way down.
 #[derive(Debug, Default)]
 pub(super) struct Probe<'a> {
@@ -139,13 +153,8 @@ impl<'a> Probe<'a> {
     pub(super) fn compare(&self, key: &Key) -> Ordering {
         match key {
             Key::Inline { len, bytes } => {
-                let theirs = words(bytes);
-                for (ours, theirs) in self.words.iter().zip(&theirs) {
-                    if ours != theirs {
-                        return ours.cmp(theirs);
-                    }
-                }
-                self.bytes.len().cmp(&usize::from(*len))
+                let by_length = || self.bytes.len().cmp(&usize::from(*len));
+                compare_words(self.words, words(bytes)).then_with(by_length)
             }
             Key::Heap { beginning, bytes } => {
                 // Two overlapping numbers, as in `words`.
@@ -192,10 +201,8 @@ pub(super) fn pad(bytes: &[u8]) -> [u8; INLINE_BYTES_MAX] {
 fn eights(bytes: &[u8]) -> [u64; 4] {
     let bytes = bytes.get(..INLINE_BYTES_MAX).unwrap_or(bytes);
     let (chunks, rest) = bytes.as_chunks::<8>();
-    let mut eights = [0; 4];
-    for (eight, chunk) in eights.iter_mut().zip(chunks) {
-        *eight = u64::from_be_bytes(*chunk);
-    }
+    let eight = |nth: usize| chunks.get(nth).map_or(0, |chunk| u64::from_be_bytes(*chunk));
+    let mut eights = [eight(0), eight(1), eight(2), eight(3)];
     if let (Some(eight), false) = (eights.get_mut(chunks.len()), rest.is_empty()) {
         // The last eight bytes, without those that are already in the number before.
         let last = match bytes.last_chunk() {
