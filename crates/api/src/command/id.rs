@@ -496,5 +496,5 @@ pub enum CommandId {
 
 /// Above the highest number. Each family has a range: hashes from 256, sorted sets from 288, sets
 /// from 336, lists from 368, streams from 400, scripts from 460, pub/sub from 480, bits,
-/// HyperLogLog and places from 512.
-pub(super) const COUNT: usize = 576;
+/// HyperLogLog and places from 512. Commands of any family that came later are from 600.
+pub(super) const COUNT: usize = 704;
