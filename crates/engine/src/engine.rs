@@ -408,12 +408,12 @@ pub trait Engine: Reader + Send {
     /// Frees memory in up to `budget` small steps; true when more is left.
     fn maintain(&mut self, budget: usize) -> bool;
     /// For the engine of a trial: calls `visitor` with each key that it has written, and the
-    /// lengths of its value before the trial and now. Other engines visit nothing.
+    /// lengths of its value before the trial and now. Other engines can't tell, and return false.
     ///
     /// # Errors
     /// As [`Reader::get`].
-    fn visit_changes(&self, _visitor: ChangeVisitor<'_>) -> Result<(), EngineError> {
-        Ok(())
+    fn visit_changes(&self, _visitor: ChangeVisitor<'_>) -> Result<bool, EngineError> {
+        Ok(false)
     }
     /// Figures for INFO and /metrics.
     fn stats(&self) -> EngineStats;
@@ -554,7 +554,7 @@ impl<E: Engine + ?Sized> Engine for Box<E> {
         (**self).maintain(budget)
     }
 
-    fn visit_changes(&self, visitor: ChangeVisitor<'_>) -> Result<(), EngineError> {
+    fn visit_changes(&self, visitor: ChangeVisitor<'_>) -> Result<bool, EngineError> {
         (**self).visit_changes(visitor)
     }
 

@@ -286,17 +286,17 @@ impl Engine for Scratch {
         false
     }
 
-    /// The figures of what the trial has written, without the state below it.
-    fn visit_changes(&self, visitor: ChangeVisitor<'_>) -> Result<(), EngineError> {
+    fn visit_changes(&self, visitor: ChangeVisitor<'_>) -> Result<bool, EngineError> {
         let mut cursor = Cursor::new(&self.written, Way::Up, (b"", b""));
         loop {
             cursor.fill()?;
-            let Some((key, value)) = cursor.ahead.pop_front() else { return Ok(()) };
+            let Some((key, value)) = cursor.ahead.pop_front() else { return Ok(true) };
             let after = self.shown(&key, Found::Given(value)).map(|value| value.len());
             visitor(&key, self.view.get(&key)?.map(|value| value.len()), after);
         }
     }
 
+    /// The figures of what the trial has written, without the state below it.
     fn stats(&self) -> EngineStats {
         let written = self.written.stats();
         let patched = self.patched.values().map(|value| value.own_bytes() as u64).sum::<u64>();

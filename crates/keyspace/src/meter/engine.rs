@@ -75,13 +75,13 @@ impl Metered {
     /// See [`crate::Keyspace::net_growth`].
     pub(crate) fn net_growth(&self) -> Result<u64, EngineError> {
         let (mut added, mut replaced, mut records) = (0, 0, 0);
-        self.engine.visit_changes(&mut |key, before, after| {
+        let is_known = self.engine.visit_changes(&mut |key, before, after| {
             let size = |value: Option<usize>| value.map_or(0, |it| key.len() + it + OVERHEAD_BYTES);
             (added, replaced) = (added + size(after), replaced + size(before));
             records += 2;
         })?;
         self.meter.add(Spent { records, excess: records });
-        Ok(added.saturating_sub(replaced) as u64)
+        Ok(if is_known { added.saturating_sub(replaced) as u64 } else { u64::MAX })
     }
 
     /// Begins a command of a trial. The result is for [`Metered::end_reply`].
