@@ -78,3 +78,17 @@ fn remembering_a_request_twice_is_a_defect() {
         play.entry(|keyspace| keyspace.once_after(b"me", 1, 1, &Reply::Ok).unwrap());
     }
 }
+
+#[test]
+fn one_reply_takes_no_more_than_its_part_of_the_memory_limit() {
+    let mut play = Play::in_format(3);
+    play.apply(&[b"MEMORY.LIMIT".to_vec(), b"640000".to_vec()]);
+    let [short, long] = [9_000, 11_000].map(|bytes| Reply::Bulk(vec![b'x'; bytes].into()));
+    play.entry(|keyspace| {
+        keyspace.once_after(b"me", 1, 1, &short).unwrap();
+        keyspace.once_after(b"me", 2, 1, &long).unwrap();
+    });
+    assert_eq!(play.keyspace.once_before(b"me", 1, 1).unwrap(), Some(short));
+    let repeated = play.keyspace.once_before(b"me", 2, 1).unwrap();
+    assert!(matches!(repeated, Some(Reply::Error(error)) if error.code == ErrorCode::Conflict));
+}

@@ -474,3 +474,16 @@ fn no_script_is_refused_because_others_have_taken_the_room_in_its_entry() {
         assert_eq!(play.cut, Some(cut));
     }
 }
+
+#[test]
+fn a_request_whose_stored_reply_exceeds_the_memory_of_the_trial_is_refused() {
+    let mut play = Play::default();
+    play.say(&["SET", "k", &"v".repeat(60_000)]);
+    (play.space.memory, play.known) = (100_000, None);
+    let mut parts = Vec::new();
+    entry::put_once(&mut parts, b"me", 1, 1);
+    put(&mut parts, &["GETDEL", "k"]);
+    let replies = play.play(&parts);
+    assert!(matches!(&*replies, [Reply::Error(error)] if error.code == ErrorCode::Oom));
+    assert_eq!(play.say(&["GETDEL", "k"]), Reply::bulk(&vec![b'v'; 60_000]));
+}
