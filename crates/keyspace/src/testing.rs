@@ -14,6 +14,7 @@ use crate::record::Record;
 use crate::revision::Moment;
 use crate::snapshot::{Restore, export};
 use crate::types::dictionary::Spread;
+use crate::types::sorted_set::fences::FENCES_MAX;
 use crate::types::{Kind, packed};
 use crate::{slot, space, system};
 
@@ -248,17 +249,31 @@ fn audit_order(engine: &dyn Engine, record: &Record<'_>) {
     let order: Vec<_> = all(1).into_keys().map(|key| key[10..].to_vec()).collect();
     let in_order: Vec<_> = order.iter().map(|place| place[8..].to_vec()).collect();
     assert_eq!(in_order, members.into_iter().map(|(_, name)| name).collect::<Vec<_>>(), "order");
-    let fences: Vec<_> =
-        all(2).into_iter().map(|(key, value)| (key[10..].to_vec(), value)).collect();
-    assert_eq!(u32::try_from(fences.len()).unwrap(), set.fences, "fences");
-    assert!(fences.is_empty() || fences[0].0.is_empty(), "the first stretch has a fence");
-    for (nth, (fence, count)) in fences.iter().enumerate() {
-        let is_inside = |place: &&Vec<u8>| {
-            *place >= fence && fences.get(nth + 1).is_none_or(|(next, _)| *place < next)
-        };
-        let inside = order.iter().filter(is_inside).count() as u64;
-        assert_eq!(u64::from_be_bytes(count[..].try_into().unwrap()), inside, "stretch {nth}");
-        assert!(inside <= 2048 && (inside > 0 || nth == 0), "{inside} in stretch {nth}");
+    let level = |level: u8| {
+        let count = |value: Bytes| u64::from_be_bytes(value[..].try_into().unwrap());
+        let fences = all(2 + level).into_iter();
+        Vec::from_iter(fences.map(|(key, value)| (key[10..].to_vec(), count(value))))
+    };
+    assert_eq!(u32::try_from(level(0).len()).unwrap(), set.fences, "fences");
+    assert_eq!(level(set.top_level + 1), []);
+    let is_narrow = |fences: usize| set.top_level == 0 || fences <= FENCES_MAX as usize;
+    assert!(is_narrow(level(set.top_level).len()));
+    for nth in 0..=set.top_level {
+        let (fences, above) = (level(nth), level(nth + 1));
+        let first = fences.first().map(|(place, _)| place);
+        assert!(first.map_or(set.fences == 0, Vec::is_empty), "the first stretch has a fence");
+        assert!(above.iter().all(|(place, _)| fences.iter().any(|(it, _)| it == place)));
+        let below = nth.checked_sub(1).map(level).unwrap_or_default();
+        for (at, (fence, count)) in fences.iter().enumerate() {
+            let is_inside = |place: &Vec<u8>| {
+                place >= fence && fences.get(at + 1).is_none_or(|(next, _)| place < next)
+            };
+            let inside = order.iter().filter(|place| is_inside(place)).count() as u64;
+            assert_eq!(*count, inside, "stretch {at} of level {nth}");
+            let is_held = at == 0 || above.iter().any(|(place, _)| place == fence);
+            assert!((nth > 0 || inside <= 2048) && (inside > 0 || is_held), "{inside} in {at}");
+            assert!(is_narrow(below.iter().filter(|(place, _)| is_inside(place)).count()));
+        }
     }
     assert!(set.fences > 0 || order.len() <= 2048, "{} members without fences", order.len());
 }

@@ -80,8 +80,6 @@ const DIFFERENCES: &str = "
 
 A command costs what Redis documents, also in a script, with these exceptions:
 
-- A rank in a sorted set (`ZRANK`, `ZCOUNT`, a range by index, a large offset) reads one record for each 1,000 members that it passes, and up to
-  4,096 members.
 - `HLEN` and `HRANDFIELD` read the fields that have expired and are not yet removed. `XINFO STREAM` reads the groups.
 - The disk engine reads a string as a whole, and writes it as a whole with the next flush, however little of it a command uses.
 

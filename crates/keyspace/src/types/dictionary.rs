@@ -4,7 +4,7 @@
 //! of its own, in the order of the hashes of their names, and the key's record has their number:
 //!
 //! ```text
-//! the key's payload                    object u64 | count u64 | fences u32, of a large sorted set alone
+//! the key's payload                    object u64 | count u64 | of a sorted set: fences u32 | top level u8
 //! 03 | object u64 | 00 | hash u32 | name  -> value
 //! ```
 //!
@@ -34,8 +34,10 @@ pub(crate) struct Spread {
     pub(crate) object: u64,
     /// How many elements it has.
     pub(crate) count: u64,
-    /// How many fences a sorted set has, see `sorted_set`.
+    /// How many fences a sorted set has on level 0, see `sorted_set`.
     pub(crate) fences: u32,
+    /// The highest level that has fences.
+    pub(crate) top_level: u8,
 }
 
 impl Spread {
@@ -45,6 +47,9 @@ impl Spread {
         payload.push([self.object, self.count].map(u64::to_be_bytes).as_flattened());
         if self.fences > 0 {
             payload.push(&self.fences.to_be_bytes());
+            if self.top_level > 0 {
+                payload.push(&[self.top_level]);
+            }
         }
         payload
     }
@@ -55,7 +60,8 @@ impl Spread {
         let decoded = (|| {
             let (object, count) = (decoder.u64()?, decoder.u64()?);
             let fences = if decoder.is_empty() { 0 } else { decoder.u32()? };
-            decoder.is_empty().then_some(Self { object, count, fences })
+            let top_level = if decoder.is_empty() { 0 } else { decoder.u8()? };
+            decoder.is_empty().then_some(Self { object, count, fences, top_level })
         })();
         decoded.ok_or_else(|| damaged("large collection"))
     }

@@ -324,7 +324,7 @@ impl<'k> Editing<'k> {
         };
         // One command never creates two large collections, so its revision is a unique id for this
         // one.
-        let spread = Spread { object: on.revision, count, fences: 0 };
+        let spread = Spread { object: on.revision, count, fences: 0, top_level: 0 };
         for element in packed::elements(bytes) {
             on.store.put_copy(spread.key(element.name).as_slice(), element.value)?;
         }

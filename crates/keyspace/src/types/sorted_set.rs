@@ -5,6 +5,7 @@
 
 mod change;
 mod combine;
+pub(crate) mod fences;
 pub(crate) mod geo;
 mod members;
 mod order;

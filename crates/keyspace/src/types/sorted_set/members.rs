@@ -3,7 +3,7 @@
 use quorate_engine::EngineError;
 
 use super::slice::{Member, Slice};
-use super::{order, score};
+use super::{fences, score};
 use crate::applying::Applying;
 use crate::stop::Stop;
 use crate::types::dictionary::Dictionary;
@@ -74,10 +74,10 @@ impl<'k> Members<'k> {
         let Form::Spread(spread) = &mut self.0.form else { return Ok(()) };
         on.store.put_copy(spread.key(member).as_slice(), &score::encode(new))?;
         if let Some(old) = old {
-            order::shift(on, spread, [old, new], member)?;
+            fences::shift(on, spread, [old, new], member)?;
         } else {
             spread.count += 1;
-            order::enter(on, spread, new, member)?;
+            fences::enter(on, spread, new, member)?;
         }
         self.0.note_size(member.len());
         Ok(())
@@ -95,7 +95,7 @@ impl<'k> Members<'k> {
         self.0.fill(on, members, |score| score::encode(score::plain(score)))?;
         let Form::Spread(spread) = &mut self.0.form else { return Ok(()) };
         members.sort_by_score();
-        order::fill(on, spread, members)
+        fences::fill(on, spread, members)
     }
 
     /// Adds a member to the key's record; false if the members have records of their own or there
@@ -131,7 +131,7 @@ impl<'k> Members<'k> {
         self.0.make_spread(on)?;
         let Form::Spread(spread) = &mut self.0.form else { return Ok(()) };
         for element in packed::elements(&bytes) {
-            order::enter(on, spread, score::decode(element.value)?, element.name)?;
+            fences::enter(on, spread, score::decode(element.value)?, element.name)?;
         }
         Ok(())
     }
@@ -145,7 +145,7 @@ impl<'k> Members<'k> {
     ) -> Result<(), EngineError> {
         self.0.remove(on, member)?;
         if let Form::Spread(spread) = &mut self.0.form {
-            order::leave(on, spread, score, member)?;
+            fences::leave(on, spread, score, member)?;
         }
         Ok(())
     }

@@ -2,8 +2,8 @@
 //! there are "fences" that count members.
 //!
 //! ```text
-//! 03 | object u64 | 01 | ordered score u64 | member  -> empty
-//! 03 | object u64 | 02 | where a stretch begins      -> members in it u64
+//! 03 | object u64 | 01         | ordered score u64 | member  -> empty
+//! 03 | object u64 | 02 + level | where a stretch begins      -> members in it u64
 //! ```
 //!
 //! A *place* in the order is the part of the key after the tag: a score and a name, or only the
@@ -11,31 +11,28 @@
 //! order into stretches. To find a rank, it is enough to add up fences and go through one stretch,
 //! instead of passing half a million members. The first stretch begins at the empty place. Up to
 //! [`STRETCH_MAX`] members there is one stretch, without a fence.
+//!
+//! Where there are many fences, those of the next level count several stretches together, as the
+//! inner nodes of a B-tree do. Each is at the place of a fence of the level below.
 
 use std::ops::ControlFlow;
 
 use quorate_engine::{EngineError, Found, Reader};
 
 use super::score;
-use crate::applying::Applying;
 use crate::record::Record;
 use crate::space::{self, KeyBuf, damaged};
 use crate::types::dictionary::Spread;
-use crate::types::gathered::Gathered;
 
 /// The tag of the records in the order of scores, among all records of a sorted set.
 const MEMBERS: u8 = 1;
-/// The tag of the fences.
+/// The tag of the fences of level 0. Each further level has the next one.
 const FENCES: u8 = 2;
 /// How many bytes come before the place in a record's key.
 const HEAD_BYTES: usize = 10;
 
 /// A stretch with more members is divided into two.
 pub(super) const STRETCH_MAX: u64 = 2048;
-
-/// How many members are in the first part then.
-const CUT_LEN: usize = 1024;
-const _: () = assert!(CUT_LEN as u64 == STRETCH_MAX / 2);
 
 /// Before all members.
 pub(super) const START: &[u8] = b"";
@@ -75,19 +72,25 @@ pub(super) fn member_key(set: &Spread, score: f64, member: &[u8]) -> KeyBuf {
     key
 }
 
-/// The tags of the records of the order, each with how many of them this large set has.
+/// The key of a fence.
+pub(super) fn fence_key(set: &Spread, level: u8, place: &[u8]) -> KeyBuf {
+    key(set, FENCES + level, place)
+}
+
+/// The tags of the records of the order, each with how many of them this large set has. The fences
+/// of upper levels are too few to matter.
 pub(crate) fn records_beside(record: &Record<'_>) -> Result<[(u8, u64); 2], EngineError> {
     let set = Spread::decode(record.payload())?;
     Ok([(MEMBERS, set.count), (FENCES, set.fences.into())])
 }
 
 /// The place in the key of a member or a fence.
-fn place_in(key: &KeyBuf) -> &[u8] {
+pub(super) fn place_in(key: &KeyBuf) -> &[u8] {
     key.as_slice().get(HEAD_BYTES..).unwrap_or_default()
 }
 
 /// The key of a fence, and the number of members between it and the next one.
-type Fence = (KeyBuf, u64);
+pub(super) type Fence = (KeyBuf, u64);
 
 /// Receives places, each with its record's value; `Break` ends the visit.
 type Visitor<'a> = &'a mut dyn FnMut(&[u8], &Found<'_>) -> ControlFlow<()>;
@@ -144,36 +147,52 @@ impl Order<'_> {
         self.count([START, place])
     }
 
+    /// How many levels of fences there are.
+    fn levels(&self) -> u8 {
+        if self.set.fences == 0 { 0 } else { 1 + self.set.top_level }
+    }
+
     /// How many members are between two places. Nothing outside of them is read.
     pub(super) fn count(&self, [from, to]: [&[u8]; 2]) -> Result<u64, EngineError> {
         if from == START && to >= END {
             return Ok(self.set.count);
         }
-        let passed = |between: [&[u8]; 2]| {
+        self.count_below(self.levels(), [from, to], to >= END)
+    }
+
+    /// Counts with the fences below level `above`. `is_edge`: on those, a stretch ends at `to`.
+    fn count_below(
+        &self,
+        above: u8,
+        [from, to]: [&[u8]; 2],
+        is_edge: bool,
+    ) -> Result<u64, EngineError> {
+        let Some(level) = above.checked_sub(1) else {
             let mut passed = 0;
-            let walked = self.walk(between, Direction::Up, &mut |_| {
+            self.walk([from, to], Direction::Up, &mut |_| {
                 passed += 1;
                 ControlFlow::Continue(())
-            });
-            walked.map(|()| passed)
+            })?;
+            return Ok(passed);
         };
         let (mut first, mut last, mut inside, mut behind_last) = (None, Vec::new(), 0, 0);
-        if self.set.fences > 0 {
-            self.fences([from, to], Direction::Up, &mut |fence, count| {
-                first.get_or_insert_with(|| fence.to_vec());
-                fence.clone_into(&mut last);
-                inside += std::mem::replace(&mut behind_last, count);
-                ControlFlow::Continue(())
-            })?;
-        }
-        let Some(first) = &first else { return passed([from, to]) };
-        let rest = if to >= END { behind_last } else { passed([&last, to])? };
-        Ok(passed([from, first])? + inside + rest)
+        self.fences(level, [from, to], Direction::Up, &mut |fence, count| {
+            first.get_or_insert_with(|| fence.to_vec());
+            fence.clone_into(&mut last);
+            inside += std::mem::replace(&mut behind_last, count);
+            ControlFlow::Continue(())
+        })?;
+        let Some(first) = &first else { return self.count_below(level, [from, to], is_edge) };
+        let rest = if is_edge { behind_last } else { self.count_below(level, [&last, to], false)? };
+        Ok(self.count_below(level, [from, first], true)? + inside + rest)
     }
 
     /// The place of the member with this rank, which must exist.
     pub(super) fn nth(&self, rank: u64) -> Result<Vec<u8>, EngineError> {
-        let stretch = self.stretch(rank)?;
+        let all =
+            Stretch { from: START.to_vec(), to: END.to_vec(), rank: 0, count: self.set.count };
+        let narrow = |outer, level| self.stretch(level, outer, rank);
+        let stretch = (0..self.levels()).rev().try_fold(all, narrow)?;
         let between = [stretch.from.as_slice(), stretch.to.as_slice()];
         let inside = rank - stretch.rank;
         let (direction, mut left) = if inside < stretch.count / 2 {
@@ -193,30 +212,28 @@ impl Order<'_> {
         found.ok_or_else(|| damaged("order of a sorted set"))
     }
 
-    /// The stretch with the member of this rank; searched from the nearer end.
-    fn stretch(&self, rank: u64) -> Result<Stretch, EngineError> {
-        let count = self.set.count;
-        if self.set.fences == 0 {
-            return Ok(Stretch { from: START.to_vec(), to: END.to_vec(), rank: 0, count });
-        }
+    /// The stretch of `level` within `outer` that has the member of this rank; searched from the
+    /// nearer end.
+    fn stretch(&self, level: u8, outer: Stretch, rank: u64) -> Result<Stretch, EngineError> {
+        let between = [outer.from.as_slice(), outer.to.as_slice()];
         let mut found: Option<Stretch> = None;
-        if rank < count / 2 {
-            let mut before = 0;
-            self.fences([START, END], Direction::Up, &mut |fence, count| {
+        if rank < outer.rank + outer.count / 2 {
+            let mut before = outer.rank;
+            self.fences(level, between, Direction::Up, &mut |fence, count| {
                 if let Some(found) = &mut found {
                     found.to = fence.to_vec();
                     return ControlFlow::Break(());
                 }
                 if rank < before + count {
-                    let (from, to) = (fence.to_vec(), END.to_vec());
+                    let (from, to) = (fence.to_vec(), outer.to.clone());
                     found = Some(Stretch { from, to, rank: before, count });
                 }
                 before += count;
                 ControlFlow::Continue(())
             })?;
         } else {
-            let (mut before, mut to) = (count, END.to_vec());
-            self.fences([START, END], Direction::Down, &mut |fence, count| {
+            let (mut before, mut to) = (outer.rank + outer.count, outer.to.clone());
+            self.fences(level, between, Direction::Down, &mut |fence, count| {
                 before = before.saturating_sub(count);
                 let next = std::mem::replace(&mut to, fence.to_vec());
                 if rank < before {
@@ -233,21 +250,23 @@ impl Order<'_> {
     pub(super) fn fenced(&self, between: [&[u8]; 2], enough: u64) -> Result<u64, EngineError> {
         // The last stretch may end after the range.
         let (mut inside, mut last) = (0, 0);
-        self.fences(between, Direction::Up, &mut |_, count| {
+        self.fences(0, between, Direction::Up, &mut |_, count| {
             inside += std::mem::replace(&mut last, count);
             if inside < enough { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
         })?;
         Ok(inside)
     }
 
-    fn fences(
+    /// Visits the fences of `level` between two places, each with its count.
+    pub(super) fn fences(
         &self,
+        level: u8,
         between: [&[u8]; 2],
         direction: Direction,
         visitor: &mut dyn FnMut(&[u8], u64) -> ControlFlow<()>,
     ) -> Result<(), EngineError> {
         let mut is_damaged = false;
-        self.visit(FENCES, between, direction, &mut |fence, value| {
+        self.visit(FENCES + level, between, direction, &mut |fence, value| {
             let Ok(count) = <[u8; 8]>::try_from(&**value) else {
                 is_damaged = true;
                 return ControlFlow::Break(());
@@ -257,9 +276,10 @@ impl Order<'_> {
         if is_damaged { Err(damaged("fence")) } else { Ok(()) }
     }
 
-    /// The fence before `place`.
-    fn fence_of(&self, place: &[u8]) -> Result<Fence, EngineError> {
-        let (first, mut behind) = (key(self.set, FENCES, START), key(self.set, FENCES, place));
+    /// The last fence of `level` that is not after `place`.
+    pub(super) fn fence_of(&self, level: u8, place: &[u8]) -> Result<Fence, EngineError> {
+        let (first, mut behind) =
+            (fence_key(self.set, level, START), fence_key(self.set, level, place));
         behind.push(b"\0");
         let (mut fence, mut count) = (KeyBuf::EMPTY, None);
         self.reader.visit_back(first.as_slice(), behind.as_slice(), &mut |key, value| {
@@ -269,148 +289,4 @@ impl Order<'_> {
         })?;
         Ok((fence, count.ok_or_else(|| damaged("fences of a sorted set"))?))
     }
-}
-
-fn set_fence(
-    on: &mut Applying<'_>,
-    set: &Spread,
-    fence: &[u8],
-    count: u64,
-) -> Result<(), EngineError> {
-    on.store.put_copy(key(set, FENCES, fence).as_slice(), &count.to_be_bytes())
-}
-
-/// Adds a member. `set` must already count it.
-pub(super) fn enter(
-    on: &mut Applying<'_>,
-    set: &mut Spread,
-    score: f64,
-    member: &[u8],
-) -> Result<(), EngineError> {
-    let key = member_key(set, score, member);
-    on.store.put_copy(key.as_slice(), b"")?;
-    if set.fences > 0 {
-        let fence = Order { reader: on.store.engine(), set }.fence_of(place_in(&key))?;
-        return count_one_more(on, set, &fence);
-    }
-    if set.count > STRETCH_MAX { cut(on, set, START, set.count) } else { Ok(()) }
-}
-
-/// Adds one to the number of members after this fence, which was `count` until now.
-fn count_one_more(
-    on: &mut Applying<'_>,
-    set: &mut Spread,
-    (fence, count): &Fence,
-) -> Result<(), EngineError> {
-    let count = count + 1;
-    if count > STRETCH_MAX {
-        return cut(on, set, place_in(fence), count);
-    }
-    on.store.put_copy(fence.as_slice(), &count.to_be_bytes())
-}
-
-/// Adds the members of a set without an order yet, sorted by score. The fences are the same as if
-/// the members had been added one by one.
-pub(super) fn fill(
-    on: &mut Applying<'_>,
-    set: &mut Spread,
-    members: &Gathered,
-) -> Result<(), EngineError> {
-    for (member, score) in members.iter() {
-        on.store.put_copy(member_key(set, score, member).as_slice(), b"")?;
-    }
-    if set.count <= STRETCH_MAX {
-        return Ok(());
-    }
-    for (before, (member, score)) in members.iter().enumerate().step_by(CUT_LEN) {
-        let fence = if before == 0 { START.to_vec() } else { place(score, member) };
-        let left = (members.len() - before) as u64;
-        let is_last = left <= STRETCH_MAX;
-        set_fence(on, set, &fence, if is_last { left } else { CUT_LEN as u64 })?;
-        set.fences += 1;
-        if is_last {
-            break;
-        }
-    }
-    Ok(())
-}
-
-/// Divides the stretch after `fence`, which has this many members, into two.
-fn cut(
-    on: &mut Applying<'_>,
-    set: &mut Spread,
-    fence: &[u8],
-    count: u64,
-) -> Result<(), EngineError> {
-    let (below, mut left, mut middle) = (count / 2, count / 2, None);
-    let order = Order { reader: on.store.engine(), set };
-    order.walk([fence, END], Direction::Up, &mut |place| {
-        if left == 0 {
-            middle = Some(place.to_vec());
-            return ControlFlow::Break(());
-        }
-        left -= 1;
-        ControlFlow::Continue(())
-    })?;
-    let middle = middle.ok_or_else(|| damaged("order of a sorted set"))?;
-    set_fence(on, set, fence, below)?;
-    set_fence(on, set, &middle, count - below)?;
-    set.fences = set.fences.max(1) + 1;
-    Ok(())
-}
-
-/// Removes a member. `set` must no longer count it.
-pub(super) fn leave(
-    on: &mut Applying<'_>,
-    set: &mut Spread,
-    score: f64,
-    member: &[u8],
-) -> Result<(), EngineError> {
-    let key = member_key(set, score, member);
-    on.store.delete(key.as_slice())?;
-    if set.fences == 0 {
-        return Ok(());
-    }
-    let fence = Order { reader: on.store.engine(), set }.fence_of(place_in(&key))?;
-    count_one_less(on, set, &fence)
-}
-
-/// Subtracts one from the number of members after this fence, which was `count` until now.
-fn count_one_less(
-    on: &mut Applying<'_>,
-    set: &mut Spread,
-    (fence, count): &Fence,
-) -> Result<(), EngineError> {
-    let count = count.checked_sub(1).ok_or_else(|| damaged("fence"))?;
-    if count == 0 && place_in(fence) != START {
-        set.fences -= 1;
-        return on.store.delete(fence.as_slice());
-    }
-    on.store.put_copy(fence.as_slice(), &count.to_be_bytes())
-}
-
-/// Gives a member another score.
-pub(super) fn shift(
-    on: &mut Applying<'_>,
-    set: &mut Spread,
-    [old, new]: [f64; 2],
-    member: &[u8],
-) -> Result<(), EngineError> {
-    let rises = old < new;
-    let (old, new) = (member_key(set, old, member), member_key(set, new, member));
-    on.store.delete(old.as_slice())?;
-    if set.fences > 0 {
-        let order = Order { reader: on.store.engine(), set };
-        let (low, high) = if rises { (&old, &new) } else { (&new, &old) };
-        let upper = order.fence_of(place_in(high))?;
-        if place_in(&upper.0) > place_in(low) {
-            let lower = order.fence_of(place_in(low))?;
-            let (from, to) = if rises { (&lower, &upper) } else { (&upper, &lower) };
-            // Order matters: all replicas must write the same records in the same order.
-            count_one_less(on, set, from)?;
-            on.store.put_copy(new.as_slice(), b"")?;
-            return count_one_more(on, set, to);
-        }
-    }
-    on.store.put_copy(new.as_slice(), b"")
 }

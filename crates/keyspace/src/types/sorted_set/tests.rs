@@ -485,3 +485,85 @@ fn a_large_sorted_set_is_walked_completely() {
     assert_eq!(met.len(), 1_000);
     assert_eq!(met["\"member:17\""], "\"17\"");
 }
+
+/// The highest level of the fences of `z`.
+fn top_level(play: &Play) -> u8 {
+    let record = play.keyspace.record_in_memory(0, b"z").unwrap();
+    crate::types::dictionary::Spread::decode(record.payload()).unwrap().top_level
+}
+
+#[test]
+fn ranks_stay_right_while_levels_of_fences_come_and_their_stretches_go() {
+    let (mut play, mut dice) = (Play::in_format(3), Dice(7));
+    // Members are named after their scores, so that the model is a set of numbers.
+    let (mut model, mut highest) = (BTreeMap::<u64, u64>::new(), 0);
+    for round in 0..70 {
+        let from = dice.below(60_000);
+        let run = from..from + dice.below(6_000) + 1;
+        match if round < 25 { 0 } else { dice.below(4) } {
+            0 => {
+                let new = Vec::from_iter(run.filter(|score| !model.contains_key(score)));
+                let names = new.iter().map(|score| round * 1_000_000 + score);
+                model.extend(new.iter().copied().zip(names));
+                let pairs = new.iter().map(|score| format!(" {score} {}", model[score]));
+                play.run(&format!("ZADD z{}", pairs.collect::<String>()));
+            }
+            1 => {
+                // From the top down, so that members go to stretches that others have just left.
+                let mut line = String::from("ZADD z");
+                for score in run.rev() {
+                    let to = score.saturating_sub(dice.below(3_000));
+                    if let (false, Some(name)) = (model.contains_key(&to), model.get(&score)) {
+                        line += &format!(" {to} {name}");
+                        model.insert(to, *name);
+                        model.remove(&score);
+                    }
+                }
+                play.run(&line);
+            }
+            _ => {
+                play.run(&format!("ZREMRANGEBYSCORE z {} ({}", run.start, run.end));
+                model.retain(|score, _| !run.contains(score));
+            }
+        }
+        if round % 5 == 4 {
+            audit(&play.keyspace);
+        }
+        highest = highest.max(top_level(&play));
+        for _ in 0..10 {
+            let rank = dice.below(model.len() as u64);
+            let (score, name) = model.iter().nth(usize::try_from(rank).unwrap()).unwrap();
+            assert_eq!(play.say(&format!("ZRANK z {name}")), rank.to_string());
+            assert_eq!(play.say(&format!("ZRANGE z {rank} {rank}")), format!("[\"{name}\"]"));
+            let to = score + dice.below(40_000);
+            let between = model.range(score..=&to).count();
+            assert_eq!(play.say(&format!("ZCOUNT z {score} {to}")), between.to_string());
+        }
+    }
+    assert!(highest >= 3, "{highest}");
+    play.run("COPY z copy");
+    play.run("ZUNIONSTORE sum 1 z");
+    play.run("ZREMRANGEBYRANK z 1 -1");
+    audit(&play.keyspace);
+}
+
+#[test]
+fn a_set_of_an_older_format_gets_its_levels_with_its_next_member_in_format_3() {
+    let mut play = large(30_000);
+    // This member is the second of its stretch, so that little but fences is read.
+    let records_of_a_rank = |play: &mut Play| {
+        let before = play.keyspace.spent().records;
+        play.apply(&crate::testing::words("ZRANK z member:27649"));
+        play.keyspace.spent().records - before
+    };
+    assert_eq!(top_level(&play), 0);
+    let flat = records_of_a_rank(&mut play);
+    let format = bytes::Bytes::from_static(&[3]);
+    play.entry(|keyspace| keyspace.system_put(crate::CLUSTER_FORMAT, format).unwrap());
+    assert_eq!(play.say("ZADD z 0.5 new"), "1");
+    assert!(top_level(&play) >= 2);
+    let in_levels = records_of_a_rank(&mut play);
+    assert!(in_levels < flat / 2, "{flat}, then {in_levels}");
+    audit(&play.keyspace);
+    assert_eq!(play.say("ZRANK z member:29000"), "29001");
+}

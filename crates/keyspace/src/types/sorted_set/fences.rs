@@ -1,0 +1,261 @@
+//! Changes of the [order](super::order) of a large sorted set, which keep its fences right.
+
+use std::ops::ControlFlow;
+
+use quorate_engine::EngineError;
+
+use super::order::{
+    Direction, END, Fence, Order, START, STRETCH_MAX, fence_key, member_key, place, place_in,
+};
+use crate::applying::Applying;
+use crate::space::damaged;
+use crate::types::dictionary::Spread;
+use crate::types::gathered::Gathered;
+
+/// How many members are in the first part of a stretch that is divided.
+const CUT_LEN: usize = 1024;
+const _: () = assert!(CUT_LEN as u64 == STRETCH_MAX / 2);
+
+/// From this cluster format on there are fences above level 0.
+const LEVELS_FORMAT: u64 = 3;
+/// The most fences on the top level, and in a stretch of the level above theirs. Unit tests have
+/// fewer, so that some thousand members make several levels.
+pub(crate) const FENCES_MAX: u32 = if cfg!(test) { 4 } else { 256 };
+
+fn set_fence(
+    on: &mut Applying<'_>,
+    set: &Spread,
+    (level, fence): (u8, &[u8]),
+    count: u64,
+) -> Result<(), EngineError> {
+    on.store.put_copy(fence_key(set, level, fence).as_slice(), &count.to_be_bytes())
+}
+
+/// Adds a member. `set` must already count it.
+pub(super) fn enter(
+    on: &mut Applying<'_>,
+    set: &mut Spread,
+    score: f64,
+    member: &[u8],
+) -> Result<(), EngineError> {
+    let key = member_key(set, score, member);
+    on.store.put_copy(key.as_slice(), b"")?;
+    if set.fences > 0 {
+        let fence = Order { reader: on.store.engine(), set }.fence_of(0, place_in(&key))?;
+        return count_one_more(on, set, &fence);
+    }
+    if set.count > STRETCH_MAX { cut(on, set, START, set.count) } else { Ok(()) }
+}
+
+/// Adds one to the number of members after this fence, which was `count` until now.
+fn count_one_more(
+    on: &mut Applying<'_>,
+    set: &mut Spread,
+    (fence, count): &Fence,
+) -> Result<(), EngineError> {
+    let (place, count) = (place_in(fence), count + 1);
+    for level in 1..=set.top_level {
+        let (above, count) = Order { reader: on.store.engine(), set }.fence_of(level, place)?;
+        on.store.put_copy(above.as_slice(), &(count + 1).to_be_bytes())?;
+    }
+    if count > STRETCH_MAX {
+        cut(on, set, place, count)?;
+    } else {
+        on.store.put_copy(fence.as_slice(), &count.to_be_bytes())?;
+    }
+    // A set that has grown in an older format gets its levels here.
+    if count > STRETCH_MAX || set.top_level == 0 { divide_above(on, set, place) } else { Ok(()) }
+}
+
+/// Divides the stretches above level 0 at `place` that have too many fences, and adds levels until
+/// the top one has few enough.
+fn divide_above(on: &mut Applying<'_>, set: &mut Spread, place: &[u8]) -> Result<(), EngineError> {
+    if set.fences <= FENCES_MAX || on.store.format() < LEVELS_FORMAT {
+        return Ok(());
+    }
+    for level in 1.. {
+        let order = Order { reader: on.store.engine(), set };
+        let (mut from, mut to) = (START.to_vec(), END.to_vec());
+        if level <= set.top_level {
+            from = place_in(&order.fence_of(level, place)?.0).to_vec();
+            order.fences(
+                level,
+                [&[place, b"\0"].concat(), END],
+                Direction::Up,
+                &mut |next, _| {
+                    to = next.to_vec();
+                    ControlFlow::Break(())
+                },
+            )?;
+        }
+        let parts = divided(&order, level - 1, [&from, &to])?;
+        if parts.is_empty() {
+            break;
+        }
+        for (fence, count) in parts {
+            set_fence(on, set, (level, &fence), count)?;
+        }
+        set.top_level = set.top_level.max(level);
+    }
+    Ok(())
+}
+
+/// The stretches into which the fences of `level` between two places are gathered, if they are too
+/// many: the place of each, and its members.
+fn divided(
+    order: &Order<'_>,
+    level: u8,
+    between: [&[u8]; 2],
+) -> Result<Vec<(Vec<u8>, u64)>, EngineError> {
+    const HALF: u32 = FENCES_MAX / 2;
+    let (mut parts, mut fences) = (Vec::<(Vec<u8>, u64)>::new(), 0);
+    order.fences(level, between, Direction::Up, &mut |fence, count| {
+        match parts.last_mut() {
+            Some((_, sum)) if fences % HALF != 0 => *sum += count,
+            _ => parts.push((fence.to_vec(), count)),
+        }
+        fences += 1;
+        ControlFlow::Continue(())
+    })?;
+    if fences <= FENCES_MAX {
+        return Ok(Vec::new());
+    }
+    // A short rest stays with the stretch before it.
+    if let Some((_, rest)) = parts.pop_if(|_| fences % HALF != 0)
+        && let Some((_, sum)) = parts.last_mut()
+    {
+        *sum += rest;
+    }
+    Ok(parts)
+}
+
+/// Adds the members of a set without an order yet, sorted by score. The fences of level 0 are the
+/// same as if the members had been added one by one.
+pub(super) fn fill(
+    on: &mut Applying<'_>,
+    set: &mut Spread,
+    members: &Gathered,
+) -> Result<(), EngineError> {
+    for (member, score) in members.iter() {
+        on.store.put_copy(member_key(set, score, member).as_slice(), b"")?;
+    }
+    if set.count <= STRETCH_MAX {
+        return Ok(());
+    }
+    for (before, (member, score)) in members.iter().enumerate().step_by(CUT_LEN) {
+        let fence = if before == 0 { START.to_vec() } else { place(score, member) };
+        let left = (members.len() - before) as u64;
+        let is_last = left <= STRETCH_MAX;
+        set_fence(on, set, (0, &fence), if is_last { left } else { CUT_LEN as u64 })?;
+        set.fences += 1;
+        if is_last {
+            break;
+        }
+    }
+    divide_above(on, set, START)
+}
+
+/// Divides the stretch after `fence`, which has this many members, into two.
+fn cut(
+    on: &mut Applying<'_>,
+    set: &mut Spread,
+    fence: &[u8],
+    count: u64,
+) -> Result<(), EngineError> {
+    let (below, mut left, mut middle) = (count / 2, count / 2, None);
+    let order = Order { reader: on.store.engine(), set };
+    order.walk([fence, END], Direction::Up, &mut |place| {
+        if left == 0 {
+            middle = Some(place.to_vec());
+            return ControlFlow::Break(());
+        }
+        left -= 1;
+        ControlFlow::Continue(())
+    })?;
+    let middle = middle.ok_or_else(|| damaged("order of a sorted set"))?;
+    set_fence(on, set, (0, fence), below)?;
+    set_fence(on, set, (0, &middle), count - below)?;
+    set.fences = set.fences.max(1) + 1;
+    Ok(())
+}
+
+/// Removes a member. `set` must no longer count it.
+pub(super) fn leave(
+    on: &mut Applying<'_>,
+    set: &mut Spread,
+    score: f64,
+    member: &[u8],
+) -> Result<(), EngineError> {
+    let key = member_key(set, score, member);
+    on.store.delete(key.as_slice())?;
+    if set.fences == 0 {
+        return Ok(());
+    }
+    let fence = Order { reader: on.store.engine(), set }.fence_of(0, place_in(&key))?;
+    count_one_less(on, set, &fence)
+}
+
+/// Subtracts one from the number of members after this fence, which was `count` until now.
+fn count_one_less(
+    on: &mut Applying<'_>,
+    set: &mut Spread,
+    (fence, count): &Fence,
+) -> Result<(), EngineError> {
+    // An empty stretch keeps its fence while one of the level above is at the same place.
+    let (mut kept, mut gone) = (fence_key(set, 0, START), Vec::new());
+    for level in (0..=set.top_level).rev() {
+        let above;
+        let (fence, count) = if level == 0 {
+            (fence, count)
+        } else {
+            above = Order { reader: on.store.engine(), set }.fence_of(level, place_in(fence))?;
+            (&above.0, &above.1)
+        };
+        let count = count.checked_sub(1).ok_or_else(|| damaged("fence"))?;
+        let place = place_in(fence);
+        if count > 0 || place == place_in(&kept) {
+            on.store.put_copy(fence.as_slice(), &count.to_be_bytes())?;
+            if level > 0 {
+                kept = fence_key(set, 0, place);
+            }
+        } else if !gone.iter().any(|it| it == place) {
+            gone.push(place.to_vec());
+        }
+        for place in &gone {
+            on.store.delete(fence_key(set, level, place).as_slice())?;
+            set.fences -= u32::from(level == 0);
+        }
+    }
+    Ok(())
+}
+
+/// Gives a member another score.
+pub(super) fn shift(
+    on: &mut Applying<'_>,
+    set: &mut Spread,
+    [old, new]: [f64; 2],
+    member: &[u8],
+) -> Result<(), EngineError> {
+    let rises = old < new;
+    let (old, new) = (member_key(set, old, member), member_key(set, new, member));
+    on.store.delete(old.as_slice())?;
+    if set.fences > 0 {
+        let order = Order { reader: on.store.engine(), set };
+        let (low, high) = if rises { (&old, &new) } else { (&new, &old) };
+        let upper = order.fence_of(0, place_in(high))?;
+        if place_in(&upper.0) > place_in(low) {
+            let lower = order.fence_of(0, place_in(low))?;
+            let (from, to) = if rises { (&lower, &upper) } else { (&upper, &lower) };
+            // Order matters: all replicas must write the same records in the same order.
+            count_one_less(on, set, from)?;
+            on.store.put_copy(new.as_slice(), b"")?;
+            if set.top_level == 0 {
+                return count_one_more(on, set, to);
+            }
+            // The fence of an empty stretch may have gone with the one above it.
+            let to = Order { reader: on.store.engine(), set }.fence_of(0, place_in(&new))?;
+            return count_one_more(on, set, &to);
+        }
+    }
+    on.store.put_copy(new.as_slice(), b"")
+}
