@@ -12,7 +12,7 @@ use crate::replica::Replica;
 const TURN: Spent = Spent { records: 64 * 1024, excess: 8 * 1024 };
 
 /// The most that a turn can have spent when it ends. It has its own budget and that of an entry or
-/// a trial, and each may be overdrawn by the copy of one value.
+/// a trial, and each may be overdrawn by the copy of one value. Pub/sub has its own, too.
 pub const TURN_MAX: Spent = Spent { records: 2 * 1024 * 1024, excess: 64 * 1024 };
 
 impl Replica {
@@ -43,12 +43,14 @@ impl Replica {
         self.spent_before_swap += self.machine.keyspace_mut().take_spent();
     }
 
-    /// Ends a turn. True if it was spent, so that work may be left for the next one.
-    pub fn end_turn(&mut self) -> bool {
+    /// Ends a turn. True if it was spent, so that work may be left for the next one. The observer
+    /// also hears of the work that the node has done `besides`.
+    pub fn end_turn(&mut self, besides: impl FnOnce() -> Spent) -> bool {
         let was_spent = self.is_turn_spent();
         self.note_spent();
-        let spent = std::mem::take(&mut self.spent_before_swap);
+        let mut spent = std::mem::take(&mut self.spent_before_swap);
         if let Some(observer) = &self.observer {
+            spent += besides();
             observer.turned(self.node, spent);
         }
         was_spent

@@ -71,7 +71,7 @@ impl Driver {
                 break;
             }
         }
-        if self.replica.end_turn() || is_cut_short {
+        if self.replica.end_turn(|| self.channels.spent()) || is_cut_short {
             self.local.env.tasks.wake_later(cx.waker());
         }
         self.channels.tend_channels(&self.local, &self.replica, &self.membership.formats, cx);

@@ -13,7 +13,9 @@ use std::task::{Context, Poll, Waker, ready};
 use quorate_api::channels::{Inquiry, Told};
 use quorate_api::limits::MESSAGE_BYTES_MAX;
 use quorate_api::{Delivery, Error, Message, Topic, TopicKind};
+use quorate_consensus::planted::{self, Planted};
 use quorate_env::tasks::Job;
+use quorate_keyspace::Spent;
 use tokio::sync::oneshot;
 
 use super::directory::{Directory, Found, Spend, lookup_steps, number};
@@ -29,6 +31,10 @@ pub(super) const SEARCH_STEPS_MAX: usize = TURN_STEPS / 4;
 const COPY_STEPS: usize = 256;
 /// Looking at a mailbox, in the search for the slowest subscriber.
 const MAILBOX_STEPS: usize = 16;
+
+fn allowed(steps: usize) -> usize {
+    if planted::is(Planted::NoBudget) { usize::MAX / 2 } else { steps }
+}
 
 /// Sends a message of this node to the other members.
 pub(super) type Spread<'a> = &'a dyn Fn(&Message, &mut Losses);
@@ -91,7 +97,7 @@ impl Queue {
 
 /// Searches on the loop, unless that is too much work.
 fn search_here<T>(steps: &mut usize, search: impl FnOnce(Spend<'_>) -> Option<T>) -> Option<T> {
-    let end = *steps + SEARCH_STEPS_MAX;
+    let end = *steps + allowed(SEARCH_STEPS_MAX);
     search(&mut |more| (more <= end - *steps).then(|| *steps += more))
 }
 
@@ -127,7 +133,7 @@ impl State {
         spread: Spread<'_>,
         cx: &mut Context<'_>,
     ) -> Poll<usize> {
-        while *steps < TURN_STEPS {
+        while *steps < allowed(TURN_STEPS) {
             let found = match &mut post.stage {
                 Stage::New => {
                     *steps += COPY_STEPS;
@@ -158,7 +164,7 @@ impl State {
     /// Puts a message into the next mailboxes.
     fn copy(&self, message: &Message, copying: &mut Copying, steps: &mut usize) -> Poll<usize> {
         let Copying { found, shared, topics, subscriber } = copying;
-        while *topics <= found.patterns.len() && *steps < TURN_STEPS {
+        while *topics <= found.patterns.len() && *steps < allowed(TURN_STEPS) {
             let pattern = topics.checked_sub(1).and_then(|at| found.patterns.get(at));
             let topic = pattern.map(|name| Topic { kind: TopicKind::Pattern, name: name.clone() });
             *steps += pattern.map_or(0, |name| lookup_steps(name));
@@ -169,7 +175,7 @@ impl State {
                     shared.get_or_insert_with(|| Rc::new(self.waiting.weigh(message.clone())));
                 mailbox.put(Delivery { message: Rc::clone(message), pattern: pattern.cloned() });
                 (*subscriber, *steps) = (*number, *steps + COPY_STEPS);
-                if *steps >= TURN_STEPS {
+                if *steps >= allowed(TURN_STEPS) {
                     return Poll::Pending;
                 }
             }
@@ -209,7 +215,7 @@ impl State {
             let _told = post.publisher.take().map(|publisher| publisher.send(count));
             queue.posts.pop_front();
         }
-        let has_more = !queue.posts.is_empty() && queue.steps >= TURN_STEPS;
+        let has_more = !queue.posts.is_empty() && queue.steps >= allowed(TURN_STEPS);
         if queue.posts.is_empty() {
             queue.posts.shrink_to(1024);
         }
@@ -253,6 +259,15 @@ impl Hub {
         state.arrived.push(Post { message, origin, stage: Stage::New, publisher: None });
     }
 
+    /// The work since the last turn began to deliver, in the unit of the loop's other work. A copy
+    /// of a message and the change of a topic each count as a record.
+    pub(crate) fn spent(&self) -> Spent {
+        let state = self.0.borrow();
+        let steps = state.published.steps + state.arrived.steps + state.inquiry_steps;
+        let records = (steps / COPY_STEPS + state.changes) as u64;
+        Spent { records, excess: records }
+    }
+
     /// Starts a turn: delivers as many waiting messages as it allows. True if it could do more.
     pub(super) fn hand_out(&self, spread: Spread<'_>, cx: &mut Context<'_>) -> bool {
         let mut state = self.0.borrow_mut();
@@ -262,7 +277,7 @@ impl Hub {
 
     pub(super) fn inquire(&self, inquiry: Inquiry) -> Told {
         let State { directory, inquiry_steps, .. } = &mut *self.0.borrow_mut();
-        if *inquiry_steps < TURN_STEPS
+        if *inquiry_steps < allowed(TURN_STEPS)
             && let Some(reply) =
                 search_here(inquiry_steps, |spend| directory.answer(&inquiry, spend))
         {

@@ -57,7 +57,7 @@ pub(super) struct State {
     /// Topics whose number of subscribers here has changed since the other members were told.
     changed: BTreeSet<Topic>,
     /// The work for these changes, in topics.
-    changes: usize,
+    pub(super) changes: usize,
     /// Members that need the list of all topics, and the last topic that they were told.
     newcomers: BTreeMap<NodeId, Option<Topic>>,
     /// Members that have missed news because the link was full.

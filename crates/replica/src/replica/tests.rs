@@ -254,7 +254,7 @@ impl World {
         }
         busy |= self.replica.tend_tickets();
         busy |= self.replica.serve_reads().unwrap();
-        busy | self.replica.release_held() | self.replica.end_turn()
+        busy | self.replica.release_held() | self.replica.end_turn(Default::default)
     }
 
     fn heed(&mut self) {

@@ -276,6 +276,51 @@ fn entries_and_scripts_without_a_budget_are_found() {
     assert!(violations.iter().any(|violation| violation.property == "turns"), "{violations:?}");
 }
 
+/// The most excess of a turn for each kind of pub/sub's work, beside many subscriptions.
+fn excess_of_messages() -> Vec<u64> {
+    let mut sim = Sim::new(1, 3);
+    let names = |form: &str| Vec::from_iter((0..LARGE).map(|n| form.replace('#', &n.to_string())));
+    let (patterns, channels) = (names("[c#]"), names("channel:#"));
+    for (command, names) in [("PSUBSCRIBE", &patterns), ("SUBSCRIBE", &channels)] {
+        sim.begin(1, &[&Vec::from_iter([command].into_iter().chain(names.iter().map(|it| &**it)))]);
+    }
+    let all = Frame::Int(i64::try_from(LARGE).unwrap());
+    sim.run_for(std::time::Duration::from_secs(5));
+    assert_eq!(sim.ask(2, &["PUBSUB", "NUMPAT"]).0, all);
+    let mut found = vec![sim.cluster.watch().take_most_excess()];
+    let no_match = ["PUBLISH", "nobody", "m"];
+    for (number, commands) in [
+        (1, &[&["PUBLISH", "c", "m"][..]][..]),
+        (2, &[&["PUBLISH", "c", "m"]]),
+        (1, &[&["EVAL", "return redis.call('PUBLISH', 'c', 'm')", "0"]]),
+        (1, &[&no_match[..]; REPEATED]),
+        (1, &[&["PUBSUB", "CHANNELS", "*none*"][..]; REPEATED]),
+    ] {
+        let replies = sim.ask_all(number, commands);
+        assert!(replies.iter().all(|(reply, _)| !matches!(reply, Frame::Error(_))), "{replies:?}");
+        sim.run_for(std::time::Duration::from_secs(1));
+        found.push(sim.cluster.watch().take_most_excess());
+    }
+    found
+}
+
+#[test]
+fn no_subscription_message_or_inquiry_holds_the_loop() {
+    let found = excess_of_messages();
+    assert!(found.iter().all(|excess| (1..=EXCESS_MAX).contains(excess)), "{found:?}");
+}
+
+#[cfg(feature = "planted-bugs")]
+#[test]
+fn messages_and_inquiries_without_a_budget_are_found() {
+    use quorate_consensus::planted::{Planted, plant};
+
+    plant(Some(Planted::NoBudget));
+    let found = excess_of_messages();
+    plant(None);
+    assert!(found[1..].iter().all(|excess| *excess > EXCESS_MAX), "{found:?}");
+}
+
 #[test]
 fn a_member_that_catches_up_on_many_costly_entries_ends_its_turns_between_them() {
     let mut sim = Sim::new(1, 3);
