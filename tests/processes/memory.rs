@@ -6,6 +6,7 @@ use redis::{Connection, Value};
 
 use crate::client::{command, connect};
 use crate::cluster::{Cluster, ENGINES, JoinMode};
+use crate::patience::{LONG, until};
 use crate::{http, tool};
 
 /// One node with these flags, which the system lets have 1 GiB.
@@ -84,6 +85,18 @@ fn writes_that_would_bring_gigabytes_from_a_disk_are_divided_or_refused() {
     assert_eq!(errors(&mut client, &each("LREM list 0 none", 1)), [""; 0]);
     assert_eq!(errors(&mut client, &block(each("EXPIRE k# 9999", 36))), ["OOM"]);
     assert_eq!(errors(&mut client, &each("LPOP list 36", 1)), ["OOM"]);
+    let mut blocked = connect(cluster.addr(0)).unwrap();
+    blocked.set_read_timeout(Some(Duration::from_secs(300))).unwrap();
+    let pop = command(&["BLMPOP", "0", "1", "queue", "LEFT", "COUNT", "36"]);
+    blocked.send_packed_command(&pop.get_packed_command()).unwrap();
+    until("the client waits", LONG, || {
+        let info: String = cluster.ask(0, &["INFO", "clients"]);
+        if info.contains("blocked_clients:1\r\n") { Ok(()) } else { Err(info) }
+    });
+    cluster.tell(0, &["RENAME", "list", "queue"]);
+    let woken = blocked.recv_response().unwrap();
+    assert!(matches!(&woken, Value::ServerError(error) if error.code() == "OOM"));
+    cluster.tell(0, &["RENAME", "queue", "list"]);
     let refused = errors(&mut client, &each("SETBIT k# 1 1", 36));
     assert!(refused.iter().all(|code| code == "OVERLOADED"), "{refused:?}");
     assert_eq!(cluster.ask::<i64>(0, &["TTL", "k0"]), -1);

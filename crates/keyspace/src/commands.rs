@@ -7,7 +7,7 @@ use crate::applying::Applying;
 use crate::reading::Reading;
 use crate::stop::Outcome;
 use crate::types::{bitmap, hash, hyperloglog, list, set, sorted_set, stream, string};
-use crate::{events, generic, kv, scripts, staging, tables, users};
+use crate::{events, generic, kv, scripts, staging, tables, users, wish};
 
 /// Carries out a write.
 pub(crate) fn write(on: &mut Applying<'_>, id: Id, args: Args<'_>) -> Outcome {
@@ -40,6 +40,7 @@ pub(crate) fn write(on: &mut Applying<'_>, id: Id, args: Args<'_>) -> Outcome {
         Id::ScriptUsed => scripts::used(on, args),
         Id::ScriptFlush => scripts::flush(on),
         Id::MemoryLimit => tables::limit(on, args),
+        Id::AttemptRefused => Ok(wish::refusal(args)),
         Id::AclPut => users::put(on, args),
         Id::AclDelete => users::delete(on, args),
         Id::KeyEvents => events::choose(on, args),

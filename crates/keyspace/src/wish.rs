@@ -2,7 +2,7 @@
 //! answers nil at once, as it does in MULTI and in scripts.
 
 use quorate_api::command::{Family, Flags};
-use quorate_api::{Args, CommandId as Id, OwnedArgs, Reply, Spec, command};
+use quorate_api::{Args, CommandId as Id, ErrorCode, OwnedArgs, Reply, Spec, command};
 
 use crate::budget::Budget;
 use crate::keyspace::{Keyspace, Read};
@@ -63,6 +63,12 @@ pub fn awaited_keys(spec: &Spec, args: Args<'_>) -> impl Iterator<Item = usize> 
     // What is moved comes from the first one.
     let most = if matches!(spec.id, Id::Blmove | Id::Brpoplpush) { 1 } else { usize::MAX };
     spec.key_positions(args).take(most)
+}
+
+/// ATTEMPT.REFUSED text: the leader has put it in the place of a command that waits, and that needs
+/// more memory than is free.
+pub(crate) fn refusal(args: Args<'_>) -> Reply {
+    Reply::error(ErrorCode::Oom, String::from_utf8_lossy(args.at(1)).into_owned())
 }
 
 impl Keyspace {

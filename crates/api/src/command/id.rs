@@ -452,6 +452,8 @@ pub enum CommandId {
     ScriptUsed = 469,
     /// MEMORY.LIMIT.
     MemoryLimit = 470,
+    /// ATTEMPT.REFUSED.
+    AttemptRefused = 479,
     /// SETBIT.
     Setbit = 512,
     /// GETBIT.

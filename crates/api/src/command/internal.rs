@@ -128,6 +128,17 @@ pub(super) const COMMANDS: &[Spec] = &[
         .write()
         .flags(Flags::INTERNAL)
         .doc("0.1.0", "O(N)", "Forgets all scripts.", ""),
+    Spec::data(
+        Id::AttemptRefused,
+        "ATTEMPT.REFUSED",
+        2,
+        Family::Internal,
+        Format(3),
+        Cost::ByArguments,
+    )
+    .write()
+    .flags(Flags::INTERNAL)
+    .doc("0.3.0", "O(1)", "Ends the wait of a blocked client with an OOM error.", "text"),
     Spec::data(Id::ScriptUsed, "SCRIPT.USED", 2, Family::Internal, Format(3), Cost::ByValues)
         .write()
         .flags(Flags::INTERNAL)

@@ -7,7 +7,7 @@ use quorate_consensus::{NodeId, Term};
 use quorate_keyspace::{DbKey, Good, Keyspace, Touched, Wish, awaited_keys, wish};
 
 use crate::tickets::word::Round;
-use crate::write::entry::{self, Effort, EntryError, Work};
+use crate::write::entry::{self, EntryError, Work};
 
 /// Attempts in one entry.
 pub(crate) const ATTEMPTS_MAX: usize = 4 * 1024;
@@ -33,8 +33,18 @@ pub(crate) struct Attempts {
     tickets: Vec<u64>,
     /// Parts of an entry.
     pub(crate) parts: Vec<u8>,
-    /// How long the longest may take.
-    pub(crate) effort: Effort,
+    pub(crate) work: Work,
+}
+
+impl Attempts {
+    pub(crate) fn is_empty(&self) -> bool {
+        self.tickets.is_empty()
+    }
+
+    /// Splits off the tickets after the first `kept`, once their entry is encoded.
+    pub(crate) fn split_off(&mut self, kept: usize) -> Self {
+        Self { tickets: self.tickets.split_off(kept), ..Self::default() }
+    }
 }
 
 /// See the module.
@@ -47,6 +57,8 @@ pub(crate) struct Queue {
     stirred: BTreeSet<Place>,
     /// To be attempted with the next entry.
     ready: BTreeSet<u64>,
+    /// They wait for a trial, because they may not fit into the free space.
+    pub(crate) needs_trial: bool,
     /// The last call that each node has heard.
     rounds: BTreeMap<NodeId, Round>,
     last_round: u64,
@@ -187,10 +199,16 @@ impl Queue {
             let Some(of_ticket) = self.tickets.get_mut(&ticket) else { continue };
             of_ticket.is_attempted = true;
             entry::put_attempt(&mut attempts.parts, ticket, &of_ticket.part);
-            attempts.effort = attempts.effort.max(Work::of_parts(&of_ticket.part).effort);
+            attempts.work.add(Work::of_parts(&of_ticket.part));
             attempts.tickets.push(ticket);
         }
         attempts
+    }
+
+    /// False if one of their clients was given up since they were taken. Its node was then told
+    /// that no attempt follows.
+    pub(crate) fn still_wants(&self, attempts: &Attempts) -> bool {
+        attempts.tickets.iter().all(|ticket| self.is_attempted(*ticket))
     }
 
     /// They were certainly not proposed.

@@ -149,6 +149,8 @@ impl Batch {
 /// The point at which an entry that got too large is cut.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Cut {
+    /// After this many attempts for blocked clients. An entry that is tried has nothing besides.
+    Attempts(usize),
     /// After this many writes of this node's own sessions.
     Own(usize),
     /// After this many of the batches that members have forwarded.
@@ -169,6 +171,7 @@ pub(crate) struct Forwarded {
 /// The batches for the next entry.
 #[derive(Debug, Default)]
 pub(crate) struct Taken {
+    pub(crate) attempts: Attempts,
     /// The batch of this node's own sessions.
     batch: Batch,
     /// The batches that members have forwarded.
@@ -176,6 +179,11 @@ pub(crate) struct Taken {
 }
 
 impl Taken {
+    /// The same, behind these attempts.
+    pub(crate) fn behind(self, attempts: Attempts) -> Self {
+        Self { attempts, ..self }
+    }
+
     /// How many of its parts have scripts.
     pub(crate) fn scripts(&self) -> usize {
         self.batch.work.scripts + self.inbound.iter().map(|one| one.work.scripts).sum::<usize>()
@@ -184,12 +192,13 @@ impl Taken {
     /// Splits off everything after `cut`.
     pub(crate) fn split_off(&mut self, cut: Cut) -> Self {
         match cut {
+            Cut::Attempts(kept) => Self::default().behind(self.attempts.split_off(kept)),
             Cut::Own(kept) => {
                 let batch = self.batch.split_off(kept).unwrap_or_default();
-                Self { batch, inbound: std::mem::take(&mut self.inbound) }
+                Self { batch, inbound: std::mem::take(&mut self.inbound), ..Self::default() }
             }
             Cut::Forwarded(kept) => {
-                Self { batch: Batch::default(), inbound: self.inbound.split_off(kept) }
+                Self { inbound: self.inbound.split_off(kept), ..Self::default() }
             }
         }
     }
@@ -199,10 +208,10 @@ impl Taken {
         self.inbound.iter().map(|one| (one.from, one.number))
     }
 
-    /// Encodes the entry without stamp and seed. `attempts` come first, because they have waited
+    /// Encodes the entry without stamp and seed. Attempts come first, because they have waited
     /// longest.
-    pub(crate) fn encode(&self, attempts: &Attempts) -> Vec<u8> {
-        let parts = &self.batch.parts;
+    pub(crate) fn encode(&self) -> Vec<u8> {
+        let (attempts, parts) = (&self.attempts, &self.batch.parts);
         let inbound: usize = self.inbound.iter().map(|one| one.parts.len() + 32).sum();
         let mut bytes = Vec::with_capacity(
             entry::HEADER_BYTES + attempts.parts.len() + parts.len() + inbound + 64,
@@ -215,7 +224,7 @@ impl Taken {
             bytes.extend_from_slice(&one.parts);
         }
         let inbound = self.inbound.iter().map(|one| one.work.effort).max().unwrap_or_default();
-        entry::mark(&mut bytes, self.batch.work.effort.max(inbound).max(attempts.effort));
+        entry::mark(&mut bytes, self.batch.work.effort.max(inbound).max(attempts.work.effort));
         bytes
     }
 }
@@ -700,12 +709,12 @@ impl Writes {
         let batch = if takes_own { self.pop() } else { None }.unwrap_or_default();
         let inbound: Vec<_> = self.inbound.drain(..count).collect();
         self.inbound_bytes -= inbound.iter().map(|one| one.parts.len()).sum::<usize>();
-        Some(Taken { batch, inbound })
+        Some(Taken { attempts: Attempts::default(), batch, inbound })
     }
 
-    /// Puts back what was certainly not proposed.
+    /// Puts back the batches that were certainly not proposed.
     pub(crate) fn give_back(&mut self, taken: Taken) {
-        let Taken { batch, mut inbound } = taken;
+        let Taken { batch, mut inbound, .. } = taken;
         if !batch.waiters.is_empty() {
             let number = batch.sent_as;
             self.put_back(batch, number);
@@ -723,7 +732,7 @@ impl Writes {
 
     /// The entry `bytes` of what was taken, ready to be proposed.
     pub(crate) fn seal(&mut self, taken: Taken, bytes: Vec<u8>) -> Sealed {
-        let Taken { batch, inbound } = taken;
+        let Taken { attempts, batch, inbound } = taken;
         let answers = batch.waiters.len() + inbound.iter().map(|one| one.answers).sum::<usize>();
         self.recycle(batch.parts);
         Sealed {
@@ -734,7 +743,7 @@ impl Writes {
             answers,
             messages: Vec::new(),
             bounds: Bounds::default(),
-            attempts: Attempts::default(),
+            attempts,
         }
     }
 

@@ -24,7 +24,7 @@ use quorate_api::command::{Flags, by_id};
 use quorate_api::limits::{
     ARGS_MAX, DATABASES, ENTRY_COMMANDS_MAX, TRANSACTION_COMMANDS_MAX, WATCHES_MAX,
 };
-use quorate_api::{Args, Call, CommandId, Reply, Span, Spec, Transaction, Watch};
+use quorate_api::{Args, Call, CommandId, OwnedArgs, Reply, Span, Spec, Transaction, Watch};
 use quorate_consensus::NodeId;
 use quorate_consensus::codec::{put_bytes, put_varint};
 use quorate_keyspace::keyspace::EXPECTED_MAX;
@@ -104,6 +104,14 @@ pub(crate) fn put_attempt(out: &mut Vec<u8>, ticket: u64, part: &[u8]) {
     out.push(ATTEMPT);
     put_varint(out, ticket);
     out.extend_from_slice(part.get(1..).unwrap_or_default());
+}
+
+/// Appends an attempt that only ends the wait under `ticket`, with an `OOM` error of this text.
+pub(crate) fn put_refused_attempt(out: &mut Vec<u8>, ticket: u64, text: &str) {
+    let spec = quorate_api::command::spec(CommandId::AttemptRefused);
+    out.push(ATTEMPT);
+    put_varint(out, ticket);
+    put_call(out, 0, spec, OwnedArgs::new([spec.name, text]).as_args());
 }
 
 /// Appends a command inside of a part, and puts the positions of its arguments into `spans`; false

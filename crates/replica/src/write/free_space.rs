@@ -14,6 +14,7 @@ use quorate_env::Mono;
 use quorate_keyspace::Sizes;
 
 use crate::replica::Replica;
+use crate::tickets::queue::Attempts;
 use crate::write::entry::{Effort, Parts, Work};
 use crate::write::writes::FULL;
 
@@ -41,8 +42,8 @@ pub(crate) struct FreeSpace {
     pub(crate) why: &'static str,
 }
 
-/// The least that the data have taken since they are beyond a limit. The reserve begins there, so
-/// that workers have one also after the limit was lowered.
+/// Where the reserves begin: at the least that the data have taken since they are beyond a limit.
+/// So workers have one also after the limit was lowered.
 #[derive(Debug, Default)]
 pub(crate) struct LowWater {
     memory: Option<u64>,
@@ -55,14 +56,26 @@ fn lowest(low: Option<u64>, bytes: u64) -> u64 {
     low.map_or(bytes, |low| low.min(bytes))
 }
 
+fn reserve(limit: u64) -> u64 {
+    (limit / RESERVE_SHARE).max(RESERVE_BYTES_MIN)
+}
+
+impl LowWater {
+    fn note(&mut self, used: u64, limit: u64, is_disk_full: bool) {
+        // One entry may fill the reserve. That must not open another one behind it.
+        let is_in_reserve = self.memory.is_none() && used <= limit.saturating_add(reserve(limit));
+        self.memory =
+            (used > limit).then(|| if is_in_reserve { limit } else { lowest(self.memory, used) });
+        self.disk = is_disk_full.then(|| lowest(self.disk, used));
+    }
+}
+
 impl Replica {
     /// On each tick: compares what the data take with the limits.
     pub fn watch_memory(&mut self) {
         let (used, is_disk_full) = (self.used_bytes(), self.is_disk_full());
         self.over_memory = used > self.memory_limit;
-        let low = &mut self.low_water;
-        low.memory = self.over_memory.then(|| lowest(low.memory, used));
-        low.disk = is_disk_full.then(|| lowest(low.disk, used));
+        self.low_water.note(used, self.memory_limit, is_disk_full);
     }
 
     /// What the data take of the memory limit.
@@ -74,20 +87,21 @@ impl Replica {
     }
 
     /// See [`FreeSpace`].
-    pub(crate) fn free_space(&self) -> FreeSpace {
+    pub(crate) fn free_space(&mut self) -> FreeSpace {
         let (limit, used) = (self.memory_limit, self.used_bytes());
+        // Until the next tick, each entry would otherwise find a reserve of its own.
+        self.low_water.note(used, limit, self.is_disk_full());
         let proposed = self.writes.proposed.iter().map(|entry| entry.bounds.growth);
         let taken = proposed.fold(used, u64::saturating_add);
-        let reserve = (limit / RESERVE_SHARE).max(RESERVE_BYTES_MIN);
-        let ceiling = limit.max(lowest(self.low_water.memory, used)).saturating_add(reserve);
+        let ceiling = self.low_water.memory.unwrap_or(0).max(limit).saturating_add(reserve(limit));
         let mut space = FreeSpace {
             below_limit: limit.saturating_sub(taken),
             below_ceiling: ceiling.saturating_sub(taken),
             memory: self.spare_memory_bytes().max(TRIAL_BYTES_MIN),
             why: OVER_MEMORY,
         };
-        if self.is_disk_full() {
-            let ceiling = lowest(self.low_water.disk, used) + RESERVE_BYTES_MIN;
+        if let Some(low) = self.low_water.disk {
+            let ceiling = low + RESERVE_BYTES_MIN;
             space.below_ceiling = space.below_ceiling.min(ceiling.saturating_sub(taken));
             (space.below_limit, space.why) = (0, FULL);
         }
@@ -95,21 +109,48 @@ impl Replica {
     }
 
     /// The bounds of the next entry, without its scripts; `None` if it may not fit into `space`.
-    pub(crate) fn bounds_of_next(&self, space: &FreeSpace) -> Option<Bounds> {
-        let work = self.writes.next_work();
+    pub(crate) fn bounds_of_next(&self, attempts: &Attempts, space: &FreeSpace) -> Option<Bounds> {
+        let mut work = self.writes.next_work();
+        work.add(attempts.work);
+        let parts = &mut std::iter::once(&*attempts.parts).chain(self.writes.next_parts());
+        self.bounds_of((work, parts), space, CommandId::Eval)
+    }
+
+    /// The same for an entry that has only `attempts`.
+    pub(crate) fn bounds_of_attempts(
+        &self,
+        attempts: &Attempts,
+        space: &FreeSpace,
+    ) -> Option<Bounds> {
+        let parts = &mut std::iter::once(&*attempts.parts);
+        self.bounds_of((attempts.work, parts), space, CommandId::AttemptRefused)
+    }
+
+    /// A refusal of these parts needs the format of the command `refusal`.
+    fn bounds_of(
+        &self,
+        (work, parts): (Work, &mut dyn Iterator<Item = &[u8]>),
+        space: &FreeSpace,
+        refusal: CommandId,
+    ) -> Option<Bounds> {
         let growth = if work.grows { work.memory_bytes() } else { 0 };
         let mut bounds = Bounds { growth, renames: work.renames };
         // Older members could not apply the part that refuses a write.
-        if self.format() < command::spec(CommandId::Eval).format {
+        if self.format() < command::spec(refusal).format {
             return Some(bounds);
         }
         if work.effort != Effort::Short {
-            self.add_bounds_by_state(&mut bounds, space)?;
+            self.add_bounds_by_state(&mut bounds, parts, space)?;
         }
         (bounds.growth <= space.below_limit).then_some(bounds)
     }
 
-    fn add_bounds_by_state(&self, bounds: &mut Bounds, space: &FreeSpace) -> Option<()> {
+    fn add_bounds_by_state(
+        &self,
+        bounds: &mut Bounds,
+        batches: &mut dyn Iterator<Item = &[u8]>,
+        space: &FreeSpace,
+    ) -> Option<()> {
         let keyspace = self.machine.keyspace();
         let proposed = || self.writes.proposed.iter().map(|entry| entry.bounds);
         let are_renamed = bounds.renames || proposed().any(|bounds| bounds.renames);
@@ -117,7 +158,7 @@ impl Replica {
         let (records_max, mut memory) = (keyspace.spent().records + BOUNDS_RECORDS_MAX, 0_u64);
         // A disk with few long values can give no more than those.
         let (load_max, mut load) = (keyspace.engine().stats().long_value_bytes, 0_u64);
-        for bytes in self.writes.next_parts() {
+        for bytes in batches {
             let mut parts = Parts::bare(bytes, Vec::new());
             while let Ok(Some(part)) = parts.next() {
                 for command in part.commands().iter().filter(|_| !part.is_tried()) {

@@ -2,8 +2,8 @@
 //! if that takes long, and then proposed.
 //!
 //! During a trial on the lane nothing else may enter the log: writes wait, and reads continue. If a
-//! change of members enters it anyway, the trial starts again. If the leader loses its lead, the
-//! trial has changed nothing.
+//! change of members enters it anyway, or a blocked client of the entry gives up, the trial starts
+//! again. If the leader loses its lead, the trial has changed nothing.
 
 pub(crate) mod state;
 
@@ -23,7 +23,6 @@ use crate::apply::storage::stop_for_engine;
 use crate::frames::{Frame, Refusal};
 use crate::jobs::Job;
 use crate::replica::{Replica, Stop};
-use crate::tickets::queue::Attempts;
 use crate::write::batch::{Lost, Taken};
 use crate::write::free_space::{self, FreeSpace};
 use crate::write::scripts::state::{Trying, limits};
@@ -69,7 +68,7 @@ impl Replica {
             Ok(made) => return self.propose_tried(taken, made),
             Err(End::Elsewhere) => self.try_elsewhere(taken, bytes, (space, known)),
             Err(End::Failed(reason)) => {
-                self.writes.give_back(taken);
+                self.give_back(taken);
                 self.scripts.failed = Some(reason);
             }
         }
@@ -83,11 +82,13 @@ impl Replica {
             self.group.as_mut().is_some_and(|group| group.accepts(made.entry.len()).is_ok());
         if accepted {
             if let Some(cut) = made.cut {
-                self.writes.give_back_rest(taken.split_off(cut));
+                let rest = taken.split_off(cut);
+                self.queue.give_back(&rest.attempts);
+                self.writes.give_back_rest(rest);
             }
-            self.propose_taken(taken, Attempts::default(), made, false);
+            self.propose_taken(taken, made, false);
         } else {
-            self.writes.give_back(taken);
+            self.give_back(taken);
         }
         accepted
     }
@@ -99,7 +100,7 @@ impl Replica {
         bytes: Bytes,
         (space, known): (FreeSpace, Option<free_space::Bounds>),
     ) {
-        let Some(group) = &self.group else { return self.writes.give_back(taken) };
+        let Some(group) = &self.group else { return self.give_back(taken) };
         let (last, since, count) = (group.last(), self.now(), taken.scripts());
         let (killed, is_given_up) = (Arc::<AtomicBool>::default(), Arc::<AtomicBool>::default());
         self.scripts.next_number += 1;
@@ -144,14 +145,16 @@ impl Replica {
             return Ok(());
         };
         let last = self.group.as_ref().map(quorate_consensus::Group::last);
-        let is_current = self.is_leading() && last == Some(trying.last);
+        let is_current = self.is_leading()
+            && last == Some(trying.last)
+            && self.queue.still_wants(&trying.taken.attempts);
         match made.map_err(|error| stop_for_engine(&error))? {
             Ok(made) if is_current => {
                 self.propose_tried(trying.taken, made);
             }
-            Ok(_) | Err(End::Elsewhere) => self.writes.give_back(trying.taken),
+            Ok(_) | Err(End::Elsewhere) => self.give_back(trying.taken),
             Err(End::Failed(reason)) => {
-                self.writes.give_back(trying.taken);
+                self.give_back(trying.taken);
                 return Err(Stop(reason));
             }
         }
@@ -167,7 +170,7 @@ impl Replica {
     pub(crate) fn give_up_trial(&mut self) {
         if let Some(trying) = self.scripts.trying.take() {
             trying.is_given_up.store(true, Ordering::Relaxed);
-            self.writes.give_back(trying.taken);
+            self.give_back(trying.taken);
         }
     }
 

@@ -227,7 +227,7 @@ impl Attempt<'_, '_, '_, '_> {
         self.out.extend_from_slice(input.get(..start).unwrap_or_default());
         let mut behind = commands_behind(input.get(start..).unwrap_or_default());
         let (mut done, mut nth, mut name) = (0, 0, None);
-        let (mut writes, mut forwarded) = (0, 0);
+        let (mut attempts, mut writes, mut forwarded) = (0, 0, 0);
         while done < scripts || self.bounds.known.is_none() {
             if self.bounds.is_given_up.load(Ordering::Relaxed) {
                 return Err(Stop::End(End::Elsewhere));
@@ -238,7 +238,10 @@ impl Attempt<'_, '_, '_, '_> {
             let name_end = parts.position();
             let Some(part) = parts.next()? else { break };
             let end = parts.position();
-            if matches!(part, Part::Origin { .. }) {
+            if matches!(part, Part::Attempt { .. }) {
+                self.may_end(Cut::Attempts(attempts), attempts, start)?;
+                attempts += 1;
+            } else if matches!(part, Part::Origin { .. }) {
                 self.may_end(Cut::Forwarded(forwarded), writes + forwarded, start)?;
                 forwarded += 1;
             } else if forwarded == 0 && name.is_none() {
@@ -253,13 +256,13 @@ impl Attempt<'_, '_, '_, '_> {
                     continue;
                 }
                 Part::Origin { .. } => self.out.extend_from_slice(bytes(start..end)),
-                Part::Command(_) | Part::Transaction { .. } => {
+                Part::Command(_) | Part::Transaction { .. } | Part::Attempt { .. } => {
                     let (name, encoded) =
                         (name.take(), [start..name_end, name_end..end].map(bytes));
                     self.take_part(&Request { nth, name, encoded, behind }, (&parts, &part))?;
                     (done, nth) = (done + usize::from(part.is_tried()), nth + 1);
                 }
-                Part::Housekeep { .. } | Part::Attempt { .. } | Part::Tried { .. } => {
+                Part::Housekeep { .. } | Part::Tried { .. } => {
                     unreachable!("clients send no such part")
                 }
             }
@@ -286,8 +289,13 @@ impl Attempt<'_, '_, '_, '_> {
                 || name.map(stored).transpose()?.flatten().is_some()
         };
         if !is_settled && let Some(refusal) = self.admit(nth, (parts, part), work)? {
-            // Without its name, so that it can be sent again.
-            put_reply(self.out, parts.grade(), &refusal);
+            match (part, &refusal) {
+                (Part::Attempt { ticket, .. }, Reply::Error(error)) => {
+                    entry::put_refused_attempt(self.out, *ticket, &error.message);
+                }
+                // Without its name, so that it can be sent again.
+                _ => put_reply(self.out, parts.grade(), &refusal),
+            }
             return Ok(());
         }
         self.out.extend_from_slice(name_bytes);

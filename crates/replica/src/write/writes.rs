@@ -10,7 +10,6 @@ use quorate_consensus::{GroupRole, NodeId, ProposeError, Term};
 use crate::apply::machine::Owner;
 use crate::frames::{Frame, Refusal};
 use crate::replica::{Replica, Stop};
-use crate::tickets::queue::Attempts;
 use crate::write::batch::{Batch, Forwarded, Lost, Proposed, Sealed, Sent, Taken};
 use crate::write::cleaning::Round;
 use crate::write::entry;
@@ -62,8 +61,12 @@ impl Replica {
         // A trial must run on the state that its entry will find, so all earlier entries must be
         // applied. Attempts for blocked clients go first.
         let is_applied = group.last().0 == self.machine.applied();
-        let has_trial = self.writes.next_has_scripts() || (self.writes.needs_trial && !is_applied);
-        let waits = self.scripts.is_trying() || (has_trial && !has_attempts && !is_applied);
+        let has_trial = if has_attempts {
+            self.queue.needs_trial
+        } else {
+            self.writes.needs_trial || self.writes.next_has_scripts()
+        };
+        let waits = self.scripts.is_trying() || (has_trial && !is_applied);
         // Only one entry is written to the local disk at a time. Later writes become the next one.
         if waits
             || group.is_writing()
@@ -79,47 +82,53 @@ impl Replica {
                 return false;
             }
         }
-        self.propose_next(has_attempts, is_applied, cleans)
+        self.propose_next(is_applied, cleans)
     }
 
     /// Makes the next entry, or its trial. False if that has to wait.
-    fn propose_next(&mut self, has_attempts: bool, is_applied: bool, cleans: bool) -> bool {
+    fn propose_next(&mut self, is_applied: bool, cleans: bool) -> bool {
         // The log may have found just now that its disk is short. A trial would answer with `OOM`.
         if self.refuse_growth() {
             return true;
         }
-        let space = self.free_space();
-        let bounds = self.bounds_of_next(&space);
-        self.writes.needs_trial = bounds.is_none();
-        let has_trial = bounds.is_none() || self.writes.next_has_scripts();
-        if has_trial && !has_attempts && (!is_applied || self.is_turn_spent()) {
+        let (space, attempts) = (self.free_space(), self.queue.take_ready());
+        let mut bounds = self.bounds_of_next(&attempts, &space);
+        let mut has_trial = bounds.is_none() || self.writes.next_has_scripts();
+        // Blocked clients don't wait for the trial of others' writes.
+        let goes_alone = has_trial && !attempts.is_empty();
+        if goes_alone {
+            bounds = self.bounds_of_attempts(&attempts, &space);
+            has_trial = bounds.is_none();
+        }
+        let waits = has_trial && (!is_applied || self.is_turn_spent());
+        self.queue.needs_trial = waits && goes_alone;
+        self.writes.needs_trial = waits && !goes_alone && bounds.is_none();
+        if waits {
+            self.queue.give_back(&attempts);
             return false;
         }
         let stamp_ms = self.stamp.now_ms(&*self.env.clock).max(self.stamp_wanted_ms);
-        let attempts = self.queue.take_ready();
-        let taken = if has_attempts && has_trial { None } else { self.writes.take_next() };
-        let is_tried = taken.is_some() && has_trial;
-        let taken = taken.unwrap_or_default();
-        let mut entry = taken.encode(&attempts);
+        let batches = if goes_alone { None } else { self.writes.take_next() };
+        let taken = batches.unwrap_or_default().behind(attempts);
+        let mut entry = taken.encode();
         entry::seal(&mut entry, stamp_ms, self.env.rng.next_u64());
         self.stamp_wanted_ms = 0;
-        if is_tried {
-            self.writes.needs_trial = false;
+        if has_trial {
             return self.try_entry(taken, entry, (space, bounds));
         }
         let made = Made { entry, bounds: bounds.unwrap_or_default(), ..Made::default() };
-        self.propose_taken(taken, attempts, made, cleans);
+        self.propose_taken(taken, made, cleans);
         true
     }
 
+    /// Puts back what was certainly not proposed.
+    pub(crate) fn give_back(&mut self, taken: Taken) {
+        self.queue.give_back(&taken.attempts);
+        self.writes.give_back(taken);
+    }
+
     /// Proposes the sealed entry that was `made` of what was taken.
-    pub(crate) fn propose_taken(
-        &mut self,
-        taken: Taken,
-        attempts: Attempts,
-        made: Made,
-        cleans: bool,
-    ) {
+    pub(crate) fn propose_taken(&mut self, taken: Taken, made: Made, cleans: bool) {
         let Made { entry: mut bytes, messages, bounds, .. } = made;
         let Some(group) = &self.group else { return };
         let next = group.last().0.next();
@@ -130,7 +139,7 @@ impl Replica {
             entry::put_housekeep(&mut bytes, expire_max, clear_max);
         }
         let sealed = self.writes.seal(taken, bytes);
-        self.propose_sealed(Sealed { messages, bounds, attempts, ..sealed });
+        self.propose_sealed(Sealed { messages, bounds, ..sealed });
     }
 
     /// True while the next batch should gather more.

@@ -155,3 +155,53 @@ fn scripts_take_only_their_share_of_the_memory_and_one_in_use_stays() {
     assert_eq!(sim.ask(2, &["SET", "k", "v"]).0, ok());
     assert!(sim.status(2).engine_memory_bytes < LIMIT / 4);
 }
+
+#[test]
+fn blocked_readers_of_groups_stay_within_the_ceiling_when_they_are_woken() {
+    const ENTRIES: usize = 5000;
+    for engine in ENGINES {
+        let (mut sim, nodes) = limited(engine);
+        let groups = Vec::from_iter((0..24).map(|n| format!("g{n}")));
+        send(&mut sim, 1, (1..=ENTRIES + 1).map(|n| format!("XADD s {n}-0 f v")));
+        send(&mut sim, 1, groups.iter().map(|group| format!("XGROUP CREATE s {group} $")));
+        let waiting = Vec::from_iter(groups.iter().zip(nodes.iter().cycle()).map(|(group, at)| {
+            let read = ["XREADGROUP", "GROUP", group, "c", "BLOCK", "0", "STREAMS", "s", ">"];
+            sim.begin(*at, &[&read])
+        }));
+        sim.run_for(Duration::from_secs(1));
+        fill(&mut sim);
+        let rewinds = groups.iter().map(|group| format!("XGROUP SETID s {group} 0"));
+        send(&mut sim, 1, rewinds);
+        assert_eq!(sim.ask(1, &["XDEL", "s", "1-0"]).0, Frame::Int(1), "this wakes all of them");
+        let mut served = 0;
+        for (group, asked) in groups.iter().zip(waiting) {
+            let is_served = !is_oom(&sim.answers(asked)[0].0);
+            let Frame::Array(pending) = sim.ask(2, &["XPENDING", "s", group]).0 else { panic!() };
+            let count = i64::try_from(if is_served { ENTRIES } else { 0 }).unwrap();
+            assert_eq!(pending[0], Frame::Int(count), "{group}");
+            served += usize::from(is_served);
+        }
+        assert_within_the_ceiling(&mut sim);
+        assert!((1..groups.len()).contains(&served), "{engine:?}: {served}");
+    }
+}
+
+#[test]
+fn nothing_is_taken_for_a_client_that_gives_up_while_its_attempt_is_tried() {
+    let adjust = |_: &_, config: &mut Config| config.max_memory_bytes = LIMIT;
+    let mut sim = Sim::with(1, 3, crate::scripts::slow_trials, adjust, |_| ());
+    sim.cluster.watch().set_hashing(Hashing::Never);
+    let follower = sim.leader().unwrap() % 3 + 1;
+    // So many that their bound does not fit, and that their trial needs the lane.
+    send(&mut sim, 1, (1..=35_000).map(|n| format!("XADD s {n}-0 f v")));
+    sim.ask(1, &["XGROUP", "CREATE", "s", "g", "$"]);
+    let read = ["XREADGROUP", "GROUP", "g", "c", "NOACK", "BLOCK", "1000", "STREAMS", "s", ">"];
+    let asked = sim.begin(follower, &[&read]);
+    sim.run_for(Duration::from_millis(500));
+    sim.ask_all(1, &[&["XGROUP", "SETID", "s", "g", "0"], &["XADD", "s", "*", "f", "v"]]);
+    let (reply, _) = sim.answers(asked).remove(0);
+    assert!(!matches!(reply, Frame::Array(_) | Frame::Error(_)), "its time is over first");
+    sim.run_for(Duration::from_secs(30));
+    let groups = format!("{:?}", sim.ask(1, &["XINFO", "GROUPS", "s"]).0);
+    assert!(groups.contains(&format!("{:?}", bulk("0-0"))), "{groups}");
+}

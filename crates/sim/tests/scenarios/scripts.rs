@@ -58,6 +58,10 @@ impl Tasks for SlowTasks {
     }
 }
 
+pub(crate) fn slow_trials(spec: &mut NodeSpec) {
+    spec.env.tasks = Arc::new(SlowTasks(spec.env.clone()));
+}
+
 struct SlowLane(Arc<Mutex<Box<dyn Lane>>>, Env);
 
 impl Lane for SlowLane {

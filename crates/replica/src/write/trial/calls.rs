@@ -135,7 +135,7 @@ impl<'t> Calls<'t> {
             self.keep(reply)
         };
         match part {
-            Part::Command(command) => run(command),
+            Part::Command(command) | Part::Attempt { command, .. } => run(command),
             _ => reply_size::block_reply(part.commands().iter().map(run)),
         }
     }
