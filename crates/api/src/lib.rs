@@ -16,6 +16,7 @@ pub mod command;
 pub mod double;
 pub mod error;
 pub mod event;
+pub mod functions;
 pub mod glob;
 pub mod handle;
 pub mod key_events;

@@ -88,6 +88,11 @@ pub const USERS_MAX: usize = 10_000;
 pub const USER_NAME_BYTES_MAX: usize = 255;
 /// A user's rules, passwords included.
 pub const USER_BYTES_MAX: usize = 16 * 1024;
+/// All libraries of functions together: their code, and what they register. FUNCTION RESTORE must
+/// be able to take them as one value.
+pub const LIBRARIES_BYTES_MAX: usize = VALUE_BYTES_MAX / 2;
+/// The name of a library or of a function.
+pub const FUNCTION_NAME_BYTES_MAX: usize = 1024;
 /// Nesting of RESP aggregates in replies that the client decodes.
 pub const NESTING_MAX: usize = 32;
 

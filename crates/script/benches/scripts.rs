@@ -8,7 +8,7 @@ use std::time::Instant;
 
 use bytes::Bytes;
 use quorate_api::Reply;
-use quorate_script::{Halt, Host, Interpreter, Limits, LogLevel};
+use quorate_script::{Callee, CompiledLibraries, Halt, Host, Interpreter, Limits, LogLevel};
 
 struct Counter;
 
@@ -46,6 +46,19 @@ const HUNDRED: &str = "for i = 1, 100 do redis.call('HSET', KEYS[1], i, ARGV[1])
     clippy::print_stdout,
     reason = "a benchmark measures and prints"
 )]
+fn measure(name: &str, rounds: u32, mut run: impl FnMut() -> Result<Reply, Halt>) {
+    // The fastest of some batches: others may use the machine, too.
+    let batch = || {
+        let begin = Instant::now();
+        for _ in 0..rounds {
+            assert!(matches!(black_box(run()), Ok(reply) if !reply.is_error()));
+        }
+        begin.elapsed().as_nanos() / u128::from(rounds.max(1))
+    };
+    let fastest = std::iter::repeat_with(batch).take(100).min().unwrap_or_default();
+    println!("{name}: {fastest} ns");
+}
+
 fn main() {
     let rounds = if std::env::args().any(|word| word == "--bench") { 2000 } else { 10 };
     let mut machine = Interpreter::new(Limits::default());
@@ -57,16 +70,20 @@ fn main() {
         ("100 calls", HUNDRED),
     ] {
         let rounds = if script == HUNDRED { rounds / 10 } else { rounds };
-        // The fastest of some batches: others may use the machine, too.
-        let batch = || {
-            let begin = Instant::now();
-            for _ in 0..rounds {
-                let reply = machine.run(script.as_bytes(), &keys, &args, &mut Counter);
-                assert!(matches!(black_box(reply), Ok(reply) if !reply.is_error()));
-            }
-            begin.elapsed().as_nanos() / u128::from(rounds.max(1_u32))
-        };
-        let fastest = std::iter::repeat_with(batch).take(100).min().unwrap_or_default();
-        println!("{name}: {fastest} ns");
+        measure(name, rounds, || machine.run(script.as_bytes(), &keys, &args, &mut Counter));
+    }
+    let compiled = CompiledLibraries::default();
+    for (name, top) in [
+        ("the limiter as one of 50 functions", ""),
+        ("the same, if the library has state", "local n = 0 local function up() n = n + 1 end"),
+    ] {
+        let register =
+            |n| format!("redis.register_function('f{n}', function(KEYS, ARGV) {LIMITER} end)\n");
+        let code = format!("#!lua name=lib\n{top}\n{}", (0..50).map(register).collect::<String>());
+        let (sha, code) = (quorate_script::sha1_hex(code.as_bytes()), Bytes::from(code));
+        let callee = Callee { name: b"f0", sha: &sha, compiled: &compiled };
+        measure(name, rounds, || {
+            machine.session(|lua| lua.call(callee, || Ok(code.clone()), &keys, &args, Counter).0)
+        });
     }
 }

@@ -1,68 +1,60 @@
-//! A cache of the most recently used compiled scripts.
+//! A cache of the most recently used compiled scripts or libraries.
 
 use std::collections::BTreeMap;
 
-use mlua::{Function, Lua, RegistryKey};
-
-/// Scripts that a VM keeps. Applications have some dozens.
-const SCRIPTS_MAX: usize = 500;
-/// The memory of their texts and their code, however much a script may use.
+/// Entries of a cache. Applications have some dozens of scripts.
+const ENTRIES_MAX: usize = 500;
+/// The memory of their keys and their code, however much a script may use.
 const BYTES_MAX: usize = 16 * 1024 * 1024;
 
-struct Entry {
-    /// A `Function` would take a place on the stack that mlua needs for the arguments of a call.
-    script: RegistryKey,
+struct Entry<T> {
+    value: T,
     bytes: usize,
     used: u64,
 }
 
-#[derive(Default)]
-pub(crate) struct Cache {
-    /// The key is the whole text, so a hash collision can't mix scripts up.
-    entries: BTreeMap<Box<[u8]>, Entry>,
+pub(crate) struct Cache<T> {
+    entries: BTreeMap<Box<[u8]>, Entry<T>>,
     bytes: usize,
     bytes_max: usize,
     uses: u64,
 }
 
-impl Cache {
-    /// Leaves most of `memory_bytes` to the script that runs.
-    pub(crate) fn fit(&mut self, lua: &Lua, memory_bytes: usize) {
-        self.bytes_max = BYTES_MAX.min(memory_bytes / 4);
-        self.evict(lua, self.bytes_max, SCRIPTS_MAX);
+impl<T> Default for Cache<T> {
+    fn default() -> Self {
+        Self { entries: BTreeMap::new(), bytes: 0, bytes_max: BYTES_MAX, uses: 0 }
+    }
+}
+
+impl<T> Cache<T> {
+    /// From now on it takes at most `bytes`.
+    pub(crate) fn fit(&mut self, bytes: usize) {
+        self.bytes_max = BYTES_MAX.min(bytes);
+        self.evict(self.bytes_max, ENTRIES_MAX);
     }
 
-    pub(crate) fn get(&mut self, lua: &Lua, body: &[u8]) -> Option<Function> {
+    pub(crate) fn get(&mut self, key: &[u8]) -> Option<&T> {
         self.uses += 1;
-        let entry = self.entries.get_mut(body)?;
+        let entry = self.entries.get_mut(key)?;
         entry.used = self.uses;
-        lua.registry_value(&entry.script).ok()
+        Some(&entry.value)
     }
 
-    pub(crate) fn insert(
-        &mut self,
-        lua: &Lua,
-        body: &[u8],
-        script: &Function,
-        code_bytes: usize,
-    ) -> mlua::Result<()> {
-        let bytes = body.len() + code_bytes;
-        let Some(others) = self.bytes_max.checked_sub(bytes) else { return Ok(()) };
-        self.evict(lua, others, SCRIPTS_MAX - 1);
-        let entry = Entry { script: lua.create_registry_value(script)?, bytes, used: self.uses };
-        self.bytes += bytes;
-        self.entries.insert(body.into(), entry);
-        Ok(())
+    pub(crate) fn insert(&mut self, key: &[u8], value: T, value_bytes: usize) {
+        let bytes = key.len() + value_bytes;
+        let Some(others) = self.bytes_max.checked_sub(bytes) else { return };
+        self.evict(others, ENTRIES_MAX - 1);
+        let replaced = self.entries.insert(key.into(), Entry { value, bytes, used: self.uses });
+        self.bytes = self.bytes + bytes - replaced.map_or(0, |entry| entry.bytes);
     }
 
-    fn evict(&mut self, lua: &Lua, bytes_max: usize, scripts_max: usize) {
-        while self.entries.len() > scripts_max || self.bytes > bytes_max {
+    fn evict(&mut self, bytes_max: usize, entries_max: usize) {
+        while self.entries.len() > entries_max || self.bytes > bytes_max {
             let oldest = self.entries.iter().min_by_key(|(_, entry)| entry.used);
-            let oldest = oldest.map(|(body, _)| body.clone());
-            let Some(entry) = oldest.and_then(|body| self.entries.remove(&body)) else { break };
+            let oldest = oldest.map(|(key, _)| key.clone());
+            let Some(entry) = oldest.and_then(|key| self.entries.remove(&key)) else { break };
             self.bytes -= entry.bytes;
         }
-        lua.expire_registry_values();
     }
 }
 
@@ -70,34 +62,29 @@ impl Cache {
 mod tests {
     use super::*;
 
-    fn cache(memory_bytes: usize) -> (Lua, Function, Cache) {
-        let (lua, mut cache) = (Lua::new(), Cache::default());
-        let script = lua.load("return 1").into_function().unwrap();
-        cache.fit(&lua, memory_bytes);
-        (lua, script, cache)
-    }
-
     #[test]
     fn the_script_that_was_not_used_for_longest_goes_first() {
-        let (lua, script, mut cache) = cache(usize::MAX);
-        for number in 0..SCRIPTS_MAX {
-            cache.insert(&lua, number.to_string().as_bytes(), &script, 0).unwrap();
-            assert!(cache.get(&lua, b"0").is_some());
+        let mut cache = Cache::default();
+        for number in 0..ENTRIES_MAX {
+            cache.insert(number.to_string().as_bytes(), (), 0);
+            assert!(cache.get(b"0").is_some());
         }
-        cache.insert(&lua, b"one more", &script, 0).unwrap();
-        assert!(cache.get(&lua, b"0").is_some() && cache.get(&lua, b"one more").is_some());
-        assert!(cache.get(&lua, b"1").is_none());
+        cache.insert(b"one more", (), 0);
+        assert!(cache.get(b"0").is_some() && cache.get(b"one more").is_some());
+        assert!(cache.get(b"1").is_none());
     }
 
     #[test]
     fn a_script_that_is_too_large_is_not_kept_and_drives_no_other_out() {
-        let (lua, script, mut cache) = cache(4000);
-        cache.insert(&lua, b"small", &script, 10).unwrap();
-        cache.insert(&lua, b"large", &script, 1000).unwrap();
-        assert!(cache.get(&lua, b"large").is_none());
-        assert!(cache.get(&lua, b"small").is_some());
+        let mut cache = Cache::default();
+        cache.fit(1000);
+        cache.insert(b"small", (), 20);
+        cache.insert(b"small", (), 10);
+        cache.insert(b"large", (), 1000);
+        assert!(cache.get(b"large").is_none());
+        assert!(cache.get(b"small").is_some());
         assert_eq!(cache.bytes, 15);
-        cache.fit(&lua, 40);
-        assert!(cache.get(&lua, b"small").is_none());
+        cache.fit(10);
+        assert!(cache.get(b"small").is_none());
     }
 }

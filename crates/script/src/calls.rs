@@ -10,7 +10,7 @@ use quorate_api::{Reply, command, double};
 
 use crate::convert::{LuaReply, VALUE_BYTES, error_table, truncated};
 use crate::failure::{Raised, cut};
-use crate::host::{Halt, Host, LogLevel};
+use crate::host::{Host, LogLevel};
 use crate::meter::{COPIED_BYTES_PER_STEP, End, Request, VALUE_STEPS, unlimited};
 use crate::run::Run;
 
@@ -111,7 +111,7 @@ impl<'a, H: Host> HostBridge<'a, H> {
                 meter.make_room(lua, weight(&reply))?;
                 return LuaReply { reply: &reply, resp3, meter }.into_lua(lua);
             }
-            Ok(Err(halt)) => return Err(self.halt(halt)),
+            Ok(Err(halt)) => return Err(meter.halt(halt)),
             Err(refusal) => refusal.to_owned(),
         };
         if !quietly {
@@ -173,11 +173,6 @@ impl<'a, H: Host> HostBridge<'a, H> {
             host.log(level, cut(&message));
         }
         Ok(())
-    }
-
-    fn halt(&self, halt: Halt) -> mlua::Error {
-        self.run.meter.end.replace(Some(End::Halted(halt)));
-        Raised::Halted.into()
     }
 }
 

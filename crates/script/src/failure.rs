@@ -59,8 +59,7 @@ impl Raised {
 
     /// A text with the place in the script in front of it, like `luaL_error`.
     pub(crate) fn text(lua: &Lua, message: impl AsRef<[u8]>) -> Error {
-        let place = place(lua);
-        let mut text = place.map_or_else(Vec::new, |line| format!("user_script:{line}: ").into());
+        let mut text = place(lua).unwrap_or_default().into_bytes();
         text.extend_from_slice(cut(message.as_ref()));
         Self::Text(text).into()
     }
@@ -115,12 +114,14 @@ pub(crate) fn describe(value: &Value) -> Vec<u8> {
     }
 }
 
-/// The line of the script from which the running function was called, if it was called by one.
-fn place(lua: &Lua) -> Option<usize> {
+/// The place from which the running function was called, if a script has called it:
+/// `user_script:3: `.
+fn place(lua: &Lua) -> Option<String> {
     (1..FRAMES_MAX).find_map(|level| {
         let frame = lua.inspect_stack(level, |frame| {
-            let ours = frame.source().source.is_some_and(|source| source == SANDBOX_NAME);
-            (!ours).then(|| frame.current_line())
+            let source = frame.source();
+            let ours = source.source.is_some_and(|source| source == SANDBOX_NAME);
+            (!ours).then(|| Some(format!("{}:{}: ", source.short_src?, frame.current_line()?)))
         });
         // Skip our own frames, and stop when there are no more.
         frame.unwrap_or(Some(None))

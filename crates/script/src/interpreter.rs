@@ -1,13 +1,16 @@
 //! One Lua VM with the scripts that it has compiled.
 
+mod functions;
+
 use std::cell::RefCell;
 use std::fmt;
 use std::rc::Rc;
 
 use bytes::Bytes;
-use mlua::{Function, HookTriggers, Lua, Table, Value, VmState};
+use mlua::{Function, HookTriggers, Lua, RegistryKey, Table, Value, VmState};
 use quorate_api::{Reply, ReplyError};
 
+pub use self::functions::{Callee, CompiledLibraries};
 use crate::cache::Cache;
 use crate::calls::HostBridge;
 use crate::convert::{self, Fields, LuaBytes, VALUE_BYTES};
@@ -26,7 +29,7 @@ const COMPARED_BYTES_PER_STEP: usize = 8;
 #[derive(Clone, Copy, Debug)]
 pub struct Limits {
     /// The memory of a script: its data, the arguments of its calls and its reply. Compiled scripts
-    /// that are kept take up to a quarter of it.
+    /// that are kept take up to a quarter of it, and libraries up to an eighth.
     pub memory_bytes: usize,
 }
 
@@ -46,7 +49,10 @@ struct Vm {
     lua: Lua,
     sandbox: Sandbox,
     fields: Fields,
-    scripts: Cache,
+    /// By their whole text, so that a hash collision can't mix them up. A `Function` would take a
+    /// place on the stack that mlua needs for the arguments of a call.
+    scripts: Cache<RegistryKey>,
+    libraries: Cache<functions::Kept>,
     run: Rc<Run>,
 }
 
@@ -73,11 +79,13 @@ impl Interpreter {
     /// Changes the limits for the scripts to come. It costs nothing if they stay the same.
     pub fn set_limits(&mut self, limits: Limits) {
         self.limits = limits;
-        let Vm { lua, scripts, run, .. } = &mut self.vm;
+        let Vm { lua, scripts, libraries, run, .. } = &mut self.vm;
         // For mlua, 0 means no limit.
         let bytes = limits.memory_bytes.max(1);
         if run.meter.limit_bytes.replace(bytes) != bytes {
-            scripts.fit(lua, bytes);
+            scripts.fit(bytes / 4);
+            libraries.fit(bytes / 8);
+            lua.expire_registry_values();
             if lua.used_memory() > bytes / 2 {
                 run.meter.shrink(lua);
             }
@@ -169,7 +177,8 @@ impl<H: Host> Session<'_, H> {
         self.interpreter.vm.run.begin(host.seed());
         let (ran, host) = self.hosted(body, host, |vm, call| {
             let script = vm.script(body)?;
-            vm.execute(body, [&script, call], keys, args)
+            let name = || String::from_utf8_lossy(&sha1_hex(body)).into_owned();
+            vm.execute(name, [&vm.sandbox.start, &script, call], keys, args)
         });
         (ran.map(|reply| reply.unwrap_or_else(Reply::Error)), host)
     }
@@ -214,7 +223,8 @@ impl Vm {
             HookTriggers::new().every_nth_instruction(HOOK_INSTRUCTIONS),
             move |lua, _| at.meter.charge_instructions(lua).map(|()| VmState::Continue),
         )?;
-        Ok(Self { fields, lua, sandbox, scripts: Cache::default(), run })
+        let (scripts, libraries) = Default::default();
+        Ok(Self { lua, sandbox, fields, scripts, libraries, run })
     }
 
     /// Does `work` for the script `body`, and cleans up.
@@ -234,6 +244,7 @@ impl Vm {
         self.run.meter.finish(&self.lua);
         match (end, result) {
             (Some(End::Halted(halt)), _) => Err(halt),
+            (Some(End::OutOfSteps), _) => unreachable!("who sets the limit takes this end"),
             (Some(End::TooDeep), _) => {
                 let line = "ERR stack overflow: the script's calls are nested too deeply. Nothing \
                             was changed.";
@@ -250,57 +261,68 @@ impl Vm {
     fn script(&mut self, body: &[u8]) -> Result<Function, Failed> {
         let (lua, meter) = (&self.lua, &self.run.meter);
         meter.charge(lua, START_STEPS + body.len() / COMPARED_BYTES_PER_STEP)?;
-        if let Some(script) = self.scripts.get(lua, body) {
-            return Ok(script);
+        if let Some(script) = self.scripts.get(body) {
+            return Ok(lua.registry_value(script)?);
         }
         let (_, text) = shebang::split(body).map_err(Failed::Reply)?;
         let before = meter.allocated_bytes.get();
+        let script = self.compile(text, "@user_script", "Error compiling script (new function)")?;
+        // The text was copied twice, as a whole and in pieces, and is garbage now.
+        let allocated = meter.allocated_bytes.get().wrapping_sub(before);
+        let code_bytes = allocated.saturating_sub(2 * body.len());
+        self.scripts.insert(body, lua.create_registry_value(&script)?, code_bytes);
+        lua.expire_registry_values();
+        Ok(script)
+    }
+
+    /// Compiles `text` as the chunk `name`. An error begins with `heading`.
+    fn compile(&self, text: &[u8], name: &str, heading: &str) -> Result<Function, Failed> {
+        let (lua, meter) = (&self.lua, &self.run.meter);
         let text = meter.string(lua, text)?;
-        let compile = || self.sandbox.compile.call((text, "@user_script"));
+        let compile = || self.sandbox.compile.call((text, name));
         match limited(lua, meter.limit_bytes.get(), compile)? {
-            (Some(script), _) => {
+            (Some(chunk), _) => {
                 meter.charge(lua, 0)?;
-                // The text was copied twice, as a whole and in pieces, and is garbage now.
-                let allocated = meter.allocated_bytes.get().wrapping_sub(before);
-                let code_bytes = allocated.saturating_sub(2 * body.len());
-                self.scripts.insert(lua, body, &script, code_bytes)?;
-                Ok(script)
+                Ok(chunk)
             }
             (None, why) => {
                 let mut line = failure::describe(&why);
                 if !is_no_memory(&line) {
-                    line.splice(..3, *b"ERR Error compiling script (new function):");
+                    line.splice(..3, format!("ERR {heading}:").into_bytes());
                 }
                 Err(self.error(line, ""))
             }
         }
     }
 
-    /// The script's reply.
+    /// Enters the sandbox under the limit of memory. The result is that of a `pcall`.
+    fn sandboxed(
+        &self,
+        enter: impl FnOnce() -> mlua::Result<(bool, Value)>,
+    ) -> mlua::Result<(bool, Value)> {
+        limited(&self.lua, self.run.meter.limit_bytes.get(), enter).or_else(|error| {
+            self.sandbox.reset()?;
+            Err(error)
+        })
+    }
+
+    /// The reply of a script or a function, which `start` runs. Errors have its `name`.
     fn execute(
         &self,
-        body: &[u8],
-        [script, call]: [&Function; 2],
+        name: impl FnOnce() -> String,
+        [start, script, call]: [&Function; 3],
         keys: impl IntoIterator<Item: AsRef<[u8]>>,
         args: impl IntoIterator<Item: AsRef<[u8]>>,
     ) -> Result<Reply, Failed> {
-        let (lua, meter) = (&self.lua, &self.run.meter);
         let (keys, args) = (self.strings(keys)?, self.strings(args)?);
-        let start = || self.sandbox.start.call((script, keys, args, call));
-        let outcome = limited(lua, meter.limit_bytes.get(), start);
-        let (fine, value): (bool, Value) = outcome.or_else(|error| {
-            self.sandbox.forget_arguments()?;
-            Err(error)
-        })?;
+        let (fine, value) = self.sandboxed(|| start.call((script, keys, args, call)))?;
         if fine {
-            return Ok(convert::reply(lua, &self.run, &self.fields, &value)?);
+            return Ok(convert::reply(&self.lua, &self.run, &self.fields, &value)?);
         }
         // Lua calls no handler when it is out of memory, or when the handler itself fails.
         let unreported = || (failure::describe(&value), None);
         let (line, origin) = self.run.failure.take().unwrap_or_else(unreported);
-        let place = origin.map(|origin| {
-            format!(" script: {}, on {origin}.", String::from_utf8_lossy(&sha1_hex(body)))
-        });
+        let place = origin.map(|origin| format!(" script: {}, on {origin}.", name()));
         Err(self.error(line, &place.unwrap_or_default()))
     }
 

@@ -1,4 +1,4 @@
-//! Runs Lua scripts as Redis 7.2 does.
+//! Runs Lua scripts and functions as Redis 7.2 does.
 //!
 //! A [`Interpreter`] is one Lua VM with its compiled scripts. It knows no key, clock or log. The
 //! caller's [`Host`] executes each command, and decides whether the script may continue. A script
@@ -10,6 +10,7 @@
 //! for the VM and for what is built beside it: arguments, encoded texts and the reply.
 
 mod bits;
+mod bytecode;
 mod cache;
 mod calls;
 mod convert;
@@ -17,6 +18,7 @@ mod failure;
 mod host;
 mod interpreter;
 mod json;
+mod library;
 mod meter;
 mod msgpack;
 mod number;
@@ -29,7 +31,7 @@ mod shebang;
 mod text;
 
 pub use host::{Halt, Host, LogLevel};
-pub use interpreter::{Interpreter, Limits, Session};
+pub use interpreter::{Callee, CompiledLibraries, Interpreter, Limits, Session};
 pub use meter::QUESTION_STEPS;
 pub use shebang::{Flags, flags};
 

@@ -67,6 +67,8 @@ pub(crate) enum End {
     Halted(Halt),
     /// See [`UNASKED_MAX`].
     TooDeep,
+    /// See [`Meter::steps_left`].
+    OutOfSteps,
 }
 
 /// See the module.
@@ -79,6 +81,8 @@ pub(crate) struct Meter {
     /// Work for which the host was not asked yet. It passes to the next script, so that many short
     /// scripts count as a long one does.
     steps: Cell<usize>,
+    /// The work after which the script is ended, if there is such a limit.
+    pub(crate) steps_left: Cell<Option<usize>>,
     /// Attempts to ask that have failed in a row.
     unasked: Cell<u32>,
     /// The VM's memory at the last charge.
@@ -91,7 +95,7 @@ pub(crate) struct Meter {
     /// The sum of all growth.
     pub(crate) allocated_bytes: Cell<usize>,
     /// No string or table of the script is much larger.
-    largest_bytes: Cell<usize>,
+    pub(crate) largest_bytes: Cell<usize>,
     /// While the collector is in a cycle: the bytes for which it has not made steps yet.
     owed_bytes: Cell<Option<usize>>,
 }
@@ -125,6 +129,12 @@ impl Meter {
         self.used_bytes.set(lua.used_memory());
         self.live_bytes.set(lua.used_memory());
         self.owed_bytes.set(None);
+    }
+
+    /// Ends the script for a reason of the host, and returns the error that unwinds it.
+    pub(crate) fn halt(&self, halt: Halt) -> mlua::Error {
+        self.end.replace(Some(End::Halted(halt)));
+        Raised::Halted.into()
     }
 
     pub(crate) fn unless_ended(&self) -> mlua::Result<()> {
@@ -242,6 +252,12 @@ impl Meter {
         if steps < QUESTION_STEPS {
             self.steps.set(steps);
             return Ok(());
+        }
+        if let Some(left) = self.steps_left.get() {
+            self.steps_left.set(Some(left.saturating_sub(steps)));
+            if left < steps {
+                self.end.borrow_mut().get_or_insert(End::OutOfSteps);
+            }
         }
         let host = self.host.borrow().clone();
         let question = (Request::GoOn.marker(), steps / QUESTION_STEPS);

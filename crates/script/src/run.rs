@@ -6,6 +6,7 @@ use std::rc::Rc;
 use mlua::{Function, IntoLuaMulti, Lua, Value, Variadic};
 
 use crate::json::settings::Settings;
+use crate::library::Registered;
 use crate::meter::{CALL_STEPS, Meter, VALUE_STEPS};
 use crate::random::Random;
 
@@ -18,6 +19,8 @@ pub(crate) struct Run {
     /// The error that ended it, and where.
     pub(crate) failure: RefCell<Option<(Vec<u8>, Option<String>)>>,
     pub(crate) json: Rc<Cell<Settings>>,
+    /// During FUNCTION LOAD.
+    pub(crate) registered: RefCell<Option<Registered>>,
 }
 
 impl Run {

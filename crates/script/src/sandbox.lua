@@ -401,6 +401,9 @@ for name, library in next, native.libraries do
   globals[name] = lock(library)
 end
 
+-- Valkey's name for it.
+globals.server = globals.redis
+
 setmetatable(globals, { __index = unknown })
 local seen = lock(globals)
 globals._G = seen
@@ -413,4 +416,44 @@ local function run(script, keys, args, call)
   return fine, result
 end
 
-return run, compile, globals, seen
+-- The top level of a library sees other globals, as in Redis. It has no clock, chance or data, so it makes the same
+-- functions whenever it runs. `view.callbacks` has those that it has registered so far.
+local view, check, is_load = getmetatable(seen), native.register, false
+
+local function register(...)
+  local callbacks, name, callback = view.callbacks, ...
+  if not callbacks then fail("redis.register_function can only be called on FUNCTION LOAD command") end
+  if type(name) == "table" then name, callback = name.function_name, name.callback end
+  -- FUNCTION LOAD has checked the arguments, so later only unusual ones need the slow way.
+  if is_load or type(name) ~= "string" or not callback then name, callback = check(...) end
+  callbacks[name] = callback
+end
+
+local of_library = setmetatable({ register_function = register }, { __index = unknown })
+for name, value in next, redis do
+  if sub(name, 1, 4) == "LOG_" or sub(name, 1, 6) == "REDIS_" then of_library[name] = value end
+end
+
+-- The top level may run again for each call, and would fill the log.
+function of_library.log(...)
+  if is_load or not view.callbacks then return redis.log(...) end
+end
+
+local loading = setmetatable({ redis = lock(of_library) }, { __index = unknown })
+loading.server = loading.redis
+
+local function load_library(chunk, call, is_first)
+  local callbacks = {}
+  view.__index, view.callbacks, is_load, trade = loading, callbacks, is_first, call
+  local fine, problem = pcall(chunk)
+  view.__index, view.callbacks = globals, nil
+  if fine then return true, callbacks end
+  return false, problem
+end
+
+local function call_function(callback, keys, args, call)
+  redis.call, trade = call, call
+  return xpcall(function() return callback(keys, args) end, report)
+end
+
+return run, compile, load_library, call_function, globals, view, seen

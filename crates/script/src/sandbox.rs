@@ -11,12 +11,12 @@ use crate::failure::{self, Raised, SANDBOX_NAME, number};
 use crate::json::Cjson;
 use crate::meter::Request;
 use crate::run::Run;
-use crate::{bits, json, msgpack, pack, text};
+use crate::{bits, json, library, msgpack, pack, text};
 
 /// Raising and catching an error. mlua writes a traceback for each of ours.
 const ERROR_STEPS: usize = 10_000;
 /// A byte that SHA-1 takes in.
-const DIGEST_STEPS: usize = 3;
+pub(crate) const DIGEST_STEPS: usize = 3;
 
 /// What `sandbox.lua` returns.
 pub(crate) struct Sandbox {
@@ -24,12 +24,20 @@ pub(crate) struct Sandbox {
     pub(crate) start: Function,
     /// `(text, name) -> (script, error)`.
     pub(crate) compile: Function,
+    /// `(chunk of a library, way to the host, is it FUNCTION LOAD) -> (fine, callbacks by name)`.
+    pub(crate) load: Function,
+    /// As `start`, for one of those callbacks.
+    pub(crate) call: Function,
     globals: Table,
+    /// The metatable of the globals that scripts see.
+    view: Table,
 }
 
 impl Sandbox {
-    /// `start` does this itself, unless a halt ends it.
-    pub(crate) fn forget_arguments(&self) -> mlua::Result<()> {
+    /// `start` and `load` do this themselves, unless a halt ends them.
+    pub(crate) fn reset(&self) -> mlua::Result<()> {
+        self.view.raw_set("__index", &self.globals)?;
+        self.view.raw_set("callbacks", Value::Nil)?;
         self.globals.raw_set("KEYS", Value::Nil)?;
         self.globals.raw_set("ARGV", Value::Nil)
     }
@@ -44,13 +52,13 @@ pub(crate) fn open(run: &Rc<Run>) -> mlua::Result<(Lua, Sandbox)> {
     random(&lua, run, &globals.get("math")?)?;
     let native = natives(&lua, run)?;
     text::extend(&lua, run, &native)?;
-    let (start, compile, globals, seen) = lua
+    let (start, compile, load, call, globals, view, seen) = lua
         .load(include_str!("sandbox.lua"))
         .set_name(SANDBOX_NAME)
         .set_mode(ChunkMode::Text)
         .call((native, clock))?;
     lua.set_globals(seen)?;
-    Ok((lua, Sandbox { start, compile, globals }))
+    Ok((lua, Sandbox { start, compile, load, call, globals, view }))
 }
 
 fn natives(lua: &Lua, run: &Rc<Run>) -> mlua::Result<Table> {
@@ -95,6 +103,7 @@ fn natives(lua: &Lua, run: &Rc<Run>) -> mlua::Result<Table> {
         }
         Ok(())
     };
+    native.set("register", run.function(lua, library::register)?)?;
     native.set("setresp", run.function(lua, setresp)?)?;
     let at = Rc::clone(run);
     let check = move |_: &Lua, args: MultiValue| calls::check_command(&at, args);

@@ -2,8 +2,8 @@
 
 use quorate_api::{ErrorCode, ReplyError};
 
-/// The flags that a script declares.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+/// The flags that a script or a function declares.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Flags(u8);
 
 impl Flags {
@@ -32,6 +32,23 @@ impl Flags {
     /// Whether all of `flags` are set.
     pub const fn has(self, flags: Self) -> bool {
         self.0 & flags.0 == flags.0
+    }
+
+    /// The flags with these names, which commas separate. Unknown ones are left out.
+    pub fn of_names(names: &[u8]) -> Self {
+        let names = names.split(|byte| *byte == b',');
+        names.fold(Self::default(), |flags, name| flags.and(name).unwrap_or(flags))
+    }
+
+    /// These and the flag `name`; `None` if there is no such flag.
+    pub(crate) fn and(self, name: &[u8]) -> Option<Self> {
+        let found = Self::NAMES.iter().find(|(known, _)| known.as_bytes() == name);
+        found.map(|(_, flag)| Self(self.0 | flag.0))
+    }
+
+    /// Their names, in the order of Redis.
+    pub(crate) fn names(self) -> impl Iterator<Item = &'static str> {
+        Self::NAMES.into_iter().filter(move |(_, flag)| self.has(*flag)).map(|(name, _)| name)
     }
 }
 
@@ -65,16 +82,14 @@ pub(crate) fn split(body: &[u8]) -> Result<(Flags, &[u8]), ReplyError> {
             return Err(refusal(format!("Unknown lua shebang option: {word}")));
         };
         for name in names.split(',').filter(|_| !names.is_empty()) {
-            let Some((_, flag)) = Flags::NAMES.iter().find(|(known, _)| *known == name) else {
-                return Err(refusal(format!("Unexpected flag in script shebang: {name}")));
-            };
-            flags.0 |= flag.0;
+            let unknown = || refusal(format!("Unexpected flag in script shebang: {name}"));
+            flags = flags.and(name.as_bytes()).ok_or_else(unknown)?;
         }
     }
     Ok((flags, rest))
 }
 
-fn refusal(message: String) -> ReplyError {
+pub(crate) fn refusal(message: String) -> ReplyError {
     ReplyError { code: ErrorCode::Err, message: message.into() }
 }
 

@@ -8,7 +8,9 @@
 mod redis;
 mod support;
 
-use quorate_script::{Interpreter, Limits};
+use bytes::Bytes;
+use quorate_api::Reply;
+use quorate_script::{Callee, CompiledLibraries, Interpreter, Limits};
 use support::{Keys, show};
 
 struct Case {
@@ -46,6 +48,34 @@ fn check(name: &str) {
         assert_eq!(show(&here.unwrap()), reply, "here:\n{script}");
         if let Some(redis) = redis.as_mut().filter(|_| !only_here) {
             let there = redis.ask(&["EVAL", &script, "1", "key", "arg"]);
+            assert_eq!(show(&there), reply, "redis-server:\n{script}");
+        }
+    }
+}
+
+/// Each case is a library without its first line. The reply is that of its function `f`, or the
+/// error of loading it.
+#[test]
+fn libraries_register_and_fail_as_in_redis() {
+    let (mut machine, compiled) =
+        (Interpreter::new(Limits::default()), CompiledLibraries::default());
+    let mut redis = redis::start();
+    for Case { script, reply, only_here } in cases("functions") {
+        let text = format!("#!lua name=lib\n{script}");
+        let code = Bytes::from(text.clone());
+        let here = machine.session(|lua| match lua.load(&code, &compiled, Keys::default()).0? {
+            Ok(library) => {
+                let callee = Callee { name: b"f", sha: &library.sha, compiled: &compiled };
+                lua.call(callee, || Ok(library.code), ["key"], ["arg"], Keys::default()).0
+            }
+            Err(error) => Ok(Reply::Error(error)),
+        });
+        assert_eq!(show(&here.unwrap()), reply, "here:\n{script}");
+        if let Some(redis) = redis.as_mut().filter(|_| !only_here) {
+            let there = match redis.ask(&["FUNCTION", "LOAD", "REPLACE", &text]) {
+                Reply::Bulk(_) => redis.ask(&["FCALL", "f", "1", "key", "arg"]),
+                error => error,
+            };
             assert_eq!(show(&there), reply, "redis-server:\n{script}");
         }
     }

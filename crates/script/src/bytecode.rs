@@ -1,0 +1,325 @@
+//! Reads what Lua 5.1's compiler has made of a library, to tell whether its functions can change
+//! anything that a later call would see.
+//!
+//! Globals are locked, so a function reaches lasting values only through the local variables of the
+//! library's top level. It changes them by assigning to one, or by writing into a table that one
+//! holds. The check accepts top levels without loops, branches or calls of their own functions:
+//! there, the content of each variable can be read off the instructions. Whatever it does not
+//! understand counts as state, which costs time and is never wrong.
+
+/// What the bytecode of a library tells.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Findings {
+    /// No function can change what the top level has made.
+    pub(crate) is_stateless: bool,
+    /// The length of the longest string constant.
+    pub(crate) constant_bytes: usize,
+}
+
+/// Examines the dump of a chunk.
+pub(crate) fn examine(dump: &[u8]) -> Findings {
+    let examined = Dump::open(dump).and_then(|mut dump| {
+        let is_stateless = is_stateless(&dump.prototype()?).unwrap_or(false);
+        Some(Findings { is_stateless, constant_bytes: dump.constant_bytes })
+    });
+    examined.unwrap_or(Findings { is_stateless: false, constant_bytes: dump.len() })
+}
+
+/// The numbers of Lua's `lopcodes.h`.
+const MOVE: u32 = 0;
+const LOADK: u32 = 1;
+const LOADBOOL: u32 = 2;
+const LOADNIL: u32 = 3;
+const GETUPVAL: u32 = 4;
+const GETGLOBAL: u32 = 5;
+const GETTABLE: u32 = 6;
+const SETUPVAL: u32 = 8;
+const SETTABLE: u32 = 9;
+const NEWTABLE: u32 = 10;
+/// These two, and all between them, compute a number, a boolean or a string.
+const ADD: u32 = 12;
+const CONCAT: u32 = 21;
+const LEN: u32 = 20;
+const CALL: u32 = 28;
+const TAILCALL: u32 = 29;
+const RETURN: u32 = 30;
+const SETLIST: u32 = 34;
+const CLOSURE: u32 = 36;
+
+/// An operand from here on names a constant.
+const REGISTERS: usize = 256;
+
+/// `B (9 bits) | C (9) | A (8) | operation (6)`.
+#[derive(Clone, Copy, Debug)]
+struct Instruction(u32);
+
+impl Instruction {
+    fn operation(self) -> u32 {
+        self.0 & 0x3f
+    }
+
+    fn a(self) -> usize {
+        (self.0 >> 6 & 0xff) as usize
+    }
+
+    fn b(self) -> usize {
+        (self.0 >> 23) as usize
+    }
+
+    fn c(self) -> usize {
+        (self.0 >> 14 & 0x1ff) as usize
+    }
+
+    /// B and C as one number.
+    fn bx(self) -> usize {
+        (self.0 >> 14) as usize
+    }
+
+    /// True if it replaces the table in `register` with one of its fields, or with its length.
+    fn looks_into(self, register: usize) -> bool {
+        matches!(self.operation(), GETTABLE | LEN) && self.a() == register && self.b() == register
+    }
+}
+
+/// The most that a function, or one inside of it, does with a variable from outside.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+enum Use {
+    /// It reads fields of the value, or does nothing.
+    LooksInto,
+    /// It takes the value, and may do anything with it.
+    Takes,
+    Assigns,
+}
+
+/// A compiled function.
+struct Prototype {
+    code: Vec<Instruction>,
+    /// For each function inside of it: how that uses each of its upvalues.
+    inner: Vec<Vec<Use>>,
+    upvalues: usize,
+}
+
+impl Prototype {
+    fn uses(&self) -> Option<Vec<Use>> {
+        let mut uses = vec![Use::LooksInto; self.upvalues];
+        let mut note = |at: usize, new: Use| uses.get_mut(at).map(|old| *old = new.max(*old));
+        let mut code = self.code.iter().copied().peekable();
+        while let Some(now) = code.next() {
+            match now.operation() {
+                GETUPVAL if !code.peek()?.looks_into(now.a()) => note(now.b(), Use::Takes)?,
+                SETUPVAL => note(now.b(), Use::Assigns)?,
+                // The next word is a number.
+                SETLIST if now.c() == 0 => drop(code.next()),
+                // One instruction follows for each upvalue, and says where it comes from.
+                CLOSURE => {
+                    for (used, from) in self.inner.get(now.bx())?.iter().zip(&mut code) {
+                        if from.operation() == GETUPVAL {
+                            note(from.b(), *used)?;
+                        }
+                    }
+                }
+                _ => {}
+            }
+        }
+        Some(uses)
+    }
+}
+
+/// What a register of the top level holds.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Held {
+    /// Nil, a boolean, a number, a string or a function.
+    Constant,
+    /// The table `redis`, or a field of it. Its functions call nothing that they are given.
+    Redis,
+    /// The table with this number.
+    Table(usize),
+}
+
+/// Follows the top level. `None`: it does something that the check does not understand.
+fn is_stateless(top: &Prototype) -> Option<bool> {
+    let mut registers = [Held::Constant; REGISTERS];
+    let mut captured = [None; REGISTERS];
+    // For each table: whether it may hold another one.
+    let mut is_nested: Vec<bool> = Vec::new();
+    let mut code = top.code.iter().copied();
+    loop {
+        let now = code.next()?;
+        let held = |at: usize| registers.get(at).copied().unwrap_or(Held::Constant);
+        let is_table = |at: usize| matches!(held(at), Held::Table(_));
+        let result = match now.operation() {
+            MOVE => held(now.b()),
+            LOADK | ADD..=CONCAT => Held::Constant,
+            LOADBOOL if now.c() == 0 => Held::Constant,
+            GETGLOBAL => Held::Redis,
+            GETTABLE => match held(now.b()) {
+                Held::Table(table) => (!*is_nested.get(table)?).then_some(Held::Constant)?,
+                other => other,
+            },
+            NEWTABLE => {
+                is_nested.push(false);
+                Held::Table(is_nested.len() - 1)
+            }
+            SETTABLE | SETLIST => {
+                let Held::Table(table) = held(now.a()) else { return None };
+                *is_nested.get_mut(table)? |= match now.operation() {
+                    SETTABLE => is_table(now.b()) || is_table(now.c()),
+                    _ if now.b() == 0 || now.c() == 0 => return None,
+                    _ => (1..=now.b()).any(|nth| is_table(now.a() + nth)),
+                };
+                continue;
+            }
+            LOADNIL => {
+                registers.get_mut(now.a()..=now.b())?.fill(Held::Constant);
+                continue;
+            }
+            // They return nothing, and no variable lies above a function that is called.
+            CALL | TAILCALL if held(now.a()) == Held::Redis => {
+                registers.get_mut(now.a()..)?.fill(Held::Constant);
+                continue;
+            }
+            CLOSURE => {
+                for (used, from) in top.inner.get(now.bx())?.iter().zip(&mut code) {
+                    let most = captured.get_mut(from.b())?;
+                    *most = Some(*used).max(*most);
+                }
+                Held::Constant
+            }
+            RETURN => break,
+            _ => return None,
+        };
+        *registers.get_mut(now.a())? = result;
+    }
+    // None of the library's functions has run yet, so they see only the last values.
+    Some(captured.into_iter().zip(registers).all(|variable| match variable {
+        (Some(Use::Assigns), _) | (Some(Use::Takes), Held::Table(_)) => false,
+        (Some(Use::LooksInto), Held::Table(table)) => is_nested.get(table) == Some(&false),
+        _ => true,
+    }))
+}
+
+/// The rest of what Lua's `ldump.c` has written. Numbers are those of this machine.
+struct Dump<'a> {
+    rest: &'a [u8],
+    constant_bytes: usize,
+}
+
+impl<'a> Dump<'a> {
+    const INT_BYTES: usize = 4;
+
+    fn open(dump: &'a [u8]) -> Option<Self> {
+        let order = u8::from(cfg!(target_endian = "little"));
+        let size_bytes = u8::try_from(size_of::<usize>()).ok()?;
+        let rest = dump.strip_prefix(b"\x1bLua\x51\0")?;
+        Some(Self { rest: rest.strip_prefix(&[order, 4, size_bytes, 4, 8, 0])?, constant_bytes: 0 })
+    }
+
+    fn take(&mut self, bytes: usize) -> Option<&'a [u8]> {
+        self.rest.split_off(..bytes)
+    }
+
+    fn number(&mut self, bytes: usize) -> Option<usize> {
+        let digits = self.take(bytes)?.iter();
+        let append = |number: usize, digit: &u8| number << 8 | usize::from(*digit);
+        let is_little = cfg!(target_endian = "little");
+        Some(if is_little { digits.rfold(0, append) } else { digits.fold(0, append) })
+    }
+
+    /// Skips a string, and returns its length.
+    fn string(&mut self) -> Option<usize> {
+        let bytes = self.number(size_of::<usize>())?;
+        self.take(bytes).map(<[u8]>::len)
+    }
+
+    /// Reads a count, and so many items.
+    fn list<T>(&mut self, mut item: impl FnMut(&mut Self) -> Option<T>) -> Option<Vec<T>> {
+        (0..self.number(Self::INT_BYTES)?).map(|_| item(self)).collect()
+    }
+
+    /// The compiler limits how deeply functions are nested.
+    fn prototype(&mut self) -> Option<Prototype> {
+        let (_source, _lines) = (self.string()?, self.take(2 * Self::INT_BYTES)?);
+        let (upvalues, _frame) = (self.number(1)?, self.take(3)?);
+        let code = self.list(|dump| u32::try_from(dump.number(4)?).ok().map(Instruction))?;
+        self.list(Self::constant)?;
+        let inner = self.list(|dump| dump.prototype()?.uses())?;
+        // For error messages: lines, local variables, names of upvalues.
+        self.list(|dump| dump.take(Self::INT_BYTES).map(drop))?;
+        self.list(|dump| dump.string().and_then(|_| dump.take(2 * Self::INT_BYTES)).map(drop))?;
+        self.list(|dump| dump.string().map(drop))?;
+        Some(Prototype { code, inner, upvalues })
+    }
+
+    fn constant(&mut self) -> Option<()> {
+        const NIL: usize = 0;
+        const BOOLEAN: usize = 1;
+        const NUMBER: usize = 3;
+        const STRING: usize = 4;
+        match self.number(1)? {
+            NIL => {}
+            BOOLEAN => drop(self.take(1)?),
+            NUMBER => drop(self.take(8)?),
+            STRING => self.constant_bytes = self.string()?.max(self.constant_bytes),
+            _ => return None,
+        }
+        Some(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn examined(text: &str) -> Findings {
+        examine(&mlua::Lua::new().load(text).into_function().unwrap().dump(false))
+    }
+
+    #[test]
+    fn constants_helpers_and_tables_that_are_only_looked_into_are_no_state() {
+        for text in [
+            "redis.register_function('f', function() local n = 0 n = n + 1 return {n} end)",
+            "local A, B, C = 2 ^ 10, 'x' .. redis.REDIS_VERSION, true
+             local function helper(t) t.n = A return helper(B) end
+             local register = redis.register_function
+             register{function_name = 'f', callback = helper, flags = {'no-writes'}}
+             local function later() return C end
+             return register('g', later)",
+            "local M = {names = 'a', 1, 2} function M.f(i) return M.g(M[i], #M) end",
+            "local function f() local n = 0 return function() n = n + 1 end end",
+            "local f, g function f() return g() end function g() return f() end",
+        ] {
+            assert!(examined(text).is_stateless, "{text}");
+        }
+    }
+
+    #[test]
+    fn what_a_function_can_change_is_state() {
+        for text in [
+            "local n = 0 local function f() n = n + 1 end",
+            "local n = 0 local function f() return function() return function() n = 1 end end end",
+            "local t = {} local function f() t.x = 1 end",
+            "local t = {} local function f() table.insert(t, 1) end",
+            "local t = {} local function f() t:change() end",
+            "local t = {} local function f(x) local u = t x = u.x u.x = 1 end",
+            "local t local function f() t.x = 1 end t = {}",
+            "local t = {{}} local function f() t[1].x = 1 end",
+            "local t = {} local function f() t.u.x = 1 end local alias = t alias.u = {}",
+            "local t = {} t.t = t local function f() t.t.x = 1 end",
+            "local t = {u = {}} local u = t.u local function f() u.x = 1 end",
+            "local words = ('a b'):gmatch('%a') local function f() return words() end",
+            "local words = (''):gmatch('') local function f() return words() end",
+            "local words = ('').gmatch('a b', '%a') local function f() return words() end",
+            "local function make() local n = 0 return function() n = n + 1 end end local f = make()",
+            "do local t = {} redis.register_function('f', function() t.x = 1 end) end",
+            "local t = 1 if redis.LOG_DEBUG then t = {} else t = 2 end local function f() t.x = 1 end",
+        ] {
+            assert!(!examined(text).is_stateless, "{text}");
+        }
+    }
+
+    #[test]
+    fn the_longest_constant_is_found_in_any_function() {
+        let text = format!("local function f() return nil, 1.5, '{}' end", "x".repeat(999));
+        assert_eq!(examined(&text).constant_bytes, 1000);
+    }
+}

@@ -1,0 +1,241 @@
+//! Loads libraries, and calls their functions (`docs/decisions/0037`).
+//!
+//! ```text
+//!   code ──compile──> bytecode ──read──> chunk ──run the top level──> callbacks ──> the call
+//!                     kept for all       kept by each VM              kept in its place if no
+//!                     VMs of a node                                   call can change them
+//! ```
+
+use std::fmt;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+use bytes::Bytes;
+use mlua::chunk::ChunkMode;
+use mlua::{Function, RegistryKey, Table, Value};
+use quorate_api::functions::{self, Definition, Library};
+use quorate_api::limits::LIBRARIES_BYTES_MAX;
+use quorate_api::{Reply, ReplyError};
+
+use super::{Failed, START_STEPS, Session, Vm, is_no_memory};
+use crate::bytecode::{self, Findings};
+use crate::cache::Cache;
+use crate::failure;
+use crate::host::{Halt, Host};
+use crate::library::{self, Registered};
+use crate::meter::{End, limited};
+use crate::sandbox::DIGEST_STEPS;
+use crate::sha1_hex;
+use crate::shebang::refusal;
+
+/// The work that the top level of a library may take. Redis gives it half a second.
+const LOAD_STEPS_MAX: usize = 500_000_000;
+/// Reading or writing a byte of bytecode. That can't be halted, so it is charged before.
+const BYTECODE_STEPS: usize = 2;
+
+/// A compiled library, outside of any VM.
+struct Compiled {
+    bytecode: Vec<u8>,
+    findings: Findings,
+}
+
+/// The compiled libraries that the VMs of a node share, by the SHA-1 of their code. A large library
+/// takes too long to compile on the loop, and a lane has a new VM for each job.
+#[derive(Clone, Default)]
+pub struct CompiledLibraries(Arc<Mutex<Cache<Arc<Compiled>>>>);
+
+impl CompiledLibraries {
+    fn lock(&self) -> MutexGuard<'_, Cache<Arc<Compiled>>> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl fmt::Debug for CompiledLibraries {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("CompiledLibraries").finish_non_exhaustive()
+    }
+}
+
+/// A library in a VM.
+pub(super) struct Kept {
+    /// The table of its callbacks if they keep no state, or else its chunk.
+    value: RegistryKey,
+    /// None of its strings or tables is much larger.
+    largest_bytes: usize,
+}
+
+/// A function to call.
+#[derive(Clone, Copy, Debug)]
+pub struct Callee<'a> {
+    /// Its name, as it was registered.
+    pub name: &'a [u8],
+    /// The SHA-1 of its library's code.
+    pub sha: &'a [u8],
+    /// Where that library may be found compiled.
+    pub compiled: &'a CompiledLibraries,
+}
+
+impl<H: Host> Session<'_, H> {
+    /// Runs the top level of a library to learn its functions, and gives the host back. The host
+    /// gets no commands. Errors have the same text as in Redis.
+    pub fn load(
+        &mut self,
+        code: &Bytes,
+        compiled: &CompiledLibraries,
+        host: H,
+    ) -> (Result<Result<Library, ReplyError>, Halt>, H) {
+        self.interpreter.vm.run.begin(host.seed());
+        self.hosted(&[], host, |vm, call| vm.load(code, compiled, call))
+    }
+
+    /// Calls a function, as [`Session::run`] runs a script. `code` fetches the code of its library,
+    /// if that is not compiled yet.
+    pub fn call(
+        &mut self,
+        callee: Callee<'_>,
+        code: impl FnOnce() -> Result<Bytes, Halt>,
+        keys: impl IntoIterator<Item: AsRef<[u8]>>,
+        args: impl IntoIterator<Item: AsRef<[u8]>>,
+        host: H,
+    ) -> (Result<Reply, Halt>, H) {
+        self.interpreter.vm.run.begin(host.seed());
+        let (ran, host) = self.hosted(&[], host, |vm, call| {
+            let callbacks = vm.callbacks(callee, code, call)?;
+            let callback =
+                callbacks.raw_get::<Option<Function>>(vm.lua.create_string(callee.name)?)?;
+            // The library may choose its functions by the version that `redis` tells it.
+            let callback = callback.ok_or_else(|| Failed::Reply(functions::not_found()))?;
+            let name = || String::from_utf8_lossy(callee.name).into_owned();
+            vm.execute(name, [&vm.sandbox.call, &callback, call], keys, args)
+        });
+        (ran.map(|reply| reply.unwrap_or_else(Reply::Error)), host)
+    }
+}
+
+impl Vm {
+    fn load(
+        &self,
+        code: &Bytes,
+        shared: &CompiledLibraries,
+        call: &Function,
+    ) -> Result<Library, Failed> {
+        let (name, _) = library::split(code).map_err(Failed::Reply)?;
+        if code.len() > LIBRARIES_BYTES_MAX {
+            return Err(Failed::Reply(refusal(functions::too_large())));
+        }
+        self.run.meter.charge(&self.lua, START_STEPS + DIGEST_STEPS * code.len())?;
+        let sha = sha1_hex(code);
+        let compiled = self.compiled(&sha, shared, || Ok(code.clone()))?;
+        let functions = self.definitions(&self.chunk(&compiled)?, call)?;
+        if functions.is_empty() {
+            return Err(Failed::Reply(refusal("No functions registered".to_owned())));
+        }
+        Ok(Library { name, sha, code: code.clone(), functions })
+    }
+
+    /// What the top level registers, if it ends in time.
+    fn definitions(&self, chunk: &Function, call: &Function) -> Result<Vec<Definition>, Failed> {
+        let meter = &self.run.meter;
+        self.run.registered.replace(Some(Registered::default()));
+        meter.steps_left.set(Some(LOAD_STEPS_MAX));
+        let ran = self.run_top_level(chunk, call);
+        meter.steps_left.set(None);
+        let registered = self.run.registered.take().unwrap_or_default();
+        if meter.end.borrow_mut().take_if(|end| matches!(end, End::OutOfSteps)).is_some() {
+            let text = "Error registering functions: ERR FUNCTION LOAD timeout";
+            return Err(Failed::Reply(refusal(text.to_owned())));
+        }
+        ran.map(|_| registered.into_functions())
+    }
+
+    /// The callbacks of a library by their names, as they are right after loading.
+    fn callbacks(
+        &mut self,
+        callee: Callee<'_>,
+        code: impl FnOnce() -> Result<Bytes, Halt>,
+        call: &Function,
+    ) -> Result<Table, Failed> {
+        let (lua, meter) = (&self.lua, &self.run.meter);
+        meter.charge(lua, START_STEPS)?;
+        if let Some(kept) = self.libraries.get(callee.sha) {
+            meter.largest_bytes.set(kept.largest_bytes);
+            let kept = lua.registry_value(&kept.value)?;
+            return self.callbacks_of(kept, call);
+        }
+        let compiled = self.compiled(callee.sha, callee.compiled, code)?;
+        let before = meter.allocated_bytes.get();
+        let chunk = self.chunk(&compiled)?;
+        let value = if compiled.findings.is_stateless {
+            Value::Table(self.run_top_level(&chunk, call)?)
+        } else {
+            Value::Function(chunk)
+        };
+        meter.charge(lua, 0)?;
+        let key = lua.create_registry_value(&value)?;
+        let kept = Kept { value: key, largest_bytes: meter.largest_bytes.get() };
+        self.libraries.insert(callee.sha, kept, meter.allocated_bytes.get().wrapping_sub(before));
+        lua.expire_registry_values();
+        self.callbacks_of(value, call)
+    }
+
+    /// The same, from what is kept of the library.
+    fn callbacks_of(&self, kept: Value, call: &Function) -> Result<Table, Failed> {
+        match kept {
+            Value::Table(callbacks) => Ok(callbacks),
+            chunk => self.run_top_level(&self.lua.unpack(chunk)?, call),
+        }
+    }
+
+    /// The library `sha`, which is compiled now unless a VM of this node has done that.
+    fn compiled(
+        &self,
+        sha: &[u8],
+        shared: &CompiledLibraries,
+        code: impl FnOnce() -> Result<Bytes, Halt>,
+    ) -> Result<Arc<Compiled>, Failed> {
+        if let Some(compiled) = shared.lock().get(sha) {
+            return Ok(Arc::clone(compiled));
+        }
+        let (lua, meter) = (&self.lua, &self.run.meter);
+        let code = code().map_err(|halt| meter.halt(halt))?;
+        let (_, text) = library::split(&code).map_err(Failed::Reply)?;
+        let before = meter.allocated_bytes.get();
+        let chunk = self.compile(text, "@user_function", "Error compiling function")?;
+        // The bytecode is smaller than what the compiler has allocated.
+        let allocated = meter.allocated_bytes.get().wrapping_sub(before);
+        meter.charge(lua, BYTECODE_STEPS * allocated)?;
+        meter.make_room(lua, allocated)?;
+        let bytecode = chunk.dump(false);
+        let (findings, bytes) = (bytecode::examine(&bytecode), bytecode.capacity());
+        let compiled = Arc::new(Compiled { bytecode, findings });
+        shared.lock().insert(sha, Arc::clone(&compiled), bytes);
+        Ok(compiled)
+    }
+
+    fn chunk(&self, compiled: &Compiled) -> mlua::Result<Function> {
+        let (lua, meter) = (&self.lua, &self.run.meter);
+        meter.charge(lua, BYTECODE_STEPS * compiled.bytecode.len())?;
+        // Lua trusts bytecode. This has come from its own compiler, in this process.
+        let read = || lua.load(&compiled.bytecode).set_mode(ChunkMode::Binary).into_function();
+        let chunk = limited(lua, meter.limit_bytes.get(), read)?;
+        meter.charge(lua, 0)?;
+        // The size of the whole library would make each of its instructions count as hundreds.
+        meter.largest_bytes.set(compiled.findings.constant_bytes);
+        Ok(chunk)
+    }
+
+    /// Returns the callbacks that it has registered, by their names.
+    fn run_top_level(&self, chunk: &Function, call: &Function) -> Result<Table, Failed> {
+        let is_load = self.run.registered.borrow().is_some();
+        let load = || self.sandbox.load.call((chunk, call, is_load));
+        match self.sandboxed(load)? {
+            (true, Value::Table(callbacks)) => Ok(callbacks),
+            (_, why) => {
+                let mut line = failure::describe(&why);
+                if !is_no_memory(&line) {
+                    line.splice(..0, *b"ERR Error registering functions: ");
+                }
+                Err(self.error(line, ""))
+            }
+        }
+    }
+}

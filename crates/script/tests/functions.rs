@@ -1,0 +1,144 @@
+//! Libraries keep nothing between calls, cost little to call, and can't load for ever.
+
+#![allow(clippy::unwrap_used, reason = "test code")]
+
+mod support;
+
+use bytes::Bytes;
+use quorate_api::functions::{Library, too_large};
+use quorate_api::{Reply, ReplyError};
+use quorate_script::{Callee, CompiledLibraries, Halt, Interpreter, Limits, QUESTION_STEPS};
+use support::{Keys, show};
+
+struct Node {
+    lua: Interpreter,
+    compiled: CompiledLibraries,
+    keys: Keys,
+}
+
+impl Node {
+    fn new() -> Self {
+        let (compiled, keys) = Default::default();
+        Self { lua: Interpreter::new(Limits::default()), compiled, keys }
+    }
+
+    fn try_load(&mut self, text: &str) -> Result<Result<Library, ReplyError>, Halt> {
+        let code = Bytes::from(format!("#!lua name=lib\n{text}"));
+        self.lua.session(|lua| lua.load(&code, &self.compiled, &mut self.keys).0)
+    }
+
+    fn load(&mut self, text: &str) -> Library {
+        self.try_load(text).unwrap().unwrap()
+    }
+
+    /// Calls `f`. The library's code is on a disk.
+    fn try_call(&mut self, library: &Library) -> Result<Reply, Halt> {
+        let callee = Callee { name: b"f", sha: &library.sha, compiled: &self.compiled };
+        let code = || Err(Halt::Cold);
+        self.lua.session(|lua| lua.call(callee, code, ["key"], ["arg"], &mut self.keys).0)
+    }
+
+    fn call(&mut self, library: &Library) -> String {
+        show(&self.try_call(library).unwrap())
+    }
+
+    /// The work of many calls after the first, in questions to the host.
+    fn work(&mut self, mut call: impl FnMut(&mut Self)) -> usize {
+        call(self);
+        let before = self.keys.asked;
+        (0..1000).for_each(|_| call(self));
+        self.keys.asked - before
+    }
+}
+
+#[test]
+fn each_call_finds_its_library_as_it_was_loaded() {
+    let mut node = Node::new();
+    for (top, body) in [
+        ("local n = 0", "n = n + 1 return n"),
+        ("local t = {}", "t[#t + 1] = 0 return #t"),
+        ("local t = {{}}", "table.insert(t[1], 0) return #t[1]"),
+        ("local digit = ('123'):gmatch('.')", "return tonumber(digit())"),
+        ("local up = (function(n) return function() n = n + 1 return n end end)(0)", "return up()"),
+    ] {
+        let library =
+            node.load(&format!("{top} redis.register_function('f', function() {body} end)"));
+        assert_eq!([(); 3].map(|()| node.call(&library)), ["1"; 3], "{top}");
+    }
+}
+
+#[test]
+fn a_call_into_a_large_library_is_about_as_much_work_as_a_script() {
+    const BODY: &str = "local sum = 0 for n = 1, 100 do sum = sum + n end return sum";
+    let long = "M.text() ".repeat(1000);
+    let others: String = (0..30)
+        .map(|n| format!("redis.register_function('g{n}', function() {long} end)\n"))
+        .collect();
+    let mut node = Node::new();
+    let library = node.load(&format!(
+        "local M = {{}} function M.text() return 'a' end {others}
+         redis.register_function('f', function() {BODY} end)"
+    ));
+    let function = node.work(|node| assert_eq!(node.call(&library), "5050"));
+    let script = Node::new().work(|node| {
+        node.lua.run(BODY.as_bytes(), &["key".into()], &["arg".into()], &mut node.keys).unwrap();
+    });
+    assert!(function < 2 * script, "{function} against {script}");
+}
+
+#[test]
+fn a_vm_needs_the_code_only_if_no_other_has_compiled_it() {
+    let mut node = Node::new();
+    let library = node.load("redis.register_function('f', function() return 1 end)");
+    assert_eq!(Node { compiled: node.compiled, ..Node::new() }.call(&library), "1");
+    let mut restarted = Node::new();
+    assert_eq!(restarted.try_call(&library), Err(Halt::Cold));
+    let callee = Callee { name: b"f", sha: &library.sha, compiled: &restarted.compiled };
+    let code = || Ok(library.code.clone());
+    let (ran, _) = restarted.lua.session(|lua| lua.call(callee, code, [""], [""], Keys::default()));
+    assert_eq!(ran, Ok(Reply::Int(1)));
+}
+
+#[test]
+fn a_top_level_that_never_ends_is_ended_and_leaves_the_vm_as_it_was() {
+    // The long string makes each instruction count as much work.
+    const ENDLESS: &str = "local text = ('x'):rep(1e5) while true do end";
+    let mut node = Node::new();
+    let library = node.load("redis.register_function('f', function() return type(math) end)");
+    let error = node.try_load(ENDLESS).unwrap().unwrap_err();
+    assert_eq!(error.message, "Error registering functions: ERR FUNCTION LOAD timeout");
+    assert!(node.keys.asked * QUESTION_STEPS < 600_000_000);
+    assert_eq!(node.call(&library), "\"table\"");
+    // The host may stop it at any instruction.
+    for (patience, padding) in (0..3).flat_map(|patience| (0..25).map(move |n| (patience, n))) {
+        node.keys.patience = Some(patience);
+        let text = format!("{} {ENDLESS}", "do local n = 1 end ".repeat(padding));
+        assert_eq!(node.try_load(&text), Err(Halt::TooLong));
+        node.keys.patience = None;
+        assert_eq!(node.call(&library), "\"table\"");
+    }
+}
+
+#[test]
+fn descriptions_are_counted_although_they_share_one_string() {
+    let error = Node::new().try_load(
+        "local text = ('x'):rep(1e6)
+         for n = 1, 1e4 do
+           redis.register_function{function_name = n, callback = redis.log, description = text}
+         end",
+    );
+    assert!(error.unwrap().unwrap_err().message.ends_with(&too_large()));
+}
+
+#[test]
+fn the_top_level_writes_to_the_log_only_when_it_is_loaded() {
+    let mut node = Node::new();
+    let library = node.load(
+        "local log, calls = redis.log, 0
+         log(redis.LOG_NOTICE, 'loaded')
+         redis.register_function('f', function() calls = calls + 1 log(2, 'called') end)",
+    );
+    (0..2).for_each(|_| drop(node.call(&library)));
+    let lines: Vec<_> = node.keys.logged.iter().map(|(_, line)| line.as_slice()).collect();
+    assert_eq!(lines, [b"loaded", b"called", b"called"]);
+}
