@@ -191,7 +191,7 @@ impl Order<'_> {
     pub(super) fn nth(&self, rank: u64) -> Result<Vec<u8>, EngineError> {
         let all =
             Stretch { from: START.to_vec(), to: END.to_vec(), rank: 0, count: self.set.count };
-        let narrow = |outer, level| self.stretch(level, outer, rank);
+        let narrow = |outer, level| self.stretch(level, &outer, rank);
         let stretch = (0..self.levels()).rev().try_fold(all, narrow)?;
         let between = [stretch.from.as_slice(), stretch.to.as_slice()];
         let inside = rank - stretch.rank;
@@ -214,7 +214,7 @@ impl Order<'_> {
 
     /// The stretch of `level` within `outer` that has the member of this rank; searched from the
     /// nearer end.
-    fn stretch(&self, level: u8, outer: Stretch, rank: u64) -> Result<Stretch, EngineError> {
+    fn stretch(&self, level: u8, outer: &Stretch, rank: u64) -> Result<Stretch, EngineError> {
         let between = [outer.from.as_slice(), outer.to.as_slice()];
         let mut found: Option<Stretch> = None;
         if rank < outer.rank + outer.count / 2 {
