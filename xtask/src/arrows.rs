@@ -28,17 +28,18 @@ const CRATES: &[Row] = &[
     row("engine", "quorate-engine", &[]),
     row("api", "quorate-api", &[]),
     row("script", "quorate-script", &["api"]),
-    row("keyspace", "quorate-keyspace", &["engine", "api"]),
+    row("rdb", "quorate-rdb", &["api"]),
+    row("keyspace", "quorate-keyspace", &["engine", "api", "rdb"]),
     row("consensus", "quorate-consensus", &["env"]),
     row("replica", "quorate-replica", &["env", "engine", "api", "script", "keyspace", "consensus"]),
     row("node", "quorate-node", &["env", "engine", "api", "keyspace", "consensus", "replica"]),
     row("offline", "quorate-offline", &["env", "engine", "api", "keyspace", "consensus", "node"]),
-    row("resp", "quorate-resp", &["env", "api"]),
+    row("resp", "quorate-resp", &["env", "api", "rdb"]),
     row("http", "quorate-http", &["env", "api"]),
     row("tls", "quorate-tls", &["env"]),
     row("embed", "quorate-embed", &["env", "api", "node", "offline", "resp", "http", "tls"]),
     // The binary connects the command line to the library, so it imports it.
-    row("app", "quorate-app", &["env", "api", "node", "offline", "resp", "http", "embed"]),
+    row("app", "quorate-app", &["env", "api", "rdb", "node", "offline", "resp", "http", "embed"]),
     row("sim", "quorate-sim", &["env", "engine", "api", "keyspace", "consensus", "node", "embed"]),
     // The package that people install and depend on. Its tests run real processes, with the clients
     // and checks of the simulator. That does not make any part of the product depend on the

@@ -2,16 +2,10 @@
 //! converts the reply. So they add nothing to the log's format, and work in a cluster of mixed
 //! versions.
 
-mod compact;
-mod content;
 mod dump;
 mod lcs;
-mod lengths;
-mod lzf;
-mod payload;
 mod restore;
 mod script;
-mod stream;
 
 use quorate_api::{Args, CommandId, OwnedArgs, Reply, Spec};
 

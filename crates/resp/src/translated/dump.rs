@@ -1,9 +1,9 @@
 //! DUMP: a value as RESTORE takes it, here and in Redis.
 
 use quorate_api::{Args, CommandId, OwnedArgs, Reply, command};
+use quorate_rdb::{Field, Piece, words};
 
-use super::content::Content;
-use super::{Finish, Translation, payload};
+use super::{Finish, Translation};
 
 /// Translates DUMP. While the cluster's format has only strings, it uses GET, which older members
 /// know.
@@ -15,9 +15,57 @@ pub(super) fn translate(args: Args<'_>, format: u64) -> Translation {
 }
 
 pub(super) fn reply(value: &Reply) -> Reply {
-    match Content::of_reply(value) {
-        Ok(None) => Reply::Nil,
-        Ok(Some(content)) => Reply::Bulk(payload::of(&content).into()),
-        Err(error) => Reply::Error(error),
+    match (value, pieces(value)) {
+        (Reply::Nil, _) => Reply::Nil,
+        (_, Some(pieces)) => Reply::Bulk(quorate_rdb::dump(&pieces).into()),
+        (_, None) => Reply::err("this node can't dump a value of this type"),
     }
+}
+
+/// Reads the reply to KV.CONTENT.
+fn pieces(content: &Reply) -> Option<Vec<Piece>> {
+    let all = |replies: &[Reply]| replies.iter().map(bytes).collect::<Option<_>>();
+    let piece = match content {
+        Reply::Bulk(value) => Piece::String(value.to_vec()),
+        Reply::Array(stream) if matches!(stream.first(), Some(Reply::Simple(_))) => {
+            // What is no string becomes an empty word, which is malformed.
+            let mut all = stream.iter().skip(1).map(|word| bulk(word).unwrap_or_default());
+            return words::stream(&mut all);
+        }
+        Reply::Array(elements) => Piece::List(all(elements)?),
+        Reply::Set(members) => Piece::Set(all(members)?),
+        Reply::Map(pairs) if matches!(pairs.first(), Some((_, Reply::Double(_)))) => {
+            Piece::Zset(pairs.iter().map(member).collect::<Option<_>>()?)
+        }
+        Reply::Map(pairs) => Piece::Hash(pairs.iter().map(field).collect::<Option<_>>()?),
+        _ => return None,
+    };
+    Some(vec![piece])
+}
+
+fn bulk(reply: &Reply) -> Option<&[u8]> {
+    match reply {
+        Reply::Bulk(bytes) => Some(bytes),
+        _ => None,
+    }
+}
+
+fn bytes(reply: &Reply) -> Option<Vec<u8>> {
+    bulk(reply).map(<[u8]>::to_vec)
+}
+
+fn member((member, score): &(Reply, Reply)) -> Option<(Vec<u8>, f64)> {
+    let Reply::Double(score) = score else { return None };
+    Some((bytes(member)?, *score))
+}
+
+fn field((name, value): &(Reply, Reply)) -> Option<Field> {
+    let (value, deadline_ms) = match value {
+        Reply::Array(both) => match both.as_slice() {
+            [value, Reply::Int(time)] => (value, Some(u64::try_from(*time).ok()?)),
+            _ => return None,
+        },
+        value => (value, None),
+    };
+    Some(Field { name: bytes(name)?, value: bytes(value)?, deadline_ms })
 }

@@ -1,9 +1,10 @@
 //! RESTORE: a SET of what DUMP returned, here or in Redis.
 
+use quorate_api::limits::{ARGS_MAX, COMMAND_BYTES_MAX};
 use quorate_api::{Args, CommandId, ErrorCode, OwnedArgs, Reply, command};
+use quorate_rdb::{Cause, Dump, Piece, words};
 
-use super::content::Content;
-use super::{Finish, Translation, payload};
+use super::{Finish, Translation};
 use crate::decode::integer;
 use crate::words::is;
 
@@ -50,8 +51,8 @@ pub(super) fn translate(args: Args<'_>) -> Result<Translation, Reply> {
         ..0 => Err(Reply::err("Invalid TTL value, must be >= 0")),
         ttl => Ok(ttl.to_string()),
     });
-    let value = ttl.and_then(|ttl| Ok((ttl, payload::content(args.at(3))?)));
-    let (ttl, content) = match value {
+    let value = ttl.and_then(|ttl| Ok((ttl, pieces(args.at(3))?)));
+    let (ttl, pieces) = match value {
         Ok(value) => value,
         Err(why) if options.replaces => return Err(why),
         // As in Redis, the error for an existing key comes first.
@@ -61,12 +62,11 @@ pub(super) fn translate(args: Args<'_>) -> Result<Translation, Reply> {
             return Ok(Translation { spec, args, finish: Finish::NotRestored(why) });
         }
     };
-    let value = match content {
-        Content::String(value) => value,
-        content => return Ok(collection(key, &ttl, &options, content)),
+    let [Piece::String(value)] = pieces.as_slice() else {
+        return collection(key, &ttl, &options, &pieces);
     };
     let spec = command::spec(CommandId::Set);
-    let mut words = vec![spec.name.as_bytes(), key, &value];
+    let mut words = vec![spec.name.as_bytes(), key, value];
     if ttl != "0" {
         words.push(if options.is_absolute { b"PXAT" } else { b"PX" });
         words.push(ttl.as_bytes());
@@ -79,19 +79,55 @@ pub(super) fn translate(args: Args<'_>) -> Result<Translation, Reply> {
 
 /// Translates the RESTORE of a collection. KV.RESTORE takes plain elements, so the log does not
 /// depend on the formats of dumps.
-fn collection(key: &[u8], ttl: &str, options: &Options, content: Content) -> Translation {
+fn collection(
+    key: &[u8],
+    ttl: &str,
+    options: &Options,
+    pieces: &[Piece],
+) -> Result<Translation, Reply> {
     let spec = command::spec(CommandId::KvRestore);
-    let (kind, elements) = content.into_elements();
-    let flag = |is_set, flag: &'static str| if is_set { flag } else { "" };
-    let replaces = flag(options.replaces, "REPLACE");
-    let is_absolute = flag(options.is_absolute, "ABSTTL");
-    let words = [spec.name, "", ttl, replaces, is_absolute, kind].map(str::as_bytes);
-    let mut words: Vec<&[u8]> = words.to_vec();
-    if let Some(place) = words.get_mut(1) {
-        *place = key;
+    let flag = |is_set, flag: &'static [u8]| if is_set { flag } else { b"" };
+    let (replaces, is_absolute) =
+        (flag(options.replaces, b"REPLACE"), flag(options.is_absolute, b"ABSTTL"));
+    let head = [spec.name.as_bytes(), key, ttl.as_bytes(), replaces, is_absolute];
+    let mut all = head.map(<[u8]>::to_vec).to_vec();
+    words::of(pieces, &mut |word| all.push(word.to_vec()));
+    if all.len() > ARGS_MAX {
+        return Err(too_large());
     }
-    words.extend(elements.iter().map(Vec::as_slice));
-    Translation { spec, args: OwnedArgs::new(words), finish: Finish::Restore }
+    Ok(Translation { spec, args: OwnedArgs::new(all), finish: Finish::Restore })
+}
+
+/// All pieces of a payload. They need a limit, because a small one can unpack to a huge value.
+fn pieces(payload: &[u8]) -> Result<Vec<Piece>, Reply> {
+    let mut dump = Dump::new(payload).map_err(|error| refusal(&error.cause))?;
+    let (mut pieces, mut bytes, mut elements) = (Vec::new(), 0, 0);
+    while let Some(piece) = dump.next_piece().map_err(|error| refusal(&error.cause))? {
+        bytes += piece.bytes();
+        elements += piece.elements();
+        if bytes > COMMAND_BYTES_MAX || elements > ARGS_MAX {
+            return Err(too_large());
+        }
+        pieces.push(piece);
+    }
+    // KV.RESTORE takes the groups of a stream in this order.
+    pieces.sort_by_cached_key(|piece| match piece {
+        Piece::Group(group) => Some(group.name.clone()),
+        _ => None,
+    });
+    Ok(pieces)
+}
+
+fn refusal(cause: &Cause) -> Reply {
+    match cause {
+        Cause::Checksum => Reply::err("DUMP payload version or checksum are wrong"),
+        Cause::Unsupported(_) | Cause::TooLong { .. } => Reply::err(cause.to_string()),
+        _ => Reply::err(format!("Bad data format: {cause}")),
+    }
+}
+
+fn too_large() -> Reply {
+    Reply::err("the value is too large for one command: 'quorate import' writes it in pieces")
 }
 
 pub(super) fn busy_key() -> Reply {

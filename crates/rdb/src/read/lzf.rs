@@ -19,9 +19,11 @@ pub(super) fn unpacked(mut packed: &[u8], length: usize) -> Option<Vec<u8>> {
             let more = if count == 7 { next(&mut packed)? } else { 0 };
             let back = usize::from(first & 0b1_1111) << 8 | usize::from(next(&mut packed)?);
             let start = all.len().checked_sub(back + 1)?;
-            // The source may overlap the destination.
-            for at in start..start + count + usize::from(more) + 2 {
-                all.push(*all.get(at)?);
+            let end = all.len() + count + usize::from(more) + 2;
+            // The source may overlap the destination: then it is repeated.
+            while all.len() < end {
+                let step = (end - all.len()).min(all.len() - start);
+                all.extend_from_within(start..start + step);
             }
         }
         if all.len() > length {

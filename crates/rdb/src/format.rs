@@ -1,0 +1,127 @@
+//! The numbers of the format: versions, value types and opcodes.
+
+use std::fmt;
+
+/// Whose format it is, and its number. Since Valkey 9 the same type byte means different things to
+/// the two.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Version {
+    /// 10 is Redis 7.0, 11 is Redis 7.2 and Valkey 8, 12 is Redis 7.4, and 14 is Redis 8.8.
+    Redis(u16),
+    /// 80 is Valkey 9.
+    Valkey(u16),
+}
+
+impl Version {
+    /// The first number that belongs to Valkey.
+    pub(crate) const VALKEY: u16 = 80;
+
+    /// The version at the end of a payload, which has only the number.
+    pub(crate) fn of_number(number: u16) -> Self {
+        if number < Self::VALKEY { Self::Redis(number) } else { Self::Valkey(number) }
+    }
+
+    /// The version in the first bytes of a file.
+    pub(crate) fn of_header(header: &[u8]) -> Option<Self> {
+        let number = |digits: &[u8]| {
+            digits.iter().all(u8::is_ascii_digit).then_some(())?;
+            std::str::from_utf8(digits).ok()?.parse().ok()
+        };
+        match header.strip_prefix(b"REDIS") {
+            Some(digits) => number(digits).map(Self::Redis),
+            None => number(header.strip_prefix(b"VALKEY")?).map(Self::Valkey),
+        }
+    }
+
+    pub(crate) fn number(self) -> u16 {
+        let (Self::Redis(number) | Self::Valkey(number)) = self;
+        number
+    }
+}
+
+/// As in the header of a file.
+impl fmt::Display for Version {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Redis(number) => write!(f, "REDIS{number:04}"),
+            Self::Valkey(number) => write!(f, "VALKEY{number:03}"),
+        }
+    }
+}
+
+/// The byte with which a value begins.
+pub(crate) mod form {
+    pub(crate) const STRING: u8 = 0;
+    pub(crate) const LIST: u8 = 1;
+    pub(crate) const SET: u8 = 2;
+    pub(crate) const ZSET_OF_TEXT: u8 = 3;
+    pub(crate) const HASH: u8 = 4;
+    pub(crate) const ZSET: u8 = 5;
+    pub(crate) const MODULE: u8 = 7;
+    pub(crate) const HASH_ZIPMAP: u8 = 9;
+    pub(crate) const LIST_ZIPLIST: u8 = 10;
+    pub(crate) const SET_OF_INTEGERS: u8 = 11;
+    pub(crate) const ZSET_ZIPLIST: u8 = 12;
+    pub(crate) const HASH_ZIPLIST: u8 = 13;
+    pub(crate) const QUICKLIST: u8 = 14;
+    pub(crate) const STREAM: u8 = 15;
+    pub(crate) const HASH_LISTPACK: u8 = 16;
+    pub(crate) const ZSET_LISTPACK: u8 = 17;
+    pub(crate) const QUICKLIST_2: u8 = 18;
+    /// With counters of added and read entries.
+    pub(crate) const STREAM_2: u8 = 19;
+    pub(crate) const SET_LISTPACK: u8 = 20;
+    /// With the time at which each consumer was active. The last type that both servers have.
+    pub(crate) const STREAM_3: u8 = 21;
+    pub(crate) const VALKEY_HASH_WITH_DEADLINES: u8 = 22;
+    pub(crate) const HASH_WITH_DEADLINES: u8 = 24;
+    pub(crate) const HASH_LISTPACK_WITH_DEADLINES: u8 = 25;
+    /// With the requests that XADD IDMP remembers.
+    pub(crate) const STREAM_4: u8 = 26;
+    /// With the pending entries that XNACK has released.
+    pub(crate) const STREAM_5: u8 = 27;
+    pub(crate) const ARRAY: u8 = 28;
+}
+
+/// The bytes that begin something else than a value.
+pub(crate) mod opcode {
+    /// In Redis, what modules have attached to the next key. In Valkey, a slot that is moving in.
+    pub(crate) const KEY_META: u8 = 243;
+    pub(crate) const SLOT_SIZES: u8 = 244;
+    pub(crate) const LIBRARY: u8 = 245;
+    pub(crate) const MODULE_DATA: u8 = 247;
+    pub(crate) const IDLE: u8 = 248;
+    pub(crate) const FREQUENCY: u8 = 249;
+    pub(crate) const AUX: u8 = 250;
+    pub(crate) const SIZES: u8 = 251;
+    pub(crate) const DEADLINE_MS: u8 = 252;
+    pub(crate) const DEADLINE_SECONDS: u8 = 253;
+    pub(crate) const DATABASE: u8 = 254;
+    pub(crate) const END: u8 = 255;
+}
+
+/// The first byte of a length that has four or eight more.
+pub(crate) const LENGTH_32_BITS: u8 = 0x80;
+pub(crate) const LENGTH_64_BITS: u8 = 0x81;
+
+/// The end of a listpack and of a ziplist.
+pub(crate) const PACK_END: u8 = 0xff;
+
+/// Stands for a number that is not known, or a time that there is none of.
+pub(crate) const UNKNOWN: u64 = u64::MAX;
+
+/// `None` for [`UNKNOWN`].
+pub(crate) fn known(number: u64) -> Option<u64> {
+    Some(number).filter(|number| *number != UNKNOWN)
+}
+
+/// Bytes of the length that follows an element of a listpack, which has seven bits in each.
+pub(crate) fn back_bytes(length: usize) -> usize {
+    (length.max(1).ilog2() / 7 + 1) as usize
+}
+
+/// True for the lengths after which Redis 7 has a byte more than [`back_bytes`], a leading zero.
+/// Today's servers have none, and neither kind reads such a listpack of the other.
+pub(crate) fn is_disputed(length: usize) -> bool {
+    matches!(length, 0x3fff | 0x1f_ffff | 0xfff_ffff)
+}

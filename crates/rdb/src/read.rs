@@ -1,0 +1,16 @@
+//! From bytes to pieces.
+
+mod collection;
+mod dump;
+mod file;
+mod foreign;
+mod input;
+mod lzf;
+mod pack;
+mod stream;
+mod value;
+
+pub use dump::Dump;
+pub(crate) use dump::unframed;
+pub use file::{Item, Reader};
+pub(crate) use input::Input;

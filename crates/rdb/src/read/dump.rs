@@ -1,0 +1,70 @@
+//! A payload of DUMP.
+//!
+//! ```text
+//! type | the value in the form of that type | version u16 | CRC-64 of all before u64
+//! ```
+//!
+//! Numbers of the frame are little-endian.
+
+use super::input::Input;
+use super::value::{self, Value};
+use crate::crc;
+use crate::error::{Cause, Error};
+use crate::format::{Version, opcode};
+use crate::piece::{Kind, Piece};
+
+/// Reads the value of a payload.
+#[derive(Debug)]
+pub struct Dump<'a> {
+    input: Input<&'a [u8]>,
+    kind: Kind,
+    value: Value,
+}
+
+/// What a payload holds, if its checksum is right.
+pub(crate) fn unframed(payload: &[u8]) -> Result<(&[u8], Version), Error> {
+    let parts = payload.split_last_chunk().and_then(|(before, crc)| {
+        let (content, version) = before.split_last_chunk()?;
+        let version = Version::of_number(u16::from_le_bytes(*version));
+        (crc::update(0, before) == u64::from_le_bytes(*crc)).then_some((content, version))
+    });
+    parts.ok_or(Error::at(payload.len() as u64, Cause::Checksum))
+}
+
+impl<'a> Dump<'a> {
+    /// Checks the checksum, and reads the type.
+    ///
+    /// # Errors
+    /// The payload is damaged, or Quorate can't hold its value.
+    pub fn new(payload: &'a [u8]) -> Result<Self, Error> {
+        let (content, version) = unframed(payload)?;
+        let mut input = Input::new(content);
+        let form = match input.byte() {
+            Ok(form) if value::is_known(form, version) => Ok(form),
+            Ok(opcode::KEY_META) => Err(Cause::Unsupported("a module's metadata".to_owned())),
+            Ok(form) => Err(Cause::UnknownType(form)),
+            Err(cause) => Err(cause),
+        };
+        let (kind, value) = Value::begin(form.map_err(|cause| Error::at(0, cause))?, &mut input)?;
+        Ok(Self { input, kind, value })
+    }
+
+    /// The type of the value.
+    #[must_use]
+    pub fn kind(&self) -> Kind {
+        self.kind
+    }
+
+    /// The next piece. Only `None` tells that the value is sound.
+    ///
+    /// # Errors
+    /// The value is damaged, or exceeds a limit.
+    pub fn next_piece(&mut self) -> Result<Option<Piece>, Error> {
+        match self.value.next_piece(&mut self.input)? {
+            None if !self.input.inner.is_empty() => {
+                Err(Error::at(self.input.offset, Cause::Damaged("bytes follow the value")))
+            }
+            piece => Ok(piece),
+        }
+    }
+}

@@ -1,0 +1,220 @@
+//! An RDB file.
+//!
+//! ```text
+//! REDIS0014 or VALKEY080 | { opcode and its data, or: type | key | value } ... | ff | CRC-64 u64
+//! ```
+
+use std::io::BufRead;
+
+use super::collection::deadline;
+use super::foreign;
+use super::input::Input;
+use super::value::{self, Value};
+use crate::error::{Cause, Error};
+use crate::format::{Version, opcode};
+use crate::piece::{Key, Piece};
+
+/// The first version whose files end with a checksum.
+const VERSION_OF_CHECKSUMS: u16 = 5;
+
+/// What a file holds.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Item {
+    /// A key. [`Reader::next_piece`] has its value.
+    Key(Key),
+    /// The code of a function library.
+    Library(Vec<u8>),
+    /// A fact about the server, such as `repl-offset`.
+    Aux {
+        /// Its name.
+        name: Vec<u8>,
+        /// Its value.
+        value: Vec<u8>,
+    },
+    /// The keys of a database follow.
+    Sizes {
+        /// The database.
+        db: u64,
+        /// About how many keys it has.
+        keys: u64,
+    },
+    /// Data of a module that are no value were passed over, such as the definition of an index.
+    /// Some modules write them even if they were never used. The text says whose they are.
+    ModuleData(String),
+}
+
+/// Reads a file from its beginning, and no byte after its end.
+///
+/// It holds one piece, one listpack, and the pending entries of one consumer group. Only the end of
+/// the file tells that the checksum is right.
+#[derive(Debug)]
+pub struct Reader<R> {
+    input: Input<R>,
+    version: Version,
+    db: u64,
+    /// Of the next key.
+    deadline_ms: Option<u64>,
+    /// The last key.
+    key: Vec<u8>,
+    value: Value,
+    state: State,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum State {
+    Reading,
+    Complete,
+    Failed,
+}
+
+/// What an opcode has begun.
+enum Found {
+    Item(Item),
+    Value(u8),
+    Nothing,
+}
+
+impl<R: BufRead> Reader<R> {
+    /// Reads the header.
+    ///
+    /// # Errors
+    /// It is no RDB file, or the input has failed.
+    pub fn new(input: R) -> Result<Self, Error> {
+        let mut input = Input::new(input);
+        input.crc = Some(0);
+        let header = input.array::<9>().map_err(|cause| Error::at(input.offset, cause))?;
+        let version = Version::of_header(&header).ok_or(Error::at(0, Cause::NotRdb))?;
+        let (key, value, state) = (Vec::new(), Value::End, State::Reading);
+        Ok(Self { input, version, db: 0, deadline_ms: None, key, value, state })
+    }
+
+    /// The version in the header.
+    pub fn version(&self) -> Version {
+        self.version
+    }
+
+    /// How many bytes are read.
+    pub fn offset(&self) -> u64 {
+        self.input.offset
+    }
+
+    /// The input, after what is read.
+    pub fn into_inner(self) -> R {
+        self.input.inner
+    }
+
+    /// The next item; `None` at the end of a file whose checksum is right. Pieces that were not
+    /// taken are read first.
+    ///
+    /// # Errors
+    /// Something can't be read. See [`Error::is_passable`].
+    pub fn next_item(&mut self) -> Result<Option<Item>, Error> {
+        while self.next_piece()?.is_some() {}
+        while self.state == State::Reading {
+            let found = self.opcode().map_err(|cause| self.failed(cause))?;
+            match (found, self.input.flaw.take()) {
+                (_, Some(cause)) => {
+                    return Err(Error { is_passable: true, ..Error::at(self.offset(), cause) });
+                }
+                (Found::Item(item), None) => return Ok(Some(item)),
+                (Found::Value(form), None) => {
+                    return self.key(form).map(|key| Some(Item::Key(key)));
+                }
+                (Found::Nothing, None) => {}
+            }
+        }
+        Ok(None)
+    }
+
+    /// The next piece of the last key's value. Only `None` tells that the value is sound.
+    ///
+    /// # Errors
+    /// The value can't be read. See [`Error::is_passable`].
+    pub fn next_piece(&mut self) -> Result<Option<Piece>, Error> {
+        if self.state == State::Failed {
+            return Err(self.failed(Cause::Damaged("nothing can be read after an earlier error")));
+        }
+        self.value.next_piece(&mut self.input).map_err(|error| self.of_key(error))
+    }
+
+    fn failed(&mut self, cause: Cause) -> Error {
+        self.state = State::Failed;
+        Error::at(self.offset(), cause)
+    }
+
+    fn of_key(&mut self, error: Error) -> Error {
+        if !error.is_passable {
+            self.state = State::Failed;
+        }
+        Error { key: Some((self.db, self.key.clone())), ..error }
+    }
+
+    fn key(&mut self, form: u8) -> Result<Key, Error> {
+        let (name, deadline_ms) = (self.input.key(), self.deadline_ms.take());
+        let is_known = value::is_known(form, self.version);
+        let name = match name {
+            Ok(name) => name,
+            Err(cause) if is_known => return Err(self.failed(cause)),
+            Err(_) => return Err(self.failed(Cause::UnknownType(form))),
+        };
+        self.key.clone_from(&name);
+        if !is_known {
+            return Err(self.of_key(Error::at(self.offset(), Cause::UnknownType(form))));
+        }
+        let (kind, value) = Value::begin(form, &mut self.input).map_err(|it| self.of_key(it))?;
+        self.value = value;
+        Ok(Key { db: self.db, name, deadline_ms, kind })
+    }
+
+    fn opcode(&mut self) -> Result<Found, Cause> {
+        let input = &mut self.input;
+        match input.byte()? {
+            opcode::END => self.end()?,
+            opcode::DATABASE => self.db = input.number()?,
+            opcode::DEADLINE_MS => self.deadline_ms = Some(deadline(input.u64()?)),
+            opcode::DEADLINE_SECONDS => {
+                let ms = i64::from(i32::from_le_bytes(input.array()?)) * 1000;
+                self.deadline_ms = Some(deadline(ms.cast_unsigned()));
+            }
+            opcode::FREQUENCY => input.skip(1)?,
+            opcode::IDLE => input.skip_numbers(1)?,
+            opcode::SLOT_SIZES => input.skip_numbers(3)?,
+            opcode::SIZES => {
+                let (keys, _with_deadlines) = (input.number()?, input.number()?);
+                return Ok(Found::Item(Item::Sizes { db: self.db, keys }));
+            }
+            opcode::AUX => {
+                return Ok(Found::Item(Item::Aux { name: input.text()?, value: input.text()? }));
+            }
+            opcode::LIBRARY => return Ok(Found::Item(Item::Library(input.text()?))),
+            opcode::MODULE_DATA => {
+                return Ok(Found::Item(Item::ModuleData(foreign::module(input)?)));
+            }
+            // The file has only some of that slot's keys, and nothing tells which they are.
+            opcode::KEY_META if matches!(self.version, Version::Valkey(_)) => {
+                let what = "a slot that is being migrated: save the file again when that is over";
+                return Err(Cause::Unsupported(what.to_owned()));
+            }
+            opcode::KEY_META => {
+                foreign::key_metadata(input)?;
+                return Ok(Found::Item(Item::ModuleData("the metadata of a key".to_owned())));
+            }
+            // No key follows an opcode.
+            unknown @ 0xe0.. => return Err(Cause::UnknownType(unknown)),
+            form => return Ok(Found::Value(form)),
+        }
+        Ok(Found::Nothing)
+    }
+
+    fn end(&mut self) -> Result<(), Cause> {
+        let crc = self.input.crc.take();
+        // A server with `rdbchecksum no` writes 0.
+        let written =
+            if self.version.number() < VERSION_OF_CHECKSUMS { 0 } else { self.input.u64()? };
+        if written != 0 && Some(written) != crc {
+            return Err(Cause::Checksum);
+        }
+        self.state = State::Complete;
+        Ok(())
+    }
+}

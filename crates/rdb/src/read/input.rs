@@ -1,0 +1,182 @@
+//! The bytes of a file or a payload, read as lengths and strings.
+//!
+//! A length is big-endian, and has one, two, five or nine bytes. A string may be a number, or
+//! compressed.
+
+use std::io::{BufRead, ErrorKind};
+
+use quorate_api::limits::{COMMAND_BYTES_MAX, KEY_BYTES_MAX, VALUE_BYTES_MAX};
+
+use super::lzf;
+use crate::crc;
+use crate::error::Cause;
+use crate::format::{LENGTH_32_BITS, LENGTH_64_BITS};
+use crate::piece::Quoted;
+
+/// A listpack is read whole. It may have one element of the largest size, and many small ones.
+const PACK_BYTES_MAX: usize = 2 * COMMAND_BYTES_MAX;
+
+/// See the top of this file.
+///
+/// An `Err` means that nothing more can be read. What spoils only the present value is a *flaw*:
+/// the value is read to its end, and its strings come back empty.
+#[derive(Debug)]
+pub(crate) struct Input<R> {
+    pub(super) inner: R,
+    pub(crate) offset: u64,
+    /// Of all bytes so far, if it is wanted.
+    pub(super) crc: Option<u64>,
+    pub(crate) flaw: Option<Cause>,
+}
+
+/// What comes before the bytes of a string.
+enum Head {
+    Number(i64),
+    Plain(u64),
+    Compressed { stored: u64, length: u64 },
+}
+
+impl<R: BufRead> Input<R> {
+    pub(crate) fn new(inner: R) -> Self {
+        Self { inner, offset: 0, crc: None, flaw: None }
+    }
+
+    /// Notes a flaw. The first one of a value is reported.
+    pub(super) fn spoil(&mut self, cause: Cause) {
+        self.flaw.get_or_insert(cause);
+    }
+
+    /// Hands the next `count` bytes to `take`, as they arrive.
+    fn consume(&mut self, mut count: u64, mut take: impl FnMut(&[u8])) -> Result<(), Cause> {
+        while count > 0 {
+            let arrived = match self.inner.fill_buf() {
+                Ok([]) => return Err(Cause::Cut),
+                Ok(arrived) => arrived,
+                Err(error) if error.kind() == ErrorKind::Interrupted => continue,
+                Err(error) => return Err(Cause::Io(error)),
+            };
+            let wanted = usize::try_from(count).ok().and_then(|count| arrived.get(..count));
+            let bytes = wanted.unwrap_or(arrived);
+            self.crc = self.crc.map(|crc| crc::update(crc, bytes));
+            take(bytes);
+            let taken = bytes.len();
+            self.inner.consume(taken);
+            self.offset += taken as u64;
+            count -= taken as u64;
+        }
+        Ok(())
+    }
+
+    pub(super) fn array<const N: usize>(&mut self) -> Result<[u8; N], Cause> {
+        let mut array = [0; N];
+        let mut places = array.iter_mut();
+        self.consume(N as u64, |bytes| {
+            bytes.iter().zip(&mut places).for_each(|(byte, place)| *place = *byte);
+        })?;
+        Ok(array)
+    }
+
+    pub(crate) fn byte(&mut self) -> Result<u8, Cause> {
+        self.array().map(u8::from_le_bytes)
+    }
+
+    /// A time, or another number of eight bytes.
+    pub(super) fn u64(&mut self) -> Result<u64, Cause> {
+        self.array().map(u64::from_le_bytes)
+    }
+
+    pub(super) fn bytes(&mut self, count: u64) -> Result<Vec<u8>, Cause> {
+        let mut all = Vec::new();
+        self.consume(count, |bytes| all.extend_from_slice(bytes))?;
+        Ok(all)
+    }
+
+    pub(super) fn skip(&mut self, count: u64) -> Result<(), Cause> {
+        self.consume(count, |_| ())
+    }
+
+    /// A length, or a number that is written as one.
+    pub(super) fn number(&mut self) -> Result<u64, Cause> {
+        let first = self.byte()?;
+        self.number_from(first)
+    }
+
+    fn number_from(&mut self, first: u8) -> Result<u64, Cause> {
+        Ok(match first {
+            0..0x40 => first.into(),
+            0x40..0x80 => u16::from_be_bytes([first & 0x3f, self.byte()?]).into(),
+            LENGTH_32_BITS => u32::from_be_bytes(self.array()?).into(),
+            LENGTH_64_BITS => u64::from_be_bytes(self.array()?),
+            _ => return Err(Cause::Damaged("a length has no known form")),
+        })
+    }
+
+    /// Passes over `count` numbers.
+    pub(super) fn skip_numbers(&mut self, count: usize) -> Result<(), Cause> {
+        (0..count).try_for_each(|_| self.number().map(drop))
+    }
+
+    fn head(&mut self) -> Result<Head, Cause> {
+        Ok(match self.byte()? {
+            0xc0 => Head::Number(i8::from_le_bytes(self.array()?).into()),
+            0xc1 => Head::Number(i16::from_le_bytes(self.array()?).into()),
+            0xc2 => Head::Number(i32::from_le_bytes(self.array()?).into()),
+            0xc3 => Head::Compressed { stored: self.number()?, length: self.number()? },
+            first => Head::Plain(self.number_from(first)?),
+        })
+    }
+
+    pub(super) fn skip_string(&mut self) -> Result<(), Cause> {
+        match self.head()? {
+            Head::Number(_) => Ok(()),
+            Head::Plain(stored) | Head::Compressed { stored, .. } => self.skip(stored),
+        }
+    }
+
+    /// A string of at most `bytes_max`. Of a longer one, which is a flaw, it returns enough to name
+    /// it, unless it is compressed.
+    fn string(&mut self, what: &'static str, bytes_max: usize) -> Result<Vec<u8>, Cause> {
+        if self.flaw.is_some() {
+            return self.skip_string().map(|()| Vec::new());
+        }
+        let too_long = |bytes| Cause::TooLong { what, bytes, bytes_max };
+        match self.head()? {
+            Head::Number(number) => Ok(number.to_string().into_bytes()),
+            Head::Plain(length) if length <= bytes_max as u64 => self.bytes(length),
+            Head::Plain(length) => {
+                let shown = length.min(Quoted::BYTES_MAX as u64 + 1);
+                let front = self.bytes(shown)?;
+                self.skip(length - shown)?;
+                self.spoil(too_long(length));
+                Ok(front)
+            }
+            Head::Compressed { stored, length } => {
+                let fits = usize::try_from(length).ok().filter(|_| stored <= bytes_max as u64);
+                let Some(length) = fits.filter(|length| *length <= bytes_max) else {
+                    self.skip(stored)?;
+                    self.spoil(too_long(length.max(stored)));
+                    return Ok(Vec::new());
+                };
+                Ok(lzf::unpacked(&self.bytes(stored)?, length).unwrap_or_else(|| {
+                    self.spoil(Cause::Damaged("a compressed string can't be unpacked"));
+                    Vec::new()
+                }))
+            }
+        }
+    }
+
+    /// The name of a key.
+    pub(super) fn key(&mut self) -> Result<Vec<u8>, Cause> {
+        self.string("the key", KEY_BYTES_MAX)
+    }
+
+    /// A string value, an element, or any other text.
+    pub(crate) fn text(&mut self) -> Result<Vec<u8>, Cause> {
+        self.string("a string", VALUE_BYTES_MAX)
+    }
+
+    /// The bytes of a listpack, a ziplist or a set of integers.
+    pub(super) fn pack(&mut self) -> Result<Vec<u8>, Cause> {
+        self.string("a listpack", PACK_BYTES_MAX)
+    }
+}

@@ -1,0 +1,148 @@
+//! Streams. First come nodes of entries, each a listpack under the ID of its first entry. The
+//! stream's counters and groups follow.
+//!
+//! ```text
+//! nodes | { ID, 16 bytes as a string | listpack } ... | length | last ID
+//!   | first ID | highest deleted ID | entries added                               since Redis 7.0
+//!   | groups | { group } ...
+//!   | duration | size | producers | { name | requests | { name | ID } ... } ...   since Redis 8.6
+//!   | two counters                                                                since Redis 8.6
+//! ```
+
+mod group;
+mod node;
+
+use std::io::BufRead;
+
+use self::group::Groups;
+use self::node::Node;
+use super::input::Input;
+use crate::error::Cause;
+use crate::format::form;
+use crate::piece::{Counters, Entry, Fill, Id, Piece};
+
+/// A stream that is being read. Each later `form` has a higher number, and all that the earlier
+/// ones have.
+#[derive(Debug)]
+pub(super) struct Stream {
+    form: u8,
+    part: Part,
+}
+
+#[derive(Debug)]
+enum Part {
+    Entries(Entries),
+    Groups(Groups),
+    End,
+}
+
+#[derive(Debug, Default)]
+struct Entries {
+    nodes_left: u64,
+    node: Option<Node>,
+    /// Of those that were read.
+    count: u64,
+    first: Option<Id>,
+    last: Id,
+}
+
+fn id(input: &mut Input<impl BufRead>) -> Result<Id, Cause> {
+    Ok(Id { ms: input.number()?, seq: input.number()? })
+}
+
+impl Stream {
+    pub(super) fn begin(form: u8, input: &mut Input<impl BufRead>) -> Result<Self, Cause> {
+        let entries = Entries { nodes_left: input.number()?, ..Entries::default() };
+        Ok(Self { form, part: Part::Entries(entries) })
+    }
+
+    pub(super) fn next_piece(
+        &mut self,
+        input: &mut Input<impl BufRead>,
+    ) -> Result<Option<Piece>, Cause> {
+        match &mut self.part {
+            Part::Entries(entries) => {
+                if let Some(piece) = entries.next_piece(input)? {
+                    return Ok(Some(piece));
+                }
+                let counters = entries.counters(self.form, input)?;
+                self.part = Part::Groups(Groups::begin(self.form, counters, entries.first, input)?);
+                Ok(Some(Piece::Counters(counters)))
+            }
+            Part::Groups(groups) => {
+                if let Some(group) = groups.next_piece(input)? {
+                    return Ok(Some(Piece::Group(group)));
+                }
+                self.part = Part::End;
+                let requests = if self.form >= form::STREAM_4 { producers(input)? } else { 0 };
+                Ok((requests > 0).then_some(Piece::Producers(requests)))
+            }
+            Part::End => Ok(None),
+        }
+    }
+}
+
+impl Entries {
+    fn next_piece(&mut self, input: &mut Input<impl BufRead>) -> Result<Option<Piece>, Cause> {
+        let (mut entries, mut fill) = (Vec::new(), Fill::default());
+        while !fill.is_full()
+            && let Some(entry) = self.next_entry(input)?
+        {
+            if entry.id <= self.last {
+                input.spoil(Cause::Damaged("the IDs of a stream are out of order"));
+            }
+            self.count += 1;
+            self.first.get_or_insert(entry.id);
+            self.last = entry.id;
+            // An empty field takes memory, too.
+            fill.add(entry.fields.iter().map(|field| 8 + field.len()).sum());
+            entries.push(entry);
+        }
+        Ok((!entries.is_empty()).then_some(Piece::Entries(entries)))
+    }
+
+    fn next_entry(&mut self, input: &mut Input<impl BufRead>) -> Result<Option<Entry>, Cause> {
+        loop {
+            match self.node.as_mut().filter(|_| input.flaw.is_none()).map(Node::next_entry) {
+                Some(Ok(Some(entry))) => return Ok(Some(entry)),
+                Some(Err(cause)) => input.spoil(cause),
+                Some(Ok(None)) | None => {}
+            }
+            self.node = None;
+            let Some(left) = self.nodes_left.checked_sub(1) else { return Ok(None) };
+            self.nodes_left = left;
+            match Node::new(&input.text()?, input.pack()?) {
+                Ok(node) => self.node = Some(node),
+                Err(cause) => input.spoil(cause),
+            }
+        }
+    }
+
+    fn counters(&self, form: u8, input: &mut Input<impl BufRead>) -> Result<Counters, Cause> {
+        let (count, last) = (input.number()?, id(input)?);
+        if count != self.count || last < self.last {
+            input.spoil(Cause::Damaged("a stream's length or last ID is not that of its entries"));
+        }
+        if form < form::STREAM_2 {
+            return Ok(Counters { last, deleted: Id::default(), added: count });
+        }
+        let _first = id(input)?;
+        Ok(Counters { last, deleted: id(input)?, added: input.number()? })
+    }
+}
+
+/// Passes over what XADD IDMP remembers, and returns the number of requests.
+fn producers(input: &mut Input<impl BufRead>) -> Result<u64, Cause> {
+    let mut requests = 0;
+    input.skip_numbers(2)?;
+    for _ in 0..input.number()? {
+        input.skip_string()?;
+        for _ in 0..input.number()? {
+            input.skip_string()?;
+            id(input)?;
+            requests += 1;
+        }
+    }
+    input.skip_numbers(2)?;
+    Ok(requests)
+}

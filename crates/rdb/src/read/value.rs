@@ -1,0 +1,102 @@
+//! A value of any type, in a file or a payload.
+
+use std::io::BufRead;
+
+use super::collection::{self, Collection};
+use super::foreign;
+use super::input::Input;
+use super::stream::Stream;
+use crate::error::{Cause, Error};
+use crate::format::{Version, form};
+use crate::piece::{Kind, Piece};
+
+/// What is left of a value.
+#[derive(Debug)]
+pub(super) enum Value {
+    String,
+    Collection(Collection),
+    Stream(Box<Stream>),
+    End,
+}
+
+/// True if `form` is a type of this server that can be read, or at least passed over.
+pub(super) fn is_known(form: u8, version: Version) -> bool {
+    match (form, version) {
+        (6 | 8, _) => false,
+        (..=form::STREAM_3, _)
+        | (form::VALKEY_HASH_WITH_DEADLINES, Version::Valkey(_))
+        | (form::HASH_WITH_DEADLINES..=form::ARRAY, Version::Redis(_)) => true,
+        _ => false,
+    }
+}
+
+impl Value {
+    /// Begins a value of a known `form`. After a passable error it is passed over.
+    pub(super) fn begin(form: u8, input: &mut Input<impl BufRead>) -> Result<(Kind, Self), Error> {
+        let begun = Self::head(form, input).map_err(|cause| Error::at(input.offset, cause))?;
+        let mut value = match begun {
+            Some(begun) if input.flaw.is_none() => return Ok(begun),
+            Some((_, value)) => value,
+            None => Self::End,
+        };
+        Err(value.pass_over(input))
+    }
+
+    /// `None` for a value that Quorate can't hold, which is a flaw.
+    fn head(form: u8, input: &mut Input<impl BufRead>) -> Result<Option<(Kind, Self)>, Cause> {
+        let foreign = match form {
+            form::STRING => return Ok(Some((Kind::String, Self::String))),
+            form::STREAM | form::STREAM_2 | form::STREAM_3 | form::STREAM_4 | form::STREAM_5 => {
+                return Ok(Some((Kind::Stream, Self::Stream(Stream::begin(form, input)?.into()))));
+            }
+            form::MODULE => format!("a value of the module type {}", foreign::module(input)?),
+            form::ARRAY => foreign::array(input).map(|()| "an array".to_owned())?,
+            form::HASH_ZIPMAP => {
+                input.skip_string()?;
+                "a hash of Redis 2.4: let a newer server load and save it first".to_owned()
+            }
+            _ => {
+                let (kind, _) = collection::layout(form).ok_or(Cause::UnknownType(form))?;
+                return Ok(Some((kind, Self::Collection(Collection::begin(form, input)?))));
+            }
+        };
+        input.spoil(Cause::Unsupported(foreign));
+        Ok(None)
+    }
+
+    /// `None` at the end of the value. After a passable error the rest is passed over.
+    pub(super) fn next_piece(
+        &mut self,
+        input: &mut Input<impl BufRead>,
+    ) -> Result<Option<Piece>, Error> {
+        let piece = self.step(input).map_err(|cause| Error::at(input.offset, cause))?;
+        if input.flaw.is_some() { Err(self.pass_over(input)) } else { Ok(piece) }
+    }
+
+    fn step(&mut self, input: &mut Input<impl BufRead>) -> Result<Option<Piece>, Cause> {
+        let piece = match self {
+            Self::String => input.text().map(|text| Some(Piece::String(text))),
+            Self::Collection(collection) => collection.next_piece(input),
+            Self::Stream(stream) => stream.next_piece(input),
+            Self::End => Ok(None),
+        };
+        if matches!(piece, Ok(None | Some(Piece::String(_))) | Err(_)) {
+            *self = Self::End;
+        }
+        piece
+    }
+
+    /// Reads to the end of a value that has a flaw, and returns the error for it.
+    fn pass_over(&mut self, input: &mut Input<impl BufRead>) -> Error {
+        let offset = input.offset;
+        loop {
+            match self.step(input) {
+                Ok(Some(_)) => {}
+                Ok(None) => break,
+                Err(cause) => return Error::at(input.offset, cause),
+            }
+        }
+        let cause = input.flaw.take().expect("only a value with a flaw is passed over");
+        Error { is_passable: true, ..Error::at(offset, cause) }
+    }
+}

@@ -1,0 +1,140 @@
+//! Pieces as the arguments of the commands that rebuild them (`docs/FORMAT.md`). These are in the
+//! log, which therefore does not depend on the formats of any server.
+//!
+//! ```text
+//! list         element ...
+//! set          member, and an empty word ...
+//! zset         member, the bits of its score u64 ...
+//! hash         field, value ...
+//! hash-times   field, value, deadline in decimal or 0 ...
+//! stream       last ID | highest deleted ID | entries added u64      first; empty in other pieces
+//!              00 | ID | fields                                      an entry
+//!              01 | last delivered ID | entries read u64 | name      a group
+//!              02 | last seen ms u64 | last active ms u64 | name     a consumer of that group
+//!              03 | ID | delivered ms u64 | how often u64            pending for that consumer
+//! ```
+
+use quorate_api::stream_fields;
+
+use crate::format::{UNKNOWN, known};
+use crate::piece::{Consumer, Counters, Entry, Group, Id, Pending, Piece};
+
+const ENTRY: u8 = 0;
+const GROUP: u8 = 1;
+const CONSUMER: u8 = 2;
+const PENDING: u8 = 3;
+
+/// The type of a hash in which a field has a deadline.
+const HASH_TIMES: &str = "hash-times";
+
+/// The type by which a command takes all of `pieces`, which belong to one value.
+pub(crate) fn type_of(pieces: &[Piece]) -> &'static str {
+    let has_deadline = |piece: &Piece| match piece {
+        Piece::Hash(fields) => fields.iter().any(|field| field.deadline_ms.is_some()),
+        _ => false,
+    };
+    match pieces.first() {
+        _ if pieces.iter().any(has_deadline) => HASH_TIMES,
+        first => first.map_or("", |piece| piece.kind().name()),
+    }
+}
+
+/// Hands the type and then all words of `pieces`, which belong to one collection, to `put`.
+pub fn of(pieces: &[Piece], put: &mut dyn FnMut(&[u8])) {
+    let kind = type_of(pieces);
+    put(kind.as_bytes());
+    if kind == "stream" {
+        let counters = pieces.iter().find_map(|piece| match piece {
+            Piece::Counters(Counters { last, deleted, added }) => {
+                Some([&last.to_bytes()[..], &deleted.to_bytes(), &added.to_be_bytes()].concat())
+            }
+            _ => None,
+        });
+        put(&counters.unwrap_or_default());
+    }
+    let mut open_group = None;
+    for piece in pieces {
+        match piece {
+            Piece::List(elements) => elements.iter().for_each(|element| put(element)),
+            Piece::Set(members) => members.iter().flat_map(|it| [it, &b""[..]]).for_each(&mut *put),
+            Piece::Zset(members) => members.iter().for_each(|(member, score)| {
+                put(member);
+                put(&score.to_be_bytes());
+            }),
+            Piece::Hash(fields) => fields.iter().for_each(|field| {
+                put(&field.name);
+                put(&field.value);
+                if kind == HASH_TIMES {
+                    put(field.deadline_ms.unwrap_or(0).to_string().as_bytes());
+                }
+            }),
+            Piece::Entries(entries) => entries.iter().for_each(|entry| {
+                let mut word = [&[ENTRY][..], &entry.id.to_bytes()].concat();
+                entry.fields.iter().for_each(|field| stream_fields::put(&mut word, field));
+                put(&word);
+            }),
+            Piece::Group(group) => {
+                if open_group.replace(&group.name) != Some(&group.name) {
+                    let read = group.read.unwrap_or(UNKNOWN).to_be_bytes();
+                    put(&[&[GROUP][..], &group.last.to_bytes(), &read, &group.name].concat());
+                }
+                group.consumers.iter().for_each(|consumer| of_consumer(consumer, put));
+            }
+            Piece::String(_) | Piece::Counters(_) | Piece::Producers(_) => {}
+        }
+    }
+}
+
+fn of_consumer(consumer: &Consumer, put: &mut dyn FnMut(&[u8])) {
+    let [seen, active] =
+        [consumer.seen_ms, consumer.active_ms.unwrap_or(UNKNOWN)].map(u64::to_be_bytes);
+    put(&[&[CONSUMER][..], &seen, &active, &consumer.name].concat());
+    for Pending { id, delivered_ms, count } in &consumer.pending {
+        let [delivered, count] = [*delivered_ms, *count].map(u64::to_be_bytes);
+        put(&[&[PENDING][..], &id.to_bytes(), &delivered, &count].concat());
+    }
+}
+
+/// The pieces of a whole stream, from its words. `None` if they are malformed.
+pub fn stream(words: &mut dyn Iterator<Item = &[u8]>) -> Option<Vec<Piece>> {
+    let first = &mut words.next()?;
+    let counters = Counters { last: id(first)?, deleted: id(first)?, added: number(first)? };
+    let (mut entries, mut groups) = (Vec::new(), Vec::<Group>::new());
+    for mut word in words {
+        let word = &mut word;
+        match *word.split_off_first()? {
+            ENTRY => {
+                let id = id(word)?;
+                let fields =
+                    stream_fields::read(word, |at| word.get(at).unwrap_or_default().into());
+                entries.push(Entry { id, fields: fields? });
+            }
+            GROUP => {
+                let (last, read) = (id(word)?, known(number(word)?));
+                groups.push(Group { name: word.to_vec(), last, read, consumers: Vec::new() });
+            }
+            CONSUMER => {
+                let (seen_ms, active_ms) = (number(word)?, known(number(word)?));
+                let (name, pending) = (word.to_vec(), Vec::new());
+                groups.last_mut()?.consumers.push(Consumer { name, seen_ms, active_ms, pending });
+            }
+            PENDING => {
+                let one =
+                    Pending { id: id(word)?, delivered_ms: number(word)?, count: number(word)? };
+                groups.last_mut()?.consumers.last_mut()?.pending.push(one);
+            }
+            _ => return None,
+        }
+    }
+    let entries = (!entries.is_empty()).then_some(Piece::Entries(entries));
+    let rest = [Piece::Counters(counters)].into_iter().chain(groups.into_iter().map(Piece::Group));
+    Some(entries.into_iter().chain(rest).collect())
+}
+
+fn id(word: &mut &[u8]) -> Option<Id> {
+    word.split_off(..16)?.try_into().ok().map(Id::from_bytes)
+}
+
+fn number(word: &mut &[u8]) -> Option<u64> {
+    word.split_off(..8)?.try_into().ok().map(u64::from_be_bytes)
+}

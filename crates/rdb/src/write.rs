@@ -1,0 +1,110 @@
+//! From pieces to bytes. Values get their plain forms, which all servers with the type read.
+
+mod file;
+pub(crate) mod listpack;
+mod stream;
+mod value;
+
+use std::io;
+
+pub use file::Writer;
+pub use value::Outline;
+
+use self::value::Encoder;
+use crate::crc;
+use crate::format::{LENGTH_32_BITS, LENGTH_64_BITS, Version, form};
+use crate::piece::{Piece, Quoted};
+
+/// Who is to load a file.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Target {
+    /// Redis since 7.0, and Valkey. Fields can't have deadlines.
+    Any,
+    /// Redis 7.0 and 7.2. Fields can't have deadlines.
+    Redis7,
+    /// Today's Redis.
+    Redis,
+    /// Valkey since 9.
+    Valkey,
+}
+
+impl Target {
+    /// The version of its files.
+    #[must_use]
+    pub fn version(self) -> Version {
+        match self {
+            Self::Any | Self::Redis7 => Version::Redis(10),
+            Self::Redis => Version::Redis(12),
+            Self::Valkey => Version::Valkey(Version::VALKEY),
+        }
+    }
+}
+
+/// Why a file can't be written.
+#[derive(Debug, thiserror::Error)]
+pub enum WriteError {
+    /// The output has failed.
+    #[error(transparent)]
+    Io(#[from] io::Error),
+    /// The [`Target`] has no form for the value of a key.
+    #[error("key {} of database {db} has {what}", Quoted(name))]
+    NoForm {
+        /// The key's database.
+        db: u64,
+        /// Its name.
+        name: Vec<u8>,
+        /// What it has.
+        what: &'static str,
+    },
+}
+
+/// The payload of DUMP for all `pieces` of a value, with the oldest version that has its form.
+#[must_use]
+pub fn dump(pieces: &[Piece]) -> Vec<u8> {
+    let mut outline = Outline::default();
+    pieces.iter().for_each(|piece| outline.add(piece));
+    let target =
+        if outline.lacks_form(Target::Any).is_some() { Target::Redis } else { Target::Any };
+    let mut encoder = Encoder::new(outline, target);
+    let mut out = vec![encoder.form()];
+    let version = match encoder.form() {
+        form::ZSET => 8,
+        form::STREAM_2 => 10,
+        form::STREAM_3 => 11,
+        form::HASH_WITH_DEADLINES => 12,
+        _ => 6,
+    };
+    encoder.begin(&mut out);
+    pieces.iter().for_each(|piece| encoder.piece(piece, &mut out));
+    encoder.end(&mut out);
+    framed(out, version)
+}
+
+/// Makes a payload of `content`.
+pub(crate) fn framed(mut content: Vec<u8>, version: u16) -> Vec<u8> {
+    content.extend(version.to_le_bytes());
+    content.extend(crc::update(0, &content).to_le_bytes());
+    content
+}
+
+/// Appends a length, or a number that is written as one.
+pub(crate) fn put_number(out: &mut Vec<u8>, number: u64) {
+    let [.., high, low] = number.to_be_bytes();
+    match u32::try_from(number) {
+        Ok(0..0x40) => out.push(low),
+        Ok(0x40..0x4000) => out.extend([0x40 | high, low]),
+        Ok(number) => {
+            out.push(LENGTH_32_BITS);
+            out.extend(number.to_be_bytes());
+        }
+        Err(_) => {
+            out.push(LENGTH_64_BITS);
+            out.extend(number.to_be_bytes());
+        }
+    }
+}
+
+pub(crate) fn put_string(out: &mut Vec<u8>, value: &[u8]) {
+    put_number(out, value.len() as u64);
+    out.extend_from_slice(value);
+}

@@ -1,0 +1,90 @@
+//! The nodes and groups of a stream. `read/stream` has the pictures.
+
+use super::listpack::Listpack;
+use super::{put_number, put_string};
+use crate::format::{UNKNOWN, form};
+use crate::piece::{Entry, Fill, Group, Id};
+
+/// The most entries of a node, as in Redis.
+const NODE_ENTRIES_MAX: usize = 100;
+const SAME_FIELDS: i64 = 2;
+
+pub(super) fn put_id(out: &mut Vec<u8>, id: Id) {
+    put_number(out, id.ms);
+    put_number(out, id.seq);
+}
+
+/// Cuts `entries` into nodes.
+pub(super) fn nodes(mut entries: &[Entry]) -> impl Iterator<Item = &[Entry]> {
+    std::iter::from_fn(move || {
+        let mut fill = Fill::default();
+        let fits = |entry: &&Entry| {
+            let has_room = !fill.is_full();
+            fill.add(entry.fields.iter().map(Vec::len).sum());
+            has_room
+        };
+        let count = entries.iter().take(NODE_ENTRIES_MAX).take_while(fits).count();
+        entries.split_off(..count).filter(|node| !node.is_empty())
+    })
+}
+
+/// Appends a node. Entries with the names of the first one share them.
+pub(super) fn put_node(out: &mut Vec<u8>, entries: &[Entry], mut pack: Listpack) {
+    let Some(first) = entries.first() else { return };
+    let length = |count: usize| i64::try_from(count).unwrap_or(i64::MAX);
+    let names = first.fields.iter().step_by(2);
+    [length(entries.len()), 0, length(names.len())].into_iter().for_each(|it| pack.number(it));
+    names.clone().for_each(|name| pack.text(name));
+    pack.number(0);
+    for Entry { id, fields } in entries {
+        let is_same = fields.iter().step_by(2).eq(names.clone());
+        pack.number(if is_same { SAME_FIELDS } else { 0 });
+        pack.number(id.ms.wrapping_sub(first.id.ms).cast_signed());
+        pack.number(id.seq.wrapping_sub(first.id.seq).cast_signed());
+        if is_same {
+            fields.iter().skip(1).step_by(2).for_each(|value| pack.text(value));
+            pack.number(length(fields.len() / 2 + 3));
+        } else {
+            pack.number(length(fields.len() / 2));
+            fields.iter().for_each(|field| pack.text(field));
+            pack.number(length(fields.len() + 4));
+        }
+    }
+    put_string(out, &first.id.to_bytes());
+    put_string(out, &pack.finish());
+}
+
+/// Adds the next `piece` of a group to those before it.
+pub(super) fn merge(group: &mut Group, piece: &Group) {
+    for consumer in &piece.consumers {
+        match group.consumers.last_mut().filter(|last| last.name == consumer.name) {
+            Some(last) => last.pending.extend(&consumer.pending),
+            None => group.consumers.push(consumer.clone()),
+        }
+    }
+}
+
+/// Appends a whole group.
+pub(super) fn put_group(out: &mut Vec<u8>, group: &Group, form: u8) {
+    put_string(out, &group.name);
+    put_id(out, group.last);
+    put_number(out, group.read.unwrap_or(UNKNOWN));
+    let mut all: Vec<_> = group.consumers.iter().flat_map(|it| &it.pending).collect();
+    all.sort_unstable_by_key(|pending| pending.id);
+    put_number(out, all.len() as u64);
+    for pending in all {
+        out.extend(pending.id.to_bytes());
+        out.extend(pending.delivered_ms.to_le_bytes());
+        put_number(out, pending.count);
+    }
+    put_number(out, group.consumers.len() as u64);
+    for consumer in &group.consumers {
+        put_string(out, &consumer.name);
+        out.extend(consumer.seen_ms.to_le_bytes());
+        if form >= form::STREAM_3 {
+            out.extend(consumer.active_ms.unwrap_or(UNKNOWN).to_le_bytes());
+        }
+        put_number(out, consumer.pending.len() as u64);
+        consumer.pending.iter().for_each(|pending| out.extend(pending.id.to_bytes()));
+    }
+}

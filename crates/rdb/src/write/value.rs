@@ -1,0 +1,163 @@
+//! A value, in two passes over its pieces: the format has counts before what they count.
+
+use super::listpack::Listpack;
+use super::stream::{self, put_id};
+use super::{Target, put_number, put_string};
+use crate::format::{UNKNOWN, form};
+use crate::piece::{Field, Group, Id, Kind, Piece};
+
+/// What must be known of a value before its first piece is written.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Outline {
+    kind: Option<Kind>,
+    /// Those of a stream are its entries.
+    elements: u64,
+    /// The earliest deadline of a field.
+    earliest_ms: Option<u64>,
+    nodes: u64,
+    first: Option<Id>,
+    groups: u64,
+    last_group: Option<Vec<u8>>,
+    /// See [`Listpack::is_disputed`].
+    is_disputed: bool,
+}
+
+impl Outline {
+    /// Counts the next piece.
+    pub fn add(&mut self, piece: &Piece) {
+        self.kind = Some(piece.kind());
+        match piece {
+            Piece::Hash(fields) => {
+                let deadlines = fields.iter().filter_map(|field| field.deadline_ms);
+                self.earliest_ms = deadlines.chain(self.earliest_ms).min();
+            }
+            Piece::Entries(entries) => {
+                self.nodes += stream::nodes(entries).count() as u64;
+                self.first = self.first.or(entries.first().map(|entry| entry.id));
+                let mut fields = entries.iter().flat_map(|entry| &entry.fields);
+                self.is_disputed |= fields.any(|field| Listpack::is_disputed(field));
+            }
+            Piece::Group(group) => {
+                if self.last_group.as_ref() != Some(&group.name) {
+                    self.groups += 1;
+                    self.last_group = Some(group.name.clone());
+                }
+                return;
+            }
+            _ => {}
+        }
+        self.elements += piece.elements() as u64;
+    }
+
+    /// True while it has no piece.
+    #[must_use]
+    pub fn is_empty(&self) -> bool {
+        self.kind.is_none()
+    }
+
+    /// What the value has that `target` can't load.
+    pub(super) fn lacks_form(&self, target: Target) -> Option<&'static str> {
+        match target {
+            Target::Any | Target::Redis7 if self.earliest_ms.is_some() => {
+                Some("fields with a TTL, which Redis and Valkey write in different ways")
+            }
+            Target::Any if self.is_disputed => Some(
+                "an entry of a length that Redis 7 and today's servers write in different ways",
+            ),
+            _ => None,
+        }
+    }
+}
+
+/// Writes the pieces that an [`Outline`] has counted.
+#[derive(Debug)]
+pub(super) struct Encoder {
+    pub(super) outline: Outline,
+    target: Target,
+    /// The group whose pieces are being gathered: its pending entries come before their owners.
+    group: Option<Group>,
+}
+
+impl Encoder {
+    pub(super) fn new(outline: Outline, target: Target) -> Self {
+        Self { outline, target, group: None }
+    }
+
+    pub(super) fn form(&self) -> u8 {
+        match (self.outline.kind.unwrap_or(Kind::String), self.target) {
+            (Kind::String, _) => form::STRING,
+            (Kind::List, _) => form::LIST,
+            (Kind::Set, _) => form::SET,
+            (Kind::Zset, _) => form::ZSET,
+            (Kind::Hash, _) if self.outline.earliest_ms.is_none() => form::HASH,
+            (Kind::Hash, Target::Valkey) => form::VALKEY_HASH_WITH_DEADLINES,
+            (Kind::Hash, _) => form::HASH_WITH_DEADLINES,
+            (Kind::Stream, Target::Any | Target::Redis7) => form::STREAM_2,
+            (Kind::Stream, _) => form::STREAM_3,
+        }
+    }
+
+    pub(super) fn begin(&self, out: &mut Vec<u8>) {
+        match self.form() {
+            form::STRING => {}
+            form::STREAM_2 | form::STREAM_3 => put_number(out, self.outline.nodes),
+            form::HASH_WITH_DEADLINES => {
+                out.extend(self.outline.earliest_ms.unwrap_or_default().to_le_bytes());
+                put_number(out, self.outline.elements);
+            }
+            _ => put_number(out, self.outline.elements),
+        }
+    }
+
+    pub(super) fn piece(&mut self, piece: &Piece, out: &mut Vec<u8>) {
+        match piece {
+            Piece::String(value) => put_string(out, value),
+            Piece::List(all) | Piece::Set(all) => all.iter().for_each(|it| put_string(out, it)),
+            Piece::Zset(members) => members.iter().for_each(|(member, score)| {
+                put_string(out, member);
+                out.extend(score.to_le_bytes());
+            }),
+            Piece::Hash(fields) => fields.iter().for_each(|field| self.field(field, out)),
+            Piece::Entries(entries) => stream::nodes(entries).for_each(|node| {
+                let mut pack = Listpack::default();
+                pack.pads = self.target == Target::Redis7;
+                stream::put_node(out, node, pack);
+            }),
+            Piece::Counters(counters) => {
+                put_number(out, self.outline.elements);
+                put_id(out, counters.last);
+                put_id(out, self.outline.first.unwrap_or_default());
+                put_id(out, counters.deleted);
+                put_number(out, counters.added);
+                put_number(out, self.outline.groups);
+            }
+            Piece::Group(piece) => {
+                if let Some(group) = self.group.as_mut().filter(|it| it.name == piece.name) {
+                    return stream::merge(group, piece);
+                }
+                self.end(out);
+                self.group = Some(piece.clone());
+            }
+            Piece::Producers(_) => {}
+        }
+    }
+
+    pub(super) fn end(&mut self, out: &mut Vec<u8>) {
+        if let Some(group) = self.group.take() {
+            stream::put_group(out, &group, self.form());
+        }
+    }
+
+    fn field(&self, field: &Field, out: &mut Vec<u8>) {
+        let form = self.form();
+        if form == form::HASH_WITH_DEADLINES {
+            let both = field.deadline_ms.zip(self.outline.earliest_ms);
+            put_number(out, both.map_or(0, |(ms, earliest)| ms.saturating_sub(earliest) + 1));
+        }
+        put_string(out, &field.name);
+        put_string(out, &field.value);
+        if form == form::VALKEY_HASH_WITH_DEADLINES {
+            out.extend(field.deadline_ms.unwrap_or(UNKNOWN).to_le_bytes());
+        }
+    }
+}
