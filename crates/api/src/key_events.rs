@@ -2,15 +2,46 @@
 
 use std::fmt;
 
-/// The letters for the two kinds of channels, and then one for each class of events. Redis has two
-/// more classes: new keys, and reads that find nothing.
-const LETTERS: &[u8] = b"KEg$lshzxetd";
+/// The letters for the two kinds of channels, and then one for each class of events. Redis also has
+/// a class for reads that find nothing, and channels for the fields of hashes.
+const LETTERS: &[u8] = b"KEg$lshzxetdnoc";
+/// These classes are not among `A`. They exist since cluster format 3.
+const RARE: &[u8] = b"noc";
 /// `A` stands for these.
 const ALL: &[u8] = b"g$lshzxetd";
 
 /// A set of classes, and on which channels they are told.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct KeyEvents(u16);
+
+/// A class of events. Its number is the place of its letter.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Class {
+    /// `g`: commands for keys of any type.
+    Generic = 2,
+    /// `$`.
+    String,
+    /// `l`.
+    List,
+    /// `s`.
+    Set,
+    /// `h`.
+    Hash,
+    /// `z`.
+    SortedSet,
+    /// `x`: a key's time has come.
+    Expired,
+    /// `e`: a key was removed to free memory.
+    Evicted,
+    /// `t`.
+    Stream,
+    /// `n`: a key was created.
+    New = 12,
+    /// `o`: a whole value was replaced.
+    Overwritten,
+    /// `c`: a value was replaced by one of another type.
+    TypeChanged,
+}
 
 fn bit(letter: u8) -> Option<u16> {
     LETTERS.iter().position(|known| *known == letter).map(|at| 1 << at)
@@ -36,23 +67,43 @@ impl KeyEvents {
         bit(letter).is_some_and(|bit| self.0 & bit != 0)
     }
 
+    /// True when events of `class` are among them.
+    #[inline]
+    #[must_use]
+    pub fn has_class(self, class: Class) -> bool {
+        self.0 & (1 << class as u16) != 0
+    }
+
+    /// True when there is no class and no channel.
+    #[inline]
+    #[must_use]
+    pub fn is_empty(self) -> bool {
+        self.0 == 0
+    }
+
     /// True when nothing is told to anybody.
     #[must_use]
     pub fn is_silent(self) -> bool {
         !(self.has(b'K') || self.has(b'E')) || self.0 & !0b11 == 0
     }
+
+    /// The first cluster format that knows all of them.
+    #[must_use]
+    pub fn format(self) -> u64 {
+        if RARE.iter().any(|letter| self.has(*letter)) { 3 } else { 2 }
+    }
 }
 
 impl fmt::Display for KeyEvents {
-    /// As Redis writes them.
+    /// As Redis writes them, except that Redis leaves out `n`, `o` and `c` after `A`.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let is_all = ALL.iter().all(|letter| self.has(*letter));
         if is_all {
             f.write_str("A")?;
         }
         let classes = ALL.iter().filter(|letter| !is_all && self.has(**letter));
-        let channels = b"KE".iter().filter(|letter| self.has(**letter));
-        classes.chain(channels).try_for_each(|letter| write!(f, "{}", char::from(*letter)))
+        let others = RARE.iter().chain(b"KE").filter(|letter| self.has(**letter));
+        classes.chain(others).try_for_each(|letter| write!(f, "{}", char::from(*letter)))
     }
 }
 
@@ -67,6 +118,17 @@ mod tests {
             assert_eq!(KeyEvents::parse(letters.as_bytes()).unwrap().to_string(), written);
         }
         assert_eq!((KeyEvents::parse(b"Ey"), KeyEvents::parse(b"KEAm")), (None, None));
+    }
+
+    #[test]
+    fn each_class_has_its_letter() {
+        use Class::*;
+        let classes = [Generic, String, List, Set, Hash, SortedSet, Expired, Evicted, Stream];
+        let classes = classes.into_iter().chain([New, Overwritten, TypeChanged]);
+        for (class, letter) in classes.zip(b"g$lshzxetnoc") {
+            assert_eq!(KeyEvents::parse(&[*letter]), Some(KeyEvents(1 << class as u16)));
+        }
+        assert_eq!(KeyEvents::parse(b"EcnA").unwrap().to_string(), "AncE");
     }
 
     #[test]

@@ -6,6 +6,7 @@ use quorate_engine::EngineError;
 
 use crate::chance;
 use crate::copies::Copies;
+use crate::events::Event;
 use crate::record::{Brief, Encoding, Head, Record};
 use crate::stop::Stop;
 use crate::store::{Elements, Place, Store};
@@ -29,6 +30,16 @@ pub(crate) struct Applying<'a> {
     pub(crate) name: &'static str,
     /// The random seed of the entry.
     pub(crate) seed: u64,
+}
+
+/// How long a string lives that is set.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum Lifetime {
+    Endless,
+    /// As long as the value that it replaces.
+    Kept,
+    /// Until this time, in Unix milliseconds.
+    Until(u64),
 }
 
 impl Applying<'_> {
@@ -134,6 +145,7 @@ impl Applying<'_> {
     }
 
     /// Gives `old` at `place` another expiry, or none. If that time has passed, it is removed.
+    /// The event is `expire`, `persist` or `del`.
     pub(crate) fn set_expiry(
         &mut self,
         place: &Place<'_>,
@@ -145,9 +157,39 @@ impl Applying<'_> {
             return self.remove(place, old.brief());
         }
         if self.store.can_replace_head(&old, &head) {
-            return self.store.splice(place, old, head, &[]);
+            self.store.splice(place, old, head, &[])?;
+        } else {
+            self.store.write(place, Some(old.brief()), old.with_head(head))?;
         }
-        self.store.write(place, Some(old.brief()), old.with_head(head))
+        self.notify(place, if expire_ms.is_some() { Event::EXPIRE } else { Event::PERSIST });
+        Ok(())
+    }
+
+    /// As [`Applying::write_string`], with the events of SET. A key that merely keeps its expiry
+    /// gets no `expire`.
+    #[inline]
+    pub(crate) fn set_string(
+        &mut self,
+        place: &Place<'_>,
+        old: Option<&Brief>,
+        expiry: Lifetime,
+        value: &[u8],
+    ) -> Result<(), EngineError> {
+        let expire_ms = match expiry {
+            Lifetime::Endless => None,
+            Lifetime::Kept => old.and_then(Brief::expire_ms),
+            Lifetime::Until(expire_ms) => Some(expire_ms),
+        };
+        if !self.store.tells_any() || expire_ms.is_some_and(|time| time <= self.now_ms) {
+            return self.write_string(place, old, expire_ms, value);
+        }
+        let replaced = self.replaced(place, old, Kind::String)?;
+        self.write_string(place, old, expire_ms, value)?;
+        self.notify_replacing(place, replaced, Event::string("set"));
+        if let Lifetime::Until(_) = expiry {
+            self.notify(place, Event::EXPIRE);
+        }
+        Ok(())
     }
 
     /// Puts a string at `place`, and replaces `old`.
@@ -181,8 +223,9 @@ impl Applying<'_> {
         Head { encoding, expire_ms, ..Head::new(Kind::String, self.revision) }
     }
 
-    /// Removes `old` from `place`.
+    /// Removes `old` from `place`, with the event `del`.
     pub(crate) fn remove(&mut self, place: &Place<'_>, old: &Brief) -> Result<(), EngineError> {
+        self.notify(place, Event::DEL);
         self.store.remove(place, old, Elements::Drop, self.revision)
     }
 

@@ -10,6 +10,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use quorate_api::acl::Users;
 use quorate_api::command::Flags;
+use quorate_api::key_events::Class;
 use quorate_api::limits::{
     DATABASES, ENTRY_COMMANDS_MAX, IDEMPOTENCY_KEY_BYTES_MAX, KEY_BYTES_MAX, OUTPUT_BYTES_MAX,
 };
@@ -19,10 +20,9 @@ use quorate_engine::{Engine, EngineError, Fetch, Found, Prefetch, View};
 use crate::applying::Applying;
 use crate::budget::{Budget, Budgeted};
 use crate::chance;
+use crate::changes::Change;
 use crate::commands;
 use crate::copies::Copies;
-use crate::events;
-use crate::feed::Touched;
 use crate::frozen::{Frozen, Rehearsal, StateRead, Thawed};
 pub use crate::hint::EXPECTED_MAX;
 use crate::housekeep::{self, Housekept};
@@ -218,10 +218,10 @@ impl Keyspace {
         let before = self.store.meter().begin(spec, args)?;
         let returns_values = spec.flags.has(Flags::RETURNS_VALUES);
         let replies = self.store.metered_mut().begin_reply(returns_values);
+        self.store.changes.revision = revision;
         let (store, copies, seed) = (&mut self.store, &self.copies, open.moment.seed);
         let mut applying = Applying { store, copies, db, revision, now_ms, name: spec.name, seed };
         let reply = settle(commands::write(&mut applying, spec.id, args));
-        self.store.tell_events(|changes, told| events::of_command(spec, args, &changes, told));
         self.store.metered_mut().end_reply(replies);
         self.store.meter().end(before, args)?;
         self.unless_out_of_memory(reply)
@@ -462,9 +462,8 @@ impl Keyspace {
         let Moment { index, stamp_ms: now_ms, .. } = self.entry().moment;
         // Of the entry, not of a command: a full entry has no position left for it.
         let revision = revision(index, 0);
-        let done = housekeep::run(&mut self.store, now_ms, revision, expire_max, clear_max);
-        self.store.tell_events(events::of_housekeeping);
-        done
+        self.store.changes.revision = revision;
+        housekeep::run(&mut self.store, now_ms, revision, expire_max, clear_max)
     }
 
     /// Puts a record of the node's own (members, used ids) into the entry's batch. FLUSHALL does
@@ -598,7 +597,12 @@ impl Keyspace {
 
     /// Adds the records behind `access`, as the databases lie now ([`Keyspace::placement`]).
     pub fn add_needs_of(&self, access: &Access<'_>, needs: &mut Vec<Prefetch>) {
+        let before = needs.len();
         read_set::needs_of(access, self.store.databases.get(), needs);
+        // For this event, even a blind write reads the type of the old value.
+        if self.store.tells(Class::TypeChanged) {
+            needs.iter_mut().skip(before).for_each(|need| need.only_replaced = false);
+        }
     }
 
     /// Where the databases lie: until it changes (SWAPDB, FLUSHDB), a key is the same record's.
@@ -647,20 +651,31 @@ impl Keyspace {
         self.store.freed = self.store.freed.max(other.store.freed);
     }
 
-    /// Has [`Keyspace::take_touched`] tell of `key`, until [`Keyspace::unlisten`] is called as
-    /// often.
+    /// Has the changes of `key` recorded, until [`Keyspace::unlisten`] is called as often.
     pub fn listen(&mut self, db: u8, key: &[u8]) {
-        self.store.feed.listen(db, key);
+        self.store.changes.listen(db, key);
     }
 
     /// See [`Keyspace::listen`].
     pub fn unlisten(&mut self, db: u8, key: &[u8]) {
-        self.store.feed.unlisten(db, key);
+        self.store.changes.unlisten(db, key);
     }
 
-    /// The keys somebody listens to that were touched since the last call.
-    pub fn take_touched(&mut self) -> Touched {
-        self.store.feed.take()
+    /// Has the changes of all keys recorded, or ends that.
+    pub fn listen_to_all(&mut self, listens: bool) {
+        self.store.changes.listen_to_all(listens);
+    }
+
+    /// True while the changes of all keys are recorded.
+    pub fn listens_to_all(&self) -> bool {
+        self.store.changes.hears_all()
+    }
+
+    /// What was recorded since the last call, in the order of the log: the keyspace events that are
+    /// told, and at least the changes that somebody listens to.
+    #[inline]
+    pub fn take_changes(&mut self) -> Vec<Change> {
+        self.store.changes.take()
     }
 
     /// The events of keys that are told to subscribers.
@@ -668,12 +683,19 @@ impl Keyspace {
         self.store.key_events()
     }
 
-    /// Takes over those who listen to `other`, in whose place this one comes. They may have missed
-    /// something. What has happened to keys here is still to be told.
-    pub fn take_listeners(&mut self, other: &mut Self) {
-        let own = std::mem::replace(&mut self.store.feed, std::mem::take(&mut other.store.feed));
-        self.store.feed.touch_all();
-        self.store.feed.tell_for(own);
+    /// Takes over the listeners of `old`, which this state from a snapshot replaces.
+    pub fn take_listeners(&mut self, old: &mut Self) {
+        self.store.changes.replace(&mut old.store.changes);
+    }
+
+    /// Leaves the listeners with `twin`, while this state applies an entry on another thread.
+    pub fn lend_listeners(&mut self, twin: &mut Self) {
+        self.store.changes.lend_listeners(&mut twin.store.changes);
+    }
+
+    /// Ends what [`Keyspace::lend_listeners`] began.
+    pub fn take_listeners_back(&mut self, twin: &mut Self) {
+        self.store.changes.take_listeners_back(&mut twin.store.changes);
     }
 
     /// A state in which housekeeping can be tried out on another thread.

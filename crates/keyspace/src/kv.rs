@@ -4,7 +4,7 @@
 use quorate_api::{Args, Reply};
 use quorate_engine::EngineError;
 
-use crate::applying::Applying;
+use crate::applying::{Applying, Lifetime};
 use crate::expiry::invalid;
 use crate::number;
 use crate::reading::Reading;
@@ -81,12 +81,12 @@ pub(crate) fn get(on: &Reading<'_>, args: Args<'_>) -> Outcome {
 pub(crate) fn put(on: &mut Applying<'_>, args: Args<'_>) -> Outcome {
     let condition = Condition::parse(args.at(3))?;
     let ttl_ms = number::parse_u64(args.at(4)).ok_or_else(|| invalid(on.name))?;
-    let expire_ms = match ttl_ms {
-        0 => None,
+    let lifetime = match ttl_ms {
+        0 => Lifetime::Endless,
         ttl_ms => {
             let moment = on.now_ms.checked_add(ttl_ms);
             let moment = moment.filter(|moment| i64::try_from(*moment).is_ok());
-            Some(moment.ok_or_else(|| invalid(on.name))?)
+            Lifetime::Until(moment.ok_or_else(|| invalid(on.name))?)
         }
     };
     Applying::check_length(args.at(2).len())?;
@@ -97,7 +97,7 @@ pub(crate) fn put(on: &mut Applying<'_>, args: Args<'_>) -> Outcome {
         return Ok(done(false, revision.unwrap_or(0)));
     }
     let old = found.map(|(old, _)| old);
-    on.write_string(&place, old.as_ref(), expire_ms, args.at(2))?;
+    on.set_string(&place, old.as_ref(), lifetime, args.at(2))?;
     Ok(done(true, on.revision))
 }
 

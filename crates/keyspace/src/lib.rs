@@ -10,6 +10,7 @@
 mod applying;
 mod budget;
 mod chance;
+mod changes;
 mod codec;
 mod commands;
 mod copies;
@@ -18,7 +19,6 @@ mod digest;
 mod events;
 mod expect;
 mod expiry;
-mod feed;
 mod frozen;
 mod generic;
 mod hint;
@@ -57,8 +57,8 @@ mod watch;
 mod wish;
 
 pub use budget::{Budget, reply_too_large};
+pub use changes::{Change, DbKey, KeyChange};
 pub use expect::Upcoming;
-pub use feed::{DbKey, KeyEvent, Touched};
 pub use frozen::{Frozen, Rehearsal, Thawed};
 pub use generic::sort::stored;
 pub use housekeep::Housekept;

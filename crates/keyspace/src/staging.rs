@@ -17,7 +17,7 @@ mod tests;
 
 use std::ops::ControlFlow;
 
-use quorate_api::{Args, CommandId as Id, Reply, Spec, command};
+use quorate_api::{Args, CommandId as Id, Reply, command};
 use quorate_engine::{EngineError, Found};
 
 use crate::applying::Applying;
@@ -87,11 +87,6 @@ pub(crate) fn database_of(args: Args<'_>) -> Result<u8, Stop> {
     databases::parse(args.at(DATABASE))
 }
 
-/// The command that the client has sent, if `spec` is STAGE.PUBLISH.
-pub(crate) fn published(spec: &Spec, args: Args<'_>) -> Option<&'static Spec> {
-    (spec.id == Id::StagePublish).then(|| command::lookup(args.at(COMMAND)))?
-}
-
 /// STAGE.BEGIN: the id of a new object.
 pub(crate) fn begin(on: &mut Applying<'_>) -> Outcome {
     Progress { pieces: 0, stamp_ms: on.now_ms }.save(on.store, on.revision)?;
@@ -142,7 +137,11 @@ pub(crate) fn publish(on: &mut Applying<'_>, args: Args<'_>) -> Outcome {
     let head = Head { revision: on.revision, ..*record.head() };
     let new =
         if head.is_spread { record.with_object(head, object) } else { record.with_head(head) };
+    let replaced = on.replaced(&place, old.as_ref(), head.kind)?;
     on.store.write(&place, old.as_ref(), new)?;
+    if let Some(sent) = command::lookup(args.at(COMMAND)) {
+        on.notify_result(&place, replaced, sent.id);
+    }
     Ok(Reply::Ok)
 }
 

@@ -11,12 +11,14 @@ use std::sync::Arc;
 use bytes::Bytes;
 use quorate_api::KeyEvents;
 use quorate_api::acl::Users;
+use quorate_api::key_events::Class;
 use quorate_engine::{Engine, EngineError, Reader, Replaced};
 
+use crate::changes::{Change, Changes, KeyChange};
 use crate::copies::COPY_BYTES_MAX;
 use crate::database::Databases;
 use crate::digest::Digest;
-use crate::feed::{Change, Fate, Feed, KeyEvent};
+use crate::events::Event;
 use crate::hint;
 use crate::housekeep::state::Housekeeping;
 use crate::long_hash::LongHashes;
@@ -127,12 +129,12 @@ pub(crate) struct Store {
     elements: Vec<u8>,
     /// Of long strings that grow.
     long_hashes: LongHashes,
-    /// Who listens to which keys.
-    pub(crate) feed: Feed,
-    /// The events of keys that are told.
+    /// What has happened to the keys that somebody listens to.
+    pub(crate) changes: Changes,
+    /// The setting `notify-keyspace-events`.
     key_events: KeyEvents,
-    /// What the command under way has done to keys, where events are told.
-    changes: Vec<Change>,
+    /// The same, but empty if it names no channel or no class.
+    told: KeyEvents,
 }
 
 impl std::fmt::Debug for Store {
@@ -193,12 +195,13 @@ impl Store {
             scratch: Vec::new(),
             elements: Vec::new(),
             long_hashes: LongHashes::default(),
-            feed: Feed::default(),
-            key_events,
-            changes: Vec::new(),
+            changes: Changes::default(),
+            key_events: KeyEvents::default(),
+            told: KeyEvents::default(),
             savepoint: None,
             engine: Metered::new(engine),
         };
+        store.set_key_events(key_events);
         store.look_for_garbage()?;
         Ok(store)
     }
@@ -216,10 +219,10 @@ impl Store {
             users: Arc::clone(&self.users),
             garbage: self.garbage,
             long_hashes: LongHashes::default(),
-            feed: Feed::default(),
+            changes: Changes::default(),
             // Nothing that is only tried is told.
             key_events: KeyEvents::default(),
-            changes: Vec::new(),
+            told: KeyEvents::default(),
             flushed: self.flushed,
             freed: self.freed,
             expired: self.expired,
@@ -267,26 +270,26 @@ impl Store {
     /// Changes them.
     pub(crate) fn set_key_events(&mut self, events: KeyEvents) {
         self.key_events = events;
+        self.told = if events.is_silent() { KeyEvents::default() } else { events };
     }
 
-    /// The record at `place` is written or removed.
+    /// True when events of `class` are told.
     #[inline]
-    fn touch(&mut self, place: &Place<'_>, fate: Fate) {
-        self.feed.touch(place.db, place.key);
-        if !self.key_events.is_silent() {
-            self.changes.push((place.db, place.key.into(), fate));
-        }
+    pub(crate) fn tells(&self, class: Class) -> bool {
+        self.told.has_class(class)
     }
 
-    /// Has told what became of keys since the last call, as `name` calls it.
+    /// True when events of any class are told.
     #[inline]
-    pub(crate) fn tell_events(
-        &mut self,
-        name: impl FnOnce(Vec<Change>, KeyEvents) -> Vec<KeyEvent>,
-    ) {
-        if !self.changes.is_empty() {
-            let changes = std::mem::take(&mut self.changes);
-            self.feed.tell(name(changes, self.key_events));
+    pub(crate) fn tells_any(&self) -> bool {
+        !self.told.is_empty()
+    }
+
+    /// Adds `event` to the stream of changes, if its class is told.
+    #[inline]
+    pub(crate) fn notify(&mut self, db: u8, key: &[u8], Event(class, name): Event) {
+        if self.tells(class) {
+            self.changes.push_key(db, key, KeyChange::Event(name));
         }
     }
 
@@ -441,8 +444,9 @@ impl Store {
         old: Option<&Brief>,
         new: &Brief,
     ) -> Result<(), EngineError> {
-        self.touch(place, Fate::Written);
+        self.changes.key(place.db, place.key, KeyChange::Written);
         if old.is_none() {
+            self.notify(place.db, place.key, Event::NEW);
             let index = space::slot(place.physical, slot::position(place.key), place.key);
             self.put_copy(index.as_slice(), b"")?;
             self.databases.change().row_mut(place.db).keys += 1;
@@ -467,7 +471,7 @@ impl Store {
         elements: Elements,
         tombstone: u64,
     ) -> Result<(), EngineError> {
-        self.touch(place, Fate::Removed);
+        self.changes.key(place.db, place.key, KeyChange::Removed);
         self.take_away(place, old, elements, tombstone)
     }
 
@@ -501,7 +505,8 @@ impl Store {
         revision: u64,
     ) -> Result<(), EngineError> {
         self.expired += 1;
-        self.touch(place, Fate::Expired);
+        self.changes.key(place.db, place.key, KeyChange::Expired);
+        self.notify(place.db, place.key, Event::EXPIRED);
         self.take_away(place, old, Elements::Drop, revision)
     }
 
@@ -590,6 +595,7 @@ impl Store {
 
     /// Empties `db` in O(1); the records are left to housekeeping.
     pub(crate) fn flush(&mut self, db: u8, revision: u64) -> Result<(), EngineError> {
+        self.changes.any_key(Change::Flush { revision, db });
         let keys = self.databases.get().row(db).keys;
         if keys == 0 {
             return Ok(());
@@ -601,7 +607,6 @@ impl Store {
         let old = self.databases.change().replace(db, revision, taken)?;
         self.garbage = true;
         self.flushed += keys;
-        self.feed.touch_all();
         self.put(system::garbage_key(old).as_slice(), Bytes::new())
     }
 

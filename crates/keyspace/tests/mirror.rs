@@ -18,6 +18,9 @@
     reason = "test code outside of test functions, which kills a process of its own"
 )]
 
+#[path = "mirror/changes.rs"]
+mod changes;
+
 use std::io::BufRead;
 use std::ops::ControlFlow;
 use std::path::Path;

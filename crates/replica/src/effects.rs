@@ -7,7 +7,7 @@ use std::collections::VecDeque;
 
 use quorate_api::Message;
 use quorate_consensus::{Committed, SnapshotMark};
-use quorate_keyspace::KeyEvent;
+use quorate_keyspace::Change;
 
 use crate::apply::machine::ClusterState;
 use crate::divergence::state::Verdict;
@@ -24,8 +24,8 @@ pub enum Effect {
     PieceTaken(usize),
     /// Role, term or leader have changed.
     RoleChanged,
-    /// Keyspace events for subscribers, and the number of events that were dropped.
-    Tell(Vec<KeyEvent>, usize),
+    /// Keys have changed, in this order.
+    Changed(Vec<Change>),
     /// A script has published a message.
     Publish(Message),
     /// The verdict on the state must be saved, or removed.

@@ -28,6 +28,7 @@ use quorate_consensus::codec::{DecodeError, Reader, put_bytes, put_varint};
 use quorate_consensus::peers::LinkKind;
 use quorate_consensus::planted::{self, Planted};
 use quorate_consensus::{Body, Committed, Index, NodeId};
+use quorate_keyspace::{Change, KeyChange};
 use quorate_keyspace::{Patience, awaited_keys, wish};
 
 use self::clients::{End, Stage, Waits};
@@ -387,17 +388,24 @@ impl Replica {
         self.spread_news();
     }
 
-    /// Tells those who wait which keys were touched.
+    /// Hands the stream of changes to the blocked clients, and then to the node.
     pub(crate) fn spread_news(&mut self) {
+        let mut changes = self.machine.keyspace_mut().take_changes();
+        if changes.is_empty() {
+            return;
+        }
+        self.queue.stir(&changes);
+        self.clients.followers.ring(&changes);
+        // A node that starts again repeats no event.
         let is_news = self.machine.applied() > self.told_to;
-        let Self { queue, clients, machine, effects, .. } = self;
-        let touched = machine.keyspace_mut().take_touched();
-        if !touched.is_empty() {
-            queue.stir(&touched);
-            clients.followers.ring(&touched);
-            if is_news && !touched.events.is_empty() {
-                effects.push(Effect::Tell(touched.events, touched.events_lost));
-            }
+        let is_followed = self.machine.keyspace().listens_to_all();
+        changes.retain(|change| match change {
+            Change::Key { kind: KeyChange::Event(_), .. } => is_news,
+            Change::Gap { events } => is_followed || (is_news && *events > 0),
+            _ => is_followed,
+        });
+        if !changes.is_empty() {
+            self.effects.push(Effect::Changed(changes));
         }
     }
 

@@ -50,8 +50,8 @@ const DIFFERENCES: &str = "
 
 - `PUBLISH` and `PUBSUB` count the subscribers of all nodes; `pubsub_channels` and `pubsub_patterns` of INFO count those of this node.
 - All nodes together are one shard. Shard channels are names of their own, which patterns don't reach.
-- `notify-keyspace-events` is one setting of the whole cluster and outlives restarts. Set it by itself, outside of MULTI. The classes `m`
-  and `n` are not there. `XADD` tells no `xtrim`, `XGROUP` tells nothing, and a list that `SORT` stores is told as `restore`.
+- `notify-keyspace-events` is one setting of the whole cluster and outlives restarts. Set it by itself, outside of MULTI. The events are
+  those of Redis 8.8, without `keymiss` (class `m`) and the channels for fields of hashes (`S`, `T`, `I`, `V`).
 
 **CONFIG and INFO**
 

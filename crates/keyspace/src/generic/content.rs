@@ -2,13 +2,15 @@
 
 use std::ops::ControlFlow;
 
-use quorate_api::{Args, Reply};
+use quorate_api::{Args, CommandId as Id, Reply};
 
 use crate::applying::Applying;
 use crate::expiry::invalid;
 use crate::number;
 use crate::reading::Reading;
+use crate::record::Brief;
 use crate::stop::Outcome;
+use crate::store::Place;
 use crate::types::dictionary::{self, Dictionary};
 use crate::types::editing::Editing;
 use crate::types::hash::expiry::{self, Gone};
@@ -17,6 +19,9 @@ use crate::types::{Kind, set, sorted_set, stream, wrong_type};
 
 /// The argument of KV.RESTORE with the first element's name.
 const FIRST_ELEMENT: usize = 6;
+/// In the place of REPLACE, this word says that the list is the result of SORT. Only the event
+/// differs.
+pub(crate) const FOR_SORT: &[u8] = b"SORT";
 
 /// KV.CONTENT key: nil, a string, or a collection's elements as a map, a set or a list. The list
 /// for a stream begins with the type. Fields that expire come with their time.
@@ -98,7 +103,33 @@ pub(crate) fn restore(on: &mut Applying<'_>, args: Args<'_>) -> Outcome {
         old.map_or(Ok(()), |old| on.remove(&place, &old))?;
         return Ok(Reply::Ok);
     }
-    if args.at(5) == b"list" {
+    let kind = match args.at(5) {
+        b"list" => Kind::List,
+        b"stream" => Kind::Stream,
+        b"hash" | b"hash-times" => Kind::Hash,
+        b"set" => Kind::Set,
+        b"zset" => Kind::Zset,
+        _ => return Err(wrong_type()),
+    };
+    let replaced = on.replaced(&place, old.as_ref(), kind)?;
+    let reply = fill(on, (place, old), (kind, expire_ms), args)?;
+    let place = on.place(args.at(1));
+    // If all fields of a hash have expired, there is no new value.
+    if on.store.tells_any() && reply == Reply::Ok && on.store.brief(&place)?.is_some() {
+        let id = if args.at(3) == FOR_SORT { Id::Sort } else { Id::Restore };
+        on.notify_result(&place, replaced, id);
+    }
+    Ok(reply)
+}
+
+/// Replaces `old` by a collection of the elements of KV.RESTORE.
+fn fill(
+    on: &mut Applying<'_>,
+    (place, old): (Place<'_>, Option<Brief>),
+    (kind, expire_ms): (Kind, Option<u64>),
+    args: Args<'_>,
+) -> Outcome {
+    if kind == Kind::List {
         let mut list = list::Editing::new(on, place, old);
         list.expire_at(expire_ms);
         for element in args.iter_from(FIRST_ELEMENT) {
@@ -107,18 +138,12 @@ pub(crate) fn restore(on: &mut Applying<'_>, args: Args<'_>) -> Outcome {
         list.close(on)?;
         return Ok(Reply::Ok);
     }
-    if args.at(5) == b"stream" {
+    if kind == Kind::Stream {
         let mut stream = stream::Editing::new(on, place, old);
         stream.expire_at(expire_ms);
         return stream::restore(on, stream, args, FIRST_ELEMENT);
     }
-    let (kind, words) = match args.at(5) {
-        b"hash" => (Kind::Hash, 2),
-        b"hash-times" => (Kind::Hash, 3),
-        b"set" => (Kind::Set, 2),
-        b"zset" => (Kind::Zset, 2),
-        _ => return Err(wrong_type()),
-    };
+    let words = if args.at(5) == b"hash-times" { 3 } else { 2 };
     if !args.len().saturating_sub(FIRST_ELEMENT).is_multiple_of(words) {
         return Err(Reply::syntax().into());
     }

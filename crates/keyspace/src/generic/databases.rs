@@ -4,6 +4,7 @@ use quorate_api::limits::DATABASES;
 use quorate_api::{Args, CommandId, Reply};
 
 use crate::applying::Applying;
+use crate::changes::Change;
 use crate::number;
 use crate::reading::Reading;
 use crate::stop::{Outcome, Stop};
@@ -35,7 +36,7 @@ pub(crate) fn swap(on: &mut Applying<'_>, args: Args<'_>) -> Outcome {
     let (first, second) = (in_range(first)?, in_range(second)?);
     if first != second {
         on.store.databases.change().swap(first, second, on.revision);
-        on.store.feed.touch_all();
+        on.store.changes.any_key(Change::Swap { revision: on.revision, dbs: [first, second] });
     }
     Ok(Reply::Ok)
 }

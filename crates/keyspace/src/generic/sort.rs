@@ -19,6 +19,7 @@ use self::order::{Sorter, too_much};
 use self::pattern::Pattern;
 use self::request::Request;
 use crate::copies::COPY_BYTES_MAX;
+use crate::generic::content::FOR_SORT;
 use crate::reading::Reading;
 use crate::record::Record;
 use crate::stop::{Outcome, Stop};
@@ -162,7 +163,7 @@ pub fn stored(key: &[u8], elements: Vec<Reply>) -> Vec<(Id, Vec<Bytes>)> {
         words.extend(elements.by_ref().take(ARGS_MAX - empty));
         (words.len() > empty).then_some(words)
     };
-    let Some(first) = some(&[b"KV.RESTORE", key, b"0", b"REPLACE", b"", b"list"]) else {
+    let Some(first) = some(&[b"KV.RESTORE", key, b"0", FOR_SORT, b"", b"list"]) else {
         return vec![(Id::Del, vec![word(b"DEL"), word(key)])];
     };
     // More commands, for elements that do not fit into the first one.

@@ -5,25 +5,35 @@ use quorate_engine::EngineError;
 
 use super::databases;
 use crate::applying::Applying;
+use crate::events::Event;
 use crate::record::{Brief, Head, Record};
 use crate::stop::{Outcome, Stop};
 use crate::store::{Elements, Place};
 
 /// Puts `record` at `to`, with this command's revision, and removes it from `from`. The elements of
-/// a collection stay where they are: only the key's record moves.
+/// a collection stay where they are: only the key's record moves. The last argument names the
+/// events of the two keys.
 fn transfer(
     on: &mut Applying<'_>,
     from: &Place<'_>,
     to: &Place<'_>,
     record: Record<'static>,
-    replaced: Option<&Brief>,
+    old: Option<&Brief>,
+    [left, came]: [&'static str; 2],
 ) -> Result<(), EngineError> {
     let head = Head { revision: on.revision, ..*record.head() };
+    let replaced = on.replaced(to, old, record.kind())?;
     if on.store.can_replace_head(&record, &head) {
-        return on.store.move_long([from, to], record, replaced, head);
+        on.store.move_long([from, to], record, old, head)?;
+    } else {
+        on.store.remove(from, record.brief(), Elements::Keep, on.revision)?;
+        on.store.write(to, old, record.with_head(head))?;
     }
-    on.store.remove(from, record.brief(), Elements::Keep, on.revision)?;
-    on.store.write(to, replaced, record.with_head(head))
+    on.notify_recreated(to, replaced);
+    on.notify(from, Event::generic(left));
+    on.notify(to, Event::generic(came));
+    on.notify_overwritten(to, replaced);
+    Ok(())
 }
 
 /// RENAME key newkey, RENAMENX key newkey.
@@ -38,7 +48,7 @@ pub(crate) fn rename(on: &mut Applying<'_>, id: CommandId, args: Args<'_>) -> Ou
     if only_new && replaced.is_some() {
         return Ok(Reply::Int(0));
     }
-    transfer(on, &from, &to, record, replaced.as_ref())?;
+    transfer(on, &from, &to, record, replaced.as_ref(), ["rename_from", "rename_to"])?;
     Ok(if only_new { Reply::Int(1) } else { Reply::Ok })
 }
 
@@ -58,7 +68,7 @@ pub(crate) fn move_key(on: &mut Applying<'_>, args: Args<'_>) -> Outcome {
     if on.find_brief(&to)?.is_some() {
         return Ok(Reply::Int(0));
     }
-    transfer(on, &from, &to, record, None)?;
+    transfer(on, &from, &to, record, None, ["move_from", "move_to"])?;
     Ok(Reply::Int(1))
 }
 
@@ -114,7 +124,9 @@ pub(crate) fn copy(on: &mut Applying<'_>, args: Args<'_>) -> Outcome {
         on.store.copy_elements(object, on.revision)?;
         copy = record.with_object(head, on.revision);
     }
+    let overwritten = on.replaced(&to, replaced.as_ref(), record.kind())?;
     on.store.write(&to, replaced.as_ref(), copy)?;
+    on.notify_result(&to, overwritten, CommandId::Copy);
     Ok(Reply::Int(1))
 }
 

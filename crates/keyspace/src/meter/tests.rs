@@ -56,7 +56,7 @@ fn an_entry_that_is_rolled_back_and_applied_again_has_the_effect_of_one_that_was
     let [one, other] = [&mut plain, &mut limited].map(|Play { keyspace, .. }| {
         let replies = apply(keyspace, &lines).unwrap();
         keyspace.finish().unwrap();
-        (replies, keyspace.digest(), keyspace.take_touched(), keyspace.flushed_keys())
+        (replies, keyspace.digest(), keyspace.take_changes(), keyspace.flushed_keys())
     });
     assert_eq!(one, other);
 }

@@ -225,8 +225,6 @@ fn subscribers_hear_the_event_of_the_command_itself() {
     ] {
         let plan = stage(&mut play, line);
         send(&mut play, &plan.publish);
-        let told = play.keyspace.take_touched().events;
-        let told: Vec<_> = told.iter().map(|event| (&*event.name, &*event.key)).collect();
-        assert_eq!(told, [(name, &b"to"[..])]);
+        assert_eq!(play.events(), format!("{name} to"));
     }
 }

@@ -6,6 +6,7 @@ use quorate_api::KeyEvents;
 use quorate_api::acl::Users;
 
 use super::{Cached, Store};
+use crate::changes::Mark;
 use crate::database::Databases;
 use crate::digest::Digest;
 use crate::housekeep::state::Housekeeping;
@@ -23,7 +24,7 @@ pub(super) struct Savepoint {
     garbage: bool,
     /// `memory_limit`, `flushed`, `freed`, `expired` and `puts`.
     numbers: [u64; 5],
-    events: (usize, usize),
+    changes: Mark,
 }
 
 impl Store {
@@ -47,7 +48,7 @@ impl Store {
             freed,
             expired,
             puts,
-            feed,
+            changes,
             savepoint,
             state: _,
             format: _,
@@ -56,7 +57,7 @@ impl Store {
             scratch: _,
             elements: _,
             long_hashes: _,
-            changes: _,
+            told: _,
         } = self;
         *savepoint = Some(Savepoint {
             digest: *digest,
@@ -67,7 +68,7 @@ impl Store {
             key_events: *key_events,
             garbage: *garbage,
             numbers: [*memory_limit, *flushed, *freed, *expired, *puts],
-            events: feed.told(),
+            changes: changes.mark(),
         });
         engine.meter.limit_work();
         true
@@ -88,12 +89,12 @@ impl Store {
         let saved = self.savepoint.take().expect("there is a savepoint");
         self.engine.meter.lift_limit();
         self.engine.engine.roll_back();
-        (self.digest, self.key_events) = (saved.digest, saved.key_events);
+        self.digest = saved.digest;
+        self.set_key_events(saved.key_events);
         (self.databases, self.housekeeping) = (saved.databases, saved.housekeeping);
         (self.once, self.users, self.garbage) = (saved.once, saved.users, saved.garbage);
         [self.memory_limit, self.flushed, self.freed, self.expired, self.puts] = saved.numbers;
-        self.feed.take_back(saved.events);
-        self.changes.clear();
+        self.changes.roll_back(saved.changes);
         self.long_hashes = LongHashes::default();
     }
 }

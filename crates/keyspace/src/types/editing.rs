@@ -1,12 +1,14 @@
 //! A collection during a write command. It is opened by its key, its elements are changed, and
 //! closing it writes the key's record once.
 
+use quorate_api::CommandId;
 use quorate_engine::{EngineError, Found};
 
 use super::dictionary::{self, Dictionary, Spread};
 use super::gathered::Gathered;
 use super::{Kind, packed};
 use crate::applying::Applying;
+use crate::events::Event;
 use crate::hint;
 use crate::record::{Brief, Encoding, Head};
 use crate::stop::Stop;
@@ -31,6 +33,8 @@ pub(crate) struct Editing<'k> {
     head: Head,
     pub(super) form: Form,
     changed: bool,
+    /// Fields of this hash were removed because their time had come.
+    has_lost_fields: bool,
 }
 
 /// How its elements are stored.
@@ -59,7 +63,7 @@ impl<'k> Editing<'k> {
         if head.is_spread {
             on.store.keep_elements(bytes);
         }
-        Ok(Self { place, old: Some(old), head, form, changed: false })
+        Ok(Self { place, old: Some(old), head, form, changed: false, has_lost_fields: false })
     }
 
     /// An empty collection that will replace `old`.
@@ -78,7 +82,14 @@ impl<'k> Editing<'k> {
         // The old record must be removed, even if the new collection stays empty.
         let changed = old.is_some();
         let form = Form::Packed { bytes, count: 0 };
-        Self { place, old, head: Head::new(kind, on.revision), form, changed }
+        Self {
+            place,
+            old,
+            head: Head::new(kind, on.revision),
+            form,
+            changed,
+            has_lost_fields: false,
+        }
     }
 
     /// Sets the key's expiry.
@@ -104,6 +115,11 @@ impl<'k> Editing<'k> {
     pub(crate) fn fields_expire_at(&mut self, expire_ms: Option<u64>) {
         self.head.fields_expire_ms = expire_ms;
         self.changed = true;
+    }
+
+    /// Notes that a field was removed because its time had come.
+    pub(crate) fn note_expired_field(&mut self) {
+        self.has_lost_fields = true;
     }
 
     /// How many elements there are.
@@ -341,30 +357,64 @@ impl<'k> Editing<'k> {
     }
 
     /// Writes the key's record, if anything has changed. A collection without elements does not
-    /// exist.
+    /// exist. The caller names the event.
     pub(crate) fn close(self, on: &mut Applying<'_>) -> Result<(), EngineError> {
-        let Self { place, old, head, form, changed } = self;
-        if !changed {
-            if let Form::Packed { bytes, .. } = form {
-                on.store.keep_elements(bytes);
-            }
-            return Ok(());
+        self.close_with(on, &[])
+    }
+
+    /// The same, with `event` if anything has changed.
+    #[inline]
+    pub(crate) fn close_as(self, on: &mut Applying<'_>, event: Event) -> Result<(), EngineError> {
+        self.close_with(on, &[Some(event)])
+    }
+
+    /// The same for a new collection that is the result of the command `id`. An empty result only
+    /// deletes the old key.
+    pub(crate) fn close_result(
+        self,
+        on: &mut Applying<'_>,
+        id: CommandId,
+    ) -> Result<(), EngineError> {
+        if self.len() == 0 {
+            return self.close(on);
         }
+        let place = on.store.place(self.place.db, self.place.key);
+        let replaced = on.replaced(&place, self.old.as_ref(), self.head.kind)?;
+        self.close(on)?;
+        on.notify_result(&place, replaced, id);
+        Ok(())
+    }
+
+    /// The same, with those of `events` that are given.
+    pub(crate) fn close_with(
+        self,
+        on: &mut Applying<'_>,
+        events: &[Option<Event>],
+    ) -> Result<(), EngineError> {
+        let is_empty = self.len() == 0;
+        let Self { place, old, head, form, changed, has_lost_fields } = self;
         let head = Head { revision: on.revision, ..head };
         match form {
-            Form::Packed { count: 0, .. } | Form::Spread(Spread { count: 0, .. }) => {
-                old.map_or(Ok(()), |old| on.remove(&place, &old))
-            }
             Form::Packed { bytes, .. } => {
-                let head = Head { is_spread: false, ..head };
-                on.store.write_whole(&place, old.as_ref(), head, &bytes)?;
+                if changed && !is_empty {
+                    let head = Head { is_spread: false, ..head };
+                    on.store.write_whole(&place, old.as_ref(), head, &bytes)?;
+                }
                 on.store.keep_elements(bytes);
-                Ok(())
             }
-            Form::Spread(spread) => {
+            Form::Spread(spread) if changed && !is_empty => {
                 let head = Head { is_spread: true, ..head };
-                on.store.write_whole(&place, old.as_ref(), head, spread.encode().as_slice())
+                on.store.write_whole(&place, old.as_ref(), head, spread.encode().as_slice())?;
             }
+            Form::Spread(_) => {}
+        }
+        if changed && on.store.tells_any() {
+            let expired = has_lost_fields.then_some(Event::hash("hexpired"));
+            expired.iter().chain(events.iter().flatten()).for_each(|it| on.notify(&place, *it));
+        }
+        match old {
+            Some(old) if changed && is_empty => on.remove(&place, &old),
+            _ => Ok(()),
         }
     }
 }

@@ -14,6 +14,7 @@ use std::collections::BTreeSet;
 use quorate_api::{Args, CommandId as Id, ErrorCode, Reply};
 
 use crate::applying::Applying;
+use crate::events::Event;
 use crate::reading::Reading;
 use crate::record::{Encoding, Record};
 use crate::stop::{Outcome, Stop};
@@ -51,7 +52,9 @@ fn put(
     new: &[u8],
 ) -> Result<(), Stop> {
     let head = on.string_head(Encoding::Raw, old.and_then(Record::expire_ms));
-    Ok(on.write_string_as(place, old.map(Record::brief), head, new)?)
+    on.write_string_as(place, old.map(Record::brief), head, new)?;
+    on.notify(place, Event::string("pfadd"));
+    Ok(())
 }
 
 /// PFADD key [element [element ...]].

@@ -181,9 +181,9 @@ impl Driver {
             }
             Effect::PieceTaken(payload_bytes) => self.inbox.settle(payload_bytes),
             Effect::RoleChanged => self.events.tell_of_leader(&self.local, &self.replica),
-            Effect::Tell(events, lost) => {
+            Effect::Changed(changes) => {
                 let told = self.replica.machine.keyspace().key_events();
-                self.channels.tell_key_events(&events, lost, told);
+                self.channels.tell_key_events(&changes, told);
             }
             Effect::Publish(message) => {
                 self.channels.broadcast(&self.replica, &self.membership.formats, message);

@@ -3,13 +3,12 @@
 
 use bytes::Bytes;
 use quorate_api::{KeyEvents, Message, Topic, TopicKind};
-use quorate_keyspace::KeyEvent;
+use quorate_keyspace::{Change, DbKey, KeyChange};
 
 use super::Hub;
 
 /// The messages for an event, one for each of its channels.
-fn messages(event: &KeyEvent, told: KeyEvents) -> impl Iterator<Item = Message> {
-    let KeyEvent { db, key, name } = event;
+fn messages((db, key): &DbKey, name: &str, told: KeyEvents) -> impl Iterator<Item = Message> {
     let of = |kind: &str, about: &[u8], payload: &[u8]| {
         let name = [format!("__{kind}@{db}__:").as_bytes(), about].concat();
         let topic = Topic { kind: TopicKind::Channel, name: name.into() };
@@ -21,11 +20,17 @@ fn messages(event: &KeyEvent, told: KeyEvents) -> impl Iterator<Item = Message> 
 }
 
 impl Hub {
-    /// Delivers `events`, and counts `lost` more as dropped.
-    pub(crate) fn tell_key_events(&self, events: &[KeyEvent], lost: usize, told: KeyEvents) {
-        (0..lost).for_each(|_| self.lose(None));
-        if self.has_subscribers() {
-            events.iter().flat_map(|event| messages(event, told)).for_each(|it| self.arrive(it));
+    /// Delivers the events among `changes`, and counts those in gaps as dropped.
+    pub(crate) fn tell_key_events(&self, changes: &[Change], told: KeyEvents) {
+        let is_heard = self.has_subscribers();
+        for change in changes {
+            match change {
+                Change::Key { key, kind: KeyChange::Event(name), .. } if is_heard => {
+                    messages(key, name, told).for_each(|message| self.arrive(message));
+                }
+                Change::Gap { events } => (0..*events).for_each(|_| self.lose(None)),
+                _ => {}
+            }
         }
     }
 }

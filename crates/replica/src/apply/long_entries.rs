@@ -78,7 +78,7 @@ impl Replica {
         tracing::debug!(index = entry.index.0, "a long entry");
         self.note_spent();
         let mut machine = std::mem::replace(&mut self.machine, twin);
-        self.machine.keyspace_mut().take_listeners(machine.keyspace_mut());
+        machine.keyspace_mut().lend_listeners(self.machine.keyspace_mut());
         self.long_entries.under_way = Some(entry.clone());
         let is_ours = |one: &Proposed| (one.index, one.term) == (entry.index, entry.term);
         let mut kept = KeptAnswers::new(self.node, self.writes.proposed.iter().any(is_ours));
@@ -105,7 +105,7 @@ impl Replica {
         self.note_spent();
         self.apply_by(&entry, |twin, out| {
             machine.keyspace_mut().take_counts(twin.keyspace());
-            machine.keyspace_mut().take_listeners(twin.keyspace_mut());
+            machine.keyspace_mut().take_listeners_back(twin.keyspace_mut());
             *twin = machine;
             answers.into_iter().for_each(|(owner, told)| out(owner, told));
             applied

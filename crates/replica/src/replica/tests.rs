@@ -27,6 +27,7 @@ use quorate_env::local::MemoryDisk;
 use quorate_env::net::Connecting;
 use quorate_env::tasks::{Job as Work, Task};
 use quorate_env::{Clock, Disk, Listener, Net, Rng, Tasks};
+use quorate_keyspace::KeyChange;
 
 use super::*;
 use crate::effects::Effect;
@@ -286,9 +287,16 @@ impl World {
                     );
                     self.line(&text);
                 }
-                Effect::Tell(events, _) => {
-                    for event in events {
-                        self.line(&format!("! told: {} {}", event.name, event.key.escape_ascii()));
+                Effect::Changed(changes) => {
+                    for change in changes {
+                        if let quorate_keyspace::Change::Key {
+                            key,
+                            kind: KeyChange::Event(name),
+                            ..
+                        } = change
+                        {
+                            self.line(&format!("! told: {name} {}", key.1.escape_ascii()));
+                        }
                     }
                 }
                 Effect::Installed(_) | Effect::Note(_) | Effect::PieceTaken(_) => {}

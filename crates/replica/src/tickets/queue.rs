@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use quorate_api::limits::ENTRY_BYTES_TARGET;
 use quorate_consensus::{NodeId, Term};
-use quorate_keyspace::{DbKey, Good, Keyspace, Touched, Wish, awaited_keys, wish};
+use quorate_keyspace::{Change, DbKey, Good, Keyspace, Wish, awaited_keys, wish};
 
 use crate::tickets::word::Round;
 use crate::write::entry::{self, EntryError, Work};
@@ -151,13 +151,15 @@ impl Queue {
         self.tickets.get(&ticket).is_some_and(|ticket| ticket.is_attempted)
     }
 
-    /// Keys were touched.
-    pub(crate) fn stir(&mut self, touched: &Touched) {
-        if touched.all {
-            self.stirred.extend(self.places.keys().cloned());
+    /// Keys have changed.
+    pub(crate) fn stir(&mut self, changes: &[Change]) {
+        if self.places.is_empty() {
             return;
         }
-        for key in &touched.keys {
+        if changes.iter().any(Change::concerns_any_key) {
+            return self.stirred.extend(self.places.keys().cloned());
+        }
+        for key in changes.iter().filter_map(Change::record) {
             let places = self.places.range((key.clone(), Good::Elements)..);
             let at_key = places.map(|(place, _)| place).take_while(|place| place.0 == *key);
             self.stirred.extend(at_key.cloned());

@@ -28,8 +28,7 @@ impl Play {
         self.keyspace.begin(Moment { index, stamp_ms: index, seed: 0 });
         self.keyspace.apply(0, call.spec, call.args.as_args()).unwrap();
         self.keyspace.finish().unwrap();
-        let touched = self.keyspace.take_touched();
-        self.queue.stir(&touched);
+        self.queue.stir(&self.keyspace.take_changes());
     }
 
     fn wait(&mut self, ticket: u64, node: NodeId, line: &str) {

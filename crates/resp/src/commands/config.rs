@@ -70,9 +70,14 @@ impl Session {
     /// CONFIG SET notify-keyspace-events. It goes through the log, because all nodes share it.
     pub(crate) fn set_key_events(&mut self, of: Counted, args: Args<'_>) {
         let Some(events) = KeyEvents::parse(args.at(3)) else {
-            let reason = "Invalid event class character. Use 'Ag$lshzxetdKE'.";
+            let reason = "Invalid event class character. Use 'Ag$lshzxetdnocKE'.";
             return self.reply(failed(settings::KEY_EVENTS, reason));
         };
+        // Below format 2 the node refuses the command itself.
+        if events.format() > self.format().max(2) {
+            let reason = "the classes n, o and c need version 0.3.0 on all members";
+            return self.reply(failed(settings::KEY_EVENTS, reason));
+        }
         let record =
             match self.begin_record(&[(settings::KEY_EVENTS.to_owned(), events.to_string())]) {
                 Ok(record) => record,

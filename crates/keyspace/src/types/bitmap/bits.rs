@@ -8,6 +8,7 @@ use quorate_engine::Patch;
 
 use super::{byte_of, offset};
 use crate::applying::Applying;
+use crate::events::Event;
 use crate::number;
 use crate::reading::Reading;
 use crate::record::Record;
@@ -43,7 +44,7 @@ pub(super) fn setbit(on: &mut Applying<'_>, args: Args<'_>) -> Outcome {
     if before.is_none() || was_set != is_set {
         let rest = before.unwrap_or(0) & !mask;
         let bytes = &[if is_set { rest | mask } else { rest }];
-        put_parts(on, &place, old, &[Patch { offset: at, bytes }])?;
+        put_parts(on, &place, old, &[Patch { offset: at, bytes }], Event::string("setbit"))?;
     }
     Ok(Reply::Int(was_set.into()))
 }

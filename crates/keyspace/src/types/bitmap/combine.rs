@@ -5,8 +5,10 @@ use std::collections::BTreeMap;
 use quorate_api::{Args, Reply};
 
 use crate::applying::Applying;
+use crate::events::Event;
 use crate::record::{Encoding, Record};
 use crate::stop::{Outcome, Stop};
+use crate::types::Kind;
 
 /// What is done with the bits at one place.
 #[derive(Clone, Copy, PartialEq)]
@@ -80,6 +82,8 @@ pub(super) fn bitop(on: &mut Applying<'_>, args: Args<'_>) -> Outcome {
         }
         sources.for_each(|next| operation.add(result, next));
     });
+    let replaced = on.replaced(&place, old.as_ref(), Kind::String)?;
     on.write(&place, old.as_ref(), new)?;
+    on.notify_replacing(&place, replaced, Event::string("set"));
     Ok(Reply::Int(i64::try_from(length).unwrap_or(i64::MAX)))
 }

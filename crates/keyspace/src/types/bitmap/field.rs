@@ -8,6 +8,7 @@ use quorate_engine::Patch;
 
 use super::{byte_of, in_range};
 use crate::applying::Applying;
+use crate::events::Event;
 use crate::number;
 use crate::reading::Reading;
 use crate::record::Record;
@@ -229,7 +230,8 @@ pub(super) fn bitfield(on: &mut Applying<'_>, args: Args<'_>) -> Outcome {
             offset: *offset,
             bytes: std::slice::from_ref(byte),
         };
-        put_parts(on, &place, old, &changed.iter().map(patch).collect::<Vec<_>>())?;
+        let patches: Vec<_> = changed.iter().map(patch).collect();
+        put_parts(on, &place, old, &patches, Event::string("setbit"))?;
     }
     Ok(Reply::Array(answers))
 }

@@ -4,6 +4,7 @@ use quorate_api::{Args, CommandId, Reply};
 
 use super::expiry;
 use crate::applying::Applying;
+use crate::events::Event;
 use crate::long_double::LongDouble;
 use crate::number::{self, Decimal};
 use crate::stop::{Outcome, Stop, wrong_arity};
@@ -29,7 +30,7 @@ pub(crate) fn hset(on: &mut Applying<'_>, id: CommandId, args: Args<'_>) -> Outc
         expiry::forget(on, &mut hash, field)?;
         added += i64::from(!hash.put(on, field, value)?);
     }
-    hash.close(on)?;
+    hash.close_as(on, Event::hash("hset"))?;
     Ok(if id == CommandId::Hset { Reply::Int(added) } else { Reply::Ok })
 }
 
@@ -41,7 +42,7 @@ pub(crate) fn hsetnx(on: &mut Applying<'_>, args: Args<'_>) -> Outcome {
         return Ok(Reply::Int(0));
     }
     hash.put(on, args.at(2), args.at(3))?;
-    hash.close(on)?;
+    hash.close_as(on, Event::hash("hset"))?;
     Ok(Reply::Int(1))
 }
 
@@ -54,7 +55,7 @@ pub(crate) fn hdel(on: &mut Applying<'_>, args: Args<'_>) -> Outcome {
         expiry::forget(on, &mut hash, field)?;
         deleted += i64::from(hash.remove(on, field)?);
     }
-    hash.close(on)?;
+    hash.close_with(on, &[(deleted > 0).then_some(Event::hash("hdel"))])?;
     Ok(Reply::Int(deleted))
 }
 
@@ -74,7 +75,7 @@ pub(crate) fn hincrby(on: &mut Applying<'_>, args: Args<'_>) -> Outcome {
         return Ok(Reply::err("increment or decrement would overflow"));
     };
     hash.put(on, args.at(2), Decimal::new(sum).as_bytes())?;
-    hash.close(on)?;
+    hash.close_as(on, Event::hash("hincrby"))?;
     Ok(Reply::Int(sum))
 }
 
@@ -100,6 +101,6 @@ pub(crate) fn hincrbyfloat(on: &mut Applying<'_>, args: Args<'_>) -> Outcome {
     };
     let text = sum.to_decimal();
     hash.put(on, args.at(2), text.as_bytes())?;
-    hash.close(on)?;
+    hash.close_as(on, Event::hash("hincrbyfloat"))?;
     Ok(Reply::Bulk(text.into_owned().into()))
 }

@@ -112,6 +112,7 @@ pub(crate) fn settle(
     {
         forget(on, of, field)?;
         of.remove(on, field)?;
+        of.note_expired_field();
     }
     Ok(())
 }
@@ -197,6 +198,7 @@ pub(crate) fn remove_due(
                 on.store.delete(entry)?;
                 on.store.delete(time_key(object, field).as_slice())?;
                 hash.remove(&mut on, field)?;
+                hash.note_expired_field();
             }
             removed += due.len();
             note_first(&on, &mut hash, object)?;

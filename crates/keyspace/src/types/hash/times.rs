@@ -4,6 +4,7 @@ use quorate_api::{Args, CommandId, Reply};
 
 use super::expiry::{self, Gone};
 use crate::applying::Applying;
+use crate::events::Event;
 use crate::expiry::{Origin, Time, Unit, rounded_seconds};
 use crate::generic::expire::Conditions;
 use crate::number;
@@ -35,6 +36,11 @@ fn fields<'a>(args: Args<'a>, at: usize) -> Result<impl Iterator<Item = &'a [u8]
         }
         _ => Err(Reply::err("Parameter `numFields` should be greater than 0").into()),
     }
+}
+
+/// The event called `name`, if any field had this `outcome`.
+fn event_for(replies: &[Reply], outcome: i64, name: &'static str) -> Option<Event> {
+    replies.contains(&Reply::Int(outcome)).then_some(Event::hash(name))
 }
 
 /// HEXPIRE, HPEXPIRE, HEXPIREAT, HPEXPIREAT key time [NX | XX | GT | LT] FIELDS numfields field
@@ -72,7 +78,8 @@ pub(crate) fn hexpire(on: &mut Applying<'_>, id: CommandId, args: Args<'_>) -> O
         };
         replies.push(Reply::Int(outcome));
     }
-    hash.close(on)?;
+    let events = [event_for(&replies, REMOVED, "hdel"), event_for(&replies, 1, "hexpire")];
+    hash.close_with(on, &events)?;
     Ok(Reply::Array(replies))
 }
 
@@ -92,7 +99,7 @@ pub(crate) fn hpersist(on: &mut Applying<'_>, args: Args<'_>) -> Outcome {
         };
         replies.push(Reply::Int(outcome));
     }
-    hash.close(on)?;
+    hash.close_with(on, &[event_for(&replies, 1, "hpersist")])?;
     Ok(Reply::Array(replies))
 }
 

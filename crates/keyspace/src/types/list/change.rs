@@ -8,6 +8,7 @@ use quorate_api::{Args, CommandId as Id, Reply};
 
 use super::{Editing, End, negatable, place_of, range_of};
 use crate::applying::Applying;
+use crate::events::Event;
 use crate::number;
 use crate::patience::Patience;
 use crate::stop::{Outcome, Stop};
@@ -18,6 +19,14 @@ const LREM_FORMAT: u64 = 3;
 
 fn length(count: u64) -> Reply {
     Reply::Int(i64::try_from(count).unwrap_or(i64::MAX))
+}
+
+fn pushed(end: End) -> Event {
+    Event::list(if end == End::Left { "lpush" } else { "rpush" })
+}
+
+fn popped(end: End) -> Event {
+    Event::list(if end == End::Left { "lpop" } else { "rpop" })
 }
 
 /// LPUSH, RPUSH, LPUSHX, RPUSHX key element [element ...].
@@ -31,7 +40,7 @@ pub(super) fn push(on: &mut Applying<'_>, id: Id, args: Args<'_>) -> Outcome {
         list.push(on, end, element)?;
     }
     let count = list.len();
-    list.close(on)?;
+    list.close_as(on, pushed(end))?;
     Ok(length(count))
 }
 
@@ -66,7 +75,7 @@ pub(super) fn pop(on: &mut Applying<'_>, id: Id, args: Args<'_>) -> Outcome {
         return Ok(if count.is_some() { Reply::NilArray } else { Reply::Nil });
     }
     let mut taken = take(on, &mut list, end, count.unwrap_or(1))?;
-    list.close(on)?;
+    list.close_as(on, popped(end))?;
     Ok(match count {
         Some(_) => Reply::Array(taken),
         None => taken.pop().unwrap_or(Reply::Nil),
@@ -84,7 +93,7 @@ pub(super) fn lset(on: &mut Applying<'_>, args: Args<'_>) -> Outcome {
         return Ok(Reply::err("index out of range"));
     };
     list.set(on, place, args.at(3))?;
-    list.close(on)?;
+    list.close_as(on, Event::list("lset"))?;
     Ok(Reply::Ok)
 }
 
@@ -137,7 +146,7 @@ pub(super) fn linsert(on: &mut Applying<'_>, args: Args<'_>) -> Outcome {
     list.push(on, end, args.at(4))?;
     moved.iter().try_for_each(|element| list.push(on, end, element))?;
     let count = list.len();
-    list.close(on)?;
+    list.close_as(on, Event::list("linsert"))?;
     Ok(length(count))
 }
 
@@ -164,7 +173,7 @@ pub(super) fn lrem(on: &mut Applying<'_>, args: Args<'_>) -> Outcome {
             }
         }
     }
-    list.close(on)?;
+    list.close_as(on, Event::list("lrem"))?;
     Ok(length(removed.len() as u64))
 }
 
@@ -175,7 +184,9 @@ pub(super) fn ltrim(on: &mut Applying<'_>, args: Args<'_>) -> Outcome {
     let (first, count) = range_of(start, stop, list.len());
     if count < list.len() {
         list.keep(on, first, count)?;
-        list.close(on)?;
+        list.close_as(on, Event::list("ltrim"))?;
+    } else if count > 0 {
+        on.store.notify(on.db, args.at(1), Event::list("ltrim"));
     }
     Ok(Reply::Ok)
 }
@@ -195,15 +206,19 @@ pub(super) fn lmove(on: &mut Applying<'_>, id: Id, args: Args<'_>) -> Outcome {
     if args.at(1) == args.at(2) {
         let moved = source.pop(on, from)?.unwrap_or_default();
         source.push(on, to, &moved)?;
-        source.close(on)?;
+        source.close_with(on, &[pushed(to), popped(from)])?;
         return Ok(Reply::Bulk(moved));
     }
     // If the destination has another type, nothing is moved.
     let mut destination = Editing::open(on, args.at(2))?;
     let moved = source.pop(on, from)?.unwrap_or_default();
     destination.push(on, to, &moved)?;
-    source.close(on)?;
-    destination.close(on)?;
+    // The digest depends on this order of writes. Redis tells of the destination first.
+    let of_source = on.store.changes.mark();
+    source.close_as(on, popped(from))?;
+    let of_destination = on.store.changes.mark();
+    destination.close_as(on, pushed(to))?;
+    on.store.changes.exchange(of_source, of_destination);
     Ok(Reply::Bulk(moved))
 }
 
@@ -214,7 +229,7 @@ pub(super) fn bpop(on: &mut Applying<'_>, end: End, args: Args<'_>) -> Outcome {
     for key in args.iter_from(1).take(keys) {
         let mut list = Editing::open(on, key)?;
         if let Some(element) = list.pop(on, end)? {
-            list.close(on)?;
+            list.close_as(on, popped(end))?;
             return Ok(Reply::Array(vec![Reply::bulk(key), Reply::Bulk(element)]));
         }
     }
@@ -282,7 +297,7 @@ pub(super) fn lmpop(on: &mut Applying<'_>, first: usize, args: Args<'_>) -> Outc
         let mut list = Editing::open(on, key)?;
         if list.len() > 0 {
             let taken = take(on, &mut list, end, count)?;
-            list.close(on)?;
+            list.close_as(on, popped(end))?;
             return Ok(Reply::Array(vec![Reply::bulk(key), Reply::Array(taken)]));
         }
     }

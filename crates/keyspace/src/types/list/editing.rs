@@ -9,6 +9,7 @@ use quorate_engine::EngineError;
 use super::End;
 use super::view::{self, Spread, View};
 use crate::applying::Applying;
+use crate::events::Event;
 use crate::record::{Brief, Head};
 use crate::stop::Stop;
 use crate::store::Place;
@@ -235,24 +236,44 @@ impl<'k> Editing<'k> {
     }
 
     /// Writes the key's record, if anything has changed. A list without elements does not exist.
+    /// The caller names the event.
     pub(crate) fn close(self, on: &mut Applying<'_>) -> Result<(), EngineError> {
+        self.close_with(on, &[])
+    }
+
+    /// The same, with `event` if anything has changed.
+    #[inline]
+    pub(super) fn close_as(self, on: &mut Applying<'_>, event: Event) -> Result<(), EngineError> {
+        self.close_with(on, &[event])
+    }
+
+    /// The same with several events.
+    pub(super) fn close_with(
+        self,
+        on: &mut Applying<'_>,
+        events: &[Event],
+    ) -> Result<(), EngineError> {
         if !self.changed {
             return Ok(());
         }
         let Self { place, old, head, form, .. } = self;
         let head = Head { revision: on.revision, ..head };
-        match form {
-            Form::Packed { count: 0, .. } | Form::Spread(Spread { count: 0, .. }) => {
-                old.map_or(Ok(()), |old| on.remove(&place, &old))
-            }
+        let removed = match form {
+            Form::Packed { count: 0, .. } | Form::Spread(Spread { count: 0, .. }) => old,
             Form::Packed { bytes, .. } => {
                 let head = Head { is_spread: false, ..head };
-                on.store.write_whole(&place, old.as_ref(), head, &bytes)
+                on.store.write_whole(&place, old.as_ref(), head, &bytes)?;
+                None
             }
             Form::Spread(spread) => {
                 let head = Head { is_spread: true, ..head };
-                on.store.write_whole(&place, old.as_ref(), head, spread.encode().as_flattened())
+                on.store.write_whole(&place, old.as_ref(), head, spread.encode().as_flattened())?;
+                None
             }
+        };
+        if on.store.tells_any() {
+            events.iter().for_each(|event| on.notify(&place, *event));
         }
+        removed.map_or(Ok(()), |old| on.remove(&place, &old))
     }
 }

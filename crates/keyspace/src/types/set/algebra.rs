@@ -172,6 +172,6 @@ pub(super) fn store(on: &mut Applying<'_>, id: Id, args: Args<'_>) -> Outcome {
     let old = on.find_brief(&place)?;
     let mut destination = Editing::new(on, place, old, Kind::Set);
     change::fill(on, &mut destination, &mut members)?;
-    destination.close(on)?;
+    destination.close_result(on, id)?;
     Ok::<_, Stop>(Reply::Int(i64::try_from(members.len()).unwrap_or(i64::MAX)))
 }

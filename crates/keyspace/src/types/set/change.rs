@@ -5,6 +5,7 @@ use quorate_engine::EngineError;
 
 use crate::applying::Applying;
 use crate::chance::Chance;
+use crate::events::Event;
 use crate::number;
 use crate::stop::Outcome;
 use crate::types::editing::Editing;
@@ -45,7 +46,7 @@ pub(super) fn sadd(on: &mut Applying<'_>, args: Args<'_>) -> Outcome {
         set.expect(on, nth, args.iter_from(2 + nth));
         added += i64::from(add(on, &mut set, member)?);
     }
-    set.close(on)?;
+    set.close_as(on, Event::set("sadd"))?;
     Ok(Reply::Int(added))
 }
 
@@ -57,7 +58,7 @@ pub(super) fn srem(on: &mut Applying<'_>, args: Args<'_>) -> Outcome {
         set.expect(on, nth, args.iter_from(2 + nth));
         removed += i64::from(set.remove(on, member)?);
     }
-    set.close(on)?;
+    set.close_as(on, Event::set("srem"))?;
     Ok(Reply::Int(removed))
 }
 
@@ -75,10 +76,10 @@ pub(super) fn smove(on: &mut Applying<'_>, args: Args<'_>) -> Outcome {
     if !source.remove(on, member)? {
         return Ok(Reply::Int(0));
     }
-    source.close(on)?;
+    source.close_as(on, Event::set("srem"))?;
     let mut destination = Editing::open(on, to, Kind::Set)?;
     add(on, &mut destination, member)?;
-    destination.close(on)?;
+    destination.close_as(on, Event::set("sadd"))?;
     Ok(Reply::Int(1))
 }
 
@@ -103,7 +104,7 @@ pub(super) fn spop(on: &mut Applying<'_>, args: Args<'_>) -> Outcome {
         let popped = random::one(&set.dictionary(on), &mut chance)?;
         popped.map_or(Ok(Reply::Nil), |(member, _)| pop(on, &mut set, &member))?
     };
-    set.close(on)?;
+    set.close_as(on, Event::set("spop"))?;
     Ok(reply)
 }
 

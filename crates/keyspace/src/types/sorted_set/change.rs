@@ -133,7 +133,7 @@ pub(super) fn zadd(on: &mut Applying<'_>, id: Id, args: Args<'_>) -> Outcome {
         added += i64::from(matches!(what, Added::New));
         changed += i64::from(matches!(what, Added::Changed));
     }
-    set.close(on)?;
+    set.close_as(on, if options.increments { "zincr" } else { "zadd" })?;
     Ok(match options {
         Adding { increments: true, .. } => last,
         Adding { counts_changed: true, .. } => Reply::Int(added + changed),
@@ -151,7 +151,7 @@ pub(super) fn zrem(on: &mut Applying<'_>, args: Args<'_>) -> Outcome {
             removed += 1;
         }
     }
-    set.close(on)?;
+    set.close_as(on, "zrem")?;
     Ok(Reply::Int(removed))
 }
 
@@ -166,7 +166,12 @@ pub(super) fn zremrange(on: &mut Applying<'_>, by: By, args: Args<'_>) -> Outcom
     let mut set = Members::open(on, args.at(1))?;
     let slice = wanted.slice(&set.view(on), Direction::Up)?;
     let removed = set.take(on, &slice)?;
-    set.close(on)?;
+    let event = match by {
+        By::Rank => "zremrangebyrank",
+        By::Score => "zremrangebyscore",
+        By::Name => "zremrangebylex",
+    };
+    set.close_as(on, event)?;
     Ok(length(removed.len()))
 }
 
@@ -183,7 +188,7 @@ fn pop(
     count: u64,
 ) -> Result<Vec<Member>, Stop> {
     let popped = set.take(on, &Slice::from_end(direction, 0, count))?;
-    set.close(on)?;
+    set.close_as(on, if direction == Direction::Up { "zpopmin" } else { "zpopmax" })?;
     Ok(popped)
 }
 
@@ -290,11 +295,11 @@ pub(super) fn zmpop(on: &mut Applying<'_>, first: usize, args: Args<'_>) -> Outc
     Ok(Reply::NilArray)
 }
 
-/// Replaces whatever is at `key` by `members`, and returns their number.
-pub(super) fn store(on: &mut Applying<'_>, key: &[u8], mut members: Gathered) -> Outcome {
+/// Replaces whatever is at `key` by `members`, the result of `id`, and returns their number.
+pub(super) fn store(on: &mut Applying<'_>, id: Id, key: &[u8], mut members: Gathered) -> Outcome {
     let mut set = Members::instead(on, key)?;
     set.fill(on, &mut members)?;
-    set.close(on)?;
+    set.close_result(on, id)?;
     Ok(length(members.len()))
 }
 
@@ -317,7 +322,7 @@ pub(super) fn zrangestore(on: &mut Applying<'_>, args: Args<'_>) -> Outcome {
             request.slice(&set)?.visit(&set, &mut |member, score| members.push(member, score))?;
         }
     }
-    store(on, args.at(1), members.whole()?)
+    store(on, Id::Zrangestore, args.at(1), members.whole()?)
 }
 
 /// Fills a new sorted set. Each member comes before the bytes of its score, as in KV.RESTORE from

@@ -308,7 +308,7 @@ pub(super) fn write(on: &mut Applying<'_>, id: Id, args: Args<'_>) -> Option<Out
         let options = Options::parse(args, &command, keys)?;
         let members =
             combine(on.store.engine(), &records, command.operation, &options, on.gather())?;
-        change::store(on, args.at(1), members)
+        change::store(on, id, args.at(1), members)
     };
     Some(answer())
 }

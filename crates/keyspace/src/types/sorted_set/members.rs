@@ -1,10 +1,12 @@
 //! A sorted set during a write command.
 
+use quorate_api::CommandId;
 use quorate_engine::EngineError;
 
 use super::slice::{Member, Slice};
 use super::{fences, score};
 use crate::applying::Applying;
+use crate::events::Event;
 use crate::stop::Stop;
 use crate::types::dictionary::Dictionary;
 use crate::types::editing::{Editing, Form};
@@ -171,5 +173,23 @@ impl<'k> Members<'k> {
     /// Writes what has changed.
     pub(super) fn close(self, on: &mut Applying<'_>) -> Result<(), EngineError> {
         self.0.close(on)
+    }
+
+    /// See [`Editing::close_as`].
+    pub(super) fn close_as(
+        self,
+        on: &mut Applying<'_>,
+        name: &'static str,
+    ) -> Result<(), EngineError> {
+        self.0.close_as(on, Event::sorted_set(name))
+    }
+
+    /// See [`Editing::close_result`].
+    pub(super) fn close_result(
+        self,
+        on: &mut Applying<'_>,
+        id: CommandId,
+    ) -> Result<(), EngineError> {
+        self.0.close_result(on, id)
     }
 }

@@ -6,8 +6,15 @@ use super::editing::Editing;
 use super::id::{Missing, StreamId};
 use super::trim::Trim;
 use crate::applying::Applying;
+use crate::events::Event;
 use crate::number;
 use crate::stop::{Outcome, Stop, wrong_arity};
+
+/// Tells subscribers of the event `name` of the stream at `key`.
+#[inline]
+pub(super) fn notify(on: &mut Applying<'_>, key: &[u8], name: &'static str) {
+    on.store.notify(on.db, key, Event::stream(name));
+}
 
 /// The ID that XADD must give.
 #[derive(Clone, Copy, Debug)]
@@ -87,8 +94,12 @@ pub(super) fn xadd(on: &mut Applying<'_>, args: Args<'_>) -> Outcome {
     stream.append(on, id, &value)?;
     let figures = stream.change();
     figures.added = figures.added.wrapping_add(1);
-    trim.apply(on, &mut stream)?;
+    let trimmed = trim.apply(on, &mut stream)?;
     stream.close(on)?;
+    notify(on, args.at(1), "xadd");
+    if trimmed > 0 {
+        notify(on, args.at(1), "xtrim");
+    }
     Ok(id.reply_in(on.copies))
 }
 
@@ -103,6 +114,7 @@ pub(super) fn xtrim(on: &mut Applying<'_>, args: Args<'_>) -> Outcome {
     let removed = trim.apply(on, &mut stream)?;
     if removed > 0 {
         stream.close(on)?;
+        notify(on, args.at(1), "xtrim");
     }
     Ok(count(removed))
 }
@@ -124,6 +136,9 @@ pub(super) fn xdel(on: &mut Applying<'_>, args: Args<'_>) -> Outcome {
         }
     }
     stream.close(on)?;
+    if removed > 0 {
+        notify(on, args.at(1), "xdel");
+    }
     Ok(count(removed))
 }
 
@@ -170,6 +185,7 @@ pub(super) fn xsetid(on: &mut Applying<'_>, args: Args<'_>) -> Outcome {
     figures.added = added.unwrap_or(figures.added);
     figures.deleted = if deleted == StreamId::MIN { figures.deleted } else { deleted };
     stream.close(on)?;
+    notify(on, args.at(1), "xsetid");
     Ok(Reply::Ok)
 }
 

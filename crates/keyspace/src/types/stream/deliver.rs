@@ -32,10 +32,10 @@ pub(super) fn no_key_or_group(key: &[u8], group: &[u8], where_to: &str) -> Stop 
 /// The group of a stream that is being changed.
 pub(super) fn group_of<'a>(
     on: &Applying<'_>,
-    stream: &Editing<'_>,
+    stream: &Editing<'a>,
     name: &'a [u8],
 ) -> Result<Option<Sharing<'a>>, EngineError> {
-    stream.object().map_or(Ok(None), |object| Sharing::open(on, object, name))
+    stream.object().map_or(Ok(None), |object| Sharing::open(on, (stream.key(), object), name))
 }
 
 /// XREADGROUP GROUP group consumer [COUNT count] [BLOCK milliseconds] [NOACK] STREAMS key [key ...]

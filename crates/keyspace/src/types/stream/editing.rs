@@ -64,6 +64,11 @@ impl<'k> Editing<'k> {
         Self { place, old, head, figures, form, changed: false }
     }
 
+    /// Its key.
+    pub(super) fn key(&self) -> &'k [u8] {
+        self.place.key
+    }
+
     /// True when it existed before this command.
     pub(super) fn exists(&self) -> bool {
         self.old.is_some()

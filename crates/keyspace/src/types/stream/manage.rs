@@ -3,13 +3,14 @@
 use quorate_api::command::arity_fits;
 use quorate_api::{Args, Reply, ReplyError};
 
-use super::change::count;
+use super::change::{count, notify};
 use super::deliver::{group_of, no_group};
 use super::editing::Editing;
 use super::id::{Missing, Range, StreamId};
 use super::lag::Counting;
 use super::sharing::{self, Sharing};
 use crate::applying::Applying;
+use crate::changes::KeyChange;
 use crate::number;
 use crate::stop::{Outcome, Stop, wrong_arity};
 
@@ -132,7 +133,7 @@ pub(super) fn xgroup(on: &mut Applying<'_>, args: Args<'_>) -> Outcome {
         Subcommand::Destroy => destroy(on, stream, sharing),
         Subcommand::SetId => set_id(on, &stream, sharing, args.at(4), &options),
         Subcommand::CreateConsumer => create_consumer(on, sharing, args.at(4)),
-        _ => delete_consumer(on, sharing, args.at(4)),
+        _ => delete_consumer(on, key, sharing, args.at(4)),
     }
 }
 
@@ -155,7 +156,10 @@ fn create(
     let object = sharing::place(on, &mut stream)?;
     let read = Counting::of(on.store.format()).given(options.read, &stream.figures);
     Sharing::create(on, object, name, last, read)?.close(on)?;
+    let key = stream.key();
     stream.close(on)?;
+    on.store.changes.key(on.db, key, KeyChange::Groups);
+    notify(on, key, "xgroup-create");
     Ok(Reply::Ok)
 }
 
@@ -163,7 +167,9 @@ fn destroy(on: &mut Applying<'_>, mut stream: Editing<'_>, sharing: Sharing<'_>)
     sharing.destroy(on)?;
     // Wakes clients that wait for entries of this group.
     stream.change();
+    let key = stream.key();
     stream.close(on)?;
+    notify(on, key, "xgroup-destroy");
     Ok(Reply::Int(1))
 }
 
@@ -180,6 +186,7 @@ fn set_id(
     };
     sharing.group.read = Counting::of(on.store.format()).given(options.read, &stream.figures);
     sharing.close(on)?;
+    notify(on, stream.key(), "xgroup-setid");
     Ok(Reply::Ok)
 }
 
@@ -192,7 +199,12 @@ fn create_consumer(on: &mut Applying<'_>, mut sharing: Sharing<'_>, name: &[u8])
     Ok(Reply::Int(1))
 }
 
-fn delete_consumer(on: &mut Applying<'_>, mut sharing: Sharing<'_>, name: &[u8]) -> Outcome {
+fn delete_consumer(
+    on: &mut Applying<'_>,
+    key: &[u8],
+    mut sharing: Sharing<'_>,
+    name: &[u8],
+) -> Outcome {
     let Some(consumer) = sharing.find(on, name)?.cloned() else { return Ok(Reply::Int(0)) };
     let (group, number) = (sharing.group.number, consumer.number);
     let all = sharing.groups(on).pending_of(group, number, Range::ALL, usize::MAX, |_| true)?;
@@ -201,5 +213,6 @@ fn delete_consumer(on: &mut Applying<'_>, mut sharing: Sharing<'_>, name: &[u8])
     }
     sharing.remove(on, &consumer)?;
     sharing.close(on)?;
+    notify(on, key, "xgroup-delconsumer");
     Ok(count(consumer.pending))
 }

@@ -11,7 +11,9 @@ use super::editing::Editing;
 use super::group::{Consumer, Group, Groups, Pending};
 use super::id::StreamId;
 use crate::applying::Applying;
+use crate::changes::KeyChange;
 use crate::codec::Decoder;
+use crate::events::Event;
 use crate::space::damaged;
 use crate::stop::Stop;
 
@@ -21,6 +23,8 @@ const FIRST_NUMBER: u32 = 1;
 /// See the top of this file.
 pub(super) struct Sharing<'a> {
     pub(super) object: u64,
+    /// The stream's key; `None` for a new group, whose maker tells of the change.
+    key: Option<&'a [u8]>,
     name: &'a [u8],
     pub(super) group: Group,
     /// The consumer that was read first. Most commands read no other one, and need no map.
@@ -30,14 +34,22 @@ pub(super) struct Sharing<'a> {
 }
 
 impl<'a> Sharing<'a> {
-    /// The group called `name` of the stream `object`.
+    /// The group called `name` of the stream at `key`, whose records are those of `object`.
     pub(super) fn open(
         on: &Applying<'_>,
-        object: u64,
+        (key, object): (&'a [u8], u64),
         name: &'a [u8],
     ) -> Result<Option<Self>, EngineError> {
         let found = Groups { reader: on.store.engine(), object }.find(name)?;
-        Ok(found.map(|group| Self { object, name, group, first: None, others: BTreeMap::new() }))
+        let key = Some(key);
+        Ok(found.map(|group| Self {
+            object,
+            key,
+            name,
+            group,
+            first: None,
+            others: BTreeMap::new(),
+        }))
     }
 
     /// A new group.
@@ -50,7 +62,7 @@ impl<'a> Sharing<'a> {
     ) -> Result<Self, Stop> {
         let number = next_number(on, object)?;
         let group = Group { number, last, read, pending: 0, consumers: 0 };
-        Ok(Self { object, name, group, first: None, others: BTreeMap::new() })
+        Ok(Self { object, key: None, name, group, first: None, others: BTreeMap::new() })
     }
 
     /// The group for reading.
@@ -82,6 +94,9 @@ impl<'a> Sharing<'a> {
         let key = Groups::name_key(self.object, self.group.number, name);
         on.store.put_copy(key.as_slice(), &number.to_be_bytes())?;
         self.group.consumers += 1;
+        if let Some(key) = self.key {
+            on.store.notify(on.db, key, Event::stream("xgroup-createconsumer"));
+        }
         let name = name.to_vec();
         let consumer = Consumer { number, seen_ms: now_ms, active_ms: None, pending: 0, name };
         self.others.insert(number, consumer);
@@ -193,6 +208,9 @@ impl<'a> Sharing<'a> {
 
     /// Writes the records of the group, and of the consumers that were read.
     pub(super) fn close(self, on: &mut Applying<'_>) -> Result<(), EngineError> {
+        if let Some(key) = self.key {
+            on.store.changes.key(on.db, key, KeyChange::Groups);
+        }
         // In the order of their numbers, because the digest depends on the order of writes.
         let split = self.first.as_ref().map_or(0, |first| first.number);
         let [lower, higher] = [self.others.range(..split), self.others.range(split..)]
@@ -250,7 +268,7 @@ mod tests {
             let on =
                 &mut Applying { store, copies, db: 0, revision: 0, now_ms: 0, name: "", seed: 0 };
             let object = Editing::open(on, b"s").unwrap().object().unwrap();
-            let mut sharing = Sharing::open(on, object, b"g").unwrap().unwrap();
+            let mut sharing = Sharing::open(on, (b"s", object), b"g").unwrap().unwrap();
             for name in consumers {
                 sharing.find(on, name.as_bytes()).unwrap().unwrap().seen_ms += 1;
             }

@@ -3,6 +3,7 @@
 use quorate_api::{Args, CommandId, Reply};
 
 use crate::applying::Applying;
+use crate::events::Event;
 use crate::long_double::LongDouble;
 use crate::number::{self, Decimal};
 use crate::record::{Encoding, Record};
@@ -40,6 +41,7 @@ fn add(on: &mut Applying<'_>, key: &[u8], increment: i64) -> Outcome {
         expire_ms,
         Decimal::new(sum).as_bytes(),
     )?;
+    on.notify(&place, Event::string("incrby"));
     Ok(Reply::Int(sum))
 }
 
@@ -57,5 +59,6 @@ pub(crate) fn incrbyfloat(on: &mut Applying<'_>, args: Args<'_>) -> Outcome {
     let text = sum.to_decimal();
     let head = on.string_head(Encoding::Text, old.as_ref().and_then(Record::expire_ms));
     on.write_string_as(&place, old.as_ref().map(Record::brief), head, text.as_bytes())?;
+    on.notify(&place, Event::string("incrbyfloat"));
     Ok(Reply::Bulk(text.into_owned().into()))
 }

@@ -4,6 +4,7 @@ use quorate_api::{Args, Reply};
 
 use super::options::{Expiry, parse_getex};
 use crate::applying::Applying;
+use crate::events::Event;
 use crate::reading::Reading;
 use crate::stop::Outcome;
 use crate::types::Kind;
@@ -56,6 +57,8 @@ pub(crate) fn getex(on: &mut Applying<'_>, args: Args<'_>) -> Outcome {
     // watch the key.
     if expire_ms != old.expire_ms() {
         on.set_expiry(&place, old, expire_ms)?;
+    } else if matches!(expiry, Expiry::At(_)) {
+        on.notify(&place, Event::EXPIRE);
     }
     Ok(Reply::Bulk(value))
 }

@@ -4,6 +4,7 @@ use quorate_api::{Args, Reply};
 use quorate_engine::Patch;
 
 use crate::applying::Applying;
+use crate::events::Event;
 use crate::number;
 use crate::reading::Reading;
 use crate::record::{Encoding, Record};
@@ -17,15 +18,16 @@ fn length(bytes: usize) -> Reply {
 
 /// APPEND key value.
 pub(crate) fn append(on: &mut Applying<'_>, args: Args<'_>) -> Outcome {
-    let (place, bytes) = (on.place(args.at(1)), args.at(2));
+    let (place, bytes, event) = (on.place(args.at(1)), args.at(2), Event::string("append"));
     let Some(old) = on.find_string(&place)? else {
         Applying::check_length(bytes.len())?;
         let head = on.store.head_for(on.string_head(Encoding::Auto, None), bytes.len());
         on.write(&place, None, Record::new(head, bytes))?;
+        on.notify(&place, event);
         return Ok(length(bytes.len()));
     };
     let added = Patch { offset: old.payload_len(), bytes };
-    put_parts(on, &place, Some(old), &[added]).map(length)
+    put_parts(on, &place, Some(old), &[added], event).map(length)
 }
 
 /// SETRANGE key offset value.
@@ -39,7 +41,8 @@ pub(crate) fn setrange(on: &mut Applying<'_>, args: Args<'_>) -> Outcome {
     if args.at(3).is_empty() {
         return Ok(length(old.as_ref().map_or(0, Record::payload_len)));
     }
-    put_parts(on, &place, old, &[Patch { offset, bytes: args.at(3) }]).map(length)
+    let patch = Patch { offset, bytes: args.at(3) };
+    put_parts(on, &place, old, &[patch], Event::string("setrange")).map(length)
 }
 
 /// Writes `patches` into the string `old`. If `old` is shorter, zeros fill the gap. Returns the new
@@ -49,6 +52,7 @@ pub(crate) fn put_parts(
     place: &Place<'_>,
     mut old: Option<Record<'static>>,
     patches: &[Patch<'_>],
+    event: Event,
 ) -> Result<usize, Stop> {
     let ends = patches.iter().map(|patch| patch.offset.saturating_add(patch.bytes.len()));
     let end = ends.max().unwrap_or_default();
@@ -57,6 +61,7 @@ pub(crate) fn put_parts(
     let head = on.string_head(Encoding::Raw, old.as_ref().and_then(Record::expire_ms));
     if let Some(long) = old.take_if(|old| old.is_long_string()) {
         on.store.splice(place, long, head, patches)?;
+        on.notify(place, event);
         return Ok(total);
     }
     let new = Record::build(on.store.head_for(head, total), total, |bytes| {
@@ -67,6 +72,7 @@ pub(crate) fn put_parts(
         patches.iter().for_each(|patch| patch.apply_to_part(0, payload));
     });
     on.write(place, old.as_ref().map(Record::brief), new)?;
+    on.notify(place, event);
     Ok(total)
 }
 

@@ -4,10 +4,10 @@ use quorate_api::{Args, CommandId, Reply};
 use quorate_engine::EngineError;
 
 use super::options::{Condition, Expiry, SetOptions};
-use crate::applying::Applying;
+use crate::applying::{Applying, Lifetime};
 use crate::expiry::{Origin, Time, Unit};
 use crate::hint;
-use crate::record::{Brief, Record};
+use crate::record::Record;
 use crate::stop::{Outcome, Stop, wrong_arity};
 
 /// True when SET with these arguments never reads the old value.
@@ -23,9 +23,10 @@ pub(crate) fn is_unconditional(args: Args<'_>) -> bool {
 /// SET key value [...].
 pub(crate) fn set(on: &mut Applying<'_>, args: Args<'_>) -> Outcome {
     let options = SetOptions::parse(args)?;
-    let time = match options.expiry {
-        Expiry::At(time) => Some(time.positive(on.now_ms, on.name)?),
-        Expiry::Unsaid | Expiry::Keep | Expiry::Persist => None,
+    let lifetime = match options.expiry {
+        Expiry::At(time) => Lifetime::Until(time.positive(on.now_ms, on.name)?),
+        Expiry::Keep => Lifetime::Kept,
+        Expiry::Unsaid | Expiry::Persist => Lifetime::Endless,
     };
     let value = args.at(2);
     Applying::check_length(value.len())?;
@@ -49,11 +50,7 @@ pub(crate) fn set(on: &mut Applying<'_>, args: Args<'_>) -> Outcome {
     if !fits {
         return Ok(before);
     }
-    let expire_ms = match options.expiry {
-        Expiry::Keep => old.and_then(Brief::expire_ms),
-        Expiry::Unsaid | Expiry::Persist | Expiry::At(_) => time,
-    };
-    on.write_string(&place, old, expire_ms, value)?;
+    on.set_string(&place, old, lifetime, value)?;
     Ok(if options.get { before } else { Reply::Ok })
 }
 
@@ -61,7 +58,7 @@ pub(crate) fn set(on: &mut Applying<'_>, args: Args<'_>) -> Outcome {
 fn overwrite(on: &mut Applying<'_>, key: &[u8], value: &[u8]) -> Result<(), EngineError> {
     let place = on.place(key);
     let old = on.find_brief(&place)?;
-    on.write_string(&place, old.as_ref(), None, value)
+    on.set_string(&place, old.as_ref(), Lifetime::Endless, value)
 }
 
 /// SETNX key value.
@@ -71,7 +68,7 @@ pub(crate) fn setnx(on: &mut Applying<'_>, args: Args<'_>) -> Outcome {
     if on.find_brief(&place)?.is_some() {
         return Ok(Reply::Int(0));
     }
-    on.write_string(&place, None, None, args.at(2))?;
+    on.set_string(&place, None, Lifetime::Endless, args.at(2))?;
     Ok(Reply::Int(1))
 }
 
@@ -83,7 +80,7 @@ pub(crate) fn setex(on: &mut Applying<'_>, id: CommandId, args: Args<'_>) -> Out
     Applying::check_length(args.at(3).len())?;
     let place = on.place(args.at(1));
     let old = on.find_brief(&place)?;
-    on.write_string(&place, old.as_ref(), Some(expire_ms), args.at(3))?;
+    on.set_string(&place, old.as_ref(), Lifetime::Until(expire_ms), args.at(3))?;
     Ok(Reply::Ok)
 }
 
@@ -92,7 +89,7 @@ pub(crate) fn getset(on: &mut Applying<'_>, args: Args<'_>) -> Outcome {
     Applying::check_length(args.at(2).len())?;
     let place = on.place(args.at(1));
     let old = on.find_string(&place)?;
-    on.write_string(&place, old.as_ref().map(Record::brief), None, args.at(2))?;
+    on.set_string(&place, old.as_ref().map(Record::brief), Lifetime::Endless, args.at(2))?;
     Ok(Reply::bulk_or_nil(old.as_ref().map(Record::value)))
 }
 

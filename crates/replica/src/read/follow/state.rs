@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 use std::task::Waker;
 
-use quorate_keyspace::{DbKey, Keyspace, Touched};
+use quorate_keyspace::{Change, DbKey, Keyspace};
 
 use crate::session::Load;
 
@@ -65,12 +65,15 @@ impl Followers {
         }
     }
 
-    /// Keys were touched.
-    pub(crate) fn ring(&self, touched: &Touched) {
-        if touched.all {
+    /// Keys have changed.
+    pub(crate) fn ring(&self, changes: &[Change]) {
+        if changes.iter().any(Change::concerns_any_key) {
             return self.ring_all();
         }
-        let here = touched.keys.iter().filter_map(|key| self.places.get(key));
+        // Each key once: it may have many followers, and many changes.
+        let keys = changes.iter().filter_map(Change::record);
+        let keys: BTreeSet<_> = keys.filter(|key| self.places.contains_key(*key)).collect();
+        let here = keys.into_iter().filter_map(|key| self.places.get(key));
         let here = here.flatten().filter_map(|number| self.all.get(number));
         here.for_each(|follower| follower.bell.ring());
     }

@@ -93,5 +93,5 @@ pub(super) fn store(on: &mut Applying<'_>, id: Id, args: Args<'_>) -> Outcome {
         let distance = found.meters / request.unit;
         members.push(&found.member, if request.stores_distance { distance } else { found.score });
     }
-    change::store(on, destination, members.whole()?)
+    change::store(on, id, destination, members.whole()?)
 }

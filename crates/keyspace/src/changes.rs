@@ -1,0 +1,250 @@
+//! The stream of changes: what entries do to keys, in the order of the log.
+//!
+//! ```text
+//!   Store, for each record of a key  -> Written, Removed, Expired --+--> blocked clients
+//!   Store, for a whole database      -> Flush, Swap ----------------+--> client tracking
+//!   handlers, where they act         -> Event("lpush") -------------+--> keyspace events
+//! ```
+//!
+//! The stream is no part of the state. It holds only what somebody on this node listens to, so a
+//! write costs one branch while nobody does. A listener never misses a change silently: what has no
+//! room, or was not recorded, appears as a [`Change::Gap`].
+
+use std::collections::BTreeMap;
+
+/// A logical database and a key in it.
+pub type DbKey = (u8, Box<[u8]>);
+
+/// One item of the stream.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Change {
+    /// Something has happened to one key.
+    Key {
+        /// The revision of the command, or the first one of its entry for housekeeping.
+        revision: u64,
+        /// The database and the key.
+        key: DbKey,
+        /// What has happened.
+        kind: KeyChange,
+    },
+    /// A database was emptied.
+    Flush {
+        /// The revision of the command.
+        revision: u64,
+        /// The database.
+        db: u8,
+    },
+    /// Two databases have exchanged their keys.
+    Swap {
+        /// The revision of the command.
+        revision: u64,
+        /// The databases.
+        dbs: [u8; 2],
+    },
+    /// A snapshot has replaced the state. Any key may have changed.
+    Snapshot,
+    /// Changes are missing here. Any key may have changed.
+    Gap {
+        /// So many of the missing items were keyspace events.
+        events: usize,
+    },
+}
+
+impl Change {
+    /// True when it does not say which keys have changed.
+    #[must_use]
+    pub fn concerns_any_key(&self) -> bool {
+        !matches!(self, Self::Key { .. })
+    }
+
+    /// The key whose record was written or removed.
+    #[must_use]
+    pub fn record(&self) -> Option<&DbKey> {
+        use KeyChange::{Expired, Removed, Written};
+        match self {
+            Self::Key { key, kind: Written | Removed | Expired, .. } => Some(key),
+            _ => None,
+        }
+    }
+}
+
+/// What has happened to a key.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum KeyChange {
+    /// Its value or its expiry was written.
+    Written,
+    /// It was removed.
+    Removed,
+    /// It was removed because its time had come.
+    Expired,
+    /// A consumer group of this stream has changed. The key keeps its revision.
+    Groups,
+    /// A keyspace event, by its name in Redis. Whatever it has changed has an item of its own.
+    Event(&'static str),
+}
+
+/// The most items that wait to be taken, and the most bytes of their keys. The loop goes through
+/// all of them in one step.
+const ITEMS_MAX: usize = 128 * 1024;
+const KEY_BYTES_MAX: usize = 64 * 1024 * 1024;
+
+/// A position in the stream, see [`Changes::mark`].
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Mark {
+    items: usize,
+    key_bytes: usize,
+    lost: Option<usize>,
+}
+
+/// Who listens to what, and the items that were not taken yet.
+#[derive(Debug, Default)]
+pub(crate) struct Changes {
+    /// The revision of the command under way.
+    pub(crate) revision: u64,
+    /// True while anybody listens to any key.
+    is_heard: bool,
+    /// Somebody listens to all keys.
+    hears_all: bool,
+    /// The number of listeners of single keys, by database.
+    heard: BTreeMap<u8, BTreeMap<Box<[u8]>, usize>>,
+    items: Vec<Change>,
+    key_bytes: usize,
+    /// Set once an item had no room: the number of events since then.
+    lost: Option<usize>,
+}
+
+impl Changes {
+    pub(crate) fn listen(&mut self, db: u8, key: &[u8]) {
+        *self.heard.entry(db).or_default().entry(key.into()).or_default() += 1;
+        self.is_heard = true;
+    }
+
+    pub(crate) fn unlisten(&mut self, db: u8, key: &[u8]) {
+        let Some(keys) = self.heard.get_mut(&db) else { return };
+        let Some(count) = keys.get_mut(key) else { return };
+        *count -= 1;
+        if *count == 0 {
+            keys.remove(key);
+            if keys.is_empty() {
+                self.heard.remove(&db);
+                self.listen_to_all(self.hears_all);
+            }
+        }
+    }
+
+    pub(crate) fn listen_to_all(&mut self, hears_all: bool) {
+        self.hears_all = hears_all;
+        self.is_heard = hears_all || !self.heard.is_empty();
+    }
+
+    pub(crate) fn hears_all(&self) -> bool {
+        self.hears_all
+    }
+
+    /// Adds a change of `key`, if somebody listens to it.
+    #[inline]
+    pub(crate) fn key(&mut self, db: u8, key: &[u8], kind: KeyChange) {
+        if self.is_heard {
+            self.key_if_heard(db, key, kind);
+        }
+    }
+
+    #[inline(never)]
+    fn key_if_heard(&mut self, db: u8, key: &[u8], kind: KeyChange) {
+        if self.hears_all || self.heard.get(&db).is_some_and(|keys| keys.contains_key(key)) {
+            self.push_key(db, key, kind);
+        }
+    }
+
+    /// Adds a change of `key`, whoever listens.
+    #[inline(never)]
+    pub(crate) fn push_key(&mut self, db: u8, key: &[u8], kind: KeyChange) {
+        if self.has_room(key.len()) {
+            self.key_bytes += key.len();
+            self.items.push(Change::Key { revision: self.revision, key: (db, key.into()), kind });
+        } else {
+            *self.lost.get_or_insert(0) += usize::from(matches!(kind, KeyChange::Event(_)));
+        }
+    }
+
+    /// Adds a change that may concern any key, if anybody listens.
+    pub(crate) fn any_key(&mut self, change: Change) {
+        if !self.is_heard {
+            return;
+        }
+        if self.has_room(0) {
+            self.items.push(change);
+        } else {
+            self.lost.get_or_insert(0);
+        }
+    }
+
+    /// Nothing follows a lost item until the gap is taken, or the order would be wrong.
+    fn has_room(&self, key_bytes: usize) -> bool {
+        self.lost.is_none()
+            && self.items.len() < ITEMS_MAX
+            && self.key_bytes + key_bytes <= KEY_BYTES_MAX
+    }
+
+    /// The end of the stream, until items are taken.
+    pub(crate) fn mark(&self) -> Mark {
+        Mark { items: self.items.len(), key_bytes: self.key_bytes, lost: self.lost }
+    }
+
+    /// Forgets the items since `mark`.
+    pub(crate) fn roll_back(&mut self, mark: Mark) {
+        self.items.truncate(mark.items);
+        (self.key_bytes, self.lost) = (mark.key_bytes, mark.lost);
+    }
+
+    /// Moves the items since `second` in front of those since `first`. This is for a command whose
+    /// events have another order in Redis than its writes have here.
+    pub(crate) fn exchange(&mut self, first: Mark, second: Mark) {
+        if let Some(both) = self.items.get_mut(first.items..) {
+            both.rotate_left(second.items - first.items);
+        }
+    }
+
+    /// The items since the last call.
+    #[inline]
+    pub(crate) fn take(&mut self) -> Vec<Change> {
+        if let Some(events) = self.lost.take() {
+            self.items.push(Change::Gap { events });
+        }
+        self.key_bytes = 0;
+        std::mem::take(&mut self.items)
+    }
+
+    /// Takes over the listeners of `other`, and puts its items in front of these.
+    fn take_over(&mut self, other: &mut Self) {
+        self.key_bytes += other.key_bytes;
+        self.items.splice(..0, other.take());
+        self.heard = std::mem::take(&mut other.heard);
+        self.listen_to_all(other.hears_all);
+    }
+
+    /// `twin` stands in while this state applies an entry on a lane. Listeners come and go there,
+    /// so all keys are recorded here if there are any.
+    pub(crate) fn lend_listeners(&mut self, twin: &mut Self) {
+        twin.take_over(self);
+        self.listen_to_all(twin.is_heard);
+    }
+
+    /// Ends what [`Changes::lend_listeners`] began.
+    pub(crate) fn take_listeners_back(&mut self, twin: &mut Self) {
+        let has_recorded = self.hears_all;
+        self.take_over(twin);
+        if !has_recorded {
+            self.any_key(Change::Gap { events: 0 });
+        }
+    }
+
+    /// This state comes from a snapshot, and replaces `old`.
+    pub(crate) fn replace(&mut self, old: &mut Self) {
+        self.take_over(old);
+        self.any_key(Change::Snapshot);
+    }
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,114 @@
+//! The stream of changes under every command of the table.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use quorate_api::{CommandId, OwnedCall, Reply};
+use quorate_engine::MemoryEngine;
+use quorate_keyspace::{Budget, CLUSTER_FORMAT, Change, DbKey, KeyChange, Keyspace, Moment, Read};
+
+use super::{Dice, SEED, any_command, apply, call, number_of, stamp_of};
+
+fn seed() -> u64 {
+    let now = std::time::SystemTime::now().duration_since(std::time::UNIX_EPOCH).unwrap();
+    let seed = number_of(SEED, u64::from(now.subsec_nanos()));
+    println!("{SEED}={seed} cargo test -p quorate-keyspace --test mirror changes");
+    seed
+}
+
+fn listened_to() -> Keyspace {
+    let mut keyspace = Keyspace::open(Box::new(MemoryEngine::new())).unwrap();
+    keyspace.listen_to_all(true);
+    keyspace
+}
+
+fn read(keyspace: &Keyspace, db: u8, words: &[&[u8]]) -> Reply {
+    let OwnedCall { spec, args, .. } = OwnedCall::new(words).unwrap();
+    match keyspace.read(&Budget::of_an_entry(), 0, db, spec, args.as_args()).unwrap() {
+        Read::Reply(reply) => reply,
+        Read::NeedsStamp(_) => unreachable!("the read has the time of the last entry"),
+    }
+}
+
+/// All that a client can read of a key.
+fn content(keyspace: &Keyspace, (db, key): &DbKey) -> [Reply; 2] {
+    [&b"KV.CONTENT"[..], b"PEXPIRETIME"].map(|name| read(keyspace, *db, &[name, key]))
+}
+
+fn state(keyspace: &Keyspace) -> BTreeMap<DbKey, [Reply; 2]> {
+    let mut all = BTreeMap::new();
+    for db in keyspace.databases().iter().map(|figures| figures.db) {
+        let Reply::Array(keys) = read(keyspace, db, &[b"KEYS", b"*"]) else { unreachable!() };
+        for key in keys {
+            let Reply::Bulk(key) = key else { unreachable!() };
+            let key = (db, key[..].into());
+            all.insert(key.clone(), content(keyspace, &key));
+        }
+    }
+    all
+}
+
+#[test]
+fn a_copy_that_follows_the_changes_of_a_random_run_has_the_same_state() {
+    let (seed, mut keyspace) = (seed(), listened_to());
+    // `None` for a key that must be read again.
+    let mut copy = BTreeMap::<DbKey, Option<[Reply; 2]>>::new();
+    for index in 1..=600 {
+        apply(&mut keyspace, seed, index);
+        for change in keyspace.take_changes() {
+            match change {
+                Change::Key { kind: KeyChange::Event(_), .. } => {}
+                Change::Key { key, kind: KeyChange::Removed | KeyChange::Expired, .. } => {
+                    assert!(copy.remove(&key).is_some(), "entry {index} removes {key:?} twice");
+                }
+                Change::Key { key, .. } => drop(copy.insert(key, None)),
+                Change::Flush { db, .. } => copy.retain(|key, _| key.0 != db),
+                Change::Swap { dbs: [one, other], .. } => {
+                    let swapped =
+                        |db| [(one, other), (other, one)].into_iter().find(|it| it.0 == db);
+                    let moved =
+                        |((db, key), value)| ((swapped(db).map_or(db, |it| it.1), key), value);
+                    copy = copy.into_iter().map(moved).collect();
+                }
+                Change::Snapshot | Change::Gap { .. } => panic!("entry {index}: {change:?}"),
+            }
+        }
+        // Reads hide what has expired before it is removed.
+        if keyspace.next_expiry_ms().unwrap().is_some_and(|time| time <= keyspace.stamp_ms())
+            || !index.is_multiple_of(5)
+        {
+            continue;
+        }
+        let state = state(&keyspace);
+        assert!(copy.keys().eq(state.keys()), "other keys after entry {index}");
+        for (key, value) in &mut copy {
+            let value = value.get_or_insert_with(|| content(&keyspace, key));
+            assert!(*value == state[key], "{key:?} has changed unnoticed before entry {index}");
+        }
+    }
+}
+
+#[test]
+fn every_write_of_a_key_names_an_event_for_it() {
+    let (mut dice, mut keyspace) = (Dice(seed()), listened_to());
+    let all_events = OwnedCall::new(["KEY.EVENTS", "EA"]).unwrap();
+    for index in 1..=6000 {
+        keyspace.begin(Moment { index, stamp_ms: stamp_of(index), seed: dice.roll() });
+        if index == 1 {
+            keyspace.system_put(CLUSTER_FORMAT, vec![3].into()).unwrap();
+            keyspace.apply(0, all_events.spec, all_events.args.as_args()).unwrap();
+        }
+        let spec = any_command(true, &mut dice);
+        if spec.id != CommandId::KeyEvents {
+            keyspace.apply(0, spec, call(spec, stamp_of(index), &mut dice).as_args()).unwrap();
+        }
+        keyspace.finish().unwrap();
+        let changes = keyspace.take_changes();
+        let named = changes.iter().filter_map(|change| match change {
+            Change::Key { key, kind: KeyChange::Event(_), .. } => Some(key),
+            _ => None,
+        });
+        let named: BTreeSet<_> = named.collect();
+        let silent = changes.iter().filter_map(Change::record).find(|key| !named.contains(key));
+        assert_eq!(silent, None, "{} names no event: see src/events.rs", spec.name);
+    }
+}
