@@ -22,8 +22,10 @@ pub mod handle;
 pub mod key_events;
 pub mod limits;
 pub mod reply;
+pub mod slot;
 pub mod status;
 pub mod stream_fields;
+pub mod topology;
 
 pub use admin::{AdminReply, AdminRequest, Caution, Place};
 pub use api::{Answer, Api, Session};
@@ -39,3 +41,4 @@ pub use handle::{Handle, Request};
 pub use key_events::KeyEvents;
 pub use reply::{ErrorCode, Reply, ReplyError};
 pub use status::Status;
+pub use topology::Topology;
