@@ -31,6 +31,7 @@ mod failing_sync;
 mod failpoints;
 mod founding;
 mod full_disk;
+mod functions;
 mod gate;
 mod handover;
 mod http;

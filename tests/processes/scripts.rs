@@ -7,7 +7,7 @@ use std::net::TcpStream;
 
 use crate::cluster::{Cluster, ENGINES};
 
-const SCRIPTS: [(&str, &str); 16] = [
+const SCRIPTS: [(&str, &str); 17] = [
     ("strings", include_str!("scripts/strings.resp")),
     ("bits", include_str!("scripts/bits.resp")),
     ("hyperloglogs", include_str!("scripts/hyperloglogs.resp")),
@@ -18,6 +18,7 @@ const SCRIPTS: [(&str, &str); 16] = [
     ("values", include_str!("scripts/values.resp")),
     ("watches", include_str!("scripts/watches.resp")),
     ("evals", include_str!("scripts/evals.resp")),
+    ("functions", include_str!("scripts/functions.resp")),
     ("fields", include_str!("scripts/fields.resp")),
     ("lists", include_str!("scripts/lists.resp")),
     ("sets", include_str!("scripts/sets.resp")),
@@ -26,12 +27,12 @@ const SCRIPTS: [(&str, &str); 16] = [
     ("blocking", include_str!("scripts/blocking.resp")),
 ];
 
-/// The words of a line; double quotes keep spaces together.
+/// The words of a line; double quotes keep spaces together, and `\n` in them is a newline.
 fn words(line: &str) -> Vec<String> {
     let quoted = line.split('"').enumerate();
     let words = quoted.flat_map(|(at, part)| -> Vec<String> {
         if at % 2 == 1 {
-            vec![part.to_owned()]
+            vec![part.replace("\\n", "\n")]
         } else {
             part.split_whitespace().map(str::to_owned).collect()
         }
@@ -59,7 +60,7 @@ fn receive(reader: &mut BufReader<TcpStream>, indent: &str, out: &mut Vec<String
             let mut bytes = vec![0; length.parse::<usize>().unwrap() + 2];
             reader.read_exact(&mut bytes).unwrap();
             let text = String::from_utf8(bytes).unwrap();
-            out.push(format!("{indent}${}", text.trim_end_matches("\r\n")));
+            out.push(format!("{indent}${}", text.trim_end_matches("\r\n").replace('\n', "\\n")));
         }
         ("*", count) => {
             out.push(format!("{indent}{line}"));

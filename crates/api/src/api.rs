@@ -51,7 +51,12 @@ pub trait Api {
     fn catch_up(&self) -> CatchingUp {
         Box::pin(std::future::ready(Ok(())))
     }
-    /// True for EVAL or EVALSHA of a script with the flag `no-writes`. A test double knows none.
+    /// The function that has run longest on this member, if any runs. None does on a test double.
+    fn running_function(&self) -> Option<crate::functions::Running> {
+        None
+    }
+    /// True for the call of a script or a function with the flag `no-writes`. A test double knows
+    /// none.
     fn is_read_only_script(&self, _: &crate::Spec, _: crate::Args<'_>) -> bool {
         false
     }

@@ -138,6 +138,10 @@ impl Record {
             CommandId::KvRestore => "restore".to_owned(),
             CommandId::ScriptLoad => "script|load".to_owned(),
             CommandId::ScriptFlush => "script|flush".to_owned(),
+            CommandId::FunctionLoad => "function|load".to_owned(),
+            CommandId::FunctionRestore => "function|restore".to_owned(),
+            CommandId::FunctionDelete => "function|delete".to_owned(),
+            CommandId::FunctionFlush => "function|flush".to_owned(),
             _ => full_name(spec, args),
         };
         let keys = spec.key_positions(args).map(|at| args.at(at));

@@ -114,6 +114,10 @@ impl Api for Member {
         })
     }
 
+    fn running_function(&self) -> Option<quorate_api::functions::Running> {
+        self.node()?.running_function()
+    }
+
     fn is_read_only_script(&self, spec: &quorate_api::Spec, args: quorate_api::Args<'_>) -> bool {
         self.node().is_some_and(|node| node.is_read_only_script(spec, args))
     }

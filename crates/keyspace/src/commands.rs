@@ -7,7 +7,7 @@ use crate::applying::Applying;
 use crate::reading::Reading;
 use crate::stop::Outcome;
 use crate::types::{bitmap, hash, hyperloglog, list, set, sorted_set, stream, string};
-use crate::{events, generic, kv, scripts, staging, tables, users, wish};
+use crate::{events, functions, generic, kv, scripts, staging, tables, users, wish};
 
 /// Carries out a write.
 pub(crate) fn write(on: &mut Applying<'_>, id: Id, args: Args<'_>) -> Outcome {
@@ -39,6 +39,9 @@ pub(crate) fn write(on: &mut Applying<'_>, id: Id, args: Args<'_>) -> Outcome {
         Id::ScriptKeep => scripts::keep(on, args),
         Id::ScriptUsed => scripts::used(on, args),
         Id::ScriptFlush => scripts::flush(on),
+        Id::FunctionPut => functions::put(on, args),
+        Id::FunctionDelete => functions::delete(on, args),
+        Id::FunctionFlush => functions::flush(on),
         Id::MemoryLimit => tables::limit(on, args),
         Id::AttemptRefused => Ok(wish::refusal(args)),
         Id::AclPut => users::put(on, args),
@@ -83,6 +86,9 @@ pub(crate) fn read(on: &Reading<'_>, id: Id, args: Args<'_>) -> Outcome {
         Id::Object => generic::object::object(on, args),
         Id::Memory => generic::memory::memory(on, args),
         Id::ScriptExists => scripts::exist(on, args),
+        Id::FunctionList => functions::list(on, args),
+        Id::FunctionDump => functions::dump(on),
+        Id::FunctionStats => functions::stats(on),
         Id::KvGet => kv::get(on, args),
         Id::Revisions => kv::revisions(on, args),
         Id::KvContent => generic::content::content(on, args),

@@ -4,11 +4,11 @@ use std::cell::Cell;
 use std::ops::ControlFlow;
 use std::sync::{Arc, Mutex, PoisonError};
 
-use bytes::Bytes;
 use quorate_api::{Args, Spec};
 use quorate_engine::{EngineError, Fetched, Reader, Scratch, View};
 
 use crate::budget::{Budget, Budgeted};
+use crate::code::StoredCode;
 use crate::commands;
 use crate::copies::Copies;
 use crate::database::Databases;
@@ -16,7 +16,7 @@ use crate::keyspace::{Keyspace, Read, refusal};
 use crate::meter::Meter;
 use crate::reading::{Met, Reading};
 use crate::revision::{Moment, revision_after};
-use crate::{scripts, space};
+use crate::space;
 
 /// A state that is read between entries.
 pub(crate) struct StateRead<'a> {
@@ -154,12 +154,9 @@ impl Frozen {
         })
     }
 
-    /// The body of a script, as [`Keyspace::script`].
-    ///
-    /// # Errors
-    /// The engine failed.
-    pub fn script(&self, sha: &[u8]) -> Result<Option<Bytes>, EngineError> {
-        scripts::body(&*self.view, sha)
+    /// Its scripts and functions.
+    pub fn code(&self) -> StoredCode<'_> {
+        StoredCode(&*self.view)
     }
 
     /// The keys of up to `count` hashes, of all databases, with fields that have expired at

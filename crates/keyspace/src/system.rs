@@ -15,6 +15,7 @@
 //! [01][20][name]                  -> the node's own
 //! [01][21]...                     scripts, see `scripts`
 //! [01][22][name]                  -> a user, see `users`
+//! [01][23]...                     libraries of functions, see `functions`
 //! [01][28]                        which events of keys are told, see `events`
 //! ```
 
@@ -37,6 +38,7 @@ const STAGED: u8 = 0x15;
 const NODE: u8 = 0x20;
 const SCRIPTS: u8 = 0x21;
 const USERS: u8 = 0x22;
+const FUNCTIONS: u8 = 0x23;
 const KEY_EVENTS: u8 = 0x28;
 const MEMORY_LIMIT: u8 = 0x29;
 
@@ -201,6 +203,11 @@ pub(crate) fn script_order_key(origin: u8, number: u64) -> KeyBuf {
     let mut key = kind(SCRIPTS);
     key.push(&[2, origin]).push(&number.to_be_bytes());
     key
+}
+
+/// Key of the counts of functions, and prefix of their other records.
+pub(crate) fn functions_key() -> KeyBuf {
+    kind(FUNCTIONS)
 }
 
 /// Prefix of all users.

@@ -68,25 +68,9 @@ impl Keyspace {
     /// SCRIPT.USED so that it is not forgotten.
     ///
     /// # Errors
-    /// As [`Keyspace::script`].
+    /// The engine failed, or is [`EngineError::Cold`].
     pub fn use_script(&self, sha: &[u8]) -> Result<Option<(Bytes, bool)>, EngineError> {
         scripts::for_use(self.engine().resident(), sha, self.format())
-    }
-
-    /// The body of the script with this SHA1, in hexadecimal digits; `None`: there is none.
-    ///
-    /// # Errors
-    /// The engine failed, or is [`EngineError::Cold`].
-    pub fn script(&self, sha: &[u8]) -> Result<Option<Bytes>, EngineError> {
-        scripts::body(self.engine().resident(), sha)
-    }
-
-    /// How many scripts are kept.
-    ///
-    /// # Errors
-    /// The engine failed, or is [`EngineError::Cold`].
-    pub fn script_count(&self) -> Result<u64, EngineError> {
-        scripts::count(self.engine().resident())
     }
 }
 

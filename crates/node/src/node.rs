@@ -284,6 +284,10 @@ impl Api for Node {
         self.driver.borrow().replica.roster()
     }
 
+    fn running_function(&self) -> Option<quorate_api::functions::Running> {
+        self.driver.borrow().replica.running_function()
+    }
+
     fn is_read_only_script(&self, spec: &quorate_api::Spec, args: quorate_api::Args<'_>) -> bool {
         self.driver.borrow().replica.is_read_only_script(spec, args)
     }

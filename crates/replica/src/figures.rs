@@ -109,8 +109,8 @@ impl Replica {
         status.expired_keys = counters.expired;
         status.lazily_freed = counters.freed;
         // If the record is not in memory, the figure is not worth waiting for the disk.
-        status.scripts = keyspace.script_count().unwrap_or_default();
-        status.script_calls = self.scripts.counts.all();
+        status.scripts = keyspace.code().script_count().unwrap_or_default();
+        status.script_calls = self.scripts.shared.counts.all();
         status.keyspace_hits = counters.hits;
         status.keyspace_misses = counters.misses;
         let mark = self.group.as_ref().and_then(Group::snapshot);

@@ -104,6 +104,21 @@ use any key, ask for the time and use random numbers. Differences from Redis:
 - One `redis.call` takes about 7,950 arguments, and Redis' takes 7,999. Errors and lines of `redis.log` are cut at 64 KiB.
 - A script that stays at Lua's limit of nested calls ends with `stack overflow`, which `pcall` does not catch.
 
+## Functions
+
+`FUNCTION LOAD` stores a library on all nodes. It is in snapshots and backups, counts towards `maxmemory`, and stays after `FLUSHALL`. `FCALL` runs
+like `EVALSHA`, and `FCALL_RO` like `EVALSHA_RO`, so all that is said of scripts holds. Payloads of `FUNCTION DUMP` pass between Quorate, Redis and Valkey.
+
+- **A library keeps no state.** Each call finds its local variables as they were after loading. Keep state in keys.
+- A call costs what a script does if the top level of its library only defines constants, functions and flat tables that the functions only index
+  (`STATES.done`, `M.helper()`). Any other top level runs again for each call.
+- A top level that takes more than about half a second ends with `FUNCTION LOAD timeout`. Writes wait for it, reads don't.
+- All libraries together have 16 MiB at most, and each library and function counts as 256 bytes more. A name has 1,024 bytes at most.
+- `FUNCTION KILL` and `SCRIPT KILL` are the same: each ends a script or a function. `FUNCTION STATS` shows a function on the node that runs it,
+  which for `FCALL` is the leader.
+- The flags `allow-stale`, `no-cluster` and `allow-cross-slot-keys` are listed, and change nothing.
+- Scripts and libraries find `redis` under Valkey's name `server`, too.
+
 ## Locks
 
 Lock classes of client libraries (redis-py's `Lock`, Redlock and others) work. `SET` with `IFEQ` does the same without a script, and costs

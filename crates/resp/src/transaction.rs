@@ -87,8 +87,9 @@ impl Block {
     ) -> (Transaction, Splice) {
         let mut calls = Vec::with_capacity(self.queued.len());
         let mut parts = Vec::with_capacity(self.queued.len());
-        let has_scripts =
-            self.has(|spec, _| matches!(spec.id, CommandId::Eval | CommandId::Evalsha));
+        let has_scripts = self.has(|spec, _| {
+            matches!(spec.id, CommandId::Eval | CommandId::Evalsha | CommandId::Fcall)
+        });
         let mut translated_bytes = 0;
         for Queued { spec, mut of, args } in self.queued {
             let consistency = Consistency::Configured;

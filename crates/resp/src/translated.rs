@@ -3,10 +3,12 @@
 //! versions.
 
 mod dump;
+pub(crate) mod function;
 mod lcs;
 mod restore;
 mod script;
 
+use quorate_api::functions::Running;
 use quorate_api::{Args, CommandId, OwnedArgs, Reply, Spec};
 
 /// What to ask the node, and what to do with its reply.
@@ -23,6 +25,9 @@ pub(crate) enum Finish {
     Lcs(lcs::Lcs),
     Dump,
     Restore,
+    FunctionDump,
+    /// With the function that was running when it was asked.
+    FunctionStats(Option<Box<Running>>),
     /// It is passed on unchanged.
     Plain,
     /// There is nothing to restore: this is the reply, unless the key exists.
@@ -54,6 +59,7 @@ pub(crate) fn translate(
         CommandId::Lcs => lcs::translate(args),
         CommandId::Dump => Ok(dump::translate(args, format())),
         CommandId::Restore => restore::translate(args),
+        CommandId::Function => function::translate(args),
         CommandId::Script => script::translate(args),
         // No other command has this flag.
         _ => Err(Reply::err(format!("'{}' can't be executed here", spec.name))),
@@ -65,8 +71,8 @@ impl Finish {
     /// RESTORE needs few log entries.
     pub(crate) fn is_work(&self) -> bool {
         match self {
-            Self::Lcs(_) | Self::Dump => true,
-            Self::Restore | Self::Plain | Self::NotRestored(_) => false,
+            Self::Lcs(_) | Self::Dump | Self::FunctionDump => true,
+            Self::Restore | Self::Plain | Self::NotRestored(_) | Self::FunctionStats(_) => false,
         }
     }
 
@@ -80,6 +86,8 @@ impl Finish {
         match (self, reply) {
             (_, Reply::Error(error)) => Reply::Error(error),
             (Self::Lcs(lcs), reply) => lcs.reply(&reply, effort),
+            (Self::FunctionDump, reply) => function::dumped(reply),
+            (Self::FunctionStats(running), counts) => function::stated(running.as_deref(), counts),
             (Self::Dump, reply) => dump::reply(&reply),
             (Self::Restore, Reply::Nil) | (Self::NotRestored(_), Reply::Int(1)) => {
                 restore::busy_key()

@@ -494,6 +494,28 @@ pub enum CommandId {
     Georadiusbymember = 552,
     /// GEORADIUSBYMEMBER_RO.
     GeoradiusbymemberRo = 553,
+    /// FCALL.
+    Fcall = 625,
+    /// FCALL_RO.
+    FcallRo = 626,
+    /// FUNCTION.
+    Function = 627,
+    /// FUNCTION.LOAD.
+    FunctionLoad = 628,
+    /// FUNCTION.RESTORE.
+    FunctionRestore = 629,
+    /// FUNCTION.PUT.
+    FunctionPut = 630,
+    /// FUNCTION.DELETE.
+    FunctionDelete = 631,
+    /// FUNCTION.FLUSH.
+    FunctionFlush = 632,
+    /// FUNCTION.LIST.
+    FunctionList = 633,
+    /// FUNCTION.DUMP.
+    FunctionDump = 634,
+    /// FUNCTION.STATS.
+    FunctionStats = 635,
 }
 
 /// Above the highest number. Each family has a range: hashes from 256, sorted sets from 288, sets

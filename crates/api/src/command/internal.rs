@@ -143,6 +143,80 @@ pub(super) const COMMANDS: &[Spec] = &[
         .write()
         .flags(Flags::INTERNAL)
         .doc("0.3.0", "O(1)", "Keeps a script from being the next that is forgotten.", "sha1"),
+    Spec::data(Id::FunctionLoad, "FUNCTION.LOAD", 3, Family::Internal, Format(3), Cost::ByElements)
+        .grow()
+        .tried()
+        .flags(Flags::INTERNAL)
+        .doc("0.3.0", "O(N)", "Runs a library, and has it stored.", "policy code"),
+    Spec::data(
+        Id::FunctionRestore,
+        "FUNCTION.RESTORE",
+        -2,
+        Family::Internal,
+        Format(3),
+        Cost::ByElements,
+    )
+    .grow()
+    .tried()
+    .flags(Flags::INTERNAL)
+    .doc("0.3.0", "O(N)", "Runs libraries, and has them stored.", "policy [code ...]"),
+    Spec::data(Id::FunctionPut, "FUNCTION.PUT", -2, Family::Internal, Format(3), Cost::ByElements)
+        .grow()
+        .flags(Flags::INTERNAL)
+        .doc(
+            "0.3.0",
+            "O(N)",
+            "Stores libraries with their functions, or none of them.",
+            "policy [library sha1 code listing ...]",
+        ),
+    Spec::data(
+        Id::FunctionDelete,
+        "FUNCTION.DELETE",
+        2,
+        Family::Internal,
+        Format(3),
+        Cost::ByElements,
+    )
+    .write()
+    .flags(Flags::INTERNAL)
+    .doc("0.3.0", "O(N)", "Removes a library.", "library"),
+    Spec::data(
+        Id::FunctionFlush,
+        "FUNCTION.FLUSH",
+        1,
+        Family::Internal,
+        Format(3),
+        Cost::ByElements,
+    )
+    .write()
+    .flags(Flags::INTERNAL)
+    .doc("0.3.0", "O(N)", "Removes all libraries.", ""),
+    Spec::data(
+        Id::FunctionList,
+        "FUNCTION.LIST",
+        -2,
+        Family::Internal,
+        Format(3),
+        Cost::ByElements,
+    )
+    .read()
+    .flags(Flags::INTERNAL)
+    .doc("0.3.0", "O(N)", "Libraries with their functions.", "pattern [WITHCODE]"),
+    Spec::data(Id::FunctionDump, "FUNCTION.DUMP", 1, Family::Internal, Format(3), Cost::ByElements)
+        .read()
+        .flags(Flags::INTERNAL)
+        .doc("0.3.0", "O(N)", "The code of each library.", ""),
+    Spec::data(
+        Id::FunctionStats,
+        "FUNCTION.STATS",
+        1,
+        Family::Internal,
+        Format(3),
+        Cost::ByArguments,
+    )
+    .read()
+    .flags(Flags::INTERNAL)
+    .doc("0.3.0", "O(1)", "The numbers of libraries and functions.", ""),
     Spec::data(Id::MemoryLimit, "MEMORY.LIMIT", 2, Family::Internal, Format(3), Cost::ByElements)
         .write()
         .flags(Flags::INTERNAL)

@@ -3,10 +3,6 @@
 
 /// A reason, and the commands that it is about.
 pub const MISSING: &[(&str, &[&str])] = &[
-    (
-        "Quorate has no functions yet; EVAL and EVALSHA run scripts",
-        &["FCALL", "FCALL_RO", "FUNCTION"],
-    ),
     ("DUMP and RESTORE carry a key to another server", &["MIGRATE", "RESTORE-ASKING"]),
     (
         "nodes replicate among themselves; `quorate backup` makes a backup",

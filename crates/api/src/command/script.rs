@@ -1,4 +1,4 @@
-//! Scripts. The leader finds out what they write. The log never contains commands with the flag
+//! Scripts and functions. The leader finds out what they write. The log never contains commands with the flag
 //! "tried".
 
 use super::{CommandId as Id, Cost, Family, Flags, Format, Spec};
@@ -66,4 +66,40 @@ pub(super) const COMMANDS: &[Spec] = &[
             "subcommand [argument ...]",
         )
         .sub(&["EXISTS", "FLUSH", "HELP", "KILL", "LOAD"]),
+    Spec::data(Id::Fcall, "FCALL", -3, Family::Scripting, Format(3), Cost::ByElements)
+        .write()
+        .tried()
+        .returns_values()
+        .flags(Flags::NO_SCRIPT)
+        .counted_keys(2)
+        .uses(&["RW access update"])
+        .doc(
+            "7.0.0",
+            "Depends on the function that is executed.",
+            "Calls a function of a library.",
+            "function numkeys [key [key ...]] [arg [arg ...]]",
+        ),
+    Spec::data(Id::FcallRo, "FCALL_RO", -3, Family::Scripting, Format(3), Cost::ByElements)
+        .read()
+        .tried()
+        .flags(Flags::NO_SCRIPT)
+        .counted_keys(2)
+        .uses(&["RO access"])
+        .doc(
+            "7.0.0",
+            "Depends on the function that is executed.",
+            "Calls a function with the flag no-writes, on any node.",
+            "function numkeys [key [key ...]] [arg [arg ...]]",
+        ),
+    Spec::data(Id::Function, "FUNCTION", -2, Family::Scripting, Format(3), Cost::ByElements)
+        .write()
+        .translated()
+        .flags(Flags::NO_SCRIPT)
+        .doc(
+            "7.0.0",
+            "Depends on the subcommand.",
+            "Keeps libraries of functions, and ends the function that runs.",
+            "subcommand [argument ...]",
+        )
+        .sub(&["DELETE", "DUMP", "FLUSH", "HELP", "KILL", "LIST", "LOAD", "RESTORE", "STATS"]),
 ];

@@ -14,7 +14,7 @@ fn keep(play: &mut Play, n: usize, body: &str, origin: Origin) {
 }
 
 fn there(play: &Play, n: usize) -> Option<Bytes> {
-    play.keyspace.script(sha(n).as_bytes()).unwrap()
+    play.keyspace.code().script(sha(n).as_bytes()).unwrap()
 }
 
 #[test]
@@ -23,8 +23,8 @@ fn a_script_is_found_by_its_sha1_in_either_case_until_all_are_flushed() {
     keep(&mut play, 0xab, "return 1", Origin::Eval);
     assert_eq!(there(&play, 0xab).unwrap(), "return 1");
     let upper = sha(0xab).to_uppercase();
-    assert_eq!(play.keyspace.script(upper.as_bytes()).unwrap().unwrap(), "return 1");
-    assert_eq!(play.keyspace.script(b"ab").unwrap(), None);
+    assert_eq!(play.keyspace.code().script(upper.as_bytes()).unwrap().unwrap(), "return 1");
+    assert_eq!(play.keyspace.code().script(b"ab").unwrap(), None);
     assert_eq!(play.say(&format!("SCRIPT.EXISTS {} {}", sha(0xab), sha(1))), "[1 0]");
     assert_eq!(play.say("FLUSHALL"), "OK");
     assert!(there(&play, 0xab).is_some(), "scripts are no keys");

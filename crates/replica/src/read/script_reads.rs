@@ -1,4 +1,4 @@
-//! EVAL_RO and EVALSHA_RO run like other reads. A script that takes long, or needs cold records,
+//! EVAL_RO, EVALSHA_RO and FCALL_RO run like other reads. One that takes long, or needs cold records,
 //! restarts on a lane, where it delays only other such scripts.
 
 pub(crate) mod state;
@@ -10,10 +10,10 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use bytes::Bytes;
 use quorate_api::acl::Known;
 use quorate_api::limits::OUTPUT_BYTES_MAX;
-use quorate_api::{Args, CommandId, OwnedArgs, Reply, Spec};
+use quorate_api::{Args, OwnedArgs, Reply, Spec};
 use quorate_engine::EngineError;
 use quorate_env::{Clock, Mono};
-use quorate_keyspace::{Budget, Frozen, Keyspace, Read};
+use quorate_keyspace::{Budget, Frozen, Keyspace, Read, StoredCode};
 use quorate_script::{Halt, Host, Interpreter, Limits, LogLevel};
 
 use crate::jobs::Job;
@@ -22,6 +22,7 @@ use crate::read::reads::ReadBatch;
 use crate::replica::Replica;
 use crate::write::entry::{Command, Part, Parts};
 use crate::write::script_budget::{RECORDS_MAX, ScriptBudget, TIME_MAX};
+use crate::write::script_code::Wanted;
 use crate::write::script_node::ScriptNode;
 use crate::write::scripts::state::limits;
 use crate::write::surroundings::{Called, Surroundings};
@@ -117,8 +118,8 @@ fn read_frozen(
 trait State {
     /// Answers a read command.
     fn read(&self, db: u8, spec: &'static Spec, args: Args<'_>) -> Result<Read, EngineError>;
-    /// The body of a script.
-    fn script(&self, sha: &[u8]) -> Result<Option<Bytes>, EngineError>;
+    /// Its scripts and functions.
+    fn code(&self) -> StoredCode<'_>;
 }
 
 /// A state, a read budget, and the time.
@@ -129,8 +130,8 @@ impl State for At<'_, Keyspace> {
         self.0.read(self.1, self.2, db, spec, args)
     }
 
-    fn script(&self, sha: &[u8]) -> Result<Option<Bytes>, EngineError> {
-        self.0.script(sha)
+    fn code(&self) -> StoredCode<'_> {
+        self.0.code()
     }
 }
 
@@ -139,8 +140,8 @@ impl State for At<'_, Frozen> {
         self.0.read(self.1, self.2, db, spec, args)
     }
 
-    fn script(&self, sha: &[u8]) -> Result<Option<Bytes>, EngineError> {
-        self.0.script(sha)
+    fn code(&self) -> StoredCode<'_> {
+        self.0.code()
     }
 }
 
@@ -169,19 +170,8 @@ impl Reader<'_> {
         command: &Command,
         args: Args<'_>,
     ) -> Result<Read, EngineError> {
-        if !command.is_script() {
+        let Some(wanted) = Wanted::of(command.spec, args) else {
             return state.read(command.db, command.spec, args);
-        }
-        let body = match command.spec.id {
-            CommandId::EvalshaRo => match state.script(args.at(1))? {
-                Some(body) => body,
-                None => return Ok(Read::Reply(trial::no_script())),
-            },
-            _ => Bytes::copy_from_slice(args.at(1)),
-        };
-        let (keys, rest) = match trial::arguments(args) {
-            Ok(found) => found,
-            Err(reply) => return Ok(Read::Reply(reply)),
         };
         let mut around = Surroundings {
             db: command.db,
@@ -191,9 +181,15 @@ impl Reader<'_> {
             format: self.format,
             user: self.user.clone(),
         };
-        if let Err(refusal) = around.heed(&body) {
-            return Ok(Read::Reply(refusal));
-        }
+        let admitted = wanted.find(state.code())?.and_then(|code| {
+            let invocation = code.invocation(args)?;
+            around.heed(code.flags()?)?;
+            Ok((code, invocation.on_lane(self.on_loop.is_none().then_some(self.time_us))))
+        });
+        let (code, invocation) = match admitted {
+            Ok(admitted) => admitted,
+            Err(refusal) => return Ok(Read::Reply(refusal)),
+        };
         let budget =
             self.on_loop.map(|(keyspace, since)| (keyspace, ScriptBudget::new(keyspace, since)));
         let seed = self.seed.replace(self.seed.get().wrapping_add(1));
@@ -209,7 +205,9 @@ impl Reader<'_> {
         let mut lua = self.lua.borrow_mut();
         let lua = lua.get_or_insert_with(|| Interpreter::new(self.limits));
         lua.set_limits(self.limits);
-        let (ran, caller) = lua.session(|session| session.run(&body, keys, rest, caller));
+        let library = |function: &_| state.code().library_of(function);
+        let (ran, caller) =
+            lua.session(|lua| code.run(lua, invocation, library, (&self.node, caller)));
         match (ran, caller.why) {
             (Ok(reply), _) => Ok(Read::Reply(reply)),
             (Err(_), Some(why)) => why,

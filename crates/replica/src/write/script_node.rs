@@ -7,12 +7,23 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use bytes::Bytes;
 use quorate_api::channels::Inquiry;
+use quorate_api::functions::Running;
 use quorate_api::status::{REDIS_VERSION, ScriptCalls};
-use quorate_api::{Args, CommandId, Reply, Spec, command};
-use quorate_script::{Flags, Halt, QUESTION_STEPS};
+use quorate_api::{Args, Reply, Spec, command};
+use quorate_script::{CompiledLibraries, Flags, Halt, QUESTION_STEPS};
 
 use crate::listeners::{Inquirer, Listeners};
 use crate::replica::Replica;
+use crate::write::running_functions::RunningFunctions;
+use crate::write::script_code::{Code, Wanted};
+
+/// What the loop and the lanes of a node have in common for scripts.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Shared {
+    pub(crate) counts: CallCounts,
+    pub(crate) libraries: CompiledLibraries,
+    pub(crate) running: RunningFunctions,
+}
 
 /// The calls of each command by scripts, and how many have failed. Lanes count, too.
 #[derive(Clone, Debug)]
@@ -47,7 +58,7 @@ pub(crate) struct ScriptNode {
     max_bytes: u64,
     /// The calls of the present attempt. One that starts again must not count twice.
     calls: RefCell<Vec<ScriptCalls>>,
-    counts: CallCounts,
+    pub(crate) shared: Shared,
 }
 
 impl Replica {
@@ -56,27 +67,26 @@ impl Replica {
             is_leader: self.is_elected(),
             used_bytes: self.machine.keyspace().engine().stats().memory_bytes,
             max_bytes: self.memory_limit,
-            ..ScriptNode::new(&*self.listeners, self.scripts.counts.clone())
+            ..ScriptNode::new(&*self.listeners, self.scripts.shared.clone())
         }
     }
 
-    /// True for EVAL or EVALSHA of a script with the flag `no-writes`, if this node knows it.
+    /// True for the call of a script or a function with the flag `no-writes`, if this node knows it.
     pub fn is_read_only_script(&self, spec: &Spec, args: Args<'_>) -> bool {
-        let reads =
-            |body: &[u8]| quorate_script::flags(body).is_ok_and(|it| it.has(Flags::NO_WRITES));
-        match spec.id {
-            CommandId::Eval => reads(args.at(1)),
-            CommandId::Evalsha => {
-                matches!(self.machine.keyspace().script(args.at(1)), Ok(Some(body)) if reads(&body))
-            }
-            _ => false,
-        }
+        let found = Wanted::of(spec, args).map(|it| it.find(self.machine.keyspace().code()));
+        let reads = |code: Code<'_>| code.flags().is_ok_and(|it| it.has(Flags::NO_WRITES));
+        found.and_then(|found| found.ok()?.ok()).is_some_and(reads)
+    }
+
+    /// The function that has run longest on this node's lanes.
+    pub fn running_function(&self) -> Option<Running> {
+        self.scripts.shared.running.oldest(self.env.clock.wall_us())
     }
 }
 
 impl ScriptNode {
     /// That of a follower without data.
-    pub(crate) fn new(listeners: &dyn Listeners, counts: CallCounts) -> Self {
+    pub(crate) fn new(listeners: &dyn Listeners, shared: Shared) -> Self {
         Self {
             inquirer: listeners.frozen(),
             steps: Cell::new(0),
@@ -84,7 +94,7 @@ impl ScriptNode {
             used_bytes: 0,
             max_bytes: u64::MAX,
             calls: RefCell::default(),
-            counts,
+            shared,
         }
     }
 
@@ -145,7 +155,7 @@ impl ScriptNode {
     /// Ends an attempt. Its calls count only if it `has_result`.
     pub(crate) fn end_attempt(&self, has_result: bool) {
         for noted in self.calls.borrow_mut().drain(..).filter(|_| has_result) {
-            if let Some([calls, failed]) = self.counts.0.get(noted.command as usize) {
+            if let Some([calls, failed]) = self.shared.counts.0.get(noted.command as usize) {
                 calls.fetch_add(noted.calls, Ordering::Relaxed);
                 failed.fetch_add(noted.failed, Ordering::Relaxed);
             }

@@ -57,9 +57,8 @@ fn message(spec: &Spec, words: &[Bytes]) -> Message {
 }
 
 impl Surroundings {
-    /// Takes the flags from the first line of `body`; `Err` says why the script may not run.
-    pub(crate) fn heed(&mut self, body: &[u8]) -> Result<(), Reply> {
-        let flags = quorate_script::flags(body).map_err(Reply::Error)?;
+    /// Takes the flags of a script or a function; `Err` says why it may not run.
+    pub(crate) fn heed(&mut self, flags: Says) -> Result<(), Reply> {
         if flags.has(Says::COMPATIBLE) {
             return Ok(());
         }

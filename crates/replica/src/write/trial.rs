@@ -13,6 +13,7 @@
 //! with the error and without commands.
 
 mod calls;
+mod lua;
 mod memory;
 
 use std::cell::{Cell, RefCell};
@@ -22,15 +23,13 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use bytes::Bytes;
 use quorate_api::acl::{Grade, Known};
-use quorate_api::command;
 use quorate_api::limits::{ENTRY_BYTES_MAX, ENTRY_BYTES_TARGET, ENTRY_COMMANDS_MAX};
-use quorate_api::{Args, CommandId, ErrorCode, Message, Reply, Spec};
+use quorate_api::{ErrorCode, Message, Reply};
 use quorate_consensus::planted::{self, Planted};
 use quorate_engine::EngineError;
 use quorate_env::{Clock, Mono};
-use quorate_keyspace::scripts::{Origin, SEEN_BYTES_MAX};
 use quorate_keyspace::{Exceeded, Keyspace, Moment, reply_codec, reply_size};
-use quorate_script::{Halt, Interpreter, LogLevel, Session, sha1_hex};
+use quorate_script::{Interpreter, LogLevel, Session};
 
 use self::calls::{Caller, Calls, EntrySpace};
 use crate::apply::carry::{self, Name};
@@ -40,7 +39,6 @@ use crate::write::entry::{self, Command, Effort, EntryError, Part, Parts, Work};
 use crate::write::free_space::{self, FreeSpace};
 use crate::write::script_budget::ENTRY_RECORDS;
 use crate::write::script_node::ScriptNode;
-use crate::write::surroundings::Surroundings;
 
 /// Bytes that a script must leave free in its entry, for housekeeping and the heads of parts.
 const SPARE_BYTES: usize = 64 * 1024;
@@ -413,88 +411,10 @@ impl Attempt<'_, '_, '_, '_> {
     fn command(&mut self, parts: &Parts<'_>, command: &Command) -> Result<Reply, Halted> {
         let (db, spec, args) = (command.db, command.spec, parts.args(command));
         if command.is_script() {
-            return self.script(db, spec, args);
+            return self.with_lua(db, spec, args);
         }
         let words: Vec<_> = args.iter_from(0).collect();
         self.calls.borrow_mut().call(db, spec, &words)
-    }
-
-    /// EVAL and its variants, and SCRIPT LOAD.
-    fn script(&mut self, db: u8, spec: &'static Spec, args: Args<'_>) -> Result<Reply, Halted> {
-        let body = match self.body(db, spec, args)? {
-            Ok(body) => body,
-            Err(reply) => return Ok(reply),
-        };
-        let (keys, rest) = match arguments(args) {
-            Ok(found) => found,
-            Err(reply) => return Ok(reply),
-        };
-        let mut around = self.surroundings(db, spec);
-        self.bounds.time_us.set(around.time_us + 1);
-        if let Err(refusal) = around.heed(&body) {
-            return Ok(refusal);
-        }
-        let caller = Caller::new(self.calls, around, self.bounds);
-        let (ran, caller) = self.lua.run(&body, keys, rest, caller);
-        match (ran, caller.why) {
-            (Ok(reply), _) => Ok(reply),
-            (Err(_), Some(why)) => Err(why),
-            (Err(halt), None) => Err(of_halt(halt)),
-        }
-    }
-
-    fn surroundings(&self, db: u8, spec: &Spec) -> Surroundings {
-        Surroundings {
-            db,
-            time_us: self.bounds.time_us.get(),
-            may_write: !spec.is_read(),
-            full: self.is_held_back().then_some(self.bounds.space.why),
-            format: self.bounds.format,
-            user: self.user.clone(),
-        }
-    }
-
-    /// The body of the script that is called. One that is new is kept.
-    fn body(
-        &mut self,
-        db: u8,
-        spec: &'static Spec,
-        args: Args<'_>,
-    ) -> Result<Result<Bytes, Reply>, Halted> {
-        let origin = match spec.id {
-            CommandId::Evalsha | CommandId::EvalshaRo => {
-                return Ok(self
-                    .calls
-                    .borrow_mut()
-                    .use_script(db, args.at(1))?
-                    .ok_or_else(no_script));
-            }
-            CommandId::ScriptLoad => Origin::Load,
-            _ => Origin::Eval,
-        };
-        let body = self.input.slice_ref(args.at(1));
-        if origin == Origin::Eval && self.calls.borrow().is_last_script(&body) {
-            return Ok(Ok(body));
-        }
-        let sha = sha1_hex(&body);
-        if origin == Origin::Load || self.calls.borrow_mut().use_script(db, &sha)?.is_none() {
-            let around = self.surroundings(db, spec);
-            let (compiled, caller) =
-                self.lua.compile(&body, Caller::new(self.calls, around, self.bounds));
-            if let Err(error) =
-                compiled.map_err(|halt| caller.why.unwrap_or_else(|| of_halt(halt)))?
-            {
-                return Ok(Err(Reply::Error(error)));
-            }
-            if origin == Origin::Load || body.len() <= SEEN_BYTES_MAX {
-                let spec = command::spec(CommandId::ScriptKeep);
-                let words = [spec.name.as_bytes(), &sha, &body, origin.word()];
-                let calls = &mut *self.calls.borrow_mut();
-                calls.call(db, spec, &words)?;
-                calls.grows |= origin == Origin::Load;
-            }
-        }
-        if origin == Origin::Load { Ok(Err(Reply::bulk(&sha))) } else { Ok(Ok(body)) }
     }
 }
 
@@ -529,35 +449,6 @@ impl<E: Into<Stop>> From<E> for Halted {
     fn from(error: E) -> Self {
         Self::Stop(error.into())
     }
-}
-
-fn of_halt(halt: Halt) -> Halted {
-    match halt {
-        Halt::Killed => Halted::Refused(killed()),
-        Halt::Exceeded(error) => Halted::Refused(Reply::Error(error)),
-        Halt::Engine(text) => Halted::Stop(Stop::End(End::Failed(text))),
-        Halt::TooLong | Halt::Cold => Halted::Stop(Stop::End(End::Elsewhere)),
-    }
-}
-
-/// The keys and the other arguments of a script that is called.
-pub(crate) fn arguments(
-    args: Args<'_>,
-) -> Result<(impl Iterator<Item = &[u8]>, impl Iterator<Item = &[u8]>), Reply> {
-    let count: Option<i64> =
-        std::str::from_utf8(args.at(2)).ok().and_then(|text| text.parse().ok());
-    let count = count.ok_or_else(Reply::not_an_integer)?;
-    let count =
-        usize::try_from(count).map_err(|_| Reply::err("Number of keys can't be negative"))?;
-    if count > args.len() - 3 {
-        return Err(Reply::err("Number of keys can't be greater than number of args"));
-    }
-    Ok((args.iter_from(3).take(count), args.iter_from(3 + count)))
-}
-
-/// EVALSHA of a script that is not there.
-pub(crate) fn no_script() -> Reply {
-    Reply::error(ErrorCode::NoScript, "No matching script. Please use EVAL.")
 }
 
 /// The reply to a script that was killed.

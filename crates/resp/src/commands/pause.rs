@@ -70,7 +70,9 @@ impl Session {
         // As in Redis, although SCRIPT LOAD enters the log here and PFCOUNT does not.
         let may_write = |spec: &Spec, args: Args<'_>| match spec.id {
             CommandId::Publish | CommandId::Spublish | CommandId::Pfcount => true,
-            CommandId::Script => false,
+            CommandId::Script | CommandId::Function => {
+                subcommands::find(spec.id, args.at(1)).is_some_and(|it| it.flags.has(Flags::WRITE))
+            }
             _ => spec.flags.has(Flags::WRITE) && !self.server.api.is_read_only_script(spec, args),
         };
         let waits = match spec.id {

@@ -164,7 +164,11 @@ impl Session {
             Id::Wait => return self.wait(args),
             Id::Debug => return self.debug(args),
             Id::Acl => self.acl(of, args),
-            Id::Script if is(args.at(1), "KILL") => return self.kill_script(),
+            Id::Script | Id::Function if is(args.at(1), "KILL") => return self.kill_script(),
+            Id::Function if is(args.at(1), "STATS") => {
+                let stats = translated::function::stats(self.server.api.running_function());
+                self.submit_translation(spec, of, args, stats);
+            }
             Id::Config if config::sets_key_events(args) => self.set_key_events(of, args),
             Id::Flushdb | Id::Flushall | Id::Swapdb if self.watches.has_absent() => {
                 self.flush_watched(spec, of, args);

@@ -151,3 +151,28 @@ fn a_script_that_takes_long_stops_writes_and_no_reads_and_does_not_follow_a_lead
     );
     until_equal(&mut sim);
 }
+
+#[test]
+fn a_large_library_is_compiled_on_the_lane_once_for_each_leader() {
+    let look = |spec: &mut NodeSpec| spec.env.tasks = Arc::new(SlowTasks(spec.env.clone()));
+    let mut sim = Sim::with(1, 3, look, |_, _| (), |_| ());
+    let leader = sim.leader().unwrap();
+    let follower = leader % 3 + 1;
+    let library = format!(
+        "#!lua name=large\nlocal function unused(n) {} end
+         redis.register_function('count', function() return redis.call('INCR', 'n') end)",
+        "n = n + 1 -- a line of usual length\n".repeat(8000)
+    );
+    let (name, took) = sim.ask(follower, &["FUNCTION", "LOAD", &library]);
+    assert!(name == bulk("large") && took > TAKES, "{name:?} after {took:?}");
+    let count = |sim: &mut Sim| {
+        let (count, took) = sim.ask(follower, &["FCALL", "count", "0"]);
+        (count, took > TAKES)
+    };
+    assert_eq!(count(&mut sim), (Frame::Int(1), false));
+    sim.stop(leader, Kill::Process);
+    sim.until("another one leads", |sim| sim.leader().is_some());
+    assert_eq!(count(&mut sim), (Frame::Int(2), true));
+    assert_eq!(count(&mut sim), (Frame::Int(3), false));
+    until_equal(&mut sim);
+}

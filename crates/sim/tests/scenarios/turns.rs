@@ -69,10 +69,22 @@ const CALLS: &str = "
     PEXPIRETIME $b; PERSIST $b; RENAME $b to; RENAMENX $b $b; COPY $l to REPLACE; MOVE $b 9; KEYS *
     SCAN 0 COUNT 99999; RANDOMKEY; DBSIZE; SWAPDB 8 9; OBJECT ENCODING $z; DUMP $l
     RESTORE $l 0 x; SORT $l ALPHA STORE to; SORT_RO $l ALPHA; MEMORY USAGE $h SAMPLES 0
-    EVAL LOOP 1 $s; EVAL_RO LOOP 1 $s; EVALSHA 0 0; EVALSHA_RO 0 0; SCRIPT FLUSH; FLUSHDB; FLUSHALL";
+    EVAL LOOP 1 $s; EVAL_RO LOOP 1 $s; EVALSHA 0 0; EVALSHA_RO 0 0; SCRIPT FLUSH
+    FUNCTION LOAD REPLACE LIBRARY; FCALL loop 1 $s; FCALL_RO loop 1 $s; FUNCTION LIST WITHCODE
+    FLUSHDB; FLUSHALL";
 
 /// What stands for `LOOP`: many calls of which each is short.
 const LOOP: &str = "for i = 1, 60 do redis.call('SSCAN', KEYS[1], 0, 'COUNT', 2000) end";
+
+/// What stands for `LIBRARY`: very many functions, and `loop`.
+fn library() -> String {
+    format!(
+        "#!lua name=many
+         for n = 1, 10000 do redis.register_function(n, redis.log) end
+         local function loop(KEYS) {LOOP} end
+         redis.register_function{{function_name = 'loop', callback = loop, flags = {{'no-writes'}}}}"
+    )
+}
 
 type Words = Vec<String>;
 
@@ -102,7 +114,12 @@ fn calls() -> impl Iterator<Item = &'static str> {
 }
 
 fn words(line: &str) -> Words {
-    line.split(' ').map(|word| if word == "LOOP" { LOOP } else { word }.to_owned()).collect()
+    let expand = |word: &str| match word {
+        "LOOP" => LOOP.to_owned(),
+        "LIBRARY" => library(),
+        _ => word.to_owned(),
+    };
+    line.split(' ').map(expand).collect()
 }
 
 fn texts(commands: &[Words]) -> Vec<Vec<&str>> {

@@ -11,7 +11,7 @@ use quorate_script::{Interpreter, Limits};
 
 use crate::read::script_reads::state::ScriptReads;
 use crate::write::batch::Taken;
-use crate::write::script_node::CallCounts;
+use crate::write::script_node::Shared;
 
 /// A trial on the lane.
 pub(super) struct Trying {
@@ -31,7 +31,7 @@ pub(crate) struct Scripts {
     /// The loop's Lua VM, made for its first script.
     pub(crate) lua: Option<Interpreter>,
     pub(crate) reads: ScriptReads,
-    pub(crate) counts: CallCounts,
+    pub(crate) shared: Shared,
     pub(super) trying: Option<Trying>,
     pub(super) next_number: u64,
     /// The time that the last script was told.

@@ -2,14 +2,19 @@
 
 use std::time::Duration;
 
-use quorate_api::{Call, Consistency, OwnedArgs, OwnedCall, Transaction, Watch};
+use quorate_api::{Call, Consistency, OwnedArgs, OwnedCall, Transaction, Watch, command};
 use quorate_consensus::{Body, Committed, Index, NodeId, Term};
 use quorate_engine::MemoryEngine;
+use quorate_script::sha1_hex;
 
 use super::*;
 use crate::apply::machine::{Machine as State, Told};
 use crate::write::growth::estimate::growth_in;
-use crate::write::script_node::CallCounts;
+use crate::write::script_node::Shared;
+
+fn no_script() -> Reply {
+    Reply::error(ErrorCode::NoScript, "No matching script. Please use EVAL.")
+}
 
 /// No script is ended because it took long.
 struct Still;
@@ -121,7 +126,7 @@ impl Play {
             space: self.space,
             known: self.known,
             format: 2,
-            node: &ScriptNode::new(&Three, CallCounts::default()),
+            node: &ScriptNode::new(&Three, Shared::default()),
         };
         let scripts = count(parts);
         let state = self.leader.keyspace_mut();

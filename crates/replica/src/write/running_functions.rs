@@ -1,0 +1,55 @@
+//! The functions that run on a node's lanes, for FUNCTION STATS.
+
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use bytes::Bytes;
+use quorate_api::Args;
+use quorate_api::functions::Running;
+
+/// So much of a command is kept, as in Redis' slow log.
+const ARGS_MAX: usize = 32;
+const ARG_BYTES_MAX: usize = 128;
+
+#[derive(Debug)]
+struct Call {
+    name: Bytes,
+    command: Vec<Bytes>,
+    since_us: u64,
+}
+
+/// At most one for each lane, the oldest first.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct RunningFunctions(Arc<Mutex<Vec<Arc<Call>>>>);
+
+/// A function counts as running until this is dropped.
+pub(crate) struct Shown<'a>(&'a RunningFunctions, Arc<Call>);
+
+impl RunningFunctions {
+    fn lock(&self) -> MutexGuard<'_, Vec<Arc<Call>>> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// The command `args` has called the function `name`, at this time of the wall clock.
+    pub(crate) fn show(&self, name: &Bytes, args: Args<'_>, since_us: u64) -> Shown<'_> {
+        let cut = |arg: &[u8]| Bytes::copy_from_slice(arg.get(..ARG_BYTES_MAX).unwrap_or(arg));
+        let command = args.iter_from(0).take(ARGS_MAX).map(cut).collect();
+        let call = Arc::new(Call { name: name.clone(), command, since_us });
+        self.lock().push(Arc::clone(&call));
+        Shown(self, call)
+    }
+
+    pub(crate) fn oldest(&self, now_us: u64) -> Option<Running> {
+        self.lock().first().map(|call| Running {
+            name: call.name.clone(),
+            command: call.command.clone(),
+            duration: Duration::from_micros(now_us.saturating_sub(call.since_us)),
+        })
+    }
+}
+
+impl Drop for Shown<'_> {
+    fn drop(&mut self) {
+        self.0.lock().retain(|call| !Arc::ptr_eq(call, &self.1));
+    }
+}

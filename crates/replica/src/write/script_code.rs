@@ -1,0 +1,134 @@
+//! The Lua code that a command asks for, and how it is run. Trials and reads both come here.
+
+use bytes::Bytes;
+use quorate_api::{Args, CommandId as Id, ErrorCode, Reply, Spec, functions};
+use quorate_engine::EngineError;
+use quorate_keyspace::StoredCode;
+use quorate_keyspace::functions::Function;
+use quorate_script::{Callee, Flags, Halt, Host, Session};
+
+use crate::write::script_node::ScriptNode;
+
+/// How a command names its code.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum Wanted<'a> {
+    Text(&'a [u8]),
+    Sha(&'a [u8]),
+    Function(&'a [u8]),
+}
+
+impl<'a> Wanted<'a> {
+    /// `None` for a command that calls neither a script nor a function.
+    pub(crate) fn of(spec: &Spec, args: Args<'a>) -> Option<Self> {
+        match spec.id {
+            Id::Eval | Id::EvalRo => Some(Self::Text(args.at(1))),
+            Id::Evalsha | Id::EvalshaRo => Some(Self::Sha(args.at(1))),
+            Id::Fcall | Id::FcallRo => Some(Self::Function(args.at(1))),
+            _ => None,
+        }
+    }
+
+    /// The code, or the reply if there is none.
+    pub(crate) fn find(self, stored: StoredCode<'_>) -> Result<Found<'a>, EngineError> {
+        Ok(match self {
+            Self::Text(body) => Ok(Code::Sent(body)),
+            Self::Sha(sha) => Code::stored(stored.script(sha)?),
+            Self::Function(name) => {
+                let found = stored.function(name)?.map(Code::Function);
+                found.ok_or_else(|| Reply::Error(functions::not_found()))
+            }
+        })
+    }
+}
+
+/// Code, or the reply to a command that has none to run.
+pub(crate) type Found<'a> = Result<Code<'a>, Reply>;
+
+/// A script or a function that exists.
+#[derive(Debug)]
+pub(crate) enum Code<'a> {
+    Sent(&'a [u8]),
+    Stored(Bytes),
+    Function(Function),
+}
+
+/// A command that calls code, and whose number of keys is right.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Invocation<'a> {
+    args: Args<'a>,
+    keys: usize,
+    on_lane_us: Option<u64>,
+}
+
+impl Invocation<'_> {
+    /// With the time at which it begins, if that is on a lane. Nobody can ask for a function while
+    /// it runs on the loop.
+    pub(crate) fn on_lane(self, on_lane_us: Option<u64>) -> Self {
+        Self { on_lane_us, ..self }
+    }
+}
+
+impl Code<'_> {
+    /// What was found for EVALSHA.
+    pub(crate) fn stored(body: Option<Bytes>) -> Found<'static> {
+        let missing = || Reply::error(ErrorCode::NoScript, "No matching script. Please use EVAL.");
+        body.map(Code::Stored).ok_or_else(missing)
+    }
+
+    /// The flags that it declares.
+    pub(crate) fn flags(&self) -> Result<Flags, Reply> {
+        match self {
+            Self::Sent(body) => quorate_script::flags(body).map_err(Reply::Error),
+            Self::Stored(body) => quorate_script::flags(body).map_err(Reply::Error),
+            Self::Function(function) => Ok(Flags::of_names(&function.flags)),
+        }
+    }
+
+    /// Checks the number of keys in `args`.
+    pub(crate) fn invocation<'a>(&self, args: Args<'a>) -> Result<Invocation<'a>, Reply> {
+        let count: Option<i64> =
+            std::str::from_utf8(args.at(2)).ok().and_then(|text| text.parse().ok());
+        let count = count.ok_or_else(|| match self {
+            Self::Function(_) => Reply::err("Bad number of keys provided"),
+            Self::Sent(_) | Self::Stored(_) => Reply::not_an_integer(),
+        })?;
+        let keys =
+            usize::try_from(count).map_err(|_| Reply::err("Number of keys can't be negative"))?;
+        if keys > args.len() - 3 {
+            return Err(Reply::err("Number of keys can't be greater than number of args"));
+        }
+        Ok(Invocation { args, keys, on_lane_us: None })
+    }
+
+    /// Runs it, and gives the host back. `library` reads the code of a function's library, which is
+    /// needed only until the node has compiled it.
+    pub(crate) fn run<H: Host>(
+        &self,
+        lua: &mut Session<'_, H>,
+        Invocation { args, keys, on_lane_us }: Invocation<'_>,
+        library: impl FnOnce(&Function) -> Result<Bytes, EngineError>,
+        (node, host): (&ScriptNode, H),
+    ) -> (Result<Reply, Halt>, H) {
+        let (keys, rest) = (args.iter_from(3).take(keys), args.iter_from(3 + keys));
+        let function = match self {
+            Self::Sent(body) => return lua.run(body, keys, rest, host),
+            Self::Stored(body) => return lua.run(body, keys, rest, host),
+            Self::Function(function) => function,
+        };
+        let _shown = on_lane_us.map(|us| node.shared.running.show(&function.name, args, us));
+        let compiled = &node.shared.libraries;
+        let code = || {
+            library(function).map_err(|error| match error {
+                EngineError::Cold => Halt::Cold,
+                error => Halt::Engine(error.to_string()),
+            })
+        };
+        lua.call(
+            Callee { name: &function.name, sha: &function.sha, compiled },
+            code,
+            keys,
+            rest,
+            host,
+        )
+    }
+}

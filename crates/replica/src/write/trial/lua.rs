@@ -1,0 +1,172 @@
+//! The commands of a trial that need Lua: calls of scripts and functions, and what loads them.
+
+use quorate_api::functions::{self, Library, Policy};
+use quorate_api::limits::LIBRARIES_BYTES_MAX;
+use quorate_api::{Args, CommandId, Reply, ReplyError, Spec, command};
+use quorate_keyspace::functions::put_command;
+use quorate_keyspace::scripts::{Origin, SEEN_BYTES_MAX};
+use quorate_script::{Halt, sha1_hex};
+
+use super::calls::Caller;
+use super::{Attempt, End, Halted, Stop, killed};
+use crate::write::script_code::{Code, Wanted};
+use crate::write::surroundings::Surroundings;
+
+/// Why a command ends early.
+enum Early {
+    /// This is its reply, and the part goes on.
+    Reply(Reply),
+    Halted(Halted),
+}
+
+impl From<Reply> for Early {
+    fn from(reply: Reply) -> Self {
+        Self::Reply(reply)
+    }
+}
+
+impl From<ReplyError> for Early {
+    fn from(error: ReplyError) -> Self {
+        Self::Reply(Reply::Error(error))
+    }
+}
+
+impl From<Halted> for Early {
+    fn from(halted: Halted) -> Self {
+        Self::Halted(halted)
+    }
+}
+
+/// Why Lua was stopped. The caller knows it better, if it has stopped it.
+fn why(halt: Halt, caller: &mut Caller<'_, '_>) -> Halted {
+    caller.why.take().unwrap_or_else(|| match halt {
+        Halt::Killed => Halted::Refused(killed()),
+        Halt::Exceeded(error) => Halted::Refused(Reply::Error(error)),
+        Halt::Engine(text) => Halted::Stop(Stop::End(End::Failed(text))),
+        Halt::TooLong | Halt::Cold => Halted::Stop(Stop::End(End::Elsewhere)),
+    })
+}
+
+impl<'c, 't> Attempt<'_, '_, 'c, 't> {
+    /// Carries out a command with the flag `TRIED`.
+    pub(super) fn with_lua(
+        &mut self,
+        db: u8,
+        spec: &Spec,
+        args: Args<'_>,
+    ) -> Result<Reply, Halted> {
+        let outcome = match (spec.id, Wanted::of(spec, args)) {
+            (_, Some(wanted)) => self.call(db, spec, wanted, args),
+            (CommandId::ScriptLoad, _) => self.keep_script(db, spec, args.at(1), Origin::Load),
+            (CommandId::FunctionLoad | CommandId::FunctionRestore, _) => {
+                self.add_libraries(db, spec, args)
+            }
+            _ => unreachable!("{} has no Lua", spec.name),
+        };
+        match outcome {
+            Ok(reply) | Err(Early::Reply(reply)) => Ok(reply),
+            Err(Early::Halted(halted)) => Err(halted),
+        }
+    }
+
+    fn surroundings(&self, db: u8, spec: &Spec) -> Surroundings {
+        Surroundings {
+            db,
+            time_us: self.bounds.time_us.get(),
+            may_write: !spec.is_read(),
+            full: self.is_held_back().then_some(self.bounds.space.why),
+            format: self.bounds.format,
+            user: self.user.clone(),
+        }
+    }
+
+    fn caller(&self, around: Surroundings) -> Caller<'c, 't> {
+        Caller::new(self.calls, around, self.bounds)
+    }
+
+    /// EVAL, FCALL and their variants.
+    fn call(
+        &mut self,
+        db: u8,
+        spec: &Spec,
+        wanted: Wanted<'_>,
+        args: Args<'_>,
+    ) -> Result<Reply, Early> {
+        let code = self.find(db, spec, wanted)?;
+        let invocation = code.invocation(args)?;
+        let mut around = self.surroundings(db, spec);
+        self.bounds.time_us.set(around.time_us + 1);
+        around.heed(code.flags()?)?;
+        let on_lane_us = self.bounds.loop_since.is_none().then_some(around.time_us);
+        let (calls, host) = (self.calls, (self.bounds.node, self.caller(around)));
+        let library = |function: &_| calls.borrow().keyspace.code().library_of(function);
+        let (ran, mut caller) = code.run(self.lua, invocation.on_lane(on_lane_us), library, host);
+        Ok(ran.map_err(|halt| why(halt, &mut caller))?)
+    }
+
+    /// As [`Wanted::find`]. A script counts as used, and one that is new is kept.
+    fn find<'a>(&mut self, db: u8, spec: &Spec, wanted: Wanted<'a>) -> Result<Code<'a>, Early> {
+        match wanted {
+            Wanted::Sha(sha) => {
+                return Ok(Code::stored(self.calls.borrow_mut().use_script(db, sha)?)?);
+            }
+            Wanted::Text(body) if !self.calls.borrow().is_last_script(body) => {
+                self.keep_script(db, spec, body, Origin::Eval)?;
+            }
+            Wanted::Text(_) | Wanted::Function(_) => {}
+        }
+        Ok(wanted.find(self.calls.borrow().keyspace.code()).map_err(Halted::from)??)
+    }
+
+    /// Keeps a script if it compiles. The reply is its SHA1.
+    fn keep_script(
+        &mut self,
+        db: u8,
+        spec: &Spec,
+        body: &[u8],
+        origin: Origin,
+    ) -> Result<Reply, Early> {
+        let sha = sha1_hex(body);
+        if origin == Origin::Load || self.calls.borrow_mut().use_script(db, &sha)?.is_none() {
+            let caller = self.caller(self.surroundings(db, spec));
+            let (compiled, mut caller) = self.lua.compile(body, caller);
+            compiled.map_err(|halt| why(halt, &mut caller))??;
+            if origin == Origin::Load || body.len() <= SEEN_BYTES_MAX {
+                let spec = command::spec(CommandId::ScriptKeep);
+                let calls = &mut *self.calls.borrow_mut();
+                calls.call(db, spec, &[spec.name.as_bytes(), &sha, body, origin.word()])?;
+                calls.grows |= origin == Origin::Load;
+            }
+        }
+        Ok(Reply::bulk(&sha))
+    }
+
+    /// FUNCTION.LOAD and FUNCTION.RESTORE: `policy [code ...]`. The entry gets each library with the
+    /// functions that it has registered here.
+    fn add_libraries(&mut self, db: u8, spec: &Spec, args: Args<'_>) -> Result<Reply, Early> {
+        let policy = Policy::from_word(args.at(1)).ok_or_else(Reply::syntax)?;
+        // They share one budget.
+        let mut caller = self.caller(self.surroundings(db, spec));
+        let (mut libraries, mut bytes) = (Vec::new(), 0);
+        for code in args.iter_from(2).map(|code| self.input.slice_ref(code)) {
+            let loaded;
+            (loaded, caller) = self.lua.load(&code, &self.bounds.node.shared.libraries, caller);
+            let library = loaded.map_err(|halt| why(halt, &mut caller))??;
+            bytes += library.bytes();
+            if bytes > LIBRARIES_BYTES_MAX {
+                return Err(Reply::err(functions::too_large()).into());
+            }
+            libraries.push(library);
+        }
+        let calls = &mut *self.calls.borrow_mut();
+        let loaded = libraries.first().filter(|_| spec.id == CommandId::FunctionLoad);
+        if let Some(Library { name, .. }) = loaded.filter(|_| policy == Policy::Append)
+            && calls.keyspace.code().has_library(name).map_err(Halted::from)?
+        {
+            return Ok(Reply::err(format!("Library '{}' already exists", name.escape_ascii())));
+        }
+        let put = command::spec(CommandId::FunctionPut);
+        let reply = calls.call(db, put, &put_command(policy, &libraries))?;
+        Ok(loaded.filter(|_| reply == Reply::Ok).map_or(reply, |it| Reply::Bulk(it.name.clone())))
+    }
+}

@@ -1,0 +1,127 @@
+//! FUNCTION: each subcommand becomes a command of its own for the node. For KILL, see
+//! [`crate::commands::admin`].
+
+use quorate_api::functions::{self, Policy, Running};
+use quorate_api::limits::{ARGS_MAX, LIBRARIES_BYTES_MAX};
+use quorate_api::{Args, CommandId, OwnedArgs, Reply, command};
+use quorate_rdb::{Cause, libraries};
+
+use super::{Finish, Translation};
+use crate::commands::help;
+use crate::words::{is, shown};
+
+pub(super) fn translate(args: Args<'_>) -> Result<Translation, Reply> {
+    match args.at(1) {
+        name if is(name, "LOAD") => load(args),
+        name if is(name, "DELETE") => Ok(ask(CommandId::FunctionDelete, &[args.at(2)])),
+        name if is(name, "FLUSH") => flush(args),
+        name if is(name, "LIST") => list(args),
+        name if is(name, "DUMP") => {
+            Ok(Translation { finish: Finish::FunctionDump, ..ask(CommandId::FunctionDump, &[]) })
+        }
+        name if is(name, "RESTORE") => restore(args),
+        name if is(name, "STATS") => Ok(stats(None)),
+        name if is(name, "HELP") => Err(help::help("FUNCTION")),
+        _ => Err(Reply::err("FUNCTION KILL is not allowed inside a transaction")),
+    }
+}
+
+fn ask(id: CommandId, words: &[&[u8]]) -> Translation {
+    let spec = command::spec(id);
+    let args = OwnedArgs::new([spec.name.as_bytes()].iter().chain(words));
+    Translation { spec, args, finish: Finish::Plain }
+}
+
+fn too_many_arguments(args: Args<'_>) -> Reply {
+    let name = shown(args.at(1));
+    Reply::err(format!(
+        "unknown subcommand or wrong number of arguments for '{name}'. Try FUNCTION HELP."
+    ))
+}
+
+fn load(args: Args<'_>) -> Result<Translation, Reply> {
+    let mut options = args.iter_from(2).take(args.len() - 3);
+    if let Some(unknown) = options.find(|option| !is(option, "REPLACE")) {
+        return Err(Reply::err(format!("Unknown option given: {}", shown(unknown))));
+    }
+    let policy = if args.len() > 3 { Policy::Replace } else { Policy::Append };
+    Ok(ask(CommandId::FunctionLoad, &[policy.word(), args.at(args.len() - 1)]))
+}
+
+fn flush(args: Args<'_>) -> Result<Translation, Reply> {
+    if args.len() > 3 {
+        return Err(too_many_arguments(args));
+    }
+    if !args.get(2).is_none_or(|how| is(how, "ASYNC") || is(how, "SYNC")) {
+        return Err(Reply::err("FUNCTION FLUSH only supports SYNC|ASYNC option"));
+    }
+    Ok(ask(CommandId::FunctionFlush, &[]))
+}
+
+fn list(args: Args<'_>) -> Result<Translation, Reply> {
+    let (mut options, mut pattern, mut with_code) = (args.iter_from(2), None, None);
+    while let Some(option) = options.next() {
+        if with_code.is_none() && is(option, "WITHCODE") {
+            with_code = Some(option);
+        } else if pattern.is_none() && is(option, "LIBRARYNAME") {
+            let missing = || Reply::err("library name argument was not given");
+            pattern = Some(options.next().ok_or_else(missing)?);
+        } else {
+            return Err(Reply::err(format!("Unknown argument {}", shown(option))));
+        }
+    }
+    let words = [pattern.unwrap_or(b"*")].into_iter().chain(with_code);
+    Ok(ask(CommandId::FunctionList, &Vec::from_iter(words)))
+}
+
+fn restore(args: Args<'_>) -> Result<Translation, Reply> {
+    if args.len() > 4 {
+        return Err(too_many_arguments(args));
+    }
+    let policy = args.get(3).map_or(Some(Policy::Append), Policy::from_word).ok_or_else(|| {
+        Reply::err("Wrong restore policy given, value should be either FLUSH, APPEND or REPLACE.")
+    })?;
+    let codes = libraries::read(args.at(2)).map_err(|error| match error.cause {
+        Cause::Checksum => Reply::err("DUMP payload version or checksum are wrong"),
+        Cause::UnknownType(_) => Reply::err("given type is not a function"),
+        Cause::TooLong { .. } => Reply::err(functions::too_large()),
+        _ => Reply::err(format!("failed loading the given functions payload: {error}")),
+    })?;
+    const _: () = assert!(LIBRARIES_BYTES_MAX / functions::OVERHEAD_BYTES < ARGS_MAX);
+    let bytes: usize = codes.iter().map(|code| functions::OVERHEAD_BYTES + code.len()).sum();
+    if bytes > LIBRARIES_BYTES_MAX {
+        return Err(Reply::err(functions::too_large()));
+    }
+    let words = [policy.word()].into_iter().chain(codes.iter().map(Vec::as_slice));
+    Ok(ask(CommandId::FunctionRestore, &Vec::from_iter(words)))
+}
+
+/// The payload of FUNCTION DUMP, from the node's list of libraries.
+pub(super) fn dumped(reply: Reply) -> Reply {
+    let Reply::Array(libraries) = &reply else { return reply };
+    let codes = libraries.iter().filter_map(|library| match library {
+        Reply::Bulk(code) => Some(&**code),
+        _ => None,
+    });
+    Reply::Bulk(libraries::dump(codes).into())
+}
+
+/// FUNCTION STATS, while this function runs on the node.
+pub(crate) fn stats(running: Option<Running>) -> Translation {
+    let finish = Finish::FunctionStats(running.map(Box::new));
+    Translation { finish, ..ask(CommandId::FunctionStats, &[]) }
+}
+
+/// Its reply, from the node's `counts`.
+pub(super) fn stated(running: Option<&Running>, counts: Reply) -> Reply {
+    let field = |name: &'static str, value| (Reply::Bulk(name.into()), value);
+    let running = running.map_or(Reply::Nil, |Running { name, command, duration }| {
+        Reply::Map(vec![
+            field("name", Reply::Bulk(name.clone())),
+            field("command", Reply::Array(command.iter().cloned().map(Reply::Bulk).collect())),
+            field("duration_ms", Reply::Int(duration.as_millis().try_into().unwrap_or(i64::MAX))),
+        ])
+    });
+    let engines = Reply::Map(vec![field("LUA", counts)]);
+    Reply::Map(vec![field("running_script", running), field("engines", engines)])
+}
