@@ -105,6 +105,16 @@ pub struct Watch {
     pub seen: u64,
 }
 
+impl Watch {
+    /// [`Watch::seen`] of a watch on the import instead of a key. No state has this revision.
+    pub const OF_IMPORT: u64 = u64::MAX;
+
+    /// Aborts a transaction unless `step` is the last one of the import; 0: unless there is none.
+    pub fn of_import(step: u64) -> Self {
+        Self { db: 0, key: Bytes::new(), revision: step, seen: Self::OF_IMPORT }
+    }
+}
+
 /// MULTI/EXEC: commands that take effect together, or not at all when a watched key has changed.
 #[derive(Clone, Debug, Default)]
 pub struct Transaction {

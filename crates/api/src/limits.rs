@@ -68,6 +68,8 @@ pub const HTTP_HEADER_BYTES_MAX: usize = 64 * 1024;
 pub const HTTP_LINGER_BYTES_MAX: usize = COMMAND_BYTES_MAX;
 /// Bytes of an idempotency key.
 pub const IDEMPOTENCY_KEY_BYTES_MAX: usize = 255;
+/// Bytes of the position that an import stores with each of its blocks.
+pub const IMPORT_POSITION_BYTES_MAX: usize = 64 * 1024;
 /// Keys watched by one connection.
 pub const WATCHES_MAX: usize = 64 * 1024;
 /// A channel's name, and a pattern of channels.

@@ -48,6 +48,13 @@ impl Applying<'_> {
         chance::seed_of_write(self.seed, self.revision)
     }
 
+    /// What has a deadline up to this time has expired: [`Applying::now_ms`], unless an import
+    /// holds expiry back.
+    #[inline]
+    pub(crate) fn expiry_clock(&self) -> u64 {
+        self.store.databases.get().expiry_clock(self.now_ms)
+    }
+
     /// Room for the members of a result.
     pub(crate) fn gather(&self) -> Gathered {
         Gathered::within(self.store.gathered_bytes_max)
@@ -64,7 +71,7 @@ impl Applying<'_> {
         place: &Place<'_>,
     ) -> Result<Option<Record<'static>>, EngineError> {
         match self.store.record(place)?.map(Record::into_owned) {
-            Some(record) if record.expired_at(self.now_ms) => {
+            Some(record) if record.expired_at(self.expiry_clock()) => {
                 self.store.remove_expired(place, record.brief(), record.revision())?;
                 Ok(None)
             }
@@ -83,7 +90,7 @@ impl Applying<'_> {
     ) -> Result<Option<(Brief, Head, T)>, Stop> {
         let Some(record) = self.store.record(place)? else { return Ok(None) };
         let brief = *record.brief();
-        if brief.expired_at(self.now_ms) {
+        if brief.expired_at(self.expiry_clock()) {
             let revision = record.revision();
             self.store.remove_expired(place, &brief, revision)?;
             return Ok(None);
@@ -97,7 +104,7 @@ impl Applying<'_> {
     /// As [`Applying::find`], for a command that does not need the payload.
     pub(crate) fn find_brief(&mut self, place: &Place<'_>) -> Result<Option<Brief>, EngineError> {
         match self.store.brief(place)? {
-            Some(brief) if brief.expired_at(self.now_ms) => {
+            Some(brief) if brief.expired_at(self.expiry_clock()) => {
                 self.find_revision(place).map(|found| found.map(|(brief, _)| brief))
             }
             found => Ok(found),
@@ -111,7 +118,7 @@ impl Applying<'_> {
     ) -> Result<Option<(Brief, u64)>, EngineError> {
         let found = self.store.record(place)?.map(|record| (*record.brief(), record.revision()));
         match found {
-            Some((brief, revision)) if brief.expired_at(self.now_ms) => {
+            Some((brief, revision)) if brief.expired_at(self.expiry_clock()) => {
                 self.store.remove_expired(place, &brief, revision)?;
                 Ok(None)
             }
@@ -138,7 +145,7 @@ impl Applying<'_> {
         old: Option<&Brief>,
         record: Record<'_>,
     ) -> Result<(), EngineError> {
-        if !record.expired_at(self.now_ms) {
+        if !record.expired_at(self.expiry_clock()) {
             return self.store.write(place, old, record);
         }
         old.map_or(Ok(()), |old| self.remove(place, old))
@@ -153,7 +160,7 @@ impl Applying<'_> {
         expire_ms: Option<u64>,
     ) -> Result<(), EngineError> {
         let head = Head { expire_ms, revision: self.revision, ..*old.head() };
-        if Brief::of_whole(head).expired_at(self.now_ms) {
+        if Brief::of_whole(head).expired_at(self.expiry_clock()) {
             return self.remove(place, old.brief());
         }
         if self.store.can_replace_head(&old, &head) {
@@ -180,7 +187,7 @@ impl Applying<'_> {
             Lifetime::Kept => old.and_then(Brief::expire_ms),
             Lifetime::Until(expire_ms) => Some(expire_ms),
         };
-        if !self.store.tells_any() || expire_ms.is_some_and(|time| time <= self.now_ms) {
+        if !self.store.tells_any() || expire_ms.is_some_and(|time| time <= self.expiry_clock()) {
             return self.write_string(place, old, expire_ms, value);
         }
         let replaced = self.replaced(place, old, Kind::String)?;
@@ -211,7 +218,7 @@ impl Applying<'_> {
         head: Head,
         value: &[u8],
     ) -> Result<(), EngineError> {
-        if Brief::of_whole(head).expired_at(self.now_ms) {
+        if Brief::of_whole(head).expired_at(self.expiry_clock()) {
             return old.map_or(Ok(()), |old| self.remove(place, old));
         }
         let head = self.store.head_for(head, value.len());

@@ -7,7 +7,7 @@ use crate::applying::Applying;
 use crate::reading::Reading;
 use crate::stop::Outcome;
 use crate::types::{bitmap, hash, hyperloglog, list, set, sorted_set, stream, string};
-use crate::{events, functions, generic, kv, scripts, staging, tables, users, wish};
+use crate::{events, functions, generic, import, kv, scripts, staging, tables, users, wish};
 
 /// Carries out a write.
 pub(crate) fn write(on: &mut Applying<'_>, id: Id, args: Args<'_>) -> Outcome {
@@ -44,6 +44,8 @@ pub(crate) fn write(on: &mut Applying<'_>, id: Id, args: Args<'_>) -> Outcome {
         Id::FunctionFlush => functions::flush(on),
         Id::MemoryLimit => tables::limit(on, args),
         Id::AttemptRefused => Ok(wish::refusal(args)),
+        Id::ImportStep => import::step(on, args),
+        Id::ImportEnd => import::end(on),
         Id::AclPut => users::put(on, args),
         Id::AclDelete => users::delete(on, args),
         Id::KeyEvents => events::choose(on, args),
@@ -89,6 +91,7 @@ pub(crate) fn read(on: &Reading<'_>, id: Id, args: Args<'_>) -> Outcome {
         Id::FunctionList => functions::list(on, args),
         Id::FunctionDump => functions::dump(on),
         Id::FunctionStats => functions::stats(on),
+        Id::ImportStatus => import::status(on),
         Id::KvGet => kv::get(on, args),
         Id::Revisions => kv::revisions(on, args),
         Id::KvContent => generic::content::content(on, args),

@@ -29,11 +29,14 @@ pub(crate) struct Database {
 pub(crate) struct Databases {
     rows: [Database; ROWS],
     next_physical: u32,
+    /// Nothing expires, because an import follows a source that decides what does.
+    pub(crate) holds_expiry: bool,
 }
 
 impl Default for Databases {
     fn default() -> Self {
-        let mut databases = Self { rows: [Database::default(); ROWS], next_physical: 0 };
+        let rows = [Database::default(); ROWS];
+        let mut databases = Self { rows, next_physical: 0, holds_expiry: false };
         for row in &mut databases.rows {
             row.physical = databases.next_physical;
             databases.next_physical += 1;
@@ -43,6 +46,12 @@ impl Default for Databases {
 }
 
 impl Databases {
+    /// The time with which deadlines are compared at `now_ms`.
+    #[inline]
+    pub(crate) fn expiry_clock(&self, now_ms: u64) -> u64 {
+        if self.holds_expiry { 0 } else { now_ms }
+    }
+
     /// The row of `db`.
     ///
     /// # Panics
@@ -98,7 +107,7 @@ impl Databases {
         Ok(std::mem::replace(self.row_mut(db), fresh).physical)
     }
 
-    /// The bytes of the system record: next id, then the rows.
+    /// The bytes of the system record: next id, the rows, and a 1 while expiry is held back.
     pub(crate) fn encode(&self) -> Vec<u8> {
         let mut bytes = Vec::with_capacity(4 + ROWS * 28);
         bytes.extend_from_slice(&self.next_physical.to_be_bytes());
@@ -108,6 +117,7 @@ impl Databases {
             bytes.extend_from_slice(&row.expiring.to_be_bytes());
             bytes.extend_from_slice(&row.changed.to_be_bytes());
         }
+        bytes.extend(self.holds_expiry.then_some(1));
         bytes
     }
 
@@ -124,7 +134,12 @@ impl Databases {
                 changed: decoder.u64()?,
             };
         }
-        decoder.is_empty().then_some(Self { rows, next_physical })
+        let holds_expiry = match decoder.rest() {
+            [] => false,
+            [1] => true,
+            _ => return None,
+        };
+        Some(Self { rows, next_physical, holds_expiry })
     }
 }
 

@@ -206,8 +206,9 @@ pub(crate) fn run(
     expire_max: usize,
     clear_max: usize,
 ) -> Result<Housekept, EngineError> {
-    let expired = expire(store, now_ms, expire_max)?;
-    let fields = expiry::remove_due(store, now_ms, revision, expire_max.saturating_sub(expired))?;
+    let clock_ms = store.databases.get().expiry_clock(now_ms);
+    let expired = expire(store, clock_ms, expire_max)?;
+    let fields = expiry::remove_due(store, clock_ms, revision, expire_max.saturating_sub(expired))?;
     staging::drop_forsaken(store, now_ms)?;
     let cleared = clear(store, clear_max)?;
     let forgotten = once::evict(store, now_ms, ONCE_EVICTED_MAX)?;
@@ -246,7 +247,7 @@ pub(crate) fn due(store: &Store, now_ms: u64) -> Result<bool, EngineError> {
     let floor_due = now_ms.saturating_sub(memory.checkpoint_ms) >= TOMBSTONE_WINDOW_MS;
     Ok(store.garbage
         || memory.sweep.is_some()
-        || expiry_due(store, now_ms)?
+        || expiry_due(store, store.databases.get().expiry_clock(now_ms))?
         || once::due(store, now_ms)?
         || !staging::forsaken(store, now_ms)?.is_empty()
         || (floor_due && store.first_of(&system::tombstone_prefix())?.is_some()))

@@ -25,6 +25,7 @@ pub mod functions;
 mod generic;
 mod hint;
 mod housekeep;
+mod import;
 pub mod keyspace;
 mod kv;
 mod limits;

@@ -119,6 +119,8 @@ pub(crate) fn needs_of(access: &Access<'_>, databases: &Databases, needs: &mut V
         Access::Internal { command, args } => {
             if let Some(object) = staging::object_of(command, args) {
                 read(system::staged_key(object), false);
+            } else if matches!(command, Id::ImportStep | Id::ImportEnd) {
+                read(system::import_key(), false);
             }
         }
         Access::Read { db, key } if db < DATABASES => {

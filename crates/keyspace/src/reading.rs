@@ -153,9 +153,17 @@ impl<'a> Reading<'a> {
 
     /// True when `expire_ms` is in the past; noted as in [`Reading::visible`].
     pub(crate) fn has_passed(&self, expire_ms: u64) -> bool {
-        if expire_ms <= self.now_ms && expire_ms > self.stamp_ms {
+        let has_passed = expire_ms <= self.expiry_clock();
+        if has_passed && expire_ms > self.stamp_ms {
             self.met.crossed_ms.set(self.met.crossed_ms.get().max(expire_ms));
         }
-        expire_ms <= self.now_ms
+        has_passed
+    }
+
+    /// What has a deadline up to this time has expired: [`Reading::now_ms`], unless an import holds
+    /// expiry back.
+    #[inline]
+    pub(crate) fn expiry_clock(&self) -> u64 {
+        self.databases.expiry_clock(self.now_ms)
     }
 }

@@ -170,7 +170,8 @@ fn versions(
     let mut versions = store.databases.get().row(db).physical.to_be_bytes().to_vec();
     for key in keys {
         let record = store.record(&store.place(db, key.as_ref()))?;
-        let record = record.filter(|record| !record.expired_at(now_ms));
+        let record =
+            record.filter(|record| !record.expired_at(store.databases.get().expiry_clock(now_ms)));
         // The groups of a stream change without its revision.
         if let Some(record) = record.as_ref().filter(|record| record.kind() == Kind::Stream)
             && let Some(object) = record.brief().object()

@@ -17,6 +17,7 @@
 //! [01][22][name]                  -> a user, see `users`
 //! [01][23]...                     libraries of functions, see `functions`
 //! [01][28]                        which events of keys are told, see `events`
+//! [01][30]                        the import that is under way: step u64, position; see `import`
 //! ```
 
 use quorate_engine::{EngineError, Reader};
@@ -41,6 +42,7 @@ const USERS: u8 = 0x22;
 const FUNCTIONS: u8 = 0x23;
 const KEY_EVENTS: u8 = 0x28;
 const MEMORY_LIMIT: u8 = 0x29;
+const IMPORT: u8 = 0x30;
 
 /// The layout that this version reads and writes.
 const FORMAT: u8 = 1;
@@ -161,6 +163,11 @@ pub(crate) fn once_order_key(number: u64) -> KeyBuf {
 /// Key of the memory limit that the system's tables are sized for.
 pub(crate) fn memory_limit_key() -> KeyBuf {
     kind(MEMORY_LIMIT)
+}
+
+/// Key of the import that is under way.
+pub(crate) fn import_key() -> KeyBuf {
+    kind(IMPORT)
 }
 
 /// The name of the node's record with the cluster format. Without it the format is 1.

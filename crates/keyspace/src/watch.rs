@@ -74,10 +74,14 @@ pub(crate) fn bury(
 
 /// True when the watched key has not changed since it was watched.
 pub(crate) fn holds(store: &Store, now_ms: u64, watch: WatchRef<'_>) -> Result<bool, EngineError> {
+    if watch.seen == Watch::OF_IMPORT && store.format() >= 3 {
+        return Ok(crate::import::last_step(store.engine())? == watch.revision);
+    }
     if store.databases.get().row(watch.db).changed > watch.seen {
         return Ok(false);
     }
     let place = store.place(watch.db, watch.key);
+    let now_ms = store.databases.get().expiry_clock(now_ms);
     match store.record(&place)? {
         Some(record) if !record.expired_at(now_ms) => Ok(record.revision() == watch.revision),
         // The key has expired but was not yet removed. It has no tombstone, but its revision shows

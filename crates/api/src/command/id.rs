@@ -494,6 +494,14 @@ pub enum CommandId {
     Georadiusbymember = 552,
     /// GEORADIUSBYMEMBER_RO.
     GeoradiusbymemberRo = 553,
+    /// IMPORT.
+    Import = 615,
+    /// IMPORT.STATUS.
+    ImportStatus = 616,
+    /// IMPORT.STEP.
+    ImportStep = 617,
+    /// IMPORT.END.
+    ImportEnd = 618,
     /// FCALL.
     Fcall = 625,
     /// FCALL_RO.

@@ -100,6 +100,18 @@ pub(super) const COMMANDS: &[Spec] = &[
         .write()
         .flags(Flags::INTERNAL)
         .doc("0.2.0", "O(N)", "Deletes users.", "name [name ...]"),
+    Spec::data(Id::ImportStatus, "IMPORT.STATUS", 1, Family::Internal, Format(3), Cost::ByValues)
+        .read()
+        .flags(Flags::INTERNAL)
+        .doc("0.3.0", "O(1)", "Returns the last step of the import that is under way.", ""),
+    Spec::data(Id::ImportStep, "IMPORT.STEP", -4, Family::Internal, Format(3), Cost::ByArguments)
+        .write()
+        .flags(Flags::INTERNAL)
+        .doc("0.3.0", "O(1)", "Stores a step of an import.", "previous step position [HOLD]"),
+    Spec::data(Id::ImportEnd, "IMPORT.END", 1, Family::Internal, Format(3), Cost::ByArguments)
+        .write()
+        .flags(Flags::INTERNAL)
+        .doc("0.3.0", "O(1)", "Forgets the import that is under way.", ""),
     Spec::data(Id::KeyEvents, "KEY.EVENTS", 2, Family::Internal, Format(2), Cost::ByArguments)
         .write()
         .flags(Flags::INTERNAL)

@@ -107,8 +107,8 @@ pub(crate) fn settle(
     of: &mut Editing<'_>,
     field: &[u8],
 ) -> Result<(), EngineError> {
-    if of.fields_expire_ms().is_some_and(|first| first <= on.now_ms)
-        && time_in(on, of, field)?.is_some_and(|time| time <= on.now_ms)
+    if of.fields_expire_ms().is_some_and(|first| first <= on.expiry_clock())
+        && time_in(on, of, field)?.is_some_and(|time| time <= on.expiry_clock())
     {
         forget(on, of, field)?;
         of.remove(on, field)?;
@@ -219,7 +219,7 @@ pub(crate) struct Gone<'a> {
 impl<'a> Gone<'a> {
     /// The expired fields of the hash with this record.
     pub(crate) fn of(on: &'a Reading<'a>, record: &Record<'_>) -> Self {
-        let is_due = record.head().fields_expire_ms.is_some_and(|first| first <= on.now_ms);
+        let is_due = record.head().fields_expire_ms.is_some_and(|first| first <= on.expiry_clock());
         Self { on, object: record.brief().object().filter(|_| is_due) }
     }
 
@@ -232,7 +232,8 @@ impl<'a> Gone<'a> {
     /// All expired fields.
     pub(crate) fn all(&self) -> Result<BTreeSet<Vec<u8>>, EngineError> {
         let Some(object) = self.object else { return Ok(BTreeSet::new()) };
-        let (from, until) = (by_time(object, 0), by_time(object, self.on.now_ms.saturating_add(1)));
+        let now_ms = self.on.expiry_clock();
+        let (from, until) = (by_time(object, 0), by_time(object, now_ms.saturating_add(1)));
         let (mut gone, mut failed) = (BTreeSet::new(), None);
         self.on.reader.visit(from.as_slice(), until.as_slice(), &mut |key, _| match (
             time_of_entry(key),

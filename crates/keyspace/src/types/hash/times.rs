@@ -68,7 +68,7 @@ pub(crate) fn hexpire(on: &mut Applying<'_>, id: CommandId, args: Args<'_>) -> O
             NO_FIELD
         } else if !conditions.hold(expiry::time_in(on, &hash, field)?, when) {
             0
-        } else if expire_ms <= on.now_ms {
+        } else if expire_ms <= on.expiry_clock() {
             expiry::forget(on, &mut hash, field)?;
             hash.remove(on, field)?;
             REMOVED
