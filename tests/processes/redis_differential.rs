@@ -1,5 +1,5 @@
 //! Commands by chance, to Quorate and to a real Redis and Valkey: the replies must be the same.
-//! Where these two differ, Redis is the reference.
+//! Where these two differ, Redis is the reference. The keyspace events must be those of Redis, too.
 //!
 //! One by one and in blocks (MULTI), on either engine. Five seconds long;
 //! `QUORATE_DIFFERENTIAL_SECONDS=600` makes a soak of it. What may differ is in [`same`], each
@@ -7,6 +7,7 @@
 //! SELECT with a number that is no 32-bit one, which Quorate refuses in the words for any other
 //! wrong number.
 
+mod events;
 pub(crate) mod reference;
 
 use std::io::{BufRead, BufReader, Read, Write};
@@ -523,6 +524,9 @@ fn ask(client: &mut Client, commands: &[Vec<Vec<u8>>]) -> Vec<Reply> {
 
 /// Plays one round of `commands`; `test` repeats it.
 fn play(seed: u64, (commands, test): (&[&str], &str), ours: &str, server: &Server) {
+    // With Valkey, which has other events, Quorate runs as it does while nobody listens.
+    let mut listeners = (server.reference == Reference::Redis)
+        .then(|| [ours, &server.addr].map(events::Listener::new));
     let [ours, theirs] = &mut [ours, &server.addr].map(Client::connect);
     let (mut random, reference) = (Random::new(seed), server.reference);
     let flush = [b"FLUSHALL".to_vec()];
@@ -542,8 +546,11 @@ fn play(seed: u64, (commands, test): (&[&str], &str), ours: &str, server: &Serve
         let is_same = one.len() == two.len()
             && mean
                 .fold(true, |fits, (words, (one, two))| fits && same(words, one, two, reference));
+        let heard = listeners.as_mut().map(|both| both.each_mut().map(events::Listener::heard));
+        let [heard_one, heard_two] = heard.unwrap_or_default();
+        let (one, two) = ((one, heard_one), (two, heard_two));
         assert!(
-            is_same,
+            is_same && one.1 == two.1,
             "{}: Quorate says {one:?}, {reference:?} {two:?}\nbefore:\n{}\nagain: {} {SECONDS}=1 cargo test -p \
              quorate --test processes {test}",
             said[said.len() - 1],

@@ -408,7 +408,7 @@ impl<'k> Editing<'k> {
             }
             Form::Spread(_) => {}
         }
-        if changed && on.store.tells_any() {
+        if on.store.tells_any() && changed && (old.is_some() || !is_empty) {
             let expired = has_lost_fields.then_some(Event::hash("hexpired"));
             expired.iter().chain(events.iter().flatten()).for_each(|it| on.notify(&place, *it));
         }
