@@ -15,7 +15,7 @@ pub(crate) use denied::full_name;
 pub use denied::{Denied, IN_SCRIPT};
 pub use proof::Proof;
 pub use selector::Wrong;
-pub use user::{Rules, User, digest, merge};
+pub use user::{Rules, User, digest, merge, sought};
 pub use users::{Grade, Known, Roster, Users};
 
 /// True for a possible name of a user.

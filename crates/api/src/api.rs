@@ -8,6 +8,7 @@ use std::task::{Context, Poll};
 use crate::acl::{Grade, Roster};
 use crate::backup::{self, Backing};
 use crate::channels::{Channels, NoChannels};
+use crate::tracking::{Invalidations, Tracker, TrackingFigures};
 use crate::{AdminReply, AdminRequest, Call, Consistency, Error, Reply, Status, Transaction};
 
 /// A reply that is a result, or a failure of this node.
@@ -64,6 +65,12 @@ pub trait Api {
     fn channels(&self) -> Rc<dyn Channels> {
         Rc::new(NoChannels)
     }
+    /// What is tracked for the caches of clients. A test double tracks nothing.
+    fn tracking(&self) -> TrackingFigures {
+        TrackingFigures::default()
+    }
+    /// Limits the keys that are tracked; with 0, only their memory is limited.
+    fn limit_tracking(&self, _keys_max: usize) {}
 }
 
 /// One connection's thread of commands.
@@ -99,4 +106,11 @@ pub trait Session {
     }
     /// Ends such a wait as if its time were over. The answer comes as any other.
     fn cut_short(&mut self) {}
+    /// Begins to track keys for this session's cache. Invalidations go into the queue.
+    ///
+    /// # Errors
+    /// The member is still loading its data, or is a test double.
+    fn track(&mut self, _: Rc<Invalidations>) -> Result<Box<dyn Tracker>, Error> {
+        Err(Error::not_applied("this member tracks no keys"))
+    }
 }

@@ -26,6 +26,7 @@ pub mod slot;
 pub mod status;
 pub mod stream_fields;
 pub mod topology;
+pub mod tracking;
 
 pub use admin::{AdminReply, AdminRequest, Caution, Place};
 pub use api::{Answer, Api, Session};

@@ -70,6 +70,10 @@ bugs! {
     TicketsHandedInEarly,
     /// Entries and scripts run on the loop to their end, however much work they are.
     NoBudget,
+    /// Clients keep their caches when their node installs a snapshot.
+    SnapshotKeepsCaches,
+    /// Clients keep their caches while their node hears of no writes.
+    CutOffKeepsCaches,
 }
 
 thread_local! {

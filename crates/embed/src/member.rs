@@ -11,6 +11,7 @@ use quorate_api::api::{Administering, CatchingUp};
 use quorate_api::backup::Backing;
 use quorate_api::channels::NoChannels;
 use quorate_api::status::Role;
+use quorate_api::tracking::{Invalidations, Tracker, TrackingFigures};
 use quorate_api::{
     AdminRequest, Answer, Api, Call, Channels, Consistency, Error, OwnedCall, Session, Status,
     Transaction,
@@ -126,6 +127,16 @@ impl Api for Member {
         self.node().map_or_else(|| Rc::new(NoChannels) as _, Api::channels)
     }
 
+    fn tracking(&self) -> TrackingFigures {
+        self.node().map(Api::tracking).unwrap_or_default()
+    }
+
+    fn limit_tracking(&self, keys_max: usize) {
+        if let Some(node) = self.node() {
+            node.limit_tracking(keys_max);
+        }
+    }
+
     fn free(&self, garbage: Box<dyn Send>) {
         if let Some(node) = self.node() {
             node.free(garbage);
@@ -199,6 +210,10 @@ impl Session for Early {
         if let Some(session) = &mut self.session {
             session.set_consistency(consistency);
         }
+    }
+
+    fn track(&mut self, queue: Rc<Invalidations>) -> Result<Box<dyn Tracker>, Error> {
+        self.session().ok_or_else(Error::loading)?.track(queue)
     }
 
     fn act_under(&mut self, grade: Grade) {

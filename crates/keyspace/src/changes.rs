@@ -20,7 +20,7 @@ pub type DbKey = (u8, Box<[u8]>);
 pub enum Change {
     /// Something has happened to one key.
     Key {
-        /// The revision of the command, or the first one of its entry for housekeeping.
+        /// The revision of the command, or the highest one of its entry for housekeeping.
         revision: u64,
         /// The database and the key.
         key: DbKey,

@@ -284,6 +284,17 @@ impl Keyspace {
         revision(moment.index, position.saturating_sub(1))
     }
 
+    /// The revisions of the commands of the entry under way, from the position `first` on. The
+    /// highest revision of an entry is left out, because housekeeping has it, too.
+    ///
+    /// # Panics
+    /// Outside of an entry.
+    pub fn revisions_since(&self, first: u64) -> std::ops::Range<u64> {
+        let Open { moment, position } = self.entry();
+        let start = revision(moment.index, 0);
+        start + first..revision_after(moment.index).min(start + position)
+    }
+
     /// So many commands of the entry under way have been applied.
     ///
     /// # Panics
@@ -462,7 +473,8 @@ impl Keyspace {
         let Moment { index, stamp_ms: now_ms, .. } = self.entry().moment;
         // Of the entry, not of a command: a full entry has no position left for it.
         let revision = revision(index, 0);
-        self.store.changes.revision = revision;
+        // Its changes come last in the entry, and no client has made them.
+        self.store.changes.revision = revision_after(index);
         housekeep::run(&mut self.store, now_ms, revision, expire_max, clear_max)
     }
 

@@ -19,6 +19,7 @@ use crate::membership::Membership;
 use crate::pubsub::Hub;
 use crate::registration::Registration;
 use crate::requests::Requests;
+use crate::tracking::Tracking;
 use crate::volume::Volume;
 
 /// See the module.
@@ -36,6 +37,7 @@ pub(crate) struct Driver {
     pub(crate) health: Health,
     pub(crate) events: Events,
     pub(crate) channels: Hub,
+    pub(crate) tracking: Tracking,
 }
 
 impl Driver {

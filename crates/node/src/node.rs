@@ -8,6 +8,7 @@ use std::time::Duration;
 use quorate_api::acl::Roster;
 use quorate_api::api::Administering;
 use quorate_api::backup::Backing;
+use quorate_api::tracking::TrackingFigures;
 use quorate_api::{
     AdminReply, AdminRequest, Api, Channels, Consistency, Error, Place, Session, Status,
 };
@@ -295,6 +296,14 @@ impl Api for Node {
     fn channels(&self) -> Rc<dyn Channels> {
         let hub = self.driver.borrow().channels.clone();
         Rc::new(NodeChannels { driver: Rc::clone(&self.driver), hub })
+    }
+
+    fn tracking(&self) -> TrackingFigures {
+        self.driver.borrow().tracking.figures()
+    }
+
+    fn limit_tracking(&self, keys_max: usize) {
+        self.driver.borrow_mut().tracking.limit_keys(keys_max);
     }
 
     fn administer(&self, request: AdminRequest) -> Administering {

@@ -35,6 +35,7 @@ use crate::registration::Registration;
 use crate::requests::Requests;
 use crate::start::enter;
 use crate::start_error::StartError;
+use crate::tracking::Tracking;
 use crate::volume::{self, Volume};
 
 /// The log and the state that were found.
@@ -471,5 +472,6 @@ fn assemble(
         health,
         events: Events::new(epoch),
         channels,
+        tracking: Tracking::default(),
     })
 }

@@ -5,10 +5,12 @@ use std::rc::Rc;
 use std::task::{Context, Poll, ready};
 
 use quorate_api::acl::Grade;
-use quorate_api::{Answer, Call, Consistency, Session, Transaction};
+use quorate_api::tracking::{Invalidations, Tracker};
+use quorate_api::{Answer, Call, Consistency, Error, Session, Transaction};
 use quorate_replica::{Follow, Pipeline};
 
 use crate::driver::Driver;
+use crate::tracking::tracker::NodeTracker;
 
 /// A session on a node.
 pub(crate) struct NodeSession {
@@ -69,6 +71,10 @@ impl Session for NodeSession {
 
     fn act_under(&mut self, grade: Grade) {
         self.pipeline.act_under(grade);
+    }
+
+    fn track(&mut self, queue: Rc<Invalidations>) -> Result<Box<dyn Tracker>, Error> {
+        Ok(Box::new(NodeTracker::new(&self.driver, &self.pipeline, queue)))
     }
 
     fn seen_index(&self) -> u64 {

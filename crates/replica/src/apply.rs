@@ -3,6 +3,7 @@
 pub(crate) mod addressees;
 pub(crate) mod backlog;
 pub(crate) mod carry;
+mod changes;
 pub(crate) mod error;
 pub(crate) mod lag;
 pub(crate) mod long_entries;
@@ -24,6 +25,7 @@ use crate::apply::machine::{Answers, ClusterState, Machine, Owner, Told};
 use crate::effects::{self, Effect};
 use crate::observer::Applied;
 use crate::replica::{Replica, Stop};
+use crate::session::Waiter;
 use crate::write::placed::Interposed;
 
 /// Steps of freeing memory between two looks at the clock.
@@ -179,7 +181,12 @@ impl Replica {
         let index = entry.index.0;
         let (mut attempted, mut waiting) = (Vec::new(), Vec::new());
         let mut changes = None;
+        let mut authors = Vec::new();
         let applied = by(machine, &mut |owner, told| {
+            if let Told::Wrote(revisions) = told {
+                let author = addressees.peek(writes, owner).and_then(Waiter::signature);
+                return authors.extend(author.map(|author| (revisions, author)));
+            }
             let waiter = addressees.next(writes, owner);
             match (owner, told) {
                 (Owner::Ticket(ticket), Told::Answer(answer)) => attempted.push((ticket, answer)),
@@ -195,6 +202,7 @@ impl Replica {
                 (_, Told::Waits { ticket, part }) => {
                     waiting.extend(waiter.map(|waiter| (waiter, ticket, part)));
                 }
+                (_, Told::Wrote(_)) => unreachable!("it is no answer"),
             }
             match owner {
                 Owner::Origin { node, .. } if was_leading && node != own => {
@@ -213,6 +221,7 @@ impl Replica {
         }
         self.refuse_overtaken(addressees.overtaken);
         self.settle_tickets(entry, attempted, waiting);
+        self.spread_changes(authors);
         self.spread_users(entry.index, changes);
         let Self { env, machine, rounds, .. } = self;
         if let Some(since) = cleaned_since {

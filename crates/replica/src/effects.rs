@@ -4,6 +4,7 @@
 //! replica applies nothing until then: this node may not know the format of the next entry.
 
 use std::collections::VecDeque;
+use std::ops::Range;
 
 use quorate_api::Message;
 use quorate_consensus::{Committed, SnapshotMark};
@@ -24,8 +25,8 @@ pub enum Effect {
     PieceTaken(usize),
     /// Role, term or leader have changed.
     RoleChanged,
-    /// Keys have changed, in this order.
-    Changed(Vec<Change>),
+    /// Keys have changed.
+    Changed(Box<Changed>),
     /// A script has published a message.
     Publish(Message),
     /// The verdict on the state must be saved, or removed.
@@ -43,6 +44,25 @@ pub struct Applied {
     pub before: Option<ClusterState>,
     /// With this entry the replica has begun to lead.
     pub leads: bool,
+}
+
+/// What an entry or a snapshot has done to keys.
+#[derive(Debug, Default)]
+pub struct Changed {
+    /// The changes, in their order.
+    pub changes: Vec<Change>,
+    /// The revisions of commands whose sessions [sign their writes](crate::Pipeline::sign_writes),
+    /// in ascending order, each with the session's number.
+    pub authors: Vec<(Range<u64>, u64)>,
+}
+
+impl Changed {
+    /// The number with which the command of this `revision` was signed, if it was.
+    pub fn author_of(&self, revision: u64) -> Option<u64> {
+        let next = self.authors.partition_point(|(revisions, _)| revisions.end <= revision);
+        let (revisions, author) = self.authors.get(next)?;
+        revisions.contains(&revision).then_some(*author)
+    }
 }
 
 /// Effects that wait for the node.

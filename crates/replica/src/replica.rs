@@ -393,7 +393,7 @@ impl Replica {
     }
 
     /// As [`Replica::now`], including the time that the machine has slept.
-    pub(crate) fn boottime(&self) -> Mono {
+    pub fn boottime(&self) -> Mono {
         self.env.clock.boottime()
     }
 

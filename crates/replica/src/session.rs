@@ -156,6 +156,8 @@ struct State {
     tickets: Vec<u64>,
     /// The rights of its user, if it has one.
     grade: Option<Grade>,
+    /// See [`Pipeline::sign_writes`].
+    signature: Option<u64>,
 }
 
 /// A session's state, shared by its connection and its waiters.
@@ -275,6 +277,11 @@ impl Pipeline {
     /// Its commands are judged by the rights of `grade` from now on.
     pub fn act_under(&self, grade: Grade) {
         self.0.borrow_mut().grade = Some(grade);
+    }
+
+    /// Has this node's changes say which of them the session has made, by this number.
+    pub fn sign_writes(&self, signature: Option<u64>) {
+        self.0.borrow_mut().signature = signature;
     }
 
     /// The rights of its user.
@@ -469,6 +476,11 @@ impl Waiter {
 
     pub(crate) fn kind(&self) -> CommandKind {
         self.kind
+    }
+
+    /// See [`Pipeline::sign_writes`].
+    pub(crate) fn signature(&self) -> Option<u64> {
+        self.pipeline.0.borrow().signature
     }
 
     /// True for a read that is between writes.

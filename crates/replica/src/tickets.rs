@@ -28,13 +28,11 @@ use quorate_consensus::codec::{DecodeError, Reader, put_bytes, put_varint};
 use quorate_consensus::peers::LinkKind;
 use quorate_consensus::planted::{self, Planted};
 use quorate_consensus::{Body, Committed, Index, NodeId};
-use quorate_keyspace::{Change, KeyChange};
 use quorate_keyspace::{Patience, awaited_keys, wish};
 
 use self::clients::{End, Stage, Waits};
 use self::word::{Round, Word};
 use crate::apply::machine::is_nothing;
-use crate::effects::Effect;
 use crate::frames::Frame;
 use crate::replica::Replica;
 use crate::session::{Pipeline, Waiter};
@@ -384,28 +382,6 @@ impl Replica {
             for (waiter, ticket, part) in waiting {
                 self.begin_to_wait(waiter, ticket, bytes.get(part).unwrap_or_default());
             }
-        }
-        self.spread_news();
-    }
-
-    /// Hands the stream of changes to the blocked clients, and then to the node.
-    pub(crate) fn spread_news(&mut self) {
-        let mut changes = self.machine.keyspace_mut().take_changes();
-        if changes.is_empty() {
-            return;
-        }
-        self.queue.stir(&changes);
-        self.clients.followers.ring(&changes);
-        // A node that starts again repeats no event.
-        let is_news = self.machine.applied() > self.told_to;
-        let is_followed = self.machine.keyspace().listens_to_all();
-        changes.retain(|change| match change {
-            Change::Key { kind: KeyChange::Event(_), .. } => is_news,
-            Change::Gap { events } => is_followed || (is_news && *events > 0),
-            _ => is_followed,
-        });
-        if !changes.is_empty() {
-            self.effects.push(Effect::Changed(changes));
         }
     }
 

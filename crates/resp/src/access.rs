@@ -73,6 +73,15 @@ impl Access {
         }
     }
 
+    /// True when the user may learn that `key` has changed.
+    pub(crate) fn may_know(&self, key: &[u8]) -> bool {
+        match &self.who {
+            Who::Stranger => false,
+            Who::Known(known) => known.user.may_know(key),
+            Who::Implied | Who::Unlocked => true,
+        }
+    }
+
     fn grade(&self) -> Grade {
         match &self.who {
             Who::Known(known) => known.grade,

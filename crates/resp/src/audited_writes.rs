@@ -7,7 +7,8 @@ use std::task::{Context, Poll, ready};
 
 use quorate_api::acl::Grade;
 use quorate_api::audit::{Audit, OpenRecord, Outcome, Record};
-use quorate_api::{Answer, Call, CommandId, Consistency, Reply, Session, Transaction};
+use quorate_api::tracking::{Invalidations, Tracker};
+use quorate_api::{Answer, Call, CommandId, Consistency, Error, Reply, Session, Transaction};
 
 use crate::registry::Profile;
 use crate::server::Server;
@@ -91,6 +92,10 @@ impl Session for AuditedSession {
 
     fn act_under(&mut self, grade: Grade) {
         self.node.act_under(grade);
+    }
+
+    fn track(&mut self, queue: Rc<Invalidations>) -> Result<Box<dyn Tracker>, Error> {
+        self.node.track(queue)
     }
 
     fn seen_index(&self) -> u64 {

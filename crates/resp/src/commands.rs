@@ -17,6 +17,7 @@ pub(crate) mod role;
 pub(crate) mod select;
 pub(crate) mod subcommands;
 pub(crate) mod syntax;
+mod tracking;
 mod transaction;
 
 use std::time::Duration;

@@ -141,6 +141,7 @@ impl Connection {
         }
         self.session.move_messages();
         self.session.subscriptions.wake(cx.waker());
+        let may_have_invalidations = self.session.move_invalidations(cx.waker());
         let has_said_much = self.session.has_said_much();
         self.session.copies = 0;
         // Messages that did not fit are moved in the next turn.
@@ -167,7 +168,7 @@ impl Connection {
         }
         if budget.is_spent()
             || has_said_much
-            || (sent && may_have_messages)
+            || (sent && (may_have_messages || may_have_invalidations))
             || (was_full && !self.session.replies.is_full())
         {
             self.server.env.tasks.wake_later(cx.waker());

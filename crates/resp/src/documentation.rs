@@ -53,9 +53,17 @@ const DIFFERENCES: &str = "
 - `notify-keyspace-events` is one setting of the whole cluster and outlives restarts. Set it by itself, outside of MULTI. The events are
   those of Redis 8.8, without `keymiss` (class `m`) and the channels for fields of hashes (`S`, `T`, `I`, `V`).
 
+**Client-side caching**
+
+- [GUARANTEES](GUARANTEES.md#cached-reads) says what a cached read promises. `REDIRECT` names a connection of the same node.
+- Some invalidations come that Redis does not send: after `SWAPDB` and changes of consumer groups, for a change that the read has already seen, and for the
+  keys of a script that has read nothing. The keys of `XREAD` with `BLOCK`, and of `SORT` with patterns, are invalidated right after the reply.
+- With `NOLOOP`, a key stays tracked after the connection's own write. A blocked command that is served later counts as another client's write.
+- `BCAST` tells only the keys that a pattern of the user covers.
+
 **CONFIG and INFO**
 
-- `CONFIG SET` changes `acllog-max-len`, `maxclients`, `maxmemory`, `tcp-keepalive` and `timeout`, on this node until it restarts. It accepts any other
+- `CONFIG SET` changes `acllog-max-len`, `maxclients`, `maxmemory`, `tcp-keepalive`, `timeout` and `tracking-table-max-keys`, on this node until it restarts. It accepts any other
   setting only with its present value. `CONFIG GET` shows the settings that have a meaning here.
 - `maxmemory` limits writes that grow the data. The lowest one of the members that keep their data in memory counts for all. `INFO memory`
   shows that one, and `CONFIG GET` the node's own.

@@ -35,6 +35,7 @@ pub mod stats;
 mod strangers;
 mod subscribing;
 mod subscriptions;
+mod tracking;
 mod transaction;
 mod translated;
 mod unread;

@@ -1,16 +1,18 @@
 //! The connections of a server: what CLIENT LIST shows of each, and how CLIENT KILL reaches it.
 
-use std::cell::{Cell, RefCell};
+use std::cell::{Cell, OnceCell, RefCell};
 use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::task::Waker;
 
 use bytes::Bytes;
 use quorate_api::audit::Actor;
+use quorate_api::tracking::{Invalidation, Invalidations};
 use quorate_api::{Spec, TopicCounts};
 use quorate_env::Mono;
 
 use crate::encode::Protocol;
+use crate::tracking::{Mode, Options};
 
 /// The reply to a command that CLIENT UNBLOCK has ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -43,6 +45,9 @@ pub(crate) struct Profile {
     pub(crate) watched: Cell<usize>,
     pub(crate) protocol: Cell<Protocol>,
     pub(crate) subscriptions: Cell<TopicCounts>,
+    pub(crate) tracking: Cell<Option<Options>>,
+    /// The invalidations that other connections have redirected to it.
+    pub(crate) redirected: OnceCell<Rc<Invalidations>>,
     pub(crate) command: Cell<Option<&'static Spec>>,
     pub(crate) subcommand: Cell<Option<&'static str>>,
     pub(crate) no_evict: Cell<bool>,
@@ -79,6 +84,8 @@ impl Profile {
             watched: Cell::new(0),
             protocol: Cell::default(),
             subscriptions: Cell::default(),
+            tracking: Cell::new(None),
+            redirected: OnceCell::new(),
             command: Cell::new(None),
             subcommand: Cell::new(None),
             no_evict: Cell::new(false),
@@ -121,6 +128,18 @@ impl Profile {
         }
     }
 
+    /// Hands it an invalidation of another connection. `total` counts the bytes of all that wait.
+    pub(crate) fn redirect(&self, invalidation: Invalidation, total: &Rc<Cell<usize>>) {
+        let queue = self.redirected.get_or_init(|| Rc::new(Invalidations::new(Rc::clone(total))));
+        queue.push(invalidation);
+        self.wake();
+    }
+
+    /// The connection that gets its invalidations; 0 for itself, -1 while it does not track.
+    pub(crate) fn redirection(&self) -> i64 {
+        self.tracking.get().map_or(-1, |options| options.redirect.unwrap_or(0).cast_signed())
+    }
+
     /// The client, for the audit log.
     pub(crate) fn actor(&self) -> Actor {
         Actor { protocol: "resp", addr: self.addr.clone(), user: Some(self.user.borrow().clone()) }
@@ -129,11 +148,14 @@ impl Profile {
     /// Its line of CLIENT LIST.
     pub(crate) fn line(&self, now: Mono) -> String {
         let mut flags = String::new();
-        let subscriptions = self.subscriptions.get();
+        let (subscriptions, tracking) = (self.subscriptions.get(), self.tracking.get());
         for (is_set, flag) in [
             (!subscriptions.is_zero(), 'P'),
             (self.queued.get().is_some(), 'x'),
             (self.blocked.get(), 'b'),
+            (tracking.is_some(), 't'),
+            (tracking.is_some_and(|options| options.is_broken), 'R'),
+            (tracking.is_some_and(|options| options.mode == Mode::Broadcast), 'B'),
             (self.no_evict.get(), 'e'),
             (self.no_touch.get(), 'T'),
         ] {
@@ -150,7 +172,7 @@ impl Profile {
         format!(
             "id={} addr={} laddr={} fd=-1 name={} age={} idle={} flags={flags} db={} sub={} \
              psub={} ssub={} multi={queued} qbuf={input} qbuf-free={free} argv-mem=0 multi-mem=0 \
-             rbs=0 rbp=0 obl={output} oll=0 omem=0 tot-mem={} events=r cmd={} user={} redir=-1 \
+             rbs=0 rbp=0 obl={output} oll=0 omem=0 tot-mem={} events=r cmd={} user={} redir={} \
              resp={} lib-name={} lib-ver={}",
             self.id,
             self.addr,
@@ -165,6 +187,7 @@ impl Profile {
             input + free + output,
             self.command(),
             String::from_utf8_lossy(&self.user.borrow()),
+            self.redirection(),
             self.protocol.get().number(),
             self.library.borrow(),
             self.library_version.borrow(),
@@ -202,6 +225,11 @@ impl Registry {
         let profile = Rc::new(Profile::new(id, addr, laddr, now));
         drop(self.profiles.borrow_mut().insert(id, Rc::clone(&profile)));
         profile
+    }
+
+    /// The connection with this number, while it is open.
+    pub(crate) fn get(&self, id: u64) -> Option<Rc<Profile>> {
+        self.profiles.borrow().get(&id).cloned()
     }
 
     /// Forgets a connection.

@@ -12,6 +12,7 @@ use bytes::Bytes;
 use quorate_api::audit::OpenRecord;
 use quorate_api::channels::Telling;
 use quorate_api::limits::{OUTPUT_BYTES_PAUSE, PIPELINE_COMMANDS_MAX, UNREAD_BYTES_FREE};
+use quorate_api::tracking::{Invalidation, Invalidations};
 use quorate_api::{Answer, Message, OwnedCall, Reply};
 use quorate_env::Stream;
 
@@ -93,6 +94,10 @@ enum Slot {
     Message(Box<HeldMessage>),
     /// An answer of the channels.
     Told(Owed),
+    /// The reply before it is that of a tracked read.
+    ReadEnd(Rc<Invalidations>),
+    /// An invalidation that must follow the reply before it.
+    Invalidation(Rc<Invalidations>, Invalidation),
 }
 
 /// What comes next.
@@ -239,6 +244,7 @@ impl Replies {
                 Some(Slot::Sent(..) | Slot::Other(_)) => return Next::Answer,
                 Some(Slot::Message(_)) => return Next::Message,
                 Some(Slot::Told(_)) => return Next::Told,
+                Some(Slot::ReadEnd(_) | Slot::Invalidation(..)) => self.pass_tracking_slot(),
                 Some(Slot::Local(bytes)) => {
                     let bytes = std::mem::take(bytes);
                     self.slot_bytes -= bytes.len();
@@ -248,6 +254,35 @@ impl Replies {
                 }
             }
         }
+    }
+
+    #[inline(never)]
+    fn pass_tracking_slot(&mut self) {
+        match self.slots.pop_front() {
+            Some(Slot::ReadEnd(queue)) => queue.end_read(),
+            Some(Slot::Invalidation(queue, invalidation)) => queue.push(invalidation),
+            _ => unreachable!("the first slot is another one"),
+        }
+    }
+
+    /// Tells `queue` when the reply that was awaited last is in the output.
+    pub(crate) fn await_read_end(&mut self, queue: Rc<Invalidations>) {
+        self.slots.push_back(Slot::ReadEnd(queue));
+    }
+
+    /// Adds `invalidation` to `queue` when the reply that was awaited last is in the output.
+    pub(crate) fn await_invalidation(
+        &mut self,
+        queue: Rc<Invalidations>,
+        invalidation: Invalidation,
+    ) {
+        self.slots.push_back(Slot::Invalidation(queue, invalidation));
+    }
+
+    /// Appends a push message to the output, ahead of all replies that are awaited.
+    pub(crate) fn put_with(&mut self, write: impl FnOnce(&mut Vec<u8>, Protocol)) {
+        write(self.output.end(), self.protocol);
+        self.weigh();
     }
 
     /// What becomes of the next answer, unless it is simply sent.
@@ -278,9 +313,7 @@ impl Replies {
                 self.awaited -= due.count();
                 Awaited::Sent(of, due)
             }
-            Some(Slot::Local(_) | Slot::Message(_) | Slot::Told(_)) | None => {
-                unreachable!("an answer that nobody awaits")
-            }
+            _ => unreachable!("an answer that nobody awaits"),
         }
     }
 

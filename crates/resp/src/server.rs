@@ -7,6 +7,7 @@ use std::sync::Arc;
 use quorate_api::acl::{Roster, Users};
 use quorate_api::audit::Audit;
 use quorate_api::limits::PENDING_BYTES_MAX;
+use quorate_api::tracking::TRACKED_KEYS_DEFAULT;
 use quorate_api::{Answer, Api, Channels, Consistency, Error, Reply};
 use quorate_env::Env;
 
@@ -60,6 +61,10 @@ pub struct Server {
     pub(crate) make_room: Option<MakeRoom>,
     /// An idle connection is closed after this many seconds; 0: never.
     pub(crate) idle_seconds_max: Cell<usize>,
+    /// The setting `tracking-table-max-keys`.
+    pub(crate) tracked_keys_max: Cell<usize>,
+    /// Bytes of the invalidations that wait for all connections.
+    pub(crate) invalidation_bytes: Rc<Cell<usize>>,
     pub(crate) pause: Cell<Option<Pause>>,
     draining: Cell<bool>,
     /// False once the member is known to have loaded its data.
@@ -111,6 +116,8 @@ impl Server {
             connections_max: Cell::new(options.connections_max),
             make_room: options.make_room,
             idle_seconds_max: Cell::new(0),
+            tracked_keys_max: Cell::new(TRACKED_KEYS_DEFAULT),
+            invalidation_bytes: Rc::default(),
             pause: Cell::new(None),
             draining: Cell::new(false),
             loading: Cell::new(true),

@@ -25,6 +25,7 @@ use crate::registry::Profile;
 use crate::replies::Replies;
 use crate::server::{Account, Server};
 use crate::subscriptions::Subscriptions;
+use crate::tracking::{Executed, Tracking};
 use crate::transaction::Block;
 use crate::watches::Watches;
 use crate::worker::Job;
@@ -78,6 +79,9 @@ pub(crate) struct Session {
     pub(crate) block: Option<Block>,
     pub(crate) watches: Watches,
     pub(crate) subscriptions: Subscriptions,
+    /// Set by CLIENT TRACKING ON.
+    pub(crate) tracking: Option<Box<Tracking>>,
+    pub(crate) executed: Executed,
     /// Deliveries to subscribers in this turn.
     pub(crate) copies: usize,
     /// For the bytes of `block` and `watches`.
@@ -114,6 +118,8 @@ impl Session {
             block: None,
             watches: Watches::default(),
             subscriptions: Subscriptions::default(),
+            tracking: None,
+            executed: Executed::Command,
             copies: 0,
             account: Account::new(Rc::clone(&server)),
             consistency: None,

@@ -43,6 +43,11 @@ impl Block {
         self.queued.iter().any(|queued| is_meant(queued.spec, queued.args.as_args()))
     }
 
+    /// Its commands.
+    pub(crate) fn commands(&self) -> impl Iterator<Item = (&'static Spec, Args<'_>)> {
+        self.queued.iter().map(|queued| (queued.spec, queued.args.as_args()))
+    }
+
     /// True if a message is in it.
     pub(crate) fn publishes(&self) -> bool {
         let is_message = |id| matches!(id, CommandId::Publish | CommandId::Spublish);

@@ -14,7 +14,7 @@ pub enum Frame {
     Bulk(String),
     /// A missing value or list.
     Nil,
-    /// `*frames`.
+    /// `*frames`, and the pushes and maps of RESP3.
     Array(Vec<Self>),
 }
 
@@ -110,10 +110,10 @@ fn parse(rest: &mut &[u8], nesting: usize) -> Result<Option<Frame>, Malformed> {
             let text = std::str::from_utf8(bytes).ok().filter(|_| end == b"\r\n");
             Ok(Some(Frame::Bulk(text.ok_or(Malformed)?.to_owned())))
         }
-        '*' if nesting > 0 => {
+        '*' | '>' | '%' if nesting > 0 => {
             let count = Some(number(text)?).filter(|count| (0..=ELEMENTS_MAX).contains(count));
             let mut frames = Vec::new();
-            for _ in 0..count.ok_or(Malformed)? {
+            for _ in 0..count.ok_or(Malformed)? * if kind == '%' { 2 } else { 1 } {
                 let Some(frame) = parse(rest, nesting - 1)? else { return Ok(None) };
                 frames.push(frame);
             }

@@ -37,7 +37,12 @@ const RARE: &[Planted] = &[
 
 /// Bugs that the tests in `scenarios` find, because they need clients that these campaigns do not
 /// have.
-const ELSEWHERE: &[Planted] = &[Planted::TicketsHandedInEarly, Planted::NoBudget];
+const ELSEWHERE: &[Planted] = &[
+    Planted::TicketsHandedInEarly,
+    Planted::NoBudget,
+    Planted::SnapshotKeepsCaches,
+    Planted::CutOffKeepsCaches,
+];
 
 /// In `beyond`, clocks are worse than leases allow. Even there, all reads without a lease must be
 /// right.

@@ -355,6 +355,10 @@ impl Selector {
         self.all_keys || self.keys.iter().any(fits)
     }
 
+    pub(super) fn names_key(&self, key: &[u8]) -> bool {
+        self.has_key(key, Access { reads: false, writes: false })
+    }
+
     /// True when any key may be read, whatever its name.
     pub(super) fn reads_all_keys(&self) -> bool {
         self.all_keys || self.keys.iter().any(|it| it.access.reads && it.pattern == b"*")

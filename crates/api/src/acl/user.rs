@@ -270,6 +270,12 @@ impl User {
         self.selectors().any(|selector| selector.has_channel(channel, is_pattern))
     }
 
+    /// True when a pattern of keys covers `key`, for reading or for writing. Such a user may ask
+    /// whether it exists.
+    pub fn may_know(&self, key: &[u8]) -> bool {
+        self.selectors().any(|selector| selector.names_key(key))
+    }
+
     /// True when all that `other` may do is allowed. It may say false of what only the meaning of
     /// patterns tells.
     pub fn covers(&self, other: &Self) -> bool {
@@ -278,7 +284,8 @@ impl User {
 }
 
 /// The first option of SORT by which it may read any key.
-fn sought(spec: &Spec, args: Args<'_>) -> Option<&'static str> {
+#[must_use]
+pub fn sought(spec: &Spec, args: Args<'_>) -> Option<&'static str> {
     if !matches!(spec.id, CommandId::Sort | CommandId::SortRo) {
         return Some("an");
     }

@@ -63,6 +63,7 @@ pub(super) const COMMANDS: &[Spec] = &[
             "subcommand [argument ...]",
         )
         .sub(&[
+            "CACHING",
             "CONSISTENCY",
             "GETNAME",
             "GETREDIR",

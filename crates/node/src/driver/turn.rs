@@ -99,6 +99,7 @@ impl Driver {
         self.health.detector.check_members(&self.local, &self.replica, &mut self.events);
         self.health.split.update_replica(&self.local, &mut self.replica);
         self.channels.tend_messages(&self.replica);
+        self.tracking.tend(&mut self.replica);
         self.events.tend_readers(&self.local);
         self.health.disk.watch_disk(
             &self.local,
@@ -181,9 +182,10 @@ impl Driver {
             }
             Effect::PieceTaken(payload_bytes) => self.inbox.settle(payload_bytes),
             Effect::RoleChanged => self.events.tell_of_leader(&self.local, &self.replica),
-            Effect::Changed(changes) => {
+            Effect::Changed(changed) => {
                 let told = self.replica.machine.keyspace().key_events();
-                self.channels.tell_key_events(&changes, told);
+                self.channels.tell_key_events(&changed.changes, told);
+                self.tracking.changed(&changed);
             }
             Effect::Publish(message) => {
                 self.channels.broadcast(&self.replica, &self.membership.formats, message);

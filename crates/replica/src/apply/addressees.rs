@@ -44,8 +44,18 @@ impl Addressees {
 
     /// The client that waits for the next answer to `owner`.
     pub(crate) fn next(&mut self, writes: &mut Writes, owner: Owner) -> Option<Waiter> {
+        self.waiters(writes, owner)?.next()
+    }
+
+    /// The same client, which goes on waiting.
+    pub(crate) fn peek(&mut self, writes: &mut Writes, owner: Owner) -> Option<&Waiter> {
+        self.waiters(writes, owner)?.as_slice().first()
+    }
+
+    #[inline]
+    fn waiters(&mut self, writes: &mut Writes, owner: Owner) -> Option<&mut IntoIter<Waiter>> {
         let number = match owner {
-            Owner::Proposer => return self.proposer.next(),
+            Owner::Proposer => return Some(&mut self.proposer),
             Owner::Origin { node, forward } if node == self.own => forward,
             Owner::Origin { .. } | Owner::Ticket(_) => return None,
         };
@@ -58,6 +68,6 @@ impl Addressees {
             let waiters = sent.map(|sent| sent.batch.waiters).unwrap_or_default();
             self.forward = (number, waiters.into_iter());
         }
-        self.forward.1.next()
+        Some(&mut self.forward.1)
     }
 }

@@ -44,6 +44,9 @@ pub(crate) enum Told {
     /// The reply to a change of users. It is sent when the other members have applied the entry,
     /// too.
     Everywhere(Reply),
+    /// No answer yet: the commands of the part that is answered next had these revisions. It is
+    /// told only while all changes are recorded.
+    Wrote(std::ops::Range<u64>),
 }
 
 /// The members, the voters and the cluster format.
@@ -378,6 +381,7 @@ impl Machine {
         let mut owner = Owner::Proposer;
         let mut owned = 0;
         let (mut name, mut housekeep) = (None, None);
+        let tells_revisions = self.keyspace.listens_to_all();
         loop {
             self.hint(&mut parts);
             let start = parts.position();
@@ -419,7 +423,12 @@ impl Machine {
                 }
                 Part::Command(_) | Part::Transaction { .. } | Part::Tried { .. } => {
                     let bytes = start..parts.position();
-                    answers(owner, self.apply_part((&parts, &part), name.take(), bytes)?);
+                    let first = tells_revisions.then(|| self.keyspace.position());
+                    let told = self.apply_part((&parts, &part), name.take(), bytes)?;
+                    if let Some(first) = first {
+                        answers(owner, Told::Wrote(self.keyspace.revisions_since(first)));
+                    }
+                    answers(owner, told);
                 }
             }
             reads.pass();

@@ -287,8 +287,8 @@ impl World {
                     );
                     self.line(&text);
                 }
-                Effect::Changed(changes) => {
-                    for change in changes {
+                Effect::Changed(changed) => {
+                    for change in changed.changes {
                         if let quorate_keyspace::Change::Key {
                             key,
                             kind: KeyChange::Event(name),

@@ -230,6 +230,6 @@ impl Replica {
         let lost = sent.chain(proposed).collect();
         self.answer_lost(lost, &unknown);
         self.tickets_lost_in_snapshot();
-        self.spread_news();
+        self.spread_changes(Vec::new());
     }
 }

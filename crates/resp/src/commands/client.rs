@@ -47,17 +47,10 @@ impl Session {
             b"KILL" => self.kill(args),
             b"PAUSE" => self.pause(args),
             b"UNBLOCK" => self.unblock(args),
-            b"GETREDIR" => Ok(Reply::Int(-1)),
-            b"TRACKING" => on_or_off(args.at(2)).and_then(|on| {
-                let text = "Quorate has no client-side caching: it does not tell clients which \
-                    keys change";
-                if on { Err(Reply::err(text)) } else { Ok(Reply::Ok) }
-            }),
-            b"TRACKINGINFO" => Ok(Reply::Map(vec![
-                (Reply::bulk(b"flags"), Reply::Set(vec![Reply::bulk(b"off")])),
-                (Reply::bulk(b"redirect"), Reply::Int(-1)),
-                (Reply::bulk(b"prefixes"), Reply::Array(Vec::new())),
-            ])),
+            b"GETREDIR" => Ok(self.redirection()),
+            b"TRACKING" => self.client_tracking(args),
+            b"CACHING" => self.client_caching(args.at(2)),
+            b"TRACKINGINFO" => Ok(self.tracking_info()),
             b"UNPAUSE" => Ok(self.unpause()),
             b"REPLY" => self.set_replying(args.at(2)),
             b"NO-EVICT" => on_or_off(args.at(2)).map(|on| {

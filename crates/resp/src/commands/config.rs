@@ -18,6 +18,7 @@ use crate::settings;
 use crate::words::{fits_name, is, shown};
 
 const MAXCLIENTS: &str = "maxclients";
+const TRACKED_KEYS: &str = "tracking-table-max-keys";
 /// More connections than any machine has ports.
 const MAXCLIENTS_MAX: usize = 1_000_000;
 /// ACL LOG makes its reply in one turn. The audit log is for longer histories.
@@ -57,13 +58,14 @@ impl Session {
         }
     }
 
-    fn own(&self) -> [Own<'_>; 3] {
+    fn own(&self) -> [Own<'_>; 4] {
         let server = &self.server;
         let own = |name, value, range| Own { name, value, range };
         [
             own("acllog-max-len", &server.denials.rows_max, 0..=ACL_LOG_ROWS_MAX),
             own(MAXCLIENTS, &server.connections_max, 1..=MAXCLIENTS_MAX),
             own("timeout", &server.idle_seconds_max, 0..=TIMEOUT_SECONDS_MAX),
+            own(TRACKED_KEYS, &server.tracked_keys_max, 0..=isize::MAX.cast_unsigned()),
         ]
     }
 
@@ -211,6 +213,9 @@ impl Session {
                          clients, try with {possible}"
                     ));
                 }
+            }
+            if own.name == TRACKED_KEYS {
+                self.server.api.limit_tracking(number);
             }
             let old = own.value.replace(number);
             // Idle connections must see the new limit, too.

@@ -133,7 +133,8 @@ fn clients(facts: &Facts<'_>, lines: &mut Lines) {
     lines.put("maxclients", server.connections_max.get());
     lines.put("blocked_clients", blocked);
     let subscribed = profiles.iter().filter(|profile| !profile.subscriptions.get().is_zero());
-    lines.put("tracking_clients", 0);
+    let tracking = profiles.iter().filter(|profile| profile.tracking.get().is_some());
+    lines.put("tracking_clients", tracking.count());
     lines.put("pubsub_clients", subscribed.count());
     lines.put("watching_clients", watching);
     lines.put("total_watched_keys", watched);
@@ -253,6 +254,10 @@ fn stats(facts: &Facts<'_>, lines: &mut Lines) {
         lines.put(reason.field(), facts.session.server.denials.count(reason));
     }
     lines.put("total_error_replies", stats.errors.values().sum::<u64>());
+    let tracked = facts.session.server.api.tracking();
+    lines.put("tracking_total_keys", tracked.keys);
+    lines.put("tracking_total_items", tracked.items);
+    lines.put("tracking_total_prefixes", tracked.prefixes);
 }
 
 fn replication(facts: &Facts<'_>, lines: &mut Lines) {

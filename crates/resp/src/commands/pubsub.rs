@@ -37,7 +37,7 @@ fn kind(id: Id) -> TopicKind {
 }
 
 /// A failure as one of the replies of a block.
-fn within_block(answer: Answer) -> Reply {
+pub(super) fn within_block(answer: Answer) -> Reply {
     answer.unwrap_or_else(|failure| {
         let (word, text) = error::failure(&failure);
         Reply::Error(ReplyError::from_spelled(format!("{word} {text}")))

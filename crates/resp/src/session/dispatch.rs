@@ -18,6 +18,7 @@ use crate::commands::config;
 use crate::commands::subcommands::{self, Subcommand};
 use crate::error;
 use crate::replies::{Awaited, Due};
+use crate::tracking::Executed;
 use crate::transaction::Block;
 use crate::translated::{self, Translation};
 use crate::unread::{overloaded, returns_values};
@@ -46,6 +47,7 @@ impl Session {
             && !spec.may_wait(args)
             && self.block.is_none()
             && self.watches.is_empty()
+            && self.tracking.is_none()
             && self.replying == Replying::On
             && !self.only_listens()
             && !self.server.unread.is_crowded()
@@ -65,6 +67,8 @@ impl Session {
         if replying == Replying::Skip {
             self.replying = Replying::On;
         }
+        self.executed = Executed::Command;
+        self.forget_used_caching();
         let flow = self.execute_checked(found, args);
         match flow {
             Flow::Later => {
@@ -74,7 +78,12 @@ impl Session {
                 }
                 flow
             }
-            Flow::Done | Flow::Refused => Flow::Done,
+            Flow::Done | Flow::Refused => {
+                if found.is_none_or(|spec| spec.id != Id::Client) {
+                    self.use_caching();
+                }
+                Flow::Done
+            }
         }
     }
 
@@ -149,7 +158,11 @@ impl Session {
             {
                 return Flow::Later;
             }
-            Id::Exec => self.exec(),
+            Id::Exec => {
+                let read = self.track_block();
+                self.exec();
+                self.await_tracked(read);
+            }
             Id::Publish | Id::Spublish => self.publish(spec, of, args),
             Id::Pubsub => self.pubsub(of, args),
             Id::Subscribe | Id::Psubscribe | Id::Ssubscribe => return self.subscribe(spec, args),
@@ -182,18 +195,22 @@ impl Session {
                     self.submit_translated(spec, of, args);
                     return Flow::Done;
                 }
-                self.submit(spec, args);
                 if spec.may_wait(args) {
+                    self.submit(spec, args);
                     let (due, muted) = (due(spec, args), self.muted);
                     self.replies.await_other(Awaited::Waiting { of, due, muted });
+                    self.invalidate_after_wait(spec, args);
                     self.blocked = Blocked::Waiting { is_refused: false };
                     return Flow::Done;
                 }
+                let read = self.track_read(spec, args);
+                self.submit(spec, args);
                 if self.muted {
                     self.replies.await_other(Awaited::Dropped(of));
                 } else {
                     self.replies.await_answer(of, due(spec, args));
                 }
+                self.await_tracked(read);
             }
             _ => {
                 let reply = self.local(spec, args);
@@ -238,6 +255,7 @@ impl Session {
         translation: Translation,
     ) {
         let Translation { spec: asked, args: asked_args, finish } = translation;
+        let read = self.track_read(spec, args);
         self.submit(asked, asked_args.as_args());
         let (due, muted) = (due(spec, args), self.muted);
         if finish.is_work() {
@@ -245,6 +263,7 @@ impl Session {
             self.blocked = Blocked::Answers;
         }
         self.replies.await_other(Awaited::Translated { of, finish, due, muted });
+        self.await_tracked(read);
     }
 
     /// The format that the cluster writes.

@@ -75,6 +75,7 @@ fn reply(told: Told) -> Reply {
         Told::Answer(answer) => answer.unwrap(),
         Told::Waits { .. } => panic!("nobody waits"),
         Told::Everywhere(_) => panic!("nobody changes users"),
+        Told::Wrote(_) => panic!("nobody listens to changes"),
     }
 }
 

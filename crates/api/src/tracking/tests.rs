@@ -1,0 +1,54 @@
+//! The order and the limits of invalidations that wait.
+
+use super::*;
+
+fn key(name: &[u8]) -> Invalidation {
+    [Bytes::copy_from_slice(name)].into_iter().collect()
+}
+
+fn taken(queue: &Invalidations) -> Vec<Invalidation> {
+    std::iter::from_fn(|| queue.take()).collect()
+}
+
+#[test]
+fn an_invalidation_waits_for_earlier_reads_and_not_for_later_ones() {
+    let queue = Invalidations::new(Rc::default());
+    queue.push(key(b"a"));
+    queue.begin_read();
+    queue.push(key(b"b"));
+    queue.begin_read();
+    assert_eq!(taken(&queue), [key(b"a")]);
+    queue.end_read();
+    assert_eq!(taken(&queue), [key(b"b")]);
+}
+
+#[test]
+fn everything_is_invalidated_at_once_and_again_after_a_read_that_was_under_way() {
+    let queue = Invalidations::new(Rc::default());
+    queue.push(Invalidation::All);
+    assert_eq!(taken(&queue), [Invalidation::All]);
+    queue.begin_read();
+    queue.push(key(b"a"));
+    queue.push(Invalidation::All);
+    assert_eq!(taken(&queue), [Invalidation::All]);
+    queue.end_read();
+    assert_eq!(taken(&queue), [Invalidation::All]);
+}
+
+#[test]
+fn too_many_invalidations_become_one_of_everything() {
+    let (total, long) = (Rc::new(Cell::new(0)), key(&vec![0; 60_000]));
+    let fill = |count| {
+        let queue = Invalidations::new(Rc::clone(&total));
+        (0..count).for_each(|_| queue.push(long.clone()));
+        queue
+    };
+    let fitting = INVALIDATION_BYTES_MAX / long.weight();
+    assert_eq!(taken(&fill(fitting)).len(), fitting);
+    assert_eq!(taken(&fill(fitting + 1)), [Invalidation::All]);
+    let many: Vec<_> = (0..100).map(|_| fill(fitting)).collect();
+    assert!(total.get() <= INVALIDATIONS_BYTES_MAX + many.len() * FREE_BYTES);
+    assert_eq!(many[99].take(), Some(Invalidation::All));
+    drop(many);
+    assert_eq!(total.get(), 0);
+}

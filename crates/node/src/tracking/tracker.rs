@@ -1,0 +1,55 @@
+//! Client tracking as the protocols see it.
+
+use std::cell::RefCell;
+use std::rc::Rc;
+
+use bytes::Bytes;
+use quorate_api::Error;
+use quorate_api::tracking::{Invalidations, Tracker};
+use quorate_replica::Pipeline;
+
+use super::ClientId;
+use crate::driver::Driver;
+
+/// One connection that tracks.
+pub(crate) struct NodeTracker {
+    driver: Rc<RefCell<Driver>>,
+    session: Pipeline,
+    id: ClientId,
+}
+
+impl NodeTracker {
+    pub(crate) fn new(
+        driver: &Rc<RefCell<Driver>>,
+        session: &Pipeline,
+        queue: Rc<Invalidations>,
+    ) -> Self {
+        let Driver { tracking, replica, .. } = &mut *driver.borrow_mut();
+        replica.record_all_changes(true);
+        Self { driver: Rc::clone(driver), session: session.clone(), id: tracking.enter(queue) }
+    }
+}
+
+impl Tracker for NodeTracker {
+    fn read(&mut self, keys: &[&[u8]]) {
+        self.driver.borrow_mut().tracking.read(self.id, keys);
+    }
+
+    fn add_prefixes(&mut self, prefixes: &[Bytes]) -> Result<(), Error> {
+        self.driver.borrow_mut().tracking.add_prefixes(self.id, prefixes)
+    }
+
+    fn hear_own_writes(&mut self, hears: bool) {
+        self.session.sign_writes((!hears).then_some(self.id));
+    }
+}
+
+impl Drop for NodeTracker {
+    fn drop(&mut self) {
+        self.session.sign_writes(None);
+        // The driver is borrowed here only during a panic.
+        if let Ok(mut driver) = self.driver.try_borrow_mut() {
+            driver.tracking.leave(self.id);
+        }
+    }
+}

@@ -1,0 +1,236 @@
+//! CLIENT TRACKING, CACHING, GETREDIR and TRACKINGINFO.
+
+use std::collections::BTreeSet;
+use std::ops::Bound;
+use std::rc::Rc;
+
+use bytes::Bytes;
+use quorate_api::limits::KEY_BYTES_MAX;
+use quorate_api::tracking::{Invalidation, Invalidations, TRACKED_PREFIXES_MAX};
+use quorate_api::{Args, Error, Reply};
+
+use crate::commands::pubsub::within_block;
+use crate::decode::integer;
+use crate::session::Session;
+use crate::tracking::{Caching, Executed, Mode, Options, Tracking};
+use crate::words::{is, shown};
+
+/// The words after CLIENT TRACKING ON.
+#[derive(Default)]
+#[expect(clippy::struct_excessive_bools, reason = "as many words as CLIENT TRACKING knows")]
+struct Request<'a> {
+    redirect: Option<u64>,
+    prefixes: Vec<&'a [u8]>,
+    broadcast: bool,
+    opt_in: bool,
+    opt_out: bool,
+    no_loop: bool,
+}
+
+impl Request<'_> {
+    /// The mode that it asks for, if that fits together with the `present` one.
+    fn mode(&self, present: Option<Mode>) -> Result<Mode, Reply> {
+        let again = "before disabling tracking for this client, and then re-enabling it with a \
+            different mode.";
+        let wrong = if !self.broadcast && !self.prefixes.is_empty() {
+            "PREFIX option requires BCAST mode to be enabled".to_owned()
+        } else if present.is_some_and(|mode| (mode == Mode::Broadcast) != self.broadcast) {
+            format!("You can't switch BCAST mode on/off {again}")
+        } else if self.broadcast && (self.opt_in || self.opt_out) {
+            "OPTIN and OPTOUT are not compatible with BCAST".to_owned()
+        } else if self.opt_in && self.opt_out {
+            "You can't specify both OPTIN mode and OPTOUT mode".to_owned()
+        } else if (self.opt_in && present == Some(Mode::OptOut))
+            || (self.opt_out && present == Some(Mode::OptIn))
+        {
+            format!("You can't switch OPTIN/OPTOUT mode {again}")
+        } else {
+            return Ok(match self {
+                Self { broadcast: true, .. } => Mode::Broadcast,
+                Self { opt_in: true, .. } => Mode::OptIn,
+                Self { opt_out: true, .. } => Mode::OptOut,
+                _ => Mode::Default,
+            });
+        };
+        Err(Reply::err(wrong))
+    }
+
+    /// The prefixes to add to the `present` ones.
+    fn new_prefixes(&self, present: &BTreeSet<Bytes>) -> Result<Vec<Bytes>, Reply> {
+        if self.broadcast && self.prefixes.is_empty() {
+            return Ok(Vec::from_iter((!present.contains(&b""[..])).then(Bytes::new)));
+        }
+        if present.len() + self.prefixes.len() > TRACKED_PREFIXES_MAX
+            || self.prefixes.iter().any(|prefix| prefix.len() > KEY_BYTES_MAX)
+        {
+            return Err(Reply::err(format!(
+                "a connection tracks at most {TRACKED_PREFIXES_MAX} prefixes, each of at most \
+                 {KEY_BYTES_MAX} bytes"
+            )));
+        }
+        let collision = |one: &[u8], what: &str, other: &[u8]| {
+            let (one, other) = (shown(one), shown(other));
+            Reply::err(format!(
+                "Prefix '{one}' overlaps with {what} prefix '{other}'. Prefixes for a single \
+                 client must not overlap."
+            ))
+        };
+        let mut new = BTreeSet::new();
+        for prefix in &self.prefixes {
+            if let Some(other) = overlapping(present, prefix) {
+                return Err(collision(prefix, "an existing", other));
+            }
+            if let Some(other) = overlapping(&new, prefix) {
+                return Err(collision(other, "another provided", prefix));
+            }
+            new.insert(Bytes::copy_from_slice(prefix));
+        }
+        Ok(new.into_iter().collect())
+    }
+}
+
+/// One of `all` that begins with `prefix`, or with which `prefix` begins. Those of `all` don't
+/// overlap each other, apart from the empty one, so only it and the two neighbours can.
+fn overlapping<'a>(all: &'a BTreeSet<Bytes>, prefix: &[u8]) -> Option<&'a Bytes> {
+    let before = all.range::<[u8], _>((Bound::Unbounded, Bound::Included(prefix))).next_back();
+    let after = all.range::<[u8], _>((Bound::Included(prefix), Bound::Unbounded)).next();
+    let mut near = [all.first(), before, after].into_iter().flatten();
+    near.find(|other| other.starts_with(prefix) || prefix.starts_with(other))
+}
+
+impl Session {
+    /// CLIENT TRACKING <ON | OFF> [REDIRECT id] [PREFIX prefix ...] [BCAST] [OPTIN] [OPTOUT]
+    /// [NOLOOP].
+    pub(crate) fn client_tracking(&mut self, args: Args<'_>) -> Result<Reply, Reply> {
+        let request = self.parse_tracking(args)?;
+        if is(args.at(2), "ON") {
+            self.begin_tracking(&request)?;
+        } else if is(args.at(2), "OFF") {
+            self.end_tracking();
+        } else {
+            return Err(Reply::syntax());
+        }
+        Ok(Reply::Ok)
+    }
+
+    fn parse_tracking<'a>(&self, args: Args<'a>) -> Result<Request<'a>, Reply> {
+        let (mut request, mut rest) = (Request::default(), args.iter_from(3));
+        while let Some(word) = rest.next() {
+            match () {
+                () if is(word, "BCAST") => request.broadcast = true,
+                () if is(word, "OPTIN") => request.opt_in = true,
+                () if is(word, "OPTOUT") => request.opt_out = true,
+                () if is(word, "NOLOOP") => request.no_loop = true,
+                () if is(word, "PREFIX") => {
+                    request.prefixes.push(rest.next().ok_or_else(Reply::syntax)?);
+                }
+                () if is(word, "REDIRECT") => {
+                    let id = rest.next().ok_or_else(Reply::syntax)?;
+                    if request.redirect.is_some() {
+                        return Err(Reply::err(
+                            "A client can only redirect to a single other client",
+                        ));
+                    }
+                    let id = u64::try_from(integer(id).ok_or_else(Reply::not_an_integer)?).ok();
+                    let missing =
+                        || Reply::err("The client ID you want redirect to does not exist");
+                    let id = id.filter(|id| self.server.registry.get(*id).is_some());
+                    request.redirect = Some(id.ok_or_else(missing)?);
+                }
+                () => return Err(Reply::syntax()),
+            }
+        }
+        Ok(request)
+    }
+
+    /// Begins to track, or changes the options. A refused request changes nothing.
+    fn begin_tracking(&mut self, request: &Request<'_>) -> Result<(), Reply> {
+        let mode = request.mode(self.tracking.as_ref().map(|it| it.options.mode))?;
+        let none = BTreeSet::new();
+        let prefixes =
+            request.new_prefixes(self.tracking.as_ref().map_or(&none, |it| &it.prefixes))?;
+        let Request { redirect, no_loop, .. } = *request;
+        let options = Options { mode, no_loop, redirect, is_broken: false };
+        let mut new = None;
+        let tracking = match &mut self.tracking {
+            Some(tracking) => tracking,
+            None => new.insert(self.new_tracking(options).map_err(|it| within_block(Err(it)))?),
+        };
+        tracking.tracker.add_prefixes(&prefixes).map_err(|it| within_block(Err(it)))?;
+        tracking.tracker.hear_own_writes(!no_loop);
+        tracking.prefixes.extend(prefixes);
+        tracking.options = options;
+        // The node has answered the reads of this block before they could be tracked.
+        if self.executed == Executed::BlockWithReads {
+            tracking.queue.push(Invalidation::All);
+        }
+        self.tracking = self.tracking.take().or(new);
+        self.profile.tracking.set(Some(options));
+        Ok(())
+    }
+
+    fn new_tracking(&mut self, options: Options) -> Result<Box<Tracking>, Error> {
+        let queue = Rc::new(Invalidations::new(Rc::clone(&self.server.invalidation_bytes)));
+        let tracker = self.node.track(Rc::clone(&queue))?;
+        // The setting may be from before the node had loaded its data.
+        self.server.api.limit_tracking(self.server.tracked_keys_max.get());
+        let (prefixes, caching) = (BTreeSet::new(), Caching::Unsaid);
+        Ok(Box::new(Tracking { tracker, queue, options, prefixes, caching }))
+    }
+
+    /// CLIENT CACHING <YES | NO>.
+    pub(crate) fn client_caching(&mut self, word: &[u8]) -> Result<Reply, Reply> {
+        let Some(tracking) = &mut self.tracking else {
+            return Err(Reply::err(
+                "CLIENT CACHING can be called only when the client is in tracking mode with OPTIN \
+                 or OPTOUT mode enabled",
+            ));
+        };
+        let (word, needed, name) = match () {
+            () if is(word, "YES") => ("YES", Mode::OptIn, "OPTIN"),
+            () if is(word, "NO") => ("NO", Mode::OptOut, "OPTOUT"),
+            () => return Err(Reply::syntax()),
+        };
+        if tracking.options.mode != needed {
+            return Err(Reply::err(format!(
+                "CLIENT CACHING {word} is only valid when tracking is enabled in {name} mode."
+            )));
+        }
+        // Within a block, it has applied to that block's reads already.
+        if self.executed == Executed::Command {
+            tracking.caching = Caching::Said;
+        }
+        Ok(Reply::Ok)
+    }
+
+    /// CLIENT GETREDIR.
+    pub(crate) fn redirection(&self) -> Reply {
+        Reply::Int(self.profile.redirection())
+    }
+
+    /// CLIENT TRACKINGINFO.
+    pub(crate) fn tracking_info(&self) -> Reply {
+        let flags = self.tracking.as_ref().map_or(vec!["off"], |tracking| {
+            let Options { mode, no_loop, is_broken, .. } = tracking.options;
+            let is_said = tracking.caching == Caching::Said;
+            let flags = [
+                (true, "on"),
+                (mode == Mode::Broadcast, "bcast"),
+                (mode == Mode::OptIn, "optin"),
+                (mode == Mode::OptIn && is_said, "caching-yes"),
+                (mode == Mode::OptOut, "optout"),
+                (mode == Mode::OptOut && is_said, "caching-no"),
+                (no_loop, "noloop"),
+                (is_broken, "broken_redirect"),
+            ];
+            flags.into_iter().filter(|(is_set, _)| *is_set).map(|(_, name)| name).collect()
+        });
+        let flags = flags.into_iter().map(|flag| Reply::bulk(flag.as_bytes()));
+        let prefixes = self.tracking.iter().flat_map(|it| &it.prefixes).cloned().map(Reply::Bulk);
+        Reply::Map(vec![
+            (Reply::bulk(b"flags"), Reply::Set(flags.collect())),
+            (Reply::bulk(b"redirect"), self.redirection()),
+            (Reply::bulk(b"prefixes"), Reply::Array(prefixes.collect())),
+        ])
+    }
+}

@@ -1,0 +1,293 @@
+//! A connection with a cache: which of its reads are tracked, and how invalidations reach it.
+//!
+//! The node fills the connection's queue. From there an invalidation goes into the output, between
+//! two replies, or into the queue of the connection that REDIRECT has named.
+
+use std::collections::BTreeSet;
+use std::rc::Rc;
+use std::task::Waker;
+
+use bytes::Bytes;
+use quorate_api::command::{Family, Flags};
+use quorate_api::limits::UNREAD_BYTES_FREE;
+use quorate_api::tracking::{Invalidation, Invalidations, Tracker};
+use quorate_api::{Args, CommandId, Reply, Spec, acl};
+
+use crate::blocked::Blocked;
+use crate::encode::{self, Protocol, put_bulk, put_header, put_integer};
+use crate::session::Session;
+use crate::words::is;
+
+/// The channel on which a RESP2 connection gets invalidations.
+const CHANNEL: &[u8] = b"__redis__:invalidate";
+
+/// Which keys a connection hears of.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Mode {
+    /// Those that it has read.
+    Default,
+    /// Those that it has read right after CLIENT CACHING YES.
+    OptIn,
+    /// Those that it has read, except right after CLIENT CACHING NO.
+    OptOut,
+    /// All with its prefixes.
+    Broadcast,
+}
+
+/// What CLIENT TRACKING ON has asked for. CLIENT LIST shows it.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Options {
+    pub(crate) mode: Mode,
+    pub(crate) no_loop: bool,
+    /// The connection that gets the invalidations.
+    pub(crate) redirect: Option<u64>,
+    /// That connection was gone when there was one.
+    pub(crate) is_broken: bool,
+}
+
+/// The state of CLIENT CACHING.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Caching {
+    Unsaid,
+    /// It applies to the next command or block.
+    Said,
+    /// That command was executed. A large one is submitted later, so it lasts until the next one.
+    Used,
+}
+
+/// What the connection has executed last. The CLIENT commands of a block run after the node has
+/// answered all its other commands.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Executed {
+    Command,
+    Block,
+    BlockWithReads,
+}
+
+/// See the module.
+pub(crate) struct Tracking {
+    pub(crate) tracker: Box<dyn Tracker>,
+    pub(crate) queue: Rc<Invalidations>,
+    pub(crate) options: Options,
+    pub(crate) prefixes: BTreeSet<Bytes>,
+    pub(crate) caching: Caching,
+}
+
+/// A read that was entered, and is submitted next.
+#[must_use = "its reply must be awaited with `Session::await_tracked`"]
+pub(crate) struct TrackedRead(Rc<Invalidations>);
+
+impl Tracking {
+    /// True when the next read is tracked.
+    fn wants_read(&self) -> bool {
+        match self.options.mode {
+            Mode::Default | Mode::Broadcast => true,
+            Mode::OptIn => self.caching != Caching::Unsaid,
+            Mode::OptOut => self.caching == Caching::Unsaid,
+        }
+    }
+
+    /// Enters the keys of the reads among `commands`, which get one reply.
+    #[expect(single_use_lifetimes, reason = "a lifetime can't be left out within `impl Trait`")]
+    fn enter<'a>(
+        &mut self,
+        commands: impl Iterator<Item = (&'static Spec, Args<'a>)>,
+    ) -> Option<TrackedRead> {
+        let (mut keys, mut untrackable) = (Vec::new(), Vec::new());
+        for (spec, args) in commands.filter(|(spec, args)| is_cacheable(spec, *args)) {
+            let list = if reads_other_keys(spec, args) { &mut untrackable } else { &mut keys };
+            list.extend(keys_of(spec, args));
+        }
+        if keys.is_empty() && untrackable.is_empty() {
+            return None;
+        }
+        self.queue.begin_read();
+        if !keys.is_empty() {
+            self.tracker.read(&keys);
+        }
+        if !untrackable.is_empty() {
+            self.queue.push(untrackable.into_iter().map(Bytes::copy_from_slice).collect());
+        }
+        Some(TrackedRead(Rc::clone(&self.queue)))
+    }
+}
+
+/// True when a client may cache the reply. As in Redis, a script counts as a read of the keys that
+/// it declares.
+fn is_cacheable(spec: &'static Spec, args: Args<'_>) -> bool {
+    spec.asked_for(args).flags.has(Flags::READ) || spec.family == Family::Scripting
+}
+
+/// True when the reply may change while the named keys don't, so that it must not stay in a cache.
+fn reads_other_keys(spec: &Spec, args: Args<'_>) -> bool {
+    spec.flags.has(Flags::SEEKS) && acl::sought(spec, args).is_some()
+}
+
+fn keys_of<'a>(spec: &Spec, args: Args<'a>) -> impl Iterator<Item = &'a [u8]> {
+    spec.key_positions(args).map(move |at| args.at(at))
+}
+
+impl Session {
+    /// Enters the keys of a command that is submitted next, if it is a tracked read.
+    pub(crate) fn track_read(
+        &mut self,
+        spec: &'static Spec,
+        args: Args<'_>,
+    ) -> Option<TrackedRead> {
+        self.tracking.as_mut().filter(|it| it.wants_read())?.enter([(spec, args)].into_iter())
+    }
+
+    /// The same for the block, before EXEC.
+    pub(crate) fn track_block(&mut self) -> Option<TrackedRead> {
+        let block = self.block.as_ref()?;
+        let reads = block.commands().any(|(spec, args)| is_cacheable(spec, args));
+        self.executed = if reads { Executed::BlockWithReads } else { Executed::Block };
+        let tracking = self.tracking.as_mut().filter(|_| !block.aborted)?;
+        // A CLIENT CACHING in the block is executed too late to choose, so all reads are tracked.
+        let chooses =
+            |spec: &Spec, args: Args<'_>| spec.id == CommandId::Client && is(args.at(1), "CACHING");
+        (tracking.wants_read() || block.has(chooses)).then(|| tracking.enter(block.commands()))?
+    }
+
+    /// Invalidations from now on wait for the reply that was awaited last.
+    pub(crate) fn await_tracked(&mut self, read: Option<TrackedRead>) {
+        if let Some(TrackedRead(queue)) = read {
+            self.replies.await_read_end(queue);
+        }
+    }
+
+    /// A read that may wait for hours can't hold invalidations back. Its keys are invalidated after
+    /// its reply instead.
+    pub(crate) fn invalidate_after_wait(&mut self, spec: &'static Spec, args: Args<'_>) {
+        if let Some(tracking) = &self.tracking
+            && tracking.wants_read()
+            && is_cacheable(spec, args)
+        {
+            let keys = keys_of(spec, args).map(Bytes::copy_from_slice).collect();
+            self.replies.await_invalidation(Rc::clone(&tracking.queue), keys);
+        }
+    }
+
+    /// Before each command of a connection that tracks.
+    pub(crate) fn forget_used_caching(&mut self) {
+        if let Some(tracking) = self.tracking.as_mut().filter(|it| it.caching == Caching::Used) {
+            tracking.caching = Caching::Unsaid;
+        }
+    }
+
+    /// After each command but CLIENT.
+    pub(crate) fn use_caching(&mut self) {
+        if let Some(tracking) = self.tracking.as_mut().filter(|it| it.caching == Caching::Said)
+            && self.block.is_none()
+        {
+            tracking.caching = Caching::Used;
+        }
+    }
+
+    /// Ends the tracking. What waits to be sent is dropped.
+    pub(crate) fn end_tracking(&mut self) {
+        self.tracking = None;
+        self.profile.tracking.set(None);
+    }
+
+    /// Moves invalidations on, as long as the client has little to read. True if more may wait.
+    #[inline]
+    pub(crate) fn move_invalidations(&mut self, waker: &Waker) -> bool {
+        if self.tracking.is_none() && self.profile.redirected.get().is_none() {
+            return false;
+        }
+        self.move_own(waker);
+        self.move_redirected();
+        !self.has_room_to_push()
+    }
+
+    fn has_room_to_push(&self) -> bool {
+        self.replies.unsent_bytes() < UNREAD_BYTES_FREE
+    }
+
+    fn move_own(&mut self, waker: &Waker) {
+        let Some(tracking) = &self.tracking else { return };
+        let (queue, Options { mode, redirect, .. }) =
+            (Rc::clone(&tracking.queue), tracking.options);
+        queue.wake(waker);
+        // Order matters: the node has answered this block, but its reply is not in the output yet.
+        if matches!(self.blocked, Blocked::Block { .. }) {
+            return;
+        }
+        let target = redirect.and_then(|id| self.server.registry.get(id));
+        while (target.is_some() || self.has_room_to_push())
+            && let Some(invalidation) = queue.take()
+        {
+            let is_broadcast = mode == Mode::Broadcast;
+            let told = if is_broadcast { self.visible(invalidation) } else { Some(invalidation) };
+            match (told, &target, redirect) {
+                (None, ..) => {}
+                (Some(told), Some(target), _) => {
+                    target.redirect(told, &self.server.invalidation_bytes)
+                }
+                (Some(_), None, Some(id)) => self.tell_broken_redirect(id),
+                // RESP2 has no place for it.
+                (Some(_), None, None) if self.replies.protocol == Protocol::Resp2 => {}
+                (Some(told), None, None) => self.replies.put_with(|out, it| put(out, it, &told)),
+            }
+        }
+    }
+
+    /// A broadcast must not tell the names of keys that the user may not use.
+    fn visible(&self, invalidation: Invalidation) -> Option<Invalidation> {
+        let Invalidation::Keys(keys) = &invalidation else { return Some(invalidation) };
+        if self.access.is_free(self.server.users_version.get()) {
+            return Some(invalidation);
+        }
+        let mut known = keys.names().iter().filter(|key| self.access.may_know(key)).peekable();
+        known.peek().is_some().then(|| known.cloned().collect())
+    }
+
+    fn tell_broken_redirect(&mut self, id: u64) {
+        if let Some(tracking) = &mut self.tracking {
+            tracking.options.is_broken = true;
+            self.profile.tracking.set(Some(tracking.options));
+        }
+        if self.replies.protocol == Protocol::Resp3 {
+            self.replies.put_with(|out, _| {
+                put_header(out, b'>', 2);
+                put_bulk(out, b"tracking-redir-broken");
+                put_integer(out, id.cast_signed());
+            });
+        }
+    }
+
+    fn move_redirected(&mut self) {
+        let Some(queue) = self.profile.redirected.get().cloned() else { return };
+        // In RESP2, only a subscriber can tell a message from a reply.
+        let listens = self.replies.protocol == Protocol::Resp3 || self.only_listens();
+        while self.has_room_to_push()
+            && let Some(invalidation) = queue.take()
+        {
+            if listens {
+                self.replies.put_with(|out, protocol| put(out, protocol, &invalidation));
+            }
+        }
+    }
+}
+
+fn put(out: &mut Vec<u8>, protocol: Protocol, invalidation: &Invalidation) {
+    match protocol {
+        Protocol::Resp2 => {
+            put_header(out, b'*', 3);
+            put_bulk(out, b"message");
+            put_bulk(out, CHANNEL);
+        }
+        Protocol::Resp3 => {
+            put_header(out, b'>', 2);
+            put_bulk(out, b"invalidate");
+        }
+    }
+    match invalidation {
+        Invalidation::All => encode::put(out, protocol, &Reply::Nil),
+        Invalidation::Keys(keys) => {
+            put_header(out, b'*', keys.names().len());
+            keys.names().iter().for_each(|name| put_bulk(out, name));
+        }
+    }
+}
