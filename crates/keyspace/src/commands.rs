@@ -55,7 +55,8 @@ pub(crate) fn write(on: &mut Applying<'_>, id: Id, args: Args<'_>) -> Outcome {
         Id::StageDrop => staging::drop_object(on, args),
         Id::KvPut => kv::put(on, args),
         Id::KvDelete => kv::delete(on, args),
-        Id::KvRestore => generic::content::restore(on, args),
+        Id::KvRestore | Id::KvLoad => generic::restore::restore(on, id, args),
+        Id::RestorePiece => generic::restore::restore_piece(on, args),
         _ => match command::spec(id).family {
             Family::Bitmap => bitmap::write(on, id, args),
             Family::Hyperloglog => hyperloglog::write(on, id, args),

@@ -7,6 +7,7 @@ pub(crate) mod keys;
 pub(crate) mod memory;
 pub(crate) mod object;
 pub(crate) mod random;
+pub(crate) mod restore;
 pub(crate) mod scan;
 pub(crate) mod sort;
 pub(crate) mod transfer;

@@ -6,6 +6,7 @@
 use quorate_api::command::{Cost, Family, Flags};
 use quorate_api::limits::{OUTPUT_BYTES_MAX, VALUE_BYTES_MAX};
 use quorate_api::{Args, CommandId as Id, Spec};
+use quorate_rdb::Fill;
 
 use crate::keyspace::Keyspace;
 use crate::number;
@@ -75,6 +76,11 @@ impl Keyspace {
         let is_known = sizes != Sizes::Unknown;
         match spec.cost() {
             Cost::ByArguments => 0,
+            _ if spec.id == Id::KvLoad => {
+                // A field that expires has three records, each with its name.
+                let elements = (args.len() * Fill::ELEMENTS_MAX) as u64;
+                3 * (elements * ELEMENT_BYTES + args.payload_bytes() as u64)
+            }
             _ if spec.is_read() && is_known && self.is_quick(db, spec, args) => 0,
             _ if spec.is_read() => REPLIES_BYTES_MAX,
             _ if spec.flags.has(Flags::COPIES) => self.copied(db, spec, args, sizes),

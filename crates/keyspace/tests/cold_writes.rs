@@ -104,6 +104,8 @@ const LOOKING: &[&[&str]] = &[
     &["SINTERSTORE", "s5", "s6", "s7"],
     &["SUNIONSTORE", "s8", "s9", "s10"],
     &["SDIFFSTORE", "s11", "s12", "s13"],
+    &["KV.LOAD", "h6", "0", "REPLACE", "", "\x04hash\x01f\x01v"],
+    &["RESTORE-PIECE", "h6", "0", "APPEND", "hash", "f", "v"],
     &["KV.RESTORE", "h6", "0", "REPLACE", "", "hash", "f", "v"],
     &["ZADD", "z0", "1", "m"],
     &["ZINCRBY", "z1", "1", "m"],

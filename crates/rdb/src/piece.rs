@@ -219,7 +219,8 @@ pub struct Fill {
 }
 
 impl Fill {
-    const ELEMENTS_MAX: usize = 1024;
+    /// The most elements of a piece.
+    pub const ELEMENTS_MAX: usize = 1024;
     const BYTES_MAX: usize = 256 * 1024;
 
     /// Counts an element of this length.

@@ -1,7 +1,7 @@
 //! The commands that rebuild a value, one for each piece.
 
 use quorate_api::limits::{COMMAND_BYTES_MAX, KEY_BYTES_MAX, VALUE_BYTES_MAX};
-use quorate_api::{Args, OwnedArgs, Span};
+use quorate_api::{Args, CommandId, OwnedArgs, Span, command};
 
 use crate::error::Cause;
 use crate::piece::Piece;
@@ -38,7 +38,7 @@ impl<'a> Rebuild<'a> {
                 Ok(Some(OwnedArgs::new([b"SET", self.key, value].into_iter().chain(expiry))))
             }
             _ => {
-                let name = &b"RESTORE-PIECE"[..];
+                let name = command::spec(CommandId::RestorePiece).name.as_bytes();
                 let has_begun = std::mem::replace(&mut self.has_begun, true);
                 let mode: &[u8] = if has_begun { b"APPEND" } else { b"REPLACE" };
                 let mut line = Line::default();

@@ -58,7 +58,7 @@ pub(crate) fn translate(
     match spec.id {
         CommandId::Lcs => lcs::translate(args),
         CommandId::Dump => Ok(dump::translate(args, format())),
-        CommandId::Restore => restore::translate(args),
+        CommandId::Restore => restore::translate(args, format),
         CommandId::Function => function::translate(args),
         CommandId::Script => script::translate(args),
         // No other command has this flag.

@@ -263,6 +263,24 @@ pub(super) const COMMANDS: &[Spec] = &[
             "Creates a key from what DUMP returned, here or in Redis.",
             "key ttl serialized-value [REPLACE] [ABSTTL] [IDLETIME seconds] [FREQ frequency]",
         ),
+    Spec::data(
+        Id::RestorePiece,
+        "RESTORE-PIECE",
+        -6,
+        Family::Generic,
+        Format(3),
+        Cost::ByArguments,
+    )
+    .grow()
+    .flags(Flags::DANGEROUS)
+    .keys(1, 1, 1)
+    .uses(&["RW update"])
+    .doc(
+        "0.3.0",
+        "O(N) where N is the number of elements.",
+        "Writes a piece of a collection, for `quorate import`.",
+        "key unix-time-milliseconds <REPLACE | APPEND> type element [element ...]",
+    ),
     Spec::data(Id::Sort, "SORT", -2, Family::Generic, Format(SORTING), Cost::ByElements)
         .grow()
         .copies()

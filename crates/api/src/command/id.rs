@@ -494,6 +494,10 @@ pub enum CommandId {
     Georadiusbymember = 552,
     /// GEORADIUSBYMEMBER_RO.
     GeoradiusbymemberRo = 553,
+    /// RESTORE-PIECE.
+    RestorePiece = 610,
+    /// KV.LOAD.
+    KvLoad = 611,
     /// IMPORT.
     Import = 615,
     /// IMPORT.STATUS.

@@ -56,6 +56,17 @@ pub(super) const COMMANDS: &[Spec] = &[
             "Makes a collection of its elements, unless the key exists, for RESTORE.",
             "key ttl [REPLACE] [ABSTTL] type name value [name value ...]",
         ),
+    Spec::data(Id::KvLoad, "KV.LOAD", -6, Family::Internal, Format(3), Cost::ByElements)
+        .grow()
+        .keys(1, 1, 1)
+        .uses(&["OW update"])
+        .flags(Flags::INTERNAL)
+        .doc(
+            "0.3.0",
+            "O(N)",
+            "As KV.RESTORE, for a large collection: each argument has many elements.",
+            "key ttl replace absolute piece [piece ...]",
+        ),
     Spec::data(Id::StageBegin, "STAGE.BEGIN", 1, Family::Internal, Format(2), Cost::ByArguments)
         .grow()
         .flags(Flags::INTERNAL)

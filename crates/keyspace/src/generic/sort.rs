@@ -19,7 +19,7 @@ use self::order::{Sorter, too_much};
 use self::pattern::Pattern;
 use self::request::Request;
 use crate::copies::COPY_BYTES_MAX;
-use crate::generic::content::FOR_SORT;
+use crate::generic::restore::FOR_SORT;
 use crate::reading::Reading;
 use crate::record::Record;
 use crate::stop::{Outcome, Stop};

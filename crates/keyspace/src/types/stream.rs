@@ -71,7 +71,7 @@ pub(crate) fn read(on: &Reading<'_>, id: Id, args: Args<'_>) -> Option<Outcome> 
     })
 }
 
-pub(crate) use content::{content, restore};
+pub(crate) use content::{are_valid, content, restore};
 pub(crate) use editing::Editing;
 pub(crate) use reach::entries_asked;
 pub(crate) use view::View;

@@ -1,12 +1,18 @@
-//! RESTORE: a SET of what DUMP returned, here or in Redis.
+//! RESTORE: one write of what DUMP returned, here, in Redis or in Valkey. It has plain elements, so
+//! that the log does not depend on the formats of dumps.
 
-use quorate_api::limits::{ARGS_MAX, COMMAND_BYTES_MAX};
-use quorate_api::{Args, CommandId, ErrorCode, OwnedArgs, Reply, command};
+use quorate_api::limits::{ARGS_MAX, COMMAND_BYTES_MAX, KEY_BYTES_MAX, VALUE_BYTES_MAX};
+use quorate_api::{Args, CommandId, ErrorCode, OwnedArgs, Reply, command, stream_fields};
 use quorate_rdb::{Cause, Dump, Piece, words};
 
 use super::{Finish, Translation};
 use crate::decode::integer;
 use crate::words::is;
+
+/// A value with more pieces is large: the loop does not unpack it, and it goes into the log packed.
+const FEW_PIECES: usize = 4;
+/// The bytes of a command that are left for a value.
+const BYTES_MAX: usize = COMMAND_BYTES_MAX - 2 * KEY_BYTES_MAX;
 
 #[derive(Default)]
 struct Options {
@@ -44,27 +50,63 @@ fn options(args: Args<'_>) -> Result<Options, Reply> {
     Ok(options)
 }
 
-pub(super) fn translate(args: Args<'_>) -> Result<Translation, Reply> {
+/// A payload's value, for one command.
+enum Value {
+    /// For SET or KV.RESTORE.
+    Pieces(Vec<Piece>),
+    /// For KV.LOAD.
+    Packed(Vec<Vec<u8>>),
+}
+
+pub(super) fn translate(
+    args: Args<'_>,
+    format: impl FnOnce() -> u64,
+) -> Result<Translation, Reply> {
     let options = options(args)?;
     let key = args.at(1);
     let ttl = integer(args.at(2)).ok_or_else(Reply::not_an_integer).and_then(|ttl| match ttl {
         ..0 => Err(Reply::err("Invalid TTL value, must be >= 0")),
         ttl => Ok(ttl.to_string()),
     });
-    let value = ttl.and_then(|ttl| Ok((ttl, pieces(args.at(3))?)));
-    let (ttl, pieces) = match value {
-        Ok(value) => value,
-        Err(why) if options.replaces => return Err(why),
-        // As in Redis, the error for an existing key comes first.
-        Err(why) => {
+    match ttl.and_then(|ttl| write(key, &ttl, &options, &value(args.at(3), format)?)) {
+        Err(why) if !options.replaces => {
+            // As in Redis, the error for an existing key comes first.
             let spec = command::spec(CommandId::Exists);
             let args = OwnedArgs::new([spec.name.as_bytes(), key]);
-            return Ok(Translation { spec, args, finish: Finish::NotRestored(why) });
+            Ok(Translation { spec, args, finish: Finish::NotRestored(why) })
+        }
+        translation => translation,
+    }
+}
+
+fn write(key: &[u8], ttl: &str, options: &Options, value: &Value) -> Result<Translation, Reply> {
+    let mut unpacked = Vec::new();
+    let (id, elements) = match value {
+        Value::Packed(pieces) => (CommandId::KvLoad, pieces),
+        Value::Pieces(pieces) => {
+            if let [Piece::String(value)] = pieces.as_slice() {
+                return Ok(set(key, ttl, options, value));
+            }
+            words::of(pieces, &mut |word| unpacked.push(word.to_vec()));
+            (CommandId::KvRestore, &unpacked)
         }
     };
-    let [Piece::String(value)] = pieces.as_slice() else {
-        return collection(key, &ttl, &options, &pieces);
-    };
+    let spec = command::spec(id);
+    let flag = |is_set, flag: &'static [u8]| if is_set { flag } else { b"" };
+    let (replaces, is_absolute) =
+        (flag(options.replaces, b"REPLACE"), flag(options.is_absolute, b"ABSTTL"));
+    let head = [spec.name.as_bytes(), key, ttl.as_bytes(), replaces, is_absolute];
+    if head.len() + elements.len() > ARGS_MAX {
+        return Err(needs_format());
+    }
+    if elements.iter().any(|word| word.len() > VALUE_BYTES_MAX) {
+        return Err(too_large());
+    }
+    let args = OwnedArgs::new(head.into_iter().chain(elements.iter().map(Vec::as_slice)));
+    Ok(Translation { spec, args, finish: Finish::Restore })
+}
+
+fn set(key: &[u8], ttl: &str, options: &Options, value: &[u8]) -> Translation {
     let spec = command::spec(CommandId::Set);
     let mut words = vec![spec.name.as_bytes(), key, value];
     if ttl != "0" {
@@ -74,48 +116,54 @@ pub(super) fn translate(args: Args<'_>) -> Result<Translation, Reply> {
     if !options.replaces {
         words.push(b"NX");
     }
-    Ok(Translation { spec, args: OwnedArgs::new(words), finish: Finish::Restore })
+    Translation { spec, args: OwnedArgs::new(words), finish: Finish::Restore }
 }
 
-/// Translates the RESTORE of a collection. KV.RESTORE takes plain elements, so the log does not
-/// depend on the formats of dumps.
-fn collection(
-    key: &[u8],
-    ttl: &str,
-    options: &Options,
-    pieces: &[Piece],
-) -> Result<Translation, Reply> {
-    let spec = command::spec(CommandId::KvRestore);
-    let flag = |is_set, flag: &'static [u8]| if is_set { flag } else { b"" };
-    let (replaces, is_absolute) =
-        (flag(options.replaces, b"REPLACE"), flag(options.is_absolute, b"ABSTTL"));
-    let head = [spec.name.as_bytes(), key, ttl.as_bytes(), replaces, is_absolute];
-    let mut all = head.map(<[u8]>::to_vec).to_vec();
-    words::of(pieces, &mut |word| all.push(word.to_vec()));
-    if all.len() > ARGS_MAX {
-        return Err(too_large());
-    }
-    Ok(Translation { spec, args: OwnedArgs::new(all), finish: Finish::Restore })
-}
-
-/// All pieces of a payload. They need a limit, because a small one can unpack to a huge value.
-fn pieces(payload: &[u8]) -> Result<Vec<Piece>, Reply> {
+/// Reads a payload. That needs limits, because a short one can unpack to a huge value.
+fn value(payload: &[u8], format: impl FnOnce() -> u64) -> Result<Value, Reply> {
     let mut dump = Dump::new(payload).map_err(|error| refusal(&error.cause))?;
+    let next = || dump.next_piece().map_err(|error| refusal(&error.cause)).transpose();
+    let mut rest = std::iter::from_fn(next);
     let (mut pieces, mut bytes, mut elements) = (Vec::new(), 0, 0);
-    while let Some(piece) = dump.next_piece().map_err(|error| refusal(&error.cause))? {
+    let mut format = Some(format);
+    while let Some(piece) = rest.next().transpose()? {
         bytes += piece.bytes();
         elements += piece.elements();
-        if bytes > COMMAND_BYTES_MAX || elements > ARGS_MAX {
+        pieces.push(piece);
+        if bytes > BYTES_MAX {
             return Err(too_large());
         }
-        pieces.push(piece);
+        if elements > ARGS_MAX {
+            return Err(needs_format());
+        }
+        if pieces.len() > FEW_PIECES
+            && format.take().is_some_and(|it| it() >= command::spec(CommandId::KvLoad).format)
+        {
+            return packed(pieces.into_iter().map(Ok).chain(rest)).map(Value::Packed);
+        }
     }
     // KV.RESTORE takes the groups of a stream in this order.
     pieces.sort_by_cached_key(|piece| match piece {
         Piece::Group(group) => Some(group.name.clone()),
         _ => None,
     });
-    Ok(pieces)
+    Ok(Value::Pieces(pieces))
+}
+
+fn packed(pieces: impl Iterator<Item = Result<Piece, Reply>>) -> Result<Vec<Vec<u8>>, Reply> {
+    // For the length of an argument.
+    const PIECE_BYTES: usize = 16;
+    let (mut all, mut bytes) = (Vec::new(), 0);
+    for piece in pieces {
+        let mut packed = Vec::new();
+        words::of(&[piece?], &mut |word| stream_fields::put(&mut packed, word));
+        bytes += PIECE_BYTES + packed.len();
+        if bytes > BYTES_MAX {
+            return Err(too_large());
+        }
+        all.push(packed);
+    }
+    Ok(all)
 }
 
 fn refusal(cause: &Cause) -> Reply {
@@ -127,7 +175,14 @@ fn refusal(cause: &Cause) -> Reply {
 }
 
 fn too_large() -> Reply {
-    Reply::err("the value is too large for one command: 'quorate import' writes it in pieces")
+    Reply::err(format!(
+        "the value unpacks to more than one command holds ({COMMAND_BYTES_MAX} bytes, and \
+         {VALUE_BYTES_MAX} for one element); `quorate import` writes a collection in pieces"
+    ))
+}
+
+fn needs_format() -> Reply {
+    Reply::err("a collection with so many elements can be restored once all members are upgraded")
 }
 
 pub(super) fn busy_key() -> Reply {

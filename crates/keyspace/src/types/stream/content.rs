@@ -8,9 +8,10 @@
 //! 03 | ID | delivered ms u64 | how often u64                       what is pending for the consumer before it
 //! ```
 //!
-//! If a number is not known, or something has never happened, all bits are set.
+//! If a number is not known, or something has never happened, all bits are set. In a piece of a
+//! stream the first word may be empty.
 
-use quorate_api::{Args, Reply};
+use quorate_api::{Args, Reply, stream_fields};
 use quorate_engine::EngineError;
 
 use super::editing::Editing;
@@ -21,7 +22,7 @@ use super::view::{Figures, Order, View};
 use crate::applying::Applying;
 use crate::codec::Decoder;
 use crate::copies::Copies;
-use crate::stop::Outcome;
+use crate::stop::Stop;
 
 const UNKNOWN: u64 = u64::MAX;
 
@@ -103,26 +104,38 @@ pub(crate) fn content(stream: &View<'_>, copies: &Copies) -> Result<Reply, Engin
     Ok(Reply::Array(words))
 }
 
-/// Fills an empty stream from the words from `first` on.
+/// The first word: the last ID, the highest deleted ID, and how many entries were added.
+fn counters(word: &[u8]) -> Option<(StreamId, StreamId, u64)> {
+    let mut decoder = Decoder::new(word);
+    Some((StreamId::take(&mut decoder)?, StreamId::take(&mut decoder)?, decoder.u64()?))
+}
+
+/// True if each entry among the words from `first` on has names and values. Commands rely on that.
+pub(crate) fn are_valid(args: Args<'_>, first: usize) -> bool {
+    args.iter_from(first + 1).all(|word| match Word::decode(word) {
+        Some(Word::Entry(_, fields)) => stream_fields::read(fields, |_| ())
+            .is_some_and(|all| !all.is_empty() && all.len().is_multiple_of(2)),
+        _ => true,
+    })
+}
+
+/// Adds the words from `first` on to a stream.
 pub(crate) fn restore(
     on: &mut Applying<'_>,
     mut stream: Editing<'_>,
     args: Args<'_>,
     first: usize,
-) -> Outcome {
-    let mut decoder = Decoder::new(args.at(first));
-    let figures = (|| {
-        let (last, deleted) = (StreamId::take(&mut decoder)?, StreamId::take(&mut decoder)?);
-        Some((last, deleted, decoder.u64()?))
-    })();
-    let words: Option<Vec<_>> = args.iter_from(first + 1).map(Word::decode).collect();
-    // Order matters: errors must be found before anything is written.
-    let (Some((last, deleted, added)), Some(words)) = (figures, words) else {
-        return Err(Reply::syntax().into());
+) -> Result<(), Stop> {
+    let counters = match args.at(first) {
+        b"" => None,
+        word => Some(counters(word).ok_or_else(Reply::syntax)?),
     };
-    if !are_in_order(&words, last) {
-        return Err(Reply::syntax().into());
-    }
+    let words: Option<Vec<_>> = args.iter_from(first + 1).map(Word::decode).collect();
+    let before = stream.figures;
+    let ids = Range { first: before.last, last: counters.map_or(StreamId::MAX, |it| it.0) };
+    // Order matters: errors must be found before anything is written.
+    let words = words.filter(|words| are_in_order(words, ids)).ok_or_else(Reply::syntax)?;
+    let old_object = stream.object().map(|object| (stream.key(), object));
     let mut group: Option<Sharing<'_>> = None;
     let mut consumer = 0;
     for word in words {
@@ -131,7 +144,10 @@ pub(crate) fn restore(
             (Word::Group { last, read, name }, group) => {
                 group.take().map_or(Ok(()), |group| group.close(on))?;
                 let object = sharing::place(on, &mut stream)?;
-                *group = Some(Sharing::create(on, object, name, last, read)?);
+                let old = old_object.map_or(Ok(None), |of| Sharing::open(on, of, name))?;
+                let new = old.map_or_else(|| Sharing::create(on, object, name, last, read), Ok)?;
+                let new = &mut group.insert(new).group;
+                (new.last, new.read) = (last, read);
             }
             (Word::Consumer { seen_ms, active_ms, name }, Some(group)) => {
                 consumer = group.see(on, name)?;
@@ -147,30 +163,32 @@ pub(crate) fn restore(
     }
     group.map_or(Ok(()), |group| group.close(on))?;
     let figures = stream.change();
-    (figures.last, figures.deleted, figures.added) = (last, deleted, added);
-    stream.close(on)?;
-    Ok(Reply::Ok)
+    let added = before.added.wrapping_add(figures.count - before.count);
+    (figures.last, figures.deleted, figures.added) =
+        counters.unwrap_or((figures.last, figures.deleted, added));
+    Ok(stream.close(on)?)
 }
 
-/// True when the words are in the right order: first entries with ascending IDs up to `last`, then
-/// groups, and each word after the one to which it belongs.
-fn are_in_order(words: &[Word<'_>], last: StreamId) -> bool {
-    let (mut before, mut last_name, mut depth) = (StreamId::MIN, None, 0);
-    words.iter().all(|word| match word {
-        Word::Entry(id, _) => {
-            let follows = depth == 0 && before < *id && *id <= last;
-            before = *id;
-            follows
-        }
-        Word::Group { name, .. } => {
-            depth = 1;
-            last_name.replace(name).is_none_or(|before| before < name)
-        }
-        Word::Consumer { .. } => {
-            let is_in_group = depth > 0;
-            depth = 2;
-            is_in_group
-        }
-        Word::Pending { .. } => depth == 2,
-    })
+/// True when the words are in the right order: first entries with ascending IDs, after the first of
+/// `ids` and up to the last, then groups, and each word after the one to which it belongs.
+fn are_in_order(words: &[Word<'_>], ids: Range) -> bool {
+    let (mut before, last, mut last_name, mut depth) = (ids.first, ids.last, None, 0);
+    before <= last
+        && words.iter().all(|word| match word {
+            Word::Entry(id, _) => {
+                let follows = depth == 0 && before < *id && *id <= last;
+                before = *id;
+                follows
+            }
+            Word::Group { name, .. } => {
+                depth = 1;
+                last_name.replace(name).is_none_or(|before| before < name)
+            }
+            Word::Consumer { .. } => {
+                let is_in_group = depth > 0;
+                depth = 2;
+                is_in_group
+            }
+            Word::Pending { .. } => depth == 2,
+        })
 }

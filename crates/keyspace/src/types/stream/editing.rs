@@ -33,7 +33,7 @@ enum Form {
 
 impl<'k> Editing<'k> {
     /// The stream at `key`. It is empty if there is none, and the WRONGTYPE error for another type.
-    pub(super) fn open(on: &mut Applying<'_>, key: &'k [u8]) -> Result<Self, Stop> {
+    pub(crate) fn open(on: &mut Applying<'_>, key: &'k [u8]) -> Result<Self, Stop> {
         let place = on.place(key);
         let mut bytes = on.store.take_elements();
         let found = on.find_collection(&place, Kind::Stream, |record| {
