@@ -81,7 +81,8 @@ impl Replica {
         machine.keyspace_mut().lend_listeners(self.machine.keyspace_mut());
         self.long_entries.under_way = Some(entry.clone());
         let is_ours = |one: &Proposed| (one.index, one.term) == (entry.index, entry.term);
-        let mut kept = KeptAnswers::new(self.node, self.writes.proposed.iter().any(is_ours));
+        let is_proposer = self.writes.proposed.iter().any(is_ours);
+        let mut kept = KeptAnswers::new(self.node, is_proposer, self.settings.max_memory_bytes);
         self.jobs.run(&*self.lanes.long_entries, move || {
             let applied = machine.apply(&entry, &placed, &mut |owner, told| kept.push(owner, told));
             if applied.is_ok() {

@@ -1,14 +1,17 @@
 //! The state of long entries that are applied off the loop.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
-use quorate_api::Reply;
 use quorate_api::limits::{UNREAD_BYTES_FREE, UNREAD_BYTES_MAX};
+use quorate_api::{Error, Reply};
 use quorate_consensus::{Committed, NodeId};
 
 use crate::apply::error::ApplyError;
 use crate::apply::machine::{Machine, Owner, Told};
 use crate::session::bytes_of;
+
+/// A longer value is shared with the data, and not copied into a reply.
+const LONG_BYTES: usize = 1024;
 
 /// The machine, and the result of the entry.
 pub(crate) struct Returned {
@@ -24,34 +27,82 @@ pub(super) struct KeptAnswers {
     pub(super) answers: Vec<(Owner, Told)>,
     node: NodeId,
     is_proposer: bool,
+    /// The memory of the replies, without their long values.
     bytes: usize,
+    /// Long values by their addresses, since many replies may share one, and their bytes.
+    values: BTreeSet<usize>,
+    value_bytes: u64,
+    value_bytes_max: u64,
 }
 
 impl KeptAnswers {
-    pub(super) fn new(node: NodeId, is_proposer: bool) -> Self {
-        Self { answers: Vec::new(), node, is_proposer, bytes: 0 }
+    /// Long values have the node's whole memory: they were a part of the data, or the leader has
+    /// counted them before they came from a disk. A reply that is dropped may be a lost job.
+    pub(super) fn new(node: NodeId, is_proposer: bool, max_memory_bytes: u64) -> Self {
+        Self {
+            answers: Vec::new(),
+            node,
+            is_proposer,
+            bytes: 0,
+            values: BTreeSet::new(),
+            value_bytes: 0,
+            value_bytes_max: max_memory_bytes.max(UNREAD_BYTES_MAX as u64),
+        }
     }
 
     pub(super) fn push(&mut self, owner: Owner, mut told: Told) {
         let is_ours = match owner {
             Owner::Proposer => self.is_proposer,
             Owner::Origin { node, .. } => node == self.node,
+            // The leader must learn from it whether the client still waits.
             Owner::Ticket(_) => true,
         };
         if let Told::Answer(Ok(reply)) = &mut told {
-            let bytes = bytes_of(reply);
             if !is_ours {
                 *reply = Reply::Nil;
-            } else if bytes > UNREAD_BYTES_FREE && self.bytes > UNREAD_BYTES_MAX {
-                *reply = Reply::err(
-                    "executed, but the replies to the commands that were sent together are too \
-                     large; send fewer at a time",
-                );
-            } else {
-                self.bytes += bytes;
+            } else if !self.keeps(reply) {
+                told = Told::Answer(Err(Error::unknown(
+                    "this was executed, but the node has no memory for its reply beside those of \
+                     other commands; take less at a time",
+                )));
             }
         }
         self.answers.push((owner, told));
+    }
+
+    /// Counts `reply`, unless it does not fit.
+    fn keeps(&mut self, reply: &Reply) -> bool {
+        let (all, mut long) = (bytes_of(reply), BTreeMap::new());
+        if all <= UNREAD_BYTES_FREE {
+            self.bytes += all;
+            return true;
+        }
+        let own = all.saturating_sub(find_long(reply, &mut long));
+        long.retain(|address, _| !self.values.contains(address));
+        let fits = (own <= UNREAD_BYTES_FREE || self.bytes <= UNREAD_BYTES_MAX)
+            && (long.is_empty() || self.value_bytes <= self.value_bytes_max);
+        if fits {
+            self.bytes += own;
+            self.value_bytes += long.values().sum::<usize>() as u64;
+            self.values.extend(long.into_keys());
+        }
+        fits
+    }
+}
+
+/// Puts the length of each long value in `reply` at its address; returns the sum of all, with
+/// repetitions.
+fn find_long(reply: &Reply, found: &mut BTreeMap<usize, usize>) -> usize {
+    match reply {
+        Reply::Bulk(value) if value.len() > LONG_BYTES => {
+            found.insert(value.as_ptr().addr(), value.len());
+            value.len()
+        }
+        Reply::Array(items) | Reply::Set(items) => {
+            items.iter().map(|item| find_long(item, found)).sum()
+        }
+        Reply::Map(pairs) => pairs.iter().map(|(_, value)| find_long(value, found)).sum(),
+        _ => 0,
     }
 }
 
@@ -75,5 +126,25 @@ impl LongEntries {
     /// True while an entry is applied there.
     pub(crate) fn is_busy(&self) -> bool {
         self.under_way.is_some()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// How many of these replies to blocked clients are kept on a node with so much memory.
+    fn kept(max_memory_bytes: u64, replies: impl Iterator<Item = Reply>) -> usize {
+        let mut kept = KeptAnswers::new(NodeId(1), false, max_memory_bytes);
+        replies.for_each(|reply| kept.push(Owner::Ticket(1), Told::Answer(Ok(reply))));
+        kept.answers.iter().filter(|(_, told)| matches!(told, Told::Answer(Ok(_)))).count()
+    }
+
+    #[test]
+    fn jobs_that_were_in_the_memory_all_reach_their_clients() {
+        let job = |_| Reply::Array(vec![Reply::Bulk(vec![0; 20 << 20].into())]);
+        assert_eq!(kept(2 << 30, (0..16).map(job)), 16);
+        assert_eq!(kept(64 << 20, (0..16).map(job)), 13);
+        assert_eq!(kept(64 << 20, std::iter::repeat_n(job(0), 150)), 150, "they share one value");
     }
 }
