@@ -103,6 +103,28 @@ fn writes_that_would_bring_gigabytes_from_a_disk_are_divided_or_refused() {
     assert_eq!(cluster.ask::<u64>(0, &["LLEN", "list"]), length);
 }
 
+#[test]
+fn entries_of_very_many_short_fields_are_delivered_in_parts_and_their_reads_refused() {
+    const ENTRIES: usize = 150;
+    if !tool::is_there(&["prlimit", "--version"]) {
+        return;
+    }
+    let (mut cluster, mut client) = small_node(&[]);
+    let add = [&["XADD", "s", "*"][..], &vec![""; 200_000]].concat();
+    let packed = command(&add).get_packed_command();
+    for _ in 0..ENTRIES {
+        client.send_packed_command(&packed).unwrap();
+        assert!(matches!(client.recv_response().unwrap(), Value::BulkString(_)));
+    }
+    cluster.tell(0, &["XGROUP", "CREATE", "s", "g", "0"]);
+    let reads = ["XRANGE s - +", "XREAD STREAMS s 0", "XINFO STREAM s FULL COUNT 0"];
+    assert_eq!(errors(&mut client, &reads.map(str::to_owned)), ["OOM"; 3]);
+    assert_eq!(errors(&mut client, &each("XREADGROUP GROUP g c STREAMS s >", 1)), [""; 0]);
+    cluster.restart_after_kill(0);
+    let (pending, ..): (usize, Value, Value, Value) = cluster.ask(0, &["XPENDING", "s", "g"]);
+    assert_eq!(pending, 11);
+}
+
 /// What DUMP of Redis gives for a string of about so many equal bytes.
 fn compressed_string(bytes: usize) -> Vec<u8> {
     // In LZF, these three bytes repeat the last one 264 times.

@@ -5,6 +5,7 @@ use quorate_engine::EngineError;
 
 use super::deliver::{group_of, no_key_or_group};
 use super::editing::Editing;
+use super::entry::Returned;
 use super::group::Pending;
 use super::id::{Missing, Range, StreamId};
 use super::sharing::Sharing;
@@ -18,7 +19,7 @@ const ATTEMPTS: usize = 10;
 const COUNT_MAX: i64 = i64::MAX / 16;
 
 /// The options for claimed entries.
-#[derive(Clone, Copy, Debug)]
+#[derive(Debug)]
 struct Claim {
     /// Entries that were delivered more recently are not claimed.
     idle_ms: u64,
@@ -30,6 +31,7 @@ struct Claim {
     only_ids: bool,
     /// Entries that are not pending become pending.
     force: bool,
+    returned: Returned,
 }
 
 /// What happened to an ID.
@@ -49,7 +51,7 @@ impl Claim {
     }
 
     fn claim(
-        &self,
+        &mut self,
         on: &mut Applying<'_>,
         stream: &Editing<'_>,
         sharing: &mut Sharing<'_>,
@@ -77,7 +79,8 @@ impl Claim {
         let new = Pending { consumer, delivered_ms: self.delivered_ms, count };
         sharing.give(on, id, old, new)?;
         sharing.consumer(on, consumer)?.active_ms = Some(on.now_ms);
-        Ok(Outcomes::Claimed(if self.only_ids { id.reply() } else { entry.reply(on.copies)? }))
+        let told = if self.only_ids { id.reply() } else { self.returned.add(on, &entry)? };
+        Ok(Outcomes::Claimed(told))
     }
 }
 
@@ -95,6 +98,7 @@ pub(super) fn xclaim(on: &mut Applying<'_>, args: Args<'_>) -> Outcome {
         count: None,
         only_ids: false,
         force: false,
+        returned: Returned::default(),
     };
     let id = |text: &[u8]| StreamId::parse_strict(text, Missing::First).ok();
     let ids: Vec<_> = args.iter_from(5).map_while(id).collect();
@@ -131,6 +135,9 @@ pub(super) fn xclaim(on: &mut Applying<'_>, args: Args<'_>) -> Outcome {
     let consumer = sharing.see(on, args.at(3))?;
     let mut claimed = Vec::new();
     for id in ids {
+        if claim.returned.is_enough(on) {
+            break;
+        }
         if let Outcomes::Claimed(told) = claim.claim(on, &stream, &mut sharing, consumer, id)? {
             claimed.push(told);
         }
@@ -147,6 +154,7 @@ pub(super) fn xautoclaim(on: &mut Applying<'_>, args: Args<'_>) -> Outcome {
         count: None,
         only_ids: false,
         force: false,
+        returned: Returned::default(),
     };
     let mut next = Range::parse_first(args.at(5))?;
     let (mut count, mut rest) = (100, args.iter_from(6));
@@ -184,6 +192,9 @@ pub(super) fn xautoclaim(on: &mut Applying<'_>, args: Args<'_>) -> Outcome {
         }
         attempts -= some.len();
         for (id, _) in some {
+            if claim.returned.is_enough(on) {
+                break 'all id;
+            }
             match claim.claim(on, &stream, &mut sharing, consumer, id)? {
                 Outcomes::Claimed(told) => claimed.push(told),
                 Outcomes::Deleted => deleted.push(id.reply()),

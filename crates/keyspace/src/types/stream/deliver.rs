@@ -5,7 +5,7 @@ use quorate_engine::EngineError;
 
 use super::change::count;
 use super::editing::Editing;
-use super::entry::{Entry, replies};
+use super::entry::Returned;
 use super::group::Pending;
 use super::id::{Missing, Range, StreamId};
 use super::lag::Counting;
@@ -63,7 +63,7 @@ pub(super) fn xreadgroup(on: &mut Applying<'_>, args: Args<'_>) -> Outcome {
             id => drop(StreamId::parse_strict(id, Missing::First)?),
         }
     }
-    let mut found = Vec::with_capacity(1);
+    let (mut found, returned) = (Vec::with_capacity(1), &mut Returned::default());
     for (key, id) in request.keys() {
         let (stream, mut sharing) = if let Some(opened) = first.take() {
             opened
@@ -74,11 +74,12 @@ pub(super) fn xreadgroup(on: &mut Applying<'_>, args: Args<'_>) -> Outcome {
         };
         let consumer = sharing.see(on, consumer)?;
         let delivered = if id == NEW {
-            let entries = deliver(on, &stream, &mut sharing, consumer, &request)?;
-            (!entries.is_empty()).then(|| replies(&entries, on.copies)).transpose()?
+            let entries = deliver(on, &stream, &mut sharing, consumer, &request, returned)?;
+            (!entries.is_empty()).then_some(Reply::Array(entries))
         } else {
             let behind = StreamId::parse_strict(id, Missing::First)?;
-            Some(deliver_again(on, &stream, &mut sharing, consumer, behind, request.count)?)
+            let part = (behind, request.count);
+            Some(deliver_again(on, &stream, &mut sharing, consumer, part, returned)?)
         };
         sharing.close(on)?;
         let named = |entries| Reply::Array(vec![on.copies.uncounted_reply(key), entries]);
@@ -94,10 +95,19 @@ fn deliver(
     sharing: &mut Sharing<'_>,
     consumer: u32,
     request: &Request<'_>,
-) -> Result<Vec<Entry>, EngineError> {
+    returned: &mut Returned,
+) -> Result<Vec<Reply>, EngineError> {
+    if returned.is_enough(on) {
+        return Ok(Vec::new());
+    }
     let range = Range::behind(sharing.group.last);
     let entries = stream.view(on).entries(range, Order::Forwards, request.count, on.copies)?;
+    let mut told = Vec::with_capacity(entries.len());
     for entry in &entries {
+        if returned.is_enough(on) {
+            break;
+        }
+        told.push(returned.add(on, entry)?);
         sharing.group.advance(&stream.figures, entry.id, Counting::of(on.store.format()));
         if request.no_ack {
             continue;
@@ -110,7 +120,7 @@ fn deliver(
     if !entries.is_empty() && !request.no_ack {
         sharing.consumer(on, consumer)?.active_ms = Some(on.now_ms);
     }
-    Ok(entries)
+    Ok(told)
 }
 
 /// The pending entries of a consumer after an ID. Deleted entries have no fields.
@@ -119,18 +129,22 @@ fn deliver_again(
     stream: &Editing<'_>,
     sharing: &mut Sharing<'_>,
     consumer: u32,
-    behind: StreamId,
-    count: usize,
+    (behind, count): (StreamId, usize),
+    returned: &mut Returned,
 ) -> Result<Reply, EngineError> {
     let (group, range) = (sharing.group.number, Range::behind(behind));
     let pending = sharing.groups(on).pending_of(group, consumer, range, count, |_| true)?;
     let mut told = Vec::new();
     for (id, old) in pending {
+        // An empty reply would tell the consumer that nothing is pending in this stream.
+        if returned.is_enough(on) && !told.is_empty() {
+            break;
+        }
         let Some(entry) = stream.view(on).get(id, on.copies)? else {
             told.push(Reply::Array(vec![id.reply(), Reply::NilArray]));
             continue;
         };
-        told.push(entry.reply(on.copies)?);
+        told.push(returned.add(on, &entry)?);
         let new = Pending { delivered_ms: on.now_ms, count: old.count.saturating_add(1), ..old };
         sharing.give(on, id, Some(old), new)?;
     }

@@ -1,12 +1,22 @@
-//! An entry of a stream, and its reply.
+//! An entry of a stream, and its reply. A short field takes many times more memory in a reply than
+//! in its record, so fields are counted as replies are made.
 
 use bytes::Bytes;
 use quorate_api::{Reply, stream_fields};
 use quorate_engine::EngineError;
 
 use super::id::StreamId;
-use crate::copies::Copies;
+use crate::applying::Applying;
+use crate::copies::{Copies, ELEMENT_BYTES};
+use crate::reading::Reading;
 use crate::space::damaged;
+
+/// So many fields and values take as long as reading a record, and fewer take about as much memory
+/// as is counted for each record anyway.
+const ELEMENTS_PER_RECORD: usize = 8;
+/// A write takes no further entry once its reply has so many fields and values.
+const RETURNED_MAX: usize = 2 * 1024 * 1024;
+const RETURNED_MAX_FORMAT: u64 = 3;
 
 /// See the top of this file.
 #[derive(Debug)]
@@ -17,21 +27,55 @@ pub(super) struct Entry {
 }
 
 impl Entry {
-    /// The entry for clients.
-    pub(super) fn reply(&self, copies: &Copies) -> Result<Reply, EngineError> {
+    /// The entry for clients, and how many fields and values it has.
+    fn reply(&self, copies: &Copies) -> Result<(Reply, usize), EngineError> {
         let fields = stream_fields::read(&self.fields, |at| Reply::Bulk(self.fields.slice(at)));
         let fields = fields.ok_or_else(|| damaged("entry of a stream"))?;
-        Ok(Reply::Array(vec![self.id.reply_in(copies), Reply::Array(fields)]))
+        let count = fields.len();
+        Ok((Reply::Array(vec![self.id.reply_in(copies), Reply::Array(fields)]), count))
+    }
+
+    /// The entry in the reply of a read.
+    pub(super) fn read(&self, on: &Reading<'_>) -> Result<Reply, EngineError> {
+        let (reply, count) = self.reply(on.copies)?;
+        if count >= ELEMENTS_PER_RECORD {
+            on.budgeted.spend_bytes((count / ELEMENTS_PER_RECORD) as u64, 0)?;
+            on.budgeted.keep(count * ELEMENT_BYTES)?;
+        }
+        Ok(reply)
     }
 }
 
-/// Entries for clients.
-pub(super) fn replies(entries: &[Entry], copies: &Copies) -> Result<Reply, EngineError> {
+/// Entries in the reply of a read.
+pub(super) fn replies(on: &Reading<'_>, entries: &[Entry]) -> Result<Reply, EngineError> {
     let mut replies = Vec::with_capacity(entries.len());
     for entry in entries {
-        replies.push(entry.reply(copies)?);
+        replies.push(entry.read(on)?);
     }
     Ok(Reply::Array(replies))
+}
+
+/// The fields and values that one write has put into its reply.
+#[derive(Debug, Default)]
+pub(super) struct Returned(usize);
+
+impl Returned {
+    /// True when the write must leave further entries to the next call. No bound tells before an
+    /// entry is proposed how many fields it will find, and every member builds the reply.
+    pub(super) fn is_enough(&self, on: &Applying<'_>) -> bool {
+        self.0 >= RETURNED_MAX && on.store.format() >= RETURNED_MAX_FORMAT
+    }
+
+    /// The entry in the reply of the write.
+    pub(super) fn add(&mut self, on: &Applying<'_>, entry: &Entry) -> Result<Reply, EngineError> {
+        let (reply, count) = entry.reply(on.copies)?;
+        self.0 += count;
+        if count >= ELEMENTS_PER_RECORD {
+            on.store.meter().spend((count / ELEMENTS_PER_RECORD) as u64)?;
+            on.store.metered().keep_reply(count * ELEMENT_BYTES)?;
+        }
+        Ok(reply)
+    }
 }
 
 #[cfg(test)]
@@ -49,7 +93,7 @@ mod tests {
         let fields: [&[u8]; 4] = [b"", &[7; 127], &[8; 128], &[9; 20_000]];
         let id = Reply::bulk(b"18446744073709551615-18446744073709551615");
         let expected = Reply::Array(vec![id, Reply::Array(fields.map(Reply::bulk).into())]);
-        assert_eq!(entry(&fields).reply(&Copies::default()).unwrap(), expected);
+        assert_eq!(entry(&fields).reply(&Copies::default()).unwrap(), (expected, 4));
     }
 
     #[test]

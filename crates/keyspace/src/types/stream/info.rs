@@ -14,7 +14,6 @@ use super::id::{Range, StreamId};
 use super::lag::{COUNTING_FORMAT, Counting};
 use super::manage::{help, unknown};
 use super::view::{Order, View};
-use crate::copies::Copies;
 use crate::number;
 use crate::reading::Reading;
 use crate::stop::{Outcome, Stop, wrong_arity};
@@ -94,7 +93,7 @@ pub(super) fn xinfo(on: &Reading<'_>, args: Args<'_>) -> Outcome {
             Ok(Reply::Array(groups.collect()))
         }
         _ => match full_count(args)? {
-            None => short(&stream, on.copies),
+            None => short(on, &stream),
             Some(count) => full(on, &stream, count),
         },
     }
@@ -158,10 +157,10 @@ fn with<const N: usize>(stream: &View<'_>, more: [(&'static str, Reply); N]) -> 
     Reply::Map(fields.map(|(name, value)| (Reply::bulk(name.as_bytes()), value)).collect())
 }
 
-fn short(stream: &View<'_>, copies: &Copies) -> Outcome {
+fn short(on: &Reading<'_>, stream: &View<'_>) -> Outcome {
     let edge = |order| -> Result<Reply, EngineError> {
-        let entry = stream.entries(Range::ALL, order, 1, copies)?.pop();
-        entry.map_or(Ok(Reply::Nil), |entry| entry.reply(copies))
+        let entry = stream.entries(Range::ALL, order, 1, on.copies)?.pop();
+        entry.map_or(Ok(Reply::Nil), |entry| entry.read(on))
     };
     let groups = stream.groups().map_or(Ok(Vec::new()), |groups| groups.all())?;
     Ok(with(
@@ -176,7 +175,7 @@ fn short(stream: &View<'_>, copies: &Copies) -> Outcome {
 
 fn full(on: &Reading<'_>, stream: &View<'_>, most: usize) -> Outcome {
     let (copies, counting) = (on.copies, counting(on)?);
-    let entries = replies(&stream.entries(Range::ALL, Order::Forwards, most, copies)?, copies)?;
+    let entries = replies(on, &stream.entries(Range::ALL, Order::Forwards, most, copies)?)?;
     let mut told = Vec::new();
     if let Some(groups) = stream.groups() {
         for (name, group) in groups.all()? {

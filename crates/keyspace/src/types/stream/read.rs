@@ -41,7 +41,7 @@ pub(super) fn xrange(on: &Reading<'_>, id: CommandId, args: Args<'_>) -> Outcome
     }
     on.budgeted.keep_all();
     let entries = View::of(on.reader, &record)?.entries(range, order, count, on.copies)?;
-    Ok(replies(&entries, on.copies)?)
+    Ok(replies(on, &entries)?)
 }
 
 /// XREAD [COUNT count] [BLOCK milliseconds] STREAMS key [key ...] id [id ...].
@@ -65,7 +65,7 @@ pub(super) fn xread(on: &Reading<'_>, args: Args<'_>) -> Outcome {
         let range = Range::behind(behind);
         let entries = stream.entries(range, Order::Forwards, request.count, on.copies)?;
         if !entries.is_empty() {
-            found.push(Reply::Array(vec![Reply::bulk(key), replies(&entries, on.copies)?]));
+            found.push(Reply::Array(vec![Reply::bulk(key), replies(on, &entries)?]));
         }
     }
     Ok(if found.is_empty() { Reply::NilArray } else { Reply::Array(found) })
