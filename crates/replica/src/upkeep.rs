@@ -19,6 +19,9 @@ const SPARE_SHARE: u64 = 8;
 /// are still to fill.
 const UNCOUNTED_BYTES_ON_DISK: u64 = 128 * 1024 * 1024;
 
+/// The system's own records take at least this, and no flush frees them.
+const SYSTEM_BYTES_MIN: u64 = 256;
+
 /// Estimates the share of `bytes` that flushed databases take, assuming keys of average size.
 fn part_of_flushed(bytes: u64, keyspace: &Keyspace) -> u64 {
     let flushed = keyspace.flushed_keys();
@@ -26,6 +29,7 @@ fn part_of_flushed(bytes: u64, keyspace: &Keyspace) -> u64 {
         return 0;
     }
     let all = flushed + keyspace.databases().iter().map(|row| row.keys).sum::<u64>();
+    let bytes = bytes.saturating_sub(SYSTEM_BYTES_MIN);
     let part = u128::from(bytes) * u128::from(flushed) / u128::from(all);
     u64::try_from(part).unwrap_or(bytes)
 }
