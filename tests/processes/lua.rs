@@ -30,6 +30,32 @@ fn script_kill_ends_a_script_that_reads_on_any_other_node() {
 }
 
 #[test]
+fn writes_wait_for_a_script_until_the_threshold_and_reads_go_on() {
+    let cluster = Cluster::with_flags(1, &["--busy-reply-threshold", "0"]);
+    let send = |words: &[&str]| {
+        let mut client = connect(cluster.addr(0)).unwrap();
+        client.send_packed_command(&command(words).get_packed_command()).unwrap();
+        client
+    };
+    let library = "#!lua name=l\nredis.register_function('spin', function() while true do end end)";
+    cluster.tell(0, &["FUNCTION", "LOAD", library]);
+    let _spinning = send(&["FCALL", "spin", "0"]);
+    until("the function runs", LONG, || {
+        let stats = format!("{:?}", cluster.ask::<Value>(0, &["FUNCTION", "STATS"]));
+        if stats.contains("spin") { Ok(()) } else { Err(stats) }
+    });
+    let mut writer = send(&["SET", "k", "v"]);
+    cluster.tell(0, &["CONFIG", "SET", "lua-time-limit", "10"]);
+    let said = format!("{:?}", writer.recv_response());
+    assert!(said.contains("BUSY"), "{said}");
+    assert_eq!(cluster.ask::<Option<String>>(0, &["GET", "k"]), None);
+    let both = cluster.ask::<Vec<String>>(0, &["CONFIG", "GET", "busy-*", "lua-*"]);
+    assert_eq!(both, ["busy-reply-threshold", "10", "lua-time-limit", "10"]);
+    cluster.tell(0, &["SCRIPT", "KILL"]);
+    cluster.tell(0, &["SET", "k", "v"]);
+}
+
+#[test]
 fn scripts_see_subscribers_and_info_and_their_calls_are_counted() {
     for engine in ENGINES {
         let cluster = Cluster::with_flags(1, engine);

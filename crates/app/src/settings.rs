@@ -46,6 +46,7 @@ const _: () = assert!(quorate_api::limits::ENTRY_BYTES_MAX as u64 + 8 * MB <= 64
 /// With a shorter tick, a busy machine could cause elections. With a longer one, a crash would mean
 /// a long outage.
 const TICK_MS: std::ops::RangeInclusive<u64> = 5..=1000;
+const BUSY_MS: std::ops::RangeInclusive<u64> = 0..=i64::MAX.unsigned_abs();
 const CONNECTIONS: std::ops::RangeInclusive<u64> = 1..=1_000_000;
 /// Every founder is a voter.
 const EXPECTED: std::ops::RangeInclusive<u64> = 1..=quorate_api::limits::VOTERS_MAX as u64;
@@ -108,6 +109,9 @@ impl Settings {
         set(layers, "segment-size", SEGMENT_BYTES, &mut server.node.segment_bytes)?;
         if let Some(tick) = layers.parse("tick-ms", |text| number(text, TICK_MS))? {
             server.node.pace = Pace { tick: Duration::from_millis(tick), ..Pace::default() };
+        }
+        if let Some(ms) = layers.parse("busy-reply-threshold", |text| number(text, BUSY_MS))? {
+            server.node.busy_reply_threshold = Duration::from_millis(ms);
         }
         if let Some(most) = layers.parse("max-connections", |text| number(text, CONNECTIONS))? {
             server.connections_max = usize::try_from(most).unwrap_or(usize::MAX);
@@ -464,6 +468,7 @@ mod tests {
             ("segment-size", "128mb"),
             ("tick-ms", "50"),
             ("max-connections", "12"),
+            ("busy-reply-threshold", "70"),
         ];
         let server = check(&flags, &[]).unwrap().server;
         assert_eq!(server.node.consistency, Consistency::Lease);
@@ -472,6 +477,7 @@ mod tests {
         assert_eq!(server.node.segment_bytes, 128 << 20);
         assert_eq!(server.node.pace.tick, Duration::from_millis(50));
         assert_eq!(server.connections_max, 12);
+        assert_eq!(server.node.busy_reply_threshold, Duration::from_millis(70));
     }
 
     #[test]

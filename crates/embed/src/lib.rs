@@ -45,6 +45,7 @@ pub mod address;
 mod audit;
 pub mod blocking;
 mod builder;
+mod busy_threshold;
 mod channels;
 mod end;
 mod errand;

@@ -27,7 +27,7 @@ use crate::listen::{self, Fronts, Listen};
 use crate::member::Member;
 use crate::pacer::Pacer;
 use crate::places::Capacity;
-use crate::{max_memory, warnings};
+use crate::{busy_threshold, max_memory, warnings};
 
 /// A server's settings.
 #[derive(Clone, Debug)]
@@ -251,6 +251,7 @@ impl Server {
         let (room, clients) = room(env, &node, connections_max);
         let member = Member::new(&node);
         settings.extend([keep_alive.setting(), max_memory::setting(&member, &node)]);
+        settings.push(busy_threshold::setting(&member, &node));
         let api: Rc<dyn Api> = Rc::new(member.clone());
         let handle = handle_for(env, &api);
         let capacity = Rc::clone(&room);

@@ -88,6 +88,8 @@ pub struct Config {
     pub scrub_every: std::time::Duration,
     /// How long a command waits for a leader before it is refused.
     pub patience: std::time::Duration,
+    /// When a script has run for so long, the writes that wait for it are refused. Zero: never.
+    pub busy_reply_threshold: std::time::Duration,
 }
 
 /// The cache of an engine that an offline tool opens.
@@ -117,6 +119,7 @@ impl Config {
             entries_kept: self.entries_kept,
             scrub_every: self.scrub_every,
             patience: self.patience,
+            busy_reply_threshold: self.busy_reply_threshold,
         }
     }
 
@@ -164,6 +167,7 @@ impl Config {
             segment_bytes: 64 * 1024 * 1024,
             scrub_every: std::time::Duration::from_secs(24 * 60 * 60),
             patience: std::time::Duration::from_secs(3),
+            busy_reply_threshold: std::time::Duration::from_secs(5),
         }
     }
 }

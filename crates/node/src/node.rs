@@ -134,6 +134,11 @@ impl Node {
         driver.health.gossip.limit_memory(&mut driver.replica, bytes);
     }
 
+    /// Changes [`Config::busy_reply_threshold`] until the node restarts.
+    pub fn set_busy_reply_threshold(&self, threshold: Duration) {
+        self.driver.borrow_mut().replica.set_busy_reply_threshold(threshold);
+    }
+
     /// Serves a connection whose first bytes are a peer's.
     pub async fn serve_peer(&self, stream: Box<dyn Stream>) {
         self.peers.serve(stream).await;

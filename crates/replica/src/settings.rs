@@ -31,6 +31,8 @@ pub struct Settings {
     pub scrub_every: Duration,
     /// How long a command waits for a leader before it is refused.
     pub patience: Duration,
+    /// When a script has run for so long, the writes that wait for it are refused. Zero: never.
+    pub busy_reply_threshold: Duration,
 }
 
 impl Settings {

@@ -63,7 +63,8 @@ const DIFFERENCES: &str = "
 
 **CONFIG and INFO**
 
-- `CONFIG SET` changes `acllog-max-len`, `maxclients`, `maxmemory`, `tcp-keepalive`, `timeout` and `tracking-table-max-keys`, on this node until it restarts. It accepts any other
+- `CONFIG SET` changes `acllog-max-len`, `busy-reply-threshold` (also called `lua-time-limit`),
+  `maxclients`, `maxmemory`, `tcp-keepalive`, `timeout` and `tracking-table-max-keys`, on this node until it restarts. It accepts any other
   setting only with its present value. `CONFIG GET` shows the settings that have a meaning here.
 - `maxmemory` limits writes that grow the data. The lowest one of the members that keep their data in memory counts for all. `INFO memory`
   shows that one, and `CONFIG GET` the node's own.
@@ -96,8 +97,9 @@ A command costs what Redis documents, also in a script, with these exceptions:
 `EVAL` and the like run Lua 5.1 as Redis does, through any node. The leader tries a script out and logs what it has written, so a script may
 use any key, ask for the time and use random numbers. Differences from Redis:
 
-- A script keeps other writes waiting, but no reads. After 5 seconds, writes are answered with `BUSY`. `SCRIPT KILL`, sent to any node, always
-  ends a script, and nothing of it has taken effect: there is no `UNKILLABLE`.
+- A script keeps other writes waiting, but no reads. After the leader's `busy-reply-threshold` (5 seconds), writes and `EXEC` are answered with
+  `BUSY`; `PING`, reads and queueing in `MULTI` go on. `SCRIPT KILL`, sent to any node, always ends a script,
+  and nothing of it has taken effect: there is no `UNKILLABLE`.
 - A script that ends with an error of its own keeps what it had written before, as in Redis. One that ends for lack of [memory in Lua](SIZING.md#memory)
   changes nothing.
 - Scripts are kept on all nodes and survive restarts: 500 that came with `EVAL`, and 64 MiB of `SCRIPT LOAD`, each in a sixteenth of

@@ -12,6 +12,7 @@ const NAMES: &[(&[&str], &str, &str)] = &[
     (&["name"], "id", ""),
     (&["maxmemory"], "max-memory", ""),
     (&["maxclients"], "max-connections", ""),
+    (&["lua-time-limit"], "busy-reply-threshold", ""),
     (&["loglevel"], "log-level", ""),
     (&["replicaof", "slaveof"], "join", ", with a member's HOST:PORT"),
     (&["initial-cluster"], "peers", ", together with bootstrap-expect"),

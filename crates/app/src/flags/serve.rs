@@ -302,6 +302,13 @@ const BEHAVIOUR: Family = Family {
         )
         .default("10000"),
         Flag::value(
+            "busy-reply-threshold",
+            "MS",
+            "When a script or a function has run for so many milliseconds on this node as the \
+             leader, writes get BUSY instead of waiting for it. 0: they always wait.",
+        )
+        .default("5000"),
+        Flag::value(
             "tick-ms",
             "MS",
             "The unit of Raft's time in milliseconds, from 5 to 1000, the same on every member. \

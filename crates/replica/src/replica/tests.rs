@@ -180,6 +180,7 @@ impl World {
                 entries_kept: 1024,
                 scrub_every: Duration::from_secs(86_400),
                 patience: Duration::from_secs(3),
+                busy_reply_threshold: Duration::from_secs(5),
             },
             cluster: ClusterId(5),
             node: NodeId(1),

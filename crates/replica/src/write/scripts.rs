@@ -28,9 +28,6 @@ use crate::write::free_space::{self, FreeSpace};
 use crate::write::scripts::state::{Trying, limits};
 use crate::write::trial::{self, Bounds, End, Made};
 
-/// After this time the others hear that a script keeps them waiting (Redis:
-/// `busy-reply-threshold`).
-const BUSY_AFTER: Duration = Duration::from_secs(5);
 /// How often members are told that their batches wait for a script.
 const TELLING_EVERY: Duration = Duration::from_secs(1);
 
@@ -180,11 +177,17 @@ impl Replica {
         trying.inspect(|trying| trying.killed.store(true, Ordering::Relaxed)).is_some()
     }
 
+    /// Changes [`crate::Settings::busy_reply_threshold`], also for the script that runs.
+    pub fn set_busy_reply_threshold(&mut self, threshold: Duration) {
+        self.settings.busy_reply_threshold = threshold;
+    }
+
     /// On each tick: tells the clients and members that wait for a slow script.
     pub(crate) fn tend_scripts(&mut self) {
         let now = self.now();
         let Some(trying) = &mut self.scripts.trying else { return };
-        let is_busy = now.since(trying.since) > BUSY_AFTER;
+        let threshold = self.settings.busy_reply_threshold;
+        let is_busy = !threshold.is_zero() && now.since(trying.since) > threshold;
         if !is_busy && now.since(trying.told_at) < TELLING_EVERY {
             return;
         }

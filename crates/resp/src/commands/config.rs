@@ -19,6 +19,8 @@ use crate::words::{fits_name, is, shown};
 
 const MAXCLIENTS: &str = "maxclients";
 const TRACKED_KEYS: &str = "tracking-table-max-keys";
+/// A setting, and the older name that Redis still knows for it.
+const ALIAS: (&str, &str) = ("busy-reply-threshold", "lua-time-limit");
 /// More connections than any machine has ports.
 const MAXCLIENTS_MAX: usize = 1_000_000;
 /// ACL LOG makes its reply in one turn. The audit log is for longer histories.
@@ -119,7 +121,9 @@ impl Session {
         let settings = self.server.settings.borrow();
         let told = settings.iter().map(|setting| (setting.name.as_str(), setting.value.clone()));
         let own = self.own().map(|own| (own.name, own.value.get().to_string()));
-        let mut wanted: Vec<_> = told.chain(own).filter(|(name, _)| is_wanted(name)).collect();
+        let alias = told.clone().filter(|(name, _)| *name == ALIAS.0).map(|it| (ALIAS.1, it.1));
+        let mut wanted: Vec<_> =
+            told.chain(alias).chain(own).filter(|(name, _)| is_wanted(name)).collect();
         // A password is never shown.
         if self.server.password.is_none() && is_wanted("requirepass") {
             wanted.push(("requirepass", String::new()));
@@ -171,7 +175,11 @@ impl Session {
         let mut pairs: Vec<(String, String)> = Vec::new();
         let mut arguments = args.iter_from(2);
         while let (Some(name), Some(value)) = (arguments.next(), arguments.next()) {
-            let text = shown(name).to_ascii_lowercase();
+            let text = if is(name, ALIAS.1) {
+                ALIAS.0.to_owned()
+            } else {
+                shown(name).to_ascii_lowercase()
+            };
             let settings = self.server.settings.borrow();
             let known = settings.iter().find(|setting| setting.name == text);
             if known.is_none() && !self.own().iter().any(|own| own.name == text) {
