@@ -66,7 +66,8 @@ impl FromIterator<Bytes> for Invalidation {
 
 impl Invalidation {
     /// The memory that it takes while it waits.
-    fn weight(&self) -> usize {
+    #[must_use]
+    pub fn weight(&self) -> usize {
         const OWN_BYTES: usize = 64;
         OWN_BYTES + if let Self::Keys(keys) = self { keys.weight } else { 0 }
     }

@@ -29,7 +29,7 @@ use self::table::Table;
 /// The number of a connection that tracks. It is never given twice.
 pub(crate) type ClientId = u64;
 
-/// The most lookups and deliveries for the changes of one entry.
+/// The most lookups and deliveries for the changes of one turn of the loop.
 const STEPS_MAX: usize = 256 * 1024;
 /// The most keys of one read that are entered. The reply to a larger one is not tracked.
 const READ_KEYS_MAX: usize = 8 * 1024;
@@ -42,17 +42,26 @@ struct Client {
     prefixes: Vec<Bytes>,
 }
 
-/// The changes of an entry need more steps than [`STEPS_MAX`].
+/// The changes of a turn need more steps than [`STEPS_MAX`].
 struct TooMuch;
 
-/// What is left of [`STEPS_MAX`].
+/// The lookups and deliveries so far.
+#[derive(Clone, Copy, Default)]
 struct Steps(usize);
 
 impl Steps {
     fn spend(&mut self, steps: usize) -> Result<(), TooMuch> {
-        self.0 = self.0.checked_sub(steps).ok_or(TooMuch)?;
-        Ok(())
+        self.0 += steps;
+        if self.0 > STEPS_MAX { Err(TooMuch) } else { Ok(()) }
     }
+}
+
+/// What this turn of the loop has done.
+#[derive(Clone, Copy, Default)]
+struct Turn {
+    steps: Steps,
+    /// Connections run between turns, so nothing is left to invalidate until this one ends.
+    has_invalidated_all: bool,
 }
 
 /// See the module.
@@ -68,6 +77,7 @@ pub(crate) struct Tracking {
     is_behind: bool,
     /// Tables that were given up. Freeing one takes too long for the loop.
     garbage: Vec<Table>,
+    turn: Turn,
 }
 
 impl Tracking {
@@ -141,7 +151,7 @@ impl Tracking {
 
     /// Takes the changes of an entry, or of a snapshot.
     pub(crate) fn changed(&mut self, changed: &Changed) {
-        if self.clients.is_empty() {
+        if self.clients.is_empty() || self.turn.has_invalidated_all {
             return;
         }
         let is_unseen = |change: &Change| {
@@ -154,7 +164,7 @@ impl Tracking {
     }
 
     fn invalidate_keys(&mut self, changed: &Changed) -> Result<(), TooMuch> {
-        let (mut steps, mut matches) = (Steps(STEPS_MAX), prefixes::Matches::default());
+        let (mut steps, mut matches) = (self.turn.steps, prefixes::Matches::default());
         for change in &changed.changes {
             let Change::Key { revision, key: (_, key), kind } = change else { continue };
             let author = match kind {
@@ -172,11 +182,19 @@ impl Tracking {
             }
             self.prefixes.find(key, author, &mut matches, &mut steps)?;
         }
-        self.prefixes.deliver(matches, &mut steps, |to, keys| self.send(to, keys))
+        self.prefixes.deliver(matches, &mut steps, |to, keys| self.send(to, keys))?;
+        self.turn.steps = steps;
+        Ok(())
+    }
+
+    /// Connections run next.
+    pub(crate) fn end_turn(&mut self) {
+        self.turn = Turn::default();
     }
 
     fn invalidate_all(&mut self) {
         self.clients.values().for_each(|client| client.queue.push(Invalidation::All));
+        self.turn.has_invalidated_all = true;
         self.clear_table();
     }
 

@@ -228,9 +228,15 @@ impl Session {
                 (Some(_), None, Some(id)) => self.tell_broken_redirect(id),
                 // RESP2 has no place for it.
                 (Some(_), None, None) if self.replies.protocol == Protocol::Resp2 => {}
-                (Some(told), None, None) => self.replies.put_with(|out, it| put(out, it, &told)),
+                (Some(told), None, None) => self.push_invalidation(&told),
             }
         }
+    }
+
+    fn push_invalidation(&mut self, invalidation: &Invalidation) {
+        let fits = self.server.has_room_to_answer(invalidation.weight());
+        let told = if fits { invalidation } else { &Invalidation::All };
+        self.replies.put_with(|out, protocol| put(out, protocol, told));
     }
 
     /// A broadcast must not tell the names of keys that the user may not use.
@@ -265,7 +271,7 @@ impl Session {
             && let Some(invalidation) = queue.take()
         {
             if listens {
-                self.replies.put_with(|out, protocol| put(out, protocol, &invalidation));
+                self.push_invalidation(&invalidation);
             }
         }
     }

@@ -15,8 +15,7 @@ pub(super) enum Named {
 
 /// What else Redis 7.2 has beyond [`missing::MISSING`]. Rules that were written for it may name
 /// these.
-const ONLY_IN_REDIS: [&str; 10] = [
-    "client|caching",
+const ONLY_IN_REDIS: [&str; 9] = [
     "lolwut",
     "memory|doctor",
     "memory|malloc-stats",

@@ -75,6 +75,7 @@ impl Driver {
             self.local.env.tasks.wake_later(cx.waker());
         }
         self.channels.tend_channels(&self.local, &self.replica, &self.membership.formats, cx);
+        self.tracking.end_turn();
         self.replica.free_memory();
         Ok(())
     }

@@ -70,6 +70,20 @@ fn a_gap_a_snapshot_and_too_much_work_invalidate_everything() {
 }
 
 #[test]
+fn the_entries_of_a_turn_share_its_steps() {
+    let mut tracking = Tracking::default();
+    let (id, queue) = enter(&mut tracking);
+    let (half, read) = (written(&vec![("k", None); STEPS_MAX / 2]), written(&[("a", None)]));
+    for (halves, expected) in [(1, "a"), (3, "all"), (1, "a")] {
+        tracking.read(id, &[b"a"]);
+        (0..halves).for_each(|_| tracking.changed(&half));
+        tracking.changed(&read);
+        tracking.end_turn();
+        assert_eq!(heard(&queue), expected);
+    }
+}
+
+#[test]
 fn a_full_table_tells_the_readers_of_what_it_evicts() {
     let mut tracking = Tracking::default();
     let (id, queue) = enter(&mut tracking);
