@@ -80,6 +80,7 @@ mod tls;
 mod tool;
 mod tools;
 mod torture;
+mod tracking;
 mod translation;
 mod upgrade;
 mod users;
