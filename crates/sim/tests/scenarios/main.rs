@@ -9,6 +9,7 @@
 )]
 
 mod addresses;
+mod caches;
 mod catching_up;
 mod clocks;
 mod damage;

@@ -1,0 +1,321 @@
+//! Clients with caches on every node, while others write and nodes fail. No value may stay in a
+//! cache for longer than GUARANTEES allows after a newer one was acknowledged.
+
+use std::cell::{Cell, RefCell};
+use std::collections::BTreeMap;
+use std::rc::Rc;
+use std::time::Duration;
+
+use quorate_engine::EngineKind;
+use quorate_env::tasks::Task;
+use quorate_env::{Env, Stream};
+use quorate_node::Config;
+use quorate_sim::cluster::NodeSpec;
+use quorate_sim::resp::{Frame, Reader, encode_request};
+use quorate_sim::world::Kill;
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+
+use crate::sim::{Sim, ok};
+
+/// The counters. Those with high numbers are written rarely.
+const KEYS: u64 = 24;
+/// How the clients of each node begin.
+const CLIENTS: [&[&[&str]]; 4] = [
+    &[&["CLIENT", "TRACKING", "ON"]],
+    &[&["CLIENT", "TRACKING", "ON", "NOLOOP"], &["CLIENT", "CONSISTENCY", "STALE"]],
+    &[&["CLIENT", "TRACKING", "ON", "BCAST", "PREFIX", "k"]],
+    &[&["CLIENT", "TRACKING", "ON", "BCAST"], &["CLIENT", "CONSISTENCY", "STALE"]],
+];
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Fault {
+    /// A node can't reach the other members for a long time, but still reaches its clients.
+    CutOff,
+    /// A follower misses so much in a short time that it needs a snapshot.
+    Snapshot,
+    LeaderKilled,
+    /// The table is so small that most keys are evicted.
+    SmallTable,
+}
+
+type Cache = Rc<RefCell<BTreeMap<String, i64>>>;
+
+#[derive(Clone, Default)]
+struct Book {
+    /// The highest value of each counter that was acknowledged.
+    acknowledged: Rc<RefCell<BTreeMap<String, i64>>>,
+    /// How many invalidations of keys, and of everything, have arrived.
+    told: Rc<Cell<[u64; 2]>>,
+    /// No counter is written any more, so no later invalidation hides a missing one.
+    is_quiet: Rc<Cell<bool>>,
+}
+
+impl Book {
+    fn acknowledge(&self, key: &str, value: i64) {
+        let mut acknowledged = self.acknowledged.borrow_mut();
+        let highest = acknowledged.entry(key.to_owned()).or_default();
+        *highest = value.max(*highest);
+    }
+}
+
+struct Client {
+    stream: Box<dyn Stream>,
+    reader: Reader,
+    cache: Cache,
+    book: Book,
+}
+
+impl Client {
+    async fn send(&mut self, commands: &[&[&str]]) -> Option<()> {
+        let mut bytes = Vec::new();
+        commands.iter().for_each(|words| encode_request(words, &mut bytes));
+        self.stream.write_all(&bytes).await.ok()
+    }
+
+    /// The next reply, after the invalidations before it. `None` when the connection is broken.
+    async fn reply(&mut self) -> Option<Frame> {
+        let mut buffer = [0; 4096];
+        loop {
+            match self.reader.next_frame().unwrap() {
+                Some(Frame::Array(push)) if push[0] == Frame::Bulk("invalidate".to_owned()) => {
+                    self.invalidate(&push[1]);
+                }
+                Some(frame) => return Some(frame),
+                None => {
+                    let len = self.stream.read(&mut buffer).await.ok().filter(|len| *len > 0)?;
+                    self.reader.feed(&buffer[..len]);
+                }
+            }
+        }
+    }
+
+    /// The reply to the last of `commands`.
+    async fn ask(&mut self, commands: &[&[&str]]) -> Option<Frame> {
+        self.send(commands).await?;
+        for _ in 1..commands.len() {
+            self.reply().await?;
+        }
+        self.reply().await
+    }
+
+    fn invalidate(&self, keys: &Frame) {
+        let [some, all] = self.book.told.get();
+        let Frame::Array(keys) = keys else {
+            self.book.told.set([some, all + 1]);
+            return self.cache.borrow_mut().clear();
+        };
+        self.book.told.set([some + 1, all]);
+        self.cache.borrow_mut().retain(|key, _| !keys.contains(&Frame::Bulk(key.clone())));
+    }
+
+    fn keep(&self, key: &str, reply: Frame) {
+        let value = match reply {
+            Frame::Array(mut replies) => return self.keep(key, replies.pop().unwrap()),
+            Frame::Bulk(text) => text.parse().unwrap(),
+            Frame::Nil => 0,
+            _ => return,
+        };
+        self.cache.borrow_mut().insert(key.to_owned(), value);
+    }
+
+    /// Reads a key that is not cached, in one of the ways that are tracked.
+    async fn read(&mut self, env: &Env) -> Option<()> {
+        let key = &*format!("k{}", env.rng.below(KEYS));
+        if self.cache.borrow().contains_key(key) {
+            return self.ask(&[&["PING"]]).await.map(drop);
+        }
+        let reply = match env.rng.below(8) {
+            0 => self.ask(&[&["MULTI"], &["SET", "other", "v"], &["GET", key], &["EXEC"]]).await,
+            1 => self.ask(&[&["EVAL_RO", "return redis.call('GET', KEYS[1])", "1", key]]).await,
+            2 => self.ask(&[&["EVAL", "return redis.call('GET', KEYS[1])", "1", key]]).await,
+            3 if !self.book.is_quiet.get() => self.ask(&[&["INCR", key], &["GET", key]]).await,
+            _ => self.ask(&[&["MGET", key]]).await,
+        };
+        reply.map(|reply| self.keep(key, reply))
+    }
+
+    /// Counts a key up, sometimes in an entry that is applied on a lane.
+    async fn write(&mut self, env: &Env) -> Option<()> {
+        if self.book.is_quiet.get() {
+            return Some(());
+        }
+        let key = &*format!("k{}", env.rng.below(1 + env.rng.below(KEYS)));
+        let reply = if env.rng.below(100) == 0 {
+            let long = [&["DEL"], &["absent"; 8500][..]].concat();
+            self.ask(&[&["MULTI"], &long, &["INCR", key], &["EXEC"]]).await?
+        } else {
+            self.ask(&[&["INCR", key]]).await?
+        };
+        let last = if let Frame::Array(replies) = &reply { &replies[1] } else { &reply };
+        if let Frame::Int(value) = last {
+            self.book.acknowledge(key, *value);
+        }
+        Some(())
+    }
+}
+
+/// Reads for ever, or writes if there is nothing to `begin` with.
+async fn run(env: Env, addr: String, begin: &[&[&str]], cache: Cache, book: Book) {
+    loop {
+        cache.borrow_mut().clear();
+        env.clock.sleep(Duration::from_millis(50)).await;
+        let Ok(stream) = env.net.connect(&addr).await else { continue };
+        let (cache, book) = (Rc::clone(&cache), book.clone());
+        let mut client = Client { stream, reader: Reader::default(), cache, book };
+        let mut is_open = client.ask(&[&["HELLO", "3"]]).await.is_some();
+        for words in begin {
+            is_open &= client.ask(&[words]).await == Some(ok());
+        }
+        while is_open {
+            let done =
+                if begin.is_empty() { client.write(&env).await } else { client.read(&env).await };
+            is_open = done.is_some();
+            env.clock.sleep(Duration::from_millis(env.rng.below(60))).await;
+        }
+    }
+}
+
+struct Scene {
+    sim: Sim,
+    book: Book,
+    caches: Vec<Cache>,
+    /// For how long each outdated value has been in its cache.
+    outdated: BTreeMap<(usize, String, i64), Duration>,
+    longest: Duration,
+}
+
+impl Scene {
+    fn new(mut sim: Sim) -> Self {
+        let (book, mut caches) = (Book::default(), Vec::new());
+        for addr in sim.cluster.addresses().to_vec() {
+            for begin in CLIENTS.into_iter().chain([&[][..]]) {
+                let (addr, cache, book) = (addr.clone(), Cache::default(), book.clone());
+                caches.push(Rc::clone(&cache));
+                let host = sim.world.add_host("a client with a cache");
+                let start = move |env| -> Task { Box::pin(run(env, addr, begin, cache, book)) };
+                sim.world.start(host, start);
+            }
+        }
+        Self { sim, book, caches, outdated: BTreeMap::new(), longest: Duration::ZERO }
+    }
+
+    /// Lets time pass, and looks into all caches meanwhile.
+    fn watch_for(&mut self, duration: Duration) {
+        const STEP: Duration = Duration::from_millis(10);
+        for _ in 0..duration.as_millis() / STEP.as_millis() {
+            self.sim.run_for(STEP);
+            let (before, newest) =
+                (std::mem::take(&mut self.outdated), self.book.acknowledged.borrow());
+            for (client, cache) in self.caches.iter().enumerate() {
+                for (key, value) in cache.borrow().iter() {
+                    if newest.get(key).is_some_and(|newest| newest > value) {
+                        let which = (client, key.clone(), *value);
+                        let age = before.get(&which).copied().unwrap_or_default() + STEP;
+                        self.longest = self.longest.max(age);
+                        self.outdated.insert(which, age);
+                    }
+                }
+            }
+        }
+    }
+
+    fn connect(&self, node: u64, is_connected: bool) {
+        for other in (1..=3).filter(|other| *other != node) {
+            if is_connected {
+                self.sim.heal_both_ways(node, other);
+            } else {
+                self.sim.cut_both_ways(node, other);
+            }
+        }
+    }
+
+    /// Makes `fault` happen. A node may go without a proof that it is current for `patience`.
+    fn suffer(&mut self, fault: Fault, patience: Duration) {
+        let leader = self.sim.leader().unwrap();
+        let follower = leader % 3 + 1;
+        match fault {
+            Fault::CutOff => {
+                for node in [follower, leader] {
+                    self.connect(node, false);
+                    self.watch_for(2 * patience);
+                    self.connect(node, true);
+                    self.watch_for(patience);
+                }
+            }
+            Fault::Snapshot => {
+                let had = self.sim.status(follower).applied;
+                self.connect(follower, false);
+                let value = "v".repeat(10_000);
+                while self.sim.status(leader).log_first <= had + 20 {
+                    self.sim.begin(leader, &[&["SET", "filler", &value]]);
+                    self.watch_for(Duration::from_millis(20));
+                }
+                self.book.is_quiet.set(true);
+                self.connect(follower, true);
+                self.watch_for(2 * patience);
+                assert!(self.sim.status(follower).snapshots_installed > 0);
+            }
+            Fault::LeaderKilled => {
+                self.sim.stop(leader, Kill::Process);
+                self.watch_for(patience);
+                self.sim.start(leader);
+                self.watch_for(2 * patience);
+            }
+            Fault::SmallTable => {
+                let set = ["CONFIG", "SET", "tracking-table-max-keys", "5"];
+                (1..=3).for_each(|node| assert_eq!(self.sim.ask(node, &set).0, ok()));
+                self.watch_for(2 * patience);
+            }
+        }
+    }
+}
+
+/// By how much an outdated value has stayed longer than it may, if one has.
+fn overstay(seed: u64, engine: EngineKind, fault: Fault) -> Option<Duration> {
+    // With slow ticks, the follower has its snapshot before it begins to doubt its state.
+    let tick = Duration::from_millis(if fault == Fault::Snapshot { 100 } else { 30 });
+    let adjust = move |_: &NodeSpec, config: &mut Config| {
+        (config.entries_kept, config.pace.tick) = (8, tick);
+    };
+    let mut scene =
+        Scene::new(Sim::with(seed, 3, move |spec| spec.engine = engine, adjust, |_| ()));
+    scene.watch_for(Duration::from_secs(2));
+    let [some, all] = scene.book.told.get();
+    assert!(some > 100 && all == 0, "without faults: {some} keys, {all} times everything");
+    assert!(scene.longest < Duration::from_millis(500), "without faults: {:?}", scene.longest);
+    let patience = 36 * tick;
+    scene.suffer(fault, patience);
+    let cached: usize = scene.caches.iter().map(|cache| cache.borrow().len()).sum();
+    assert!(cached > 50, "only {cached} values are cached at the end");
+    // The node looks once per tick, and a client pauses between its reads.
+    scene.longest.checked_sub(patience + tick + Duration::from_millis(120))
+}
+
+#[test]
+fn no_outdated_value_stays_in_a_cache_whatever_happens_to_its_node() {
+    for (seed, engine, fault) in [
+        (1, EngineKind::Memory, Fault::CutOff),
+        (2, EngineKind::Memory, Fault::Snapshot),
+        (3, EngineKind::Disk, Fault::Snapshot),
+        (4, EngineKind::Disk, Fault::LeaderKilled),
+        (5, EngineKind::Memory, Fault::SmallTable),
+    ] {
+        assert_eq!(overstay(seed, engine, fault), None, "seed {seed}, {engine:?}, {fault:?}");
+    }
+}
+
+#[cfg(feature = "planted-bugs")]
+#[test]
+fn a_node_that_lets_its_clients_keep_their_caches_is_found() {
+    use quorate_consensus::planted::{Planted, plant};
+
+    for (bug, seed, fault) in [
+        (Planted::CutOffKeepsCaches, 1, Fault::CutOff),
+        (Planted::SnapshotKeepsCaches, 2, Fault::Snapshot),
+    ] {
+        plant(Some(bug));
+        let found = overstay(seed, EngineKind::Memory, fault);
+        plant(None);
+        assert!(found.is_some(), "{bug:?} was not found");
+    }
+}
