@@ -180,8 +180,7 @@ impl Replica {
         let mut addressees = Addressees::new(own, writes, entry);
         let index = entry.index.0;
         let (mut attempted, mut waiting) = (Vec::new(), Vec::new());
-        let mut changes = None;
-        let mut authors = Vec::new();
+        let (mut changes, mut authors) = (None, Vec::new());
         let applied = by(machine, &mut |owner, told| {
             if let Told::Wrote(revisions) = told {
                 let author = addressees.peek(writes, owner).and_then(Waiter::signature);
@@ -216,9 +215,7 @@ impl Replica {
         });
         applied.map_err(|error| stop_for_entry(entry, &error))?;
         self.snapshots.replay_records += self.machine.last_records;
-        for message in addressees.messages {
-            self.effects.push(Effect::Publish(message));
-        }
+        addressees.messages.into_iter().for_each(|it| self.effects.push(Effect::Publish(it)));
         self.refuse_overtaken(addressees.overtaken);
         self.settle_tickets(entry, attempted, waiting);
         self.spread_changes(authors);

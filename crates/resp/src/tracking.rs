@@ -223,7 +223,7 @@ impl Session {
             match (told, &target, redirect) {
                 (None, ..) => {}
                 (Some(told), Some(target), _) => {
-                    target.redirect(told, &self.server.invalidation_bytes)
+                    target.redirect(told, &self.server.invalidation_bytes);
                 }
                 (Some(_), None, Some(id)) => self.tell_broken_redirect(id),
                 // RESP2 has no place for it.
