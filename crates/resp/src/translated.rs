@@ -4,6 +4,7 @@
 
 mod dump;
 pub(crate) mod function;
+pub(crate) mod import;
 mod lcs;
 mod restore;
 mod script;
@@ -56,6 +57,7 @@ pub(crate) fn translate(
     format: impl FnOnce() -> u64,
 ) -> Result<Translation, Reply> {
     match spec.id {
+        CommandId::Import => import::translate(args),
         CommandId::Lcs => lcs::translate(args),
         CommandId::Dump => Ok(dump::translate(args, format())),
         CommandId::Restore => restore::translate(args, format),

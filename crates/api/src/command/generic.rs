@@ -234,6 +234,18 @@ pub(super) const COMMANDS: &[Spec] = &[
         .fast()
         .flags(Flags::DANGEROUS)
         .doc("4.0.0", "O(1)", "Swaps two databases.", "index1 index2"),
+    Spec::data(Id::Import, "IMPORT", -2, Family::Generic, Format(3), Cost::ByValues)
+        .write()
+        .translated()
+        .flags(Flags::ADMIN)
+        .flags(Flags::NO_SCRIPT)
+        .doc(
+            "0.3.0",
+            "O(1)",
+            "Keeps the position of an import, and holds expiry back for it.",
+            "subcommand [argument ...]",
+        )
+        .sub(&["END", "HELP", "STATUS", "STEP"]),
     Spec::data(Id::Object, "OBJECT", -2, Family::Generic, Format(1), Cost::ByArguments)
         .read()
         .keys(2, 2, 1)

@@ -12,6 +12,7 @@ use crate::error;
 use crate::replies::{Awaited, Due};
 use crate::session::{Flow, Session};
 use crate::transaction::Block;
+use crate::translated::import;
 use crate::unread::{overloaded, returns_values};
 use crate::watches::Watches;
 use crate::words::is;
@@ -73,8 +74,9 @@ impl Session {
             self.note_denied(denied, spec, args);
             Some(denied.since_queued())
         };
-        let (transaction, splice) =
+        let (mut transaction, splice) =
             block.split(self.db, watches.into_vec(), || self.format(), denial);
+        transaction.watches.extend(transaction.calls.iter().filter_map(import::watch));
         let muted = self.muted;
         if asks_nobody && transaction.calls.is_empty() && !splice.counts_replicas() {
             let (answer, missing) = self.splice(&splice, Ok(Reply::Array(Vec::new())), Self::local);

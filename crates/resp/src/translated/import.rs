@@ -1,0 +1,28 @@
+//! IMPORT: each subcommand becomes a command of its own for the node.
+
+use quorate_api::{Args, CommandId, OwnedArgs, OwnedCall, Reply, Watch, command};
+
+use super::{Finish, Translation};
+use crate::commands::help;
+use crate::decode::integer;
+use crate::words::is;
+
+pub(super) fn translate(args: Args<'_>) -> Result<Translation, Reply> {
+    let id = match args.at(1) {
+        name if is(name, "STATUS") => CommandId::ImportStatus,
+        name if is(name, "STEP") => CommandId::ImportStep,
+        name if is(name, "END") => CommandId::ImportEnd,
+        _ => return Err(help::help("IMPORT")),
+    };
+    let spec = command::spec(id);
+    let args = OwnedArgs::new([spec.name.as_bytes()].into_iter().chain(args.iter_from(2)));
+    Ok(Translation { spec, args, finish: Finish::Plain })
+}
+
+/// What a block with this translated command must watch: a step's block runs only after the step
+/// before it.
+pub(crate) fn watch(call: &OwnedCall) -> Option<Watch> {
+    // What is no number is no step, so the block does not run.
+    let previous = || integer(call.args.as_args().at(1)).map_or(u64::MAX, i64::cast_unsigned);
+    (call.spec.id == CommandId::ImportStep).then(|| Watch::of_import(previous()))
+}
