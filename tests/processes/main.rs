@@ -37,6 +37,7 @@ mod handover;
 mod http;
 mod idempotency;
 mod image;
+mod import;
 mod inspect;
 mod joining;
 mod leaving;

@@ -7,6 +7,7 @@ mod demo;
 mod doctor;
 pub(crate) mod foreign;
 mod health;
+mod import;
 mod inspect;
 mod member;
 #[cfg(test)]
@@ -36,6 +37,8 @@ pub(crate) const BACKUP_CREATE: &CommandTable = &backup::CREATE;
 pub(crate) const BACKUP_VERIFY: &CommandTable = &backup::VERIFY;
 /// Makes a new cluster from a backup.
 pub(crate) const BACKUP_RESTORE: &CommandTable = &backup::RESTORE;
+/// Copies the data of Redis into a cluster.
+pub(crate) const IMPORT: &CommandTable = &import::TABLE;
 /// Shows the log in a directory.
 pub(crate) const INSPECT_LOG: &CommandTable = &inspect::LOG;
 /// Shows the snapshots in a directory.
@@ -64,6 +67,7 @@ pub(crate) const COMMANDS: &[&CommandTable] = &[
     BACKUP_CREATE,
     BACKUP_VERIFY,
     BACKUP_RESTORE,
+    IMPORT,
     RECOVER,
     INSPECT_LOG,
     INSPECT_SNAPSHOT,

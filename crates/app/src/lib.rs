@@ -19,6 +19,7 @@ mod file;
 mod flags;
 mod health;
 mod http;
+mod import;
 mod inspect;
 mod joining;
 mod layers;
@@ -92,6 +93,7 @@ pub fn run(version: &'static str) -> ExitCode {
         "backup create" => backup::create(invocation.flags, &mut out),
         "backup verify" => backup::verify(invocation.flags, &mut out),
         "backup restore" => backup::restore(invocation.flags, &mut out),
+        "import" => import::run(invocation.flags, &mut out),
         "inspect log" => inspect::log(invocation.flags, &mut out),
         "inspect snapshot" => inspect::snapshot(invocation.flags, &mut out),
         "inspect engine" => inspect::engine(invocation.flags, &mut out),

@@ -18,6 +18,8 @@ pub(crate) enum Unit {
     Entries,
     /// Records of a state.
     Records,
+    /// Keys.
+    Keys,
 }
 
 /// One line on standard error, which is updated again and again, and removed at the end.
@@ -35,12 +37,17 @@ impl Progress {
 
     /// Shows that `done` units are done, of `total` if that is known.
     pub(crate) fn show(&mut self, what: &str, unit: Unit, done: u64, total: Option<u64>) {
+        self.show_with(|| line(what, unit, done, total));
+    }
+
+    /// Shows any line, which is made only if it is time for one.
+    pub(crate) fn show_with(&mut self, line: impl FnOnce() -> String) {
         let recently = self.shown_at.is_some_and(|at| at.elapsed() < EVERY);
         if !self.is_terminal || recently {
             return;
         }
         self.shown_at = Some(Instant::now());
-        say(&format!("{CLEAR}{}", line(what, unit, done, total)));
+        say(&format!("{CLEAR}{}", line()));
     }
 }
 
@@ -49,11 +56,13 @@ pub(crate) fn is_shown() -> bool {
     std::io::stderr().is_terminal()
 }
 
-fn line(what: &str, unit: Unit, done: u64, total: Option<u64>) -> String {
+/// A bar if `total` is known, and the figures.
+pub(crate) fn line(what: &str, unit: Unit, done: u64, total: Option<u64>) -> String {
     let (divisor, unit) = match unit {
         Unit::Bytes => (MIB, "MiB"),
         Unit::Entries => (1, "entries"),
         Unit::Records => (1, "records"),
+        Unit::Keys => (1, "keys"),
     };
     match total {
         Some(total) if total > 0 => {

@@ -30,8 +30,8 @@ impl Reference {
         }
     }
 
-    /// Starts it; `None` if it is missing or too old, which skips the test.
-    pub(crate) fn start(self) -> Option<Server> {
+    /// Its program; `None` if that is missing or too old, which skips the test.
+    pub(crate) fn program(self) -> Option<String> {
         let (variable, program, oldest) = self.facts();
         let program = std::env::var(variable).unwrap_or_else(|_| program.to_owned());
         if version_of(&program).is_none_or(|version| version < oldest) {
@@ -41,6 +41,12 @@ impl Reference {
             ));
             return None;
         }
+        Some(program)
+    }
+
+    /// Starts it, if there is its [program](Reference::program).
+    pub(crate) fn start(self) -> Option<Server> {
+        let program = self.program()?;
         let free = TcpListener::bind("127.0.0.1:0").unwrap();
         let port = free.local_addr().unwrap().port().to_string();
         drop(free);

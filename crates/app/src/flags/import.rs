@@ -1,0 +1,99 @@
+//! The flags of `quorate import`.
+
+use super::shared::{CONFIG, OUTPUT, PASSWORD, TLS, TLS_CA, TLS_CERT, TLS_KEY, TLS_NAME, USER};
+use super::table::{CommandTable, Family, Flag, Offer};
+
+const OPTIONS: &[Flag] = &[
+    Flag::word(
+        "source",
+        "SOURCE",
+        "An RDB file, an AOF directory, or redis://[USER[:PASSWORD]@]HOST[:PORT]. rediss:// is \
+         with TLS. Any node of a Redis Cluster stands for all of it.",
+    )
+    .offer(Offer::File),
+    Flag::switch("check", "Says what would not fit or can't be taken, and writes nothing.")
+        .on_command_line_only(),
+    Flag::switch(
+        "follow",
+        "Goes on copying the server's writes until the cut-over. Enter or SIGUSR1 begins that.",
+    )
+    .on_command_line_only(),
+    Flag::switch("cut-over", "As --follow, and begins the cut-over as soon as it has caught up.")
+        .on_command_line_only(),
+    Flag::switch("scan", "Reads the server with SCAN and DUMP, where PSYNC is not allowed.")
+        .on_command_line_only(),
+    Flag::switch(
+        "merge",
+        "Imports into a cluster that has keys. Those with the same name are replaced.",
+    )
+    .on_command_line_only(),
+    Flag::switch(
+        "restart",
+        "Begins an unfinished import again. Removes all keys and functions of the cluster first, \
+         unless that import was a --merge.",
+    )
+    .on_command_line_only(),
+    Flag::list("skip", "PATTERN", "Leaves out the keys that match, as in KEYS.")
+        .on_command_line_only(),
+    Flag::value(
+        "compare",
+        "KEYS",
+        "How many keys of each database are compared at the end: all, or a number.",
+    )
+    .offer(Offer::Also(&["all"]))
+    .default("all"),
+    Flag::dir("spool-dir", "Where a server's snapshot and writes wait until they are copied.")
+        .default("."),
+    OUTPUT,
+];
+
+const SOURCE: &[Flag] = &[
+    Flag::file("source-password-file", "The file with the source's password."),
+    Flag::file(
+        "source-tls-ca",
+        "The authorities that the source's certificate is checked with. Default: those of this \
+         machine.",
+    ),
+    Flag::value(
+        "source-tls-name",
+        "NAME",
+        "The name that the source's certificate must have. Default: that in the address.",
+    ),
+    Flag::file("source-tls-cert", "The certificate to show, if the source asks clients for one."),
+    Flag::file("source-tls-key", "Its private key."),
+    Flag::value("source-psync", "NAME", "What PSYNC is called there, if it was renamed.")
+        .default("PSYNC"),
+];
+
+const CLUSTER: &[Flag] = &[
+    Flag::list(
+        "addr",
+        "HOST[:PORT]",
+        "A node, where it listens for Redis clients. Of several, separated by commas, the next is \
+         taken when one fails.",
+    )
+    .default("127.0.0.1:7400"),
+    CONFIG,
+    USER,
+    PASSWORD,
+    TLS,
+    TLS_CA,
+    TLS_NAME,
+    TLS_CERT,
+    TLS_KEY,
+];
+
+pub(super) const TABLE: CommandTable = CommandTable {
+    name: "import",
+    about: "Copies the data of Redis or Valkey into a cluster, from a file or a running server",
+    after: "It copies all databases, with deadlines, stream groups and functions, and ends by \
+        comparing both sides. The cluster must be empty. After a break, the same command goes on \
+        where it was. The cut-over pauses the source's writes, copies the rest and compares; then \
+        point the application at the cluster. Exit code 0 when everything has arrived, 1 when not.",
+    env_prefix: "QUORATE_",
+    families: &[
+        Family { heading: "Options", flags: OPTIONS },
+        Family { heading: "The source", flags: SOURCE },
+        Family { heading: "The cluster", flags: CLUSTER },
+    ],
+};

@@ -1,0 +1,292 @@
+//! A blocking connection in the Redis protocol, to the source or to the cluster.
+
+use std::io::{self, Write as _};
+use std::sync::Arc;
+use std::time::Duration;
+
+use quorate_env::real::Executor;
+use quorate_env::{Net, Stream};
+use quorate_resp::value::{Decoder, Value};
+use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+
+use super::halt::{Halt, Outcome};
+use crate::advice;
+use crate::login::Login;
+
+/// How long the other side may be silent when it owes something. Redis sends its replicas a sign
+/// of life every 10 seconds.
+pub(super) const SILENCE_MAX: Duration = Duration::from_secs(60);
+const CONNECT_TIME_MAX: Duration = Duration::from_secs(5);
+const READ_BYTES: usize = 256 * 1024;
+/// Errors that say "not now", in Quorate and in Redis.
+const TEMPORARY: [&str; 8] = [
+    "BUSY",
+    "CLUSTERDOWN",
+    "LOADING",
+    "MASTERDOWN",
+    "NOMASTERLINK",
+    "OVERLOADED",
+    "TRYAGAIN",
+    "UNKNOWN",
+];
+
+/// A server, and the way into it.
+#[derive(Clone)]
+pub(super) struct Endpoint {
+    pub(super) addr: String,
+    pub(super) net: Arc<dyn Net>,
+    pub(super) login: Option<Login>,
+    /// The prefix of the flags that are about it.
+    pub(super) flags: &'static str,
+}
+
+impl Endpoint {
+    /// Another server that is entered in the same way.
+    pub(super) fn at(&self, addr: &str) -> Self {
+        Self { addr: addr.to_owned(), ..self.clone() }
+    }
+
+    /// Connects, and logs in.
+    pub(super) fn connect(&self) -> Outcome<Connection> {
+        let executor = Executor::new().map_err(|error| Halt::Failed(error.to_string()))?;
+        let connecting = async { within(CONNECT_TIME_MAX, self.net.connect(&self.addr)).await };
+        let stream = executor.run(connecting).map_err(|error| {
+            Halt::Broken(self.advised(advice::unreachable(&error))).within(&self.addr)
+        })?;
+        let mut connection = Connection {
+            addr: self.addr.clone(),
+            stream,
+            input: Vec::new(),
+            taken: 0,
+            decoder: Decoder::new(),
+            executor,
+        };
+        let greeting = match &self.login {
+            None => connection.call(&["PING"]),
+            // Proxies and old servers know no users.
+            Some(Login { user, password }) if user == "default" => {
+                connection.call(&["AUTH", password])
+            }
+            Some(Login { user, password }) => connection.call(&["AUTH", user, password]),
+        };
+        let greeting = greeting.map_err(|halt| Halt::Broken(self.advised(halt.to_string())))?;
+        let text = match greeting {
+            Value::Error(text) if text.starts_with("NOAUTH") => {
+                format!("it needs a password: give its file as {}password-file", self.flags)
+            }
+            Value::Error(text) if !text.starts_with("NOPERM") => self.advised(text),
+            _ => return Ok(connection),
+        };
+        Err(Halt::Failed(text).within(&self.addr))
+    }
+
+    /// Adds the flag that mends a failure of TLS.
+    fn advised(&self, text: String) -> String {
+        let advised = advice::on_tls(text.clone());
+        let advice = advised.get(text.len()..).unwrap_or_default();
+        match self.flags {
+            "--" => advised,
+            _ if advice.contains("QUORATE_TLS") => format!("{text}; write redis:// for rediss://"),
+            _ if advice.is_empty() && (text.contains("closed") || text.contains("reset")) => {
+                format!("{text}; if it takes TLS, write rediss://")
+            }
+            flags => text + &advice.replace("--tls-", &format!("{flags}tls-")),
+        }
+    }
+}
+
+async fn within<T>(limit: Duration, work: impl Future<Output = io::Result<T>>) -> io::Result<T> {
+    let late = |_| io::Error::new(io::ErrorKind::TimedOut, format!("no answer within {limit:?}"));
+    tokio::time::timeout(limit, work).await.map_err(late)?
+}
+
+/// See the top of this file.
+pub(super) struct Connection {
+    pub(super) addr: String,
+    stream: Box<dyn Stream>,
+    input: Vec<u8>,
+    /// Bytes of `input` that were handed out.
+    taken: usize,
+    decoder: Decoder,
+    /// Last, so that the stream is dropped while it still exists.
+    executor: Executor,
+}
+
+impl Connection {
+    pub(super) fn broken(&self, why: impl std::fmt::Display) -> Halt {
+        Halt::Broken(why.to_string()).within(&self.addr)
+    }
+
+    /// Sends encoded commands.
+    pub(super) fn send(&mut self, bytes: &[u8]) -> Outcome<()> {
+        let stream = &mut self.stream;
+        let sending = async {
+            // The time limit is for each part, so that a slow link can take a large value.
+            for part in bytes.chunks(READ_BYTES) {
+                within(SILENCE_MAX, stream.write_all(part)).await?;
+            }
+            within(SILENCE_MAX, stream.flush()).await
+        };
+        self.executor.run(sending).map_err(|error| self.broken(error))
+    }
+
+    /// Waits up to `limit` for more bytes; false if none came.
+    pub(super) fn fill(&mut self, limit: Duration) -> Outcome<bool> {
+        drop(self.input.drain(..self.taken));
+        self.taken = 0;
+        if self.input.is_empty() {
+            // A large value must not keep its memory.
+            self.input.shrink_to(2 * READ_BYTES);
+        }
+        self.input.reserve(READ_BYTES);
+        let reading = self.stream.read_buf(&mut self.input);
+        match self.executor.run(async { tokio::time::timeout(limit, reading).await }) {
+            Err(_) => Ok(false),
+            Ok(Ok(0)) => Err(self.broken("it has closed the connection")),
+            Ok(Ok(_)) => Ok(true),
+            Ok(Err(error)) => Err(self.broken(error)),
+        }
+    }
+
+    /// Waits for more bytes, which the server owes.
+    pub(super) fn await_more(&mut self) -> Outcome<()> {
+        if self.fill(SILENCE_MAX)? { Ok(()) } else { Err(self.silent()) }
+    }
+
+    pub(super) fn silent(&self) -> Halt {
+        self.broken(format!("nothing has come for {SILENCE_MAX:?}"))
+    }
+
+    /// What has arrived and was not taken yet.
+    pub(super) fn unread(&self) -> &[u8] {
+        self.input.get(self.taken..).unwrap_or_default()
+    }
+
+    pub(super) fn consume(&mut self, bytes: usize) {
+        self.taken += bytes;
+    }
+
+    /// The next reply, if all of it has arrived.
+    pub(super) fn arrived(&mut self) -> Outcome<Option<Value>> {
+        let unread = self.input.get(self.taken..).unwrap_or_default();
+        let failed = |error| Halt::Failed(format!("{}: {error}", self.addr));
+        let (taken, value) = self.decoder.decode(unread).map_err(failed)?;
+        self.taken += taken;
+        Ok(value)
+    }
+
+    /// The next reply. Errors are values.
+    pub(super) fn receive(&mut self) -> Outcome<Value> {
+        loop {
+            if let Some(value) = self.arrived()? {
+                return Ok(value);
+            }
+            self.await_more()?;
+        }
+    }
+
+    /// The next reply; "not now" counts as a broken connection.
+    pub(super) fn answer(&mut self) -> Outcome<Value> {
+        match self.receive()? {
+            Value::Error(text) if is_temporary(&text) => Err(self.broken(text)),
+            value => Ok(value),
+        }
+    }
+
+    /// Sends a command, and returns its [answer](Connection::answer).
+    pub(super) fn call(&mut self, words: &[impl AsRef<[u8]>]) -> Outcome<Value> {
+        self.send(&encoded(words))?;
+        self.answer()
+    }
+
+    /// As [`Connection::call`], for a command that must not be refused.
+    pub(super) fn demand(&mut self, words: &[&str]) -> Outcome<Value> {
+        match self.call(words)? {
+            Value::Error(text) => {
+                let name = words.first().unwrap_or(&"");
+                Err(Halt::Failed(format!("{} refuses {name}: {text}", self.addr)))
+            }
+            value => Ok(value),
+        }
+    }
+
+    /// The fields of a section of INFO; none if that is not allowed.
+    pub(super) fn info(&mut self, section: &str) -> Outcome<Info> {
+        Ok(Info(text(&self.call(&["INFO", section])?).unwrap_or_default()))
+    }
+}
+
+/// A reply of INFO.
+pub(super) struct Info(pub(super) String);
+
+impl Info {
+    pub(super) fn fields(&self) -> impl Iterator<Item = (&str, &str)> {
+        self.0.lines().filter_map(|line| line.split_once(':'))
+    }
+
+    pub(super) fn get(&self, name: &str) -> Option<&str> {
+        self.fields().find(|(known, _)| *known == name).map(|(_, value)| value)
+    }
+
+    pub(super) fn number(&self, name: &str) -> Option<u64> {
+        self.get(name)?.parse().ok()
+    }
+
+    /// The databases that have keys, and how many.
+    pub(super) fn databases(&self) -> impl Iterator<Item = (u64, u64)> {
+        self.fields().filter_map(|(name, figures)| {
+            let keys = figures.strip_prefix("keys=")?.split(',').next()?;
+            Some((name.strip_prefix("db")?.parse().ok()?, keys.parse().ok()?))
+        })
+    }
+}
+
+pub(super) fn is_temporary(error: &str) -> bool {
+    let error = error.split_once("because of: ").map_or(error, |(_, cause)| cause);
+    error.split(' ').next().is_some_and(|code| TEMPORARY.contains(&code))
+}
+
+/// A string or a number as text.
+pub(super) fn text(value: &Value) -> Option<String> {
+    match value {
+        Value::Bulk(bytes) => Some(String::from_utf8_lossy(bytes).into_owned()),
+        Value::Simple(text) => Some(text.clone()),
+        Value::Int(number) => Some(number.to_string()),
+        _ => None,
+    }
+}
+
+/// The items of a list; none if it is something else.
+pub(super) fn items(value: &Value) -> &[Value] {
+    if let Value::Array(items) = value { items } else { &[] }
+}
+
+/// What follows `name` in a list of names and values.
+pub(super) fn field<'a>(map: &'a Value, name: &str) -> &'a Value {
+    let found = items(map).chunks_exact(2).find_map(|pair| match pair {
+        [Value::Bulk(known), value] if known == name.as_bytes() => Some(value),
+        _ => None,
+    });
+    found.unwrap_or(&Value::Nil)
+}
+
+pub(super) fn put_header(out: &mut Vec<u8>, kind: char, count: usize) {
+    write!(out, "{kind}{count}\r\n").expect("a vector takes all bytes");
+}
+
+pub(super) fn put_word(out: &mut Vec<u8>, word: &[u8]) {
+    put_header(out, '$', word.len());
+    out.extend_from_slice(word);
+    out.extend_from_slice(b"\r\n");
+}
+
+pub(super) fn put_command(out: &mut Vec<u8>, words: &[impl AsRef<[u8]>]) {
+    put_header(out, '*', words.len());
+    words.iter().for_each(|word| put_word(out, word.as_ref()));
+}
+
+pub(super) fn encoded(words: &[impl AsRef<[u8]>]) -> Vec<u8> {
+    let mut out = Vec::new();
+    put_command(&mut out, words);
+    out
+}

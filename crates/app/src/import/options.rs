@@ -1,0 +1,191 @@
+//! The checked settings of `quorate import`.
+
+use std::path::PathBuf;
+use std::sync::Arc;
+
+use quorate::address::{self, Address};
+use quorate::tls::{Connector, Pair, Secured};
+
+use super::connection::Endpoint;
+use super::sink::Skip;
+use crate::failure::Failure;
+use crate::layers::{Layers, items};
+use crate::login::Login;
+use crate::output::{self, Output};
+use crate::{path, secret, tls, tool};
+
+const REDIS_PORT: u16 = 6379;
+
+/// Where the data are.
+pub(super) enum Place {
+    Files(PathBuf),
+    Server(Endpoint),
+}
+
+/// See the top of this file.
+#[expect(clippy::struct_excessive_bools, reason = "they are the switches of the command line")]
+pub(super) struct Options {
+    pub(super) source: Place,
+    pub(super) cluster: Endpoint,
+    pub(super) addrs: Vec<String>,
+    pub(super) checks: bool,
+    pub(super) follows: bool,
+    /// Nobody has to ask for the cut-over.
+    pub(super) cuts_over: bool,
+    pub(super) scans: bool,
+    pub(super) merges: bool,
+    pub(super) restarts: bool,
+    pub(super) skip: Skip,
+    /// How many keys of each database are compared.
+    pub(super) compared_max: u64,
+    pub(super) spool_dir: PathBuf,
+    pub(super) psync: String,
+    pub(super) output: Output,
+}
+
+impl Options {
+    pub(super) fn of(layers: &Layers) -> Result<Self, Failure> {
+        let cuts_over = layers.is_on("cut-over")?;
+        let compared_max = layers.parse("compare", |text| match text {
+            "all" => Ok(u64::MAX),
+            text => text.parse().map_err(|_| "it must be all, or a number".to_owned()),
+        })?;
+        let text = |name| layers.get(name).map_or("", |given| given.text);
+        let (net, login) = (tls::env(layers)?.net, Login::of(layers)?);
+        let options = Self {
+            source: source(layers, text("source"))?,
+            cluster: Endpoint { addr: String::new(), net, login, flags: "--" },
+            addrs: tool::addrs(layers)?,
+            checks: layers.is_on("check")?,
+            follows: cuts_over || layers.is_on("follow")?,
+            cuts_over,
+            scans: layers.is_on("scan")?,
+            merges: layers.is_on("merge")?,
+            restarts: layers.is_on("restart")?,
+            skip: Skip {
+                patterns: items(text("skip")).map(str::to_owned).collect(),
+                ..Skip::default()
+            },
+            compared_max: compared_max.unwrap_or(u64::MAX),
+            spool_dir: layers.parse("spool-dir", path::resolve)?.unwrap_or_default().into(),
+            psync: text("source-psync").to_owned(),
+            output: output::chosen(layers)?,
+        };
+        if matches!(options.source, Place::Files(_)) && (options.follows || options.scans) {
+            return Err(Failure::usage(
+                "--follow, --cut-over and --scan are for a running server: give redis://HOST:PORT",
+            ));
+        }
+        if options.follows && options.merges {
+            return Err(Failure::usage(
+                "--merge can't follow a server, whose FLUSHALL would remove the cluster's own keys",
+            ));
+        }
+        Ok(options)
+    }
+}
+
+/// No error repeats `text` of a server, because it may have a password.
+fn source(layers: &Layers, text: &str) -> Result<Place, Failure> {
+    let Some((scheme, rest)) = text.split_once("://") else {
+        return Ok(Place::Files(path::resolve(text).map_err(Failure::usage)?.into()));
+    };
+    let url = Url::parse(scheme, rest).map_err(|why| Failure::usage(format!("SOURCE: {why}")))?;
+    let password = layers.parse("source-password-file", secret::password)?.or(url.password);
+    let login = match (url.user, password) {
+        (None, None) => None,
+        (Some(_), None) => {
+            return Err(Failure::usage(
+                "SOURCE has a user: give its password, too, with --source-password-file",
+            ));
+        }
+        (user, Some(password)) => {
+            Some(Login { user: user.unwrap_or_else(|| "default".to_owned()), password })
+        }
+    };
+    let (mut net, addr) = (quorate::env::real::env().net, url.address.to_string());
+    let file = |name| layers.parse(name, path::resolve).map(|file| file.map(PathBuf::from));
+    let pair = match (file("source-tls-cert")?, file("source-tls-key")?) {
+        (None, None) => None,
+        (Some(certificate), Some(key)) => Some(Pair::new(certificate, key)),
+        _ => return Err(Failure::usage("--source-tls-cert and --source-tls-key belong together")),
+    };
+    let (ca, name) = (file("source-tls-ca")?, layers.get("source-tls-name"));
+    if url.has_tls {
+        let connector = Connector::new(ca.as_deref(), pair.as_ref());
+        let connector = connector.map_err(|error| Failure::usage(error.to_string()))?;
+        let name = name.map_or(url.address.host.as_str(), |given| given.text);
+        net = Arc::new(Secured::new(net, connector.named_at(&addr, name)));
+    } else if ca.is_some() || pair.is_some() || name.is_some() {
+        return Err(Failure::usage("the flags --source-tls-* need a SOURCE with rediss://"));
+    }
+    Ok(Place::Server(Endpoint { addr, net, login, flags: "--source-" }))
+}
+
+#[derive(Debug, PartialEq, Eq)]
+struct Url {
+    has_tls: bool,
+    user: Option<String>,
+    password: Option<String>,
+    address: Address,
+}
+
+impl Url {
+    fn parse(scheme: &str, rest: &str) -> Result<Self, String> {
+        let has_tls = match scheme.trim().to_ascii_lowercase().as_str() {
+            "redis" | "valkey" => false,
+            "rediss" | "valkeys" => true,
+            _ => return Err("a server's address begins with redis:// or rediss://".to_owned()),
+        };
+        let (login, place) = rest.trim().rsplit_once('@').unwrap_or(("", rest.trim()));
+        let (place, more) = place.split_at(place.find(['/', '?', '#']).unwrap_or(place.len()));
+        if !["", "/"].contains(&more) {
+            return Err("all databases are copied: leave out what follows the port".to_owned());
+        }
+        let (host, port) = address::split(place)?;
+        let (user, password) = login.split_once(':').unwrap_or((login, ""));
+        let part = |text: &str| (!text.is_empty()).then(|| unescaped(text)).transpose();
+        let address = Address { host, port: port.unwrap_or(REDIS_PORT) };
+        Ok(Self { has_tls, user: part(user)?, password: part(password)?, address })
+    }
+}
+
+fn unescaped(text: &str) -> Result<String, String> {
+    let wrong = || "write a % in a user or a password as %25".to_owned();
+    let mut parts = text.split('%');
+    let mut bytes = Vec::from(parts.next().unwrap_or_default());
+    for part in parts {
+        let (digits, rest) = part.split_at_checked(2).ok_or_else(wrong)?;
+        bytes.push(u8::from_str_radix(digits, 16).map_err(|_| wrong())?);
+        bytes.extend_from_slice(rest.as_bytes());
+    }
+    String::from_utf8(bytes).map_err(|_| wrong())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn parsed(text: &str) -> String {
+        let (scheme, rest) = text.split_once("://").unwrap();
+        Url::parse(scheme, rest).map_or_else(
+            |why| why,
+            |url| format!("{} {:?} {:?} {}", url.has_tls, url.user, url.password, url.address),
+        )
+    }
+
+    #[test]
+    fn an_address_is_read_as_applications_write_it() {
+        for (text, expected) in [
+            ("redis://cache", "false None None cache:6379"),
+            ("REDISS://[::1]:7000/", "true None None [::1]:7000"),
+            ("redis://:p%40ss@h:1", r#"false None Some("p@ss") h:1"#),
+            ("valkeys://app:a/b:c@d@h:1", r#"true Some("app") Some("a/b:c@d") h:1"#),
+            ("redis://h:1/2", "all databases are copied: leave out what follows the port"),
+            ("redis://:100%@h", "write a % in a user or a password as %25"),
+            ("http://h", "a server's address begins with redis:// or rediss://"),
+        ] {
+            assert_eq!(parsed(text), expected);
+        }
+    }
+}

@@ -1,0 +1,127 @@
+//! What a source has, and what of it can't be taken: found before anything is written.
+
+use std::collections::BTreeMap;
+
+use quorate_api::limits::LIBRARIES_BYTES_MAX;
+use quorate_rdb::{Key, Kind, Piece, Rebuild};
+
+use super::halt::{Halt, Outcome, key_name};
+use super::sink::{Pieces, Sink};
+
+/// How many problems are listed.
+const LISTED_MAX: usize = 50;
+/// A smaller piece is within every limit.
+const HARMLESS_BYTES: usize = 64 * 1024;
+const HARMLESS_ELEMENTS: usize = 8 * 1024;
+/// What the memory engine needs for a key besides its bytes, and more if it has a deadline.
+const KEY_BYTES: u64 = 72;
+const DEADLINE_BYTES: u64 = 40;
+
+/// Things that are wrong: the first ones, and how many.
+#[derive(Debug, Default)]
+pub(super) struct Findings {
+    pub(super) listed: Vec<String>,
+    pub(super) count: u64,
+}
+
+impl Findings {
+    pub(super) fn add(&mut self, text: String) {
+        self.count += 1;
+        if self.listed.len() < LISTED_MAX {
+            self.listed.push(text);
+        }
+    }
+
+    /// One in each line.
+    pub(super) fn lines(&self) -> String {
+        let more = self.count - self.listed.len() as u64;
+        let more = (more > 0).then(|| format!("and {more} more"));
+        self.listed.iter().chain(&more).map(|line| format!("\n  {line}")).collect()
+    }
+}
+
+/// The keys of one database.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct Count {
+    pub(super) keys: u64,
+    /// Those of them that have a deadline, or a field with one.
+    pub(super) expiring: u64,
+}
+
+/// See the top of this file.
+#[derive(Debug, Default)]
+pub(super) struct Survey {
+    pub(super) databases: BTreeMap<u64, Count>,
+    pub(super) kinds: BTreeMap<&'static str, u64>,
+    /// The lengths of the libraries by their first lines, since every shard has them.
+    pub(super) libraries: BTreeMap<Vec<u8>, usize>,
+    pub(super) commands: u64,
+    /// An estimate for the memory engine.
+    pub(super) memory_bytes: u64,
+    pub(super) problems: Findings,
+    pub(super) notes: Vec<String>,
+    /// A stream remembers requests of XADD IDMP.
+    pub(super) has_producers: bool,
+}
+
+impl Sink for Survey {
+    fn key(&mut self, key: &Key, pieces: Pieces<'_>) -> Outcome<()> {
+        let mut expires = key.deadline_ms.is_some();
+        let mut bytes = KEY_BYTES + u64::from(expires) * DEADLINE_BYTES + key.name.len() as u64;
+        while let Some(piece) = pieces()? {
+            let (size, elements) = (piece.bytes(), piece.elements());
+            if size > HARMLESS_BYTES || elements > HARMLESS_ELEMENTS {
+                let unfit = |why| Halt::Unfit(format!("{}: {why}", key_name(key.db, &key.name)));
+                Rebuild::new(&key.name, None).command(&piece).map_err(unfit)?;
+            }
+            bytes += (size + elements * element_bytes(key.kind, elements)) as u64;
+            match &piece {
+                Piece::Hash(fields) => expires |= fields.iter().any(|it| it.deadline_ms.is_some()),
+                Piece::Producers(_) => self.has_producers = true,
+                _ => {}
+            }
+        }
+        let count = self.databases.entry(key.db).or_default();
+        count.keys += 1;
+        count.expiring += u64::from(expires);
+        *self.kinds.entry(key.kind.name()).or_default() += 1;
+        self.memory_bytes += bytes;
+        Ok(())
+    }
+
+    fn library(&mut self, code: Vec<u8>) -> Outcome<()> {
+        let before: usize = self.libraries.values().sum();
+        let head = code.split(|byte| *byte == b'\n').next().unwrap_or_default();
+        self.libraries.insert(head.to_vec(), code.len());
+        if before <= LIBRARIES_BYTES_MAX
+            && self.libraries.values().sum::<usize>() > LIBRARIES_BYTES_MAX
+        {
+            self.problems.add(format!("the functions have more than {LIBRARIES_BYTES_MAX} bytes"));
+        }
+        Ok(())
+    }
+
+    fn module(&mut self, name: String) {
+        let note = format!("the settings of the module {name} are not copied");
+        if !self.notes.contains(&note) && self.notes.len() < LISTED_MAX {
+            self.notes.push(note);
+        }
+    }
+
+    fn unfit(&mut self, why: String) -> Outcome<()> {
+        self.problems.add(why);
+        Ok(())
+    }
+}
+
+/// What an element needs besides its bytes. Small collections are packed into one record.
+fn element_bytes(kind: Kind, elements: usize) -> usize {
+    match kind {
+        Kind::String => 0,
+        _ if elements <= 128 && kind != Kind::Stream => 3,
+        Kind::List => 24,
+        Kind::Hash | Kind::Set => 32,
+        Kind::Stream => 40,
+        Kind::Zset => 80,
+    }
+}

@@ -1,0 +1,98 @@
+//! `quorate import`, from real servers and their files.
+
+mod files;
+mod running;
+mod servers;
+
+use std::fs::{self, File};
+use std::path::PathBuf;
+use std::process::{Child, Stdio};
+
+use rustix::process::{Pid, Signal, kill_process};
+
+use crate::cluster::Cluster;
+use crate::patience::{LONG, until};
+use crate::quorate;
+
+/// `quorate import`, while it runs.
+struct Import {
+    child: Child,
+    log: PathBuf,
+}
+
+impl Import {
+    /// Imports through the node `node`, with the cluster's directory for the spool.
+    fn through(cluster: &Cluster, node: usize, args: &[&str]) -> Self {
+        let (log, path) = tempfile::NamedTempFile::new_in(cluster.dir()).unwrap().keep().unwrap();
+        let mut command = quorate::command(&["import", "--addr", cluster.addr(node)]);
+        command.args(args).current_dir(cluster.dir()).stdin(Stdio::null());
+        command.stdout(File::try_clone(&log).unwrap()).stderr(log);
+        Self { child: command.spawn().unwrap(), log: path }
+    }
+
+    fn start(cluster: &Cluster, args: &[&str]) -> Self {
+        Self::through(cluster, cluster.running()[0], args)
+    }
+
+    fn said(&self) -> String {
+        fs::read_to_string(&self.log).unwrap()
+    }
+
+    fn signal(&self, signal: Signal) {
+        kill_process(Pid::from_child(&self.child), signal).unwrap();
+    }
+
+    #[track_caller]
+    fn caught_up(mut self) -> Self {
+        until("the import to catch up", 3 * LONG, || {
+            assert!(self.child.try_wait().unwrap().is_none(), "{}", self.said());
+            if self.said().contains("caught up") { Ok(()) } else { Err(self.said()) }
+        });
+        self
+    }
+
+    fn cut_over(self) -> Self {
+        self.signal(Signal::USR1);
+        self
+    }
+
+    /// Waits for its end with this exit code; returns all that it has said.
+    #[track_caller]
+    fn ends(mut self, code: i32) -> String {
+        let status = until("the import to end", 3 * LONG, || {
+            self.child.try_wait().unwrap().ok_or_else(|| self.said())
+        });
+        assert_eq!(status.code(), Some(code), "{}", self.said());
+        self.said()
+    }
+
+    #[track_caller]
+    fn succeeds(self) -> String {
+        self.ends(0)
+    }
+
+    /// Waits for its failure, whose message has all of `parts`.
+    #[track_caller]
+    fn fails_with(self, parts: &[&str]) {
+        let said = self.ends(1);
+        parts.iter().for_each(|part| assert!(said.contains(part), "no {part:?} in: {said}"));
+    }
+}
+
+/// kill -9.
+impl Drop for Import {
+    fn drop(&mut self) {
+        // It has ended already, mostly.
+        drop(self.child.kill());
+        drop(self.child.wait());
+    }
+}
+
+/// Asserts that no import is under way, and that none has left its spool.
+#[track_caller]
+fn assert_finished(cluster: &Cluster) {
+    let status: redis::Value = cluster.ask(cluster.running()[0], &["IMPORT", "STATUS"]);
+    assert_eq!(status, redis::Value::Nil);
+    let names = fs::read_dir(cluster.dir()).unwrap().map(|entry| entry.unwrap().file_name());
+    assert_eq!(names.filter(|it| it.to_string_lossy().starts_with("quorate-import")).count(), 0);
+}

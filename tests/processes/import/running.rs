@@ -1,0 +1,264 @@
+//! From servers that run, and go on being written.
+
+use std::path::Path;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+
+use rustix::process::Signal;
+
+use super::servers::{self, Redis, ask, assert_equal, text};
+use super::{Import, assert_finished};
+use crate::client::{command, connect};
+use crate::cluster::Cluster;
+use crate::patience::{LONG, until};
+
+/// Writes that would show if one were lost or repeated, and those that a server sends to its
+/// replicas as other commands. Each version refuses some.
+const WRITES: &str = "INCR count; RPUSH queue x; APPEND log x; INCRBYFLOAT float 0.1
+    ZINCRBY zset 1 a; SADD pool 1 2 3 4 5 6; SPOP pool 2
+    SETEX lease 9999 v; GETEX text EX 8888; PFADD sketch d e; PFCOUNT sketch; PUBLISH channel m
+    XADD stream MAXLEN ~ 5 LIMIT 200 * f v; XREADGROUP GROUP workers bob COUNT 1 STREAMS stream >
+    XAUTOCLAIM stream workers ann 0 0 COUNT 2; GEOADD places 13.4 52.5 berlin; SORT pool STORE sorted
+    ZUNIONSTORE union 2 zset set; COPY hash copied DB 15 REPLACE; BITOP XOR bits log text
+    HGETEX timed EX 7777 FIELDS 1 f; XADD stream IDMPAUTO producer * f v
+    MULTI; INCR left; SELECT 7; DECR right; EXEC; SWAPDB 8 9; SELECT 8; INCR swapped";
+
+/// Runs `work` while `redis` is written.
+fn while_written<T>(redis: &Redis, work: impl FnOnce() -> T) -> T {
+    struct Done<'a>(&'a AtomicBool);
+    impl Drop for Done<'_> {
+        fn drop(&mut self) {
+            self.0.store(true, Ordering::SeqCst);
+        }
+    }
+    let is_done = AtomicBool::new(false);
+    std::thread::scope(|scope| {
+        scope.spawn(|| {
+            while !is_done.load(Ordering::SeqCst) {
+                redis.offer(WRITES);
+                // Paces the writes by the server's timer.
+                redis.tell("BLPOP nothing 0.01");
+            }
+        });
+        let _done = Done(&is_done);
+        work()
+    })
+}
+
+fn is_paused(redis: &Redis) -> bool {
+    let mut connection = connect(&redis.addr).unwrap();
+    connection.set_read_timeout(Some(Duration::from_millis(500))).unwrap();
+    command(&["PUBLISH", "c", "m"]).exec(&mut connection).is_err_and(|error| error.is_timeout())
+}
+
+/// Waits until the cluster has a write that the source makes now.
+fn await_mark(redis: &Redis, cluster: &Cluster) {
+    let mark: i64 = redis.ask("INCR mark");
+    until("a new write to arrive", LONG, || {
+        let found: Option<i64> = cluster.ask(cluster.running()[0], &["GET", "mark"]);
+        if found == Some(mark) { Ok(()) } else { Err(format!("{found:?} instead of {mark}")) }
+    });
+}
+
+#[test]
+fn each_server_is_followed_through_the_death_of_the_leader_the_link_and_the_import() {
+    let mut cluster = Cluster::of(3);
+    for (program, is_diskless) in servers::all().into_iter().zip(["no", "yes", "yes"]) {
+        let flags = ["--repl-diskless-sync", is_diskless, "--repl-backlog-size", "64mb"];
+        let redis = Redis::start(&program, &flags);
+        redis.fill();
+        let (leader, args) = (cluster.leader(), [redis.url.as_str(), "--follow"]);
+        let import = while_written(&redis, || {
+            let import = Import::through(&cluster, leader, &args).caught_up();
+            cluster.kill(&[leader]);
+            await_mark(&redis, &cluster);
+            redis.tell("CLIENT KILL TYPE replica");
+            await_mark(&redis, &cluster);
+            Import::start(&cluster, &args).fails_with(&["another process is running this import"]);
+            drop(import);
+            let dump: Vec<u8> = redis.ask("DUMP list");
+            let mut restore = command(&["RESTORE", "restored", "9999999"]);
+            restore.arg(dump).exec(&mut connect(&redis.addr).unwrap()).unwrap();
+            Import::start(&cluster, &args).caught_up()
+        });
+        redis.offer(WRITES);
+        let said = import.cut_over().succeeds();
+        assert!(said.contains("going on") && said.contains("stay paused"), "{said}");
+        assert!(is_paused(&redis));
+        assert!(redis.ask::<String>("INFO stats").contains("sync_full:1\r"), "{program}");
+        assert_equal(&[&redis.addr], cluster.addr(cluster.running()[0]));
+        assert_finished(&cluster);
+        cluster.restart(leader);
+        cluster.wait_until_equal();
+        cluster.tell(leader, &["FLUSHALL"]);
+    }
+}
+
+#[test]
+fn a_key_or_a_field_whose_renewal_is_late_does_not_expire_before_the_cut_over() {
+    let Some(program) = servers::newest() else { return };
+    let (redis, cluster) = (Redis::start(&program, &[]), Cluster::of(1));
+    let import = Import::start(&cluster, &[&redis.url, "--follow"]).caught_up();
+    import.signal(Signal::STOP);
+    redis.tell(
+        "DEBUG SET-ACTIVE-EXPIRE 0; MULTI; SET lock mine PX 100; HSET hash f v g w
+        HPEXPIRE hash 100 FIELDS 2 f g; SET late 1 PX 100; SET clock 1 PX 100
+        PEXPIRE lock 9999999; HPERSIST hash FIELDS 1 f; EXEC",
+    );
+    until("the first deadlines", LONG, || match redis.ask("EXISTS clock") {
+        0 => Ok(()),
+        _ => Err("it is there".to_owned()),
+    });
+    import.signal(Signal::CONT);
+    await_mark(&redis, &cluster);
+    assert_eq!(cluster.ask::<i64>(0, &["EXISTS", "lock", "late"]), 2);
+    import.cut_over().succeeds();
+    assert_eq!(cluster.ask::<i64>(0, &["EXISTS", "late"]), 0);
+    assert_eq!(cluster.ask::<String>(0, &["GET", "lock"]), "mine");
+    assert_eq!(cluster.ask::<Vec<String>>(0, &["HKEYS", "hash"]), ["f"]);
+}
+
+#[test]
+fn the_comparison_names_every_key_that_differs_and_the_source_goes_on() {
+    let Some(program) = servers::newest() else { return };
+    let (redis, cluster) = (Redis::start(&program, &[]), Cluster::of(1));
+    redis.fill();
+    let import = Import::start(&cluster, &[&redis.url, "--follow"]).caught_up();
+    let changes = [
+        ("text", "APPEND text !"),
+        ("number", "DEL number"),
+        ("expiring", "PERSIST expiring"),
+        ("list", "LSET list 1 2"),
+        ("set", "SADD set c"),
+        ("integers", "SREM integers 2"),
+        ("hash", "HSET hash n 2"),
+        ("timed", "HPERSIST timed FIELDS 1 f"),
+        ("zset", "ZINCRBY zset 1e-9 a"),
+        ("stream", "XCLAIM stream workers idle 0 3-1"),
+        ("empty", "XGROUP SETID empty readers 5-5"),
+        ("stranger", "MSET stranger 1 another 2"),
+    ];
+    let mut connection = connect(cluster.addr(0)).unwrap();
+    changes.iter().for_each(|(_, line)| drop(ask::<redis::Value>(&mut connection, line)));
+    let keys = changes.map(|(key, _)| format!("key \"{key}\" of database 0: "));
+    import.cut_over().fails_with(&keys.each_ref().map(String::as_str));
+    assert!(!is_paused(&redis));
+
+    Import::start(&cluster, &[&redis.url, "--cut-over"]).fails_with(&["differs", "--restart"]);
+    Import::start(&cluster, &[&redis.url, "--cut-over", "--restart"]).succeeds();
+    assert_equal(&[&redis.addr], cluster.addr(0));
+    assert_finished(&cluster);
+}
+
+#[test]
+fn writes_that_are_lost_or_refused_end_the_import_for_good() {
+    let Some(program) = servers::old() else { return };
+    let (redis, cluster) = (Redis::start(&program, &["--repl-backlog-size", "1"]), Cluster::of(1));
+    let args = [redis.url.as_str(), "--follow", "--restart"];
+    let import = Import::start(&cluster, &args).caught_up();
+    import.signal(Signal::TERM);
+    import.fails_with(&["the same command goes on", "No key expires"]);
+    redis.eval("for n = 1, 200 do redis.call('SET', 'k', string.rep('x', 10000)) end");
+    Import::start(&cluster, &args[..2]).fails_with(&["repl-backlog-size", "--restart"]);
+
+    let import = Import::start(&cluster, &args).caught_up();
+    cluster.ask::<i64>(0, &["SADD", "n", "member"]);
+    redis.tell("INCR n");
+    import.fails_with(&["\"INCR\" of key \"n\" of database 0: WRONGTYPE"]);
+    Import::start(&cluster, &args[..2]).fails_with(&["can't go on", "WRONGTYPE"]);
+}
+
+#[test]
+fn a_replica_with_tls_and_a_user_is_followed_and_its_primary_is_paused() {
+    let Some(program) = servers::old() else { return };
+    let data = Path::new(env!("CARGO_MANIFEST_DIR")).join("crates/tls/tests/data");
+    let [certificate, key, ca] =
+        ["server.pem", "server.key", "authority.pem"].map(|name| text(&data.join(name)));
+    let start = |more: &[&str]| {
+        let port = servers::free_port();
+        let tls = ["--tls-port", &port, "--tls-cert-file", &certificate, "--tls-key-file", &key];
+        let clients = ["--tls-ca-cert-file", &ca, "--tls-auth-clients", "no"];
+        let user = ["--user", "mover", "on", ">p@ss", "~*", "+@all"];
+        (Redis::start(&program, &[&tls[..], &clients, &user, more].concat()), port)
+    };
+    let (primary, port) = start(&[]);
+    let (replica, port) = start(&["--replicaof", "127.0.0.1", &port, "--tls-replication", "yes"]);
+    replica.await_info("INFO replication", "master_link_status:up");
+    // The primary does not say again which database is selected.
+    primary.tell("SELECT 5; SET before 1; WAIT 1 0");
+    let cluster = Cluster::of(1);
+    let url = |password: &str| format!("rediss://mover:{password}@127.0.0.1:{port}");
+    let said = Import::start(&cluster, &[&url("guess"), "--source-tls-ca", &ca]).ends(1);
+    assert!(said.contains("WRONGPASS") && !said.contains("guess"), "{said}");
+    Import::start(&cluster, &[&url("p%40ss")]).fails_with(&["--source-tls-ca"]);
+
+    let import = Import::start(&cluster, &[&url("p%40ss"), "--source-tls-ca", &ca, "--follow"]);
+    let import = import.caught_up();
+    primary.tell("SELECT 5; SET after 1");
+    import.cut_over().succeeds();
+    assert!(is_paused(&primary));
+    assert_equal(&[&primary.addr], cluster.addr(0));
+}
+
+#[test]
+fn a_redis_cluster_is_followed_until_one_of_its_shards_is_flushed() {
+    let Some(program) = servers::newest() else { return };
+    let shards = ["0 8000", "8001 16383"].map(|slots| {
+        let bus = servers::free_port();
+        let shard = Redis::start(&program, &["--cluster-enabled", "yes", "--cluster-port", &bus]);
+        shard.tell(&format!("CLUSTER ADDSLOTSRANGE {slots}"));
+        (shard, bus)
+    });
+    let [(first, _), (second, bus)] = &shards;
+    first.tell(&format!("CLUSTER MEET 127.0.0.1 {} {bus}", second.port));
+    first.await_info("CLUSTER INFO", "cluster_state:ok");
+    second.await_info("CLUSTER INFO", "cluster_state:ok");
+    // Each takes the keys of its own slots.
+    let writes = Vec::from_iter((0..200).map(|n| format!("RPUSH list:{n} x"))).join(";");
+    let write = || [first, second].map(|shard| shard.offer(&writes));
+    let (cluster, sources) = (Cluster::of(1), [first.addr.as_str(), &second.addr]);
+    write();
+    for args in [&[second.url.as_str()][..], &[&first.url, "--scan"]] {
+        Import::start(&cluster, args).succeeds();
+        assert_equal(&sources, cluster.addr(0));
+        cluster.tell(0, &["FLUSHALL"]);
+    }
+    let import = Import::start(&cluster, &[&first.url, "--follow"]).caught_up();
+    second.tell("FLUSHALL");
+    import.fails_with(&[&second.addr, "FLUSHALL", "can't be followed"]);
+    assert_eq!(cluster.ask::<i64>(0, &["DBSIZE"]), 200);
+
+    let import = Import::start(&cluster, &[&first.url, "--follow", "--restart"]).caught_up();
+    write();
+    import.cut_over().succeeds();
+    assert!(is_paused(first) && is_paused(second));
+    assert_equal(&sources, cluster.addr(0));
+}
+
+#[test]
+fn a_server_that_allows_little_more_than_scan_and_dump_is_copied_and_followed() {
+    let Some(program) = servers::newest() else { return };
+    let (redis, cluster) = (Redis::start(&program, &[]), Cluster::of(1));
+    redis.fill();
+    redis.tell("ACL SETUSER reader on >secret ~* &* +scan +dump +pttl +select");
+    let url = format!("redis://reader:secret@{}", redis.addr);
+    Import::start(&cluster, &[&url]).fails_with(&["refuses PSYNC", "--scan"]);
+    let said = Import::start(&cluster, &[&url, "--scan"]).succeeds();
+    assert!(said.contains("lists no functions"), "{said}");
+    assert_eq!(cluster.ask::<i64>(0, &["DBSIZE"]), redis.ask::<i64>("DBSIZE"));
+    assert!(cluster.ask::<i64>(0, &["TTL", "expiring"]) > 9000);
+    cluster.tell(0, &["FLUSHALL"]);
+
+    redis.tell("ACL SETUSER reader +@all -psync -sync");
+    let args = [url.as_str(), "--scan", "--follow", "--restart"];
+    Import::start(&cluster, &args).fails_with(&["notify-keyspace-events"]);
+    redis.tell("CONFIG SET notify-keyspace-events EA");
+    let import = Import::start(&cluster, &args).caught_up();
+    redis.tell("SELECT 15; FLUSHDB");
+    import.cut_over().fails_with(&["key \"text\" of database 15: the source lacks it"]);
+
+    let import = Import::start(&cluster, &args).caught_up();
+    redis.tell("INCR number; DEL set; RENAME hash renamed; XADD stream * f v; SELECT 2; SET k v");
+    import.cut_over().succeeds();
+    assert_equal(&[&redis.addr], cluster.addr(0));
+}
