@@ -19,7 +19,8 @@ Measures Quorate beside redis-server and etcd. See bench/README.md.
   --dir PATH        where data goes: on a disk, not in memory (default: the system's temporary directory)
   --check           exit with 1 when a target is missed
 
-  engines           the memory engine and the disk engine instead; engines --help says how";
+  engines           the memory engine and the disk engine instead; engines --help says how
+  import            quorate import beside redis-server loading a file; import --help says how";
 
 #[derive(Debug)]
 pub(crate) enum Wish {

@@ -10,6 +10,7 @@ mod fleet;
 mod get_load;
 mod http;
 mod http_load;
+mod import;
 mod json;
 mod large;
 mod memory;
@@ -33,6 +34,7 @@ use flags::{Flags, Wish};
 fn main() -> ExitCode {
     let measured = match std::env::args().nth(1).as_deref() {
         Some("engines") => Some(engines::run(std::env::args().skip(2))),
+        Some("import") => Some(import::run(std::env::args().skip(2))),
         Some("stalls") => Some(stalls::run(std::env::args().skip(2))),
         _ => None,
     };

@@ -104,3 +104,16 @@ fn waits_are_measured_beside_each_large_command() {
         assert!(said.contains(&format!("| {row}")), "{row}: {said}");
     }
 }
+
+#[test]
+fn an_import_is_measured_beside_redis_loading_the_same_file() {
+    if !is_there("redis-server") {
+        eprintln!("skipped: there is no redis-server");
+        return;
+    }
+    let quorate = quorate().display().to_string();
+    let output = bench(&["import", "--keys", "2500", "--runs", "1", "--quorate", &quorate]);
+    let said = String::from_utf8_lossy(&output.stdout);
+    assert!(output.status.success(), "{said}\n{}", String::from_utf8_lossy(&output.stderr));
+    assert!(said.contains("| import into 3, --compare all"), "{said}");
+}
