@@ -155,7 +155,7 @@ fn a_script_that_takes_long_stops_writes_and_no_reads_and_does_not_follow_a_lead
 #[test]
 fn a_large_library_is_compiled_on_the_lane_once_for_each_leader() {
     let look = |spec: &mut NodeSpec| spec.env.tasks = Arc::new(SlowTasks(spec.env.clone()));
-    let mut sim = Sim::with(1, 3, look, |_, _| (), |_| ());
+    let mut sim = Sim::with(1, 3, look, |_, config| config.segment_bytes = 16 << 20, |_| ());
     let leader = sim.leader().unwrap();
     let follower = leader % 3 + 1;
     let library = format!(
