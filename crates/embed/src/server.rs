@@ -247,11 +247,8 @@ impl Server {
         node.secret = encrypting(env, node.secret)?;
         http_hosts.extend([node.client_addr.clone(), node.peer_addr.clone()]);
         let keep_alive = KeepAlive::default();
-        let mut settings = settings(&node);
         let (room, clients) = room(env, &node, connections_max);
         let member = Member::new(&node);
-        settings.extend([keep_alive.setting(), max_memory::setting(&member, &node)]);
-        settings.push(busy_threshold::setting(&member, &node));
         let api: Rc<dyn Api> = Rc::new(member.clone());
         let handle = handle_for(env, &api);
         let capacity = Rc::clone(&room);
@@ -262,7 +259,7 @@ impl Server {
             master_name: node.master_name.clone(),
             connections_max: clients,
             make_room: Some(Rc::new(move |clients| capacity.make_for(clients, true))),
-            settings,
+            settings: settings(&node, &member, &keep_alive),
             consistency: node.consistency,
             audit: audit.clone(),
             certificates: Some(certificates(env, &node)),
@@ -455,12 +452,15 @@ fn room(env: &Env, config: &Config, wanted: usize) -> (Rc<Capacity>, usize) {
 }
 
 /// The settings that CONFIG GET shows for this node only.
-fn settings(config: &Config) -> Vec<Setting> {
+fn settings(config: &Config, member: &Member, keep_alive: &KeepAlive) -> Vec<Setting> {
     let port = config.client_addr.rsplit(':').next().unwrap_or_default();
     let host = config.client_addr.rsplit_once(':').map_or("", |(host, _)| host);
     vec![
         Setting::fixed("bind", host),
         Setting::fixed("dir", config.data_dir.display().to_string()),
         Setting::fixed("port", port),
+        keep_alive.setting(),
+        max_memory::setting(member, config),
+        busy_threshold::setting(member, config),
     ]
 }
