@@ -1,5 +1,5 @@
-//! EVAL_RO, EVALSHA_RO and FCALL_RO run like other reads. One that takes long, or needs cold records,
-//! restarts on a lane, where it delays only other such scripts.
+//! EVAL_RO, EVALSHA_RO and FCALL_RO run like other reads. One that takes long, or needs cold
+//! records, restarts on a lane, where it delays only other such scripts.
 
 pub(crate) mod state;
 

@@ -71,7 +71,7 @@ impl Replica {
         }
     }
 
-    /// True for the call of a script or a function with the flag `no-writes`, if this node knows it.
+    /// True for a call of a script or function with the flag `no-writes`, if this node knows it.
     pub fn is_read_only_script(&self, spec: &Spec, args: Args<'_>) -> bool {
         let found = Wanted::of(spec, args).map(|it| it.find(self.machine.keyspace().code()));
         let reads = |code: Code<'_>| code.flags().is_ok_and(|it| it.has(Flags::NO_WRITES));

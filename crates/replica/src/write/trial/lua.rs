@@ -141,8 +141,8 @@ impl<'c, 't> Attempt<'_, '_, 'c, 't> {
         Ok(Reply::bulk(&sha))
     }
 
-    /// FUNCTION.LOAD and FUNCTION.RESTORE: `policy [code ...]`. The entry gets each library with the
-    /// functions that it has registered here.
+    /// FUNCTION.LOAD and FUNCTION.RESTORE: `policy [code ...]`. The entry gets each library with
+    /// the functions that it has registered here.
     fn add_libraries(&mut self, db: u8, spec: &Spec, args: Args<'_>) -> Result<Reply, Early> {
         let policy = Policy::from_word(args.at(1)).ok_or_else(Reply::syntax)?;
         // They share one budget.
