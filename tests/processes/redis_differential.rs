@@ -117,6 +117,10 @@ pub(crate) fn without_times(reply: &Reply, reference: Reference) -> Reply {
     {
         return Reply::Array(Some(vec![id.clone(), consumer.clone(), Reply::Int(*count)]));
     }
+    // An entry of XREADGROUP with CLAIM.
+    if let [id, fields @ Reply::Array(_), Reply::Int(_), count @ Reply::Int(_)] = &items[..] {
+        return Reply::Array(Some(vec![id.clone(), fields.clone(), count.clone()]));
+    }
     let is_told = |name: &Reply| {
         let Reply::Bulk(Some(name)) = name else { return true };
         // Quorate has no producers that Redis 8.8 could count, and Valkey's counters of groups miss
@@ -191,6 +195,10 @@ const COMMANDS: &[&str] = &[
     "SET k v KEEPTTL",
     "SET k v n",
     "SET k v EX n",
+    "SET k v IFEQ v",
+    "MSETEX 2 k v k v ?NX/XX ?KEEPTTL",
+    "MSETEX 1 k v ?NX/XX EX t",
+    "MSETEX n k v ?GET",
     "SETNX k v",
     "SETEX k t v",
     "PSETEX k m v",
@@ -283,6 +291,37 @@ const COMMANDS: &[&str] = &[
     "GET",
     "SET k",
     "NONSENSE k",
+];
+
+/// What only Redis has.
+const OF_REDIS: &[&str] = &[
+    "SET k v",
+    "SET k a",
+    "SET k v IFEQ/IFNE v ?GET",
+    // The digest of `a`. With GET, Redis answers twice to one that is malformed.
+    "SET k v IFDEQ/IFDNE e6c632b61e964e1f/E6C632B61E964E1F/0123456789abcdef ?GET",
+    "SET k v IFDEQ/IFDNE v",
+    "DELEX k ?IFEQ/IFNE/NX v",
+    "DELEX k IFDEQ/IFDNE e6c632b61e964e1f/v",
+    "DELEX k",
+    "DIGEST k",
+    "BITOP DIFF/DIFF1/ANDOR/ONE k k ?k ?k ?k",
+    "GET k",
+    "SADD k v",
+    "ZADD z w e &",
+    "ZUNION/ZINTER 2 z z WEIGHTS w w AGGREGATE COUNT WITHSCORES",
+    "ZUNIONSTORE/ZINTERSTORE z 2 z z AGGREGATE COUNT",
+];
+
+/// What only Valkey has.
+const OF_VALKEY: &[&str] = &[
+    "SET k v",
+    "DELIFEQ k v",
+    "HSETEX k NX/XX ?FNX/FXX FIELDS 1 d v",
+    "HGETALL k",
+    "ZADD k 1 d",
+    "ZSCAN k 0 NOSCORES",
+    "DEL k",
 ];
 
 fn pick<'a, T: ?Sized>(random: &mut Random, all: &[&'a T]) -> &'a T {
@@ -434,6 +473,8 @@ fn commands_by_chance_answer_as_redis_does() {
     for server in reference::servers() {
         let cluster = Cluster::with_flags(1, flags);
         play_for_a_while(seed, (COMMANDS, "commands_by_chance"), cluster.addr(0), &server);
+        let own = if server.reference == Reference::Redis { OF_REDIS } else { OF_VALKEY };
+        play_rounds(seed, (own, "commands_by_chance"), cluster.addr(0), &server);
     }
 }
 
@@ -454,6 +495,11 @@ pub(crate) fn play_for_a_while(seed: u64, commands: (&[&str], &str), ours: &str,
         rounds * ROUND as u64,
         theirs.reference
     ));
+}
+
+/// Plays a few rounds, which are enough for a short list of commands.
+pub(crate) fn play_rounds(seed: u64, commands: (&[&str], &str), ours: &str, theirs: &Server) {
+    (0..5).for_each(|round| play(seed.wrapping_add(4 * round), commands, ours, theirs));
 }
 
 /// Dumps `value` at one server and restores it at the other.

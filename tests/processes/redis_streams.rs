@@ -6,7 +6,7 @@
 use crate::cluster::{Cluster, ENGINES};
 use crate::patience::{LONG, until};
 use crate::redis_differential::reference::{self, Reference};
-use crate::redis_differential::{Client, Reply, play_for_a_while, without_times};
+use crate::redis_differential::{Client, Reply, play_for_a_while, play_rounds, without_times};
 use crate::seed;
 
 const COMMANDS: &[&str] = &[
@@ -34,6 +34,7 @@ const COMMANDS: &[&str] = &[
     "XTRIM q MINID o",
     "XTRIM q MAXLEN/MINID ?=/LIMIT n ?LIMIT ?n",
     "XREAD ?COUNT ?s STREAMS q q o o",
+    "XREAD STREAMS q +",
     "XREAD COUNT 5 STREAMS q o/$/>",
     "XSETID q 5-95/x ?ENTRIESADDED ?n ?MAXDELETEDID ?o",
     "XGROUP CREATE q one/two 0/$ ?MKSTREAM",
@@ -82,6 +83,74 @@ const LAG: &[&str] = &[
     "XINFO GROUPS q0",
     "XINFO GROUPS q0",
 ];
+
+/// What Redis 8 has for entries that groups refer to. Not asked: who has the entries that XNACK has
+/// given back, and the order in which entries are claimed that were delivered in one millisecond.
+const REFERENCES: &[&str] = &[
+    "XADD q0 5-* e v",
+    "XADD q0 5-* e v",
+    "XADD q0 5-* e v",
+    "XADD q0 5-* e v",
+    "XADD q0 KEEPREF/DELREF/ACKED MAXLEN 9/30 5-* e v",
+    "XTRIM q0 MAXLEN 2/9/30 KEEPREF/DELREF/ACKED",
+    "XTRIM q0 DELREF/ACKED MINID o ?ACKED",
+    "XDELEX q0 ?KEEPREF/DELREF/ACKED IDS 4/4/4/s o o o o",
+    "XACKDEL q0 one/two IDS 4/4/4/s o o o o ?KEEPREF/DELREF/ACKED",
+    "XGROUP CREATE q0 one/two 0/$ MKSTREAM",
+    "XREADGROUP GROUP one/two alice/bob COUNT 2/7 ?NOACK STREAMS q0 >",
+    "XREADGROUP GROUP one/two alice/bob COUNT 2/7 CLAIM 1000000/1000000/-1 STREAMS q0 >/0/+",
+    "XACK q0 one/two o o o o o o",
+    "XPENDING q0 one/two - + 100",
+    "XRANGE q0 - +",
+    "XINFO STREAM q0",
+];
+
+const RELEASES: &[&str] = &[
+    "XADD q0 5-* e v",
+    "XADD q0 5-* e v",
+    "XGROUP CREATE q0 one 0 MKSTREAM",
+    "XREADGROUP GROUP one alice COUNT 7 STREAMS q0 >",
+    "XNACK q0 one/one/two SILENT/FAIL/FATAL/x IDS 3/3/3/s o o o ?FORCE",
+    "XNACK q0 one FAIL IDS 2 o o RETRYCOUNT s",
+    "XAUTOCLAIM q0 one bob 1000000 o COUNT 2",
+    "XACK q0 one o o",
+    "XDEL q0 o",
+    "XPENDING q0 one - + 100",
+];
+
+#[test]
+fn groups_hold_and_release_entries_as_in_redis() {
+    let Some(redis) = Reference::Redis.start() else { return };
+    let seed = seed::draw();
+    let cluster = Cluster::with_flags(1, ENGINES[usize::try_from(seed % 2).unwrap()]);
+    for commands in [REFERENCES, RELEASES] {
+        play_rounds(seed, (commands, "groups_hold_and_release"), cluster.addr(0), &redis);
+    }
+}
+
+#[test]
+fn who_waits_with_claim_gets_an_entry_when_it_has_become_idle_or_is_given_back() {
+    let cluster = Cluster::with_flags(3, &[]);
+    let [mut worker, mut other] =
+        [(); 2].map(|()| Client::connect(cluster.addr(cluster.followers()[0])));
+    for line in ["XADD s 1-1 f v", "XGROUP CREATE s g 0", "XREADGROUP GROUP g a STREAMS s >"] {
+        say(&mut other, line);
+    }
+    let entry = |deliveries| format!("Int({deliveries})]))]))]))]))");
+    let claimed = say(&mut worker, "XREADGROUP GROUP g b BLOCK 0 CLAIM 500 STREAMS s >");
+    assert!(format!("{claimed:?}").ends_with(&entry(1)), "{claimed:?}");
+    let claimed = std::thread::scope(|scope| {
+        let line = "XREADGROUP GROUP g c BLOCK 0 CLAIM 1000000 STREAMS s >";
+        let waiting = scope.spawn(|| say(&mut worker, line));
+        until("the worker waits", LONG, || {
+            let info = format!("{:?}", say(&mut other, "XINFO CONSUMERS s g"));
+            if info.contains("Some([99])") { Ok(()) } else { Err(info) }
+        });
+        assert_eq!(say(&mut other, "XNACK s g FAIL IDS 1 1-1"), Reply::Int(1));
+        waiting.join().unwrap()
+    });
+    assert!(format!("{claimed:?}").ends_with(&entry(2)), "{claimed:?}");
+}
 
 #[test]
 fn the_lag_of_a_group_is_what_redis_says() {

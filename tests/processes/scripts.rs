@@ -7,8 +7,9 @@ use std::net::TcpStream;
 
 use crate::cluster::{Cluster, ENGINES};
 
-const SCRIPTS: [(&str, &str); 17] = [
+const SCRIPTS: [(&str, &str); 20] = [
     ("strings", include_str!("scripts/strings.resp")),
+    ("comparisons", include_str!("scripts/comparisons.resp")),
     ("bits", include_str!("scripts/bits.resp")),
     ("hyperloglogs", include_str!("scripts/hyperloglogs.resp")),
     ("places", include_str!("scripts/places.resp")),
@@ -16,6 +17,7 @@ const SCRIPTS: [(&str, &str); 17] = [
     ("hashes", include_str!("scripts/hashes.resp")),
     ("sorted_sets", include_str!("scripts/sorted_sets.resp")),
     ("values", include_str!("scripts/values.resp")),
+    ("pieces", include_str!("scripts/pieces.resp")),
     ("watches", include_str!("scripts/watches.resp")),
     ("evals", include_str!("scripts/evals.resp")),
     ("functions", include_str!("scripts/functions.resp")),
@@ -24,6 +26,7 @@ const SCRIPTS: [(&str, &str); 17] = [
     ("sets", include_str!("scripts/sets.resp")),
     ("sorts", include_str!("scripts/sorts.resp")),
     ("streams", include_str!("scripts/streams.resp")),
+    ("references", include_str!("scripts/references.resp")),
     ("blocking", include_str!("scripts/blocking.resp")),
 ];
 

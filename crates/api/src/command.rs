@@ -36,6 +36,9 @@ pub use spec::{Family, Flags, Keys, Spec, arity_fits};
 /// that is not released: members of a release stop at a command that they don't know.
 struct Format(u64);
 
+/// No command has a higher format.
+pub const FORMAT_NEWEST: u64 = 3;
+
 /// The families in the order of the documentation.
 const FAMILIES: [&[Spec]; 16] = [
     string::COMMANDS,
@@ -108,6 +111,7 @@ const fn index_by_id() -> [(u8, u8); id::COUNT] {
         while row < rows.len() {
             let id = rows[row].id as usize;
             assert!(index[id].0 == 0, "two rows have the same id");
+            assert!(rows[row].format <= FORMAT_NEWEST);
             let flags = rows[row].flags;
             assert!(
                 flags.has(Flags::STATED) || !flags.has(Flags::READ.with(Flags::WRITE)),
@@ -183,6 +187,20 @@ mod tests {
         assert_eq!(positions(&["COPY", "to", "0", "a"]), [1]);
         for wrong in ["3", "-1", "many", "18446744073709551615", ""] {
             assert_eq!(positions(&["COPY", "to", wrong, "a", "b"]), [1], "{wrong}");
+        }
+    }
+
+    #[test]
+    fn the_keys_of_msetex_are_counted_and_each_has_a_value_behind_it() {
+        for (line, expected) in [
+            ("MSETEX 2 a 1 b 2 EX 9", &[2, 4][..]),
+            ("MSETEX 1 a 1 b 2", &[2]),
+            ("MSETEX 2 a 1 b", &[]),
+            ("MSETEX 9223372036854775808 a 1", &[]),
+        ] {
+            let args = OwnedArgs::new(line.split(' '));
+            let found: Vec<_> = spec(CommandId::Msetex).key_positions(args.as_args()).collect();
+            assert_eq!(found, expected, "{line}");
         }
     }
 

@@ -12,7 +12,7 @@ use crate::{events, functions, generic, import, kv, scripts, staging, tables, us
 /// Carries out a write.
 pub(crate) fn write(on: &mut Applying<'_>, id: Id, args: Args<'_>) -> Outcome {
     match id {
-        Id::Set => string::set::set(on, args),
+        Id::Set | Id::SetDigest => string::set::set(on, args),
         Id::Setnx => string::set::setnx(on, args),
         Id::Setex | Id::Psetex => string::set::setex(on, id, args),
         Id::Getset => string::set::getset(on, args),
@@ -20,6 +20,9 @@ pub(crate) fn write(on: &mut Applying<'_>, id: Id, args: Args<'_>) -> Outcome {
         Id::Getex => string::get::getex(on, args),
         Id::Mset => string::set::mset(on, args),
         Id::Msetnx => string::set::msetnx(on, args),
+        Id::Msetex => string::set::msetex(on, args),
+        Id::Delex => string::compare::delex(on, args),
+        Id::Delifeq => string::compare::delifeq(on, args),
         Id::Append => string::range::append(on, args),
         Id::Setrange => string::range::setrange(on, args),
         Id::Incr | Id::Decr => string::counter::step(on, id, args),
@@ -78,6 +81,7 @@ pub(crate) fn read(on: &Reading<'_>, id: Id, args: Args<'_>) -> Outcome {
         Id::Get => string::get::get(on, args),
         Id::Mget => string::get::mget(on, args),
         Id::Strlen => string::get::strlen(on, args),
+        Id::Digest => string::compare::digest(on, args),
         Id::Getrange | Id::Substr => string::range::getrange(on, args),
         Id::Exists | Id::Touch => generic::keys::exists(on, args),
         Id::Type => generic::keys::type_of(on, args),

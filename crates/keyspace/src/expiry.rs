@@ -36,7 +36,20 @@ pub(crate) struct Time<'a> {
     pub(crate) origin: Origin,
 }
 
-impl Time<'_> {
+impl<'a> Time<'a> {
+    /// The time `text` behind the option `word`, if that is EX, PX, EXAT or PXAT.
+    pub(crate) fn of_option(word: &[u8], text: &'a [u8]) -> Option<Self> {
+        let words = [
+            ("EX", Unit::Seconds, Origin::Stamp),
+            ("PX", Unit::Milliseconds, Origin::Stamp),
+            ("EXAT", Unit::Seconds, Origin::Epoch),
+            ("PXAT", Unit::Milliseconds, Origin::Epoch),
+        ];
+        let is = |name: &str| word.eq_ignore_ascii_case(name.as_bytes());
+        let (_, unit, origin) = words.into_iter().find(|(name, ..)| is(name))?;
+        Some(Self { text, unit, origin })
+    }
+
     /// The time for SET and similar commands, which refuse 0 and negative times.
     pub(crate) fn positive(&self, now_ms: u64, name: &str) -> Result<u64, Stop> {
         let number = number::parse_or_error(self.text)?;

@@ -36,6 +36,7 @@ fn elements_asked(spec: &Spec, args: Args<'_>) -> Option<u64> {
             let count = number::parse_u64(args.at(args.len() - 1)).filter(|_| args.len() > 2);
             Some(count.unwrap_or(1))
         }
+        Id::Hgetex | Id::Hgetdel => Some(args.len() as u64),
         _ if spec.family == Family::Stream => stream::entries_asked(spec.id, args),
         _ => None,
     }

@@ -63,6 +63,7 @@ pub enum Access<'a> {
 fn only_replaces(command: Id, args: Args<'_>) -> bool {
     match command {
         Id::Setnx | Id::Setex | Id::Psetex | Id::Mset | Id::Msetnx | Id::Del | Id::Unlink => true,
+        Id::Msetex => true,
         Id::Set => set::is_blind(args),
         Id::KvPut => args.at(3).is_empty(),
         Id::KvDelete => args.at(2).is_empty(),

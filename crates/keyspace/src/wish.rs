@@ -3,6 +3,7 @@
 
 use quorate_api::command::{Family, Flags};
 use quorate_api::{Args, CommandId as Id, ErrorCode, OwnedArgs, Reply, Spec, command};
+use quorate_engine::EngineError;
 
 use crate::budget::Budget;
 use crate::keyspace::{Keyspace, Read};
@@ -31,6 +32,8 @@ pub enum Good {
     Members,
     /// Entries of a stream that are new to this group.
     Entries(Box<[u8]>),
+    /// The same, or pending entries that have been idle for so many milliseconds.
+    EntriesOrIdle(Box<[u8]>, u64),
 }
 
 /// What this command waits for after it has answered nil; `None` for one that does not wait.
@@ -41,10 +44,7 @@ pub fn wish(spec: &Spec, args: Args<'_>) -> Option<Wish> {
     let good = match spec.family {
         Family::List => Good::Elements,
         Family::SortedSet => Good::Members,
-        _ => {
-            let (patience, group, most) = stream::awaits(spec, args)?;
-            return Some(Wish { patience, good: Good::Entries(group.into()), most });
-        }
+        _ => return stream::awaits(spec, args),
     };
     let last = args.len() - 1;
     let (at, most) = match spec.id {
@@ -72,6 +72,24 @@ pub(crate) fn refusal(args: Args<'_>) -> Reply {
 }
 
 impl Keyspace {
+    /// When the pending entry of `group` that has been idle for longest was delivered.
+    ///
+    /// # Errors
+    /// [`EngineError::Cold`] if there are too many to look at, or only a device can tell.
+    ///
+    /// # Panics
+    /// Within an entry.
+    pub fn first_delivery_ms(
+        &self,
+        db: u8,
+        key: &[u8],
+        group: &[u8],
+    ) -> Result<Option<u64>, EngineError> {
+        const RECORDS_MAX: usize = 1024;
+        let first = |on: &Reading<'_>| stream::first_delivery_ms(on, key, group);
+        self.look_quietly(&Budget::of_one(RECORDS_MAX), db, first)
+    }
+
     /// How much of `good` there is at `key`, `most` at most, as far as can be told without a
     /// device; 1 where only that can tell.
     ///
@@ -82,7 +100,7 @@ impl Keyspace {
         let counts = match good {
             Good::Elements => command::spec(Id::Llen),
             Good::Members => command::spec(Id::Zcard),
-            Good::Entries(group) => {
+            Good::Entries(group) | Good::EntriesOrIdle(group, _) => {
                 let supply = |on: &Reading<'_>| stream::supply(on, key, group, most);
                 return self.look_quietly(&budget, db, supply).unwrap_or(1);
             }

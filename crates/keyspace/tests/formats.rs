@@ -153,3 +153,38 @@ fn both_formats_give_the_same_replies_directly_and_in_a_trial() {
         assert!(old == new, "entry {nth} differs between the formats");
     }
 }
+
+#[test]
+fn options_of_format_3_get_the_errors_of_version_0_2_0_before_it() {
+    let (syntax, id) = ("syntax error", "Invalid stream ID specified as stream command argument");
+    for (line, error) in [
+        ("SET k w IFNE w", syntax),
+        ("BITOP DIFF d k k", syntax),
+        (
+            "HEXPIRE h 9 FIELDS 1 f NX",
+            "The `numfields` parameter must match the number of arguments",
+        ),
+        ("HSCAN h 0 NOVALUES", syntax),
+        ("ZSCAN z 0 NOSCORES", syntax),
+        ("ZUNION 1 z AGGREGATE COUNT", syntax),
+        ("ZUNIONSTORE d 1 z AGGREGATE COUNT", syntax),
+        ("XADD x ACKED * f v", id),
+        ("XTRIM x MAXLEN 0 DELREF", syntax),
+        ("XREAD STREAMS x +", id),
+        ("XREADGROUP GROUP g c CLAIM 0 STREAMS x >", syntax),
+        ("XREADGROUP GROUP g c STREAMS x +", id),
+    ] {
+        let [old, new] = [2, 3].map(|format| {
+            let mut keyspace = in_format(format);
+            begin(&mut keyspace);
+            let [_, reply] = ["XGROUP CREATE x g 0 MKSTREAM", line].map(|line| {
+                let args = OwnedArgs::new(line.split(' '));
+                let spec = command::lookup(args.as_args().at(0)).unwrap();
+                keyspace.apply(0, spec, args.as_args()).unwrap()
+            });
+            reply
+        });
+        assert_eq!(old, Reply::err(error), "{line}");
+        assert_ne!(new, old, "{line}");
+    }
+}

@@ -152,13 +152,19 @@ fn arguments(spec: &Spec, now_ms: u64, dice: &mut Dice) -> Vec<Vec<u8>> {
                 1 => args.extend([word("PXAT"), soon(dice)]),
                 2 => args.extend([word("NX"), word("GET")]),
                 3 => args.push(dice.word(&["XX", "KEEPTTL", "GET"])),
+                4 => args.extend(comparison(dice)),
                 _ => {}
             }
             args
         }
         "SETEX" => vec![dice.key(), span(dice, 9), dice.value()],
         "PSETEX" => vec![dice.key(), span(dice, 9_000), dice.value()],
-        "SETNX" | "GETSET" | "APPEND" => vec![dice.key(), dice.value()],
+        "DELEX" => [vec![dice.key()], comparison(dice)].concat(),
+        "MSETEX" => {
+            let pairs = [word("2"), dice.key(), dice.value(), dice.key(), dice.value()];
+            [pairs.into(), vec![dice.word(&["NX", "XX"]), word("PXAT"), soon(dice)]].concat()
+        }
+        "SETNX" | "GETSET" | "APPEND" | "DELIFEQ" => vec![dice.key(), dice.value()],
         "GETEX" => match dice.below(3) {
             0 => vec![dice.key(), word("PXAT"), soon(dice)],
             1 => vec![dice.key(), word("PERSIST")],
@@ -198,10 +204,14 @@ fn arguments(spec: &Spec, now_ms: u64, dice: &mut Dice) -> Vec<Vec<u8>> {
         "KV.DELETE" => vec![dice.key(), dice.word(&["", "+", "7"])],
         "RANDOMKEY" | "DBSIZE" | "FLUSHDB" | "FLUSHALL" => Vec::new(),
         "GET" | "GETDEL" | "STRLEN" | "INCR" | "DECR" | "TYPE" | "TTL" | "PTTL" | "EXPIRETIME"
-        | "PEXPIRETIME" | "PERSIST" | "KV.GET" => vec![dice.key()],
+        | "PEXPIRETIME" | "PERSIST" | "KV.GET" | "DIGEST" => vec![dice.key()],
         other if other.starts_with("BIT") || other.ends_with("BIT") => of_bits(other, dice),
         other => of_collection(other, dice),
     }
+}
+
+fn comparison(dice: &mut Dice) -> Vec<Vec<u8>> {
+    vec![dice.word(&["IFEQ", "IFNE", "IFDEQ", "IFDNE"]), b"0123456789abcdef".to_vec()]
 }
 
 /// The same for commands on bits.
@@ -212,7 +222,9 @@ fn of_bits(name: &str, dice: &mut Dice) -> Vec<Vec<u8>> {
         "GETBIT" => vec![dice.key(), dice.text(9_000)],
         "BITCOUNT" => vec![dice.key(), dice.number(), dice.number()],
         "BITPOS" => vec![dice.key(), dice.text(2), dice.number()],
-        "BITOP" => vec![dice.word(&["AND", "OR", "XOR"]), dice.key(), dice.key(), dice.key()],
+        "BITOP" => {
+            vec![dice.word(&["AND", "XOR", "DIFF", "ONE"]), dice.key(), dice.key(), dice.key()]
+        }
         "BITFIELD" => {
             let mut args = vec![dice.key(), word("INCRBY"), word("i7"), dice.text(9_000)];
             args.extend([dice.number(), word("GET"), word("u40"), dice.text(9_000)]);
@@ -257,7 +269,12 @@ fn of_collection(name: &str, dice: &mut Dice) -> Vec<Vec<u8>> {
                 dice.member(),
             ]
         }
-        "HPERSIST" | "HTTL" | "HPTTL" | "HEXPIRETIME" | "HPEXPIRETIME" => {
+        "HSETEX" | "HGETEX" => {
+            let field = [word("PX"), dice.text(9_000), word("FIELDS"), word("1"), dice.member()];
+            let value = (name == "HSETEX").then(|| dice.value());
+            [dice.collection("h")].into_iter().chain(field).chain(value).collect()
+        }
+        "HGETDEL" | "HPERSIST" | "HTTL" | "HPTTL" | "HEXPIRETIME" | "HPEXPIRETIME" => {
             vec![dice.collection("h"), word("FIELDS"), word("1"), dice.member()]
         }
         "SADD" | "SREM" | "SMISMEMBER" => {
@@ -279,6 +296,7 @@ fn of_collection(name: &str, dice: &mut Dice) -> Vec<Vec<u8>> {
         "SINTERCARD" => vec![word("2"), dice.collection("s"), dice.collection("s")],
         "HRANDFIELD" => vec![dice.collection("h"), dice.number()],
         "KV.CONTENT" => vec![dice.collection("h")],
+        "KV.LOAD" | "RESTORE-PIECE" => in_pieces(name, dice),
         "KV.RESTORE" if dice.below(2) == 0 => a_sorted_set(dice),
         "KV.RESTORE" => {
             let replace = dice.word(&["", "REPLACE"]);
@@ -367,12 +385,14 @@ fn of_stream(name: &str, dice: &mut Dice) -> Vec<Vec<u8>> {
         "XLEN" => Vec::new(),
         "XRANGE" | "XREVRANGE" => [id(dice), id(dice), words("COUNT 20")].concat(),
         "XDEL" => [id(dice), id(dice)].concat(),
-        "XTRIM" => [words("MINID ~"), id(dice)].concat(),
+        "XDELEX" => [vec![references(dice)], words("IDS 2"), id(dice), id(dice)].concat(),
+        "XTRIM" => [words("MINID ~"), id(dice), vec![references(dice)]].concat(),
         "XSETID" => id(dice),
         "XREAD" => return [words("COUNT 9 STREAMS"), key(dice), id(dice)].concat(),
         "XREADGROUP" => {
-            let who =
-                words(&format!("GROUP g{} c{} COUNT 9 STREAMS", dice.below(2), dice.below(3)));
+            let (group, consumer) = (dice.below(2), dice.below(3));
+            let claim = if dice.below(3) == 0 { " CLAIM 5000" } else { "" };
+            let who = words(&format!("GROUP g{group} c{consumer} COUNT 9{claim} STREAMS"));
             let id = if dice.below(4) == 0 { id(dice) } else { words(">") };
             return [who, key(dice), id].concat();
         }
@@ -381,6 +401,10 @@ fn of_stream(name: &str, dice: &mut Dice) -> Vec<Vec<u8>> {
         _ => [words(&format!("g{}", dice.below(2))), of_group(name, dice)].concat(),
     };
     [key(dice), behind].concat()
+}
+
+fn references(dice: &mut Dice) -> Vec<u8> {
+    dice.word(&["KEEPREF", "KEEPREF", "DELREF", "ACKED"])
 }
 
 fn of_groups(key: Vec<Vec<u8>>, dice: &mut Dice) -> Vec<Vec<u8>> {
@@ -408,11 +432,29 @@ fn of_group(name: &str, dice: &mut Dice) -> Vec<Vec<u8>> {
     let mut id = || format!("{}-0", stamp_of(dice.below(3_000)));
     match name {
         "XACK" => (0..20).map(|_| id().into()).collect(),
+        "XACKDEL" => [words(&format!("IDS 2 {} {}", id(), id())), vec![references(dice)]].concat(),
+        "XNACK" => words(&format!("FAIL IDS 2 {} {} FORCE", id(), id())),
         "XPENDING" => words("- + 10"),
         "XCLAIM" => words(&format!("c0 0 {} {} FORCE", id(), id())),
         "XAUTOCLAIM" => words("c2 5000 0 COUNT 7"),
         other => panic!("{other} is new: say here what its arguments are"),
     }
+}
+
+/// Arguments for KV.LOAD or RESTORE-PIECE.
+fn in_pieces(name: &str, dice: &mut Dice) -> Vec<Vec<u8>> {
+    let (key, kind) = [("h", "hash"), ("s", "set"), ("l", "list")][dice.index(3)];
+    let mut words = vec![kind.as_bytes().to_vec()];
+    words.extend((0..=dice.below(9)).flat_map(|_| [dice.member(), dice.value()]));
+    let mut args = vec![dice.collection(key), b"0".to_vec()];
+    if name == "RESTORE-PIECE" {
+        args.push(dice.word(&["REPLACE", "APPEND", "APPEND"]));
+        return [args, words].concat();
+    }
+    let mut piece = Vec::new();
+    words.iter().for_each(|word| quorate_api::stream_fields::put(&mut piece, word));
+    args.extend([dice.word(&["", "REPLACE"]), Vec::new(), piece.clone(), piece]);
+    args
 }
 
 /// One for KV.RESTORE.

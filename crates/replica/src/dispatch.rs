@@ -1,7 +1,7 @@
 //! Routes the commands of a session: into a batch, to the read barrier, or into the queue of their
 //! session.
 
-use quorate_api::command::{Cost, Flags};
+use quorate_api::command::{Cost, FORMAT_NEWEST, Flags};
 use quorate_api::limits::{
     ARGS_MAX, COMMAND_BYTES_MAX, DATABASES, KEY_BYTES_MAX, PIPELINE_COMMANDS_MAX,
     TRANSACTION_COMMANDS_MAX, UNREAD_BYTES_MAX, VALUE_BYTES_MAX, WATCHES_MAX,
@@ -235,11 +235,15 @@ impl Replica {
         if !(spec.is_read() || spec.is_write()) {
             return Some(Ok(Reply::err("not a command on keys")));
         }
-        if spec.format > self.format() {
+        // The log gets the row that the arguments ask for.
+        let is_new = |format| spec.asked_for(args).format > format;
+        if self.format() < FORMAT_NEWEST && is_new(self.format()) {
             return Some(Ok(Reply::err(format!(
                 "'{}' works once every member of the cluster runs a version that knows it: upgrade \
                  the others, and start those that are stopped",
-                spec.name.to_ascii_lowercase()
+                if spec.format > self.format() { spec } else { spec.asked_for(args) }
+                    .name
+                    .to_ascii_lowercase()
             ))));
         }
         if spec.may_wait(args) {

@@ -186,7 +186,12 @@ impl Replica {
     }
 
     /// On each tick: ends waits that have timed out, and those that the leader does not confirm.
+    /// The leader also looks for entries that have become idle.
     pub(crate) fn tend_deadlines(&mut self) {
+        if self.queue.awaits_idle() {
+            let now_ms = self.now_ms();
+            self.queue.check_idle(self.machine.keyspace(), now_ms);
+        }
         if self.clients.is_empty() {
             return;
         }

@@ -53,8 +53,9 @@ pub(crate) enum Blocked {
     },
     /// The login must be confirmed.
     Confirmation,
-    /// WAIT.
+    /// WAIT or WAITAOF.
     Replicas {
+        command: CommandId,
         administering: Administering,
         muted: bool,
         /// It has no timeout, so it ends when the client disconnects.
@@ -133,9 +134,9 @@ impl Session {
                 let Poll::Ready(result) = administering.as_mut().poll(cx) else { return false };
                 (result.as_ref().map(killed).map_err(Clone::clone), *muted)
             }
-            Blocked::Replicas { administering, muted, .. } => {
+            Blocked::Replicas { command, administering, muted, .. } => {
                 let Poll::Ready(result) = administering.as_mut().poll(cx) else { return false };
-                (result.map(replicas), *muted)
+                (result.map(|reply| admin::shaped(*command, replicas(reply))), *muted)
             }
         };
         self.blocked = Blocked::No;
@@ -175,9 +176,11 @@ impl Session {
         };
         self.muted = muted;
         let local = |session: &mut Self, spec: &'static Spec, args: Args<'_>| match counted {
-            _ if spec.id != CommandId::Wait => session.local(spec, args),
-            Ok(Reply::Int(count)) => admin::counted(args, *count),
-            _ => admin::counted(args, 0),
+            _ if !matches!(spec.id, CommandId::Wait | CommandId::Waitaof) => {
+                session.local(spec, args)
+            }
+            Ok(Reply::Int(count)) => admin::counted(spec.id, args, *count),
+            _ => admin::counted(spec.id, args, 0),
         };
         self.deliver_block(&splice, answer, Due::Write, local);
     }

@@ -35,7 +35,7 @@ pub(crate) fn group(spec: &Spec) -> String {
             "server"
         }
         CommandId::Readonly | CommandId::Readwrite => "cluster",
-        CommandId::Wait => "generic",
+        CommandId::Wait | CommandId::Waitaof => "generic",
         _ => return name(spec.family),
     };
     group.to_owned()

@@ -198,7 +198,7 @@ impl Splice {
 
     /// True when the block has a WAIT, which counts the replicas after the block has taken effect.
     pub(crate) fn counts_replicas(&self) -> bool {
-        let is_wait = |by: &By| matches!(by, By::Connection(spec, _) if spec.id == CommandId::Wait);
+        let is_wait = |by: &By| matches!(by, By::Connection(spec, _) if matches!(spec.id, CommandId::Wait | CommandId::Waitaof));
         self.parts.iter().any(|part| is_wait(&part.by))
     }
 

@@ -51,7 +51,7 @@ pub(super) const COMMANDS: &[Spec] = &[
             "2.6.0",
             "O(N) where N is the length of all strings.",
             "Combines strings bit by bit, stores the result, and returns its length.",
-            "<AND | OR | XOR | NOT> destkey key [key ...]",
+            "<AND | OR | XOR | NOT | DIFF | DIFF1 | ANDOR | ONE> destkey key [key ...]",
         ),
     Spec::data(Id::Bitfield, "BITFIELD", -2, Family::Bitmap, Format(2), Cost::ByValues)
         .grow()

@@ -155,7 +155,7 @@ pub(super) const COMMANDS: &[Spec] = &[
             "2.8.0",
             "O(1) for every call. O(N) for a complete iteration, where N is the size of the hash.",
             "Iterates over fields and values of a hash.",
-            "key cursor [MATCH pattern] [COUNT count]",
+            "key cursor [MATCH pattern] [COUNT count] [NOVALUES]",
         ),
     Spec::data(Id::Hrandfield, "HRANDFIELD", -2, Family::Hash, Format(2), Cost::ByElements)
         .read()
@@ -266,6 +266,44 @@ pub(super) const COMMANDS: &[Spec] = &[
             "7.4.0",
             "O(N) where N is the number of fields.",
             "Returns the expiration time of fields as a Unix time in milliseconds.",
+            "key FIELDS numfields field [field ...]",
+        ),
+    Spec::data(Id::Hsetex, "HSETEX", -6, Family::Hash, Format(3), Cost::ByValues)
+        .grow()
+        .fast()
+        .keys(1, 1, 1)
+        .uses(&["RW update"])
+        .doc(
+            "8.0.0",
+            "O(N) where N is the number of fields.",
+            "Sets fields of a hash and their expiration time, if a condition holds for all.",
+            "key [NX | XX] [FNX | FXX] [EX seconds | PX milliseconds | EXAT unix-time-seconds | \
+             PXAT unix-time-milliseconds | KEEPTTL] FIELDS numfields field value [field value ...]",
+        ),
+    Spec::data(Id::Hgetex, "HGETEX", -5, Family::Hash, Format(3), Cost::ByValues)
+        .write()
+        .drains()
+        .returns_values()
+        .fast()
+        .keys(1, 1, 1)
+        .uses(&["RW access update"])
+        .doc(
+            "8.0.0",
+            "O(N) where N is the number of fields.",
+            "Returns the values of fields, and sets or removes their expiration time.",
+            "key [EX seconds | PX milliseconds | EXAT unix-time-seconds | PXAT \
+             unix-time-milliseconds | PERSIST] FIELDS numfields field [field ...]",
+        ),
+    Spec::data(Id::Hgetdel, "HGETDEL", -5, Family::Hash, Format(3), Cost::ByValues)
+        .write()
+        .returns_values()
+        .fast()
+        .keys(1, 1, 1)
+        .uses(&["RW access delete"])
+        .doc(
+            "8.0.0",
+            "O(N) where N is the number of fields.",
+            "Returns the values of fields, and deletes the fields.",
             "key FIELDS numfields field [field ...]",
         ),
 ];

@@ -48,6 +48,16 @@ pub enum CommandId {
     Incrbyfloat = 21,
     /// LCS.
     Lcs = 22,
+    /// DELEX.
+    Delex = 23,
+    /// DELIFEQ.
+    Delifeq = 24,
+    /// DIGEST.
+    Digest = 25,
+    /// MSETEX.
+    Msetex = 26,
+    /// SET.DIGEST.
+    SetDigest = 27,
     /// DEL.
     Del = 64,
     /// UNLINK.
@@ -158,6 +168,8 @@ pub enum CommandId {
     Debug = 199,
     /// ACL.
     Acl = 200,
+    /// WAITAOF.
+    Waitaof = 650,
     /// PUBLISH.
     Publish = 480,
     /// SUBSCRIBE.
@@ -252,6 +264,12 @@ pub enum CommandId {
     Hexpiretime = 279,
     /// HPEXPIRETIME.
     Hpexpiretime = 280,
+    /// HSETEX.
+    Hsetex = 281,
+    /// HGETEX.
+    Hgetex = 282,
+    /// HGETDEL.
+    Hgetdel = 283,
     /// ZADD.
     Zadd = 288,
     /// ZINCRBY.
@@ -430,6 +448,12 @@ pub enum CommandId {
     Xinfo = 413,
     /// XSETID.
     Xsetid = 414,
+    /// XDELEX.
+    Xdelex = 415,
+    /// XACKDEL.
+    Xackdel = 416,
+    /// XNACK.
+    Xnack = 417,
     /// EVAL.
     Eval = 460,
     /// EVALSHA.

@@ -73,6 +73,16 @@ pub(super) const COMMANDS: &[Spec] = &[
             "Blocks until the connection's writes are on the given number of replicas.",
             "numreplicas timeout",
         ),
+    Spec::new(Id::Waitaof, "WAITAOF", 4, Family::Server)
+        .flags(Flags::NO_SCRIPT)
+        .tips(&["request_policy:all_shards", "response_policy:agg_min"])
+        .category("connection")
+        .doc(
+            "7.2.0",
+            "O(1)",
+            "The same as WAIT, because a replica counts when it has synced the writes to its log.",
+            "numlocal numreplicas timeout",
+        ),
     Spec::new(Id::Acl, "ACL", -2, Family::Server)
         .flags(Flags::NO_MULTI)
         .doc(

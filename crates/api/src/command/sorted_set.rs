@@ -374,7 +374,7 @@ pub(super) const COMMANDS: &[Spec] = &[
             "O(1) for every call. O(N) for a complete iteration, where N is the size of the \
              sorted set.",
             "Iterates over members and scores of a sorted set.",
-            "key cursor [MATCH pattern] [COUNT count]",
+            "key cursor [MATCH pattern] [COUNT count] [NOSCORES]",
         ),
     Spec::data(Id::Zunion, "ZUNION", -3, Family::SortedSet, Format(2), Cost::ByElements)
         .read()
@@ -386,8 +386,8 @@ pub(super) const COMMANDS: &[Spec] = &[
             "O(N)+O(M*log(M)) with N being the sum of the sizes of the sorted sets, and M the \
              size of the result.",
             "Returns the union of sorted sets.",
-            "numkeys key [key ...] [WEIGHTS weight [weight ...]] [AGGREGATE <SUM | MIN | MAX>] \
-             [WITHSCORES]",
+            "numkeys key [key ...] [WEIGHTS weight [weight ...]] [AGGREGATE <SUM | MIN | MAX | \
+             COUNT>] [WITHSCORES]",
         ),
     Spec::data(Id::Zinter, "ZINTER", -3, Family::SortedSet, Format(2), Cost::ByElements)
         .read()
@@ -399,8 +399,8 @@ pub(super) const COMMANDS: &[Spec] = &[
             "O(N*K)+O(M*log(M)) with N being the size of the smallest sorted set, K their \
              number, and M the size of the result.",
             "Returns the intersection of sorted sets.",
-            "numkeys key [key ...] [WEIGHTS weight [weight ...]] [AGGREGATE <SUM | MIN | MAX>] \
-             [WITHSCORES]",
+            "numkeys key [key ...] [WEIGHTS weight [weight ...]] [AGGREGATE <SUM | MIN | MAX | \
+             COUNT>] [WITHSCORES]",
         ),
     Spec::data(Id::Zdiff, "ZDIFF", -3, Family::SortedSet, Format(2), Cost::ByElements)
         .read()
@@ -426,7 +426,7 @@ pub(super) const COMMANDS: &[Spec] = &[
              size of the result.",
             "Stores the union of sorted sets.",
             "destination numkeys key [key ...] [WEIGHTS weight [weight ...]] [AGGREGATE <SUM | \
-             MIN | MAX>]",
+             MIN | MAX | COUNT>]",
         ),
     Spec::data(Id::Zinterstore, "ZINTERSTORE", -4, Family::SortedSet, Format(2), Cost::ByElements)
         .grow()
@@ -440,7 +440,7 @@ pub(super) const COMMANDS: &[Spec] = &[
              number, and M the size of the result.",
             "Stores the intersection of sorted sets.",
             "destination numkeys key [key ...] [WEIGHTS weight [weight ...]] [AGGREGATE <SUM | \
-             MIN | MAX>]",
+             MIN | MAX | COUNT>]",
         ),
     Spec::data(Id::Zdiffstore, "ZDIFFSTORE", -4, Family::SortedSet, Format(2), Cost::ByElements)
         .grow()

@@ -150,7 +150,8 @@ pub struct Keys {
     pub last: i32,
     /// Distance between keys.
     pub step: i32,
-    /// Position of the number of keys which follow it (`numkeys`); 0: there is none.
+    /// Position of the number of keys which follow it (`numkeys`); 0: there is none. With a `step`
+    /// of 2, each has a value behind it.
     pub counted: usize,
     /// The word in front of the keys, and the position from which on to look for it.
     pub behind: Option<(&'static str, usize)>,
@@ -366,6 +367,11 @@ impl Spec {
         self
     }
 
+    /// The same, with a value behind each key.
+    pub(super) const fn counted_pairs(self, at: usize) -> Self {
+        self.keys(0, 0, 2).counted_keys(at)
+    }
+
     /// With keys behind `word`, which stands at `from` or later; as many other arguments follow
     /// them.
     pub const fn keys_behind(mut self, word: &'static str, from: usize) -> Self {
@@ -472,16 +478,18 @@ impl Spec {
     }
 
     /// The row of what these arguments ask for: without STORE, SORT is SORT_RO, a read; so are
-    /// searches for places, and BITFIELD where it only gets.
+    /// searches for places, and BITFIELD where it only gets. A SET that compares digests has
+    /// another cost than others.
     pub fn asked_for(&'static self, args: Args<'_>) -> &'static Self {
-        let read = match self.id {
+        let asked = match self.id {
             CommandId::Sort => CommandId::SortRo,
             CommandId::Georadius => CommandId::GeoradiusRo,
             CommandId::Georadiusbymember => CommandId::GeoradiusbymemberRo,
             CommandId::Bitfield if !changes_bits(args) => CommandId::BitfieldRo,
+            CommandId::Set if args.len() > 4 && names_digest(args) => CommandId::SetDigest,
             _ => return self,
         };
-        if self.destination(args).is_none() { super::spec(read) } else { self }
+        if self.destination(args).is_none() { super::spec(asked) } else { self }
     }
 
     /// Where the key stands in which the result is put. The words of other options are passed over,
@@ -530,12 +538,18 @@ impl Spec {
             if self.keys.last < 0 { count + self.keys.last } else { self.keys.last.min(count - 1) };
         let step = self.keys.step.max(1);
         let first = self.keys.first;
-        let range = if first <= 0 { 1..1 } else { first..last + 1 };
+        let mut range = if first <= 0 { 1..1 } else { first..last + 1 };
         let more = match self.keys {
             Keys { stored: 1.., .. } => self.destination(args).map_or(0..0, |at| at..at + 1),
             Keys { counted: 0, behind: None, .. } => 0..0,
             Keys { counted: 0, behind: Some((word, _)), .. } => keys_behind(args, word),
-            Keys { counted: at, .. } => counted_keys(args, at),
+            Keys { counted: at, step: 2, .. } => {
+                let pairs = counted_keys(args, at, 2);
+                range =
+                    i32::try_from(pairs.start).unwrap_or(0)..i32::try_from(pairs.end).unwrap_or(0);
+                0..0
+            }
+            Keys { counted: at, .. } => counted_keys(args, at, 1),
         };
         // Stepping a range would divide, and this is asked for every command.
         let (mut at, end) = (range.start, range.end);
@@ -548,10 +562,11 @@ impl Spec {
     }
 }
 
-/// The arguments behind `at`, as many as it says.
-fn counted_keys(args: Args<'_>, at: usize) -> std::ops::Range<usize> {
+/// The arguments behind `at`: `each` for every key that it counts.
+fn counted_keys(args: Args<'_>, at: usize, each: usize) -> std::ops::Range<usize> {
     let count = args.get(at).and_then(|count| std::str::from_utf8(count).ok()?.parse().ok());
-    let end = count.and_then(|count: usize| at.checked_add(1)?.checked_add(count));
+    let end =
+        count.and_then(|count: usize| at.checked_add(1)?.checked_add(count.checked_mul(each)?));
     end.filter(|end| *end <= args.len()).map_or(0..0, |end| at + 1..end)
 }
 
@@ -583,4 +598,10 @@ fn keys_behind(args: Args<'_>, word: &str) -> std::ops::Range<usize> {
 fn changes_bits(args: Args<'_>) -> bool {
     let is = |arg: &[u8], name: &str| arg.eq_ignore_ascii_case(name.as_bytes());
     args.iter_from(2).any(|arg| is(arg, "SET") || is(arg, "INCRBY"))
+}
+
+/// True for a SET with IFDEQ or IFDNE, and for one that compares the value with such a word.
+fn names_digest(args: Args<'_>) -> bool {
+    let is = |arg: &[u8], name: &str| arg.eq_ignore_ascii_case(name.as_bytes());
+    args.iter_from(3).any(|arg| is(arg, "IFDEQ") || is(arg, "IFDNE"))
 }

@@ -17,8 +17,8 @@ pub(super) const COMMANDS: &[Spec] = &[
              entries evicted.",
             "Appends an entry to a stream, which is created if it doesn't exist, and returns its \
              ID.",
-            "key [NOMKSTREAM] [<MAXLEN | MINID> [= | ~] threshold [LIMIT count]] <* | id> field \
-             value [field value ...]",
+            "key [NOMKSTREAM] [KEEPREF | DELREF | ACKED] [<MAXLEN | MINID> [= | ~] threshold \
+             [LIMIT count]] <* | id> field value [field value ...]",
         ),
     Spec::data(Id::Xlen, "XLEN", 2, Family::Stream, Format(2), Cost::ByArguments)
         .read()
@@ -58,6 +58,18 @@ pub(super) const COMMANDS: &[Spec] = &[
             "Removes entries from a stream, and returns how many there were.",
             "key id [id ...]",
         ),
+    Spec::data(Id::Xdelex, "XDELEX", -5, Family::Stream, Format(3), Cost::ByElements)
+        .write()
+        .fast()
+        .keeps_keys()
+        .keys(1, 1, 1)
+        .uses(&["RW delete"])
+        .doc(
+            "8.2.0",
+            "O(N) with N being the number of IDs; with DELREF or ACKED, for each group.",
+            "Removes entries from a stream, with regard to the groups that refer to them.",
+            "key [KEEPREF | DELREF | ACKED] IDS numids id [id ...]",
+        ),
     Spec::data(Id::Xtrim, "XTRIM", -4, Family::Stream, Format(2), Cost::ByElements)
         .write()
         .keeps_keys()
@@ -68,7 +80,7 @@ pub(super) const COMMANDS: &[Spec] = &[
             "5.0.0",
             "O(N) with N being the number of entries removed.",
             "Removes entries from the beginning of a stream.",
-            "key <MAXLEN | MINID> [= | ~] threshold [LIMIT count]",
+            "key <MAXLEN | MINID> [= | ~] threshold [LIMIT count] [KEEPREF | DELREF | ACKED]",
         ),
     Spec::data(Id::Xread, "XREAD", -4, Family::Stream, Format(2), Cost::ByElements)
         .read()
@@ -105,10 +117,10 @@ pub(super) const COMMANDS: &[Spec] = &[
         .uses(&["RO access"])
         .doc(
             "5.0.0",
-            "O(M) with M being the number of entries returned.",
+            "O(M) with M being the number of entries returned, and with CLAIM of those pending.",
             "Returns entries that are new to a group, or pending for one of its consumers.",
-            "GROUP group consumer [COUNT count] [BLOCK milliseconds] [NOACK] STREAMS key [key \
-             ...] id [id ...]",
+            "GROUP group consumer [COUNT count] [BLOCK milliseconds] [CLAIM min-idle-time] \
+             [NOACK] STREAMS key [key ...] id [id ...]",
         ),
     Spec::data(Id::Xack, "XACK", -4, Family::Stream, Format(2), Cost::ByArguments)
         .write()
@@ -121,6 +133,31 @@ pub(super) const COMMANDS: &[Spec] = &[
             "O(1) for each ID.",
             "Acknowledges entries: they are no longer pending for the group.",
             "key group id [id ...]",
+        ),
+    Spec::data(Id::Xackdel, "XACKDEL", -6, Family::Stream, Format(3), Cost::ByElements)
+        .write()
+        .fast()
+        .keeps_keys()
+        .keys(1, 1, 1)
+        .uses(&["RW update delete"])
+        .doc(
+            "8.2.0",
+            "O(N) with N being the number of IDs; with DELREF or ACKED, for each group.",
+            "Acknowledges entries for a group, and removes them from the stream.",
+            "key group [KEEPREF | DELREF | ACKED] IDS numids id [id ...]",
+        ),
+    Spec::data(Id::Xnack, "XNACK", -7, Family::Stream, Format(3), Cost::ByValues)
+        .write()
+        .drains()
+        .fast()
+        .keeps_keys()
+        .keys(1, 1, 1)
+        .uses(&["RW update"])
+        .doc(
+            "8.8.0",
+            "O(1) for each ID.",
+            "Gives pending entries back to their group, so that any consumer can claim them.",
+            "key group <SILENT | FAIL | FATAL> IDS numids id [id ...] [RETRYCOUNT count] [FORCE]",
         ),
     Spec::data(Id::Xpending, "XPENDING", -3, Family::Stream, Format(2), Cost::ByElements)
         .read()

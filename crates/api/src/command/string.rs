@@ -1,6 +1,6 @@
 //! Strings.
 
-use super::{CommandId as Id, Cost, Family, Format, Spec};
+use super::{CommandId as Id, Cost, Family, Flags, Format, Spec};
 
 /// The rows.
 pub(super) const COMMANDS: &[Spec] = &[
@@ -20,8 +20,9 @@ pub(super) const COMMANDS: &[Spec] = &[
             "O(1)",
             "Sets the string value of a key, ignoring its type. The key is created if it doesn't \
              exist.",
-            "key value [NX | XX | IFEQ comparison-value] [GET] [EX seconds | PX milliseconds | \
-             EXAT unix-time-seconds | PXAT unix-time-milliseconds | KEEPTTL]",
+            "key value [NX | XX | IFEQ comparison-value | IFNE other-value | IFDEQ digest | IFDNE \
+             other-digest] [GET] [EX seconds | PX milliseconds | EXAT unix-time-seconds | PXAT \
+             unix-time-milliseconds | KEEPTTL]",
         ),
     Spec::data(Id::Setnx, "SETNX", 3, Family::String, Format(1), Cost::ByArguments)
         .grow()
@@ -254,5 +255,58 @@ pub(super) const COMMANDS: &[Spec] = &[
             "O(N*M) where N and M are the lengths of the values.",
             "Finds the longest common subsequence of two values.",
             "key1 key2 [LEN] [IDX] [MINMATCHLEN min-match-len] [WITHMATCHLEN]",
+        ),
+    Spec::data(Id::Msetex, "MSETEX", -4, Family::String, Format(3), Cost::ByArguments)
+        .grow()
+        .counted_pairs(1)
+        .uses(&["OW update"])
+        .tips(&["request_policy:multi_shard", "response_policy:all_succeeded"])
+        .doc(
+            "8.4.0",
+            "O(N) where N is the number of keys to set.",
+            "Atomically sets several strings with one expiration time, if a condition holds for \
+             all.",
+            "numkeys key value [key value ...] [NX | XX] [EX seconds | PX milliseconds | EXAT \
+             unix-time-seconds | PXAT unix-time-milliseconds | KEEPTTL]",
+        ),
+    Spec::data(Id::Delex, "DELEX", -2, Family::String, Format(3), Cost::ByElements)
+        .write()
+        .fast()
+        .keys(1, 1, 1)
+        .uses(&["RW delete variable_flags"])
+        .doc(
+            "8.4.0",
+            "O(1), or O(N) with a digest, where N is the length of the value.",
+            "Deletes a key if its value or the value's digest fits a condition.",
+            "key [IFEQ comparison-value | IFNE other-value | IFDEQ digest | IFDNE other-digest]",
+        ),
+    Spec::data(Id::Delifeq, "DELIFEQ", 3, Family::String, Format(3), Cost::ByArguments)
+        .write()
+        .fast()
+        .keys(1, 1, 1)
+        .uses(&["RM delete"])
+        .doc("9.0.0", "O(1)", "Deletes a key if it has the given value.", "key value"),
+    Spec::data(Id::Digest, "DIGEST", 2, Family::String, Format(3), Cost::ByElements)
+        .read()
+        .fast()
+        .keys(1, 1, 1)
+        .uses(&["RO access"])
+        .doc(
+            "8.4.0",
+            "O(N) where N is the length of the value.",
+            "Returns the XXH3 hash of a string value, for IFDEQ and IFDNE.",
+            "key",
+        ),
+    // SET with IFDEQ or IFDNE. It hashes the old value, so its arguments don't limit its work.
+    Spec::data(Id::SetDigest, "SET.DIGEST", -5, Family::Internal, Format(3), Cost::ByElements)
+        .grow()
+        .keys(1, 1, 1)
+        .uses(&["RW access update"])
+        .flags(Flags::INTERNAL)
+        .doc(
+            "0.3.0",
+            "O(N)",
+            "SET with a condition on the digest.",
+            "key value option [option ...]",
         ),
 ];

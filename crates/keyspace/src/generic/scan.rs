@@ -35,11 +35,16 @@ const MARK_BITS: u32 = 12;
 /// The lowest bits of a position, which a short cursor leaves out.
 const LEFT_OUT_BITS: u32 = FINE_BITS + MARK_BITS;
 
+/// From this cluster format on, NOVALUES and NOSCORES are known within an entry, too.
+const ONLY_NAMES_FORMAT: u64 = 3;
+
 /// The options of SCAN.
 struct Options<'a> {
     count: usize,
     pattern: Option<glob::Pattern<'a>>,
     kind: Option<Wanted>,
+    /// NOVALUES or NOSCORES.
+    only_names: bool,
 }
 
 /// The argument of TYPE.
@@ -51,12 +56,26 @@ enum Wanted {
 }
 
 impl<'a> Options<'a> {
-    /// Parses the options after the cursor; `types` tells whether TYPE is allowed.
-    fn parse(mut rest: impl Iterator<Item = &'a [u8]>, types: bool) -> Result<Self, Stop> {
-        let mut options = Self { count: COUNT_DEFAULT, pattern: None, kind: None };
+    /// Parses the options after the cursor; `of` is the type whose elements are scanned, if any.
+    fn parse(
+        on: &Reading<'_>,
+        mut rest: impl Iterator<Item = &'a [u8]>,
+        of: Option<Kind>,
+    ) -> Result<Self, Stop> {
+        let mut options =
+            Self { count: COUNT_DEFAULT, pattern: None, kind: None, only_names: false };
         while let Some(word) = rest.next() {
-            let value = rest.next().ok_or_else(Reply::syntax)?;
             let is = |name: &str| word.eq_ignore_ascii_case(name.as_bytes());
+            let only_names = match of {
+                Some(Kind::Hash) => is("NOVALUES"),
+                Some(Kind::Zset) => is("NOSCORES"),
+                _ => false,
+            };
+            if only_names && on.may_answer_as_in(ONLY_NAMES_FORMAT)? {
+                options.only_names = true;
+                continue;
+            }
+            let value = rest.next().ok_or_else(Reply::syntax)?;
             if is("COUNT") {
                 let count = number::parse_or_error(value)?;
                 if count < 1 {
@@ -65,7 +84,7 @@ impl<'a> Options<'a> {
                 options.count = usize::try_from(count).unwrap_or(usize::MAX);
             } else if is("MATCH") {
                 options.pattern = (value != b"*").then(|| glob::Pattern::new(value));
-            } else if types && is("TYPE") {
+            } else if of.is_none() && is("TYPE") {
                 let kind = Kind::from_name(value);
                 options.kind = Some(kind.map_or(Wanted::Unknown, Wanted::Kind));
             } else {
@@ -127,7 +146,7 @@ fn undo_double(number: u64) -> u64 {
 /// SCAN cursor [MATCH pattern] [COUNT count] [TYPE type].
 pub(crate) fn scan(on: &Reading<'_>, args: Args<'_>) -> Outcome {
     let cursor = cursor(args.at(1)).ok_or_else(|| Reply::err("invalid cursor"))?;
-    let options = Options::parse(args.iter_from(2), true)?;
+    let options = Options::parse(on, args.iter_from(2), None)?;
     let format = system::node_key(system::CLUSTER_FORMAT);
     let (keys, next) = if on.reader.get(format.as_slice())?.is_some() {
         let is_short =
@@ -153,20 +172,20 @@ pub(crate) fn scan(on: &Reading<'_>, args: Args<'_>) -> Outcome {
     Ok(Reply::Array(vec![next, Reply::Array(found)]))
 }
 
-/// Adds an element's name and value to a reply.
-type Telling<'a> = &'a mut dyn FnMut(&[u8], &Found<'_>, &mut Vec<Reply>);
+/// Adds an element's name to a reply, and its value if that is wanted.
+type Telling<'a> = &'a mut dyn FnMut(&[u8], Option<&Found<'_>>, &mut Vec<Reply>);
 
-/// HSCAN, SSCAN, ZSCAN key cursor [MATCH pattern] [COUNT count].
+/// HSCAN, SSCAN, ZSCAN key cursor [MATCH pattern] [COUNT count] [NOVALUES | NOSCORES].
 pub(crate) fn elements(on: &Reading<'_>, args: Args<'_>, kind: Kind, take: Telling<'_>) -> Outcome {
     let cursor = cursor(args.at(2)).ok_or_else(|| Reply::err("invalid cursor"))?;
-    let options = Options::parse(args.iter_from(3), false)?;
+    let options = Options::parse(on, args.iter_from(3), Some(kind))?;
     let (mut found, mut next) = (Vec::new(), 0);
     if let Some(record) = on.find_kind(args.at(1), kind)? {
         let all = Dictionary::of(on.reader, &record)?;
         let mut matched = Ok(());
         next =
             all.page(cursor, options.count, &mut |name, value| match options.matches(on, name) {
-                Ok(true) => take(name, value, &mut found),
+                Ok(true) => take(name, Some(value).filter(|_| !options.only_names), &mut found),
                 Ok(false) => {}
                 Err(error) => matched = Err(error),
             })?;

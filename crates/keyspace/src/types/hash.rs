@@ -2,6 +2,7 @@
 
 pub(crate) mod change;
 pub(crate) mod expiry;
+mod fields;
 pub(crate) mod read;
 pub(crate) mod times;
 
@@ -21,6 +22,9 @@ pub(crate) fn write(on: &mut Applying<'_>, id: Id, args: Args<'_>) -> Option<Out
         Id::Hincrbyfloat => change::hincrbyfloat(on, args),
         Id::Hexpire | Id::Hpexpire | Id::Hexpireat | Id::Hpexpireat => times::hexpire(on, id, args),
         Id::Hpersist => times::hpersist(on, args),
+        Id::Hsetex => fields::hsetex(on, args),
+        Id::Hgetex => fields::hgetex(on, args),
+        Id::Hgetdel => fields::hgetdel(on, args),
         _ => return None,
     })
 }

@@ -29,6 +29,8 @@ mod manage;
 mod pending;
 mod reach;
 mod read;
+mod references;
+mod release;
 mod request;
 mod sharing;
 mod trim;
@@ -38,10 +40,14 @@ mod wait;
 use quorate_api::{Args, CommandId as Id};
 
 pub(crate) use self::group::{HINTED_TAGS, has_had_groups, records_beside};
-pub(crate) use self::wait::{awaits, supply};
+pub(crate) use self::wait::{awaits, first_delivery_ms, supply};
 use crate::applying::Applying;
 use crate::reading::Reading;
 use crate::stop::Outcome;
+
+/// From this cluster format on, streams know the options that came with Redis 7.4 and 8: KEEPREF,
+/// DELREF, ACKED, CLAIM, and the ID `+`.
+const OPTIONS_FORMAT: u64 = 3;
 
 /// Executes a write of this family; `None` for a command of another one.
 pub(crate) fn write(on: &mut Applying<'_>, id: Id, args: Args<'_>) -> Option<Outcome> {
@@ -53,6 +59,9 @@ pub(crate) fn write(on: &mut Applying<'_>, id: Id, args: Args<'_>) -> Option<Out
         Id::Xgroup => manage::xgroup(on, args),
         Id::Xreadgroup => deliver::xreadgroup(on, args),
         Id::Xack => deliver::xack(on, args),
+        Id::Xdelex => references::xdelex(on, args),
+        Id::Xackdel => references::xackdel(on, args),
+        Id::Xnack => release::xnack(on, args),
         Id::Xclaim => claim::xclaim(on, args),
         Id::Xautoclaim => claim::xautoclaim(on, args),
         _ => return None,

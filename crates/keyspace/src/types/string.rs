@@ -1,5 +1,6 @@
 //! Strings.
 
+pub(crate) mod compare;
 pub(crate) mod counter;
 pub(crate) mod get;
 mod options;

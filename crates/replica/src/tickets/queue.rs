@@ -12,6 +12,13 @@ use crate::write::entry::{self, EntryError, Work};
 /// Attempts in one entry.
 pub(crate) const ATTEMPTS_MAX: usize = 4 * 1024;
 
+/// Pending entries become idle without a write. So the leader looks at those for which a client
+/// waits: this often, and at so many groups in one tick.
+const IDLE_CHECK_MS: u64 = 200;
+const IDLE_CHECKS_MAX: usize = 8;
+/// If looking costs too much, it lets a client try this often instead.
+const IDLE_ATTEMPT_MS: u64 = 1000;
+
 /// One command that waits.
 #[derive(Debug)]
 struct Ticket {
@@ -55,6 +62,8 @@ pub(crate) struct Queue {
     places: BTreeMap<Place, BTreeSet<u64>>,
     /// Keys that may have new elements.
     stirred: BTreeSet<Place>,
+    /// The places at which commands wait for idle entries, and when to look at them next.
+    idle_checks: BTreeMap<Place, u64>,
     /// To be attempted with the next entry.
     ready: BTreeSet<u64>,
     /// They wait for a trial, because they may not fit into the free space.
@@ -120,6 +129,9 @@ impl Queue {
             let ((db, key), _) = place;
             keyspace.listen(*db, key);
             self.places.entry(place.clone()).or_default().insert(ticket);
+            if matches!(good, Good::EntriesOrIdle(..)) {
+                self.idle_checks.entry(place.clone()).or_default();
+            }
             // Something may have come since it looked.
             self.stirred.insert(place.clone());
         }
@@ -139,6 +151,7 @@ impl Queue {
             if waiting.is_empty() {
                 self.places.remove(&place);
                 self.stirred.remove(&place);
+                self.idle_checks.remove(&place);
             } else {
                 // Another client can have the element that this one would have got.
                 self.stirred.insert(place);
@@ -164,6 +177,37 @@ impl Queue {
             let at_key = places.map(|(place, _)| place).take_while(|place| place.0 == *key);
             self.stirred.extend(at_key.cloned());
         }
+    }
+
+    /// On each tick: the oldest command is attempted where a pending entry has been idle for long
+    /// enough.
+    pub(super) fn check_idle(&mut self, keyspace: &Keyspace, now_ms: u64) {
+        let mut due: Vec<_> =
+            self.idle_checks.iter_mut().filter(|(_, at)| **at <= now_ms).collect();
+        if due.len() > IDLE_CHECKS_MAX {
+            due.select_nth_unstable_by_key(IDLE_CHECKS_MAX, |(_, at)| **at);
+        }
+        for (place, check_ms) in due.into_iter().take(IDLE_CHECKS_MAX) {
+            let ((db, key), Good::EntriesOrIdle(group, idle_ms)) = place else { continue };
+            let first_ms = keyspace.first_delivery_ms(*db, key, group);
+            let idle_at = |first_ms: u64| first_ms.saturating_add(*idle_ms);
+            let idle_at = first_ms.map(|first_ms| first_ms.map_or(u64::MAX, idle_at));
+            *check_ms = match idle_at {
+                Ok(idle_at) => idle_at.clamp(now_ms, now_ms + IDLE_CHECK_MS),
+                Err(_) => now_ms + IDLE_ATTEMPT_MS,
+            };
+            if !idle_at.is_ok_and(|idle_at| idle_at > now_ms) {
+                let oldest = self.places.get(place).and_then(BTreeSet::first);
+                let is_free =
+                    |ticket: &&u64| self.tickets.get(ticket).is_some_and(|it| !it.is_attempted);
+                self.ready.extend(oldest.filter(is_free));
+            }
+        }
+    }
+
+    /// True when a command waits for pending entries to become idle.
+    pub(super) fn awaits_idle(&self) -> bool {
+        !self.idle_checks.is_empty()
     }
 
     /// True when there is something to attempt. The oldest go first, as many as will find

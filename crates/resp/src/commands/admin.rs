@@ -1,7 +1,7 @@
-//! WAIT and SCRIPT KILL: requests to the node that are not commands on keys.
+//! WAIT, WAITAOF and SCRIPT KILL: requests to the node that are not commands on keys.
 
 use quorate_api::api::Administering;
-use quorate_api::{AdminRequest, Args, Reply};
+use quorate_api::{AdminRequest, Args, CommandId, Reply};
 
 use crate::blocked::Blocked;
 use crate::decode::integer;
@@ -19,26 +19,34 @@ struct Wish {
     timeout_ms: u64,
 }
 
-fn parse(args: Args<'_>) -> Result<Wish, Reply> {
-    let replicas = integer(args.at(1)).ok_or_else(Reply::not_an_integer)?;
-    let timeout = integer(args.at(2))
+fn parse(command: CommandId, args: Args<'_>) -> Result<Wish, Reply> {
+    let is_aof = command == CommandId::Waitaof;
+    if is_aof && !matches!(integer(args.at(1)).ok_or_else(Reply::not_an_integer)?, 0 | 1) {
+        return Err(Reply::err("value is out of range, value must between 0 and 1"));
+    }
+    let replicas = integer(args.at(args.len() - 2)).ok_or_else(Reply::not_an_integer)?;
+    if is_aof && replicas < 0 {
+        return Err(Reply::err("value is out of range, must be positive"));
+    }
+    let timeout = integer(args.at(args.len() - 1))
         .ok_or_else(|| Reply::err("timeout is not an integer or out of range"))?;
     let timeout_ms = u64::try_from(timeout).map_err(|_| Reply::err("timeout is negative"))?;
     Ok(Wish { replicas: u64::try_from(replicas).unwrap_or_default(), timeout_ms })
 }
 
 impl Session {
-    pub(crate) fn wait(&mut self, args: Args<'_>) -> Flow {
+    pub(crate) fn wait(&mut self, command: CommandId, args: Args<'_>) -> Flow {
         // Order matters: the index to wait for is that of the last write's answer.
         if !self.replies.all_answered() {
             return Flow::Later;
         }
-        match parse(args) {
+        match parse(command, args) {
             Err(reply) => self.reply(reply),
             Ok(Wish { replicas, timeout_ms }) => {
                 let index = self.node.seen_index();
                 let request = AdminRequest::Wait { index, replicas, timeout_ms };
                 self.blocked = Blocked::Replicas {
+                    command,
                     administering: self.server.api.administer(request),
                     muted: self.muted,
                     forever: timeout_ms == 0,
@@ -92,10 +100,10 @@ impl Session {
             self.node.cut_short();
             return false;
         }
-        let Blocked::Replicas { muted, .. } = self.blocked else { return false };
+        let Blocked::Replicas { command, muted, .. } = self.blocked else { return false };
         if how == Unblocked::Timeout {
             let administering = self.count_replicas();
-            self.blocked = Blocked::Replicas { administering, muted, forever: false };
+            self.blocked = Blocked::Replicas { command, administering, muted, forever: false };
             return false;
         }
         self.blocked = Blocked::No;
@@ -123,9 +131,18 @@ impl Session {
 }
 
 /// The reply to a WAIT within EXEC.
-pub(crate) fn counted(args: Args<'_>, count: i64) -> Reply {
-    match parse(args) {
+pub(crate) fn counted(command: CommandId, args: Args<'_>, count: i64) -> Reply {
+    match parse(command, args) {
         Err(reply) => reply,
-        Ok(_) => Reply::Int(count),
+        Ok(_) => shaped(command, Reply::Int(count)),
+    }
+}
+
+/// The reply of `command` with this count of `replicas`. WAITAOF first says that the writes are on
+/// the disk, which is true of every write that was answered.
+pub(crate) fn shaped(command: CommandId, replicas: Reply) -> Reply {
+    match (command, replicas) {
+        (CommandId::Waitaof, count @ Reply::Int(_)) => Reply::Array(vec![Reply::Int(1), count]),
+        (_, reply) => reply,
     }
 }

@@ -198,7 +198,8 @@ fn key_spec(keys: Keys, uses: &'static str) -> Reply {
         Reply::Map(fields.iter().map(|(name, number)| (bulk(name), Reply::Int(*number))).collect())
     };
     let (begin, kind, find) = if keys.counted > 0 {
-        let find = numbers(&[("keynumidx", 0), ("firstkey", 1), ("keystep", 1)]);
+        let step = i64::from(keys.step.max(1));
+        let find = numbers(&[("keynumidx", 0), ("firstkey", 1), ("keystep", step)]);
         (i64::try_from(keys.counted).unwrap_or(i64::MAX), "keynum", find)
     } else if keys.behind.is_some() && keys.stored == 0 {
         (0, "range", numbers(&[("lastkey", -1), ("keystep", 1), ("limit", 2)]))

@@ -174,7 +174,7 @@ impl Session {
             Id::Quit => self.quit(),
             Id::Reset => return self.reset(),
             Id::Hello => return self.hello(args),
-            Id::Wait => return self.wait(args),
+            Id::Wait | Id::Waitaof => return self.wait(spec.id, args),
             Id::Debug => return self.debug(args),
             Id::Acl => self.acl(of, args),
             Id::Script | Id::Function if is(args.at(1), "KILL") => return self.kill_script(),

@@ -10,6 +10,9 @@ use crate::record::{Encoding, Record};
 use crate::stop::{Outcome, Stop};
 use crate::types::Kind;
 
+/// From this cluster format on, BITOP knows DIFF, DIFF1, ANDOR and ONE.
+const MORE_OPERATIONS_FORMAT: u64 = 3;
+
 /// What is done with the bits at one place.
 #[derive(Clone, Copy, PartialEq)]
 enum Operation {
@@ -17,54 +20,116 @@ enum Operation {
     Or,
     Xor,
     Not,
+    /// Set in the first string, and in no other.
+    Diff,
+    /// Set in another string, and not in the first.
+    Diff1,
+    /// Set in the first string, and in another.
+    AndOr,
+    /// Set in exactly one string.
+    One,
+}
+
+/// A string, and how often it is named.
+type Source<'a> = (&'a [u8], usize);
+
+/// Joins each byte of `result` with that of `next`, which goes on with zeros.
+fn join(result: &mut [u8], next: &[u8], how: impl Fn(u8, u8) -> u8) {
+    let (both, rest) = result.split_at_mut(next.len());
+    both.iter_mut().zip(next).for_each(|(byte, next)| *byte = how(*byte, *next));
+    // Most operations leave a byte as it is beside a zero.
+    if how(u8::MAX, 0) != u8::MAX || how(0, 0) != 0 {
+        rest.iter_mut().for_each(|byte| *byte = how(*byte, 0));
+    }
 }
 
 impl Operation {
-    fn parse(text: &[u8]) -> Result<Self, Stop> {
-        let names = [("AND", Self::And), ("OR", Self::Or), ("XOR", Self::Xor), ("NOT", Self::Not)];
-        let named = names.into_iter().find(|(name, _)| text.eq_ignore_ascii_case(name.as_bytes()));
+    fn parse(text: &[u8], format: u64) -> Result<Self, Stop> {
+        let old = [("AND", Self::And), ("OR", Self::Or), ("XOR", Self::Xor), ("NOT", Self::Not)];
+        let new = [
+            ("DIFF", Self::Diff),
+            ("DIFF1", Self::Diff1),
+            ("ANDOR", Self::AndOr),
+            ("ONE", Self::One),
+        ];
+        let new = new.into_iter().filter(|_| format >= MORE_OPERATIONS_FORMAT);
+        let is_named = |(name, _): &(&str, Self)| text.eq_ignore_ascii_case(name.as_bytes());
+        let named = old.into_iter().chain(new).find(is_named);
         named.map(|(_, operation)| operation).ok_or_else(|| Reply::syntax().into())
     }
 
-    /// Adds `next`, which goes on with zeros, to the longer `result`.
-    fn add(self, result: &mut [u8], next: &[u8]) {
-        let (both, rest) = result.split_at_mut(next.len());
-        let pairs = both.iter_mut().zip(next);
+    /// True when it sets the first string against all others.
+    fn singles_out_first(self) -> bool {
+        matches!(self, Self::Diff | Self::Diff1 | Self::AndOr)
+    }
+
+    /// Fills `result`, which is all zeros, and as long as the longest of `sources`.
+    fn compute(self, result: &mut [u8], sources: &[Source<'_>]) {
+        let Some((&(first, times), others)) = sources.split_first() else { return };
+        let or = |one, other| one | other;
+        if self.singles_out_first() {
+            let again = sources.iter().take(usize::from(times > 1));
+            again.chain(others).for_each(|(next, _)| join(result, next, or));
+        }
         match self {
             Self::And => {
-                pairs.for_each(|(byte, next)| *byte &= next);
-                rest.fill(0);
+                join(result, first, or);
+                others.iter().for_each(|(next, _)| join(result, next, |one, other| one & other));
             }
-            Self::Or => pairs.for_each(|(byte, next)| *byte |= next),
-            Self::Xor => pairs.for_each(|(byte, next)| *byte ^= next),
-            Self::Not => {}
+            Self::Or => sources.iter().for_each(|(next, _)| join(result, next, or)),
+            Self::Xor => {
+                // Each second time takes back what the one before has done.
+                let odd = sources.iter().filter(|(_, times)| times % 2 == 1);
+                odd.for_each(|(next, _)| join(result, next, |one, other| one ^ other));
+            }
+            Self::Not => join(result, first, |_, first| !first),
+            Self::Diff => join(result, first, |others, first| first & !others),
+            Self::Diff1 => join(result, first, |others, first| others & !first),
+            Self::AndOr => join(result, first, |others, first| others & first),
+            Self::One => set_once(result, sources),
         }
     }
 }
 
-/// BITOP <AND | OR | XOR | NOT> destkey key [key ...].
+/// Sets the bits of `result` that exactly one of `sources` has.
+fn set_once(result: &mut [u8], sources: &[Source<'_>]) {
+    let mut several = vec![0; result.len()];
+    for (next, times) in sources {
+        let again = if *times > 1 { u8::MAX } else { 0 };
+        for ((any, several), next) in result.iter_mut().zip(&mut several).zip(*next) {
+            *several |= (*any | again) & next;
+            *any |= next;
+        }
+    }
+    join(result, &several, |any, several| any & !several);
+}
+
+/// BITOP <AND | OR | XOR | NOT | DIFF | DIFF1 | ANDOR | ONE> destkey key [key ...].
 pub(super) fn bitop(on: &mut Applying<'_>, args: Args<'_>) -> Outcome {
-    let operation = Operation::parse(args.at(1))?;
+    let operation = Operation::parse(args.at(1), on.store.format())?;
     if operation == Operation::Not && args.len() != 4 {
         return Ok(Reply::err("BITOP NOT must be called with a single source key."));
     }
+    if operation.singles_out_first() && args.len() == 4 {
+        let name = String::from_utf8_lossy(args.at(1)).to_uppercase();
+        let text = format!("BITOP {name} must be called with at least two source keys.");
+        return Ok(Reply::err(text));
+    }
     // However often a key is named, its string is gone through once: a million times would take an
-    // hour. For XOR, each second time takes back what the one before has done.
+    // hour.
     let mut times = BTreeMap::<&[u8], usize>::new();
     args.iter_from(3).for_each(|key| *times.entry(key).or_default() += 1);
     let named = args.iter_from(3).filter_map(|key| Some((key, times.remove(key)?)));
     // Each is shared with the engine, not copied.
     let found = named.map(|(key, times)| -> Result<_, Stop> {
         let place = on.place(key);
-        Ok((on.find_string(&place)?, operation != Operation::Xor || times % 2 == 1))
+        Ok((on.find_string(&place)?, times))
     });
-    let found = found.collect::<Result<Vec<(Option<Record<'static>>, bool)>, Stop>>()?;
-    let sources = found.iter().map(|(found, counts)| {
-        let bytes = found.as_ref().map_or(&b""[..], Record::payload);
-        (bytes, *counts)
-    });
-    let length = sources.clone().map(|(bytes, _)| bytes.len()).max().unwrap_or_default();
-    let mut sources = sources.filter(|(_, counts)| *counts).map(|(bytes, _)| bytes);
+    let found = found.collect::<Result<Vec<(Option<Record<'static>>, usize)>, Stop>>()?;
+    let sources: Vec<Source<'_>> = (found.iter())
+        .map(|(found, times)| (found.as_ref().map_or(&b""[..], Record::payload), *times))
+        .collect();
+    let length = sources.iter().map(|(bytes, _)| bytes.len()).max().unwrap_or_default();
     let place = on.place(args.at(2));
     let old = on.find_brief(&place)?;
     if length == 0 {
@@ -74,13 +139,8 @@ pub(super) fn bitop(on: &mut Applying<'_>, args: Args<'_>) -> Outcome {
     let head = on.store.head_for(on.string_head(Encoding::Raw, None), length);
     let new = Record::build(head, length, |bytes| {
         let start = bytes.len();
-        bytes.extend_from_slice(sources.next().unwrap_or_default());
         bytes.resize(start + length, 0);
-        let result = bytes.get_mut(start..).unwrap_or_default();
-        if operation == Operation::Not {
-            result.iter_mut().for_each(|byte| *byte = !*byte);
-        }
-        sources.for_each(|next| operation.add(result, next));
+        operation.compute(bytes.get_mut(start..).unwrap_or_default(), &sources);
     });
     let replaced = on.replaced(&place, old.as_ref(), Kind::String)?;
     on.write(&place, old.as_ref(), new)?;

@@ -121,7 +121,7 @@ pub(crate) fn hvals(on: &Reading<'_>, args: Args<'_>) -> Outcome {
     Ok(Reply::Array(values))
 }
 
-/// HSCAN key cursor [MATCH pattern] [COUNT count].
+/// HSCAN key cursor [MATCH pattern] [COUNT count] [NOVALUES].
 pub(crate) fn hscan(on: &Reading<'_>, args: Args<'_>) -> Outcome {
     let record = on.peek(args.at(1))?;
     let (gone, mut failed) = (record.map(|record| Gone::of(on, &record)), None);
@@ -129,7 +129,10 @@ pub(crate) fn hscan(on: &Reading<'_>, args: Args<'_>) -> Outcome {
         .as_ref()
         .map_or(Ok(false), |gone| gone.has(field))
     {
-        Ok(false) => found.extend([on.copies.reply(field), dictionary::reply(value, on.copies)]),
+        Ok(false) => {
+            found.push(on.copies.reply(field));
+            found.extend(value.map(|value| dictionary::reply(value, on.copies)));
+        }
         Ok(true) => {}
         Err(error) => failed = Some(error),
     })?;

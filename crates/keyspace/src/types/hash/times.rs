@@ -1,5 +1,7 @@
 //! HEXPIRE, HPEXPIRE, HEXPIREAT, HPEXPIREAT, HPERSIST, HTTL, HPTTL, HEXPIRETIME, HPEXPIRETIME.
 
+use std::ops::Range;
+
 use quorate_api::{Args, CommandId, Reply};
 
 use super::expiry::{self, Gone};
@@ -21,26 +23,52 @@ const NO_TIME: i64 = -1;
 /// ... that was removed, because its time is already over.
 const REMOVED: i64 = 2;
 
-/// `FIELDS numfields field [field ...]`, from argument `at` to the end of the command.
-fn fields<'a>(args: Args<'a>, at: usize) -> Result<impl Iterator<Item = &'a [u8]>, Stop> {
+/// From this cluster format on, the condition of HEXPIRE may also come last.
+const ANY_ORDER_FORMAT: u64 = 3;
+const NO_FIELDS: &str = "Parameter `numFields` should be greater than 0";
+
+/// `FIELDS numfields field [field ...]`, from argument `at` to the end of the command. `none` is the
+/// error for a number below 1.
+pub(super) fn fields<'a>(
+    args: Args<'a>,
+    at: usize,
+    none: &'static str,
+) -> Result<impl Iterator<Item = &'a [u8]>, Stop> {
+    fields_before(args, at..args.len(), none)
+}
+
+/// The same in a part of the arguments.
+fn fields_before<'a>(
+    args: Args<'a>,
+    Range { start: at, end }: Range<usize>,
+    none: &'static str,
+) -> Result<impl Iterator<Item = &'a [u8]>, Stop> {
     if !args.at(at).eq_ignore_ascii_case(b"FIELDS") {
         let text = "Mandatory argument FIELDS is missing or not at the right position";
         return Err(Reply::err(text).into());
     }
     let count = number::parse(args.at(at + 1)).and_then(|count| usize::try_from(count).ok());
-    let given = args.len().saturating_sub(at + 2);
+    let given = end.saturating_sub(at + 2);
     match count {
-        Some(count @ 1..) if count == given => Ok(args.iter_from(at + 2)),
+        Some(count @ 1..) if count == given => Ok(args.iter_from(at + 2).take(count)),
         Some(1..) => {
             Err(Reply::err("The `numfields` parameter must match the number of arguments").into())
         }
-        _ => Err(Reply::err("Parameter `numFields` should be greater than 0").into()),
+        _ => Err(Reply::err(none).into()),
     }
 }
 
 /// The event called `name`, if any field had this `outcome`.
 fn event_for(replies: &[Reply], outcome: i64, name: &'static str) -> Option<Event> {
     replies.contains(&Reply::Int(outcome)).then_some(Event::hash(name))
+}
+
+/// The time at which fields are to expire. It may be in the past.
+pub(super) fn deadline(on: &Applying<'_>, time: Time<'_>) -> Result<u64, Stop> {
+    if number::parse(time.text).is_some_and(|number| number < 0) {
+        return Err(Reply::err("invalid expire time, must be >= 0").into());
+    }
+    Ok(u64::try_from(time.any(on.now_ms, on.name)?).unwrap_or(0))
 }
 
 /// HEXPIRE, HPEXPIRE, HEXPIREAT, HPEXPIREAT key time [NX | XX | GT | LT] FIELDS numfields field
@@ -52,14 +80,19 @@ pub(crate) fn hexpire(on: &mut Applying<'_>, id: CommandId, args: Args<'_>) -> O
         CommandId::Hpexpireat => (Unit::Milliseconds, Origin::Epoch),
         _ => (Unit::Seconds, Origin::Stamp),
     };
-    let has_condition = !args.at(3).eq_ignore_ascii_case(b"FIELDS");
-    let conditions = Conditions::parse(args.get(3).filter(|_| has_condition).into_iter())?;
-    let fields = fields(args, if has_condition { 4 } else { 3 })?;
-    if number::parse(args.at(2)).is_some_and(|number| number < 0) {
-        return Ok(Reply::err("invalid expire time, must be >= 0"));
-    }
-    let when = Time { text: args.at(2), unit, origin }.any(on.now_ms, on.name)?;
-    let expire_ms = u64::try_from(when).unwrap_or(0);
+    let last = args.len() - 1;
+    let has_one_more = number::parse(args.at(4)) == i64::try_from(last - 5).ok();
+    let (condition, named) = if !args.at(3).eq_ignore_ascii_case(b"FIELDS") {
+        (args.get(3), 4..args.len())
+    } else if has_one_more && last > 5 && on.store.format() >= ANY_ORDER_FORMAT {
+        (args.get(last), 3..last)
+    } else {
+        (None, 3..args.len())
+    };
+    let conditions = Conditions::parse(condition.into_iter())?;
+    let fields = fields_before(args, named, NO_FIELDS)?;
+    let expire_ms = deadline(on, Time { text: args.at(2), unit, origin })?;
+    let when = expire_ms.cast_signed();
     let mut hash = Editing::open(on, args.at(1), Kind::Hash)?;
     let mut replies = Vec::new();
     for field in fields {
@@ -85,7 +118,7 @@ pub(crate) fn hexpire(on: &mut Applying<'_>, id: CommandId, args: Args<'_>) -> O
 
 /// HPERSIST key FIELDS numfields field [field ...].
 pub(crate) fn hpersist(on: &mut Applying<'_>, args: Args<'_>) -> Outcome {
-    let fields = fields(args, 2)?;
+    let fields = fields(args, 2, NO_FIELDS)?;
     let mut hash = Editing::open(on, args.at(1), Kind::Hash)?;
     let mut replies = Vec::new();
     for field in fields {
@@ -105,7 +138,7 @@ pub(crate) fn hpersist(on: &mut Applying<'_>, args: Args<'_>) -> Outcome {
 
 /// HTTL, HPTTL, HEXPIRETIME, HPEXPIRETIME key FIELDS numfields field [field ...].
 pub(crate) fn httl(on: &Reading<'_>, id: CommandId, args: Args<'_>) -> Outcome {
-    let fields = fields(args, 2)?;
+    let fields = fields(args, 2, NO_FIELDS)?;
     let Some(record) = on.find_kind(args.at(1), Kind::Hash)? else {
         return Ok(Reply::Array(fields.map(|_| Reply::Int(NO_FIELD)).collect()));
     };

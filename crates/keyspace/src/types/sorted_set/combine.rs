@@ -17,6 +17,9 @@ use crate::types::gathered::Gathered;
 use crate::types::subtracted::Subtracted;
 use crate::types::{Kind, wrong_type};
 
+/// From this cluster format on, AGGREGATE knows COUNT.
+const COUNT_FORMAT: u64 = 3;
+
 /// The members of the result.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Operation {
@@ -35,12 +38,14 @@ enum Aggregate {
     Sum,
     Min,
     Max,
+    /// The sum, with 1 in the place of each score.
+    Count,
 }
 
 impl Aggregate {
     fn of(self, one: f64, other: f64) -> f64 {
         match self {
-            Self::Sum => number_or_0(one + other),
+            Self::Sum | Self::Count => number_or_0(one + other),
             // Not `min` and `max`: with a weight of 0, an infinite score becomes NaN, which must
             // change nothing.
             Self::Min if other < one => other,
@@ -104,7 +109,12 @@ struct Options {
 }
 
 impl Options {
-    fn parse(args: Args<'_>, command: &Command, keys: usize) -> Result<Self, Stop> {
+    fn parse(
+        args: Args<'_>,
+        command: &Command,
+        keys: usize,
+        knows_count: bool,
+    ) -> Result<Self, Stop> {
         let mut options = Self {
             weights: vec![1.0; keys],
             aggregate: Aggregate::default(),
@@ -125,6 +135,7 @@ impl Options {
                     word if word == b"sum" => Aggregate::Sum,
                     word if word == b"min" => Aggregate::Min,
                     word if word == b"max" => Aggregate::Max,
+                    word if word == b"count" && knows_count => Aggregate::Count,
                     _ => return Err(Reply::syntax().into()),
                 };
             } else if !command.stores && !command.only_counts && is("WITHSCORES") {
@@ -145,35 +156,40 @@ impl Options {
 struct Source<'a> {
     all: Dictionary<'a>,
     weight: f64,
+    /// Each score counts as 1.
+    only_counts: bool,
 }
 
 /// Receives members with their scores, until it fails or needs no more.
 type Visitor<'a> = &'a mut dyn FnMut(&[u8], f64) -> Result<ControlFlow<()>, EngineError>;
-
-/// An element's score. For a member of a set, which has no value, it is 1.
-fn score_in(value: &[u8]) -> Result<f64, EngineError> {
-    if value.is_empty() { Ok(1.0) } else { score::decode(value) }
-}
 
 impl<'a> Source<'a> {
     fn new(
         reader: &'a dyn Reader,
         record: Option<&'a Record<'_>>,
         weight: f64,
+        aggregate: Aggregate,
     ) -> Result<Self, EngineError> {
         let none = || Ok(Dictionary::new(reader, Form::Packed { bytes: b"", count: 0 }));
-        Ok(Self { all: record.map_or_else(none, |record| Dictionary::of(reader, record))?, weight })
+        let all = record.map_or_else(none, |record| Dictionary::of(reader, record))?;
+        Ok(Self { all, weight, only_counts: aggregate == Aggregate::Count })
+    }
+
+    /// An element's score. For a member of a set, which has no value, it is 1.
+    fn score_in(&self, value: &[u8]) -> Result<f64, EngineError> {
+        if value.is_empty() || self.only_counts { Ok(1.0) } else { score::decode(value) }
     }
 
     /// A member's score, without the weight.
     fn score(&self, member: &[u8]) -> Result<Option<f64>, EngineError> {
-        self.all.get(member)?.map(|value| score_in(&value)).transpose()
+        self.all.get(member)?.map(|value| self.score_in(&value)).transpose()
     }
 
     /// Visits its members.
     fn each(&self, take: Visitor<'_>) -> Result<(), EngineError> {
         let mut failed = None;
-        self.all.visit(&mut |member, value| match score_in(value)
+        self.all.visit(&mut |member, value| match self
+            .score_in(value)
             .and_then(|score| take(member, score))
         {
             Ok(flow) => flow,
@@ -242,7 +258,7 @@ fn combine(
 ) -> Result<Gathered, Stop> {
     let sources = records.iter().zip(&options.weights);
     let mut sources = sources
-        .map(|(record, weight)| Source::new(reader, record.as_ref(), *weight))
+        .map(|(record, weight)| Source::new(reader, record.as_ref(), *weight, options.aggregate))
         .collect::<Result<Vec<_>, _>>()?;
     if operation != Operation::Diff {
         // The smallest set first, as in Redis, because sums of doubles depend on the order.
@@ -277,7 +293,7 @@ pub(super) fn read(on: &Reading<'_>, id: Id, args: Args<'_>) -> Option<Outcome> 
         let at = command.numkeys();
         let keys = count_keys(args, at, on.name)?;
         let records = records(args.iter_from(at + 1).take(keys), |key| on.find(key))?;
-        let options = Options::parse(args, &command, keys)?;
+        let options = Options::parse(args, &command, keys, on.may_answer_as_in(COUNT_FORMAT)?)?;
         let mut members = combine(on.reader, &records, command.operation, &options, on.gather())?;
         if command.only_counts {
             return Ok(change::length(members.len()));
@@ -305,7 +321,7 @@ pub(super) fn write(on: &mut Applying<'_>, id: Id, args: Args<'_>) -> Option<Out
             let place = on.place(key);
             on.find(&place)
         })?;
-        let options = Options::parse(args, &command, keys)?;
+        let options = Options::parse(args, &command, keys, on.store.format() >= COUNT_FORMAT)?;
         let members =
             combine(on.store.engine(), &records, command.operation, &options, on.gather())?;
         change::store(on, id, args.at(1), members)

@@ -113,12 +113,10 @@ pub(super) fn zrange(on: &Reading<'_>, id: Id, args: Args<'_>) -> Outcome {
 pub(super) fn zscan(on: &Reading<'_>, args: Args<'_>) -> Outcome {
     let mut damage = None;
     let reply = scan::elements(on, args, Kind::Zset, &mut |member, value, found| {
-        match score::decode(value) {
-            Ok(score) => found.extend([
-                on.copies.reply(member),
-                // This is text in RESP3, too.
-                Reply::Bulk(double(score).into()),
-            ]),
+        found.push(on.copies.reply(member));
+        match value.map(|value| score::decode(value)).transpose() {
+            // This is text in RESP3, too.
+            Ok(score) => found.extend(score.map(|score| Reply::Bulk(double(score).into()))),
             Err(error) => damage = Some(error),
         }
     })?;

@@ -55,7 +55,7 @@ impl Wanted {
 /// XADD key [NOMKSTREAM] [MAXLEN | MINID [= | ~] threshold [LIMIT count]] * | id field value [field
 /// value ...].
 pub(super) fn xadd(on: &mut Applying<'_>, args: Args<'_>) -> Outcome {
-    let (mut trim, mut creates, mut at) = (Trim::default(), true, 2);
+    let (mut trim, mut creates, mut at) = (Trim::in_format(on.store.format()), true, 2);
     let wanted = loop {
         if args.at(at) != b"*"
             && let Some(behind) = trim.take_option(args, at)?
@@ -105,7 +105,7 @@ pub(super) fn xadd(on: &mut Applying<'_>, args: Args<'_>) -> Outcome {
 
 /// XTRIM key MAXLEN | MINID [= | ~] threshold [LIMIT count].
 pub(super) fn xtrim(on: &mut Applying<'_>, args: Args<'_>) -> Outcome {
-    let (mut trim, mut at) = (Trim::default(), 2);
+    let (mut trim, mut at) = (Trim::in_format(on.store.format()), 2);
     while at < args.len() {
         at = trim.take_option(args, at)?.ok_or_else(Reply::syntax)?;
     }
@@ -129,11 +129,7 @@ pub(super) fn xdel(on: &mut Applying<'_>, args: Args<'_>) -> Outcome {
     let ids = ids.collect::<Result<Vec<_>, _>>()?;
     let mut removed = 0;
     for id in ids {
-        if stream.remove(on, id)? {
-            let figures = stream.change();
-            figures.deleted = figures.deleted.max(id);
-            removed += 1;
-        }
+        removed += u64::from(stream.delete(on, id)?);
     }
     stream.close(on)?;
     if removed > 0 {

@@ -3,6 +3,7 @@
 use quorate_api::{Args, Reply, ReplyError};
 use quorate_engine::EngineError;
 
+use super::OPTIONS_FORMAT;
 use super::change::count;
 use super::editing::Editing;
 use super::entry::Returned;
@@ -38,10 +39,11 @@ pub(super) fn group_of<'a>(
     stream.object().map_or(Ok(None), |object| Sharing::open(on, (stream.key(), object), name))
 }
 
-/// XREADGROUP GROUP group consumer [COUNT count] [BLOCK milliseconds] [NOACK] STREAMS key [key ...]
-/// id [id ...].
+/// XREADGROUP GROUP group consumer [COUNT count] [BLOCK milliseconds] [CLAIM min-idle-time] [NOACK]
+/// STREAMS key [key ...] id [id ...].
 pub(super) fn xreadgroup(on: &mut Applying<'_>, args: Args<'_>) -> Outcome {
-    let request = Request::parse(args, on.name, true)?;
+    let is_new = on.store.format() >= OPTIONS_FORMAT;
+    let request = Request::parse(args, on.name, true, is_new)?;
     let (group, consumer) = request.group.unwrap_or_default();
     // Order matters: if there is any error, nothing is delivered.
     let mut first = None;
@@ -53,12 +55,8 @@ pub(super) fn xreadgroup(on: &mut Applying<'_>, args: Args<'_>) -> Outcome {
         // The others are opened again, because a key may be named twice.
         first.get_or_insert((stream, sharing));
         match id {
-            b"$" => {
-                let text = "The $ ID is meaningless in the context of XREADGROUP: you want to read \
-                    the history of this consumer by specifying a proper ID, or use the > ID to get \
-                    new messages. The $ ID would just return an empty result set.";
-                return Ok(Reply::err(text));
-            }
+            b"$" => return Ok(meaningless('$')),
+            b"+" if is_new => return Ok(meaningless('+')),
             NEW => {}
             id => drop(StreamId::parse_strict(id, Missing::First)?),
         }
@@ -74,7 +72,12 @@ pub(super) fn xreadgroup(on: &mut Applying<'_>, args: Args<'_>) -> Outcome {
         };
         let consumer = sharing.see(on, consumer)?;
         let delivered = if id == NEW {
-            let entries = deliver(on, &stream, &mut sharing, consumer, &request, returned)?;
+            let entries = match request.claim_ms {
+                None => deliver(on, &stream, &mut sharing, consumer, &request, returned)?,
+                Some(_) => {
+                    claim_and_deliver(on, &stream, &mut sharing, consumer, &request, returned)?
+                }
+            };
             (!entries.is_empty()).then_some(Reply::Array(entries))
         } else {
             let behind = StreamId::parse_strict(id, Missing::First)?;
@@ -86,6 +89,51 @@ pub(super) fn xreadgroup(on: &mut Applying<'_>, args: Args<'_>) -> Outcome {
         found.extend(delivered.map(named));
     }
     Ok(if found.is_empty() { Reply::NilArray } else { Reply::Array(found) })
+}
+
+fn meaningless(id: char) -> Reply {
+    Reply::err(format!(
+        "The {id} ID is meaningless in the context of XREADGROUP: you want to read the history of \
+         this consumer by specifying a proper ID, or use the > ID to get new messages. The {id} ID \
+         would just return an empty result set."
+    ))
+}
+
+/// Delivers entries that have been idle for as long as CLAIM asks, the longest first, and then new ones.
+/// Each comes with the time since its last delivery, and with the number of earlier deliveries.
+fn claim_and_deliver(
+    on: &mut Applying<'_>,
+    stream: &Editing<'_>,
+    sharing: &mut Sharing<'_>,
+    consumer: u32,
+    request: &Request<'_>,
+    returned: &mut Returned,
+) -> Result<Vec<Reply>, EngineError> {
+    let with = |mut entry: Reply, numbers: [u64; 2]| {
+        if let Reply::Array(parts) = &mut entry {
+            parts.extend(numbers.map(count));
+        }
+        entry
+    };
+    let (group, now_ms, idle_ms) = (sharing.group.number, on.now_ms, request.claim_ms.unwrap_or(0));
+    let is_idle = |pending: &Pending| pending.idle_ms(now_ms) >= idle_ms;
+    let mut idle = sharing.groups(on).pending_in(group, Range::ALL, usize::MAX, is_idle)?;
+    idle.sort_by_key(|(_, pending)| pending.delivered_ms);
+    let mut told = Vec::new();
+    for (id, old) in idle {
+        if told.len() == request.count || returned.is_enough(on) {
+            break;
+        }
+        let Some(entry) = stream.view(on).get(id, on.copies)? else { continue };
+        told.push(with(returned.add(on, &entry)?, [old.idle_ms(now_ms), old.count]));
+        let new = Pending { consumer, delivered_ms: now_ms, count: old.count.saturating_add(1) };
+        sharing.give(on, id, Some(old), new)?;
+        sharing.consumer(on, consumer)?.active_ms = Some(now_ms);
+    }
+    let rest = request.with_count(request.count - told.len());
+    let new = deliver(on, stream, sharing, consumer, &rest, returned)?;
+    told.extend(new.into_iter().map(|entry| with(entry, [0, 0])));
+    Ok(told)
 }
 
 /// Delivers new entries of a group to a consumer.

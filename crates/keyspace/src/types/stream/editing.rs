@@ -132,6 +132,19 @@ impl<'k> Editing<'k> {
         Ok(())
     }
 
+    /// As [`Editing::remove`], and the stream remembers that it has a gap.
+    pub(super) fn delete(
+        &mut self,
+        on: &mut Applying<'_>,
+        id: StreamId,
+    ) -> Result<bool, EngineError> {
+        let was_there = self.remove(on, id)?;
+        if was_there {
+            self.figures.deleted = self.figures.deleted.max(id);
+        }
+        Ok(was_there)
+    }
+
     /// Removes the entry with this ID; false when there is none.
     pub(super) fn remove(
         &mut self,

@@ -16,11 +16,13 @@ const ATTEMPTS: u64 = 10;
 /// The most entries that a write reads, if its arguments limit that.
 pub(crate) fn entries_asked(id: Id, args: Args<'_>) -> Option<u64> {
     match id {
-        Id::Xadd | Id::Xtrim => Trim::of(args).ok().map(|trim| trim.most()),
+        Id::Xadd | Id::Xtrim => Trim::of(args).ok().map(|trim| trim.reach()),
         Id::Xreadgroup => {
-            let request = Request::parse(args, "XREADGROUP", true).ok()?;
-            Some((request.count as u64).saturating_mul(request.keys().count() as u64))
+            let request = Request::parse(args, "XREADGROUP", true, true).ok()?;
+            let asked = (request.count as u64).saturating_mul(request.keys().count() as u64);
+            request.claim_ms.is_none().then_some(asked)
         }
+        Id::Xdelex | Id::Xackdel => Some(args.len() as u64),
         Id::Xautoclaim => Some(claimed(args)),
         _ => None,
     }

@@ -2,6 +2,7 @@
 
 use quorate_api::{Args, CommandId, Reply};
 
+use super::OPTIONS_FORMAT;
 use super::change::count;
 use super::entry::replies;
 use super::id::{Missing, Range, StreamId};
@@ -46,7 +47,8 @@ pub(super) fn xrange(on: &Reading<'_>, id: CommandId, args: Args<'_>) -> Outcome
 
 /// XREAD [COUNT count] [BLOCK milliseconds] STREAMS key [key ...] id [id ...].
 pub(super) fn xread(on: &Reading<'_>, args: Args<'_>) -> Outcome {
-    let request = Request::parse(args, on.name, false)?;
+    let is_new = on.may_answer_as_in(OPTIONS_FORMAT)?;
+    let request = Request::parse(args, on.name, false, is_new)?;
     let mut found = Vec::new();
     on.budgeted.keep_all();
     for (key, id) in request.keys() {
@@ -54,6 +56,10 @@ pub(super) fn xread(on: &Reading<'_>, args: Args<'_>) -> Outcome {
         let stream = record.as_ref().map(|record| View::of(on.reader, record)).transpose()?;
         let behind = match id {
             b"$" => stream.as_ref().map_or(StreamId::MIN, |stream| stream.figures.last),
+            b"+" if is_new => {
+                let last = stream.as_ref().map(View::last).transpose()?;
+                last.and_then(StreamId::previous).unwrap_or(StreamId::MIN)
+            }
             b">" => {
                 let text = "The > ID can be specified only when calling XREADGROUP using the GROUP \
                     <group> <consumer> option.";

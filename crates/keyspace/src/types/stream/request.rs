@@ -18,6 +18,8 @@ pub(super) struct Request<'a> {
     pub(super) count: usize,
     /// Delivered entries count as acknowledged.
     pub(super) no_ack: bool,
+    /// Pending entries that have been idle for so long are delivered before new ones.
+    pub(super) claim_ms: Option<u64>,
     /// How long to wait if there are no entries.
     pub(super) patience: Option<Patience>,
     /// The argument with the first key, and the number of keys; the same number of IDs follows.
@@ -26,12 +28,18 @@ pub(super) struct Request<'a> {
 
 impl<'a> Request<'a> {
     /// Parses the arguments of `XREAD`, or of `XREADGROUP`.
-    pub(super) fn parse(args: Args<'a>, name: &str, of_group: bool) -> Result<Self, Stop> {
+    pub(super) fn parse(
+        args: Args<'a>,
+        name: &str,
+        of_group: bool,
+        knows_claim: bool,
+    ) -> Result<Self, Stop> {
         let mut request = Self {
             args,
             group: None,
             count: usize::MAX,
             no_ack: false,
+            claim_ms: None,
             patience: None,
             keys: (0, 0),
         };
@@ -74,6 +82,10 @@ impl<'a> Request<'a> {
                 only_group("GROUP")?;
                 request.group = Some((args.at(at + 1), args.at(at + 2)));
                 at += 3;
+            } else if is("CLAIM") && left > 0 && knows_claim {
+                only_group("CLAIM")?;
+                request.claim_ms = Some(idle_time(args.at(at + 1))?);
+                at += 2;
             } else if is("NOACK") {
                 only_group("NOACK")?;
                 request.no_ack = true;
@@ -86,6 +98,11 @@ impl<'a> Request<'a> {
             return Err(Reply::err("Missing GROUP option for XREADGROUP").into());
         }
         Ok(request)
+    }
+
+    /// The same request for another number of entries.
+    pub(super) fn with_count(self, count: usize) -> Self {
+        Self { count, ..self }
     }
 
     /// The keys, each with its ID.
@@ -104,4 +121,10 @@ fn patience(text: &[u8]) -> Result<Patience, Stop> {
         Ok(timeout) => Ok(Patience::For(Duration::from_millis(timeout))),
         Err(_) => Err(wrong("negative")),
     }
+}
+
+fn idle_time(text: &[u8]) -> Result<u64, Stop> {
+    let wrong = |what: &str| Stop::from(Reply::err(format!("min-idle-time {what}")));
+    let idle_ms = number::parse(text).ok_or_else(|| wrong("is not an integer or out of range"))?;
+    u64::try_from(idle_ms).map_err(|_| wrong("must be a positive integer"))
 }

@@ -179,6 +179,25 @@ impl<'a> Sharing<'a> {
         self.take_from(on, id, pending.consumer)
     }
 
+    /// Removes `ids` from the pending entries, and closes the group; says of each whether it was
+    /// pending.
+    pub(super) fn acknowledge(
+        mut self,
+        on: &mut Applying<'_>,
+        ids: &[StreamId],
+    ) -> Result<Vec<bool>, EngineError> {
+        let mut were_pending = Vec::with_capacity(ids.len());
+        for &id in ids {
+            let pending = self.pending(on, id)?;
+            pending.map_or(Ok(()), |pending| self.forget(on, id, pending))?;
+            were_pending.push(pending.is_some());
+        }
+        if were_pending.contains(&true) {
+            self.close(on)?;
+        }
+        Ok(were_pending)
+    }
+
     /// Removes a consumer without pending entries.
     pub(super) fn remove(
         &mut self,

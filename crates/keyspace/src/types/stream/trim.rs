@@ -1,12 +1,16 @@
 //! How XADD and XTRIM shorten a stream: MAXLEN, MINID.
 
+use std::ops::ControlFlow;
+
 use quorate_api::{Args, Reply};
 use quorate_engine::EngineError;
 
+use super::OPTIONS_FORMAT;
 use super::editing::Editing;
 use super::id::{Missing, Range, StreamId};
 use super::reach::count;
-use super::view::View;
+use super::references::{Readers, References};
+use super::view::{Order, View};
 use crate::applying::Applying;
 use crate::number;
 use crate::stop::Stop;
@@ -25,18 +29,25 @@ enum Bound {
     Id(StreamId),
 }
 
-/// `MAXLEN | MINID [= | ~] threshold [LIMIT count]`.
+/// `MAXLEN | MINID [= | ~] threshold [LIMIT count] [KEEPREF | DELREF | ACKED]`.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Trim {
     bound: Option<Bound>,
     is_approximate: bool,
     limit: Option<u64>,
+    references: Option<References>,
+    knows_references: bool,
 }
 
 impl Trim {
+    /// No options yet, in a cluster of this format.
+    pub(super) fn in_format(format: u64) -> Self {
+        Self { knows_references: format >= OPTIONS_FORMAT, ..Self::default() }
+    }
+
     /// Parses this part of XADD's or XTRIM's arguments, wherever it is among the options.
     pub(super) fn of(args: Args<'_>) -> Result<Self, Stop> {
-        let (mut trim, mut at) = (Self::default(), 2);
+        let (mut trim, mut at) = (Self::in_format(OPTIONS_FORMAT), 2);
         // In XADD, NOMKSTREAM may come before the ID, and fields come after it.
         while let Some(word) = args.get(at).filter(|word| *word != b"*") {
             at = match trim.take_option(args, at)? {
@@ -48,8 +59,14 @@ impl Trim {
         Ok(trim)
     }
 
+    /// The most entries that it may look at.
+    pub(super) fn reach(&self) -> u64 {
+        let passes_some = self.bound.is_some() && self.references == Some(References::Respect);
+        if passes_some { u64::MAX } else { self.most() }
+    }
+
     /// The most entries that it may remove.
-    pub(super) fn most(&self) -> u64 {
+    fn most(&self) -> u64 {
         match self.limit {
             _ if self.bound.is_none() => 0,
             None if self.is_approximate => LIMIT,
@@ -63,7 +80,10 @@ impl Trim {
         let is = |word: &str| args.at(at).eq_ignore_ascii_case(word.as_bytes());
         let (is_length, is_id, is_limit) = (is("MAXLEN"), is("MINID"), is("LIMIT"));
         if args.get(at + 1).is_none() || !(is_length || is_id || is_limit) {
-            return Ok(None);
+            let is_open = self.knows_references && self.references.is_none();
+            let named = References::parse(args.at(at)).filter(|_| is_open);
+            self.references = self.references.or(named);
+            return Ok(named.map(|_| at + 1));
         }
         if is_limit {
             let limit = number::parse_or_error(args.at(at + 1))?;
@@ -107,6 +127,9 @@ impl Trim {
         on: &mut Applying<'_>,
         stream: &mut Editing<'_>,
     ) -> Result<u64, EngineError> {
+        if let Some(references @ (References::Delete | References::Respect)) = self.references {
+            return self.apply_to_each(on, stream, references);
+        }
         let limit = self.most();
         let length = stream.figures.count;
         let too_many = match self.bound {
@@ -125,6 +148,47 @@ impl Trim {
         };
         stream.remove_first(on, removed)?;
         Ok(removed)
+    }
+
+    /// The same where the groups are asked about each entry. As in Redis, `~` is exact here, up to
+    /// its limit.
+    fn apply_to_each(
+        &self,
+        on: &mut Applying<'_>,
+        stream: &mut Editing<'_>,
+        references: References,
+    ) -> Result<u64, EngineError> {
+        let (too_many, last) = match self.bound {
+            None => (0, None),
+            Some(Bound::Length(most)) => {
+                (stream.figures.count.saturating_sub(most), Some(StreamId::MAX))
+            }
+            Some(Bound::Id(id)) => (u64::MAX, id.previous()),
+        };
+        let most = too_many.min(self.most());
+        let Some(last) = last.filter(|_| most > 0) else { return Ok(0) };
+        let (readers, respects) = (Readers::of(on, stream)?, references == References::Respect);
+        let last = if respects { last.min(readers.read_to) } else { last };
+        let (mut ids, mut failed) = (Vec::new(), None);
+        let range = Range { first: StreamId::MIN, last };
+        stream.view(on).visit(range, Order::Forwards, &mut |id, _| {
+            match if respects { readers.need(on, id) } else { Ok(false) } {
+                Ok(false) => ids.push(id),
+                Ok(true) => {}
+                Err(error) => failed = Some(error),
+            }
+            let goes_on = failed.is_none() && (ids.len() as u64) < most;
+            if goes_on { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
+        })?;
+        failed.map_or(Ok(()), Err)?;
+        if respects {
+            // From the last one on, so that the stream's first entry is searched only once.
+            ids.iter().rev().try_for_each(|id| stream.remove(on, *id).map(drop))?;
+        } else {
+            readers.forget(on, &ids)?;
+            stream.remove_first(on, ids.len() as u64)?;
+        }
+        Ok(ids.len() as u64)
     }
 }
 

@@ -190,6 +190,14 @@ impl<'a> View<'a> {
         Ok(last)
     }
 
+    /// True when there is an entry with this ID.
+    pub(super) fn has(&self, id: StreamId) -> Result<bool, EngineError> {
+        Ok(match self.form {
+            Form::Packed(entries) => packed::find(entries, &id.to_bytes()).is_some(),
+            Form::Spread(object) => self.reader.get(key(object, id).as_slice())?.is_some(),
+        })
+    }
+
     /// The entry with this ID.
     pub(super) fn get(&self, id: StreamId, copies: &Copies) -> Result<Option<Entry>, EngineError> {
         match self.form {

@@ -5,19 +5,45 @@ use std::ops::ControlFlow;
 use quorate_api::{Args, CommandId as Id, Spec};
 use quorate_engine::EngineError;
 
+use super::group::Pending;
 use super::id::Range;
 use super::request::Request;
 use super::view::{Order, View};
-use crate::patience::Patience;
 use crate::reading::Reading;
 use crate::types::Kind;
+use crate::wish::{Good, Wish};
 
-/// How long XREAD or XREADGROUP waits, in which group, and how many entries it takes at most;
-/// `None` if it does not wait.
-pub(crate) fn awaits<'a>(spec: &Spec, args: Args<'a>) -> Option<(Patience, &'a [u8], u64)> {
-    let request = Request::parse(args, spec.name, spec.id == Id::Xreadgroup).ok()?;
+/// What XREAD or XREADGROUP waits for; `None` if it does not wait.
+pub(crate) fn awaits(spec: &Spec, args: Args<'_>) -> Option<Wish> {
+    let request = Request::parse(args, spec.name, spec.id == Id::Xreadgroup, true).ok()?;
     let (group, _) = request.group.unwrap_or_default();
-    Some((request.patience?, group, u64::try_from(request.count).unwrap_or(u64::MAX)))
+    let good = match request.claim_ms {
+        None => Good::Entries(group.into()),
+        Some(idle_ms) => Good::EntriesOrIdle(group.into(), idle_ms),
+    };
+    let most = u64::try_from(request.count).unwrap_or(u64::MAX);
+    Some(Wish { patience: request.patience?, good, most })
+}
+
+/// The earliest time at which a pending entry of `group` was delivered, of those that still exist.
+pub(crate) fn first_delivery_ms(
+    on: &Reading<'_>,
+    key: &[u8],
+    group: &[u8],
+) -> Result<Option<u64>, EngineError> {
+    let record = on.peek(key)?.filter(|record| record.kind() == Kind::Stream);
+    let Some(record) = record else { return Ok(None) };
+    let stream = View::of(on.reader, &record)?;
+    let Some(groups) = stream.groups() else { return Ok(None) };
+    let Some(group) = groups.find(group)? else { return Ok(None) };
+    let mut pending = groups.pending_in(group.number, Range::ALL, usize::MAX, |_| true)?;
+    pending.sort_by_key(|(_, pending)| pending.delivered_ms);
+    for (id, Pending { delivered_ms, .. }) in pending {
+        if stream.has(id)? {
+            return Ok(Some(delivered_ms));
+        }
+    }
+    Ok(None)
 }
 
 /// How many entries are new to `group`, `most` at most. Where there is no such group all who wait

@@ -1,8 +1,9 @@
-//! The options of SET and GETEX. This only checks which of them exclude each other.
+//! The options of SET, MSETEX and GETEX. This only checks which of them exclude each other.
 
 use quorate_api::{Args, Reply};
 
-use crate::expiry::{Origin, Time, Unit};
+use super::compare::Comparison;
+use crate::expiry::Time;
 use crate::stop::Stop;
 
 /// The condition for setting a value.
@@ -15,8 +16,8 @@ pub(crate) enum Condition<'a> {
     Absent,
     /// XX.
     Present,
-    /// IFEQ.
-    Equal(&'a [u8]),
+    /// IFEQ and the like.
+    Compared(Comparison<'a>),
 }
 
 /// What happens to the expiry.
@@ -36,7 +37,7 @@ pub(crate) enum Expiry<'a> {
 /// The options of SET.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct SetOptions<'a> {
-    /// NX, XX or IFEQ.
+    /// See [`Condition`].
     pub(crate) condition: Condition<'a>,
     /// GET.
     pub(crate) get: bool,
@@ -47,13 +48,12 @@ pub(crate) struct SetOptions<'a> {
 impl<'a> SetOptions<'a> {
     /// True when the command needs the old value.
     pub(crate) fn wants_string(&self) -> bool {
-        self.get || matches!(self.condition, Condition::Equal(_))
+        self.get || matches!(self.condition, Condition::Compared(_))
     }
 
-    /// The options from argument 3 on.
-    pub(crate) fn parse(args: Args<'a>) -> Result<Self, Stop> {
+    /// The options from argument `at` on.
+    pub(crate) fn parse(args: Args<'a>, mut at: usize) -> Result<Self, Stop> {
         let mut options = Self::default();
-        let mut at = 3;
         while let Some(word) = args.get(at) {
             at += 1;
             let next = args.get(at);
@@ -70,14 +70,15 @@ impl<'a> SetOptions<'a> {
                 (Condition::None | Condition::Present, _) if is("XX") => {
                     options.condition = Condition::Present;
                 }
-                (Condition::None, _) if is("IFEQ") => {
-                    options.condition = Condition::Equal(next.ok_or_else(Reply::syntax)?);
-                    at += 1;
-                }
                 (_, Expiry::Unsaid | Expiry::Keep) if is("KEEPTTL") => {
                     options.expiry = Expiry::Keep;
                 }
                 _ if is("GET") => options.get = true,
+                (Condition::None, _) => {
+                    let comparison = next.and_then(|with| Comparison::parse(word, with));
+                    options.condition = Condition::Compared(comparison.ok_or_else(Reply::syntax)?);
+                    at += 1;
+                }
                 _ => return Err(Reply::syntax().into()),
             }
         }
@@ -112,18 +113,11 @@ fn parse_time<'a>(
     next: Option<&'a [u8]>,
     before: Expiry<'_>,
 ) -> Option<(Expiry<'a>, usize)> {
-    let words = [
-        ("EX", Unit::Seconds, Origin::Stamp),
-        ("PX", Unit::Milliseconds, Origin::Stamp),
-        ("EXAT", Unit::Seconds, Origin::Epoch),
-        ("PXAT", Unit::Milliseconds, Origin::Epoch),
-    ];
-    let is = |name: &str| word.eq_ignore_ascii_case(name.as_bytes());
-    let (_, unit, origin) = words.into_iter().find(|(name, ..)| is(name))?;
+    let new = Time::of_option(word, next?)?;
     let compatible = match before {
         Expiry::Unsaid => true,
-        Expiry::At(time) => time.unit == unit && time.origin == origin,
+        Expiry::At(time) => time.unit == new.unit && time.origin == new.origin,
         Expiry::Keep | Expiry::Persist => false,
     };
-    compatible.then_some((Expiry::At(Time { text: next?, unit, origin }), 1))
+    compatible.then_some((Expiry::At(new), 1))
 }

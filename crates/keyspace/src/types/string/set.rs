@@ -1,4 +1,4 @@
-//! Commands that set a string: SET, SETNX, SETEX, PSETEX, GETSET, MSET, MSETNX.
+//! Commands that set a string: SET, SETNX, SETEX, PSETEX, GETSET, MSET, MSETNX, MSETEX.
 
 use quorate_api::{Args, CommandId, Reply};
 use quorate_engine::EngineError;
@@ -6,28 +6,36 @@ use quorate_engine::EngineError;
 use super::options::{Condition, Expiry, SetOptions};
 use crate::applying::{Applying, Lifetime};
 use crate::expiry::{Origin, Time, Unit};
-use crate::hint;
 use crate::record::Record;
 use crate::stop::{Outcome, Stop, wrong_arity};
+use crate::{hint, number};
 
 /// True when SET with these arguments never reads the old value.
 pub(crate) fn is_blind(args: Args<'_>) -> bool {
-    SetOptions::parse(args).is_ok_and(|options| !options.wants_string())
+    SetOptions::parse(args, 3).is_ok_and(|options| !options.wants_string())
 }
 
 /// True for a SET without a condition.
 pub(crate) fn is_unconditional(args: Args<'_>) -> bool {
-    SetOptions::parse(args).is_ok_and(|options| matches!(options.condition, Condition::None))
+    SetOptions::parse(args, 3).is_ok_and(|options| matches!(options.condition, Condition::None))
+}
+
+#[inline]
+fn lifetime(expiry: Expiry<'_>, now_ms: u64, name: &str) -> Result<Lifetime, Stop> {
+    Ok(match expiry {
+        Expiry::At(time) => Lifetime::Until(time.positive(now_ms, name)?),
+        Expiry::Keep => Lifetime::Kept,
+        Expiry::Unsaid | Expiry::Persist => Lifetime::Endless,
+    })
 }
 
 /// SET key value [...].
 pub(crate) fn set(on: &mut Applying<'_>, args: Args<'_>) -> Outcome {
-    let options = SetOptions::parse(args)?;
-    let lifetime = match options.expiry {
-        Expiry::At(time) => Lifetime::Until(time.positive(on.now_ms, on.name)?),
-        Expiry::Keep => Lifetime::Kept,
-        Expiry::Unsaid | Expiry::Persist => Lifetime::Endless,
-    };
+    let options = SetOptions::parse(args, 3)?;
+    if matches!(options.condition, Condition::Compared(it) if !it.is_known_in(on.store.format())) {
+        return Ok(Reply::syntax());
+    }
+    let lifetime = lifetime(options.expiry, on.now_ms, "SET")?;
     let value = args.at(2);
     Applying::check_length(value.len())?;
     let place = on.place(args.at(1));
@@ -45,7 +53,7 @@ pub(crate) fn set(on: &mut Applying<'_>, args: Args<'_>) -> Outcome {
         Condition::None => true,
         Condition::Absent => old.is_none(),
         Condition::Present => old.is_some(),
-        Condition::Equal(expected) => record.is_some_and(|old| old.payload() == expected),
+        Condition::Compared(with) => with.holds(record.as_ref().map(Record::payload))?,
     };
     if !fits {
         return Ok(before);
@@ -133,5 +141,35 @@ pub(crate) fn msetnx(on: &mut Applying<'_>, args: Args<'_>) -> Outcome {
         }
     }
     overwrite_all(on, args)?;
+    Ok(Reply::Int(1))
+}
+
+/// MSETEX numkeys key value [key value ...] [NX | XX] [EX seconds | ... | KEEPTTL].
+pub(crate) fn msetex(on: &mut Applying<'_>, args: Args<'_>) -> Outcome {
+    let count = number::parse(args.at(1)).and_then(|count| i32::try_from(count).ok());
+    let Some(count @ 1..) = count.and_then(|count| usize::try_from(count).ok()) else {
+        return Ok(Reply::err("invalid numkeys value"));
+    };
+    if count > (args.len() - 2) / 2 {
+        return Ok(Reply::err("wrong number of key-value pairs"));
+    }
+    let options = SetOptions::parse(args, 2 + 2 * count)?;
+    if options.wants_string() {
+        return Ok(Reply::syntax());
+    }
+    let lifetime = lifetime(options.expiry, on.now_ms, on.name)?;
+    let pairs = (1..=count).map(|nth| (args.at(2 * nth), args.at(2 * nth + 1)));
+    pairs.clone().try_for_each(|(_, value)| Applying::check_length(value.len()))?;
+    for (key, _) in pairs.clone().filter(|_| options.condition != Condition::None) {
+        let place = on.place(key);
+        if on.find_brief(&place)?.is_some() != (options.condition == Condition::Present) {
+            return Ok(Reply::Int(0));
+        }
+    }
+    for (key, value) in pairs {
+        let place = on.place(key);
+        let old = on.find_brief(&place)?;
+        on.set_string(&place, old.as_ref(), lifetime, value)?;
+    }
     Ok(Reply::Int(1))
 }

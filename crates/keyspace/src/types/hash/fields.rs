@@ -1,0 +1,203 @@
+//! Commands that read or set fields, and change their lifetime in the same step: HSETEX, HGETEX,
+//! HGETDEL.
+
+use std::collections::BTreeMap;
+use std::ops::Range;
+
+use quorate_api::{Args, Reply};
+use quorate_engine::EngineError;
+
+use super::expiry;
+use crate::applying::Applying;
+use crate::events::Event;
+use crate::expiry::Time;
+use crate::number;
+use crate::stop::{Outcome, Stop};
+use crate::types::editing::Editing;
+use crate::types::{Kind, dictionary};
+
+/// What happens to the expiry of the fields.
+#[derive(Clone, Copy, PartialEq)]
+enum Lifetime {
+    Keep,
+    Persist,
+    Until(u64),
+}
+
+/// The command whose options are parsed.
+#[derive(Clone, Copy, PartialEq)]
+enum Verb {
+    Set,
+    Get,
+}
+
+/// The options of HSETEX and HGETEX, which may come in any order.
+#[derive(Default)]
+struct Options {
+    lifetime: Option<Lifetime>,
+    /// Whether all fields must exist (FXX), or none (FNX).
+    fields_exist: Option<bool>,
+    /// The same for the key (XX, NX), as in Valkey.
+    key_exists: Option<bool>,
+    /// The arguments with the fields, and with their values if they are set.
+    fields: Range<usize>,
+}
+
+impl Options {
+    fn parse(on: &Applying<'_>, args: Args<'_>, verb: Verb) -> Result<Self, Stop> {
+        let (untimed, means) = match verb {
+            Verb::Set => ("KEEPTTL", Lifetime::Keep),
+            Verb::Get => ("PERSIST", Lifetime::Persist),
+        };
+        let only_one = |of: &str| wrong(&format!("Only one of {of} arguments can be specified"));
+        let (mut options, mut at) = (Self::default(), 2);
+        while let Some(word) = args.get(at) {
+            let is = |name: &str| word.eq_ignore_ascii_case(name.as_bytes());
+            let time = Time::of_option(word, args.at(at + 1));
+            at += 1;
+            if is("FIELDS") {
+                if !options.fields.is_empty() {
+                    return Err(wrong("FIELDS keyword specified multiple times"));
+                }
+                options.fields = fields_behind(args, at, verb)?;
+                at = options.fields.end;
+            } else if (time.is_some() || is(untimed)) && options.lifetime.is_some() {
+                return Err(only_one(&format!("EX, PX, EXAT, PXAT or {untimed}")));
+            } else if let Some(time) = time {
+                if at == args.len() {
+                    return Err(wrong("missing expire time"));
+                }
+                options.lifetime = Some(Lifetime::Until(super::times::deadline(on, time)?));
+                at += 1;
+            } else if is(untimed) {
+                options.lifetime = Some(means);
+            } else if verb == Verb::Set && (is("FXX") || is("FNX")) {
+                if options.fields_exist.replace(is("FXX")).is_some() {
+                    return Err(only_one("FXX or FNX"));
+                }
+            } else if verb == Verb::Set && (is("XX") || is("NX")) {
+                if options.key_exists.replace(is("XX")).is_some() {
+                    return Err(only_one("XX or NX"));
+                }
+            } else {
+                return Err(wrong(&format!("unknown argument: {}", String::from_utf8_lossy(word))));
+            }
+        }
+        if options.fields.is_empty() {
+            return Err(wrong("missing FIELDS argument"));
+        }
+        Ok(options)
+    }
+}
+
+/// The arguments behind `numfields`, which stands at `at`.
+fn fields_behind(args: Args<'_>, at: usize, verb: Verb) -> Result<Range<usize>, Stop> {
+    let count = number::parse(args.at(at)).and_then(|count| usize::try_from(count).ok());
+    let Some(count @ 1..) = count else { return Err(wrong("invalid number of fields")) };
+    let words = if verb == Verb::Set { count.saturating_mul(2) } else { count };
+    let end = words.saturating_add(at + 1);
+    if end > args.len() { Err(wrong("wrong number of arguments")) } else { Ok(at + 1..end) }
+}
+
+fn wrong(text: &str) -> Stop {
+    Reply::err(text.to_owned()).into()
+}
+
+/// Gives `field`, which must exist, its lifetime. It is removed if that is over. Returns the event,
+/// unless nothing has changed.
+fn give(
+    on: &mut Applying<'_>,
+    hash: &mut Editing<'_>,
+    field: &[u8],
+    lifetime: Lifetime,
+) -> Result<Option<Event>, EngineError> {
+    let name = match lifetime {
+        Lifetime::Keep => None,
+        Lifetime::Persist => expiry::forget(on, hash, field)?.then_some("hpersist"),
+        Lifetime::Until(expire_ms) if expire_ms > on.expiry_clock() => {
+            expiry::set(on, hash, field, expire_ms)?;
+            Some("hexpire")
+        }
+        Lifetime::Until(_) => {
+            expiry::forget(on, hash, field)?;
+            hash.remove(on, field)?.then_some("hdel")
+        }
+    };
+    Ok(name.map(Event::hash))
+}
+
+/// HSETEX key [NX | XX] [FNX | FXX] [EX seconds | PX milliseconds | EXAT ... | PXAT ... | KEEPTTL]
+/// FIELDS numfields field value [field value ...].
+pub(crate) fn hsetex(on: &mut Applying<'_>, args: Args<'_>) -> Outcome {
+    let options = Options::parse(on, args, Verb::Set)?;
+    let pairs = options.fields.step_by(2).map(|at| (args.at(at), args.at(at + 1)));
+    let mut hash = Editing::open(on, args.at(1), Kind::Hash)?;
+    let mut fits = options.key_exists.is_none_or(|wanted| wanted == (hash.len() > 0));
+    for (field, _) in pairs.clone() {
+        expiry::settle(on, &mut hash, field)?;
+        if let Some(wanted) = options.fields_exist {
+            fits &= hash.get(on, field)?.is_some() == wanted;
+        }
+    }
+    let (lifetime, mut event) = (options.lifetime.unwrap_or(Lifetime::Persist), None);
+    for (field, value) in pairs.filter(|_| fits) {
+        hash.put(on, field, value)?;
+        event = give(on, &mut hash, field, lifetime)?;
+    }
+    // That a new value does not expire is no event of its own.
+    let event = event.filter(|_| lifetime != Lifetime::Persist);
+    hash.close_with(on, &[fits.then_some(Event::hash("hset")), event])?;
+    Ok(Reply::Int(fits.into()))
+}
+
+/// The value of `field`, which then gets its lifetime; nil if there is none. `event` notes a
+/// change.
+fn get_and_give(
+    on: &mut Applying<'_>,
+    hash: &mut Editing<'_>,
+    field: &[u8],
+    lifetime: Lifetime,
+    event: &mut Option<Event>,
+) -> Result<Reply, EngineError> {
+    expiry::settle(on, hash, field)?;
+    let value = hash.get(on, field)?.map(|value| dictionary::reply(&value, on.copies));
+    let Some(value) = value else { return Ok(Reply::Nil) };
+    *event = give(on, hash, field, lifetime)?.or(*event);
+    Ok(value)
+}
+
+/// HGETEX key [EX seconds | PX milliseconds | EXAT ... | PXAT ... | PERSIST] FIELDS numfields field
+/// [field ...].
+pub(crate) fn hgetex(on: &mut Applying<'_>, args: Args<'_>) -> Outcome {
+    let mut hash = Editing::open(on, args.at(1), Kind::Hash)?;
+    let options = Options::parse(on, args, Verb::Get)?;
+    let lifetime = options.lifetime.unwrap_or(Lifetime::Keep);
+    let removes = matches!(lifetime, Lifetime::Until(expire_ms) if expire_ms <= on.expiry_clock());
+    // A field that is named again shares its first reply: a million copies would fill the memory.
+    let mut known = BTreeMap::<&[u8], Reply>::new();
+    let (mut values, mut event) = (Vec::with_capacity(options.fields.len()), None);
+    for field in options.fields.map(|at| args.at(at)) {
+        if let Some(value) = known.get(field) {
+            values.push(value.clone());
+            continue;
+        }
+        let value = get_and_give(on, &mut hash, field, lifetime, &mut event)?;
+        if !removes {
+            known.insert(field, value.clone());
+        }
+        values.push(value);
+    }
+    hash.close_with(on, &[event])?;
+    Ok(Reply::Array(values))
+}
+
+/// HGETDEL key FIELDS numfields field [field ...].
+pub(crate) fn hgetdel(on: &mut Applying<'_>, args: Args<'_>) -> Outcome {
+    let mut hash = Editing::open(on, args.at(1), Kind::Hash)?;
+    let fields = super::times::fields(args, 2, "Number of fields must be a positive integer")?;
+    let (over, mut event) = (Lifetime::Until(0), None);
+    let values = fields.map(|field| get_and_give(on, &mut hash, field, over, &mut event));
+    let values = values.collect::<Result<_, _>>()?;
+    hash.close_with(on, &[event])?;
+    Ok(Reply::Array(values))
+}

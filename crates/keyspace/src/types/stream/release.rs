@@ -1,0 +1,108 @@
+//! XNACK: a consumer gives pending entries back, so that others can claim them at once.
+//!
+//! Each pending entry has a consumer, also in a DUMP. Those that were given back belong to the one
+//! with the empty name, and count as delivered at the time 0.
+
+use quorate_api::{Args, Reply};
+
+use super::change::count;
+use super::deliver::{group_of, no_key_or_group};
+use super::editing::Editing;
+use super::group::Pending;
+use super::id::{Missing, StreamId};
+use crate::applying::Applying;
+use crate::number;
+use crate::stop::{Outcome, Stop};
+
+/// The consumer of entries that were given back.
+const NOBODY: &[u8] = b"";
+
+/// What becomes of the number of deliveries.
+#[derive(Clone, Copy)]
+enum Deliveries {
+    /// SILENT: the last one does not count.
+    OneLess,
+    /// FAIL.
+    Same,
+    /// RETRYCOUNT, and FATAL with the highest number.
+    These(u64),
+}
+
+struct Request {
+    deliveries: Deliveries,
+    ids: Vec<StreamId>,
+    /// Entries that are not pending become pending.
+    force: bool,
+}
+
+impl Request {
+    fn parse(args: Args<'_>) -> Result<Self, Stop> {
+        let wrong = |text: &str| Stop::from(Reply::err(text.to_owned()));
+        let deliveries = match args.at(3).to_ascii_uppercase().as_slice() {
+            b"SILENT" => Deliveries::OneLess,
+            b"FAIL" => Deliveries::Same,
+            b"FATAL" => Deliveries::These(i64::MAX.unsigned_abs()),
+            _ => return Err(wrong("mode must be SILENT, FAIL, or FATAL")),
+        };
+        let mut request = Self { deliveries, ids: Vec::new(), force: false };
+        let (mut ids, mut rest) = (Vec::new(), args.iter_from(4));
+        while let Some(word) = rest.next() {
+            let is = |name: &str| word.eq_ignore_ascii_case(name.as_bytes());
+            if is("FORCE") {
+                request.force = true;
+            } else if is("RETRYCOUNT") && rest.len() > 0 {
+                let count = u64::try_from(number::parse_or_error(rest.next().unwrap_or_default())?);
+                let count = count.map_err(|_| wrong("Invalid RETRYCOUNT value, must be >= 0"))?;
+                request.deliveries = Deliveries::These(count);
+            } else if is("IDS") && rest.len() > 0 {
+                let count = number::parse(rest.next().unwrap_or_default());
+                let Some(count @ 1..) = count.and_then(|count| usize::try_from(count).ok()) else {
+                    return Err(wrong("numids must be a positive integer"));
+                };
+                if count > rest.len() {
+                    return Err(wrong("number of IDs doesn't match numids"));
+                }
+                ids = rest.by_ref().take(count).collect();
+            } else {
+                let word = String::from_utf8_lossy(word);
+                return Err(wrong(&format!("Unrecognized XNACK option '{word}'")));
+            }
+        }
+        if ids.is_empty() {
+            return Err(wrong("syntax error, expected IDS keyword"));
+        }
+        let ids = ids.into_iter().map(|id| StreamId::parse_strict(id, Missing::First));
+        request.ids = ids.collect::<Result<_, _>>()?;
+        Ok(request)
+    }
+}
+
+/// XNACK key group SILENT | FAIL | FATAL IDS numids id [id ...] [RETRYCOUNT count] [FORCE].
+pub(super) fn xnack(on: &mut Applying<'_>, args: Args<'_>) -> Outcome {
+    let stream = Editing::open(on, args.at(1))?;
+    let Some(mut sharing) = group_of(on, &stream, args.at(2))? else {
+        return Err(no_key_or_group(args.at(1), args.at(2), ""));
+    };
+    let request = Request::parse(args)?;
+    let (mut nobody, mut released) = (None, 0);
+    for id in request.ids {
+        let old = sharing.pending(on, id)?;
+        if old.is_none() && !(request.force && stream.view(on).has(id)?) {
+            continue;
+        }
+        let before = old.map_or(0, |old| old.count);
+        let count = match request.deliveries {
+            Deliveries::OneLess => before.saturating_sub(1),
+            Deliveries::Same => before,
+            Deliveries::These(count) => count,
+        };
+        let consumer = nobody.map_or_else(|| sharing.see(on, NOBODY), Ok)?;
+        nobody = Some(consumer);
+        sharing.give(on, id, old, Pending { consumer, delivered_ms: 0, count })?;
+        released += 1;
+    }
+    if released > 0 {
+        sharing.close(on)?;
+    }
+    Ok(count(released))
+}
