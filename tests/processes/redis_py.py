@@ -27,7 +27,7 @@ def speak(near, far, protocol):
     check(near.mget(f"{key}:a", "missing", f"{key}:b"), [b"1", None, b"2"])
     check(sorted(near.scan_iter(match=f"{key}:[ab]")), [f"{key}:a".encode(), f"{key}:b".encode()])
     check(near.client_getname(), None)
-    check(near.info("server")["redis_version"], "7.2.4")
+    check(near.info("server")["redis_version"], "7.4.0")
 
 
 def pipelines(near, far, protocol):

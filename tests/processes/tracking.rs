@@ -7,9 +7,11 @@ use std::time::Duration;
 
 use crate::cluster::{Cluster, ENGINES};
 use crate::redis_differential::reference::Reference;
+use crate::tool;
 
 const AS_REDIS: &str = include_str!("tracking/as_redis.txt");
 const BEYOND_REDIS: &str = include_str!("tracking/beyond_redis.txt");
+const REDIS_PY: &str = include_str!("tracking/redis_py_cache.py");
 
 struct Connection {
     reader: BufReader<TcpStream>,
@@ -108,4 +110,16 @@ fn a_node_without_a_majority_has_everything_dropped_and_lets_nothing_be_cached()
     assert_eq!(client.receive(), ">[invalidate nil]");
     client.send("GET k");
     assert_eq!([(); 2].map(|()| client.receive()), ["v", ">[invalidate [k]]"]);
+}
+
+#[test]
+fn the_cache_of_redis_py_saves_reads_and_follows_writes_on_other_nodes() {
+    if !tool::is_there(&["python3", "-c", "import redis.cache"]) {
+        return;
+    }
+    let cluster = Cluster::of(3);
+    let (near, far) = (cluster.addr(cluster.followers()[0]), cluster.addr(cluster.leader()));
+    let said =
+        tool::output_of(&["python3", "-c", REDIS_PY, near, far], "", Duration::from_secs(60));
+    assert!(said.ends_with("all is well\n"), "{said}");
 }

@@ -3,7 +3,7 @@
 use crate::CommandId;
 
 /// The version of Redis that a node says it is.
-pub const REDIS_VERSION: &str = "7.2.4";
+pub const REDIS_VERSION: &str = "7.4.0";
 
 /// How often scripts have called a command.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

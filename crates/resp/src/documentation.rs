@@ -85,11 +85,20 @@ const DIFFERENCES: &str = "
   that it stores may be as large as the writes of a script, see below.
 - `SORT` takes an empty text as 0 and allows blanks before a number, as Redis 7.0 does. `LSET` uses all 64 bits of its index.
 
+**Commands of Redis 8 and Valkey 9**
+
+- They work once all members run version 0.3.0. Until then, new options of older commands are syntax errors.
+- `XNACK` gives entries to a consumer with the empty name, which `XINFO` and `XPENDING` show. They are claimed in the order of their IDs.
+- There are no idempotent producers (`XADD` with `IDMP`, `XCFGSET`), no `INCREX`, no arrays and no vector sets.
+- The first number of `WAITAOF` is always 1: a write is on the disks of a majority before it is answered.
+
 **Costs**
 
 A command costs what Redis documents, also in a script, with these exceptions:
 
 - `HLEN` and `HRANDFIELD` read the fields that have expired and are not yet removed. `XINFO STREAM` reads the groups.
+- `XREADGROUP` with `CLAIM` reads all pending entries of the group. With `BLOCK`, it notices an idle entry within 0.2 seconds, or within a second if more
+  than a thousand are pending.
 - The disk engine reads a string as a whole, and writes it as a whole with the next flush, however little of it a command uses.
 
 ## Scripts
@@ -138,7 +147,7 @@ less. Each owner needs a token of its own, for example a random one:
 |---|---|---|
 | take | `SET lock TOKEN NX PX 30000` | `OK`, or nil while somebody else has it |
 | prolong | `SET lock TOKEN IFEQ TOKEN PX 30000` | `OK`, or nil if it was lost |
-| release | `SET lock TOKEN IFEQ TOKEN PX 1` | `OK`, or nil if it was lost; a millisecond later the lock is free |
+| release | `DELEX lock IFEQ TOKEN`, or `DELIFEQ lock TOKEN` | 1, or 0 if it was lost |
 
 An owner that was stopped for longer than the 30 seconds does not notice that somebody else has the lock. So what a lock protects should
 check, too, for example with a number from `INCR` that only grows.

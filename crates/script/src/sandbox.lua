@@ -324,7 +324,7 @@ string.gfind = string.gmatch
 
 -- The functions of redis.* that do not need the host.
 local redis = {
-  REDIS_VERSION = "7.2.0", REDIS_VERSION_NUM = 0x00070200,
+  REDIS_VERSION = "7.4.0", REDIS_VERSION_NUM = 0x00070400,
   LOG_DEBUG = 0, LOG_VERBOSE = 1, LOG_NOTICE = 2, LOG_WARNING = 3,
   REPL_NONE = 0, REPL_AOF = 1, REPL_SLAVE = 2, REPL_REPLICA = 2, REPL_ALL = 3,
   sha1hex = native.sha1hex, setresp = native.setresp, acl_check_cmd = native.acl_check_cmd,

@@ -21,6 +21,8 @@ const WRITES: &str = "INCR count; RPUSH queue x; APPEND log x; INCRBYFLOAT float
     XAUTOCLAIM stream workers ann 0 0 COUNT 2; GEOADD places 13.4 52.5 berlin; SORT pool STORE sorted
     ZUNIONSTORE union 2 zset set; COPY hash copied DB 15 REPLACE; BITOP XOR bits log text
     HGETEX timed EX 7777 FIELDS 1 f; XADD stream IDMPAUTO producer * f v
+    HINCRBYFLOAT hash float 0.5; HSETEX timed EX 9999 FIELDS 1 f v; HSET timed x 1
+    HGETDEL timed FIELDS 1 x; MSETEX 2 one 1 two 2 EX 9999; SET one 2 IFNE 5; BITOP DIFF d log text
     MULTI; INCR left; SELECT 7; DECR right; EXEC; SWAPDB 8 9; SELECT 8; INCR swapped";
 
 /// Runs `work` while `redis` is written.
