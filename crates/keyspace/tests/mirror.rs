@@ -260,14 +260,8 @@ fn of_collection(name: &str, dice: &mut Dice) -> Vec<Vec<u8>> {
                 "HEXPIREAT" => (1_700_000_000 + dice.below(60)).to_string().into_bytes(),
                 _ => (1_700_000_000_000 + dice.below(60_000)).to_string().into_bytes(),
             };
-            vec![
-                dice.collection("h"),
-                times,
-                word("FIELDS"),
-                word("2"),
-                dice.member(),
-                dice.member(),
-            ]
+            let head = [dice.collection("h"), times, word("FIELDS"), word("2")];
+            head.into_iter().chain([dice.member(), dice.member()]).collect()
         }
         "HSETEX" | "HGETEX" => {
             let field = [word("PX"), dice.text(9_000), word("FIELDS"), word("1"), dice.member()];
