@@ -8,7 +8,7 @@ use std::task::Waker;
 use bytes::Bytes;
 use quorate_api::audit::Actor;
 use quorate_api::tracking::{Invalidation, Invalidations};
-use quorate_api::{Consistency, Spec, TopicCounts};
+use quorate_api::{Spec, TopicCounts};
 use quorate_env::Mono;
 
 use crate::encode::Protocol;
@@ -40,8 +40,6 @@ pub(crate) struct Profile {
     pub(crate) library: RefCell<String>,
     pub(crate) library_version: RefCell<String>,
     pub(crate) db: Cell<u8>,
-    /// What it has chosen for its reads; `None`: the node's default.
-    pub(crate) consistency: Cell<Option<Consistency>>,
     /// Commands queued in MULTI; `None` outside of it.
     pub(crate) queued: Cell<Option<usize>>,
     pub(crate) watched: Cell<usize>,
@@ -66,7 +64,6 @@ pub(crate) struct Profile {
     /// Since when its client has read none of its replies.
     pub(crate) stalled: Cell<Option<Mono>>,
     killed: Cell<bool>,
-    dismissed: Cell<bool>,
     waker: RefCell<Option<Waker>>,
 }
 
@@ -83,7 +80,6 @@ impl Profile {
             library: RefCell::default(),
             library_version: RefCell::default(),
             db: Cell::new(0),
-            consistency: Cell::new(None),
             queued: Cell::new(None),
             watched: Cell::new(0),
             protocol: Cell::default(),
@@ -102,7 +98,6 @@ impl Profile {
             output_bytes: Cell::new(0),
             stalled: Cell::new(None),
             killed: Cell::new(false),
-            dismissed: Cell::new(false),
             waker: RefCell::new(None),
         }
     }
@@ -116,17 +111,6 @@ impl Profile {
     /// True when it must be closed.
     pub(crate) fn is_killed(&self) -> bool {
         self.killed.get()
-    }
-
-    /// Lets the connection answer what it has read, and then close.
-    pub(crate) fn dismiss(&self) {
-        self.dismissed.set(true);
-        self.wake();
-    }
-
-    /// True after [`Profile::dismiss`].
-    pub(crate) fn is_dismissed(&self) -> bool {
-        self.dismissed.get()
     }
 
     /// Gives the connection a turn.

@@ -7,7 +7,6 @@ use std::sync::Arc;
 use quorate_api::acl::{Roster, Users};
 use quorate_api::audit::Audit;
 use quorate_api::limits::PENDING_BYTES_MAX;
-use quorate_api::topology::Group;
 use quorate_api::tracking::TRACKED_KEYS_DEFAULT;
 use quorate_api::{Answer, Api, Channels, Consistency, Error, Reply};
 use quorate_env::Env;
@@ -53,11 +52,6 @@ pub struct Server {
     pub(crate) strangers: Strangers,
     me: Weak<Self>,
     pub(crate) version: String,
-    pub(crate) master_name: String,
-    /// The group as the last events of Sentinel have left it.
-    pub(crate) announced: RefCell<Option<Group>>,
-    /// As of the last [`Server::topology_changed`].
-    pub(crate) is_cut_off: Cell<bool>,
     pub(crate) facts: Vec<(String, String)>,
     pub(crate) certificates: Option<Certificates>,
     /// 40 random hexadecimal digits, new after each start.
@@ -114,9 +108,6 @@ impl Server {
             is_unlocked: options.is_unlocked && options.password.is_some(),
             password: options.password,
             version: options.version,
-            master_name: options.master_name,
-            announced: RefCell::default(),
-            is_cut_off: Cell::new(false),
             facts: options.facts,
             certificates: options.certificates,
             audit: options.audit,
@@ -147,7 +138,7 @@ impl Server {
     pub fn drain(&self) {
         self.draining.set(true);
         for profile in self.registry.all() {
-            profile.dismiss();
+            profile.wake();
         }
     }
 

@@ -102,20 +102,7 @@ impl Script {
             "hold" => self.world.fake.hold(),
             "release" => self.world.release(rest.parse().unwrap_or(usize::MAX)),
             "advance" => self.world.advance_ms(rest.parse().unwrap()),
-            // The topology changes.
-            "follower" | "down" | "learners" | "cut-off" => {
-                let fake = &self.world.fake;
-                self.world.server.topology_changed();
-                match word {
-                    "follower" => fake.is_follower.set(true),
-                    "down" => fake.down.set(rest.parse().unwrap()),
-                    "learners" => fake.learners.set(rest.parse().unwrap()),
-                    _ => fake.is_cut_off.set(rest.parse().unwrap()),
-                }
-                self.world.server.topology_changed();
-                self.world.settle();
-            }
-            "loading" => self.world.fake.is_loading.set(true),
+            "follower" => self.world.fake.is_follower.set(true),
             "eof" => self.world.half_close(self.current),
             "drain" => {
                 self.world.server.drain();
@@ -227,7 +214,6 @@ scripts! {
     connection
     connections_max
     consistency
-    cut_off
     debug
     drain
     failures
@@ -244,7 +230,6 @@ scripts! {
     pubsub
     pubsub_resp3
     reset
-    sentinel_events
     timeout
     translated
     unblock

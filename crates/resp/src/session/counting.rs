@@ -48,9 +48,6 @@ impl Session {
             }
             Err(failure) => {
                 counters.count_error(error::failure(failure).0);
-                if self.server.is_cut_off.get() {
-                    self.server.let_go(&self.profile);
-                }
                 matches!(failure, Error::Unknown { .. })
             }
             Ok(_) => return,
