@@ -197,7 +197,6 @@ const COMMANDS: &[&str] = &[
     "SET k v EX n",
     "SET k v IFEQ v",
     "MSETEX 2 k v k v ?NX/XX ?KEEPTTL",
-    "MSETEX 1 k v ?NX/XX EX t",
     "MSETEX n k v ?GET",
     "SETNX k v",
     "SETEX k t v",
@@ -317,6 +316,8 @@ const OF_REDIS: &[&str] = &[
 const OF_VALKEY: &[&str] = &[
     "SET k v",
     "DELIFEQ k v",
+    // Redis has it, too, but tells `expire` before `set`.
+    "MSETEX 1 k v ?NX/XX EX t",
     "HSETEX k NX/XX ?FNX/FXX FIELDS 1 d v",
     "HGETALL k",
     "ZADD k 1 d",

@@ -96,7 +96,7 @@ pub(super) fn xnack(on: &mut Applying<'_>, args: Args<'_>) -> Outcome {
             Deliveries::Same => before,
             Deliveries::These(count) => count,
         };
-        let consumer = nobody.map_or_else(|| sharing.see(on, NOBODY), Ok)?;
+        let consumer = nobody.map_or_else(|| sharing.see_quietly(on, NOBODY), Ok)?;
         nobody = Some(consumer);
         sharing.give(on, id, old, Pending { consumer, delivered_ms: 0, count })?;
         released += 1;

@@ -103,6 +103,14 @@ impl<'a> Sharing<'a> {
         Ok(number)
     }
 
+    /// As [`Sharing::see`], without the event of a new consumer.
+    pub(super) fn see_quietly(&mut self, on: &mut Applying<'_>, name: &[u8]) -> Result<u32, Stop> {
+        let key = self.key.take();
+        let number = self.see(on, name);
+        self.key = key;
+        number
+    }
+
     /// The consumer with this number, which must exist.
     pub(super) fn consumer(
         &mut self,
