@@ -595,9 +595,15 @@ fn play(seed: u64, (commands, test): (&[&str], &str), ours: &str, server: &Serve
                 .fold(true, |fits, (words, (one, two))| fits && same(words, one, two, reference));
         let heard = listeners.as_mut().map(|both| both.each_mut().map(events::Listener::heard));
         let [heard_one, heard_two] = heard.unwrap_or_default();
+        // A block with SORT is tried like a script: its writes that change nothing are not logged,
+        // and so have no events.
+        let is_tried = commands.len() > 1 && commands.iter().any(|words| words[0] == b"SORT");
+        let mut of_theirs = heard_two.iter();
+        let hears_same = heard_one == heard_two
+            || (is_tried && heard_one.iter().all(|event| of_theirs.any(|it| it == event)));
         let (one, two) = ((one, heard_one), (two, heard_two));
         assert!(
-            is_same && one.1 == two.1,
+            is_same && hears_same,
             "{}: Quorate says {one:?}, {reference:?} {two:?}\nbefore:\n{}\nagain: {} {SECONDS}=1 cargo test -p \
              quorate --test processes {test}",
             said[said.len() - 1],

@@ -34,7 +34,6 @@ const COMMANDS: &[&str] = &[
     "XTRIM q MINID o",
     "XTRIM q MAXLEN/MINID ?=/LIMIT n ?LIMIT ?n",
     "XREAD ?COUNT ?s STREAMS q q o o",
-    "XREAD STREAMS q +",
     "XREAD COUNT 5 STREAMS q o/$/>",
     "XSETID q 5-95/x ?ENTRIESADDED ?n ?MAXDELETEDID ?o",
     "XGROUP CREATE q one/two 0/$ ?MKSTREAM",
@@ -87,6 +86,8 @@ const LAG: &[&str] = &[
 /// What Redis 8 has for entries that groups refer to. Not asked: who has the entries that XNACK has
 /// given back, and the order in which entries are claimed that were delivered in one millisecond.
 const REFERENCES: &[&str] = &[
+    // Valkey answers nil in some states in which Redis gives the last entry.
+    "XREAD STREAMS q0 +",
     "XADD q0 5-* e v",
     "XADD q0 5-* e v",
     "XADD q0 5-* e v",

@@ -244,4 +244,16 @@ pub(super) const COMMANDS: &[Spec] = &[
         .write()
         .flags(Flags::INTERNAL)
         .doc("0.3.0", "O(N)", "Sizes the tables of requests and of scripts for a limit.", "bytes"),
+    // SET with IFDEQ or IFDNE. It hashes the old value, so its arguments don't limit its work.
+    Spec::data(Id::SetDigest, "SET.DIGEST", -5, Family::Internal, Format(3), Cost::ByElements)
+        .grow()
+        .keys(1, 1, 1)
+        .uses(&["RW access update"])
+        .flags(Flags::INTERNAL)
+        .doc(
+            "0.3.0",
+            "O(N)",
+            "SET with a condition on the digest.",
+            "key value option [option ...]",
+        ),
 ];

@@ -1,6 +1,6 @@
 //! Strings.
 
-use super::{CommandId as Id, Cost, Family, Flags, Format, Spec};
+use super::{CommandId as Id, Cost, Family, Format, Spec};
 
 /// The rows.
 pub(super) const COMMANDS: &[Spec] = &[
@@ -296,17 +296,5 @@ pub(super) const COMMANDS: &[Spec] = &[
             "O(N) where N is the length of the value.",
             "Returns the XXH3 hash of a string value, for IFDEQ and IFDNE.",
             "key",
-        ),
-    // SET with IFDEQ or IFDNE. It hashes the old value, so its arguments don't limit its work.
-    Spec::data(Id::SetDigest, "SET.DIGEST", -5, Family::Internal, Format(3), Cost::ByElements)
-        .grow()
-        .keys(1, 1, 1)
-        .uses(&["RW access update"])
-        .flags(Flags::INTERNAL)
-        .doc(
-            "0.3.0",
-            "O(N)",
-            "SET with a condition on the digest.",
-            "key value option [option ...]",
         ),
 ];

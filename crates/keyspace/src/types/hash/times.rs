@@ -27,8 +27,8 @@ const REMOVED: i64 = 2;
 const ANY_ORDER_FORMAT: u64 = 3;
 const NO_FIELDS: &str = "Parameter `numFields` should be greater than 0";
 
-/// `FIELDS numfields field [field ...]`, from argument `at` to the end of the command. `none` is the
-/// error for a number below 1.
+/// `FIELDS numfields field [field ...]`, from argument `at` to the end of the command. `none` is
+/// the error for a number below 1.
 pub(super) fn fields<'a>(
     args: Args<'a>,
     at: usize,

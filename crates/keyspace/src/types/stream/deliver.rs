@@ -99,8 +99,9 @@ fn meaningless(id: char) -> Reply {
     ))
 }
 
-/// Delivers entries that have been idle for as long as CLAIM asks, the longest first, and then new ones.
-/// Each comes with the time since its last delivery, and with the number of earlier deliveries.
+/// Delivers entries that have been idle for as long as CLAIM asks, the longest first, and then new
+/// ones. Each comes with the time since its last delivery, and with the number of earlier
+/// deliveries.
 fn claim_and_deliver(
     on: &mut Applying<'_>,
     stream: &Editing<'_>,
