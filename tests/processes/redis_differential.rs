@@ -594,7 +594,13 @@ fn play(seed: u64, (commands, test): (&[&str], &str), ours: &str, server: &Serve
             && mean
                 .fold(true, |fits, (words, (one, two))| fits && same(words, one, two, reference));
         let heard = listeners.as_mut().map(|both| both.each_mut().map(events::Listener::heard));
-        let [heard_one, heard_two] = heard.unwrap_or_default();
+        let [mut heard_one, mut heard_two] = heard.unwrap_or_default();
+        // Redis tells nothing of a string that BITFIELD has only extended, since all else failed.
+        if commands.iter().flatten().any(|word| word == b"OVERFLOW") {
+            for heard in [&mut heard_one, &mut heard_two] {
+                heard.retain(|event| !event.contains(":setbit "));
+            }
+        }
         // A block with SORT is tried like a script: its writes that change nothing are not logged,
         // and so have no events.
         let is_tried = commands.len() > 1 && commands.iter().any(|words| words[0] == b"SORT");

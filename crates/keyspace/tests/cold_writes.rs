@@ -80,7 +80,7 @@ const LOOKING: &[&[&str]] = &[
     &["HEXPIREAT", "h9", "99999999999", "FIELDS", "1", "f"],
     &["HPEXPIREAT", "h10", "99999999999999", "FIELDS", "1", "f"],
     &["HPERSIST", "h11", "FIELDS", "1", "f"],
-    &["HSETEX", "h14", "EX", "100", "FIELDS", "1", "f", "v"],
+    &["HSETEX", "h14", "FIELDS", "1", "f", "v"],
     &["HGETEX", "h15", "EX", "100", "FIELDS", "1", "f"],
     &["HGETDEL", "h16", "FIELDS", "1", "f"],
     &["DELEX", "k61", "IFEQ", "v"],
