@@ -596,11 +596,12 @@ fn play(seed: u64, (commands, test): (&[&str], &str), ours: &str, server: &Serve
         let heard = listeners.as_mut().map(|both| both.each_mut().map(events::Listener::heard));
         let [mut heard_one, mut heard_two] = heard.unwrap_or_default();
         // Redis tells nothing of a string that BITFIELD has only extended, since all else failed.
-        if commands.iter().flatten().any(|word| word == b"OVERFLOW") {
-            for heard in [&mut heard_one, &mut heard_two] {
-                heard.retain(|event| !event.contains(":setbit "));
-            }
-        }
+        let may_fail = commands.iter().flatten().any(|word| word == b"OVERFLOW");
+        // Each server removes expired keys at a time of its own.
+        let differs =
+            |it: &String| it.contains("expired ") || (may_fail && it.contains(":setbit "));
+        heard_one.retain(|event| !differs(event));
+        heard_two.retain(|event| !differs(event));
         // A block with SORT is tried like a script: its writes that change nothing are not logged,
         // and so have no events.
         let is_tried = commands.len() > 1 && commands.iter().any(|words| words[0] == b"SORT");
