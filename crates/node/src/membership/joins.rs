@@ -106,9 +106,11 @@ impl Membership {
         info: &NodeInfo,
     ) -> Result<(), Outcome> {
         let name = &member.name;
-        let is_at_its_address =
-            self.addresses.peer_addr(replica, old).is_some_and(|addr| addr == info.peer_addr);
-        let is_wanted = info.replaces == old || (info.replaces == OF_ITS_NAME && is_at_its_address);
+        let its_address = self.addresses.peer_addr(replica, old).unwrap_or_default();
+        let is_at_its_address = its_address == info.peer_addr;
+        // A founder that was lost before its address was in the log has none to compare with.
+        let may_be_it = is_at_its_address || its_address.is_empty();
+        let is_wanted = info.replaces == old || (info.replaces == OF_ITS_NAME && may_be_it);
         if !is_wanted || info.cluster.0 != 0 {
             let addr = if is_at_its_address { "" } else { &info.peer_addr };
             let command = format!("quorate member replace {name} {addr}");

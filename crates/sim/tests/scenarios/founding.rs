@@ -4,6 +4,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use quorate_api::Status;
 use quorate_node::{Config, JoinMode};
 use quorate_sim::cluster::NodeSpec;
 use quorate_sim::world::Kill;
@@ -104,4 +105,30 @@ fn three_nodes_found_one_cluster_whatever_happens_to_them() {
 #[test]
 fn five_nodes_found_one_cluster_whatever_happens_to_them() {
     (100..110).for_each(|seed| run(seed, 5));
+}
+
+#[test]
+fn a_founder_that_loses_its_disk_before_its_address_is_in_the_log_takes_its_place_again() {
+    let adjust = |spec: &NodeSpec, config: &mut Config| {
+        config.entrance = JoinMode::Expect(3);
+        config.seeds = spec.members.iter().map(|member| member.addr.clone()).collect();
+        config.replace_lost = true;
+    };
+    for (seed, lost) in (0..2).flat_map(|seed| (1..=3).map(move |lost| (seed, lost))) {
+        let mut sim = Sim::unstarted(seed, 3, |_| (), adjust, |_| ());
+        (1..=3).for_each(|number| sim.start(number));
+        let is_founded = |status: &&Status| status.members.len() == 3;
+        while sim.statuses().iter().filter(is_founded).count() < 3 {
+            sim.run_for(Duration::from_micros(200));
+        }
+        // The others forget what they know from handshakes.
+        (1..=3).for_each(|number| sim.stop(number, Kill::Process));
+        let host = sim.host(lost);
+        sim.world.disk(host).wipe();
+        (1..=3).for_each(|number| sim.start(number));
+        sim.until(&format!("seed {seed}: node {lost} votes again"), |sim| {
+            let voters = |status: &Status| status.members.iter().filter(|it| it.voter).count();
+            sim.statuses().iter().any(|status| status.node == 4 && voters(status) == 3)
+        });
+    }
 }
