@@ -111,7 +111,7 @@ fn numerically(reply: &Reply) -> Reply {
 pub(crate) fn without_times(reply: &Reply, reference: Reference) -> Reply {
     let Reply::Array(Some(items)) = reply else { return reply.clone() };
     let is_text = |item: &Reply| matches!(item, Reply::Bulk(Some(_)));
-    if let [id, consumer, Reply::Int(_), Reply::Int(count)] = &items[..]
+    if let [id, consumer, Reply::Int(0..), Reply::Int(count)] = &items[..]
         && is_text(id)
         && is_text(consumer)
     {

@@ -8,6 +8,7 @@ use super::change::count;
 use super::deliver::no_key_or_group;
 use super::group::{Group, Groups};
 use super::id::Range;
+use super::release::NOBODY;
 use super::view::View;
 use crate::number;
 use crate::reading::Reading;
@@ -102,7 +103,8 @@ fn listed(on: &Reading<'_>, groups: Groups<'_>, group: &Group, request: &Request
                 name
             }
         };
-        let idle = count(pending.idle_ms(on.now_ms));
+        let is_given_back = pending.delivered_ms == 0 && name == Reply::Bulk(NOBODY.into());
+        let idle = if is_given_back { Reply::Int(-1) } else { count(pending.idle_ms(on.now_ms)) };
         told.push(Reply::Array(vec![id.reply(), name, idle, count(pending.count)]));
     }
     Ok(Reply::Array(told))

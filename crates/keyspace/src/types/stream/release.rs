@@ -15,7 +15,9 @@ use crate::number;
 use crate::stop::{Outcome, Stop};
 
 /// The consumer of entries that were given back.
-const NOBODY: &[u8] = b"";
+pub(super) const NOBODY: &[u8] = b"";
+
+const DELIVERIES_MAX: u64 = i64::MAX.unsigned_abs();
 
 /// What becomes of the number of deliveries.
 #[derive(Clone, Copy)]
@@ -41,7 +43,7 @@ impl Request {
         let deliveries = match args.at(3).to_ascii_uppercase().as_slice() {
             b"SILENT" => Deliveries::OneLess,
             b"FAIL" => Deliveries::Same,
-            b"FATAL" => Deliveries::These(i64::MAX.unsigned_abs()),
+            b"FATAL" => Deliveries::These(DELIVERIES_MAX),
             _ => return Err(wrong("mode must be SILENT, FAIL, or FATAL")),
         };
         let mut request = Self { deliveries, ids: Vec::new(), force: false };
@@ -90,7 +92,8 @@ pub(super) fn xnack(on: &mut Applying<'_>, args: Args<'_>) -> Outcome {
         if old.is_none() && !(request.force && stream.view(on).has(id)?) {
             continue;
         }
-        let before = old.map_or(0, |old| old.count);
+        // A delivery after FATAL counts on here, but not in Redis.
+        let before = old.map_or(0, |old| old.count.min(DELIVERIES_MAX));
         let count = match request.deliveries {
             Deliveries::OneLess => before.saturating_sub(1),
             Deliveries::Same => before,

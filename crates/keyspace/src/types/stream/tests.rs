@@ -559,3 +559,18 @@ fn a_group_has_never_read_more_than_was_added() {
         ],
     );
 }
+
+#[test]
+fn an_entry_that_was_given_back_has_no_idle_time_and_its_deliveries_stop_at_the_highest_number() {
+    play_on(
+        Play::in_format(3),
+        &[
+            ("XADD s 1-1 f v", "\"1-1\""),
+            ("XGROUP CREATE s g 0", "OK"),
+            ("XNACK s g FATAL IDS 1 1-1 FORCE", "1"),
+            ("XCLAIM s g c 0 1-1", r#"[["1-1" ["f" "v"]]]"#),
+            ("XNACK s g SILENT IDS 1 1-1", "1"),
+            ("XPENDING s g - + 1", r#"[["1-1" "" -1 9223372036854775806]]"#),
+        ],
+    );
+}
