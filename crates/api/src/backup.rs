@@ -1,4 +1,4 @@
-//! A backup that a node sends, part by part.
+//! A backup or an RDB file that a node sends, part by part.
 
 use std::pin::Pin;
 
@@ -21,6 +21,36 @@ pub struct Backup {
 /// acknowledged before the call. With [`Consistency::Stale`] it has this node's own state, and
 /// needs no majority.
 pub type Backing = Pin<Box<dyn Future<Output = Result<Backup, Error>>>>;
+
+/// Who is to load an RDB file.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum Target {
+    /// Redis since 7.0, and Valkey, as far as they have a common form for the data.
+    #[default]
+    Any,
+    /// Today's Redis.
+    Redis,
+    /// Redis 7.0 and 7.2, whose fields have no TTLs.
+    Redis7,
+    /// Valkey since 9.
+    Valkey,
+}
+
+impl Target {
+    /// All of them.
+    pub const ALL: [Self; 4] = [Self::Any, Self::Redis, Self::Redis7, Self::Valkey];
+
+    /// As users write it.
+    #[must_use]
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::Any => "any",
+            Self::Redis => "redis",
+            Self::Redis7 => "redis-7",
+            Self::Valkey => "valkey",
+        }
+    }
+}
 
 /// The answer of a member that can't make backups.
 pub(crate) fn none(_: Consistency) -> Backing {

@@ -19,6 +19,9 @@ pub enum Cause {
     /// The header is not that of an RDB file.
     #[error("this is no RDB file: it begins with neither REDIS nor VALKEY and a version")]
     NotRdb,
+    /// The node that has written the file could not complete it, for this reason.
+    #[error("the export has failed: {0}")]
+    BrokenOff(String),
     /// No server writes this.
     #[error("the data are damaged: {0}")]
     Damaged(&'static str),
@@ -28,6 +31,9 @@ pub enum Cause {
     /// Something that Quorate does not have, such as "an array".
     #[error("Quorate can't hold {0}")]
     Unsupported(String),
+    /// A payload exceeds the limit of [`crate::Dump::within`].
+    #[error("the payload unpacks to more than {0} bytes")]
+    UnpacksBeyond(usize),
     /// Something exceeds a limit.
     #[error("{what} has {bytes} bytes, and the limit is {bytes_max}")]
     TooLong {

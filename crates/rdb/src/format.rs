@@ -100,6 +100,9 @@ pub(crate) mod opcode {
     pub(crate) const END: u8 = 255;
 }
 
+/// The name of the fact with which Quorate ends a file that it can't complete.
+pub(crate) const BROKEN_OFF: &str = "quorate-error";
+
 /// The first byte of a length that has four or eight more.
 pub(crate) const LENGTH_32_BITS: u8 = 0x80;
 pub(crate) const LENGTH_64_BITS: u8 = 0x81;

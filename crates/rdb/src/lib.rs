@@ -28,6 +28,7 @@ pub use format::Version;
 pub use piece::{
     Consumer, Counters, Entry, Field, Fill, Group, Id, Key, Kind, Pending, Piece, Quoted,
 };
+pub use quorate_api::backup::Target;
 pub use read::{Dump, Item, Reader};
 pub use rebuild::Rebuild;
-pub use write::{Outline, Target, WriteError, Writer, dump};
+pub use write::{NoForm, Outline, Writer, dump};

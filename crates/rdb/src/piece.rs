@@ -42,7 +42,7 @@ pub struct Key {
     pub kind: Kind,
 }
 
-/// A part of a value. It is not empty, and ends when its [`Fill`] is full.
+/// A part of a value. It is not empty, and a reader ends it when its [`Fill`] is full.
 ///
 /// A stream has any number of `Entries`, then `Counters`, then its groups.
 #[derive(Clone, Debug, PartialEq)]

@@ -2,6 +2,7 @@
 
 mod dumps;
 mod files;
+mod mutations;
 
 use crate::{Consumer, Counters, Entry, Field, Group, Id, Pending, Piece};
 

@@ -5,57 +5,23 @@ pub(crate) mod listpack;
 mod stream;
 mod value;
 
-use std::io;
+use quorate_api::backup::Target;
 
 pub use file::Writer;
 pub use value::Outline;
 
 use self::value::Encoder;
 use crate::crc;
-use crate::format::{LENGTH_32_BITS, LENGTH_64_BITS, Version, form};
+use crate::format::{LENGTH_32_BITS, LENGTH_64_BITS, form};
 use crate::piece::{Piece, Quoted};
 
-/// Who is to load a file.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Target {
-    /// Redis since 7.0, and Valkey. Fields can't have deadlines.
-    Any,
-    /// Redis 7.0 and 7.2. Fields can't have deadlines.
-    Redis7,
-    /// Today's Redis.
-    Redis,
-    /// Valkey since 9.
-    Valkey,
-}
-
-impl Target {
-    /// The version of its files.
-    #[must_use]
-    pub fn version(self) -> Version {
-        match self {
-            Self::Any | Self::Redis7 => Version::Redis(10),
-            Self::Redis => Version::Redis(12),
-            Self::Valkey => Version::Valkey(Version::VALKEY),
-        }
-    }
-}
-
-/// Why a file can't be written.
+/// The [`Target`] has no form for the value of a key.
 #[derive(Debug, thiserror::Error)]
-pub enum WriteError {
-    /// The output has failed.
-    #[error(transparent)]
-    Io(#[from] io::Error),
-    /// The [`Target`] has no form for the value of a key.
-    #[error("key {} of database {db} has {what}", Quoted(name))]
-    NoForm {
-        /// The key's database.
-        db: u64,
-        /// Its name.
-        name: Vec<u8>,
-        /// What it has.
-        what: &'static str,
-    },
+#[error("key {} of database {db} has {what}", Quoted(name))]
+pub struct NoForm {
+    db: u64,
+    name: Vec<u8>,
+    what: &'static str,
 }
 
 /// The payload of DUMP for all `pieces` of a value, with the oldest version that has its form.

@@ -37,8 +37,18 @@ impl<'a> Dump<'a> {
     /// # Errors
     /// The payload is damaged, or Quorate can't hold its value.
     pub fn new(payload: &'a [u8]) -> Result<Self, Error> {
+        Self::within(payload, usize::MAX)
+    }
+
+    /// As [`Dump::new`], with a limit for what all compressed strings unpack to. Counting pieces
+    /// does not limit the work: deleted entries and empty listpacks are in none.
+    ///
+    /// # Errors
+    /// The same.
+    pub fn within(payload: &'a [u8], unpacked_bytes_max: usize) -> Result<Self, Error> {
         let (content, version) = unframed(payload)?;
         let mut input = Input::new(content);
+        input.unpacked_bytes_max = unpacked_bytes_max;
         let form = match input.byte() {
             Ok(form) if value::is_known(form, version) => Ok(form),
             Ok(opcode::KEY_META) => Err(Cause::Unsupported("a module's metadata".to_owned())),
@@ -53,6 +63,12 @@ impl<'a> Dump<'a> {
     #[must_use]
     pub fn kind(&self) -> Kind {
         self.kind
+    }
+
+    /// What its compressed strings have unpacked to so far.
+    #[must_use]
+    pub fn unpacked_bytes(&self) -> usize {
+        self.input.unpacked_bytes
     }
 
     /// The next piece. Only `None` tells that the value is sound.

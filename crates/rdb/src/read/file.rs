@@ -11,7 +11,7 @@ use super::foreign;
 use super::input::Input;
 use super::value::{self, Value};
 use crate::error::{Cause, Error};
-use crate::format::{Version, opcode};
+use crate::format::{BROKEN_OFF, Version, opcode};
 use crate::piece::{Key, Piece};
 
 /// The first version whose files end with a checksum.
@@ -184,7 +184,12 @@ impl<R: BufRead> Reader<R> {
                 return Ok(Found::Item(Item::Sizes { db: self.db, keys }));
             }
             opcode::AUX => {
-                return Ok(Found::Item(Item::Aux { name: input.text()?, value: input.text()? }));
+                let (name, value) = (input.text()?, input.text()?);
+                if name == BROKEN_OFF.as_bytes() {
+                    let reason = String::from_utf8_lossy(&value).replace(char::is_control, " ");
+                    return Err(Cause::BrokenOff(reason));
+                }
+                return Ok(Found::Item(Item::Aux { name, value }));
             }
             opcode::LIBRARY => return Ok(Found::Item(Item::Library(input.text()?))),
             opcode::MODULE_DATA => {

@@ -27,6 +27,9 @@ pub(crate) struct Input<R> {
     /// Of all bytes so far, if it is wanted.
     pub(super) crc: Option<u64>,
     pub(crate) flaw: Option<Cause>,
+    /// What all compressed strings so far have unpacked to, and the limit for that.
+    pub(super) unpacked_bytes: usize,
+    pub(super) unpacked_bytes_max: usize,
 }
 
 /// What comes before the bytes of a string.
@@ -38,7 +41,14 @@ enum Head {
 
 impl<R: BufRead> Input<R> {
     pub(crate) fn new(inner: R) -> Self {
-        Self { inner, offset: 0, crc: None, flaw: None }
+        Self {
+            inner,
+            offset: 0,
+            crc: None,
+            flaw: None,
+            unpacked_bytes: 0,
+            unpacked_bytes_max: usize::MAX,
+        }
     }
 
     /// Notes a flaw. The first one of a value is reported.
@@ -157,6 +167,10 @@ impl<R: BufRead> Input<R> {
                     self.spoil(too_long(length.max(stored)));
                     return Ok(Vec::new());
                 };
+                self.unpacked_bytes = self.unpacked_bytes.saturating_add(length);
+                if self.unpacked_bytes > self.unpacked_bytes_max {
+                    return Err(Cause::UnpacksBeyond(self.unpacked_bytes_max));
+                }
                 Ok(lzf::unpacked(&self.bytes(stored)?, length).unwrap_or_else(|| {
                     self.spoil(Cause::Damaged("a compressed string can't be unpacked"));
                     Vec::new()

@@ -116,6 +116,18 @@ fn nonsense_with_a_right_checksum_is_refused_with_its_cause() {
 }
 
 #[test]
+fn what_is_unpacked_is_limited_even_if_it_has_no_elements() {
+    // A list of empty listpacks, each compressed, and then one element.
+    let node = b"\x02\xc3\x08\x07\x06\x07\0\0\0\0\0\xff";
+    let payload = framed([&b"\x12\x0b"[..], &node.repeat(10), b"\x01\x01x"].concat(), 10);
+    let mut dump = Dump::within(&payload, 70).unwrap();
+    assert_eq!(dump.next_piece().unwrap(), Some(Piece::List(words(&["x"]))));
+    assert_eq!(dump.unpacked_bytes(), 70);
+    let error = Dump::within(&payload, 69).unwrap().next_piece().unwrap_err();
+    assert!(matches!(error.cause, Cause::UnpacksBeyond(69)), "{error}");
+}
+
+#[test]
 fn deadlines_of_fields_come_back_and_those_of_valkey_are_understood() {
     let fields = [field("a", "1", Some(1_700)), field("b", "2", None), field("c", "", Some(1))];
     let pieces = [Piece::Hash(fields.to_vec())];

@@ -6,13 +6,13 @@ use std::io::BufReader;
 use super::{field, hash, id, stream, words, zset};
 use crate::write::put_string;
 use crate::{
-    Cause, Counters, Entry, Error, Item, Key, Outline, Piece, Reader, Target, Version, WriteError,
+    Cause, Counters, Entry, Error, Item, Key, NoForm, Outline, Piece, Reader, Target, Version,
     Writer,
 };
 
-const REDIS_7: &[u8] = include_bytes!("../../testdata/redis-7.0.rdb");
-const REDIS_8: &[u8] = include_bytes!("../../testdata/redis-8.8.rdb");
-const VALKEY: &[u8] = include_bytes!("../../testdata/valkey-9.1.rdb");
+pub(super) const REDIS_7: &[u8] = include_bytes!("../../testdata/redis-7.0.rdb");
+pub(super) const REDIS_8: &[u8] = include_bytes!("../../testdata/redis-8.8.rdb");
+pub(super) const VALKEY: &[u8] = include_bytes!("../../testdata/valkey-9.1.rdb");
 
 #[derive(Debug, Default, PartialEq)]
 struct Contents {
@@ -46,17 +46,17 @@ fn read(file: &[u8]) -> Result<Contents, Error> {
     }
 }
 
-fn write(contents: &Contents, target: Target) -> Result<Vec<u8>, WriteError> {
-    let mut writer = Writer::new(Vec::new(), target);
+fn write(contents: &Contents, target: Target) -> Result<Vec<u8>, NoForm> {
+    let mut writer = Writer::new(target);
     writer.aux("name", "value");
-    contents.libraries.iter().try_for_each(|code| writer.library(code))?;
+    contents.libraries.iter().for_each(|code| writer.library(code));
     for (key, pieces) in contents.keys.values() {
         let mut outline = Outline::default();
         pieces.iter().for_each(|piece| outline.add(piece));
         writer.key(key, outline)?;
-        pieces.iter().try_for_each(|piece| writer.piece(piece))?;
+        pieces.iter().for_each(|piece| writer.piece(piece));
     }
-    Ok(writer.finish()?)
+    Ok([writer.take(), writer.finish()].concat())
 }
 
 #[test]

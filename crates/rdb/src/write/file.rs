@@ -1,34 +1,33 @@
 //! An RDB file.
 
-use std::io::{self, Write};
-
 use super::value::{Encoder, Outline};
-use super::{Target, WriteError, put_number, put_string};
+use super::{NoForm, Target, put_number, put_string};
 use crate::crc;
-use crate::format::opcode;
+use crate::format::{BROKEN_OFF, Version, opcode};
 use crate::piece::{Key, Piece};
 
-/// Bytes that are gathered for one write.
-const BUFFER_BYTES: usize = 64 * 1024;
-
-/// Writes a file. It holds one piece, and the pending entries of one consumer group.
+/// Makes the bytes of a file. It holds those that are not taken yet, and one consumer group.
 #[derive(Debug)]
-pub struct Writer<W> {
-    out: W,
+pub struct Writer {
     target: Target,
     buffer: Vec<u8>,
-    /// Of all that has left the buffer.
+    /// Of all that was taken.
     crc: u64,
     db: Option<u64>,
     /// The value that is being written, and the outline of its pieces so far.
     value: Option<(Encoder, Outline)>,
 }
 
-impl<W: Write> Writer<W> {
+impl Writer {
     /// Begins a file for `target`.
-    pub fn new(out: W, target: Target) -> Self {
-        let buffer = target.version().to_string().into_bytes();
-        Self { out, target, buffer, crc: 0, db: None, value: None }
+    #[must_use]
+    pub fn new(target: Target) -> Self {
+        let version = match target {
+            Target::Any | Target::Redis7 => Version::Redis(10),
+            Target::Redis => Version::Redis(12),
+            Target::Valkey => Version::Valkey(Version::VALKEY),
+        };
+        Self { target, buffer: version.to_string().into_bytes(), crc: 0, db: None, value: None }
     }
 
     /// Adds a fact about the file. A server ignores those that it does not know.
@@ -39,22 +38,18 @@ impl<W: Write> Writer<W> {
     }
 
     /// Adds a function library.
-    ///
-    /// # Errors
-    /// The output has failed.
-    pub fn library(&mut self, code: &[u8]) -> io::Result<()> {
+    pub fn library(&mut self, code: &[u8]) {
         self.opcode(opcode::LIBRARY);
         put_string(&mut self.buffer, code);
-        self.flush_from(BUFFER_BYTES)
     }
 
     /// Begins a key. The same pieces that `outline` has counted must follow.
     ///
     /// # Errors
     /// The target has no form for the value.
-    pub fn key(&mut self, key: &Key, outline: Outline) -> Result<(), WriteError> {
+    pub fn key(&mut self, key: &Key, outline: Outline) -> Result<(), NoForm> {
         if let Some(what) = outline.lacks_form(self.target) {
-            return Err(WriteError::NoForm { db: key.db, name: key.name.clone(), what });
+            return Err(NoForm { db: key.db, name: key.name.clone(), what });
         }
         if self.db.replace(key.db) != Some(key.db) {
             self.opcode(opcode::DATABASE);
@@ -74,27 +69,41 @@ impl<W: Write> Writer<W> {
 
     /// Adds the next piece of the last key.
     ///
-    /// # Errors
-    /// The output has failed.
-    ///
     /// # Panics
     /// No key was begun.
-    pub fn piece(&mut self, piece: &Piece) -> io::Result<()> {
+    pub fn piece(&mut self, piece: &Piece) {
         let (encoder, written) = self.value.as_mut().expect("a piece follows its key");
         encoder.piece(piece, &mut self.buffer);
         written.add(piece);
-        self.flush_from(BUFFER_BYTES)
     }
 
-    /// Ends the file, and returns the output.
-    ///
-    /// # Errors
-    /// The output has failed.
-    pub fn finish(mut self) -> io::Result<W> {
+    /// How many bytes [`Writer::take`] would return.
+    #[must_use]
+    pub fn bytes(&self) -> usize {
+        self.buffer.len()
+    }
+
+    /// The next bytes of the file.
+    pub fn take(&mut self) -> Vec<u8> {
+        self.crc = crc::update(self.crc, &self.buffer);
+        std::mem::take(&mut self.buffer)
+    }
+
+    /// The last bytes of the file.
+    #[must_use]
+    pub fn finish(mut self) -> Vec<u8> {
         self.opcode(opcode::END);
-        self.flush_from(0)?;
-        self.out.write_all(&self.crc.to_le_bytes())?;
-        Ok(self.out)
+        let mut last = self.take();
+        last.extend(self.crc.to_le_bytes());
+        last
+    }
+
+    /// Between two keys: the last bytes of a file that has no end, so that no server loads it. A
+    /// [`crate::Reader`] reports `reason`.
+    #[must_use]
+    pub fn break_off(mut self, reason: &str) -> Vec<u8> {
+        self.aux(BROKEN_OFF, reason);
+        self.buffer
     }
 
     /// Ends the last value, and begins something else.
@@ -104,14 +113,5 @@ impl<W: Write> Writer<W> {
             encoder.end(&mut self.buffer);
         }
         self.buffer.push(opcode);
-    }
-
-    fn flush_from(&mut self, bytes: usize) -> io::Result<()> {
-        if self.buffer.len() >= bytes {
-            self.crc = crc::update(self.crc, &self.buffer);
-            self.out.write_all(&self.buffer)?;
-            self.buffer.clear();
-        }
-        Ok(())
     }
 }

@@ -23,6 +23,12 @@ pub struct Outline {
 }
 
 impl Outline {
+    /// That of a value with so many `elements`, if it is no stream, and no field has a TTL.
+    #[must_use]
+    pub fn plain(kind: Kind, elements: u64) -> Self {
+        Self { kind: Some(kind), elements, ..Self::default() }
+    }
+
     /// Counts the next piece.
     pub fn add(&mut self, piece: &Piece) {
         self.kind = Some(piece.kind());
@@ -59,7 +65,7 @@ impl Outline {
     pub(super) fn lacks_form(&self, target: Target) -> Option<&'static str> {
         match target {
             Target::Any | Target::Redis7 if self.earliest_ms.is_some() => {
-                Some("fields with a TTL, which Redis and Valkey write in different ways")
+                Some("fields with a TTL, which Redis 7 does not have")
             }
             Target::Any if self.is_disputed => Some(
                 "an entry of a length that Redis 7 and today's servers write in different ways",

@@ -65,6 +65,11 @@ impl Groups {
                 self.open_group(input)?
             }
         };
+        if input.flaw.is_some() {
+            // Nobody gets these pieces, so nothing would limit the copies of long names.
+            open.group.name.clear();
+            open.consumer.iter_mut().for_each(|(consumer, _)| consumer.name.clear());
+        }
         let (mut group, mut fill) = (open.group.clone(), Fill::default());
         while let Some((consumer, mut left)) = open.next_consumer(self.form, input)? {
             let mut part = consumer.clone();
