@@ -11,7 +11,7 @@ mod members;
 mod order;
 mod read;
 mod request;
-pub(super) mod score;
+pub(crate) mod score;
 mod slice;
 
 use quorate_api::{Args, CommandId as Id};

@@ -81,7 +81,11 @@ pub(crate) fn records_beside(
 }
 
 /// When a field expires, if it does.
-fn time(reader: &dyn Reader, object: u64, field: &[u8]) -> Result<Option<u64>, EngineError> {
+pub(crate) fn time(
+    reader: &dyn Reader,
+    object: u64,
+    field: &[u8],
+) -> Result<Option<u64>, EngineError> {
     let found = reader.get(time_key(object, field).as_slice())?;
     let time = |bytes: &[u8]| Decoder::new(bytes).u64().ok_or_else(|| damaged("a field's time"));
     found.map(|bytes| time(&bytes)).transpose()

@@ -38,7 +38,7 @@ pub(super) fn encode(score: f64) -> [u8; 8] {
 }
 
 /// The reverse of [`encode`].
-pub(super) fn decode(value: &[u8]) -> Result<f64, EngineError> {
+pub(crate) fn decode(value: &[u8]) -> Result<f64, EngineError> {
     let bytes = value.try_into().map_err(|_| damaged("score"))?;
     Ok(f64::from_bits(u64::from_be_bytes(bytes)))
 }

@@ -1,0 +1,219 @@
+//! A frozen state as an RDB file, made part by part for a reader that may be slow.
+
+mod cursor;
+#[cfg(test)]
+mod tests;
+
+use std::collections::VecDeque;
+use std::ops::ControlFlow;
+
+use quorate_api::limits::DATABASES;
+use quorate_engine::{EngineError, Found, View};
+use quorate_rdb::{Fill, Key, NoForm, Outline, Target, Writer};
+
+use self::cursor::Cursor;
+use crate::code::StoredCode;
+use crate::database::Databases;
+use crate::keyspace::Keyspace;
+use crate::record::Record;
+
+use crate::space;
+
+/// The steps for one part, each about one piece. Measuring a value takes steps, but adds no bytes.
+const STEPS_MAX: usize = 4096;
+
+/// See the top of this file. Between two parts it keeps the view, and one batch of keys.
+pub struct RdbFile {
+    view: Box<dyn View>,
+    databases: Databases,
+    stamp_ms: u64,
+    /// What has a deadline up to this time is left out.
+    expired_ms: u64,
+    stage: Stage,
+    /// The database of `keys`, and the record with which its next batch begins, if there is one.
+    db: u8,
+    from: Option<Vec<u8>>,
+    keys: VecDeque<(Vec<u8>, Record<'static>)>,
+    /// How far the first of `keys` is.
+    pass: Pass,
+}
+
+enum Stage {
+    Head(Target),
+    Keys(Box<Writer>),
+    Over,
+}
+
+/// The file has the counts of a value before its elements.
+enum Pass {
+    Begin,
+    Measure(Outline, Cursor),
+    Write(Cursor),
+}
+
+/// Why a file ends early.
+#[derive(Debug)]
+pub enum RdbError {
+    /// The engine has failed.
+    State(EngineError),
+    /// The target has no form for a value.
+    NoForm(NoForm),
+}
+
+impl From<EngineError> for RdbError {
+    fn from(error: EngineError) -> Self {
+        Self::State(error)
+    }
+}
+
+impl std::fmt::Debug for RdbFile {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        write!(f, "RdbFile(at {}, database {})", self.view.applied(), self.db)
+    }
+}
+
+impl Keyspace {
+    /// The present state as a file for `target`, to be made on another thread. If a field has a
+    /// TTL, a file for [`Target::Any`] is one for Redis.
+    ///
+    /// # Panics
+    /// Within an entry.
+    pub fn rdb_file(&self, target: Target) -> RdbFile {
+        RdbFile {
+            view: self.view(),
+            databases: self.store.databases.get().clone(),
+            stamp_ms: self.stamp_ms(),
+            expired_ms: self.store.databases.get().expiry_clock(self.stamp_ms()),
+            stage: Stage::Head(target),
+            db: 0,
+            from: Some(Vec::new()),
+            keys: VecDeque::new(),
+            pass: Pass::Begin,
+        }
+    }
+}
+
+impl RdbFile {
+    /// The next bytes, about `enough` of them or fewer; `None` after the last.
+    ///
+    /// # Errors
+    /// The file can't be completed. [`RdbFile::break_off`] has its last bytes.
+    pub fn next_part(&mut self, enough: usize) -> Result<Option<Vec<u8>>, RdbError> {
+        let mut writer = match std::mem::replace(&mut self.stage, Stage::Over) {
+            Stage::Head(target) => Box::new(self.head(target)?),
+            Stage::Keys(writer) => writer,
+            Stage::Over => return Ok(None),
+        };
+        let mut goes_on = Ok(true);
+        for _ in 0..STEPS_MAX {
+            goes_on = self.step(&mut writer);
+            // They are for a cache, which is not to be filled with all data.
+            drop(self.view.take_fetched());
+            if !matches!(goes_on, Ok(true)) || writer.bytes() >= enough {
+                break;
+            }
+        }
+        if matches!(goes_on, Ok(false)) {
+            return Ok(Some(writer.finish()));
+        }
+        let part = goes_on.map(|_| Some(writer.take()));
+        self.stage = Stage::Keys(writer);
+        part
+    }
+
+    /// After [`RdbError::NoForm`]: the bytes that are left, and `reason` for the reader. No server
+    /// loads such a file.
+    pub fn break_off(&mut self, reason: &str) -> Vec<u8> {
+        match std::mem::replace(&mut self.stage, Stage::Over) {
+            Stage::Keys(writer) => writer.break_off(reason),
+            Stage::Head(_) | Stage::Over => Vec::new(),
+        }
+    }
+
+    fn head(&self, target: Target) -> Result<Writer, EngineError> {
+        let is_for_redis = target == Target::Any && self.has_fields_that_expire()?;
+        let mut writer = Writer::new(if is_for_redis { Target::Redis } else { target });
+        writer.aux("ctime", &(self.stamp_ms / 1000).to_string());
+        StoredCode(&*self.view).libraries()?.iter().for_each(|code| writer.library(code));
+        Ok(writer)
+    }
+
+    fn has_fields_that_expire(&self) -> Result<bool, EngineError> {
+        let (all, mut found) = (space::KeyBuf::new(space::FIELDS), Ok(false));
+        self.view.visit(all.as_slice(), &all.end(), &mut |index, _| {
+            // The keys of a flushed database stay until housekeeping has come to them.
+            found = space::parts_of_expiry(index)
+                .map(|(_, physical, _)| self.databases.logical(physical).is_some());
+            if matches!(found, Ok(false)) {
+                ControlFlow::Continue(())
+            } else {
+                ControlFlow::Break(())
+            }
+        })?;
+        found
+    }
+
+    /// Goes on by a batch of keys, or by a piece of a value; false at the end.
+    fn step(&mut self, writer: &mut Writer) -> Result<bool, RdbError> {
+        let Some((name, record)) = self.keys.front() else { return Ok(self.next_batch()?) };
+        let next = |cursor: &mut Cursor| cursor.next(&*self.view, record, self.expired_ms);
+        let outline = match &mut self.pass {
+            Pass::Begin => cursor::outline(&*self.view, record)?,
+            Pass::Measure(outline, cursor) => {
+                if let Some(piece) = next(cursor)? {
+                    outline.add(&piece);
+                    return Ok(true);
+                }
+                Some(std::mem::take(outline))
+            }
+            Pass::Write(cursor) => {
+                if let Some(piece) = next(cursor)? {
+                    writer.piece(&piece);
+                    return Ok(true);
+                }
+                Some(Outline::default())
+            }
+        };
+        self.pass = match outline {
+            None => Pass::Measure(Outline::default(), Cursor::default()),
+            // It is written, or it is a hash whose fields have all expired.
+            Some(outline) if outline.is_empty() => {
+                self.keys.pop_front();
+                Pass::Begin
+            }
+            Some(outline) => {
+                let (deadline_ms, kind) = (record.expire_ms(), cursor::kind(record));
+                let key = Key { db: self.db.into(), name: name.clone(), deadline_ms, kind };
+                writer.key(&key, outline).map_err(RdbError::NoForm)?;
+                Pass::Write(Cursor::default())
+            }
+        };
+        Ok(true)
+    }
+
+    /// False if no database is left.
+    fn next_batch(&mut self) -> Result<bool, EngineError> {
+        let Some(from) = self.from.take() else {
+            (self.db, self.from) = (self.db + 1, Some(Vec::new()));
+            return Ok(self.db < DATABASES);
+        };
+        let physical = self.databases.row(self.db).physical;
+        let (from, to) = (space::meta(physical, &from), space::meta(physical, b"").end());
+        let (mut found, mut fill) = (Vec::new(), Fill::default());
+        self.view.visit(from.as_slice(), &to, &mut |key, value| {
+            found.push((key.to_vec(), value.to_bytes()));
+            fill.add(key.len() + value.len());
+            if fill.is_full() { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
+        })?;
+        if let Some((last, _)) = found.last().filter(|_| fill.is_full()) {
+            self.from = Some([space::user_key_of_meta(last)?, &[0]].concat());
+        }
+        for (key, value) in found {
+            let record = Record::decode(Found::Given(value))?;
+            if !record.expired_at(self.expired_ms) {
+                self.keys.push_back((space::user_key_of_meta(&key)?.to_vec(), record));
+            }
+        }
+        Ok(true)
+    }
+}
