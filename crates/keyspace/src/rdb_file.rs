@@ -16,11 +16,10 @@ use crate::code::StoredCode;
 use crate::database::Databases;
 use crate::keyspace::Keyspace;
 use crate::record::Record;
-
 use crate::space;
 
 /// The steps for one part, each about one piece. Measuring a value takes steps, but adds no bytes.
-const STEPS_MAX: usize = 4096;
+const STEPS_MAX: usize = 1024;
 
 /// See the top of this file. Between two parts it keeps the view, and one batch of keys.
 pub struct RdbFile {
@@ -163,12 +162,18 @@ impl RdbFile {
                 if let Some(piece) = next(cursor)? {
                     outline.add(&piece);
                     return Ok(true);
+                } else if let Some(part) = cursor.next_group_part(&*self.view, record)? {
+                    outline.add_group_part(&part);
+                    return Ok(true);
                 }
                 Some(std::mem::take(outline))
             }
             Pass::Write(cursor) => {
                 if let Some(piece) = next(cursor)? {
                     writer.piece(&piece);
+                    return Ok(true);
+                } else if let Some(part) = cursor.next_group_part(&*self.view, record)? {
+                    writer.group_part(&part);
                     return Ok(true);
                 }
                 Some(Outline::default())

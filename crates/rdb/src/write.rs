@@ -8,6 +8,7 @@ mod value;
 use quorate_api::backup::Target;
 
 pub use file::Writer;
+pub use stream::GroupPart;
 pub use value::Outline;
 
 use self::value::Encoder;

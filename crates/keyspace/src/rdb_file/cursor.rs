@@ -3,7 +3,7 @@
 use std::ops::ControlFlow;
 
 use quorate_engine::{EngineError, Found, Reader};
-use quorate_rdb::{self as rdb, Field, Fill, Outline, Piece};
+use quorate_rdb::{self as rdb, Field, Fill, GroupPart, Outline, Piece};
 
 use crate::record::Record;
 use crate::types::dictionary::{self, Dictionary, Form};
@@ -57,7 +57,7 @@ impl Cursor {
     ) -> Result<Option<Piece>, EngineError> {
         while !self.is_over {
             let piece = match record.kind() {
-                Kind::Stream => return self.stream.next(&stream::View::of(reader, record)?),
+                Kind::Stream => return self.stream.next_piece(&stream::View::of(reader, record)?),
                 Kind::String => {
                     self.is_over = true;
                     Piece::String(record.payload().to_vec())
@@ -79,6 +79,18 @@ impl Cursor {
             }
         }
         Ok(None)
+    }
+
+    /// After the last piece: the next part of a consumer group.
+    pub(super) fn next_group_part(
+        &mut self,
+        reader: &dyn Reader,
+        record: &Record<'_>,
+    ) -> Result<Option<GroupPart>, EngineError> {
+        match record.kind() {
+            Kind::Stream => self.stream.next_group_part(&stream::View::of(reader, record)?),
+            _ => Ok(None),
+        }
     }
 
     fn of_list(&mut self, list: &list::View<'_>) -> Result<Piece, EngineError> {

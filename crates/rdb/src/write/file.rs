@@ -1,12 +1,13 @@
 //! An RDB file.
 
+use super::stream::{self, GroupPart};
 use super::value::{Encoder, Outline};
 use super::{NoForm, Target, put_number, put_string};
 use crate::crc;
 use crate::format::{BROKEN_OFF, Version, opcode};
 use crate::piece::{Key, Piece};
 
-/// Makes the bytes of a file. It holds those that are not taken yet, and one consumer group.
+/// Makes the bytes of a file. It holds those that are not taken yet.
 #[derive(Debug)]
 pub struct Writer {
     target: Target,
@@ -75,6 +76,16 @@ impl Writer {
         let (encoder, written) = self.value.as_mut().expect("a piece follows its key");
         encoder.piece(piece, &mut self.buffer);
         written.add(piece);
+    }
+
+    /// Adds the next part of a group, in place of the pieces that are groups.
+    ///
+    /// # Panics
+    /// No key was begun.
+    pub fn group_part(&mut self, part: &GroupPart) {
+        let (encoder, written) = self.value.as_mut().expect("a group follows its key");
+        stream::put_group_part(&mut self.buffer, part, encoder.form());
+        written.add_group_part(part);
     }
 
     /// How many bytes [`Writer::take`] would return.

@@ -3,7 +3,7 @@
 use super::listpack::Listpack;
 use super::{put_number, put_string};
 use crate::format::{UNKNOWN, form};
-use crate::piece::{Entry, Fill, Group, Id};
+use crate::piece::{Consumer, Entry, Fill, Group, Id, Pending};
 
 /// The most entries of a node, as in Redis.
 const NODE_ENTRIES_MAX: usize = 100;
@@ -64,27 +64,60 @@ pub(super) fn merge(group: &mut Group, piece: &Group) {
     }
 }
 
+/// A part of a consumer group. They come in the order of the file, so nobody has to hold a whole
+/// group, as with [`crate::Piece::Group`].
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum GroupPart {
+    /// A group without its consumers, and the number of its pending entries.
+    Head(Group, u64),
+    /// The next of these, in the order of their IDs.
+    Pending(Vec<Pending>),
+    /// The number of its consumers.
+    Consumers(u64),
+    /// A consumer without its pending entries, and their number.
+    Consumer(Consumer, u64),
+    /// The next of these.
+    Owned(Vec<Id>),
+}
+
 /// Appends a whole group.
-pub(super) fn put_group(out: &mut Vec<u8>, group: &Group, form: u8) {
-    put_string(out, &group.name);
-    put_id(out, group.last);
-    put_number(out, group.read.unwrap_or(UNKNOWN));
-    let mut all: Vec<_> = group.consumers.iter().flat_map(|it| &it.pending).collect();
+pub(super) fn put_group(out: &mut Vec<u8>, mut group: Group, form: u8) {
+    let consumers = std::mem::take(&mut group.consumers);
+    let mut all: Vec<_> = consumers.iter().flat_map(|it| &it.pending).copied().collect();
     all.sort_unstable_by_key(|pending| pending.id);
-    put_number(out, all.len() as u64);
-    for pending in all {
-        out.extend(pending.id.to_bytes());
-        out.extend(pending.delivered_ms.to_le_bytes());
-        put_number(out, pending.count);
+    let mut put = |part| put_group_part(out, &part, form);
+    put(GroupPart::Head(group, all.len() as u64));
+    put(GroupPart::Pending(all));
+    put(GroupPart::Consumers(consumers.len() as u64));
+    for mut consumer in consumers {
+        let owned: Vec<_> = consumer.pending.drain(..).map(|pending| pending.id).collect();
+        put(GroupPart::Consumer(consumer, owned.len() as u64));
+        put(GroupPart::Owned(owned));
     }
-    put_number(out, group.consumers.len() as u64);
-    for consumer in &group.consumers {
-        put_string(out, &consumer.name);
-        out.extend(consumer.seen_ms.to_le_bytes());
-        if form >= form::STREAM_3 {
-            out.extend(consumer.active_ms.unwrap_or(UNKNOWN).to_le_bytes());
+}
+
+pub(super) fn put_group_part(out: &mut Vec<u8>, part: &GroupPart, form: u8) {
+    match part {
+        GroupPart::Head(group, pending) => {
+            put_string(out, &group.name);
+            put_id(out, group.last);
+            put_number(out, group.read.unwrap_or(UNKNOWN));
+            put_number(out, *pending);
         }
-        put_number(out, consumer.pending.len() as u64);
-        consumer.pending.iter().for_each(|pending| out.extend(pending.id.to_bytes()));
+        GroupPart::Pending(all) => all.iter().for_each(|pending| {
+            out.extend(pending.id.to_bytes());
+            out.extend(pending.delivered_ms.to_le_bytes());
+            put_number(out, pending.count);
+        }),
+        GroupPart::Consumers(count) => put_number(out, *count),
+        GroupPart::Consumer(consumer, pending) => {
+            put_string(out, &consumer.name);
+            out.extend(consumer.seen_ms.to_le_bytes());
+            if form >= form::STREAM_3 {
+                out.extend(consumer.active_ms.unwrap_or(UNKNOWN).to_le_bytes());
+            }
+            put_number(out, *pending);
+        }
+        GroupPart::Owned(ids) => out.extend(ids.iter().flat_map(|id| id.to_bytes())),
     }
 }

@@ -1,7 +1,7 @@
 //! A value, in two passes over its pieces: the format has counts before what they count.
 
 use super::listpack::Listpack;
-use super::stream::{self, put_id};
+use super::stream::{self, GroupPart, put_id};
 use super::{Target, put_number, put_string};
 use crate::format::{UNKNOWN, form};
 use crate::piece::{Field, Group, Id, Kind, Piece};
@@ -53,6 +53,11 @@ impl Outline {
             _ => {}
         }
         self.elements += piece.elements() as u64;
+    }
+
+    /// Counts the next part of a group.
+    pub fn add_group_part(&mut self, part: &GroupPart) {
+        self.groups += u64::from(matches!(part, GroupPart::Head(..)));
     }
 
     /// True while it has no piece.
@@ -150,7 +155,7 @@ impl Encoder {
 
     pub(super) fn end(&mut self, out: &mut Vec<u8>) {
         if let Some(group) = self.group.take() {
-            stream::put_group(out, &group, self.form());
+            stream::put_group(out, group, self.form());
         }
     }
 

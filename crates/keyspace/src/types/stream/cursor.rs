@@ -4,25 +4,38 @@ use std::ops::ControlFlow;
 
 use quorate_api::stream_fields;
 use quorate_engine::EngineError;
-use quorate_rdb::{self as rdb, Fill, Piece};
+use quorate_rdb::{self as rdb, Fill, GroupPart, Piece};
 
-use super::group::{Group, Groups};
+use super::group::{Consumer, Group};
 use super::id::{Range, StreamId};
 use super::view::{Figures, Order, View};
 use crate::space::damaged;
 
-/// What comes next.
-pub(crate) struct Cursor(Next);
+/// How far a stream is read. It holds the names of its groups, and of one group's consumers.
+#[derive(Default)]
+pub(crate) struct Cursor {
+    next: Next,
+    groups: std::vec::IntoIter<(Vec<u8>, Group)>,
+    /// The number of the group that was begun last, and those of its consumers that are not.
+    group: u32,
+    consumers: std::vec::IntoIter<Consumer>,
+}
 
+#[derive(Clone, Copy)]
 enum Next {
     Entries(StreamId),
     Counters,
-    Groups(std::vec::IntoIter<(Vec<u8>, Group)>),
+    Group,
+    Pending(StreamId),
+    Consumers,
+    Consumer,
+    /// The pending entries of the consumer with this number.
+    Owned(u32, StreamId),
 }
 
-impl Default for Cursor {
+impl Default for Next {
     fn default() -> Self {
-        Self(Next::Entries(StreamId::MIN))
+        Self::Entries(StreamId::MIN)
     }
 }
 
@@ -30,27 +43,76 @@ fn id(StreamId { ms, seq }: StreamId) -> rdb::Id {
     rdb::Id { ms, seq }
 }
 
+/// Where to go on after `found`; `None` if there are no more.
+fn after<T>(found: &[(StreamId, T)]) -> Option<StreamId> {
+    found.get(Fill::ELEMENTS_MAX - 1)?.0.next()
+}
+
 impl Cursor {
-    /// The next piece. A group is one piece, because the writer needs it whole.
-    pub(crate) fn next(&mut self, stream: &View<'_>) -> Result<Option<Piece>, EngineError> {
-        if let Next::Entries(first) = self.0 {
+    /// The next piece, while there are entries or counters.
+    pub(crate) fn next_piece(&mut self, stream: &View<'_>) -> Result<Option<Piece>, EngineError> {
+        if let Next::Entries(first) = self.next {
             let entries = entries(stream, first)?;
             let last = entries.last().map(|it| StreamId { ms: it.id.ms, seq: it.id.seq });
             let next = last.filter(|last| *last < stream.figures.last).and_then(StreamId::next);
-            self.0 = next.map_or(Next::Counters, Next::Entries);
+            self.next = next.map_or(Next::Counters, Next::Entries);
             if !entries.is_empty() {
                 return Ok(Some(Piece::Entries(entries)));
             }
         }
-        let Next::Groups(rest) = &mut self.0 else {
-            let groups = stream.groups().map_or(Ok(Vec::new()), |groups| groups.all())?;
-            self.0 = Next::Groups(groups.into_iter());
-            let Figures { last, deleted, added, .. } = stream.figures;
-            let counters = rdb::Counters { last: id(last), deleted: id(deleted), added };
-            return Ok(Some(Piece::Counters(counters)));
-        };
-        let next = stream.groups().zip(rest.next());
-        next.map(|(groups, (name, it))| group(groups, name, &it).map(Piece::Group)).transpose()
+        let Next::Counters = self.next else { return Ok(None) };
+        self.groups = stream.groups().map_or(Ok(Vec::new()), |groups| groups.all())?.into_iter();
+        self.next = Next::Group;
+        let Figures { last, deleted, added, .. } = stream.figures;
+        Ok(Some(Piece::Counters(rdb::Counters { last: id(last), deleted: id(deleted), added })))
+    }
+
+    /// After the last piece: the next part of a group.
+    pub(crate) fn next_group_part(
+        &mut self,
+        stream: &View<'_>,
+    ) -> Result<Option<GroupPart>, EngineError> {
+        let Some(groups) = stream.groups() else { return Ok(None) };
+        let count = Fill::ELEMENTS_MAX;
+        Ok(match self.next {
+            Next::Entries(_) | Next::Counters | Next::Group => self.begin_group(),
+            Next::Pending(first) => {
+                let found = groups.pending_in(self.group, Range::from(first), count, |_| true)?;
+                self.next = after(&found).map_or(Next::Consumers, Next::Pending);
+                let all = found.iter().map(|(at, it)| rdb::Pending {
+                    id: id(*at),
+                    delivered_ms: it.delivered_ms,
+                    count: it.count,
+                });
+                Some(GroupPart::Pending(all.collect()))
+            }
+            Next::Consumers => {
+                (self.consumers, self.next) =
+                    (groups.consumers(self.group)?.into_iter(), Next::Consumer);
+                Some(GroupPart::Consumers(self.consumers.len() as u64))
+            }
+            Next::Consumer => self.begin_consumer().or_else(|| self.begin_group()),
+            Next::Owned(of, first) => {
+                let found =
+                    groups.pending_of(self.group, of, Range::from(first), count, |_| true)?;
+                self.next = after(&found).map_or(Next::Consumer, |next| Next::Owned(of, next));
+                Some(GroupPart::Owned(found.iter().map(|(at, _)| id(*at)).collect()))
+            }
+        })
+    }
+
+    fn begin_group(&mut self) -> Option<GroupPart> {
+        let (name, Group { number, last, read, pending, .. }) = self.groups.next()?;
+        (self.group, self.next) = (number, Next::Pending(StreamId::MIN));
+        let group = rdb::Group { name, last: id(last), read, consumers: Vec::new() };
+        Some(GroupPart::Head(group, pending))
+    }
+
+    fn begin_consumer(&mut self) -> Option<GroupPart> {
+        let Consumer { number, seen_ms, active_ms, pending, name } = self.consumers.next()?;
+        self.next = Next::Owned(number, StreamId::MIN);
+        let consumer = rdb::Consumer { name, seen_ms, active_ms, pending: Vec::new() };
+        Some(GroupPart::Consumer(consumer, pending))
     }
 }
 
@@ -63,25 +125,4 @@ fn entries(stream: &View<'_>, first: StreamId) -> Result<Vec<rdb::Entry>, Engine
         if fill.is_full() { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
     })?;
     entries.into_iter().map(|entry| entry.ok_or_else(|| damaged("entry of a stream"))).collect()
-}
-
-fn group(groups: Groups<'_>, name: Vec<u8>, group: &Group) -> Result<rdb::Group, EngineError> {
-    let mut consumers = groups.consumers(group.number)?;
-    consumers.sort_unstable_by_key(|consumer| consumer.number);
-    let mut owned = vec![Vec::new(); consumers.len()];
-    // One pass over all of them needs no lookup for each.
-    for (at, pending) in groups.pending_in(group.number, Range::ALL, usize::MAX, |_| true)? {
-        let owner = consumers.binary_search_by_key(&pending.consumer, |consumer| consumer.number);
-        let owner = owner.ok().and_then(|owner| owned.get_mut(owner));
-        let (delivered_ms, count) = (pending.delivered_ms, pending.count);
-        let pending = rdb::Pending { id: id(at), delivered_ms, count };
-        owner.ok_or_else(|| damaged("group: a consumer is missing"))?.push(pending);
-    }
-    let consumers = consumers.into_iter().zip(owned).map(|(it, pending)| rdb::Consumer {
-        name: it.name,
-        seen_ms: it.seen_ms,
-        active_ms: it.active_ms,
-        pending,
-    });
-    Ok(rdb::Group { name, last: id(group.last), read: group.read, consumers: consumers.collect() })
 }
