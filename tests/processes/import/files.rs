@@ -82,6 +82,22 @@ fn what_is_damaged_or_does_not_fit_is_named_before_anything_is_written() {
 }
 
 #[test]
+fn damage_that_hides_the_rest_of_an_append_only_file_is_not_taken_for_a_crash() {
+    let cluster = Cluster::of(1);
+    let path = cluster.dir().join("appendonly.aof");
+    let (multi, set) = ("*1\r\n$5\r\nMULTI\r\n", "*3\r\n$3\r\nSET\r\n$1\r\nk\r\n$1\r\nv\r\n");
+    for (commands, why) in [
+        ([set, &set.replace("$1\r\nv", "$999\r\nv"), set].concat(), "at byte 27 has no end"),
+        ([set, multi, &set.repeat(5000)].concat(), "at byte 27 has no end"),
+        ([set, multi, set, multi].concat(), "at byte 27 is damaged: this MULTI has no EXEC"),
+    ] {
+        fs::write(&path, commands).unwrap();
+        Import::start(&cluster, &[&text(&path)]).fails_with(&[why]);
+    }
+    assert_eq!(cluster.ask::<i64>(0, &["DBSIZE"]), 0);
+}
+
+#[test]
 fn a_cluster_with_keys_takes_an_import_only_as_a_merge() {
     let Some(program) = servers::old() else { return };
     let (redis, cluster) = (Redis::start(&program, &[]), Cluster::of(1));

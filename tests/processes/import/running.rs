@@ -23,6 +23,7 @@ const WRITES: &str = "INCR count; RPUSH queue x; APPEND log x; INCRBYFLOAT float
     HGETEX timed EX 7777 FIELDS 1 f; XADD stream IDMPAUTO producer * f v
     HINCRBYFLOAT hash float 0.5; HSETEX timed EX 9999 FIELDS 1 f v; HSET timed x 1
     HGETDEL timed FIELDS 1 x; MSETEX 2 one 1 two 2 EX 9999; SET one 2 IFNE 5; BITOP DIFF d log text
+    XNACK stream workers FAIL IDS 1 3-1; XCLAIM stream workers ann 0 3-1; XDELEX stream IDS 1 4-1
     MULTI; INCR left; SELECT 7; DECR right; EXEC; SWAPDB 8 9; SELECT 8; INCR swapped";
 
 /// Runs `work` while `redis` is written.
@@ -157,7 +158,11 @@ fn writes_that_are_lost_or_refused_end_the_import_for_good() {
     let Some(program) = servers::old() else { return };
     let (redis, cluster) = (Redis::start(&program, &["--repl-backlog-size", "1"]), Cluster::of(1));
     let args = [redis.url.as_str(), "--follow", "--restart"];
-    let import = Import::start(&cluster, &args).caught_up();
+    drop(Import::start(&cluster, &args).caught_up());
+    // A wrong address does no harm.
+    let other = Redis::start(&program, &[]);
+    Import::start(&cluster, &[&other.url, "--follow"]).fails_with(&["another server"]);
+    let import = Import::start(&cluster, &args[..2]).caught_up();
     import.signal(Signal::TERM);
     import.fails_with(&["the same command goes on", "No key expires"]);
     redis.eval("for n = 1, 200 do redis.call('SET', 'k', string.rep('x', 10000)) end");
@@ -251,6 +256,9 @@ fn a_server_that_allows_little_more_than_scan_and_dump_is_copied_and_followed() 
     assert!(cluster.ask::<i64>(0, &["TTL", "expiring"]) > 9000);
     cluster.tell(0, &["FLUSHALL"]);
 
+    redis.tell("ACL SETUSER reader +psync -dump");
+    Import::start(&cluster, &[&url, "--follow", "--check"]).fails_with(&["the comparison needs"]);
+
     redis.tell("ACL SETUSER reader +@all -psync -sync");
     let args = [url.as_str(), "--scan", "--follow", "--restart"];
     Import::start(&cluster, &args).fails_with(&["notify-keyspace-events"]);
@@ -261,6 +269,75 @@ fn a_server_that_allows_little_more_than_scan_and_dump_is_copied_and_followed() 
 
     let import = Import::start(&cluster, &args).caught_up();
     redis.tell("INCR number; DEL set; RENAME hash renamed; XADD stream * f v; SELECT 2; SET k v");
+    // These have no events.
+    await_mark(&redis, &cluster);
+    redis.tell("XREADGROUP GROUP workers bob STREAMS stream >; XACK stream workers 3-1");
     import.cut_over().succeeds();
     assert_equal(&[&redis.addr], cluster.addr(0));
+}
+
+#[test]
+fn a_scan_that_compares_few_keys_still_finds_that_keys_are_missing() {
+    let Some(program) = servers::newest() else { return };
+    let redis = Redis::start(&program, &["--notify-keyspace-events", "EA"]);
+    let cluster = Cluster::of(1);
+    redis.tell("MSET a 1 b 2; SET c 3 EX 9999");
+    let import = Import::start(&cluster, &[&redis.url, "--scan", "--follow", "--compare", "0"]);
+    let import = import.caught_up();
+    cluster.ask::<i64>(0, &["DEL", "a", "c"]);
+    import.cut_over().fails_with(&["database 0 has 3 keys at the source, 1 in the cluster"]);
+}
+
+fn replica_of(primary: &Redis, program: &str, flags: &[&str]) -> Redis {
+    let link = ["--replicaof", "127.0.0.1", &primary.port];
+    let replica = Redis::start(program, &[&link, flags].concat());
+    replica.await_info("INFO replication", "master_link_status:up");
+    replica
+}
+
+#[test]
+fn a_scan_of_a_replica_that_is_behind_waits_for_the_last_write_of_its_primary() {
+    let Some(program) = servers::newest() else { return };
+    let (primary, cluster) = (Redis::start(&program, &[]), Cluster::of(1));
+    let replica = replica_of(&primary, &program, &["--notify-keyspace-events", "EA"]);
+    let import = Import::start(&cluster, &[&replica.url, "--scan", "--follow"]).caught_up();
+    // A paused replica applies nothing.
+    replica.tell("CLIENT PAUSE 2000 WRITE");
+    primary.tell("SET last 1");
+    import.cut_over().succeeds();
+    assert_eq!(cluster.ask::<Option<i64>>(0, &["GET", "last"]), Some(1));
+}
+
+#[test]
+fn where_sentinels_watch_no_replica_that_they_could_promote_takes_writes() {
+    let Some(program) = servers::newest() else { return };
+    let (primary, cluster) = (Redis::start(&program, &[]), Cluster::of(1));
+    let replicas = [(); 2].map(|()| replica_of(&primary, &program, &[]));
+    let mut sentinel = connect(&primary.addr).unwrap();
+    ask::<redis::Value>(&mut sentinel, "SUBSCRIBE __sentinel__:hello");
+    primary.tell("SET k 1");
+    let args = [replicas[0].url.as_str(), "--cut-over"];
+
+    replicas[1].tell("ACL SETUSER default -client|pause");
+    Import::start(&cluster, &args).fails_with(&[&replicas[1].addr, "stop the sentinels first"]);
+    assert!(!is_paused(&primary) && !is_paused(&replicas[0]));
+
+    replicas[1].tell("ACL SETUSER default +@all");
+    let said = Import::start(&cluster, &args).succeeds();
+    for replica in &replicas {
+        assert!(said.contains(&replica.addr), "{said}");
+        replica.tell("REPLICAOF NO ONE");
+        assert_eq!(replica.ask::<i64>("GET k"), 1);
+        assert!(is_paused(replica));
+    }
+}
+
+#[test]
+fn a_consumer_of_which_the_source_tells_no_replica_is_no_difference() {
+    let Some(program) = servers::newest() else { return };
+    let (redis, cluster) = (Redis::start(&program, &[]), Cluster::of(1));
+    redis.tell("XGROUP CREATE jobs workers $ MKSTREAM");
+    let import = Import::start(&cluster, &[&redis.url, "--follow"]).caught_up();
+    redis.tell("XAUTOCLAIM jobs workers newcomer 0 0");
+    import.cut_over().succeeds();
 }

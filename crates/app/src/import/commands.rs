@@ -4,6 +4,7 @@
 use std::io::{self, BufRead, Read as _};
 use std::sync::atomic::Ordering::SeqCst;
 
+use quorate_api::command::Family;
 use quorate_api::limits::{ARGS_MAX, REFUSED_BYTES_MAX, VALUE_BYTES_MAX};
 use quorate_api::{Args, OwnedArgs, Span, command};
 use quorate_rdb::Quoted;
@@ -234,10 +235,17 @@ pub(super) fn meaning(
             return unfit("--skip leaves out only some of its keys");
         }
     }
+    let family = command::lookup(args.at(0)).map(|spec| spec.family);
+    let is_for_node = matches!(
+        family,
+        Some(Family::Transaction | Family::PubSub | Family::Connection | Family::Server)
+    );
     if command.is_too_large {
         return unfit("it is larger than a command or a value of Quorate may be");
-    } else if command::lookup(args.at(0)).is_none() {
+    } else if family.is_none() {
         return unfit("Quorate has no such command");
+    } else if is_for_node || is_any(&["IMPORT"]) {
+        return unfit("it is no write of Redis");
     } else if is_any(&["FLUSHALL", "FUNCTION"]) {
         return Ok(Meaning::Same);
     } else if let Some(why) = sink::no_such_database(db, args.at(1)) {
@@ -349,6 +357,9 @@ mod tests {
             ("JSON.SET tmp:1 $ 1", "Nothing"),
             ("XGROUP CREATE tmp:1 g 0", "Nothing"),
             ("DEL tmp:1 k", "Same"),
+            ("SWAPDB 0 1", "Same"),
+            ("QUIT", r#""QUIT": it is no write"#),
+            ("IMPORT END", r#""IMPORT": it is no write"#),
             ("json.set k $ 1", r#""JSON.SET" of key "k" of database 2: Quorate has no such"#),
             ("RENAME tmp:1 k", r#""RENAME" of key "tmp:1" of database 2: --skip leaves out only"#),
         ] {

@@ -232,11 +232,11 @@ impl Info {
         self.get(name)?.parse().ok()
     }
 
-    /// The databases that have keys, and how many.
-    pub(super) fn databases(&self) -> impl Iterator<Item = (u64, u64)> {
-        self.fields().filter_map(|(name, figures)| {
-            let keys = figures.strip_prefix("keys=")?.split(',').next()?;
-            Some((name.strip_prefix("db")?.parse().ok()?, keys.parse().ok()?))
+    /// The databases that have keys, each with the number behind `figure`.
+    pub(super) fn databases(&self, figure: &'static str) -> impl Iterator<Item = (u64, u64)> {
+        self.fields().filter_map(move |(name, figures)| {
+            let count = figures.split(',').find_map(|it| it.strip_prefix(figure))?;
+            Some((name.strip_prefix("db")?.parse().ok()?, count.parse().ok()?))
         })
     }
 }

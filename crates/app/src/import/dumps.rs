@@ -4,10 +4,12 @@ use std::collections::BTreeMap;
 use std::sync::atomic::Ordering::SeqCst;
 
 use quorate_api::limits::DATABASES;
+use quorate_rdb::Kind;
 use quorate_resp::Value;
 
 use super::board::{Board, Retries};
-use super::connection::{Connection, Endpoint, field, items, put_command, text};
+use super::connection::{Connection, Endpoint, Info, field, items, put_command, text};
+use super::events::Events;
 use super::halt::{Halt, Outcome, key_name};
 use super::job::now_ms;
 use super::record::Position;
@@ -24,6 +26,8 @@ pub(super) struct Dumps<'a> {
     db: u64,
     /// It has PEXPIRETIME. Otherwise a deadline moves by the time that a reply takes.
     pub(super) is_exact: bool,
+    /// Is told of the streams that are read.
+    pub(super) events: Option<&'a Events>,
 }
 
 impl<'a> Dumps<'a> {
@@ -33,7 +37,7 @@ impl<'a> Dumps<'a> {
             Value::Error(why) => why.starts_with("MOVED") || why.starts_with("ASK"),
             _ => true,
         };
-        Ok(Self { server, skip, connection, db: 0, is_exact })
+        Ok(Self { server, skip, connection, db: 0, is_exact, events: None })
     }
 
     /// Does `work` in `db`, and again on a new connection if this one breaks.
@@ -51,11 +55,16 @@ impl<'a> Dumps<'a> {
         })
     }
 
+    /// INFO keyspace, if the server tells that.
+    pub(super) fn keyspace(&mut self) -> Outcome<Option<Info>> {
+        let info = self.retry(0, |it| it.connection.info("keyspace"))?;
+        Ok(Some(info).filter(|info| info.0.contains("# Keyspace")))
+    }
+
     /// The databases that may have keys, and how many if the server tells that.
     pub(super) fn databases(&mut self) -> Outcome<BTreeMap<u64, Option<u64>>> {
-        let info = self.retry(0, |it| it.connection.info("keyspace"))?;
-        if info.0.contains("# Keyspace") {
-            return Ok(info.databases().map(|(db, keys)| (db, Some(keys))).collect());
+        if let Some(info) = self.keyspace()? {
+            return Ok(info.databases("keys=").map(|(db, keys)| (db, Some(keys))).collect());
         }
         let mut databases = BTreeMap::new();
         // Beyond ours, so that keys there are reported.
@@ -128,7 +137,10 @@ impl<'a> Dumps<'a> {
                     (Value::Nil, _) | (Value::Bulk(_), Value::Int(-2)) => gone.push(key.as_slice()),
                     (Value::Bulk(payload), Value::Int(ms)) if sink.wants(db) => {
                         let deadline_ms = u64::try_from(ms).ok().map(|ms| ms + from_ms);
-                        sink::dump((db, key), deadline_ms, &payload, sink)?;
+                        let kind = sink::dump((db, key), deadline_ms, &payload, sink)?;
+                        if let Some(events) = it.events.filter(|_| kind == Some(Kind::Stream)) {
+                            events.add_stream((db, key))?;
+                        }
                     }
                     (Value::Bulk(_), Value::Int(_)) => {}
                     (Value::Error(why), _) | (_, Value::Error(why)) => {

@@ -12,19 +12,34 @@ use super::board::{Board, Shard, locked};
 use super::connection::{Connection, Endpoint, SILENCE_MAX, encoded, items, text};
 use super::halt::{Halt, Outcome};
 
-/// The memory for the names of changed keys, and what each takes besides its bytes.
-const CHANGED_BYTES_MAX: usize = 1024 * 1024 * 1024;
+/// The memory for a set of names, and what each takes besides its bytes.
+const NAMES_BYTES_MAX: usize = 1024 * 1024 * 1024;
 const KEY_BYTES: usize = 64;
 const PING_EVERY: Duration = Duration::from_millis(100);
 
 /// A set of keys with their databases.
 pub(super) type Keys = BTreeSet<(u64, Vec<u8>)>;
 
+/// Keys, and their memory.
+#[derive(Debug, Default)]
+struct Names(Keys, usize);
+
+impl Names {
+    /// False if they have become too many.
+    fn add(&mut self, (db, key): (u64, &[u8])) -> bool {
+        if self.0.insert((db, key.to_vec())) {
+            self.1 += key.len() + KEY_BYTES;
+        }
+        self.1 <= NAMES_BYTES_MAX
+    }
+}
+
 /// See the top of this file.
 #[derive(Debug, Default)]
 pub(super) struct Events {
-    /// The keys that have changed, and their memory.
-    changed: Mutex<(Keys, usize)>,
+    changed: Mutex<Names>,
+    /// No event tells what their groups deliver and acknowledge.
+    streams: Mutex<Names>,
     /// Answers to PING, of which one is under way at a time. Each follows the earlier events.
     pub(super) pongs: AtomicU64,
 }
@@ -94,16 +109,23 @@ impl Events {
         }
     }
 
-    fn add(&self, (db, key): (u64, &[u8]), shard: &Shard) -> Outcome<()> {
-        let (keys, bytes) = &mut *locked(&self.changed);
-        if keys.insert((db, key.to_vec())) {
-            *bytes += key.len() + KEY_BYTES;
-        }
+    fn add(&self, key: (u64, &[u8]), shard: &Shard) -> Outcome<()> {
+        let mut changed = locked(&self.changed);
         shard.receive(1);
-        if *bytes > CHANGED_BYTES_MAX {
-            return Err(Halt::Spoiled("keys change faster than they can be copied".to_owned()));
-        }
-        Ok(())
+        let why = || Halt::Spoiled("keys change faster than they can be copied".to_owned());
+        changed.add(key).then_some(()).ok_or_else(why)
+    }
+
+    pub(super) fn add_stream(&self, key: (u64, &[u8])) -> Outcome<()> {
+        let why = || Halt::Spoiled("it has too many streams for --scan with --follow".to_owned());
+        locked(&self.streams).add(key).then_some(()).ok_or_else(why)
+    }
+
+    /// Counts all streams as changed.
+    pub(super) fn change_streams(&self, shard: &Shard) {
+        let mut changed = locked(&self.changed);
+        changed.0.extend(std::mem::take(&mut *locked(&self.streams)).0);
+        shard.receive(1);
     }
 
     /// The keys that have changed since the last call, and the number of events so far.

@@ -1,7 +1,7 @@
 //! An RDB file or an append-only file as the source: a snapshot, commands, or one after the other.
 
 use std::fs::{self, File};
-use std::io::{self, BufRead, BufReader, Read};
+use std::io::{self, BufReader, Read};
 use std::os::unix::fs::FileExt as _;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -24,6 +24,8 @@ use crate::progress::Unit;
 const BUFFER_BYTES: usize = 256 * 1024;
 /// A file is known again by its length and so much of each end. An RDB file ends in its checksum.
 const FINGERPRINT_BYTES: u64 = 64 * 1024;
+/// If more than this seems to be cut off, it may as well be damage that hides all later writes.
+const CUT_BYTES_MAX: u64 = 64 * 1024;
 const MANIFEST_BYTES_MAX: u64 = 1024 * 1024;
 
 /// A file that stays open, so that every pass reads the same even if Redis replaces it.
@@ -62,6 +64,23 @@ impl Part {
         let mut bytes = Vec::new();
         let read = Rest { part: self, at }.take(count).read_to_end(&mut bytes);
         read.map(|_| bytes).map_err(|error| failed(&self.path, error))
+    }
+
+    /// Fails unless what follows `at` can be a last write that a crash has cut short. `command_at`
+    /// is where the command begins that has no end.
+    fn check_cut(&self, at: u64, command_at: u64) -> Outcome<()> {
+        let command = self.bytes(command_at, CUT_BYTES_MAX)?;
+        let is_count = |line: &[u8]| matches!(line, [b'*', b'1'..=b'9', .., b'\r']);
+        let has_commands = command.split(|byte| *byte == b'\n').skip(1).any(is_count);
+        let bytes = self.end - at;
+        if bytes > CUT_BYTES_MAX || has_commands {
+            return Err(Halt::Failed(format!(
+                "the command or transaction at byte {at} has no end in the {bytes} bytes that \
+                 follow, so it may be damaged. If a crash has cut it short, redis-check-aof --fix \
+                 removes it"
+            )));
+        }
+        Ok(())
     }
 
     /// True if it begins with a snapshot, and false if with a command.
@@ -179,21 +198,29 @@ impl<'a> Files<'a> {
     /// ends.
     fn survey_commands(
         &self,
-        mut commands: Commands<impl BufRead>,
+        (part, from): (&Part, u64),
         survey: &mut Survey,
         touched: &mut Option<Touched>,
     ) -> Outcome<u64> {
+        let mut commands = Commands::new(part.read(from, self.board), from);
         let (mut db, mut multi_at) = (0, None);
         loop {
             let offset = commands.offset;
             let command = match commands.next() {
                 Ok(Some(command)) => command,
-                Ok(None) | Err(Unreadable::Cut) => return Ok(multi_at.unwrap_or(commands.offset)),
+                Ok(None) | Err(Unreadable::Cut) => {
+                    let end = multi_at.unwrap_or(commands.offset);
+                    return part.check_cut(end, commands.offset).map(|()| end);
+                }
                 Err(error) => return Err(error.at(offset)),
             };
             match commands::meaning(&command, db, Origin::Whole, self.skip) {
                 Ok(Meaning::Select(selected)) => db = selected,
-                Ok(Meaning::Multi) => multi_at = Some(offset),
+                Ok(Meaning::Multi) => {
+                    if let Some(open) = multi_at.replace(offset) {
+                        return Err(Unreadable::Damaged("this MULTI has no EXEC").at(open));
+                    }
+                }
                 Ok(Meaning::Exec) => multi_at = None,
                 Ok(Meaning::Nothing) => {}
                 Ok(Meaning::Same | Meaning::Instead(_) | Meaning::Restore) => {
@@ -229,9 +256,8 @@ impl Source for Files<'_> {
         }
         let (mut from, mut touched, mut last_end) = (self.snapshot_bytes, None, 0);
         for (part, number) in self.parts.iter().zip(1..) {
-            let commands = Commands::new(part.read(from, self.board), from);
             last_end = self
-                .survey_commands(commands, survey, &mut touched)
+                .survey_commands((part, from), survey, &mut touched)
                 .map_err(|halt| halt.within(part.path.display()))?;
             // Only the file that Redis was writing when it ended may be cut.
             if last_end < part.end && number < self.parts.len() {

@@ -60,6 +60,9 @@ pub(super) fn run(options: &Options, board: &Arc<Board>) -> Outcome<Report> {
             Box::new(Replica::open(server, options, board, &spool_of(options, run))?)
         }
     };
+    if let (Place::Server(server), true) = (&options.source, options.follows) {
+        pause::check_rights(server, options.compared_max > 0)?;
+    }
     let identity = match options.skip.patterns.as_slice() {
         [] => source.identity(),
         patterns => format!("{}, with --skip {}", source.identity(), patterns.join(",")),
@@ -273,7 +276,10 @@ pub(super) fn give_up(options: &Options, board: &Board, halt: &Halt) -> String {
         }
         lines.push(format!("The import can't go on; {RESTART}."));
     } else {
-        lines.push("The import is unfinished; the same command goes on with it.".to_owned());
+        lines.push(
+            "The import is unfinished; once the cause is gone, the same command goes on."
+                .to_owned(),
+        );
     }
     // One attempt: the cluster may be the reason for giving up.
     let status = target.and_then(|mut target| super::target::status(target.connection()?));

@@ -107,16 +107,22 @@ impl Link {
 
     /// Asks for the commands after those that were received.
     pub(super) fn resume(&mut self) -> Outcome<Connection> {
+        let mut untried = self.servers.len();
         Retries::run(|| {
             let (id, next) = (locked(&self.shard.id).clone(), self.shard.received.load(SeqCst) + 1);
             let asked = self.ask([&id, &next.to_string()], true);
             let (connection, answer) = asked.inspect_err(|_| self.servers.rotate_left(1))?;
             if answer.first().is_none_or(|word| word != "CONTINUE") {
-                return Err(Halt::Spoiled(format!(
-                    "{} no longer has the writes that were missed: it has started again, or its \
-                     repl-backlog-size is too small for this break",
+                self.servers.rotate_left(1);
+                untried -= 1;
+                let why = format!(
+                    "{} does not have the writes that were missed: it is another server, has \
+                     started again, or its repl-backlog-size is too small for this break. Name a \
+                     replica that has them, or give --restart",
                     connection.addr
-                )));
+                );
+                // What was copied stays usable, since another server may have them.
+                return Err(if untried > 0 { Halt::Broken(why) } else { Halt::Failed(why) });
             }
             // After a failover the same stream has a new ID.
             answer.get(1).into_iter().for_each(|id| locked(&self.shard.id).clone_from(id));

@@ -5,21 +5,25 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering::SeqCst;
 use std::time::{Duration, Instant};
 
+use quorate::address::Address;
 use quorate_env::real::Executor;
 use quorate_resp::Value;
 use rustix::termios;
 use tokio::signal::unix::{SignalKind, signal};
 
 use super::board::{Board, Shard, locked, say};
-use super::connection::{Connection, Endpoint};
+use super::connection::{Connection, Endpoint, Info, items};
 use super::halt::{Halt, Outcome};
 use super::options::Options;
+use super::servers::primary_of;
 
 /// Writes that wait at the source would take effect there when the pause ends, and be lost. So it
 /// lasts until the server is long out of use.
 const PAUSE_HOURS: u64 = 24;
 const STALL_MAX: Duration = Duration::from_secs(30);
 const POLL: Duration = Duration::from_millis(5);
+/// Every sentinel subscribes to it at the servers that it watches.
+const SENTINELS_CHANNEL: &str = "__sentinel__:hello";
 
 /// From now on SIGUSR1 asks for the cut-over.
 pub(super) fn listen_for_cut_over(board: &Arc<Board>) -> io::Result<()> {
@@ -88,8 +92,138 @@ pub(super) fn await_cut_over(options: &Options, board: &Arc<Board>, shards: &[Ar
     say("cutting over");
 }
 
+/// Finds what `server` would refuse at the cut-over. Rights are checked before arguments, so these
+/// commands do nothing.
+pub(super) fn check_rights(server: &Endpoint, compares: bool) -> Outcome<()> {
+    let mut connection = server.connect()?;
+    let mut refusal = |words: &[&str]| {
+        Ok(match connection.call(words)? {
+            Value::Error(why) if why.starts_with("NOPERM") || why.contains("unknown") => Some(why),
+            _ => None,
+        })
+    };
+    for words in [&["SCAN", "none"], &["DUMP", ""]].into_iter().filter(|_| compares) {
+        if let Some(why) = refusal(words)? {
+            let addr = &server.addr;
+            return Err(Halt::Failed(format!("{addr} refuses what the comparison needs: {why}")));
+        }
+    }
+    if let Some(why) = refusal(&["CLIENT", "PAUSE", "none"])? {
+        let addr = &server.addr;
+        say(&format!(
+            "warning: {addr} refuses CLIENT PAUSE ({why}): stop its writers before the cut-over"
+        ));
+    }
+    Ok(())
+}
+
+/// The pause of one shard.
+pub(super) struct Pause {
+    pub(super) primary: Endpoint,
+    /// Its INFO replication since it is paused.
+    info: Info,
+    /// What the user must know about servers that are not paused.
+    notes: Vec<String>,
+}
+
+impl Pause {
+    /// Pauses the server that takes the writes which `servers` have.
+    pub(super) fn begin(board: &Board, servers: &[Endpoint]) -> Outcome<Self> {
+        let mut found = Err(Halt::Elsewhere);
+        for server in servers {
+            found = found.or_else(|_| primary_of(server));
+        }
+        let (primary, mut connection) = found?;
+        let addr = &primary.addr;
+        let mut notes =
+            Vec::from_iter(pause(board, &primary, &mut connection)?.err().map(|why| {
+                format!("{why}, so what it accepts from the cut-over on is not copied")
+            }));
+        let info = connection.info("replication")?;
+        if info.get("role").is_none() {
+            notes.push(format!(
+                "{addr} does not tell its role. If it is a replica, its primary still takes writes"
+            ));
+        }
+        Ok(Self { primary, info, notes })
+    }
+
+    /// The offset of the last write.
+    pub(super) fn offset(&self) -> Outcome<u64> {
+        let why = || format!("{} does not tell its offset in INFO", self.primary.addr);
+        self.info.number("master_repl_offset").ok_or_else(|| Halt::Failed(why()))
+    }
+
+    /// Waits until `replica` has the last write, as long as it comes nearer.
+    pub(super) fn await_replica(&self, replica: &Endpoint) -> Outcome<Connection> {
+        let (mut connection, wanted) = (replica.connect()?, self.offset()?);
+        let (mut reached, mut since) = (None, Instant::now());
+        loop {
+            let info = connection.info("replication")?;
+            let offset = info.number("slave_repl_offset");
+            let why = match offset {
+                None => "it is no replica any more, or does not tell its offset".to_owned(),
+                Some(offset) if offset >= wanted => return Ok(connection),
+                Some(_) if offset == reached && since.elapsed() > STALL_MAX => {
+                    format!("its primary's last writes have not come for {STALL_MAX:?}")
+                }
+                Some(_) => {
+                    if std::mem::replace(&mut reached, offset) != offset {
+                        since = Instant::now();
+                    }
+                    std::thread::sleep(POLL);
+                    continue;
+                }
+            };
+            return Err(Halt::Failed(why).within(&replica.addr));
+        }
+    }
+
+    /// Pauses the replicas, too, if sentinels watch the primary. The pause holds their PUBLISH and
+    /// the PING behind it, so they take the primary for dead, and would send the application to a
+    /// replica. A paused replica applies nothing, so the import must have the last write by now.
+    pub(super) fn extend(&mut self, board: &Board) -> Outcome<()> {
+        let replicas = replicas_in(&self.info);
+        if replicas.is_empty() || !self.notes.is_empty() {
+            return Ok(());
+        }
+        let listeners = self.primary.connect()?.call(&["PUBSUB", "NUMSUB", SENTINELS_CHANNEL])?;
+        let is_watched = match items(&listeners) {
+            [_, Value::Int(0)] => return Ok(()),
+            [_, Value::Int(_)] => true,
+            _ => false,
+        };
+        for replica in replicas.iter().map(|addr| self.primary.at(addr)) {
+            let paused = self
+                .await_replica(&replica)
+                .and_then(|mut it| pause(board, &replica, &mut it)?.map_err(Halt::Failed));
+            let advice = "a sentinel would promote this replica, and its writes would be lost";
+            match paused {
+                Ok(()) => {}
+                Err(Halt::Elsewhere) => return Err(Halt::Elsewhere),
+                Err(why) if is_watched => {
+                    return Err(Halt::Failed(format!("{why}; {advice}: stop the sentinels first")));
+                }
+                Err(why) => self.notes.push(format!("{why}; {advice}: stop any sentinels now")),
+            }
+        }
+        Ok(())
+    }
+}
+
+/// The addresses of the replicas in INFO replication. An import has no port.
+fn replicas_in(info: &Info) -> Vec<String> {
+    let addr = |(name, facts): (&str, &str)| {
+        name.strip_prefix("slave")?.parse::<u64>().ok()?;
+        let fact = |name| facts.split(',').find_map(|fact| fact.strip_prefix(name));
+        let (host, port) = (fact("ip=")?.to_owned(), fact("port=")?.parse().ok()?);
+        (port != 0).then(|| Address { host, port }.to_string())
+    };
+    info.fields().filter_map(addr).collect()
+}
+
 /// Pauses the writes of `server`, on `connection` to it. The inner error is its refusal.
-pub(super) fn pause(
+fn pause(
     board: &Board,
     server: &Endpoint,
     connection: &mut Connection,
@@ -101,24 +235,23 @@ pub(super) fn pause(
     let ms = (PAUSE_HOURS * 3_600_000).to_string();
     if let Value::Error(why) = connection.call(&["CLIENT", "PAUSE", &ms, "WRITE"])? {
         paused.pop();
-        return Ok(Err(format!(
-            "{} refuses CLIENT PAUSE ({why}), so what was written there after the comparison is \
-             not copied",
-            server.addr
-        )));
+        return Ok(Err(format!("{} refuses CLIENT PAUSE ({why})", server.addr)));
     }
     Ok(Ok(()))
 }
 
-/// What the user must know after a cut-over with these results of [`pause`].
-pub(super) fn notes(pauses: Vec<Result<(), String>>) -> Vec<String> {
-    let paused = pauses.iter().any(Result::is_ok).then(|| {
+/// What the user must know after a cut-over.
+pub(super) fn notes(board: &Board, pauses: Vec<Pause>) -> Vec<String> {
+    let paused = locked(&board.paused);
+    let addrs: Vec<_> = paused.iter().flatten().map(|server| server.addr.as_str()).collect();
+    let paused = (!addrs.is_empty()).then(|| {
         format!(
             "the source's writes stay paused for {PAUSE_HOURS} hours. Point the application at the \
-             cluster, and then shut the source down; CLIENT UNPAUSE there goes back"
+             cluster, and then shut the source down; CLIENT UNPAUSE at {} goes back",
+            addrs.join(", ")
         )
     });
-    pauses.into_iter().filter_map(Result::err).chain(paused).collect()
+    pauses.into_iter().flat_map(|pause| pause.notes).chain(paused).collect()
 }
 
 /// Lets the source go on after a cut-over that has failed; returns what to tell the user.

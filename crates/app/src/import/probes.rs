@@ -29,7 +29,6 @@ pub(super) struct Probe {
 struct GroupSummary {
     last: Id,
     pending: u64,
-    consumers: BTreeSet<Vec<u8>>,
 }
 
 /// Makes the probes of one key.
@@ -94,14 +93,6 @@ fn by_name(reply: Value, fields: &[&str]) -> Value {
         _ => None,
     };
     Value::Array(all.iter().filter_map(row).collect::<BTreeMap<_, _>>().into_values().collect())
-}
-
-/// Entries that nobody owns belong to a consumer without a name, which may stay when they are gone.
-fn consumers(reply: Value) -> Value {
-    match by_name(reply, &["name"]) {
-        Value::Array(all) => array(all.into_iter().filter(|it| items(it) != [bulk("")]), |it| it),
-        other => other,
-    }
 }
 
 impl<'a> Probes<'a> {
@@ -183,6 +174,7 @@ impl<'a> Probes<'a> {
         (probe.named, probe.deadline_ms) = (count, deadline_ms);
     }
 
+    /// Consumers without pending entries are left out: Redis does not tell its replicas of all.
     fn group(&mut self, group: Group) {
         let mut known = self.groups.remove(&group.name).unwrap_or_default();
         known.last = group.last;
@@ -195,7 +187,6 @@ impl<'a> Probes<'a> {
                 self.add(&["XPENDING"], more, "pending entries", expected).shape = ids;
             }
             known.pending += pending.len() as u64;
-            known.consumers.insert(consumer.name);
         }
         self.groups.insert(group.name, known);
     }
@@ -220,18 +211,12 @@ impl<'a> Probes<'a> {
         self.add(&["PEXPIRETIME"], Vec::new(), DEADLINE, expected).deadline_ms = first_ms;
         if self.key.kind == Kind::Stream {
             let groups = std::mem::take(&mut self.groups);
-            let expected = array(&groups, |(name, GroupSummary { last, pending, .. })| {
+            let expected = array(&groups, |(name, GroupSummary { last, pending })| {
                 let pending = Value::Int(pending.cast_signed());
                 Value::Array(vec![bulk(name.clone()), bulk(word(last)), pending])
             });
             self.add(&["XINFO", "GROUPS"], Vec::new(), "groups", expected).shape =
                 |reply| by_name(reply, &["name", "last-delivered-id", "pending"]);
-            for (group, GroupSummary { consumers: names, .. }) in groups {
-                let names = names.into_iter().filter(|name| !name.is_empty());
-                let expected = array(names, |name| Value::Array(vec![bulk(name)]));
-                self.add(&["XINFO", "CONSUMERS"], vec![group], "consumers", expected).shape =
-                    consumers;
-            }
         }
         self.out
     }

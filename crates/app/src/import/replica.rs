@@ -14,13 +14,14 @@ use super::files::{Part, failed};
 use super::halt::{Halt, Outcome};
 use super::link::Link;
 use super::options::Options;
+use super::pause::{self, Pause};
 use super::record::{Position, Record};
-use super::servers::{Servers, primary_of};
+use super::scan;
+use super::servers::Servers;
 use super::sink::{self, Sink};
 use super::source::Source;
 use super::spool::Spool;
 use super::survey::Survey;
-use super::{pause, scan};
 use crate::progress::Unit;
 
 const BUFFER_BYTES: usize = 64 * 1024;
@@ -154,20 +155,6 @@ impl<'a> Replica<'a> {
             }
         }
     }
-
-    /// Pauses the primary of a shard. Returns the offset of its last write, and how the pause went.
-    fn pause(&self, at: usize) -> Outcome<(Endpoint, u64, Result<(), String>)> {
-        let mut found = Err(Halt::Elsewhere);
-        for server in self.link(at)?.servers {
-            found = found.or_else(|_| primary_of(&server));
-        }
-        let (primary, mut connection) = found?;
-        let paused = pause::pause(self.board, &primary, &mut connection)?;
-        let offset = connection.info("replication")?.number("master_repl_offset");
-        let why = || Halt::Failed(format!("{} does not tell its offset in INFO", primary.addr));
-        let offset = offset.ok_or_else(why)?;
-        Ok((primary, offset, paused))
-    }
 }
 
 impl Source for Replica<'_> {
@@ -216,12 +203,13 @@ impl Source for Replica<'_> {
     }
 
     fn cut_over(&self) -> Outcome<Vec<String>> {
-        let mut pauses = Vec::new();
-        let paused = self.board.each(self.shards.len(), |at| self.pause(at))?;
-        for ((primary, offset, pause), shard) in paused.into_iter().zip(&self.shards) {
-            pause::await_offset(shard, offset).map_err(|halt| halt.within(&primary.addr))?;
-            locked(&self.primaries).push(primary);
-            pauses.push(pause);
+        let begin = |at| Pause::begin(self.board, &self.link(at)?.servers);
+        let mut pauses = self.board.each(self.shards.len(), begin)?;
+        for (pause, shard) in pauses.iter_mut().zip(&self.shards) {
+            pause::await_offset(shard, pause.offset()?)
+                .map_err(|halt| halt.within(&pause.primary.addr))?;
+            pause.extend(self.board)?;
+            locked(&self.primaries).push(pause.primary.clone());
         }
         // Keys that have gone to a new shard were only seen as deletions.
         self.servers.check_slots_at(&locked(&self.primaries))?;
@@ -229,7 +217,7 @@ impl Source for Replica<'_> {
         // arrive there. Its expiries would delete live keys.
         self.spools.iter().for_each(|spool| spool.close());
         locked(&self.board.followed).0.clear();
-        Ok(pause::notes(pauses))
+        Ok(pause::notes(self.board, pauses))
     }
 
     fn compare(&self, survey: &Survey, comparison: &mut Comparison) -> Outcome<()> {

@@ -19,9 +19,9 @@ use super::events::{Events, Keys};
 use super::halt::{Halt, Outcome, key_name};
 use super::job::now_ms;
 use super::options::Options;
-use super::pause;
+use super::pause::{self, Pause};
 use super::record::{Position, Record};
-use super::servers::{Servers, primary_of};
+use super::servers::Servers;
 use super::sink::Sink as _;
 use super::source::Source;
 use super::survey::Survey;
@@ -132,6 +132,7 @@ impl Source for Scan<'_> {
         let (server, shard) =
             self.servers.firsts().zip(&self.shards).nth(at).ok_or(Halt::Elsewhere)?;
         let mut dumps = Dumps::open(server, &self.options.skip)?;
+        dumps.events = self.events.get(at).map(Arc::as_ref);
         let from = if let Position::Scan { db, cursor } = from { [db, cursor] } else { [0, 0] };
         dumps.scan(from, self.board, blocks)?;
         while let Some(events) = self.events.get(at).filter(|_| !self.is_cut_over.load(SeqCst)) {
@@ -150,20 +151,28 @@ impl Source for Scan<'_> {
 
     fn cut_over(&self) -> Outcome<Vec<String>> {
         self.is_pausing.store(true, SeqCst);
-        let pause = |server| {
-            let (primary, mut connection) = primary_of(server)?;
-            pause::pause(self.board, &primary, &mut connection)
-        };
-        let pauses = self.servers.firsts().map(pause).collect::<Outcome<_>>()?;
+        let mut pauses = Vec::new();
+        for server in self.servers.firsts() {
+            let pause = Pause::begin(self.board, std::slice::from_ref(server))?;
+            // A replica tells of a write only when it has it.
+            if pause.primary.addr != server.addr {
+                pause.await_replica(server)?;
+            }
+            pauses.push(pause);
+        }
         for events in &self.events {
             // The first answer may be to a PING from before the pause.
             let pongs = events.pongs.load(SeqCst);
             pause::until(|| events.pongs.load(SeqCst) >= pongs + 2);
         }
+        pauses.iter_mut().try_for_each(|pause| pause.extend(self.board))?;
+        // Order matters: only now have all streams been seen.
+        pause::catch_up(&self.shards);
+        self.events.iter().zip(&self.shards).for_each(|(it, shard)| it.change_streams(shard));
         pause::catch_up(&self.shards);
         self.is_cut_over.store(true, SeqCst);
         locked(&self.board.followed).0.clear();
-        Ok(pause::notes(pauses))
+        Ok(pause::notes(self.board, pauses))
     }
 
     fn compare(&self, _: &Survey, comparison: &mut Comparison) -> Outcome<()> {
@@ -205,9 +214,19 @@ pub(super) fn compare(
     }
     // While expiry is held back, the cluster has even the expired keys that the source counts.
     let is_exact = !options.scans && options.skip.patterns.is_empty();
+    let lasting = match is_exact || !options.skip.patterns.is_empty() {
+        true => None,
+        false => lasting_keys(&mut shards)?,
+    };
+    if !is_exact && lasting.is_none() && comparison.keys_max < u64::MAX {
+        let note = "the numbers of keys are not compared, since the source does not tell them or \
+                    --skip leaves some out: only a comparison of all keys finds missing ones";
+        comparison.notes.push(note.to_owned());
+    }
     for (db, size) in sizes.into_iter().filter(|_| !options.merges) {
         let found = found.get(&db).copied().unwrap_or(0);
-        if found != size && is_exact {
+        let least = lasting.as_ref().and_then(|lasting| lasting.get(&db)).copied().unwrap_or(0);
+        if found < least || (found != size && is_exact) {
             comparison.differ_in_size(db, size, found);
         }
         if found > 0 && (found != size || !is_exact) && comparison.wants_keys() {
@@ -215,6 +234,22 @@ pub(super) fn compare(
         }
     }
     Ok(())
+}
+
+/// How many keys of each database have no deadline; `None` if a shard does not tell.
+fn lasting_keys(shards: &mut [Dumps<'_>]) -> Outcome<Option<BTreeMap<u64, u64>>> {
+    let mut lasting = BTreeMap::new();
+    for dumps in shards {
+        let Some(info) = dumps.keyspace()? else { return Ok(None) };
+        // A hash goes with its last field.
+        let figures = ["keys=", "expires=", "subexpiry=", "keys_with_volatile_items="];
+        let [keys, expiring @ ..] = figures.map(|figure| info.databases(figure));
+        keys.for_each(|(db, keys)| *lasting.entry(db).or_default() += keys);
+        for (db, count) in expiring.into_iter().flatten() {
+            lasting.entry(db).and_modify(|keys: &mut u64| *keys = keys.saturating_sub(count));
+        }
+    }
+    Ok(Some(lasting))
 }
 
 /// Looks for keys of `db` that only the cluster has.

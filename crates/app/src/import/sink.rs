@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64};
 
 use quorate_api::glob;
 use quorate_api::limits::DATABASES;
-use quorate_rdb::{Cause, Dump, Item, Key, Piece, Reader};
+use quorate_rdb::{Cause, Dump, Item, Key, Kind, Piece, Reader};
 
 use super::halt::{Halt, Outcome, key_name};
 use super::record::Position;
@@ -127,20 +127,21 @@ pub(super) fn snapshot(
     Ok(db)
 }
 
-/// Gives `sink` the key with the value that DUMP has returned.
+/// Gives `sink` the key with the value that DUMP has returned. Returns its type, if it has one.
 pub(super) fn dump(
     (db, name): (u64, &[u8]),
     deadline_ms: Option<u64>,
     payload: &[u8],
     sink: &mut dyn Sink,
-) -> Outcome<()> {
+) -> Outcome<Option<Kind>> {
     let why = |cause: &Cause| format!("{}: {cause}", key_name(db, name));
     let mut dump = match Dump::new(payload) {
         Ok(dump) => dump,
-        Err(error) => return sink.unfit(why(&error.cause)),
+        Err(error) => return sink.unfit(why(&error.cause)).map(|()| None),
     };
     let key = Key { db, name: name.to_vec(), deadline_ms, kind: dump.kind() };
-    give(sink, &key, &mut || dump.next_piece().map_err(|error| Halt::Unfit(why(&error.cause))))
+    give(sink, &key, &mut || dump.next_piece().map_err(|error| Halt::Unfit(why(&error.cause))))?;
+    Ok(Some(key.kind))
 }
 
 /// Counts the bytes that are read through it.
