@@ -243,14 +243,18 @@ impl Scene {
                 }
             }
             Fault::Snapshot => {
-                let had = self.sim.status(follower).applied;
                 self.connect(follower, false);
+                // Until the link is closed, or else the entries that are on their way arrive later.
+                self.watch_for(Duration::from_millis(2_200));
+                // The last writes of counters must be in the snapshot, and not in entries after it.
+                self.book.is_quiet.set(true);
+                self.watch_for(Duration::from_millis(100));
+                let missed = self.sim.status(leader).applied;
                 let value = "v".repeat(10_000);
-                while self.sim.status(leader).log_first <= had + 20 {
+                while self.sim.status(leader).log_first <= missed {
                     self.sim.begin(leader, &[&["SET", "filler", &value]]);
                     self.watch_for(Duration::from_millis(20));
                 }
-                self.book.is_quiet.set(true);
                 self.connect(follower, true);
                 self.watch_for(2 * patience);
                 assert!(self.sim.status(follower).snapshots_installed > 0);

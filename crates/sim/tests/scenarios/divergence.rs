@@ -83,6 +83,12 @@ fn who_is_outvoted_comes_back_with_the_state_of_the_others() {
         [(EngineKind::Memory, true), (EngineKind::Disk, false), (EngineKind::Disk, true)]
     {
         let (mut sim, rot) = sim(3, kind, STATES);
+        // Enough entries and time for the members to compare their states. A node that hears of the
+        // wrong state before any other doubts its own, until the next report.
+        for _ in 0..64 {
+            assert_eq!(sim.ask(1, &["SET", "precious", "3"]).0, ok());
+        }
+        sim.run_for(Duration::from_secs(3));
         let leader = sim.leader().unwrap();
         let victim = if leads { leader } else { leader % 3 + 1 };
         let others = [victim % 3 + 1, (victim + 1) % 3 + 1];
