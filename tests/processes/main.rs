@@ -27,6 +27,7 @@ mod directory;
 mod engine;
 mod expiry;
 mod failing_sync;
+mod failover;
 #[cfg(feature = "failpoints")]
 mod failpoints;
 mod founding;

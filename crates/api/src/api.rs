@@ -26,6 +26,10 @@ pub trait Api {
     fn open(&self) -> Box<dyn Session>;
     /// The member's own view of itself and its group; cheap, never waits.
     fn status(&self) -> Status;
+    /// Which nodes clients should use; cheap, never waits.
+    fn topology(&self) -> crate::Topology {
+        crate::Topology::of(&self.status())
+    }
     /// True while the data are being read back after a start: every submission would fail with
     /// [`Error::loading`].
     fn is_loading(&self) -> bool {
@@ -102,6 +106,11 @@ pub trait Session {
     /// and nothing is removed for it any more. Commands after it must not be submitted before its
     /// answer: they would not wait for it.
     fn is_waiting(&self) -> bool {
+        false
+    }
+    /// True while something may have been removed for the command that waits, or may still be. Only
+    /// a leader can say that it was not, so [`Session::cut_short`] then needs one.
+    fn may_be_served(&self) -> bool {
         false
     }
     /// Ends such a wait as if its time were over. The answer comes as any other.

@@ -42,7 +42,65 @@ impl Topic {
         }
         Ok(Self { kind, name: Bytes::copy_from_slice(name) })
     }
+
+    /// Checks that clients may publish here.
+    ///
+    /// # Errors
+    /// Only the node itself may.
+    pub fn check_publishing(&self) -> Result<(), String> {
+        if self.kind == TopicKind::Channel && SENTINEL_CHANNELS.contains(&&*self.name) {
+            return Err(format!(
+                "only the node publishes to '{}', because Sentinel clients follow what is said \
+                 there; use another channel",
+                String::from_utf8_lossy(&self.name)
+            ));
+        }
+        Ok(())
+    }
 }
+
+/// An event of Redis Sentinel, which a node tells its own subscribers.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum SentinelEvent {
+    /// Another member leads.
+    SwitchMaster,
+    /// A member can't be reached.
+    Down,
+    /// It can be reached again.
+    Up,
+    /// A member follows that did not before.
+    Replica,
+    /// There is a new member.
+    Sentinel,
+}
+
+impl SentinelEvent {
+    /// The channel of this event.
+    pub fn topic(self) -> Topic {
+        let name: &[u8] = match self {
+            Self::SwitchMaster => b"+switch-master",
+            Self::Down => b"+sdown",
+            Self::Up => b"-sdown",
+            Self::Replica => b"+slave",
+            Self::Sentinel => b"+sentinel",
+        };
+        Topic { kind: TopicKind::Channel, name: Bytes::from_static(name) }
+    }
+}
+
+/// The channels of [`SentinelEvent`], and the others of Sentinel on which clients act. Some clients
+/// take their password to whatever address such a message names.
+const SENTINEL_CHANNELS: [&[u8]; 9] = [
+    b"+switch-master",
+    b"+sdown",
+    b"-sdown",
+    b"+slave",
+    b"+sentinel",
+    b"+odown",
+    b"-odown",
+    b"+replica-reconf-done",
+    b"+slave-reconf-done",
+];
 
 /// What is published.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -175,6 +233,11 @@ pub trait Channels {
     /// the message was not sent.
     fn send(&self, message: Message) -> Told {
         Told::Now(Ok(number(self.publish(message))))
+    }
+    /// Hands an event to the subscribers of this node only, because every node tells its own. A
+    /// test double has no other nodes.
+    fn announce(&self, event: SentinelEvent, text: Bytes) {
+        self.publish(Message { topic: event.topic(), payload: text });
     }
     /// Answers with a bounded amount of work, unlike [`Channels::topics`].
     fn inquire(&self, inquiry: Inquiry) -> Told {

@@ -25,6 +25,7 @@ pub mod reply;
 pub mod slot;
 pub mod status;
 pub mod stream_fields;
+pub mod topology;
 pub mod tracking;
 
 pub use admin::{AdminReply, AdminRequest, Caution, Place};
@@ -41,3 +42,4 @@ pub use handle::{Handle, Request};
 pub use key_events::KeyEvents;
 pub use reply::{ErrorCode, Reply, ReplyError};
 pub use status::Status;
+pub use topology::Topology;

@@ -150,6 +150,11 @@ pub struct Status {
     pub term: u64,
     /// The leader's number; 0 when none is known.
     pub leader: u64,
+    /// The number of the last leader that this node could reach; 0 if there was none yet.
+    pub last_leader: u64,
+    /// True when this node has had no leader to reach for longer than a change of leaders takes.
+    /// Clients should go to other nodes.
+    pub is_cut_off: bool,
     /// Highest committed index.
     pub commit: u64,
     /// Highest applied index.

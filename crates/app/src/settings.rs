@@ -83,6 +83,10 @@ impl Settings {
         server.node.entrance = entrance(layers)?;
         server.node.seeds = addrs(layers, "peers")?;
         server.node.learner = layers.is_on("learner")?;
+        server.node.cluster_mode = layers.is_on("cluster-mode")?;
+        if let Some(name) = layers.parse("master-name", self::id)? {
+            server.node.master_name = name;
+        }
         server.node.replace_lost = layers.is_on("replace-lost")?;
         if server.node.replace_lost && matches!(server.node.entrance, JoinMode::Bootstrap) {
             return Err(Failure::usage(

@@ -309,6 +309,21 @@ impl Builder {
         self
     }
 
+    /// The name under which clients of Redis Sentinel ask for the leader, instead of `quorate`.
+    /// Give the same one to every member.
+    #[must_use]
+    pub fn master_name(mut self, name: impl Into<String>) -> Self {
+        self.config.node.master_name = name.into();
+        self
+    }
+
+    /// Answers clients of Redis Cluster, which see one shard whose master is the leader.
+    #[must_use]
+    pub fn cluster_mode(mut self) -> Self {
+        self.config.node.cluster_mode = true;
+        self
+    }
+
     /// If the node has lost its data, it takes its old place when it joins: that of the member with
     /// its name and address, if that member does not run.
     #[must_use]

@@ -67,6 +67,7 @@ impl Store {
         payload: impl AsRef<[u8]>,
     ) -> Result<usize, Error> {
         let (topic, payload) = (topic(TopicKind::Channel, channel.as_ref())?, payload.as_ref());
+        topic.check_publishing().map_err(Error::invalid)?;
         if payload.len() > VALUE_BYTES_MAX {
             return Err(Error::invalid(format!("a message has at most {VALUE_BYTES_MAX} bytes")));
         }

@@ -231,6 +231,10 @@ impl Session for Early {
         self.session.as_ref().is_some_and(|session| session.is_waiting())
     }
 
+    fn may_be_served(&self) -> bool {
+        self.session.as_ref().is_some_and(|session| session.may_be_served())
+    }
+
     fn cut_short(&mut self) {
         if let Some(session) = &mut self.session {
             session.cut_short();

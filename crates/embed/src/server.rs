@@ -256,6 +256,8 @@ impl Server {
             password: password.clone(),
             is_unlocked: node.unlock,
             version: node.version.to_owned(),
+            master_name: node.master_name.clone(),
+            is_cluster_mode: node.cluster_mode,
             connections_max: clients,
             make_room: Some(Rc::new(move |clients| capacity.make_for(clients, true))),
             settings: settings(&node, &member, &keep_alive),
@@ -297,6 +299,7 @@ impl Server {
         let server = move |node: Node| {
             show_users(&node, http_users);
             member.starts(node.clone());
+            tasks.push(Box::pin(follow_topology(node.topology_changes(), Rc::clone(&resp))));
             if audit.is_on() {
                 audit.note(Outcome::Ok, || start);
                 tasks.push(Box::pin(members::follow(node.clone(), audit, Arc::clone(&env.clock))));
@@ -392,6 +395,14 @@ fn show_users(node: &Node, shown: watch::Sender<Arc<Users>>) {
             shown.send_replace(roster.users());
         }
     });
+}
+
+/// Passes changes of the topology on to the Redis front-end.
+async fn follow_topology(mut changes: watch::Receiver<()>, resp: Rc<quorate_resp::Server>) {
+    resp.topology_changed();
+    while changes.changed().await.is_ok() {
+        resp.topology_changed();
+    }
 }
 
 /// Runs `task` until it ends or the other end of `held` is dropped.

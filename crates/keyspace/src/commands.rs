@@ -89,6 +89,8 @@ pub(crate) fn read(on: &Reading<'_>, id: Id, args: Args<'_>) -> Outcome {
         Id::Keys => generic::keys::keys(on, args),
         Id::Randomkey => generic::random::randomkey(on),
         Id::Scan => generic::scan::scan(on, args),
+        Id::SlotCount => generic::slots::count(on, args),
+        Id::SlotKeys => generic::slots::keys(on, args),
         Id::Dbsize => Ok(generic::databases::dbsize(on)),
         Id::Object => generic::object::object(on, args),
         Id::Memory => generic::memory::memory(on, args),

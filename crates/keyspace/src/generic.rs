@@ -9,6 +9,7 @@ pub(crate) mod object;
 pub(crate) mod random;
 pub(crate) mod restore;
 pub(crate) mod scan;
+pub(crate) mod slots;
 pub(crate) mod sort;
 pub(crate) mod transfer;
 

@@ -201,6 +201,14 @@ fn arguments(spec: &Spec, now_ms: u64, dice: &mut Dice) -> Vec<Vec<u8>> {
             let expiry = if dice.below(3) == 0 { soon(dice) } else { Vec::new() };
             vec![dice.key(), dice.value(), condition, expiry]
         }
+        "SLOT.COUNT" | "SLOT.KEYS" => {
+            let slot = quorate_keyspace::slot(&dice.key()).to_string().into_bytes();
+            if spec.name == "SLOT.COUNT" {
+                vec![slot]
+            } else {
+                vec![slot, dice.word(&["0", "1", "9"])]
+            }
+        }
         "KV.DELETE" => vec![dice.key(), dice.word(&["", "+", "7"])],
         "RANDOMKEY" | "DBSIZE" | "FLUSHDB" | "FLUSHALL" => Vec::new(),
         "GET" | "GETDEL" | "STRLEN" | "INCR" | "DECR" | "TYPE" | "TTL" | "PTTL" | "EXPIRETIME"

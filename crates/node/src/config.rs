@@ -63,6 +63,10 @@ pub struct Config {
     /// With the server's password, the user `default` has all rights on this node, whatever ACL
     /// SETUSER has changed. For administrators who have locked themselves out.
     pub unlock: bool,
+    /// The name under which clients of Redis Sentinel ask for the leader; the same on every member.
+    pub master_name: String,
+    /// It answers clients of Redis Cluster, and says that it is a node of such a cluster.
+    pub cluster_mode: bool,
     /// The cluster formats that it supports. Only tests change this.
     pub formats: Formats,
     /// What the node calls its version, in INFO, metrics and the audit log. The binary adds its
@@ -156,6 +160,8 @@ impl Config {
             learner: false,
             replace_lost: false,
             unlock: false,
+            master_name: quorate_api::topology::MASTER_NAME.to_owned(),
+            cluster_mode: false,
             formats: FORMATS,
             version: env!("CARGO_PKG_VERSION"),
             secret: Secret::default(),

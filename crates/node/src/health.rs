@@ -3,11 +3,13 @@
 pub(crate) mod disk;
 pub(crate) mod failure_detector;
 pub(crate) mod gossip;
+pub(crate) mod isolation;
 pub(crate) mod split;
 
 use crate::health::disk::DiskWatch;
 use crate::health::failure_detector::FailureDetector;
 use crate::health::gossip::Gossip;
+use crate::health::isolation::Isolation;
 use crate::health::split::Split;
 
 /// See the module.
@@ -16,5 +18,6 @@ pub(crate) struct Health {
     pub(crate) gossip: Gossip,
     pub(crate) disk: DiskWatch,
     pub(crate) detector: FailureDetector,
+    pub(crate) isolation: Isolation,
     pub(crate) split: Split,
 }

@@ -30,6 +30,7 @@ mod session;
 mod start;
 mod start_error;
 mod status;
+mod topology;
 mod tracking;
 mod volume;
 mod wait_for_replicas;

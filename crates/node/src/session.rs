@@ -85,6 +85,10 @@ impl Session for NodeSession {
         self.pipeline.is_waiting() || self.follow.as_ref().is_some_and(Follow::is_waiting)
     }
 
+    fn may_be_served(&self) -> bool {
+        self.driver.borrow().replica.may_be_served(&self.pipeline)
+    }
+
     fn cut_short(&mut self) {
         if let Some(follow) = &mut self.follow {
             follow.cut_short();

@@ -28,6 +28,8 @@ pub(crate) fn status(
         addr: local.config.client_addr.clone(),
         uptime_ms: millis(replica.now().since(local.started_at)),
         format_highest: local.config.formats.highest,
+        last_leader: health.isolation.last_leader().map_or(0, |leader| leader.0),
+        is_cut_off: health.isolation.is_cut_off(),
         ..replica.status()
     };
     if local.identity.cluster.0 != 0 {
@@ -69,7 +71,7 @@ fn describe_members(
             matched,
             lag: if matched == 0 { 0 } else { last.0.saturating_sub(matched) },
             alive: own || replica.is_reachable(node) && known.is_none_or(|known| known.active),
-            silent_ms: millis(detector.of(node, replica.now())),
+            silent_ms: millis(detector.of(node, replica.now())).max(detector.is_down(node).into()),
             wish: match member.wish {
                 Wish::Vote => status::Wish::Vote,
                 Wish::StaysLearner => status::Wish::StaysLearner,

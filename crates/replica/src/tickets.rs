@@ -216,6 +216,11 @@ impl Replica {
         }
     }
 
+    /// True if a leader has a ticket of this pipeline, or had one that it may have attempted.
+    pub fn may_be_served(&self, pipeline: &Pipeline) -> bool {
+        pipeline.tickets().into_iter().any(|ticket| self.clients.is_told(ticket))
+    }
+
     /// Ends the waits of this pipeline as if they had timed out.
     pub fn cut_short(&mut self, pipeline: &Pipeline) {
         for ticket in pipeline.tickets() {
@@ -359,6 +364,15 @@ impl Replica {
         if self.say(from, Word::Forgotten { ticket, index }) {
             self.owed.insert(from, index);
         }
+    }
+
+    /// This node leads no more. It alone could attempt for its own clients, so their waits can end
+    /// without a word from the next leader, whom a node that is cut off never hears.
+    pub(crate) fn give_up_tickets(&mut self) {
+        for ticket in self.queue.unattempted(self.node) {
+            self.clients.take_back(ticket);
+        }
+        self.queue.clear(self.machine.keyspace_mut());
     }
 
     /// A member can't be reached, or has died: nothing is removed for its clients until it has

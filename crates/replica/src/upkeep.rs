@@ -175,7 +175,7 @@ impl Replica {
             // Order matters: forwarded batches go back to their members.
             self.give_up_trial();
             self.give_back_inbound();
-            self.queue.clear(self.machine.keyspace_mut());
+            self.give_up_tickets();
             self.stamp_wanted_ms = 0;
             self.housekeep = false;
             self.rounds.forget();

@@ -106,6 +106,10 @@ impl Session for AuditedSession {
         self.node.is_waiting()
     }
 
+    fn may_be_served(&self) -> bool {
+        self.node.may_be_served()
+    }
+
     fn cut_short(&mut self) {
         self.node.cut_short();
     }

@@ -10,6 +10,7 @@ use quorate_env::clock::Sleep;
 
 use crate::calls::Counted;
 use crate::commands::admin;
+use crate::registry::Unblocked;
 use crate::replies::Due;
 use crate::session::Session;
 use crate::session::offloading::Translating;
@@ -48,8 +49,8 @@ pub(crate) enum Blocked {
     Subscribing(Box<Subscribing>),
     /// A blocking command, such as BLPOP.
     Waiting {
-        /// CLIENT UNBLOCK has ended it with an error.
-        is_refused: bool,
+        /// How it was ended before its time.
+        ended: Option<Unblocked>,
     },
     /// The login must be confirmed.
     Confirmation,
@@ -152,7 +153,7 @@ impl Session {
     /// The answer of a command that may have waited.
     pub(crate) fn end_waiting(&mut self, of: Counted, due: Due, answer: Answer) {
         self.meter.answered(of);
-        let is_refused = matches!(self.blocked, Blocked::Waiting { is_refused: true });
+        let ended = if let Blocked::Waiting { ended } = self.blocked { ended } else { None };
         match answer {
             // There is no leader, or the outcome is unknown. Workers of job queues exit when they
             // get an error. After a broken connection they reconnect, and know that an element may
@@ -160,7 +161,9 @@ impl Session {
             Err(Error::Stopped { .. } | Error::Unknown { .. } | Error::NotApplied { .. }) => {
                 self.ending = true;
             }
-            Ok(Reply::NilArray) if is_refused => self.tell_unblocked(),
+            // A client that waits without a timeout is not prepared for a nil.
+            Ok(Reply::NilArray) if ended == Some(Unblocked::Close) => self.ending = true,
+            Ok(Reply::NilArray) if ended == Some(Unblocked::Error) => self.tell_unblocked(),
             answer if self.muted => self.deliver(of, answer, due),
             answer => self.send_shaped(of, answer, due),
         }

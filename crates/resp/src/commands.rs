@@ -4,6 +4,7 @@ pub(crate) mod acl;
 pub(crate) mod admin;
 mod auth;
 mod client;
+mod cluster;
 mod command;
 pub(crate) mod config;
 mod debug;
@@ -15,6 +16,7 @@ pub(crate) mod pause;
 pub(crate) mod pubsub;
 pub(crate) mod role;
 pub(crate) mod select;
+pub(crate) mod sentinel;
 pub(crate) mod subcommands;
 pub(crate) mod syntax;
 mod tracking;
@@ -58,6 +60,8 @@ impl Session {
             }
             Id::Role => role::role(&self.server.api.status()),
             Id::Leader => role::leader(&self.server.api.status()),
+            Id::Sentinel => self.sentinel(args),
+            Id::Cluster => self.cluster(args),
             Id::Debug => self.debug_within_block(args),
             // The table sends no other command here.
             _ => Reply::err(format!("'{}' can't be executed here", spec.name)),

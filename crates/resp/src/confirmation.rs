@@ -79,6 +79,7 @@ impl Session {
             // refuse its commands.
             _ if self.access.is_implied() => false,
             Id::Config => config::sets_key_events(args),
+            Id::Cluster => self.asks_for_keys(args) && !reads_alone,
             Id::Watch => true,
             Id::Exec => self.block.as_ref().is_some_and(|block| {
                 block.has_writes() || !reads_alone || !self.watches.is_empty()

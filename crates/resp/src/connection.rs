@@ -158,6 +158,9 @@ impl Connection {
         self.note_progress(sent, before);
         self.session.profile.output_bytes.set(self.session.replies.unsent_bytes());
         if sent && self.is_done() {
+            // A client that was dismissed may go on writing, too. A shutdown can't wait for that.
+            self.session.replies.has_last_words |=
+                self.session.profile.is_dismissed() && !self.server.is_draining();
             return self.poll_close(cx, &budget);
         }
         if self.poll_alarm(cx).is_ready()
@@ -214,7 +217,7 @@ impl Connection {
 
     /// True when the input holds no command that could be executed first.
     fn wants_to_read(&self) -> bool {
-        if self.is_at_end || self.session.ending || self.server.is_draining() {
+        if self.is_at_end || self.session.ending || self.session.profile.is_dismissed() {
             return false;
         }
         if self.session.is_ready() || self.session.waits_for_element() {
@@ -325,7 +328,7 @@ impl Connection {
         if self.is_at_end && self.session.is_blocked_forever() {
             return true;
         }
-        let no_input = self.is_at_end || self.server.is_draining();
+        let no_input = self.is_at_end || self.session.profile.is_dismissed();
         // As in Redis, a paused command is dropped when its client disconnects or the server shuts
         // down.
         if no_input && self.session.is_held() {

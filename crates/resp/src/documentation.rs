@@ -40,6 +40,13 @@ const DIFFERENCES: &str = "
 - `CLIENT PAUSE` holds the commands that Redis clients send to this node. HTTP requests, and clients of other nodes, go on.
   `CLIENT UNPAUSE` is never held. Keys go on expiring during a pause.
 
+**Sentinel and Cluster** ([connecting an application](CONNECTING.md))
+
+- Every node answers `SENTINEL`, and tells its own subscribers `+switch-master`, `+sdown`, `-sdown`, `+slave` and `+sentinel`. A pattern such as `*`
+  gets these, too. `PUBLISH` to them is refused, and so it is to `+odown`, `-odown`, `+replica-reconf-done` and `+slave-reconf-done`.
+- With `--cluster-mode` there is no `MOVED` and no `CROSSSLOT`, and `SELECT` works. A script may use any key, and its `INFO` says `cluster_enabled:0`.
+- A node that can't tell who leads closes the connection instead of answering, so that the client asks the next one.
+
 **Blocking commands**
 
 - A push is answered before the clients that wait are served. A client that pops in between, such as `LPOP` behind `RPUSH` in one pipeline, gets the
@@ -157,7 +164,7 @@ check, too, for example with a number from `INCR` that only grows.
 /// The commands of Redis that are missing, and what their callers are told.
 fn put_missing(page: &mut String) {
     page.push_str("\n## Missing commands\n\n| Redis has | here |\n|---|---|\n");
-    for (why, names) in missing::MISSING {
+    for (why, names) in missing::MISSING.iter().chain(missing::MISSING_SUBCOMMANDS) {
         let names: Vec<_> = names.iter().map(|name| format!("`{name}`")).collect();
         page.push_str(&format!("| {} | {why} |\n", names.join(", ")));
     }

@@ -129,8 +129,18 @@ pub(crate) fn wrong_arity(name: &str) -> Reply {
 
 /// No subcommand has that name.
 pub(crate) fn unknown_subcommand(container: &str, name: &[u8]) -> Reply {
+    let why = missing::why_not_in(container, name);
     let name = String::from_utf8_lossy(name.get(..128).unwrap_or(name));
-    Reply::err(format!("unknown subcommand '{name}'. Try {container} HELP."))
+    Reply::err(match why {
+        Some(why) => format!("unknown subcommand '{name}': {why}"),
+        None => format!("unknown subcommand '{name}'. Try {container} HELP."),
+    })
+}
+
+/// SENTINEL or CLUSTER asks about a leader, and the node has known none yet.
+pub(crate) fn no_topology() -> Reply {
+    let text = "CLUSTERDOWN this node has known no leader yet; ask another node";
+    Reply::Error(ReplyError::from_spelled(text.to_owned()))
 }
 
 /// A command before AUTH.

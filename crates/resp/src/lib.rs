@@ -18,6 +18,7 @@ mod denials;
 pub mod documentation;
 pub mod encode;
 pub mod error;
+mod failover;
 mod family;
 mod inline;
 mod input;

@@ -62,6 +62,10 @@ pub struct Options {
     pub is_unlocked: bool,
     /// Quorate's own version. Clients detect features by the version of Redis, which is shown, too.
     pub version: String,
+    /// The name under which clients of Sentinel ask for the leader.
+    pub master_name: String,
+    /// CLUSTER is answered, and the node says that it is one of a Redis Cluster.
+    pub is_cluster_mode: bool,
     /// Connections at most; CONFIG SET maxclients changes it.
     pub connections_max: usize,
     /// Called by CONFIG SET maxclients; `None`: any number is possible.
@@ -85,6 +89,8 @@ impl Default for Options {
             password: None,
             is_unlocked: false,
             version: env!("CARGO_PKG_VERSION").to_owned(),
+            master_name: quorate_api::topology::MASTER_NAME.to_owned(),
+            is_cluster_mode: false,
             connections_max: CONNECTIONS_MAX,
             make_room: None,
             settings: Vec::new(),

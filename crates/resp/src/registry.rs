@@ -8,18 +8,20 @@ use std::task::Waker;
 use bytes::Bytes;
 use quorate_api::audit::Actor;
 use quorate_api::tracking::{Invalidation, Invalidations};
-use quorate_api::{Spec, TopicCounts};
+use quorate_api::{Consistency, Spec, TopicCounts};
 use quorate_env::Mono;
 
 use crate::encode::Protocol;
 use crate::tracking::{Mode, Options};
 
-/// The reply to a command that CLIENT UNBLOCK has ended.
+/// The reply to a command whose wait is ended, by CLIENT UNBLOCK or by the node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Unblocked {
     /// The same as after its timeout.
     Timeout,
     Error,
+    /// None: the connection is closed, so that its client finds another node.
+    Close,
 }
 
 /// The public state of a connection. It is written by that connection, and read by the commands of
@@ -40,6 +42,8 @@ pub(crate) struct Profile {
     pub(crate) library: RefCell<String>,
     pub(crate) library_version: RefCell<String>,
     pub(crate) db: Cell<u8>,
+    /// What it has chosen for its reads; `None`: the node's default.
+    pub(crate) consistency: Cell<Option<Consistency>>,
     /// Commands queued in MULTI; `None` outside of it.
     pub(crate) queued: Cell<Option<usize>>,
     pub(crate) watched: Cell<usize>,
@@ -64,6 +68,7 @@ pub(crate) struct Profile {
     /// Since when its client has read none of its replies.
     pub(crate) stalled: Cell<Option<Mono>>,
     killed: Cell<bool>,
+    dismissed: Cell<bool>,
     waker: RefCell<Option<Waker>>,
 }
 
@@ -80,6 +85,7 @@ impl Profile {
             library: RefCell::default(),
             library_version: RefCell::default(),
             db: Cell::new(0),
+            consistency: Cell::new(None),
             queued: Cell::new(None),
             watched: Cell::new(0),
             protocol: Cell::default(),
@@ -98,6 +104,7 @@ impl Profile {
             output_bytes: Cell::new(0),
             stalled: Cell::new(None),
             killed: Cell::new(false),
+            dismissed: Cell::new(false),
             waker: RefCell::new(None),
         }
     }
@@ -111,6 +118,17 @@ impl Profile {
     /// True when it must be closed.
     pub(crate) fn is_killed(&self) -> bool {
         self.killed.get()
+    }
+
+    /// Lets the connection answer what it has read, and then close.
+    pub(crate) fn dismiss(&self) {
+        self.dismissed.set(true);
+        self.wake();
+    }
+
+    /// True after [`Profile::dismiss`].
+    pub(crate) fn is_dismissed(&self) -> bool {
+        self.dismissed.get()
     }
 
     /// Gives the connection a turn.

@@ -7,6 +7,7 @@ use std::sync::Arc;
 use quorate_api::acl::{Roster, Users};
 use quorate_api::audit::Audit;
 use quorate_api::limits::PENDING_BYTES_MAX;
+use quorate_api::topology::Group;
 use quorate_api::tracking::TRACKED_KEYS_DEFAULT;
 use quorate_api::{Answer, Api, Channels, Consistency, Error, Reply};
 use quorate_env::Env;
@@ -52,6 +53,12 @@ pub struct Server {
     pub(crate) strangers: Strangers,
     me: Weak<Self>,
     pub(crate) version: String,
+    pub(crate) master_name: String,
+    pub(crate) is_cluster_mode: bool,
+    /// The group as the last events of Sentinel have left it.
+    pub(crate) announced: RefCell<Option<Group>>,
+    /// It is cut off, and knows other nodes; as of the last [`Server::topology_changed`].
+    pub(crate) lets_go: Cell<bool>,
     pub(crate) facts: Vec<(String, String)>,
     pub(crate) certificates: Option<Certificates>,
     /// 40 random hexadecimal digits, new after each start.
@@ -85,7 +92,7 @@ impl std::fmt::Debug for Server {
 impl Server {
     /// A front-end for `api`.
     pub fn new(api: Rc<dyn Api>, env: Env, options: Options) -> Rc<Self> {
-        let mut settings = settings::built_in();
+        let mut settings = settings::built_in(&options);
         for setting in options.settings {
             settings.retain(|known| known.name != setting.name);
             settings.push(setting);
@@ -108,6 +115,10 @@ impl Server {
             is_unlocked: options.is_unlocked && options.password.is_some(),
             password: options.password,
             version: options.version,
+            master_name: options.master_name,
+            is_cluster_mode: options.is_cluster_mode,
+            announced: RefCell::default(),
+            lets_go: Cell::new(false),
             facts: options.facts,
             certificates: options.certificates,
             audit: options.audit,
@@ -138,8 +149,13 @@ impl Server {
     pub fn drain(&self) {
         self.draining.set(true);
         for profile in self.registry.all() {
-            profile.wake();
+            profile.dismiss();
         }
+    }
+
+    /// What HELLO and INFO call the mode.
+    pub(crate) fn mode(&self) -> &'static str {
+        if self.is_cluster_mode { "cluster" } else { "standalone" }
     }
 
     /// True after [`Server::drain`].

@@ -167,6 +167,7 @@ impl Session {
     /// Sets the consistency of reads.
     pub(crate) fn set_consistency(&mut self, consistency: Option<Consistency>) {
         self.consistency = consistency;
+        self.profile.consistency.set(consistency);
         self.node.set_consistency(consistency);
     }
 }

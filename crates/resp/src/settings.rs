@@ -5,7 +5,7 @@
 
 use quorate_api::limits::{DATABASES, VALUE_BYTES_MAX};
 
-use crate::options::Setting;
+use crate::options::{Options, Setting};
 
 /// The only setting that all nodes share through the log.
 pub(crate) const KEY_EVENTS: &str = "notify-keyspace-events";
@@ -14,7 +14,6 @@ pub(crate) const KEY_EVENTS: &str = "notify-keyspace-events";
 const FIXED: &[(&str, &str, &str)] = &[
     ("appendfsync", "always", LOGGED),
     ("appendonly", "yes", LOGGED),
-    ("cluster-enabled", "no", "any node answers for every key"),
     ("hash-max-listpack-entries", "512", ENCODINGS),
     ("hash-max-listpack-value", "64", ENCODINGS),
     ("hash-max-ziplist-entries", "512", ENCODINGS),
@@ -49,9 +48,10 @@ const ELECTED: &str = "the nodes of a cluster elect their leader";
 const ENCODINGS: &str = "OBJECT ENCODING names what Redis would use by default";
 const SHARED: &str = "it is the same for all nodes and versions";
 
-/// The settings that only a new version changes.
-pub(crate) fn built_in() -> Vec<Setting> {
+/// The settings that only a new version or a restart changes.
+pub(crate) fn built_in(options: &Options) -> Vec<Setting> {
     let shared = [
+        Setting::fixed("cluster-enabled", if options.is_cluster_mode { "yes" } else { "no" }),
         Setting::fixed("databases", DATABASES.to_string()),
         Setting::fixed("proto-max-bulk-len", VALUE_BYTES_MAX.to_string()),
     ];

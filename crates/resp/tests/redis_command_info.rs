@@ -21,6 +21,7 @@ use support::World;
 const DIFFERENCES: &[(&str, &str, &str)] = &[
     ("pfcount", "keys", "Redis writes a cache into the value, Quorate only reads"),
     ("sinterstore", "keys", "RW as in earlier releases, for OW: both need the right to write"),
+    ("cluster|countkeysinslot cluster|getkeysinslot", "flags", "they are reads like any other"),
     ("script|load", "flags", "a script is kept by all members, so a leader must be there"),
     (
         "hexpire hpexpire hexpireat hpexpireat",

@@ -102,7 +102,20 @@ impl Script {
             "hold" => self.world.fake.hold(),
             "release" => self.world.release(rest.parse().unwrap_or(usize::MAX)),
             "advance" => self.world.advance_ms(rest.parse().unwrap()),
-            "follower" => self.world.fake.is_follower.set(true),
+            // The topology changes.
+            "follower" | "down" | "learners" | "cut-off" => {
+                let fake = &self.world.fake;
+                self.world.server.topology_changed();
+                match word {
+                    "follower" => fake.is_follower.set(true),
+                    "down" => fake.down.set(rest.parse().unwrap()),
+                    "learners" => fake.learners.set(rest.parse().unwrap()),
+                    _ => fake.is_cut_off.set(rest.parse().unwrap()),
+                }
+                self.world.server.topology_changed();
+                self.world.settle();
+            }
+            "loading" => self.world.fake.is_loading.set(true),
             "eof" => self.world.half_close(self.current),
             "drain" => {
                 self.world.server.drain();
@@ -162,6 +175,7 @@ fn options(script: &str) -> Options {
     if script.contains("# password: secret\n") {
         options.password = Some("secret".to_owned());
     }
+    options.is_cluster_mode = script.contains("# cluster-mode\n");
     if script.contains("# connections: 2\n") {
         options.connections_max = 2;
     }
@@ -208,12 +222,14 @@ scripts! {
     client
     client_kill
     client_reply
+    cluster
     command
     command_stats
     config
     connection
     connections_max
     consistency
+    cut_off
     debug
     drain
     failures
@@ -230,6 +246,8 @@ scripts! {
     pubsub
     pubsub_resp3
     reset
+    sentinel
+    sentinel_events
     timeout
     translated
     unblock

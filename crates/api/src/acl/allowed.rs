@@ -42,7 +42,10 @@ fn in_tables(name: &[u8]) -> Option<Named> {
     let spec = command::lookup(container).filter(|spec| !spec.flags.has(Flags::INTERNAL))?;
     match name {
         None => Some(Named::Command(spec)),
-        Some(name) => subcommand::find(spec.id, name).map(Named::Subcommand),
+        // Releases without CLUSTER took rules for any of its subcommands.
+        Some(name) => subcommand::find(spec.id, name)
+            .map(Named::Subcommand)
+            .or((spec.id == crate::CommandId::Cluster).then_some(Named::Missing)),
     }
 }
 

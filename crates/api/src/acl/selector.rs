@@ -312,7 +312,8 @@ impl Selector {
         args: Args<'_>,
     ) -> Option<Denied> {
         // Commands such as AUTH need no right. Otherwise a client could not log in as another user.
-        let is_free = spec.flags.has(Flags::NO_AUTH);
+        // Nor does SENTINEL, which only reads: rules that were written for Redis never name it.
+        let is_free = spec.flags.has(Flags::NO_AUTH) || spec.id == CommandId::Sentinel;
         if !is_free && !self.allowed.allows(place(spec, row), args.get(1)) {
             return Some(Denied::Command);
         }

@@ -518,6 +518,14 @@ pub enum CommandId {
     Georadiusbymember = 552,
     /// GEORADIUSBYMEMBER_RO.
     GeoradiusbymemberRo = 553,
+    /// SENTINEL.
+    Sentinel = 600,
+    /// CLUSTER.
+    Cluster = 601,
+    /// SLOT.COUNT.
+    SlotCount = 602,
+    /// SLOT.KEYS.
+    SlotKeys = 603,
     /// RESTORE-PIECE.
     RestorePiece = 610,
     /// KV.LOAD.

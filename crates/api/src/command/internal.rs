@@ -67,6 +67,14 @@ pub(super) const COMMANDS: &[Spec] = &[
             "As KV.RESTORE, for a large collection: each argument has many elements.",
             "key ttl replace absolute piece [piece ...]",
         ),
+    Spec::data(Id::SlotCount, "SLOT.COUNT", 2, Family::Internal, Format(3), Cost::ByElements)
+        .read()
+        .flags(Flags::INTERNAL)
+        .doc("0.3.0", "O(N)", "How many keys a hash slot has, for CLUSTER.", "slot"),
+    Spec::data(Id::SlotKeys, "SLOT.KEYS", 3, Family::Internal, Format(3), Cost::ByElements)
+        .read()
+        .flags(Flags::INTERNAL)
+        .doc("0.3.0", "O(N)", "Keys of a hash slot, for CLUSTER.", "slot count"),
     Spec::data(Id::StageBegin, "STAGE.BEGIN", 1, Family::Internal, Format(2), Cost::ByArguments)
         .grow()
         .flags(Flags::INTERNAL)

@@ -19,12 +19,42 @@ pub const MISSING: &[(&str, &[&str])] = &[
         "the nodes elect their leader; see ROLE and `quorate status`",
         &["FAILOVER", "REPLICAOF", "SLAVEOF"],
     ),
-    (
-        "any node answers for every key, so that clients need no cluster mode",
-        &["ASKING", "CLUSTER"],
-    ),
+    ("any node answers for every key, so no client is redirected", &["ASKING"]),
     ("see INFO commandstats and latencystats", &["LATENCY", "SLOWLOG"]),
 ];
+
+/// The same for subcommands, each after the name of its command.
+pub const MISSING_SUBCOMMANDS: &[(&str, &[&str])] = &[
+    ("`quorate member transfer` changes the leader", &["CLUSTER FAILOVER", "SENTINEL FAILOVER"]),
+    (
+        "`quorate member` adds and removes nodes",
+        &["CLUSTER FORGET", "CLUSTER MEET", "CLUSTER REPLICATE", "CLUSTER RESET"],
+    ),
+    (
+        "one shard has all slots",
+        &[
+            "CLUSTER ADDSLOTS",
+            "CLUSTER ADDSLOTSRANGE",
+            "CLUSTER DELSLOTS",
+            "CLUSTER DELSLOTSRANGE",
+            "CLUSTER FLUSHSLOTS",
+            "CLUSTER SETSLOT",
+        ],
+    ),
+    (
+        "a node is the sentinel of its own cluster only; the setting master-name names it",
+        &["SENTINEL MONITOR", "SENTINEL REMOVE", "SENTINEL RESET", "SENTINEL SET"],
+    ),
+];
+
+/// Why the command `container` has no subcommand `name`, if Redis has it.
+pub fn why_not_in(container: &str, name: &[u8]) -> Option<&'static str> {
+    let is_it = |one: &&str| {
+        one.split_once(' ')
+            .is_some_and(|(of, one)| of == container && name.eq_ignore_ascii_case(one.as_bytes()))
+    };
+    MISSING_SUBCOMMANDS.iter().find(|(_, names)| names.iter().any(is_it)).map(|(why, _)| *why)
+}
 
 /// Why there is no command `name`, if Redis has it.
 pub fn why(name: &[u8]) -> Option<&'static str> {

@@ -63,6 +63,46 @@ pub(super) const COMMANDS: &[Spec] = &[
         "Returns the address of the leader, as hraftd's Redis front does.",
         "",
     ),
+    Spec::new(Id::Sentinel, "SENTINEL", -2, Family::Server)
+        .flags(Flags::NO_MULTI)
+        .flags(Flags::NO_SCRIPT)
+        .doc(
+            "2.8.4",
+            "O(N) where N is the number of members.",
+            "Tells clients of Redis Sentinel which node leads. Every user may ask.",
+            "subcommand [argument ...]",
+        )
+        .sub(&[
+            "CKQUORUM",
+            "GET-MASTER-ADDR-BY-NAME",
+            "HELP",
+            "MASTER",
+            "MASTERS",
+            "MYID",
+            "REPLICAS",
+            "SENTINELS",
+            "SLAVES",
+        ]),
+    Spec::new(Id::Cluster, "CLUSTER", -2, Family::Server)
+        .doc(
+            "3.0.0",
+            "Depends on the subcommand.",
+            "With the setting cluster-mode: shows the nodes to clients of Redis Cluster, as one shard.",
+            "subcommand [argument ...]",
+        )
+        .sub(&[
+            "COUNTKEYSINSLOT",
+            "GETKEYSINSLOT",
+            "HELP",
+            "INFO",
+            "KEYSLOT",
+            "MYID",
+            "NODES",
+            "REPLICAS",
+            "SHARDS",
+            "SLAVES",
+            "SLOTS",
+        ]),
     Spec::new(Id::Wait, "WAIT", 3, Family::Server)
         .flags(Flags::NO_SCRIPT)
         .tips(&["request_policy:all_shards", "response_policy:agg_min"])

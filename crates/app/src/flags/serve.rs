@@ -296,6 +296,19 @@ const BEHAVIOUR: Family = Family {
         .offer(Offer::OneOf(&["linearizable", "lease"]))
         .default("linearizable"),
         Flag::value(
+            "master-name",
+            "NAME",
+            "Every node is a sentinel, too. This is the name under which clients of Redis Sentinel \
+             ask for the leader: the same on every member.",
+        )
+        .default(quorate_api::topology::MASTER_NAME),
+        Flag::switch(
+            "cluster-mode",
+            "Answer clients of Redis Cluster: they see one shard, whose master is the leader. \
+             Other clients work as before, unless they choose their mode by what the node says. \
+             Give it to every member.",
+        ),
+        Flag::value(
             "max-connections",
             "NUMBER",
             "The most connections that Redis clients may have, from 1 to 1000000.",

@@ -196,7 +196,7 @@ pub(crate) fn elements(on: &Reading<'_>, args: Args<'_>, kind: Kind, take: Telli
 
 /// At least `count` keys from position `from` on, and the next cursor, whose lowest `fine_bits` are
 /// zero. The cursor is 0 after the last key.
-fn page(
+pub(super) fn page(
     on: &Reading<'_>,
     from: u64,
     count: usize,

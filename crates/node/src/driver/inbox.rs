@@ -87,6 +87,8 @@ impl Driver {
                 }
             }
             Frame::AdminAnswer { number, answer } => self.requests.answered(number, answer),
+            // A member of an earlier release lets its clients publish anywhere.
+            Frame::Publish { message } if message.topic.check_publishing().is_err() => {}
             Frame::Publish { message } => self.channels.published(message),
             Frame::Subscriptions { is_first, counts } => {
                 self.channels.subscriptions_told(from, is_first, counts);

@@ -97,8 +97,11 @@ impl Driver {
             &self.health,
         );
         self.membership.tend_members(&self.local, &mut self.replica, &self.health.gossip);
-        self.health.detector.check_members(&self.local, &self.replica, &mut self.events);
+        if self.health.detector.check_members(&self.local, &self.replica, &mut self.events) {
+            self.health.isolation.members_changed();
+        }
         self.health.split.update_replica(&self.local, &mut self.replica);
+        self.health.isolation.on_tick(&self.replica, self.local.config.pace);
         self.channels.tend_messages(&self.replica);
         self.tracking.tend(&mut self.replica);
         self.events.tend_readers(&self.local);
@@ -150,6 +153,7 @@ impl Driver {
                     Some(&entry),
                 );
                 if let Some(before) = before {
+                    self.health.isolation.members_changed();
                     self.membership.members_changed(
                         &mut self.local,
                         &mut self.replica,
@@ -164,6 +168,7 @@ impl Driver {
             }
             Effect::Installed(installed) => {
                 let (before, mark) = *installed;
+                self.health.isolation.members_changed();
                 self.membership.snapshot_changed_members(
                     &mut self.local,
                     &self.replica,
@@ -182,7 +187,10 @@ impl Driver {
                 tracing::info!(index = mark.index.0, "snapshot installed");
             }
             Effect::PieceTaken(payload_bytes) => self.inbox.settle(payload_bytes),
-            Effect::RoleChanged => self.events.tell_of_leader(&self.local, &self.replica),
+            Effect::RoleChanged => {
+                self.events.tell_of_leader(&self.local, &self.replica);
+                self.health.isolation.observe(&self.replica);
+            }
             Effect::Changed(changed) => {
                 let told = self.replica.machine.keyspace().key_events();
                 self.channels.tell_key_events(&changed.changes, told);

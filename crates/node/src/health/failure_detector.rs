@@ -31,19 +31,28 @@ impl FailureDetector {
         self.0.get(&node).map_or(Duration::ZERO, |silent| now.since(silent.since))
     }
 
-    /// On each tick: notes which members are unreachable, and for how long.
+    /// True if `node` could not be reached at the last tick.
+    pub(crate) fn is_down(&self, node: NodeId) -> bool {
+        self.0.contains_key(&node)
+    }
+
+    /// On each tick: notes which members are unreachable, and for how long. True if these are
+    /// others than before.
     pub(crate) fn check_members(
         &mut self,
         local: &LocalNode,
         replica: &Replica,
         events: &mut Events,
-    ) {
+    ) -> bool {
+        let mut has_changed = false;
         let (now, own) = (replica.now(), replica.node());
         let members: Vec<_> =
             replica.members().iter().map(|(node, it)| (node, it.name.clone())).collect();
         self.0.retain(|node, _| members.iter().any(|(member, _)| member == node));
         for (node, name) in members.into_iter().filter(|(node, _)| *node != own) {
-            if replica.is_reachable(node) {
+            let is_reachable = replica.is_reachable(node);
+            has_changed |= is_reachable == self.is_down(node);
+            if is_reachable {
                 if self.0.remove(&node).is_some_and(|silent| silent.pointed_out) {
                     let text = format!("{name} can be reached again");
                     events.tell(local, EventKind::MemberBack, Index(0), &name, text);
@@ -64,5 +73,6 @@ impl FailureDetector {
             );
             events.tell(local, EventKind::MemberSilent, Index(0), &name, text);
         }
+        has_changed
     }
 }

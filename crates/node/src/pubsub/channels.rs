@@ -4,7 +4,7 @@ use std::cell::RefCell;
 use std::rc::Rc;
 
 use bytes::Bytes;
-use quorate_api::channels::{Inquiry, Told};
+use quorate_api::channels::{Inquiry, SentinelEvent, Told};
 use quorate_api::{Channels, KeyEvents, Message, Subscriber, Topic, TopicCounts, TopicKind};
 
 use crate::driver::Driver;
@@ -29,6 +29,13 @@ impl Channels for NodeChannels {
     fn send(&self, message: Message) -> Told {
         let Driver { replica, membership, .. } = &*self.driver.borrow();
         self.hub.send(message, &spread(replica, &membership.formats))
+    }
+
+    fn announce(&self, event: SentinelEvent, text: Bytes) {
+        if self.hub.has_subscribers() {
+            self.hub.arrive(Message { topic: event.topic(), payload: text });
+            self.hub.0.borrow_mut().wake();
+        }
     }
 
     fn inquire(&self, inquiry: Inquiry) -> Told {

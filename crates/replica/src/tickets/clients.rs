@@ -161,6 +161,13 @@ impl Clients {
         Some(&client.part)
     }
 
+    /// The leader that had `ticket` has given it back, and no attempt can follow.
+    pub(super) fn take_back(&mut self, ticket: u64) {
+        if let Some(client) = self.all.get_mut(&ticket) {
+            client.is_told = false;
+        }
+    }
+
     /// No attempt of earlier leaders can follow. Returns those that no longer wait.
     pub(super) fn untell(&mut self) -> Vec<u64> {
         self.all.values_mut().for_each(|client| client.is_told = false);

@@ -159,6 +159,12 @@ impl Queue {
         }
     }
 
+    /// The tickets of `node` for which no attempt is under way.
+    pub(super) fn unattempted(&self, node: NodeId) -> impl Iterator<Item = u64> {
+        let found = self.tickets.iter().filter(move |(_, it)| it.node == node && !it.is_attempted);
+        found.map(|(ticket, _)| *ticket)
+    }
+
     /// True when the outcome of an attempt is not known.
     pub(super) fn is_attempted(&self, ticket: u64) -> bool {
         self.tickets.get(&ticket).is_some_and(|ticket| ticket.is_attempted)

@@ -86,7 +86,13 @@ impl Surroundings {
                 self.full = None;
                 Called::Command(spec)
             }
-            Ok(spec) if publishes(spec) => Called::Message(message(spec, words)),
+            Ok(spec) if publishes(spec) => {
+                let message = message(spec, words);
+                match message.topic.check_publishing() {
+                    Ok(()) => Called::Message(message),
+                    Err(why) => Called::Answered(Reply::err(why)),
+                }
+            }
             Ok(spec) if spec.id == CommandId::Pubsub => {
                 let text =
                     "unknown subcommand or wrong number of arguments for 'PUBSUB' in a script";

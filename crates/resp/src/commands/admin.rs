@@ -95,8 +95,12 @@ impl Session {
 
     /// Ends this connection's WAIT or blocking command. False if the reply is still to come.
     pub(crate) fn end_wait(&mut self, how: Unblocked) -> bool {
-        if let Blocked::Waiting { is_refused } = &mut self.blocked {
-            *is_refused = how == Unblocked::Error;
+        // What was popped for a client would be lost with its connection. WAIT fails by itself.
+        if how == Unblocked::Close && (!self.waits_for_element() || self.node.may_be_served()) {
+            return false;
+        }
+        if let Blocked::Waiting { ended } = &mut self.blocked {
+            *ended = Some(how);
             self.node.cut_short();
             return false;
         }

@@ -119,7 +119,7 @@ impl Session {
             field("version", bulk(REDIS_VERSION)),
             field("proto", Reply::Int(self.replies.protocol.number())),
             field("id", Reply::Int(self.profile.id.cast_signed())),
-            field("mode", bulk("standalone")),
+            field("mode", bulk(self.server.mode())),
             field("role", bulk(if is_leader { "master" } else { "replica" })),
             field("modules", Reply::Array(Vec::new())),
             field("server_name", bulk("quorate")),

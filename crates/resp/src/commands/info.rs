@@ -6,6 +6,7 @@ use quorate_env::Usage;
 
 use crate::commands::hello::REDIS_VERSION;
 use crate::commands::role::{host_and_port, leading};
+use crate::commands::sentinel::summary;
 use crate::commands::text;
 use crate::denials::Reason;
 use crate::session::Session;
@@ -25,7 +26,7 @@ struct Facts<'a> {
 type Section = fn(&Facts<'_>, &mut Lines);
 
 /// The sections in their order. By default INFO shows all except [`ON_REQUEST`].
-const SECTIONS: [(&str, Section); 14] = [
+const SECTIONS: [(&str, Section); 15] = [
     ("Server", server),
     ("Clients", clients),
     ("Memory", memory),
@@ -40,10 +41,14 @@ const SECTIONS: [(&str, Section); 14] = [
     ("Cluster", cluster),
     ("Keyspace", keyspace),
     ("Raft", raft),
+    (SENTINEL, sentinel),
 ];
 
 /// As in Redis, these sections are shown only by name or with `all`.
 const ON_REQUEST: [&str; 2] = ["Commandstats", "Latencystats"];
+
+/// This section is shown only by name: tools take a server that has it for a sentinel without data.
+const SENTINEL: &str = "Sentinel";
 
 /// Lines of the form `name:value`.
 #[derive(Default)]
@@ -75,7 +80,8 @@ impl Session {
         let wants_more = args.iter_from(1).any(|name| is(name, "all") || is(name, "everything"));
         let mut lines = Lines::default();
         for (name, section) in SECTIONS {
-            let wants = wants_all && (!ON_REQUEST.contains(&name) || wants_more);
+            let wants =
+                wants_all && name != SENTINEL && (!ON_REQUEST.contains(&name) || wants_more);
             if wants || args.iter_from(1).any(|wanted| is(wanted, name)) {
                 if !lines.0.is_empty() {
                     lines.0.push_str("\r\n");
@@ -100,7 +106,7 @@ fn server(facts: &Facts<'_>, lines: &mut Lines) {
     lines.put("redis_git_sha1", "00000000");
     lines.put("redis_git_dirty", 0);
     lines.put("redis_build_id", "0");
-    lines.put("redis_mode", "standalone");
+    lines.put("redis_mode", server.mode());
     if let Some(usage) = &facts.usage {
         lines.put("os", &usage.system_name);
     }
@@ -313,8 +319,19 @@ fn errorstats(facts: &Facts<'_>, lines: &mut Lines) {
     }
 }
 
-fn cluster(_: &Facts<'_>, lines: &mut Lines) {
-    lines.put("cluster_enabled", 0);
+fn cluster(facts: &Facts<'_>, lines: &mut Lines) {
+    lines.put("cluster_enabled", u8::from(facts.session.server.is_cluster_mode));
+}
+
+fn sentinel(facts: &Facts<'_>, lines: &mut Lines) {
+    let server = &facts.session.server;
+    let topology = server.api.topology();
+    let group = topology.own_group();
+    lines.put("sentinel_masters", u8::from(group.is_some()));
+    lines.put("sentinel_tilt", 0);
+    if let Some(group) = group {
+        lines.put("master0", summary(&server.master_name, group, topology.is_cut_off));
+    }
 }
 
 fn keyspace(facts: &Facts<'_>, lines: &mut Lines) {

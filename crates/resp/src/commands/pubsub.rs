@@ -47,6 +47,7 @@ pub(super) fn within_block(answer: Answer) -> Reply {
 /// The message of a PUBLISH or SPUBLISH.
 fn message(spec: &Spec, args: Args<'_>) -> Result<Message, Reply> {
     let topic = Topic::named(kind(spec.id), args.at(1)).map_err(Reply::err)?;
+    topic.check_publishing().map_err(Reply::err)?;
     Ok(Message { topic, payload: Bytes::copy_from_slice(args.at(2)) })
 }
 

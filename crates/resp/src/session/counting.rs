@@ -48,6 +48,7 @@ impl Session {
             }
             Err(failure) => {
                 counters.count_error(error::failure(failure).0);
+                self.server.command_failed(&self.profile);
                 matches!(failure, Error::Unknown { .. })
             }
             Ok(_) => return,

@@ -176,6 +176,8 @@ impl Session {
             Id::Hello => return self.hello(args),
             Id::Wait | Id::Waitaof => return self.wait(spec.id, args),
             Id::Debug => return self.debug(args),
+            Id::Sentinel | Id::Cluster if self.must_ask_elsewhere(spec, args) => self.ending = true,
+            Id::Cluster if self.asks_for_keys(args) => self.ask_for_keys(of, args),
             Id::Acl => self.acl(of, args),
             Id::Script | Id::Function if is(args.at(1), "KILL") => return self.kill_script(),
             Id::Function if is(args.at(1), "STATS") => {
@@ -200,7 +202,7 @@ impl Session {
                     let (due, muted) = (due(spec, args), self.muted);
                     self.replies.await_other(Awaited::Waiting { of, due, muted });
                     self.invalidate_after_wait(spec, args);
-                    self.blocked = Blocked::Waiting { is_refused: false };
+                    self.blocked = Blocked::Waiting { ended: None };
                     return Flow::Done;
                 }
                 let read = self.track_read(spec, args);

@@ -53,9 +53,17 @@ impl Connection {
 
     /// `None` when the connection is broken.
     pub(crate) async fn ask(&mut self, words: &[&str]) -> Option<Frame> {
+        self.send(words).await?;
+        self.hear().await
+    }
+
+    pub(crate) async fn send(&mut self, words: &[&str]) -> Option<()> {
         let mut bytes = Vec::new();
         encode_request(words, &mut bytes);
-        self.stream.write_all(&bytes).await.ok()?;
+        self.stream.write_all(&bytes).await.ok()
+    }
+
+    pub(crate) async fn hear(&mut self) -> Option<Frame> {
         let mut buffer = [0; 4096];
         loop {
             if let Some(frame) = self.reader.next_frame().unwrap() {

@@ -1,0 +1,84 @@
+//! Notices that this node is cut off from the majority, and tells the front-ends when they should
+//! look at the topology again.
+
+use quorate_consensus::{NodeId, Pace};
+use quorate_replica::Replica;
+use tokio::sync::watch;
+
+/// A node is cut off after this many election timeouts without a leader. A change of leaders with a
+/// split vote takes less, and must not cost the clients their connections.
+const CUT_OFF_TIMEOUTS: u32 = 3;
+/// While that lasts, front-ends look again after so many. Subscribers that have come back lose
+/// their connections each time, so it must not be often.
+const REPEAT_TIMEOUTS: u32 = 16;
+
+/// See the module.
+#[derive(Debug, Default)]
+pub(crate) struct Isolation {
+    /// Ticks since this node could last serve clients.
+    ticks: u32,
+    is_cut_off: bool,
+    last_leader: Option<NodeId>,
+    changes: watch::Sender<()>,
+}
+
+/// True if the replica has a leader that it can reach, and is open to clients. The link counts
+/// because a learner never campaigns, and so never forgets its leader.
+fn is_led(replica: &Replica) -> bool {
+    let is_near = |leader| leader == replica.node() || replica.is_reachable(leader);
+    replica.closed_to_clients.is_none() && replica.leader().is_some_and(is_near)
+}
+
+impl Isolation {
+    /// See [`quorate_api::Status::is_cut_off`].
+    pub(crate) fn is_cut_off(&self) -> bool {
+        self.is_cut_off
+    }
+
+    /// The leader; while none is known, the one before.
+    pub(crate) fn last_leader(&self) -> Option<NodeId> {
+        self.last_leader
+    }
+
+    /// See [`crate::Node::topology_changes`].
+    pub(crate) fn subscribe(&self) -> watch::Receiver<()> {
+        self.changes.subscribe()
+    }
+
+    /// Members have come or gone, have moved, or can or can't be reached.
+    pub(crate) fn members_changed(&self) {
+        self.changes.send_replace(());
+    }
+
+    /// Takes note of the leader. Must be called whenever it may have changed.
+    pub(crate) fn observe(&mut self, replica: &Replica) {
+        if !is_led(replica) {
+            return;
+        }
+        self.ticks = 0;
+        let was_cut_off = std::mem::take(&mut self.is_cut_off);
+        if was_cut_off {
+            tracing::info!("this node has a leader again, and keeps its Redis clients");
+        }
+        if was_cut_off || self.last_leader != replica.leader() {
+            self.last_leader = replica.leader();
+            self.changes.send_replace(());
+        }
+    }
+
+    /// On each tick.
+    pub(crate) fn on_tick(&mut self, replica: &Replica, pace: Pace) {
+        self.ticks = self.ticks.wrapping_add(1);
+        self.observe(replica);
+        let ticks = |timeouts| pace.election_ticks.saturating_mul(timeouts);
+        let beyond = self.ticks.checked_sub(ticks(CUT_OFF_TIMEOUTS));
+        if !beyond.is_some_and(|beyond| beyond.is_multiple_of(ticks(REPEAT_TIMEOUTS))) {
+            return;
+        }
+        // A node that has never had a leader says elsewhere what it waits for.
+        if !std::mem::replace(&mut self.is_cut_off, true) && self.last_leader.is_some() {
+            tracing::warn!("cut off from the majority: Redis clients are sent to other nodes");
+        }
+        self.changes.send_replace(());
+    }
+}

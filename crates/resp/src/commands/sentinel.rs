@@ -1,0 +1,131 @@
+//! SENTINEL: every node is a sentinel of its own group, whose master is the leader
+//! (`docs/decisions/0033`).
+//!
+//! All values are bulk strings, also numbers. An entry is a map, which RESP2 sends as a flat array.
+
+use quorate_api::topology::{Group, Member};
+use quorate_api::{Args, ErrorCode, Reply, ReplyError};
+
+use crate::commands::help::help;
+use crate::commands::role::host_and_port;
+use crate::session::Session;
+use crate::words::is;
+
+/// The priority of a replica in Redis, unless it must never become the master: then it is 0.
+const PRIORITY: u32 = 100;
+
+impl Session {
+    /// SENTINEL; subcommand and number of arguments are already checked.
+    pub(crate) fn sentinel(&self, args: Args<'_>) -> Reply {
+        let asks = |name| is(args.at(1), name);
+        if asks("HELP") {
+            return help("SENTINEL");
+        }
+        if asks("MYID") {
+            return self.my_id();
+        }
+        let (name, topology) = (&self.server.master_name, self.server.api.topology());
+        let Some(group) = topology.own_group() else { return crate::error::no_topology() };
+        if asks("MASTERS") {
+            return Reply::Array(vec![master(name, group)]);
+        }
+        match (args.at(2) == name.as_bytes(), asks("GET-MASTER-ADDR-BY-NAME")) {
+            (true, true) => {
+                let (host, port) = host_and_port(&group.leader.addr);
+                Reply::Array(vec![Reply::bulk(host.as_bytes()), Reply::bulk(port.as_bytes())])
+            }
+            (false, true) => Reply::NilArray,
+            (false, false) => Reply::error(ErrorCode::Err, "No such master with that name"),
+            (true, false) if asks("MASTER") => master(name, group),
+            (true, false) if asks("CKQUORUM") => check_quorum(group),
+            (true, false) if asks("SENTINELS") => {
+                Reply::Array(group.members().filter(|it| !it.is_myself).map(sentinel).collect())
+            }
+            (true, false) => {
+                Reply::Array(group.followers.iter().map(|it| replica(group, it)).collect())
+            }
+        }
+    }
+
+    /// SENTINEL MYID and CLUSTER MYID.
+    pub(crate) fn my_id(&self) -> Reply {
+        let status = self.server.api.status();
+        if status.node == 0 {
+            return Reply::err("this node is in no cluster yet, and so has no id");
+        }
+        Reply::bulk(quorate_api::topology::node_id(&status.cluster, status.node).as_bytes())
+    }
+}
+
+/// The line of `INFO sentinel` about the master.
+pub(crate) fn summary(name: &str, group: &Group, is_cut_off: bool) -> String {
+    let status = if is_cut_off || group.leader.is_down { "sdown" } else { "ok" };
+    let (host, port) = host_and_port(&group.leader.addr);
+    let replicas = group.followers.len();
+    format!(
+        "name={name},status={status},address={host}:{port},slaves={replicas},sentinels={}",
+        replicas + 1
+    )
+}
+
+/// The fields that every entry begins with, and `more`.
+fn entry(name: &str, kind: &str, member: &Member, more: &[(&str, &str)]) -> Reply {
+    let (host, port) = host_and_port(&member.addr);
+    let flags = if member.is_down { &format!("s_down,{kind},disconnected") } else { kind };
+    let common =
+        [("name", name), ("ip", host), ("port", port), ("runid", &member.id), ("flags", flags)];
+    let pair = |(name, value): &(&str, &str)| {
+        (Reply::bulk(name.as_bytes()), Reply::bulk(value.as_bytes()))
+    };
+    Reply::Map(common.iter().chain(more).map(pair).collect())
+}
+
+fn master(name: &str, group: &Group) -> Reply {
+    let others = group.followers.len().to_string();
+    let more = [
+        ("role-reported", "master"),
+        ("config-epoch", &group.term.to_string()),
+        ("num-slaves", &others),
+        ("num-other-sentinels", &others),
+        ("quorum", &quorum(group).to_string()),
+    ];
+    entry(name, "master", &group.leader, &more)
+}
+
+fn replica(group: &Group, member: &Member) -> Reply {
+    let (host, port) = host_and_port(&group.leader.addr);
+    let is_linked = !member.is_down && !group.leader.is_down;
+    let more = [
+        ("role-reported", "slave"),
+        ("master-link-status", if is_linked { "ok" } else { "err" }),
+        ("master-host", host),
+        ("master-port", port),
+        ("slave-priority", &if member.is_voter { PRIORITY } else { 0 }.to_string()),
+        ("slave-repl-offset", &member.offset.to_string()),
+    ];
+    entry(&member.addr, "slave", member, &more)
+}
+
+/// The name is the address, because Perl's client connects to it.
+fn sentinel(member: &Member) -> Reply {
+    entry(&member.addr, "sentinel", member, &[])
+}
+
+/// How many voters elect a leader.
+fn quorum(group: &Group) -> usize {
+    group.members().filter(|member| member.is_voter).count() / 2 + 1
+}
+
+/// SENTINEL CKQUORUM.
+fn check_quorum(group: &Group) -> Reply {
+    let usable = group.members().filter(|member| member.is_voter && !member.is_down).count();
+    let needed = quorum(group);
+    if usable >= needed {
+        let text = format!("OK {usable} usable Sentinels. A leader is elected by {needed}");
+        return Reply::Simple(text.into());
+    }
+    Reply::Error(ReplyError::from_spelled(format!(
+        "NOQUORUM {usable} usable Sentinels. A leader is elected by {needed}: start the voters \
+         that are missing"
+    )))
+}

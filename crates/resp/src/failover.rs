@@ -1,0 +1,94 @@
+//! Leads clients to the nodes that can serve them (`docs/decisions/0033`).
+//!
+//! Clients of Sentinel and Cluster look for another node when a connection breaks, and not after an
+//! error. So a node that is cut off from the majority answers what it owes, and then closes.
+
+mod events;
+
+use bytes::Bytes;
+use quorate_api::{Args, CommandId as Id, Consistency, Spec};
+
+use crate::registry::{Profile, Unblocked};
+use crate::server::Server;
+use crate::session::Session;
+use crate::words::is;
+
+/// The subcommands of SENTINEL and CLUSTER that tell a client which node to use.
+const DIRECTIONS: [&str; 9] = [
+    "GET-MASTER-ADDR-BY-NAME",
+    "MASTER",
+    "MASTERS",
+    "NODES",
+    "REPLICAS",
+    "SENTINELS",
+    "SHARDS",
+    "SLAVES",
+    "SLOTS",
+];
+
+impl Server {
+    /// Tells the subscribers of this node what has changed in its group, and lets go of its clients
+    /// if it is cut off. To be called after each change, and repeatedly while the node is cut off.
+    pub fn topology_changed(&self) {
+        let topology = self.api.topology();
+        // Clients that have nowhere to go are better off with their connections.
+        let has_others = topology.own_group().is_some_and(|group| !group.followers.is_empty());
+        self.lets_go.set(topology.is_cut_off && has_others);
+        if self.lets_go.get() {
+            self.registry.all().iter().for_each(|profile| let_go_if_unaware(profile));
+        }
+        if topology.is_cut_off {
+            return;
+        }
+        let Some(group) = topology.own_group() else { return };
+        let Some(before) = self.announced.replace(Some(group.clone())) else { return };
+        for (event, text) in events::between(&self.master_name, &before, group) {
+            self.channels().announce(event, Bytes::from(text));
+        }
+    }
+
+    /// The node has failed to execute a command of this connection. If it is cut off, the
+    /// connection closes after that error, so a client that has no other address still learns the
+    /// cause.
+    pub(crate) fn command_failed(&self, profile: &Profile) {
+        if self.lets_go.get() && !has_chosen_stale_reads(profile) {
+            profile.dismiss();
+        }
+    }
+}
+
+/// Such a client wants what a node can give without a majority.
+fn has_chosen_stale_reads(profile: &Profile) -> bool {
+    matches!(profile.consistency.get(), Some(Consistency::Stale { .. }))
+}
+
+/// Closes a connection that no error would tell that the node is cut off: one that waits, listens
+/// or publishes.
+fn let_go_if_unaware(profile: &Profile) {
+    if has_chosen_stale_reads(profile) {
+        return;
+    }
+    let publishes = |spec: &Spec| matches!(spec.id, Id::Publish | Id::Spublish);
+    if profile.in_wait.get() {
+        profile.unblocked.set(profile.unblocked.get().or(Some(Unblocked::Close)));
+        profile.wake();
+    } else if !profile.subscriptions.get().is_zero()
+        || profile.queued.get().is_none() && profile.command.get().is_some_and(publishes)
+    {
+        profile.dismiss();
+    }
+}
+
+impl Session {
+    /// True if a SENTINEL or CLUSTER command asks which node to use, and this node can't know. It
+    /// must close without a reply: after an error, several clients give up instead of asking the
+    /// next node.
+    pub(crate) fn must_ask_elsewhere(&self, spec: &Spec, args: Args<'_>) -> bool {
+        let is_served = spec.id == Id::Sentinel || self.server.is_cluster_mode;
+        if !is_served || !DIRECTIONS.iter().any(|name| is(args.at(1), name)) {
+            return false;
+        }
+        let topology = self.server.api.topology();
+        topology.is_cut_off || topology.own_group().is_none()
+    }
+}

@@ -1,0 +1,45 @@
+//! Sentinel's events, such as `+switch-master`: the differences between two views of a group.
+
+use quorate_api::channels::SentinelEvent as Event;
+use quorate_api::topology::{Group, Member};
+
+use crate::commands::role::host_and_port;
+
+/// `host port`.
+fn place(member: &Member) -> String {
+    let (host, port) = host_and_port(&member.addr);
+    format!("{host} {port}")
+}
+
+/// What has happened to the group of the master `name`, with the texts that Sentinel gives.
+pub(crate) fn between(name: &str, before: &Group, after: &Group) -> Vec<(Event, String)> {
+    let mut events = Vec::new();
+    let master = format!("{name} {}", place(&after.leader));
+    // Order matters: the other events name the new master.
+    if before.leader.addr != after.leader.addr {
+        let text = format!("{name} {} {}", place(&before.leader), place(&after.leader));
+        events.push((Event::SwitchMaster, text));
+    }
+    for member in after.members() {
+        let known = before.members().find(|it| it.id == member.id && it.addr == member.addr);
+        let is_master = member.id == after.leader.id;
+        let as_server = if is_master {
+            format!("master {master}")
+        } else {
+            format!("slave {} {} @ {master}", member.addr, place(member))
+        };
+        let as_sentinel = format!("sentinel {} {} @ {master}", member.addr, place(member));
+        let is_new_replica = !is_master && (known.is_none() || member.id == before.leader.id);
+        if is_new_replica {
+            events.push((Event::Replica, as_server.clone()));
+        }
+        if known.is_none() {
+            events.push((Event::Sentinel, as_sentinel.clone()));
+        }
+        if member.is_down != known.is_some_and(|it| it.is_down) {
+            let event = if member.is_down { Event::Down } else { Event::Up };
+            events.extend([(event, as_server), (event, as_sentinel)]);
+        }
+    }
+    events
+}

@@ -1,0 +1,175 @@
+//! A node that is cut off lets go of its clients, and the others tell them where to go.
+
+use std::cell::{Cell, RefCell};
+use std::rc::Rc;
+use std::time::Duration;
+
+use quorate_env::tasks::Task;
+use quorate_sim::resp::Frame;
+use quorate_sim::world::Kill;
+
+use crate::queues::Connection;
+use crate::sim::{Sim, is_not_applied, ok};
+
+/// A leader steps down after two election timeouts, and is cut off after three more.
+const LET_GO: Duration = Duration::from_millis(2_500);
+
+/// A client that has sent its commands, and listens.
+#[derive(Clone, Default)]
+struct Client {
+    heard: Rc<RefCell<Vec<Frame>>>,
+    is_closed: Rc<Cell<bool>>,
+}
+
+fn addr(sim: &Sim, number: u64) -> String {
+    sim.cluster.addresses()[usize::try_from(number - 1).unwrap()].clone()
+}
+
+impl Client {
+    fn of(sim: &mut Sim, number: u64, commands: &'static [&'static [&'static str]]) -> Self {
+        let (client, addr) = (Self::default(), addr(sim, number));
+        let (host, Self { heard, is_closed }) = (sim.world.add_host("a client"), client.clone());
+        sim.world.start(host, move |env| -> Task {
+            Box::pin(async move {
+                let mut connection = Connection::open(&env, &addr).await;
+                for words in commands {
+                    connection.send(words).await.unwrap();
+                }
+                while let Some(frame) = connection.hear().await {
+                    heard.borrow_mut().push(frame);
+                }
+                is_closed.set(true);
+                std::future::pending::<()>().await;
+            })
+        });
+        sim.run_for(Duration::from_millis(300));
+        client
+    }
+
+    /// The texts of the messages that it has got.
+    fn messages(&self) -> Vec<String> {
+        let text = |frame: &Frame| match frame {
+            Frame::Array(parts) => match &parts[..] {
+                [_, _, Frame::Bulk(text)] => Some(text.clone()),
+                _ => None,
+            },
+            _ => None,
+        };
+        self.heard.borrow().iter().filter_map(text).collect()
+    }
+}
+
+fn cut_off(sim: &Sim, number: u64) {
+    (1..=3).filter(|other| *other != number).for_each(|other| sim.cut_both_ways(number, other));
+}
+
+#[test]
+fn a_leader_that_is_cut_off_closes_connections_that_wait_and_others_after_an_error() {
+    let mut sim = Sim::new(1, 3);
+    let leader = sim.leader().unwrap();
+    let leaving = [
+        Client::of(&mut sim, leader, &[&["PUBLISH", "news", "none"]]),
+        Client::of(&mut sim, leader, &[&["SUBSCRIBE", "news"]]),
+        Client::of(&mut sim, leader, &[&["PING"], &["BLPOP", "q", "0"]]),
+        Client::of(&mut sim, leader, &[&["PING"], &["XREAD", "BLOCK", "0", "STREAMS", "x", "$"]]),
+    ];
+    let staying = [
+        Client::of(&mut sim, leader, &[&["SET", "k", "v"]]),
+        Client::of(&mut sim, leader, &[&["READONLY"], &["SUBSCRIBE", "news"]]),
+        Client::of(&mut sim, leader % 3 + 1, &[&["SUBSCRIBE", "news"]]),
+    ];
+    cut_off(&sim, leader);
+    sim.run_for(LET_GO);
+    for client in leaving {
+        assert!(client.is_closed.get(), "{:?}", client.heard);
+        assert_eq!(client.heard.borrow().len(), 1, "{:?}", client.heard);
+    }
+    assert!(staying.iter().all(|client| !client.is_closed.get()));
+
+    sim.world.wire().heal_all();
+    sim.until("it has a leader again", |sim| !sim.status(leader).is_cut_off);
+    let writer = Client::of(&mut sim, leader, &[&["SET", "k", "v"]]);
+    sim.run_for(LET_GO);
+    assert_eq!((writer.heard.take(), writer.is_closed.get()), (vec![ok()], false));
+}
+
+#[test]
+fn a_client_for_which_an_element_may_have_been_popped_is_kept_until_it_has_it() {
+    let mut sim = Sim::new(2, 3);
+    let leader = sim.leader().unwrap();
+    let follower = leader % 3 + 1;
+    let worker = Client::of(&mut sim, follower, &[&["BLPOP", "q", "0"]]);
+    cut_off(&sim, follower);
+    assert_eq!(sim.ask(leader, &["RPUSH", "q", "job"]).0, Frame::Int(1));
+    // This is longer than a node waits for a leader to confirm the end of a wait.
+    sim.run_for(Duration::from_secs(40));
+    assert_eq!(sim.ask(leader, &["LLEN", "q"]).0, Frame::Int(0));
+    assert!(sim.status(follower).is_cut_off && !worker.is_closed.get());
+    sim.world.wire().heal_all();
+    sim.until("the worker has its answer", |_| !worker.heard.borrow().is_empty());
+    let popped = ["q", "job"].map(|text| Frame::Bulk(text.to_owned()));
+    assert_eq!(worker.heard.take(), [Frame::Array(popped.into())]);
+}
+
+#[test]
+fn a_leader_that_is_cut_off_keeps_a_client_for_which_its_last_entry_pops() {
+    let mut sim = Sim::new(5, 3);
+    let leader = sim.leader().unwrap();
+    let worker = Client::of(&mut sim, leader, &[&["BLPOP", "q", "0"]]);
+    let before = sim.status(leader).applied;
+    sim.begin(leader, &[&["RPUSH", "q", "job"]]);
+    while sim.status(leader).applied == before {
+        sim.run_for(Duration::from_micros(20));
+    }
+    // The others get the entry with the attempt, but the leader never hears that.
+    for other in [leader % 3 + 1, (leader + 1) % 3 + 1] {
+        sim.world.wire().cut(sim.host(other), sim.host(leader));
+    }
+    sim.run_for(Duration::from_millis(100));
+    cut_off(&sim, leader);
+    sim.run_for(2 * LET_GO);
+    assert_eq!(sim.ask(leader % 3 + 1, &["LLEN", "q"]).0, Frame::Int(0));
+    assert!(worker.heard.borrow().is_empty() && !worker.is_closed.get());
+    sim.world.wire().heal_all();
+    sim.until("the worker has its answer", |_| !worker.heard.borrow().is_empty());
+    let popped = ["q", "job"].map(|text| Frame::Bulk(text.to_owned()));
+    assert_eq!(worker.heard.take(), [Frame::Array(popped.into())]);
+}
+
+#[test]
+fn a_node_that_has_had_no_leader_since_its_start_keeps_its_clients() {
+    let mut sim = Sim::new(6, 3);
+    (1..=3).for_each(|number| sim.stop(number, Kill::Process));
+    sim.start(1);
+    sim.run_for(LET_GO);
+    let writer = Client::of(&mut sim, 1, &[&["SET", "k", "v"]]);
+    sim.run_for(2 * LET_GO);
+    assert!(matches!(&writer.heard.take()[..], [error] if is_not_applied(error)));
+    assert!(sim.status(1).is_cut_off && !writer.is_closed.get());
+}
+
+#[test]
+fn each_node_tells_its_subscribers_once_of_a_new_leader_and_closes_no_connection() {
+    let mut sim = Sim::new(3, 3);
+    let old = sim.leader().unwrap();
+    let listeners = [old % 3 + 1, (old + 1) % 3 + 1]
+        .map(|number| Client::of(&mut sim, number, &[&["SUBSCRIBE", "+switch-master"]]));
+    sim.stop(old, Kill::Process);
+    sim.run_for(2 * LET_GO);
+    let new = sim.leader().unwrap();
+    let told = format!("quorate {} {}", addr(&sim, old), addr(&sim, new)).replace(':', " ");
+    for listener in listeners {
+        assert_eq!((listener.messages(), listener.is_closed.get()), (vec![told.clone()], false));
+    }
+}
+
+#[test]
+fn a_script_can_not_name_another_master() {
+    let mut sim = Sim::new(4, 3);
+    let listener = Client::of(&mut sim, 1, &[&["SUBSCRIBE", "+switch-master"]]);
+    let script = "return redis.call('PUBLISH', '+switch-master', 'quorate a 1 b 2')";
+    let (frame, _) = sim.ask(2, &["EVAL", script, "0"]);
+    assert!(matches!(&frame, Frame::Error(text) if text.contains("only the node")), "{frame:?}");
+    sim.run_for(Duration::from_secs(1));
+    assert_eq!(listener.messages(), [""; 0]);
+}
