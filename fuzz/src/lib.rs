@@ -4,3 +4,4 @@
 pub mod frame;
 pub mod model;
 pub mod node;
+pub mod rdb;

@@ -20,6 +20,7 @@ mod connection;
 mod dumps;
 mod events;
 mod files;
+pub(crate) mod fuzzing;
 mod halt;
 mod job;
 mod link;

@@ -54,6 +54,8 @@ use std::io::Write as _;
 use std::process::ExitCode;
 
 use failure::Failure;
+#[doc(hidden)]
+pub use import::fuzzing::check_append_only;
 
 /// Exit code for wrong flags or settings, as clap has it.
 const USAGE_CODE: u8 = 2;

@@ -1,0 +1,8 @@
+//! The commands of append-only files and of a replication stream, and manifests.
+#![no_main]
+
+use libfuzzer_sys::fuzz_target;
+
+fuzz_target!(|file: &[u8]| {
+    quorate_app::check_append_only(file);
+});

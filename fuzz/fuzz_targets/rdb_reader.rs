@@ -1,0 +1,26 @@
+//! RDB files: refused, or read in pieces of a limited size. After an error that costs only one key,
+//! the reader has moved on.
+#![no_main]
+
+use libfuzzer_sys::fuzz_target;
+use quorate_fuzz::rdb::{carry, pieces};
+use quorate_rdb::{Item, Reader};
+
+fuzz_target!(|file: &[u8]| {
+    // The checksum of a file comes last, so it keeps no damage from the reader of values.
+    let Ok(mut reader) = Reader::new(file) else { return };
+    loop {
+        let before = reader.offset();
+        let value = match reader.next_item() {
+            Ok(None) => return,
+            Ok(Some(Item::Key(_))) => pieces(|| reader.next_piece()),
+            Ok(Some(_)) => continue,
+            Err(error) => Err(error),
+        };
+        match value {
+            Ok(Some(value)) => carry(&value),
+            Err(error) if error.is_passable() => assert!(reader.offset() > before, "{error}"),
+            Ok(None) | Err(_) => return,
+        }
+    }
+});

@@ -1,0 +1,59 @@
+//! What must hold for each value that is read from an RDB file or a payload.
+
+use quorate_api::{OwnedArgs, Reply, command};
+use quorate_engine::MemoryEngine;
+use quorate_keyspace::{Keyspace, Moment};
+use quorate_rdb::{Dump, Error, Piece, Reader, Rebuild, Target, dump};
+
+/// A few bytes may unpack to a value that takes seconds.
+const BYTES_MAX: usize = 1 << 20;
+
+/// All pieces of a value; `None` if it is too large.
+pub fn pieces(
+    mut next: impl FnMut() -> Result<Option<Piece>, Error>,
+) -> Result<Option<Vec<Piece>>, Error> {
+    let (mut all, mut bytes) = (Vec::new(), 0);
+    while let Some(piece) = next()? {
+        assert!(piece.elements() <= quorate_rdb::Fill::ELEMENTS_MAX + 1);
+        bytes += piece.bytes() + 64 * piece.elements();
+        if bytes > BYTES_MAX {
+            return Ok(None);
+        }
+        all.push(piece);
+    }
+    Ok(Some(all))
+}
+
+/// The same for a payload.
+pub fn read(payload: &[u8]) -> Result<Option<Vec<Piece>>, Error> {
+    let mut dump = Dump::new(payload)?;
+    pieces(|| dump.next_piece())
+}
+
+fn apply(keyspace: &mut Keyspace, args: &OwnedArgs) {
+    let index = keyspace.applied() + 1;
+    keyspace.begin(Moment { index, stamp_ms: 1_700_000_000_000, seed: index });
+    let spec = command::lookup(args.as_args().at(0)).expect("a command");
+    assert_eq!(keyspace.apply(0, spec, args.as_args()).expect("applied"), Reply::Ok, "{args:?}");
+    keyspace.finish().expect("finished");
+}
+
+/// The value of a sound file or payload survives DUMP, an import and an export.
+pub fn carry(value: &[Piece]) {
+    let once = dump(&read(&dump(value)).expect("our own dump").unwrap_or_else(|| value.to_vec()));
+    if let Some(again) = read(&once).expect("our own dump") {
+        assert!(dump(&again) == once, "a value changes with each dump");
+    }
+    let mut keyspace = Keyspace::open(Box::new(MemoryEngine::new())).expect("fresh");
+    let mut rebuild = Rebuild::new(b"k", None);
+    for piece in value {
+        if let Some(args) = rebuild.command(piece).expect("it is small") {
+            apply(&mut keyspace, &args);
+        }
+    }
+    let mut file = keyspace.rdb_file(Target::Valkey);
+    let parts: Vec<_> = std::iter::from_fn(|| file.next_part(4096).expect("exported")).collect();
+    let file = parts.concat();
+    let mut reader = Reader::new(file.as_slice()).expect("our own file");
+    while reader.next_item().expect("our own file").is_some() {}
+}
