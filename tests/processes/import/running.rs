@@ -341,3 +341,37 @@ fn a_consumer_of_which_the_source_tells_no_replica_is_no_difference() {
     redis.tell("XAUTOCLAIM jobs workers newcomer 0 0");
     import.cut_over().succeeds();
 }
+
+#[test]
+fn a_failover_of_the_source_does_not_choose_the_import() {
+    let Some(program) = servers::newest() else { return };
+    let (primary, cluster) = (Redis::start(&program, &[]), Cluster::of(1));
+    let import = Import::start(&cluster, &[&primary.url, "--follow"]).caught_up();
+    let replica = replica_of(&primary, &program, &[]);
+    await_mark(&primary, &cluster);
+    // Until then only the import could have the last write.
+    replica.tell("CLIENT PAUSE 2000 WRITE");
+    primary.tell("SET k 1; FAILOVER");
+    replica.await_info("INFO replication", "role:master");
+    primary.await_info("INFO replication", "master_link_status:up");
+    replica.tell("SET k 2");
+    import.cut_over().succeeds();
+    assert_eq!(cluster.ask::<i64>(0, &["GET", "k"]), 2);
+}
+
+#[test]
+fn a_cut_over_outlives_its_terminal() {
+    let Some(program) = servers::newest() else { return };
+    let (redis, mut cluster) = (Redis::start(&program, &[]), Cluster::of(1));
+    let import = Import::start(&cluster, &[&redis.url, "--follow"]).caught_up();
+    await_mark(&redis, &cluster);
+    // So that it can't end before the signal.
+    cluster.pause(0);
+    let import = import.cut_over();
+    until("the cut-over to begin", LONG, || {
+        if import.said().contains("cutting over") { Ok(()) } else { Err(import.said()) }
+    });
+    import.signal(Signal::HUP);
+    cluster.resume(0);
+    import.succeeds();
+}

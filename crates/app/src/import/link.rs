@@ -20,7 +20,7 @@ use super::spool::{Spool, unwritable};
 pub(super) const MARK_BYTES: usize = 40;
 const HEADER_BYTES_MAX: usize = 128;
 const ACK_EVERY: Duration = Duration::from_secs(1);
-/// How soon the source hears of progress: its clients may wait for that, with WAIT.
+/// How soon the source hears of progress, and the spool gives back what is applied.
 const ACK_POLL: Duration = Duration::from_millis(50);
 
 /// See the top of this file.
@@ -160,11 +160,12 @@ impl Link {
             } else if heard_at.elapsed() > SILENCE_MAX {
                 return Err(from.silent());
             }
-            // What the cluster has, and not what was received: WAIT at the source stays true. The
-            // first of these also starts the stream.
+            // One byte less than the cluster has: FAILOVER would hand the source's role to a replica
+            // that has all. The first of these also starts the stream.
             let applied = self.shard.applied.load(SeqCst);
             if acknowledged.is_none_or(|(last, at)| last != applied || at.elapsed() >= ACK_EVERY) {
-                from.send(&encoded(&["REPLCONF", "ACK", &applied.to_string()]))?;
+                let offset = applied.saturating_sub(1).to_string();
+                from.send(&encoded(&["REPLCONF", "ACK", &offset]))?;
                 acknowledged = Some((applied, Instant::now()));
                 self.spool.release(applied)?;
             }

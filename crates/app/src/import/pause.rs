@@ -38,6 +38,11 @@ pub(super) fn listen_for_cut_over(board: &Arc<Board>) -> io::Result<()> {
     Ok(())
 }
 
+/// A handler stays for the life of the process, also when nobody listens any more.
+fn ignore_hangups() -> io::Result<()> {
+    Executor::new()?.run(async { signal(SignalKind::hangup()) }).map(drop)
+}
+
 /// Waits for what other threads do. If one of them fails, the process ends.
 pub(super) fn until(is_so: impl Fn() -> bool) {
     while !is_so() {
@@ -89,7 +94,11 @@ pub(super) fn await_cut_over(options: &Options, board: &Arc<Board>, shards: &[Ar
         until(|| board.cuts_over.load(SeqCst));
         catch_up(shards);
     }
-    say("cutting over");
+    // A terminal that goes away must not leave the source paused for an import that has not ended.
+    if let Err(error) = ignore_hangups() {
+        say(&format!("warning: SIGHUP would end the cut-over ({error})"));
+    }
+    say("cutting over; if this process is killed now, CLIENT UNPAUSE lets the source go on");
 }
 
 /// Finds what `server` would refuse at the cut-over. Rights are checked before arguments, so these

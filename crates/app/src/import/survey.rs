@@ -16,6 +16,9 @@ const HARMLESS_ELEMENTS: usize = 8 * 1024;
 /// What the memory engine needs for a key besides its bytes, and more if it has a deadline.
 const KEY_BYTES: u64 = 72;
 const DEADLINE_BYTES: u64 = 40;
+/// What it needs more for a field with a deadline, and for the records of a consumer group.
+const FIELD_DEADLINE_BYTES: u64 = 110;
+const GROUP_BYTES: u64 = 280;
 
 /// Things that are wrong: the first ones, and how many.
 #[derive(Debug, Default)]
@@ -76,7 +79,12 @@ impl Sink for Survey {
             }
             bytes += (size + elements * element_bytes(key.kind, elements)) as u64;
             match &piece {
-                Piece::Hash(fields) => expires |= fields.iter().any(|it| it.deadline_ms.is_some()),
+                Piece::Hash(fields) => {
+                    let count = fields.iter().filter(|it| it.deadline_ms.is_some()).count() as u64;
+                    expires |= count > 0;
+                    bytes += count * FIELD_DEADLINE_BYTES;
+                }
+                Piece::Group(_) => bytes += GROUP_BYTES,
                 Piece::Producers(_) => self.has_producers = true,
                 _ => {}
             }
