@@ -66,6 +66,12 @@ impl<'a> Args<'a> {
             .map(move |span| bytes.get(span.start as usize..span.end as usize).unwrap_or_default())
     }
 
+    /// The command that begins at argument `name_at` of this one.
+    #[must_use]
+    pub fn inner(&self, name_at: usize) -> Self {
+        Self { bytes: self.bytes, spans: self.spans.get(name_at..).unwrap_or_default() }
+    }
+
     /// Bytes of all arguments together.
     pub fn payload_bytes(&self) -> usize {
         self.spans.iter().map(|span| (span.end - span.start) as usize).sum()

@@ -135,7 +135,7 @@ impl Record {
         let action = match spec.id {
             CommandId::KvPut => "set".to_owned(),
             CommandId::KvDelete => "del".to_owned(),
-            CommandId::KvRestore | CommandId::KvLoad => "restore".to_owned(),
+            CommandId::KvRestore | CommandId::KvLoad | CommandId::KvUsed => "restore".to_owned(),
             CommandId::ScriptLoad => "script|load".to_owned(),
             CommandId::ScriptFlush => "script|flush".to_owned(),
             CommandId::FunctionLoad => "function|load".to_owned(),

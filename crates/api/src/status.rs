@@ -220,6 +220,8 @@ pub struct Status {
     pub cold_reads: u64,
     /// The present limit for writes that add data: the smallest limit of all members.
     pub max_memory_bytes: u64,
+    /// What is evicted beyond that limit.
+    pub eviction: crate::EvictionSettings,
     /// For each logical database with keys: its number, the number of keys, and the number of keys
     /// with an expiry.
     pub databases: Vec<(u8, u64, u64)>,
@@ -235,6 +237,8 @@ pub struct Status {
     pub read_rounds: u64,
     /// Keys that were removed because they had expired.
     pub expired_keys: u64,
+    /// Keys that were evicted.
+    pub evicted_keys: u64,
     /// Reads that found their key.
     pub keyspace_hits: u64,
     /// Reads that did not find their key.

@@ -9,7 +9,7 @@ use quorate::address::{self, Address};
 use quorate::guard::{Guards, check_name};
 use quorate::tls::{MemberFiles, Tls};
 use quorate::{AuditLog, JoinMode, Pace, Secret, ServerConfig};
-use quorate_api::Consistency;
+use quorate_api::{Consistency, EvictionPolicy};
 use tracing_subscriber::EnvFilter;
 
 use crate::failure::Failure;
@@ -109,6 +109,9 @@ impl Settings {
             server.node.keep_on_disk(cache_bytes);
         }
         set(layers, "max-memory", MAX_MEMORY_BYTES, &mut server.node.max_memory_bytes)?;
+        let policy =
+            layers.parse("max-memory-policy", |text| choice(text, EvictionPolicy::NAMES))?;
+        server.node.eviction_policy = policy.unwrap_or_default();
         set(layers, "snapshot-log-size", SNAPSHOT_LOG_BYTES, &mut server.node.snapshot_log_bytes)?;
         set(layers, "segment-size", SEGMENT_BYTES, &mut server.node.segment_bytes)?;
         if let Some(tick) = layers.parse("tick-ms", |text| number(text, TICK_MS))? {

@@ -263,6 +263,8 @@ pub struct EngineStats {
     /// The part of `memory_bytes` that nobody uses any more and that [`Engine::maintain`] will
     /// free. 0 while a view may use it.
     pub waiting_bytes: u64,
+    /// The same part while a view may use it; otherwise 0.
+    pub held_bytes: u64,
     /// Views that are alive.
     pub views: u64,
     /// Nodes or files that [`Engine::maintain`] will free.

@@ -280,6 +280,7 @@ impl Engine for MemoryEngine {
             payload_bytes: live.payload_bytes,
             memory_bytes: live.memory_bytes() + remains,
             waiting_bytes: if views == 0 { remains } else { 0 },
+            held_bytes: if views == 0 { 0 } else { remains },
             views,
             reclaimable: reclaim.waiting(),
             ..EngineStats::default()

@@ -88,7 +88,11 @@ async fn readiness(client: &Client, uri: &Uri) -> Result<Response, Problem> {
 fn is_over_memory(status: &Status) -> bool {
     let max = status.max_memory_bytes;
     let used = status.engine_memory_bytes.saturating_sub(status.engine_waiting_bytes);
-    status.engine == "memory" && max > 0 && used > max
+    let policy = status.eviction.policy;
+    let has_victims = |(_, keys, expiring): &(u8, u64, u64)| {
+        policy.evicts() && *(if policy.is_volatile() { expiring } else { keys }) > 0
+    };
+    status.engine == "memory" && max > 0 && used > max && !status.databases.iter().any(has_victims)
 }
 
 /// Whether this node can answer a read that sees every write acknowledged so far. After a restart,

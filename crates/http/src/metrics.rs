@@ -191,6 +191,11 @@ fn traffic(page: &mut Page, status: &Status) {
     page.one_counter("reads_total", "Read commands served.", status.reads);
     page.one_counter("forwarded_total", "Commands forwarded to the leader.", status.forwarded);
     page.one_counter("expired_keys_total", "Keys that have expired.", status.expired_keys);
+    page.one_counter(
+        "evicted_keys_total",
+        "Keys that were evicted at the memory limit.",
+        status.evicted_keys,
+    );
     page.one_counter("keyspace_hits_total", "Reads that found their key.", status.keyspace_hits);
     page.one_counter(
         "keyspace_misses_total",

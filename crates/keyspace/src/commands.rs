@@ -7,7 +7,9 @@ use crate::applying::Applying;
 use crate::reading::Reading;
 use crate::stop::Outcome;
 use crate::types::{bitmap, hash, hyperloglog, list, set, sorted_set, stream, string};
-use crate::{events, functions, generic, import, kv, scripts, staging, tables, users, wish};
+use crate::{
+    events, eviction, functions, generic, import, kv, scripts, staging, tables, users, wish,
+};
 
 /// Carries out a write.
 pub(crate) fn write(on: &mut Applying<'_>, id: Id, args: Args<'_>) -> Outcome {
@@ -46,6 +48,9 @@ pub(crate) fn write(on: &mut Applying<'_>, id: Id, args: Args<'_>) -> Outcome {
         Id::FunctionDelete => functions::delete(on, args),
         Id::FunctionFlush => functions::flush(on),
         Id::MemoryLimit => tables::limit(on, args),
+        Id::EvictionSet => eviction::set(on, args),
+        Id::Evict => eviction::evict(on, args),
+        Id::KvUsed => eviction::restore(on, args),
         Id::AttemptRefused => Ok(wish::refusal(args)),
         Id::ImportStep => import::step(on, args),
         Id::ImportEnd => import::end(on),

@@ -12,11 +12,13 @@ use crate::code::StoredCode;
 use crate::commands;
 use crate::copies::Copies;
 use crate::database::Databases;
+use crate::eviction::{Eviction, Usage};
 use crate::keyspace::{Keyspace, Read, refusal};
 use crate::meter::Meter;
 use crate::reading::{Met, Reading};
 use crate::revision::{Moment, revision_after};
 use crate::space;
+use crate::store::Store;
 
 /// A state that is read between entries.
 pub(crate) struct StateRead<'a> {
@@ -25,6 +27,7 @@ pub(crate) struct StateRead<'a> {
     pub(crate) meter: &'a Meter,
     pub(crate) copies: &'a Copies,
     pub(crate) databases: &'a Databases,
+    pub(crate) usage: Option<&'a Usage>,
     pub(crate) stamp_ms: u64,
     pub(crate) applied: u64,
     /// Makes several RANDOMKEY commands in the same millisecond return different keys.
@@ -79,6 +82,7 @@ impl StateRead<'_> {
             chance: [now_ms, self.applied << 32 ^ self.draw],
             name,
             is_replicated: false,
+            usage: self.usage,
             met: Met::default(),
         })
     }
@@ -88,6 +92,7 @@ impl StateRead<'_> {
 pub struct Frozen {
     view: Box<dyn View>,
     databases: Databases,
+    eviction: Eviction,
     stamp_ms: u64,
     draws: Cell<u64>,
     copies: Copies,
@@ -117,10 +122,16 @@ impl From<Fetched> for Thawed {
 }
 
 impl Frozen {
-    pub(crate) fn new(view: Box<dyn View>, databases: Databases, stamp_ms: u64, draw: u64) -> Self {
+    pub(crate) fn new(
+        view: Box<dyn View>,
+        databases: Databases,
+        eviction: Eviction,
+        stamp_ms: u64,
+        draw: u64,
+    ) -> Self {
         let zero = || Cell::new(0);
         let (copies, draws) = (Copies::default(), Cell::new(draw << 16));
-        Self { view, databases, stamp_ms, draws, copies, hits: zero(), misses: zero() }
+        Self { view, databases, eviction, stamp_ms, draws, copies, hits: zero(), misses: zero() }
     }
 
     /// Answers a read command, as [`Keyspace::read`].
@@ -136,19 +147,8 @@ impl Frozen {
         spec: &'static Spec,
         args: Args<'_>,
     ) -> Result<Read, EngineError> {
-        let draw = self.draws.get().wrapping_add(1);
-        self.draws.set(draw);
-        let state = StateRead {
-            reader: &*self.view,
-            budget,
-            meter: &Meter::default(),
-            copies: &self.copies,
-            databases: &self.databases,
-            stamp_ms: self.stamp_ms,
-            applied: self.view.applied(),
-            draw,
-        };
-        state.read(now_ms, db, spec, args, |met| {
+        self.state(budget, &Meter::default()).read(now_ms, db, spec, args, |met| {
+            self.eviction.note_read(met, &self.databases, db, spec, args);
             self.hits.set(self.hits.get() + met.hits.get());
             self.misses.set(self.misses.get() + met.misses.get());
         })
@@ -157,6 +157,40 @@ impl Frozen {
     /// Its scripts and functions.
     pub fn code(&self) -> StoredCode<'_> {
         StoredCode(&*self.view)
+    }
+
+    /// Runs `look` on database `db`, without a budget.
+    pub(crate) fn look<T>(
+        &self,
+        db: u8,
+        look: impl FnOnce(&Reading<'_>) -> Result<T, EngineError>,
+    ) -> Result<T, EngineError> {
+        self.state(&Budget::of_memory(u64::MAX), &Meter::default()).look(
+            self.stamp_ms,
+            db,
+            "",
+            look,
+        )
+    }
+
+    fn state<'a>(&'a self, budget: &'a Budget, meter: &'a Meter) -> StateRead<'a> {
+        let draw = self.draws.get().wrapping_add(1);
+        self.draws.set(draw);
+        StateRead {
+            reader: &*self.view,
+            budget,
+            meter,
+            copies: &self.copies,
+            databases: &self.databases,
+            usage: self.eviction.usage.as_deref(),
+            stamp_ms: self.stamp_ms,
+            applied: self.view.applied(),
+            draw,
+        }
+    }
+
+    pub(crate) fn eviction(&self) -> &Eviction {
+        &self.eviction
     }
 
     /// The keys of up to `count` hashes, of all databases, with fields that have expired at
@@ -189,7 +223,7 @@ impl Frozen {
 
 /// A state on which housekeeping can be tried out on another thread. Housekeeping searches indexes,
 /// so its records can't be fetched by key.
-pub struct Rehearsal(Box<dyn View>);
+pub struct Rehearsal(Box<dyn View>, Option<Arc<Usage>>);
 
 impl std::fmt::Debug for Rehearsal {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
@@ -198,9 +232,9 @@ impl std::fmt::Debug for Rehearsal {
 }
 
 impl Rehearsal {
-    /// Uses the state of `view`.
-    pub(crate) fn new(view: Box<dyn View>) -> Self {
-        Self(view)
+    /// Uses the state of `view`. What scripts read is noted in `usage`.
+    pub(crate) fn new(view: Box<dyn View>, usage: Option<Arc<Usage>>) -> Self {
+        Self(view, usage)
     }
 
     pub(crate) fn on<T>(
@@ -208,8 +242,11 @@ impl Rehearsal {
         work: impl FnOnce(&mut Keyspace) -> Result<T, EngineError>,
     ) -> (Result<T, EngineError>, Thawed) {
         let fetched = Arc::<Mutex<Fetched>>::default();
-        let keyspace = Keyspace::open(Box::new(Scratch::new(self.0, &fetched)));
-        let result = keyspace.and_then(|mut keyspace| work(&mut keyspace));
+        let store = Store::open(Box::new(Scratch::new(self.0, &fetched)));
+        let result = store.and_then(|mut store| {
+            store.eviction.usage = self.1;
+            work(&mut Keyspace::of(store))
+        });
         let fetched = std::mem::take(&mut *fetched.lock().unwrap_or_else(PoisonError::into_inner));
         (result, fetched.into())
     }

@@ -156,7 +156,8 @@ pub(crate) fn sweep(store: &mut Store, now_ms: u64, revision: u64) -> Result<(),
     let mut memory = *store.housekeeping.get();
     let rest = memory.sweep.is_none();
     if rest && now_ms.saturating_sub(memory.checkpoint_ms) >= TOMBSTONE_WINDOW_MS {
-        memory.floor = memory.checkpoint;
+        // Eviction may have raised it further.
+        memory.floor = memory.checkpoint.max(memory.floor);
         memory.checkpoint = revision;
         memory.checkpoint_ms = now_ms;
         memory.sweep = (memory.floor > 0).then_some((0, 0));

@@ -23,6 +23,7 @@ use crate::chance;
 use crate::changes::Change;
 use crate::commands;
 use crate::copies::Copies;
+use crate::eviction::Usage;
 use crate::frozen::{Frozen, Rehearsal, StateRead, Thawed};
 pub use crate::hint::EXPECTED_MAX;
 use crate::housekeep::{self, Housekept};
@@ -57,6 +58,8 @@ pub struct Counters {
     pub misses: u64,
     /// Keys removed because their time had come.
     pub expired: u64,
+    /// Keys that were evicted.
+    pub evicted: u64,
     /// Keys of flushed databases, and deleted collections, that housekeeping has cleared.
     pub freed: u64,
 }
@@ -104,7 +107,9 @@ impl Keyspace {
     /// # Errors
     /// The engine failed, or its records are not those of a keyspace at its applied index.
     pub fn open(engine: Box<dyn Engine>) -> Result<Self, EngineError> {
-        Store::open(engine).map(Self::of)
+        let mut store = Store::open(engine)?;
+        store.eviction.fit_usage();
+        Ok(Self::of(store))
     }
 
     /// The keyspace of `store`, between two entries.
@@ -213,12 +218,20 @@ impl Keyspace {
             return Ok(refusal);
         }
         if !spec.is_write() {
-            return self.read_within(&self.budget_of_an_entry(), db, spec, args, [revision, 0]);
+            return self.read_within(
+                &self.budget_of_an_entry(),
+                db,
+                spec,
+                args,
+                [revision, 0],
+                None,
+            );
         }
         let before = self.store.meter().begin(spec, args)?;
         let returns_values = spec.flags.has(Flags::RETURNS_VALUES);
         let replies = self.store.metered_mut().begin_reply(returns_values);
         self.store.changes.revision = revision;
+        self.store.eviction.note(self.store.databases.get(), db, spec, args);
         let (store, copies, seed) = (&mut self.store, &self.copies, open.moment.seed);
         let mut applying = Applying { store, copies, db, revision, now_ms, name: spec.name, seed };
         let reply = settle(commands::write(&mut applying, spec.id, args));
@@ -335,7 +348,7 @@ impl Keyspace {
             Some(last) => revision(moment.index, last),
             None => revision_after(moment.index - 1),
         };
-        self.read_within(budget, db, spec, args, [seen, draw])
+        self.read_within(budget, db, spec, args, [seen, draw], self.store.eviction.usage.as_deref())
     }
 
     /// Answers a read from the state within the entry under way, which is that of the revision
@@ -347,6 +360,7 @@ impl Keyspace {
         spec: &'static Spec,
         args: Args<'_>,
         [seen, draw]: [u64; 2],
+        usage: Option<&Usage>,
     ) -> Result<Reply, EngineError> {
         let Moment { stamp_ms: now_ms, seed, .. } = self.entry().moment;
         let reader = Budgeted::new(self.engine(), budget, self.store.meter(), &self.copies);
@@ -362,11 +376,12 @@ impl Keyspace {
             chance: [seed ^ draw, seen],
             name: spec.name,
             is_replicated: true,
+            usage,
             met: Met::default(),
         };
         let read = || reading.settle(commands::read(&reading, spec.id, args));
         let reply = self.store.meter().run(spec, args, read);
-        self.count(&reading.met);
+        self.count(&reading.met, db, spec, args);
         self.unless_out_of_memory(reply)
     }
 
@@ -540,7 +555,7 @@ impl Keyspace {
         spec: &'static Spec,
         args: Args<'_>,
     ) -> Result<Read, EngineError> {
-        self.state(budget).read(now_ms, db, spec, args, |met| self.count(met))
+        self.state(budget).read(now_ms, db, spec, args, |met| self.count(met, db, spec, args))
     }
 
     /// False for a read that looks at more than a little, or at what is not in memory, as far as
@@ -587,6 +602,7 @@ impl Keyspace {
             copies: &self.copies,
             databases: self.store.databases.get(),
             stamp_ms: self.stamp_ms(),
+            usage: self.store.eviction.usage.as_deref(),
             applied: self.applied(),
             draw,
         }
@@ -636,7 +652,7 @@ impl Keyspace {
         let draw = self.draws.get().wrapping_add(1);
         self.draws.set(draw);
         let databases = self.store.databases.get().clone();
-        Frozen::new(self.view(), databases, self.stamp_ms(), draw)
+        Frozen::new(self.view(), databases, self.store.eviction.clone(), self.stamp_ms(), draw)
     }
 
     /// The same state for reading, while this one is on another thread to apply a long entry;
@@ -661,6 +677,7 @@ impl Keyspace {
         self.draws.set(other.draws.get());
         self.store.expired = self.store.expired.max(other.store.expired);
         self.store.freed = self.store.freed.max(other.store.freed);
+        self.store.eviction.evicted = self.store.eviction.evicted.max(other.store.eviction.evicted);
     }
 
     /// Has the changes of `key` recorded, until [`Keyspace::unlisten`] is called as often.
@@ -715,7 +732,7 @@ impl Keyspace {
     /// # Panics
     /// Within an entry.
     pub fn rehearsal(&self) -> Rehearsal {
-        Rehearsal::new(self.view())
+        Rehearsal::new(self.view(), self.store.eviction.usage.clone())
     }
 
     /// Takes in what a frozen state was asked, and had to read.
@@ -756,7 +773,8 @@ impl Keyspace {
         &mut self.store
     }
 
-    fn count(&self, met: &Met) {
+    fn count(&self, met: &Met, db: u8, spec: &Spec, args: Args<'_>) {
+        self.store.eviction.note_read(met, self.store.databases.get(), db, spec, args);
         self.hits.set(self.hits.get() + met.hits.get());
         self.misses.set(self.misses.get() + met.misses.get());
     }
@@ -818,7 +836,13 @@ impl Keyspace {
     /// Figures since the process started.
     pub fn counters(&self) -> Counters {
         let (hits, misses) = (self.hits.get(), self.misses.get());
-        Counters { hits, misses, expired: self.store.expired, freed: self.store.freed }
+        Counters {
+            hits,
+            misses,
+            evicted: self.store.eviction.evicted,
+            expired: self.store.expired,
+            freed: self.store.freed,
+        }
     }
 
     /// The engine.

@@ -9,8 +9,8 @@ use quorate_api::{Args, CommandId as Id, Spec};
 use quorate_rdb::Fill;
 
 use crate::keyspace::Keyspace;
-use crate::number;
 use crate::types::stream;
+use crate::{eviction, number};
 
 /// The memory for an element that is returned, or removed from a disk, if it is short.
 const ELEMENT_BYTES: u64 = 256;
@@ -77,6 +77,8 @@ impl Keyspace {
         let is_known = sizes != Sizes::Unknown;
         match spec.cost() {
             Cost::ByArguments => 0,
+            _ if spec.id == Id::KvUsed => eviction::restoring(args)
+                .map_or(0, |(spec, args)| self.memory_bound(db, spec, args, sizes)),
             _ if spec.id == Id::KvLoad => {
                 // A field that expires has three records, each with its name.
                 let elements = (args.len() * Fill::ELEMENTS_MAX) as u64;

@@ -10,6 +10,7 @@ use xxhash_rust::xxh3::xxh3_64;
 use crate::budget::Budgeted;
 use crate::copies::Copies;
 use crate::database::{Database, Databases};
+use crate::eviction::Usage;
 use crate::hint;
 use crate::record::Record;
 use crate::stop::{Outcome, Stop, settle};
@@ -41,6 +42,8 @@ pub(crate) struct Reading<'a> {
     pub(crate) name: &'static str,
     /// The read is part of an entry: every replica must read the same, whatever its version.
     pub(crate) is_replicated: bool,
+    /// How keys are used on this node, if that is known and may be told.
+    pub(crate) usage: Option<&'a Usage>,
     /// What this read has found so far.
     pub(crate) met: Met,
 }

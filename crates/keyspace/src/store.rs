@@ -19,6 +19,7 @@ use crate::copies::COPY_BYTES_MAX;
 use crate::database::Databases;
 use crate::digest::Digest;
 use crate::events::Event;
+use crate::eviction::Eviction;
 use crate::hint;
 use crate::housekeep::state::Housekeeping;
 use crate::long_hash::LongHashes;
@@ -100,6 +101,8 @@ pub(crate) struct Store {
     format: u64,
     /// The limit from which the system's tables get their shares: see [`crate::tables`].
     pub(crate) memory_limit: u64,
+    /// The settings of eviction, and how keys are used.
+    pub(crate) eviction: Eviction,
     /// The logical databases.
     pub(crate) databases: Cached<Databases>,
     /// What housekeeping remembers.
@@ -181,6 +184,7 @@ impl Store {
             state,
             format: system::cluster_format(&*engine)?,
             memory_limit: crate::tables::load(&*engine)?,
+            eviction: Eviction::load(&*engine)?,
             databases: cached(&*engine, &databases, fresh, Databases::decode)?,
             housekeeping: cached(&*engine, &housekeeping, fresh, Housekeeping::decode)?,
             once: cached(&*engine, &once, fresh, OnceTable::decode)?,
@@ -213,6 +217,7 @@ impl Store {
             state: self.state,
             format: self.format,
             memory_limit: self.memory_limit,
+            eviction: self.eviction.clone(),
             databases: self.databases.twin(),
             housekeeping: self.housekeeping.twin(),
             once: self.once.twin(),
@@ -447,6 +452,7 @@ impl Store {
         self.changes.key(place.db, place.key, KeyChange::Written);
         if old.is_none() {
             self.notify(place.db, place.key, Event::NEW);
+            self.eviction.note_new(place.physical, place.key);
             let index = space::slot(place.physical, slot::position(place.key), place.key);
             self.put_copy(index.as_slice(), b"")?;
             self.databases.change().row_mut(place.db).keys += 1;
@@ -485,6 +491,7 @@ impl Store {
         let index = space::slot(place.physical, slot::position(place.key), place.key);
         self.delete(index.as_slice())?;
         self.databases.change().row_mut(place.db).keys -= 1;
+        self.eviction.note_gone(place.physical, place.key);
         *self.index_changes.get_mut() += 1;
         self.move_expiry(place, old.expire_ms(), None)?;
         self.move_fields_expiry(place, old.fields_expire_ms(), None)?;

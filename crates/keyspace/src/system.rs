@@ -42,6 +42,7 @@ const USERS: u8 = 0x22;
 const FUNCTIONS: u8 = 0x23;
 const KEY_EVENTS: u8 = 0x28;
 const MEMORY_LIMIT: u8 = 0x29;
+const EVICTION: u8 = 0x2e;
 const IMPORT: u8 = 0x30;
 
 /// The layout that this version reads and writes.
@@ -215,6 +216,11 @@ pub(crate) fn script_order_key(origin: u8, number: u64) -> KeyBuf {
 /// Key of the counts of functions, and prefix of their other records.
 pub(crate) fn functions_key() -> KeyBuf {
     kind(FUNCTIONS)
+}
+
+/// Key of the eviction policy.
+pub(crate) fn eviction_key() -> KeyBuf {
+    kind(EVICTION)
 }
 
 /// Prefix of all users.

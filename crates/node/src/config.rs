@@ -4,7 +4,7 @@
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use quorate_api::Consistency;
+use quorate_api::{Consistency, EvictionPolicy};
 use quorate_consensus::peers::{Formats, Secret};
 use quorate_consensus::{GroupId, Pace};
 use quorate_engine::{DiskFactory, DiskOptions, EngineFactory, EngineKind, MemoryFactory};
@@ -80,6 +80,9 @@ pub struct Config {
     pub pace: Pace,
     /// Writes that grow the data are refused when the engine holds more.
     pub max_memory_bytes: u64,
+    /// What is evicted beyond the limit; the same on every member. The cluster takes it over from a
+    /// leader whose setting differs from the last one's.
+    pub eviction_policy: EvictionPolicy,
     /// A snapshot is made when the log since the last one is larger than this, and larger than the
     /// data. Data that are larger than this get one sooner while writes are few.
     pub snapshot_log_bytes: u64,
@@ -119,6 +122,7 @@ impl Config {
             consistency: self.consistency,
             pace: self.pace,
             max_memory_bytes: self.max_memory_bytes,
+            eviction_policy: self.eviction_policy,
             snapshot_log_bytes: self.snapshot_log_bytes,
             entries_kept: self.entries_kept,
             scrub_every: self.scrub_every,
@@ -168,6 +172,7 @@ impl Config {
             consistency: Consistency::Linearizable,
             pace: Pace::default(),
             max_memory_bytes: u64::MAX,
+            eviction_policy: EvictionPolicy::NoEviction,
             snapshot_log_bytes: 256 * 1024 * 1024,
             entries_kept: 1024,
             segment_bytes: 64 * 1024 * 1024,

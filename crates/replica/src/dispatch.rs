@@ -254,7 +254,11 @@ impl Replica {
             }
         }
         // Asked anew: a FLUSHALL makes room at once.
-        if self.over_memory && spec.needs_free_space() && self.is_over_memory() {
+        if self.over_memory
+            && spec.needs_free_space()
+            && self.is_over_memory()
+            && !self.machine.keyspace().can_evict()
+        {
             return Some(Ok(Reply::error(ErrorCode::Oom, OVER_MEMORY)));
         }
         if args.iter_from(1).any(|arg| arg.len() > VALUE_BYTES_MAX) {

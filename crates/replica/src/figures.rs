@@ -107,6 +107,8 @@ impl Replica {
         status.writes = self.machine.writes;
         status.entries = self.machine.entries;
         status.expired_keys = counters.expired;
+        status.evicted_keys = counters.evicted;
+        status.eviction = keyspace.eviction_settings();
         status.lazily_freed = counters.freed;
         // If the record is not in memory, the figure is not worth waiting for the disk.
         status.scripts = keyspace.code().script_count().unwrap_or_default();

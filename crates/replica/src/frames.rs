@@ -57,6 +57,9 @@ pub enum Frame {
     UsersAsk { index: Index },
     /// It is applied.
     UsersHave { index: Index },
+    /// For eviction: the memory that the sender's data take (0 on a disk), and what it has read,
+    /// encoded by [`quorate_keyspace::Usage`].
+    Usage { applied: Index, bytes: u64, reads: Bytes },
 }
 
 /// Why a forwarded batch was not proposed.
@@ -117,6 +120,7 @@ impl Frame {
             Self::Tickets { .. } => 16,
             Self::UsersAsk { .. } => 17,
             Self::UsersHave { .. } => 18,
+            Self::Usage { .. } => 24,
         }
     }
 
@@ -142,6 +146,11 @@ impl Frame {
                 put_varint(out, *number);
                 put_varint(out, index.0);
                 out.extend_from_slice(answer);
+            }
+            Self::Usage { applied, bytes, reads } => {
+                put_varint(out, applied.0);
+                put_varint(out, *bytes);
+                put_bytes(out, reads);
             }
             Self::Scrubbed { index, hash } => {
                 put_varint(out, index.0);
@@ -235,6 +244,11 @@ impl Frame {
             16 => Self::Tickets { word: Word::decode(&mut reader)? },
             17 => Self::UsersAsk { index: Index(reader.varint()?) },
             18 => Self::UsersHave { index: Index(reader.varint()?) },
+            24 => Self::Usage {
+                applied: Index(reader.varint()?),
+                bytes: reader.varint()?,
+                reads: reader.bytes()?,
+            },
             other => return Err(DecodeError::Tag(other.into())),
         };
         Ok((group, frame))
@@ -285,6 +299,7 @@ mod tests {
             Frame::Tickets { word: Word::Ask },
             Frame::UsersAsk { index: Index(300) },
             Frame::UsersHave { index: Index(300) },
+            Frame::Usage { applied: Index(9), bytes: 1 << 33, reads: Bytes::from_static(b"reads") },
             Frame::Health {
                 wall_ms: 5,
                 checkpoint: Some((Index(64), u64::MAX)),

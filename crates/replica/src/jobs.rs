@@ -7,7 +7,7 @@ use quorate_consensus::snapshot::{Arrival, SnapshotError};
 use quorate_consensus::{Fetch, Index, NodeId, SnapshotMark};
 use quorate_engine::EngineError;
 use quorate_env::Lane;
-use quorate_keyspace::{Planned, Thawed};
+use quorate_keyspace::{Planned, Thawed, Usage, Victims};
 
 use crate::apply::long_entries::state::Returned;
 use crate::read::outcome::Answered;
@@ -64,6 +64,10 @@ pub(crate) enum Job {
         made: Result<Result<Made, End>, EngineError>,
         thawed: Thawed,
     },
+    /// The keys to evict.
+    Victims(Result<Victims, EngineError>),
+    /// A larger table of uses, and the one that it was made of.
+    UsageGrown(Box<Usage>, Arc<Usage>),
     /// A long entry is applied.
     AppliedOnLane(Box<Returned>),
     /// The keys of entries that wait to be applied.

@@ -48,6 +48,7 @@ use crate::users::state::Watch;
 use crate::write::batch::Writes;
 use crate::write::bundles::Bundles;
 use crate::write::cleaning::{Allowance, Rounds};
+use crate::write::eviction::state::Eviction;
 use crate::write::free_space::LowWater;
 use crate::write::group_commit::GroupCommit;
 use crate::write::scripts::state::Scripts;
@@ -148,6 +149,7 @@ pub struct Replica {
     pub(crate) leaderless_ticks: u32,
     pub(crate) over_memory: bool,
     pub(crate) low_water: LowWater,
+    pub(crate) eviction: Eviction,
     /// The work of this turn on machines that have been replaced since.
     pub(crate) spent_before_swap: Spent,
     /// When each member last sent a message of Raft.
@@ -288,6 +290,7 @@ impl Replica {
             leaderless_ticks: 0,
             over_memory: false,
             low_water: LowWater::default(),
+            eviction: Eviction::default(),
             spent_before_swap: Spent::default(),
             heard_at: BTreeMap::new(),
             draining: false,

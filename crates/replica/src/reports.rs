@@ -26,6 +26,8 @@ impl Replica {
             }
             Job::HousekeepingDue(due, thawed) => self.told_whether_due(due, thawed)?,
             Job::Tried { number, made, thawed } => self.tried(number, made, thawed)?,
+            Job::Victims(chosen) => self.victims_chosen(chosen)?,
+            Job::UsageGrown(grown, old) => self.usage_grown(*grown, old),
             Job::AppliedOnLane(returned) => self.applied_on_lane(*returned)?,
             Job::WriteSet(set) => self.write_set_known(set)?,
             Job::SourcesRead(number, thawed) => self.sources_read(number, thawed),

@@ -4,7 +4,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
-use quorate_api::Consistency;
+use quorate_api::{Consistency, EvictionPolicy};
 use quorate_consensus::Pace;
 use quorate_engine::EngineFactory;
 
@@ -22,6 +22,8 @@ pub struct Settings {
     /// Writes that grow the data are refused when the engine holds more. This is the share of
     /// this replica.
     pub max_memory_bytes: u64,
+    /// What is evicted beyond the limit, from when this replica leads.
+    pub eviction_policy: EvictionPolicy,
     /// A snapshot is made when the log since the last one is larger than this, and larger than the
     /// data. Data that are larger than this get one sooner while writes are few.
     pub snapshot_log_bytes: u64,

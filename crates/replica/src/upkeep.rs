@@ -58,6 +58,7 @@ impl Replica {
         self.repeat_stamp();
         self.watch_memory();
         self.size_tables();
+        self.tend_eviction();
         self.housekeep_if_due()
     }
 
@@ -179,6 +180,7 @@ impl Replica {
             self.stamp_wanted_ms = 0;
             self.housekeep = false;
             self.rounds.forget();
+            self.eviction.give_up();
             self.snapshots.stop_sending();
         }
     }
@@ -248,6 +250,7 @@ impl Replica {
             }
             Frame::UsersAsk { index } => self.users_asked(from, index),
             Frame::UsersHave { index } => self.users_had(from, index),
+            Frame::Usage { applied, bytes, reads } => self.usage_told(applied, bytes, &reads),
             Frame::Health { .. }
             | Frame::Removed
             | Frame::AdminAsk { .. }

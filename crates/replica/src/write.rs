@@ -4,6 +4,7 @@ pub(crate) mod batch;
 pub(crate) mod bundles;
 pub(crate) mod cleaning;
 pub(crate) mod entry;
+pub(crate) mod eviction;
 pub(crate) mod free_space;
 pub(crate) mod group_commit;
 pub(crate) mod growth;

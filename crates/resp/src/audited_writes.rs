@@ -38,8 +38,13 @@ enum Submission {
 
 impl AuditedSession {
     fn begin(&self, Call { spec, db, args, .. }: Call<'_>) -> OpenRecord {
-        let has_own_record =
-            matches!(spec.id, CommandId::AclPut | CommandId::AclDelete | CommandId::KeyEvents);
+        let has_own_record = matches!(
+            spec.id,
+            CommandId::AclPut
+                | CommandId::AclDelete
+                | CommandId::KeyEvents
+                | CommandId::EvictionSet
+        );
         if has_own_record || !spec.asked_for(args).is_write() {
             return OpenRecord::default();
         }

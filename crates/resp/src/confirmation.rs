@@ -78,7 +78,7 @@ impl Session {
             // Its password can only be removed by giving it a record, and that makes the cluster
             // refuse its commands.
             _ if self.access.is_implied() => false,
-            Id::Config => config::sets_key_events(args),
+            Id::Config => config::sets_shared(args),
             Id::Cluster => self.asks_for_keys(args) && !reads_alone,
             Id::Watch => true,
             Id::Exec => self.block.as_ref().is_some_and(|block| {

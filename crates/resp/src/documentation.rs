@@ -73,6 +73,7 @@ const DIFFERENCES: &str = "
 - `CONFIG SET` changes `acllog-max-len`, `busy-reply-threshold` (also called `lua-time-limit`),
   `maxclients`, `maxmemory`, `tcp-keepalive`, `timeout` and `tracking-table-max-keys`, on this node until it restarts. It accepts any other
   setting only with its present value. `CONFIG GET` shows the settings that have a meaning here.
+- `notify-keyspace-events` and the [settings of eviction](OPERATIONS.md#a-cache) are changed for all nodes, and for good. That is not possible within `MULTI`.
 - `maxmemory` limits writes that grow the data. The lowest one of the members that keep their data in memory counts for all. `INFO memory`
   shows that one, and `CONFIG GET` the node's own.
 - `used_memory` is what the data take by the engine's own count, `used_memory_peak` the most that the process ever had resident.
@@ -84,7 +85,8 @@ const DIFFERENCES: &str = "
 
 **Other commands**
 
-- `OBJECT IDLETIME` is always 0, because reads leave no trace in the replicated data.
+- `OBJECT IDLETIME` is 0 unless `maxmemory-policy` is one of LRU. It and `OBJECT FREQ` tell what this node knows since its start. Within a block with writes
+  the first is 0, and the second an error.
 - `SETBIT` and `BITFIELD` write nothing where they change no bit, so `OBJECT ENCODING` of a short string stays `int` or `embstr`. Redis
   turns it into `raw`.
 - In a script, or in a block with a script or `SORT`, a write that changes nothing has no keyspace event. Redis tells `ltrim`, for example.

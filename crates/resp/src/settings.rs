@@ -3,11 +3,12 @@
 //! A setting of Redis is listed if clients read it and it has a true value here. All others are
 //! unknown.
 
+use quorate_api::EvictionSettings;
 use quorate_api::limits::{DATABASES, VALUE_BYTES_MAX};
 
 use crate::options::{Options, Setting};
 
-/// The only setting that all nodes share through the log.
+/// All nodes share it through the log, as they do the [`EvictionSettings`].
 pub(crate) const KEY_EVENTS: &str = "notify-keyspace-events";
 
 /// Settings that are the same on every node: name, value, and why CONFIG SET can't change it.
@@ -21,7 +22,6 @@ const FIXED: &[(&str, &str, &str)] = &[
     ("latency-monitor-threshold", "0", "there is no latency monitor; see INFO latencystats"),
     ("latency-tracking", "yes", "INFO latencystats is always there"),
     ("latency-tracking-info-percentiles", "50 99 99.9", "INFO latencystats has no others"),
-    ("maxmemory-policy", "noeviction", EVICTION),
     (KEY_EVENTS, "", "all nodes share it: set it by itself, outside of MULTI"),
     ("replica-read-only", "no", "writes are forwarded to the leader"),
     ("replicaof", "", ELECTED),
@@ -42,8 +42,6 @@ const FIXED: &[(&str, &str, &str)] = &[
 ];
 
 const LOGGED: &str = "every write is synced to the log of a majority before it is answered";
-const EVICTION: &str =
-    "nothing is evicted: beyond maxmemory, writes that grow the data are refused";
 const ELECTED: &str = "the nodes of a cluster elect their leader";
 const ENCODINGS: &str = "OBJECT ENCODING names what Redis would use by default";
 const SHARED: &str = "it is the same for all nodes and versions";
@@ -56,7 +54,8 @@ pub(crate) fn built_in(options: &Options) -> Vec<Setting> {
         Setting::fixed("proto-max-bulk-len", VALUE_BYTES_MAX.to_string()),
     ];
     let fixed = FIXED.iter().map(|(name, value, _)| Setting::fixed(*name, *value));
-    fixed.chain(shared).collect()
+    let eviction = EvictionSettings::default().pairs();
+    fixed.chain(shared).chain(eviction.map(|(name, value)| Setting::fixed(name, value))).collect()
 }
 
 /// Why a fixed setting can't be changed.

@@ -57,6 +57,7 @@ pub(crate) struct Counters {
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct NodeCounts {
     pub(crate) expired: u64,
+    pub(crate) evicted: u64,
     pub(crate) hits: u64,
     pub(crate) misses: u64,
     pub(crate) freed: u64,
@@ -66,13 +67,14 @@ impl NodeCounts {
     pub(crate) fn of(status: &Status) -> Self {
         let Status { expired_keys: expired, keyspace_hits: hits, keyspace_misses: misses, .. } =
             *status;
-        Self { expired, hits, misses, freed: status.lazily_freed }
+        Self { expired, evicted: status.evicted_keys, hits, misses, freed: status.lazily_freed }
     }
 
     /// The growth since `before`. After installing a snapshot, a node may have lower counts.
     pub(crate) fn since(self, before: Self) -> Self {
         Self {
             expired: self.expired.saturating_sub(before.expired),
+            evicted: self.evicted.saturating_sub(before.evicted),
             hits: self.hits.saturating_sub(before.hits),
             misses: self.misses.saturating_sub(before.misses),
             freed: self.freed.saturating_sub(before.freed),

@@ -54,7 +54,7 @@ impl Default for Effort {
 pub(crate) fn translate(
     spec: &Spec,
     args: Args<'_>,
-    format: impl FnOnce() -> u64,
+    format: impl Fn() -> u64,
 ) -> Result<Translation, Reply> {
     match spec.id {
         CommandId::Import => import::translate(args),

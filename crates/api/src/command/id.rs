@@ -560,6 +560,12 @@ pub enum CommandId {
     FunctionDump = 634,
     /// FUNCTION.STATS.
     FunctionStats = 635,
+    /// EVICTION.SET.
+    EvictionSet = 651,
+    /// EVICT.
+    Evict = 652,
+    /// KV.USED.
+    KvUsed = 653,
 }
 
 /// Above the highest number. Each family has a range: hashes from 256, sorted sets from 288, sets

@@ -264,4 +264,30 @@ pub(super) const COMMANDS: &[Spec] = &[
             "SET with a condition on the digest.",
             "key value option [option ...]",
         ),
+    Spec::data(Id::EvictionSet, "EVICTION.SET", -3, Family::Internal, Format(3), Cost::ByArguments)
+        .write()
+        .flags(Flags::INTERNAL)
+        .doc("0.3.0", "O(1)", "Changes settings of eviction.", "name value [name value ...]"),
+    Spec::data(Id::Evict, "EVICT", -3, Family::Internal, Format(3), Cost::ByArguments)
+        .write()
+        .keys(2, -1, 1)
+        .uses(&["RM delete"])
+        .flags(Flags::INTERNAL)
+        .doc(
+            "0.3.0",
+            "O(N)",
+            "Evicts keys, unless they were written since.",
+            "revision key [key ...]",
+        ),
+    Spec::data(Id::KvUsed, "KV.USED", -7, Family::Internal, Format(3), Cost::ByElements)
+        .grow()
+        .keys(1, 1, 1)
+        .uses(&["OW update"])
+        .flags(Flags::INTERNAL)
+        .doc(
+            "0.3.0",
+            "O(N)",
+            "A write for RESTORE, with the key's idle time or frequency.",
+            "key seconds frequency command key arg [arg ...]",
+        ),
 ];

@@ -11,6 +11,7 @@ const NAMES: &[(&[&str], &str, &str)] = &[
     (&["dir"], "data-dir", ""),
     (&["name"], "id", ""),
     (&["maxmemory"], "max-memory", ""),
+    (&["maxmemory-policy"], "max-memory-policy", ""),
     (&["maxclients"], "max-connections", ""),
     (&["lua-time-limit"], "busy-reply-threshold", ""),
     (&["loglevel"], "log-level", ""),

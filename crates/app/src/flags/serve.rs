@@ -265,6 +265,29 @@ const DATA: Family = Family {
              Default: three quarters of the memory that the machine or the cgroup has.",
         ),
         Flag::value(
+            "max-memory-policy",
+            "POLICY",
+            "Which keys are deleted when the data exceed --max-memory. noeviction: none, and \
+             writes are refused. Otherwise the least recently used (allkeys-lru), the least \
+             frequently used (allkeys-lfu), the least recently modified (allkeys-lrm) or any \
+             (allkeys-random). volatile-lru, volatile-lfu, volatile-lrm and volatile-random take \
+             only keys with a time to live; volatile-ttl takes those that expire next. Give all \
+             members the same.",
+        )
+        .offer(Offer::OneOf(&[
+            "noeviction",
+            "allkeys-lru",
+            "allkeys-lfu",
+            "allkeys-lrm",
+            "allkeys-random",
+            "volatile-lru",
+            "volatile-lfu",
+            "volatile-lrm",
+            "volatile-random",
+            "volatile-ttl",
+        ]))
+        .default("noeviction"),
+        Flag::value(
             "snapshot-log-size",
             "SIZE",
             "The log is cut when it has grown by this much. A snapshot is made before, or with \

@@ -24,7 +24,7 @@ const HELP: [&str; 6] = [
 /// What the engine needs for a record beside its bytes, about.
 const RECORD_BYTES: usize = 48;
 /// Elements that are looked at, unless the client says how many.
-const SAMPLES: usize = 5;
+pub(crate) const SAMPLES: usize = 5;
 /// From this cluster format on, the records beside the elements count, too.
 const BESIDE_FORMAT: u64 = 3;
 
@@ -47,7 +47,18 @@ pub(crate) fn memory(on: &Reading<'_>, args: Args<'_>) -> Outcome {
         _ => return Ok(Reply::syntax()),
     };
     let Some(record) = on.peek(args.at(2))? else { return Ok(Reply::Nil) };
-    let key_bytes = (args.at(2).len() + RECORD_BYTES) as u64;
+    let bytes = bytes_of(on, args.at(2), &record, samples)?;
+    Ok(Reply::Int(i64::try_from(bytes).unwrap_or(i64::MAX)))
+}
+
+/// About how much memory `key` takes with its `record`, judged by `samples` elements.
+pub(crate) fn bytes_of(
+    on: &Reading<'_>,
+    key: &[u8],
+    record: &Record<'_>,
+    samples: usize,
+) -> Result<u64, EngineError> {
+    let key_bytes = (key.len() + RECORD_BYTES) as u64;
     // The key stands in the index of its database, too.
     let mut bytes = 2 * key_bytes + record.payload_len() as u64;
     let counts_all = on.may_answer_as_in(BESIDE_FORMAT)?;
@@ -59,7 +70,7 @@ pub(crate) fn memory(on: &Reading<'_>, args: Args<'_>) -> Outcome {
     match record.brief().object() {
         None => {}
         Some(object) if counts_all => {
-            for (tag, count) in records_by_tag(on, &record, object)? {
+            for (tag, count) in records_by_tag(on, record, object)? {
                 bytes += estimate(on, &space::sub(object, &[tag]), count, samples)?;
             }
         }
@@ -68,7 +79,7 @@ pub(crate) fn memory(on: &Reading<'_>, args: Args<'_>) -> Outcome {
             bytes += estimate(on, &space::sub(object, b""), count, samples)?;
         }
     }
-    Ok(Reply::Int(i64::try_from(bytes).unwrap_or(i64::MAX)))
+    Ok(bytes)
 }
 
 /// The tags of the records of a large collection, each with about how many records have it.

@@ -1,7 +1,10 @@
 //! OBJECT: what Redis would report about the way a value is stored.
 
-use quorate_api::{Args, Reply};
+use std::time::Duration;
 
+use quorate_api::{Args, EvictionOrder, Reply};
+
+use crate::eviction::{Eviction, KeyHash};
 use crate::number;
 use crate::reading::Reading;
 use crate::record::{Encoding, Record};
@@ -37,25 +40,18 @@ const HELP: [&str; 15] = [
 pub(crate) fn object(on: &Reading<'_>, args: Args<'_>) -> Outcome {
     let word = args.at(1);
     let is = |name: &str| word.eq_ignore_ascii_case(name.as_bytes());
-    let (name, wanted): (_, fn(&Record<'_>) -> Reply) = if is("HELP") {
+    let (name, wanted): (_, fn(&Reading<'_>, KeyHash, &Record<'_>) -> Outcome) = if is("HELP") {
         let lines = HELP.into_iter().map(|line| Reply::Simple(line.into()));
         let help = || Reply::Array(lines.collect());
         return Ok(if args.len() == 2 { help() } else { wrong_arity("object|help") });
     } else if is("ENCODING") {
-        ("object|encoding", |record| Reply::bulk(encoding(record).as_bytes()))
+        ("object|encoding", |_, _, record| Ok(Reply::bulk(encoding(record).as_bytes())))
     } else if is("REFCOUNT") {
-        ("object|refcount", |record| Reply::Int(references(record)))
+        ("object|refcount", |_, _, record| Ok(Reply::Int(references(record))))
     } else if is("IDLETIME") {
-        // Accesses are not tracked, because reads must not change the replicated state.
-        ("object|idletime", |_| Reply::Int(0))
+        ("object|idletime", |on, hash, _| Ok(idle_time(on, hash)))
     } else if is("FREQ") {
-        ("object|freq", |_| {
-            Reply::err(
-                "An LFU maxmemory policy is not selected, access frequency not tracked. Please \
-                 note that when switching between policies at runtime LRU and LFU data will take \
-                 some time to adjust.",
-            )
-        })
+        ("object|freq", |on, hash, _| frequency(on, hash))
     } else {
         let word = String::from_utf8_lossy(word);
         return Ok(Reply::err(format!("unknown subcommand '{word}'. Try OBJECT HELP.")));
@@ -64,7 +60,36 @@ pub(crate) fn object(on: &Reading<'_>, args: Args<'_>) -> Outcome {
         return Ok(wrong_arity(name));
     }
     let found = on.peek(args.at(2))?;
-    Ok(found.as_ref().map_or(Reply::Nil, wanted))
+    let hash = KeyHash::of(on.row().physical, args.at(2));
+    found.map_or(Ok(Reply::Nil), |record| wanted(on, hash, &record))
+}
+
+/// 0 unless the policy is one of LRU: noting uses would make every read dearer for nothing.
+fn idle_time(on: &Reading<'_>, hash: KeyHash) -> Reply {
+    match on.usage.map_or(Some(Duration::ZERO), |usage| usage.idle_time(hash)) {
+        Some(time) => Reply::Int(time.as_secs().cast_signed()),
+        None => not_tracked("is selected, idle time"),
+    }
+}
+
+fn frequency(on: &Reading<'_>, hash: KeyHash) -> Outcome {
+    if let Some(counter) = on.usage.and_then(|usage| usage.frequency(hash)) {
+        return Ok(Reply::Int(counter.into()));
+    }
+    if on.is_replicated
+        && Eviction::load(on.reader)?.settings.policy.order() == Some(EvictionOrder::Lfu)
+    {
+        let text = "each node counts for itself: send OBJECT FREQ outside of a block with writes";
+        return Ok(Reply::err(text));
+    }
+    Ok(not_tracked("is not selected, access frequency"))
+}
+
+fn not_tracked(what: &str) -> Reply {
+    Reply::err(format!(
+        "An LFU maxmemory policy {what} not tracked. Please note that when switching between \
+         policies at runtime LRU and LFU data will take some time to adjust."
+    ))
 }
 
 fn integer(record: &Record<'_>) -> Option<i64> {

@@ -39,7 +39,7 @@ impl View for Rotten {
 
 #[test]
 fn damage_that_a_rehearsal_meets_is_told_to_who_would_hold_what_it_has_read() {
-    let thawed = Rehearsal::new(Box::new(Rotten)).housekeep(1, 10, 10);
+    let thawed = Rehearsal::new(Box::new(Rotten), None).housekeep(1, 10, 10);
     let mut play = Play::default();
     let told = play.keyspace.hold(thawed);
     assert!(matches!(&told, Err(EngineError::Damage(what)) if what == "rotten"), "{told:?}");

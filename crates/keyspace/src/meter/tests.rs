@@ -42,6 +42,7 @@ fn an_entry_that_is_rolled_back_and_applied_again_has_the_effect_of_one_that_was
         "SWAPDB 1 2",
         "MEMORY.LIMIT 1000000",
         "KEY.EVENTS Kg",
+        "EVICTION.SET maxmemory-samples 9",
         "SUNIONSTORE all s",
         "FLUSHDB",
     ];

@@ -9,6 +9,7 @@ use super::{Cached, Store};
 use crate::changes::Mark;
 use crate::database::Databases;
 use crate::digest::Digest;
+use crate::eviction::Eviction;
 use crate::housekeep::state::Housekeeping;
 use crate::long_hash::LongHashes;
 use crate::once::OnceTable;
@@ -20,6 +21,7 @@ pub(super) struct Savepoint {
     housekeeping: Cached<Housekeeping>,
     once: Cached<OnceTable>,
     users: Arc<Users>,
+    eviction: Eviction,
     key_events: KeyEvents,
     garbage: bool,
     /// `memory_limit`, `flushed`, `freed`, `expired` and `puts`.
@@ -44,6 +46,7 @@ impl Store {
             key_events,
             garbage,
             memory_limit,
+            eviction,
             flushed,
             freed,
             expired,
@@ -65,6 +68,7 @@ impl Store {
             housekeeping: housekeeping.twin(),
             once: once.twin(),
             users: Arc::clone(users),
+            eviction: eviction.clone(),
             key_events: *key_events,
             garbage: *garbage,
             numbers: [*memory_limit, *flushed, *freed, *expired, *puts],
@@ -90,6 +94,7 @@ impl Store {
         self.engine.meter.lift_limit();
         self.engine.engine.roll_back();
         self.digest = saved.digest;
+        self.eviction = saved.eviction;
         self.set_key_events(saved.key_events);
         (self.databases, self.housekeeping) = (saved.databases, saved.housekeeping);
         (self.once, self.users, self.garbage) = (saved.once, saved.users, saved.garbage);

@@ -171,6 +171,7 @@ impl World {
         let start = Start {
             id: GroupId(1),
             settings: Settings {
+                eviction_policy: quorate_api::EvictionPolicy::NoEviction,
                 engine_dir: dir.join("engine"),
                 factory: Arc::new(MemoryFactory),
                 consistency: Consistency::Linearizable,

@@ -207,6 +207,7 @@ impl Replica {
         let before = self.machine.cluster_state();
         let mut old = std::mem::replace(&mut self.machine, machine);
         self.machine.keyspace_mut().take_listeners(old.keyspace_mut());
+        self.machine.keyspace_mut().take_usage(old.keyspace());
         old.keyspace_mut().engine_mut().retire();
         if let Some(observer) = &self.observer {
             observer.stood(self.node, self.machine.keyspace());

@@ -148,6 +148,11 @@ impl Rounds {
         self.under_way.is_some() || self.more
     }
 
+    /// True when the last one has left something.
+    pub(crate) fn have_left_some(&self) -> bool {
+        self.more
+    }
+
     /// True when the next one should follow the last one now.
     pub(crate) fn go_on(&self, clock: &dyn Clock) -> bool {
         self.more && self.under_way.is_none() && self.allowance.is_left(clock.now())

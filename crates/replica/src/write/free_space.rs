@@ -56,7 +56,8 @@ fn lowest(low: Option<u64>, bytes: u64) -> u64 {
     low.map_or(bytes, |low| low.min(bytes))
 }
 
-fn reserve(limit: u64) -> u64 {
+/// How far the data may go beyond `limit`.
+pub(crate) fn reserve(limit: u64) -> u64 {
     (limit / RESERVE_SHARE).max(RESERVE_BYTES_MIN)
 }
 
@@ -86,13 +87,17 @@ impl Replica {
         held.saturating_sub(self.waiting_bytes(&stats))
     }
 
+    /// The most that the entries add which are proposed and not applied.
+    pub(crate) fn proposed_bytes(&self) -> u64 {
+        self.writes.proposed.iter().map(|entry| entry.bounds.growth).fold(0, u64::saturating_add)
+    }
+
     /// See [`FreeSpace`].
     pub(crate) fn free_space(&mut self) -> FreeSpace {
         let (limit, used) = (self.memory_limit, self.used_bytes());
         // Until the next tick, each entry would otherwise find a reserve of its own.
         self.low_water.note(used, limit, self.is_disk_full());
-        let proposed = self.writes.proposed.iter().map(|entry| entry.bounds.growth);
-        let taken = proposed.fold(used, u64::saturating_add);
+        let taken = used.saturating_add(self.proposed_bytes());
         let ceiling = self.low_water.memory.unwrap_or(0).max(limit).saturating_add(reserve(limit));
         let mut space = FreeSpace {
             below_limit: limit.saturating_sub(taken),
@@ -100,6 +105,11 @@ impl Replica {
             memory: self.spare_memory_bytes().max(TRIAL_BYTES_MIN),
             why: OVER_MEMORY,
         };
+        // Eviction takes back what the entry adds, and the next one waits for that if necessary.
+        if self.eviction.admits_at.is_some() && self.machine.keyspace().can_evict() {
+            space.below_limit = space.below_limit.max(reserve(limit) / 2);
+            space.below_ceiling = space.below_ceiling.max(reserve(limit));
+        }
         if let Some(low) = self.low_water.disk {
             let ceiling = low + RESERVE_BYTES_MIN;
             space.below_ceiling = space.below_ceiling.min(ceiling.saturating_sub(taken));

@@ -56,6 +56,7 @@ pub(crate) struct ScriptNode {
     is_leader: bool,
     used_bytes: u64,
     max_bytes: u64,
+    policy: quorate_api::EvictionPolicy,
     /// The calls of the present attempt. One that starts again must not count twice.
     calls: RefCell<Vec<ScriptCalls>>,
     pub(crate) shared: Shared,
@@ -67,6 +68,7 @@ impl Replica {
             is_leader: self.is_elected(),
             used_bytes: self.machine.keyspace().engine().stats().memory_bytes,
             max_bytes: self.memory_limit,
+            policy: self.machine.keyspace().eviction_policy(),
             ..ScriptNode::new(&*self.listeners, self.scripts.shared.clone())
         }
     }
@@ -93,6 +95,7 @@ impl ScriptNode {
             is_leader: false,
             used_bytes: 0,
             max_bytes: u64::MAX,
+            policy: quorate_api::EvictionPolicy::NoEviction,
             calls: RefCell::default(),
             shared,
         }
@@ -123,9 +126,8 @@ impl ScriptNode {
             "redis_version:{REDIS_VERSION}\r\nserver_name:quorate\r\nredis_mode:standalone\r\n\
              server_time_usec:{time_us}"
         );
-        let used = self.used_bytes;
-        let memory =
-            format!("used_memory:{used}\r\nmaxmemory:{max}\r\nmaxmemory_policy:noeviction");
+        let (used, policy) = (self.used_bytes, self.policy.name());
+        let memory = format!("used_memory:{used}\r\nmaxmemory:{max}\r\nmaxmemory_policy:{policy}");
         let sections = [
             ("Server", server),
             ("Memory", memory),

@@ -35,6 +35,11 @@ impl Replica {
     }
 
     fn propose(&mut self, cx: &mut Context<'_>) -> bool {
+        if self.machine.keyspace().eviction_policy().evicts()
+            && let Some(has_proposed) = self.make_room()
+        {
+            return has_proposed;
+        }
         let wanted = self.stamp_wanted_ms > self.machine.keyspace().stamp_ms();
         let has_attempts = self.is_leading() && self.queue.is_ready(self.machine.keyspace());
         let has_writes = has_attempts || self.writes.has_any();
@@ -107,6 +112,7 @@ impl Replica {
             self.queue.give_back(&attempts);
             return false;
         }
+        self.eviction.note_entry();
         let stamp_ms = self.stamp.now_ms(&*self.env.clock).max(self.stamp_wanted_ms);
         let batches = if goes_alone { None } else { self.writes.take_next() };
         let taken = batches.unwrap_or_default().behind(attempts);

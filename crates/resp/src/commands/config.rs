@@ -1,4 +1,4 @@
-//! CONFIG: shows and changes the settings of this node.
+//! CONFIG: shows and changes the settings of this node, and those that all nodes share.
 
 use std::cell::Cell;
 use std::ops::RangeInclusive;
@@ -6,7 +6,7 @@ use std::ops::RangeInclusive;
 use bytes::Bytes;
 use quorate_api::audit::{OpenRecord, Outcome, Record, Subject};
 use quorate_api::status::Role;
-use quorate_api::{Args, CommandId, KeyEvents, OwnedArgs, Reply, command};
+use quorate_api::{Args, CommandId, EvictionSettings, KeyEvents, OwnedArgs, Reply, Spec, command};
 
 use crate::blocked::Blocked;
 use crate::calls::Counted;
@@ -35,10 +35,22 @@ struct Own<'a> {
     range: RangeInclusive<usize>,
 }
 
-/// True for CONFIG SET notify-keyspace-events, which applies to all nodes.
-pub(crate) fn sets_key_events(args: Args<'_>) -> bool {
-    args.len() == 4 && is(args.at(1), "SET") && is(args.at(2), settings::KEY_EVENTS)
+/// True for a CONFIG SET that applies to all nodes.
+pub(crate) fn sets_shared(args: Args<'_>) -> bool {
+    let mut names = args.iter_from(2).step_by(2);
+    is(args.at(1), "SET") && (sets_key_events(args) || names.any(is_of_eviction))
 }
+
+fn is_of_eviction(name: impl AsRef<[u8]>) -> bool {
+    EvictionSettings::NAMES.iter().any(|known| name.as_ref().eq_ignore_ascii_case(known.as_bytes()))
+}
+
+fn sets_key_events(args: Args<'_>) -> bool {
+    args.len() == 4 && is(args.at(2), settings::KEY_EVENTS)
+}
+
+/// A name and a value of CONFIG SET.
+type Pair = (String, String);
 
 impl Session {
     /// Subcommand and number of arguments are already checked.
@@ -71,8 +83,63 @@ impl Session {
         ]
     }
 
-    /// CONFIG SET notify-keyspace-events. It goes through the log, because all nodes share it.
-    pub(crate) fn set_key_events(&mut self, of: Counted, args: Args<'_>) {
+    /// CONFIG SET of a setting that all nodes share. It goes through the log.
+    pub(crate) fn set_shared(&mut self, of: Counted, args: Args<'_>) {
+        if sets_key_events(args) {
+            self.set_key_events(of, args);
+        } else if let Err(reply) = self.set_eviction(of, args) {
+            self.reply(reply);
+        }
+    }
+
+    /// This node's own settings beside them, such as `maxmemory`, are changed at once.
+    fn set_eviction(&mut self, of: Counted, args: Args<'_>) -> Result<(), Reply> {
+        let spec = command::spec(CommandId::EvictionSet);
+        let pairs = self.pairs(args)?;
+        if self.format() < spec.format {
+            self.keeps_eviction(&pairs, "eviction needs version 0.3.0 on all members")?;
+            self.set_all(&pairs)?.end(Outcome::Ok);
+            self.reply(Reply::Ok);
+            return Ok(());
+        }
+        let record = self.set_all(&pairs)?;
+        let shared = pairs.iter().filter(|(name, _)| is_of_eviction(name));
+        let words = shared.flat_map(|(name, value)| [name.as_str(), value]);
+        self.submit_setting(
+            of,
+            record,
+            spec,
+            &OwnedArgs::new([spec.name].into_iter().chain(words)),
+        );
+        Ok(())
+    }
+
+    /// Refuses `pairs` for this `reason` if they change a setting of eviction.
+    fn keeps_eviction(&self, pairs: &[Pair], reason: &str) -> Result<(), Reply> {
+        for (name, value) in pairs.iter().filter(|(name, _)| is_of_eviction(name)) {
+            let present = self.server.api.status().eviction;
+            let mut wanted = present;
+            if wanted.set(name, value).is_err() || wanted != present {
+                return Err(failed(name, reason));
+            }
+        }
+        Ok(())
+    }
+
+    fn submit_setting(
+        &mut self,
+        of: Counted,
+        record: OpenRecord,
+        spec: &'static Spec,
+        args: &OwnedArgs,
+    ) {
+        self.submit(spec, args.as_args());
+        self.replies.await_other(Awaited::Change { of, record, muted: self.muted });
+        // Order matters: the next command may ask for the setting.
+        self.blocked = Blocked::Answers;
+    }
+
+    fn set_key_events(&mut self, of: Counted, args: Args<'_>) {
         let Some(events) = KeyEvents::parse(args.at(3)) else {
             let reason = "Invalid event class character. Use 'Ag$lshzxetdnocKE'.";
             return self.reply(failed(settings::KEY_EVENTS, reason));
@@ -88,14 +155,11 @@ impl Session {
                 Err(reply) => return self.reply(reply),
             };
         let spec = command::spec(CommandId::KeyEvents);
-        self.submit(spec, OwnedArgs::new([spec.name, &events.to_string()]).as_args());
-        self.replies.await_other(Awaited::Change { of, record, muted: self.muted });
-        // Order matters: the next command may ask for the setting.
-        self.blocked = Blocked::Answers;
+        self.submit_setting(of, record, spec, &OwnedArgs::new([spec.name, &events.to_string()]));
     }
 
     /// Begins the line in the audit log. No setting that can be changed is a secret.
-    fn begin_record(&self, pairs: &[(String, String)]) -> Result<OpenRecord, Reply> {
+    fn begin_record(&self, pairs: &[Pair]) -> Result<OpenRecord, Reply> {
         let record = self.server.audit.begin(|| {
             let changes = pairs.iter().map(|(name, value)| format!("{name}={value}"));
             Record::new(Subject::Settings, "config|set")
@@ -133,6 +197,10 @@ impl Session {
             match name {
                 "replicaof" | "slaveof" => value = self.followed(),
                 settings::KEY_EVENTS => value = self.server.channels().key_events().to_string(),
+                _ if is_of_eviction(name) => {
+                    let all = self.server.api.status().eviction.pairs().into_iter();
+                    value = all.filter(|(known, _)| *known == name).map(|(_, it)| it).collect();
+                }
                 _ => {}
             }
             (Reply::bulk(name.as_bytes()), Reply::Bulk(Bytes::from(value)))
@@ -140,12 +208,19 @@ impl Session {
         Reply::Map(wanted.into_iter().map(reply).collect())
     }
 
-    /// All or nothing, as in Redis: if one setting is refused, the earlier ones are restored.
     fn config_set(&self, args: Args<'_>) -> Result<Reply, Reply> {
         let pairs = self.pairs(args)?;
-        let record = self.begin_record(&pairs)?;
+        self.keeps_eviction(&pairs, "all nodes share it: set it outside of MULTI")?;
+        self.set_all(&pairs)?.end(Outcome::Ok);
+        Ok(Reply::Ok)
+    }
+
+    /// Changes this node's own settings. All or nothing, as in Redis: if one setting is refused,
+    /// the earlier ones are restored.
+    fn set_all(&self, pairs: &[Pair]) -> Result<OpenRecord, Reply> {
+        let record = self.begin_record(pairs)?;
         let mut undo: Vec<(&str, String)> = Vec::new();
-        for (name, value) in &pairs {
+        for (name, value) in pairs {
             match self.set(name, value) {
                 Ok(old) => undo.push((name, old)),
                 Err(reason) => {
@@ -159,12 +234,11 @@ impl Session {
                 }
             }
         }
-        record.end(Outcome::Ok);
-        Ok(Reply::Ok)
+        Ok(record)
     }
 
     /// Names and values, checked as far as that is possible before anything is changed.
-    fn pairs(&self, args: Args<'_>) -> Result<Vec<(String, String)>, Reply> {
+    fn pairs(&self, args: Args<'_>) -> Result<Vec<Pair>, Reply> {
         let unknown = |name: &[u8]| {
             let name = shown(name);
             Reply::err(format!("Unknown option or number of arguments for CONFIG SET - '{name}'"))
@@ -172,7 +246,7 @@ impl Session {
         if args.len() % 2 == 1 {
             return Err(Reply::syntax());
         }
-        let mut pairs: Vec<(String, String)> = Vec::new();
+        let mut pairs: Vec<Pair> = Vec::new();
         let mut arguments = args.iter_from(2);
         while let (Some(name), Some(value)) = (arguments.next(), arguments.next()) {
             let text = if is(name, ALIAS.1) {
@@ -190,9 +264,11 @@ impl Session {
             }
             let value =
                 str::from_utf8(value).map_err(|_| failed(&text, "argument must be text"))?;
-            // Tools set what they rely on (`maxmemory-policy noeviction`). Setting the present
-            // value is not an error.
-            if let Some(setting) = known.filter(|setting| setting.change.is_none())
+            if is_of_eviction(&text) {
+                let possible = EvictionSettings::default().set(&text, value);
+                possible.map_err(|reason| failed(&text, &reason))?;
+            } else if let Some(setting) = known.filter(|setting| setting.change.is_none())
+                // Tools set what they rely on (`appendonly yes`). The present value is no error.
                 && !setting.value.eq_ignore_ascii_case(value)
             {
                 let why = settings::why_fixed(&text);
@@ -234,7 +310,7 @@ impl Session {
             let settings = self.server.settings.borrow();
             settings.iter().find(|setting| setting.name == name).and_then(|it| it.change.clone())
         };
-        // A fixed setting gets here only with its present value; see `pairs`.
+        // A fixed setting gets here only with its present value, and the log changes a shared one.
         let Some(change) = change else { return Ok(value.to_owned()) };
         let value = change(value)?;
         let mut settings = self.server.settings.borrow_mut();

@@ -190,7 +190,7 @@ fn memory(facts: &Facts<'_>, lines: &mut Lines) {
     }
     lines.put("maxmemory", max);
     lines.put("maxmemory_human", human(max));
-    lines.put("maxmemory_policy", "noeviction");
+    lines.put("maxmemory_policy", facts.status.eviction.policy.name());
     if let Some(usage) = facts.usage.as_ref().filter(|_| used > 0) {
         let hundredths = u128::from(usage.resident_bytes) * 100 / u128::from(used);
         let (whole, part) = (hundredths / 100, hundredths % 100);
@@ -248,7 +248,7 @@ fn stats(facts: &Facts<'_>, lines: &mut Lines) {
     lines.put("total_net_output_bytes", stats.bytes_out);
     lines.put("rejected_connections", stats.connections_refused);
     lines.put("expired_keys", counts.expired);
-    lines.put("evicted_keys", 0);
+    lines.put("evicted_keys", counts.evicted);
     lines.put("keyspace_hits", counts.hits);
     lines.put("keyspace_misses", counts.misses);
     let topics = facts.session.server.channels().counts();

@@ -184,7 +184,7 @@ impl Session {
                 let stats = translated::function::stats(self.server.api.running_function());
                 self.submit_translation(spec, of, args, stats);
             }
-            Id::Config if config::sets_key_events(args) => self.set_key_events(of, args),
+            Id::Config if config::sets_shared(args) => self.set_shared(of, args),
             Id::Flushdb | Id::Flushall | Id::Swapdb if self.watches.has_absent() => {
                 self.flush_watched(spec, of, args);
             }

@@ -19,28 +19,28 @@ struct Options {
     replaces: bool,
     /// The time to live is a point in time.
     is_absolute: bool,
+    /// IDLETIME or FREQ, for eviction.
+    idle_seconds: Option<i64>,
+    frequency: Option<i64>,
 }
 
-/// Parses the options after the value. IDLETIME and FREQ are checked, but have no effect.
+/// Parses the options after the value.
 fn options(args: Args<'_>) -> Result<Options, Reply> {
     let mut options = Options::default();
-    let (mut idle, mut frequency) = (false, false);
     let mut words = args.iter_from(4);
     while let Some(word) = words.next() {
         if is(word, "REPLACE") {
             options.replaces = true;
         } else if is(word, "ABSTTL") {
             options.is_absolute = true;
-        } else if is(word, "IDLETIME") && !frequency {
-            idle = true;
-            let seconds = integer(words.next().ok_or_else(Reply::syntax)?);
-            if seconds.ok_or_else(Reply::not_an_integer)? < 0 {
+        } else if is(word, "IDLETIME") && options.frequency.is_none() {
+            options.idle_seconds = integer(words.next().ok_or_else(Reply::syntax)?);
+            if options.idle_seconds.ok_or_else(Reply::not_an_integer)? < 0 {
                 return Err(Reply::err("Invalid IDLETIME value, must be >= 0"));
             }
-        } else if is(word, "FREQ") && !idle {
-            frequency = true;
-            let count = integer(words.next().ok_or_else(Reply::syntax)?);
-            if !(0..=255).contains(&count.ok_or_else(Reply::not_an_integer)?) {
+        } else if is(word, "FREQ") && options.idle_seconds.is_none() {
+            options.frequency = integer(words.next().ok_or_else(Reply::syntax)?);
+            if !(0..=255).contains(&options.frequency.ok_or_else(Reply::not_an_integer)?) {
                 return Err(Reply::err("Invalid FREQ value, must be >= 0 and <= 255"));
             }
         } else {
@@ -58,25 +58,36 @@ enum Value {
     Packed(Vec<Vec<u8>>),
 }
 
-pub(super) fn translate(
-    args: Args<'_>,
-    format: impl FnOnce() -> u64,
-) -> Result<Translation, Reply> {
+pub(super) fn translate(args: Args<'_>, format: impl Fn() -> u64) -> Result<Translation, Reply> {
     let options = options(args)?;
     let key = args.at(1);
     let ttl = integer(args.at(2)).ok_or_else(Reply::not_an_integer).and_then(|ttl| match ttl {
         ..0 => Err(Reply::err("Invalid TTL value, must be >= 0")),
         ttl => Ok(ttl.to_string()),
     });
-    match ttl.and_then(|ttl| write(key, &ttl, &options, &value(args.at(3), format)?)) {
+    match ttl.and_then(|ttl| write(key, &ttl, &options, &value(args.at(3), &format)?)) {
         Err(why) if !options.replaces => {
             // As in Redis, the error for an existing key comes first.
             let spec = command::spec(CommandId::Exists);
             let args = OwnedArgs::new([spec.name.as_bytes(), key]);
             Ok(Translation { spec, args, finish: Finish::NotRestored(why) })
         }
-        translation => translation,
+        translation => translation.map(|write| with_uses(write, &options, format)),
     }
+}
+
+/// Adds IDLETIME or FREQ to a write. A cluster that does not know them evicts nothing.
+fn with_uses(write: Translation, options: &Options, format: impl FnOnce() -> u64) -> Translation {
+    let (spec, uses) =
+        (command::spec(CommandId::KvUsed), [options.idle_seconds, options.frequency]);
+    if uses == [None; 2] || format() < spec.format {
+        return write;
+    }
+    let [seconds, frequency] = uses.map(|it| it.map_or_else(String::new, |it| it.to_string()));
+    let inner = write.args.as_args();
+    let head = [spec.name.as_bytes(), inner.at(1), seconds.as_bytes(), frequency.as_bytes()];
+    let args = OwnedArgs::new(head.into_iter().chain(inner.iter_from(0)));
+    Translation { spec, args, finish: write.finish }
 }
 
 fn write(key: &[u8], ttl: &str, options: &Options, value: &Value) -> Result<Translation, Reply> {
