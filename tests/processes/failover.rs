@@ -2,7 +2,9 @@
 
 use std::time::Duration;
 
-use crate::patience::say;
+use crate::client::{command, connect};
+use crate::cluster::Cluster;
+use crate::patience::{LONG, say, until};
 use crate::tool;
 use crate::wire::Wire;
 
@@ -33,4 +35,48 @@ fn clients_with_a_password_go_on_when_their_node_is_cut_off() {
 #[test]
 fn clients_go_on_when_their_node_is_shut_down() {
     clients_go_on("shutdown", "plain");
+}
+
+#[test]
+fn every_node_names_the_leader_under_the_name_that_is_set_to_every_user() {
+    let cluster = Cluster::with_flags(3, &["--master-name", "sessions"]);
+    cluster.tell(0, &["ACL", "SETUSER", "app", "on", ">secret", "~*", "+get"]);
+    for node in 0..3 {
+        let mut connection = connect(cluster.addr(node)).unwrap();
+        command(&["AUTH", "app", "secret"]).query::<()>(&mut connection).unwrap();
+        let mut ask = |name| {
+            let asked = command(&["SENTINEL", "GET-MASTER-ADDR-BY-NAME", name]);
+            asked.query::<Option<Vec<String>>>(&mut connection).unwrap().map(|it| it.join(":"))
+        };
+        assert_eq!(ask("quorate"), None);
+        until("it names the leader", LONG, || match ask("sessions") {
+            Some(addr) if addr == cluster.addr(cluster.leader()) => Ok(()),
+            other => Err(format!("{other:?}")),
+        });
+    }
+}
+
+#[test]
+fn in_cluster_mode_every_node_knows_the_keys_of_a_slot() {
+    let cluster = Cluster::with_flags(3, &["--cluster-mode"]);
+    cluster.tell(0, &["MSET", "{bar}1", "v", "{bar}2", "v", "foo", "v"]);
+    for node in 0..3 {
+        assert_eq!(cluster.ask::<u16>(node, &["CLUSTER", "KEYSLOT", "bar"]), 5061);
+        assert_eq!(cluster.ask::<u64>(node, &["CLUSTER", "COUNTKEYSINSLOT", "5061"]), 2);
+        let keys: Vec<String> = cluster.ask(node, &["CLUSTER", "GETKEYSINSLOT", "12182", "9"]);
+        assert_eq!(keys, ["foo"]);
+    }
+}
+
+#[test]
+fn a_client_with_one_address_reads_the_cause_before_its_connection_is_closed() {
+    let mut cluster = Cluster::of(3);
+    let mut idle = connect(cluster.addr(0)).unwrap();
+    command(&["SET", "k", "v"]).query::<()>(&mut idle).unwrap();
+    cluster.kill(&[1, 2]);
+    cluster.wait_for_log(0, "cut off from the majority");
+    let refused = command(&["SET", "k", "w"]).query::<()>(&mut idle).unwrap_err();
+    assert_eq!(refused.code(), Some("CLUSTERDOWN"), "{refused}");
+    let closed = command(&["PING"]).query::<()>(&mut idle).unwrap_err();
+    assert!(closed.is_io_error(), "{closed}");
 }

@@ -59,7 +59,10 @@ def celery() -> Write:
 
     login = f":{quote(PASSWORD)}@" if PASSWORD else ""
     app = Celery(broker=";".join(f"sentinel://{login}{host}:{PORT}" for host in HOSTS))
-    app.conf.broker_transport_options = {"master_name": "quorate", "sentinel_kwargs": OPTIONS, "socket_timeout": 5, "socket_connect_timeout": 1}
+    timeouts = {"socket_timeout": 5, "socket_connect_timeout": 1, "health_check_interval": 5}
+    app.conf.broker_transport_options = {"master_name": "quorate", "sentinel_kwargs": OPTIONS, **timeouts}
+    # Without this, the worker ends at an error such as CLUSTERDOWN.
+    app.conf.broker_channel_error_retry = True
     if CA:
         app.conf.broker_use_ssl = {"ssl_ca_certs": CA, "ssl_cert_reqs": "required"}
     app.conf.worker_redirect_stdouts = False

@@ -5,7 +5,8 @@ Each client in CLIENTS runs with the settings of docs/CONNECTING.md. It writes t
 each write that was acknowledged, and `error N TEXT` for the others. A job queue prints `ok N` for a job that it has queued, and its
 worker `done N`. The leader comes first in every list of addresses, and is the node that fails.
 
-A client passes if it goes on, and no acknowledged write is missing. The table shows its longest pause.
+A client passes if it goes on, and no acknowledged write is missing. Celery and Sidekiq may drop the job that they are fetching.
+The table shows its longest pause.
 
 Needs root: nodes and clients live in network namespaces (../wire.py). The clients must be installed (README.md)."""
 
@@ -32,6 +33,7 @@ PASSWORD = "a password of the trial"
 SECURITY = ["plain", "password", "tls"]
 # In seconds: until the clients have started, and until they go on after the fault.
 START_PATIENCE, FAULT_PATIENCE = 120, 45
+OUTAGE_SECONDS = 8
 # Writes that a client must get through before the fault, and after it.
 WRITES = 20
 
@@ -46,8 +48,8 @@ class Client:
     is_queue: bool = False
     # Its worker removes a job before it has it, so a node that fails at that moment takes the job along.
     may_drop_job: bool = False
-    # It looks for another node only when its own refuses connections.
-    stays_when_cut: bool = False
+    # The faults after which it stays with its node, as the page says. It is not tried with these.
+    stays: tuple[str, ...] = ()
 
     @property
     def name(self) -> str:
@@ -60,7 +62,7 @@ CLIENTS = [
     Client("celery", "sentinel", "clients.py", is_queue=True, may_drop_job=True),
     Client("ioredis", "sentinel", "clients.js"),
     Client("bullmq", "sentinel", "clients.js", is_queue=True),
-    Client("node-redis", "sentinel", "clients.js"),
+    Client("node-redis", "sentinel", "clients.js", stays=("vanish",)),
     Client("redis-rb", "sentinel", "clients.rb"),
     Client("sidekiq", "sentinel", "clients.rb", is_queue=True, may_drop_job=True),
     Client("phpredis", "sentinel", "clients.php"),
@@ -70,12 +72,12 @@ CLIENTS = [
     Client("glide", "cluster", "clients.py"),
     Client("ioredis", "cluster", "clients.js"),
     Client("bullmq", "cluster", "clients.js", is_queue=True),
-    Client("node-redis", "cluster", "clients.js", stays_when_cut=True),
-    Client("redis-rb", "cluster", "clients.rb", stays_when_cut=True),
+    Client("node-redis", "cluster", "clients.js", stays=("cut", "vanish")),
+    Client("redis-rb", "cluster", "clients.rb", stays=("cut",)),
     Client("phpredis", "cluster", "clients.php"),
-    Client("predis", "cluster", "clients.php", stays_when_cut=True),
+    Client("predis", "cluster", "clients.php", stays=("cut",)),
     *(
-        Client(package, way, program, stays_when_cut=way == "dns")
+        Client(package, way, program, stays=("cut", "vanish") if way == "dns" else ())
         for way in ("dns", "haproxy")
         for package, program in [
             ("redis-py", "clients.py"),
@@ -87,6 +89,8 @@ CLIENTS = [
             ("predis", "clients.php"),
             ("perl", "clients.pl"),
         ]
+        # Without TLS, it tries only the first address of a name.
+        if (package, way) != ("perl", "dns")
     ),
 ]
 INTERPRETERS = {".py": sys.executable, ".js": "node", ".rb": "ruby", ".php": "php", ".pl": "perl"}
@@ -148,10 +152,10 @@ class Site:
     def on(self, host: int, *command: str) -> list[str]:
         return ["nsenter", f"--net=/proc/{self.holders[host]}/ns/net", *command]
 
-    def cut(self, one: int, other: int) -> None:
+    def cut(self, one: int, other: int, loss_percent: int = 100) -> None:
         assert self.wire.stdin and self.wire.stdout
         for source, target in (one, other), (other, one):
-            print(source + 1, target + 1, 0, 0, 100, file=self.wire.stdin, flush=True)
+            print(source + 1, target + 1, 0, 0, loss_percent, file=self.wire.stdin, flush=True)
             assert self.wire.stdout.readline() == "ok\n"
 
     def cli(self, *words: str) -> str:
@@ -235,6 +239,15 @@ def cut_from(hosts: int) -> Callable[[Site, int], None]:
     return cut
 
 
+def outage(site: Site, _: int) -> None:
+    pairs = list(itertools.combinations(range(len(HOSTS)), 2))
+    for pair in pairs:
+        site.cut(*pair)
+    time.sleep(OUTAGE_SECONDS)
+    for pair in pairs:
+        site.cut(*pair, loss_percent=0)
+
+
 FAULTS: dict[str, Callable[[Site, int], None]] = {
     "kill": lambda site, node: site.nodes[node].kill(),
     "shutdown": lambda site, node: site.nodes[node].terminate(),
@@ -242,6 +255,8 @@ FAULTS: dict[str, Callable[[Site, int], None]] = {
     "cut": cut_from(len(HOSTS)),
     # As after a power failure: nobody reaches it, and no connection is reset.
     "vanish": cut_from(len(HOSTS) + 1),
+    # For a while no node has a majority, so every node lets go of its clients.
+    "outage": outage,
 }
 
 
@@ -321,7 +336,8 @@ def try_out(site: Site, binary: str, clients: list[Client], fault: str, within: 
         else:
             pause, missing = record.longest_pause(moment), record.missing(site, (victim + 1) % len(HOSTS))
             lost = f"missing: {missing}; " if missing else ""
-            yield (not missing or record.has_dropped_one_job(missing, moment)) and pause <= within, record.client.name, f"{pause:.1f} s; {lost}{errors}"
+            is_whole = not missing or record.has_dropped_one_job(missing, moment)
+            yield is_whole and pause <= within, record.client.name, f"{pause:.1f} s; {lost}{errors}"
 
 
 def main() -> int:
@@ -338,7 +354,7 @@ def main() -> int:
         parser.error(f"no such client; there are: {' '.join(it.name for it in CLIENTS)}")
     failures = 0
     for security, fault in itertools.product(options.security, options.faults):
-        for way, clients in itertools.groupby((it for it in chosen if not (fault == "cut" and it.stays_when_cut)), lambda it: it.way):
+        for way, clients in itertools.groupby((it for it in chosen if fault not in it.stays), lambda it: it.way):
             with contextlib.ExitStack() as stack:
                 folder = pathlib.Path(stack.enter_context(tempfile.TemporaryDirectory()))
                 if options.logs:
