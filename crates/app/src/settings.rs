@@ -83,10 +83,6 @@ impl Settings {
         server.node.entrance = entrance(layers)?;
         server.node.seeds = addrs(layers, "peers")?;
         server.node.learner = layers.is_on("learner")?;
-        server.node.cluster_mode = layers.is_on("cluster-mode")?;
-        if let Some(name) = layers.parse("master-name", self::id)? {
-            server.node.master_name = name;
-        }
         server.node.replace_lost = layers.is_on("replace-lost")?;
         if server.node.replace_lost && matches!(server.node.entrance, JoinMode::Bootstrap) {
             return Err(Failure::usage(
@@ -101,9 +97,7 @@ impl Settings {
                 "--bootstrap-expect needs --peers: say where the other nodes are looked for",
             ));
         }
-        if let Some(consistency) = layers.parse("read-mode", read_mode)? {
-            server.node.consistency = consistency;
-        }
+        for_clients(layers, &mut server)?;
         let cache_bytes = layers.parse("cache-size", cache_size)?.unwrap_or_default();
         if layers.parse("engine", on_disk)? == Some(true) {
             server.node.keep_on_disk(cache_bytes);
@@ -120,9 +114,6 @@ impl Settings {
         if let Some(ms) = layers.parse("busy-reply-threshold", |text| number(text, BUSY_MS))? {
             server.node.busy_reply_threshold = Duration::from_millis(ms);
         }
-        if let Some(most) = layers.parse("max-connections", |text| number(text, CONNECTIONS))? {
-            server.connections_max = usize::try_from(most).unwrap_or(usize::MAX);
-        }
         let logging = Logging {
             filter: layers.parse("log-level", filter)?.unwrap_or_default(),
             format: layers
@@ -134,6 +125,21 @@ impl Settings {
         let audit = audit::of_node(layers)?;
         Ok(Self { server, tls, members, audit, logging, stop_on_eof: layers.is_on("stop-on-eof")? })
     }
+}
+
+/// Takes the settings that say how clients are served.
+fn for_clients(layers: &Layers, server: &mut ServerConfig) -> Result<(), Failure> {
+    if let Some(consistency) = layers.parse("read-mode", read_mode)? {
+        server.node.consistency = consistency;
+    }
+    if let Some(most) = layers.parse("max-connections", |text| number(text, CONNECTIONS))? {
+        server.connections_max = usize::try_from(most).unwrap_or(usize::MAX);
+    }
+    server.node.cluster_mode = layers.is_on("cluster-mode")?;
+    if let Some(name) = layers.parse("master-name", id)? {
+        server.node.master_name = name;
+    }
+    Ok(())
 }
 
 /// The addresses in a list.

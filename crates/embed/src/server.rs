@@ -254,17 +254,12 @@ impl Server {
         let capacity = Rc::clone(&room);
         let options = quorate_resp::Options {
             password: password.clone(),
-            is_unlocked: node.unlock,
-            version: node.version.to_owned(),
-            master_name: node.master_name.clone(),
-            is_cluster_mode: node.cluster_mode,
             connections_max: clients,
             make_room: Some(Rc::new(move |clients| capacity.make_for(clients, true))),
             settings: settings(&node, &member, &keep_alive),
-            consistency: node.consistency,
             audit: audit.clone(),
             certificates: Some(certificates(env, &node)),
-            ..quorate_resp::Options::default()
+            ..resp_options(&node)
         };
         let resp = quorate_resp::Server::new(api, env.clone(), options);
         let (http_shutdown, shutdown) = watch::channel(false);
@@ -395,6 +390,18 @@ fn show_users(node: &Node, shown: watch::Sender<Arc<Users>>) {
             shown.send_replace(roster.users());
         }
     });
+}
+
+/// What the Redis front-end takes from the settings of its node.
+fn resp_options(node: &Config) -> quorate_resp::Options {
+    quorate_resp::Options {
+        is_unlocked: node.unlock,
+        version: node.version.to_owned(),
+        master_name: node.master_name.clone(),
+        is_cluster_mode: node.cluster_mode,
+        consistency: node.consistency,
+        ..quorate_resp::Options::default()
+    }
 }
 
 /// Passes changes of the topology on to the Redis front-end.

@@ -201,14 +201,8 @@ fn arguments(spec: &Spec, now_ms: u64, dice: &mut Dice) -> Vec<Vec<u8>> {
             let expiry = if dice.below(3) == 0 { soon(dice) } else { Vec::new() };
             vec![dice.key(), dice.value(), condition, expiry]
         }
-        "SLOT.COUNT" | "SLOT.KEYS" => {
-            let slot = quorate_keyspace::slot(&dice.key()).to_string().into_bytes();
-            if spec.name == "SLOT.COUNT" {
-                vec![slot]
-            } else {
-                vec![slot, dice.word(&["0", "1", "9"])]
-            }
-        }
+        "SLOT.COUNT" => vec![slot(dice)],
+        "SLOT.KEYS" => vec![slot(dice), dice.word(&["0", "1", "9"])],
         "KV.DELETE" => vec![dice.key(), dice.word(&["", "+", "7"])],
         "RANDOMKEY" | "DBSIZE" | "FLUSHDB" | "FLUSHALL" => Vec::new(),
         "GET" | "GETDEL" | "STRLEN" | "INCR" | "DECR" | "TYPE" | "TTL" | "PTTL" | "EXPIRETIME"
@@ -216,6 +210,10 @@ fn arguments(spec: &Spec, now_ms: u64, dice: &mut Dice) -> Vec<Vec<u8>> {
         other if other.starts_with("BIT") || other.ends_with("BIT") => of_bits(other, dice),
         other => of_collection(other, dice),
     }
+}
+
+fn slot(dice: &mut Dice) -> Vec<u8> {
+    quorate_keyspace::slot(&dice.key()).to_string().into_bytes()
 }
 
 fn comparison(dice: &mut Dice) -> Vec<Vec<u8>> {

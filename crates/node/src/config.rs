@@ -39,6 +39,7 @@ pub use JoinMode as Entrance;
 
 /// A node's settings. Later versions have more of them: begin with [`Config::new`].
 #[derive(Clone, Debug)]
+#[expect(clippy::struct_excessive_bools, reason = "they are independent switches")]
 pub struct Config {
     /// Its name. Another node of the cluster gets it only by replacing this one.
     pub id: String,
