@@ -2,7 +2,7 @@
 
 mod files;
 mod running;
-mod servers;
+pub(crate) mod servers;
 
 use std::fs::{self, File};
 use std::path::PathBuf;

@@ -26,6 +26,7 @@ mod damage;
 mod directory;
 mod engine;
 mod expiry;
+mod export;
 mod failing_sync;
 mod failover;
 #[cfg(feature = "failpoints")]

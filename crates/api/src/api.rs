@@ -42,6 +42,10 @@ pub trait Api {
     fn back_up(&self, consistency: Consistency) -> Backing {
         backup::none(consistency)
     }
+    /// The same for an RDB file. An empty piece follows the last one of a complete file.
+    fn export(&self, _: backup::Export, consistency: Consistency) -> Backing {
+        backup::none(consistency)
+    }
     /// Frees something large where nobody waits for it: a million elements take some ten
     /// milliseconds.
     fn free(&self, garbage: Box<dyn Send>) {

@@ -52,6 +52,15 @@ impl Target {
     }
 }
 
+/// Which RDB file is wanted.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Export {
+    /// Who is to load it.
+    pub target: Target,
+    /// It has no keys.
+    pub is_functions_only: bool,
+}
+
 /// The answer of a member that can't make backups.
 pub(crate) fn none(_: Consistency) -> Backing {
     Box::pin(std::future::ready(Err(Error::not_applied("this member makes no backups"))))

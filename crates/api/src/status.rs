@@ -222,6 +222,8 @@ pub struct Status {
     pub max_memory_bytes: u64,
     /// What is evicted beyond that limit.
     pub eviction: crate::EvictionSettings,
+    /// No key expires, because an import has not ended.
+    pub holds_expiry: bool,
     /// For each logical database with keys: its number, the number of keys, and the number of keys
     /// with an expiry.
     pub databases: Vec<(u8, u64, u64)>,

@@ -4,8 +4,8 @@
 mod download;
 
 use std::fs::{self, File};
-use std::io::{self, BufReader, IsTerminal as _, Read, Write};
-use std::path::{Path, PathBuf};
+use std::io::{self, BufReader, Read, Write};
+use std::path::Path;
 
 use quorate::NodeConfig;
 use quorate_env::mux::Protocol;
@@ -14,17 +14,17 @@ use quorate_offline::backup::{self, Checked, RestoreError, Verified};
 use serde_json::Value;
 
 use self::download::Source;
+use crate::destination::{self, STANDARD, within};
 use crate::failure::Failure;
 use crate::flags::table::CommandTable;
 use crate::flags::{BACKUP_CREATE, BACKUP_RESTORE, BACKUP_VERIFY};
 use crate::http::Server;
 use crate::layers::{Layer, Layers};
 use crate::login::Login;
+use crate::output::show;
 use crate::progress::{Progress, Unit};
-use crate::{advice, moment, path, settings, tls, tool};
+use crate::{advice, path, settings, tls, tool};
 
-/// Standard input or output.
-const STANDARD: &str = "-";
 /// The cache of the disk engine during a restore. It can be small, because nothing is read again.
 const CACHE_BYTES: u64 = 1024 * 1024;
 
@@ -40,18 +40,6 @@ fn wants_json(layers: &Layers) -> Result<bool, Failure> {
     Ok(output.unwrap_or(false))
 }
 
-fn file(layers: &Layers) -> Result<String, Failure> {
-    layers.require(
-        "file",
-        |text| if text == STANDARD { Ok(text.to_owned()) } else { path::resolve(text) },
-        "name a file, or - for the standard one",
-    )
-}
-
-fn within(path: &Path, error: &io::Error) -> Failure {
-    Failure::other(format!("{}: {error}", path.display()))
-}
-
 /// `quorate backup create`.
 ///
 /// # Errors
@@ -59,7 +47,7 @@ fn within(path: &Path, error: &io::Error) -> Failure {
 pub(crate) fn create(flags: Layer, out: &mut dyn Write) -> Result<(), Failure> {
     let layers = tool::layers(BACKUP_CREATE, flags, Protocol::Http)?;
     let json = wants_json(&layers)?;
-    let target = file(&layers)?;
+    let target = destination::name(&layers)?;
     let addrs = tool::addrs(&layers)?;
     let stale = layers
         .parse("stale", |text| settings::choice(text, &[("true", true), ("false", false)]))?;
@@ -72,22 +60,7 @@ pub(crate) fn create(flags: Layer, out: &mut dyn Write) -> Result<(), Failure> {
         let fetching = source.fetch(sink, &mut progress);
         executor.run(fetching).map_err(Failure::other)
     };
-    if target == STANDARD {
-        if io::stdout().is_terminal() {
-            return Err(Failure::usage("a backup is no text: give a file, or redirect the output"));
-        }
-        // Messages would mix with the backup there.
-        return fetch(out).map(|_| ());
-    }
-    let path = PathBuf::from(&target);
-    if fs::exists(&path).map_err(|error| within(&path, &error))? {
-        return Err(Failure::other(format!(
-            "{target} is there already; a backup replaces nothing"
-        )));
-    }
-    let made = Partial::create(&path)?;
-    let checked = fetch(&mut &made.file)?;
-    made.publish(&path)?;
+    let Some(checked) = destination::write(&target, "a backup", out, fetch)? else { return Ok(()) };
     let Checked { header, file_bytes, raw_bytes } = checked;
     let facts = [
         ("file", Value::from(target)),
@@ -100,46 +73,6 @@ pub(crate) fn create(flags: Layer, out: &mut dyn Write) -> Result<(), Failure> {
         ("bytes_restored", raw_bytes.into()),
     ];
     show(&facts, json, out)
-}
-
-/// A file with a temporary name until it is complete.
-struct Partial {
-    path: PathBuf,
-    file: File,
-    whole: bool,
-}
-
-impl Partial {
-    fn create(target: &Path) -> Result<Self, Failure> {
-        let mut name = target.file_name().unwrap_or_default().to_owned();
-        name.push(format!(".partial-{}", std::process::id()));
-        let path = target.with_file_name(name);
-        let file = File::create_new(&path).map_err(|error| within(target, &error))?;
-        Ok(Self { path, file, whole: false })
-    }
-
-    fn publish(mut self, target: &Path) -> Result<(), Failure> {
-        let publish = || {
-            self.file.sync_all()?;
-            // Unlike a rename, a link never replaces an existing file.
-            fs::hard_link(&self.path, target)?;
-            fs::remove_file(&self.path)?;
-            let dir = target.parent().filter(|dir| !dir.as_os_str().is_empty());
-            File::open(dir.unwrap_or(Path::new(".")))?.sync_all()
-        };
-        publish().map_err(|error| within(target, &error))?;
-        self.whole = true;
-        Ok(())
-    }
-}
-
-impl Drop for Partial {
-    fn drop(&mut self) {
-        if !self.whole {
-            // The file is useless. If it can't be removed, its name shows that.
-            drop(fs::remove_file(&self.path));
-        }
-    }
 }
 
 /// Opens a backup for reading. Also returns its length, if known.
@@ -172,24 +105,6 @@ fn facts(verified: &Verified) -> Vec<(&'static str, Value)> {
     ]
 }
 
-/// Shows some values with their names.
-fn show(facts: &[(&str, Value)], as_json: bool, out: &mut dyn Write) -> Result<(), Failure> {
-    if as_json {
-        let named = facts.iter().map(|(name, value)| ((*name).to_owned(), value.clone()));
-        let object = Value::Object(named.collect());
-        return Ok(writeln!(out, "{object:#}")?);
-    }
-    let now_ms = quorate::env::real::env().clock.wall_ms();
-    for (name, value) in facts {
-        let (name, text) = match (name.strip_suffix("_ms"), value.as_u64()) {
-            (Some(name), Some(ms)) => (name, moment::show(ms, now_ms)),
-            _ => (*name, value.as_str().map_or_else(|| value.to_string(), str::to_owned)),
-        };
-        writeln!(out, "{:<16}{text}", name.replace('_', " "))?;
-    }
-    Ok(())
-}
-
 /// Reads the whole backup `name`, and checks that it is complete.
 fn checked(name: &str) -> Result<Verified, Failure> {
     let (mut input, bytes) = open(name)?;
@@ -207,7 +122,7 @@ fn checked(name: &str) -> Result<Verified, Failure> {
 pub(crate) fn verify(flags: Layer, out: &mut dyn Write) -> Result<(), Failure> {
     let layers = layers(BACKUP_VERIFY, flags)?;
     let json = wants_json(&layers)?;
-    let name = file(&layers)?;
+    let name = destination::name(&layers)?;
     let verified = checked(&name)?;
     show(&facts(&verified), json, out)
 }
@@ -219,7 +134,7 @@ pub(crate) fn verify(flags: Layer, out: &mut dyn Write) -> Result<(), Failure> {
 pub(crate) fn restore(flags: Layer, out: &mut dyn Write) -> Result<(), Failure> {
     let layers = layers(BACKUP_RESTORE, flags)?;
     let json = wants_json(&layers)?;
-    let name = file(&layers)?;
+    let name = destination::name(&layers)?;
     let advice = "say where the new node keeps its data";
     let dir = layers.require("data-dir", path::resolve, advice)?;
     let id = layers.require("id", settings::id, "name the new node")?;

@@ -203,6 +203,12 @@ fn cluster(from: &Report, met: &[MemberReport]) -> Vec<Finding> {
     findings.push(clocks(met));
     findings.push(versions(from, met));
     let answered = met.iter().filter_map(|met| met.report.as_ref().ok());
+    if answered.clone().any(|report| report.holds_expiry) {
+        let found = "no key expires, because an import has not ended";
+        let advice = "finish `quorate import`; or, if it was given up or these data are from a \
+                      backup, send IMPORT END";
+        findings.push(Finding::new("import", State::Advice, found, advice));
+    }
     for report in answered {
         if let Some((found, advice)) = report.stamps_apart() {
             findings.push(Finding::new("time to live", State::Wrong, found, advice));

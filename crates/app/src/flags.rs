@@ -5,6 +5,7 @@
 mod backup;
 mod demo;
 mod doctor;
+mod export;
 pub(crate) mod foreign;
 mod health;
 mod import;
@@ -39,6 +40,8 @@ pub(crate) const BACKUP_VERIFY: &CommandTable = &backup::VERIFY;
 pub(crate) const BACKUP_RESTORE: &CommandTable = &backup::RESTORE;
 /// Copies the data of Redis into a cluster.
 pub(crate) const IMPORT: &CommandTable = &import::TABLE;
+/// Writes the data of a cluster to a file for Redis.
+pub(crate) const EXPORT: &CommandTable = &export::TABLE;
 /// Shows the log in a directory.
 pub(crate) const INSPECT_LOG: &CommandTable = &inspect::LOG;
 /// Shows the snapshots in a directory.
@@ -68,6 +71,7 @@ pub(crate) const COMMANDS: &[&CommandTable] = &[
     BACKUP_VERIFY,
     BACKUP_RESTORE,
     IMPORT,
+    EXPORT,
     RECOVER,
     INSPECT_LOG,
     INSPECT_SNAPSHOT,

@@ -16,12 +16,10 @@ mod blocks;
 mod board;
 mod commands;
 mod compare;
-mod connection;
 mod dumps;
 mod events;
 mod files;
 pub(crate) mod fuzzing;
-mod halt;
 mod job;
 mod link;
 mod manifest;
@@ -48,11 +46,11 @@ use std::time::Duration;
 use quorate_env::mux::Protocol;
 
 use self::board::{Board, Display};
-use self::halt::Halt;
 use self::options::Options;
 use crate::failure::Failure;
 use crate::flags::IMPORT;
 use crate::layers::Layer;
+use crate::redis::halt::Halt;
 use crate::{stop, tool};
 
 /// How often the main thread looks for a signal, and draws.

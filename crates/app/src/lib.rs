@@ -10,8 +10,10 @@ mod cli;
 mod credentials;
 mod defaults;
 mod demo;
+mod destination;
 mod doctor;
 mod encoding;
+mod export;
 #[cfg(feature = "failpoints")]
 mod failpoints;
 mod failure;
@@ -36,6 +38,7 @@ mod path;
 mod private;
 mod progress;
 mod recover;
+mod redis;
 mod report;
 mod secret;
 mod serve;
@@ -96,6 +99,7 @@ pub fn run(version: &'static str) -> ExitCode {
         "backup verify" => backup::verify(invocation.flags, &mut out),
         "backup restore" => backup::restore(invocation.flags, &mut out),
         "import" => import::run(invocation.flags, &mut out),
+        "export" => export::run(invocation.flags, &mut out),
         "inspect log" => inspect::log(invocation.flags, &mut out),
         "inspect snapshot" => inspect::snapshot(invocation.flags, &mut out),
         "inspect engine" => inspect::engine(invocation.flags, &mut out),

@@ -2,12 +2,12 @@
 
 use std::io::{self, Write};
 
-use serde_json::json;
+use serde_json::{Value, json};
 
 use crate::failure::Failure;
 use crate::flags::table::CommandTable;
 use crate::layers::{Layer, Layers};
-use crate::settings;
+use crate::{moment, settings};
 
 /// The reader of the output.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -75,6 +75,28 @@ pub(crate) fn is_for_programs(table: &'static CommandTable, flags: &Layer) -> bo
     matches!(chosen(&Layers::new(table, vec![flags.clone(), env])), Ok(Output::Json))
 }
 
+/// Shows some values with their names.
+pub(crate) fn show(
+    facts: &[(&str, Value)],
+    as_json: bool,
+    out: &mut dyn Write,
+) -> Result<(), Failure> {
+    if as_json {
+        let named = facts.iter().map(|(name, value)| ((*name).to_owned(), value.clone()));
+        let object = Value::Object(named.collect());
+        return Ok(writeln!(out, "{object:#}")?);
+    }
+    let now_ms = quorate::env::real::env().clock.wall_ms();
+    for (name, value) in facts {
+        let (name, text) = match (name.strip_suffix("_ms"), value.as_u64()) {
+            (Some(name), Some(ms)) => (name, moment::show(ms, now_ms)),
+            _ => (*name, value.as_str().map_or_else(|| value.to_string(), str::to_owned)),
+        };
+        writeln!(out, "{:<16}{text}", name.replace('_', " "))?;
+    }
+    Ok(())
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -83,7 +105,7 @@ mod tests {
     fn a_failure_is_said_only_where_nothing_was() {
         let mut said = Said::new(Vec::new());
         said.fail("down").unwrap();
-        let value: serde_json::Value = serde_json::from_slice(&said.inner).unwrap();
+        let value: Value = serde_json::from_slice(&said.inner).unwrap();
         assert_eq!(value, json!({ "error": "down" }));
         let mut said = Said::new(Vec::new());
         said.write_all(b"{}").unwrap();

@@ -67,6 +67,8 @@ pub(crate) struct Report {
     pub(crate) trouble: String,
     /// Its peers that are in other clusters; empty if there are none.
     pub(crate) other_clusters: String,
+    /// No key expires, because an import has not ended.
+    pub(crate) holds_expiry: bool,
     /// On a leader: how much its wall clock is ahead of the time by which keys expire.
     pub(crate) clock_ahead_ms: i64,
     /// The last entry that it knows to be committed.
@@ -121,6 +123,7 @@ impl Report {
                 "disk_slow" => value.clone_into(&mut report.disk_slow),
                 "trouble" => value.clone_into(&mut report.trouble),
                 "other_clusters" => value.clone_into(&mut report.other_clusters),
+                "expiry_held" => report.holds_expiry = value == "1",
                 "clock_ahead_ms" => report.clock_ahead_ms = value.parse().ok()?,
                 "commit_index" => report.commit = value.parse().ok()?,
                 "applied_index" => report.applied = value.parse().ok()?,

@@ -8,7 +8,7 @@ use std::task::{Context, Poll};
 
 use quorate_api::acl::{Grade, Roster};
 use quorate_api::api::{Administering, CatchingUp};
-use quorate_api::backup::Backing;
+use quorate_api::backup::{Backing, Export};
 use quorate_api::channels::NoChannels;
 use quorate_api::status::Role;
 use quorate_api::tracking::{Invalidations, Tracker, TrackingFigures};
@@ -140,6 +140,13 @@ impl Api for Member {
     fn free(&self, garbage: Box<dyn Send>) {
         if let Some(node) = self.node() {
             node.free(garbage);
+        }
+    }
+
+    fn export(&self, export: Export, consistency: Consistency) -> Backing {
+        match self.node() {
+            Some(node) => node.export(export, consistency),
+            None => Box::pin(std::future::ready(Err(Error::loading()))),
         }
     }
 

@@ -63,6 +63,11 @@ fn identity(page: &mut Page, status: &Status, version: &str) {
         "1 while writes are refused, for example because the disk is full.",
         read_only,
     );
+    page.one_gauge(
+        "expiry_held",
+        "1 while no key expires, because an import has not ended.",
+        u64::from(status.holds_expiry),
+    );
 }
 
 fn consensus(page: &mut Page, status: &Status) {

@@ -12,10 +12,18 @@ use quorate_engine::{EngineError, Reader};
 
 use crate::applying::Applying;
 use crate::codec::Decoder;
+use crate::keyspace::Keyspace;
 use crate::reading::Reading;
 use crate::space::damaged;
 use crate::stop::Outcome;
 use crate::{number, system};
+
+impl Keyspace {
+    /// True while an import lets no key expire.
+    pub fn holds_expiry(&self) -> bool {
+        self.store.databases.get().holds_expiry
+    }
+}
 
 /// The last step and its position; `None` without an import.
 fn load(reader: &dyn Reader) -> Result<Option<(u64, Bytes)>, EngineError> {

@@ -7,6 +7,7 @@ mod tests;
 use std::collections::VecDeque;
 use std::ops::ControlFlow;
 
+use quorate_api::backup::Export;
 use quorate_api::limits::DATABASES;
 use quorate_engine::{EngineError, Found, View};
 use quorate_rdb::{Fill, Key, NoForm, Outline, Target, Writer};
@@ -72,20 +73,20 @@ impl std::fmt::Debug for RdbFile {
 }
 
 impl Keyspace {
-    /// The present state as a file for `target`, to be made on another thread. If a field has a
+    /// The present state as a file, to be made on another thread. If a field has a
     /// TTL, a file for [`Target::Any`] is one for Redis.
     ///
     /// # Panics
     /// Within an entry.
-    pub fn rdb_file(&self, target: Target) -> RdbFile {
+    pub fn rdb_file(&self, Export { target, is_functions_only }: Export) -> RdbFile {
         RdbFile {
             view: self.view(),
             databases: self.store.databases.get().clone(),
             stamp_ms: self.stamp_ms(),
             expired_ms: self.store.databases.get().expiry_clock(self.stamp_ms()),
             stage: Stage::Head(target),
-            db: 0,
-            from: Some(Vec::new()),
+            db: if is_functions_only { DATABASES } else { 0 },
+            from: (!is_functions_only).then(Vec::new),
             keys: VecDeque::new(),
             pass: Pass::Begin,
         }
@@ -130,7 +131,8 @@ impl RdbFile {
     }
 
     fn head(&self, target: Target) -> Result<Writer, EngineError> {
-        let is_for_redis = target == Target::Any && self.has_fields_that_expire()?;
+        let is_for_redis =
+            target == Target::Any && self.db < DATABASES && self.has_fields_that_expire()?;
         let mut writer = Writer::new(if is_for_redis { Target::Redis } else { target });
         writer.aux("ctime", &(self.stamp_ms / 1000).to_string());
         StoredCode(&*self.view).libraries()?.iter().for_each(|code| writer.library(code));

@@ -115,7 +115,7 @@ const LOOKING: &[&[&str]] = &[
     &["SUNIONSTORE", "s8", "s9", "s10"],
     &["SDIFFSTORE", "s11", "s12", "s13"],
     &["KV.LOAD", "h12", "0", "REPLACE", "", "\x04hash\x01f\x01v"],
-    &["KV.USED", "h14", "9", "", "KV.RESTORE", "h14", "0", "REPLACE", "", "hash", "f", "v"],
+    &["KV.USED", "h17", "9", "", "KV.RESTORE", "h17", "0", "REPLACE", "", "hash", "f", "v"],
     &["RESTORE-PIECE", "h13", "0", "APPEND", "hash", "f", "v"],
     &["KV.RESTORE", "h6", "0", "REPLACE", "", "hash", "f", "v"],
     &["ZADD", "z0", "1", "m"],

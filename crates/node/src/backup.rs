@@ -1,10 +1,12 @@
 //! Backups: one file that holds the state at one index, made while the node goes on.
 //!
 //! `file` is the format, and `making` streams a backup from a node. The crate `offline` restores
-//! it.
+//! it. `exporting` streams an RDB file instead.
 
+mod exporting;
 mod file;
 mod making;
 
+pub(crate) use exporting::export;
 pub use file::{BackupError, Header, Unpacker};
 pub(crate) use making::back_up;

@@ -32,6 +32,8 @@ pub(crate) struct Driver {
     pub(crate) mailbox: Mailbox,
     /// Packs backups, so that they never delay a snapshot.
     pub(crate) backup_lane: Option<Box<dyn Lane>>,
+    /// Each RDB file that is being made holds a clone.
+    pub(crate) exports: std::sync::Arc<()>,
     pub(crate) membership: Membership,
     pub(crate) requests: Requests,
     pub(crate) health: Health,

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use quorate_api::acl::Roster;
 use quorate_api::api::Administering;
-use quorate_api::backup::Backing;
+use quorate_api::backup::{Backing, Export};
 use quorate_api::tracking::TrackingFigures;
 use quorate_api::{
     AdminReply, AdminRequest, Api, Channels, Consistency, Error, Place, Session, Status,
@@ -278,6 +278,10 @@ impl Api for Node {
 
     fn back_up(&self, consistency: Consistency) -> Backing {
         Box::pin(backup::back_up(self.clone(), consistency))
+    }
+
+    fn export(&self, export: Export, consistency: Consistency) -> Backing {
+        Box::pin(backup::export(self.clone(), export, consistency))
     }
 
     fn free(&self, garbage: Box<dyn Send>) {

@@ -109,6 +109,7 @@ impl Replica {
         status.expired_keys = counters.expired;
         status.evicted_keys = counters.evicted;
         status.eviction = keyspace.eviction_settings();
+        status.holds_expiry = keyspace.holds_expiry();
         status.lazily_freed = counters.freed;
         // If the record is not in memory, the figure is not worth waiting for the disk.
         status.scripts = keyspace.code().script_count().unwrap_or_default();

@@ -10,6 +10,7 @@ use quorate_env::clock::Sleep;
 
 use crate::calls::Counted;
 use crate::commands::admin;
+use crate::commands::sync::state::Sending;
 use crate::registry::Unblocked;
 use crate::replies::Due;
 use crate::session::Session;
@@ -66,6 +67,8 @@ pub(crate) enum Blocked {
     Kill { administering: Administering, muted: bool },
     /// A transaction with a WAIT has taken effect, and the node counts the replicas that have it.
     Block { administering: Administering, answer: Answer, splice: Splice, muted: bool },
+    /// SYNC, until it fails or the connection ends.
+    Sync(Box<Sending>),
     /// CLIENT PAUSE, until this timer fires at the latest.
     Pause(Sleep),
     /// DEBUG SLEEP.
@@ -86,6 +89,7 @@ impl Session {
         }
         let (answer, muted): (Answer, bool) = match &mut self.blocked {
             Blocked::Translating(_) => return self.poll_translating(cx),
+            Blocked::Sync(_) => return self.poll_sync(cx),
             Blocked::Subscribing(_) => return self.go_on_subscribing(),
             Blocked::Confirmation if self.unconfirmed.is_none() => {
                 self.blocked = Blocked::No;

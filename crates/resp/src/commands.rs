@@ -18,6 +18,7 @@ pub(crate) mod role;
 pub(crate) mod select;
 pub(crate) mod sentinel;
 pub(crate) mod subcommands;
+pub(crate) mod sync;
 pub(crate) mod syntax;
 mod tracking;
 mod transaction;
@@ -60,6 +61,7 @@ impl Session {
             }
             Id::Role => role::role(&self.server.api.status()),
             Id::Leader => role::leader(&self.server.api.status()),
+            Id::Replconf => self.replconf(args),
             Id::Sentinel => self.sentinel(args),
             Id::Cluster => self.cluster(args),
             Id::Debug => self.debug_within_block(args),

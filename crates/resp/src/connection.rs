@@ -139,14 +139,9 @@ impl Connection {
             );
             return Poll::Ready(Ok(()));
         }
-        self.session.move_messages();
-        self.session.subscriptions.wake(cx.waker());
-        let may_have_invalidations = self.session.move_invalidations(cx.waker());
+        let may_have_more = self.add_unasked(cx);
         let has_said_much = self.session.has_said_much();
         self.session.copies = 0;
-        // Messages that did not fit are moved in the next turn.
-        let may_have_messages = self.session.replies.unsent_bytes() >= UNREAD_BYTES_FREE
-            && !self.session.subscriptions.counts().is_zero();
         self.finish_turn(&budget);
         let was_full = self.session.replies.is_full();
         let before = self.session.replies.unsent_bytes();
@@ -171,12 +166,26 @@ impl Connection {
         }
         if budget.is_spent()
             || has_said_much
-            || (sent && (may_have_messages || may_have_invalidations))
+            || (sent && may_have_more)
             || (was_full && !self.session.replies.is_full())
         {
             self.server.env.tasks.wake_later(cx.waker());
         }
         Poll::Pending
+    }
+
+    /// Moves messages and invalidations to the output. True if there may be more for it once the
+    /// client has read.
+    #[inline]
+    fn add_unasked(&mut self, cx: &Context<'_>) -> bool {
+        if self.session.is_sending_file() {
+            return !self.session.has_room_for_file();
+        }
+        self.session.move_messages();
+        self.session.subscriptions.wake(cx.waker());
+        self.session.move_invalidations(cx.waker())
+            || (self.session.replies.unsent_bytes() >= UNREAD_BYTES_FREE
+                && !self.session.subscriptions.counts().is_zero())
     }
 
     /// Executes what has arrived and reads more, until nothing is left to do or the turn is over.
@@ -282,9 +291,10 @@ impl Connection {
     }
 
     /// Limits the wait for a client that does not read. If it writes everything before it reads,
-    /// both sides would wait for ever. `Ready` when it does not even read a fatal error.
+    /// both sides would wait for ever. `Ready` when it does not even read a fatal error, or
+    /// the file for which the node holds a frozen state.
     fn poll_alarm(&mut self, cx: &mut Context<'_>) -> Poll<()> {
-        let ends = self.session.replies.has_last_words;
+        let ends = self.session.replies.has_last_words || self.session.is_sending_file();
         let waits = ends || self.session.replies.is_output_full();
         let Some(since) = self.session.profile.stalled.get().filter(|_| waits) else {
             self.alarm = None;

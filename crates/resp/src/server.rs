@@ -89,6 +89,14 @@ impl std::fmt::Debug for Server {
     }
 }
 
+/// 40 random hexadecimal digits.
+pub(crate) fn random_id(env: &Env) -> String {
+    let draw = || env.rng.next_u64();
+    let mut id = format!("{:016x}{:016x}{:016x}", draw(), draw(), draw());
+    id.truncate(40);
+    id
+}
+
 impl Server {
     /// A front-end for `api`.
     pub fn new(api: Rc<dyn Api>, env: Env, options: Options) -> Rc<Self> {
@@ -98,9 +106,7 @@ impl Server {
             settings.push(setting);
         }
         settings.sort_by(|a, b| a.name.cmp(&b.name));
-        let draw = || env.rng.next_u64();
-        let mut run_id = format!("{:016x}{:016x}{:016x}", draw(), draw(), draw());
-        run_id.truncate(40);
+        let run_id = random_id(&env);
         Rc::new_cyclic(|me| Self {
             me: Weak::clone(me),
             channels: OnceCell::new(),

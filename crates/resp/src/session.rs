@@ -18,6 +18,7 @@ use crate::access::Access;
 use crate::audited_writes;
 use crate::blocked::Blocked;
 use crate::calls::{Counted, Meter};
+use crate::commands::sync::state::Wishes;
 use crate::confirmation::unconfirmed::Unconfirmed;
 use crate::decode::Trust;
 use crate::encode::Protocol;
@@ -88,6 +89,7 @@ pub(crate) struct Session {
     pub(crate) account: Account,
     /// What CLIENT CONSISTENCY or READONLY asked for; `None`: the node's default.
     pub(crate) consistency: Option<Consistency>,
+    pub(crate) sync_wishes: Wishes,
     /// Why no command may be executed at the moment.
     pub(crate) blocked: Blocked,
     /// No more commands; what is answered is sent, then the connection is closed.
@@ -123,6 +125,7 @@ impl Session {
             copies: 0,
             account: Account::new(Rc::clone(&server)),
             consistency: None,
+            sync_wishes: Wishes::default(),
             blocked: Blocked::No,
             ending: false,
             idle_alarm: None,

@@ -30,6 +30,7 @@ const DIFFERENCES: &[(&str, &str, &str)] = &[
     ),
     ("blpop brpop blmove brpoplpush bzpopmin bzpopmax", "flags", "scripts can't call them"),
     ("wait", "flags", "scripts can't call it, and it is not among the blocking commands"),
+    ("sync", "flags", "no node answers while it loads"),
     ("waitaof", "flags", "as WAIT"),
     ("waitaof", "categories", "as WAIT"),
     ("msetex", "step", "its keys are counted, and every second argument is one"),

@@ -15,33 +15,33 @@ use crate::seed::{self, Random};
 use crate::tool;
 
 /// The server on the PATH, which is Redis 7.0 on Debian.
-pub(super) fn old() -> Option<String> {
+pub(crate) fn old() -> Option<String> {
     tool::is_there(&["redis-server", "--version"]).then(|| "redis-server".to_owned())
 }
 
-pub(super) fn newest() -> Option<String> {
+pub(crate) fn newest() -> Option<String> {
     Reference::Redis.program()
 }
 
-pub(super) fn all() -> Vec<String> {
+pub(crate) fn all() -> Vec<String> {
     [old(), newest(), Reference::Valkey.program()].into_iter().flatten().collect()
 }
 
-pub(super) fn free_port() -> String {
+pub(crate) fn free_port() -> String {
     free_addr(&mut Random::new(seed::draw())).rsplit(':').next().unwrap().to_owned()
 }
 
 /// A server that ends with its owner.
-pub(super) struct Redis {
+pub(crate) struct Redis {
     child: Child,
     dir: TempDir,
-    pub(super) port: String,
-    pub(super) addr: String,
-    pub(super) url: String,
+    pub(crate) port: String,
+    pub(crate) addr: String,
+    pub(crate) url: String,
 }
 
 impl Redis {
-    pub(super) fn start(program: &str, flags: &[&str]) -> Self {
+    pub(crate) fn start(program: &str, flags: &[&str]) -> Self {
         let (dir, port) = (tempfile::tempdir().unwrap(), free_port());
         let child = Command::new(program)
             .args(["--bind", "127.0.0.1", "--port", &port, "--save", ""])
@@ -61,41 +61,41 @@ impl Redis {
         server
     }
 
-    pub(super) fn path(&self, name: &str) -> PathBuf {
+    pub(crate) fn path(&self, name: &str) -> PathBuf {
         self.dir.path().join(name)
     }
 
     #[track_caller]
-    pub(super) fn ask<T: FromRedisValue>(&self, line: &str) -> T {
+    pub(crate) fn ask<T: FromRedisValue>(&self, line: &str) -> T {
         ask(&mut connect(&self.addr).unwrap(), line)
     }
 
     /// Executes `lines`, which are separated by semicolons.
     #[track_caller]
-    pub(super) fn tell(&self, lines: &str) {
+    pub(crate) fn tell(&self, lines: &str) {
         let mut connection = connect(&self.addr).unwrap();
         lines.split([';', '\n']).for_each(|line| drop(ask::<Value>(&mut connection, line)));
     }
 
     /// As [`Redis::tell`], for commands that only some versions have.
-    pub(super) fn offer(&self, lines: &str) {
+    pub(crate) fn offer(&self, lines: &str) {
         let mut connection = connect(&self.addr).unwrap();
         for line in lines.split([';', '\n']) {
             drop(command(&Vec::from_iter(line.split_whitespace())).exec(&mut connection));
         }
     }
 
-    pub(super) fn eval(&self, script: &str) {
+    pub(crate) fn eval(&self, script: &str) {
         command(&["EVAL", script, "0"]).exec(&mut connect(&self.addr).unwrap()).unwrap();
     }
 
     /// Writes its RDB file; returns the path.
-    pub(super) fn save(&self) -> String {
+    pub(crate) fn save(&self) -> String {
         self.tell("SAVE");
         text(&self.path("dump.rdb"))
     }
 
-    pub(super) fn await_info(&self, section: &str, wanted: &str) {
+    pub(crate) fn await_info(&self, section: &str, wanted: &str) {
         until(wanted, LONG, || {
             let info: String = self.ask(section);
             if info.contains(wanted) { Ok(()) } else { Err(info) }
@@ -103,7 +103,7 @@ impl Redis {
     }
 
     /// Keys of every type and encoding, in two databases, and a library.
-    pub(super) fn fill(&self) {
+    pub(crate) fn fill(&self) {
         self.tell(
             "SET text hello; SET number -12345; SET expiring v EX 9999; SETRANGE zeros 100000 x
             RPUSH list a 1 b; SADD integers 1 2 70000; SADD set a b; HSET hash f v n 1
@@ -137,12 +137,12 @@ impl Drop for Redis {
     }
 }
 
-pub(super) fn text(path: &Path) -> String {
+pub(crate) fn text(path: &Path) -> String {
     path.to_str().unwrap().to_owned()
 }
 
 #[track_caller]
-pub(super) fn ask<T: FromRedisValue>(connection: &mut Connection, line: &str) -> T {
+pub(crate) fn ask<T: FromRedisValue>(connection: &mut Connection, line: &str) -> T {
     let reply = command(&Vec::from_iter(line.split_whitespace())).query(connection);
     reply.unwrap_or_else(|error| panic!("{line}: {error}"))
 }
@@ -201,7 +201,7 @@ fn value(connection: &mut Connection, key: &[u8]) -> String {
 
 /// Asserts that the node at `addr` has what the servers at `sources` have together.
 #[track_caller]
-pub(super) fn assert_equal(sources: &[&str], addr: &str) {
+pub(crate) fn assert_equal(sources: &[&str], addr: &str) {
     let (expected, found) = (contents(sources), contents(&[addr]));
     assert!(!expected.is_empty());
     assert_eq!(Vec::from_iter(found.keys()), Vec::from_iter(expected.keys()));

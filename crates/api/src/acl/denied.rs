@@ -17,6 +17,8 @@ pub enum Denied {
     Channel(usize),
     /// All keys, which this option of SORT may read.
     AllKeys(&'static str),
+    /// All keys, which SYNC sends.
+    Export,
 }
 
 impl Denied {
@@ -38,13 +40,17 @@ impl Denied {
                 format!("{option} option of SORT denied due to insufficient ACL permissions.")
                     .into()
             }
+            Self::Export => {
+                [b"User ", user, b" has no permissions to read all keys (%R~*), which 'sync' sends"]
+                    .concat()
+            }
         }
     }
 
     /// The text for the client, which does not repeat what may not be accessed.
     pub fn brief(self, user: &[u8], spec: &Spec, args: Args<'_>) -> String {
         match self {
-            Self::Command | Self::AllKeys(_) => {
+            Self::Command | Self::AllKeys(_) | Self::Export => {
                 String::from_utf8_lossy(&self.text(user, spec, args)).into_owned()
             }
             Self::Key(_) => "No permissions to access a key".to_owned(),
@@ -64,7 +70,9 @@ impl Denied {
     pub fn since_queued(self) -> Reply {
         let reason = match self {
             Self::Command => "no permission to execute the command or subcommand",
-            Self::Key(_) | Self::AllKeys(_) => "no permission to touch the specified keys",
+            Self::Key(_) | Self::AllKeys(_) | Self::Export => {
+                "no permission to touch the specified keys"
+            }
             Self::Channel(_) => "no permission to access one of the channels used as arguments",
         };
         Reply::error(

@@ -245,6 +245,13 @@ fn keys_are_allowed_for_what_is_done_with_them() {
 }
 
 #[test]
+fn sync_is_only_for_those_who_may_read_all_keys() {
+    expect("+@all ~app:* %W~*", &[], &[("SYNC", Denied::Export)]);
+    expect("+@read ~*", &[], &[("SYNC", Denied::Command)]);
+    expect("+sync %R~*", &["SYNC"], &[]);
+}
+
+#[test]
 fn sort_reads_keys_that_it_finds_only_for_those_who_may_read_all() {
     let by = Denied::AllKeys("BY");
     expect(

@@ -257,6 +257,9 @@ impl User {
         for selector in self.selectors() {
             let denial = match (selector.denial(spec, row, args), sought) {
                 (None, Some(option)) if !selector.reads_all_keys() => Denied::AllKeys(option),
+                (None, _) if spec.id == CommandId::Sync && !selector.reads_all_keys() => {
+                    Denied::Export
+                }
                 (None, _) => return Ok(()),
                 (Some(denial), _) => denial,
             };

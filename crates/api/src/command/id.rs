@@ -170,6 +170,10 @@ pub enum CommandId {
     Acl = 200,
     /// WAITAOF.
     Waitaof = 650,
+    /// REPLCONF.
+    Replconf = 654,
+    /// SYNC.
+    Sync = 655,
     /// PUBLISH.
     Publish = 480,
     /// SUBSCRIBE.

@@ -4,10 +4,7 @@
 /// A reason, and the commands that it is about.
 pub const MISSING: &[(&str, &[&str])] = &[
     ("DUMP and RESTORE carry a key to another server", &["MIGRATE", "RESTORE-ASKING"]),
-    (
-        "nodes replicate among themselves; `quorate backup` makes a backup",
-        &["PSYNC", "REPLCONF", "SYNC"],
-    ),
+    ("nodes replicate among themselves; `quorate export` writes an RDB file", &["PSYNC"]),
     ("a node ends with SIGTERM", &["SHUTDOWN"]),
     ("nobody sees the commands of others", &["MONITOR"]),
     ("Quorate loads no modules", &["MODULE"]),

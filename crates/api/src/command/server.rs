@@ -123,6 +123,27 @@ pub(super) const COMMANDS: &[Spec] = &[
             "The same as WAIT, because a replica counts when it has synced the writes to its log.",
             "numlocal numreplicas timeout",
         ),
+    Spec::new(Id::Replconf, "REPLCONF", -1, Family::Server)
+        .flags(Flags::ADMIN)
+        .flags(Flags::ANYTIME)
+        .flags(Flags::NO_SCRIPT)
+        .flags(Flags::ALLOW_BUSY)
+        .doc(
+            "3.0.0",
+            "O(1)",
+            "Says which RDB file SYNC is to send.",
+            "[CAPA capability] [RDB-ONLY flag] [RDB-FILTER-ONLY FUNCTIONS] [FOR server] [CONSISTENCY level]",
+        ),
+    Spec::new(Id::Sync, "SYNC", 1, Family::Server)
+        .flags(Flags::ADMIN)
+        .flags(Flags::NO_MULTI)
+        .flags(Flags::NO_SCRIPT)
+        .doc(
+            "1.0.0",
+            "O(N) where N is the size of the data.",
+            "Sends all data as an RDB file, and closes the connection.",
+            "",
+        ),
     Spec::new(Id::Acl, "ACL", -2, Family::Server)
         .flags(Flags::NO_MULTI)
         .doc(

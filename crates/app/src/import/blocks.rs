@@ -7,10 +7,10 @@ use quorate_api::limits::{COMMAND_BYTES_MAX, IMPORT_POSITION_BYTES_MAX, TRANSACT
 use quorate_rdb::{Key, Piece, Rebuild};
 
 use super::commands::{self, Commands};
-use super::connection::{put_command, put_header, put_word};
-use super::halt::{Halt, Outcome, key_name};
 use super::record::Position;
 use super::sink::{Pieces, Sink};
+use crate::redis::connection::{put_command, put_header, put_word};
+use crate::redis::halt::{Halt, Outcome, key_name};
 
 /// A block is full at these. With more arguments, nodes would apply it beside their loop.
 const ARGS_TARGET: usize = 8000;

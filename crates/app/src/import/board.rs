@@ -10,10 +10,10 @@ use std::sync::mpsc::Sender;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
-use super::connection::Endpoint;
-use super::halt::{Halt, Outcome};
 use super::report::Report;
 use crate::progress::{self, Progress, Unit};
+use crate::redis::connection::Endpoint;
+use crate::redis::halt::{Halt, Outcome};
 
 /// How long a server may be unreachable, or without a leader, before the import gives up.
 const OUTAGE_MAX: Duration = Duration::from_secs(120);

@@ -10,9 +10,9 @@ use quorate_api::{Args, OwnedArgs, Span, command};
 use quorate_rdb::Quoted;
 
 use super::blocks::{BYTES_MAX, BYTES_PER_ARG, Blocks};
-use super::halt::{Halt, Outcome, key_name};
 use super::record::Position;
 use super::sink::{self, Sink as _, Skip};
+use crate::redis::halt::{Halt, Outcome, key_name};
 
 /// The longest header or comment.
 const LINE_BYTES_MAX: u64 = 4096;
@@ -328,7 +328,7 @@ pub(super) fn replay(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::import::connection::encoded;
+    use crate::redis::connection::encoded;
 
     fn meant(line: &str, origin: Origin) -> String {
         let bytes = encoded(&line.split(' ').collect::<Vec<_>>());

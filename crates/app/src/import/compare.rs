@@ -8,14 +8,14 @@ use quorate_resp::Value;
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::commands;
-use super::connection::{field, items, put_command};
-use super::halt::{Halt, Outcome, key_name};
 use super::job::now_ms;
 use super::options::Options;
 use super::probes::{DEADLINE, Probe, Probes};
 use super::sink::{Pieces, Sink};
 use super::survey::{Count, Findings};
 use super::target::Target;
+use crate::redis::connection::{field, items, put_command};
+use crate::redis::halt::{Halt, Outcome, key_name};
 
 /// Reads that are sent at once, and about the bytes of their replies.
 const BATCH_PROBES: usize = 4096;

@@ -8,12 +8,12 @@ use quorate_rdb::Kind;
 use quorate_resp::Value;
 
 use super::board::{Board, Retries};
-use super::connection::{Connection, Endpoint, Info, field, items, put_command, text};
 use super::events::Events;
-use super::halt::{Halt, Outcome, key_name};
 use super::job::now_ms;
 use super::record::Position;
 use super::sink::{self, Sink, Skip};
+use crate::redis::connection::{Connection, Endpoint, Info, field, items, put_command, text};
+use crate::redis::halt::{Halt, Outcome, key_name};
 
 /// Keys that are asked for at once. The server holds their dumps until they are read.
 pub(super) const PAGE_KEYS: usize = 256;

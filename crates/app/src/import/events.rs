@@ -9,8 +9,8 @@ use std::time::{Duration, Instant};
 use quorate_resp::Value;
 
 use super::board::{Board, Shard, locked};
-use super::connection::{Connection, Endpoint, SILENCE_MAX, encoded, items, text};
-use super::halt::{Halt, Outcome};
+use crate::redis::connection::{Connection, Endpoint, SILENCE_MAX, encoded, items, text};
+use crate::redis::halt::{Halt, Outcome};
 
 /// The memory for a set of names, and what each takes besides its bytes.
 const NAMES_BYTES_MAX: usize = 1024 * 1024 * 1024;

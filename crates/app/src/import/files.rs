@@ -12,14 +12,14 @@ use super::blocks::Blocks;
 use super::board::{Board, Shard};
 use super::commands::{self, Commands, Meaning, Origin, Unreadable};
 use super::compare::{Comparison, Touched};
-use super::halt::{Halt, Outcome};
-use super::link::MARK_BYTES;
 use super::manifest;
 use super::record::{Position, Record};
 use super::sink::{self, Counted, Sink, Skip};
 use super::source::Source;
 use super::survey::Survey;
 use crate::progress::Unit;
+use crate::redis::halt::{Halt, Outcome};
+use crate::redis::transfer::MARK_BYTES;
 
 const BUFFER_BYTES: usize = 256 * 1024;
 /// A file is known again by its length and so much of each end. An RDB file ends in its checksum.

@@ -44,7 +44,7 @@ pub fn check_append_only(file: &[u8]) -> usize {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::import::connection::encoded;
+    use crate::redis::connection::encoded;
 
     const LINES: [&str; 9] = [
         "SELECT 2",

@@ -10,7 +10,6 @@ use super::blocks::Blocks;
 use super::board::{Board, Shard, locked, say};
 use super::compare::Comparison;
 use super::files::Files;
-use super::halt::{Halt, Outcome};
 use super::options::{Options, Place};
 use super::pause;
 use super::record::Record;
@@ -23,6 +22,7 @@ use super::spool;
 use super::survey::Survey;
 use super::target::{END, Status, Target};
 use super::writer::Writer;
+use crate::redis::halt::{Halt, Outcome};
 
 /// Blocks that wait for the writer.
 const QUEUED_MAX: usize = 4;

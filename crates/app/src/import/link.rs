@@ -12,13 +12,11 @@ use std::time::{Duration, Instant};
 use quorate_resp::Value;
 
 use super::board::{Board, Retries, Shard, locked, say};
-use super::connection::{Connection, Endpoint, SILENCE_MAX, encoded};
-use super::halt::{Halt, Outcome};
 use super::spool::{Spool, unwritable};
+use crate::redis::connection::{Connection, Endpoint, SILENCE_MAX, encoded};
+use crate::redis::halt::{Halt, Outcome};
+use crate::redis::transfer::{Transfer, skip_newlines};
 
-/// The length of the mark that ends a snapshot whose size was not known.
-pub(super) const MARK_BYTES: usize = 40;
-const HEADER_BYTES_MAX: usize = 128;
 const ACK_EVERY: Duration = Duration::from_secs(1);
 /// How soon the source hears of progress, and the spool gives back what is applied.
 const ACK_POLL: Duration = Duration::from_millis(50);
@@ -84,25 +82,15 @@ impl Link {
     }
 
     fn receive_snapshot(&self, from: &mut Connection, board: &Board, offset: u64) -> Outcome<()> {
-        let (mut left, mark) = snapshot_header(from)?;
+        let mut transfer = Transfer::begin(from)?;
         let path = self.spool.unfinished_snapshot();
         let unwritable = |error| unwritable(&path, &error);
         let mut file = File::create(&path).map_err(unwritable)?;
-        loop {
-            let unread = from.unread();
-            // Nothing follows the mark until it is acknowledged, so it is the last to arrive.
-            let has_mark = !mark.is_empty() && unread.ends_with(&mark);
-            let count = unread.len().saturating_sub(mark.len());
-            let count = count.min(usize::try_from(left).unwrap_or(usize::MAX));
-            file.write_all(unread.get(..count).unwrap_or_default()).map_err(unwritable)?;
-            from.consume(count + if has_mark { MARK_BYTES } else { 0 });
-            board.done.fetch_add(count as u64, SeqCst);
-            left -= count as u64;
-            if has_mark || left == 0 {
-                return fs::rename(&path, self.spool.snapshot(offset)).map_err(unwritable);
-            }
-            from.await_more()?;
+        while let Some(part) = transfer.next()? {
+            file.write_all(part).map_err(unwritable)?;
+            board.done.fetch_add(part.len() as u64, SeqCst);
         }
+        fs::rename(&path, self.spool.snapshot(offset)).map_err(unwritable)
     }
 
     /// Asks for the commands after those that were received.
@@ -171,33 +159,5 @@ impl Link {
             }
             from.fill(ACK_POLL)?;
         }
-    }
-}
-
-/// Passes over the newlines with which a server shows that it lives while it makes a snapshot.
-fn skip_newlines(connection: &mut Connection) -> Outcome<()> {
-    loop {
-        match connection.unread().first() {
-            Some(b'\n') => connection.consume(1),
-            Some(_) => return Ok(()),
-            None => connection.await_more()?,
-        }
-    }
-}
-
-/// The length of the snapshot, or the mark after it.
-fn snapshot_header(from: &mut Connection) -> Outcome<(u64, Vec<u8>)> {
-    skip_newlines(from)?;
-    while !from.unread().contains(&b'\n') && from.unread().len() < HEADER_BYTES_MAX {
-        from.await_more()?;
-    }
-    let line = from.unread().split_inclusive(|byte| *byte == b'\n').next().unwrap_or_default();
-    let line = line.get(..HEADER_BYTES_MAX).unwrap_or(line).to_vec();
-    from.consume(line.len());
-    let line = String::from_utf8_lossy(line.trim_ascii_end());
-    match (line.strip_prefix("$EOF:"), line.strip_prefix('$').map(str::parse)) {
-        (Some(mark), _) if mark.len() == MARK_BYTES => Ok((u64::MAX, mark.into())),
-        (_, Some(Ok(length))) => Ok((length, Vec::new())),
-        _ => Err(Halt::Failed(format!("{} sends no snapshot, but {line:?}", from.addr))),
     }
 }

@@ -6,12 +6,12 @@ use std::sync::Arc;
 use quorate::address::{self, Address};
 use quorate::tls::{Connector, Pair, Secured};
 
-use super::connection::Endpoint;
 use super::sink::Skip;
 use crate::failure::Failure;
 use crate::layers::{Layers, items};
 use crate::login::Login;
 use crate::output::{self, Output};
+use crate::redis::connection::Endpoint;
 use crate::{path, secret, tls, tool};
 
 const REDIS_PORT: u16 = 6379;

@@ -12,10 +12,10 @@ use rustix::termios;
 use tokio::signal::unix::{SignalKind, signal};
 
 use super::board::{Board, Shard, locked, say};
-use super::connection::{Connection, Endpoint, Info, items};
-use super::halt::{Halt, Outcome};
 use super::options::Options;
 use super::servers::primary_of;
+use crate::redis::connection::{Connection, Endpoint, Info, items};
+use crate::redis::halt::{Halt, Outcome};
 
 /// Writes that wait at the source would take effect there when the pause ends, and be lost. So it
 /// lasts until the server is long out of use.

@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use quorate_rdb::{Field, Group, Id, Key, Kind, Piece};
 use quorate_resp::Value;
 
-use super::connection::{field, items};
+use crate::redis::connection::{field, items};
 
 /// One read.
 pub(super) struct Probe {
@@ -73,7 +73,7 @@ fn string(reply: Value) -> Value {
 }
 
 fn scores(reply: Value) -> Value {
-    let score = |it: &Value| super::connection::text(it)?.parse().ok();
+    let score = |it: &Value| crate::redis::connection::text(it)?.parse().ok();
     let Value::Array(scores) = reply else { return reply };
     array(scores, |it| score(&it).map_or(it, Value::Double))
 }

@@ -9,9 +9,7 @@ use super::blocks::Blocks;
 use super::board::{Board, Shard, locked};
 use super::commands::{self, Commands, Origin};
 use super::compare::Comparison;
-use super::connection::{Connection, Endpoint};
 use super::files::{Part, failed};
-use super::halt::{Halt, Outcome};
 use super::link::Link;
 use super::options::Options;
 use super::pause::{self, Pause};
@@ -23,6 +21,8 @@ use super::source::Source;
 use super::spool::Spool;
 use super::survey::Survey;
 use crate::progress::Unit;
+use crate::redis::connection::{Connection, Endpoint};
+use crate::redis::halt::{Halt, Outcome};
 
 const BUFFER_BYTES: usize = 64 * 1024;
 

@@ -13,10 +13,8 @@ use quorate_resp::Value;
 use super::blocks::Blocks;
 use super::board::{Board, Shard, locked};
 use super::compare::{CLOCKS_MS, Comparison};
-use super::connection::{Endpoint, put_command};
 use super::dumps::{self, Dumps, PAGE_KEYS};
 use super::events::{Events, Keys};
-use super::halt::{Halt, Outcome, key_name};
 use super::job::now_ms;
 use super::options::Options;
 use super::pause::{self, Pause};
@@ -26,6 +24,8 @@ use super::sink::Sink as _;
 use super::source::Source;
 use super::survey::Survey;
 use crate::progress::Unit;
+use crate::redis::connection::{Endpoint, put_command};
+use crate::redis::halt::{Halt, Outcome, key_name};
 
 /// The rest between two rounds of changed keys, in which the changes of a busy key add up to one.
 const REST_MIN: Duration = Duration::from_millis(50);

@@ -6,8 +6,8 @@ use quorate::address::Address;
 use quorate_api::command;
 use quorate_resp::Value;
 
-use super::connection::{Connection, Endpoint, items, text};
-use super::halt::{Halt, Outcome};
+use crate::redis::connection::{Connection, Endpoint, items, text};
+use crate::redis::halt::{Halt, Outcome};
 
 /// How long a chain of replicas may be.
 const CHAIN_MAX: usize = 8;

@@ -8,8 +8,8 @@ use quorate_api::glob;
 use quorate_api::limits::DATABASES;
 use quorate_rdb::{Cause, Dump, Item, Key, Kind, Piece, Reader};
 
-use super::halt::{Halt, Outcome, key_name};
 use super::record::Position;
+use crate::redis::halt::{Halt, Outcome, key_name};
 
 /// Gives the pieces of one value, and then `None`.
 pub(super) type Pieces<'a> = &'a mut dyn FnMut() -> Outcome<Option<Piece>>;

@@ -5,9 +5,9 @@ use std::sync::Arc;
 use super::blocks::Blocks;
 use super::board::Shard;
 use super::compare::Comparison;
-use super::halt::Outcome;
 use super::record::{Position, Record};
 use super::survey::Survey;
+use crate::redis::halt::Outcome;
 
 /// See the top of this file. The methods are called in this order.
 pub(super) trait Source: Sync {

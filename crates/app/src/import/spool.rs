@@ -16,7 +16,7 @@ use std::sync::{Condvar, Mutex, PoisonError};
 
 use super::board::{Board, locked, say};
 use super::files::failed;
-use super::halt::Outcome;
+use crate::redis::halt::Outcome;
 
 const SEGMENT_BYTES: u64 = 64 * 1024 * 1024;
 const SEGMENT: &str = "commands-";
@@ -154,7 +154,7 @@ impl Spool {
     }
 }
 
-pub(super) fn unwritable(path: &Path, error: &io::Error) -> super::halt::Halt {
+pub(super) fn unwritable(path: &Path, error: &io::Error) -> crate::redis::halt::Halt {
     failed(path, format!("{error}; --spool-dir names another place"))
 }
 

@@ -5,8 +5,8 @@ use std::collections::BTreeMap;
 use quorate_api::limits::LIBRARIES_BYTES_MAX;
 use quorate_rdb::{Key, Kind, Piece, Rebuild};
 
-use super::halt::{Halt, Outcome, key_name};
 use super::sink::{Pieces, Sink};
+use crate::redis::halt::{Halt, Outcome, key_name};
 
 /// How many problems are listed.
 const LISTED_MAX: usize = 50;

@@ -8,9 +8,9 @@ use quorate_api::limits::MEMBERS_MAX;
 use quorate_resp::Value;
 
 use super::board::Retries;
-use super::connection::{Connection, Endpoint, Info, encoded, items, put_command, text};
-use super::halt::{Halt, Outcome};
 use super::record::Record;
+use crate::redis::connection::{Connection, Endpoint, Info, encoded, items, put_command, text};
+use crate::redis::halt::{Halt, Outcome};
 
 /// The import that the cluster has.
 #[derive(Clone, Debug, Default)]

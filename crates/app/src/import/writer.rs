@@ -11,10 +11,10 @@ use quorate_resp::Value;
 
 use super::blocks::Block;
 use super::board::{Retries, Shard, locked};
-use super::connection::Connection;
-use super::halt::{Halt, Outcome};
 use super::record::Record;
 use super::target::{self, Target};
+use crate::redis::connection::Connection;
+use crate::redis::halt::{Halt, Outcome};
 
 /// Blocks that may be unanswered: enough to keep the log and the state machine busy at once.
 const FLYING_MAX: usize = 8;

@@ -1,10 +1,15 @@
 //! States as files.
 
 use quorate_api::Reply;
+use quorate_api::backup::Export;
 use quorate_rdb::{Item, Reader, Rebuild, Target, Version};
 
 use super::{RdbError, RdbFile};
 use crate::testing::Play;
+
+fn file(play: &Play, target: Target) -> RdbFile {
+    play.keyspace.rdb_file(Export { target, is_functions_only: false })
+}
 
 fn bytes(mut file: RdbFile) -> Vec<u8> {
     let parts: Vec<_> = std::iter::from_fn(|| file.next_part(1000).unwrap()).collect();
@@ -75,7 +80,7 @@ fn a_file_has_the_state_of_its_beginning_with_values_of_every_type_and_size() {
         keys.iter().map(of_key).collect::<Vec<_>>()
     };
     let expected = contents(&mut play);
-    let files = [Target::Any, Target::Valkey].map(|target| play.keyspace.rdb_file(target));
+    let files = [Target::Any, Target::Valkey].map(|target| file(&play, target));
     play.run("FLUSHALL");
     for file in files {
         let (mut again, others) = imported(&bytes(file));
@@ -87,9 +92,8 @@ fn a_file_has_the_state_of_its_beginning_with_values_of_every_type_and_size() {
 
 #[test]
 fn what_has_expired_is_left_out_and_only_fields_with_a_ttl_need_a_newer_version() {
-    let version = |play: &Play| {
-        Reader::new(bytes(play.keyspace.rdb_file(Target::Any)).as_slice()).unwrap().version()
-    };
+    let version =
+        |play: &Play| Reader::new(bytes(file(play, Target::Any)).as_slice()).unwrap().version();
     let mut play = Play::in_format(3);
     for line in ["SET gone 1 PX 50", "HSET all a 1", "HSET some a 1 b 2"] {
         play.run(line);
@@ -99,7 +103,7 @@ fn what_has_expired_is_left_out_and_only_fields_with_a_ttl_need_a_newer_version(
     play.run("HPEXPIRE some 50 FIELDS 1 a");
     assert_eq!(version(&play), Version::Redis(12));
 
-    let mut old = play.keyspace.rdb_file(Target::Redis7);
+    let mut old = file(&play, Target::Redis7);
     let Err(RdbError::NoForm(error)) = old.next_part(usize::MAX) else { panic!("it has a form") };
     let broken = old.break_off(&error.to_string());
     let mut reader = Reader::new(broken.as_slice()).unwrap();
@@ -111,7 +115,7 @@ fn what_has_expired_is_left_out_and_only_fields_with_a_ttl_need_a_newer_version(
 
     play.now_ms += 100;
     play.entry(|_| ());
-    let (mut again, _) = imported(&bytes(play.keyspace.rdb_file(Target::Any)));
+    let (mut again, _) = imported(&bytes(file(&play, Target::Any)));
     assert_eq!([again.say("KEYS *"), again.say("HKEYS some")], ["[\"some\"]", "[\"b\"]"]);
     play.run("FLUSHALL");
     assert_eq!(version(&play), Version::Redis(10));

@@ -16,13 +16,24 @@ use crate::node::Node;
 /// Pieces that wait to be taken.
 const PIECES_MAX: usize = 2;
 
-/// Why a backup failed.
+/// Why a file ends early.
 #[derive(Debug, thiserror::Error)]
-enum Failed {
+pub(super) enum Failed {
     #[error(transparent)]
     State(#[from] EngineError),
     #[error(transparent)]
     Packing(#[from] std::io::Error),
+    #[error("{0}")]
+    NoForm(String),
+}
+
+/// A file that is made of a frozen state.
+pub(super) trait Pieces: Send + 'static {
+    /// For the log.
+    const NAME: &str;
+
+    /// The next piece; `None` after the last.
+    fn next(&mut self) -> Result<Option<Bytes>, Failed>;
 }
 
 /// A backup in the making.
@@ -35,8 +46,9 @@ struct Making {
     ended: bool,
 }
 
-impl Making {
-    /// The next piece; `None` after the last.
+impl Pieces for Making {
+    const NAME: &str = "backup";
+
     fn next(&mut self) -> Result<Option<Bytes>, Failed> {
         if self.ended {
             return Ok(None);
@@ -61,11 +73,8 @@ impl Making {
 /// Starts a backup when the state is as recent as `consistency` requires.
 pub(crate) async fn back_up(node: Node, consistency: Consistency) -> Result<Backup, Error> {
     barrier(&node, consistency).await?;
-    let (header, view, env) = {
+    let (header, view) = {
         let driver = node.driver.borrow();
-        if let Some(reason) = &driver.replica.stopped {
-            return Err(Error::Stopped { reason: reason.clone().into() });
-        }
         let Some(group) = &driver.replica.group else { return Err(driver.replica.no_leader()) };
         let index = driver.replica.machine.applied();
         let mark = group.snapshot().filter(|mark| mark.index == index).map(|mark| mark.term);
@@ -76,26 +85,35 @@ pub(crate) async fn back_up(node: Node, consistency: Consistency) -> Result<Back
         let cluster = driver.local.identity.cluster;
         let taken_ms = driver.local.env.clock.wall_ms();
         let header = Header { cluster, group: GROUP.0, index, term, stamp_ms, taken_ms };
-        (header, driver.replica.machine.keyspace().view(), driver.local.env.clone())
+        (header, driver.replica.machine.keyspace().view())
     };
     let failed = |error: std::io::Error| Error::not_applied(format!("begin a backup: {error}"));
     let (packer, beginning) = Packer::new(&header).map_err(failed)?;
     let export = Export::new(view);
     let making = Making { export, packer, raw: Vec::new(), exported: false, ended: false };
+    Ok(stream(node, header.index.0, making, Some(beginning.into())))
+}
+
+/// Makes the pieces of the state at `index` as they are taken.
+pub(super) fn stream<P: Pieces>(node: Node, index: u64, making: P, first: Option<Bytes>) -> Backup {
     let (sender, pieces) = mpsc::channel(PIECES_MAX);
-    env.tasks.spawn(Box::pin(pump(node, making, beginning.into(), sender)));
-    tracing::info!(index = header.index.0, "backup begun");
-    Ok(Backup { index: header.index.0, pieces })
+    let tasks = std::sync::Arc::clone(&node.driver.borrow().local.env.tasks);
+    tasks.spawn(Box::pin(pump(node, making, first, sender)));
+    tracing::info!(index, "{} begun", P::NAME);
+    Backup { index, pieces }
 }
 
 /// A dummy read. When it is answered, this node's state is recent enough.
-async fn barrier(node: &Node, consistency: Consistency) -> Result<(), Error> {
+pub(super) async fn barrier(node: &Node, consistency: Consistency) -> Result<(), Error> {
     // A read of one key may be answered before entries about other keys are applied.
     let call = OwnedCall::new(["DBSIZE"]).ok_or_else(|| Error::not_applied("no such command"))?;
     let mut session = node.open();
     session.submit(OwnedCall { consistency, ..call }.as_call());
     std::future::poll_fn(|cx| session.poll_answer(cx)).await?;
     let driver = node.driver.borrow();
+    if let Some(reason) = &driver.replica.stopped {
+        return Err(Error::Stopped { reason: reason.clone().into() });
+    }
     // If the disk is full the leader answers the read, and this node's state stays behind.
     if session.seen_index() > driver.replica.machine.applied().0 {
         return Err(driver.replica.no_room("its state lacks recent writes"));
@@ -103,27 +121,16 @@ async fn barrier(node: &Node, consistency: Consistency) -> Result<(), Error> {
     Ok(())
 }
 
-async fn pump(
+async fn pump<P: Pieces>(
     node: Node,
-    mut making: Making,
-    beginning: Bytes,
+    mut making: P,
+    mut piece: Option<Bytes>,
     taker: mpsc::Sender<Result<Bytes, Error>>,
 ) {
-    let mut piece = Ok(Some(beginning));
     loop {
-        let last = match piece {
-            Ok(Some(bytes)) => taker.send(Ok(bytes)).await.is_err(),
-            Ok(None) => true,
-            Err(failed) => {
-                tracing::warn!(%failed, "backup failed");
-                if let Failed::State(damage @ EngineError::Damage(_)) = &failed {
-                    node.driver.borrow_mut().replica.found_damage(stop_for_engine(damage).0);
-                }
-                drop(taker.send(Err(Error::not_applied(failed.to_string()))).await);
-                true
-            }
-        };
-        if last {
+        if let Some(bytes) = piece
+            && taker.send(Ok(bytes)).await.is_err()
+        {
             break;
         }
         let (sender, worked) = oneshot::channel();
@@ -136,7 +143,19 @@ async fn pump(
         );
         // The lane ends with the node.
         let Ok((back, next)) = worked.await else { return };
-        (making, piece) = (back, next);
+        making = back;
+        match next {
+            Ok(Some(bytes)) => piece = Some(bytes),
+            Ok(None) => break,
+            Err(failed) => {
+                tracing::warn!(%failed, "{} failed", P::NAME);
+                if let Failed::State(damage @ EngineError::Damage(_)) = &failed {
+                    node.driver.borrow_mut().replica.found_damage(stop_for_engine(damage).0);
+                }
+                drop(taker.send(Err(Error::not_applied(failed.to_string()))).await);
+                break;
+            }
+        }
     }
     // Freeing a view of a state that has changed since takes time: not on this thread.
     on_lane(&node, Box::new(move || drop(making)));

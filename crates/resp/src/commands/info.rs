@@ -379,6 +379,7 @@ fn raft(facts: &Facts<'_>, lines: &mut Lines) {
     lines.put("disk_slow", one_line(status.disk_slow.as_deref().unwrap_or_default()));
     lines.put("trouble", one_line(status.trouble.as_deref().unwrap_or_default()));
     lines.put("other_clusters", one_line(status.other_clusters.as_deref().unwrap_or_default()));
+    lines.put("expiry_held", u8::from(status.holds_expiry));
     lines.put("clock_ahead_ms", status.clock_ahead_ms);
     lines.put("waits_for", one_line(status.waits_for.as_deref().unwrap_or_default()));
     lines.put("stopped", one_line(status.stopped.as_deref().unwrap_or_default()));

@@ -175,6 +175,7 @@ impl Session {
             Id::Reset => return self.reset(),
             Id::Hello => return self.hello(args),
             Id::Wait | Id::Waitaof => return self.wait(spec.id, args),
+            Id::Sync => return self.sync(),
             Id::Debug => return self.debug(args),
             Id::Sentinel | Id::Cluster if self.must_ask_elsewhere(spec, args) => self.ending = true,
             Id::Cluster if self.asks_for_keys(args) => self.ask_for_keys(of, args),

@@ -15,7 +15,7 @@ use crate::login::Login;
 
 /// How long the other side may be silent when it owes something. Redis sends its replicas a sign
 /// of life every 10 seconds.
-pub(super) const SILENCE_MAX: Duration = Duration::from_secs(60);
+pub(crate) const SILENCE_MAX: Duration = Duration::from_secs(60);
 const CONNECT_TIME_MAX: Duration = Duration::from_secs(5);
 const READ_BYTES: usize = 256 * 1024;
 /// Errors that say "not now", in Quorate and in Redis.
@@ -32,22 +32,22 @@ const TEMPORARY: [&str; 8] = [
 
 /// A server, and the way into it.
 #[derive(Clone)]
-pub(super) struct Endpoint {
-    pub(super) addr: String,
-    pub(super) net: Arc<dyn Net>,
-    pub(super) login: Option<Login>,
+pub(crate) struct Endpoint {
+    pub(crate) addr: String,
+    pub(crate) net: Arc<dyn Net>,
+    pub(crate) login: Option<Login>,
     /// The prefix of the flags that are about it.
-    pub(super) flags: &'static str,
+    pub(crate) flags: &'static str,
 }
 
 impl Endpoint {
     /// Another server that is entered in the same way.
-    pub(super) fn at(&self, addr: &str) -> Self {
+    pub(crate) fn at(&self, addr: &str) -> Self {
         Self { addr: addr.to_owned(), ..self.clone() }
     }
 
     /// Connects, and logs in.
-    pub(super) fn connect(&self) -> Outcome<Connection> {
+    pub(crate) fn connect(&self) -> Outcome<Connection> {
         let executor = Executor::new().map_err(|error| Halt::Failed(error.to_string()))?;
         let connecting = async { within(CONNECT_TIME_MAX, self.net.connect(&self.addr)).await };
         let stream = executor.run(connecting).map_err(|error| {
@@ -101,8 +101,8 @@ async fn within<T>(limit: Duration, work: impl Future<Output = io::Result<T>>) -
 }
 
 /// See the top of this file.
-pub(super) struct Connection {
-    pub(super) addr: String,
+pub(crate) struct Connection {
+    pub(crate) addr: String,
     stream: Box<dyn Stream>,
     input: Vec<u8>,
     /// Bytes of `input` that were handed out.
@@ -113,12 +113,12 @@ pub(super) struct Connection {
 }
 
 impl Connection {
-    pub(super) fn broken(&self, why: impl std::fmt::Display) -> Halt {
+    pub(crate) fn broken(&self, why: impl std::fmt::Display) -> Halt {
         Halt::Broken(why.to_string()).within(&self.addr)
     }
 
     /// Sends encoded commands.
-    pub(super) fn send(&mut self, bytes: &[u8]) -> Outcome<()> {
+    pub(crate) fn send(&mut self, bytes: &[u8]) -> Outcome<()> {
         let stream = &mut self.stream;
         let sending = async {
             // The time limit is for each part, so that a slow link can take a large value.
@@ -131,7 +131,7 @@ impl Connection {
     }
 
     /// Waits up to `limit` for more bytes; false if none came.
-    pub(super) fn fill(&mut self, limit: Duration) -> Outcome<bool> {
+    pub(crate) fn fill(&mut self, limit: Duration) -> Outcome<bool> {
         drop(self.input.drain(..self.taken));
         self.taken = 0;
         if self.input.is_empty() {
@@ -149,25 +149,25 @@ impl Connection {
     }
 
     /// Waits for more bytes, which the server owes.
-    pub(super) fn await_more(&mut self) -> Outcome<()> {
+    pub(crate) fn await_more(&mut self) -> Outcome<()> {
         if self.fill(SILENCE_MAX)? { Ok(()) } else { Err(self.silent()) }
     }
 
-    pub(super) fn silent(&self) -> Halt {
+    pub(crate) fn silent(&self) -> Halt {
         self.broken(format!("nothing has come for {SILENCE_MAX:?}"))
     }
 
     /// What has arrived and was not taken yet.
-    pub(super) fn unread(&self) -> &[u8] {
+    pub(crate) fn unread(&self) -> &[u8] {
         self.input.get(self.taken..).unwrap_or_default()
     }
 
-    pub(super) fn consume(&mut self, bytes: usize) {
+    pub(crate) fn consume(&mut self, bytes: usize) {
         self.taken += bytes;
     }
 
     /// The next reply, if all of it has arrived.
-    pub(super) fn arrived(&mut self) -> Outcome<Option<Value>> {
+    pub(crate) fn arrived(&mut self) -> Outcome<Option<Value>> {
         let unread = self.input.get(self.taken..).unwrap_or_default();
         let failed = |error| Halt::Failed(format!("{}: {error}", self.addr));
         let (taken, value) = self.decoder.decode(unread).map_err(failed)?;
@@ -176,7 +176,7 @@ impl Connection {
     }
 
     /// The next reply. Errors are values.
-    pub(super) fn receive(&mut self) -> Outcome<Value> {
+    pub(crate) fn receive(&mut self) -> Outcome<Value> {
         loop {
             if let Some(value) = self.arrived()? {
                 return Ok(value);
@@ -186,7 +186,7 @@ impl Connection {
     }
 
     /// The next reply; "not now" counts as a broken connection.
-    pub(super) fn answer(&mut self) -> Outcome<Value> {
+    pub(crate) fn answer(&mut self) -> Outcome<Value> {
         match self.receive()? {
             Value::Error(text) if is_temporary(&text) => Err(self.broken(text)),
             value => Ok(value),
@@ -194,13 +194,13 @@ impl Connection {
     }
 
     /// Sends a command, and returns its [answer](Connection::answer).
-    pub(super) fn call(&mut self, words: &[impl AsRef<[u8]>]) -> Outcome<Value> {
+    pub(crate) fn call(&mut self, words: &[impl AsRef<[u8]>]) -> Outcome<Value> {
         self.send(&encoded(words))?;
         self.answer()
     }
 
     /// As [`Connection::call`], for a command that must not be refused.
-    pub(super) fn demand(&mut self, words: &[&str]) -> Outcome<Value> {
+    pub(crate) fn demand(&mut self, words: &[&str]) -> Outcome<Value> {
         match self.call(words)? {
             Value::Error(text) => {
                 let name = words.first().unwrap_or(&"");
@@ -211,29 +211,29 @@ impl Connection {
     }
 
     /// The fields of a section of INFO; none if that is not allowed.
-    pub(super) fn info(&mut self, section: &str) -> Outcome<Info> {
+    pub(crate) fn info(&mut self, section: &str) -> Outcome<Info> {
         Ok(Info(text(&self.call(&["INFO", section])?).unwrap_or_default()))
     }
 }
 
 /// A reply of INFO.
-pub(super) struct Info(pub(super) String);
+pub(crate) struct Info(pub(crate) String);
 
 impl Info {
-    pub(super) fn fields(&self) -> impl Iterator<Item = (&str, &str)> {
+    pub(crate) fn fields(&self) -> impl Iterator<Item = (&str, &str)> {
         self.0.lines().filter_map(|line| line.split_once(':'))
     }
 
-    pub(super) fn get(&self, name: &str) -> Option<&str> {
+    pub(crate) fn get(&self, name: &str) -> Option<&str> {
         self.fields().find(|(known, _)| *known == name).map(|(_, value)| value)
     }
 
-    pub(super) fn number(&self, name: &str) -> Option<u64> {
+    pub(crate) fn number(&self, name: &str) -> Option<u64> {
         self.get(name)?.parse().ok()
     }
 
     /// The databases that have keys, each with the number behind `figure`.
-    pub(super) fn databases(&self, figure: &'static str) -> impl Iterator<Item = (u64, u64)> {
+    pub(crate) fn databases(&self, figure: &'static str) -> impl Iterator<Item = (u64, u64)> {
         self.fields().filter_map(move |(name, figures)| {
             let count = figures.split(',').find_map(|it| it.strip_prefix(figure))?;
             Some((name.strip_prefix("db")?.parse().ok()?, count.parse().ok()?))
@@ -241,13 +241,13 @@ impl Info {
     }
 }
 
-pub(super) fn is_temporary(error: &str) -> bool {
+pub(crate) fn is_temporary(error: &str) -> bool {
     let error = error.split_once("because of: ").map_or(error, |(_, cause)| cause);
     error.split(' ').next().is_some_and(|code| TEMPORARY.contains(&code))
 }
 
 /// A string or a number as text.
-pub(super) fn text(value: &Value) -> Option<String> {
+pub(crate) fn text(value: &Value) -> Option<String> {
     match value {
         Value::Bulk(bytes) => Some(String::from_utf8_lossy(bytes).into_owned()),
         Value::Simple(text) => Some(text.clone()),
@@ -257,12 +257,12 @@ pub(super) fn text(value: &Value) -> Option<String> {
 }
 
 /// The items of a list; none if it is something else.
-pub(super) fn items(value: &Value) -> &[Value] {
+pub(crate) fn items(value: &Value) -> &[Value] {
     if let Value::Array(items) = value { items } else { &[] }
 }
 
 /// What follows `name` in a list of names and values.
-pub(super) fn field<'a>(map: &'a Value, name: &str) -> &'a Value {
+pub(crate) fn field<'a>(map: &'a Value, name: &str) -> &'a Value {
     let found = items(map).chunks_exact(2).find_map(|pair| match pair {
         [Value::Bulk(known), value] if known == name.as_bytes() => Some(value),
         _ => None,
@@ -270,22 +270,22 @@ pub(super) fn field<'a>(map: &'a Value, name: &str) -> &'a Value {
     found.unwrap_or(&Value::Nil)
 }
 
-pub(super) fn put_header(out: &mut Vec<u8>, kind: char, count: usize) {
+pub(crate) fn put_header(out: &mut Vec<u8>, kind: char, count: usize) {
     write!(out, "{kind}{count}\r\n").expect("a vector takes all bytes");
 }
 
-pub(super) fn put_word(out: &mut Vec<u8>, word: &[u8]) {
+pub(crate) fn put_word(out: &mut Vec<u8>, word: &[u8]) {
     put_header(out, '$', word.len());
     out.extend_from_slice(word);
     out.extend_from_slice(b"\r\n");
 }
 
-pub(super) fn put_command(out: &mut Vec<u8>, words: &[impl AsRef<[u8]>]) {
+pub(crate) fn put_command(out: &mut Vec<u8>, words: &[impl AsRef<[u8]>]) {
     put_header(out, '*', words.len());
     words.iter().for_each(|word| put_word(out, word.as_ref()));
 }
 
-pub(super) fn encoded(words: &[impl AsRef<[u8]>]) -> Vec<u8> {
+pub(crate) fn encoded(words: &[impl AsRef<[u8]>]) -> Vec<u8> {
     let mut out = Vec::new();
     put_command(&mut out, words);
     out

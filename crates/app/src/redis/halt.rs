@@ -1,4 +1,4 @@
-//! Why an import ends early.
+//! Why an import or an export ends early.
 
 use std::fmt;
 
@@ -6,7 +6,7 @@ use quorate_rdb::Quoted;
 
 /// See the top of this file.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) enum Halt {
+pub(crate) enum Halt {
     /// A connection broke, or a server can't serve at the moment: worth another attempt.
     Broken(String),
     /// One value or command can't be taken. `--check` goes on to the next.
@@ -19,8 +19,8 @@ pub(super) enum Halt {
     Elsewhere,
 }
 
-/// The result of anything in an import.
-pub(super) type Outcome<T> = Result<T, Halt>;
+/// The result of anything in an import or an export.
+pub(crate) type Outcome<T> = Result<T, Halt>;
 
 impl fmt::Display for Halt {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -35,7 +35,7 @@ impl fmt::Display for Halt {
 
 impl Halt {
     /// The same, with `place` in front of its text.
-    pub(super) fn within(mut self, place: impl fmt::Display) -> Self {
+    pub(crate) fn within(mut self, place: impl fmt::Display) -> Self {
         if let Self::Broken(text) | Self::Unfit(text) | Self::Failed(text) | Self::Spoiled(text) =
             &mut self
         {
@@ -46,6 +46,6 @@ impl Halt {
 }
 
 /// Names a key in a message.
-pub(super) fn key_name(db: u64, key: &[u8]) -> String {
+pub(crate) fn key_name(db: u64, key: &[u8]) -> String {
     format!("key {} of database {db}", Quoted(key))
 }

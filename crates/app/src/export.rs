@@ -1,0 +1,164 @@
+//! `quorate export`: saves the state of a cluster as an RDB file, for Redis or Valkey.
+
+use std::io::{self, BufReader, Read, Write};
+
+use quorate_api::backup::Target;
+use quorate_env::mux::Protocol;
+use quorate_rdb::{Cause, Item, Reader};
+use quorate_resp::Value;
+
+use crate::failure::Failure;
+use crate::flags::EXPORT;
+use crate::layers::Layer;
+use crate::login::Login;
+use crate::output::{self, Output};
+use crate::progress::{Progress, Unit};
+use crate::redis::connection::{Connection, Endpoint, encoded};
+use crate::redis::halt::{Halt, Outcome};
+use crate::redis::transfer::Transfer;
+use crate::{destination, settings, tls, tool};
+
+/// What a complete file has.
+#[derive(Default)]
+struct Contents {
+    version: String,
+    keys: u64,
+    libraries: u64,
+    bytes: u64,
+}
+
+/// `quorate export`.
+///
+/// # Errors
+/// There is no complete file.
+pub(crate) fn run(flags: Layer, out: &mut dyn Write) -> Result<(), Failure> {
+    let layers = tool::layers(EXPORT, flags, Protocol::Resp)?;
+    let (name, output) = (destination::name(&layers)?, output::chosen(&layers)?);
+    let targets = Target::ALL.map(|target| (target.name(), target));
+    let target = layers.parse("for", |text| settings::choice(text, &targets))?.unwrap_or_default();
+    let consistency = if layers.is_on("stale")? { "STALE" } else { "LINEARIZABLE" };
+    let (net, login) = (tls::env(&layers)?.net, Login::of(&layers)?);
+    let way_in = Endpoint { addr: String::new(), net, login, flags: "--" };
+    let addrs = tool::addrs(&layers)?;
+    let written = destination::write(&name, "an export", out, |sink| {
+        let mut failures = Vec::new();
+        for addr in &addrs {
+            match ask(&way_in.at(addr), target, consistency) {
+                Ok(mut connection) => {
+                    let received = receive(&mut connection, sink);
+                    return received.map_err(|halt| Failure::other(halt.to_string()));
+                }
+                Err(halt) => failures.push(halt.to_string()),
+            }
+        }
+        Err(Failure::other(failures.join("; ")))
+    })?;
+    let Some(Contents { version, keys, libraries, bytes }) = written else { return Ok(()) };
+    let loads_in = match version.as_str() {
+        "REDIS0010" if target == Target::Redis7 => "Redis 7",
+        "REDIS0010" => "Redis since 7.0, and Valkey",
+        "REDIS0012" => "Redis since 7.4; for Valkey, export again with --for valkey",
+        _ => "Valkey since 9",
+    };
+    let facts = [
+        ("file", name.into()),
+        ("keys", keys.into()),
+        ("libraries", libraries.into()),
+        ("bytes", bytes.into()),
+        ("version", version.into()),
+        ("loads_in", loads_in.into()),
+    ];
+    output::show(&facts, output == Output::Json, out)
+}
+
+/// A connection on which the file is about to arrive.
+fn ask(node: &Endpoint, target: Target, consistency: &str) -> Outcome<Connection> {
+    let mut connection = node.connect()?;
+    let wishes = ["capa", "eof", "rdb-only", "1", "for", target.name(), "consistency", consistency];
+    let refusal = |why: String| Err(Halt::Failed(why).within(&node.addr));
+    match connection.call(&[&["REPLCONF"][..], &wishes].concat())? {
+        Value::Error(why) if why.contains("unknown command") => {
+            return refusal("its version can't export: upgrade this node first".to_owned());
+        }
+        Value::Error(why) => return refusal(why),
+        _ => connection.send(&encoded(&["SYNC"]))?,
+    }
+    while connection.unread().is_empty() {
+        connection.await_more()?;
+    }
+    if connection.unread().starts_with(b"-")
+        && let Value::Error(why) = connection.receive()?
+    {
+        return refusal(why);
+    }
+    Ok(connection)
+}
+
+/// Writes the file to `sink`, and reads it on the way as a server would.
+fn receive(from: &mut Connection, sink: &mut dyn Write) -> Outcome<Contents> {
+    let addr = from.addr.clone();
+    let transfer = Transfer::begin(from)?;
+    let (part, progress) = (io::Cursor::default(), Progress::new());
+    let mut passing = Passing { transfer, sink, part, progress, bytes: 0, halt: None };
+    let read = read(&mut passing);
+    if let Some(halt) = passing.halt.take_if(|_| !is_broken_off(&read)) {
+        return Err(halt);
+    }
+    let contents = read.map_err(|error| Halt::Failed(error.cause.to_string()).within(&addr))?;
+    if passing.transfer.next()?.is_some() || contents.bytes != passing.bytes {
+        return Err(Halt::Failed("more has come after the end of the file".into()).within(&addr));
+    }
+    passing.sink.flush().map_err(unwritable)?;
+    Ok(contents)
+}
+
+fn is_broken_off(read: &Result<Contents, quorate_rdb::Error>) -> bool {
+    read.as_ref().is_err_and(|error| matches!(error.cause, Cause::BrokenOff(_)))
+}
+
+fn read(input: &mut Passing<'_>) -> Result<Contents, quorate_rdb::Error> {
+    let mut reader = Reader::new(BufReader::new(input))?;
+    let mut contents = Contents { version: reader.version().to_string(), ..Contents::default() };
+    while let Some(item) = reader.next_item()? {
+        contents.keys += u64::from(matches!(item, Item::Key(_)));
+        contents.libraries += u64::from(matches!(item, Item::Library(_)));
+    }
+    Ok(Contents { bytes: reader.offset(), ..contents })
+}
+
+fn unwritable(error: io::Error) -> Halt {
+    Halt::Failed(format!("can't write the file: {error}"))
+}
+
+/// Copies to `sink` what is read of a transfer.
+struct Passing<'a> {
+    transfer: Transfer<'a>,
+    sink: &'a mut dyn Write,
+    part: io::Cursor<Vec<u8>>,
+    progress: Progress,
+    bytes: u64,
+    /// Why reading has failed.
+    halt: Option<Halt>,
+}
+
+impl Passing<'_> {
+    fn fetch_part(&mut self) -> Outcome<()> {
+        let part = self.transfer.next()?.unwrap_or_default();
+        self.sink.write_all(part).map_err(unwritable)?;
+        self.bytes += part.len() as u64;
+        self.progress.show("fetched", Unit::Bytes, self.bytes, None);
+        self.part = io::Cursor::new(part.to_vec());
+        Ok(())
+    }
+}
+
+impl Read for Passing<'_> {
+    fn read(&mut self, buf: &mut [u8]) -> io::Result<usize> {
+        if self.part.position() == self.part.get_ref().len() as u64
+            && let Err(halt) = self.fetch_part()
+        {
+            return Err(io::Error::other(self.halt.insert(halt).to_string()));
+        }
+        self.part.read(buf)
+    }
+}

@@ -1,0 +1,78 @@
+//! Streams an RDB file from a node, in the same way as a backup.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use quorate_api::backup::Export;
+use quorate_api::{Backup, Consistency, Error};
+use quorate_keyspace::{RdbError, RdbFile};
+
+use super::making::{Failed, Pieces, barrier, stream};
+use crate::node::Node;
+
+/// Each holds a frozen state, and thereby all values that are overwritten meanwhile.
+const EXPORTS_MAX: usize = 4;
+const PIECE_BYTES: usize = 256 * 1024;
+
+struct Exporting {
+    file: RdbFile,
+    stage: Stage,
+    _counted: Arc<()>,
+}
+
+enum Stage {
+    Writing,
+    /// The file has got its last bytes, which tell this reason.
+    BrokenOff(String),
+    Complete,
+}
+
+impl Pieces for Exporting {
+    const NAME: &str = "export";
+
+    fn next(&mut self) -> Result<Option<Bytes>, Failed> {
+        match &self.stage {
+            Stage::Writing => {}
+            Stage::BrokenOff(reason) => return Err(Failed::NoForm(reason.clone())),
+            Stage::Complete => return Ok(None),
+        }
+        loop {
+            return match self.file.next_part(PIECE_BYTES) {
+                // A large value is being measured.
+                Ok(Some(part)) if part.is_empty() => continue,
+                Ok(Some(part)) => Ok(Some(part.into())),
+                Ok(None) => {
+                    self.stage = Stage::Complete;
+                    Ok(Some(Bytes::new()))
+                }
+                Err(RdbError::State(error)) => Err(error.into()),
+                Err(RdbError::NoForm(what)) => {
+                    let reason = format!("{what}; name another server with `quorate export --for`");
+                    let last = self.file.break_off(&reason);
+                    self.stage = Stage::BrokenOff(reason);
+                    Ok(Some(last.into()))
+                }
+            };
+        }
+    }
+}
+
+/// Starts an export when the state is as recent as `consistency` requires.
+pub(crate) async fn export(
+    node: Node,
+    export: Export,
+    consistency: Consistency,
+) -> Result<Backup, Error> {
+    barrier(&node, consistency).await?;
+    let (index, exporting) = {
+        let driver = node.driver.borrow();
+        if Arc::strong_count(&driver.exports) > EXPORTS_MAX {
+            let reason = format!("this node is sending {EXPORTS_MAX} RDB files already");
+            return Err(Error::Overloaded { reason: reason.into() });
+        }
+        let machine = &driver.replica.machine;
+        let (file, _counted) = (machine.keyspace().rdb_file(export), Arc::clone(&driver.exports));
+        (machine.applied().0, Exporting { file, stage: Stage::Writing, _counted })
+    };
+    Ok(stream(node, index, exporting, None))
+}

@@ -1,0 +1,153 @@
+//! REPLCONF and SYNC, as far as they fetch an RDB file: for `redis-cli --rdb` and `quorate export`.
+
+pub(crate) mod state;
+
+use std::task::{Context, Poll, ready};
+
+use quorate_api::audit::{Outcome, Record, Subject};
+use quorate_api::backup::Target;
+use quorate_api::limits::UNREAD_BYTES_FREE;
+use quorate_api::{Args, Consistency, Reply};
+
+use self::state::{Sending, Wishes};
+use crate::blocked::Blocked;
+use crate::decode::integer;
+use crate::replies::Due;
+use crate::server::random_id;
+use crate::session::{Flow, Session};
+use crate::words::is;
+
+/// A server that took the file for the beginning of a replication would serve old data for ever.
+const NO_REPLICAS: &str = "Quorate has no replicas of Redis. SYNC only sends an RDB file, after \
+    REPLCONF capa eof rdb-only 1, as `redis-cli --rdb` and `quorate export` do";
+
+impl Wishes {
+    fn take(&mut self, option: &[u8], value: &[u8]) -> Result<(), Reply> {
+        let unknown = |what: &str, word: &[u8]| {
+            let word = word.get(..64).unwrap_or(word).escape_ascii();
+            Reply::err(format!("{what}: {word}"))
+        };
+        if is(option, "CAPA") {
+            // A client lists all that it can do, and a server picks from that.
+            self.takes_mark |= is(value, "EOF");
+        } else if is(option, "RDB-ONLY") {
+            self.is_file_only = match integer(value).ok_or_else(Reply::not_an_integer)? {
+                0 => false,
+                1 => true,
+                _ => return Err(Reply::err("value is out of range, must be between 0 and 1")),
+            };
+        } else if is(option, "RDB-FILTER-ONLY") {
+            if !is(value, "FUNCTIONS") {
+                return Err(unknown("Unsupported rdb-filter-only option", value));
+            }
+            self.export.is_functions_only = true;
+        } else if is(option, "FOR") {
+            let is_it = |target: &Target| value.eq_ignore_ascii_case(target.name().as_bytes());
+            let found = Target::ALL.into_iter().find(is_it);
+            let wrong = || unknown("FOR takes any, redis, redis-7 or valkey, not", value);
+            self.export.target = found.ok_or_else(wrong)?;
+        } else if is(option, "CONSISTENCY") {
+            self.consistency = match value {
+                _ if is(value, "LINEARIZABLE") => Some(Consistency::Linearizable),
+                _ if is(value, "STALE") => Some(Consistency::Stale { max_staleness: None }),
+                _ => return Err(unknown("CONSISTENCY takes linearizable or stale, not", value)),
+            };
+        } else {
+            return Err(unknown("Unrecognized REPLCONF option", option));
+        }
+        Ok(())
+    }
+}
+
+impl Session {
+    /// REPLCONF. After an error, none of its options counts.
+    pub(crate) fn replconf(&mut self, args: Args<'_>) -> Reply {
+        if args.len().is_multiple_of(2) {
+            return Reply::syntax();
+        }
+        let mut wishes = self.sync_wishes;
+        for at in (1..args.len()).step_by(2) {
+            if let Err(reply) = wishes.take(args.at(at), args.at(at + 1)) {
+                return reply;
+            }
+        }
+        self.sync_wishes = wishes;
+        Reply::Ok
+    }
+
+    /// SYNC.
+    pub(crate) fn sync(&mut self) -> Flow {
+        // Order matters: the file has this connection's writes, and follows their replies.
+        if !self.replies.all_answered() {
+            return Flow::Later;
+        }
+        let Wishes { takes_mark, is_file_only, export, consistency } = self.sync_wishes;
+        if !(takes_mark && is_file_only) || self.muted {
+            self.reply(Reply::err(NO_REPLICAS));
+            return Flow::Done;
+        }
+        let record = || Record::new(Subject::Backup, "export").by(self.profile.actor());
+        match self.server.audit.begin(record) {
+            Err(error) => self.answer(&Err(error)),
+            Ok(record) => {
+                let consistency =
+                    consistency.or(self.consistency).unwrap_or(Consistency::Linearizable);
+                let backing = self.server.api.export(export, consistency);
+                self.blocked = Blocked::Sync(Box::new(Sending::Asked(backing, Some(record))));
+            }
+        }
+        Flow::Done
+    }
+
+    /// True from the first byte of a file until the connection is closed. Nothing else may be sent.
+    pub(crate) fn is_sending_file(&self) -> bool {
+        matches!(&self.blocked, Blocked::Sync(sending) if !matches!(**sending, Sending::Asked(..)))
+    }
+
+    /// True if more of a file could be added to the output.
+    pub(crate) fn has_room_for_file(&self) -> bool {
+        !self.ending && self.replies.unsent_bytes() < UNREAD_BYTES_FREE
+    }
+
+    /// Goes on with SYNC; true if something has happened.
+    pub(crate) fn poll_sync(&mut self, cx: &mut Context<'_>) -> bool {
+        (!self.is_sending_file() || self.has_room_for_file()) && self.poll_next_part(cx).is_ready()
+    }
+
+    fn poll_next_part(&mut self, cx: &mut Context<'_>) -> Poll<()> {
+        let Blocked::Sync(sending) = &mut self.blocked else { return Poll::Pending };
+        let bytes = match &mut **sending {
+            Sending::Asked(backing, record) => {
+                let answer = ready!(backing.as_mut().poll(cx));
+                let outcome = answer.as_ref().map_or_else(Outcome::of_error, |_| Outcome::Ok);
+                record.take().into_iter().for_each(|record| record.end(outcome));
+                let file = match answer {
+                    Ok(file) => file,
+                    Err(error) => {
+                        self.blocked = Blocked::No;
+                        self.send(None, Err(error), Due::Write);
+                        return Poll::Ready(());
+                    }
+                };
+                let mark = random_id(&self.server.env);
+                let header = format!("$EOF:{mark}\r\n");
+                **sending = Sending::Parts { file, mark };
+                header.into()
+            }
+            Sending::Parts { file, mark } => match ready!(file.pieces.poll_recv(cx)) {
+                Some(Ok(bytes)) if bytes.is_empty() => {
+                    self.ending = true;
+                    std::mem::take(mark).into()
+                }
+                Some(Ok(bytes)) => bytes,
+                // Without the mark, the client knows that the file is incomplete.
+                Some(Err(_)) | None => {
+                    self.ending = true;
+                    return Poll::Ready(());
+                }
+            },
+        };
+        self.replies.put_with(|out, _| out.extend_from_slice(&bytes));
+        Poll::Ready(())
+    }
+}

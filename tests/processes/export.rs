@@ -1,0 +1,125 @@
+//! `quorate export` and `redis-cli --rdb`: real servers load the files.
+
+use std::fs;
+use std::io::{Read as _, Write as _};
+use std::net::TcpStream;
+
+use crate::cluster::Cluster;
+use crate::import::servers::{self, Redis, assert_equal, text};
+use crate::patience::{LONG, until};
+use crate::redis_differential::reference::Reference;
+use crate::{quorate, tool};
+
+/// A cluster with what `program` has after [`Redis::fill`].
+fn filled(nodes: usize, flags: &[&str], program: &str) -> Cluster {
+    let (cluster, redis) = (Cluster::with_flags(nodes, flags), Redis::start(program, &[]));
+    redis.fill();
+    quorate::done(&["import", &redis.save(), "--addr", cluster.addr(0)]);
+    cluster
+}
+
+fn file(cluster: &Cluster, name: &str) -> String {
+    text(&cluster.dir().join(name))
+}
+
+/// A server that has started with the file `name`.
+fn loaded(program: &str, cluster: &Cluster, name: &str) -> Redis {
+    Redis::start(program, &["--dir", &text(cluster.dir()), "--dbfilename", name])
+}
+
+#[test]
+fn every_server_loads_what_a_follower_exports() {
+    let Some(old) = servers::old() else { return };
+    for engine in ["memory", "disk"] {
+        let cluster = filled(3, &["--engine", engine], &old);
+        let follower = cluster.addr(cluster.followers()[0]);
+        cluster.tell(cluster.leader(), &["SET", "last", "write"]);
+        let addrs = format!("127.0.0.1:{},{follower}", servers::free_port());
+        let said = quorate::json(&["export", &file(&cluster, "all.rdb"), "--addr", &addrs]);
+        assert_eq!((&said["version"], &said["libraries"]), (&"REDIS0010".into(), &1.into()));
+        for program in servers::all() {
+            let redis = loaded(&program, &cluster, "all.rdb");
+            assert_equal(&[&redis.addr], follower);
+            assert_eq!(redis.ask::<i64>("FCALL one 0"), 1);
+        }
+    }
+}
+
+#[test]
+fn fields_with_a_ttl_are_written_for_the_server_that_is_named() {
+    let (Some(redis), Some(valkey)) = (servers::newest(), Reference::Valkey.program()) else {
+        return;
+    };
+    let cluster = filled(1, &[], &redis);
+    let addr = cluster.addr(0);
+    for (target, program) in [("any", redis), ("valkey", valkey)] {
+        quorate::done(&["export", &file(&cluster, target), "--for", target, "--addr", addr]);
+        assert_equal(&[&loaded(&program, &cluster, target).addr], addr);
+    }
+    let old = file(&cluster, "old");
+    let said = quorate::refused(&["export", &old, "--for", "redis-7", "--addr", addr]);
+    assert!(said.contains("key \"timed\" of database 0 has fields with a TTL"), "{said}");
+    let names = fs::read_dir(cluster.dir()).unwrap().map(|entry| entry.unwrap().file_name());
+    assert_eq!(names.filter(|name| name.to_string_lossy().starts_with("old")).count(), 0);
+}
+
+#[test]
+fn redis_cli_fetches_all_data_or_only_the_functions() {
+    let Some(old) = servers::old() else { return };
+    let cluster = filled(1, &[], &old);
+    let url = format!("redis://{}", cluster.addr(0));
+    for (flag, name) in [("--rdb", "all"), ("--functions-rdb", "functions")] {
+        tool::output_of(&["redis-cli", "-u", &url, flag, &file(&cluster, name)], "", LONG);
+    }
+    assert_equal(&[&loaded(&old, &cluster, "all").addr], cluster.addr(0));
+    let redis = loaded(&old, &cluster, "functions");
+    assert_eq!([redis.ask::<i64>("DBSIZE"), redis.ask("FCALL one 0")], [0, 1]);
+}
+
+#[test]
+fn without_a_majority_only_a_stale_export_is_made() {
+    let mut cluster = Cluster::of(3);
+    let leader = cluster.leader();
+    cluster.tell(leader, &["SET", "k", "v"]);
+    cluster.kill(&cluster.followers());
+    let words = ["export", &file(&cluster, "left"), "--addr", cluster.addr(leader)];
+    assert!(quorate::refused(&words).contains(cluster.addr(leader)));
+    assert_eq!(quorate::json(&[&words[..], &["--stale"]].concat())["keys"], 1);
+}
+
+/// Sends `lines`, and returns the connection with the first line of the last reply.
+fn asked(addr: &str, lines: &[&str]) -> (TcpStream, String) {
+    let mut stream = TcpStream::connect(addr).unwrap();
+    stream.set_read_timeout(Some(LONG)).unwrap();
+    let mut reply = Vec::new();
+    for line in lines {
+        write!(stream, "{line}\r\n").unwrap();
+        reply.clear();
+        while !reply.ends_with(b"\r\n") {
+            let mut byte = [0];
+            stream.read_exact(&mut byte).unwrap();
+            reply.extend(byte);
+        }
+    }
+    (stream, String::from_utf8(reply).unwrap())
+}
+
+#[test]
+fn a_replica_gets_no_file_and_readers_that_stall_are_limited() {
+    let cluster = Cluster::of(1);
+    let addr = cluster.addr(0);
+    let (_, reply) = asked(addr, &["REPLCONF capa eof capa psync2", "SYNC"]);
+    assert!(reply.starts_with("-ERR Quorate has no replicas"), "{reply}");
+
+    // More than the buffers of a socket take.
+    (0..40).for_each(|n| cluster.tell(0, &["SETRANGE", &n.to_string(), "1000000", "x"]));
+    let sync = || asked(addr, &["REPLCONF capa eof rdb-only 1", "SYNC"]);
+    let stalled: Vec<_> = (0..4).map(|_| sync()).collect();
+    assert!(stalled.iter().all(|(_, reply)| reply.starts_with("$EOF:")));
+    assert!(sync().1.contains("is sending 4 RDB files already"));
+    drop(stalled);
+    until("another file to be sent", LONG, || match sync() {
+        (_, reply) if reply.starts_with("$EOF:") => Ok(()),
+        (_, reply) => Err(reply),
+    });
+}
