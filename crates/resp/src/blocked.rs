@@ -16,7 +16,8 @@ use crate::replies::Due;
 use crate::session::Session;
 use crate::session::offloading::Translating;
 use crate::subscribing::Subscribing;
-use crate::transaction::Splice;
+use crate::transaction::{Block, Splice};
+use crate::worker::{Job, Queueing};
 
 /// The reply to WAIT.
 fn replicas(reply: AdminReply) -> Reply {
@@ -46,6 +47,10 @@ pub(crate) enum Blocked {
     Answers,
     /// The worker translates a large command.
     Translating(Translating),
+    /// It translates commands of the block for which EXEC has come.
+    TranslatingBlock(Job<Block>),
+    /// It has too many jobs to take one of these.
+    Worker(Queueing),
     /// SUBSCRIBE or UNSUBSCRIBE of many topics.
     Subscribing(Box<Subscribing>),
     /// A blocking command, such as BLPOP.
@@ -89,6 +94,16 @@ impl Session {
         }
         let (answer, muted): (Answer, bool) = match &mut self.blocked {
             Blocked::Translating(_) => return self.poll_translating(cx),
+            Blocked::TranslatingBlock(job) => {
+                let Poll::Ready(block) = job.poll(cx) else { return false };
+                (self.block, self.blocked) = (Some(block), Blocked::No);
+                return true;
+            }
+            Blocked::Worker(queueing) => {
+                let Poll::Ready(permit) = queueing.as_mut().poll(cx) else { return false };
+                (self.permit, self.blocked) = (Some(permit), Blocked::No);
+                return true;
+            }
             Blocked::Sync(_) => return self.poll_sync(cx),
             Blocked::Subscribing(_) => return self.go_on_subscribing(),
             Blocked::Confirmation if self.unconfirmed.is_none() => {

@@ -141,7 +141,7 @@ impl Connection {
         }
         let may_have_more = self.add_unasked(cx);
         let has_said_much = self.session.has_said_much();
-        self.session.copies = 0;
+        self.session.renew_limits();
         self.finish_turn(&budget);
         let was_full = self.session.replies.is_full();
         let before = self.session.replies.unsent_bytes();

@@ -29,7 +29,7 @@ use crate::subscriptions::Subscriptions;
 use crate::tracking::{Executed, Tracking};
 use crate::transaction::Block;
 use crate::watches::Watches;
-use crate::worker::Job;
+use crate::worker::{Job, Permit};
 
 /// The most deliveries to subscribers in one turn of a publisher. Then the subscribers get a turn.
 pub(crate) const TURN_COPIES_MAX: usize = 4 * 1024;
@@ -66,6 +66,10 @@ pub(crate) struct Session {
     preparing: Option<Job<offloading::Measured>>,
     /// The size of the answer that is being delivered, if the worker has measured it.
     measured_bytes: Option<usize>,
+    /// What was translated in this turn.
+    translated_bytes: usize,
+    /// For the command that has waited for the worker, until the end of the turn.
+    pub(crate) permit: Option<Permit>,
     pub(crate) db: u8,
     pub(crate) access: Access,
     pub(crate) unconfirmed: Option<Box<Unconfirmed>>,
@@ -109,6 +113,8 @@ impl Session {
             replies: Replies::new(Rc::clone(&server)),
             preparing: None,
             measured_bytes: None,
+            translated_bytes: 0,
+            permit: None,
             db: 0,
             access: Access::default(),
             unconfirmed: None,
@@ -148,6 +154,11 @@ impl Session {
             && !self.ending
             && !self.replies.is_full()
             && !self.has_said_much()
+    }
+
+    /// The next turn has its limits anew.
+    pub(crate) fn renew_limits(&mut self) {
+        (self.copies, self.translated_bytes, self.permit) = (0, 0, None);
     }
 
     /// True when subscribers should read before more is published.

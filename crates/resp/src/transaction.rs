@@ -16,6 +16,8 @@ pub(crate) struct Queued {
     pub(crate) spec: &'static Spec,
     pub(crate) of: Counted,
     pub(crate) args: OwnedArgs,
+    /// Set by [`Block::translate`], if it is translated.
+    translation: Option<Box<Result<Translation, Reply>>>,
 }
 
 /// The block between MULTI and EXEC.
@@ -23,6 +25,7 @@ pub(crate) struct Queued {
 pub(crate) struct Block {
     queued: Vec<Queued>,
     bytes: usize,
+    untranslated_bytes: usize,
     /// A command could not be queued: EXEC will refuse.
     pub(crate) aborted: bool,
 }
@@ -76,15 +79,41 @@ impl Block {
             return Err(Reply::err(text));
         }
         self.bytes += bytes;
-        self.queued.push(Queued { spec, of, args: args.into() });
+        if spec.flags.has(Flags::TRANSLATED) {
+            self.untranslated_bytes += translated::bytes_at_most(spec, args);
+        }
+        self.queued.push(Queued { spec, of, args: args.into(), translation: None });
         Ok(())
+    }
+
+    /// What [`Block::translate`] has to go through at most.
+    pub(crate) fn untranslated_bytes(&self) -> usize {
+        self.untranslated_bytes
+    }
+
+    /// Translates the commands that need it, unless that is done. `format` returns the cluster's
+    /// format.
+    pub(crate) fn translate(&mut self, format: impl Fn() -> u64) {
+        if std::mem::take(&mut self.untranslated_bytes) == 0 {
+            return;
+        }
+        let mut bytes = 0;
+        for queued in self.queued.iter_mut().filter(|it| it.spec.flags.has(Flags::TRANSLATED)) {
+            // Compressed values could fill the memory.
+            if bytes > COMMAND_BYTES_MAX {
+                return;
+            }
+            let translation = translated::translate(queued.spec, queued.args.as_args(), &format);
+            bytes += translation.as_ref().map_or(0, |it| it.args.as_args().payload_bytes());
+            queued.translation = Some(Box::new(translation));
+        }
     }
 
     /// Splits the block into commands for the node and commands for the connection. `db` is the
     /// database at EXEC; a SELECT in the block changes it for later commands. `format` returns the
     /// cluster's format, and `denial` the error for a command that is no longer allowed.
     pub(crate) fn split(
-        self,
+        mut self,
         mut db: u8,
         watches: Vec<Watch>,
         format: impl Fn() -> u64,
@@ -95,8 +124,8 @@ impl Block {
         let has_scripts = self.has(|spec, _| {
             matches!(spec.id, CommandId::Eval | CommandId::Evalsha | CommandId::Fcall)
         });
-        let mut translated_bytes = 0;
-        for Queued { spec, mut of, args } in self.queued {
+        self.translate(format);
+        for Queued { spec, mut of, args, translation } in self.queued {
             let consistency = Consistency::Configured;
             let call = |spec, args| OwnedCall { spec, db, args, consistency, idempotency: None };
             let by = if let Some(denied) = denial(spec, args.as_args()) {
@@ -106,17 +135,15 @@ impl Block {
                 // The node counts what scripts call.
                 of = Counted::NONE;
                 By::Node
-            } else if spec.flags.has(Flags::TRANSLATED) && translated_bytes > COMMAND_BYTES_MAX {
-                // The node refuses the block for its size. Compressed values could fill the memory.
-                By::Nobody(Reply::Nil)
             } else if spec.flags.has(Flags::TRANSLATED) {
-                match translated::translate(spec, args.as_args(), &format) {
-                    Ok(Translation { spec, args, finish }) => {
-                        translated_bytes += args.as_args().payload_bytes();
+                match translation.map(|it| *it) {
+                    Some(Ok(Translation { spec, args, finish })) => {
                         calls.push(call(spec, args));
                         By::Translation(finish)
                     }
-                    Err(reply) => By::Nobody(reply),
+                    Some(Err(reply)) => By::Nobody(reply),
+                    // The node refuses the block for the size of the translations before this one.
+                    None => By::Nobody(Reply::err("the transaction is too large")),
                 }
             } else if spec.is_read() || spec.is_write() {
                 calls.push(call(spec, args));

@@ -12,6 +12,11 @@ mod script;
 use quorate_api::functions::Running;
 use quorate_api::{Args, CommandId, OwnedArgs, Reply, Spec};
 
+use crate::words::is;
+
+/// In the compression of Redis' payloads, three bytes stand for up to 264.
+const UNPACKED_PER_BYTE_MAX: usize = 88;
+
 /// What to ask the node, and what to do with its reply.
 #[derive(Debug)]
 pub(crate) struct Translation {
@@ -45,6 +50,13 @@ impl Default for Effort {
     fn default() -> Self {
         Self { cells: lcs::CELLS_MAX }
     }
+}
+
+/// How many bytes the translation of a command may have to go through.
+pub(crate) fn bytes_at_most(spec: &Spec, args: Args<'_>) -> usize {
+    let is_packed = spec.id == CommandId::Restore
+        || (spec.id == CommandId::Function && is(args.at(1), "RESTORE"));
+    args.payload_bytes() * if is_packed { UNPACKED_PER_BYTE_MAX } else { 1 }
 }
 
 /// Translates a command with the flag `TRANSLATED`, for a cluster of this format.

@@ -6,41 +6,61 @@ use std::sync::Arc;
 use std::task::{Context, Poll};
 
 use quorate_env::{Lane, Tasks};
-use tokio::sync::oneshot;
+use tokio::sync::{OwnedSemaphorePermit, Semaphore, oneshot};
 
-/// With this many unfinished jobs, the caller does the work itself. Each holds a large value that
-/// no other limit counts.
+/// Each unfinished job holds a large value that no other limit counts.
 const JOBS_MAX: usize = 4;
 
 /// The thread of one server, which is started for its first job.
-#[derive(Default)]
 pub(crate) struct Worker {
     lane: OnceCell<Box<dyn Lane>>,
-    /// Each unfinished job holds a clone.
-    jobs: Arc<()>,
+    permits: Arc<Semaphore>,
 }
+
+/// The right to start one job.
+pub(crate) type Permit = OwnedSemaphorePermit;
+
+/// A place in the queue for a permit.
+pub(crate) type Queueing = Pin<Box<dyn Future<Output = Permit>>>;
 
 /// The result of a job, when it is done.
 pub(crate) struct Job<T>(oneshot::Receiver<T>);
 
+impl Default for Worker {
+    fn default() -> Self {
+        Self { lane: OnceCell::new(), permits: Arc::new(Semaphore::new(JOBS_MAX)) }
+    }
+}
+
 impl Worker {
-    /// Starts `work`.
+    /// `None` while the worker has all the jobs that it takes.
+    pub(crate) fn permit(&self) -> Option<Permit> {
+        Arc::clone(&self.permits).try_acquire_owned().ok()
+    }
+
+    pub(crate) fn queue(&self) -> Queueing {
+        let permits = Arc::clone(&self.permits);
+        Box::pin(async { permits.acquire_owned().await.expect("nobody closes the semaphore") })
+    }
+
+    /// Starts `work`. Without a permit, the caller does it.
     pub(crate) fn run<T: Send + 'static>(
         &self,
         tasks: &dyn Tasks,
+        permit: Option<Permit>,
         work: impl FnOnce() -> T + Send + 'static,
     ) -> Job<T> {
-        let is_busy = Arc::strong_count(&self.jobs) > JOBS_MAX;
-        let ((sender, receiver), counted) = (oneshot::channel(), Arc::clone(&self.jobs));
-        let job = move || {
-            // If the connection has ended, the result is freed here.
-            drop(sender.send(work()));
-            drop(counted);
-        };
-        if is_busy {
-            job();
-        } else {
-            self.lane.get_or_init(|| tasks.lane("large-values")).submit(Box::new(job));
+        let (sender, receiver) = oneshot::channel();
+        // If the connection has ended, the result is freed where it was made.
+        let job = move || drop(sender.send(work()));
+        match permit {
+            None => job(),
+            Some(permit) => {
+                self.lane.get_or_init(|| tasks.lane("large-values")).submit(Box::new(move || {
+                    job();
+                    drop(permit);
+                }));
+            }
         }
         Job(receiver)
     }

@@ -639,6 +639,26 @@ fn large_dumps_restores_and_lists_are_left_to_the_worker_and_keep_their_order() 
 }
 
 #[test]
+fn payloads_that_may_unpack_to_much_are_left_to_the_worker_also_in_a_block_or_a_pipeline() {
+    let (mut world, link) = world();
+    let payload = |bytes| quorate_rdb::dump(&[quorate_rdb::Piece::String(vec![b'x'; bytes])]);
+    let [restore, long] =
+        [1000, 4000].map(|bytes| encode(&[b"RESTORE", b"to", b"0", &payload(bytes), b"REPLACE"]));
+    assert_eq!((world.send(link, &restore), world.jobs), (b"+OK\r\n".to_vec(), 0));
+    assert_eq!((world.send(link, &restore.repeat(3)), world.jobs), (b"+OK\r\n".repeat(3), 1));
+    let block = [b"MULTI\r\n", &restore.repeat(3)[..], b"EXEC\r\nPING\r\n"].concat();
+    assert!(world.send(link, &block).ends_with(b"*3\r\n+OK\r\n+OK\r\n+OK\r\n+PONG\r\n"));
+    assert_eq!(world.jobs, 2);
+
+    // More clients than the worker takes jobs, all in the same turn of the loop.
+    let links: Vec<_> = (0..10).map(|_| world.connect()).collect();
+    links.iter().for_each(|link| world.push_unsettled(*link, &long));
+    world.settle();
+    assert!(links.iter().all(|link| world.receive(*link) == b"+OK\r\n"));
+    assert_eq!(world.jobs, 12);
+}
+
+#[test]
 fn many_channels_are_subscribed_in_several_turns_and_all_or_none() {
     let mut world = World::new(Options::default());
     let (link, publisher) = (world.connect_with(1 << 20), world.connect());

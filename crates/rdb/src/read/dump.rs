@@ -65,12 +65,6 @@ impl<'a> Dump<'a> {
         self.kind
     }
 
-    /// What its compressed strings have unpacked to so far.
-    #[must_use]
-    pub fn unpacked_bytes(&self) -> usize {
-        self.input.unpacked_bytes
-    }
-
     /// The next piece. Only `None` tells that the value is sound.
     ///
     /// # Errors

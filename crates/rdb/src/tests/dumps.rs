@@ -122,7 +122,6 @@ fn what_is_unpacked_is_limited_even_if_it_has_no_elements() {
     let payload = framed([&b"\x12\x0b"[..], &node.repeat(10), b"\x01\x01x"].concat(), 10);
     let mut dump = Dump::within(&payload, 70).unwrap();
     assert_eq!(dump.next_piece().unwrap(), Some(Piece::List(words(&["x"]))));
-    assert_eq!(dump.unpacked_bytes(), 70);
     let error = Dump::within(&payload, 69).unwrap().next_piece().unwrap_err();
     assert!(matches!(error.cause, Cause::UnpacksBeyond(69)), "{error}");
 }

@@ -10,7 +10,6 @@ use quorate_api::{
     Answer, Args, Call, CommandId as Id, Consistency, Error, ErrorCode, Reply, Spec,
 };
 
-use super::offloading::TRANSLATED_BYTES_MAX;
 use super::{Flow, Replying, Session};
 use crate::blocked::Blocked;
 use crate::calls::Counted;
@@ -158,6 +157,7 @@ impl Session {
             {
                 return Flow::Later;
             }
+            Id::Exec if self.translates_block_elsewhere() => return Flow::Later,
             Id::Exec => {
                 let read = self.track_block();
                 self.exec();
@@ -195,8 +195,7 @@ impl Session {
                     return self.refuse(spec, of, Err(overloaded()));
                 }
                 if spec.flags.has(Flags::TRANSLATED) {
-                    self.submit_translated(spec, of, args);
-                    return Flow::Done;
+                    return self.submit_translated(spec, of, args);
                 }
                 if spec.may_wait(args) {
                     self.submit(spec, args);
@@ -239,14 +238,15 @@ impl Session {
     }
 
     /// Submits the translation of a command.
-    fn submit_translated(&mut self, spec: &'static Spec, of: Counted, args: Args<'_>) {
-        if args.payload_bytes() > TRANSLATED_BYTES_MAX {
+    fn submit_translated(&mut self, spec: &'static Spec, of: Counted, args: Args<'_>) -> Flow {
+        if !self.may_translate(translated::bytes_at_most(spec, args)) {
             return self.translate_elsewhere(spec, of, args);
         }
         match translated::translate(spec, args, || self.format()) {
             Ok(translation) => self.submit_translation(spec, of, args, translation),
             Err(reply) => self.reply(reply),
         }
+        Flow::Done
     }
 
     /// Sends the `translation` of a command to the node.

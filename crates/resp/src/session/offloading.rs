@@ -5,20 +5,21 @@ use std::task::{Context, Poll, ready};
 
 use quorate_api::{Answer, Args, OwnedArgs, Reply, Spec};
 
-use super::Session;
+use super::{Flow, Session};
 use crate::blocked::Blocked;
 use crate::calls::Counted;
 use crate::encode;
 use crate::replies::Awaited;
+use crate::transaction::Block;
 use crate::translated::{self, Effort, Finish, Translation};
-use crate::worker::Job;
+use crate::worker::{Job, Permit};
 
 /// An answer with more items is measured by the worker.
 const ITEMS_MAX: usize = 32 * 1024;
 /// So is a reply made, if it is made of more bytes than this. LCS takes the square of them.
 const FINISHED_BYTES_MAX: usize = 2 * 1024;
-/// A command with more bytes is translated there.
-pub(super) const TRANSLATED_BYTES_MAX: usize = 64 * 1024;
+/// One turn of a connection translates so much, as [`translated::bytes_at_most`] counts it.
+const TURN_TRANSLATED_BYTES_MAX: usize = 256 * 1024;
 
 /// An answer, and what [`encode::bytes`] says of its reply.
 pub(crate) type Measured = (Answer, usize);
@@ -99,7 +100,8 @@ impl Session {
             Some(Awaited::Block { splice, .. }) => (Finish::Plain, splice.take_finishes()),
             _ => (Finish::Plain, Vec::new()),
         };
-        self.server.worker.run(&*self.server.env.tasks, move || {
+        // An answer can't wait for a permit: no limit would count it meanwhile.
+        self.server.worker.run(&*self.server.env.tasks, self.server.worker.permit(), move || {
             let mut effort = Effort::default();
             if let Reply::Array(replies) = &mut reply {
                 for (reply, finish) in replies.iter_mut().zip(each) {
@@ -112,14 +114,52 @@ impl Session {
         })
     }
 
+    /// Counts `bytes` for this turn; false if the worker must translate them.
+    pub(super) fn may_translate(&mut self, bytes: usize) -> bool {
+        let fits = self.translated_bytes + bytes <= TURN_TRANSLATED_BYTES_MAX;
+        self.translated_bytes += if fits { bytes } else { 0 };
+        fits
+    }
+
+    /// The right to give the worker a job. Without it, the connection waits for that.
+    fn take_permit(&mut self) -> Option<Permit> {
+        let permit = self.permit.take().or_else(|| self.server.worker.permit());
+        if permit.is_none() {
+            self.blocked = Blocked::Worker(self.server.worker.queue());
+        }
+        permit
+    }
+
     /// Has the worker translate a command. Later commands wait for that.
-    pub(super) fn translate_elsewhere(&mut self, spec: &'static Spec, of: Counted, args: Args<'_>) {
+    pub(super) fn translate_elsewhere(
+        &mut self,
+        spec: &'static Spec,
+        of: Counted,
+        args: Args<'_>,
+    ) -> Flow {
+        let permit @ Some(_) = self.take_permit() else { return Flow::Later };
         let (args, format) = (OwnedArgs::from(args), self.format());
-        let job = self.server.worker.run(&*self.server.env.tasks, move || {
+        let job = self.server.worker.run(&*self.server.env.tasks, permit, move || {
             let translation = translated::translate(spec, args.as_args(), || format);
             (args, translation)
         });
         self.blocked = Blocked::Translating(Translating { job, spec, of, muted: self.muted });
+        Flow::Done
+    }
+
+    /// True if EXEC must wait until the worker has translated commands of its block.
+    pub(super) fn translates_block_elsewhere(&mut self) -> bool {
+        if self.may_translate(self.block.as_ref().map_or(0, Block::untranslated_bytes)) {
+            return false;
+        }
+        let permit @ Some(_) = self.take_permit() else { return true };
+        let (mut block, format) = (self.block.take().unwrap_or_default(), self.format());
+        let job = self.server.worker.run(&*self.server.env.tasks, permit, move || {
+            block.translate(|| format);
+            block
+        });
+        self.blocked = Blocked::TranslatingBlock(job);
+        true
     }
 
     /// Goes on with a command that the worker has translated; false while it has not.

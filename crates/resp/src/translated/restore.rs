@@ -13,6 +13,8 @@ use crate::words::is;
 const FEW_PIECES: usize = 4;
 /// The bytes of a command that are left for a value.
 const BYTES_MAX: usize = COMMAND_BYTES_MAX - 2 * KEY_BYTES_MAX;
+/// More than those, because a stream's payload may also have entries that were deleted.
+const UNPACKED_BYTES_MAX: usize = 4 * BYTES_MAX;
 
 #[derive(Default)]
 struct Options {
@@ -132,7 +134,8 @@ fn set(key: &[u8], ttl: &str, options: &Options, value: &[u8]) -> Translation {
 
 /// Reads a payload. That needs limits, because a short one can unpack to a huge value.
 fn value(payload: &[u8], format: impl FnOnce() -> u64) -> Result<Value, Reply> {
-    let mut dump = Dump::new(payload).map_err(|error| refusal(&error.cause))?;
+    let mut dump =
+        Dump::within(payload, UNPACKED_BYTES_MAX).map_err(|error| refusal(&error.cause))?;
     let next = || dump.next_piece().map_err(|error| refusal(&error.cause)).transpose();
     let mut rest = std::iter::from_fn(next);
     let (mut pieces, mut bytes, mut elements) = (Vec::new(), 0, 0);
@@ -181,6 +184,7 @@ fn refusal(cause: &Cause) -> Reply {
     match cause {
         Cause::Checksum => Reply::err("DUMP payload version or checksum are wrong"),
         Cause::Unsupported(_) | Cause::TooLong { .. } => Reply::err(cause.to_string()),
+        Cause::UnpacksBeyond(_) => too_large(),
         _ => Reply::err(format!("Bad data format: {cause}")),
     }
 }

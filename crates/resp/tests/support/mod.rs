@@ -199,6 +199,13 @@ impl World {
         sent
     }
 
+    /// Sends a few bytes, which the server has not seen yet when this returns.
+    pub fn push_unsettled(&mut self, at: usize, bytes: &[u8]) {
+        let client = Pin::new(self.links[at].client.as_mut().unwrap());
+        let written = client.poll_write(&mut Context::from_waker(Waker::noop()), bytes);
+        assert!(matches!(written, Poll::Ready(Ok(count)) if count == bytes.len()));
+    }
+
     /// Sends all of `bytes` and returns what came back in the meantime.
     pub fn send(&mut self, at: usize, bytes: &[u8]) -> Vec<u8> {
         let (mut sent, mut received) = (0, Vec::new());
