@@ -148,8 +148,8 @@ impl Link {
             } else if heard_at.elapsed() > SILENCE_MAX {
                 return Err(from.silent());
             }
-            // One byte less than the cluster has: FAILOVER would hand the source's role to a replica
-            // that has all. The first of these also starts the stream.
+            // One byte less than the cluster has: FAILOVER would hand the source's role to a
+            // replica that has all. The first of these also starts the stream.
             let applied = self.shard.applied.load(SeqCst);
             if acknowledged.is_none_or(|(last, at)| last != applied || at.elapsed() >= ACK_EVERY) {
                 let offset = applied.saturating_sub(1).to_string();

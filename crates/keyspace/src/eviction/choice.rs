@@ -1,7 +1,7 @@
 //! Chooses the keys to evict: the coldest of a random sample, as in Redis.
 //!
-//! A sample is made of runs of neighbours in an index, because finding a fair place in it costs more
-//! than reading dozens of keys from there.
+//! A sample is made of runs of neighbours in an index, because finding a fair place in it costs
+//! more than reading dozens of keys from there.
 
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
@@ -25,8 +25,8 @@ const NAMES_BYTES_MAX: usize = 512 * 1024;
 const SAMPLES_MIN: u64 = 128;
 /// A sample ends when its names and the records that were read for it have this size.
 const SAMPLE_BYTES_MAX: usize = 64 << 20;
-/// Neighbours may be alike, because of a hash tag or a common time to live. So a sample has at least
-/// this many runs.
+/// Neighbours may be alike, because of a hash tag or a common time to live. So a sample has at
+/// least this many runs.
 const RUNS_MIN: u64 = 16;
 const RUN_KEYS_MAX: u64 = 64;
 /// If fewer than one in so many keys have a time to live, they are looked for in their own index.

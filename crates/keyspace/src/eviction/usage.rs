@@ -1,5 +1,5 @@
-//! When keys were last used, and how often. Reads must not change records, so this is a table beside
-//! them, which each node keeps in memory.
+//! When keys were last used, and how often. Reads must not change records, so this is a table
+//! beside them, which each node keeps in memory.
 //!
 //! ```text
 //! LRU   hash of the key u32 | time of the last use, in steps of 16 ms u32

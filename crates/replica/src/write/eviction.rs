@@ -1,5 +1,5 @@
-//! Eviction: beyond the memory limit, the leader has keys chosen on a lane, and deletes them with an
-//! entry of its own (`docs/decisions/0038`).
+//! Eviction: beyond the memory limit, the leader has keys chosen on a lane, and deletes them with
+//! an entry of its own (`docs/decisions/0038`).
 //!
 //! ```text
 //!   0 ── data ──┤ limit ── half of the reserve ──┤ writes that grow the data wait
@@ -38,8 +38,9 @@ const SIZE_LIFETIME: Duration = Duration::from_secs(1);
 
 /// The side of the leader.
 impl Replica {
-    /// Called before the leader makes an entry, unless the policy is `noeviction`. `None`: it may go
-    /// on. Otherwise its writes have to wait, and the result tells whether an entry was proposed.
+    /// Called before the leader makes an entry, unless the policy is `noeviction`. `None`: it may
+    /// go on. Otherwise its writes have to wait, and the result tells whether an entry was
+    /// proposed.
     pub(crate) fn make_room(&mut self) -> Option<bool> {
         self.eviction.admits_at = None;
         if !self.is_leading()

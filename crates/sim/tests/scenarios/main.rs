@@ -14,6 +14,7 @@ mod catching_up;
 mod clocks;
 mod damage;
 mod divergence;
+mod eviction;
 mod failover;
 mod founding;
 mod full_disk;

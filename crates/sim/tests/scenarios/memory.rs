@@ -10,12 +10,12 @@ use quorate_sim::resp::Frame;
 use crate::long::{ENGINES, bulk};
 use crate::sim::{Sim, ok};
 
-const LIMIT: u64 = 8 << 20;
+pub(crate) const LIMIT: u64 = 8 << 20;
 /// What scripts may add beyond the limit.
 const RESERVE: u64 = 4 << 20;
 
 /// Three nodes. The leader has `engine`; the others keep their data in memory, within the limit.
-fn limited(engine: EngineKind) -> (Sim, [u64; 2]) {
+pub(crate) fn limited(engine: EngineKind) -> (Sim, [u64; 2]) {
     let adjust = |_: &_, config: &mut Config| {
         (config.max_memory_bytes, config.snapshot_log_bytes) = (LIMIT, 1 << 30);
         (config.segment_bytes, config.scrub_every) = (16 << 20, Duration::from_secs(86_400));
@@ -30,12 +30,16 @@ fn limited(engine: EngineKind) -> (Sim, [u64; 2]) {
     (sim, [1, 2])
 }
 
-fn is_oom(frame: &Frame) -> bool {
+pub(crate) fn is_oom(frame: &Frame) -> bool {
     let cause = |text: &str| text.rsplit("because of: ").next().unwrap().starts_with("OOM");
     matches!(frame, Frame::Error(text) if cause(text))
 }
 
-fn send(sim: &mut Sim, number: u64, lines: impl IntoIterator<Item = String>) -> Vec<Frame> {
+pub(crate) fn send(
+    sim: &mut Sim,
+    number: u64,
+    lines: impl IntoIterator<Item = String>,
+) -> Vec<Frame> {
     let lines = Vec::from_iter(lines);
     let commands = Vec::from_iter(lines.iter().map(|line| Vec::from_iter(line.split(' '))));
     let answers = sim.ask_all(number, &Vec::from_iter(commands.iter().map(Vec::as_slice)));
