@@ -43,6 +43,33 @@ fn members_with_a_secret_encrypt_what_they_send() {
 }
 
 #[test]
+fn the_secret_is_changed_node_by_node_and_then_the_old_one_is_refused() {
+    let mut cluster = sharing(Some("a secret of thirty-odd characters"));
+    cluster.add(JoinMode::Bootstrap);
+    cluster.add(JoinMode::Join);
+    cluster.add(JoinMode::Join);
+    cluster.wait_for_voters(3);
+    let [old, new] = ["secret", "new"].map(|name| cluster.dir().join(name).display().to_string());
+    fs::write(&new, "another secret of thirty-odd characters").unwrap();
+    let restart = |cluster: &mut Cluster, node, [own, accepted]: [&str; 2]| {
+        cluster.recipe_mut(node).set(&["--cluster-secret-file", own]);
+        cluster.recipe_mut(node).set(&["--accepted-cluster-secret-file", accepted]);
+        assert_eq!(cluster.terminate(node).code(), Some(0));
+        cluster.restart(node);
+    };
+    for files in [[&*old, &new], [&new, &old], [&new, &new]] {
+        for node in 0..3 {
+            restart(&mut cluster, node, files);
+            cluster.wait_until_ready();
+            cluster.tell(node, &["INCR", "steps"]);
+        }
+    }
+    assert_eq!(cluster.ask::<i64>(0, &["GET", "steps"]), 9);
+    restart(&mut cluster, 2, [&old, &old]);
+    cluster.wait_for_log(2, "another cluster secret");
+}
+
+#[test]
 fn certificates_between_members_are_introduced_node_by_node_and_then_required() {
     let mut cluster = sharing(Some("a secret of thirty-odd characters"));
     cluster.add(JoinMode::Bootstrap);

@@ -79,7 +79,7 @@ impl Settings {
         server.http_hosts = addresses.http_hosts;
         server.node.client_addr = addresses.client_addr;
         server.node.peer_addr = addresses.peer_addr;
-        server.node.secret = Secret::new(&cluster_secret.unwrap_or_default());
+        server.node.secret = secrets(layers, cluster_secret)?;
         server.node.entrance = entrance(layers)?;
         server.node.seeds = addrs(layers, "peers")?;
         server.node.learner = layers.is_on("learner")?;
@@ -330,6 +330,18 @@ pub(crate) fn choice<T: Clone>(text: &str, words: &[(&str, T)]) -> Result<T, Str
         let words: BTreeMap<_, _> = words.iter().map(|(word, _)| (*word, ())).collect();
         format!("it must be {}", words.into_keys().collect::<Vec<_>>().join(" or "))
     })
+}
+
+/// The cluster's secret, with the other one that is accepted.
+fn secrets(layers: &Layers, own: Option<Vec<u8>>) -> Result<Secret, Failure> {
+    match (own, layers.parse("accepted-cluster-secret-file", secret::cluster_secret)?) {
+        (None, Some(_)) => {
+            Err(Failure::usage("--accepted-cluster-secret-file needs a --cluster-secret-file"))
+        }
+        (own, other) => {
+            Ok(Secret::new(&own.unwrap_or_default()).also_accepting(&other.unwrap_or_default()))
+        }
+    }
 }
 
 #[cfg(test)]

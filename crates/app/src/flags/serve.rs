@@ -136,6 +136,11 @@ const ACCESS: Family = Family {
             "Members prove to each other that they know the secret in this file, the same on all: \
              at least 16 bytes. Needed to listen for peers elsewhere than on loopback.",
         ),
+        Flag::file(
+            "accepted-cluster-secret-file",
+            "Members with the secret in this file are accepted, too. For changing the secret node \
+             by node.",
+        ),
         Flag::switch(
             "unlock",
             "On this node, give the user default all rights with the password in --password-file, \

@@ -201,14 +201,12 @@ fn answer(
     if let [_, []] = said {
         return Err(DialError::Stranger(String::from_utf8_lossy(proof).into_owned()));
     }
-    let twin = secret.twin();
-    // The acceptor may have either form of the secret. The form that fits its proof is the one that
-    // it will accept from us.
-    let fits = |it: &&Secret| it.verify(ACCEPTOR, &said, proof);
-    let shared = [secret, &twin].into_iter().find(fits).ok_or_else(|| {
-        let text = "the other side has another cluster secret: compare the two files";
-        DialError::Stranger(text.to_owned())
-    })?;
+    // The secret that fits the acceptor's proof is the one that it will accept from us.
+    let shared =
+        secret.accepted().find(|it| it.verify(ACCEPTOR, &said, proof)).ok_or_else(|| {
+            let text = "the other side has another cluster secret: compare the two files";
+            DialError::Stranger(text.to_owned())
+        })?;
     if secret.cipher().is_some_and(|cipher| cipher.is_required()) {
         let text = "it has no certificate, and this node requires one of other members: upgrade it";
         return Err(DialError::Stranger(text.to_owned()));

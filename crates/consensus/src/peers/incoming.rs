@@ -116,9 +116,7 @@ async fn prove(
 ) -> io::Result<Option<Box<dyn Stream>>> {
     let welcome = Welcome { info: admission.info(), wall_ms: env.clock.wall_ms() };
     let own = Nonce::draw(env, welcome.info.run);
-    let twin = secret.twin();
-    let offered = |it: &&Secret| nonce.offer(it, b"").is_some();
-    if let Some(shared) = [secret, &twin].into_iter().find(offered) {
+    if let Some(shared) = &secret.accepted().find(|it| nonce.offer(it, b"").is_some()) {
         let ours = welcome.encode(&own.offering(shared, hello));
         put_message(&mut stream, &ours).await?;
         return encrypted::accepted(shared, stream, [hello, &ours]).await;

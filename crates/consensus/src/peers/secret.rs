@@ -12,6 +12,8 @@ use sha2::Sha256;
 #[derive(Clone, Default)]
 pub struct Secret {
     bytes: Bytes,
+    /// Another one that members may have, while they change theirs; empty if there is none.
+    other: Bytes,
     cipher: Option<Arc<dyn Cipher>>,
 }
 
@@ -24,7 +26,21 @@ impl std::fmt::Debug for Secret {
 impl Secret {
     /// The secret in a file with this content; white space around it is ignored.
     pub fn new(bytes: &[u8]) -> Self {
-        Self { bytes: Bytes::copy_from_slice(bytes.trim_ascii()), cipher: None }
+        Self { bytes: Bytes::copy_from_slice(bytes.trim_ascii()), ..Self::default() }
+    }
+
+    /// Members that have the secret `other` are accepted, too. So a cluster can change its secret
+    /// node by node: all accept the new one, then all use it and accept the old one.
+    #[must_use]
+    pub fn also_accepting(self, other: &[u8]) -> Self {
+        Self { other: Self::new(other).bytes, ..self }
+    }
+
+    /// All that a member may have, this one first.
+    pub(super) fn accepted(&self) -> impl Iterator<Item = Self> {
+        let other = Self { bytes: self.other.clone(), ..self.clone() };
+        let both = [self.clone()].into_iter().chain((!other.is_empty()).then_some(other));
+        both.flat_map(|secret| [secret.clone(), secret.twin()])
     }
 
     /// Encrypts connections between members that share this secret.
@@ -41,14 +57,14 @@ impl Secret {
 
     /// The same secret with a byte-order mark if this one has none, and without it otherwise.
     /// Members of older versions include the mark in the secret, so it can't simply be ignored.
-    pub(super) fn twin(&self) -> Self {
+    fn twin(&self) -> Self {
         const MARK: &[u8] = b"\xef\xbb\xbf";
         let bytes = match self.bytes.strip_prefix(MARK) {
             Some(rest) => Bytes::copy_from_slice(rest.trim_ascii()),
             None if self.is_empty() => Bytes::new(),
             None => [MARK, &self.bytes].concat().into(),
         };
-        Self { bytes, cipher: self.cipher.clone() }
+        Self { bytes, ..self.clone() }
     }
 
     /// True when there is no secret. Then everybody who reaches a peer's port is accepted as a
