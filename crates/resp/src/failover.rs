@@ -47,10 +47,10 @@ impl Server {
         }
     }
 
-    /// The node has failed to execute a command of this connection. If it is cut off, the
-    /// connection closes after that error, so a client that has no other address still learns the
+    /// A command of this connection has failed, or its message reaches only this node. The
+    /// connection closes after the reply, so a client that has no other address still learns the
     /// cause.
-    pub(crate) fn command_failed(&self, profile: &Profile) {
+    pub(crate) fn let_go_if_cut_off(&self, profile: &Profile) {
         if self.lets_go.get() && !has_chosen_stale_reads(profile) {
             profile.dismiss();
         }

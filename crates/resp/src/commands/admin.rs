@@ -95,7 +95,11 @@ impl Session {
 
     /// Ends this connection's WAIT or blocking command. False if the reply is still to come.
     pub(crate) fn end_wait(&mut self, how: Unblocked) -> bool {
-        // What was popped for a client would be lost with its connection. WAIT fails by itself.
+        if how == Unblocked::Close && matches!(self.blocked, Blocked::Replicas { .. }) {
+            (self.blocked, self.ending) = (Blocked::No, true);
+            return true;
+        }
+        // What was popped for a client would be lost with its connection.
         if how == Unblocked::Close && (!self.waits_for_element() || self.node.may_be_served()) {
             return false;
         }

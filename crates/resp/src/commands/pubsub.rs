@@ -136,6 +136,7 @@ impl Session {
             return Told::Now(Ok(Reply::error(ErrorCode::NoPerm, text)));
         }
         let told = self.server.channels().send(message);
+        self.server.let_go_if_cut_off(&self.profile);
         let copies = match &told {
             Told::Now(Ok(Reply::Int(receivers))) => usize::try_from(*receivers).unwrap_or_default(),
             Told::Now(_) => 0,

@@ -48,7 +48,7 @@ impl Session {
             }
             Err(failure) => {
                 counters.count_error(error::failure(failure).0);
-                self.server.command_failed(&self.profile);
+                self.server.let_go_if_cut_off(&self.profile);
                 matches!(failure, Error::Unknown { .. })
             }
             Ok(_) => return,

@@ -72,6 +72,7 @@ fn a_leader_that_is_cut_off_closes_connections_that_wait_and_others_after_an_err
         Client::of(&mut sim, leader, &[&["SUBSCRIBE", "news"]]),
         Client::of(&mut sim, leader, &[&["PING"], &["BLPOP", "q", "0"]]),
         Client::of(&mut sim, leader, &[&["PING"], &["XREAD", "BLOCK", "0", "STREAMS", "x", "$"]]),
+        Client::of(&mut sim, leader, &[&["SET", "k", "v"], &["WAIT", "3", "0"]]),
     ];
     let staying = [
         Client::of(&mut sim, leader, &[&["SET", "k", "v"]]),
@@ -85,6 +86,8 @@ fn a_leader_that_is_cut_off_closes_connections_that_wait_and_others_after_an_err
         assert_eq!(client.heard.borrow().len(), 1, "{:?}", client.heard);
     }
     assert!(staying.iter().all(|client| !client.is_closed.get()));
+    let late = Client::of(&mut sim, leader, &[&["MULTI"], &["PUBLISH", "news", "lost"], &["EXEC"]]);
+    assert_eq!((late.heard.borrow().len(), late.is_closed.get()), (3, true));
 
     sim.world.wire().heal_all();
     sim.until("it has a leader again", |sim| !sim.status(leader).is_cut_off);
