@@ -257,7 +257,7 @@ impl Replica {
         if self.over_memory
             && spec.needs_free_space()
             && self.is_over_memory()
-            && !self.machine.keyspace().can_evict()
+            && !self.can_make_room()
         {
             return Some(Ok(Reply::error(ErrorCode::Oom, OVER_MEMORY)));
         }

@@ -129,6 +129,14 @@ fn obstacle(
     status: &Status,
     identity: &str,
 ) -> Outcome<Option<String>> {
+    if let Some(policy) =
+        target.info("memory")?.get("maxmemory_policy").filter(|it| *it != "noeviction")
+    {
+        return Ok(Some(format!(
+            "the cluster could evict a collection that is half copied: send CONFIG SET \
+             maxmemory-policy noeviction, and set it to {policy} again after the import"
+        )));
+    }
     let unfinished = "the cluster has an unfinished import";
     let ways = format!("{RESTART}; the Redis command IMPORT END keeps it as it is");
     Ok(match &status.record {

@@ -44,7 +44,7 @@ impl Replica {
     pub(crate) fn make_room(&mut self) -> Option<bool> {
         self.eviction.admits_at = None;
         if !self.is_leading()
-            || !self.machine.keyspace().can_evict()
+            || !self.can_make_room()
             // The policy of a restored backup, or of a flag that was removed, is about to end.
             || self.machine.keyspace().eviction_to_store(self.settings.eviction_policy).is_some()
             || self.is_engine_full()
@@ -54,7 +54,8 @@ impl Replica {
         }
         let live = self.live_size()?;
         self.begin_round(live);
-        let holds = self.is_behind(live.bytes) && self.writes.next_work().grows;
+        let work = self.writes.next_work();
+        let holds = self.is_behind(live.bytes) && (work.grows || work.scripts > 0);
         let cleans = self.housekeep || self.rounds.go_on(&*self.env.clock);
         let is_stamp_wanted = self.stamp_wanted_ms > self.machine.keyspace().stamp_ms();
         // Garbage and reads must not wait behind the writes.
@@ -73,6 +74,21 @@ impl Replica {
             }
             _ => Some(false),
         }
+    }
+
+    /// True if keys can be evicted, or the elements of the last ones are still being freed.
+    pub(crate) fn can_make_room(&self) -> bool {
+        let keyspace = self.machine.keyspace();
+        keyspace.eviction_policy().evicts() && (keyspace.can_evict() || keyspace.has_garbage())
+    }
+
+    /// True when frozen states keep so many old values that this node is beyond its reserve.
+    pub fn holds_too_much(&self) -> bool {
+        let (held, limit) =
+            (self.machine.keyspace().engine().stats().held_bytes, self.settings.max_memory_bytes);
+        !self.is_on_disk()
+            && held > reserve(limit)
+            && self.used_bytes() > limit.saturating_add(reserve(limit))
     }
 
     /// The memory that evicting all keys would free.

@@ -36,6 +36,8 @@ pub(crate) struct FreeSpace {
     /// 0: the store is full.
     pub(crate) below_limit: u64,
     pub(crate) below_ceiling: u64,
+    /// What eviction will free besides, for a write that can't wait for the next entry.
+    pub(crate) evictable: u64,
     /// What this node can hold while it tries or applies the entry.
     pub(crate) memory: u64,
     /// The error text for writes beyond the limit.
@@ -103,17 +105,19 @@ impl Replica {
             below_limit: limit.saturating_sub(taken),
             below_ceiling: ceiling.saturating_sub(taken),
             memory: self.spare_memory_bytes().max(TRIAL_BYTES_MIN),
+            evictable: 0,
             why: OVER_MEMORY,
         };
         // Eviction takes back what the entry adds, and the next one waits for that if necessary.
-        if self.eviction.admits_at.is_some() && self.machine.keyspace().can_evict() {
+        if self.eviction.admits_at.is_some() && self.can_make_room() {
             space.below_limit = space.below_limit.max(reserve(limit) / 2);
             space.below_ceiling = space.below_ceiling.max(reserve(limit));
+            space.evictable = (limit / 2).min(quorate_api::limits::VALUE_BYTES_MAX as u64);
         }
         if let Some(low) = self.low_water.disk {
             let ceiling = low + RESERVE_BYTES_MIN;
             space.below_ceiling = space.below_ceiling.min(ceiling.saturating_sub(taken));
-            (space.below_limit, space.why) = (0, FULL);
+            (space.below_limit, space.evictable, space.why) = (0, 0, FULL);
         }
         space
     }

@@ -63,6 +63,24 @@ fn a_flood_is_never_refused_and_leaves_the_cache_nearly_full() {
 }
 
 #[test]
+fn scripts_and_forwarded_pipelines_that_exceed_the_reserve_wait_and_are_not_refused() {
+    let script = "return(redis.call('SETRANGE',KEYS[1],100000,'x'))";
+    for engine in ENGINES {
+        let (mut sim, _) = limited(engine);
+        choose(&mut sim, "allkeys-lru");
+        for round in 0..6 {
+            let scripts =
+                send(&mut sim, 1, (0..150).map(|n| format!("EVAL {script} 1 s{round}:{n}")));
+            let long =
+                send(&mut sim, 2, (0..50).map(|n| format!("SETRANGE l{round}:{n} 100000 x")));
+            let refused = scripts.iter().chain(&long).find(|it| !matches!(it, Frame::Int(_)));
+            assert_eq!(refused, None, "{engine:?}, round {round}");
+        }
+        settle(&mut sim);
+    }
+}
+
+#[test]
 fn keys_that_only_a_follower_reads_stay_also_through_an_election() {
     for engine in ENGINES {
         let (mut sim, _) = limited(engine);

@@ -22,14 +22,19 @@ fn too_large() -> Reply {
 impl Attempt<'_, '_, '_, '_> {
     /// True when the data and the parts so far have reached the limit.
     pub(super) fn is_full(&self) -> bool {
-        self.growth >= self.bounds.space.below_limit
+        self.growth >= self.bounds.space.below_limit.saturating_add(self.evictable())
+    }
+
+    /// A part before which the entry can end waits for eviction instead.
+    fn evictable(&self) -> u64 {
+        if self.ending.is_some() && self.growth > 0 { 0 } else { self.bounds.space.evictable }
     }
 
     /// The most that the entry may have added to the data after this part.
     fn growth_max(&self, work: Work) -> u64 {
         // As in Redis, a write that begins below the limit is not refused for its own size.
         let own = if self.is_full() { 0 } else { work.memory_bytes() };
-        self.bounds.space.below_ceiling.saturating_add(own)
+        self.bounds.space.below_ceiling.saturating_add(own + self.evictable())
     }
 
     /// The reply to part `nth` if it must not run. Otherwise sets the limit under which it runs.

@@ -60,6 +60,7 @@ impl Default for Play {
             cut: None,
             is_given_up: AtomicBool::new(false),
             space: FreeSpace {
+                evictable: 0,
                 below_limit: u64::MAX,
                 below_ceiling: u64::MAX,
                 memory: u64::MAX,
