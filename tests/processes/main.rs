@@ -50,6 +50,7 @@ mod lua;
 mod member_tls;
 mod members;
 mod memory;
+mod monitoring;
 mod operations;
 mod other_syncs;
 mod packages;

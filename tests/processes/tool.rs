@@ -87,7 +87,7 @@ pub(crate) fn output_of(command: &[&str], input: &str, limit: Duration) -> Strin
 }
 
 /// A child that does not outlive its owner.
-struct Killed(std::process::Child);
+pub(crate) struct Killed(pub(crate) std::process::Child);
 
 impl Drop for Killed {
     fn drop(&mut self) {

@@ -26,6 +26,10 @@ pub trait Api {
     fn open(&self) -> Box<dyn Session>;
     /// The member's own view of itself and its group; cheap, never waits.
     fn status(&self) -> Status;
+    /// All its figures, with those of its front-ends; never waits.
+    fn figures(&self) -> crate::Figures {
+        crate::Figures::of(&self.status(), env!("CARGO_PKG_VERSION"))
+    }
     /// Which nodes clients should use; cheap, never waits.
     fn topology(&self) -> crate::Topology {
         crate::Topology::of(&self.status())

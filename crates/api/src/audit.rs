@@ -154,7 +154,7 @@ impl Record {
             Denied::Command => ("command", None),
             Denied::Key(at) => ("key", Some(at)),
             Denied::Channel(at) => ("channel", Some(at)),
-            Denied::AllKeys(_) | Denied::Export => ("all keys", None),
+            Denied::AllKeys(_) | Denied::AllData => ("all keys", None),
         };
         let record = Self::new(Subject::Denial, full_name(spec, args));
         record.on(at.map(|at| args.at(at))).with(lacks)

@@ -9,8 +9,8 @@ use tokio::sync::{mpsc, oneshot};
 
 use crate::acl::Grade;
 use crate::{
-    AdminReply, AdminRequest, Answer, Api, Backup, Consistency, Error, OwnedCall, Session, Status,
-    Transaction,
+    AdminReply, AdminRequest, Answer, Api, Backup, Consistency, Error, Figures, OwnedCall, Session,
+    Status, Transaction,
 };
 
 /// A message to the shard's thread.
@@ -24,6 +24,8 @@ pub enum Request {
     Transact(Transaction, oneshot::Sender<Answer>),
     /// Report the status.
     Status(oneshot::Sender<Status>),
+    /// Report the figures.
+    Figures(oneshot::Sender<Figures>),
     /// Wait until the users are current.
     CatchUp(oneshot::Sender<Result<(), Error>>),
     /// Make a backup.
@@ -109,6 +111,16 @@ impl Handle {
         receiver.await.map_err(|_| Error::Stopped { reason: "this node has been shut down".into() })
     }
 
+    /// The member's figures.
+    ///
+    /// # Errors
+    /// [`Error::Stopped`] or [`Error::Overloaded`].
+    pub async fn figures(&self) -> Result<Figures, Error> {
+        let (sender, receiver) = oneshot::channel();
+        self.requests.try_send(Request::Figures(sender)).map_err(|error| refused(&error))?;
+        receiver.await.map_err(|_| Error::Stopped { reason: "this node has been shut down".into() })
+    }
+
     /// See [`Api::catch_up`].
     ///
     /// # Errors
@@ -169,6 +181,7 @@ where
                 spawn(Box::pin(answer(session, sender)));
             }
             Request::Status(sender) => drop(sender.send(api.status())),
+            Request::Figures(sender) => drop(sender.send(api.figures())),
             Request::CatchUp(sender) => {
                 let catching_up = api.catch_up();
                 spawn(Box::pin(async move { drop(sender.send(catching_up.await)) }));

@@ -102,7 +102,10 @@ fn receive(from: &mut Connection, sink: &mut dyn Write) -> Outcome<Contents> {
     let mut passing = Passing { transfer, sink, part, progress, bytes: 0, halt: None };
     let read = read(&mut passing);
     if let Some(halt) = passing.halt.take_if(|_| !is_broken_off(&read)) {
-        return Err(halt);
+        return Err(match halt {
+            Halt::Broken(why) => Halt::Failed(format!("{why}; the node's log may say why")),
+            other => other,
+        });
     }
     let contents = read.map_err(|error| Halt::Failed(error.cause.to_string()).within(&addr))?;
     if passing.transfer.next()?.is_some() || contents.bytes != passing.bytes {

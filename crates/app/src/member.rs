@@ -371,7 +371,7 @@ fn lines(view: &Value) -> Vec<String> {
             text(&it["node"]),
             text(&it["addr"]),
             role(it),
-            text(&it["lag"]),
+            if it["matched"] == 0 { "-".to_owned() } else { text(&it["lag"]) },
             alive,
         ]
     };

@@ -4,6 +4,7 @@
 use std::cell::OnceCell;
 use std::future::poll_fn;
 use std::rc::Rc;
+use std::sync::Arc;
 use std::task::{Context, Poll};
 
 use quorate_api::acl::{Grade, Roster};
@@ -13,8 +14,8 @@ use quorate_api::channels::NoChannels;
 use quorate_api::status::Role;
 use quorate_api::tracking::{Invalidations, Tracker, TrackingFigures};
 use quorate_api::{
-    AdminRequest, Answer, Api, Call, Channels, Consistency, Error, OwnedCall, Session, Status,
-    Transaction,
+    AdminRequest, Answer, Api, Call, Channels, Consistency, Error, Figures, OwnedCall, Session,
+    Status, Transaction,
 };
 use quorate_node::{Config, Node};
 use tokio::sync::watch;
@@ -28,7 +29,12 @@ struct State {
     is_there: watch::Sender<bool>,
     /// What is known about the node before that.
     early: Status,
+    version: &'static str,
+    /// Adds the figures of the protocol servers.
+    front_ends: OnceCell<Box<Describe>>,
 }
+
+type Describe = dyn Fn(&mut Figures);
 
 impl Member {
     /// The member that will start with `config`.
@@ -42,13 +48,33 @@ impl Member {
             ..Status::default()
         };
         let (node, is_there) = (OnceCell::new(), watch::Sender::new(false));
-        Self(Rc::new(State { node, is_there, early }))
+        Self(Rc::new(State {
+            node,
+            is_there,
+            early,
+            version: config.version,
+            front_ends: OnceCell::new(),
+        }))
     }
 
     /// The node has loaded its data.
     pub(crate) fn starts(&self, node: Node) {
         assert!(self.0.node.set(node).is_ok(), "a member starts once");
         self.0.is_there.send_replace(true);
+    }
+
+    /// Its figures will include those of these servers. They are held weakly, since they hold it.
+    pub(crate) fn count_in(
+        &self,
+        resp: &Rc<quorate_resp::Server>,
+        http: &Arc<quorate_http::Server>,
+    ) {
+        let (resp, http) = (Rc::downgrade(resp), Arc::downgrade(http));
+        let describe = move |figures: &mut Figures| {
+            resp.upgrade().into_iter().for_each(|resp| resp.describe(figures));
+            http.upgrade().into_iter().for_each(|http| http.describe(figures));
+        };
+        assert!(self.0.front_ends.set(Box::new(describe)).is_ok(), "a member has one of each");
     }
 
     /// `None` while the node loads its data.
@@ -141,6 +167,13 @@ impl Api for Member {
         if let Some(node) = self.node() {
             node.free(garbage);
         }
+    }
+
+    fn figures(&self) -> Figures {
+        let early = || Figures::of(&self.0.early, self.0.version);
+        let mut figures = self.node().map_or_else(early, Api::figures);
+        self.0.front_ends.get().into_iter().for_each(|describe| describe(&mut figures));
+        figures
     }
 
     fn export(&self, export: Export, consistency: Consistency) -> Backing {

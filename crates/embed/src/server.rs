@@ -288,6 +288,7 @@ impl Server {
             pacer: Pacer::new(Arc::clone(&env.tasks)),
             audit: audit.clone(),
         };
+        member.count_in(&resp, &fronts.http);
         let addrs = bound.iter().map(|(_, listener)| listener.local_addr()).collect();
         let listening = accept_all(env, bound, &fronts);
         let (env, start) = (env.clone(), start_record(&node));

@@ -1,8 +1,8 @@
 //! The client through which handlers reach the node. It checks the rights of their caller.
 
 use std::fmt;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use axum::extract::FromRequestParts;
 use axum::http::StatusCode;
@@ -24,6 +24,7 @@ use crate::options::{Certificates, Options};
 use crate::peer::Peer;
 use crate::rights::{self, Denial, Verdict};
 use crate::{audit, idempotency};
+use quorate_api::{Figures, Histogram};
 
 /// What handlers share.
 #[derive(Clone)]
@@ -71,6 +72,7 @@ pub(crate) struct Stats {
     pub(crate) connections: AtomicU64,
     /// Answers by class of status code, 1xx to 5xx.
     answers: [AtomicU64; 5],
+    durations: Mutex<Histogram>,
 }
 
 impl Stats {
@@ -80,6 +82,11 @@ impl Stats {
         if let Some(counter) = self.answers.get(class) {
             counter.fetch_add(1, Ordering::Relaxed);
         }
+    }
+
+    /// The times of the answers.
+    pub(crate) fn durations(&self) -> MutexGuard<'_, Histogram> {
+        self.durations.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Answers so far, by class.
@@ -244,6 +251,12 @@ impl Client {
     pub(crate) async fn status(&self) -> Result<Status, Problem> {
         self.check(rights::check_look)?;
         Ok(self.health().await?)
+    }
+
+    /// The node's figures.
+    pub(crate) async fn figures(&self) -> Result<Figures, Problem> {
+        self.check(rights::check_look)?;
+        Ok(self.handle.figures().await?)
     }
 
     /// Checks the right to send `request`, for an answer that begins before it is sent.

@@ -8,7 +8,7 @@ use axum::Router;
 use axum::body::Body;
 use axum::http::{HeaderName, HeaderValue, Request, StatusCode, header};
 use axum::response::{IntoResponse, Response};
-use quorate_api::{Error, Handle};
+use quorate_api::{Error, Figures, Handle};
 use tower::ServiceExt;
 use tracing::Instrument;
 
@@ -48,6 +48,11 @@ impl Server {
         Self { guard, router, client, time, shutdown: options.shutdown }
     }
 
+    /// Adds its figures. `/metrics` shows them if the node has them in its list.
+    pub fn describe(&self, figures: &mut Figures) {
+        metrics::describe(&self.client, figures);
+    }
+
     /// Answers one request.
     pub(crate) async fn answer(&self, peer: &Arc<Peer>, request: Request<Body>) -> Response {
         let span = tracing::debug_span!(
@@ -56,7 +61,11 @@ impl Server {
             path = request.uri().path(),
             traceparent = request.headers().get("traceparent").and_then(|it| it.to_str().ok()),
         );
+        let began = self.time.as_ref().map(|time| (&time.clock, time.clock.now()));
         let response = self.guarded(peer, request).instrument(span).await;
+        if let Some((clock, began)) = began {
+            self.client.stats.durations().add(clock.now().since(began), 1);
+        }
         self.dressed(response)
     }
 

@@ -34,6 +34,8 @@ pub(crate) struct Driver {
     pub(crate) backup_lane: Option<Box<dyn Lane>>,
     /// Each RDB file that is being made holds a clone.
     pub(crate) exports: std::sync::Arc<()>,
+    /// When the last complete backup was sent, in Unix time.
+    pub(crate) backed_up_ms: Option<u64>,
     pub(crate) membership: Membership,
     pub(crate) requests: Requests,
     pub(crate) health: Health,

@@ -4,12 +4,14 @@ pub(crate) mod disk;
 pub(crate) mod failure_detector;
 pub(crate) mod gossip;
 pub(crate) mod isolation;
+pub(crate) mod round_trips;
 pub(crate) mod split;
 
 use crate::health::disk::DiskWatch;
 use crate::health::failure_detector::FailureDetector;
 use crate::health::gossip::Gossip;
 use crate::health::isolation::Isolation;
+use crate::health::round_trips::RoundTrips;
 use crate::health::split::Split;
 
 /// See the module.
@@ -19,5 +21,6 @@ pub(crate) struct Health {
     pub(crate) disk: DiskWatch,
     pub(crate) detector: FailureDetector,
     pub(crate) isolation: Isolation,
+    pub(crate) round_trips: RoundTrips,
     pub(crate) split: Split,
 }

@@ -11,6 +11,7 @@ pub mod config;
 pub mod directory;
 mod driver;
 mod events;
+mod figures;
 mod founding;
 mod health;
 pub mod identity;

@@ -5,6 +5,7 @@ use std::future::poll_fn;
 use std::rc::Rc;
 use std::time::Duration;
 
+use quorate_api::Figures;
 use quorate_api::acl::Roster;
 use quorate_api::api::Administering;
 use quorate_api::backup::{Backing, Export};
@@ -265,6 +266,13 @@ impl Node {
 impl Api for Node {
     fn open(&self) -> Box<dyn Session> {
         Box::new(NodeSession::open(&self.driver))
+    }
+
+    fn figures(&self) -> Figures {
+        let (status, driver) = (self.status(), self.driver.borrow());
+        let mut figures = Figures::of(&status, driver.local.config.version);
+        crate::figures::describe(&driver, &mut figures);
+        figures
     }
 
     fn status(&self) -> Status {

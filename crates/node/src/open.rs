@@ -466,6 +466,7 @@ fn assemble(
         inbox: Inbox::default(),
         mailbox,
         backup_lane: None,
+        backed_up_ms: None,
         exports: std::sync::Arc::default(),
         membership: Membership::new(channels.clone()),
         requests: Requests::new(epoch),

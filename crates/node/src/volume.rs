@@ -5,6 +5,7 @@ use std::path::Path;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
+use quorate_api::Histogram;
 use quorate_consensus::SharedLog;
 use quorate_env::{Disk, Lane, Mono, Tasks};
 use quorate_replica::snapshots::Measured;
@@ -23,6 +24,9 @@ pub(crate) struct Volume {
     results: ResultSender,
     asked_at: Option<Mono>,
     is_asking: bool,
+    pub(crate) fsyncs: Histogram,
+    /// As of the last measurement.
+    pub(crate) free_bytes: Option<u64>,
 }
 
 /// Finds the space for logs and snapshots in `data_dir`. Waits for the device.
@@ -39,7 +43,15 @@ pub(crate) fn measure(disk: &dyn Disk, data_dir: &Path) -> io::Result<Measured> 
 
 impl Volume {
     pub(crate) fn new(log: SharedLog, tasks: &dyn Tasks, results: ResultSender) -> Self {
-        Self { log, lane: tasks.lane("volume"), results, asked_at: None, is_asking: false }
+        Self {
+            log,
+            lane: tasks.lane("volume"),
+            results,
+            asked_at: None,
+            is_asking: false,
+            fsyncs: Histogram::default(),
+            free_bytes: None,
+        }
     }
 
     /// Drives the log, and tells the replica what has become durable. True if anything has.
@@ -51,14 +63,17 @@ impl Volume {
         if replica.divide_volume_if_grown() {
             self.log.borrow_mut().keep_within(replica.log_bytes_max());
         }
-        let mut any = false;
+        let mut last_fsync = None;
         // The replica uses the log, too, so it must not stay borrowed.
         let mut poll = || self.log.borrow_mut().poll_done(cx);
         while let Poll::Ready(done) = poll() {
             replica.log_done(&done)?;
-            any = true;
+            // The batches of one write share its fsync.
+            if last_fsync.replace(done.fsync) != Some(done.fsync) {
+                self.fsyncs.add(done.fsync, 1);
+            }
         }
-        Ok(any)
+        Ok(last_fsync.is_some())
     }
 
     /// On each tick: keeps the log within the space that the state leaves, and measures again.
@@ -76,6 +91,7 @@ impl Volume {
     /// A measurement has ended. The only replica gets all of the space.
     pub(crate) fn measured(&mut self, replica: &mut Replica, measured: io::Result<Measured>) {
         self.is_asking = false;
+        self.free_bytes = measured.as_ref().ok().map(|measured| measured.free);
         match measured {
             Ok(measured) => replica.set_share_of_volume(measured),
             Err(error) => tracing::debug!(%error, "room on the disk can't be measured"),

@@ -175,8 +175,9 @@ impl Replica {
         };
         let (own, before_ms) = (self.node, self.machine.keyspace().stamp_ms());
         let Self { env, machine, writes, reads, released, owed, rounds, .. } = self;
+        let began = env.clock.now();
         // Housekeeping comes last in its entry.
-        let mut cleaned_since = rounds.are_at(entry.index).then(|| env.clock.now());
+        let mut cleaned_since = rounds.are_at(entry.index).then_some(began);
         let mut addressees = Addressees::new(own, writes, entry);
         let index = entry.index.0;
         let (mut attempted, mut waiting) = (Vec::new(), Vec::new());
@@ -220,13 +221,14 @@ impl Replica {
         self.settle_tickets(entry, attempted, waiting);
         self.spread_changes(authors);
         self.spread_users(entry.index, changes);
-        let Self { env, machine, rounds, .. } = self;
+        let now = self.now();
+        self.timings.apply.add(now.since(began), 1);
         if let Some(since) = cleaned_since {
-            let now = env.clock.now();
-            rounds.end(now.since(since), now, machine.more_to_clean);
+            self.rounds.end(now.since(since), now, self.machine.more_to_clean);
         }
         if let Some((answers, since)) = addressees.answered.filter(|(answers, _)| *answers > 0) {
-            self.expect_more(answers, since);
+            self.timings.commit.add(now.since(since), 1);
+            self.expect_more(answers, since, now);
         }
         if let Some(observer) = &self.observer {
             let applied = Applied { index: entry.index, term: entry.term, known_in: self.term() };
@@ -239,8 +241,7 @@ impl Replica {
 
     /// Tells the group commit how many clients were answered, and how long they waited. They may
     /// write again.
-    fn expect_more(&mut self, answers: usize, since: Mono) {
-        let now = self.now();
+    fn expect_more(&mut self, answers: usize, since: Mono, now: Mono) {
         let expected = self.writes.gathered() + answers;
         let counters = self.machine.keyspace().counters();
         self.group_commit.note_reads(counters.hits + counters.misses, now);

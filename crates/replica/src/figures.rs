@@ -5,6 +5,7 @@ use quorate_api::status::Role;
 use quorate_consensus::{Group, GroupRole};
 
 use crate::replica::Replica;
+use crate::timings::Timings;
 
 impl Replica {
     /// The figures of this replica. The node fills in the other fields.
@@ -34,6 +35,11 @@ impl Replica {
         self.describe_log(&mut status);
         self.describe_state(&mut status);
         status
+    }
+
+    /// How long writes have taken since the start.
+    pub fn timings(&self) -> &Timings {
+        &self.timings
     }
 
     /// True while what was committed before the start is being applied, and no other member could

@@ -60,6 +60,10 @@ pub enum Frame {
     /// For eviction: the memory that the sender's data take (0 on a disk), and what it has read,
     /// encoded by [`quorate_keyspace::Usage`].
     Usage { applied: Index, bytes: u64, reads: Bytes },
+    /// Asks for a [`Frame::Pong`], to measure the round trip.
+    Ping { sent_ns: u64 },
+    /// The answer, with the same time.
+    Pong { sent_ns: u64 },
 }
 
 /// Why a forwarded batch was not proposed.
@@ -121,6 +125,8 @@ impl Frame {
             Self::UsersAsk { .. } => 17,
             Self::UsersHave { .. } => 18,
             Self::Usage { .. } => 24,
+            Self::Ping { .. } => 25,
+            Self::Pong { .. } => 26,
         }
     }
 
@@ -147,6 +153,7 @@ impl Frame {
                 put_varint(out, index.0);
                 out.extend_from_slice(answer);
             }
+            Self::Ping { sent_ns } | Self::Pong { sent_ns } => put_varint(out, *sent_ns),
             Self::Usage { applied, bytes, reads } => {
                 put_varint(out, applied.0);
                 put_varint(out, *bytes);
@@ -244,6 +251,8 @@ impl Frame {
             16 => Self::Tickets { word: Word::decode(&mut reader)? },
             17 => Self::UsersAsk { index: Index(reader.varint()?) },
             18 => Self::UsersHave { index: Index(reader.varint()?) },
+            25 => Self::Ping { sent_ns: reader.varint()? },
+            26 => Self::Pong { sent_ns: reader.varint()? },
             24 => Self::Usage {
                 applied: Index(reader.varint()?),
                 bytes: reader.varint()?,
@@ -299,6 +308,8 @@ mod tests {
             Frame::Tickets { word: Word::Ask },
             Frame::UsersAsk { index: Index(300) },
             Frame::UsersHave { index: Index(300) },
+            Frame::Ping { sent_ns: 1 << 50 },
+            Frame::Pong { sent_ns: 1 << 50 },
             Frame::Usage { applied: Index(9), bytes: 1 << 33, reads: Bytes::from_static(b"reads") },
             Frame::Health {
                 wall_ms: 5,

@@ -44,6 +44,7 @@ use crate::snapshots::state::Snapshots;
 use crate::stamp::{StampClock, Witness};
 use crate::tickets::clients::Clients;
 use crate::tickets::queue::Queue;
+use crate::timings::Timings;
 use crate::users::state::Watch;
 use crate::write::batch::Writes;
 use crate::write::bundles::Bundles;
@@ -150,6 +151,7 @@ pub struct Replica {
     pub(crate) over_memory: bool,
     pub(crate) low_water: LowWater,
     pub(crate) eviction: Eviction,
+    pub(crate) timings: Timings,
     /// The work of this turn on machines that have been replaced since.
     pub(crate) spent_before_swap: Spent,
     /// When each member last sent a message of Raft.
@@ -291,6 +293,7 @@ impl Replica {
             over_memory: false,
             low_water: LowWater::default(),
             eviction: Eviction::default(),
+            timings: Timings::default(),
             spent_before_swap: Spent::default(),
             heard_at: BTreeMap::new(),
             draining: false,

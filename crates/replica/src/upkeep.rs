@@ -252,6 +252,8 @@ impl Replica {
             Frame::UsersHave { index } => self.users_had(from, index),
             Frame::Usage { applied, bytes, reads } => self.usage_told(applied, bytes, &reads),
             Frame::Health { .. }
+            | Frame::Ping { .. }
+            | Frame::Pong { .. }
             | Frame::Removed
             | Frame::AdminAsk { .. }
             | Frame::AdminAnswer { .. }

@@ -82,6 +82,15 @@ impl Access {
         }
     }
 
+    /// True when the user may see the keys and values of all others.
+    pub(crate) fn reads_all_keys(&self) -> bool {
+        match &self.who {
+            Who::Stranger => false,
+            Who::Known(known) => known.user.reads_all_keys(),
+            Who::Implied | Who::Unlocked => true,
+        }
+    }
+
     fn grade(&self) -> Grade {
         match &self.who {
             Who::Known(known) => known.grade,

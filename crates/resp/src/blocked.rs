@@ -215,7 +215,7 @@ impl Session {
             self.idle_alarm = None;
             return Poll::Pending;
         }
-        let listens = !self.subscriptions.counts().is_zero();
+        let listens = !self.subscriptions.counts().is_zero() || self.feed.is_some();
         if listens || !matches!(self.blocked, Blocked::No) || !self.replies.all_answered() {
             return Poll::Pending;
         }

@@ -10,11 +10,10 @@ use std::time::Duration;
 
 use quorate_api::command::Flags;
 use quorate_api::status::ScriptCalls;
-use quorate_api::{CommandId, Reply, Spec, command};
+use quorate_api::{CommandId, Histogram, Reply, Spec, command};
 use quorate_env::Mono;
 
 use crate::commands::subcommands::{self, SUBCOMMANDS, Subcommand};
-use crate::latency::Latencies;
 
 /// A command in the statistics. Subcommands are counted separately, as in Redis.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -69,7 +68,7 @@ pub(crate) struct Tally {
     rejected: Cell<u64>,
     failed: Cell<u64>,
     time: Cell<Duration>,
-    latencies: OnceCell<Latencies>,
+    latencies: OnceCell<Histogram>,
     /// The node's counts of calls by scripts, and of their failures, that are added already.
     of_scripts: Cell<(u64, u64)>,
 }
@@ -91,9 +90,14 @@ impl Tally {
         )
     }
 
+    /// `None` when nothing was measured.
+    pub(crate) fn latencies(&self) -> Option<&Histogram> {
+        self.latencies.get().filter(|latencies| !latencies.is_empty())
+    }
+
     /// The fields of Redis' `latency_percentiles_usec`; `None` when nothing was measured.
     pub(crate) fn percentiles(&self) -> Option<String> {
-        let latencies = self.latencies.get().filter(|latencies| !latencies.is_empty())?;
+        let latencies = self.latencies()?;
         let show = |(name, thousandths)| {
             let ns = latencies.percentile(thousandths).as_nanos();
             format!("p{name}={}.{:03}", ns / 1000, ns % 1000)
@@ -160,7 +164,7 @@ impl Calls {
     fn took(&self, of: Counted, each: Duration, calls: u32) {
         if let Some(tally) = self.0.get(of.0) {
             tally.time.set(tally.time.get().saturating_add(each.saturating_mul(calls)));
-            tally.latencies.get_or_init(Latencies::default).add(each, calls.into());
+            tally.latencies.get_or_init(Histogram::default).add(each, calls.into());
         }
     }
 
@@ -175,6 +179,14 @@ impl Calls {
         let tallies =
             command::all().flat_map(rows).filter_map(|(name, of)| Some((name, self.0.get(of.0)?)));
         tallies.filter(|(_, tally)| !tally.is_zero())
+    }
+
+    /// The times of each command that was measured, and of each of its subcommands.
+    pub(crate) fn latencies(&self) -> impl Iterator<Item = (&'static Spec, &Histogram)> {
+        let commands = command::all().map(|spec| (spec, self.0.get(spec.id as usize)));
+        let rows = SUBCOMMANDS.iter().zip(self.0.iter().skip(self::commands()));
+        let rows = rows.map(|(row, tally)| (command::spec(row.container), Some(tally)));
+        commands.chain(rows).filter_map(|(spec, tally)| Some((spec, tally?.latencies()?)))
     }
 
     /// Starts again from zero.

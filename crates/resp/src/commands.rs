@@ -12,11 +12,15 @@ mod flush;
 mod hello;
 pub(crate) mod help;
 mod info;
+mod latency;
+mod memory;
+mod monitor;
 pub(crate) mod pause;
 pub(crate) mod pubsub;
 pub(crate) mod role;
 pub(crate) mod select;
 pub(crate) mod sentinel;
+mod slowlog;
 pub(crate) mod subcommands;
 pub(crate) mod sync;
 pub(crate) mod syntax;
@@ -61,6 +65,10 @@ impl Session {
             }
             Id::Role => role::role(&self.server.api.status()),
             Id::Leader => role::leader(&self.server.api.status()),
+            Id::Slowlog => self.slowlog(args).unwrap_or_else(|error| error),
+            Id::Hotkeys => self.hotkeys(args).unwrap_or_else(|error| error),
+            Id::Latency => self.latency(args),
+            Id::Memory => self.memory(args),
             Id::Replconf => self.replconf(args),
             Id::Sentinel => self.sentinel(args),
             Id::Cluster => self.cluster(args),
@@ -88,4 +96,14 @@ fn ping(args: Args<'_>) -> Reply {
 /// A text for humans: INFO, CLIENT LIST.
 pub(crate) fn text(text: String) -> Reply {
     Reply::Verbatim(*b"txt", Bytes::from(text))
+}
+
+/// A figure as an integer.
+fn number(figure: impl TryInto<i64>) -> Reply {
+    Reply::Int(figure.try_into().unwrap_or(i64::MAX))
+}
+
+/// A map with these names.
+fn named(fields: impl IntoIterator<Item = (&'static str, Reply)>) -> Reply {
+    Reply::Map(fields.into_iter().map(|(name, value)| (Reply::Bulk(name.into()), value)).collect())
 }

@@ -183,7 +183,9 @@ impl Connection {
         }
         self.session.move_messages();
         self.session.subscriptions.wake(cx.waker());
+        let has_lines = self.session.move_monitored();
         self.session.move_invalidations(cx.waker())
+            || has_lines
             || (self.session.replies.unsent_bytes() >= UNREAD_BYTES_FREE
                 && !self.session.subscriptions.counts().is_zero())
     }

@@ -45,6 +45,8 @@ const DIFFERENCES: &str = "
 - Every node answers `SENTINEL`, and tells its own subscribers `+switch-master`, `+sdown`, `-sdown`, `+slave` and `+sentinel`. A pattern such as `*`
   gets these, too. `PUBLISH` to them is refused, and so it is to `+odown`, `-odown`, `+replica-reconf-done` and `+slave-reconf-done`.
 - With `--cluster-mode` there is no `MOVED` and no `CROSSSLOT`, and `SELECT` works. A script may use any key, and its `INFO` says `cluster_enabled:0`.
+- All members need the same `--cluster-mode` and `--master-name`. `redis-benchmark --cluster` refuses a single shard, and `redis-cli --cluster backup`
+  fails: use `redis-cli --rdb`.
 - A node that can't tell who leads closes the connection instead of answering, so that the client asks the next one.
 
 **Blocking commands**
@@ -71,8 +73,8 @@ const DIFFERENCES: &str = "
 **CONFIG and INFO**
 
 - `CONFIG SET` changes `acllog-max-len`, `busy-reply-threshold` (also called `lua-time-limit`),
-  `maxclients`, `maxmemory`, `tcp-keepalive`, `timeout` and `tracking-table-max-keys`, on this node until it restarts. It accepts any other
-  setting only with its present value. `CONFIG GET` shows the settings that have a meaning here.
+  `latency-monitor-threshold`, `maxclients`, `maxmemory`, `slowlog-log-slower-than`, `slowlog-max-len`, `tcp-keepalive`, `timeout` and
+  `tracking-table-max-keys`, on this node until it restarts. It accepts any other setting only with its present value. `CONFIG GET` shows the settings that have a meaning here.
 - `notify-keyspace-events` and the [settings of eviction](OPERATIONS.md#a-cache) are changed for all nodes, and for good. That is not possible within `MULTI`.
 - `maxmemory` limits writes that grow the data. The lowest one of the members that keep their data in memory counts for all. `INFO memory`
   shows that one, and `CONFIG GET` the node's own.
@@ -82,6 +84,8 @@ const DIFFERENCES: &str = "
 - `INFO commandstats` counts the calls of a script on the node that runs it, which is the leader unless the script came with `EVAL_RO`. They add no time.
 - The times of `INFO commandstats` and `latencystats` are how long clients waited for the node, with the log's fsync and the other members.
   (In Redis: the execution alone.) The time for commands that are answered together is spread evenly over them.
+- `SLOWLOG` and `LATENCY` have such times, too, and `MONITOR` does not show what scripts call: see [MONITORING](MONITORING.md#who-is-slow-and-who-sends-what).
+  The only events of `LATENCY` are `command` and `fast-command`. `MEMORY STATS` has none of the fields about Redis' allocator and tables.
 
 **Other commands**
 

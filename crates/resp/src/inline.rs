@@ -27,6 +27,19 @@ pub(crate) fn split(
     Ok(())
 }
 
+/// The words of an inline command; `None` if its quotes are unbalanced.
+pub fn words_of(line: &[u8]) -> Option<Vec<Vec<u8>>> {
+    let (mut words, mut spans) = (Vec::new(), Vec::new());
+    split(line, &mut words, &mut spans).ok()?;
+    Some(
+        quorate_api::Args::new(&words, &spans)
+            .into_iter()
+            .flat_map(|args| args.iter_from(0))
+            .map(Vec::from)
+            .collect(),
+    )
+}
+
 /// One word; returns what follows it.
 fn word<'a>(line: &'a [u8], words: &mut Vec<u8>) -> Result<&'a [u8], Unbalanced> {
     let mut rest = line;

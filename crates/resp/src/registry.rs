@@ -56,6 +56,7 @@ pub(crate) struct Profile {
     pub(crate) subcommand: Cell<Option<&'static str>>,
     pub(crate) no_evict: Cell<bool>,
     pub(crate) no_touch: Cell<bool>,
+    pub(crate) is_monitor: Cell<bool>,
     /// It is blocked in a command.
     pub(crate) blocked: Cell<bool>,
     /// CLIENT UNBLOCK can end that command.
@@ -96,6 +97,7 @@ impl Profile {
             subcommand: Cell::new(None),
             no_evict: Cell::new(false),
             no_touch: Cell::new(false),
+            is_monitor: Cell::new(false),
             blocked: Cell::new(false),
             in_wait: Cell::new(false),
             unblocked: Cell::new(None),
@@ -168,6 +170,7 @@ impl Profile {
         let mut flags = String::new();
         let (subscriptions, tracking) = (self.subscriptions.get(), self.tracking.get());
         for (is_set, flag) in [
+            (self.is_monitor.get(), 'O'),
             (!subscriptions.is_zero(), 'P'),
             (self.queued.get().is_some(), 'x'),
             (self.blocked.get(), 'b'),

@@ -119,6 +119,9 @@ pub(crate) struct Replies {
     slots: VecDeque<Slot>,
     /// The sum of the [weights](Due::count) of the awaited answers.
     awaited: usize,
+    /// How many answers the node was asked for, and how many it has given.
+    pub(crate) asked: u64,
+    pub(crate) taken: u64,
     /// Bytes in slots.
     slot_bytes: usize,
     output: Output,
@@ -141,6 +144,8 @@ impl Replies {
             protocol: Protocol::Resp2,
             slots: VecDeque::new(),
             awaited: 0,
+            asked: 0,
+            taken: 0,
             slot_bytes: 0,
         }
     }
@@ -192,6 +197,7 @@ impl Replies {
     /// The node owes one more answer, to be sent as it comes.
     #[inline]
     pub(crate) fn await_answer(&mut self, of: Counted, due: Due) {
+        self.asked += 1;
         self.awaited += due.count();
         match self.slots.back_mut() {
             // A command may be a read or a write, as its arguments say.
@@ -202,6 +208,7 @@ impl Replies {
 
     /// The node owes one more answer.
     pub(crate) fn await_other(&mut self, awaited: Awaited) {
+        self.asked += 1;
         self.awaited += 1;
         self.slots.push_back(Slot::Other(awaited));
     }
@@ -296,6 +303,7 @@ impl Replies {
     /// When nobody awaits one: see [`Replies::next`].
     #[inline]
     pub(crate) fn take_awaited(&mut self) -> Awaited {
+        self.taken += 1;
         match self.slots.front_mut() {
             Some(Slot::Sent(of, due, count)) if *count > 1 => {
                 *count -= 1;

@@ -15,6 +15,7 @@ use quorate_env::Env;
 use crate::commands::pause::state::Pause;
 use crate::commands::role::leading;
 use crate::denials::Denials;
+use crate::diagnostics::Diagnostics;
 use crate::options::{Certificates, MakeRoom, Options, Setting};
 use crate::registry::Registry;
 pub use crate::serve::{serve, turn_away};
@@ -39,6 +40,7 @@ pub struct Server {
     pub(crate) env: Env,
     pub(crate) registry: Registry,
     pub(crate) counters: Counters,
+    pub(crate) diagnostics: Rc<Diagnostics>,
     pub(crate) password: Option<String>,
     /// The `default` user gets in with that password and all rights, whatever its record says.
     pub(crate) is_unlocked: bool,
@@ -101,7 +103,8 @@ impl Server {
     /// A front-end for `api`.
     pub fn new(api: Rc<dyn Api>, env: Env, options: Options) -> Rc<Self> {
         let mut settings = settings::built_in(&options);
-        for setting in options.settings {
+        let (diagnostics, of_diagnostics) = Diagnostics::new();
+        for setting in of_diagnostics.into_iter().chain(options.settings) {
             settings.retain(|known| known.name != setting.name);
             settings.push(setting);
         }
@@ -118,6 +121,7 @@ impl Server {
             run_id,
             registry: Registry::default(),
             counters: Counters::default(),
+            diagnostics,
             is_unlocked: options.is_unlocked && options.password.is_some(),
             password: options.password,
             version: options.version,

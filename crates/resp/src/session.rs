@@ -1,11 +1,12 @@
 //! The state of one connection. Nothing here touches the socket.
 //!
-//! `dispatch` takes commands in, `answers` sends replies out, `counting` keeps the statistics, and
-//! `reporting` notes what was denied.
+//! `dispatch` takes commands in, `answers` sends replies out, `counting` keeps the statistics,
+//! `noting` feeds the diagnostics, and `reporting` notes what was denied.
 
 mod answers;
 mod counting;
 mod dispatch;
+mod noting;
 pub(crate) mod offloading;
 mod reporting;
 
@@ -21,6 +22,8 @@ use crate::calls::{Counted, Meter};
 use crate::commands::sync::state::Wishes;
 use crate::confirmation::unconfirmed::Unconfirmed;
 use crate::decode::Trust;
+use crate::diagnostics::monitors::Feed;
+use crate::diagnostics::unanswered::Unanswered;
 use crate::encode::Protocol;
 use crate::registry::Profile;
 use crate::replies::Replies;
@@ -81,6 +84,9 @@ pub(crate) struct Session {
     /// The current command, until it is answered.
     pub(crate) under_way: Option<Counted>,
     pub(crate) meter: Meter,
+    unanswered: Unanswered,
+    /// Set by MONITOR.
+    pub(crate) feed: Option<Rc<Feed>>,
     pub(crate) block: Option<Block>,
     pub(crate) watches: Watches,
     pub(crate) subscriptions: Subscriptions,
@@ -123,6 +129,8 @@ impl Session {
             muted: false,
             under_way: None,
             meter: Meter::default(),
+            unanswered: Unanswered::default(),
+            feed: None,
             block: None,
             watches: Watches::default(),
             subscriptions: Subscriptions::default(),

@@ -8,7 +8,7 @@ use quorate_api::{Transaction, Watch, command, command::Flags};
 use crate::calls::Counted;
 use crate::error;
 use crate::translated::{self, Effort, Finish, Translation};
-use crate::words::database;
+use crate::words::{database, is_about_node};
 
 /// A command queued by MULTI.
 #[derive(Debug)]
@@ -26,6 +26,8 @@ pub(crate) struct Block {
     queued: Vec<Queued>,
     bytes: usize,
     untranslated_bytes: usize,
+    /// Its translations have more bytes than a block may have.
+    is_too_large: bool,
     /// A command could not be queued: EXEC will refuse.
     pub(crate) aborted: bool,
 }
@@ -99,24 +101,29 @@ impl Block {
         }
         let mut bytes = 0;
         for queued in self.queued.iter_mut().filter(|it| it.spec.flags.has(Flags::TRANSLATED)) {
-            // Compressed values could fill the memory.
-            if bytes > COMMAND_BYTES_MAX {
-                return;
-            }
             let translation = translated::translate(queued.spec, queued.args.as_args(), &format);
             bytes += translation.as_ref().map_or(0, |it| it.args.as_args().payload_bytes());
             queued.translation = Some(Box::new(translation));
+            // Compressed values could fill the memory.
+            if bytes > COMMAND_BYTES_MAX {
+                self.is_too_large = true;
+                return;
+            }
         }
     }
 
-    /// Splits the block into commands for the node and commands for the connection. `db` is the
-    /// database at EXEC; a SELECT in the block changes it for later commands. `format` returns the
-    /// cluster's format, and `denial` the error for a command that is no longer allowed.
+    /// True if it was translated only in part, and must not be executed.
+    pub(crate) fn is_too_large(&self) -> bool {
+        self.is_too_large
+    }
+
+    /// Splits the [translated](Block::translate) block into commands for the node and commands for
+    /// the connection. `db` is the database at EXEC; a SELECT in the block changes it for later
+    /// commands. `denial` returns the error for a command that is no longer allowed.
     pub(crate) fn split(
-        mut self,
+        self,
         mut db: u8,
         watches: Vec<Watch>,
-        format: impl Fn() -> u64,
         denial: impl Fn(&'static Spec, Args<'_>) -> Option<Reply>,
     ) -> (Transaction, Splice) {
         let mut calls = Vec::with_capacity(self.queued.len());
@@ -124,7 +131,6 @@ impl Block {
         let has_scripts = self.has(|spec, _| {
             matches!(spec.id, CommandId::Eval | CommandId::Evalsha | CommandId::Fcall)
         });
-        self.translate(format);
         for Queued { spec, mut of, args, translation } in self.queued {
             let consistency = Consistency::Configured;
             let call = |spec, args| OwnedCall { spec, db, args, consistency, idempotency: None };
@@ -135,17 +141,15 @@ impl Block {
                 // The node counts what scripts call.
                 of = Counted::NONE;
                 By::Node
-            } else if spec.flags.has(Flags::TRANSLATED) {
-                match translation.map(|it| *it) {
-                    Some(Ok(Translation { spec, args, finish })) => {
+            } else if let Some(translation) = translation {
+                match *translation {
+                    Ok(Translation { spec, args, finish }) => {
                         calls.push(call(spec, args));
                         By::Translation(finish)
                     }
-                    Some(Err(reply)) => By::Nobody(reply),
-                    // The node refuses the block for the size of the translations before this one.
-                    None => By::Nobody(Reply::err("the transaction is too large")),
+                    Err(reply) => By::Nobody(reply),
                 }
-            } else if spec.is_read() || spec.is_write() {
+            } else if (spec.is_read() || spec.is_write()) && !is_about_node(spec, args.as_args()) {
                 calls.push(call(spec, args));
                 By::Node
             } else {

@@ -1,7 +1,7 @@
 //! The words of a command: how they are compared, read as a database, and shown in errors.
 
 use quorate_api::limits::DATABASES;
-use quorate_api::{Reply, glob};
+use quorate_api::{Args, CommandId, Reply, Spec, glob};
 
 use crate::decode::integer;
 
@@ -36,4 +36,9 @@ pub(crate) fn database(argument: &[u8]) -> Result<u8, Reply> {
         .ok()
         .filter(|db| *db < DATABASES)
         .ok_or_else(|| Reply::err("DB index is out of range"))
+}
+
+/// True for the subcommands of MEMORY that the connection answers, although MEMORY is a read.
+pub(crate) fn is_about_node(spec: &Spec, args: Args<'_>) -> bool {
+    spec.id == CommandId::Memory && (is(args.at(1), "STATS") || is(args.at(1), "DOCTOR"))
 }

@@ -30,6 +30,11 @@ const DIFFERENCES: &[(&str, &str, &str)] = &[
     ),
     ("blpop brpop blmove brpoplpush bzpopmin bzpopmax", "flags", "scripts can't call them"),
     ("wait", "flags", "scripts can't call it, and it is not among the blocking commands"),
+    (
+        "memory|doctor memory|stats slowlog|get slowlog|len slowlog|reset",
+        "flags",
+        "scripts can't call them",
+    ),
     ("sync", "flags", "no node answers while it loads"),
     ("waitaof", "flags", "as WAIT"),
     ("waitaof", "categories", "as WAIT"),

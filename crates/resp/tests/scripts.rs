@@ -237,6 +237,8 @@ scripts! {
     hello
     info
     info_follower
+    latency
+    monitor
     multi
     multi_errors
     multi_local
@@ -248,6 +250,7 @@ scripts! {
     reset
     sentinel
     sentinel_events
+    slowlog
     timeout
     translated
     unblock

@@ -15,12 +15,10 @@ pub(super) enum Named {
 
 /// What else Redis 7.2 has beyond [`missing::MISSING`]. Rules that were written for it may name
 /// these.
-const ONLY_IN_REDIS: [&str; 9] = [
+const ONLY_IN_REDIS: [&str; 7] = [
     "lolwut",
-    "memory|doctor",
     "memory|malloc-stats",
     "memory|purge",
-    "memory|stats",
     "pfdebug",
     "pfselftest",
     "script|debug",
@@ -42,10 +40,11 @@ fn in_tables(name: &[u8]) -> Option<Named> {
     let spec = command::lookup(container).filter(|spec| !spec.flags.has(Flags::INTERNAL))?;
     match name {
         None => Some(Named::Command(spec)),
-        // Releases without CLUSTER took rules for any of its subcommands.
-        Some(name) => subcommand::find(spec.id, name)
-            .map(Named::Subcommand)
-            .or((spec.id == crate::CommandId::Cluster).then_some(Named::Missing)),
+        // Releases without these commands took rules for any of their subcommands.
+        Some(name) => subcommand::find(spec.id, name).map(Named::Subcommand).or_else(|| {
+            use crate::CommandId::{Cluster, Latency, Slowlog};
+            matches!(spec.id, Cluster | Latency | Slowlog).then_some(Named::Missing)
+        }),
     }
 }
 

@@ -17,8 +17,8 @@ pub enum Denied {
     Channel(usize),
     /// All keys, which this option of SORT may read.
     AllKeys(&'static str),
-    /// All keys, which SYNC sends.
-    Export,
+    /// All keys, which SYNC and MONITOR show.
+    AllData,
 }
 
 impl Denied {
@@ -40,9 +40,10 @@ impl Denied {
                 format!("{option} option of SORT denied due to insufficient ACL permissions.")
                     .into()
             }
-            Self::Export => {
-                [b"User ", user, b" has no permissions to read all keys (%R~*), which 'sync' sends"]
-                    .concat()
+            Self::AllData => {
+                let name = full_name(spec, args);
+                let rest = format!(" has no permissions to read all keys (%R~*), as '{name}' does");
+                [b"User ", user, rest.as_bytes()].concat()
             }
         }
     }
@@ -50,7 +51,7 @@ impl Denied {
     /// The text for the client, which does not repeat what may not be accessed.
     pub fn brief(self, user: &[u8], spec: &Spec, args: Args<'_>) -> String {
         match self {
-            Self::Command | Self::AllKeys(_) | Self::Export => {
+            Self::Command | Self::AllKeys(_) | Self::AllData => {
                 String::from_utf8_lossy(&self.text(user, spec, args)).into_owned()
             }
             Self::Key(_) => "No permissions to access a key".to_owned(),
@@ -70,7 +71,7 @@ impl Denied {
     pub fn since_queued(self) -> Reply {
         let reason = match self {
             Self::Command => "no permission to execute the command or subcommand",
-            Self::Key(_) | Self::AllKeys(_) | Self::Export => {
+            Self::Key(_) | Self::AllKeys(_) | Self::AllData => {
                 "no permission to touch the specified keys"
             }
             Self::Channel(_) => "no permission to access one of the channels used as arguments",

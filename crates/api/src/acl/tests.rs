@@ -245,8 +245,8 @@ fn keys_are_allowed_for_what_is_done_with_them() {
 }
 
 #[test]
-fn sync_is_only_for_those_who_may_read_all_keys() {
-    expect("+@all ~app:* %W~*", &[], &[("SYNC", Denied::Export)]);
+fn sync_and_monitor_are_only_for_those_who_may_read_all_keys() {
+    expect("+@all ~app:* %W~*", &[], &[("SYNC", Denied::AllData), ("MONITOR", Denied::AllData)]);
     expect("+@read ~*", &[], &[("SYNC", Denied::Command)]);
     expect("+sync %R~*", &["SYNC"], &[]);
 }
@@ -351,7 +351,7 @@ fn the_implied_default_user_may_do_everything() {
 #[test]
 fn rules_may_name_subcommands_that_only_redis_has() {
     let mut user = User::default();
-    for rule in ["+memory|doctor", "-SCRIPT|DEBUG"] {
+    for rule in ["+memory|purge", "-SCRIPT|DEBUG", "+slowlog|other"] {
         user.set(rule.as_bytes()).unwrap();
     }
     assert!(User::default().covers(&user), "they allow nothing");

@@ -241,6 +241,11 @@ impl User {
         self.selectors().any(Selector::is_unrestricted)
     }
 
+    /// True when a pattern lets it read any key.
+    pub fn reads_all_keys(&self) -> bool {
+        self.selectors().any(Selector::reads_all_keys)
+    }
+
     /// True when it may have a backup, which has all keys and all users.
     pub fn may_back_up(&self) -> bool {
         self.is_unrestricted() || self.selectors().any(Selector::allows_backups)
@@ -257,8 +262,11 @@ impl User {
         for selector in self.selectors() {
             let denial = match (selector.denial(spec, row, args), sought) {
                 (None, Some(option)) if !selector.reads_all_keys() => Denied::AllKeys(option),
-                (None, _) if spec.id == CommandId::Sync && !selector.reads_all_keys() => {
-                    Denied::Export
+                (None, _)
+                    if matches!(spec.id, CommandId::Sync | CommandId::Monitor)
+                        && !selector.reads_all_keys() =>
+                {
+                    Denied::AllData
                 }
                 (None, _) => return Ok(()),
                 (Some(denial), _) => denial,

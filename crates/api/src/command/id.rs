@@ -174,6 +174,14 @@ pub enum CommandId {
     Replconf = 654,
     /// SYNC.
     Sync = 655,
+    /// SLOWLOG.
+    Slowlog = 656,
+    /// LATENCY.
+    Latency = 657,
+    /// MONITOR.
+    Monitor = 658,
+    /// HOTKEYS.
+    Hotkeys = 659,
     /// PUBLISH.
     Publish = 480,
     /// SUBSCRIBE.

@@ -6,7 +6,6 @@ pub const MISSING: &[(&str, &[&str])] = &[
     ("DUMP and RESTORE carry a key to another server", &["MIGRATE", "RESTORE-ASKING"]),
     ("nodes replicate among themselves; `quorate export` writes an RDB file", &["PSYNC"]),
     ("a node ends with SIGTERM", &["SHUTDOWN"]),
-    ("nobody sees the commands of others", &["MONITOR"]),
     ("Quorate loads no modules", &["MODULE"]),
     (
         "writes are always on disk before they are answered; `quorate backup` makes a backup",
@@ -17,7 +16,6 @@ pub const MISSING: &[(&str, &[&str])] = &[
         &["FAILOVER", "REPLICAOF", "SLAVEOF"],
     ),
     ("any node answers for every key, so no client is redirected", &["ASKING"]),
-    ("see INFO commandstats and latencystats", &["LATENCY", "SLOWLOG"]),
 ];
 
 /// The same for subcommands, each after the name of its command.
@@ -26,6 +24,10 @@ pub const MISSING_SUBCOMMANDS: &[(&str, &[&str])] = &[
     (
         "`quorate member` adds and removes nodes",
         &["CLUSTER FORGET", "CLUSTER MEET", "CLUSTER REPLICATE", "CLUSTER RESET"],
+    ),
+    (
+        "keys are always sampled; see HOTKEYS TOP",
+        &["HOTKEYS GET", "HOTKEYS RESET", "HOTKEYS START", "HOTKEYS STOP"],
     ),
     (
         "one shard has all slots",

@@ -46,10 +46,39 @@ pub(super) const COMMANDS: &[Spec] = &[
         .doc(
             "4.0.0",
             "O(1)",
-            "Tells how much memory a value takes.",
+            "Tells how much memory a value or the node takes.",
             "subcommand key",
         )
-        .sub(&["HELP", "USAGE"]),
+        .sub(&["DOCTOR", "HELP", "STATS", "USAGE"]),
+    Spec::new(Id::Slowlog, "SLOWLOG", -2, Family::Server)
+        .doc(
+            "2.2.12",
+            "O(N) where N is the number of entries returned.",
+            "Shows the commands for which clients of this node have waited long.",
+            "subcommand [argument ...]",
+        )
+        .sub(&["GET", "HELP", "LEN", "RESET"]),
+    Spec::new(Id::Latency, "LATENCY", -2, Family::Server)
+        .doc(
+            "2.8.13",
+            "Depends on the subcommand.",
+            "Shows how long clients of this node have waited.",
+            "subcommand [argument ...]",
+        )
+        .sub(&["DOCTOR", "GRAPH", "HELP", "HISTOGRAM", "HISTORY", "LATEST", "RESET"]),
+    Spec::new(Id::Hotkeys, "HOTKEYS", -2, Family::Server)
+        .doc(
+            "8.6.0",
+            "O(1)",
+            "Shows the keys that clients of this node name most often.",
+            "subcommand [argument ...]",
+        )
+        .sub(&["HELP", "TOP"]),
+    Spec::new(Id::Monitor, "MONITOR", 1, Family::Server)
+        .flags(Flags::ADMIN)
+        .flags(Flags::ANYTIME)
+        .flags(Flags::NO_SCRIPT)
+        .doc("1.0.0", "O(1)", "Shows the commands that Redis clients send to this node.", ""),
     Spec::new(Id::Role, "ROLE", 1, Family::Server)
         .fast()
         .flags(Flags::ANYTIME)

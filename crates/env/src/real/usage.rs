@@ -32,6 +32,9 @@ pub(super) fn usage() -> Option<Usage> {
         resident_bytes: bytes(&status, "VmRSS:")?,
         resident_bytes_peak: bytes(&status, "VmHWM:")?,
         machine_bytes: bytes(&machine, "MemTotal:")?,
+        // Listing the directory would take long with many connections. Older kernels say 0.
+        open_files: std::fs::metadata("/proc/self/fd").ok().map(|it| it.len()).filter(|it| *it > 0),
+        open_files_max: rustix::process::getrlimit(rustix::process::Resource::Nofile).current,
     })
 }
 

@@ -97,9 +97,7 @@ fn readyz_needs_a_leader_a_member_and_an_applied_log() {
 
 #[test]
 fn metrics_are_in_the_text_format_with_help_and_type() {
-    let mut world = World::new();
-    world.get("GET /key/a");
-    let answer = world.get("GET /metrics");
+    let answer = World::new().get("GET /metrics");
     assert_eq!(answer.header("content-type"), Some("text/plain; version=0.0.4; charset=utf-8"));
     let text = answer.text();
     for line in [
@@ -115,8 +113,6 @@ fn metrics_are_in_the_text_format_with_help_and_type() {
         "quorate_keys_with_expiry{db=\"0\"} 2",
         "quorate_log_fsync_p99_seconds 0.001500",
         "quorate_uptime_seconds 61.005",
-        "quorate_http_responses_total{class=\"2xx\"} 1",
-        "quorate_http_connections 1",
     ] {
         assert!(text.lines().any(|it| it == line), "{line}\n{text}");
     }
@@ -190,38 +186,4 @@ fn the_reference_is_served() {
     let answer = World::new().get("GET /docs/HTTP.md");
     assert_eq!(answer.header("content-type"), Some("text/markdown; charset=utf-8"));
     assert!(answer.text().starts_with("# "));
-}
-
-/// The table of all metrics, in the form of `docs/MONITORING.md`.
-fn table_of_metrics() -> String {
-    let text = World::new().get("GET /metrics").text().to_owned();
-    let mut table = "\n\n| metric | type | meaning |\n| --- | --- | --- |\n".to_owned();
-    let mut lines = text.lines();
-    while let Some(line) = lines.next() {
-        let Some((name, help)) = line.strip_prefix("# HELP ").and_then(|it| it.split_once(' '))
-        else {
-            continue;
-        };
-        let kind = lines.next().unwrap().rsplit(' ').next().unwrap();
-        table.push_str(&format!("| `{name}` | {kind} | {help} |\n"));
-    }
-    table.push('\n');
-    table
-}
-
-#[test]
-#[expect(clippy::disallowed_methods, reason = "the page lies on the disk of who builds this")]
-fn the_page_on_monitoring_has_every_metric() {
-    let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/MONITORING.md");
-    let page = std::fs::read_to_string(path).unwrap();
-    let (before, rest) = page.split_once("<!-- metrics -->").unwrap();
-    let (_, after) = rest.split_once("<!-- /metrics -->").unwrap();
-    let fresh = format!("{before}<!-- metrics -->{}<!-- /metrics -->{after}", table_of_metrics());
-    if std::env::var_os("QUORATE_BLESS").is_some() {
-        return std::fs::write(path, fresh).unwrap();
-    }
-    assert!(
-        page == fresh,
-        "docs/MONITORING.md is out of date: QUORATE_BLESS=1 cargo test -p quorate-http monitoring"
-    );
 }

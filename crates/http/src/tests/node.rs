@@ -88,6 +88,9 @@ impl Node {
                 drop(sender.send(self.failure.clone().map_or(Ok(()), Err)));
             }
             Request::Status(sender) => drop(sender.send(self.status.clone())),
+            Request::Figures(sender) => {
+                drop(sender.send(quorate_api::Figures::of(&self.status, "1.2.3")));
+            }
             Request::BackUp(consistency, sender) => {
                 self.consistencies.push(consistency);
                 let (pieces, backup) = tokio::sync::mpsc::channel(self.backup.len().max(1));

@@ -12,8 +12,12 @@ use crate::space::{self, KeyBuf};
 use crate::stop::{Outcome, Stop, wrong_arity};
 use crate::types::{Kind, hash, sorted_set, stream};
 
-const HELP: [&str; 6] = [
+const HELP: [&str; 10] = [
     "MEMORY <subcommand> [<arg> [value] [opt] ...]. Subcommands are:",
+    "DOCTOR",
+    "    Say in words what is wrong with the memory of this node.",
+    "STATS",
+    "    Return figures about the memory of this node.",
     "USAGE <key> [SAMPLES <count>]",
     "    Return memory in bytes used by <key> and its value. Nested values are",
     "    sampled up to <count> times (default: 5, 0 means sample all).",

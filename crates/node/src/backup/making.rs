@@ -6,11 +6,12 @@ use quorate_api::{Api as _, Backup, Consistency, Error, OwnedCall};
 use quorate_engine::EngineError;
 use quorate_env::tasks::Job;
 use quorate_keyspace::snapshot::Export;
-use quorate_replica::stop_for_engine;
+use quorate_replica::{Replica, stop_for_engine};
 use tokio::sync::{mpsc, oneshot};
 
 use super::file::{BLOCK_BYTES, Header, Packer};
 use crate::config::GROUP;
+use crate::driver::Driver;
 use crate::node::Node;
 
 /// Pieces that wait to be taken.
@@ -25,6 +26,11 @@ pub(super) enum Failed {
     Packing(#[from] std::io::Error),
     #[error("{0}")]
     NoForm(String),
+    #[error(
+        "the values that were overwritten meanwhile exceed the memory limit: read faster, pause \
+         the writers, or raise the limit"
+    )]
+    Memory,
 }
 
 /// A file that is made of a frozen state.
@@ -32,8 +38,16 @@ pub(super) trait Pieces: Send + 'static {
     /// For the log.
     const NAME: &str;
 
+    /// True if it ends when its frozen state takes too much memory.
+    fn gives_way(_: &Replica) -> bool {
+        true
+    }
+
     /// The next piece; `None` after the last.
     fn next(&mut self) -> Result<Option<Bytes>, Failed>;
+
+    /// The last piece was handed to the reader.
+    fn completed(_: &mut Driver) {}
 }
 
 /// A backup in the making.
@@ -48,6 +62,15 @@ struct Making {
 
 impl Pieces for Making {
     const NAME: &str = "backup";
+
+    /// Otherwise the leader refuses writes until the backup is complete, which a cache must not do.
+    fn gives_way(replica: &Replica) -> bool {
+        replica.machine.keyspace().eviction_policy().evicts()
+    }
+
+    fn completed(driver: &mut Driver) {
+        driver.backed_up_ms = Some(driver.local.env.clock.wall_ms());
+    }
 
     fn next(&mut self) -> Result<Option<Bytes>, Failed> {
         if self.ended {
@@ -127,11 +150,11 @@ async fn pump<P: Pieces>(
     mut piece: Option<Bytes>,
     taker: mpsc::Sender<Result<Bytes, Error>>,
 ) {
-    loop {
+    let failed = loop {
         if let Some(bytes) = piece
             && taker.send(Ok(bytes)).await.is_err()
         {
-            break;
+            break None;
         }
         let (sender, worked) = oneshot::channel();
         on_lane(
@@ -144,21 +167,30 @@ async fn pump<P: Pieces>(
         // The lane ends with the node.
         let Ok((back, next)) = worked.await else { return };
         making = back;
+        let must_end = node.with(|it| P::gives_way(&it.replica) && it.replica.holds_too_much());
         match next {
+            Ok(Some(_)) if must_end => break Some(Failed::Memory),
             Ok(Some(bytes)) => piece = Some(bytes),
-            Ok(None) => break,
-            Err(failed) => {
-                tracing::warn!(%failed, "{} failed", P::NAME);
-                if let Failed::State(damage @ EngineError::Damage(_)) = &failed {
-                    node.driver.borrow_mut().replica.found_damage(stop_for_engine(damage).0);
-                }
-                drop(taker.send(Err(Error::not_applied(failed.to_string()))).await);
-                break;
+            Ok(None) => {
+                P::completed(&mut node.driver.borrow_mut());
+                break None;
             }
+            Err(failed) => break Some(failed),
         }
-    }
+    };
     // Freeing a view of a state that has changed since takes time: not on this thread.
     on_lane(&node, Box::new(move || drop(making)));
+    if let Some(failed) = failed {
+        drop(taker.send(Err(noted::<P>(&node, &failed))).await);
+    }
+}
+
+fn noted<P: Pieces>(node: &Node, failed: &Failed) -> Error {
+    tracing::warn!(%failed, "{} failed", P::NAME);
+    if let Failed::State(damage @ EngineError::Damage(_)) = failed {
+        node.driver.borrow_mut().replica.found_damage(stop_for_engine(damage).0);
+    }
+    Error::not_applied(failed.to_string())
 }
 
 /// Most nodes never make a backup: the lane begins with the first.

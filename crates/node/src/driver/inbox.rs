@@ -73,6 +73,12 @@ impl Driver {
                 self.health.gossip.update_replica(&mut self.replica);
                 self.replica.compare_digest(from, checkpoint);
             }
+            Frame::Ping { sent_ns } => {
+                self.replica.send_frame(from, LinkKind::Control, &Frame::Pong { sent_ns });
+            }
+            Frame::Pong { sent_ns } => {
+                self.health.round_trips.answered(from, sent_ns, self.replica.now());
+            }
             Frame::Removed => self.registration.told_of_removal(&mut self.local, from),
             Frame::AdminAsk { number, request } => {
                 if let Some(request) = decode_request(request) {

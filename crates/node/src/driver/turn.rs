@@ -114,6 +114,7 @@ impl Driver {
         self.registration.tend_registration(&self.local);
         self.replica.tend_state()?;
         self.volume.tend(&self.local, &self.replica);
+        self.health.round_trips.tend(&self.replica);
         self.health.gossip.exchange(&self.local, &mut self.replica, |replica| {
             self.health.disk.worst_disk_delay(replica)
         });

@@ -135,6 +135,7 @@ impl Session {
         self.end_block();
         self.forget_subscriptions();
         self.end_tracking();
+        self.feed = None;
         self.set_db(0);
         self.set_protocol(Protocol::Resp2);
         self.set_consistency(None);

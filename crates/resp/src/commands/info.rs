@@ -1,5 +1,6 @@
 //! INFO: the figures of the node and the front-end, in Redis' sections and one of our own.
 
+use quorate_api::figures::{Figure, Value, seconds};
 use quorate_api::status::Role;
 use quorate_api::{Args, Reply, Status};
 use quorate_env::Usage;
@@ -26,7 +27,7 @@ struct Facts<'a> {
 type Section = fn(&Facts<'_>, &mut Lines);
 
 /// The sections in their order. By default INFO shows all except [`ON_REQUEST`].
-const SECTIONS: [(&str, Section); 15] = [
+const SECTIONS: [(&str, Section); 16] = [
     ("Server", server),
     ("Clients", clients),
     ("Memory", memory),
@@ -41,14 +42,16 @@ const SECTIONS: [(&str, Section); 15] = [
     ("Cluster", cluster),
     ("Keyspace", keyspace),
     ("Raft", raft),
-    (SENTINEL, sentinel),
+    ("Sentinel", sentinel),
+    ("Metrics", metrics),
 ];
 
 /// As in Redis, these sections are shown only by name or with `all`.
 const ON_REQUEST: [&str; 2] = ["Commandstats", "Latencystats"];
 
-/// This section is shown only by name: tools take a server that has it for a sentinel without data.
-const SENTINEL: &str = "Sentinel";
+/// These are shown only by name. Tools take a server that has the first for a sentinel without
+/// data, and the second repeats names of other sections.
+const BY_NAME: [&str; 2] = ["Sentinel", "Metrics"];
 
 /// Lines of the form `name:value`.
 #[derive(Default)]
@@ -80,8 +83,9 @@ impl Session {
         let wants_more = args.iter_from(1).any(|name| is(name, "all") || is(name, "everything"));
         let mut lines = Lines::default();
         for (name, section) in SECTIONS {
-            let wants =
-                wants_all && name != SENTINEL && (!ON_REQUEST.contains(&name) || wants_more);
+            let wants = wants_all
+                && !BY_NAME.contains(&name)
+                && (!ON_REQUEST.contains(&name) || wants_more);
             if wants || args.iter_from(1).any(|wanted| is(wanted, name)) {
                 if !lines.0.is_empty() {
                     lines.0.push_str("\r\n");
@@ -147,7 +151,7 @@ fn clients(facts: &Facts<'_>, lines: &mut Lines) {
 }
 
 /// Bytes as Redis shows them to humans.
-fn human(bytes: u64) -> String {
+pub(super) fn human(bytes: u64) -> String {
     let (mut whole, mut hundredths, mut unit) = (bytes, 0, 'B');
     for next in ['K', 'M', 'G', 'T'] {
         if whole < 1024 {
@@ -398,6 +402,26 @@ fn raft(facts: &Facts<'_>, lines: &mut Lines) {
             u8::from(member.alive),
             member.silent_ms,
         ));
+    }
+}
+
+/// All that `/metrics` has. The samples of a figure with labels are numbered.
+fn metrics(facts: &Facts<'_>, lines: &mut Lines) {
+    for Figure { name, samples, .. } in facts.session.server.api.figures().all() {
+        for (at, (labels, value)) in samples.iter().enumerate() {
+            let value = match value {
+                Value::Number(number) if labels.is_empty() => number.clone(),
+                Value::Number(number) => format!("value={number}"),
+                Value::Durations(it) => {
+                    let [p50, p99, p999] = [500, 990, 999].map(|at| seconds(it.percentile(at)));
+                    let (count, sum) = (it.count(), seconds(it.sum()));
+                    format!("count={count},sum={sum},p50={p50},p99={p99},p99.9={p999}")
+                }
+            };
+            let name = if labels.is_empty() { (*name).to_owned() } else { format!("{name}{at}") };
+            let labels = labels.iter().map(|(name, value)| format!("{name}={value}"));
+            lines.put(&name, one_line(&Vec::from_iter(labels.chain([value])).join(",")));
+        }
     }
 }
 

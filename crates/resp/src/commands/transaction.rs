@@ -35,6 +35,7 @@ impl Session {
             CommandId::Client => is(args.at(1), "REPLY"),
             CommandId::Hello => self.switches_protocol(args),
             CommandId::Debug => is(args.at(1), "ERROR") || is(args.at(1), "PROTOCOL"),
+            CommandId::Monitor => true,
             id => subscribes(id) || spec.flags.has(command::Flags::NO_MULTI),
         };
         if cuts {
@@ -64,9 +65,15 @@ impl Session {
         }
         let watch_failed = self.watches.failed;
         let watches = std::mem::take(&mut self.watches);
-        let block = self.end_block().unwrap_or_default();
+        let mut block = self.end_block().unwrap_or_default();
         if block.aborted || watch_failed {
             return self.reply(error::exec_abort());
+        }
+        block.translate(|| self.format());
+        if block.is_too_large() {
+            self.server.api.free(Box::new(block));
+            return self
+                .reply(error::exec_abort_because("ERR transaction exceeds maximum allowed size"));
         }
         let asks_nobody = watches.is_empty();
         let denial = |spec, args: Args<'_>| {
@@ -74,8 +81,7 @@ impl Session {
             self.note_denied(denied, spec, args);
             Some(denied.since_queued())
         };
-        let (mut transaction, splice) =
-            block.split(self.db, watches.into_vec(), || self.format(), denial);
+        let (mut transaction, splice) = block.split(self.db, watches.into_vec(), denial);
         transaction.watches.extend(transaction.calls.iter().filter_map(import::watch));
         let muted = self.muted;
         if asks_nobody && transaction.calls.is_empty() && !splice.counts_replicas() {

@@ -81,7 +81,12 @@ impl Session {
             self.server.counters.count_commands(now, executed as u64);
         }
         // Time in which the client does not read is not the node's.
-        let is_idle = self.replies.all_answered() || self.replies.is_output_full();
+        let is_unread = self.replies.is_output_full();
+        self.time_answered(now);
+        if is_unread {
+            self.unanswered.since = None;
+        }
+        let is_idle = self.replies.all_answered() || is_unread;
         self.meter.read(now, is_idle, &self.server.counters.calls);
     }
 }

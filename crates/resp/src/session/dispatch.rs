@@ -21,7 +21,7 @@ use crate::tracking::Executed;
 use crate::transaction::Block;
 use crate::translated::{self, Translation};
 use crate::unread::{overloaded, returns_values};
-use crate::words::is;
+use crate::words::{is, is_about_node};
 
 /// Commands that the node executes.
 const DATA: Flags = Flags::READ.with(Flags::WRITE);
@@ -35,9 +35,7 @@ impl Session {
         {
             return Flow::Later;
         }
-        if self.meter.is_idle() {
-            self.meter.start(self.server.env.clock.now());
-        }
+        self.begin_timing();
         if let Some(spec) = found
             && spec.flags.has(DATA)
             && spec.arity_fits(args.len())
@@ -59,6 +57,8 @@ impl Session {
             self.server.counters.calls.begin(of);
             self.submit(spec, args);
             self.replies.await_answer(of, due(spec, args));
+            self.note_command(spec, args);
+            self.unanswered.note(spec, args, self.replies.asked);
             return Flow::Done;
         }
         let replying = self.replying;
@@ -125,6 +125,7 @@ impl Session {
             return self.refuse(spec, of, Err(Error::loading()));
         }
         if self.block.is_some() && !spec.flags.has(Flags::NO_QUEUE) {
+            self.note_command(spec, args);
             return self.queue(spec, of, args);
         }
         match self.await_confirmation(spec, args) {
@@ -138,7 +139,12 @@ impl Session {
             Poll::Ready(Ok(())) => {}
         }
         self.under_way = Some(of);
+        let outline = if spec.id == Id::Exec { self.outline_of_block(args.at(0)) } else { None };
         let flow = self.carry_out(spec, of, args);
+        if flow == Flow::Done {
+            self.note_command(spec, args);
+            self.time_command(spec, outline.as_ref().map_or(args, |outline| outline.as_args()));
+        }
         let is_answered = self.under_way.take().is_none();
         if flow == Flow::Done && !is_answered {
             self.server.counters.calls.begin(of);
@@ -176,6 +182,8 @@ impl Session {
             Id::Hello => return self.hello(args),
             Id::Wait | Id::Waitaof => return self.wait(spec.id, args),
             Id::Sync => return self.sync(),
+            Id::Monitor => return self.monitor(),
+            Id::Memory if is_about_node(spec, args) => self.reply(self.memory(args)),
             Id::Debug => return self.debug(args),
             Id::Sentinel | Id::Cluster if self.must_ask_elsewhere(spec, args) => self.ending = true,
             Id::Cluster if self.asks_for_keys(args) => self.ask_for_keys(of, args),

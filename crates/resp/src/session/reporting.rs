@@ -40,7 +40,7 @@ impl Session {
             Denied::Command => Some((Reason::Command, record.action.as_bytes())),
             Denied::Key(at) => Some((Reason::Key, args.at(at))),
             Denied::Channel(at) => Some((Reason::Channel, args.at(at))),
-            Denied::Export => Some((Reason::Key, &b"*"[..])),
+            Denied::AllData => Some((Reason::Key, &b"*"[..])),
             // Redis treats this as a wrong option, and leaves it out of ACL LOG.
             Denied::AllKeys(_) => None,
         };

@@ -95,6 +95,8 @@ impl Tasks for Walled {
         };
         Some(Usage {
             process_id: 42,
+            open_files: None,
+            open_files_max: None,
             system_name: "Linux 6.1.0 x86_64".to_owned(),
             cpu: cpu(12_340, 5_060),
             cpu_main_thread: cpu(10_000, 5_000),

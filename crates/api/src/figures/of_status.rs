@@ -1,0 +1,203 @@
+//! The figures that are in a node's status.
+
+use std::time::Duration;
+
+use super::{Figures, Kind, seconds};
+use crate::status::{Role, Status};
+
+impl Figures {
+    /// Those in the `status` of a node of this `version`.
+    pub fn of(status: &Status, version: &str) -> Self {
+        let mut figures = Self::default();
+        identity(&mut figures, status, version);
+        for describe in [consensus, members, log, data, traffic] {
+            describe(&mut figures, status);
+        }
+        figures
+    }
+}
+
+const ROLES: [Role; 6] =
+    [Role::Waiting, Role::Learner, Role::Follower, Role::Candidate, Role::Leader, Role::Stopped];
+
+fn identity(figures: &mut Figures, status: &Status, version: &str) {
+    figures.begin("info", Kind::Gauge, "Who this node is; always 1.");
+    figures.labelled(
+        &[
+            ("version", version),
+            ("id", &status.id),
+            ("cluster", &status.cluster),
+            ("engine", status.engine),
+        ],
+        1,
+    );
+    figures.begin("role", Kind::Gauge, "1 for the role that this node has, 0 for the others.");
+    for role in ROLES {
+        figures.labelled(&[("role", role.as_str())], u8::from(role == status.role));
+    }
+    figures.gauge("uptime_seconds", "Time since start.", thousandths(status.uptime_ms));
+    let read_only = u8::from(status.read_only.is_some());
+    figures.gauge(
+        "read_only",
+        "1 while writes are refused, for example because the disk is full.",
+        read_only,
+    );
+    figures.gauge(
+        "expiry_held",
+        "1 while no key expires, because an import has not ended.",
+        u64::from(status.holds_expiry),
+    );
+}
+
+fn consensus(figures: &mut Figures, status: &Status) {
+    let has_leader = u8::from(status.leader != 0);
+    figures.gauge("has_leader", "1 when this node knows a leader.", has_leader);
+    figures.gauge("term", "The current term.", status.term);
+    figures.gauge("commit_index", "Highest committed log index.", status.commit);
+    figures.gauge("applied_index", "Highest applied log index.", status.applied);
+    figures.counter("cold_reads_total", "Reads that had to wait for the disk.", status.cold_reads);
+    figures.counter("engine_flushes_total", "Flushes of the disk engine.", status.engine_flushes);
+    figures.counter(
+        "engine_waited_reads_total",
+        "Reads of the disk for which all other work had to wait.",
+        status.engine_waited_reads,
+    );
+    figures.counter("elections_won_total", "Elections won.", status.elections_won);
+    figures.counter("entries_applied_total", "Log entries applied.", status.entries);
+    figures.counter(
+        "read_rounds_total",
+        "Rounds in which a majority was asked, so that reads are current.",
+        status.read_rounds,
+    );
+    figures.gauge("members", "Members of the group.", status.members.len());
+    let voters = status.members.iter().filter(|member| member.voter).count();
+    figures.gauge("voters", "Members with a vote.", voters);
+}
+
+/// Only the leader knows how far the other members are.
+fn members(figures: &mut Figures, status: &Status) {
+    if status.role != Role::Leader {
+        return;
+    }
+    figures.begin(
+        "member_matched_index",
+        Kind::Gauge,
+        "Log index up to which the member has all entries on its disk.",
+    );
+    for member in &status.members {
+        figures.labelled(&[("member", &member.id)], member.matched);
+    }
+    figures.begin(
+        "member_lag_entries",
+        Kind::Gauge,
+        "Entries by which the member is behind the leader.",
+    );
+    // Of a member that has not answered this leader yet, that is not known.
+    for member in status.members.iter().filter(|member| member.matched > 0) {
+        figures.labelled(&[("member", &member.id)], member.lag);
+    }
+    figures.begin(
+        "member_alive",
+        Kind::Gauge,
+        "1 when the member was heard of within an election timeout.",
+    );
+    for member in &status.members {
+        figures.labelled(&[("member", &member.id)], u8::from(member.alive));
+    }
+}
+
+fn log(figures: &mut Figures, status: &Status) {
+    figures.gauge("log_first_index", "First index in the log.", status.log_first);
+    figures.gauge("log_last_index", "Last index in the log.", status.log_last);
+    figures.gauge("log_bytes", "Bytes of the log on disk.", status.log_bytes);
+    figures.gauge("log_segments", "Segments of the log.", status.log_segments);
+    figures.counter("log_fsyncs_total", "Fsyncs of the log.", status.fsyncs);
+    let p99 = seconds(Duration::from_micros(status.fsync_p99_us));
+    figures.gauge(
+        "log_fsync_p99_seconds",
+        "99th percentile of the last 256 fsyncs of the log, however old they are.",
+        p99,
+    );
+    figures.gauge("snapshot_index", "Log index of the last snapshot.", status.snapshot_index);
+    figures.gauge("snapshot_bytes", "Size of the last snapshot.", status.snapshot_bytes);
+    figures.counter("snapshots_made_total", "Snapshots made.", status.snapshots_made);
+    figures.counter(
+        "snapshots_installed_total",
+        "Snapshots received from a leader.",
+        status.snapshots_installed,
+    );
+    figures.counter(
+        "scrubs_total",
+        "Times that all data were read again to find damage.",
+        status.scrubs,
+    );
+    figures.gauge(
+        "scrub_index",
+        "Log index at which the members last compared all data.",
+        status.scrub_index,
+    );
+}
+
+fn data(figures: &mut Figures, status: &Status) {
+    figures.gauge(
+        "engine_records",
+        "Records in the engine. With the disk engine an estimate, with overwritten ones.",
+        status.engine_records,
+    );
+    figures.gauge(
+        "engine_payload_bytes",
+        "Bytes of data. With the disk engine an estimate, with overwritten ones.",
+        status.engine_payload_bytes,
+    );
+    figures.gauge(
+        "engine_memory_bytes",
+        "Memory that the engine takes, estimated.",
+        status.engine_memory_bytes,
+    );
+    figures.gauge("engine_disk_bytes", "Bytes of the engine's files.", status.engine_disk_bytes);
+    figures.gauge(
+        "engine_durable_index",
+        "Last log index whose data are in the files of the disk engine.",
+        status.engine_durable,
+    );
+    figures.gauge(
+        "engine_runs",
+        "Sorted runs on the disk: a read of a rarely used key may look into each.",
+        status.engine_runs,
+    );
+    figures.gauge(
+        "memory_limit_bytes",
+        "Limit for writes that grow the data: the lowest of the members.",
+        status.max_memory_bytes,
+    );
+    figures.begin("keys", Kind::Gauge, "Keys per database.");
+    for (db, keys, _) in &status.databases {
+        figures.labelled(&[("db", &db.to_string())], keys);
+    }
+    figures.begin("keys_with_expiry", Kind::Gauge, "Keys with an expiry per database.");
+    for (db, _, expires) in &status.databases {
+        figures.labelled(&[("db", &db.to_string())], expires);
+    }
+}
+
+fn traffic(figures: &mut Figures, status: &Status) {
+    figures.counter("writes_total", "Write commands applied.", status.writes);
+    figures.counter("reads_total", "Read commands served.", status.reads);
+    figures.counter("forwarded_total", "Commands forwarded to the leader.", status.forwarded);
+    figures.counter("expired_keys_total", "Keys that have expired.", status.expired_keys);
+    figures.counter(
+        "evicted_keys_total",
+        "Keys that were evicted at the memory limit.",
+        status.evicted_keys,
+    );
+    figures.counter("keyspace_hits_total", "Reads that found their key.", status.keyspace_hits);
+    figures.counter(
+        "keyspace_misses_total",
+        "Reads that did not find their key.",
+        status.keyspace_misses,
+    );
+}
+
+fn thousandths(count: u64) -> String {
+    format!("{}.{:03}", count / 1000, count % 1000)
+}

@@ -1,0 +1,12 @@
+//! How long the steps of a write take.
+
+use quorate_api::Histogram;
+
+/// Each has one duration for an entry, however many commands are in it.
+#[derive(Debug, Default)]
+pub struct Timings {
+    /// From proposing or forwarding this node's writes until they are applied here.
+    pub commit: Histogram,
+    /// The loop's part of applying.
+    pub apply: Histogram,
+}

@@ -1,0 +1,90 @@
+//! MEMORY STATS and MEMORY DOCTOR. The node answers MEMORY USAGE.
+
+use quorate_api::{Args, Reply, Status};
+
+use crate::commands::info::human;
+use crate::commands::{named, number, text};
+use crate::session::Session;
+use crate::words::is;
+
+/// A process that has less than this is not worth a word.
+const NOTABLE_BYTES: u64 = 64 * 1024 * 1024;
+
+/// `part` / `whole` * `scale`, with two decimals.
+fn share(part: u64, whole: u64, scale: u128) -> Reply {
+    let hundredths = u128::from(part) * scale * 100 / u128::from(whole.max(1));
+    Reply::Double(f64::from(u32::try_from(hundredths).unwrap_or(u32::MAX)) / 100.0)
+}
+
+impl Session {
+    pub(crate) fn memory(&self, args: Args<'_>) -> Reply {
+        let status = self.server.api.status();
+        if is(args.at(1), "STATS") {
+            self.memory_stats(&status)
+        } else {
+            text(self.memory_doctor(&status))
+        }
+    }
+
+    /// The fields of Redis that have a meaning here, with the values of INFO.
+    fn memory_stats(&self, status: &Status) -> Reply {
+        let (used, usage) = (status.engine_memory_bytes, self.server.env.tasks.usage());
+        let dataset = status.engine_payload_bytes.min(used);
+        let keys: u64 = status.databases.iter().map(|(_, keys, _)| keys).sum();
+        let peak = usage.as_ref().map_or(0, |usage| usage.resident_bytes_peak).max(used);
+        let of_process = usage.into_iter().flat_map(|usage| {
+            let more = i128::from(usage.resident_bytes) - i128::from(used);
+            [
+                ("fragmentation", share(usage.resident_bytes, used, 1)),
+                ("fragmentation.bytes", number(more)),
+            ]
+        });
+        let of_data = [
+            ("peak.allocated", number(peak)),
+            ("total.allocated", number(used)),
+            ("clients.normal", number(self.server.unread.bytes())),
+            ("overhead.total", number(used - dataset)),
+            ("keys.count", number(keys)),
+            ("keys.bytes-per-key", number(used.checked_div(keys).unwrap_or_default())),
+            ("dataset.bytes", number(dataset)),
+            ("dataset.percentage", share(dataset, used, 100)),
+            ("peak.percentage", share(used, peak, 100)),
+        ];
+        named(of_data.into_iter().chain(of_process))
+    }
+
+    fn memory_doctor(&self, status: &Status) -> String {
+        let (used, limit) = (status.engine_memory_bytes, status.max_memory_bytes);
+        let resident = self.server.env.tasks.usage().map_or(0, |usage| usage.resident_bytes);
+        let unread = self.server.unread.bytes() as u64;
+        let mut lines = Vec::new();
+        if status.engine == "memory" && used > limit / 10 * 9 && !status.eviction.policy.evicts() {
+            lines.push(format!(
+                "The data are near the limit of {}, at which writes that grow them are refused. \
+                 Delete keys (`quorate keys --largest`), or raise maxmemory on all members.",
+                human(limit)
+            ));
+        }
+        if status.engine_waiting_bytes > NOTABLE_BYTES {
+            let waiting = human(status.engine_waiting_bytes);
+            lines.push(format!("{waiting} of deleted data are still being freed."));
+        }
+        if unread > NOTABLE_BYTES {
+            lines.push(format!(
+                "Replies of {} wait for clients that read slowly. See obl in CLIENT LIST.",
+                human(unread)
+            ));
+        }
+        if resident > 2 * used + 4 * NOTABLE_BYTES {
+            lines.push(format!(
+                "The process has {}, much more than the data. That is usual after many deletions, \
+                 and while a snapshot or a backup is made. The memory is used again for new data.",
+                human(resident)
+            ));
+        }
+        if lines.is_empty() {
+            lines.push("Nothing is wrong with the memory of this node.".to_owned());
+        }
+        format!("The data take {}.\n{}\n", human(used), lines.join("\n"))
+    }
+}

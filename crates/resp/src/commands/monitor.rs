@@ -1,0 +1,51 @@
+//! MONITOR: shows the commands that the Redis clients of this node send.
+
+use quorate_api::limits::UNREAD_BYTES_FREE;
+use quorate_api::{CommandId, OwnedArgs, Reply, command};
+
+use crate::diagnostics::monitors::MONITORS_MAX;
+use crate::session::{Flow, Session};
+
+impl Session {
+    pub(crate) fn monitor(&mut self) -> Flow {
+        // Order matters: no line may overtake the reply.
+        if !self.replies.all_answered() {
+            return Flow::Later;
+        }
+        if self.feed.is_none() {
+            self.feed = self.server.diagnostics.monitors.add(&self.profile);
+        }
+        self.reply(match self.feed {
+            Some(_) => Reply::Ok,
+            None => Reply::err(format!(
+                "this node has {MONITORS_MAX} monitors already; CLIENT LIST shows them with the \
+                 flag O"
+            )),
+        });
+        Flow::Done
+    }
+
+    /// Moves a monitor's lines to the output. True if some wait until the client has read.
+    #[inline]
+    pub(crate) fn move_monitored(&mut self) -> bool {
+        self.feed.is_some() && self.move_lines()
+    }
+
+    fn move_lines(&mut self) -> bool {
+        let spec = command::spec(CommandId::Monitor);
+        let args = OwnedArgs::new([spec.name]);
+        if !self.access.is_known() || self.access.denial(spec, args.as_args()).is_some() {
+            // Its rights have changed.
+            (self.feed, self.ending) = (None, true);
+        }
+        let Some(feed) = self.feed.as_ref().filter(|it| !it.lines.borrow().is_empty()) else {
+            return false;
+        };
+        if self.replies.unsent_bytes() >= UNREAD_BYTES_FREE {
+            return true;
+        }
+        let lines = feed.lines.take();
+        self.replies.put_with(|out, _| out.extend_from_slice(&lines));
+        false
+    }
+}

@@ -1,0 +1,70 @@
+//! SLOWLOG and HOTKEYS: which commands were slow, and which keys are named most often.
+
+use quorate_api::{Args, Reply};
+
+use crate::commands::{help, named, number};
+use crate::decode::integer;
+use crate::diagnostics::REDACTED;
+use crate::diagnostics::slow_log::Entry;
+use crate::error;
+use crate::session::Session;
+use crate::words::is;
+
+/// How many entries are returned, unless the client says otherwise.
+const DEFAULT_COUNT: usize = 10;
+
+/// The optional count after a subcommand; -1 for all.
+fn count(container: &str, args: Args<'_>) -> Result<usize, Reply> {
+    match args.get(2).map(integer) {
+        _ if args.len() > 3 => {
+            let name = format!("{container}|{}", args.at(1).to_ascii_lowercase().escape_ascii());
+            Err(error::wrong_arity(&name))
+        }
+        None => Ok(DEFAULT_COUNT),
+        Some(Some(count @ -1..)) => Ok(usize::try_from(count).unwrap_or(usize::MAX)),
+        Some(_) => Err(Reply::err("count should be greater than or equal to -1")),
+    }
+}
+
+impl Session {
+    /// Subcommand and number of arguments are already checked.
+    pub(crate) fn slowlog(&self, args: Args<'_>) -> Result<Reply, Reply> {
+        let mut log = self.server.diagnostics.slow_log.borrow_mut();
+        Ok(if is(args.at(1), "GET") {
+            let entries = log.entries().take(count("slowlog", args)?);
+            Reply::Array(entries.map(|(id, entry)| self.slow_entry(id, entry)).collect())
+        } else if is(args.at(1), "LEN") {
+            number(log.entries().len())
+        } else if is(args.at(1), "RESET") {
+            log.clear();
+            Reply::Ok
+        } else {
+            help::help("SLOWLOG")
+        })
+    }
+
+    /// The arguments have the keys and values of all users.
+    fn slow_entry(&self, id: u64, Entry { at_s, took, words, addr, name }: &Entry) -> Reply {
+        let mut words: Vec<_> = words.iter().cloned().map(Reply::Bulk).collect();
+        if !self.access.reads_all_keys() && words.len() > 1 {
+            words.splice(1.., [Reply::bulk(REDACTED)]);
+        }
+        let [addr, name] = [addr, name].map(|text| Reply::bulk(text.as_bytes()));
+        let words = Reply::Array(words);
+        Reply::Array(vec![number(id), number(*at_s), number(took.as_micros()), words, addr, name])
+    }
+
+    /// Subcommand and number of arguments are already checked.
+    pub(crate) fn hotkeys(&self, args: Args<'_>) -> Result<Reply, Reply> {
+        if !is(args.at(1), "TOP") {
+            return Ok(help::help("HOTKEYS"));
+        }
+        let all = self.server.diagnostics.hot_keys.hottest(self.server.env.clock.now());
+        let known = all.into_iter().filter(|(_, key, _)| self.access.may_know(key));
+        let row = |(db, key, commands): (u8, Vec<u8>, u64)| {
+            let key = Reply::Bulk(key.into());
+            named([("db", number(db)), ("key", key), ("commands", number(commands))])
+        };
+        Ok(Reply::Array(known.take(count("hotkeys", args)?).map(row).collect()))
+    }
+}

@@ -1,0 +1,96 @@
+//! What operators look at to find out who is slow and who sends what. All of it is about the Redis
+//! clients of this node, and has a limit.
+
+pub(crate) mod hot_keys;
+pub(crate) mod monitors;
+pub(crate) mod slow_log;
+pub(crate) mod spikes;
+pub(crate) mod unanswered;
+
+use std::cell::{Cell, RefCell};
+use std::rc::Rc;
+use std::time::Duration;
+
+use quorate_api::{Args, CommandId};
+
+use self::hot_keys::HotKeys;
+use self::monitors::Monitors;
+use self::slow_log::SlowLog;
+use self::spikes::Spikes;
+use crate::options::Setting;
+use crate::words::is;
+
+/// What is shown in the place of a secret.
+pub(crate) const REDACTED: &[u8] = b"(redacted)";
+
+/// See the top of this file.
+#[derive(Debug, Default)]
+pub(crate) struct Diagnostics {
+    pub(crate) slow_log: RefCell<SlowLog>,
+    pub(crate) spikes: RefCell<Spikes>,
+    pub(crate) hot_keys: HotKeys,
+    pub(crate) monitors: Monitors,
+    /// The lower one of the two thresholds.
+    pub(crate) threshold: Cell<Duration>,
+}
+
+impl Diagnostics {
+    /// With the settings that change it.
+    pub(crate) fn new() -> (Rc<Self>, [Setting; 3]) {
+        let diagnostics = Rc::new(Self::default());
+        let setting = |name, default: i64, least, set: fn(&Self, Option<u64>)| {
+            let diagnostics = Rc::clone(&diagnostics);
+            let set = move |number: i64| {
+                set(&diagnostics, u64::try_from(number).ok());
+                let thresholds = [
+                    diagnostics.slow_log.borrow().threshold,
+                    diagnostics.spikes.borrow().threshold,
+                ];
+                let lower = thresholds.into_iter().flatten().min();
+                diagnostics.threshold.set(lower.unwrap_or(Duration::MAX));
+            };
+            set(default);
+            Setting::changeable(name, default.to_string(), move |text| match text.parse() {
+                Ok(number) if number >= least => {
+                    set(number);
+                    Ok(number.to_string())
+                }
+                Ok(_) => {
+                    Err(format!("argument must be between {least} and {} inclusive", i64::MAX))
+                }
+                Err(_) => Err("argument couldn't be parsed into an integer".to_owned()),
+            })
+        };
+        let settings = [
+            setting("slowlog-log-slower-than", 10_000, -1, |it, us| {
+                it.slow_log.borrow_mut().threshold = us.map(Duration::from_micros);
+            }),
+            setting("slowlog-max-len", 128, 0, |it, count| {
+                it.slow_log.borrow_mut().limit(count.unwrap_or_default());
+            }),
+            setting("latency-monitor-threshold", 0, 0, |it, ms| {
+                it.spikes.borrow_mut().threshold =
+                    ms.filter(|ms| *ms > 0).map(Duration::from_millis);
+            }),
+        ];
+        (diagnostics, settings)
+    }
+}
+
+/// The position from which the arguments of a command may have a password; beyond the last if none
+/// can.
+#[inline]
+pub fn secrets_from(id: CommandId, args: Args<'_>) -> usize {
+    let after = |found: Option<usize>| found.map_or(usize::MAX, |at| at + 1);
+    match id {
+        CommandId::Auth => 1,
+        CommandId::Hello => after(args.iter_from(0).position(|word| is(word, "AUTH"))),
+        CommandId::Acl if is(args.at(1), "SETUSER") || is(args.at(1), "DRYRUN") => 2,
+        // Quorate refuses these settings, but a tool that was written for Redis may send them.
+        CommandId::Config => {
+            let names = ["REQUIREPASS", "MASTERAUTH", "TLS-KEY-FILE-PASS"];
+            after(args.iter_from(0).position(|word| names.iter().any(|name| is(word, name))))
+        }
+        _ => usize::MAX,
+    }
+}

@@ -1,0 +1,143 @@
+//! Finds the keys that clients name most often, from a sample of their commands.
+//!
+//! The counting is the Space-Saving algorithm of Metwally, Agrawal and El Abbadi: a key that has no
+//! counter takes over the lowest one. A key with more than its share of all counters keeps its own.
+
+use std::cell::{Cell, RefCell};
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use quorate_env::Mono;
+
+/// The number of counters.
+pub(crate) const KEYS_MAX: usize = 128;
+/// Longer keys are told apart, and shown, by their beginnings.
+const KEY_BYTES_MAX: usize = 256;
+/// The current period and the one before it count.
+const PERIOD: Duration = Duration::from_secs(30);
+/// After each so many samples in a period, the mean distance to the next one grows by one.
+const SAMPLES_PER_STEP: u64 = 256;
+const MEAN_DISTANCE_MAX: u64 = 128;
+
+#[derive(Debug)]
+struct Counter {
+    db: u8,
+    key: Vec<u8>,
+    count: u64,
+    /// The part of `count` that it has taken over from other keys.
+    inherited: u64,
+}
+
+#[derive(Debug, Default)]
+struct Periods {
+    current: Vec<Counter>,
+    previous: Vec<Counter>,
+    /// The number of the current one since the clock's beginning.
+    number: u64,
+    samples: u64,
+    /// How many commands the next sample stands for.
+    weight: u64,
+    random: u64,
+}
+
+/// See the top of this file.
+#[derive(Debug, Default)]
+pub(crate) struct HotKeys {
+    /// Commands to pass over before the next sample.
+    skipped: Cell<u64>,
+    periods: RefCell<Periods>,
+}
+
+impl Periods {
+    fn advance(&mut self, now: Mono) {
+        let number = now.0.as_secs() / PERIOD.as_secs();
+        if number != self.number {
+            self.previous = std::mem::take(&mut self.current);
+            if number != self.number + 1 {
+                self.previous.clear();
+            }
+            (self.number, self.samples) = (number, 0);
+        }
+    }
+
+    fn count(&mut self, db: u8, key: &[u8], weight: u64) {
+        let counters = &mut self.current;
+        if let Some(counter) = counters.iter_mut().find(|it| it.key == key && it.db == db) {
+            counter.count += weight;
+        } else if counters.len() < KEYS_MAX {
+            counters.push(Counter { db, key: key.to_vec(), count: weight, inherited: 0 });
+        } else if let Some(lowest) = counters.iter_mut().min_by_key(|it| it.count) {
+            key.clone_into(&mut lowest.key);
+            (lowest.db, lowest.inherited, lowest.count) = (db, lowest.count, lowest.count + weight);
+        }
+    }
+}
+
+impl HotKeys {
+    /// Counts a command; true if it is to be [sampled](HotKeys::sample).
+    #[inline]
+    pub(crate) fn is_due(&self) -> bool {
+        let skipped = self.skipped.get();
+        self.skipped.set(skipped.saturating_sub(1));
+        skipped == 0
+    }
+
+    /// Takes a sample: a command with this first key, or without one.
+    pub(crate) fn sample(&self, db: u8, key: Option<&[u8]>, now: Mono) {
+        let periods = &mut *self.periods.borrow_mut();
+        periods.advance(now);
+        if let Some(key) = key {
+            periods.count(db, key.get(..KEY_BYTES_MAX).unwrap_or(key), periods.weight.max(1));
+        }
+        periods.samples += 1;
+        // With a fixed distance, a client that repeats a few commands would always show the same.
+        periods.random = periods.random.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1);
+        let mean = (1 + periods.samples / SAMPLES_PER_STEP).min(MEAN_DISTANCE_MAX);
+        periods.weight = 1 + (periods.random >> 33) % (2 * mean - 1);
+        self.skipped.set(periods.weight - 1);
+    }
+
+    /// Database, key and about how many commands have named it, the hottest first.
+    pub(crate) fn hottest(&self, now: Mono) -> Vec<(u8, Vec<u8>, u64)> {
+        let periods = &mut *self.periods.borrow_mut();
+        periods.advance(now);
+        let mut sums = BTreeMap::<_, u64>::new();
+        for Counter { db, key, count, inherited } in periods.previous.iter().chain(&periods.current)
+        {
+            *sums.entry((*db, key)).or_default() += count - inherited;
+        }
+        let mut all =
+            Vec::from_iter(sums.into_iter().map(|((db, key), sum)| (db, key.clone(), sum)));
+        all.sort_by_key(|(_, _, sum)| std::cmp::Reverse(*sum));
+        all
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn hot_keys_are_found_among_many_in_a_repeating_load_and_forgotten_after_two_periods() {
+        let (hot, at) = (HotKeys::default(), |s| Mono(Duration::from_secs(s)));
+        for n in 0..1_000_000 {
+            let key = match n % 32 {
+                0..4 => "hottest".to_owned(),
+                9 => "hot".to_owned(),
+                _ => n.to_string(),
+            };
+            if hot.is_due() {
+                hot.sample(3, Some(key.as_bytes()), at(1));
+            }
+        }
+        let found = hot.hottest(at(59));
+        for ((db, key, count), (name, sent)) in
+            found.iter().zip([("hottest", 125_000), ("hot", 31_250)])
+        {
+            assert_eq!((*db, key.as_slice()), (3, name.as_bytes()));
+            assert!(count.abs_diff(sent) < sent / 5, "{name}: {count}");
+        }
+        assert!(found.len() == KEYS_MAX && found[2].2 < 1000, "{:?}", found[2]);
+        assert_eq!(hot.hottest(at(60)), []);
+    }
+}

@@ -1,0 +1,114 @@
+//! The connections that have sent MONITOR, and the lines that they get.
+
+use std::cell::RefCell;
+use std::io::Write as _;
+use std::rc::{Rc, Weak};
+
+use quorate_api::{Args, CommandId};
+
+use super::{REDACTED, secrets_from};
+use crate::registry::Profile;
+
+/// Every command is copied for each.
+pub(crate) const MONITORS_MAX: usize = 8;
+/// A monitor with more unread bytes is closed.
+const UNREAD_BYTES_MAX: usize = 8 * 1024 * 1024;
+/// Arguments are shown until a line has about so many bytes.
+const LINE_BYTES_MAX: usize = 4096;
+
+/// The lines that wait for one monitor. It gets no more when this is dropped.
+#[derive(Debug)]
+pub(crate) struct Feed {
+    profile: Rc<Profile>,
+    pub(crate) lines: RefCell<Vec<u8>>,
+}
+
+impl Drop for Feed {
+    fn drop(&mut self) {
+        self.profile.is_monitor.set(false);
+    }
+}
+
+/// See the top of this file.
+#[derive(Debug, Default)]
+pub(crate) struct Monitors(RefCell<Vec<Weak<Feed>>>);
+
+impl Monitors {
+    #[inline]
+    pub(crate) fn may_be_any(&self) -> bool {
+        !self.0.borrow().is_empty()
+    }
+
+    /// `None` if there are too many.
+    pub(crate) fn add(&self, profile: &Rc<Profile>) -> Option<Rc<Feed>> {
+        let mut feeds = self.0.borrow_mut();
+        feeds.retain(|feed| feed.strong_count() > 0);
+        (feeds.len() < MONITORS_MAX).then(|| {
+            let feed = Rc::new(Feed { profile: Rc::clone(profile), lines: RefCell::default() });
+            profile.is_monitor.set(true);
+            feeds.push(Rc::downgrade(&feed));
+            feed
+        })
+    }
+
+    /// Shows a command to all. Returns how many were closed, because they read too slowly.
+    pub(crate) fn show(
+        &self,
+        wall_us: u64,
+        client: &Profile,
+        id: CommandId,
+        args: Args<'_>,
+    ) -> u64 {
+        let (line, mut closed) = (line(wall_us, client, id, args), 0);
+        self.0.borrow_mut().retain(|feed| {
+            let Some(feed) = feed.upgrade() else { return false };
+            let mut lines = feed.lines.borrow_mut();
+            if lines.len() > UNREAD_BYTES_MAX {
+                tracing::warn!(addr = %feed.profile.addr, "closed: the monitor reads too slowly");
+                feed.profile.kill();
+                closed += 1;
+                return false;
+            }
+            lines.extend_from_slice(&line);
+            feed.profile.wake();
+            true
+        });
+        closed
+    }
+}
+
+fn line(wall_us: u64, client: &Profile, id: CommandId, args: Args<'_>) -> Vec<u8> {
+    let (seconds, us, db) = (wall_us / 1_000_000, wall_us % 1_000_000, client.db.get());
+    let mut line = format!("+{seconds}.{us:06} [{db} {}]", client.addr).into_bytes();
+    let secrets_from = secrets_from(id, args);
+    for (at, word) in args.iter_from(0).enumerate() {
+        let room = LINE_BYTES_MAX.saturating_sub(line.len());
+        line.extend(b" \"");
+        if room == 0 {
+            line.extend(format!("... ({} more arguments)\"", args.len() - at).bytes());
+            break;
+        }
+        let word = if at < secrets_from { word } else { REDACTED };
+        word.iter().take(room).for_each(|byte| put_escaped(&mut line, *byte));
+        if word.len() > room {
+            line.extend(format!("... ({} more bytes)", word.len() - room).bytes());
+        }
+        line.push(b'"');
+    }
+    line.extend(b"\r\n");
+    line
+}
+
+/// As Redis quotes a byte.
+fn put_escaped(line: &mut Vec<u8>, byte: u8) {
+    match byte {
+        b'\\' | b'"' => line.extend([b'\\', byte]),
+        b'\n' => line.extend(b"\\n"),
+        b'\r' => line.extend(b"\\r"),
+        b'\t' => line.extend(b"\\t"),
+        7 => line.extend(b"\\a"),
+        8 => line.extend(b"\\b"),
+        b' '..=b'~' => line.push(byte),
+        _ => write!(line, "\\x{byte:02x}").expect("a vector takes all bytes"),
+    }
+}

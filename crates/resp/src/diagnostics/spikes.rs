@@ -1,0 +1,41 @@
+//! Redis' latency monitor: for each event, the worst duration of each second in which it was slow.
+
+use std::collections::{BTreeMap, VecDeque};
+use std::time::Duration;
+
+/// As in Redis.
+const SAMPLES_MAX: usize = 160;
+
+/// The spikes of one event.
+#[derive(Debug, Default)]
+pub(crate) struct History {
+    /// Unix time and milliseconds, the oldest first.
+    pub(crate) samples: VecDeque<(u64, u64)>,
+    pub(crate) worst_ms: u64,
+}
+
+/// See the top of this file.
+#[derive(Debug, Default)]
+pub(crate) struct Spikes {
+    /// `None`: nothing is noted.
+    pub(crate) threshold: Option<Duration>,
+    pub(crate) events: BTreeMap<&'static str, History>,
+}
+
+impl Spikes {
+    pub(crate) fn note(&mut self, event: &'static str, at_s: u64, took: Duration) {
+        if self.threshold.is_none_or(|threshold| took < threshold) {
+            return;
+        }
+        let ms = u64::try_from(took.as_millis()).unwrap_or(u64::MAX);
+        let History { samples, worst_ms } = self.events.entry(event).or_default();
+        *worst_ms = ms.max(*worst_ms);
+        match samples.back_mut() {
+            Some((last_s, last_ms)) if *last_s == at_s => *last_ms = ms.max(*last_ms),
+            _ => samples.push_back((at_s, ms)),
+        }
+        if samples.len() > SAMPLES_MAX {
+            samples.pop_front();
+        }
+    }
+}

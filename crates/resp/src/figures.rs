@@ -1,0 +1,70 @@
+//! The figures of the Redis front-end.
+
+use std::collections::BTreeMap;
+
+use quorate_api::command::Flags;
+use quorate_api::figures::Kind;
+use quorate_api::{CommandId, ErrorCode, Figures, Histogram, ReplyError, Spec};
+
+use crate::family;
+use crate::server::Server;
+
+/// A command that waits as long as its client wishes would hide the latency of its family.
+fn family_of(spec: &Spec) -> String {
+    let waits =
+        spec.flags.has(Flags::BLOCKING) || matches!(spec.id, CommandId::Wait | CommandId::Waitaof);
+    if waits { "blocking".to_owned() } else { family::name(spec.family) }
+}
+
+/// The first word of an error, if scripts can't have made it up.
+fn code_of(word: &str) -> &str {
+    const FAILURES: [&str; 6] =
+        ["CLUSTERDOWN", "LOADING", "NOGROUP", "OVERLOADED", "TRYAGAIN", "UNKNOWN"];
+    let is_ours = ReplyError::from_spelled(format!("{word} ")).code != ErrorCode::Own;
+    if is_ours || FAILURES.contains(&word) { word } else { "other" }
+}
+
+impl Server {
+    /// Adds its figures.
+    pub fn describe(&self, figures: &mut Figures) {
+        let stats = self.stats();
+        figures.gauge("redis_connections", "Open connections of Redis clients.", stats.connections);
+        figures.gauge("redis_connections_max", "The limit for those.", self.connections_max.get());
+        figures.counter(
+            "redis_connections_total",
+            "Connections of Redis clients that were accepted.",
+            stats.connections_accepted,
+        );
+        figures.counter(
+            "redis_connections_refused_total",
+            "Connections of Redis clients that were refused, because there were too many.",
+            stats.connections_refused,
+        );
+        figures.counter("redis_received_bytes_total", "Bytes from Redis clients.", stats.bytes_in);
+        figures.counter("redis_sent_bytes_total", "Bytes to Redis clients.", stats.bytes_out);
+        figures.counter(
+            "redis_slow_commands_total",
+            "Commands that came into the slow log.",
+            self.diagnostics.slow_log.borrow().added,
+        );
+
+        // An increase is seen only in a series that was there before.
+        let mut errors =
+            BTreeMap::from(["CLUSTERDOWN", "OOM", "OVERLOADED", "UNKNOWN"].map(|it| (it, 0)));
+        stats.errors.iter().for_each(|(word, n)| *errors.entry(code_of(word)).or_default() += n);
+        figures.begin("redis_errors_total", Kind::Counter, "Errors by their first word.");
+        errors.into_iter().for_each(|(code, count)| figures.labelled(&[("code", code)], count));
+
+        let mut families = BTreeMap::<_, Histogram>::new();
+        for (spec, latencies) in self.counters.calls.latencies() {
+            families.entry(family_of(spec)).or_default().merge(latencies);
+        }
+        figures.begin(
+            "redis_request_duration_seconds",
+            Kind::Histogram,
+            "Time for which clients waited for a command, by family. Commands that are answered \
+             together share their time.",
+        );
+        families.iter().for_each(|(family, all)| figures.durations(&[("family", family)], all));
+    }
+}

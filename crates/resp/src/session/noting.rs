@@ -1,0 +1,115 @@
+//! Shows a connection's commands to the [diagnostics](crate::diagnostics).
+
+use std::time::Duration;
+
+use quorate_api::command::Flags;
+use quorate_api::{Args, CommandId, OwnedArgs, Spec};
+use quorate_env::Mono;
+
+use super::Session;
+use crate::blocked::Blocked;
+use crate::commands::subcommands;
+use crate::diagnostics::slow_log::Entry;
+use crate::diagnostics::unanswered::ARGUMENTS_MAX;
+use crate::stats;
+
+/// The name of a client is cut to this length in the slow log.
+const NAME_CHARS_MAX: usize = 128;
+
+impl Session {
+    /// A command has come. Reads the clock, unless earlier commands are being timed.
+    #[inline]
+    pub(super) fn begin_timing(&mut self) {
+        if self.meter.is_idle() || self.unanswered.is_empty() {
+            let now = self.server.env.clock.now();
+            if self.meter.is_idle() {
+                self.meter.start(now);
+            }
+            if self.unanswered.is_empty() {
+                self.unanswered.since = Some(now);
+            }
+        }
+    }
+
+    /// A command was taken: it is executed, or queued in a block.
+    #[inline]
+    pub(super) fn note_command(&self, spec: &'static Spec, args: Args<'_>) {
+        let diagnostics = &self.server.diagnostics;
+        if diagnostics.hot_keys.is_due() {
+            self.sample_key(spec, args);
+        }
+        if diagnostics.monitors.may_be_any() {
+            self.show_to_monitors(spec, args);
+        }
+    }
+
+    #[inline(never)]
+    fn sample_key(&self, spec: &'static Spec, args: Args<'_>) {
+        let is_data = spec.flags.has(Flags::READ.with(Flags::WRITE));
+        let key = spec.key_positions(args).next().filter(|_| is_data).map(|at| args.at(at));
+        self.server.diagnostics.hot_keys.sample(self.db, key, self.server.env.clock.now());
+    }
+
+    /// As in Redis, monitors don't see the commands of administrators.
+    #[cold]
+    fn show_to_monitors(&self, spec: &'static Spec, args: Args<'_>) {
+        let row = subcommands::find(spec.id, args.at(1));
+        if !row.map_or(spec.flags, |row| row.flags).has(Flags::ADMIN) {
+            let (server, wall_us) = (&self.server, self.server.env.clock.wall_us());
+            let closed = server.diagnostics.monitors.show(wall_us, &self.profile, spec.id, args);
+            stats::add(&server.counters.cut, closed);
+        }
+    }
+
+    /// For the slow log: EXEC, with the name and the first key of each of its commands.
+    pub(super) fn outline_of_block(&self, exec: &[u8]) -> Option<OwnedArgs> {
+        let commands = self.block.as_ref()?.commands().take(ARGUMENTS_MAX);
+        let words = commands.flat_map(|(spec, args)| {
+            let key = spec.key_positions(args).next().map(|at| args.at(at));
+            [args.at(0)].into_iter().chain(key)
+        });
+        Some(OwnedArgs::new([exec].into_iter().chain(words)))
+    }
+
+    /// Times a command that was executed. The time for which a client chooses to wait does not
+    /// count.
+    pub(super) fn time_command(&mut self, spec: &'static Spec, args: Args<'_>) {
+        let waits = matches!(self.blocked, Blocked::Waiting { .. });
+        self.unanswered.note(spec, args, if waits { 0 } else { self.replies.asked });
+    }
+
+    /// Ends a turn.
+    #[inline]
+    pub(super) fn time_answered(&mut self, now: Mono) {
+        let is_last_under_way = matches!(
+            self.blocked,
+            Blocked::Translating(_) | Blocked::Subscribing(_) | Blocked::Sleep { .. }
+        );
+        let count = self.unanswered.answered(self.replies.taken, is_last_under_way);
+        if count > 0 {
+            let took =
+                self.unanswered.since.replace(now).map_or(Duration::ZERO, |it| now.since(it));
+            if took >= self.server.diagnostics.threshold.get() {
+                self.note_slow(count, took);
+            }
+            self.unanswered.forget(count);
+        }
+    }
+
+    #[cold]
+    fn note_slow(&self, count: usize, took: Duration) {
+        let diagnostics = &self.server.diagnostics;
+        let (at_s, threshold) =
+            (self.server.env.clock.wall_ms() / 1000, diagnostics.threshold.get());
+        let mut slow_log = diagnostics.slow_log.borrow_mut();
+        for (spec, words, took) in self.unanswered.slow(count, took, threshold) {
+            let is_fast = spec.flags.has(Flags::FAST) && spec.id != CommandId::Exec;
+            let event = if is_fast { "fast-command" } else { "command" };
+            diagnostics.spikes.borrow_mut().note(event, at_s, took);
+            if slow_log.threshold.is_some_and(|threshold| took >= threshold) {
+                let name = self.profile.name.borrow().chars().take(NAME_CHARS_MAX).collect();
+                slow_log.add(Entry { at_s, took, words, addr: self.profile.addr.clone(), name });
+            }
+        }
+    }
+}

@@ -1,0 +1,85 @@
+# Alert rules for Prometheus. Give each cluster a job of its own.
+groups:
+  - name: quorate
+    rules:
+      - alert: QuorateDown
+        expr: up == 0 and on (job, instance) max_over_time(quorate_info[1d])
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "Prometheus does not reach {{ $labels.instance }}."
+      - alert: QuorateNoLeader
+        expr: quorate_has_leader == 0
+        for: 15s
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }} knows no leader: no writes, no current reads."
+      - alert: QuorateReadOnly
+        expr: quorate_read_only == 1
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }} refuses writes. `quorate doctor` says why."
+      - alert: QuorateMemberSilent
+        expr: quorate_member_alive == 0
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: "The leader does not hear from {{ $labels.member }}: bring it back, or replace it."
+      - alert: QuorateMemberBehind
+        expr: quorate_member_lag_entries > 10000
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.member }} can't keep up with the leader."
+      - alert: QuorateManyElections
+        expr: sum by (job) (increase(quorate_elections_won_total[15m])) > 3
+        labels: {severity: warning}
+        annotations:
+          summary: "The leader changes often: look at disks, clocks and the network."
+      - alert: QuorateSlowDisk
+        expr: histogram_quantile(0.99, rate(quorate_log_fsync_duration_seconds_bucket[5m])) > 0.05
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "Fsyncs on {{ $labels.instance }} are slow, and every write waits for them."
+      - alert: QuorateSlowLink
+        expr: histogram_quantile(0.5, rate(quorate_member_round_trip_seconds_bucket[5m])) > 0.1
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "Round trips from {{ $labels.instance }} to {{ $labels.member }} are slow."
+      - alert: QuorateFailingCommands
+        expr: sum by (job, instance) (rate(quorate_redis_errors_total{code=~"CLUSTERDOWN|OOM|OVERLOADED|UNKNOWN"}[2m])) > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} can't serve some commands. `INFO errorstats` says why."
+      - alert: QuorateMemoryNearLimit
+        expr: quorate_engine_memory_bytes / quorate_memory_limit_bytes > 0.9 unless increase(quorate_evicted_keys_total[1h]) > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "At the memory limit, {{ $labels.instance }} will refuse writes that grow the data."
+      - alert: QuorateDiskFillingUp
+        expr: predict_linear(quorate_disk_free_bytes[1h], 4 * 3600) < 0
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "The volume of {{ $labels.instance }} will be full within four hours."
+      - alert: QuorateConnectionsNearLimit
+        expr: quorate_redis_connections / quorate_redis_connections_max > 0.9
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} will soon refuse new clients."
+      - alert: QuorateCertificateExpiring
+        expr: quorate_certificate_expiry_timestamp_seconds - time() < 14 * 86400
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.file }} on {{ $labels.instance }} expires within 14 days: replace its files."
+      - alert: QuorateExpiryHeld
+        expr: quorate_expiry_held == 1
+        for: 1d
+        labels: {severity: warning}
+        annotations:
+          summary: "No key expires, because an import has not ended. Finish it, or send IMPORT END."

@@ -1,0 +1,136 @@
+# promtool test rules alerts_test.yml
+#
+# Each test has a series that must raise the alert, and one that must not.
+rule_files: [alerts.yml]
+evaluation_interval: 1m
+tests:
+  - interval: 1m
+    input_series:
+      - {series: 'up{job="q", instance="bad"}', values: "1 0x30"}
+      - {series: 'up{job="q", instance="good"}', values: "1x31"}
+      - {series: 'quorate_info{job="q", instance="bad"}', values: "1"}
+      - {series: 'quorate_info{job="q", instance="good"}', values: "1x31"}
+      - {series: 'up{job="other", instance="bad"}', values: "0x31"}
+    promql_expr_test:
+      - expr: count by (instance) (ALERTS{alertname="QuorateDown", alertstate="firing"})
+        eval_time: 5m
+        exp_samples: [{labels: '{instance="bad"}', value: 1}]
+  - interval: 1m
+    input_series:
+      - {series: 'quorate_has_leader{job="q", instance="bad"}', values: "0x30"}
+      - {series: 'quorate_has_leader{job="q", instance="good"}', values: "1 0 1x28"}
+    promql_expr_test:
+      - expr: count by (instance) (ALERTS{alertname="QuorateNoLeader", alertstate="firing"})
+        eval_time: 5m
+        exp_samples: [{labels: '{instance="bad"}', value: 1}]
+  - interval: 1m
+    input_series:
+      - {series: 'quorate_read_only{job="q", instance="bad"}', values: "1x30"}
+      - {series: 'quorate_read_only{job="q", instance="good"}', values: "0x30"}
+    promql_expr_test:
+      - expr: count by (instance) (ALERTS{alertname="QuorateReadOnly", alertstate="firing"})
+        eval_time: 5m
+        exp_samples: [{labels: '{instance="bad"}', value: 1}]
+  - interval: 1m
+    input_series:
+      - {series: 'quorate_member_alive{job="q", instance="bad"}', values: "0x30"}
+      - {series: 'quorate_member_alive{job="q", instance="good"}', values: "1x30"}
+    promql_expr_test:
+      - expr: count by (instance) (ALERTS{alertname="QuorateMemberSilent", alertstate="firing"})
+        eval_time: 5m
+        exp_samples: [{labels: '{instance="bad"}', value: 1}]
+  - interval: 1m
+    input_series:
+      - {series: 'quorate_member_lag_entries{job="q", instance="bad"}', values: "20000x30"}
+      - {series: 'quorate_member_lag_entries{job="q", instance="good"}', values: "20000x5 0x25"}
+    promql_expr_test:
+      - expr: count by (instance) (ALERTS{alertname="QuorateMemberBehind", alertstate="firing"})
+        eval_time: 15m
+        exp_samples: [{labels: '{instance="bad"}', value: 1}]
+  - interval: 1m
+    input_series:
+      - {series: 'quorate_elections_won_total{job="bad", instance="a"}', values: "0+1x30"}
+      - {series: 'quorate_elections_won_total{job="good", instance="a"}', values: "0x5 1x25"}
+    promql_expr_test:
+      - expr: count by (job) (ALERTS{alertname="QuorateManyElections", alertstate="firing"})
+        eval_time: 15m
+        exp_samples: [{labels: '{job="bad"}', value: 1}]
+  - interval: 1m
+    input_series:
+      - {series: 'quorate_log_fsync_duration_seconds_bucket{job="q", instance="bad", le="0.016777216"}', values: "0+0x30"}
+      - {series: 'quorate_log_fsync_duration_seconds_bucket{job="q", instance="good", le="0.016777216"}', values: "0+60x30"}
+      - {series: 'quorate_log_fsync_duration_seconds_bucket{job="q", instance="bad", le="0.268435456"}', values: "0+60x30"}
+      - {series: 'quorate_log_fsync_duration_seconds_bucket{job="q", instance="good", le="0.268435456"}', values: "0+60x30"}
+      - {series: 'quorate_log_fsync_duration_seconds_bucket{job="q", instance="bad", le="+Inf"}', values: "0+60x30"}
+      - {series: 'quorate_log_fsync_duration_seconds_bucket{job="q", instance="good", le="+Inf"}', values: "0+60x30"}
+    promql_expr_test:
+      - expr: count by (instance) (ALERTS{alertname="QuorateSlowDisk", alertstate="firing"})
+        eval_time: 20m
+        exp_samples: [{labels: '{instance="bad"}', value: 1}]
+  - interval: 1m
+    input_series:
+      - {series: 'quorate_member_round_trip_seconds_bucket{job="q", instance="bad", le="0.016777216"}', values: "0+0x30"}
+      - {series: 'quorate_member_round_trip_seconds_bucket{job="q", instance="good", le="0.016777216"}', values: "0+60x30"}
+      - {series: 'quorate_member_round_trip_seconds_bucket{job="q", instance="bad", le="0.268435456"}', values: "0+60x30"}
+      - {series: 'quorate_member_round_trip_seconds_bucket{job="q", instance="good", le="0.268435456"}', values: "0+60x30"}
+      - {series: 'quorate_member_round_trip_seconds_bucket{job="q", instance="bad", le="+Inf"}', values: "0+60x30"}
+      - {series: 'quorate_member_round_trip_seconds_bucket{job="q", instance="good", le="+Inf"}', values: "0+60x30"}
+    promql_expr_test:
+      - expr: count by (instance) (ALERTS{alertname="QuorateSlowLink", alertstate="firing"})
+        eval_time: 20m
+        exp_samples: [{labels: '{instance="bad"}', value: 1}]
+  - interval: 1m
+    input_series:
+      - {series: 'quorate_redis_errors_total{job="q", instance="bad", code="OOM"}', values: "0+9x30"}
+      - {series: 'quorate_redis_errors_total{job="q", instance="good", code="OOM"}', values: "0 9x29"}
+      - {series: 'quorate_redis_errors_total{job="q", instance="good", code="WRONGTYPE"}', values: "0+9x30"}
+    promql_expr_test:
+      - expr: count by (instance) (ALERTS{alertname="QuorateFailingCommands", alertstate="firing"})
+        eval_time: 15m
+        exp_samples: [{labels: '{instance="bad"}', value: 1}]
+  - interval: 1m
+    input_series:
+      - {series: 'quorate_engine_memory_bytes{job="q", instance="bad"}', values: "95x30"}
+      - {series: 'quorate_engine_memory_bytes{job="q", instance="good"}', values: "99x30"}
+      - {series: 'quorate_memory_limit_bytes{job="q", instance="bad"}', values: "100x30"}
+      - {series: 'quorate_memory_limit_bytes{job="q", instance="good"}', values: "100x30"}
+      - {series: 'quorate_evicted_keys_total{job="q", instance="bad"}', values: "0x30"}
+      - {series: 'quorate_evicted_keys_total{job="q", instance="good"}', values: "0+5x30"}
+    promql_expr_test:
+      - expr: count by (instance) (ALERTS{alertname="QuorateMemoryNearLimit", alertstate="firing"})
+        eval_time: 15m
+        exp_samples: [{labels: '{instance="bad"}', value: 1}]
+  - interval: 1m
+    input_series:
+      - {series: 'quorate_disk_free_bytes{job="q", instance="bad"}', values: "1000-10x30"}
+      - {series: 'quorate_disk_free_bytes{job="q", instance="good"}', values: "1000-1x30"}
+    promql_expr_test:
+      - expr: count by (instance) (ALERTS{alertname="QuorateDiskFillingUp", alertstate="firing"})
+        eval_time: 25m
+        exp_samples: [{labels: '{instance="bad"}', value: 1}]
+  - interval: 1m
+    input_series:
+      - {series: 'quorate_redis_connections{job="q", instance="bad"}', values: "95x30"}
+      - {series: 'quorate_redis_connections{job="q", instance="good"}', values: "50x30"}
+      - {series: 'quorate_redis_connections_max{job="q", instance="bad"}', values: "100x30"}
+      - {series: 'quorate_redis_connections_max{job="q", instance="good"}', values: "100x30"}
+    promql_expr_test:
+      - expr: count by (instance) (ALERTS{alertname="QuorateConnectionsNearLimit", alertstate="firing"})
+        eval_time: 15m
+        exp_samples: [{labels: '{instance="bad"}', value: 1}]
+  - interval: 1m
+    input_series:
+      - {series: 'quorate_certificate_expiry_timestamp_seconds{job="q", instance="bad"}', values: "86400x30"}
+      - {series: 'quorate_certificate_expiry_timestamp_seconds{job="q", instance="good"}', values: "8640000x30"}
+    promql_expr_test:
+      - expr: count by (instance) (ALERTS{alertname="QuorateCertificateExpiring", alertstate="firing"})
+        eval_time: 5m
+        exp_samples: [{labels: '{instance="bad"}', value: 1}]
+  - interval: 1m
+    input_series:
+      - {series: 'quorate_expiry_held{job="q", instance="bad"}', values: "1x1500"}
+      - {series: 'quorate_expiry_held{job="q", instance="good"}', values: "1x600 0x900"}
+    promql_expr_test:
+      - expr: count by (instance) (ALERTS{alertname="QuorateExpiryHeld", alertstate="firing"})
+        eval_time: 1450m
+        exp_samples: [{labels: '{instance="bad"}', value: 1}]
