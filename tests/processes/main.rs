@@ -23,6 +23,7 @@ mod connections;
 mod crash;
 mod curl;
 mod damage;
+mod data_commands;
 mod directory;
 mod engine;
 mod expiry;

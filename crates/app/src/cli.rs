@@ -106,7 +106,9 @@ fn arg(table: &CommandTable, flag: &'static Flag) -> Arg {
     let arg = arg.help(format!("{}{default}", summary(flag.help)));
     let arg = if flag.kind == ValueKind::Word { arg } else { arg.long(flag.name) };
     match flag.kind {
-        ValueKind::Word => arg.required(flag.default.is_empty() && !flag.is_optional),
+        ValueKind::Word => {
+            arg.required(flag.default.is_empty() && !flag.is_optional).allow_negative_numbers(true)
+        }
         ValueKind::Switch => arg.num_args(0..=1).require_equals(true).default_missing_value("true"),
         ValueKind::Value => arg.action(ArgAction::Set),
         ValueKind::List => arg.action(ArgAction::Append),

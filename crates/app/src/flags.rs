@@ -3,6 +3,7 @@
 //! `QUORATE_DATA_DIR`, `data-dir`.
 
 mod backup;
+mod data;
 mod demo;
 mod doctor;
 mod export;
@@ -24,6 +25,16 @@ use self::table::CommandTable;
 
 /// Runs a node.
 pub(crate) const SERVE: &CommandTable = &serve::TABLE;
+/// Prints a value.
+pub(crate) const GET: &CommandTable = &data::GET;
+/// Sets a value.
+pub(crate) const SET: &CommandTable = &data::SET;
+/// Deletes a key.
+pub(crate) const DEL: &CommandTable = &data::DEL;
+/// Lists keys.
+pub(crate) const KEYS: &CommandTable = &data::KEYS;
+/// Sends commands.
+pub(crate) const SHELL: &CommandTable = &data::SHELL;
 /// Shows a cluster.
 pub(crate) const STATUS: &CommandTable = &status::TABLE;
 /// Asks a node whether it is healthy.
@@ -57,6 +68,11 @@ pub(crate) const DEMO: &CommandTable = &demo::TABLE;
 /// All commands.
 pub(crate) const COMMANDS: &[&CommandTable] = &[
     SERVE,
+    GET,
+    SET,
+    DEL,
+    KEYS,
+    SHELL,
     STATUS,
     &member::LIST,
     &member::ADD,

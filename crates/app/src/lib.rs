@@ -8,6 +8,7 @@ mod audit;
 mod backup;
 mod cli;
 mod credentials;
+mod data;
 mod defaults;
 mod demo;
 mod destination;
@@ -90,6 +91,11 @@ pub fn run(version: &'static str) -> ExitCode {
     let mut out = output::Said::new(std::io::stdout().lock());
     let outcome = match table.name {
         "serve" => serve::run(invocation.flags, version, &mut out),
+        "get" => data::get(invocation.flags, &mut out),
+        "set" => data::set(invocation.flags),
+        "del" => data::del(invocation.flags, &mut out),
+        "keys" => data::keys::run(invocation.flags, &mut out),
+        "shell" => data::shell::run(invocation.flags, &mut out),
         "status" => status::run(invocation.flags, &mut out),
         "health" => health::run(invocation.flags, &mut out),
         "doctor" => doctor::run(invocation.flags, &mut out),

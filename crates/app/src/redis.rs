@@ -1,4 +1,4 @@
-//! A client of the Redis protocol that blocks, for `import` and `export`.
+//! A client of the Redis protocol that blocks, for the commands that read and write data.
 
 pub(crate) mod connection;
 pub(crate) mod halt;

@@ -1,6 +1,8 @@
 //! The flags of `quorate export`.
 
-use super::shared::{CONFIG, OUTPUT, PASSWORD, TLS, TLS_CA, TLS_CERT, TLS_KEY, TLS_NAME, USER};
+use super::shared::{
+    CONFIG, OUTPUT, PASSWORD, REDIS_ADDR, TLS, TLS_CA, TLS_CERT, TLS_KEY, TLS_NAME, USER,
+};
 use super::table::{CommandTable, Family, Flag, Offer};
 
 pub(super) const TABLE: CommandTable = CommandTable {
@@ -24,13 +26,7 @@ pub(super) const TABLE: CommandTable = CommandTable {
             .offer(Offer::OneOf(&["any", "redis", "redis-7", "valkey"]))
             .default("any")
             .on_command_line_only(),
-            Flag::list(
-                "addr",
-                "HOST[:PORT]",
-                "A node, where it listens for Redis clients. Of several, separated by commas, the \
-                 first that serves is asked.",
-            )
-            .default("127.0.0.1:7400"),
+            REDIS_ADDR,
             CONFIG,
             USER,
             PASSWORD,

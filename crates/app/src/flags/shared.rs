@@ -14,6 +14,14 @@ pub(super) const ADDR: Flag = Flag::list(
      serves is asked.",
 )
 .default("127.0.0.1:7400");
+/// The same for commands that speak the Redis protocol.
+pub(super) const REDIS_ADDR: Flag = Flag::list(
+    "addr",
+    "HOST[:PORT]",
+    "A node, where it listens for Redis clients. Of several, separated by commas, the first that \
+     serves is asked.",
+)
+.default("127.0.0.1:7400");
 /// Never from the environment: the variable may be that of a node, whose files others can't read.
 pub(super) const CONFIG: Flag = Flag::file(
     "config",

@@ -1,4 +1,4 @@
-//! Why an import or an export ends early.
+//! Why an import, an export or a command ends early.
 
 use std::fmt;
 
@@ -19,7 +19,7 @@ pub(crate) enum Halt {
     Elsewhere,
 }
 
-/// The result of anything in an import or an export.
+/// The result of any of their steps.
 pub(crate) type Outcome<T> = Result<T, Halt>;
 
 impl fmt::Display for Halt {

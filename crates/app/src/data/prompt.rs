@@ -1,0 +1,111 @@
+//! Completion, hints and help for `quorate shell`, from the command table.
+
+use std::borrow::Cow;
+
+use quorate_api::command::{self, subcommand};
+use rustyline::completion::Completer;
+use rustyline::highlight::Highlighter;
+use rustyline::hint::{Hint, Hinter};
+use rustyline::validate::Validator;
+use rustyline::{Context, Helper};
+
+/// What the line editor asks.
+pub(super) struct Prompt;
+
+/// The arguments that a command takes. Unlike a plain text, it is never inserted into the line.
+pub(super) struct Syntax(&'static str);
+
+/// The arguments and the summary of the command or subcommand that is exactly `words`.
+fn described(words: &[&str]) -> Option<(&'static str, &'static str)> {
+    let spec = command::all()
+        .find(|it| words.first().is_some_and(|word| word.eq_ignore_ascii_case(it.name)))?;
+    match words {
+        [_] => Some((spec.syntax, spec.summary)),
+        [_, name] => subcommand::find(spec.id, name.as_bytes()).map(|it| (it.syntax, it.summary)),
+        _ => None,
+    }
+}
+
+/// The answer to `help` with these words.
+pub(super) fn help(words: &[&str]) -> String {
+    let Some((syntax, summary)) = described(words) else {
+        return "Type a command of Redis. Tab completes its name, `help COMMAND` explains it, and \
+                Ctrl-D ends the shell."
+            .to_owned();
+    };
+    format!("{}\n  {summary}", format!("{} {syntax}", words.join(" ").to_uppercase()).trim_end())
+}
+
+/// Where the last word of `line` begins, and the names that it may become, in the user's case.
+fn completions(line: &str) -> (usize, Vec<String>) {
+    let (before, begun) = line.rsplit_once(' ').unwrap_or(("", line));
+    let words = before.split_whitespace().skip_while(|word| word.eq_ignore_ascii_case("help"));
+    let names: Vec<&str> = match Vec::from_iter(words).as_slice() {
+        [] => command::all().map(|spec| spec.name).collect(),
+        [name] => command::lookup(name.as_bytes()).map_or(&[][..], |it| it.subcommands).to_vec(),
+        _ => Vec::new(),
+    };
+    let is_lower = line.chars().any(char::is_lowercase);
+    let fitting = names.into_iter().filter(|name| name.starts_with(&begun.to_ascii_uppercase()));
+    let cased = |name: &str| if is_lower { name.to_ascii_lowercase() } else { name.to_owned() };
+    let mut found = Vec::from_iter(fitting.map(|name| cased(name) + " "));
+    found.sort();
+    (line.len() - begun.len(), found)
+}
+
+impl Completer for Prompt {
+    type Candidate = String;
+
+    fn complete(
+        &self,
+        line: &str,
+        at: usize,
+        _: &Context<'_>,
+    ) -> rustyline::Result<(usize, Vec<String>)> {
+        Ok(completions(line.get(..at).unwrap_or(line)))
+    }
+}
+
+impl Hint for Syntax {
+    fn display(&self) -> &str {
+        self.0
+    }
+
+    fn completion(&self) -> Option<&str> {
+        None
+    }
+}
+
+impl Hinter for Prompt {
+    type Hint = Syntax;
+
+    fn hint(&self, line: &str, at: usize, _: &Context<'_>) -> Option<Syntax> {
+        let words = Vec::from_iter(line.strip_suffix(' ')?.split_whitespace());
+        described(&words).filter(|_| at == line.len()).map(|(syntax, _)| Syntax(syntax))
+    }
+}
+
+impl Highlighter for Prompt {
+    fn highlight_hint<'h>(&self, hint: &'h str) -> Cow<'h, str> {
+        format!("\x1b[2m{hint}\x1b[0m").into()
+    }
+}
+
+impl Validator for Prompt {}
+
+impl Helper for Prompt {}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn commands_and_subcommands_are_completed_in_the_case_of_the_line() {
+        let one = |at, name: &str| (at, vec![name.to_owned()]);
+        assert_eq!(completions("hgeta"), one(0, "hgetall "));
+        assert_eq!(completions("SLOWLOG L"), one(8, "LEN "));
+        assert_eq!(completions("help client track").1, ["tracking ", "trackinginfo "]);
+        assert_eq!([completions("get k").1, completions("kv.").1], [[""; 0]; 2]);
+        assert!(help(&["slowlog", "get"]).starts_with("SLOWLOG GET [count]\n  Returns"));
+    }
+}

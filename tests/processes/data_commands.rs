@@ -1,0 +1,87 @@
+//! `quorate get`, `set`, `del`, `keys` and `shell`.
+
+use std::io::Write as _;
+use std::process::{Output, Stdio};
+
+use crate::client::{command, connect};
+use crate::cluster::Cluster;
+use crate::patience::LONG;
+use crate::{quorate, tool};
+
+fn fed(args: &[&str], input: &[u8]) -> Output {
+    let mut command = quorate::command(args);
+    command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
+    let mut child = command.spawn().unwrap();
+    child.stdin.take().unwrap().write_all(input).unwrap();
+    child.wait_with_output().unwrap()
+}
+
+#[test]
+fn a_key_is_set_read_and_deleted_through_the_first_node_that_serves() {
+    let mut cluster = Cluster::of(3);
+    let dead = cluster.followers()[0];
+    cluster.kill(&[dead]);
+    let addrs = format!("{},{}", cluster.addr(dead), cluster.addr(cluster.followers()[0]));
+    let on = |words: &[&'static str]| [words, &["--db", "3", "--addr", &addrs]].concat();
+    for value in ["a,b", "-1", "", " "] {
+        quorate::done(&on(&["set", "k", value]));
+        assert_eq!(quorate::done(&on(&["get", "k"])), value);
+    }
+    let bytes: Vec<u8> = (0..=255).collect();
+    assert!(fed(&on(&["set", "two words", "--ttl", "999"]), &bytes).status.success());
+    assert_eq!(fed(&on(&["get", "two words"]), b"").stdout, bytes);
+    assert_eq!(quorate::done(&on(&["keys", "two*"])), "\"two words\"\n");
+    assert_eq!([(); 2].map(|()| quorate::done(&on(&["del", "k"]))), ["1\n", "0\n"]);
+    assert!(quorate::refused(&on(&["get", "k"])).contains("there is no key k"));
+    assert_eq!(cluster.ask::<i64>(cluster.leader(), &["DBSIZE"]), 0);
+}
+
+#[test]
+fn the_largest_key_is_found_among_thousands_and_the_hottest_over_all_members() {
+    let cluster = Cluster::of(3);
+    cluster.tell(0, &["EVAL", "for n = 1, 2500 do redis.call('SET', 'k' .. n, n) end", "0"]);
+    cluster.tell(0, &["SETRANGE", "k77", "50000", "x"]);
+    for (node, key, times) in [(0, "warm", 70), (1, "hot", 50), (2, "hot", 50)] {
+        let mut connection = connect(cluster.addr(node)).unwrap();
+        (0..times).for_each(|_| command(&["GET", key]).exec(&mut connection).unwrap());
+    }
+    let keys =
+        |words: &[&str]| quorate::done(&[&["keys", "--addr", cluster.addr(0)], words].concat());
+    assert_eq!(
+        keys(&["--hottest", "--limit", "2"]),
+        "COMMANDS  KEY\n100       hot\n70        warm\n"
+    );
+    assert!(keys(&["--largest", "--limit", "1"]).ends_with("  k77\n"));
+    assert_eq!(
+        [&[][..], &["--limit", "1200"]].map(|words| keys(words).lines().count()),
+        [2500, 1200]
+    );
+}
+
+#[test]
+fn the_shell_runs_the_lines_of_its_input_until_one_fails() {
+    let cluster = Cluster::of(1);
+    let input = "\u{feff}# a comment\r\nhset h \"a b\" '\x1b'\r\n\nhgetall h\nget h\ndel h\n";
+    let ended = fed(&["shell", "--addr", cluster.addr(0)], input.as_bytes());
+    let said = String::from_utf8(ended.stdout).unwrap();
+    assert!(said.starts_with("(integer) 1\n1# \"a b\" => \"\\x1b\"\n(error) WRONGTYPE"), "{said}");
+    assert!(String::from_utf8(ended.stderr).unwrap().contains("stopped at line 5"));
+    assert_eq!((ended.status.code(), cluster.ask::<i64>(0, &["DBSIZE"])), (Some(1), 1));
+}
+
+#[test]
+fn at_a_terminal_the_shell_completes_and_remembers_all_but_passwords() {
+    if !tool::is_there(&["python3", "-c", "import pty"]) {
+        return;
+    }
+    let cluster = Cluster::of(1);
+    let script = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/processes/terminal.py");
+    let home = cluster.dir().to_str().unwrap();
+    tool::output_of(
+        &["python3", script, env!("CARGO_BIN_EXE_quorate"), cluster.addr(0), home],
+        "",
+        3 * LONG,
+    );
+    let history = std::fs::read_to_string(cluster.dir().join(".quorate_history")).unwrap();
+    assert!(history.contains("incrby n 5") && !history.contains("hunter2"), "{history}");
+}
