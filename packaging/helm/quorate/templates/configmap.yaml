@@ -1,0 +1,43 @@
+{{- /*
+What differs between the pods: each reads the file with its name.
+
+Only the first three pods may found a cluster, whatever `replicas` is. A second cluster then needs all three of their volumes to be lost,
+which is a majority. If every pod could found, two new pods and one that has lost its volume would be enough.
+
+The files of all five pods are always there, so that scaling restarts no pod.
+*/ -}}
+{{- $name := include "quorate.name" . -}}
+{{- $peers := printf "%s:7400" (include "quorate.headlessHost" .) -}}
+{{- $memberNames := .Values.memberNames | default dict -}}
+{{- $pods := list -}}
+{{- $ids := list -}}
+apiVersion: v1
+kind: ConfigMap
+metadata:
+  name: {{ $name }}
+  namespace: {{ .Release.Namespace | quote }}
+  labels:
+    {{- include "quorate.labels" . | nindent 4 }}
+data:
+  {{- range $ordinal := until 5 }}
+  {{- $pod := printf "%s-%d" $name $ordinal }}
+  {{- $id := get $memberNames $pod | default $pod }}
+  {{- if has $id $ids }}
+  {{- fail (printf "memberNames: two pods would be the member %s" $id) }}
+  {{- end }}
+  {{- $pods = append $pods $pod }}
+  {{- $ids = append $ids $id }}
+  {{ $pod }}.toml: |
+    id = {{ quote $id }}
+    {{- if and $.Values.bootstrap (lt $ordinal 3) }}
+    bootstrap-expect = 3
+    peers = [{{ quote $peers }}]
+    {{- else }}
+    join = [{{ quote $peers }}]
+    {{- end }}
+  {{- end }}
+{{- range $pod, $_ := $memberNames }}
+{{- if not (has $pod $pods) }}
+{{- fail (printf "memberNames: %s is none of the pods %s" $pod (join ", " $pods)) }}
+{{- end }}
+{{- end }}

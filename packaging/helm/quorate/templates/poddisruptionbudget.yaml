@@ -1,0 +1,13 @@
+apiVersion: policy/v1
+kind: PodDisruptionBudget
+metadata:
+  name: {{ include "quorate.name" . }}
+  namespace: {{ .Release.Namespace | quote }}
+  labels:
+    {{- include "quorate.labels" . | nindent 4 }}
+spec:
+  # Also with five pods: the last two may have no vote yet.
+  maxUnavailable: 1
+  selector:
+    matchLabels:
+      {{- include "quorate.selector" . | nindent 6 }}

@@ -1,0 +1,184 @@
+{{- $name := include "quorate.name" . -}}
+{{- $tls := .Values.tls.existingSecret -}}
+{{- $scheme := ternary "HTTP" "HTTPS" (empty $tls) -}}
+apiVersion: apps/v1
+kind: StatefulSet
+metadata:
+  name: {{ $name }}
+  namespace: {{ .Release.Namespace | quote }}
+  labels:
+    {{- include "quorate.labels" . | nindent 4 }}
+spec:
+  replicas: {{ .Values.replicas }}
+  serviceName: {{ $name }}-headless
+  # With OrderedReady, the second pod would wait until the first is ready, which waits for a majority.
+  podManagementPolicy: Parallel
+  selector:
+    matchLabels:
+      {{- include "quorate.selector" . | nindent 6 }}
+  template:
+    metadata:
+      labels:
+        {{- include "quorate.selector" . | nindent 8 }}
+      {{- with .Values.podAnnotations }}
+      annotations:
+        {{- toYaml . | nindent 8 }}
+      {{- end }}
+    spec:
+      automountServiceAccountToken: false
+      # The variables for a Service called quorate-something would look like settings.
+      enableServiceLinks: false
+      securityContext:
+        runAsNonRoot: true
+        runAsUser: 65532
+        runAsGroup: 65532
+        fsGroup: 65532
+        # Otherwise each start would open the node's private files to the group.
+        fsGroupChangePolicy: OnRootMismatch
+        seccompProfile:
+          type: RuntimeDefault
+      affinity:
+        podAntiAffinity:
+          {{- if eq .Values.antiAffinity "required" }}
+          requiredDuringSchedulingIgnoredDuringExecution:
+            - topologyKey: kubernetes.io/hostname
+              labelSelector:
+                matchLabels:
+                  {{- include "quorate.selector" . | nindent 18 }}
+          {{- else }}
+          preferredDuringSchedulingIgnoredDuringExecution:
+            - weight: 100
+              podAffinityTerm:
+                topologyKey: kubernetes.io/hostname
+                labelSelector:
+                  matchLabels:
+                    {{- include "quorate.selector" . | nindent 20 }}
+          {{- end }}
+      topologySpreadConstraints:
+        - topologyKey: topology.kubernetes.io/zone
+          maxSkew: 1
+          # Many clusters have no zones.
+          whenUnsatisfiable: ScheduleAnyway
+          labelSelector:
+            matchLabels:
+              {{- include "quorate.selector" . | nindent 14 }}
+      {{- range $key, $value := pick .Values "imagePullSecrets" "nodeSelector" "tolerations" }}
+      {{- with $value }}
+      {{ $key }}:
+        {{- toYaml . | nindent 8 }}
+      {{- end }}
+      {{- end }}
+      containers:
+        - name: quorate
+          image: {{ required "image is required: build it with `make image`, push it to your registry, and pass --set image=REGISTRY/quorate:TAG" .Values.image | quote }}
+          command: [quorate, serve]
+          args:
+            - --config=/etc/quorate/pods/$(POD_NAME).toml
+            - --data-dir=/data
+            - --listen=0.0.0.0:7400
+            # A name, because the IP address changes with each pod. In full, because Sentinel hands it to clients in other namespaces.
+            - --advertise=$(POD_NAME).{{ include "quorate.headlessHost" . }}
+            - {{ printf "--http-host=%s" (include "quorate.httpHosts" .) | quote }}
+            - --replace-lost
+            - --cluster-secret-file=/etc/quorate/secrets/cluster-secret
+            {{- if $tls }}
+            - --tls-cert=/etc/quorate/tls/tls.crt
+            - --tls-key=/etc/quorate/tls/tls.key
+            {{- end }}
+            {{- range $flag, $value := omit (.Values.settings | default dict) "http-host" }}
+            {{- /* Without toJson, Helm prints 1000000 as 1e+06. */}}
+            - {{ printf "--%s=%s" $flag (ternary $value (toJson $value) (kindIs "string" $value)) | quote }}
+            {{- end }}
+          env:
+            - name: POD_NAME
+              valueFrom:
+                fieldRef:
+                  fieldPath: metadata.name
+            # Variables, so that `kubectl exec POD -- quorate status` needs no flags.
+            - name: QUORATE_PASSWORD_FILE
+              value: /etc/quorate/secrets/password
+            {{- if $tls }}
+            - name: QUORATE_TLS_CA
+              value: /etc/quorate/tls/ca.crt
+            - name: QUORATE_ADDR
+              value: $(POD_NAME).{{ include "quorate.headlessHost" . }}
+            {{- end }}
+          ports:
+            - name: quorate
+              containerPort: 7400
+          # Half an hour, because the memory engine reads all its data at the start.
+          startupProbe:
+            httpGet: { path: /livez, port: quorate, scheme: {{ $scheme }} }
+            periodSeconds: 2
+            timeoutSeconds: 5
+            failureThreshold: 900
+          # /livez does not depend on a majority, which no restart would bring back.
+          livenessProbe:
+            httpGet: { path: /livez, port: quorate, scheme: {{ $scheme }} }
+            periodSeconds: 10
+            timeoutSeconds: 5
+            failureThreshold: 6
+          # Three failures outlast an election, which must not take all pods out of the Service.
+          readinessProbe:
+            httpGet: { path: /readyz, port: quorate, scheme: {{ $scheme }} }
+            periodSeconds: 2
+            timeoutSeconds: 3
+            failureThreshold: 3
+          lifecycle:
+            # The Service sends new connections to a pod for a moment after its deletion.
+            preStop:
+              sleep:
+                seconds: 3
+          securityContext:
+            allowPrivilegeEscalation: false
+            readOnlyRootFilesystem: true
+            capabilities:
+              drop: [ALL]
+          # The last lines of the log say why a node has stopped.
+          terminationMessagePolicy: FallbackToLogsOnError
+          {{- with .Values.resources }}
+          resources:
+            {{- toYaml . | nindent 12 }}
+          {{- end }}
+          volumeMounts:
+            - { name: data, mountPath: /data }
+            - { name: pods, mountPath: /etc/quorate/pods, readOnly: true }
+            - { name: secrets, mountPath: /etc/quorate/secrets, readOnly: true }
+            {{- if $tls }}
+            - { name: tls, mountPath: /etc/quorate/tls, readOnly: true }
+            {{- end }}
+      # With `items`, a missing key is an event of the pod. Mode 288 is 0440: the node warns of secrets that everybody can read.
+      volumes:
+        - name: pods
+          configMap:
+            name: {{ $name }}
+        - name: secrets
+          secret:
+            secretName: {{ include "quorate.secretName" . | quote }}
+            defaultMode: 288
+            items:
+              - { key: password, path: password }
+              - { key: cluster-secret, path: cluster-secret }
+        {{- if $tls }}
+        - name: tls
+          secret:
+            secretName: {{ quote $tls }}
+            defaultMode: 288
+            items:
+              - { key: tls.crt, path: tls.crt }
+              - { key: tls.key, path: tls.key }
+              - { key: ca.crt, path: ca.crt }
+        {{- end }}
+  volumeClaimTemplates:
+    - apiVersion: v1
+      kind: PersistentVolumeClaim
+      metadata:
+        name: data
+      spec:
+        accessModes: [ReadWriteOnce]
+        {{- with .Values.storage.className }}
+        storageClassName: {{ quote . }}
+        {{- end }}
+        resources:
+          requests:
+            storage: {{ .Values.storage.size }}

@@ -1,0 +1,51 @@
+# docs/KUBERNETES.md explains these values. values.schema.json refuses all others.
+
+# Required: the image that `make image` builds, in your registry, with a tag or a digest.
+image: ""
+imagePullSecrets: []
+
+# 3 or 5. Before you go from 5 to 3, run `quorate member remove` for the last two pods.
+replicas: 3
+
+# Whether the first three pods found a cluster when all three have empty volumes.
+bootstrap: true
+
+# Names of members, by the pod's name. Default: the pod's name. A pod needs another one after `quorate member remove`.
+memberNames: {}
+
+# A Secret with the keys `password` and `cluster-secret`. Default: the chart generates one.
+existingSecret: ""
+
+tls:
+  # A Secret with the keys `tls.crt`, `tls.key` and `ca.crt`. With it, clients must use TLS.
+  existingSecret: ""
+
+# Flags of `quorate serve`, such as `engine: disk` or `max-memory-policy: allkeys-lru`.
+settings: {}
+
+# Kubernetes does not let these change after the installation.
+storage:
+  size: 8Gi
+  # Default: the cluster's default class.
+  className: ""
+
+# The data may take three quarters of the memory limit. There is no CPU limit, because a throttled leader misses its heartbeats.
+resources:
+  requests:
+    cpu: 250m
+    memory: 1Gi
+  limits:
+    memory: 1Gi
+
+# required: each pod has a machine of its own. preferred: pods may share one, whose loss can then be that of a majority.
+antiAffinity: required
+nodeSelector: {}
+tolerations: []
+podAnnotations: {}
+
+clusterDomain: cluster.local
+
+serviceMonitor:
+  enabled: false
+  # The labels by which your Prometheus selects its ServiceMonitors.
+  labels: {}
