@@ -182,6 +182,7 @@ fn steps() -> Result<Vec<Step>, Box<dyn Error>> {
         ),
         ("deb", command("packaging/deb/test")),
         ("container", command("packaging/container/test")),
+        ("helm", command("packaging/helm/test")),
         ("sim-tests", tests(&[&sim::tests("--no-fail-fast")])?),
         ("sim", seeds),
         ("instructions", counting),

@@ -1,0 +1,356 @@
+"""The life of one release of the chart, under writes. packaging/helm/test starts this."""
+
+import base64
+import http.client
+import json
+import os
+import re
+import secrets
+import ssl
+import subprocess
+import sys
+import time
+from collections.abc import Callable
+from pathlib import Path
+from typing import Any, TypeVar
+
+from application import Application
+from control_plane import CLAIMS, NAMESPACE, PODS, SECRETS, ControlPlane, Refused, certify, poll
+from kubelet import DOMAIN, Kubelet
+
+T = TypeVar("T")
+
+CHART = str(Path(__file__).parent.parent / "quorate")
+NAME = "kv-quorate"
+SERVICE = f"{NAME}.{DOMAIN}"
+HEADLESS = f"{NAME}-headless.{DOMAIN}"
+STATEFUL_SET = f"/apis/apps/v1/namespaces/{NAMESPACE}/statefulsets/{NAME}"
+MONITORS = f"/apis/monitoring.coreos.com/v1/namespaces/{NAMESPACE}/servicemonitors"
+POD = [f"{NAME}-{ordinal}" for ordinal in range(5)]
+# A value, and a part of the message that refuses it.
+BAD_VALUES = {
+    "image=": "image is required",
+    "replicas=1": "replicas",
+    "replicas=7": "replicas",
+    "replicaCount=5": "replicaCount",
+    "settings.bootstrap=true": "bootstrap",
+    "settings.engine=ssd": "engine",
+    "storage.size=8GB": "size",
+    "memberNames.other-3=a": "none of the pods",
+    f"memberNames.{POD[3]}={POD[0]}": "two pods would be",
+}
+
+
+def encoded(data: dict[str, str]) -> dict[str, str]:
+    return {key: base64.b64encode(value.encode()).decode() for key, value in data.items()}
+
+
+class Release:
+    def __init__(self, api: ControlPlane, kubelet: Kubelet) -> None:
+        self.api, self.kubelet = api, kubelet
+        self.values: dict[str, Any] = {"image": "localhost/quorate"}
+        self.cluster = ""
+        self.application: Application
+        # The names that the manual asks for.
+        certify(api.work / "tls", f"DNS:{SERVICE},DNS:*.{HEADLESS}")
+
+    def upgrade(self, refusal: str = "", **values: Any) -> str:
+        self.values |= values
+        file = self.api.work / "values.json"
+        file.write_text(json.dumps(self.values))
+        return self.api.helm("upgrade", "--install", "kv", CHART, "--values", str(file), refusal=refusal)
+
+    def until(self, what: str, condition: Callable[[], T | None]) -> T:
+        """Any request may fail during an election, which a busy machine can cause at any time."""
+        def attempt() -> T | None:
+            try:
+                return condition()
+            except (OSError, http.client.HTTPException):
+                return None
+
+        return self.kubelet.until(what, attempt)
+
+    def get(self, host: str, path: str, called: str = "") -> str:
+        def attempt() -> str | None:
+            status, text = self.application.get(host, path, called)
+            assert status == 200 or status >= 500, f"{called or host}{path}: {status} {text}"
+            return text if status == 200 else None
+
+        return self.until(f"{host} answers {path}", attempt)
+
+    def view(self, host: str = SERVICE) -> Any:
+        return json.loads(self.get(host, "/v1/cluster"))
+
+    def until_logged(self, name: str, text: str) -> None:
+        pods = self.kubelet.pods
+        self.until(f"{name} says: {text}", lambda: name in pods and pods[name].is_started and text in pods[name].log.read_text())
+
+    def is_rolled_out(self, count: int) -> bool:
+        stateful_set = self.api.call("GET", STATEFUL_SET)
+        status, pods = stateful_set["status"], self.kubelet.pods
+        is_current = status.get("observedGeneration") == stateful_set["metadata"]["generation"] and status.get("updatedReplicas") == count
+        return is_current and sorted(pods) == POD[:count] and all(pod.is_ready for pod in pods.values())
+
+    def expect_whole(self, count: int) -> None:
+        """All pods are voters of the one cluster, it takes writes, and each pod has all that were ever acknowledged."""
+        self.until(f"{count} pods are ready", lambda: self.is_rolled_out(count))
+        voters = [(self.values.get("memberNames", {}).get(name, name), True) for name in POD[:count]]
+        self.until(f"the members are {voters}", lambda: sorted((member["id"], member["voter"]) for member in self.view()["members"]) == voters)
+        before = len(self.application.acknowledged)
+        self.until("writes are acknowledged", lambda: len(self.application.acknowledged) > before + 2)
+        keys = list(self.application.acknowledged)
+        for host in [f"{name}.{HEADLESS}" for name in POD[:count]]:
+            cluster = self.view(host)["cluster"]
+            self.cluster = self.cluster or cluster
+            assert cluster == self.cluster, f"{host} is in another cluster"
+            values = self.until(f"{host} serves a read", lambda: self.application.redis(host, "MGET", *keys))
+            assert values == keys, f"{host} has lost {set(keys) - set(values)}"
+
+    def expect_no_service(self) -> None:
+        self.until("no pod is ready", lambda: not any(pod.is_ready for pod in self.kubelet.pods.values()) and SERVICE not in self.kubelet.names)
+        for pod in self.kubelet.pods.values():
+            self.until(f"{pod.name} passes its liveness probe", lambda: pod.probe("livenessProbe") == 200)
+
+    def expect_sentinels(self) -> None:
+        def master(sentinel: str) -> bool:
+            address = self.application.redis(sentinel, "SENTINEL", "get-master-addr-by-name", "quorate")
+            assert not address or (address[0].endswith(f".{HEADLESS}") and address[1] == "7400"), address
+            return bool(address) and self.application.redis(address[0], "ROLE")[0] == "master"
+
+        for sentinel in [SERVICE] + [f"{name}.{HEADLESS}" for name in self.kubelet.pods]:
+            self.until(f"{sentinel} names a master that can be reached", lambda: master(sentinel))
+
+    def run(self, name: str, *command: str) -> bytes:
+        def attempt() -> subprocess.CompletedProcess[bytes] | None:
+            done = self.kubelet.pods[name].execute(*command)
+            assert done.returncode != 2, done.stderr
+            return done if done.returncode == 0 else None
+
+        return self.until(f"{' '.join(command)} succeeds in {name}", attempt).stdout
+
+    def uninstall(self) -> None:
+        self.api.helm("uninstall", "kv")
+        self.until("all pods are gone", lambda: not self.kubelet.pods and not self.api.items(PODS))
+
+    def delete_claims(self, names: list[str]) -> None:
+        for name in names:
+            self.api.call("DELETE", f"{CLAIMS}/data-{name}")
+        self.until("the claims are gone", lambda: not any(self.api.has(f"{CLAIMS}/data-{name}") for name in names))
+
+    def uids(self) -> list[str]:
+        return [self.kubelet.pods[name].uid for name in POD[:3]]
+
+
+def lint(api: ControlPlane) -> None:
+    image = "--set=image=localhost/quorate"
+    api.helm("lint", "--strict", CHART, image)
+    api.helm("lint", "--strict", CHART, image, "--set=replicas=5,existingSecret=a,tls.existingSecret=b,serviceMonitor.enabled=true")
+    for value, refusal in BAD_VALUES.items():
+        api.helm("template", "kv", CHART, image, f"--set={value}", refusal=refusal)
+
+
+def founding(release: Release) -> None:
+    """three pods found one cluster, which answers under all its names"""
+    notes = release.upgrade()
+    password = base64.b64decode(release.api.call("GET", f"{SECRETS}/{NAME}")["data"]["password"]).decode()
+    release.application = Application(release.kubelet, SERVICE, password, ssl.create_default_context(cafile=release.api.work / "tls-ca.crt"))
+    release.expect_whole(3)
+    release.expect_sentinels()
+    assert set(re.findall(r"([\w.-]+):7400", notes)) == {SERVICE, *(f"{name}.{HEADLESS}" for name in POD[:3])}, notes
+    for called in (NAME, f"{NAME}.{NAMESPACE}", f"{NAME}.{NAMESPACE}.svc"):
+        release.get(SERVICE, "/v1/node", called)
+    release.get(f"{POD[1]}.{HEADLESS}", "/v1/node", f"{POD[1]}.{NAME}-headless")
+    release.run(POD[0], "quorate", "status")
+
+
+def restart(release: Release) -> None:
+    """all pods are killed, and come back with new addresses"""
+    release.kubelet.held = set(POD[1:])
+    release.kubelet.kill(*POD[:3])
+    release.until("the first pod runs alone", lambda: POD[0] in release.kubelet.pods and release.kubelet.pods[POD[0]].is_started)
+    release.expect_no_service()
+    release.kubelet.held = set()
+    release.expect_whole(3)
+    release.expect_sentinels()
+
+
+def lost_volume(release: Release) -> None:
+    """the leader loses its volume, and takes its place again"""
+    leader = release.until("there is a leader", lambda: release.view()["leader"])
+    release.kubelet.lose_volumes(leader["id"])
+    release.expect_whole(3)
+    assert leader["node"] not in [member["node"] for member in release.view()["members"]], "the empty node has the old one's vote"
+
+
+def eviction(release: Release) -> None:
+    """a drain gets one pod at a time"""
+    def evict(name: str) -> bool:
+        try:
+            release.api.call("POST", f"{PODS}/{name}/eviction", {"apiVersion": "policy/v1", "kind": "Eviction", "metadata": {"name": name}})
+        except Refused as refusal:
+            assert refusal.status == 429, refusal
+            return False
+        return True
+
+    release.until("a pod may be evicted", lambda: evict(POD[0]))
+    assert not evict(POD[1]), "two pods were evicted"
+    release.expect_whole(3)
+
+
+def scaling_up(release: Release) -> None:
+    """from 3 pods to 5 again, as members with new names, and no pod restarts"""
+    before = release.uids()
+    release.upgrade(replicas=5, memberNames={name: f"{name}b" for name in POD[3:]})
+    release.expect_whole(5)
+    assert release.uids() == before
+
+
+def scaling_down(release: Release) -> None:
+    """from 5 pods to 3, with the commands of the notes"""
+    kubelet = release.kubelet
+    kubelet.may_end = set(POD[3:])
+    for name, command in re.findall(r"exec (\S+) -- (quorate member remove .*)", release.api.helm("get", "notes", "kv")):
+        is_gone = lambda: command.split()[-1] not in [member["id"] for member in release.view()["members"]]
+        release.until(command, lambda: kubelet.pods[name].execute(*command.split()).returncode == 0 or is_gone())
+    release.upgrade(replicas=3)
+    release.expect_whole(3)
+    kubelet.may_end = set()
+    release.delete_claims(POD[3:])
+
+
+def rolling_upgrade(release: Release) -> None:
+    """an upgrade turns on TLS and the ServiceMonitor, pod by pod, and keeps the Secret"""
+    api, before = release.api, release.uids()
+    files = {"tls.crt": "tls.crt", "tls.key": "tls.key", "ca.crt": "tls-ca.crt"}
+    api.call("POST", SECRETS, {"metadata": {"name": "tls"}, "data": encoded({key: (api.work / file).read_text() for key, file in files.items()})})
+    # Only the kind's name: the fields are not checked.
+    version = {"name": "v1", "served": True, "storage": True}
+    version["schema"] = {"openAPIV3Schema": {"type": "object", "x-kubernetes-preserve-unknown-fields": True}}
+    names = {"kind": "ServiceMonitor", "plural": "servicemonitors"}
+    api.call("POST", "/apis/apiextensions.k8s.io/v1/customresourcedefinitions", {
+        "metadata": {"name": "servicemonitors.monitoring.coreos.com"},
+        "spec": {"group": "monitoring.coreos.com", "scope": "Namespaced", "names": names, "versions": [version]},
+    })
+    poll("the API server knows ServiceMonitors", lambda: api.has(MONITORS) and api.has("/apis/monitoring.coreos.com/v1"))
+    settings = {"max-connections": 1000000, "cluster-mode": True, "http-host": "kv.example"}
+    release.upgrade(tls={"existingSecret": "tls"}, serviceMonitor={"enabled": True}, settings=settings, antiAffinity="preferred")
+
+    def is_done() -> bool:
+        assert sum(not pod.is_stopping for pod in release.kubelet.pods.values()) >= 2, "two pods are down"
+        return release.is_rolled_out(3) and not set(before) & set(release.uids())
+
+    release.until("all pods are new", is_done)
+    release.expect_whole(3)
+    release.expect_sentinels()
+    release.get(SERVICE, "/v1/node", "kv.example")
+    release.run(POD[0], "quorate", "status")
+    [endpoint] = api.call("GET", f"{MONITORS}/{NAME}")["spec"]["endpoints"]
+    assert "quorate_has_leader" in release.get(endpoint["tlsConfig"]["serverName"], endpoint["path"], release.kubelet.pods[POD[0]].ip)
+
+
+def three_empty_pods(release: Release) -> None:
+    """from 3 pods to 5, while one has lost its volume and two are away: the three empty pods found nothing"""
+    kubelet = release.kubelet
+    kubelet.held = {POD[1], POD[2]}
+    kubelet.kill(POD[1], POD[2])
+    kubelet.lose_volumes(POD[0])
+    release.upgrade(replicas=5)
+    release.until("three empty pods have their names", lambda: {f"{POD[n]}.{HEADLESS}" for n in (0, 3, 4)} <= set(kubelet.names))
+    release.until("they run", lambda: all(pod.is_started for pod in kubelet.pods.values()))
+    # A new process says whom it finds, now that the two others are there.
+    kubelet.kill(POD[0])
+    release.until_logged(POD[0], "1 of 3 nodes are there")
+    release.expect_no_service()
+    kubelet.held = set()
+    release.expect_whole(5)
+
+
+def reinstallation(release: Release) -> None:
+    """volumes and password outlive `helm uninstall`"""
+    release.uninstall()
+    release.upgrade()
+    release.expect_whole(5)
+
+
+def lost_majority(release: Release) -> None:
+    """with bootstrap=false, the first three volumes are lost: nothing is served until `quorate recover` has run"""
+    kubelet, application = release.kubelet, release.application
+    # Later writes need not have reached the survivor.
+    kept = list(application.acknowledged)
+    release.upgrade(bootstrap=False)
+    kubelet.lose_volumes(*POD[:3])
+    release.until("the empty pods run", lambda: len(kubelet.pods) == 5 and all(pod.is_started for pod in kubelet.pods.values()))
+    release.expect_no_service()
+    release.uninstall()
+    kubelet.rescue(POD[4], "recover", "--yes")
+    release.delete_claims(POD[:4])
+    release.cluster, application.acknowledged = "", kept
+    release.upgrade()
+    release.expect_whole(5)
+
+
+def restore(release: Release) -> None:
+    """all volumes are lost, and a backup is restored"""
+    kept = list(release.application.acknowledged)
+    backup = release.run(POD[0], "quorate", "backup", "create", "-")
+    release.uninstall()
+    release.delete_claims(POD)
+    spec = {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "8Gi"}}}
+    release.api.call("POST", CLAIMS, {"metadata": {"name": f"data-{POD[0]}"}, "spec": spec})
+    release.kubelet.rescue(POD[0], "backup", "restore", "-", "--id", POD[0], stdin=backup)
+    release.cluster, release.application.acknowledged = "", kept
+    release.upgrade()
+    release.expect_whole(5)
+
+
+def lost_secret(release: Release) -> None:
+    """a Secret that has gone is not made anew under running pods"""
+    release.api.call("DELETE", f"{SECRETS}/{NAME}")
+    release.upgrade(refusal=f"the Secret {NAME} is missing")
+
+
+def five_at_once(release: Release) -> None:
+    """a new release of five pods, with an existing Secret and the disk engine"""
+    release.uninstall()
+    release.delete_claims(POD)
+    data = {"password": secrets.token_hex(), "cluster-secret": secrets.token_hex()}
+    release.api.call("POST", SECRETS, {"metadata": {"name": "own"}, "data": encoded(data)})
+    release.cluster, release.application.password, release.application.acknowledged = "", data["password"], []
+    release.upgrade(bootstrap=True, existingSecret="own", memberNames={}, settings={"engine": "disk"})
+    release.expect_whole(5)
+    assert not release.api.has(f"{SECRETS}/{NAME}")
+
+
+# Each scene begins where the one before it has ended.
+SCENES = [founding, restart, lost_volume, rolling_upgrade, three_empty_pods]
+if os.environ.get("QUORATE_TEST_ALL"):
+    SCENES += [scaling_down, eviction, scaling_up, reinstallation, lost_majority, restore, lost_secret, five_at_once]
+
+
+def main(work: Path, binary: Path, helm: str, apiserver: str, controllers: str) -> None:
+    assert os.getpid() == 1, "run packaging/helm/test: this program changes the network and the mounts of its namespaces"
+    # The pods' user must be able to read what is made here.
+    os.umask(0o022)
+    work.chmod(0o711)
+    # Without an address of its own, a bridge takes that of a pod, and changes it when the pod goes.
+    bridge = "link add name pods address 02:00:00:00:00:01 type bridge"
+    for command in ("link set lo up", bridge, "address add 10.244.0.1/24 dev pods", "link set pods up"):
+        subprocess.run(["ip", *command.split()], check=True)
+    start = time.monotonic()
+    api = ControlPlane(work, helm)
+    lint(api)
+    try:
+        api.start(apiserver, controllers)
+        release = Release(api, Kubelet(api, binary))
+        for scene in SCENES:
+            print(f"{time.monotonic() - start:3.0f} s  {scene.__doc__}", flush=True)
+            scene(release)
+    except Exception:
+        for log in sorted(work.glob("kube-*.log")) + sorted(work.glob("pod-*.log"))[-6:]:
+            print(f"--- {log.name}", *log.read_text().splitlines()[-12:], sep="\n", flush=True)
+        raise
+    print(f"{time.monotonic() - start:3.0f} s  no acknowledged write was lost")
+
+
+if __name__ == "__main__":
+    main(Path(sys.argv[1]), Path(sys.argv[2]), *sys.argv[3:])
