@@ -55,7 +55,10 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} can't serve some commands. `INFO errorstats` says why."
       - alert: QuorateMemoryNearLimit
-        expr: quorate_engine_memory_bytes / quorate_memory_limit_bytes > 0.9 unless increase(quorate_evicted_keys_total[1h]) > 0
+        expr: >
+          quorate_engine_memory_bytes / quorate_memory_limit_bytes > 0.9
+          and on (job, instance) quorate_info{engine="memory"}
+          unless increase(quorate_evicted_keys_total[1h]) > 0
         for: 5m
         labels: {severity: warning}
         annotations:

@@ -94,6 +94,8 @@ tests:
       - {series: 'quorate_engine_memory_bytes{job="q", instance="good"}', values: "99x30"}
       - {series: 'quorate_memory_limit_bytes{job="q", instance="bad"}', values: "100x30"}
       - {series: 'quorate_memory_limit_bytes{job="q", instance="good"}', values: "100x30"}
+      - {series: 'quorate_info{job="q", instance="bad", engine="memory"}', values: "1x30"}
+      - {series: 'quorate_info{job="q", instance="good", engine="memory"}', values: "1x30"}
       - {series: 'quorate_evicted_keys_total{job="q", instance="bad"}', values: "0x30"}
       - {series: 'quorate_evicted_keys_total{job="q", instance="good"}', values: "0+5x30"}
     promql_expr_test:

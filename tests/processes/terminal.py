@@ -6,6 +6,7 @@ import subprocess
 import sys
 
 UP, TAB, END = "\x1b[A", "\t", "\x04"
+PASTE, PASTED = "\x1b[200~", "\x1b[201~"
 
 
 def converse(*steps: tuple[str, str]) -> None:
@@ -34,3 +35,4 @@ def converse(*steps: tuple[str, str]) -> None:
 
 converse(("incrby n 5\r", "(integer) 5"), ("auth me hunter2\r", "(error) WRONGPASS"))
 converse((f"{UP}\r", "(integer) 10"), (f"strl{TAB}n\r", "(integer) 2"))
+converse((f"{PASTE}del other\nget n\nauth me hunter2{PASTED}\r", '"10"'))

@@ -31,7 +31,7 @@ pub(crate) fn get(flags: Layer, out: &mut dyn Write) -> Result<(), Failure> {
     let name = shown::plain(key(&layers));
     match Nodes::of(&layers)?.read(&[b"GET", key(&layers)])? {
         Value::Bulk(value) if io::stdout().is_terminal() => {
-            writeln!(out, "{}", shown::text(&value))?
+            writeln!(out, "{}", shown::text(&value))?;
         }
         Value::Bulk(value) => out.write_all(&value)?,
         Value::Nil => return Err(Failure::other(format!("there is no key {name}"))),

@@ -111,7 +111,7 @@ fn receive(from: &mut Connection, sink: &mut dyn Write) -> Outcome<Contents> {
     if passing.transfer.next()?.is_some() || contents.bytes != passing.bytes {
         return Err(Halt::Failed("more has come after the end of the file".into()).within(&addr));
     }
-    passing.sink.flush().map_err(unwritable)?;
+    passing.sink.flush().map_err(|error| unwritable(&error))?;
     Ok(contents)
 }
 
@@ -129,7 +129,7 @@ fn read(input: &mut Passing<'_>) -> Result<Contents, quorate_rdb::Error> {
     Ok(Contents { bytes: reader.offset(), ..contents })
 }
 
-fn unwritable(error: io::Error) -> Halt {
+fn unwritable(error: &io::Error) -> Halt {
     Halt::Failed(format!("can't write the file: {error}"))
 }
 
@@ -147,7 +147,7 @@ struct Passing<'a> {
 impl Passing<'_> {
     fn fetch_part(&mut self) -> Outcome<()> {
         let part = self.transfer.next()?.unwrap_or_default();
-        self.sink.write_all(part).map_err(unwritable)?;
+        self.sink.write_all(part).map_err(|error| unwritable(&error))?;
         self.bytes += part.len() as u64;
         self.progress.show("fetched", Unit::Bytes, self.bytes, None);
         self.part = io::Cursor::new(part.to_vec());

@@ -9,6 +9,13 @@ const MIB: u64 = 1 << 20;
 /// Goes to the beginning of the line and clears it.
 pub(crate) const CLEAR: &str = "\r\x1b[K";
 
+/// Tells the user something, on standard error.
+pub(crate) fn say(text: &str) {
+    let clear = if is_shown() { CLEAR } else { "" };
+    // If standard error is closed, there is no other place for the message.
+    drop(writeln!(std::io::stderr(), "{clear}{text}"));
+}
+
 /// What is counted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Unit {
@@ -47,7 +54,7 @@ impl Progress {
             return;
         }
         self.shown_at = Some(Instant::now());
-        say(&format!("{CLEAR}{}", line()));
+        draw(&format!("{CLEAR}{}", line()));
     }
 }
 
@@ -78,13 +85,13 @@ pub(crate) fn line(what: &str, unit: Unit, done: u64, total: Option<u64>) -> Str
 impl Drop for Progress {
     fn drop(&mut self) {
         if self.shown_at.is_some() {
-            say(CLEAR);
+            draw(CLEAR);
         }
     }
 }
 
 /// If standard error is closed, there is no other place for the message.
-fn say(text: &str) {
+fn draw(text: &str) {
     let mut stderr = std::io::stderr().lock();
     drop(stderr.write_all(text.as_bytes()).and_then(|()| stderr.flush()));
 }

@@ -58,7 +58,7 @@ fn of_file(file: &Layer, name: &str, given: &Layers, protocol: Protocol) -> Laye
     }
     put("tls", file.get("tls-cert").map(|_| "true"));
     put("tls-ca", file.get("tls-client-ca").or(file.get("peer-ca")));
-    for name in ["addr", "user", "password-file", "tls", "tls-ca", "tls-name"] {
+    for name in ["addr", "db", "user", "password-file", "tls", "tls-ca", "tls-name"] {
         put(name, file.get(name));
     }
     // Few may read a node's key, so it is used only if the node asks clients for a certificate.

@@ -88,7 +88,13 @@ pub fn secrets_from(id: CommandId, args: Args<'_>) -> usize {
         CommandId::Acl if is(args.at(1), "SETUSER") || is(args.at(1), "DRYRUN") => 2,
         // Quorate refuses these settings, but a tool that was written for Redis may send them.
         CommandId::Config => {
-            let names = ["REQUIREPASS", "MASTERAUTH", "TLS-KEY-FILE-PASS"];
+            let names = [
+                "REQUIREPASS",
+                "MASTERAUTH",
+                "PRIMARYAUTH",
+                "TLS-KEY-FILE-PASS",
+                "TLS-CLIENT-KEY-FILE-PASS",
+            ];
             after(args.iter_from(0).position(|word| names.iter().any(|name| is(word, name))))
         }
         _ => usize::MAX,

@@ -13,6 +13,7 @@ use super::shown;
 use crate::failure::Failure;
 use crate::flags::KEYS;
 use crate::layers::Layer;
+use crate::progress::say;
 use crate::redis::connection::{Info, field, items, put_command, text};
 use crate::{table, tool};
 
@@ -110,7 +111,7 @@ fn hottest(nodes: &mut Nodes, pattern: &[u8]) -> Result<Ranked, Failure> {
     for addr in addrs.filter(|addr| Some(*addr) != info.get("addr")) {
         match nodes.way_in.at(addr).connect().and_then(|mut node| node.call(&ASKED)) {
             Ok(reply) => replies.push(reply),
-            Err(halt) => eprintln!("{halt}; its clients are not counted"),
+            Err(halt) => say(&format!("{halt}; its clients are not counted")),
         }
     }
     let mut sums = BTreeMap::<&[u8], i64>::new();

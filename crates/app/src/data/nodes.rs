@@ -71,6 +71,13 @@ impl Nodes {
         Err(Failure::other(failures.join("; ")))
     }
 
+    /// Goes to a node that has a majority. If there is none, any can still tell what is wrong.
+    pub(super) fn prefer_one_that_serves(&mut self) {
+        if self.addrs.len() > 1 {
+            drop(self.read(&[b"DBSIZE"]));
+        }
+    }
+
     /// The connection in use.
     pub(super) fn connection(&mut self) -> Result<&mut Connection, Failure> {
         self.on_any(|_| Ok(()))?;

@@ -16,6 +16,7 @@ use super::shown;
 use crate::failure::Failure;
 use crate::flags::SHELL;
 use crate::layers::Layer;
+use crate::progress::say;
 use crate::redis::connection::{Connection, SILENCE_MAX, encoded};
 use crate::redis::halt::Outcome;
 use crate::tool;
@@ -35,7 +36,15 @@ struct Shell {
     nodes: Nodes,
     /// The connection has said HELLO.
     is_greeted: bool,
-    is_in_transaction: bool,
+    transaction: Transaction,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Transaction {
+    None,
+    Open,
+    /// Its connection has broken. The rest of its commands must not run without the others.
+    Lost,
 }
 
 /// `quorate shell`.
@@ -45,7 +54,7 @@ struct Shell {
 pub(crate) fn run(flags: Layer, out: &mut dyn Write) -> Result<(), Failure> {
     let layers = tool::layers(SHELL, flags, Protocol::Resp)?;
     let mut shell =
-        Shell { nodes: Nodes::of(&layers)?, is_greeted: false, is_in_transaction: false };
+        Shell { nodes: Nodes::of(&layers)?, is_greeted: false, transaction: Transaction::None };
     shell.connection()?;
     if io::stdin().is_terminal() {
         return shell.converse(out);
@@ -59,7 +68,7 @@ pub(crate) fn run(flags: Layer, out: &mut dyn Write) -> Result<(), Failure> {
             Ran::Failed => return Err(Failure::other(format!("stopped at line {number}"))),
         }
     }
-    if shell.is_in_transaction {
+    if shell.transaction != Transaction::None {
         return Err(Failure::other(
             "the input ends without EXEC: the transaction was not executed",
         ));
@@ -98,41 +107,50 @@ impl Shell {
         if let Some(path) = history.as_ref().filter(|path| path.exists())
             && let Err(error) = editor.load_history(path)
         {
-            eprintln!("{}: {error}", path.display());
+            say(&format!("{}: {error}", path.display()));
         }
         loop {
-            let line = match editor.readline(&self.prompt()) {
-                Ok(line) => line,
+            let lines = match editor.readline(&self.prompt()) {
+                Ok(lines) => lines,
                 Err(ReadlineError::Interrupted) => continue,
                 Err(ReadlineError::Eof) => return Ok(()),
                 Err(error) => return Err(failed(error)),
             };
-            // At once, because Ctrl-C ends the process while a command waits.
-            if !has_password(&line)
-                && editor.add_history_entry(&line).map_err(failed)?
-                && let Some(Err(error)) = history.as_ref().map(|path| editor.append_history(path))
-            {
-                eprintln!("the history is not saved: {error}");
-                history = None;
-            }
-            match self.run_line(line.as_bytes(), out) {
-                Ok(Ran::Quit) => return Ok(()),
-                Ok(Ran::Well | Ran::Failed) => {}
-                Err(Failure::Other(why)) => eprintln!("{why}"),
-                Err(failure) => return Err(failure),
+            // Pasted lines come together. As one command, `DEL a` and `GET b` would delete b.
+            for line in lines.split(['\n', '\r']) {
+                // At once, because Ctrl-C ends the process while a command waits.
+                if !has_password(line)
+                    && editor.add_history_entry(line).map_err(failed)?
+                    && let Some(Err(error)) =
+                        history.as_ref().map(|path| editor.append_history(path))
+                {
+                    say(&format!("the history is not saved: {error}"));
+                    history = None;
+                }
+                match self.run_line(line.as_bytes(), out) {
+                    Ok(Ran::Quit) => return Ok(()),
+                    Ok(Ran::Well) => {}
+                    Ok(Ran::Failed) => break,
+                    Err(Failure::Other(why)) => {
+                        say(&why);
+                        break;
+                    }
+                    Err(failure) => return Err(failure),
+                }
             }
         }
     }
 
     fn prompt(&mut self) -> String {
         let db = if self.nodes.db > 0 { format!("[{}]", self.nodes.db) } else { String::new() };
-        let transaction = if self.is_in_transaction { "(TX)" } else { "" };
+        let transaction = if self.transaction == Transaction::None { "" } else { "(TX)" };
         let connection = self.is_greeted.then(|| self.nodes.connection().ok()).flatten();
         format!("{}{db}{transaction}> ", connection.map_or("not connected", |it| &it.addr))
     }
 
     fn connection(&mut self) -> Result<&mut Connection, Failure> {
         if !self.is_greeted {
+            self.nodes.prefer_one_that_serves();
             // In RESP3, maps and texts can be told from lists and strings.
             self.nodes.read(&[b"HELLO", b"3"])?;
             self.is_greeted = true;
@@ -156,6 +174,17 @@ impl Shell {
                 writeln!(out, "{}", prompt::help(rest))?;
                 Ok(Ran::Well)
             }
+            Some((name, [what, ..])) if name == "client" && what.eq_ignore_ascii_case("reply") => {
+                Err(Failure::other("the shell waits for each reply, so it can't send CLIENT REPLY"))
+            }
+            Some((name, _)) if self.transaction == Transaction::Lost => {
+                if name == "exec" || name == "discard" {
+                    self.transaction = Transaction::None;
+                }
+                Err(Failure::other(
+                    "the transaction is lost: nothing is sent up to EXEC or DISCARD",
+                ))
+            }
             Some(_) => self.execute(&words, out),
         }
     }
@@ -164,6 +193,9 @@ impl Shell {
         let id = words.first().and_then(|name| command::lookup(name)).map(|spec| spec.id);
         let listens =
             matches!(id, Some(Id::Subscribe | Id::Psubscribe | Id::Ssubscribe | Id::Monitor));
+        if matches!(id, Some(Id::Exec | Id::Discard)) {
+            self.transaction = Transaction::None;
+        }
         let mut unsent = Some(encoded(words));
         let reply = loop {
             let connection = self.connection()?;
@@ -181,11 +213,10 @@ impl Shell {
         };
         let is_ok = reply == Value::Simple("OK".to_owned());
         match (id, words.get(1)) {
-            (Some(Id::Multi), _) if is_ok => self.is_in_transaction = true,
-            (Some(Id::Exec | Id::Discard), _) => self.is_in_transaction = false,
+            (Some(Id::Multi), _) if is_ok => self.transaction = Transaction::Open,
             (Some(Id::Reset), _) => {
                 // It has logged the connection out.
-                (self.nodes.db, self.is_in_transaction, self.is_greeted) = (0, false, false);
+                (self.nodes.db, self.transaction, self.is_greeted) = (0, Transaction::None, false);
                 self.nodes.leave();
             }
             (Some(Id::Select), Some(db)) if is_ok => {
@@ -195,12 +226,16 @@ impl Shell {
         }
         let replies = if let Value::Array(all) = &reply { all.as_slice() } else { &[] };
         let has_failed = replies.iter().chain([&reply]).any(|it| matches!(it, Value::Error(_)));
-        Ok(if has_failed { Ran::Failed } else { Ran::Well })
+        let is_aborted = id == Some(Id::Exec) && reply == Value::Nil;
+        Ok(if has_failed || is_aborted { Ran::Failed } else { Ran::Well })
     }
 
     fn broken(&mut self, why: &impl std::fmt::Display) -> Failure {
         self.nodes.leave();
-        (self.is_greeted, self.is_in_transaction) = (false, false);
+        self.is_greeted = false;
+        if self.transaction == Transaction::Open {
+            self.transaction = Transaction::Lost;
+        }
         Failure::other(format!(
             "{why}; the command may have taken effect. A new connection has no MULTI, WATCH or \
              AUTH of this one"

@@ -1,7 +1,6 @@
 //! What the threads of an import share: its progress, the lag of each shard, and the way to end it.
 
 use std::collections::VecDeque;
-use std::io::Write as _;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::path::PathBuf;
 use std::sync::atomic::Ordering::SeqCst;
@@ -11,7 +10,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
 use super::report::Report;
-use crate::progress::{self, Progress, Unit};
+use crate::progress::{self, Progress, Unit, say};
 use crate::redis::connection::Endpoint;
 use crate::redis::halt::{Halt, Outcome};
 
@@ -26,13 +25,6 @@ const ARRIVALS_MAX: usize = 24 * 3600;
 /// Locks what a thread that has panicked may have held: the import ends then anyway.
 pub(super) fn locked<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
-}
-
-/// Tells the user something, on standard error.
-pub(super) fn say(text: &str) {
-    let clear = if progress::is_shown() { progress::CLEAR } else { "" };
-    // If standard error is closed, there is no other place for the message.
-    drop(writeln!(std::io::stderr(), "{clear}{text}"));
 }
 
 /// The attempts during one outage.

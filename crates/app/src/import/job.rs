@@ -7,7 +7,7 @@ use std::sync::mpsc::sync_channel;
 use std::time::Instant;
 
 use super::blocks::Blocks;
-use super::board::{Board, Shard, locked, say};
+use super::board::{Board, Shard, locked};
 use super::compare::Comparison;
 use super::files::Files;
 use super::options::{Options, Place};
@@ -22,6 +22,7 @@ use super::spool;
 use super::survey::Survey;
 use super::target::{END, Status, Target};
 use super::writer::Writer;
+use crate::progress::say;
 use crate::redis::halt::{Halt, Outcome};
 
 /// Blocks that wait for the writer.

@@ -11,8 +11,9 @@ use std::time::{Duration, Instant};
 
 use quorate_resp::Value;
 
-use super::board::{Board, Retries, Shard, locked, say};
+use super::board::{Board, Retries, Shard, locked};
 use super::spool::{Spool, unwritable};
+use crate::progress::say;
 use crate::redis::connection::{Connection, Endpoint, SILENCE_MAX, encoded};
 use crate::redis::halt::{Halt, Outcome};
 use crate::redis::transfer::{Transfer, skip_newlines};

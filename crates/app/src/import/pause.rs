@@ -11,9 +11,10 @@ use quorate_resp::Value;
 use rustix::termios;
 use tokio::signal::unix::{SignalKind, signal};
 
-use super::board::{Board, Shard, locked, say};
+use super::board::{Board, Shard, locked};
 use super::options::Options;
 use super::servers::primary_of;
+use crate::progress::say;
 use crate::redis::connection::{Connection, Endpoint, Info, items};
 use crate::redis::halt::{Halt, Outcome};
 

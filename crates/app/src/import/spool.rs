@@ -14,8 +14,9 @@ use std::os::unix::fs::FileExt as _;
 use std::path::{Path, PathBuf};
 use std::sync::{Condvar, Mutex, PoisonError};
 
-use super::board::{Board, locked, say};
+use super::board::{Board, locked};
 use super::files::failed;
+use crate::progress::say;
 use crate::redis::halt::Outcome;
 
 const SEGMENT_BYTES: u64 = 64 * 1024 * 1024;

@@ -58,6 +58,8 @@ impl Endpoint {
             stream,
             input: Vec::new(),
             taken: 0,
+            // A frozen process still accepts connections.
+            silence_max: CONNECT_TIME_MAX,
             decoder: Decoder::new(),
             executor,
         };
@@ -75,7 +77,7 @@ impl Endpoint {
                 format!("it needs a password: give its file as {}password-file", self.flags)
             }
             Value::Error(text) if !text.starts_with("NOPERM") => self.advised(text),
-            _ => return Ok(connection),
+            _ => return Ok(Connection { silence_max: SILENCE_MAX, ..connection }),
         };
         Err(Halt::Failed(text).within(&self.addr))
     }
@@ -107,6 +109,7 @@ pub(crate) struct Connection {
     input: Vec<u8>,
     /// Bytes of `input` that were handed out.
     taken: usize,
+    silence_max: Duration,
     decoder: Decoder,
     /// Last, so that the stream is dropped while it still exists.
     executor: Executor,
@@ -150,11 +153,11 @@ impl Connection {
 
     /// Waits for more bytes, which the server owes.
     pub(crate) fn await_more(&mut self) -> Outcome<()> {
-        if self.fill(SILENCE_MAX)? { Ok(()) } else { Err(self.silent()) }
+        if self.fill(self.silence_max)? { Ok(()) } else { Err(self.silent()) }
     }
 
     pub(crate) fn silent(&self) -> Halt {
-        self.broken(format!("nothing has come for {SILENCE_MAX:?}"))
+        self.broken(format!("nothing has come for {:?}", self.silence_max))
     }
 
     /// What has arrived and was not taken yet.

@@ -29,7 +29,8 @@ const HELP: [&str; 10] = [
 const RECORD_BYTES: usize = 48;
 /// Elements that are looked at, unless the client says how many.
 pub(crate) const SAMPLES: usize = 5;
-/// From this cluster format on, the records beside the elements count, too.
+/// From this cluster format on, the records beside the elements count, too, and STATS and DOCTOR
+/// exist.
 const BESIDE_FORMAT: u64 = 3;
 
 /// MEMORY HELP | USAGE key [SAMPLES count].
@@ -38,6 +39,9 @@ pub(crate) fn memory(on: &Reading<'_>, args: Args<'_>) -> Outcome {
     if is(1, "HELP") {
         let lines = HELP.into_iter().map(|line| Reply::Simple(line.into()));
         return Ok(Reply::Array(lines.collect()));
+    }
+    if (is(1, "STATS") || is(1, "DOCTOR")) && on.may_answer_as_in(BESIDE_FORMAT)? {
+        return Ok(Reply::err("This Redis command is not allowed from script"));
     }
     if args.len() < 3 {
         return Ok(wrong_arity("memory|usage"));
