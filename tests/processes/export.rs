@@ -88,23 +88,17 @@ fn without_a_majority_only_a_stale_export_is_made() {
 }
 
 #[test]
-fn a_slow_export_ends_before_a_cache_would_refuse_writes_and_no_import_begins_there() {
+fn a_stalled_export_ends_before_a_cache_would_refuse_writes_and_no_import_begins_there() {
     let flags = ["--max-memory", "32mb", "--max-memory-policy", "allkeys-lru"];
     let cluster = Cluster::with_flags(1, &flags);
     let write = |n: u32| cluster.tell(0, &["SETRANGE", &n.to_string(), "200000", "x"]);
     (0..150).for_each(write);
-    let (mut reader, _) = asked(cluster.addr(0), &["REPLCONF capa eof rdb-only 1", "SYNC"]);
-    let mut file = vec![0; 300_000];
-    for n in 1.. {
-        (4 * n + 150..4 * n + 154).for_each(write);
-        if reader.read_exact(&mut file).is_err() {
-            break;
-        }
-    }
+    let _stalled = asked(cluster.addr(0), &["REPLCONF capa eof rdb-only 1", "SYNC"]);
+    (150..450).for_each(write);
     cluster.wait_for_log(0, "overwritten meanwhile exceed the memory limit");
 
     cluster.tell(0, &["FLUSHALL"]);
-    let empty = self::file(&cluster, "empty.rdb");
+    let empty = file(&cluster, "empty.rdb");
     quorate::done(&["export", &empty, "--addr", cluster.addr(0)]);
     let said = quorate::refused(&["import", &empty, "--addr", cluster.addr(0)]);
     assert!(said.contains("maxmemory-policy noeviction"), "{said}");

@@ -110,6 +110,10 @@ impl Wish {
 
 /// Everything that INFO, `quorate status`, `/status` and `/metrics` report about a node.
 #[derive(Clone, Debug, Default, PartialEq)]
+#[expect(
+    clippy::struct_excessive_bools,
+    reason = "they are facts that have nothing to do with each other"
+)]
 pub struct Status {
     /// This node's name.
     pub id: String,

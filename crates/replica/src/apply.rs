@@ -221,15 +221,7 @@ impl Replica {
         self.settle_tickets(entry, attempted, waiting);
         self.spread_changes(authors);
         self.spread_users(entry.index, changes);
-        let now = self.now();
-        self.timings.apply.add(now.since(began), 1);
-        if let Some(since) = cleaned_since {
-            self.rounds.end(now.since(since), now, self.machine.more_to_clean);
-        }
-        if let Some((answers, since)) = addressees.answered.filter(|(answers, _)| *answers > 0) {
-            self.timings.commit.add(now.since(since), 1);
-            self.expect_more(answers, since, now);
-        }
+        self.note_times(began, cleaned_since, addressees.answered);
         if let Some(observer) = &self.observer {
             let applied = Applied { index: entry.index, term: entry.term, known_in: self.term() };
             observer.applied(own, applied, self.machine.keyspace());
@@ -237,6 +229,25 @@ impl Replica {
         self.begin_scrub_if_due(before_ms);
         self.hand_back(entry, before, !was_leading && self.is_leading());
         Ok(())
+    }
+
+    /// An entry is applied, which `began` then. See [`Addressees::answered`].
+    #[inline]
+    fn note_times(
+        &mut self,
+        began: Mono,
+        cleaned_since: Option<Mono>,
+        answered: Option<(usize, Mono)>,
+    ) {
+        let now = self.now();
+        self.timings.apply.add(now.since(began), 1);
+        if let Some(since) = cleaned_since {
+            self.rounds.end(now.since(since), now, self.machine.more_to_clean);
+        }
+        if let Some((answers, since)) = answered.filter(|(answers, _)| *answers > 0) {
+            self.timings.commit.add(now.since(since), 1);
+            self.expect_more(answers, since, now);
+        }
     }
 
     /// Tells the group commit how many clients were answered, and how long they waited. They may

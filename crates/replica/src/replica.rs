@@ -235,7 +235,6 @@ impl Replica {
         let Start { id, settings, cluster, node, name, waits_for, listeners, verdict, .. } = start;
         let Start { log, hard_state, doubt, machine, mark, store, .. } = start;
         let (kind, told_to) = (settings.factory.kind(), log.borrow().last_index(id));
-        let storage = Storage::new(&machine);
         let engine_bytes = machine.keyspace().engine().stats().disk_bytes;
         let room = Room::new(start.volume, engine_bytes, env.clock.now());
         Self {
@@ -257,6 +256,7 @@ impl Replica {
             turned_away: None,
             log,
             group: None,
+            storage: Storage::new(&machine),
             machine,
             long_entries: LongEntries::default(),
             lag: Lag::default(),
@@ -282,7 +282,6 @@ impl Replica {
             jobs,
             snapshots: Snapshots::new(store, room, start.snapshot_bytes),
             scrub: Scrub::new(),
-            storage,
             listeners,
             users: Watch::default(),
             divergence: Divergence::new(verdict),

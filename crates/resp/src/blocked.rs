@@ -93,16 +93,8 @@ impl Session {
             return true;
         }
         let (answer, muted): (Answer, bool) = match &mut self.blocked {
-            Blocked::Translating(_) => return self.poll_translating(cx),
-            Blocked::TranslatingBlock(job) => {
-                let Poll::Ready(block) = job.poll(cx) else { return false };
-                (self.block, self.blocked) = (Some(block), Blocked::No);
-                return true;
-            }
-            Blocked::Worker(queueing) => {
-                let Poll::Ready(permit) = queueing.as_mut().poll(cx) else { return false };
-                (self.permit, self.blocked) = (Some(permit), Blocked::No);
-                return true;
+            Blocked::Translating(_) | Blocked::TranslatingBlock(_) | Blocked::Worker(_) => {
+                return self.poll_worker(cx);
             }
             Blocked::Sync(_) => return self.poll_sync(cx),
             Blocked::Subscribing(_) => return self.go_on_subscribing(),

@@ -1,6 +1,12 @@
 //! Streams a backup from a node. A lane packs a frozen view block by block, as fast as the client
 //! reads. A slow client holds only the view and two blocks.
 
+use std::future::poll_fn;
+use std::ops::ControlFlow;
+use std::pin::pin;
+use std::task::Poll;
+use std::time::Duration;
+
 use bytes::Bytes;
 use quorate_api::{Api as _, Backup, Consistency, Error, OwnedCall};
 use quorate_engine::EngineError;
@@ -16,6 +22,8 @@ use crate::node::Node;
 
 /// Pieces that wait to be taken.
 const PIECES_MAX: usize = 2;
+/// How often the memory is checked while the reader takes nothing. Writes wait longer for room.
+const CHECKED_EVERY: Duration = Duration::from_millis(100);
 
 /// Why a file ends early.
 #[derive(Debug, thiserror::Error)]
@@ -132,7 +140,7 @@ pub(super) async fn barrier(node: &Node, consistency: Consistency) -> Result<(),
     let call = OwnedCall::new(["DBSIZE"]).ok_or_else(|| Error::not_applied("no such command"))?;
     let mut session = node.open();
     session.submit(OwnedCall { consistency, ..call }.as_call());
-    std::future::poll_fn(|cx| session.poll_answer(cx)).await?;
+    poll_fn(|cx| session.poll_answer(cx)).await?;
     let driver = node.driver.borrow();
     if let Some(reason) = &driver.replica.stopped {
         return Err(Error::Stopped { reason: reason.clone().into() });
@@ -152,9 +160,9 @@ async fn pump<P: Pieces>(
 ) {
     let failed = loop {
         if let Some(bytes) = piece
-            && taker.send(Ok(bytes)).await.is_err()
+            && let ControlFlow::Break(failed) = hand_over::<P>(&node, &taker, bytes).await
         {
-            break None;
+            break failed;
         }
         let (sender, worked) = oneshot::channel();
         on_lane(
@@ -167,9 +175,7 @@ async fn pump<P: Pieces>(
         // The lane ends with the node.
         let Ok((back, next)) = worked.await else { return };
         making = back;
-        let must_end = node.with(|it| P::gives_way(&it.replica) && it.replica.holds_too_much());
         match next {
-            Ok(Some(_)) if must_end => break Some(Failed::Memory),
             Ok(Some(bytes)) => piece = Some(bytes),
             Ok(None) => {
                 P::completed(&mut node.driver.borrow_mut());
@@ -183,6 +189,29 @@ async fn pump<P: Pieces>(
     if let Some(failed) = failed {
         drop(taker.send(Err(noted::<P>(&node, &failed))).await);
     }
+}
+
+/// Waits until the reader has room for `bytes`, unless it goes away or its state takes too much
+/// memory.
+async fn hand_over<P: Pieces>(
+    node: &Node,
+    taker: &mpsc::Sender<Result<Bytes, Error>>,
+    bytes: Bytes,
+) -> ControlFlow<Option<Failed>> {
+    let mut sending = pin!(taker.send(Ok(bytes)));
+    while !node.with(|it| P::gives_way(&it.replica) && it.replica.holds_too_much()) {
+        let mut sleep = node.with(|it| it.local.env.clock.sleep(CHECKED_EVERY));
+        let sent = poll_fn(|cx| match sending.as_mut().poll(cx) {
+            Poll::Pending => sleep.as_mut().poll(cx).map(|()| None),
+            Poll::Ready(sent) => Poll::Ready(Some(sent)),
+        });
+        match sent.await {
+            Some(Ok(())) => return ControlFlow::Continue(()),
+            Some(Err(_)) => return ControlFlow::Break(None),
+            None => {}
+        }
+    }
+    ControlFlow::Break(Some(Failed::Memory))
 }
 
 fn noted<P: Pieces>(node: &Node, failed: &Failed) -> Error {

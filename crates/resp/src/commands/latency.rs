@@ -108,10 +108,9 @@ fn latest(name: &str, History { samples, worst_ms }: &History) -> Reply {
 /// As in Redis, a bucket is left out if it adds nothing to the one before it.
 fn distribution(histogram: &Histogram) -> Reply {
     let mut before = 0;
-    let buckets = histogram.cumulative().filter_map(|(bound, count)| {
-        (std::mem::replace(&mut before, count) < count)
-            .then(|| (number(bound.as_micros()), number(count)))
-    });
+    let buckets = histogram.cumulative();
+    let buckets = buckets.filter(|(_, count)| std::mem::replace(&mut before, *count) < *count);
+    let buckets = buckets.map(|(bound, count)| (number(bound.as_micros()), number(count)));
     named([("calls", number(histogram.count())), ("histogram_usec", Reply::Map(buckets.collect()))])
 }
 

@@ -197,36 +197,40 @@ impl Session {
             Id::Flushdb | Id::Flushall | Id::Swapdb if self.watches.has_absent() => {
                 self.flush_watched(spec, of, args);
             }
-            _ if spec.flags.has(DATA) => {
-                if self.is_crowded_for(spec, args) {
-                    self.under_way = None;
-                    return self.refuse(spec, of, Err(overloaded()));
-                }
-                if spec.flags.has(Flags::TRANSLATED) {
-                    return self.submit_translated(spec, of, args);
-                }
-                if spec.may_wait(args) {
-                    self.submit(spec, args);
-                    let (due, muted) = (due(spec, args), self.muted);
-                    self.replies.await_other(Awaited::Waiting { of, due, muted });
-                    self.invalidate_after_wait(spec, args);
-                    self.blocked = Blocked::Waiting { ended: None };
-                    return Flow::Done;
-                }
-                let read = self.track_read(spec, args);
-                self.submit(spec, args);
-                if self.muted {
-                    self.replies.await_other(Awaited::Dropped(of));
-                } else {
-                    self.replies.await_answer(of, due(spec, args));
-                }
-                self.await_tracked(read);
-            }
+            _ if spec.flags.has(DATA) => return self.carry_out_data(spec, of, args),
             _ => {
                 let reply = self.local(spec, args);
                 self.reply(reply);
             }
         }
+        Flow::Done
+    }
+
+    /// Hands a data command to the node, and awaits its answer.
+    fn carry_out_data(&mut self, spec: &'static Spec, of: Counted, args: Args<'_>) -> Flow {
+        if self.is_crowded_for(spec, args) {
+            self.under_way = None;
+            return self.refuse(spec, of, Err(overloaded()));
+        }
+        if spec.flags.has(Flags::TRANSLATED) {
+            return self.submit_translated(spec, of, args);
+        }
+        if spec.may_wait(args) {
+            self.submit(spec, args);
+            let (due, muted) = (due(spec, args), self.muted);
+            self.replies.await_other(Awaited::Waiting { of, due, muted });
+            self.invalidate_after_wait(spec, args);
+            self.blocked = Blocked::Waiting { ended: None };
+            return Flow::Done;
+        }
+        let read = self.track_read(spec, args);
+        self.submit(spec, args);
+        if self.muted {
+            self.replies.await_other(Awaited::Dropped(of));
+        } else {
+            self.replies.await_answer(of, due(spec, args));
+        }
+        self.await_tracked(read);
         Flow::Done
     }
 

@@ -162,8 +162,24 @@ impl Session {
         true
     }
 
-    /// Goes on with a command that the worker has translated; false while it has not.
-    pub(crate) fn poll_translating(&mut self, cx: &mut Context<'_>) -> bool {
+    /// Goes on with what has waited for the worker; false while it still waits.
+    pub(crate) fn poll_worker(&mut self, cx: &mut Context<'_>) -> bool {
+        match &mut self.blocked {
+            Blocked::TranslatingBlock(job) => {
+                let Poll::Ready(block) = job.poll(cx) else { return false };
+                self.block = Some(block);
+            }
+            Blocked::Worker(queueing) => {
+                let Poll::Ready(permit) = queueing.as_mut().poll(cx) else { return false };
+                self.permit = Some(permit);
+            }
+            _ => return self.poll_translating(cx),
+        }
+        self.blocked = Blocked::No;
+        true
+    }
+
+    fn poll_translating(&mut self, cx: &mut Context<'_>) -> bool {
         let Blocked::Translating(waiting) = &mut self.blocked else { return false };
         let Poll::Ready((args, translation)) = waiting.job.poll(cx) else { return false };
         let (spec, of, args) = (waiting.spec, waiting.of, args.as_args());

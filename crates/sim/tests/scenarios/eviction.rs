@@ -75,6 +75,16 @@ fn scripts_and_forwarded_pipelines_that_exceed_the_reserve_wait_and_are_not_refu
                 send(&mut sim, 2, (0..50).map(|n| format!("SETRANGE l{round}:{n} 100000 x")));
             let refused = scripts.iter().chain(&long).find(|it| !matches!(it, Frame::Int(_)));
             assert_eq!(refused, None, "{engine:?}, round {round}");
+            // Each comes in a batch of its own, and the leader puts several of those into an entry.
+            let key = |n| format!("f{round}:{n}");
+            let large = "return redis.call('SETRANGE', KEYS[1], 1500000, 'x')";
+            let asked = Vec::from_iter((0..8).map(|n| {
+                sim.run_for(Duration::from_micros(300));
+                sim.begin(2 + n % 2, &[&["EVAL", large, "1", &key(n)]])
+            }));
+            for asked in asked {
+                assert_eq!(sim.answers(asked)[0].0, Frame::Int(1_500_001), "{engine:?}");
+            }
         }
         settle(&mut sim);
     }

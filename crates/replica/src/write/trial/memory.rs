@@ -48,6 +48,13 @@ impl Attempt<'_, '_, '_, '_> {
             return Ok(Some(refusal.clone()));
         }
         let (space, commands) = (&self.bounds.space, part.commands());
+        // A script would find the store full at its first write, although eviction will make room.
+        if let Some(ending) = self.ending.filter(|_| self.growth > 0 && space.evictable > 0)
+            && work.scripts > 0
+            && self.is_full()
+        {
+            return Err(Stop::Full(ending));
+        }
         let keyspace = &mut *self.calls.borrow_mut().keyspace;
         let memory_max = space.memory.saturating_add(work.memory_bytes());
         let extension = match part {
