@@ -48,11 +48,10 @@ impl Attempt<'_, '_, '_, '_> {
             return Ok(Some(refusal.clone()));
         }
         let (space, commands) = (&self.bounds.space, part.commands());
-        // A script would find the store full at its first write, although eviction will make room.
-        if let Some(ending) = self.ending.filter(|_| self.growth > 0 && space.evictable > 0)
-            && work.scripts > 0
-            && self.is_full()
-        {
+        // The parts before it may have replaced more than they have added, or eviction may make
+        // room: the next entry will see.
+        let ending = self.ending.filter(|_| self.growth > 0 && space.below_limit > 0);
+        if let Some(ending) = ending.filter(|_| work.scripts > 0 && self.is_full()) {
             return Err(Stop::Full(ending));
         }
         let keyspace = &mut *self.calls.borrow_mut().keyspace;
@@ -77,11 +76,7 @@ impl Attempt<'_, '_, '_, '_> {
             keyspace.limit_memory(memory_max);
             return Ok(None);
         };
-        // The parts before it may have replaced more than they have added: the next entry will see.
-        match self.ending.filter(|_| self.growth > 0 && space.below_limit > 0) {
-            Some(ending) => Err(Stop::Full(ending)),
-            None => Ok(Some(refusal)),
-        }
+        ending.map_or(Ok(Some(refusal)), |ending| Err(Stop::Full(ending)))
     }
 
     /// Part `nth` has run. `grows`: one of its commands may grow the data.
