@@ -52,10 +52,12 @@ impl Replica {
         {
             return None;
         }
-        let live = self.live_size()?;
-        self.begin_round(live);
+        let live = self.live_size();
+        live.into_iter().for_each(|live| self.begin_round(live));
+        // Until a member has told its size, this node's own is good enough to make writes wait.
+        let bytes = live.map_or_else(|| self.own_live_bytes(), |live| live.bytes);
         let work = self.writes.next_work();
-        let holds = self.is_behind(live.bytes) && (work.grows || work.scripts > 0);
+        let holds = self.is_behind(bytes) && (work.grows || work.scripts > 0);
         let cleans = self.housekeep || self.rounds.go_on(&*self.env.clock);
         let is_stamp_wanted = self.stamp_wanted_ms > self.machine.keyspace().stamp_ms();
         // Garbage and reads must not wait behind the writes.
