@@ -152,6 +152,25 @@ like `EVALSHA`, and `FCALL_RO` like `EVALSHA_RO`, so all that is said of scripts
 - The flags `allow-stale`, `no-cluster` and `allow-cross-slot-keys` are listed, and change nothing.
 - Scripts and libraries find `redis` under Valkey's name `server`, too.
 
+## Tests of Redis that fail
+
+Most tests of Redis 7.0's own suite and of the clients redis-py and redis-rs pass. Those that fail are of these kinds:
+
+| the test | why it fails |
+|---|---|
+| sends `DEBUG RELOAD`, `LOADAOF`, `OBJECT`, `SET-ACTIVE-EXPIRE` or the like, or lets a script call `DEBUG` | they steer or show the insides of Redis |
+| reads the replication stream, or sends `SAVE`, `MIGRATE`, `SHUTDOWN` or another [missing command](#missing-commands) | see there. `LOLWUT`, `PFDEBUG`, `PFSELFTEST` and `MEMORY MALLOC-STATS` are missing, too |
+| sets or reads a setting of Redis' files, replicas, buffers or encodings, or `requirepass` | Quorate has no such setting. So `XTRIM ~` always goes by 100 entries |
+| looks at bytes or counters of the implementation: the cache in a HyperLogLog, `qbuf`, `rdb_changes_since_last_save`, `mem_not_counted_for_evict` | they have other values here |
+| expects an expired key to stay until it is read, or during `CLIENT PAUSE` | the leader removes it within a moment |
+| expects `BUSY` for `PING` or a queued command, or `OOM` when a command is queued | a [script](#scripts) holds up only writes, and `EXEC` fails as a whole |
+| expects no invalidation after a script that has read nothing | the keys of every script are tracked |
+| expects `OBJECT IDLETIME` without a policy of LRU | uses are noted only for eviction |
+| expects the calls of a script in `MONITOR`, or those of a transaction one by one in `SLOWLOG` | [both show what clients send](MONITORING.md#who-is-slow-and-who-sends-what) |
+| expects no `INFO sentinel`, or an error for `READONLY` | every node is a sentinel, and serves stale reads |
+| expects an answer of Redis 7.0 that later versions have changed: 17 digits of a score, the errors of a blocked `XREADGROUP`, `XREAD BLOCK` in a script, a group's `lag` | Quorate answers as Redis 8.8 does |
+| sends a million commands one after the other, or from one script, and runs out of time | each write waits for the disk, and a script is tried before it is applied |
+
 ## Locks
 
 Lock classes of client libraries (redis-py's `Lock`, Redlock and others) work. `SET` with `IFEQ` does the same without a script, and costs
