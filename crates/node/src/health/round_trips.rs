@@ -12,6 +12,8 @@ use quorate_replica::Replica;
 use quorate_replica::frames::Frame;
 
 const PERIOD: Duration = Duration::from_secs(1);
+/// Members of earlier releases would log each ping as a malformed frame.
+const PING_FORMAT: u64 = 3;
 
 /// See the module.
 #[derive(Debug, Default)]
@@ -24,7 +26,7 @@ impl RoundTrips {
     /// On each tick.
     pub(crate) fn tend(&mut self, replica: &Replica) {
         let now = replica.now();
-        if now < self.next {
+        if now < self.next || replica.format() < PING_FORMAT {
             return;
         }
         self.next = now + PERIOD;
