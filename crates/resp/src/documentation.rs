@@ -162,6 +162,7 @@ Most tests of Redis 7.0's own suite and of the clients redis-py and redis-rs pas
 | reads the replication stream, or sends `SAVE`, `MIGRATE`, `SHUTDOWN` or another [missing command](#missing-commands) | see there. `LOLWUT`, `PFDEBUG`, `PFSELFTEST` and `MEMORY MALLOC-STATS` are missing, too |
 | sets or reads a setting of Redis' files, replicas, buffers or encodings, or `requirepass` | Quorate has no such setting. So `XTRIM ~` always goes by 100 entries |
 | looks at bytes or counters of the implementation: the cache in a HyperLogLog, `qbuf`, `rdb_changes_since_last_save`, `mem_not_counted_for_evict` | they have other values here |
+| expects `DEBUG SLEEP` to stop the whole server | it delays one connection |
 | expects an expired key to stay until it is read, or during `CLIENT PAUSE` | the leader removes it within a moment |
 | expects `BUSY` for `PING` or a queued command, or `OOM` when a command is queued | a [script](#scripts) holds up only writes, and `EXEC` fails as a whole |
 | expects no invalidation after a script that has read nothing | the keys of every script are tracked |

@@ -101,6 +101,8 @@ fn every_command_on_data_has_a_case_for_each_of_its_options() {
     let needed = needed.flat_map(|spec| words_of(spec).map(|word| (spec.name, word)));
     // A SORT that stores is tried like a script, and becomes a KV.RESTORE.
     covered.insert(("SORT", "STORE"));
+    // The connection answers these itself.
+    covered.extend([("MEMORY", "DOCTOR"), ("MEMORY", "STATS")]);
     let missing: Vec<_> = needed.filter(|pair| !covered.contains(pair)).collect();
     assert!(missing.is_empty(), "add these to crates/keyspace/tests/costs/cases.txt: {missing:?}");
 }
