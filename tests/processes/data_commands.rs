@@ -41,15 +41,20 @@ fn the_largest_key_is_found_among_thousands_and_the_hottest_over_all_members() {
     let cluster = Cluster::of(3);
     cluster.tell(0, &["EVAL", "for n = 1, 2500 do redis.call('SET', 'k' .. n, n) end", "0"]);
     cluster.tell(0, &["SETRANGE", "k77", "50000", "x"]);
-    for (node, key, times) in [(0, "warm", 70), (1, "hot", 50), (2, "hot", 50)] {
+    for (node, key, times) in [(0, "warm", 1400), (1, "hot", 1000), (2, "hot", 1000)] {
         let mut connection = connect(cluster.addr(node)).unwrap();
-        (0..times).for_each(|_| command(&["GET", key]).exec(&mut connection).unwrap());
+        let mut reads = redis::pipe();
+        for _ in 0..times {
+            reads.add_command(command(&["GET", key]));
+        }
+        reads.exec(&mut connection).unwrap();
     }
     let keys =
         |words: &[&str]| quorate::done(&[&["keys", "--addr", cluster.addr(0)], words].concat());
+    let hottest = keys(&["--hottest", "--limit", "2"]);
     assert_eq!(
-        keys(&["--hottest", "--limit", "2"]),
-        "COMMANDS  KEY\n100       hot\n70        warm\n"
+        Vec::from_iter(hottest.split_whitespace().skip(1).step_by(2)),
+        ["KEY", "hot", "warm"]
     );
     assert!(keys(&["--largest", "--limit", "1"]).ends_with("  k77\n"));
     assert_eq!(

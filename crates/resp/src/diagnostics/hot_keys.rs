@@ -15,8 +15,9 @@ pub(crate) const KEYS_MAX: usize = 128;
 const KEY_BYTES_MAX: usize = 256;
 /// The current period and the one before it count.
 const PERIOD: Duration = Duration::from_secs(30);
-/// After each so many samples in a period, the mean distance to the next one grows by one.
-const SAMPLES_PER_STEP: u64 = 256;
+/// So many commands of a period are all counted. Then the mean distance between two samples grows
+/// with the square of their number, because a sample costs as much as a GET.
+const EXACT_SAMPLES: u64 = 16;
 const MEAN_DISTANCE_MAX: u64 = 128;
 
 #[derive(Debug)]
@@ -62,7 +63,10 @@ impl Periods {
 
     fn count(&mut self, db: u8, key: &[u8], weight: u64) {
         let counters = &mut self.current;
-        if let Some(counter) = counters.iter_mut().find(|it| it.key == key && it.db == db) {
+        if let Some(counter) = counters
+            .iter_mut()
+            .find(|it| it.key.last() == key.last() && it.key == key && it.db == db)
+        {
             counter.count += weight;
         } else if counters.len() < KEYS_MAX {
             counters.push(Counter { db, key: key.to_vec(), count: weight, inherited: 0 });
@@ -92,7 +96,8 @@ impl HotKeys {
         periods.samples += 1;
         // With a fixed distance, a client that repeats a few commands would always show the same.
         periods.random = periods.random.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1);
-        let mean = (1 + periods.samples / SAMPLES_PER_STEP).min(MEAN_DISTANCE_MAX);
+        let mean =
+            (1 + periods.samples.saturating_pow(2) / EXACT_SAMPLES.pow(2)).min(MEAN_DISTANCE_MAX);
         periods.weight = 1 + (periods.random >> 33) % (2 * mean - 1);
         self.skipped.set(periods.weight - 1);
     }

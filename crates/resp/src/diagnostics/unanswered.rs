@@ -18,9 +18,7 @@ use super::{REDACTED, secrets_from};
 pub(crate) const ARGUMENTS_MAX: usize = 32;
 const ARGUMENT_BYTES_MAX: usize = 128;
 /// Further into a pipeline, only the names of commands are kept.
-const BYTES_MAX: usize = 16 * 1024;
-/// The same for the commands that can be slow by themselves.
-const COSTLY_BYTES_MAX: usize = 2 * BYTES_MAX;
+const BYTES_MAX: usize = 32 * 1024;
 /// An idle connection keeps room for so many bytes, and for as many commands as fit into them.
 const IDLE_BYTES_MAX: usize = 512;
 
@@ -57,22 +55,37 @@ impl Unanswered {
         self.commands.is_empty()
     }
 
-    /// Notes a command that is answered when the node has given so many `answers`.
+    /// Notes a command that is answered when the node has given so many `answers`. Behind another
+    /// one, its arguments are kept only if it can be slow by itself, or if the slow log
+    /// `takes_all`.
     #[inline]
-    pub(crate) fn note(&mut self, spec: &'static Spec, args: Args<'_>, answers: u64) {
-        let before = self.words.len();
-        if before < BYTES_MAX || (before < COSTLY_BYTES_MAX && is_costly(spec)) {
-            let secrets_from = secrets_from(spec.id, args);
-            let kept = if args.len() > ARGUMENTS_MAX { ARGUMENTS_MAX - 1 } else { ARGUMENTS_MAX };
-            for (at, word) in args.iter_from(0).take(kept).enumerate() {
-                let word = if at < secrets_from { word } else { REDACTED };
-                let length = u32::try_from(word.len()).unwrap_or(u32::MAX);
-                self.words.extend_from_slice(&length.to_le_bytes());
-                self.words.extend_from_slice(word.get(..ARGUMENT_BYTES_MAX).unwrap_or(word));
-            }
-        }
-        let bytes = self.words.len() - before;
+    pub(crate) fn note(
+        &mut self,
+        spec: &'static Spec,
+        args: Args<'_>,
+        answers: u64,
+        takes_all: bool,
+    ) {
+        let keeps = self.is_empty() || takes_all || is_costly(spec);
+        let bytes = if keeps { self.keep_arguments(spec, args) } else { 0 };
         self.commands.push_back(Noted { spec, answers, arguments: args.len(), bytes });
+    }
+
+    /// Returns how many bytes they take.
+    fn keep_arguments(&mut self, spec: &Spec, args: Args<'_>) -> usize {
+        let before = self.words.len();
+        if before >= BYTES_MAX {
+            return 0;
+        }
+        let secrets_from = secrets_from(spec.id, args);
+        let kept = if args.len() > ARGUMENTS_MAX { ARGUMENTS_MAX - 1 } else { ARGUMENTS_MAX };
+        for (at, word) in args.iter_from(0).take(kept).enumerate() {
+            let word = if at < secrets_from { word } else { REDACTED };
+            let length = u32::try_from(word.len()).unwrap_or(u32::MAX);
+            self.words.extend_from_slice(&length.to_le_bytes());
+            self.words.extend_from_slice(word.get(..ARGUMENT_BYTES_MAX).unwrap_or(word));
+        }
+        self.words.len() - before
     }
 
     /// How many commands are answered, now that the node has given so many `answers`.
@@ -149,7 +162,7 @@ mod tests {
 
     const MS: Duration = Duration::from_millis(1);
 
-    fn noted(lines: &[&str]) -> Unanswered {
+    fn noted(lines: &[&str], takes_all: bool) -> Unanswered {
         let mut unanswered = Unanswered::default();
         for (line, answers) in lines.iter().zip(1..) {
             let args = OwnedArgs::new(line.split(' '));
@@ -157,6 +170,7 @@ mod tests {
                 command::lookup(args.as_args().at(0)).unwrap(),
                 args.as_args(),
                 answers,
+                takes_all,
             );
         }
         unanswered
@@ -169,7 +183,7 @@ mod tests {
 
     #[test]
     fn of_commands_that_are_answered_together_the_one_that_walks_is_slow() {
-        let mut unanswered = noted(&["GET a", "SET b 1", "KEYS *", "GET c", "GET d"]);
+        let mut unanswered = noted(&["GET a", "SET b 1", "KEYS *", "GET c", "GET d"], true);
         assert_eq!([unanswered.answered(4, false), unanswered.answered(9, true)], [4, 4]);
         assert_eq!(slow(&unanswered, 4, MS), ["KEYS *"]);
         assert_eq!(slow(&unanswered, 2, Duration::ZERO), ["GET a", "SET b 1"]);
@@ -181,7 +195,7 @@ mod tests {
     fn long_commands_are_cut_and_passwords_are_never_kept() {
         let (long, many) = (format!("GET {}", "k".repeat(130)), format!("DEL{}", " k".repeat(32)));
         let secrets = ["AUTH me pw", "HELLO 3 auth me pw", "CONFIG SET requirepass pw"];
-        let unanswered = noted(&[&[long.as_str(), &many], &secrets[..]].concat());
+        let unanswered = noted(&[&[long.as_str(), &many], &secrets[..]].concat(), true);
         let expected = [
             &format!("GET {}... (2 more bytes)", "k".repeat(128)),
             &format!("DEL{} ... (2 more arguments)", " k".repeat(30)),
@@ -194,9 +208,10 @@ mod tests {
 
     #[test]
     fn a_deep_pipeline_keeps_only_the_arguments_of_what_can_be_slow() {
-        let unanswered = noted(&[vec!["GET key"; 5000], vec!["KEYS *"]].concat());
+        let unanswered = noted(&[vec!["GET key"; 2], vec!["KEYS *"; 5000]].concat(), false);
         assert!(unanswered.words.len() < BYTES_MAX + 100);
-        let all = slow(&unanswered, 5001, Duration::ZERO);
-        assert_eq!(all[4999..], ["GET ... (1 more arguments)", "KEYS *"]);
+        let all = slow(&unanswered, 5002, Duration::ZERO);
+        assert_eq!(all[..3], ["GET key", "GET ... (1 more arguments)", "KEYS *"]);
+        assert_eq!(all[5001], "KEYS ... (1 more arguments)");
     }
 }

@@ -58,7 +58,7 @@ impl Session {
             self.submit(spec, args);
             self.replies.await_answer(of, due(spec, args));
             self.note_command(spec, args);
-            self.unanswered.note(spec, args, self.replies.asked);
+            self.note_unanswered(spec, args, self.replies.asked);
             return Flow::Done;
         }
         let replying = self.replying;

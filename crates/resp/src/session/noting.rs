@@ -75,7 +75,13 @@ impl Session {
     /// count.
     pub(super) fn time_command(&mut self, spec: &'static Spec, args: Args<'_>) {
         let waits = matches!(self.blocked, Blocked::Waiting { .. });
-        self.unanswered.note(spec, args, if waits { 0 } else { self.replies.asked });
+        self.note_unanswered(spec, args, if waits { 0 } else { self.replies.asked });
+    }
+
+    #[inline]
+    pub(super) fn note_unanswered(&mut self, spec: &'static Spec, args: Args<'_>, answers: u64) {
+        let takes_all = self.server.diagnostics.threshold.get().is_zero();
+        self.unanswered.note(spec, args, answers, takes_all);
     }
 
     /// Ends a turn.
