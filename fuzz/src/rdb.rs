@@ -1,5 +1,6 @@
 //! What must hold for each value that is read from an RDB file or a payload.
 
+use quorate_api::backup::Export;
 use quorate_api::{OwnedArgs, Reply, command};
 use quorate_engine::MemoryEngine;
 use quorate_keyspace::{Keyspace, Moment};
@@ -51,7 +52,7 @@ pub fn carry(value: &[Piece]) {
             apply(&mut keyspace, &args);
         }
     }
-    let mut file = keyspace.rdb_file(Target::Valkey);
+    let mut file = keyspace.rdb_file(Export { target: Target::Valkey, is_functions_only: false });
     let parts: Vec<_> = std::iter::from_fn(|| file.next_part(4096).expect("exported")).collect();
     let file = parts.concat();
     let mut reader = Reader::new(file.as_slice()).expect("our own file");
