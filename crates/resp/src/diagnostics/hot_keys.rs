@@ -16,7 +16,7 @@ const KEY_BYTES_MAX: usize = 256;
 /// The current period and the one before it count.
 const PERIOD: Duration = Duration::from_secs(30);
 /// So many commands of a period are all counted. Then the mean distance between two samples grows
-/// with the square of their number, because a sample costs as much as a GET.
+/// with the square of their number, because each sample searches the counters.
 const EXACT_SAMPLES: u64 = 16;
 const MEAN_DISTANCE_MAX: u64 = 128;
 
