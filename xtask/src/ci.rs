@@ -106,7 +106,7 @@ const DURATION: &str = "all checks and tests: about 30 minutes on 2 cores";
 /// The variable for how many tests of a binary run at the same time.
 const TEST_THREADS: &str = "RUST_TEST_THREADS";
 /// The steps of `--quick`, for the time between a change and its commit.
-const QUICK: &[&str] = &["fmt", "arrows", "tidy", "python", "shell", "clippy", UNIT];
+const QUICK: &[&str] = &["fmt", "arrows", "tidy", "python", "shell", "javascript", "clippy", UNIT];
 const UNIT: &str = "unit";
 /// The step that `--tested` stands for.
 const TESTED: &str = "test";
@@ -167,6 +167,7 @@ fn steps() -> Result<Vec<Step>, Box<dyn Error>> {
         ("tidy", Work::Own(tidy::run, "cargo xtask tidy")),
         ("python", python),
         ("shell", shell),
+        ("javascript", command("tests/browser/run lint")),
         ("clippy", Work::Commands(CLIPPY.map(CommandLine::new).into())),
         ("fuzz", fuzz),
         ("deny", deny),
@@ -180,6 +181,7 @@ fn steps() -> Result<Vec<Step>, Box<dyn Error>> {
             "surface",
             wants("curl --version", "no curl: apt install curl", released("check_surface")),
         ),
+        ("browser", Work::Commands(vec![build_binary(), CommandLine::new("tests/browser/run")])),
         ("deb", command("packaging/deb/test")),
         ("container", command("packaging/container/test")),
         ("helm", command("packaging/helm/test")),
@@ -200,9 +202,13 @@ fn wants(probe: &str, reason: &'static str, work: Work) -> Work {
 /// A script of `tests/release`, which compares the binary with what releases have promised.
 fn released(script: &str) -> Work {
     let check = CommandLine::new(&format!("python3 -B tests/release/{script}.py {BINARY}"));
-    // In a whole run nothing is left to build.
-    let build = CommandLine::new(&format!("{PROCESSES} --quiet --no-run"));
-    wants("python3 --version", "no Python: apt install python3", Work::Commands(vec![build, check]))
+    let work = Work::Commands(vec![build_binary(), check]);
+    wants("python3 --version", "no Python: apt install python3", work)
+}
+
+/// In a whole run nothing is left to build.
+fn build_binary() -> CommandLine {
+    CommandLine::new(&format!("{PROCESSES} --quiet --no-run"))
 }
 
 fn tests(lines: &[&str]) -> Result<Work, Box<dyn Error>> {

@@ -15,6 +15,7 @@ mod client;
 mod cluster;
 mod condition;
 mod connection;
+mod dashboard;
 mod dialect;
 mod duration;
 mod error;

@@ -19,7 +19,7 @@ use crate::error::{Problem, ProblemKind};
 use crate::guard::Guard;
 use crate::options::Options;
 use crate::peer::Peer;
-use crate::{backup, cluster, events, health, index, metrics, v1};
+use crate::{backup, cluster, dashboard, events, health, index, metrics, v1};
 
 /// Answers HTTP requests for one node; shared by all of its connections.
 pub struct Server {
@@ -160,6 +160,7 @@ fn date(wall_ms: u64) -> Option<HeaderValue> {
 fn routes() -> Router<Arc<Client>> {
     Router::new()
         .merge(index::routes())
+        .merge(dashboard::routes())
         .merge(v1::routes())
         .merge(backup::routes())
         .merge(cluster::routes())

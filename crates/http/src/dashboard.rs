@@ -1,0 +1,63 @@
+//! The files of the dashboard, which are part of the binary.
+//!
+//! The page gets all its data from the documented routes, as its user. It has no rights of its own.
+
+use std::future::ready;
+
+use axum::Router;
+use axum::http::{HeaderValue, header};
+use axum::response::Response;
+use axum::routing::get;
+
+use crate::answer;
+
+/// Lets a page load nothing from elsewhere, run no inline script, and appear in no other site's
+/// frame. With trusted types, a browser refuses to parse a string as HTML, so a key stays text even
+/// after a mistake of ours.
+const POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; \
+    connect-src 'self'; base-uri 'none'; form-action 'none'; frame-ancestors 'none'; \
+    require-trusted-types-for 'script'";
+
+macro_rules! files {
+    ($($path:literal,)*) => {
+        &[$((concat!("/dashboard/", $path), include_str!(concat!("../web/", $path)))),*]
+    };
+}
+
+/// Paths and contents.
+const FILES: &[(&str, &str)] = files![
+    "base.css",
+    "icon.svg",
+    "vendor/LICENSE-htm",
+    "vendor/LICENSE-preact",
+    "vendor/LICENSE-uplot",
+    "vendor/htm.module.js",
+    "vendor/preact.mjs",
+    "vendor/uPlot.iife.min.js",
+    "vendor/uPlot.min.css",
+    "view.js",
+];
+
+/// One route for each file. A wildcard would hide a huffleraft store named "dashboard".
+pub(crate) fn routes<S: Clone + Send + Sync + 'static>() -> Router<S> {
+    FILES.iter().fold(Router::new(), |router, &(path, content)| {
+        router.route(path, get(move || ready(file(path, content))))
+    })
+}
+
+/// A file of a page, with the type that the end of `path` implies.
+pub(crate) fn file(path: &str, content: &'static str) -> Response {
+    let content_type = match path.rsplit_once('.').map(|(_, extension)| extension) {
+        Some("html") => "text/html; charset=utf-8",
+        Some("js" | "mjs") => "text/javascript; charset=utf-8",
+        Some("css") => "text/css; charset=utf-8",
+        Some("svg") => "image/svg+xml",
+        _ => "text/plain; charset=utf-8",
+    };
+    let mut response = answer::content(content_type, content);
+    let headers = response.headers_mut();
+    headers.insert(header::CONTENT_SECURITY_POLICY, HeaderValue::from_static(POLICY));
+    // After an upgrade, a browser must not mix old files with new ones.
+    headers.insert(header::CACHE_CONTROL, HeaderValue::from_static("no-cache"));
+    response
+}

@@ -1,0 +1,92 @@
+// Headless Chromium, and pages that fail their test if they log an error or call another host.
+
+import assert from "node:assert/strict";
+import { join } from "node:path";
+import { after } from "node:test";
+import { setTimeout as pause } from "node:timers/promises";
+import { chromium } from "playwright-core";
+
+/** Generous, because tests share a machine with builds. */
+export const PATIENCE_MS = 60_000;
+
+const browser = await chromium.launch({ executablePath: process.env.QUORATE_TEST_CHROMIUM });
+after(() => browser.close());
+
+/**
+ * Opens `url` for the rest of `test`.
+ *
+ * Chromium logs each request that fails, however the page handles it. `failures` matches those that
+ * the test causes on purpose.
+ *
+ * @param {import("node:test").TestContext} test
+ * @param {string} url
+ * @param {import("playwright-core").BrowserContextOptions & {failures?: RegExp}} [options]
+ */
+export async function open(test, url, { failures, ...options } = {}) {
+  const context = await browser.newContext({ viewport: { width: 1280, height: 800 }, ...options });
+  context.setDefaultTimeout(PATIENCE_MS);
+  const page = await context.newPage();
+  /** @type {string[]} */
+  const faults = [];
+  page.on("pageerror", (error) => faults.push(error.stack ?? error.message));
+  page.on("console", (message) => {
+    const text = `${message.text()} (${message.location().url})`;
+    const isExpected = text.startsWith("Failed to load resource") && failures?.test(text);
+    if (message.type() === "error" && !isExpected) faults.push(text);
+  });
+  page.on("request", (request) => {
+    const isElsewhere = new URL(request.url()).origin !== new URL(page.url()).origin;
+    if (isElsewhere && !request.isNavigationRequest()) faults.push(`asked for ${request.url()}`);
+  });
+  test.after(async () => {
+    await context.close();
+    assert.deepEqual(faults, []);
+  });
+  await page.goto(url);
+  return page;
+}
+
+/**
+ * Polls until `condition` returns something true, and returns that.
+ *
+ * @template T
+ * @param {string} what
+ * @param {() => Promise<T>} condition
+ */
+export async function until(what, condition) {
+  const deadline = Date.now() + PATIENCE_MS;
+  for (;;) {
+    const result = await condition();
+    if (result) return result;
+    assert.ok(Date.now() < deadline, `waited in vain until ${what}`);
+    await pause(50);
+  }
+}
+
+/**
+ * Checks that the page fits a light, a dark and a narrow window without scrolling sideways, and
+ * saves the three screenshots if they are asked for.
+ *
+ * @param {import("playwright-core").Page} page
+ * @param {string} name
+ */
+export async function checkLooks(page, name) {
+  const directory = process.env.QUORATE_TEST_SCREENSHOTS;
+  for (const [look, colorScheme, width] of /** @type {const} */ ([
+    ["narrow", "light", 400],
+    ["dark", "dark", 1280],
+    ["light", "light", 1280],
+  ])) {
+    await page.emulateMedia({ colorScheme });
+    await page.setViewportSize({ width, height: 800 });
+    await until(`${name} fits into ${width} px`, () =>
+      page.evaluate(async () => {
+        await new Promise((done) => requestAnimationFrame(() => requestAnimationFrame(done)));
+        return document.documentElement.scrollWidth <= innerWidth;
+      }),
+    );
+    if (directory) {
+      await page.screenshot({ path: join(directory, `${name}-${look}.png`), fullPage: true });
+    }
+  }
+}
