@@ -1,10 +1,15 @@
 //! A backup or an RDB file that a node sends, part by part.
 
+mod history;
+
 use std::pin::Pin;
 
 use bytes::Bytes;
 use tokio::sync::mpsc;
 
+pub use self::history::{
+    BackupStatus, Failure, HISTORY_BYTES_MAX, History, Maker, Schedule, Success,
+};
 use crate::{Consistency, Error};
 
 /// A backup file that is being made: its parts, in order, as fast as the reader takes them.

@@ -207,6 +207,8 @@ pub struct Status {
     pub engine_memory_bytes: u64,
     /// The part of it that only waits to be freed: it does not count towards `max_memory_bytes`.
     pub engine_waiting_bytes: u64,
+    /// The part of it that is kept only for a snapshot, a backup or a long read.
+    pub engine_held_bytes: u64,
     /// How many parts of memory and keys of flushed databases wait to be freed.
     pub engine_waiting: u64,
     /// Bytes of the engine's files; 0 for an engine in memory.
@@ -259,4 +261,6 @@ pub struct Status {
     pub uptime_ms: u64,
     /// Elections this node has won since start.
     pub elections_won: u64,
+    /// The scheduled backups; `None` if this node has no schedule.
+    pub backup: Option<crate::backup::BackupStatus>,
 }

@@ -1,6 +1,7 @@
 //! A status as JSON.
 
 use quorate_api::Status;
+use quorate_api::backup::BackupStatus;
 use quorate_api::status::MemberStatus;
 use serde::Serialize;
 
@@ -38,6 +39,55 @@ pub(crate) struct View<'a> {
     engine: Engine,
     databases: Vec<Database>,
     counters: Counters,
+    backup: Option<Backup<'a>>,
+}
+
+/// The scheduled backups.
+#[derive(Debug, Serialize)]
+struct Backup<'a> {
+    destination: &'a str,
+    every_ms: u64,
+    last: Option<LastBackup<'a>>,
+    failure: Option<BackupFailure<'a>>,
+    overdue: bool,
+}
+
+#[derive(Debug, Serialize)]
+struct LastBackup<'a> {
+    at_ms: u64,
+    index: u64,
+    bytes: u64,
+    name: &'a str,
+    by: &'a str,
+}
+
+#[derive(Debug, Serialize)]
+struct BackupFailure<'a> {
+    at_ms: u64,
+    by: &'a str,
+    reason: &'a str,
+}
+
+impl<'a> From<&'a BackupStatus> for Backup<'a> {
+    fn from(BackupStatus { schedule, history, is_overdue, .. }: &'a BackupStatus) -> Self {
+        Self {
+            destination: &schedule.destination,
+            every_ms: schedule.every_ms(),
+            last: history.last.as_ref().map(|last| LastBackup {
+                at_ms: last.at_ms,
+                index: last.index,
+                bytes: last.bytes,
+                name: &last.name,
+                by: &last.by,
+            }),
+            failure: history.failure.as_ref().map(|failure| BackupFailure {
+                at_ms: failure.at_ms,
+                by: &failure.by,
+                reason: &failure.reason,
+            }),
+            overdue: *is_overdue,
+        }
+    }
 }
 
 #[derive(Debug, Serialize)]
@@ -231,6 +281,7 @@ impl<'a> From<&'a Status> for View<'a> {
             snapshot: Snapshot::from(status),
             engine: Engine::from(status),
             databases: databases(status),
+            backup: status.backup.as_ref().map(Backup::from),
             counters: Counters::from(status),
         }
     }

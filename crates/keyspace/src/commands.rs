@@ -8,7 +8,8 @@ use crate::reading::Reading;
 use crate::stop::Outcome;
 use crate::types::{bitmap, hash, hyperloglog, list, set, sorted_set, stream, string};
 use crate::{
-    events, eviction, functions, generic, import, kv, scripts, staging, tables, users, wish,
+    backups, events, eviction, functions, generic, import, kv, scripts, staging, tables, users,
+    wish,
 };
 
 /// Carries out a write.
@@ -54,6 +55,7 @@ pub(crate) fn write(on: &mut Applying<'_>, id: Id, args: Args<'_>) -> Outcome {
         Id::AttemptRefused => Ok(wish::refusal(args)),
         Id::ImportStep => import::step(on, args),
         Id::ImportEnd => import::end(on),
+        Id::BackupRecord => backups::record(on, args),
         Id::AclPut => users::put(on, args),
         Id::AclDelete => users::delete(on, args),
         Id::KeyEvents => events::choose(on, args),

@@ -8,6 +8,7 @@
 //! `space`, `record` and `system`.
 
 mod applying;
+mod backups;
 mod budget;
 mod chance;
 mod changes;

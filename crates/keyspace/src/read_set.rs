@@ -122,6 +122,8 @@ pub(crate) fn needs_of(access: &Access<'_>, databases: &Databases, needs: &mut V
                 read(system::staged_key(object), false);
             } else if matches!(command, Id::ImportStep | Id::ImportEnd) {
                 read(system::import_key(), false);
+            } else if command == Id::BackupRecord {
+                read(system::backups_key(), false);
             }
         }
         Access::Read { db, key } if db < DATABASES => {

@@ -103,6 +103,8 @@ pub(crate) struct Store {
     pub(crate) memory_limit: u64,
     /// The settings of eviction, and how keys are used.
     pub(crate) eviction: Eviction,
+    /// The record of scheduled backups, as it is stored.
+    pub(crate) backups: Bytes,
     /// The logical databases.
     pub(crate) databases: Cached<Databases>,
     /// What housekeeping remembers.
@@ -185,6 +187,7 @@ impl Store {
             format: system::cluster_format(&*engine)?,
             memory_limit: crate::tables::load(&*engine)?,
             eviction: Eviction::load(&*engine)?,
+            backups: crate::backups::load(&*engine)?,
             databases: cached(&*engine, &databases, fresh, Databases::decode)?,
             housekeeping: cached(&*engine, &housekeeping, fresh, Housekeeping::decode)?,
             once: cached(&*engine, &once, fresh, OnceTable::decode)?,
@@ -218,6 +221,7 @@ impl Store {
             format: self.format,
             memory_limit: self.memory_limit,
             eviction: self.eviction.clone(),
+            backups: self.backups.clone(),
             databases: self.databases.twin(),
             housekeeping: self.housekeeping.twin(),
             once: self.once.twin(),

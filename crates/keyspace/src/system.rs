@@ -18,6 +18,7 @@
 //! [01][23]...                     libraries of functions, see `functions`
 //! [01][28]                        which events of keys are told, see `events`
 //! [01][30]                        the import that is under way: step u64, position; see `import`
+//! [01][31]                        scheduled backups: version u64, content; see `backups`
 //! ```
 
 use quorate_engine::{EngineError, Reader};
@@ -44,6 +45,7 @@ const KEY_EVENTS: u8 = 0x28;
 const MEMORY_LIMIT: u8 = 0x29;
 const EVICTION: u8 = 0x2e;
 const IMPORT: u8 = 0x30;
+const BACKUPS: u8 = 0x31;
 
 /// The layout that this version reads and writes.
 const FORMAT: u8 = 1;
@@ -169,6 +171,11 @@ pub(crate) fn memory_limit_key() -> KeyBuf {
 /// Key of the import that is under way.
 pub(crate) fn import_key() -> KeyBuf {
     kind(IMPORT)
+}
+
+/// Key of the record of scheduled backups.
+pub(crate) fn backups_key() -> KeyBuf {
+    kind(BACKUPS)
 }
 
 /// The name of the node's record with the cluster format. Without it the format is 1.

@@ -4,6 +4,7 @@
 use std::path::PathBuf;
 use std::sync::Arc;
 
+use quorate_api::backup::Schedule;
 use quorate_api::{Consistency, EvictionPolicy};
 use quorate_consensus::peers::{Formats, Secret};
 use quorate_consensus::{GroupId, Pace};
@@ -98,6 +99,9 @@ pub struct Config {
     pub patience: std::time::Duration,
     /// When a script has run for so long, the writes that wait for it are refused. Zero: never.
     pub busy_reply_threshold: std::time::Duration,
+    /// The schedule of backups that its status reports on. The node itself makes none by it: that
+    /// is done by `quorate serve`.
+    pub backups: Option<Schedule>,
 }
 
 /// The cache of an engine that an offline tool opens.
@@ -180,6 +184,7 @@ impl Config {
             scrub_every: std::time::Duration::from_secs(24 * 60 * 60),
             patience: std::time::Duration::from_secs(3),
             busy_reply_threshold: std::time::Duration::from_secs(5),
+            backups: None,
         }
     }
 }

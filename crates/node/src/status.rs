@@ -1,6 +1,7 @@
 //! The status of this node and of the other members.
 
 use quorate_api::Status;
+use quorate_api::backup::{BackupStatus, History};
 use quorate_api::status::{self, MemberStatus};
 use quorate_consensus::{Group, NodeId};
 use quorate_replica::Replica;
@@ -41,6 +42,11 @@ pub(crate) fn status(
     }
     status.other_clusters = health.split.other_clusters();
     status.disk_slow = health.disk.disk_trouble(replica);
+    status.backup = local.config.backups.clone().map(|schedule| {
+        let (version, record) = replica.machine.keyspace().backups();
+        let history = History::of(&status.cluster, record);
+        BackupStatus::new(schedule, (version, history), local.env.clock.wall_ms(), status.uptime_ms)
+    });
     if let Some(group) = &replica.group {
         status.members = describe_members(local, replica, addresses, &health.detector, group);
     }

@@ -99,6 +99,7 @@ impl Replica {
         status.engine_payload_bytes = engine.payload_bytes;
         status.engine_memory_bytes = engine.memory_bytes;
         status.engine_waiting_bytes = self.waiting_bytes(&engine);
+        status.engine_held_bytes = engine.held_bytes;
         status.engine_waiting = engine.reclaimable + keyspace.flushed_keys();
         status.engine_disk_bytes = engine.disk_bytes;
         status.engine_durable =

@@ -550,6 +550,8 @@ pub enum CommandId {
     ImportStep = 617,
     /// IMPORT.END.
     ImportEnd = 618,
+    /// BACKUP.RECORD.
+    BackupRecord = 620,
     /// FCALL.
     Fcall = 625,
     /// FCALL_RO.

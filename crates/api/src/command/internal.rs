@@ -131,6 +131,17 @@ pub(super) const COMMANDS: &[Spec] = &[
         .write()
         .flags(Flags::INTERNAL)
         .doc("0.3.0", "O(1)", "Forgets the import that is under way.", ""),
+    Spec::data(
+        Id::BackupRecord,
+        "BACKUP.RECORD",
+        4,
+        Family::Internal,
+        Format(3),
+        Cost::ByArguments,
+    )
+    .write()
+    .flags(Flags::INTERNAL)
+    .doc("0.3.0", "O(1)", "Replaces the record of backups.", "version not-before content"),
     Spec::data(Id::KeyEvents, "KEY.EVENTS", 2, Family::Internal, Format(2), Cost::ByArguments)
         .write()
         .flags(Flags::INTERNAL)

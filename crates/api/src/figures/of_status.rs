@@ -10,7 +10,7 @@ impl Figures {
     pub fn of(status: &Status, version: &str) -> Self {
         let mut figures = Self::default();
         identity(&mut figures, status, version);
-        for describe in [consensus, members, log, data, traffic] {
+        for describe in [consensus, members, log, data, traffic, backups] {
             describe(&mut figures, status);
         }
         figures
@@ -196,6 +196,41 @@ fn traffic(figures: &mut Figures, status: &Status) {
         "Reads that did not find their key.",
         status.keyspace_misses,
     );
+}
+
+/// Without a schedule they have no values, so that no alert fires.
+fn backups(figures: &mut Figures, status: &Status) {
+    let backup = status.backup.as_ref();
+    let last = backup.and_then(|backup| backup.history.last.as_ref());
+    let gauges = [
+        (
+            "backup_interval_seconds",
+            "Interval of the scheduled backups.",
+            backup.map(|backup| backup.schedule.every.as_secs()),
+        ),
+        (
+            "backup_last_success_timestamp_seconds",
+            "When the cluster's last good scheduled backup was begun, as Unix time.",
+            last.map(|last| last.at_ms / 1000),
+        ),
+        ("backup_last_success_bytes", "Size of that backup.", last.map(|last| last.bytes)),
+        ("backup_last_success_index", "Log index of that backup.", last.map(|last| last.index)),
+        (
+            "backup_failing",
+            "1 when an attempt has failed since that backup.",
+            backup.map(|backup| backup.history.failure.is_some().into()),
+        ),
+        (
+            "backup_overdue",
+            "1 when there was no good backup for two intervals.",
+            backup.map(|backup| backup.is_overdue.into()),
+        ),
+    ];
+    for (name, help, number) in gauges {
+        figures.gauge_if_known(name, help, number);
+    }
+    figures.begin("backup_failures_total", Kind::Counter, "Failed attempts of all members.");
+    backup.into_iter().for_each(|backup| figures.labelled(&[], backup.history.failures));
 }
 
 fn thousandths(count: u64) -> String {

@@ -43,6 +43,7 @@ fn an_entry_that_is_rolled_back_and_applied_again_has_the_effect_of_one_that_was
         "MEMORY.LIMIT 1000000",
         "KEY.EVENTS Kg",
         "EVICTION.SET maxmemory-samples 9",
+        "BACKUP.RECORD 0 0 content",
         "SUNIONSTORE all s",
         "FLUSHDB",
     ];

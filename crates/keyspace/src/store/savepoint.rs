@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use bytes::Bytes;
 use quorate_api::KeyEvents;
 use quorate_api::acl::Users;
 
@@ -22,6 +23,7 @@ pub(super) struct Savepoint {
     once: Cached<OnceTable>,
     users: Arc<Users>,
     eviction: Eviction,
+    backups: Bytes,
     key_events: KeyEvents,
     garbage: bool,
     /// `memory_limit`, `flushed`, `freed`, `expired` and `puts`.
@@ -47,6 +49,7 @@ impl Store {
             garbage,
             memory_limit,
             eviction,
+            backups,
             flushed,
             freed,
             expired,
@@ -69,6 +72,7 @@ impl Store {
             once: once.twin(),
             users: Arc::clone(users),
             eviction: eviction.clone(),
+            backups: backups.clone(),
             key_events: *key_events,
             garbage: *garbage,
             numbers: [*memory_limit, *flushed, *freed, *expired, *puts],
@@ -94,7 +98,7 @@ impl Store {
         self.engine.meter.lift_limit();
         self.engine.engine.roll_back();
         self.digest = saved.digest;
-        self.eviction = saved.eviction;
+        (self.eviction, self.backups) = (saved.eviction, saved.backups);
         self.set_key_events(saved.key_events);
         (self.databases, self.housekeeping) = (saved.databases, saved.housekeeping);
         (self.once, self.users, self.garbage) = (saved.once, saved.users, saved.garbage);

@@ -72,8 +72,9 @@ impl Pieces for Making {
     const NAME: &str = "backup";
 
     /// Otherwise the leader refuses writes until the backup is complete, which a cache must not do.
+    /// A follower can't refuse writes, so nothing else would limit its memory.
     fn gives_way(replica: &Replica) -> bool {
-        replica.machine.keyspace().eviction_policy().evicts()
+        !replica.is_leading() || replica.machine.keyspace().eviction_policy().evicts()
     }
 
     fn completed(driver: &mut Driver) {
