@@ -13,7 +13,7 @@ groups:
         for: 15s
         labels: {severity: critical}
         annotations:
-          summary: "{{ $labels.instance }} knows no leader: no writes, no current reads."
+          summary: "{{ $labels.instance }} knows no leader: no writes, no linearizable reads."
       - alert: QuorateReadOnly
         expr: quorate_read_only == 1
         labels: {severity: critical}

@@ -68,7 +68,7 @@ fn a_lost_identity_beside_a_log_is_damage_and_no_foreign_directory() {
     let identity = dir.path().join("identity");
     for (spoil, what) in [
         (&(|| std::fs::write(&identity, "").unwrap()) as &dyn Fn(), "its 0 bytes do not begin"),
-        (&|| std::fs::remove_file(&identity).unwrap(), "it is missing, beside a log"),
+        (&|| std::fs::remove_file(&identity).unwrap(), "it is missing, although there is a log"),
     ] {
         spoil();
         let before = content(dir.path());

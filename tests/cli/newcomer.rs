@@ -43,7 +43,7 @@ fn a_node_that_was_meant_to_join_never_founds_a_cluster() {
         let mut node = start(dir.path(), args);
         let said = node.process.says("this node is in no cluster and waits");
         assert!(said.contains("quorate member add ") && said.contains("--bootstrap"), "{said}");
-        assert!(!said.contains("founded"), "{said}");
+        assert!(!said.contains("bootstrapped"), "{said}");
     }
     let mut misspelt = serve(dir.path(), &["--print-config"]);
     let ended = run_command(misspelt.env("QUORATE_JION", "127.0.0.1:1").env("PWD", "/"));

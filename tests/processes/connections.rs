@@ -87,7 +87,7 @@ fn connections_that_nobody_closes(nodes: usize, engine: &[&str]) {
             other => Err(format!("{:?}", other.map(|answer| answer.status))),
         });
         let log = cluster.log_text(node);
-        assert_eq!(log.matches("the limit on open files leaves room for").count(), 1, "{log}");
+        assert_eq!(log.matches("the limit on open files is enough for").count(), 1, "{log}");
         assert_eq!(log.matches("connections are refused").count(), 1, "{log}");
     }
 }

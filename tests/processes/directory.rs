@@ -122,7 +122,7 @@ fn a_flag_to_found_a_cluster_founds_no_second_one_at_a_restart() {
     }
     // A late node that is told to found one does, and stays apart.
     let apart = cluster.add(JoinMode::Bootstrap);
-    cluster.wait_for_log(apart, "founded a cluster");
+    cluster.wait_for_log(apart, "bootstrapped a cluster");
     assert_eq!(cluster.ask::<Option<String>>(apart, &["GET", "k"]), None);
     assert_ne!(cluster.status(apart).unwrap().text("/cluster"), name);
 }

@@ -126,14 +126,15 @@ fn a_node_too_many_is_named_and_a_later_one_joins() {
     cluster.restart(0);
     cluster.restart(third);
     // The third is not in the list, so the first does not see it; it sees the first.
-    cluster.wait_for_log(third, "agreeing to found");
+    cluster.wait_for_log(third, "agreeing to bootstrap");
     cluster.restart(1);
     // Of the two that see each other first, one pair can agree; whoever is left over waits, or
     // joins.
     until("no two clusters", LONG, || {
         let found: BTreeSet<_> = ids(&cluster).into_iter().filter(|id| !id.is_empty()).collect();
         assert!(found.len() <= 1, "{found:?}");
-        let told = |node| cluster.log_text(node).contains("agreed to found a cluster with others");
+        let told =
+            |node| cluster.log_text(node).contains("agreed to bootstrap a cluster with other");
         if !found.is_empty() || (0..3).any(told) { Ok(()) } else { Err(format!("{found:?}")) }
     });
 }
@@ -145,7 +146,7 @@ fn nodes_with_different_expectations_wait_and_say_so() {
     for node in 0..3 {
         cluster.restart(node);
     }
-    cluster.wait_for_log(0, "n3 expects 2 founders, this node 3");
+    cluster.wait_for_log(0, "n3 expects 2 nodes, this node 3");
     assert_eq!(ids(&cluster), BTreeSet::from([String::new()]));
     cluster.kill(&[2]);
     cluster.recipe_mut(2).flags[1] = "3".to_owned();

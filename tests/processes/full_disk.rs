@@ -399,7 +399,7 @@ fn takes_the_smaller_state(flags: &[&str]) {
         if first > have + 50 { Ok(()) } else { Err(format!("it begins at {first}")) }
     });
     cluster.resume(small);
-    cluster.wait_for_log(small, "does not fit beside this node's own state");
+    cluster.wait_for_log(small, "does not fit on the disk together with this node's own state");
 
     cluster.pause(small);
     cluster.tell(0, &["FLUSHALL"]);

@@ -186,10 +186,13 @@ fn a_founder_that_has_lost_its_disk_and_founds_again_reports_its_old_cluster() {
     let dir = lost.to_str().unwrap();
     let both =
         run(&["serve", "--listen", &addr, "--data-dir", dir, "--bootstrap", "--replace-lost"]);
-    assert!(both.code == Some(2) && both.err.contains("would found a second cluster"), "{both:?}");
+    assert!(
+        both.code == Some(2) && both.err.contains("would bootstrap a second cluster"),
+        "{both:?}"
+    );
     let embedded = quorate::Builder::new("n1").bootstrap().replace_lost();
     let error = quorate::blocking::run(embedded.start()).unwrap_err();
-    assert!(error.to_string().contains("would found a second cluster"), "{error}");
+    assert!(error.to_string().contains("would bootstrap a second cluster"), "{error}");
 }
 
 #[test]

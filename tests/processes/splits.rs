@@ -76,7 +76,7 @@ fn nodes_that_have_founded_alone_and_then_expect_each_other_serve_nobody_until_t
     for node in 0..3 {
         // The first one has nobody to meet.
         cluster.restart(node);
-        grants_no_lock(&cluster, node, "3 nodes that it was told to expect");
+        grants_no_lock(&cluster, node, "3 nodes that it expects");
     }
     for node in 0..3 {
         assert_eq!(names_the_cluster_of(&cluster, node, (node + 1) % 3), Some(1));
@@ -114,7 +114,7 @@ fn a_cluster_of_several_members_names_another_one_and_serves_on() {
     start_empty(&mut cluster, &[1]);
     cluster.tell(1, &["SET", "k", "v"]);
     assert_eq!(names_the_cluster_of(&cluster, 0, 2), Some(0));
-    grants_no_lock(&cluster, 2, "told to expect");
+    grants_no_lock(&cluster, 2, "nodes that it expects");
 }
 
 #[test]
@@ -137,7 +137,7 @@ fn a_backup_that_is_restored_on_every_machine_grants_no_lock_and_restore_says_wh
     expect_each_other(&mut cluster);
     for node in 0..3 {
         cluster.restart(node);
-        grants_no_lock(&cluster, node, "told to expect");
+        grants_no_lock(&cluster, node, "nodes that it expects");
     }
     start_empty(&mut cluster, &[0, 2]);
     cluster.wait_for_voters(3);

@@ -102,7 +102,7 @@ fn a_certificate_logs_its_user_in_over_both_protocols() {
         "denial failed http client get k key",
         "login failed resp certificate other the user has nopass",
         "login failed http certificate renewed the user is off",
-        "login failed tls handshake its certificate is not signed by a trusted authority",
+        "login failed tls handshake its certificate is not signed by a trusted CA",
     ] {
         assert!(lines.contains(line), "{line} is not in {lines}");
     }

@@ -61,7 +61,7 @@ pub(crate) fn on_tls(text: String) -> String {
         ("takes HTTPS only", "; here, that is --tls"),
         (
             reasons::UNKNOWN_AUTHORITY,
-            "; give the certificate of its authority, or its own if it is self-signed, as --tls-ca",
+            "; give the certificate of its CA, or its own if it is self-signed, as --tls-ca",
         ),
         (reasons::CERTIFICATE_REQUIRED, "; give yours as --tls-cert and --tls-key"),
         (reasons::NO_TLS, "; leave out --tls and --tls-ca, or set QUORATE_TLS=off"),

@@ -18,7 +18,7 @@ pub(crate) enum State {
 pub(crate) fn tell(state: State) {
     let Some(socket) = env::var_os("NOTIFY_SOCKET") else { return };
     if let Err(error) = send(socket.as_bytes(), state) {
-        tracing::warn!(%error, "systemd could not be told that this node is {state:?}");
+        tracing::warn!(%error, "systemd could not be notified that this node is {state:?}");
     }
 }
 

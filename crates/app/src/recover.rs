@@ -23,7 +23,7 @@ use crate::{moment, path};
 pub(crate) fn run(flags: Layer, out: &mut dyn Write) -> Result<(), Failure> {
     let env = Layer::of_env(RECOVER, |name| std::env::var_os(name))?;
     let layers = Layers::new(RECOVER, vec![flags, env, Layer::of_defaults(RECOVER)]);
-    let dir = layers.require("data-dir", path::resolve, "say where the survivor's data are")?;
+    let dir = layers.require("data-dir", path::resolve, "say where the survivor's data is")?;
     let output = output::chosen(&layers)?;
     let does = match (layers.is_on("dry-run")?, layers.is_on("yes")?) {
         (true, true) => {

@@ -58,7 +58,7 @@ impl Settings {
     /// A setting is not valid.
     pub(crate) fn check(layers: &Layers) -> Result<Self, Failure> {
         let id = layers.require("id", id, "name this node, as in --id n1")?;
-        let advice = "say where its data go, as in --data-dir n1";
+        let advice = "say where its data goes, as in --data-dir n1";
         let dir = layers.require("data-dir", path::resolve, advice)?;
         let mut server = ServerConfig::new(id, dir);
         server.password = layers.parse("password-file", secret::password)?;
@@ -87,7 +87,7 @@ impl Settings {
         if server.node.replace_lost && matches!(server.node.entrance, JoinMode::Bootstrap) {
             return Err(Failure::usage(
                 "--replace-lost does not go with --bootstrap: after the loss of its disk, the node \
-                 would found a second cluster. Give it --join with the other members instead",
+                 would bootstrap a second cluster. Give it --join with the other members instead",
             ));
         }
         if server.node.seeds.is_empty()
@@ -160,7 +160,7 @@ fn entrance(layers: &Layers) -> Result<JoinMode, Failure> {
     if let Some(expect) = expect {
         if founds || join.is_some_and(|join| items(join.text).next().is_some()) {
             return Err(expect.refused(
-                "a node founds a cluster alone (--bootstrap) or with others (--bootstrap-expect), \
+                "a node creates a cluster alone (--bootstrap) or with others (--bootstrap-expect), \
                  or joins one (--join); leave the others out",
             ));
         }
@@ -178,8 +178,8 @@ fn entrance(layers: &Layers) -> Result<JoinMode, Failure> {
     let members = members.map_err(|advice| join.refused(&advice))?;
     match (founds, members.is_empty()) {
         (true, false) => Err(join.refused(
-            "a node either founds a cluster (--bootstrap) or joins one (--join); leave one of them \
-             out",
+            "a node either creates a cluster (--bootstrap) or joins one (--join); leave one of \
+             them out",
         )),
         (true, true) => Ok(JoinMode::Bootstrap),
         (false, false) => Ok(JoinMode::Join(members)),

@@ -455,7 +455,7 @@ impl Builder {
             (JoinMode::Bootstrap, _) if config.node.replace_lost => {
                 return Err(invalid(
                     "replace_lost needs join in place of bootstrap: after the loss of its data, \
-                     the node would found a second cluster",
+                     the node would bootstrap a second cluster",
                 ));
             }
             (JoinMode::Wait, false) => config.node.entrance = JoinMode::Bootstrap,

@@ -453,8 +453,8 @@ fn room(env: &Env, config: &Config, wanted: usize) -> (Rc<Capacity>, usize) {
     let clients = room.make_for(wanted, false);
     if clients < wanted {
         tracing::warn!(
-            "the limit on open files leaves room for {clients} connections of clients, not \
-             {wanted}: raise it (ulimit -n, or LimitNOFILE= of a service), or ask for fewer"
+            "the limit on open files is enough for {clients} connections of clients, not {wanted}: \
+             raise it (ulimit -n, or LimitNOFILE= of a service), or ask for fewer"
         );
     }
     (room, clients)

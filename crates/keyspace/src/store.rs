@@ -180,7 +180,7 @@ impl Store {
             (system::databases_key(), system::housekeeping_key(), system::once_table_key());
         let key_events = engine.get(system::key_events_key().as_slice())?;
         let key_events = key_events.map_or(Some(KeyEvents::default()), |it| KeyEvents::parse(&it));
-        let key_events = key_events.ok_or_else(|| damaged("events of keys"))?;
+        let key_events = key_events.ok_or_else(|| damaged("notify-keyspace-events"))?;
         let mut store = Self {
             digest: Digest::new(state.digest),
             state,

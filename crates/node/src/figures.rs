@@ -50,7 +50,7 @@ fn process(usage: Option<&Usage>, figures: &mut Figures) {
     );
     figures.gauge_if_known(
         "process_open_fds",
-        "Open files and connections. Linux tells this from version 6.2 on.",
+        "Open files and connections. Linux reports this from version 6.2 on.",
         usage.and_then(|usage| usage.open_files),
     );
     figures.gauge_if_known(

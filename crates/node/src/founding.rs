@@ -145,7 +145,7 @@ fn decide(own: &NodeInfo, others: &[Responder], nodes: usize) -> Step {
     let founders: Vec<_> = others.iter().filter(takes_part).map(|seen| &seen.info).collect();
     if let Some(other) = founders.iter().find(|info| info.expect != nodes as u64) {
         return Step::Wait(format!(
-            "{} expects {} founders, this node {nodes}: give the same number to all",
+            "{} expects {} nodes, this node {nodes}: give all the same bootstrap-expect",
             other.name, other.expect
         ));
     }
@@ -165,8 +165,7 @@ fn decide(own: &NodeInfo, others: &[Responder], nodes: usize) -> Step {
             format!("{count} of {nodes} nodes are there: {names}")
         } else {
             format!(
-                "{count} nodes are there ({names}), but {nodes} founders are expected: stop the \
-                 extra nodes"
+                "{count} nodes are there ({names}), but {nodes} are expected: stop the extra nodes"
             )
         });
     }
@@ -202,7 +201,7 @@ fn decide_pledged(own: &NodeInfo, others: &[Responder], nodes: usize) -> Step {
     match others.iter().find(other) {
         Some(other) => Step::Wait(stuck(&other.info.name)),
         None => Step::Wait(format!(
-            "{} of {nodes} nodes have agreed to found cluster {}",
+            "{} of {nodes} nodes have agreed to bootstrap cluster {}",
             bound.len(),
             own.pledge
         )),
@@ -211,10 +210,10 @@ fn decide_pledged(own: &NodeInfo, others: &[Responder], nodes: usize) -> Step {
 
 fn stuck(name: &str) -> String {
     format!(
-        "this node and {name} have agreed to found a cluster with other nodes than they see now: a \
-         data directory was lost or replaced meanwhile. If no cluster has started, stop the nodes \
-         that wait, empty their data directories (there is no data in them) and start them again; \
-         if one has, empty those of the nodes that wait, and start these"
+        "this node and {name} have agreed to bootstrap a cluster with other nodes than they see \
+         now: a data directory was lost or replaced meanwhile. If no cluster has started, stop the \
+         nodes that wait, empty their data directories (there is no data in them) and start them \
+         again; if one has, empty those of the nodes that wait, and start these"
     )
 }
 

@@ -277,7 +277,7 @@ pub fn open(
     let has_log = disk.exists(&dir.join("log").join("manifest")).map_err(failed)?;
     let lost = |what: &str| IdentityError::Damaged { dir: text.clone(), what: what.to_owned() };
     if !known && has_log {
-        return Err(lost("it is missing, beside a log"));
+        return Err(lost("it is missing, although there is a log"));
     }
     if !known && !files.iter().all(ours) {
         return Err(IdentityError::Foreign { dir: text });
@@ -297,7 +297,9 @@ pub fn open(
     let bytes = read_file(disk, &dir.join(FILE)).map_err(failed)?;
     if !bytes.starts_with(MAGIC) && has_log {
         let length = bytes.len();
-        return Err(lost(&format!("its {length} bytes do not begin as they should, beside a log")));
+        return Err(lost(&format!(
+            "its {length} bytes do not begin as they should, although there is a log"
+        )));
     }
     if !bytes.starts_with(MAGIC) {
         return Err(IdentityError::Foreign { dir: text });

@@ -21,10 +21,10 @@ pub(crate) struct JoinStatus {
 pub(crate) fn at_first(entrance: &JoinMode) -> String {
     match entrance {
         JoinMode::Join(addrs) => format!("{} is to add it", addrs.join(" or ")),
-        JoinMode::Expect(nodes) => format!("{nodes} nodes are to found a cluster together"),
+        JoinMode::Expect(nodes) => format!("{nodes} nodes are to bootstrap a cluster together"),
         JoinMode::Bootstrap => "a member is to add it".to_owned(),
         JoinMode::Wait => {
-            "a member is to add it, or it must be started with the setting bootstrap to found a \
+            "a member is to add it, or it must be started with the setting bootstrap to create a \
              cluster of its own"
                 .to_owned()
         }

@@ -66,7 +66,7 @@ pub(crate) async fn join(node: Node) {
         tracing::info!(
             "this node is in no cluster and waits until a member adds it: \
              quorate member add {addr} --addr HOST:PORT (of a member). \
-             To found a cluster of its own: quorate serve --bootstrap"
+             To create a cluster of its own: quorate serve --bootstrap"
         );
     }
     let mut addrs: VecDeque<String> = VecDeque::new();

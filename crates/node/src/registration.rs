@@ -191,11 +191,11 @@ impl Registration {
     /// Checks that this node has not pledged to a cluster other than `cluster`.
     fn check_pledge(&self, local: &LocalNode, cluster: ClusterId) -> Result<(), String> {
         if self.pledging.is_some() {
-            return Err("this node is about to found a cluster; retry".to_owned());
+            return Err("this node is about to bootstrap a cluster; retry".to_owned());
         }
         if local.identity.pledge.0 != 0 && local.identity.pledge != cluster {
             return Err(format!(
-                "this node has agreed to found cluster {} together with others; to add it \
+                "this node has agreed to bootstrap cluster {} together with others; to add it \
                  elsewhere, empty its data directory",
                 local.identity.pledge
             ));
@@ -213,7 +213,7 @@ impl Registration {
         if self.is_under_way() {
             return on_disk;
         }
-        tracing::info!(%cluster, "all nodes are there; agreeing to found a cluster");
+        tracing::info!(%cluster, "all nodes are there; agreeing to bootstrap a cluster");
         self.pledging = Some(saved);
         self.save(local, Identity { pledge: cluster, ..local.identity.clone() });
         on_disk
@@ -223,8 +223,8 @@ impl Registration {
     fn pledged(&mut self, local: &mut LocalNode, identity: &Identity, saved: io::Result<()>) {
         match saved {
             Ok(()) => local.identity.pledge = identity.pledge,
-            Err(error) => tracing::warn!(%error, "this node can't save its pledge to found a \
-                cluster"),
+            Err(error) => tracing::warn!(%error, "this node can't save its agreement to bootstrap \
+                a cluster"),
         }
         if let Some(saving) = self.pledging.take() {
             // The waiting task reads the result from the identity. It may have gone.
@@ -254,7 +254,7 @@ impl Registration {
 
     /// A member says that this node was removed.
     pub(crate) fn told_of_removal(&mut self, local: &mut LocalNode, from: NodeId) {
-        tracing::info!(from = from.0, "told of this node's removal");
+        tracing::info!(from = from.0, "notified of this node's removal");
         self.was_removed(local);
     }
 }

@@ -62,7 +62,7 @@ pub(crate) fn found_cluster(
     identity.node = node;
     identity.save(&*local.env.disk, &local.config.data_dir)?;
     local.assume(replica, identity);
-    tracing::info!(cluster = %local.identity.cluster, "founded a cluster");
+    tracing::info!(cluster = %local.identity.cluster, "bootstrapped a cluster");
     start_group(local, replica, addresses, local.now()).map_err(|stop| StartError::Snapshot(stop.0))
 }
 

@@ -94,7 +94,7 @@ impl Volume {
         self.free_bytes = measured.as_ref().ok().map(|measured| measured.free);
         match measured {
             Ok(measured) => replica.set_share_of_volume(measured),
-            Err(error) => tracing::debug!(%error, "room on the disk can't be measured"),
+            Err(error) => tracing::debug!(%error, "free disk space can't be measured"),
         }
     }
 }

@@ -23,10 +23,10 @@ pub enum Cause {
     #[error("the export has failed: {0}")]
     BrokenOff(String),
     /// No server writes this.
-    #[error("the data are damaged: {0}")]
+    #[error("the data is damaged: {0}")]
     Damaged(&'static str),
     /// A value type or an opcode that is not known.
-    #[error("type {0} is not known: the data are damaged, or from a newer server")]
+    #[error("type {0} is not known: the data is damaged, or from a newer server")]
     UnknownType(u8),
     /// Something that Quorate does not have, such as "an array".
     #[error("Quorate can't hold {0}")]

@@ -42,7 +42,7 @@ const DIFFERENCES: &str = "
 
 **Sentinel and Cluster** ([connecting an application](CONNECTING.md))
 
-- Every node answers `SENTINEL`, and tells its own subscribers `+switch-master`, `+sdown`, `-sdown`, `+slave` and `+sentinel`. A pattern such as `*`
+- Every node answers `SENTINEL`, and sends its own subscribers `+switch-master`, `+sdown`, `-sdown`, `+slave` and `+sentinel`. A pattern such as `*`
   gets these, too. `PUBLISH` to them is refused, and so it is to `+odown`, `-odown`, `+replica-reconf-done` and `+slave-reconf-done`.
 - With `--cluster-mode` there is no `MOVED` and no `CROSSSLOT`, and `SELECT` works. A script may use any key, and its `INFO` says `cluster_enabled:0`.
 - All members need the same `--cluster-mode` and `--master-name`. `redis-benchmark --cluster` refuses a single shard, and `redis-cli --cluster backup`
@@ -51,7 +51,7 @@ const DIFFERENCES: &str = "
 
 **Blocking commands**
 
-- A push is answered before the clients that wait are served. A client that pops in between, such as `LPOP` behind `RPUSH` in one pipeline, gets the
+- A push is answered before blocked clients are served. A client that pops in between, such as `LPOP` behind `RPUSH` in one pipeline, gets the
   element first.
 - A command stops waiting, as if its time were over, when its client has sent 32 MiB of further commands.
 
@@ -68,7 +68,7 @@ const DIFFERENCES: &str = "
 - Some invalidations come that Redis does not send: after `SWAPDB` and changes of consumer groups, for a change that the read has already seen, and for the
   keys of a script that has read nothing. The keys of `XREAD` with `BLOCK`, and of `SORT` with patterns, are invalidated right after the reply.
 - With `NOLOOP`, a key stays tracked after the connection's own write. A blocked command that is served later counts as another client's write.
-- `BCAST` tells only the keys that a pattern of the user covers.
+- `BCAST` reports only the keys that a pattern of the user covers.
 
 **CONFIG and INFO**
 
@@ -78,7 +78,7 @@ const DIFFERENCES: &str = "
 - `notify-keyspace-events` and the [settings of eviction](OPERATIONS.md#a-cache) are changed for all nodes, and for good. That is not possible within `MULTI`.
 - `maxmemory` limits writes that grow the data. The lowest one of the members that keep their data in memory counts for all. `INFO memory`
   shows that one, and `CONFIG GET` the node's own.
-- `used_memory` is what the data take by the engine's own count, `used_memory_peak` the most that the process ever had resident.
+- `used_memory` is what the data takes by the engine's own count, `used_memory_peak` the most that the process ever had resident.
 - `lazyfree_pending_objects` counts the keys of flushed databases and the pieces of memory that wait to be freed. They are part of
   `used_memory`, and refuse no write. `lazyfreed_objects` counts such keys, and deleted large collections, once they are freed.
 - `INFO commandstats` counts the calls of a script on the node that runs it, which is the leader unless the script came with `EVAL_RO`. They add no time.
@@ -89,11 +89,11 @@ const DIFFERENCES: &str = "
 
 **Other commands**
 
-- `OBJECT IDLETIME` is 0 unless `maxmemory-policy` is one of LRU. It and `OBJECT FREQ` tell what this node knows since its start. Within a block with writes
+- `OBJECT IDLETIME` is 0 unless `maxmemory-policy` is one of LRU. It and `OBJECT FREQ` return what this node has seen since its start. In a transaction with writes
   the first is 0, and the second an error.
 - `SETBIT` and `BITFIELD` write nothing where they change no bit, so `OBJECT ENCODING` of a short string stays `int` or `embstr`. Redis
   turns it into `raw`.
-- In a script, or in a block with a script or `SORT`, a write that changes nothing has no keyspace event. Redis tells `ltrim`, for example.
+- In a script, or in a transaction with a script or `SORT`, a write that changes nothing emits no keyspace event. Redis emits `ltrim`, for example.
 - `RANDOMKEY` is nearly uniform. If very many keys share a hash tag, each of them comes up less often.
 - `SORT` with `ALPHA` compares bytes, whatever the locale. What it returns, and what it compares for that, may have 256 MiB together. A list
   that it stores may be as large as the writes of a script, see below.
@@ -130,7 +130,7 @@ use any key, ask for the time and use random numbers. Differences from Redis:
 - In a full store a script that has begun to write goes on, but [not without end](GUARANTEES.md#the-memory-limit).
 - The writes and the reply of one script, and of those that are sent at the same time, have 48 MiB at most. What does not fit is refused, and
   changes nothing.
-- What a script publishes is sent when the script has taken effect. In a block with scripts, `PUBLISH` runs as a script, too, so that all messages keep their order.
+- What a script publishes is sent when the script has taken effect. In a transaction with scripts, `PUBLISH` runs as a script, too, so that all messages keep their order.
 - `LCS`, `DUMP` and `RESTORE` can't be called from a script. `INFO` in a script has only the main fields of the sections `server`, `memory`,
   `replication` and `cluster`.
 - A result that is nested more than 31 tables deep, such as a table that contains itself, gives one error. Redis sends a deep reply that ends in it.

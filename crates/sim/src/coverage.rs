@@ -38,7 +38,7 @@ const BRANCHES: &[&str] = &[
     "the engine has flushed",
     "the log is closed until a restart",
     "the wall clock is far",
-    "told of this node's removal",
+    "notified of this node's removal",
     "Lose in /data/log",
     "Stray in /data/log",
     "TRYAGAIN nothing was changed: another node took",

@@ -47,9 +47,7 @@ pub enum TlsError {
         reason: String,
     },
     /// This machine has no list of authorities.
-    #[error(
-        "no certificate authorities were found on this machine; name a file with those to trust"
-    )]
+    #[error("no CA certificates were found on this machine; name a file with those to trust")]
     NoAuthorities,
 }
 

@@ -62,7 +62,7 @@ impl Pair {
             Some(0) => Ok(CertifiedKey::new(chain, key)),
             Some(_) => Err(TlsError::unusable(
                 &self.certificate,
-                "the certificate of the key must come first, and those of authorities after it",
+                "the certificate of the key must come first, and those of CAs after it",
             )),
             None => {
                 let Self { certificate, key } = self.clone();

@@ -63,7 +63,7 @@ fn mistake(text: &[u8], what: &str) -> Option<&'static str> {
             "it has a key for SSH; give the key that the certificate was made for"
         }
         _ if what != KEY && has("CERTIFICATE REQUEST-----") => {
-            "it has a request for a certificate; give the file that the authority has made of it"
+            "it has a request for a certificate; give the certificate that the CA has issued for it"
         }
         _ => return None,
     })

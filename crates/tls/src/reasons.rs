@@ -9,7 +9,7 @@ use rustls::pki_types::UnixTime;
 use rustls::{AlertDescription, CertificateError, Error, OtherError, PeerIncompatible};
 
 /// No trusted authority has signed the certificate of the other side.
-pub const UNKNOWN_AUTHORITY: &str = "its certificate is not signed by a trusted authority";
+pub const UNKNOWN_AUTHORITY: &str = "its certificate is not signed by a trusted CA";
 /// The certificate of the server has other names than the expected one.
 pub const OTHER_NAME: &str = "its certificate is not for the name";
 /// The server refuses clients without a certificate.
@@ -21,9 +21,9 @@ pub const NO_TLS: &str = "it does not speak TLS";
 pub(crate) const KEYS: &str = "ECDSA on P-256 or P-384, Ed25519, or RSA of 2048 to 4096 bits";
 pub(crate) const UNSUPPORTED_SIGNATURE: &str = "its certificate has a kind of key or signature \
     that is not supported, such as P-521 or SHA-1; use P-256, P-384, Ed25519 or RSA, with SHA-256";
-pub(crate) const NEEDS_VERSION_3: &str = "its certificate is of version 1 or is marked as an \
-    authority, which is not accepted with intermediate authorities or name constraints; make it \
-    with the extension basicConstraints=CA:FALSE";
+pub(crate) const NEEDS_VERSION_3: &str = "its certificate is of version 1 or is marked as a CA, \
+    which is not accepted with intermediate CAs or name constraints; make it with the extension \
+    basicConstraints=CA:FALSE";
 
 /// A reason that `rustls` has no error for.
 #[derive(Debug, thiserror::Error)]
@@ -88,8 +88,8 @@ fn of_certificate(error: &CertificateError) -> String {
         CertificateError::Revoked => "its certificate was revoked",
         CertificateError::UnknownIssuer => UNKNOWN_AUTHORITY,
         CertificateError::BadSignature => {
-            "its certificate has a wrong signature: another authority of the same name has signed \
-             it, or a key is RSA of less than 2048 bits"
+            "its certificate has a wrong signature: another CA of the same name has signed it, or \
+             a key is RSA of less than 2048 bits"
         }
         CertificateError::InvalidPurpose | CertificateError::InvalidPurposeContext { .. } => {
             "its certificate is for another purpose: in extendedKeyUsage a node needs serverAuth, \
@@ -109,18 +109,18 @@ const MALFORMED: &str = "its certificate is malformed; look at it with `openssl 
 fn of_chain(error: Option<&webpki::Error>) -> &'static str {
     match error {
         Some(webpki::Error::EndEntityUsedAsCa | webpki::Error::UnsupportedCertVersion) => {
-            "its certificate is signed by one that is no authority; an intermediate authority \
-             needs the extension basicConstraints=CA:TRUE"
+            "its certificate is signed by one that is no CA; an intermediate CA needs the \
+             extension basicConstraints=CA:TRUE"
         }
         Some(webpki::Error::NameConstraintViolation) => {
-            "its certificate has a name that its authority may not sign (nameConstraints)"
+            "its certificate has a name that its CA may not sign (nameConstraints)"
         }
         Some(
             webpki::Error::PathLenConstraintViolated
             | webpki::Error::MaximumPathDepthExceeded
             | webpki::Error::MaximumPathBuildCallsExceeded
             | webpki::Error::MaximumSignatureChecksExceeded,
-        ) => "its certificate has too many intermediate authorities",
+        ) => "its certificate has too many intermediate CAs",
         Some(webpki::Error::UnsupportedCriticalExtension) => {
             "its certificate has a critical extension that is not supported; make it without"
         }
@@ -134,7 +134,7 @@ fn of_alert(alert: AlertDescription) -> String {
         AlertDescription::HandshakeFailure
         | AlertDescription::ProtocolVersion
         | AlertDescription::InsufficientSecurity => return NOTHING_IN_COMMON.to_owned(),
-        AlertDescription::UnknownCA => "it does not trust the authority that has signed it",
+        AlertDescription::UnknownCA => "it does not trust the CA that has signed it",
         AlertDescription::CertificateExpired => "that has expired, or is not valid yet",
         AlertDescription::CertificateRevoked => "that was revoked",
         AlertDescription::UnsupportedCertificate => "that is for another purpose",

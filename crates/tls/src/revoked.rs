@@ -111,19 +111,20 @@ impl<'a> List<'a> {
     /// Says why the list can't be used, if so.
     fn check(&self, trust: &Trust) -> Result<(), &'static str> {
         if self.entries.iter().any(|(_, more)| more.get(CERTIFICATE_ISSUER).is_some()) {
-            return Err("names certificates of other authorities (an indirect list); give each \
-                authority's own list");
+            return Err("names certificates of other CAs (an indirect list); give each CA's own \
+                list");
         }
         let issuers = trust.roots.roots.iter().filter(|root| *root.subject == *self.issuer);
         let keys = issuers.map(|root| &*root.subject_public_key_info);
         match self.signed.verify(keys, trust.algorithms) {
             Ok(()) | Err(Error::InvalidCertificate(CertificateError::UnknownIssuer)) => Ok(()),
-            Err(Error::InvalidCertificate(CertificateError::BadSignature)) => Err(
-                "has the name of a trusted authority, but not its signature; get the list of that \
-                 authority",
-            ),
-            Err(_) => Err("has a kind of signature that is not supported, or that does not fit \
-                the key of its authority; have it signed again, with SHA-256"),
+            Err(Error::InvalidCertificate(CertificateError::BadSignature)) => {
+                Err("has the name of a trusted CA, but not its signature; get the list of that CA")
+            }
+            Err(_) => {
+                Err("has a kind of signature that is not supported, or that does not fit the \
+                key of its CA; have it signed again, with SHA-256")
+            }
         }
     }
 }

@@ -120,7 +120,7 @@ fn a_server_is_trusted_for_its_authority_its_time_and_its_name() {
     for (wrong, why) in [
         ("expired", "its certificate expired on 2001-02-01 00:00:00 UTC"),
         ("other", "its certificate is not for the name localhost, but for other.example"),
-        ("intruder", "its certificate is not signed by a trusted authority"),
+        ("intruder", "its certificate is not signed by a trusted CA"),
     ] {
         let error = meet(files(&[wrong]), client(None)).unwrap_err();
         assert!(error.to_string().contains(why), "{wrong}: {error}");

@@ -7,7 +7,7 @@ imagePullSecrets: []
 # 3 or 5. Before you go from 5 to 3, run `quorate member remove` for the last two pods.
 replicas: 3
 
-# Whether the first three pods found a cluster when all three have empty volumes.
+# Whether the first three pods bootstrap a cluster when all three have empty volumes.
 bootstrap: true
 
 # Names of members, by the pod's name. Default: the pod's name. A pod needs another one after `quorate member remove`.

@@ -150,7 +150,7 @@ def lint(api: ControlPlane) -> None:
 
 
 def founding(release: Release) -> None:
-    """three pods found one cluster, which answers under all its names"""
+    """three pods bootstrap one cluster, which answers under all its names"""
     notes = release.upgrade()
     password = base64.b64decode(release.api.call("GET", f"{SECRETS}/{NAME}")["data"]["password"]).decode()
     release.application = Application(release.kubelet, SERVICE, password, ssl.create_default_context(cafile=release.api.work / "tls-ca.crt"))
@@ -249,7 +249,7 @@ def rolling_upgrade(release: Release) -> None:
 
 
 def three_empty_pods(release: Release) -> None:
-    """from 3 pods to 5, while one has lost its volume and two are away: the three empty pods found nothing"""
+    """from 3 pods to 5, while one has lost its volume and two are away: the three empty pods create no cluster"""
     kubelet = release.kubelet
     kubelet.held = {POD[1], POD[2]}
     kubelet.kill(POD[1], POD[2])

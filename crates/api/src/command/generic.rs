@@ -305,8 +305,8 @@ pub(super) const COMMANDS: &[Spec] = &[
         .doc(
             "1.0.0",
             SORT_COMPLEXITY,
-            "Sorts the elements of a list, a set or a sorted set, returns them or what lies \
-             under keys named after them, or stores that as a list.",
+            "Sorts the elements of a list, a set or a sorted set, returns them or the values of \
+             keys that a pattern makes from them, or stores that as a list.",
             "key [BY by-pattern] [LIMIT offset count] [GET get-pattern [GET get-pattern ...]] \
              [ASC | DESC] [ALPHA] [STORE destination]",
         ),
@@ -320,8 +320,8 @@ pub(super) const COMMANDS: &[Spec] = &[
         .doc(
             "7.0.0",
             SORT_COMPLEXITY,
-            "Sorts the elements of a list, a set or a sorted set, and returns them or what lies \
-             under keys named after them.",
+            "Sorts the elements of a list, a set or a sorted set, and returns them or the values \
+             of keys that a pattern makes from them.",
             "key [BY by-pattern] [LIMIT offset count] [GET get-pattern [GET get-pattern ...]] \
              [ASC | DESC] [ALPHA]",
         ),

@@ -145,7 +145,7 @@ pub(super) const COMMANDS: &[Spec] = &[
     Spec::data(Id::KeyEvents, "KEY.EVENTS", 2, Family::Internal, Format(2), Cost::ByArguments)
         .write()
         .flags(Flags::INTERNAL)
-        .doc("0.2.0", "O(1)", "Chooses which events of keys are told to subscribers.", "classes"),
+        .doc("0.2.0", "O(1)", "Chooses which keyspace notifications are published.", "classes"),
     Spec::data(Id::ScriptLoad, "SCRIPT.LOAD", 2, Family::Internal, Format(2), Cost::ByElements)
         .write()
         .tried()

@@ -68,7 +68,7 @@ pub(super) const COMMANDS: &[Spec] = &[
         .doc(
             "2.8.0",
             "O(N) where N is the number of channels listed or named.",
-            "Tells who listens to what, on all nodes.",
+            "Returns channels and the numbers of their subscribers, on all nodes.",
             "subcommand [argument ...]",
         )
         .sub(&["CHANNELS", "HELP", "NUMPAT", "NUMSUB", "SHARDCHANNELS", "SHARDNUMSUB"]),

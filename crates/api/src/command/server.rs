@@ -46,7 +46,7 @@ pub(super) const COMMANDS: &[Spec] = &[
         .doc(
             "4.0.0",
             "O(1)",
-            "Tells how much memory a value or the node takes.",
+            "Returns how much memory a value or the node takes.",
             "subcommand key",
         )
         .sub(&["DOCTOR", "HELP", "STATS", "USAGE"]),
@@ -98,7 +98,7 @@ pub(super) const COMMANDS: &[Spec] = &[
         .doc(
             "2.8.4",
             "O(N) where N is the number of members.",
-            "Tells clients of Redis Sentinel which node leads. Every user may ask.",
+            "Returns the leader to clients of Redis Sentinel. Every user may ask.",
             "subcommand [argument ...]",
         )
         .sub(&[
@@ -192,7 +192,8 @@ pub(super) const COMMANDS: &[Spec] = &[
         .doc(
             "1.0.0",
             "Depends on the subcommand.",
-            "For tests of clients: SLEEP delays this connection, ERROR and PROTOCOL answer as they are told.",
+            "For tests of clients: SLEEP delays this connection, ERROR and PROTOCOL send the reply \
+             that is asked for.",
             "subcommand [argument ...]",
         )
         .sub(&["ERROR", "HELP", "PROTOCOL", "SLEEP"]),

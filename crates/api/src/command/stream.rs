@@ -222,7 +222,7 @@ pub(super) const COMMANDS: &[Spec] = &[
         .doc(
             "5.0.0",
             "O(N) with N being the number of groups or consumers.",
-            "Tells about a stream, its groups or their consumers.",
+            "Describes a stream, its groups or their consumers.",
             "subcommand key",
         )
         .sub(&["CONSUMERS", "GROUPS", "HELP", "STREAM"]),

@@ -66,7 +66,7 @@ fn consensus(figures: &mut Figures, status: &Status) {
     figures.counter("entries_applied_total", "Log entries applied.", status.entries);
     figures.counter(
         "read_rounds_total",
-        "Rounds in which a majority was asked, so that reads are current.",
+        "Rounds in which a majority was asked, so that reads are linearizable.",
         status.read_rounds,
     );
     figures.gauge("members", "Members of the group.", status.members.len());
@@ -128,7 +128,7 @@ fn log(figures: &mut Figures, status: &Status) {
     );
     figures.counter(
         "scrubs_total",
-        "Times that all data were read again to find damage.",
+        "Times that all data was read again to find damage.",
         status.scrubs,
     );
     figures.gauge(
@@ -157,7 +157,7 @@ fn data(figures: &mut Figures, status: &Status) {
     figures.gauge("engine_disk_bytes", "Bytes of the engine's files.", status.engine_disk_bytes);
     figures.gauge(
         "engine_durable_index",
-        "Last log index whose data are in the files of the disk engine.",
+        "Last log index whose data is in the files of the disk engine.",
         status.engine_durable,
     );
     figures.gauge(

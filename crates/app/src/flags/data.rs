@@ -75,7 +75,7 @@ pub(super) const KEYS: CommandTable = CommandTable {
                     .on_command_line_only(),
                 Flag::switch(
                     "hottest",
-                    "Shows the keys that Redis clients have named most often in the last 30 to 60 \
+                    "Shows the keys that Redis clients have used most often in the last 30 to 60 \
                      seconds, on all members together.",
                 )
                 .on_command_line_only(),

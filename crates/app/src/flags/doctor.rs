@@ -10,8 +10,8 @@ pub(super) const TABLE: CommandTable = CommandTable {
     about: "Looks for what could be wrong with a cluster and with this machine, and says what to \
         do",
     after: "Asks the node at --addr and every member it knows: clocks, disks, who reaches whom, \
-        versions, limits. With --data-dir it also measures what an fsync takes there, and looks at \
-        the room on that disk. Exit code 0 when all is well or only advice was found, 1 when \
+        versions, limits. With --data-dir it also measures what an fsync takes there, and checks \
+        the free space on that disk. Exit code 0 when all is well or only advice was found, 1 when \
         something is wrong, 2 for wrong usage. Flags can also be given as environment variables \
         (QUORATE_ADDR for --addr).",
     env_prefix: "QUORATE_",

@@ -51,7 +51,7 @@ const SOURCE: &[Flag] = &[
     Flag::file("source-password-file", "The file with the source's password."),
     Flag::file(
         "source-tls-ca",
-        "The authorities that the source's certificate is checked with. Default: those of this \
+        "The CA certificates that the source's certificate is checked with. Default: those of this \
          machine.",
     ),
     Flag::value(

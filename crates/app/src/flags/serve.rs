@@ -39,7 +39,7 @@ const NODE: Family = Family {
         .default("quorate-data"),
         Flag::switch(
             "bootstrap",
-            "Found a cluster of this one node, if the data directory is new. Give it to one node \
+            "Create a cluster of this one node, if the data directory is new. Give it to one node \
              only. Default: yes, if neither a data directory nor other nodes are given, nor an \
              address that others could reach.",
         ),
@@ -48,22 +48,23 @@ const NODE: Family = Family {
             "HOST[:PORT]",
             "Members of a cluster that this node joins, if its data directory is new. They are \
              asked in turn. Later the node looks there for members that have moved. A new node \
-             that is told neither to found nor to join a cluster waits until a member adds it. \
-             Default port: 7400.",
+             that neither bootstraps nor joins a cluster waits until a member adds it. Default \
+             port: 7400.",
         ),
         Flag::value(
             "bootstrap-expect",
             "NUMBER",
-            "Found a cluster together with other nodes that have this flag. NUMBER counts all of \
+            "Create a cluster together with other nodes that have this flag. NUMBER counts all of \
              them, including this one: 1 to 7. The command is the same on all of them, except for \
              --id and addresses, and can be repeated at each start. Nothing happens until all are \
-             running. If there is a cluster already, the node joins it. A node that has founded a \
-             cluster alone is not ready with this flag until another has joined. Needs --peers.",
+             running. If there is a cluster already, the node joins it. With this flag, a node \
+             that has bootstrapped a cluster alone is not ready until another has joined. Needs \
+             --peers.",
         ),
         Flag::list(
             "peers",
             "HOST[:PORT]",
-            "Where to look for other nodes: to found a cluster with --bootstrap-expect, and later \
+            "Where to look for other nodes: to create a cluster with --bootstrap-expect, and later \
              for members that have moved. One name may stand for several nodes; it is looked up \
              each time. This node may be among them.",
         ),
@@ -94,13 +95,13 @@ const ADDRESSES: Family = Family {
             "listen",
             "HOST:PORT",
             "The address for Redis clients, HTTP clients and other members, except those that have \
-             one of their own below. Port 0 takes a free port. With 127.0.0.1 the node listens on \
-             [::1], too.",
+             a separate address below. Port 0 takes a free port. With 127.0.0.1 the node listens \
+             on [::1], too.",
         )
         .default("127.0.0.1:7400"),
-        Flag::value("resp-listen", "HOST:PORT", "An address of their own for Redis clients."),
-        Flag::value("http-listen", "HOST:PORT", "An address of their own for HTTP clients."),
-        Flag::value("peer-listen", "HOST:PORT", "An address of their own for other members."),
+        Flag::value("resp-listen", "HOST:PORT", "A separate address for Redis clients."),
+        Flag::value("http-listen", "HOST:PORT", "A separate address for HTTP clients."),
+        Flag::value("peer-listen", "HOST:PORT", "A separate address for other members."),
         Flag::value(
             "advertise",
             "HOST[:PORT]",
@@ -168,9 +169,9 @@ const TLS: Family = Family {
         Flag::list(
             "tls-cert",
             "FILE",
-            "The certificate in PEM form, followed by those that lead to its authority. Of \
-             several, clients get the one with the name that they ask for, or else the first. New \
-             contents are taken over within 10 seconds, and at once on SIGHUP.",
+            "The certificate in PEM form, followed by its intermediate CAs. If there are several, \
+             a client gets the one with the name that it asks for, or else the first. Changed \
+             files are reloaded within 10 seconds, and at once on SIGHUP.",
         )
         .offer(Offer::File),
         Flag::list(
@@ -182,7 +183,7 @@ const TLS: Family = Family {
         .offer(Offer::File),
         Flag::file(
             "tls-client-ca",
-            "Clients must show a certificate that an authority in this file has signed.",
+            "Clients must show a certificate that a CA in this file has signed.",
         ),
         Flag::value(
             "tls-client-auth",
@@ -194,8 +195,7 @@ const TLS: Family = Family {
         .default("required"),
         Flag::file(
             "tls-client-crl",
-            "Certificates of clients that their authorities have \
-            revoked.",
+            "Certificate revocation lists (CRLs) for the certificates of clients.",
         ),
         Flag::value(
             "tls-client-user",
@@ -212,8 +212,8 @@ const TLS: Family = Family {
         Flag::file("peer-key", "Its private key, without a password."),
         Flag::file(
             "peer-ca",
-            "Other members must show a certificate that an authority in this file has signed. Give \
-             all of them a --peer-cert first.",
+            "Other members must show a certificate that a CA in this file has signed. Give all of \
+             them a --peer-cert first.",
         ),
     ],
 };
@@ -247,8 +247,8 @@ const DATA: Family = Family {
         Flag::value(
             "engine",
             "ENGINE",
-            "Where the data are kept. memory: all of them in memory. disk: on the disk, for more \
-             data than fit into memory; what is used often stays in --cache-size of memory. A data \
+            "Where the data is kept. memory: all of it in memory. disk: on the disk, for more data \
+             than fits into memory; what is used often stays in --cache-size of memory. A data \
              directory keeps its engine. The members of a cluster may have different ones.",
         )
         .offer(ENGINES)
@@ -256,23 +256,23 @@ const DATA: Family = Family {
         Flag::value(
             "cache-size",
             "SIZE",
-            "With --engine disk: memory for data that are used often. A third of it remembers \
-             which keys exist (12mb for a million), so that writes need not look on the disk. \
-             Writes on their way to the disk take about 100mb more. At least 1mb.",
+            "With --engine disk: memory for data that is used often. A third of it remembers which \
+             keys exist (12mb for a million), so that writes need not look on the disk. Writes on \
+             their way to the disk take about 100mb more. At least 1mb.",
         )
         .default("256mb"),
         Flag::value(
             "max-memory",
             "SIZE",
-            "Refuse writes that grow the data when they take more memory than this. Among members \
-             that keep their data in memory, the lowest limit counts for all. With either \
-             engine, it also limits large replies, STORE and COPY. At least 1mb. \
-             Default: three quarters of the memory that the machine or the cgroup has.",
+            "Refuse writes that grow the data when it takes more memory than this. Among members \
+             that keep their data in memory, the lowest limit counts for all. With either engine, \
+             it also limits large replies, STORE and COPY. At least 1mb. Default: three quarters \
+             of the memory that the machine or the cgroup has.",
         ),
         Flag::value(
             "max-memory-policy",
             "POLICY",
-            "Which keys are deleted when the data exceed --max-memory. noeviction: none, and \
+            "Which keys are deleted when the data exceeds --max-memory. noeviction: none, and \
              writes are refused. Otherwise the least recently used (allkeys-lru), the least \
              frequently used (allkeys-lfu), the least recently modified (allkeys-lrm) or any \
              (allkeys-random). volatile-lru, volatile-lfu, volatile-lrm and volatile-random take \
@@ -296,7 +296,7 @@ const DATA: Family = Family {
             "snapshot-log-size",
             "SIZE",
             "The log is cut when it has grown by this much. A snapshot is made before, or with \
-             --engine disk the data are flushed. With --engine memory and more data than this, the \
+             --engine disk the data is flushed. With --engine memory and more data than this, the \
              log may grow to the size of the data while there are many writes, and is cut sooner \
              while there are few. At least 1kb.",
         )
@@ -317,9 +317,9 @@ const BEHAVIOUR: Family = Family {
         Flag::value(
             "read-mode",
             "MODE",
-            "How reads behave unless the client asks for something else. linearizable: current, \
-             whatever the clocks show. lease: one round trip less, and current as long as the \
-             members' clocks run at about the same rate.",
+            "How reads behave unless the client asks for something else. linearizable: a read sees \
+             every acknowledged write, whatever the clocks show. lease: one round trip less, and \
+             linearizable as long as the members' clocks run at about the same rate.",
         )
         .offer(Offer::OneOf(&["linearizable", "lease"]))
         .default("linearizable"),
@@ -372,7 +372,7 @@ const LOGGING: Family = Family {
             "log-level",
             "LEVEL",
             "error, warn, info, debug or trace; also for one crate, as in info,quorate_node=debug. \
-             Those for which nothing is said have info. Logs go to standard error.",
+             Other crates log at info. Logs go to standard error.",
         )
         .offer(Offer::Also(&["error", "warn", "info", "debug", "trace"]))
         .default("info"),

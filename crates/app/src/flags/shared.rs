@@ -42,8 +42,8 @@ pub(super) const TLS: Flag = Flag::switch("tls", "The node takes TLS.");
 /// The authorities to trust.
 pub(super) const TLS_CA: Flag = Flag::file(
     "tls-ca",
-    "The authorities that the node's certificate is checked with; implies --tls. Default: those of \
-     this machine.",
+    "The CA certificates that the node's certificate is checked with; implies --tls. Default: \
+     those of this machine.",
 );
 /// The expected name in the certificate: needed for tunnels, and when a node is asked at its
 /// loopback address.

@@ -59,14 +59,14 @@ impl Events {
             Some(classes) if classes.contains('A') && classes.contains('K') => "__keyspace@*",
             Some(classes) => {
                 return Err(Halt::Failed(format!(
-                    "{} does not tell of all changes: its notify-keyspace-events is {classes:?}, \
+                    "{} does not publish all changes: its notify-keyspace-events is {classes:?}, \
                      and --follow with --scan needs A and E in it",
                     server.addr
                 )));
             }
             None => {
                 notes.push(format!(
-                    "{} does not tell its notify-keyspace-events; without A and E in it, writes \
+                    "{} does not report its notify-keyspace-events; without A and E in it, writes \
                      are missed",
                     server.addr
                 ));

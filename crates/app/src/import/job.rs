@@ -200,7 +200,7 @@ fn judge_memory(
     if let Some(free) = free.filter(|free| *free < survey.memory_bytes) {
         let (needed, free) = (mib(survey.memory_bytes), mib(free));
         let text = format!(
-            "the data need about {needed} MiB, and {free} are free: give the nodes a larger \
+            "the data needs about {needed} MiB, and {free} are free: give the nodes a larger \
              --max-memory, or --engine disk"
         );
         if options.checks { survey.problems.add(text) } else { say(&format!("warning: {text}")) }
@@ -281,7 +281,9 @@ pub(super) fn give_up(options: &Options, board: &Board, halt: &Halt) -> String {
             take_over(target, run, random_step(), |record| record.spoiled = Some(why.clone()))
         };
         if let Err(error) = target.as_mut().map_err(|halt| halt.clone()).and_then(spoil) {
-            lines.push(format!("The cluster could not be told ({error}): do not go on with it."));
+            lines.push(format!(
+                "The cluster could not be notified ({error}): do not go on with it."
+            ));
         }
         lines.push(format!("The import can't go on; {RESTART}."));
     } else {

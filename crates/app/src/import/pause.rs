@@ -152,7 +152,8 @@ impl Pause {
         let info = connection.info("replication")?;
         if info.get("role").is_none() {
             notes.push(format!(
-                "{addr} does not tell its role. If it is a replica, its primary still takes writes"
+                "{addr} does not report its role. If it is a replica, its primary still takes \
+                 writes"
             ));
         }
         Ok(Self { primary, info, notes })
@@ -160,7 +161,7 @@ impl Pause {
 
     /// The offset of the last write.
     pub(super) fn offset(&self) -> Outcome<u64> {
-        let why = || format!("{} does not tell its offset in INFO", self.primary.addr);
+        let why = || format!("{} does not report its offset in INFO", self.primary.addr);
         self.info.number("master_repl_offset").ok_or_else(|| Halt::Failed(why()))
     }
 
@@ -172,7 +173,7 @@ impl Pause {
             let info = connection.info("replication")?;
             let offset = info.number("slave_repl_offset");
             let why = match offset {
-                None => "it is no replica any more, or does not tell its offset".to_owned(),
+                None => "it is no replica any more, or does not report its offset".to_owned(),
                 Some(offset) if offset >= wanted => return Ok(connection),
                 Some(_) if offset == reached && since.elapsed() > STALL_MAX => {
                     format!("its primary's last writes have not come for {STALL_MAX:?}")

@@ -180,7 +180,7 @@ impl Source for Scan<'_> {
         let servers: Vec<_> = self.servers.firsts().cloned().collect();
         compare(&servers, self.options, self.board, comparison)?;
         comparison.hint = match self.options.follows {
-            true => "No event tells of FLUSHDB, FLUSHALL or SWAPDB.",
+            true => "FLUSHDB, FLUSHALL and SWAPDB cause no keyspace notification.",
             false => "If the source is being written, stop that or give --follow.",
         };
         Ok(())
@@ -219,7 +219,7 @@ pub(super) fn compare(
         false => lasting_keys(&mut shards)?,
     };
     if !is_exact && lasting.is_none() && comparison.keys_max < u64::MAX {
-        let note = "the numbers of keys are not compared, since the source does not tell them or \
+        let note = "the numbers of keys are not compared, since the source does not report them or \
                     --skip leaves some out: only a comparison of all keys finds missing ones";
         comparison.notes.push(note.to_owned());
     }

@@ -116,7 +116,7 @@ impl<'a> Writer<'a> {
 fn await_block(connection: &mut Connection, block: &Block) -> Outcome<()> {
     let refused = |at: usize, why: &str| match at.checked_sub(1) {
         Some(at) => format!("the cluster refuses {}: {why}", block.describe(at)),
-        None => format!("the cluster refuses a block: {why}"),
+        None => format!("the cluster refuses a transaction: {why}"),
     };
     for at in 0..block.commands + 2 {
         if let Value::Error(why) = connection.answer()? {
@@ -135,6 +135,6 @@ fn await_block(connection: &mut Connection, block: &Block) -> Outcome<()> {
             Err(Halt::Failed(format!("{}; give the nodes a larger --max-memory", refused(0, &why))))
         }
         Value::Error(why) => Err(Halt::Failed(refused(0, &why))),
-        _ => Err(connection.broken("a block was not the next one")),
+        _ => Err(connection.broken("a transaction of the import was out of order")),
     }
 }

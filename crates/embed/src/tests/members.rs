@@ -110,7 +110,7 @@ fn a_voter_takes_nobodys_place_and_is_made_no_learner_by_adding_it_and_that_is_s
         let _n2 = builder(&network, "n2").join(["n1"]).start().await.unwrap();
         let n3 = builder(&network, "n3").join(["n1"]).start().await.unwrap();
         for store in [n1.store(), n3.store()] {
-            assert_rejected(store.replace_member("n3", "n2", "n2").await, "has a vote itself");
+            assert_rejected(store.replace_member("n3", "n2", "n2").await, "is a voter already");
             assert_rejected(store.replace_member("n2", "n2", "n2").await, "its own place");
             assert_rejected(store.add_learner("n2", "n2").await, "quorate member demote n2");
             // It is already a member, so this succeeds.

@@ -79,7 +79,8 @@ fn frequency(on: &Reading<'_>, hash: KeyHash) -> Outcome {
     if on.is_replicated
         && Eviction::load(on.reader)?.settings.policy.order() == Some(EvictionOrder::Lfu)
     {
-        let text = "each node counts for itself: send OBJECT FREQ outside of a block with writes";
+        let text = "each node counts for itself: send OBJECT FREQ outside of a transaction with \
+            writes";
         return Ok(Reply::err(text));
     }
     Ok(not_tracked("is not selected, access frequency"))

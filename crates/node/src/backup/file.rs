@@ -311,7 +311,7 @@ impl<'a> Unpacker<'a> {
             expected.extend_from_slice(&number.to_le_bytes());
         }
         if trailer != expected {
-            return Err(damage("the end tells of another content"));
+            return Err(damage("its end does not match its content"));
         }
         if self.input.read(&mut [0])? != 0 {
             return Err(damage("there are bytes behind its end"));

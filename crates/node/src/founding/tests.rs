@@ -42,7 +42,7 @@ fn a_node_waits_for_as_many_as_it_expects() {
 #[test]
 fn what_does_not_fit_together_is_named() {
     let five = NodeInfo { expect: 5, ..info(2) };
-    assert!(waits_for(&info(1), &[five, info(3)]).contains("n2 expects 5 founders, this node 3"));
+    assert!(waits_for(&info(1), &[five, info(3)]).contains("n2 expects 5 nodes, this node 3"));
     let duplicate = NodeInfo { name: "n1".to_owned(), ..info(2) };
     assert!(waits_for(&info(1), &[duplicate, info(3)]).contains("called \"n1\" as well"));
     let bound = NodeInfo { pledge: ClusterId(77), ..info(2) };

@@ -97,8 +97,8 @@ impl Split {
             tracing::warn!(
                 addr, node = info.name, cluster = %info.cluster, own_cluster = %own,
                 "another cluster has a member at this node's address, and shares no data with this \
-                 node. If this node has lost its disk and founded a new cluster: stop it, empty \
-                 its data directory, and start it with the setting join in place of bootstrap"
+                 node. If this node has lost its disk and bootstrapped a new cluster: stop it, \
+                 empty its data directory, and start it with the setting join in place of bootstrap"
             );
         }
     }
@@ -176,8 +176,8 @@ impl Split {
 fn explain(cause: Cause) -> String {
     match cause {
         Cause::Expects(nodes) => format!(
-            "this node is alone, which is no majority of the {nodes} nodes that it was told to \
-             expect: its data directory has a cluster of its own. {WAY_OUT}"
+            "this node is alone, which is no majority of the {nodes} nodes that it expects: its \
+             data directory has a cluster of its own. {WAY_OUT}"
         ),
         Cause::OtherCluster => format!(
             "this node is alone and a peer is in another cluster, so it is no majority of the \

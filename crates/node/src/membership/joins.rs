@@ -168,7 +168,7 @@ impl Membership {
         if replica.machine.configuration().is_voter(node) {
             let gone = members.get(old).map_or("the other", |member| member.name.as_str());
             let text = format!(
-                "{name} has a vote itself, and can't take over another one: give the address of a \
+                "{name} is a voter already, and can't replace another one: give the address of a \
                  node without one, or go on with fewer voters (quorate member remove {gone})"
             );
             return give(asker, refused(text));
@@ -208,7 +208,7 @@ fn check_origin(local: &LocalNode, replica: &Replica, info: &NodeInfo) -> Result
     }
     if info.pledge.0 != 0 && info.pledge != own {
         return Err(format!(
-            "{} has agreed to found another cluster; empty its data directory first",
+            "{} has agreed to bootstrap another cluster; empty its data directory first",
             info.name
         ));
     }
@@ -260,7 +260,7 @@ fn wish_of(replica: &Replica, info: &NodeInfo) -> Result<Wish, String> {
     if !replica.machine.configuration().is_voter(old) {
         let name = &member.name;
         return Err(format!(
-            "{name} has no vote that another could take over; remove it and add the new one"
+            "{name} is no voter, so it can't be replaced; remove it and add the new one"
         ));
     }
     check_no_successor(replica, old, member).map(|()| Wish::Replaces(old))

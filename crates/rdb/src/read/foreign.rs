@@ -50,7 +50,7 @@ fn module_values(input: &mut Input<impl BufRead>) -> Result<(), Cause> {
             3 => input.skip(4)?,
             4 => input.skip(8)?,
             5 => input.skip_string()?,
-            _ => return Err(Cause::Damaged("a module's data have no known form")),
+            _ => return Err(Cause::Damaged("a module's data has no known form")),
         }
     }
 }

@@ -149,8 +149,8 @@ impl Replica {
             tracing::warn!(
                 from = from.0,
                 error = error.why,
-                "a snapshot was not taken: it does not fit beside this node's own state. Delete \
-                 data, give the volume more room, or replace this member by an empty one"
+                "a snapshot was not taken: it does not fit on the disk together with this node's \
+                 own state. Delete data, enlarge the volume, or replace this member by an empty one"
             );
         } else {
             tracing::warn!(from = from.0, error = error.why, "a snapshot was not taken");

@@ -60,14 +60,14 @@ impl Session {
         let mut lines = Vec::new();
         if status.engine == "memory" && used > limit / 10 * 9 && !status.eviction.policy.evicts() {
             lines.push(format!(
-                "The data are near the limit of {}, at which writes that grow them are refused. \
+                "The data is near the limit of {}, at which writes that grow it are refused. \
                  Delete keys (`quorate keys --largest`), or raise maxmemory on all members.",
                 human(limit)
             ));
         }
         if status.engine_waiting_bytes > NOTABLE_BYTES {
             let waiting = human(status.engine_waiting_bytes);
-            lines.push(format!("{waiting} of deleted data are still being freed."));
+            lines.push(format!("{waiting} of deleted data is still being freed."));
         }
         if unread > NOTABLE_BYTES {
             lines.push(format!(

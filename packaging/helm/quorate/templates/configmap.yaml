@@ -1,8 +1,8 @@
 {{- /*
 What differs between the pods: each reads the file with its name.
 
-Only the first three pods may found a cluster, whatever `replicas` is. A second cluster then needs all three of their volumes to be lost,
-which is a majority. If every pod could found, two new pods and one that has lost its volume would be enough.
+Only the first three pods may bootstrap a cluster, whatever `replicas` is. A second cluster then needs all three of their volumes to be lost,
+which is a majority. If every pod could bootstrap, two new pods and one that has lost its volume would be enough.
 
 The files of all five pods are always there, so that scaling restarts no pod.
 */ -}}

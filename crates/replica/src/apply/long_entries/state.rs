@@ -62,8 +62,8 @@ impl KeptAnswers {
                 *reply = Reply::Nil;
             } else if !self.keeps(reply) {
                 told = Told::Answer(Err(Error::unknown(
-                    "this was executed, but the node has no memory for its reply beside those of \
-                     other commands; take less at a time",
+                    "this was executed, but the node has no memory for its reply in addition to \
+                     those of other commands; take less at a time",
                 )));
             }
         }
