@@ -68,6 +68,8 @@ CLIENTS = [
     Client("phpredis", "sentinel", "clients.php"),
     Client("predis", "sentinel", "clients.php"),
     Client("perl", "sentinel", "clients.pl"),
+    Client("go-redis", "sentinel", "clients.go"),
+    Client("jedis", "sentinel", "Clients.java"),
     Client("redis-py", "cluster", "clients.py"),
     Client("glide", "cluster", "clients.py"),
     Client("ioredis", "cluster", "clients.js"),
@@ -76,6 +78,8 @@ CLIENTS = [
     Client("redis-rb", "cluster", "clients.rb", stays=("cut",)),
     Client("phpredis", "cluster", "clients.php"),
     Client("predis", "cluster", "clients.php", stays=("cut",)),
+    Client("go-redis", "cluster", "clients.go"),
+    Client("jedis", "cluster", "Clients.java"),
     *(
         Client(package, way, program, stays=("cut", "vanish") if way == "dns" else ())
         for way in ("dns", "haproxy")
@@ -93,7 +97,9 @@ CLIENTS = [
         if (package, way) != ("perl", "dns")
     ),
 ]
-INTERPRETERS = {".py": sys.executable, ".js": "node", ".rb": "ruby", ".php": "php", ".pl": "perl"}
+INTERPRETERS = {
+    ".py": [sys.executable], ".js": ["node"], ".rb": ["ruby"], ".php": ["php"], ".pl": ["perl"], ".go": ["go", "run"], ".java": ["java"],
+}  # fmt: skip
 
 HAPROXY = """\
 defaults
@@ -205,7 +211,7 @@ class Site:
 
     def start_client(self, client: Client) -> "Record":
         program = HERE / client.program
-        command = [INTERPRETERS[program.suffix], str(program), client.package, client.way]
+        command = [*INTERPRETERS[program.suffix], str(program), client.package, client.way]
         variables = dict(self.variables)
         if client.way == "dns":
             (self.folder / "hosts").write_text("".join(f"{host} {NAME}\n" for host in HOSTS))
