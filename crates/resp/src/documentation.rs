@@ -17,7 +17,7 @@ Every command that Quorate understands over the Redis protocol, on any node.
 - **Kind**: a *read* returns the current value, unless the connection asks for less (`CLIENT CONSISTENCY`, `READONLY`). A *write* is
   on the disks of a majority before it is answered. One that *may grow* the data is refused at the memory limit. A *local* command is
   about the connection or the node.
-- **Since** is the version of Redis that brought it, or 0.1.0 for our own.
+- **Since** is the version of Redis that brought it, or that of Quorate (0.x) for our own.
 - [GUARANTEES](GUARANTEES.md) says what success and each error promise, and has the [limits](GUARANTEES.md#limits).
 ";
 
