@@ -72,6 +72,7 @@ const HOMES: &[Home] = &[
     Home { dependency: "hyper", crates: &["http"] },
     Home { dependency: "hyper-util", crates: &["http"] },
     Home { dependency: "tower", crates: &["http"] },
+    Home { dependency: "base64", crates: &["http", "app"] },
     Home { dependency: "clap", crates: &["app"] },
     Home { dependency: "clap_complete", crates: &["app"] },
     Home { dependency: "clap_mangen", crates: &["app"] },

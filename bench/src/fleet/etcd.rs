@@ -3,6 +3,8 @@
 use std::fmt::Write as _;
 use std::path::Path;
 
+use base64::prelude::{BASE64_STANDARD, Engine as _};
+
 use super::{Node, wait_until};
 use crate::child::{Server, free_ports};
 use crate::fault::{Context, Fault};
@@ -62,12 +64,12 @@ pub(super) fn is_leader(port: u16) -> bool {
 
 /// The same as `resp::fill` for other servers.
 pub(super) fn fill(port: u16, keys: u64) -> Result<(), Fault> {
-    let value = base64(&[b'x'; VALUE_BYTES]);
+    let value = BASE64_STANDARD.encode([b'x'; VALUE_BYTES]);
     for first in (0..keys).step_by(TXN_OPERATIONS_MAX.into()) {
         let mut body = "{\"success\":[".to_owned();
         for number in first..keys.min(first + u64::from(TXN_OPERATIONS_MAX)) {
             let comma = if number == first { "" } else { "," };
-            let key = base64(key(number).as_bytes());
+            let key = BASE64_STANDARD.encode(key(number));
             write!(body, "{comma}{{\"requestPut\":{{\"key\":\"{key}\",\"value\":\"{value}\"}}}}")
                 .context("write a request")?;
         }
@@ -81,41 +83,13 @@ pub(super) fn fill(port: u16, keys: u64) -> Result<(), Fault> {
 }
 
 pub(super) fn put_request(port: u16, key: &str, value: &str) -> String {
-    let (key, value) = (base64(key.as_bytes()), base64(value.as_bytes()));
+    let (key, value) = (BASE64_STANDARD.encode(key), BASE64_STANDARD.encode(value));
     let body = format!("{{\"key\":\"{key}\",\"value\":\"{value}\"}}");
     http::post_request(port, "/v3/kv/put", &body)
 }
 
 /// A linearizable read, which is etcd's default.
 pub(super) fn get_request(port: u16, key: &str) -> String {
-    let body = format!("{{\"key\":\"{}\"}}", base64(key.as_bytes()));
+    let body = format!("{{\"key\":\"{}\"}}", BASE64_STANDARD.encode(key));
     http::post_request(port, "/v3/kv/range", &body)
-}
-
-fn base64(bytes: &[u8]) -> String {
-    const LETTERS: &[u8; 64] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+/";
-    let mut text = String::with_capacity(bytes.len().div_ceil(3) * 4);
-    for chunk in bytes.chunks(3) {
-        let byte = |at: usize| u32::from(chunk.get(at).copied().unwrap_or(0));
-        let group = byte(0) << 16 | byte(1) << 8 | byte(2);
-        for (at, shift) in [18, 12, 6, 0].into_iter().enumerate() {
-            let letter = LETTERS[(group >> shift & 63) as usize];
-            text.push(if at <= chunk.len() { char::from(letter) } else { '=' });
-        }
-    }
-    text
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn base64_pads_as_the_rfc_says() {
-        let pairs =
-            [("", ""), ("f", "Zg=="), ("fo", "Zm8="), ("foo", "Zm9v"), ("foobar", "Zm9vYmFy")];
-        for (plain, coded) in pairs {
-            assert_eq!(base64(plain.as_bytes()), coded);
-        }
-    }
 }

@@ -1,7 +1,8 @@
 //! The user and password with which a command connects to a node.
 
+use base64::prelude::{BASE64_STANDARD, Engine as _};
+
 use crate::failure::Failure;
-use crate::http::base64;
 use crate::layers::Layers;
 use crate::secret;
 
@@ -39,7 +40,7 @@ impl Login {
 
     /// Its line in the head of an HTTP request.
     pub(crate) fn header(&self) -> String {
-        let credentials = base64(format!("{}:{}", self.user, self.password).as_bytes());
+        let credentials = BASE64_STANDARD.encode(format!("{}:{}", self.user, self.password));
         format!("Authorization: Basic {credentials}\r\n")
     }
 }

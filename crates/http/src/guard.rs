@@ -2,7 +2,6 @@
 //! it comes from. Order matters: a request with a foreign name must learn nothing else.
 
 mod authority;
-mod base64;
 mod host;
 mod login;
 mod origin;

@@ -4,12 +4,12 @@
 use std::sync::Arc;
 
 use axum::http::{HeaderMap, HeaderValue, header};
+use base64::prelude::{BASE64_STANDARD_NO_PAD, Engine as _};
 use bytes::Bytes;
 use quorate_api::acl::{DEFAULT_USER, Grade, Known, Proof, Users, digest};
 use quorate_api::audit::{Audit, Outcome, Record, Subject};
 use tokio::sync::watch;
 
-use super::base64;
 use super::password::Password;
 use crate::error::{Problem, ProblemKind};
 use crate::options::Options;
@@ -177,7 +177,9 @@ fn given(value: &HeaderValue) -> Given {
     if scheme.eq_ignore_ascii_case("bearer") {
         return Given::Bearer(rest.as_bytes().to_vec());
     }
-    let decoded = base64::decode(rest).filter(|_| scheme.eq_ignore_ascii_case("basic"));
+    // Some clients leave the padding out.
+    let decoded = BASE64_STANDARD_NO_PAD.decode(rest.trim_end_matches('=')).ok();
+    let decoded = decoded.filter(|_| scheme.eq_ignore_ascii_case("basic"));
     let Some(decoded) = decoded else { return Given::Nothing };
     match decoded.iter().position(|byte| *byte == b':') {
         Some(colon) => Given::Basic {
