@@ -38,6 +38,8 @@ mod functions;
 mod gate;
 mod handover;
 mod http;
+mod http_commands;
+mod http_keys;
 mod idempotency;
 mod image;
 mod import;

@@ -13,7 +13,7 @@ mod users;
 
 pub(crate) use denied::full_name;
 pub use denied::{Denied, IN_SCRIPT};
-pub use proof::Proof;
+pub use proof::{Caller, Proof};
 pub use selector::Wrong;
 pub use user::{Rules, User, digest, merge, sought};
 pub use users::{Grade, Known, Roster, Users};

@@ -12,9 +12,11 @@ use std::time::Duration;
 use quorate_api::Api as _;
 use quorate_api::audit::{Actor, Audit, Outcome, Record, Subject};
 use quorate_env::mux::{Protocol, heard, sniff};
+use quorate_env::tasks::Task;
 use quorate_env::{Env, Listener, Stream};
-use quorate_http::Refusal;
+use quorate_http::{Pipe, Refusal};
 use quorate_node::Node;
+use tokio::sync::mpsc;
 
 use crate::keep_alive::KeepAlive;
 use crate::member::Member;
@@ -139,6 +141,19 @@ async fn serve_client(env: Env, protocol: Protocol, stream: Box<dyn Stream>, fro
     open.set(open.get() + 1);
     quorate_http::serve(fronts.http, stream).await;
     open.set(open.get() - 1);
+}
+
+/// Serves the Redis connections over which HTTP requests run their commands.
+pub(crate) fn accept_pipes(env: &Env, mut pipes: mpsc::Receiver<Pipe>, fronts: &Fronts) -> Task {
+    let (tasks, resp) = (Arc::clone(&env.tasks), Rc::clone(&fronts.resp));
+    let pacer = Rc::clone(&fronts.pacer);
+    Box::pin(async move {
+        while let Some(pipe) = pipes.recv().await {
+            let (caller, pacer) = (pipe.caller().clone(), Rc::clone(&pacer));
+            let serving = quorate_resp::serve_caller(Rc::clone(&resp), Box::new(pipe), caller);
+            tasks.spawn(Box::pin(async move { pacer.pace(pin!(serving)).await }));
+        }
+    })
 }
 
 /// Completes the handshake of a connection, and finds its protocol.

@@ -19,7 +19,7 @@ use quorate_http::Certificates;
 use quorate_node::{Config, Node, Secret, StartError};
 use quorate_resp::Setting;
 use quorate_tls::Members;
-use tokio::sync::watch;
+use tokio::sync::{mpsc, watch};
 
 use crate::audit::members;
 use crate::keep_alive::KeepAlive;
@@ -141,6 +141,16 @@ impl std::fmt::Debug for Server {
 const DRAIN_TIME: Duration = Duration::from_secs(3);
 const DRAIN_PAUSE: Duration = Duration::from_millis(5);
 
+/// HTTP requests that wait for their Redis connection to be served.
+const PIPES_MAX: usize = quorate_api::limits::CONNECTIONS_MAX;
+
+/// The simulator has no HTTP clients. Tasks that serve only them would cost each run its time.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum World {
+    Real,
+    Simulated,
+}
+
 /// An open port and its protocols.
 type Bound = (Listen, Box<dyn Listener>);
 
@@ -194,7 +204,8 @@ impl Server {
     /// # Errors
     /// [`ServeError`].
     pub fn start(env: &Env, config: ServerConfig) -> Result<Self, ServeError> {
-        Self::start_with(env, config, |config| Node::start(env, config))
+        let (node, server) = Self::listen(env, config, Audit::default(), World::Real)?;
+        Ok(server(Node::start(env, node)?))
     }
 
     /// As [`Server::start`], with a node that `start` makes: the simulator observes its nodes.
@@ -207,7 +218,7 @@ impl Server {
         config: ServerConfig,
         start: impl FnOnce(Config) -> Result<Node, StartError>,
     ) -> Result<Self, ServeError> {
-        let (node, server) = Self::listen(env, config, Audit::default())?;
+        let (node, server) = Self::listen(env, config, Audit::default(), World::Simulated)?;
         Ok(server(start(node)?))
     }
 
@@ -229,7 +240,7 @@ impl Server {
         config: ServerConfig,
         audit: Audit,
     ) -> Result<Self, ServeError> {
-        let (node, server) = Self::listen(env, config, audit)?;
+        let (node, server) = Self::listen(env, config, audit, World::Real)?;
         Ok(server(Node::start_async(env, node).await?))
     }
 
@@ -239,6 +250,7 @@ impl Server {
         env: &Env,
         config: ServerConfig,
         audit: Audit,
+        world: World,
     ) -> Result<(Config, impl FnOnce(Node) -> Self), ServeError> {
         let ServerConfig { mut node, listeners, password, connections_max, mut http_hosts } =
             config;
@@ -264,6 +276,7 @@ impl Server {
         let resp = quorate_resp::Server::new(api, env.clone(), options);
         let (http_shutdown, shutdown) = watch::channel(false);
         let (http_users, users) = watch::channel(Arc::default());
+        let (pipes, opened) = mpsc::channel(PIPES_MAX);
         let options = quorate_http::Options {
             password,
             is_unlocked: node.unlock,
@@ -273,6 +286,7 @@ impl Server {
             audit: audit.clone(),
             certificates: Some(certificates(env, &node)),
             shutdown: Some(shutdown),
+            pipes: Some(pipes),
             clock: Some(Arc::clone(&env.clock)),
             ..quorate_http::Options::new(node.version)
         };
@@ -289,6 +303,9 @@ impl Server {
             audit: audit.clone(),
         };
         member.count_in(&resp, &fronts.http);
+        if world == World::Real {
+            tasks.push(listen::accept_pipes(env, opened, &fronts));
+        }
         let addrs = bound.iter().map(|(_, listener)| listener.local_addr()).collect();
         let listening = accept_all(env, bound, &fronts);
         let (env, start) = (env.clone(), start_record(&node));

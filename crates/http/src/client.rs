@@ -8,20 +8,21 @@ use axum::extract::FromRequestParts;
 use axum::http::StatusCode;
 use axum::http::request::Parts;
 use bytes::Bytes;
-use quorate_api::acl::{Grade, Known, Users};
+use quorate_api::acl::{Caller, Grade, Known, Users};
 use quorate_api::audit::{Actor, Audit, OpenRecord, Outcome, Record, Subject};
 use quorate_api::{
-    AdminReply, AdminRequest, Backup, Consistency, Error, Handle, Idempotency, OwnedCall, Reply,
-    Status,
+    AdminReply, AdminRequest, Backup, CommandId, Consistency, Error, Handle, Idempotency,
+    OwnedCall, Reply, Status,
 };
 use quorate_env::net::Certificate;
-use tokio::sync::watch;
+use tokio::io::DuplexStream;
+use tokio::sync::{mpsc, watch};
 
 use crate::budget::{Budget, Reserved};
 use crate::error::{Problem, ProblemKind};
-use crate::guard::Caller;
 use crate::options::{Certificates, Options};
 use crate::peer::Peer;
+use crate::pipe::Pipe;
 use crate::rights::{self, Denial, Verdict};
 use crate::{audit, idempotency};
 use quorate_api::{Figures, Histogram};
@@ -30,6 +31,7 @@ use quorate_api::{Figures, Histogram};
 #[derive(Clone)]
 pub(crate) struct Client {
     handle: Handle,
+    pipes: Option<mpsc::Sender<Pipe>>,
     /// Our version.
     pub(crate) version: Arc<str>,
     /// Figures of this front-end.
@@ -102,6 +104,7 @@ impl Client {
     pub(crate) fn new(handle: Handle, options: &Options) -> Self {
         Self {
             handle,
+            pipes: options.pipes.clone(),
             version: options.version.as_str().into(),
             stats: Arc::default(),
             certificates: options.certificates.clone(),
@@ -197,8 +200,56 @@ impl Client {
         parts: impl IntoIterator<Item: AsRef<[u8]>>,
         consistency: Consistency,
     ) -> Result<Reply, Problem> {
+        self.read_in(0, parts, consistency).await
+    }
+
+    /// Executes a read in database `db`.
+    pub(crate) async fn read_in(
+        &self,
+        db: u8,
+        parts: impl IntoIterator<Item: AsRef<[u8]>>,
+        consistency: Consistency,
+    ) -> Result<Reply, Problem> {
         let call = OwnedCall::new(parts).ok_or_else(Problem::unexpected_reply)?;
-        self.call(OwnedCall { consistency, ..call }).await
+        self.call(OwnedCall { db, consistency, ..call }).await
+    }
+
+    /// Checks the right to run a command.
+    pub(crate) fn may_run(&self, id: CommandId, arguments: &[&[u8]]) -> Result<(), Problem> {
+        self.check(|known| rights::check_as(known, id, arguments)).map(drop)
+    }
+
+    /// As [`Self::may_run`], for what is left out of an answer instead of being refused.
+    pub(crate) fn is_allowed(
+        &self,
+        check: impl FnOnce(&Known) -> Verdict,
+    ) -> Result<bool, Problem> {
+        let mut is_allowed = true;
+        self.check(|known| {
+            is_allowed = check(known).is_ok();
+            Ok(())
+        })?;
+        Ok(is_allowed)
+    }
+
+    /// Checks the right to see the type, revision, expiry and size of a key of the type `kind`.
+    pub(crate) fn may_describe(&self, kind: &str, key: &[u8]) -> Result<(), Problem> {
+        self.check(|known| rights::check_details(known, kind, key)).map(drop)
+    }
+
+    /// Opens a Redis connection that is logged in as the caller, and checks its rights itself.
+    pub(crate) fn connect(&self, peer: Arc<Peer>) -> Result<DuplexStream, Problem> {
+        self.check(|_| Ok(()))?;
+        let stopped = || Error::Stopped { reason: "this node has been shut down".into() };
+        let (near, far) = Pipe::open(peer, self.caller.clone());
+        match self.pipes.as_ref().ok_or_else(stopped)?.try_send(far) {
+            Ok(()) => Ok(near),
+            Err(mpsc::error::TrySendError::Closed(_)) => Err(stopped().into()),
+            Err(mpsc::error::TrySendError::Full(_)) => {
+                Err(Error::Overloaded { reason: "too many requests wait for this node".into() }
+                    .into())
+            }
+        }
     }
 
     /// Executes a write in database 0.
@@ -213,7 +264,10 @@ impl Client {
     }
 
     async fn call(&self, call: OwnedCall) -> Result<Reply, Problem> {
-        let check = |known: &Known| rights::check(known, call.spec.id, call.args.as_args());
+        let check = |known: &Known| {
+            rights::check_db(known, call.db)?;
+            rights::check(known, call.spec.id, call.args.as_args())
+        };
         // The cluster itself refuses the commands of `default` once that user has a record.
         let needs_cluster = matches!(self.caller, Caller::Known(..))
             && (call.spec.is_write() || !self.is_stale(call.consistency));
@@ -308,6 +362,11 @@ impl Client {
     /// Memory for a request's body, which grows as the body arrives.
     pub(crate) fn reserve(&self) -> Reserved {
         self.bodies.reserve()
+    }
+
+    /// Memory for a part of an answer that is still being made.
+    pub(crate) fn reserve_for_answer(&self) -> Reserved {
+        self.answers.reserve()
     }
 
     /// Counts an answer's bytes until they are sent.

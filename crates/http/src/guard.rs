@@ -8,14 +8,14 @@ mod origin;
 mod password;
 
 use axum::http::request::Parts;
-use quorate_api::acl::Grade;
+use quorate_api::acl::{Caller, Grade};
 
 use crate::error::Problem;
 use crate::health::Probe;
 use crate::options::Options;
 use crate::peer::Peer;
 
-pub(crate) use login::{CHALLENGE, Caller};
+pub(crate) use login::CHALLENGE;
 
 /// Answered without a password: an orchestrator must be able to see that the process is alive.
 const OPEN_PATH: &str = "/livez";

@@ -10,7 +10,9 @@ use quorate_api::audit::Audit;
 use quorate_api::limits;
 use quorate_env::Clock;
 use quorate_env::net::Certificate;
-use tokio::sync::watch;
+use tokio::sync::{mpsc, watch};
+
+use crate::pipe::Pipe;
 
 /// Returns the certificates that the node uses at the moment.
 pub type Certificates = Arc<dyn Fn() -> Vec<Certificate> + Send + Sync>;
@@ -38,6 +40,8 @@ pub struct Options {
     pub certificates: Option<Certificates>,
     /// Becomes true when connections must end after their current request.
     pub shutdown: Option<watch::Receiver<bool>>,
+    /// Gets the Redis connections over which `/v1/commands` runs its commands, and must serve them.
+    pub pipes: Option<mpsc::Sender<Pipe>>,
     /// Without a clock there are no time limits.
     pub clock: Option<Arc<dyn Clock>>,
     /// A request's head must arrive within this time. It is checked at intervals of this length, so
@@ -74,6 +78,7 @@ impl Options {
             audit: Audit::default(),
             certificates: None,
             shutdown: None,
+            pipes: None,
             clock: None,
             head_time_max: HEAD_TIME_MAX,
             stuck_time_max: STUCK_TIME_MAX,

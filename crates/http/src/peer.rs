@@ -9,13 +9,19 @@ use quorate_env::Stream;
 pub(crate) struct Peer {
     /// Its `host:port`.
     pub(crate) addr: String,
+    /// The address that it has connected to.
+    pub(crate) local_addr: String,
     /// The user names in its certificate.
     pub(crate) certified_names: Vec<String>,
 }
 
 impl Peer {
     pub(crate) fn of(stream: &dyn Stream) -> Self {
-        Self { addr: stream.peer_addr(), certified_names: stream.certified_names().to_vec() }
+        Self {
+            addr: stream.peer_addr(),
+            local_addr: stream.local_addr(),
+            certified_names: stream.certified_names().to_vec(),
+        }
     }
 
     /// The client as `user`, for the audit log.

@@ -1,6 +1,9 @@
 //! Query strings. Unknown parameters are refused: with a mistyped `ttl`, for example, a key would
 //! be kept for ever. Only reads in the predecessors' interfaces ignore them.
 
+use std::fmt::Display;
+use std::ops::RangeInclusive;
+use std::str::FromStr;
 use std::time::Duration;
 
 use axum::extract::Query;
@@ -9,8 +12,8 @@ use quorate_api::{Caution, Consistency};
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 
-use crate::duration;
 use crate::error::Problem;
+use crate::{duration, path};
 
 /// Parameters of a read.
 #[derive(Debug, Deserialize)]
@@ -108,6 +111,70 @@ pub(crate) fn caution(uri: &Uri) -> Result<Caution, Problem> {
 /// There are some.
 pub(crate) fn none(uri: &Uri) -> Result<(), Problem> {
     parse(uri).map(|NoParameters {}| ())
+}
+
+/// Parameters whose values are bytes, and need not be UTF-8.
+pub(crate) struct Parameters(Vec<(&'static str, Vec<u8>)>);
+
+impl Parameters {
+    /// Those of `uri`. As in forms, `+` is a space.
+    ///
+    /// # Errors
+    /// One is not among the `known`, comes twice, or is wrongly encoded.
+    pub(crate) fn of(uri: &Uri, known: &[&'static str]) -> Result<Self, Problem> {
+        let mut parameters = Self(Vec::new());
+        for pair in uri.query().unwrap_or_default().split('&').filter(|pair| !pair.is_empty()) {
+            let (name, value) = pair.split_once('=').unwrap_or((pair, ""));
+            let Some(name) = known.iter().find(|known| **known == name) else {
+                let known = known.join(", ");
+                return Err(Problem::bad(format!(
+                    "{name} is no parameter here. These are: {known}."
+                )));
+            };
+            if parameters.bytes(name).is_some() {
+                return Err(Problem::bad(format!(
+                    "The parameter {name} comes twice. Send it once."
+                )));
+            }
+            let value = path::decode(&value.replace('+', " ")).ok_or_else(|| {
+                Problem::bad(format!(
+                    "A % in {name} is not followed by two hexadecimal digits. Write % as %25."
+                ))
+            })?;
+            parameters.0.push((name, value));
+        }
+        Ok(parameters)
+    }
+
+    /// The value of `name`, if it was given.
+    pub(crate) fn bytes(&self, name: &str) -> Option<&[u8]> {
+        self.0.iter().find(|(it, _)| *it == name).map(|(_, value)| value.as_slice())
+    }
+
+    /// The same for a number.
+    ///
+    /// # Errors
+    /// It is none, or not within `range`.
+    pub(crate) fn number<T: FromStr + PartialOrd + Display>(
+        &self,
+        name: &str,
+        range: RangeInclusive<T>,
+    ) -> Result<Option<T>, Problem> {
+        let Some(text) = self.bytes(name).map(String::from_utf8_lossy) else { return Ok(None) };
+        text.parse().ok().filter(|number| range.contains(number)).map(Some).ok_or_else(|| {
+            let (least, most) = range.into_inner();
+            Problem::bad(format!("{name}={text} is wrong. Send a number from {least} to {most}."))
+        })
+    }
+
+    /// What `consistency` and `max_staleness` ask for.
+    ///
+    /// # Errors
+    /// An unknown value.
+    pub(crate) fn consistency(&self) -> Result<Consistency, Problem> {
+        let text = |name| self.bytes(name).map(String::from_utf8_lossy);
+        chosen(text("consistency").as_deref(), text("max_staleness").as_deref())
+    }
 }
 
 fn parse<T: DeserializeOwned>(uri: &Uri) -> Result<T, Problem> {

@@ -28,6 +28,11 @@ pub(crate) fn check(known: &Known, id: CommandId, args: Args<'_>) -> Verdict {
         CommandId::KvGet => check_as(known, CommandId::Get, &[args.at(1)]),
         CommandId::KvPut => check_as(known, CommandId::Set, &[args.at(1), b""]),
         CommandId::KvDelete => check_as(known, CommandId::Del, &[args.at(1)]),
+        CommandId::KvDescribe => check_as(known, CommandId::Type, &[args.at(1)]),
+        CommandId::KvList => check_as(known, CommandId::Scan, &[b"0"]),
+        CommandId::Revisions => {
+            check_as(known, CommandId::Watch, &args.iter_from(1).collect::<Vec<_>>())
+        }
         _ => {
             let spec = command::spec(id);
             known.user.check(spec, args).map_err(|denied| {
@@ -40,9 +45,33 @@ pub(crate) fn check(known: &Known, id: CommandId, args: Args<'_>) -> Verdict {
     }
 }
 
-fn check_as(known: &Known, id: CommandId, arguments: &[&[u8]]) -> Verdict {
+/// Checks that `known` may execute the command `id` with these arguments.
+pub(crate) fn check_as(known: &Known, id: CommandId, arguments: &[&[u8]]) -> Verdict {
     let name = [command::spec(id).name.as_bytes()];
     check(known, id, OwnedArgs::new(name.iter().chain(arguments)).as_args())
+}
+
+/// Checks that `known` may use the database `db`.
+pub(crate) fn check_db(known: &Known, db: u8) -> Verdict {
+    if db == 0 { Ok(()) } else { check_as(known, CommandId::Select, &[db.to_string().as_bytes()]) }
+}
+
+/// Checks a look at the type, revision, expiry and size of a key of the type `kind`. That needs the
+/// right to read the key, and the commands that tell the same.
+pub(crate) fn check_details(known: &Known, kind: &str, key: &[u8]) -> Verdict {
+    use CommandId as Id;
+    if known.user.is_unrestricted() {
+        return Ok(());
+    }
+    let (content, size) = match kind {
+        "hash" => (Id::Hgetall, Id::Hlen),
+        "list" => (Id::Lrange, Id::Llen),
+        "set" => (Id::Smembers, Id::Scard),
+        "zset" => (Id::Zrange, Id::Zcard),
+        "stream" => (Id::Xrange, Id::Xlen),
+        _ => (Id::Get, Id::Strlen),
+    };
+    [content, size, Id::Type, Id::Pttl].into_iter().try_for_each(|id| check_as(known, id, &[key]))
 }
 
 /// Checks a look at the member: `/v1/node`, `/v1/cluster`, `/metrics`.

@@ -19,7 +19,7 @@ use crate::error::{Problem, ProblemKind};
 use crate::guard::Guard;
 use crate::options::Options;
 use crate::peer::Peer;
-use crate::{backup, cluster, dashboard, events, health, index, metrics, v1};
+use crate::{backup, cluster, commands, dashboard, events, health, index, keys, metrics, v1};
 
 /// Answers HTTP requests for one node; shared by all of its connections.
 pub struct Server {
@@ -123,6 +123,9 @@ impl Server {
                 // Health checks need no rights.
                 let is_limited = !health::is_asked(head.uri.path());
                 head.extensions.insert(Client::opened_for(&self.client, peer, caller, is_limited));
+                if head.uri.path() == commands::PATH {
+                    head.extensions.insert(Arc::clone(peer));
+                }
                 if let Some(probe) = probe {
                     head.extensions.insert(probe);
                 }
@@ -162,6 +165,8 @@ fn routes() -> Router<Arc<Client>> {
         .merge(index::routes())
         .merge(dashboard::routes())
         .merge(v1::routes())
+        .merge(commands::routes())
+        .merge(keys::routes())
         .merge(backup::routes())
         .merge(cluster::routes())
         .merge(events::routes())

@@ -106,6 +106,8 @@ pub(crate) fn read(on: &Reading<'_>, id: Id, args: Args<'_>) -> Outcome {
         Id::FunctionDump => functions::dump(on),
         Id::FunctionStats => functions::stats(on),
         Id::ImportStatus => import::status(on),
+        Id::KvList => generic::listing::list(on, args),
+        Id::KvDescribe => generic::listing::describe(on, args),
         Id::KvGet => kv::get(on, args),
         Id::Revisions => kv::revisions(on, args),
         Id::KvContent => generic::content::content(on, args),

@@ -203,6 +203,11 @@ fn arguments(spec: &Spec, now_ms: u64, dice: &mut Dice) -> Vec<Vec<u8>> {
         }
         "SLOT.COUNT" => vec![slot(dice)],
         "SLOT.KEYS" => vec![slot(dice), dice.word(&["0", "1", "9"])],
+        "KV.LIST" => {
+            let (prefix, separator) = (dice.word(&["", "k"]), dice.word(&["", "1", ":"]));
+            vec![prefix, separator, dice.word(&["*", "*1*"]), dice.word(&["1", "9"]), dice.key()]
+        }
+        "KV.DESCRIBE" => vec![dice.key()],
         "KV.DELETE" => vec![dice.key(), dice.word(&["", "+", "7"])],
         "RANDOMKEY" | "DBSIZE" | "FLUSHDB" | "FLUSHALL" => Vec::new(),
         "GET" | "GETDEL" | "STRLEN" | "INCR" | "DECR" | "TYPE" | "TTL" | "PTTL" | "EXPIRETIME"

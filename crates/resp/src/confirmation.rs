@@ -7,13 +7,15 @@
 
 pub(crate) mod unconfirmed;
 
+use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
-use quorate_api::acl::{Proof, Users};
+use quorate_api::acl::{Caller, Grade, Proof, Users};
 use quorate_api::audit::{Outcome, Record};
 use quorate_api::command::Flags;
 use quorate_api::{Args, CommandId as Id, Consistency, Error, Spec};
+use quorate_env::Mono;
 
 use self::unconfirmed::{Barrier, Unconfirmed};
 use crate::access::Who;
@@ -36,6 +38,28 @@ impl Session {
         self.unconfirmed =
             (!is_final).then(|| Box::new(Unconfirmed { proof, barrier: Barrier::Wanted }));
         self.speak_for(who);
+    }
+
+    /// Takes over the login of an HTTP request. The users may have changed since it was checked.
+    pub(crate) fn log_in_caller(&mut self, caller: Caller) {
+        let users = self.server.users();
+        let (who, proof) = match caller {
+            Caller::Free(Grade::TRUSTED) => (Who::Unlocked, Proof::Nothing),
+            Caller::Free(_) if !users.has_default() => (Who::Implied, Proof::Nothing),
+            Caller::Known(known, proof)
+                if let Some(now) = users.get(&known.name)
+                    && now.born == known.born
+                    && proof.holds_for(&now.user) =>
+            {
+                (Who::Known(Arc::clone(now)), proof)
+            }
+            Caller::Free(_) | Caller::Known(..) => (Who::Stranger, Proof::Nothing),
+        };
+        self.log_in(who, proof);
+        if let Some(login) = &mut self.unconfirmed {
+            // The connection ends with its request, so only a command needs the barrier.
+            login.barrier = Barrier::Idle(Mono(Duration::MAX));
+        }
     }
 
     /// True if `users` show that an unconfirmed login was wrong. That is noted as a failed login.

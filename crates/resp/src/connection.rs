@@ -46,7 +46,7 @@ const LINGER_TIME: Duration = Duration::from_secs(5);
 pub(crate) struct Connection {
     server: Rc<Server>,
     stream: Box<dyn Stream>,
-    session: Session,
+    pub(crate) session: Session,
     input: Input,
     decoder: Decoder,
     spans: Vec<Span>,
@@ -199,7 +199,10 @@ impl Connection {
                 return Ok(progress);
             }
             if self.session.waits_for_element() {
-                if !self.input.make_room_ahead(WAITING_BYTES_MAX) {
+                // Nothing tells that an HTTP client has gone, so none may wait.
+                if self.session.profile.is_http.get()
+                    || !self.input.make_room_ahead(WAITING_BYTES_MAX)
+                {
                     self.session.node.cut_short();
                     return Ok(progress);
                 }

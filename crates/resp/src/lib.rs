@@ -51,7 +51,7 @@ pub use diagnostics::secrets_from;
 pub use documentation::commands_markdown;
 pub use inline::words_of;
 pub use options::{Options, Setting};
-pub use serve::{serve, turn_away};
+pub use serve::{serve, serve_caller, turn_away};
 pub use server::Server;
 pub use stats::Stats;
 pub use value::Value;

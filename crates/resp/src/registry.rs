@@ -57,6 +57,8 @@ pub(crate) struct Profile {
     pub(crate) no_evict: Cell<bool>,
     pub(crate) no_touch: Cell<bool>,
     pub(crate) is_monitor: Cell<bool>,
+    /// It runs the commands of one HTTP request.
+    pub(crate) is_http: Cell<bool>,
     /// It is blocked in a command.
     pub(crate) blocked: Cell<bool>,
     /// CLIENT UNBLOCK can end that command.
@@ -98,6 +100,7 @@ impl Profile {
             no_evict: Cell::new(false),
             no_touch: Cell::new(false),
             is_monitor: Cell::new(false),
+            is_http: Cell::new(false),
             blocked: Cell::new(false),
             in_wait: Cell::new(false),
             unblocked: Cell::new(None),
@@ -162,7 +165,8 @@ impl Profile {
 
     /// The client, for the audit log.
     pub(crate) fn actor(&self) -> Actor {
-        Actor { protocol: "resp", addr: self.addr.clone(), user: Some(self.user.borrow().clone()) }
+        let protocol = if self.is_http.get() { "http" } else { "resp" };
+        Actor { protocol, addr: self.addr.clone(), user: Some(self.user.borrow().clone()) }
     }
 
     /// Its line of CLIENT LIST.

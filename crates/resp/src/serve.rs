@@ -7,6 +7,7 @@ use std::task::Poll;
 use std::time::Duration;
 
 use quorate_api::Answer;
+use quorate_api::acl::Caller;
 use quorate_env::Stream;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
@@ -25,6 +26,19 @@ pub async fn serve(server: Rc<Server>, stream: Box<dyn Stream>) {
     }
     stats::add(&server.counters.accepted, 1);
     let mut connection = Connection::new(server, stream);
+    poll_fn(|cx| connection.poll(cx)).await;
+}
+
+/// Serves the connection inside of the process over which an HTTP request runs its commands. It
+/// speaks RESP3, and is logged in as `caller`. The limit on connections has counted its HTTP
+/// client.
+pub async fn serve_caller(server: Rc<Server>, stream: Box<dyn Stream>, caller: Caller) {
+    let mut connection = Connection::new(server, stream);
+    let session = &mut connection.session;
+    session.profile.is_http.set(true);
+    session.profile.library.replace("http".to_owned());
+    session.set_protocol(Protocol::Resp3);
+    session.log_in_caller(caller);
     poll_fn(|cx| connection.poll(cx)).await;
 }
 

@@ -1,7 +1,11 @@
 //! What a client has shown to log in. It is kept because a node that was behind must check it
 //! again.
 
-use super::{User, digest};
+use std::sync::Arc;
+
+use bytes::Bytes;
+
+use super::{DEFAULT_USER, Grade, Known, User, digest};
 
 /// See the top of this file.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -28,5 +32,29 @@ impl Proof {
             Self::Certificate => !user.has_no_password(),
         };
         user.is_on() && is_enough
+    }
+}
+
+/// For whom an HTTP request is executed.
+#[derive(Clone, Debug)]
+pub enum Caller {
+    /// `default` with all rights: it has no record, or the node is unlocked.
+    Free(Grade),
+    /// A user with a record.
+    Known(Arc<Known>, Proof),
+}
+
+impl Caller {
+    /// A user with a record that has shown `proof`.
+    pub fn of(known: &Arc<Known>, proof: Proof) -> Self {
+        Self::Known(Arc::clone(known), proof)
+    }
+
+    /// The name of its user.
+    pub fn name(&self) -> Bytes {
+        match self {
+            Self::Free(_) => Bytes::from_static(DEFAULT_USER),
+            Self::Known(known, _) => known.name.clone(),
+        }
     }
 }

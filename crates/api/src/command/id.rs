@@ -538,6 +538,10 @@ pub enum CommandId {
     SlotCount = 602,
     /// SLOT.KEYS.
     SlotKeys = 603,
+    /// KV.LIST.
+    KvList = 604,
+    /// KV.DESCRIBE.
+    KvDescribe = 605,
     /// RESTORE-PIECE.
     RestorePiece = 610,
     /// KV.LOAD.

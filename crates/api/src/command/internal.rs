@@ -75,6 +75,21 @@ pub(super) const COMMANDS: &[Spec] = &[
         .read()
         .flags(Flags::INTERNAL)
         .doc("0.3.0", "O(N)", "Keys of a hash slot, for CLUSTER.", "slot count"),
+    Spec::data(Id::KvList, "KV.LIST", -5, Family::Internal, Format(3), Cost::ByElements)
+        .read()
+        .flags(Flags::INTERNAL)
+        .doc(
+            "0.3.0",
+            "O(N)",
+            "A page of keys in byte order, with their types, revisions, expiries and sizes.",
+            "prefix separator pattern limit [after]",
+        ),
+    Spec::data(Id::KvDescribe, "KV.DESCRIBE", 2, Family::Internal, Format(3), Cost::ByElements)
+        .read()
+        .keys(1, 1, 1)
+        .uses(&["RO"])
+        .flags(Flags::INTERNAL)
+        .doc("0.3.0", "O(1)", "Type, revision, expiry and size of a key.", "key"),
     Spec::data(Id::StageBegin, "STAGE.BEGIN", 1, Family::Internal, Format(2), Cost::ByArguments)
         .grow()
         .flags(Flags::INTERNAL)

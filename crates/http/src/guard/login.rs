@@ -5,8 +5,7 @@ use std::sync::Arc;
 
 use axum::http::{HeaderMap, HeaderValue, header};
 use base64::prelude::{BASE64_STANDARD_NO_PAD, Engine as _};
-use bytes::Bytes;
-use quorate_api::acl::{DEFAULT_USER, Grade, Known, Proof, Users, digest};
+use quorate_api::acl::{Caller, DEFAULT_USER, Grade, Proof, Users, digest};
 use quorate_api::audit::{Audit, Outcome, Record, Subject};
 use tokio::sync::watch;
 
@@ -17,29 +16,6 @@ use crate::peer::Peer;
 
 /// What a client is to send, in the words of RFC 7617.
 pub(crate) const CHALLENGE: &str = "Basic realm=\"quorate\", charset=\"UTF-8\"";
-
-/// For whom a request is executed.
-#[derive(Clone, Debug)]
-pub(crate) enum Caller {
-    /// `default` with all rights: it has no record, or the node is unlocked.
-    Free(Grade),
-    /// A user with a record.
-    Known(Arc<Known>, Proof),
-}
-
-impl Caller {
-    fn of(known: &Arc<Known>, proof: Proof) -> Self {
-        Self::Known(Arc::clone(known), proof)
-    }
-
-    /// The name of its user.
-    pub(crate) fn name(&self) -> Bytes {
-        match self {
-            Self::Free(_) => Bytes::from_static(DEFAULT_USER),
-            Self::Known(known, _) => known.name.clone(),
-        }
-    }
-}
 
 /// Lets users in.
 #[derive(Debug)]

@@ -53,6 +53,7 @@ fn the_other_dialects_paths_win() {
     world.post("POST /cluster/join", r#"{"addr":"a:1"}"#).problem(400, "bad-request");
     // hraftd's key named "join" has no POST.
     world.post("POST /key/join", r#"{"addr":"a:1"}"#).problem(405, "method-not-allowed");
-    // A path of our own interface.
-    world.post("POST /v1/key", r#"{"key":"k","val":"v"}"#).problem(404, "no-such-path");
+    // Paths of our own interface.
+    world.post("POST /v1/key", r#"{"key":"k","val":"v"}"#).problem(405, "method-not-allowed");
+    world.post("POST /v1/join", r#"{"addr":"a:1"}"#).problem(404, "no-such-path");
 }

@@ -55,6 +55,8 @@ fn body(path: &str, method: &str) -> &'static str {
         _ if method != "post" => "",
         "/v1/cluster/members" | "/v1/cluster/members/{member}/replace" => r#"{"addr":"a:1"}"#,
         "/v1/cluster/transfer" => r#"{"to":"n1"}"#,
+        // Redis connections check the rights of commands; see the tests of processes.
+        "/v1/commands" => r#"{"commands":[],"transaction":true}"#,
         "/key" => r#"{"a":"b"}"#,
         "/join" => r#"{"addr":"a:1","id":"n2"}"#,
         "/leave" => r#"{"addr":"a:1"}"#,
@@ -76,6 +78,7 @@ fn whoever_may_do_nothing_may_use_no_route_and_changes_nothing() {
                 continue;
             }
             let real = path.replace("{index}", "1").replace("{", "").replace("}", "");
+            let real = if real == "/v1/key" { real + "?key=a" } else { real };
             let line = format!("{} {real}", method.to_uppercase());
             let mut world = world("");
             let answer = world.send(&line, &[ANN], body(path, method).as_bytes());

@@ -1,0 +1,167 @@
+//! `/v1/commands`: Redis commands as JSON (`docs/decisions/0040`).
+//!
+//! Each request has a Redis connection of its own inside of the process, which is logged in as its
+//! caller. So rights, limits and the audit log are those of every other Redis client.
+
+mod link;
+mod output;
+mod request;
+mod translate;
+
+use std::sync::Arc;
+
+use axum::Router;
+use axum::extract::Request;
+use axum::response::Response;
+use axum::routing::post;
+use quorate_api::{CommandId, Consistency, Reply, limits};
+
+use self::link::{Broken, Link};
+use self::output::Output;
+use self::request::{Commands, Watch};
+use crate::client::{Client, Through};
+use crate::error::{Problem, ProblemKind};
+use crate::peer::Peer;
+use crate::{answer, body, idempotency, json, query};
+
+/// Its path.
+pub(crate) const PATH: &str = "/v1/commands";
+
+/// Its route.
+pub(crate) fn routes() -> Router<Arc<Client>> {
+    Router::new().route(PATH, post(run))
+}
+
+/// For each command that was sent, when the connection ends before its reply.
+const UNANSWERED: &str = "UNKNOWN the command may or may not take effect: the node has not \
+    replied, because it has no leader or is stopping, the user's rights have changed, or CLIENT \
+    KILL was sent";
+
+async fn run(Through(client): Through, request: Request) -> Result<Response, Problem> {
+    let (mut head, body) = request.into_parts();
+    query::none(&head.uri)?;
+    if idempotency::of(&head.headers)?.is_some() {
+        return Err(Problem::bad(
+            "Commands take no Idempotency-Key. Leave it out; \"watch\" makes it safe to send them \
+             again.",
+        ));
+    }
+    let peer = head.extensions.remove::<Arc<Peer>>().ok_or_else(Problem::unexpected_reply)?;
+    // It counts in the memory for requests until its commands are answered.
+    let held = body::read(&client, body, limits::COMMAND_BYTES_MAX).await?;
+    let asked: Commands = json::parse(&held, request::EXPECTED)?;
+    asked.check()?;
+    let is_transaction = asked.transaction || !asked.watch.0.is_empty();
+    if is_transaction {
+        // Without these, the commands would run outside of the transaction, or never.
+        client.may_run(CommandId::Multi, &[])?;
+        client.may_run(CommandId::Exec, &[])?;
+    }
+    let mut link = Link::new(client.connect(peer)?);
+    if asked.db != 0 {
+        prepare(&mut link, &[b"SELECT", asked.db.to_string().as_bytes()]).await?;
+    }
+    watch(&client, &mut link, asked.db, &asked.watch.0).await?;
+    if is_transaction {
+        prepare(&mut link, &[b"MULTI"]).await?;
+    }
+    let count = asked.commands.0.len();
+    asked.commands.0.into_iter().for_each(|command| link.send(&command.0));
+    let mut output = Output::new(&client);
+    if is_transaction {
+        execute(&mut link, count, &mut output).await?;
+    } else {
+        replies(&mut link, count, &mut output).await?;
+    }
+    Ok(answer::content("application/json", output.finish()))
+}
+
+/// Runs a command that must succeed before any of the caller's is sent.
+async fn prepare(link: &mut Link, command: &[&[u8]]) -> Result<(), Problem> {
+    link.send(command);
+    let why = match link.error().await {
+        Ok(None) => return Ok(()),
+        Ok(Some(error)) => error,
+        Err(Broken::Closed) => "the node has closed the connection of this request".to_owned(),
+        Err(Broken::Malformed) => return Err(Problem::unexpected_reply()),
+    };
+    let kind = match why.split(' ').next() {
+        Some("NOPERM" | "NOAUTH") => ProblemKind::Forbidden,
+        Some("ERR") => ProblemKind::BadRequest,
+        Some("OVERLOADED") => ProblemKind::Overloaded,
+        _ => ProblemKind::NotApplied,
+    };
+    Err(Problem::new(kind, format!("No command was run: {why}.")))
+}
+
+/// Watches the keys, and checks their revisions.
+///
+/// Order matters: EXEC succeeds only if the keys were not changed since WATCH. So they still have
+/// the revisions that are read after WATCH.
+async fn watch(client: &Client, link: &mut Link, db: u8, all: &[Watch]) -> Result<(), Problem> {
+    if all.is_empty() {
+        return Ok(());
+    }
+    let command = |name: &'static [u8]| {
+        [name].into_iter().chain(all.iter().map(|watch| watch.key.as_ref())).collect::<Vec<_>>()
+    };
+    prepare(link, &command(b"WATCH")).await?;
+    let reply = client.read_in(db, command(b"REVISIONS"), Consistency::Linearizable).await?;
+    let Reply::Array(revisions) = reply else { return Err(Problem::unexpected_reply()) };
+    for (at, watch) in all.iter().enumerate() {
+        if revisions.get(at) != Some(&Reply::Int(watch.revision)) {
+            return Err(changed(&format!("the key of watch[{at}] is not at that revision")));
+        }
+    }
+    Ok(())
+}
+
+fn changed(why: &str) -> Problem {
+    let detail = format!("Nothing was changed: {why}. Read it again, and decide anew.");
+    Problem::new(ProblemKind::PreconditionFailed, detail)
+}
+
+/// Passes `count` replies on.
+async fn replies(link: &mut Link, count: usize, output: &mut Output<'_>) -> Result<(), Problem> {
+    for _ in 0..count {
+        output.begin_reply();
+        match translate::reply(link, output).await {
+            Ok(()) => output.end_reply(),
+            Err(Broken::Closed) => output.replace_reply(UNANSWERED),
+            Err(Broken::Malformed) => return Err(Problem::unexpected_reply()),
+        }
+    }
+    Ok(())
+}
+
+/// Ends the transaction of the `count` commands that were sent. If it fails as a whole, each
+/// command gets that error, unless it has one of its own.
+async fn execute(link: &mut Link, count: usize, output: &mut Output<'_>) -> Result<(), Problem> {
+    let broken = |why| match why {
+        Broken::Malformed => Problem::unexpected_reply(),
+        Broken::Closed => Problem::new(
+            ProblemKind::Unknown,
+            "The transaction may have taken effect, or may yet: the node has not replied. Read \
+             before you send it again.",
+        ),
+    };
+    link.send(&[b"EXEC"]);
+    let mut errors = Vec::with_capacity(count);
+    for _ in 0..count {
+        errors.push(link.error().await.map_err(broken)?);
+    }
+    match link.line().await.map_err(broken)? {
+        (b'*', length) if length == count.to_string() => replies(link, count, output).await,
+        (b'_', _) => Err(changed("a watched key was changed meanwhile")),
+        (b'-', of_all) => {
+            for error in errors {
+                output.begin_reply();
+                output.replace_reply(
+                    &error.unwrap_or_else(|| String::from_utf8_lossy(&of_all).into()),
+                );
+            }
+            Ok(())
+        }
+        _ => Err(Problem::unexpected_reply()),
+    }
+}

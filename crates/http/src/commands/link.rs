@@ -1,0 +1,94 @@
+//! A request's end of its Redis connection: it writes commands, and reads the parts of replies.
+
+use std::future::poll_fn;
+use std::pin::{Pin, pin};
+use std::task::Poll;
+
+use bytes::{Buf, Bytes, BytesMut};
+use quorate_env::tasks::yield_now;
+use tokio::io::{AsyncReadExt, AsyncWrite, DuplexStream};
+
+/// Bytes that are read before other tasks get their turn.
+const READ_BYTES: usize = 16 * 1024;
+
+/// Why there is no reply.
+#[derive(Clone, Copy, Debug)]
+pub(super) enum Broken {
+    Closed,
+    Malformed,
+}
+
+pub(super) struct Link {
+    stream: DuplexStream,
+    unsent: BytesMut,
+    unread: BytesMut,
+}
+
+impl Link {
+    pub(super) fn new(stream: DuplexStream) -> Self {
+        Self { stream, unsent: BytesMut::new(), unread: BytesMut::new() }
+    }
+
+    /// Queues a command. It is written while replies are read, so neither side waits for the other.
+    pub(super) fn send(&mut self, command: &[impl AsRef<[u8]>]) {
+        self.unsent.extend_from_slice(format!("*{}\r\n", command.len()).as_bytes());
+        for argument in command.iter().map(AsRef::as_ref) {
+            self.unsent.extend_from_slice(format!("${}\r\n", argument.len()).as_bytes());
+            self.unsent.extend_from_slice(argument);
+            self.unsent.extend_from_slice(b"\r\n");
+        }
+    }
+
+    /// The first byte of the next line, and its rest.
+    pub(super) async fn line(&mut self) -> Result<(u8, Bytes), Broken> {
+        let mut searched = 0;
+        loop {
+            if let Some(at) = self.unread.iter().skip(searched).position(|byte| *byte == b'\n') {
+                let line = self.unread.split_to(searched + at + 1).freeze();
+                let [kind, rest @ .., b'\r', b'\n'] = &line[..] else {
+                    return Err(Broken::Malformed);
+                };
+                return Ok((*kind, line.slice_ref(rest)));
+            }
+            searched = self.unread.len();
+            self.read().await?;
+        }
+    }
+
+    /// Reads a reply that is a status or an error, and returns the latter.
+    pub(super) async fn error(&mut self) -> Result<Option<String>, Broken> {
+        match self.line().await? {
+            (b'+', _) => Ok(None),
+            (b'-', text) => Ok(Some(String::from_utf8_lossy(&text).into_owned())),
+            _ => Err(Broken::Malformed),
+        }
+    }
+
+    /// The next bytes: at least one, and at most `most`.
+    pub(super) async fn bytes(&mut self, most: usize) -> Result<Bytes, Broken> {
+        if self.unread.is_empty() {
+            self.read().await?;
+        }
+        Ok(self.unread.split_to(most.min(self.unread.len())).freeze())
+    }
+
+    async fn read(&mut self) -> Result<(), Broken> {
+        yield_now().await;
+        self.unread.reserve(READ_BYTES);
+        poll_fn(|cx| {
+            while !self.unsent.is_empty() {
+                match Pin::new(&mut self.stream).poll_write(cx, &self.unsent) {
+                    Poll::Ready(Ok(count)) => self.unsent.advance(count),
+                    // The other side has closed, but its last replies can still be read.
+                    Poll::Ready(Err(_)) => self.unsent.clear(),
+                    Poll::Pending => break,
+                }
+            }
+            pin!(self.stream.read_buf(&mut self.unread)).poll(cx).map(|read| match read {
+                Ok(0) | Err(_) => Err(Broken::Closed),
+                Ok(_) => Ok(()),
+            })
+        })
+        .await
+    }
+}

@@ -1,0 +1,134 @@
+//! The answer of `/v1/commands`, in pieces that count in the memory for answers.
+//!
+//! A reply for which there is no room is replaced by an error. The request is not refused, because
+//! its commands have been executed.
+
+use std::collections::VecDeque;
+use std::convert::Infallible;
+use std::pin::Pin;
+use std::task::{Context, Poll};
+
+use axum::body::{Body, HttpBody};
+use bytes::Bytes;
+use hyper::body::{Frame, SizeHint};
+
+use crate::budget::Reserved;
+use crate::client::Client;
+
+/// The size of a piece. Less than that is never refused.
+const PIECE_BYTES: usize = 64 * 1024;
+
+const NO_ROOM: &str = "UNKNOWN the command was run, but this node has no memory for its reply; ask \
+    for less at a time";
+
+pub(super) struct Output<'a> {
+    client: &'a Client,
+    pieces: VecDeque<Bytes>,
+    /// The piece that is being written.
+    last: Vec<u8>,
+    /// Where the current reply begins: in which piece, and where in it.
+    reply_at: Option<(usize, usize)>,
+    /// There is no room for the current reply.
+    is_refused: bool,
+}
+
+impl<'a> Output<'a> {
+    pub(super) fn new(client: &'a Client) -> Self {
+        let last = br#"{"replies":["#.to_vec();
+        Self { client, pieces: VecDeque::new(), last, reply_at: None, is_refused: false }
+    }
+
+    pub(super) fn begin_reply(&mut self) {
+        if self.reply_at.is_some() {
+            self.last.push(b',');
+        }
+        self.reply_at = Some((self.pieces.len(), self.last.len()));
+    }
+
+    pub(super) fn end_reply(&mut self) {
+        if self.is_refused {
+            self.replace_reply(NO_ROOM);
+        }
+    }
+
+    /// Takes back what was written of the current reply, and ends it with `error`.
+    pub(super) fn replace_reply(&mut self, error: &str) {
+        self.take_back();
+        self.is_refused = false;
+        self.last.extend_from_slice(serde_json::json!({ "error": error }).to_string().as_bytes());
+    }
+
+    fn take_back(&mut self) {
+        let (piece, at) = self.reply_at.unwrap_or_default();
+        if let Some(first) = self.pieces.drain(piece..).next() {
+            self.last = first.to_vec();
+        }
+        self.last.truncate(at);
+    }
+
+    /// Memory for `bytes` that will be a part of the current reply. Without it, that is refused.
+    pub(super) fn reserve(&mut self, bytes: usize) -> Option<Reserved> {
+        let mut reserved = self.client.reserve_for_answer();
+        self.is_refused |= bytes > PIECE_BYTES && !reserved.grow(bytes);
+        (!self.is_refused).then_some(reserved)
+    }
+
+    /// Writes JSON.
+    pub(super) fn put(&mut self, json: &str) {
+        if self.is_refused {
+            return;
+        }
+        self.last.extend_from_slice(json.as_bytes());
+        if self.last.len() < PIECE_BYTES {
+            return;
+        }
+        match self.client.hold(Bytes::copy_from_slice(&self.last)) {
+            Ok(piece) => {
+                self.pieces.push_back(piece);
+                self.last.clear();
+            }
+            Err(_) => {
+                self.take_back();
+                self.is_refused = true;
+            }
+        }
+    }
+
+    /// Writes a part of a JSON string.
+    pub(super) fn put_escaped(&mut self, text: &str) {
+        let quoted = serde_json::to_string(text).expect("every text is a JSON string");
+        self.put(quoted.get(1..quoted.len() - 1).unwrap_or_default());
+    }
+
+    /// Writes an object with one string.
+    pub(super) fn put_named(&mut self, name: &str, text: &str) {
+        self.put(&format!(r#"{{"{name}":""#));
+        self.put_escaped(text);
+        self.put(r#""}"#);
+    }
+
+    pub(super) fn finish(mut self) -> Body {
+        self.last.extend_from_slice(b"]}");
+        let last = Bytes::from(self.last);
+        self.pieces.push_back(self.client.hold(last.clone()).unwrap_or(last));
+        Body::new(Pieces(self.pieces))
+    }
+}
+
+struct Pieces(VecDeque<Bytes>);
+
+impl HttpBody for Pieces {
+    type Data = Bytes;
+    type Error = Infallible;
+
+    fn poll_frame(
+        mut self: Pin<&mut Self>,
+        _: &mut Context<'_>,
+    ) -> Poll<Option<Result<Frame<Bytes>, Infallible>>> {
+        Poll::Ready(self.0.pop_front().map(|piece| Ok(Frame::data(piece))))
+    }
+
+    fn size_hint(&self) -> SizeHint {
+        SizeHint::with_exact(self.0.iter().map(|piece| piece.len() as u64).sum())
+    }
+}

@@ -1,0 +1,127 @@
+//! `/v1/keys` and `/v1/key`: keys of all types in byte order, without their values.
+
+use std::sync::Arc;
+
+use axum::Router;
+use axum::http::Uri;
+use axum::response::Response;
+use axum::routing::get;
+use quorate_api::Reply;
+use quorate_api::limits::DATABASES;
+use serde::Serialize;
+
+use crate::binary::Binary;
+use crate::client::{Client, Through};
+use crate::error::{Problem, ProblemKind};
+use crate::query::Parameters;
+use crate::{answer, rights};
+
+/// Its routes.
+pub(crate) fn routes() -> Router<Arc<Client>> {
+    Router::new().route("/v1/keys", get(list)).route("/v1/key", get(one))
+}
+
+const LIMIT_DEFAULT: usize = 100;
+const LIMIT_MAX: usize = 1000;
+
+#[derive(Serialize)]
+struct Page {
+    keys: Vec<Key>,
+    prefixes: Vec<Binary>,
+    next: Option<Binary>,
+}
+
+/// All but the name is missing for a user who may not read the key.
+#[derive(Serialize)]
+struct Key {
+    key: Binary,
+    #[serde(rename = "type")]
+    kind: Option<String>,
+    revision: Option<String>,
+    expires_at_ms: Option<i64>,
+    size: Option<i64>,
+}
+
+async fn list(Through(client): Through, uri: Uri) -> Result<Response, Problem> {
+    let known =
+        ["db", "prefix", "separator", "after", "match", "limit", "consistency", "max_staleness"];
+    let given = Parameters::of(&uri, &known)?;
+    let limit = given.number("limit", 1..=LIMIT_MAX)?.unwrap_or(LIMIT_DEFAULT).to_string();
+    let parts = [
+        b"KV.LIST",
+        given.bytes("prefix").unwrap_or_default(),
+        given.bytes("separator").unwrap_or_default(),
+        given.bytes("match").filter(|pattern| !pattern.is_empty()).unwrap_or(b"*"),
+        limit.as_bytes(),
+    ];
+    let parts = parts.into_iter().chain(given.bytes("after"));
+    let reply = client.read_in(db(&given)?, parts, given.consistency()?).await?;
+    let mut page = Page::of(reply).ok_or_else(Problem::unexpected_reply)?;
+    // As with SCAN, every name is shown.
+    for key in &mut page.keys {
+        let (name, kind) = (key.key.clone(), key.kind.as_deref().unwrap_or_default());
+        if !client.is_allowed(|known| rights::check_details(known, kind, &name.0))? {
+            *key = Key { key: name, kind: None, revision: None, expires_at_ms: None, size: None };
+        }
+    }
+    answer::json(&client, &page)
+}
+
+async fn one(Through(client): Through, uri: Uri) -> Result<Response, Problem> {
+    let given = Parameters::of(&uri, &["db", "key", "consistency", "max_staleness"])?;
+    let name =
+        given.bytes("key").ok_or_else(|| Problem::bad("The key is missing. Send it as ?key=."))?;
+    let reply = client.read_in(db(&given)?, [b"KV.DESCRIBE", name], given.consistency()?).await?;
+    if reply == Reply::Nil {
+        return Err(Problem::new(
+            ProblemKind::KeyNotFound,
+            "The key does not exist, or not any more.",
+        ));
+    }
+    let key = Key::of(reply).ok_or_else(Problem::unexpected_reply)?;
+    client.may_describe(key.kind.as_deref().unwrap_or_default(), name)?;
+    answer::json(&client, &key)
+}
+
+fn db(given: &Parameters) -> Result<u8, Problem> {
+    Ok(given.number("db", 0..=DATABASES - 1)?.unwrap_or_default())
+}
+
+impl Page {
+    /// The reply of `KV.LIST`.
+    fn of(reply: Reply) -> Option<Self> {
+        let [Reply::Array(keys), Reply::Array(prefixes), next] = fields(reply)? else {
+            return None;
+        };
+        Some(Self {
+            keys: keys.into_iter().map(Key::of).collect::<Option<_>>()?,
+            prefixes: prefixes.into_iter().map(binary).collect::<Option<_>>()?,
+            next: binary(next),
+        })
+    }
+}
+
+impl Key {
+    fn of(reply: Reply) -> Option<Self> {
+        let [key, Reply::Simple(kind), Reply::Int(revision), expiry, Reply::Int(size)] =
+            fields(reply)?
+        else {
+            return None;
+        };
+        Some(Self {
+            key: binary(key)?,
+            kind: Some(kind.into_owned()),
+            revision: Some(revision.to_string()),
+            expires_at_ms: if let Reply::Int(at_ms) = expiry { Some(at_ms) } else { None },
+            size: Some(size),
+        })
+    }
+}
+
+fn fields<const N: usize>(reply: Reply) -> Option<[Reply; N]> {
+    if let Reply::Array(fields) = reply { fields.try_into().ok() } else { None }
+}
+
+fn binary(reply: Reply) -> Option<Binary> {
+    if let Reply::Bulk(bytes) = reply { Some(Binary(bytes)) } else { None }
+}

@@ -1,0 +1,271 @@
+//! KV.LIST: a page of keys in byte order, with the rules of S3's ListObjects.
+//!
+//! Keys that have the separator after the prefix are rolled up into one prefix, which ends with
+//! that separator. The page goes on after them by a seek, so a million keys cost as much as one.
+
+use std::ops::ControlFlow;
+
+use quorate_api::glob::{self, Pattern};
+use quorate_api::{Args, CommandId as Id, OwnedArgs, Reply};
+use quorate_engine::{EngineError, Found};
+
+use crate::reading::Reading;
+use crate::record::{Head, Record};
+use crate::stop::Outcome;
+use crate::types::{Kind, hash, list, set, sorted_set, stream};
+use crate::{number, space};
+
+/// A page looks at so many records at most. A worker thread does that in a few milliseconds.
+const RECORDS_MAX: usize = 16 * 1024;
+/// So many bytes of a record, or steps of matching a pattern, count as one more record.
+const RECORD_BYTES: usize = 4 * 1024;
+/// A page ends when its names have so many bytes.
+const NAME_BYTES_MAX: usize = 1024 * 1024;
+
+/// KV.LIST prefix separator pattern limit \[after\]: the keys, the prefixes, and the `after` of the
+/// next page or nil. A key is its name, type, revision, expiry or nil, and size.
+pub(crate) fn list(on: &Reading<'_>, args: Args<'_>) -> Outcome {
+    let limit = usize::try_from(number::parse_or_error(args.at(4))?).ok();
+    let limit = limit.filter(|limit| *limit > 0 && args.len() <= 6).ok_or_else(Reply::syntax)?;
+    let (prefix, pattern) = (args.at(1), args.at(3));
+    let mut page = Page {
+        on,
+        prefix,
+        separator: args.at(2),
+        pattern: (pattern != b"*").then(|| Pattern::new(pattern)),
+        room: limit,
+        name_bytes: 0,
+        records: 0,
+        keys: Vec::new(),
+        prefixes: Vec::new(),
+        last: Vec::new(),
+        is_last_listed: true,
+    };
+    let has_more = page.fill(glob::literal_prefix(pattern), args.get(5))?;
+    let keys = page.keys.iter().map(|key| key.reply(on)).collect::<Result<_, _>>()?;
+    let next = if has_more { Reply::Bulk(page.last.into()) } else { Reply::Nil };
+    Ok(Reply::Array(vec![Reply::Array(keys), Reply::Array(page.prefixes), next]))
+}
+
+/// KV.DESCRIBE key: the key as on a page, or nil.
+pub(crate) fn describe(on: &Reading<'_>, args: Args<'_>) -> Outcome {
+    let name = args.at(1);
+    on.peek(name)?.map_or(Ok(Reply::Nil), |record| Key::of(name, &record).reply(on))
+}
+
+struct Page<'a> {
+    on: &'a Reading<'a>,
+    prefix: &'a [u8],
+    separator: &'a [u8],
+    pattern: Option<Pattern<'a>>,
+    /// How many more keys and prefixes it takes.
+    room: usize,
+    name_bytes: usize,
+    records: usize,
+    keys: Vec<Key>,
+    prefixes: Vec<Reply>,
+    /// The last key that was looked at, or the prefix into which it was rolled up.
+    last: Vec<u8>,
+    is_last_listed: bool,
+}
+
+/// Why a visit ends before the last record.
+enum Interruption {
+    Full,
+    /// It goes on after all keys that begin with [`Page::last`].
+    RolledUp,
+}
+
+impl Page<'_> {
+    /// Goes through the keys that also begin with `literal`. True if it ends before the last one.
+    fn fill(&mut self, literal: &[u8], after: Option<&[u8]>) -> Result<bool, EngineError> {
+        let on = self.on;
+        // Without this check, the engine might have to pass many deleted records.
+        if on.row().keys == 0 {
+            return Ok(false);
+        }
+        let meta = |key| space::meta(on.row().physical, key);
+        let (prefix, literal) = (meta(self.prefix), meta(literal));
+        let mut from = prefix.as_slice().max(literal.as_slice()).to_vec();
+        let end = prefix.end().min(literal.end());
+        if let Some(after) = after {
+            let is_prefix = self.rolled_up(after) == Some(after);
+            let after = meta(after);
+            from =
+                from.max(if is_prefix { after.end() } else { [after.as_slice(), &[0]].concat() });
+        }
+        while from < end {
+            let mut ended = Ok(None);
+            on.reader.visit(&from, &end, &mut |meta, value| {
+                ended = self.take(meta, value);
+                if let Ok(None) = ended {
+                    ControlFlow::Continue(())
+                } else {
+                    ControlFlow::Break(())
+                }
+            })?;
+            match ended? {
+                None => break,
+                Some(Interruption::Full) => return Ok(true),
+                Some(Interruption::RolledUp) => {
+                    from = space::meta(on.row().physical, &self.last).end();
+                }
+            }
+        }
+        Ok(false)
+    }
+
+    fn take(
+        &mut self,
+        meta: &[u8],
+        value: &Found<'_>,
+    ) -> Result<Option<Interruption>, EngineError> {
+        let key = space::user_key_of_meta(meta)?;
+        if self.is_full() && !self.would_lose(key) {
+            return Ok(Some(Interruption::Full));
+        }
+        let steps = self.pattern.as_ref().map_or(0, |pattern| pattern.cost(key));
+        self.records += 1 + (key.len() + value.len()).saturating_add(steps) / RECORD_BYTES;
+        let record = Record::decode(value.lend())?;
+        let matches = self.pattern.as_ref().map_or(Ok(true), |it| self.on.matches(it, key))?;
+        self.is_last_listed = matches && self.on.visible(&record);
+        let prefix = self.rolled_up(key).filter(|_| self.is_last_listed);
+        let name = prefix.unwrap_or(key);
+        name.clone_into(&mut self.last);
+        if !self.is_last_listed {
+            return Ok(None);
+        }
+        self.on.budgeted.keep(name.len())?;
+        self.room = self.room.saturating_sub(1);
+        self.name_bytes += name.len();
+        if prefix.is_some() {
+            self.prefixes.push(Reply::bulk(name));
+            return Ok(Some(Interruption::RolledUp));
+        }
+        self.keys.push(Key::of(key, &record));
+        Ok(None)
+    }
+
+    fn is_full(&self) -> bool {
+        self.room == 0 || self.records >= RECORDS_MAX || self.name_bytes >= NAME_BYTES_MAX
+    }
+
+    /// True if the next page would skip `key`: the last key was left out, but it ends with the
+    /// separator, so that it looks like a prefix that was listed.
+    fn would_lose(&self, key: &[u8]) -> bool {
+        !self.is_last_listed && self.rolled_up(key) == Some(&self.last)
+    }
+
+    /// `key` up to the first separator after the prefix, if it has one.
+    fn rolled_up<'k>(&self, key: &'k [u8]) -> Option<&'k [u8]> {
+        let rest = key.strip_prefix(self.prefix).filter(|_| !self.separator.is_empty())?;
+        let at = memchr::memmem::find(rest, self.separator)?;
+        key.get(..self.prefix.len() + at + self.separator.len())
+    }
+}
+
+struct Key {
+    name: Vec<u8>,
+    head: Head,
+    payload_bytes: usize,
+}
+
+impl Key {
+    fn of(name: &[u8], record: &Record<'_>) -> Self {
+        Self { name: name.to_vec(), head: *record.head(), payload_bytes: record.payload_len() }
+    }
+
+    fn reply(&self, on: &Reading<'_>) -> Outcome {
+        Ok(Reply::Array(vec![
+            Reply::bulk(&self.name),
+            Reply::Simple(self.head.kind.name().into()),
+            int(self.head.revision),
+            self.head.expire_ms.map_or(Reply::Nil, int),
+            self.size(on)?,
+        ]))
+    }
+
+    /// What STRLEN, HLEN and their like answer. It counts as no hit.
+    fn size(&self, on: &Reading<'_>) -> Outcome {
+        let args = OwnedArgs::new([&b""[..], &self.name]);
+        let (args, hits) = (args.as_args(), on.met.hits.get());
+        let size = match self.head.kind {
+            Kind::String => Some(Ok(int(self.payload_bytes as u64))),
+            Kind::List => list::read(on, Id::Llen, args),
+            Kind::Set => set::read(on, Id::Scard, args),
+            Kind::Zset => sorted_set::read(on, Id::Zcard, args),
+            Kind::Hash => hash::read(on, Id::Hlen, args),
+            Kind::Stream => stream::read(on, Id::Xlen, args),
+        };
+        on.met.hits.set(hits);
+        size.expect("each type answers its own command")
+    }
+}
+
+fn int(number: u64) -> Reply {
+    Reply::Int(i64::try_from(number).unwrap_or(i64::MAX))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::testing::Play;
+
+    /// The names of the keys and prefixes, and what comes next.
+    fn page(play: &mut Play, arguments: &str) -> (Vec<String>, Option<String>) {
+        let text = |reply: &Reply| match reply {
+            Reply::Bulk(name) => String::from_utf8(name.to_vec()).ok(),
+            _ => None,
+        };
+        let reply = play.run(&format!("KV.LIST {arguments}"));
+        let Reply::Array(parts) = &reply else { panic!("{reply:?}") };
+        let [Reply::Array(keys), Reply::Array(prefixes), next] = &parts[..] else { panic!() };
+        let keys = keys.iter().map(|key| if let Reply::Array(key) = key { &key[0] } else { key });
+        (keys.chain(prefixes).filter_map(text).collect(), text(next))
+    }
+
+    /// The names on all pages, sorted, and the number of pages.
+    fn all(play: &mut Play, arguments: &str) -> (String, usize) {
+        let ((mut names, mut next), mut pages) = (page(play, arguments), 1);
+        while let Some(after) = next {
+            let (more, further) = page(play, &format!("{arguments} {after}"));
+            names.extend(more);
+            (next, pages) = (further, pages + 1);
+        }
+        names.sort();
+        (names.join(" "), pages)
+    }
+
+    #[test]
+    fn pages_of_any_size_have_each_key_and_each_prefix_once() {
+        let mut play = Play::in_format(3);
+        play.run("MSET t v u v u: v u:1 v u:1:a v u:1:b v u:2:a v u; v ua::b v v v");
+        for (arguments, expected) in [
+            ("u : *", "u u: u; ua:"),
+            ("u: : *", "u: u:1 u:1: u:2:"),
+            ("u :: *", "u u: u:1 u:1:a u:1:b u:2:a u; ua::"),
+            ("u: : *b", "u:1:"),
+            ("u / u:1*", "u:1 u:1:a u:1:b"),
+            ("u: / u*a", "u:1:a u:2:a"),
+            ("u / v*", ""),
+        ] {
+            let count = expected.split(' ').count();
+            for limit in 1..=count + 1 {
+                let (names, _) = all(&mut play, &format!("{arguments} {limit}"));
+                assert_eq!(names, expected, "{arguments} {limit}");
+            }
+        }
+        assert_eq!(page(&mut play, "u : * 4").1, None);
+    }
+
+    #[test]
+    fn a_prefix_is_passed_by_a_seek_and_a_search_ends_when_it_has_done_its_work() {
+        let mut play = Play::in_format(3);
+        // The last record of the first search is the key `kb:`, which looks like a prefix.
+        let pairs: String = (1..RECORDS_MAX).map(|number| format!(" ka:{number} v")).collect();
+        play.run(&format!("MSET{pairs} kb: v kb:1 v kb:x v kc v"));
+        assert_eq!(all(&mut play, "k : * 100"), ("ka: kb: kc".to_owned(), 1));
+        assert_eq!(page(&mut play, "k : *x 100"), (Vec::new(), Some("kb:1".to_owned())));
+        assert_eq!(all(&mut play, "k : *x 100"), ("kb:".to_owned(), 2));
+    }
+}
