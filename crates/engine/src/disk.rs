@@ -29,15 +29,13 @@ mod below;
 mod cache;
 mod errors;
 mod factory;
-mod filter;
 mod held;
 mod home;
+mod internals;
 mod marks;
 mod merge;
 mod pin;
 mod resident;
-mod separated;
-mod tables;
 #[cfg(test)]
 mod tests;
 mod twin;

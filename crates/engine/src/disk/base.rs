@@ -6,7 +6,6 @@
 //! applied index included.
 
 pub(super) mod guard;
-mod unchecked;
 
 use std::ops::ControlFlow;
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
@@ -23,11 +22,11 @@ use lsm_tree::{
 };
 
 use self::guard::guarded;
-use self::unchecked::Checked;
 use super::errors::damage;
 use super::home::Home;
+use super::internals::unchecked::{self, Checked};
+use super::internals::{self, Tables};
 use super::pin::Pin;
-use super::tables::Tables;
 use super::waste::{Pace, Waste};
 use super::wire::{self, META, Meta};
 use crate::engine::{EngineError, Found, View};
@@ -440,7 +439,7 @@ impl Base {
         self.find_room(crate::work::WorkKind::Compact)?;
         let compacted = self.with(|tree| {
             self.checked().before_compaction(tree)?;
-            let before = tree.current_version().id();
+            let before = internals::version(tree);
             let strategy = Leveled::default()
                 .with_l0_threshold(RUNS_MERGED)
                 .with_table_target_size(step.table_bytes);
@@ -457,7 +456,7 @@ impl Base {
             if compacted.is_ok() && has_room && wants_merge() {
                 compacted = self.merge_all(tree, step.table_bytes);
             }
-            let is_changed = tree.current_version().id() != before;
+            let is_changed = internals::version(tree) != before;
             if is_changed {
                 self.renew_tables(tree);
                 self.home.sync_separated()?;
@@ -477,9 +476,7 @@ impl Base {
     /// Makes the tree forget its earlier versions, and drops earlier tables that nobody reads. Both
     /// keep files on the disk.
     fn forget_versions(&self, tree: &AnyTree) -> Result<(), EngineError> {
-        let mut versions = tree.get_version_history_lock();
-        versions.maintenance(&self.home.path(), self.visible.get()).map_err(told)?;
-        drop(versions);
+        internals::forget_versions(tree, &self.home.path(), self.visible.get()).map_err(told)?;
         self.is_alone_with_its_tables();
         Ok(())
     }
@@ -523,7 +520,7 @@ fn weigh(tree: &AnyTree) -> Figures {
     Figures {
         // Separated values included.
         bytes: tree.disk_space(),
-        long_value_bytes: tree.current_version().blob_files.on_disk_size(),
+        long_value_bytes: internals::separated_bytes(tree),
         records: tree.approximate_len() as u64,
         runs: tree.l0_run_count() as u64,
     }

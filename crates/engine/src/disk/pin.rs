@@ -6,7 +6,7 @@ use bytes::Bytes;
 use lsm_tree::{UserKey, UserValue};
 
 use super::base::{Base, told};
-use super::tables::Tables;
+use super::internals::Tables;
 use super::wire;
 use crate::engine::EngineError;
 use crate::way::Way;

@@ -10,8 +10,9 @@
 
 use std::collections::BTreeMap;
 
-use lsm_tree::blob_tree::FragmentationMap;
 use lsm_tree::{AbstractTree as _, AnyTree};
+
+use super::internals;
 
 /// How busy the engine is.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -66,12 +67,7 @@ struct Weight {
 
 impl Weight {
     fn of(tree: &AnyTree) -> Self {
-        let bytes = tree.disk_space();
-        let tables = match tree {
-            AnyTree::Blob(separated) => separated.index.disk_space(),
-            AnyTree::Standard(_) => bytes,
-        };
-        Self { bytes, tables }
+        Self { bytes: tree.disk_space(), tables: internals::table_bytes(tree) }
     }
 
     fn merges_cheaply(self) -> bool {
@@ -84,18 +80,10 @@ impl Waste {
     /// replaced. Records that were not merged yet may have replaced as many others. Where merging
     /// is expensive, only deleted ones count.
     pub(super) fn at_open(tree: &AnyTree) -> Self {
-        let (weight, version) = (Weight::of(tree), tree.current_version());
-        let (mut above, mut all) = (0, 0);
-        for (level, of_level) in version.iter_levels().enumerate() {
-            for table in of_level.iter().flat_map(|run| run.iter()) {
-                let records = table.metadata.item_count;
-                let counts =
-                    if weight.merges_cheaply() { records } else { table.tombstone_count() };
-                above += if level + 1 < version.level_count() { counts } else { 0 };
-                all += records;
-            }
-        }
-        let part = u128::from(weight.bytes) * u128::from(above) / u128::from(all.max(1));
+        let (weight, records) = (Weight::of(tree), internals::records(tree));
+        let above =
+            if weight.merges_cheaply() { records.unmerged } else { records.unmerged_tombstones };
+        let part = u128::from(weight.bytes) * u128::from(above) / u128::from(records.all.max(1));
         let mut waste =
             Self { suspected: u64::try_from(part).unwrap_or(u64::MAX), ..Self::default() };
         waste.look(tree);
@@ -104,13 +92,8 @@ impl Waste {
 
     /// Updates the figures with what the tree has found out in a merge.
     pub(super) fn look(&mut self, tree: &AnyTree) {
-        let version = tree.current_version();
         (self.known, self.left_in_known) = (BTreeMap::new(), 0);
-        for file in version.blob_files.iter() {
-            let Some(entry) = version.gc_stats().get(&file.id()) else { continue };
-            let mut alone = FragmentationMap::default();
-            alone.insert(file.id(), *entry);
-            let gone = alone.stale_bytes();
+        for (file, gone) in internals::stale_files(tree) {
             let all = std::fs::metadata(file.path()).map_or(u64::MAX, |file| file.len());
             if gone >= all / STALE_PART {
                 self.known.insert(file.id(), gone);

@@ -105,7 +105,7 @@ fn no_memory_is_reserved_for_a_count_with_a_flipped_bit() {
         let section = last(bytes, b"linked_blob_files")? - 18;
         usize::try_from(u64::from_le_bytes(*bytes[section..].first_chunk()?)).ok()
     };
-    let first_value = |_: &[u8]| Some(separated::HEADER_BYTES - 4);
+    let first_value = |_: &[u8]| Some(internals::separated::HEADER_BYTES - 4);
     type Find = fn(&[u8]) -> Option<usize>;
     let cases: [(&str, Find, &str); 4] = [
         ("tables", contents, "the table of contents"),

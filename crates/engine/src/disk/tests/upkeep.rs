@@ -2,8 +2,6 @@
 
 use std::time::Duration;
 
-use lsm_tree::AbstractTree as _;
-
 use super::super::base::{RUNS_BEHIND, RUNS_MAX};
 use super::*;
 
@@ -105,7 +103,7 @@ fn lookups_and_scans_wait_for_no_change_of_the_tree() {
     let base = Arc::clone(&engine.base);
     let (told, answers) = mpsc::channel();
     base.with(|tree| {
-        let changing = tree.get_version_history_lock();
+        let changing = internals::lock(tree);
         let (base, asked) = (Arc::clone(&base), model.clone());
         let reading = std::thread::spawn(move || {
             for (key, value) in &asked {

@@ -23,7 +23,7 @@ use xxhash_rust::xxh3::Xxh3Default;
 
 pub(super) const MAGIC: &[u8; 4] = b"BLOB";
 /// Bytes in front of the key.
-pub(super) const HEADER_BYTES: usize = 4 + 16 + 8 + 2 + 4 + 4;
+pub(in crate::disk) const HEADER_BYTES: usize = 4 + 16 + 8 + 2 + 4 + 4;
 
 /// The value files of one state of a tree. They stay on the disk as long as somebody uses them.
 pub(super) struct Separated {

@@ -10,7 +10,7 @@
 //! linked_blob_files   a section of a table: count u32 | 32 bytes for each value file that it uses
 //! ```
 //!
-//! Little endian (sfa 1.0 and lsm-tree 3.1). Values are drawn in [`crate::disk::separated`].
+//! Little endian (sfa 1.0 and lsm-tree 3.1). Values are drawn in [`super::separated`].
 
 #![expect(clippy::disallowed_methods, reason = "the engine's own directory")]
 
@@ -20,12 +20,11 @@ use std::io::{self, BufReader, Read as _};
 use std::os::unix::fs::FileExt as _;
 use std::path::Path;
 
-use lsm_tree::blob_tree::FragmentationMap;
 use lsm_tree::file::{BLOBS_FOLDER, TABLES_FOLDER};
 use lsm_tree::{AbstractTree as _, AnyTree};
 
+use super::separated::{HEADER_BYTES, MAGIC};
 use crate::disk::errors::damage;
-use crate::disk::separated::{HEADER_BYTES, MAGIC};
 use crate::engine::EngineError;
 
 const TRAILER_BYTES: u64 = 4 + 1 + 1 + 16 + 8 + 8;
@@ -92,7 +91,7 @@ fn damaged(what: &str, path: &Path) -> EngineError {
 
 /// Checks the state at `path` before the tree opens it. Files that a crash has left half written
 /// pass: the tree removes them.
-pub(super) fn before_open(path: &Path) -> Result<(), EngineError> {
+pub(in crate::disk) fn before_open(path: &Path) -> Result<(), EngineError> {
     check_manifest(path)?;
     for folder in [TABLES_FOLDER, BLOBS_FOLDER] {
         let entries = match fs::read_dir(path.join(folder)) {
@@ -112,14 +111,14 @@ pub(super) fn before_open(path: &Path) -> Result<(), EngineError> {
 
 /// The files that were checked for compaction since the tree was opened.
 #[derive(Debug, Default)]
-pub(super) struct Checked {
+pub(in crate::disk) struct Checked {
     tables: BTreeSet<u64>,
     values: BTreeSet<u64>,
 }
 
 impl Checked {
     /// Checks what the next compaction of `tree` may read; each file once.
-    pub(super) fn before_compaction(&mut self, tree: &AnyTree) -> Result<(), EngineError> {
+    pub(in crate::disk) fn before_compaction(&mut self, tree: &AnyTree) -> Result<(), EngineError> {
         let (version, mut now) = (tree.current_version(), Self::default());
         for table in version.iter_tables() {
             let is_right = self.tables.contains(&table.id())
@@ -129,12 +128,9 @@ impl Checked {
             }
             now.tables.insert(table.id());
         }
-        for file in version.blob_files.iter() {
-            let Some(entry) = version.gc_stats().get(&file.id()) else { continue };
+        for (file, stale_bytes) in super::stale_files(tree) {
             if !self.values.contains(&file.id()) {
-                let mut alone = FragmentationMap::default();
-                alone.insert(file.id(), *entry);
-                if alone.stale_bytes() < fs::metadata(file.path())?.len() / STALE_PART {
+                if stale_bytes < fs::metadata(file.path())?.len() / STALE_PART {
                     continue;
                 }
                 check_values(file.path())?;

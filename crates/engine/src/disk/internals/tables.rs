@@ -27,7 +27,7 @@ const ASKED_FIRST: usize = 64;
 const _: () = assert!(ASKED_FIRST <= u64::BITS as usize);
 
 /// See the top of this file.
-pub(super) struct Tables {
+pub(in crate::disk) struct Tables {
     /// The newest first.
     runs: Vec<Run>,
     /// The filters of the first level once more, side by side, one for each run; `None` where a run
@@ -92,7 +92,11 @@ fn pinned(table: &Table, tree: &AnyTree) -> Table {
 impl Tables {
     /// The tables of `tree` now; `before` are the tables before its last change. The filters of all
     /// levels but the first may take `filter_bytes_max`. Waits for a change that is under way.
-    pub(super) fn of(tree: &AnyTree, before: Option<&Self>, filter_bytes_max: u64) -> Self {
+    pub(in crate::disk) fn of(
+        tree: &AnyTree,
+        before: Option<&Self>,
+        filter_bytes_max: u64,
+    ) -> Self {
         // Nothing is taken over from a tree that was closed: its open files would keep their disk
         // space.
         let before = before.filter(|before| before.separated.is_of(tree));
@@ -134,7 +138,7 @@ impl Tables {
     }
 
     /// Bytes of the filters in memory.
-    pub(super) fn filter_bytes(&self) -> u64 {
+    pub(in crate::disk) fn filter_bytes(&self) -> u64 {
         self.filter_bytes
     }
 
@@ -145,7 +149,7 @@ impl Tables {
     }
 
     /// The newest value of `key`.
-    pub(super) fn get(&self, key: &[u8]) -> lsm_tree::Result<Option<UserValue>> {
+    pub(in crate::disk) fn get(&self, key: &[u8]) -> lsm_tree::Result<Option<UserValue>> {
         let hash = Builder::get_hash(key);
         for table in self.tables_that_may_have(key, hash) {
             if let Some(item) = table.get(key, SeqNo::MAX, hash)? {
@@ -156,13 +160,13 @@ impl Tables {
     }
 
     /// True when there are none.
-    pub(super) fn is_empty(&self) -> bool {
+    pub(in crate::disk) fn is_empty(&self) -> bool {
         self.runs.is_empty()
     }
 
     /// How many bytes the newest record of `key` takes, separated value included; 0 if there is
     /// none.
-    pub(super) fn bytes_of(&self, key: &[u8]) -> lsm_tree::Result<u64> {
+    pub(in crate::disk) fn bytes_of(&self, key: &[u8]) -> lsm_tree::Result<u64> {
         let hash = Builder::get_hash(key);
         for table in self.tables_that_may_have(key, hash) {
             if let Some(item) = table.get(key, SeqNo::MAX, hash)? {
@@ -178,7 +182,7 @@ impl Tables {
     }
 
     /// True when memory can tell that `key` does not exist.
-    pub(super) fn lacks(&self, key: &[u8]) -> bool {
+    pub(in crate::disk) fn lacks(&self, key: &[u8]) -> bool {
         self.tables_that_may_have(key, Builder::get_hash(key)).next().is_none()
     }
 
@@ -206,7 +210,7 @@ impl Tables {
 
     /// The newest records of the keys from `low` to `high` (excluded), in key order, from either
     /// end. `None` stands for a deleted record.
-    pub(super) fn range(
+    pub(in crate::disk) fn range(
         self: &Arc<Self>,
         low: Vec<u8>,
         high: Vec<u8>,
