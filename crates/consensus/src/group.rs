@@ -386,11 +386,15 @@ impl Group {
         self.commit_at_start
     }
 
+    /// True while no campaign may begin. raft-rs would read the whole log that is still to be
+    /// replayed at once, or look for the entries below a new snapshot, and panic.
+    fn is_loading(&self) -> bool {
+        self.starting || self.installed.is_some()
+    }
+
     /// Counts one tick.
     pub fn tick(&mut self) {
-        // See `lead_alone`: nobody asks for votes before that. Until the log has restarted behind a
-        // snapshot, raft-rs would also look for the entries below it, and panic.
-        if self.starting || self.installed.is_some() {
+        if self.is_loading() {
             let is_led = self.raw.raft.leader_id != INVALID_ID;
             self.unled_ticks = if is_led { 0 } else { self.unled_ticks.saturating_add(1) };
             return;
@@ -449,8 +453,7 @@ impl Group {
         if message.from != from.0 || message.to != self.node.0 {
             return Err(crate::codec::DecodeError::Range);
         }
-        let early =
-            message.get_msg_type() == MessageType::MsgTimeoutNow && self.installed.is_some();
+        let early = message.get_msg_type() == MessageType::MsgTimeoutNow && self.is_loading();
         let let_in = !early && self.guard.lets_in(&message, self.raw.raft.state, now);
         if let_in && self.has_room_for(&message) {
             self.note_answer(&message);

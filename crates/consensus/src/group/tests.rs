@@ -11,11 +11,17 @@ use crate::configuration::MemberChange;
 use crate::log::tests::world::{GROUP, World, write};
 use crate::log::{LogBatch, LogEntry};
 
+mod upstream;
+
 /// When the process made sure that no other one acts for this member.
 const SINCE: Mono = Mono(Duration::from_secs(9));
 
 /// Node 1 of three, started `later` than `SINCE`, with one entry that is committed but not applied.
 fn started(seed: u64, later: Duration) -> Group {
+    started_as(NodeId(1), seed, later)
+}
+
+fn started_as(node: NodeId, seed: u64, later: Duration) -> Group {
     let (mut log, _) = World::new().open().unwrap();
     let entry = LogEntry {
         index: Index(1),
@@ -30,7 +36,7 @@ fn started(seed: u64, later: Duration) -> Group {
     let voters = (1..=3).map(NodeId).collect();
     let start = GroupStart {
         group: GROUP,
-        node: NodeId(1),
+        node,
         pace: Pace::default(),
         hard_state: HardState { term: Term(1), vote: NodeId(0), commit: Index(1) },
         configuration: Configuration { voters, ..Configuration::default() },
