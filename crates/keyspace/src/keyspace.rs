@@ -4,76 +4,36 @@
 //! `once_after`, `housekeep` and `system_put`, then [`Keyspace::finish`], which makes all of it one
 //! atomic batch. Reads come between entries.
 
+mod fetching;
+mod figures;
+mod listeners;
+mod reads;
+
 use std::cell::Cell;
 use std::sync::Arc;
 
 use bytes::Bytes;
 use quorate_api::acl::Users;
 use quorate_api::command::Flags;
-use quorate_api::key_events::Class;
 use quorate_api::limits::{
     DATABASES, ENTRY_COMMANDS_MAX, IDEMPOTENCY_KEY_BYTES_MAX, KEY_BYTES_MAX, OUTPUT_BYTES_MAX,
 };
-use quorate_api::{Args, ErrorCode, KeyEvents, Reply, Spec};
-use quorate_engine::{Engine, EngineError, Fetch, Found, Prefetch, View};
+use quorate_api::{Args, ErrorCode, Reply, Spec};
+use quorate_engine::{Engine, EngineError, Found, View};
 
+pub use self::figures::{Counters, DatabaseFigures};
+pub use self::reads::Read;
 use crate::applying::Applying;
-use crate::budget::{Budget, Budgeted};
-use crate::chance;
-use crate::changes::Change;
-use crate::commands;
+use crate::budget::Budget;
 use crate::copies::Copies;
-use crate::eviction::Usage;
-use crate::frozen::{Frozen, Rehearsal, StateRead, Thawed};
 pub use crate::hint::EXPECTED_MAX;
 use crate::housekeep::{self, Housekept};
 use crate::meter::Exceeded;
-use crate::once;
-use crate::read_set::{self, Access};
-use crate::reading::{Met, Reading};
-use crate::record::Record;
 use crate::revision::{Moment, revision, revision_after};
-use crate::space;
 use crate::stop::settle;
 use crate::store::Store;
-use crate::system;
 use crate::watch::{self, WatchRef};
-
-/// The answer to a read.
-#[derive(Clone, Debug, PartialEq)]
-pub enum Read {
-    /// The reply.
-    Reply(Reply),
-    /// A key was met whose expiry lies between the applied stamp and the time of the read. An entry
-    /// with a stamp not below this must be applied first; then ask again.
-    NeedsStamp(u64),
-}
-
-/// Figures since the process started; no part of the state.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Counters {
-    /// Keys that reads found.
-    pub hits: u64,
-    /// Keys that reads did not find.
-    pub misses: u64,
-    /// Keys removed because their time had come.
-    pub expired: u64,
-    /// Keys that were evicted.
-    pub evicted: u64,
-    /// Keys of flushed databases, and deleted collections, that housekeeping has cleared.
-    pub freed: u64,
-}
-
-/// What a logical database holds.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct DatabaseFigures {
-    /// Its number.
-    pub db: u8,
-    /// Keys, expired ones included until they are removed (as Redis counts).
-    pub keys: u64,
-    /// Keys with an expiry.
-    pub expiring: u64,
-}
+use crate::{chance, commands, once, system};
 
 /// The entry under way.
 #[derive(Clone, Copy, Debug)]
@@ -316,83 +276,6 @@ impl Keyspace {
         self.entry().position
     }
 
-    /// Answers a read between two commands of the entry under way, from what the first of them has
-    /// left behind, and leaves no trace. Nobody but this replica may know of it: unlike
-    /// [`Keyspace::apply`] it takes no position, for the revisions behind it must be the same
-    /// everywhere.
-    ///
-    /// # Errors
-    /// The engine failed: the replica must stop.
-    ///
-    /// # Panics
-    /// Outside of an entry.
-    pub fn look(&self, db: u8, spec: &'static Spec, args: Args<'_>) -> Result<Reply, EngineError> {
-        self.look_again(&self.budget_of_an_entry(), db, spec, args, 0)
-    }
-
-    /// As [`Keyspace::look`], with another chance for each `draw`, and no further than `budget`
-    /// allows.
-    pub(crate) fn look_again(
-        &self,
-        budget: &Budget,
-        db: u8,
-        spec: &'static Spec,
-        args: Args<'_>,
-        draw: u64,
-    ) -> Result<Reply, EngineError> {
-        let Open { moment, position } = self.entry();
-        if let Some(refusal) = refusal(db, spec, args) {
-            return Ok(refusal);
-        }
-        let seen = match position.checked_sub(1) {
-            Some(last) => revision(moment.index, last),
-            None => revision_after(moment.index - 1),
-        };
-        self.read_within(budget, db, spec, args, [seen, draw], self.store.eviction.usage.as_deref())
-    }
-
-    /// Answers a read from the state within the entry under way, which is that of the revision
-    /// `seen`.
-    fn read_within(
-        &self,
-        budget: &Budget,
-        db: u8,
-        spec: &'static Spec,
-        args: Args<'_>,
-        [seen, draw]: [u64; 2],
-        usage: Option<&Usage>,
-    ) -> Result<Reply, EngineError> {
-        let Moment { stamp_ms: now_ms, seed, .. } = self.entry().moment;
-        let reader = Budgeted::new(self.engine(), budget, self.store.meter(), &self.copies);
-        let reading = Reading {
-            reader: &reader,
-            budgeted: &reader,
-            copies: &self.copies,
-            databases: self.store.databases.get(),
-            db,
-            stamp_ms: now_ms,
-            now_ms,
-            seen,
-            chance: [seed ^ draw, seen],
-            name: spec.name,
-            is_replicated: true,
-            usage,
-            met: Met::default(),
-        };
-        let read = || reading.settle(commands::read(&reading, spec.id, args));
-        let reply = self.store.meter().run(spec, args, read);
-        self.count(&reading.met, db, spec, args);
-        self.unless_out_of_memory(reply)
-    }
-
-    /// True when `key` can be looked up without waiting for a device.
-    pub fn knows(&self, db: u8, key: &[u8]) -> bool {
-        db >= DATABASES || {
-            let record = space::meta(self.store.databases.get().row(db).physical, key);
-            !matches!(self.engine().resident().get(record.as_slice()), Err(EngineError::Cold))
-        }
-    }
-
     /// True when none of the watched keys has changed since it was seen.
     ///
     /// # Errors
@@ -538,123 +421,6 @@ impl Keyspace {
         self.store.finish(index, stamp_ms)
     }
 
-    /// Answers a read command from the state after the last entry. `now_ms` is the time of the
-    /// read; a time before the applied stamp counts as that stamp.
-    ///
-    /// # Errors
-    /// The engine failed, or is [`EngineError::Cold`], also where `budget` is too small for it:
-    /// then a [`Keyspace::freeze`] can answer, on a thread that may wait.
-    ///
-    /// # Panics
-    /// Within an entry: what is half applied must not be seen.
-    pub fn read(
-        &self,
-        budget: &Budget,
-        now_ms: u64,
-        db: u8,
-        spec: &'static Spec,
-        args: Args<'_>,
-    ) -> Result<Read, EngineError> {
-        self.state(budget).read(now_ms, db, spec, args, |met| self.count(met, db, spec, args))
-    }
-
-    /// False for a read that looks at more than a little, or at what is not in memory, as far as
-    /// can be told now.
-    ///
-    /// # Panics
-    /// Within an entry.
-    pub fn is_quick(&self, db: u8, spec: &'static Spec, args: Args<'_>) -> bool {
-        // Enough for a page of a list, or the fields of an object.
-        const RECORDS_MAX: usize = 256;
-        let read = self.read_quietly(&Budget::of_one(RECORDS_MAX), db, spec, args);
-        !matches!(read, Err(EngineError::Cold))
-    }
-
-    /// As [`Keyspace::read`] at the applied stamp, and counts as no read.
-    pub(crate) fn read_quietly(
-        &self,
-        budget: &Budget,
-        db: u8,
-        spec: &'static Spec,
-        args: Args<'_>,
-    ) -> Result<Read, EngineError> {
-        self.state(budget).read(self.stamp_ms(), db, spec, args, |_| ())
-    }
-
-    /// As [`Keyspace::read_quietly`], for what no command tells.
-    pub(crate) fn look_quietly<T>(
-        &self,
-        budget: &Budget,
-        db: u8,
-        look: impl FnOnce(&Reading<'_>) -> Result<T, EngineError>,
-    ) -> Result<T, EngineError> {
-        self.state(budget).look(self.stamp_ms(), db, "", look)
-    }
-
-    fn state<'a>(&'a self, budget: &'a Budget) -> StateRead<'a> {
-        assert!(self.open.is_none(), "reads come between entries");
-        let draw = self.draws.get().wrapping_add(1);
-        self.draws.set(draw);
-        StateRead {
-            reader: self.engine().resident(),
-            budget,
-            meter: self.store.meter(),
-            copies: &self.copies,
-            databases: self.store.databases.get(),
-            stamp_ms: self.stamp_ms(),
-            usage: self.store.eviction.usage.as_deref(),
-            applied: self.applied(),
-            draw,
-        }
-    }
-
-    /// The record of `key`, if it is in memory.
-    pub(crate) fn record_in_memory(&self, db: u8, key: &[u8]) -> Option<Record<'_>> {
-        if db >= DATABASES {
-            return None;
-        }
-        let meta = space::meta(self.store.databases.get().row(db).physical, key);
-        Record::decode(self.engine().resident().get(meta.as_slice()).ok()??).ok()
-    }
-
-    /// What must be read from the device before these are known: see
-    /// [`quorate_engine::Background::fetch`].
-    pub fn fetch(&mut self, needs: &[Prefetch]) -> Option<Fetch> {
-        self.store.engine_mut().background_mut()?.fetch(needs)
-    }
-
-    /// Adds the records behind `access`, as the databases lie now ([`Keyspace::placement`]).
-    pub fn add_needs_of(&self, access: &Access<'_>, needs: &mut Vec<Prefetch>) {
-        let before = needs.len();
-        read_set::needs_of(access, self.store.databases.get(), needs);
-        // For this event, even a blind write reads the type of the old value.
-        if self.store.tells(Class::TypeChanged) {
-            needs.iter_mut().skip(before).for_each(|need| need.only_replaced = false);
-        }
-    }
-
-    /// Where the databases lie: until it changes (SWAPDB, FLUSHDB), a key is the same record's.
-    #[must_use]
-    pub fn placement(&self) -> [u32; DATABASES as usize] {
-        let databases = self.store.databases.get();
-        let mut db = 0;
-        [(); DATABASES as usize].map(|()| {
-            db += 1;
-            databases.row(db - 1).physical
-        })
-    }
-
-    /// A frozen state for answering reads on another thread.
-    ///
-    /// # Panics
-    /// Within an entry.
-    pub fn freeze(&self) -> Frozen {
-        let draw = self.draws.get().wrapping_add(1);
-        self.draws.set(draw);
-        let databases = self.store.databases.get().clone();
-        Frozen::new(self.view(), databases, self.store.eviction.clone(), self.stamp_ms(), draw)
-    }
-
     /// The same state for reading, while this one is on another thread to apply a long entry;
     /// `None` where the engine has no [`Engine::twin`].
     ///
@@ -670,113 +436,10 @@ impl Keyspace {
         Some(twin)
     }
 
-    /// Counts on from where `other` has come to, which took this one's place.
-    pub fn take_counts(&mut self, other: &Self) {
-        self.hits.set(other.hits.get());
-        self.misses.set(other.misses.get());
-        self.draws.set(other.draws.get());
-        self.store.expired = self.store.expired.max(other.store.expired);
-        self.store.freed = self.store.freed.max(other.store.freed);
-        self.store.eviction.evicted = self.store.eviction.evicted.max(other.store.eviction.evicted);
-    }
-
-    /// Has the changes of `key` recorded, until [`Keyspace::unlisten`] is called as often.
-    pub fn listen(&mut self, db: u8, key: &[u8]) {
-        self.store.changes.listen(db, key);
-    }
-
-    /// See [`Keyspace::listen`].
-    pub fn unlisten(&mut self, db: u8, key: &[u8]) {
-        self.store.changes.unlisten(db, key);
-    }
-
-    /// Has the changes of all keys recorded, or ends that.
-    pub fn listen_to_all(&mut self, listens: bool) {
-        self.store.changes.listen_to_all(listens);
-    }
-
-    /// True while the changes of all keys are recorded.
-    pub fn listens_to_all(&self) -> bool {
-        self.store.changes.hears_all()
-    }
-
-    /// What was recorded since the last call, in the order of the log: the keyspace events that are
-    /// told, and at least the changes that somebody listens to.
-    #[inline]
-    pub fn take_changes(&mut self) -> Vec<Change> {
-        self.store.changes.take()
-    }
-
-    /// The events of keys that are told to subscribers.
-    pub fn key_events(&self) -> KeyEvents {
-        self.store.key_events()
-    }
-
-    /// Takes over the listeners of `old`, which this state from a snapshot replaces.
-    pub fn take_listeners(&mut self, old: &mut Self) {
-        self.store.changes.replace(&mut old.store.changes);
-    }
-
-    /// Leaves the listeners with `twin`, while this state applies an entry on another thread.
-    pub fn lend_listeners(&mut self, twin: &mut Self) {
-        self.store.changes.lend_listeners(&mut twin.store.changes);
-    }
-
-    /// Ends what [`Keyspace::lend_listeners`] began.
-    pub fn take_listeners_back(&mut self, twin: &mut Self) {
-        self.store.changes.take_listeners_back(&mut twin.store.changes);
-    }
-
-    /// A state in which housekeeping can be tried out on another thread.
-    ///
-    /// # Panics
-    /// Within an entry.
-    pub fn rehearsal(&self) -> Rehearsal {
-        Rehearsal::new(self.view(), self.store.eviction.usage.clone())
-    }
-
-    /// Takes in what a frozen state was asked, and had to read.
-    pub fn thaw(&mut self, thawed: Thawed) {
-        self.hits.set(self.hits.get() + thawed.hits);
-        self.misses.set(self.misses.get() + thawed.misses);
-        if let Some(background) = self.store.engine_mut().background_mut() {
-            background.admit(thawed.fetched);
-        }
-    }
-
-    /// As [`Keyspace::thaw`], for the next entry: until [`Keyspace::release`] it is known, whatever
-    /// the engine's caches let go of. False when it may be out of date by now.
-    ///
-    /// # Errors
-    /// It could not be read.
-    pub fn hold(&mut self, mut thawed: Thawed) -> Result<bool, EngineError> {
-        match thawed.fetched.take_failed() {
-            Some(error) => Err(error),
-            None => Ok(self
-                .store
-                .engine_mut()
-                .background_mut()
-                .is_none_or(|it| it.hold(thawed.fetched))),
-        }
-    }
-
-    /// The entry is applied for which [`Keyspace::hold`] was meant.
-    pub fn release(&mut self) {
-        if let Some(background) = self.store.engine_mut().background_mut() {
-            background.release();
-        }
-    }
-
     /// The store, for tests that make records no command makes yet.
     #[cfg(test)]
     pub(crate) fn store_for_test(&mut self) -> &mut Store {
         &mut self.store
-    }
-
-    fn count(&self, met: &Met, db: u8, spec: &Spec, args: Args<'_>) {
-        self.store.eviction.note_read(met, self.store.databases.get(), db, spec, args);
-        self.hits.set(self.hits.get() + met.hits.get());
-        self.misses.set(self.misses.get() + met.misses.get());
     }
 
     /// The index of the last finished entry.
@@ -792,57 +455,6 @@ impl Keyspace {
     /// The digest after the last finished entry.
     pub fn digest(&self) -> u64 {
         self.store.state().digest
-    }
-
-    /// The logical databases that have keys.
-    pub fn databases(&self) -> Vec<DatabaseFigures> {
-        let rows = self.store.databases.get().rows();
-        rows.filter(|(_, row)| row.keys > 0)
-            .map(|(db, row)| DatabaseFigures { db, keys: row.keys, expiring: row.expiring })
-            .collect()
-    }
-
-    /// The earliest time at which [`Keyspace::housekeep`] can remove an expired key.
-    ///
-    /// # Errors
-    /// The engine failed.
-    pub fn next_expiry_ms(&self) -> Result<Option<u64>, EngineError> {
-        housekeep::next_expiry_ms(&self.store)
-    }
-
-    /// True while records of flushed databases or deleted collections wait for clearing.
-    pub fn has_garbage(&self) -> bool {
-        self.store.garbage
-    }
-
-    /// Keys of databases that were flushed since the process started, and wait for clearing.
-    pub fn flushed_keys(&self) -> u64 {
-        self.store.flushed
-    }
-
-    /// Grows by at least one with each key and each record of an element that is added.
-    pub fn records_put(&self) -> u64 {
-        self.store.puts
-    }
-
-    /// True when an entry stamped `now_ms` that housekeeps would find anything to do.
-    ///
-    /// # Errors
-    /// The engine failed.
-    pub fn housekeeping_due(&self, now_ms: u64) -> Result<bool, EngineError> {
-        housekeep::due(&self.store, now_ms)
-    }
-
-    /// Figures since the process started.
-    pub fn counters(&self) -> Counters {
-        let (hits, misses) = (self.hits.get(), self.misses.get());
-        Counters {
-            hits,
-            misses,
-            evicted: self.store.eviction.evicted,
-            expired: self.store.expired,
-            freed: self.store.freed,
-        }
     }
 
     /// The engine.

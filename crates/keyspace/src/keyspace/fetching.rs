@@ -1,0 +1,97 @@
+//! Records that only the disk has: which ones they are, and how they come into memory.
+
+use quorate_api::key_events::Class;
+use quorate_api::limits::DATABASES;
+use quorate_engine::{EngineError, Fetch, Prefetch};
+
+use super::Keyspace;
+use crate::frozen::{Rehearsal, Thawed};
+use crate::read_set::{self, Access};
+use crate::record::Record;
+use crate::space;
+
+impl Keyspace {
+    /// True when `key` can be looked up without waiting for a device.
+    pub fn knows(&self, db: u8, key: &[u8]) -> bool {
+        db >= DATABASES || {
+            let record = space::meta(self.store.databases.get().row(db).physical, key);
+            !matches!(self.engine().resident().get(record.as_slice()), Err(EngineError::Cold))
+        }
+    }
+
+    /// The record of `key`, if it is in memory.
+    pub(crate) fn record_in_memory(&self, db: u8, key: &[u8]) -> Option<Record<'_>> {
+        if db >= DATABASES {
+            return None;
+        }
+        let meta = space::meta(self.store.databases.get().row(db).physical, key);
+        Record::decode(self.engine().resident().get(meta.as_slice()).ok()??).ok()
+    }
+
+    /// What must be read from the device before these are known: see
+    /// [`quorate_engine::Background::fetch`].
+    pub fn fetch(&mut self, needs: &[Prefetch]) -> Option<Fetch> {
+        self.store.engine_mut().background_mut()?.fetch(needs)
+    }
+
+    /// Adds the records behind `access`, as the databases lie now ([`Keyspace::placement`]).
+    pub fn add_needs_of(&self, access: &Access<'_>, needs: &mut Vec<Prefetch>) {
+        let before = needs.len();
+        read_set::needs_of(access, self.store.databases.get(), needs);
+        // For this event, even a blind write reads the type of the old value.
+        if self.store.tells(Class::TypeChanged) {
+            needs.iter_mut().skip(before).for_each(|need| need.only_replaced = false);
+        }
+    }
+
+    /// Where the databases lie: until it changes (SWAPDB, FLUSHDB), a key is the same record's.
+    #[must_use]
+    pub fn placement(&self) -> [u32; DATABASES as usize] {
+        let databases = self.store.databases.get();
+        let mut db = 0;
+        [(); DATABASES as usize].map(|()| {
+            db += 1;
+            databases.row(db - 1).physical
+        })
+    }
+
+    /// A state in which housekeeping can be tried out on another thread.
+    ///
+    /// # Panics
+    /// Within an entry.
+    pub fn rehearsal(&self) -> Rehearsal {
+        Rehearsal::new(self.view(), self.store.eviction.usage.clone())
+    }
+
+    /// Takes in what a frozen state was asked, and had to read.
+    pub fn thaw(&mut self, thawed: Thawed) {
+        self.hits.set(self.hits.get() + thawed.hits);
+        self.misses.set(self.misses.get() + thawed.misses);
+        if let Some(background) = self.store.engine_mut().background_mut() {
+            background.admit(thawed.fetched);
+        }
+    }
+
+    /// As [`Keyspace::thaw`], for the next entry: until [`Keyspace::release`] it is known, whatever
+    /// the engine's caches let go of. False when it may be out of date by now.
+    ///
+    /// # Errors
+    /// It could not be read.
+    pub fn hold(&mut self, mut thawed: Thawed) -> Result<bool, EngineError> {
+        match thawed.fetched.take_failed() {
+            Some(error) => Err(error),
+            None => Ok(self
+                .store
+                .engine_mut()
+                .background_mut()
+                .is_none_or(|it| it.hold(thawed.fetched))),
+        }
+    }
+
+    /// The entry is applied for which [`Keyspace::hold`] was meant.
+    pub fn release(&mut self) {
+        if let Some(background) = self.store.engine_mut().background_mut() {
+            background.release();
+        }
+    }
+}

@@ -1,0 +1,95 @@
+//! What a keyspace counts: for INFO and the metrics, and for the pace of housekeeping.
+
+use quorate_engine::EngineError;
+
+use super::Keyspace;
+use crate::housekeep;
+
+/// Figures since the process started; no part of the state.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Counters {
+    /// Keys that reads found.
+    pub hits: u64,
+    /// Keys that reads did not find.
+    pub misses: u64,
+    /// Keys removed because their time had come.
+    pub expired: u64,
+    /// Keys that were evicted.
+    pub evicted: u64,
+    /// Keys of flushed databases, and deleted collections, that housekeeping has cleared.
+    pub freed: u64,
+}
+
+/// What a logical database holds.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct DatabaseFigures {
+    /// Its number.
+    pub db: u8,
+    /// Keys, expired ones included until they are removed (as Redis counts).
+    pub keys: u64,
+    /// Keys with an expiry.
+    pub expiring: u64,
+}
+
+impl Keyspace {
+    /// Figures since the process started.
+    pub fn counters(&self) -> Counters {
+        let (hits, misses) = (self.hits.get(), self.misses.get());
+        Counters {
+            hits,
+            misses,
+            evicted: self.store.eviction.evicted,
+            expired: self.store.expired,
+            freed: self.store.freed,
+        }
+    }
+
+    /// Counts on from where `other` has come to, which took this one's place.
+    pub fn take_counts(&mut self, other: &Self) {
+        self.hits.set(other.hits.get());
+        self.misses.set(other.misses.get());
+        self.draws.set(other.draws.get());
+        self.store.expired = self.store.expired.max(other.store.expired);
+        self.store.freed = self.store.freed.max(other.store.freed);
+        self.store.eviction.evicted = self.store.eviction.evicted.max(other.store.eviction.evicted);
+    }
+
+    /// The logical databases that have keys.
+    pub fn databases(&self) -> Vec<DatabaseFigures> {
+        let rows = self.store.databases.get().rows();
+        rows.filter(|(_, row)| row.keys > 0)
+            .map(|(db, row)| DatabaseFigures { db, keys: row.keys, expiring: row.expiring })
+            .collect()
+    }
+
+    /// The earliest time at which [`Keyspace::housekeep`] can remove an expired key.
+    ///
+    /// # Errors
+    /// The engine failed.
+    pub fn next_expiry_ms(&self) -> Result<Option<u64>, EngineError> {
+        housekeep::next_expiry_ms(&self.store)
+    }
+
+    /// True while records of flushed databases or deleted collections wait for clearing.
+    pub fn has_garbage(&self) -> bool {
+        self.store.garbage
+    }
+
+    /// Keys of databases that were flushed since the process started, and wait for clearing.
+    pub fn flushed_keys(&self) -> u64 {
+        self.store.flushed
+    }
+
+    /// Grows by at least one with each key and each record of an element that is added.
+    pub fn records_put(&self) -> u64 {
+        self.store.puts
+    }
+
+    /// True when an entry stamped `now_ms` that housekeeps would find anything to do.
+    ///
+    /// # Errors
+    /// The engine failed.
+    pub fn housekeeping_due(&self, now_ms: u64) -> Result<bool, EngineError> {
+        housekeep::due(&self.store, now_ms)
+    }
+}

@@ -1,0 +1,180 @@
+//! Reads: between entries, between the commands of one, and from a frozen state.
+
+use quorate_api::{Args, Reply, Spec};
+use quorate_engine::EngineError;
+
+use super::{Keyspace, Open, refusal};
+use crate::budget::{Budget, Budgeted};
+use crate::commands;
+use crate::eviction::Usage;
+use crate::frozen::{Frozen, StateRead};
+use crate::reading::{Met, Reading};
+use crate::revision::{Moment, revision, revision_after};
+
+/// The answer to a read.
+#[derive(Clone, Debug, PartialEq)]
+pub enum Read {
+    /// The reply.
+    Reply(Reply),
+    /// A key was met whose expiry lies between the applied stamp and the time of the read. An entry
+    /// with a stamp not below this must be applied first; then ask again.
+    NeedsStamp(u64),
+}
+
+impl Keyspace {
+    /// Answers a read command from the state after the last entry. `now_ms` is the time of the
+    /// read; a time before the applied stamp counts as that stamp.
+    ///
+    /// # Errors
+    /// The engine failed, or is [`EngineError::Cold`], also where `budget` is too small for it:
+    /// then a [`Keyspace::freeze`] can answer, on a thread that may wait.
+    ///
+    /// # Panics
+    /// Within an entry: what is half applied must not be seen.
+    pub fn read(
+        &self,
+        budget: &Budget,
+        now_ms: u64,
+        db: u8,
+        spec: &'static Spec,
+        args: Args<'_>,
+    ) -> Result<Read, EngineError> {
+        self.state(budget).read(now_ms, db, spec, args, |met| self.count(met, db, spec, args))
+    }
+
+    /// False for a read that looks at more than a little, or at what is not in memory, as far as
+    /// can be told now.
+    ///
+    /// # Panics
+    /// Within an entry.
+    pub fn is_quick(&self, db: u8, spec: &'static Spec, args: Args<'_>) -> bool {
+        // Enough for a page of a list, or the fields of an object.
+        const RECORDS_MAX: usize = 256;
+        let read = self.read_quietly(&Budget::of_one(RECORDS_MAX), db, spec, args);
+        !matches!(read, Err(EngineError::Cold))
+    }
+
+    /// As [`Keyspace::read`] at the applied stamp, and counts as no read.
+    pub(crate) fn read_quietly(
+        &self,
+        budget: &Budget,
+        db: u8,
+        spec: &'static Spec,
+        args: Args<'_>,
+    ) -> Result<Read, EngineError> {
+        self.state(budget).read(self.stamp_ms(), db, spec, args, |_| ())
+    }
+
+    /// As [`Keyspace::read_quietly`], for what no command tells.
+    pub(crate) fn look_quietly<T>(
+        &self,
+        budget: &Budget,
+        db: u8,
+        look: impl FnOnce(&Reading<'_>) -> Result<T, EngineError>,
+    ) -> Result<T, EngineError> {
+        self.state(budget).look(self.stamp_ms(), db, "", look)
+    }
+
+    fn state<'a>(&'a self, budget: &'a Budget) -> StateRead<'a> {
+        assert!(self.open.is_none(), "reads come between entries");
+        let draw = self.draws.get().wrapping_add(1);
+        self.draws.set(draw);
+        StateRead {
+            reader: self.engine().resident(),
+            budget,
+            meter: self.store.meter(),
+            copies: &self.copies,
+            databases: self.store.databases.get(),
+            stamp_ms: self.stamp_ms(),
+            usage: self.store.eviction.usage.as_deref(),
+            applied: self.applied(),
+            draw,
+        }
+    }
+
+    /// Answers a read between two commands of the entry under way, from what the first of them has
+    /// left behind, and leaves no trace. Nobody but this replica may know of it: unlike
+    /// [`Keyspace::apply`] it takes no position, for the revisions behind it must be the same
+    /// everywhere.
+    ///
+    /// # Errors
+    /// The engine failed: the replica must stop.
+    ///
+    /// # Panics
+    /// Outside of an entry.
+    pub fn look(&self, db: u8, spec: &'static Spec, args: Args<'_>) -> Result<Reply, EngineError> {
+        self.look_again(&self.budget_of_an_entry(), db, spec, args, 0)
+    }
+
+    /// As [`Keyspace::look`], with another chance for each `draw`, and no further than `budget`
+    /// allows.
+    pub(crate) fn look_again(
+        &self,
+        budget: &Budget,
+        db: u8,
+        spec: &'static Spec,
+        args: Args<'_>,
+        draw: u64,
+    ) -> Result<Reply, EngineError> {
+        let Open { moment, position } = self.entry();
+        if let Some(refusal) = refusal(db, spec, args) {
+            return Ok(refusal);
+        }
+        let seen = match position.checked_sub(1) {
+            Some(last) => revision(moment.index, last),
+            None => revision_after(moment.index - 1),
+        };
+        self.read_within(budget, db, spec, args, [seen, draw], self.store.eviction.usage.as_deref())
+    }
+
+    /// Answers a read from the state within the entry under way, which is that of the revision
+    /// `seen`.
+    pub(super) fn read_within(
+        &self,
+        budget: &Budget,
+        db: u8,
+        spec: &'static Spec,
+        args: Args<'_>,
+        [seen, draw]: [u64; 2],
+        usage: Option<&Usage>,
+    ) -> Result<Reply, EngineError> {
+        let Moment { stamp_ms: now_ms, seed, .. } = self.entry().moment;
+        let reader = Budgeted::new(self.engine(), budget, self.store.meter(), &self.copies);
+        let reading = Reading {
+            reader: &reader,
+            budgeted: &reader,
+            copies: &self.copies,
+            databases: self.store.databases.get(),
+            db,
+            stamp_ms: now_ms,
+            now_ms,
+            seen,
+            chance: [seed ^ draw, seen],
+            name: spec.name,
+            is_replicated: true,
+            usage,
+            met: Met::default(),
+        };
+        let read = || reading.settle(commands::read(&reading, spec.id, args));
+        let reply = self.store.meter().run(spec, args, read);
+        self.count(&reading.met, db, spec, args);
+        self.unless_out_of_memory(reply)
+    }
+
+    /// A frozen state for answering reads on another thread.
+    ///
+    /// # Panics
+    /// Within an entry.
+    pub fn freeze(&self) -> Frozen {
+        let draw = self.draws.get().wrapping_add(1);
+        self.draws.set(draw);
+        let databases = self.store.databases.get().clone();
+        Frozen::new(self.view(), databases, self.store.eviction.clone(), self.stamp_ms(), draw)
+    }
+
+    fn count(&self, met: &Met, db: u8, spec: &Spec, args: Args<'_>) {
+        self.store.eviction.note_read(met, self.store.databases.get(), db, spec, args);
+        self.hits.set(self.hits.get() + met.hits.get());
+        self.misses.set(self.misses.get() + met.misses.get());
+    }
+}
