@@ -6,8 +6,8 @@ use quorate_api::AdminReply;
 use quorate_consensus::log::LogEntry;
 use quorate_consensus::{Change, Group, MemberChange};
 
+use crate::entry::{Part, Parts};
 use crate::members::Note;
-use crate::write::entry::{Part, Parts};
 
 /// Commands shown of one entry.
 const SHOWN_MAX: usize = 64;
@@ -92,7 +92,7 @@ fn parts(bytes: &[u8]) -> String {
     out
 }
 
-fn words(parts: &Parts<'_>, command: &crate::write::entry::Command) -> String {
+fn words(parts: &Parts<'_>, command: &crate::entry::Command) -> String {
     let args = parts.args(command);
     if command.spec.id == quorate_api::CommandId::AclPut {
         // The password hashes must stay secret.

@@ -13,11 +13,11 @@ use quorate_api::{
 use quorate_keyspace::Read;
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
+use crate::entry;
 use crate::replica::Replica;
 use crate::session::{CommandKind, HeldCommand, Pipeline, Reach, Released, Turn, Waiter, bytes_of};
 use crate::users::Mark;
 use crate::write::batch::Side;
-use crate::write::entry;
 use crate::write::free_space::OVER_MEMORY;
 
 /// The most arguments of a read that is placed between writes. Its keys may have to be fetched

@@ -12,11 +12,11 @@ use quorate_keyspace::{Planned, Thawed, Usage, Victims};
 use crate::apply::long_entries::state::Returned;
 use crate::read::outcome::Answered;
 use crate::read::overtaking::state::WriteSet;
+use crate::scripts::trial::{End, Made};
 use crate::scrub::state::Walk;
 use crate::snapshots::file::Restored;
 use crate::snapshots::receiving::state::NotTaken;
 use crate::snapshots::sending::state::{ReadPiece, Unreadable};
-use crate::write::trial::{End, Made};
 
 /// Why an entry's keys are read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -7,4 +7,3 @@ pub(crate) mod long_reads;
 pub(crate) mod outcome;
 pub(crate) mod overtaking;
 pub(crate) mod reads;
-pub(crate) mod script_reads;

@@ -36,6 +36,7 @@ use crate::observer::Observer;
 use crate::read::forwarded_reads::state::ForwardedReads;
 use crate::read::overtaking::state::Overtaking;
 use crate::read::reads::Reads;
+use crate::scripts::state::Scripts;
 use crate::scrub::state::Scrub;
 use crate::session::{Owned, Pipeline, Waiter};
 use crate::settings::Settings;
@@ -52,7 +53,6 @@ use crate::write::cleaning::{Allowance, Rounds};
 use crate::write::eviction::state::Eviction;
 use crate::write::free_space::LowWater;
 use crate::write::group_commit::GroupCommit;
-use crate::write::scripts::state::Scripts;
 use crate::write::staging::state::Staging;
 
 /// How many election timeouts a change of leaders may take: two until a split vote is repeated, and

@@ -33,10 +33,10 @@ use quorate_keyspace::{Patience, awaited_keys, wish};
 use self::clients::{End, Stage, Waits};
 use self::word::{Round, Word};
 use crate::apply::machine::is_nothing;
+use crate::entry;
 use crate::frames::Frame;
 use crate::replica::Replica;
 use crate::session::{Pipeline, Waiter};
-use crate::write::entry;
 
 /// How long a node waits for a leader to confirm the end of a wait. It is long, because an element
 /// that is popped later is lost.

@@ -11,9 +11,9 @@ use quorate_keyspace::{Access, Thawed};
 
 use crate::apply::backlog::state::{Housekeep, ReadSet, WaitingEntry};
 use crate::apply::rehearsal;
+use crate::entry::{self, Part, Parts};
 use crate::jobs::{For, Job};
 use crate::replica::{Replica, Stop};
-use crate::write::entry::{self, Part, Parts};
 use crate::write::placed::Interposed;
 
 /// Records that one job fetches.

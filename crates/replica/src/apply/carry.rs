@@ -5,7 +5,7 @@ use quorate_engine::EngineError;
 use quorate_keyspace::{Keyspace, WatchRef};
 
 use crate::apply::error::ApplyError;
-use crate::write::entry::{Command, Part, Parts};
+use crate::entry::{Command, Part, Parts};
 
 /// Identifies an idempotent request: client, sequence number, fingerprint.
 pub(crate) type Name<'a> = (&'a [u8], u64, u64);

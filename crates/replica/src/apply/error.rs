@@ -2,7 +2,7 @@
 
 use quorate_engine::EngineError;
 
-use crate::write::entry::EntryError;
+use crate::entry::EntryError;
 
 /// A committed entry can't be applied: this replica must stop.
 #[derive(Debug, thiserror::Error)]

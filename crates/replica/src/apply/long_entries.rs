@@ -17,10 +17,10 @@ use quorate_consensus::{Body, Committed};
 use crate::apply::backlog::{BACKLOG_BYTES_MAX, STEP_BYTES, bytes_of};
 use crate::apply::long_entries::state::{KeptAnswers, Returned};
 use crate::apply::stop_for_entry;
+use crate::entry::{self, Effort};
 use crate::jobs::Job;
 use crate::replica::{Replica, Stop};
 use crate::write::batch::Proposed;
-use crate::write::entry::{self, Effort};
 use crate::write::placed::Interposed;
 
 impl Replica {

@@ -14,10 +14,10 @@ use crate::apply::backlog::bytes_of;
 use crate::apply::carry;
 use crate::apply::error::ApplyError;
 use crate::catalog::Catalog;
+use crate::entry::{Command, Part, Parts};
 use crate::members::{self, Members, Note};
 use crate::read::outcome::{Outcome, outcome_of};
 use crate::users::state::{changes_users, rights_changed};
-use crate::write::entry::{Command, Part, Parts};
 use crate::write::placed::{Interposed, Visit};
 
 /// The owner of a part's answer.

@@ -10,7 +10,7 @@ use quorate_keyspace::{Keyspace, Moment};
 
 use crate::apply::carry;
 use crate::apply::error::ApplyError;
-use crate::write::entry::{Part, Parts};
+use crate::entry::{Part, Parts};
 
 /// A rehearsal doubles the work. A smaller collection fills few blocks, which stay in the cache
 /// while it is in use.

@@ -21,11 +21,11 @@ use quorate_engine::{Background, EngineError};
 use quorate_keyspace::{Budget, Frozen, Thawed};
 
 use crate::apply::backlog::state::Backlog;
+use crate::entry::Parts;
 use crate::jobs::Job;
 use crate::read::outcome::{Answered, Done, Outcome, outcome_of};
 use crate::read::reads::ReadBatch;
 use crate::replica::{Replica, Stop};
-use crate::write::entry::Parts;
 
 /// Reads that one job answers.
 const READS_MAX: usize = 32;
@@ -383,7 +383,7 @@ pub(crate) fn read_frozen(
     while let Ok(Some(part)) = parts.next() {
         // Short reads need not wait for those that move to another lane.
         let budget = if weight > RETURNED_BYTES_MAX { &few } else { budget };
-        let read = |command: &crate::write::entry::Command| {
+        let read = |command: &crate::entry::Command| {
             frozen.read(budget, now_ms, command.db, command.spec, parts.args(command))
         };
         let outcome = match outcome_of(&part, budget, read) {

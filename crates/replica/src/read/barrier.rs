@@ -8,13 +8,13 @@ use quorate_consensus::{Configuration, GroupRole, Index, NodeId};
 use quorate_engine::EngineError;
 
 use crate::apply::storage::stop_for_engine;
+use crate::entry::Parts;
 use crate::frames::Frame;
 use crate::read::outcome::{Outcome, outcome_of};
 use crate::read::reads::{Asker, Indexed, Question, ReadBatch, Round};
 use crate::replica::{Replica, Stop};
 use crate::session::Waiter;
 use crate::users::state::rights_changed;
-use crate::write::entry::Parts;
 
 impl Replica {
     /// The leader's time, by which reads decide about expiry.

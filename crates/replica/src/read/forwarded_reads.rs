@@ -19,12 +19,12 @@ use quorate_consensus::{GroupRole, Index, NodeId};
 use quorate_env::Mono;
 use quorate_keyspace::reply_codec;
 
+use crate::entry;
 use crate::failure;
 use crate::frames::Frame;
 use crate::read::forwarded_reads::state::{Sent, Taken};
 use crate::replica::Replica;
 use crate::session::{CommandKind, Pipeline, Reach, Turn};
-use crate::write::entry;
 
 /// The most reads that a member has at the leader at a time. The others wait on the member.
 const PASSED_MAX: usize = 32;

@@ -4,8 +4,8 @@ use quorate_api::Reply;
 use quorate_engine::EngineError;
 use quorate_keyspace::{Budget, Frozen, Read, Thawed, reply_too_large};
 
+use crate::entry::{Command, Part};
 use crate::session::bytes_of;
-use crate::write::entry::{Command, Part};
 
 /// The result of executing a read.
 pub(crate) enum Outcome {

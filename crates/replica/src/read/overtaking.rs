@@ -10,12 +10,12 @@ use quorate_consensus::{Committed, Index};
 use quorate_engine::EngineError;
 
 use crate::apply::storage::stop_for_engine;
+use crate::entry::Parts;
 use crate::jobs::Job;
 use crate::read::overtaking::state::{Overtaking, WriteSet};
 use crate::read::reads::{Indexed, ReadBatch};
 use crate::replica::{Replica, Stop};
 use crate::session::Waiter;
-use crate::write::entry::Parts;
 
 impl Replica {
     /// Executes the waiting reads that may overtake; true if there were any.

@@ -6,8 +6,8 @@ use quorate_api::limits::ENTRY_BYTES_TARGET;
 use quorate_consensus::{NodeId, Term};
 use quorate_keyspace::{Change, DbKey, Good, Keyspace, Wish, awaited_keys, wish};
 
+use crate::entry::{self, EntryError, Work};
 use crate::tickets::word::Round;
-use crate::write::entry::{self, EntryError, Work};
 
 /// Attempts in one entry.
 pub(crate) const ATTEMPTS_MAX: usize = 4 * 1024;

@@ -8,8 +8,8 @@ use quorate_api::{CommandId, Error, Reply};
 use quorate_consensus::{Index, NodeId};
 use quorate_env::Mono;
 
+use crate::entry::Part;
 use crate::session::Waiter;
-use crate::write::entry::Part;
 
 /// A change that this node's client has made, and not all members have applied.
 #[derive(Debug)]

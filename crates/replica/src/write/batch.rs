@@ -16,9 +16,9 @@ use quorate_env::Mono;
 use quorate_keyspace::Keyspace;
 
 use crate::apply::machine::Owner;
+use crate::entry::{self, Command, Effort, Part, Parts, Work};
 use crate::session::{Scale, Waiter};
 use crate::tickets::queue::{ATTEMPTS_MAX, Attempts};
-use crate::write::entry::{self, Command, Effort, Part, Parts, Work};
 use crate::write::free_space::Bounds;
 use crate::write::growth::estimate::growth_in;
 use crate::write::placed::{Interposed, Placed, Warmed, each_command};

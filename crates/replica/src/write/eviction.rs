@@ -21,14 +21,14 @@ use quorate_keyspace::{Usage, Victims};
 
 use self::state::{Round, Size};
 use crate::apply::storage::stop_for_engine;
+use crate::entry;
 use crate::frames::Frame;
 use crate::jobs::Job;
 use crate::replica::{Replica, Stop};
+use crate::scripts::trial::Made;
 use crate::session::Pipeline;
 use crate::write::batch::Taken;
-use crate::write::entry;
 use crate::write::free_space::reserve;
-use crate::write::trial::Made;
 
 /// A round goes this fraction below the limit, so that not every write needs one.
 const SLACK_SHARE: u64 = 128;

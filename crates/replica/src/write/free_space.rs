@@ -13,9 +13,9 @@ use quorate_api::{CommandId, OwnedArgs};
 use quorate_env::Mono;
 use quorate_keyspace::Sizes;
 
+use crate::entry::{Effort, Parts, Work};
 use crate::replica::Replica;
 use crate::tickets::queue::Attempts;
-use crate::write::entry::{Effort, Parts, Work};
 use crate::write::writes::FULL;
 
 /// The error text for a write that would grow data that are at their limit, as Redis has it.

@@ -26,7 +26,7 @@ use quorate_keyspace::leaves_keys_known;
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 use crate::apply::machine::Owner;
-use crate::write::entry::{Command, Effort, EntryError, Part, Parts, Work};
+use crate::entry::{Command, Effort, EntryError, Part, Parts, Work};
 
 /// The position of a read in its batch.
 #[derive(Clone, Copy, Debug)]

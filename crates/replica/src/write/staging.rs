@@ -21,10 +21,10 @@ use quorate_engine::{EngineError, Fetch};
 use quorate_keyspace::{Plan, Planned, Thawed};
 
 use crate::apply::storage::stop_for_engine;
+use crate::entry::{self, Part, Parts};
 use crate::jobs::Job;
 use crate::replica::{PATIENCE_TIMES, Replica, Stop};
 use crate::session::{CommandKind, Pipeline, Turn, Waiter};
-use crate::write::entry::{self, Part, Parts};
 use crate::write::staging::state::{Build, Request, Step};
 
 /// How often one step is sent. A change of leaders makes one attempt fail.

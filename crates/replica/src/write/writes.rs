@@ -8,12 +8,12 @@ use quorate_consensus::planted::{self, Planted};
 use quorate_consensus::{GroupRole, NodeId, ProposeError, Term};
 
 use crate::apply::machine::Owner;
+use crate::entry;
 use crate::frames::{Frame, Refusal};
 use crate::replica::{Replica, Stop};
+use crate::scripts::trial::Made;
 use crate::write::batch::{Batch, Forwarded, Lost, Proposed, Sealed, Sent, Taken};
 use crate::write::cleaning::Round;
-use crate::write::entry;
-use crate::write::trial::Made;
 
 /// Writes that may grow the data get this error first, so that space is left for deletions.
 pub(crate) const FULL: &str = "the disk of the leader is full, or too small for more data; \

@@ -5,9 +5,9 @@ use std::collections::BTreeMap;
 use quorate_consensus::NodeId;
 use quorate_env::Mono;
 
+use crate::entry::{self, Parts};
 use crate::read::reads::ReadBatch;
 use crate::session::{Load, Pipeline, Scale, Waiter};
-use crate::write::entry::{self, Parts};
 
 /// One read on its way to the leader.
 #[derive(Debug)]

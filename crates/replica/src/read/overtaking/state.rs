@@ -9,7 +9,7 @@ use quorate_engine::EngineError;
 use quorate_keyspace::Frozen;
 use xxhash_rust::xxh3::xxh3_64;
 
-use crate::write::entry::{Command, Part, Parts};
+use crate::entry::{Command, Part, Parts};
 
 /// If more hashes than this have expired fields, no read overtakes housekeeping.
 const HASHES_MAX: usize = 4096;

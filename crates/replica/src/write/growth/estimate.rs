@@ -1,6 +1,6 @@
 //! Finds the writes of a batch that may grow the data.
 
-use crate::write::entry::{Command, Part, Parts};
+use crate::entry::{Command, Part, Parts};
 
 /// For each client's part in `bytes`, which this node has encoded: its end, and whether it may grow
 /// the data.

@@ -6,7 +6,7 @@ use quorate_engine::MemoryEngine;
 
 use super::*;
 use crate::apply::machine::{Machine, Told};
-use crate::write::entry;
+use crate::entry;
 
 fn call(line: &str) -> OwnedCall {
     OwnedCall::new(&line.split(' ').collect::<Vec<_>>()).unwrap()

@@ -14,8 +14,8 @@ use quorate_script::{CompiledLibraries, Flags, Halt, QUESTION_STEPS};
 
 use crate::listeners::{Inquirer, Listeners};
 use crate::replica::Replica;
-use crate::write::running_functions::RunningFunctions;
-use crate::write::script_code::{Code, Wanted};
+use crate::scripts::code::{Code, Wanted};
+use crate::scripts::running_functions::RunningFunctions;
 
 /// What the loop and the lanes of a node have in common for scripts.
 #[derive(Clone, Debug, Default)]

@@ -9,8 +9,8 @@ use quorate_script::{Halt, sha1_hex};
 
 use super::calls::Caller;
 use super::{Attempt, End, Halted, Stop, killed};
-use crate::write::script_code::{Code, Wanted};
-use crate::write::surroundings::Surroundings;
+use crate::scripts::code::{Code, Wanted};
+use crate::scripts::context::ScriptContext;
 
 /// Why a command ends early.
 enum Early {
@@ -69,8 +69,8 @@ impl<'c, 't> Attempt<'_, '_, 'c, 't> {
         }
     }
 
-    fn surroundings(&self, db: u8, spec: &Spec) -> Surroundings {
-        Surroundings {
+    fn surroundings(&self, db: u8, spec: &Spec) -> ScriptContext {
+        ScriptContext {
             db,
             time_us: self.bounds.time_us.get(),
             may_write: !spec.is_read(),
@@ -80,7 +80,7 @@ impl<'c, 't> Attempt<'_, '_, 'c, 't> {
         }
     }
 
-    fn caller(&self, around: Surroundings) -> Caller<'c, 't> {
+    fn caller(&self, around: ScriptContext) -> Caller<'c, 't> {
         Caller::new(self.calls, around, self.bounds)
     }
 

@@ -9,8 +9,8 @@ use quorate_script::sha1_hex;
 
 use super::*;
 use crate::apply::machine::{Machine as State, Told};
+use crate::scripts::node::Shared;
 use crate::write::growth::estimate::growth_in;
-use crate::write::script_node::Shared;
 
 fn no_script() -> Reply {
     Reply::error(ErrorCode::NoScript, "No matching script. Please use EVAL.")
@@ -50,7 +50,7 @@ struct Play {
 impl Default for Play {
     fn default() -> Self {
         let state = || State::open(Box::new(MemoryEngine::new())).unwrap();
-        let lua = Interpreter::new(crate::write::scripts::state::limits(u64::MAX));
+        let lua = Interpreter::new(crate::scripts::state::limits(u64::MAX));
         Self {
             leader: state(),
             follower: state(),

@@ -7,7 +7,7 @@ use quorate_keyspace::StoredCode;
 use quorate_keyspace::functions::Function;
 use quorate_script::{Callee, Flags, Halt, Host, Session};
 
-use crate::write::script_node::ScriptNode;
+use crate::scripts::node::ScriptNode;
 
 /// How a command names its code.
 #[derive(Clone, Copy, Debug)]

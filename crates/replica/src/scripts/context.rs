@@ -10,11 +10,11 @@ use quorate_api::limits::{ARGS_MAX, COMMAND_BYTES_MAX, DATABASES, VALUE_BYTES_MA
 use quorate_api::{CommandId, ErrorCode, Message, OwnedArgs, Reply, Spec, Topic, TopicKind};
 use quorate_script::Flags as Says;
 
-use crate::write::script_node::ScriptNode;
+use crate::scripts::node::ScriptNode;
 
 /// The context of a script.
 #[derive(Clone, Debug)]
-pub(crate) struct Surroundings {
+pub(crate) struct ScriptContext {
     /// The database that it has selected.
     pub(crate) db: u8,
     /// The time at which it began: it stands still for the script, as in Redis.
@@ -56,7 +56,7 @@ fn message(spec: &Spec, words: &[Bytes]) -> Message {
     Message { topic: Topic { kind, name: word(1) }, payload: word(2) }
 }
 
-impl Surroundings {
+impl ScriptContext {
     /// Takes the flags of a script or a function; `Err` says why it may not run.
     pub(crate) fn heed(&mut self, flags: Says) -> Result<(), Reply> {
         if flags.has(Says::COMPATIBLE) {

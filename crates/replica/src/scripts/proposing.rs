@@ -5,8 +5,6 @@
 //! change of members enters it anyway, or a blocked client of the entry gives up, the trial starts
 //! again. If the leader loses its lead, the trial has changed nothing.
 
-pub(crate) mod state;
-
 use std::cell::Cell;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -23,10 +21,10 @@ use crate::apply::storage::stop_for_engine;
 use crate::frames::{Frame, Refusal};
 use crate::jobs::Job;
 use crate::replica::{Replica, Stop};
+use crate::scripts::state::{Trying, limits};
+use crate::scripts::trial::{self, Bounds, End, Made};
 use crate::write::batch::{Lost, Taken};
 use crate::write::free_space::{self, FreeSpace};
-use crate::write::scripts::state::{Trying, limits};
-use crate::write::trial::{self, Bounds, End, Made};
 
 /// How often members are told that their batches wait for a script.
 const TELLING_EVERY: Duration = Duration::from_secs(1);

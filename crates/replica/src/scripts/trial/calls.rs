@@ -15,9 +15,9 @@ use quorate_script::{Halt, Host, LogLevel};
 
 use super::{Bounds, Halted, Stop, log};
 use crate::apply::carry;
-use crate::write::entry::{self, Part, Parts};
-use crate::write::script_budget::ScriptBudget;
-use crate::write::surroundings::{Called, Surroundings};
+use crate::entry::{self, Part, Parts};
+use crate::scripts::budget::ScriptBudget;
+use crate::scripts::context::{Called, ScriptContext};
 
 /// A short script must not take the kill that is meant for a long one behind it.
 const ASKED_EVERY_RECORDS: u64 = 16 * 1024;
@@ -229,7 +229,7 @@ impl<'t> Calls<'t> {
 /// A script's way to the state.
 pub(super) struct Caller<'c, 't> {
     calls: &'c RefCell<Calls<'t>>,
-    around: Surroundings,
+    around: ScriptContext,
     bounds: &'c Bounds<'c>,
     /// `None` on a lane.
     budget: Option<ScriptBudget<'c>>,
@@ -241,7 +241,7 @@ pub(super) struct Caller<'c, 't> {
 impl<'c, 't> Caller<'c, 't> {
     pub(super) fn new(
         calls: &'c RefCell<Calls<'t>>,
-        around: Surroundings,
+        around: ScriptContext,
         bounds: &'c Bounds<'c>,
     ) -> Self {
         let budget = bounds.loop_since.map(|it| ScriptBudget::new(calls.borrow().keyspace, it));

@@ -16,17 +16,17 @@ use quorate_env::{Clock, Mono};
 use quorate_keyspace::{Budget, Frozen, Keyspace, Read, StoredCode};
 use quorate_script::{Halt, Host, Interpreter, Limits, LogLevel};
 
+use crate::entry::{Command, Part, Parts};
 use crate::jobs::Job;
 use crate::read::outcome::{Answered, Outcome, outcome_of};
 use crate::read::reads::ReadBatch;
 use crate::replica::Replica;
-use crate::write::entry::{Command, Part, Parts};
-use crate::write::script_budget::{RECORDS_MAX, ScriptBudget, TIME_MAX};
-use crate::write::script_code::Wanted;
-use crate::write::script_node::ScriptNode;
-use crate::write::scripts::state::limits;
-use crate::write::surroundings::{Called, Surroundings};
-use crate::write::trial;
+use crate::scripts::budget::{RECORDS_MAX, ScriptBudget, TIME_MAX};
+use crate::scripts::code::Wanted;
+use crate::scripts::context::{Called, ScriptContext};
+use crate::scripts::node::ScriptNode;
+use crate::scripts::state::limits;
+use crate::scripts::trial;
 
 impl Replica {
     /// Executes a read with scripts on the loop, unless the scripts after `since` have used up the
@@ -173,7 +173,7 @@ impl Reader<'_> {
         let Some(wanted) = Wanted::of(command.spec, args) else {
             return state.read(command.db, command.spec, args);
         };
-        let mut around = Surroundings {
+        let mut around = ScriptContext {
             db: command.db,
             time_us: self.time_us,
             may_write: false,
@@ -222,7 +222,7 @@ impl Reader<'_> {
 struct Caller<'a, S> {
     state: &'a S,
     node: &'a ScriptNode,
-    around: Surroundings,
+    around: ScriptContext,
     budget: Option<(&'a Keyspace, ScriptBudget<'a>)>,
     killed: Option<&'a AtomicBool>,
     seed: u64,

@@ -34,11 +34,11 @@ use quorate_script::{Interpreter, LogLevel, Session};
 use self::calls::{Caller, Calls, EntrySpace};
 use crate::apply::carry::{self, Name};
 use crate::apply::error::ApplyError;
+use crate::entry::{self, Command, Effort, EntryError, Part, Parts, Work};
+use crate::scripts::budget::ENTRY_RECORDS;
+use crate::scripts::node::ScriptNode;
 use crate::write::batch::Cut;
-use crate::write::entry::{self, Command, Effort, EntryError, Part, Parts, Work};
 use crate::write::free_space::{self, FreeSpace};
-use crate::write::script_budget::ENTRY_RECORDS;
-use crate::write::script_node::ScriptNode;
 
 /// Bytes that a script must leave free in its entry, for housekeeping and the heads of parts.
 const SPARE_BYTES: usize = 64 * 1024;

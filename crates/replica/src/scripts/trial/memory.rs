@@ -6,7 +6,7 @@ use quorate_api::{ErrorCode, Reply};
 use quorate_keyspace::Sizes;
 
 use super::{Attempt, Stop};
-use crate::write::entry::{Part, Parts, Work};
+use crate::entry::{Part, Parts, Work};
 
 /// Each part that is refused after it has run makes the trial start again. After so many, the parts
 /// that may take much memory are refused without running.

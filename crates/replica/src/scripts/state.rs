@@ -9,9 +9,9 @@ use quorate_consensus::{Index, Term};
 use quorate_env::Mono;
 use quorate_script::{Interpreter, Limits};
 
-use crate::read::script_reads::state::ScriptReads;
+use crate::scripts::node::Shared;
+use crate::scripts::reads::state::ScriptReads;
 use crate::write::batch::Taken;
-use crate::write::script_node::Shared;
 
 /// A trial on the lane.
 pub(super) struct Trying {
