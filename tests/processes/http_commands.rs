@@ -195,3 +195,28 @@ fn a_command_without_a_reply_has_an_unknown_outcome_and_info_needs_no_leader() {
     assert!(found[0].as_str().unwrap().contains("raft_role:"), "{found}");
     assert!(["UNKNOWN", "CLUSTERDOWN", "TRYAGAIN"].contains(&errors(&found)[1]), "{found}");
 }
+
+#[test]
+fn the_password_of_the_file_is_enough_and_a_look_at_the_node_is_no_read() {
+    let mut cluster = Cluster::empty(&[]);
+    let file = cluster.dir().join("password");
+    std::fs::write(&file, "pw").unwrap();
+    let node =
+        cluster.add_with_flags(JoinMode::Bootstrap, &["--password-file", file.to_str().unwrap()]);
+    let addr = cluster.addr(node);
+    let set = json!({"commands": [["SET", "k", "v"]]});
+    until("the node takes a write", LONG, || {
+        let body = set.to_string();
+        let login = [("Authorization", "Bearer pw")];
+        let answer = http::request(addr, "POST /v1/commands", &login, body.as_bytes());
+        let text = answer.map_err(|why| why.to_string())?.text();
+        if text.contains("OK") { Ok(()) } else { Err(text) }
+    });
+    assert_eq!(post(addr, "", &set).status, 401);
+    let reads = || {
+        let info = replies(addr, "pw", &json!({"commands": [["INFO", "raft"]]}));
+        let line = info[0].as_str().unwrap().lines().find(|line| line.starts_with("reads:"));
+        line.unwrap().to_owned()
+    };
+    assert_eq!(reads(), reads());
+}

@@ -6,7 +6,7 @@ use crate::cluster::{Cluster, ENGINES};
 use crate::http::{self, Answer};
 use crate::http_commands::run;
 
-fn get(addr: &str, path: &str) -> Value {
+pub(crate) fn get(addr: &str, path: &str) -> Value {
     let answer = http::get(addr, path).unwrap();
     assert_eq!(answer.status, 200, "{path}: {}", answer.text());
     answer.json()

@@ -39,6 +39,7 @@ mod gate;
 mod handover;
 mod http;
 mod http_commands;
+mod http_diagnosis;
 mod http_keys;
 mod idempotency;
 mod image;

@@ -90,6 +90,10 @@ fn a_certificate_logs_its_user_in_over_both_protocols() {
     assert_eq!(said, "v\nOK\ndefault\nRESET\nclient\n");
     assert_eq!(curl("client", "app:1"), "v");
     assert!(redis("client", "GET k\n").contains("NOPERM") && curl("client", "k").contains("403"));
+    let body = r#"{"commands":[["ACL","WHOAMI"],["GET","app:1"],["GET","k"]]}"#;
+    let commands = ["curl", "--silent", "-d", body, &format!("https://{addr}/v1/commands")];
+    let said = run(&commands, "client", "");
+    assert!(said.starts_with(r#"{"replies":["client","v",{"error":"NOPERM"#), "{said}");
     for name in ["other", "renewed", "server"] {
         assert!(redis(name, "GET app:1\n").contains("NOAUTH"), "{name}");
         assert!(curl(name, "app:1").contains("401"), "{name}");

@@ -3,9 +3,11 @@
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use redis::{Connection, ConnectionLike as _, RedisResult, Value};
+use serde_json::json;
 
 use crate::client::{command, connect};
 use crate::cluster::{Cluster, ENGINES, JoinMode};
+use crate::http_commands::post;
 use crate::patience::{LONG, until};
 use crate::tool;
 
@@ -160,8 +162,20 @@ fn a_removed_password_gets_nothing_from_the_cluster_through_a_node_that_is_behin
         })
     });
     thief.send_packed_command(&command(&["SET", "k", "stolen"]).get_packed_command()).unwrap();
+    let over_http = |command: &[&str]| {
+        let answer = post(cluster.addr(2), "old", &json!({ "commands": [command] }));
+        answer.json()["replies"][0].take()
+    };
+    assert_eq!(over_http(&["ECHO", "alone"]), "alone");
+    let (addr, set) = (cluster.addr(2).to_owned(), json!({"commands": [["SET", "k", "stolen"]]}));
+    let posting = std::thread::spawn(move || post(&addr, "old", &set).text());
+    until("the request waits for the cluster", LONG, || {
+        let clients = over_http(&["CLIENT", "LIST"]).to_string();
+        if clients.contains("cmd=set user=ann redir=-1 resp=3") { Ok(()) } else { Err(clients) }
+    });
     cluster.resume(0);
     cluster.resume(1);
+    assert!(posting.join().unwrap().contains(r#"[{"error":"#));
     assert_ne!(thief.recv_response().ok(), Some(Value::Okay));
     // A connection from before the change stays, as in Redis.
     for connection in [&mut owner, &mut early] {

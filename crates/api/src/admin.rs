@@ -45,6 +45,13 @@ pub enum AdminRequest {
         /// Its index.
         index: u64,
     },
+    /// Return the newest entries that this node has on its disk.
+    ListLog {
+        /// Only those with a lower index.
+        before: u64,
+        /// At most so many; fewer if they are large.
+        limit: u64,
+    },
     /// Wait until `replicas` other members have the entry at `index` durably, or `timeout_ms` is
     /// over (0: no limit).
     Wait {
@@ -111,6 +118,8 @@ pub enum AdminReply {
         /// Its content, as text.
         data: String,
     },
+    /// Some entries of the log.
+    Log(crate::log::Excerpt),
     /// How many replicas have the index.
     Replicas(u64),
     /// A status.

@@ -5,6 +5,7 @@
 mod of_status;
 
 use std::fmt::Display;
+use std::str::FromStr;
 use std::time::Duration;
 
 use crate::Histogram;
@@ -17,6 +18,10 @@ pub const COMMIT: &str = "commit_duration_seconds";
 pub const APPLY: &str = "apply_duration_seconds";
 /// The time of a round trip to each member.
 pub const ROUND_TRIP: &str = "member_round_trip_seconds";
+/// By how much the wall clock of each member is ahead of this node's.
+pub const CLOCK_AHEAD: &str = "member_clock_ahead_seconds";
+/// The slowest recent write of each member.
+pub const DISK_DELAY: &str = "member_disk_delay_seconds";
 
 /// The kinds of Prometheus.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -62,6 +67,38 @@ impl Figures {
     /// In the order in which they were begun.
     pub fn all(&self) -> &[Figure] {
         &self.0
+    }
+
+    /// The samples of the figure `name`; none if there is no such figure.
+    fn samples(&self, name: &str) -> &[(Labels, Value)] {
+        self.0.iter().find(|figure| figure.name == name).map_or(&[], |figure| &figure.samples)
+    }
+
+    /// The numbers of that figure, each with the value of its first label.
+    pub fn numbers<T: FromStr>(&self, name: &str) -> impl Iterator<Item = (&str, T)> {
+        self.samples(name).iter().filter_map(|(labels, value)| match value {
+            Value::Number(number) => Some((first(labels), number.parse().ok()?)),
+            Value::Durations(_) => None,
+        })
+    }
+
+    /// The sum of its whole numbers; `None` if it has none.
+    pub fn sum(&self, name: &str) -> Option<u64> {
+        self.numbers(name).map(|(_, number)| number).reduce(u64::saturating_add)
+    }
+
+    /// The value of `label` in its first sample.
+    pub fn label(&self, name: &str, label: &str) -> Option<&str> {
+        let (labels, _) = self.samples(name).first()?;
+        labels.iter().find(|(it, _)| *it == label).map(|(_, value)| value.as_str())
+    }
+
+    /// Its histograms, each with the value of its first label.
+    pub fn histograms(&self, name: &str) -> impl Iterator<Item = (&str, &Histogram)> {
+        self.samples(name).iter().filter_map(|(labels, value)| match value {
+            Value::Durations(histogram) => Some((first(labels), histogram)),
+            Value::Number(_) => None,
+        })
     }
 
     /// Begins a figure.
@@ -111,6 +148,10 @@ impl Figures {
         let labels = labels.iter().map(|(name, value)| (*name, (*value).to_owned())).collect();
         self.0.last_mut().expect("a figure was begun").samples.push((labels, value));
     }
+}
+
+fn first(labels: &Labels) -> &str {
+    labels.first().map_or("", |(_, value)| value)
 }
 
 /// A duration as a number of seconds, to the microsecond.

@@ -61,6 +61,15 @@ impl Histogram {
         self.sum_ns.set(self.sum_ns.get().wrapping_add(other.sum_ns.get()));
     }
 
+    /// What was counted since it was `earlier`; all of it, if it was cleared meanwhile.
+    #[must_use]
+    pub fn since(&self, earlier: &Self) -> Self {
+        let counts = self.counts.iter().zip(&earlier.counts);
+        let counts = counts.map(|(now, then)| now.get().checked_sub(then.get()).map(Cell::new));
+        let sum_ns = Cell::new(self.sum_ns.get().wrapping_sub(earlier.sum_ns.get()));
+        counts.collect::<Option<_>>().map_or_else(|| self.clone(), |counts| Self { counts, sum_ns })
+    }
+
     /// How many calls were counted.
     pub fn count(&self) -> u64 {
         self.counts.iter().map(Cell::get).sum()

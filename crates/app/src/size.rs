@@ -1,5 +1,7 @@
 //! Sizes as people write them: `512mb`, with the units of Redis.
 
+pub(crate) use quorate_api::size::show;
+
 /// The units. If one ends in another one, the longer one comes first.
 const UNITS: [(&str, u64); 17] = [
     ("kib", 1 << 10),
@@ -52,16 +54,6 @@ fn advice() -> String {
     "it must be a number of bytes, or one with a unit, such as 512mb or 1.5gb: kb, mb, gb and tb \
      (or kib, ki, ...) count in steps of 1024, k, m, g and t in steps of 1000"
         .to_owned()
-}
-
-/// A text that [`parse`] reads as `bytes`.
-pub(crate) fn show(bytes: u64) -> String {
-    for (unit, factor) in [("gb", 1_u64 << 30), ("mb", 1 << 20), ("kb", 1 << 10)] {
-        if bytes > 0 && bytes.is_multiple_of(factor) {
-            return format!("{}{unit}", bytes / factor);
-        }
-    }
-    bytes.to_string()
 }
 
 #[cfg(test)]

@@ -303,7 +303,8 @@ impl Server {
             audit: audit.clone(),
         };
         member.count_in(&resp, &fronts.http);
-        if world == World::Real {
+        if world == World::Real && bound.iter().any(|(listen, _)| listen.takes(Protocol::Http)) {
+            tasks.push(Box::pin(fronts.http.keep_history()));
             tasks.push(listen::accept_pipes(env, opened, &fronts));
         }
         let addrs = bound.iter().map(|(_, listener)| listener.local_addr()).collect();

@@ -25,6 +25,12 @@ pub(crate) fn record(request: &AdminRequest) -> Option<Record> {
         AdminRequest::ReadLog { index } => {
             Record::new(Subject::Backup, "read-log").on([index.to_string()])
         }
+        AdminRequest::ListLog { before, limit } => {
+            Record::new(Subject::Backup, "read-log").with(match *before {
+                u64::MAX => format!("the newest {limit}"),
+                before => format!("{limit} before {before}"),
+            })
+        }
         AdminRequest::Wait { .. }
         | AdminRequest::KillScript
         | AdminRequest::ClusterStatus

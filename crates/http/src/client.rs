@@ -14,12 +14,14 @@ use quorate_api::{
     AdminReply, AdminRequest, Backup, CommandId, Consistency, Error, Handle, Idempotency,
     OwnedCall, Reply, Status,
 };
+use quorate_env::Clock;
 use quorate_env::net::Certificate;
 use tokio::io::DuplexStream;
 use tokio::sync::{mpsc, watch};
 
 use crate::budget::{Budget, Reserved};
 use crate::error::{Problem, ProblemKind};
+use crate::history::sample::Samples;
 use crate::options::{Certificates, Options};
 use crate::peer::Peer;
 use crate::pipe::Pipe;
@@ -36,6 +38,9 @@ pub(crate) struct Client {
     pub(crate) version: Arc<str>,
     /// Figures of this front-end.
     pub(crate) stats: Arc<Stats>,
+    /// The samples of the last minutes.
+    pub(crate) history: watch::Sender<Samples>,
+    pub(crate) clock: Option<Arc<dyn Clock>>,
     certificates: Option<Certificates>,
     bodies: Budget,
     answers: Budget,
@@ -75,6 +80,7 @@ pub(crate) struct Stats {
     /// Answers by class of status code, 1xx to 5xx.
     answers: [AtomicU64; 5],
     durations: Mutex<Histogram>,
+    key_durations: Mutex<Histogram>,
 }
 
 impl Stats {
@@ -89,6 +95,11 @@ impl Stats {
     /// The times of the answers.
     pub(crate) fn durations(&self) -> MutexGuard<'_, Histogram> {
         self.durations.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// The times of the reads and writes of keys.
+    pub(crate) fn key_durations(&self) -> MutexGuard<'_, Histogram> {
+        self.key_durations.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Answers so far, by class.
@@ -107,6 +118,8 @@ impl Client {
             pipes: options.pipes.clone(),
             version: options.version.as_str().into(),
             stats: Arc::default(),
+            history: watch::Sender::default(),
+            clock: options.clock.clone(),
             certificates: options.certificates.clone(),
             bodies: Budget::new(options.pending_bytes_max),
             answers: Budget::new(options.pending_bytes_max),
@@ -278,7 +291,11 @@ impl Client {
         } else {
             OpenRecord::default()
         };
+        let began = self.clock.as_ref().map(|clock| (clock, clock.now()));
         let answer = self.handle.call_under(grade, call).await;
+        if let Some((clock, began)) = began {
+            self.stats.key_durations().add(clock.now().since(began), 1);
+        }
         record.end(Outcome::of(&answer));
         match answer? {
             Reply::Error(error) => Err(error.into()),
@@ -301,6 +318,11 @@ impl Client {
         self.handle.status().await
     }
 
+    /// The node's figures, for the node itself.
+    pub(crate) async fn own_figures(&self) -> Result<Figures, Error> {
+        self.handle.figures().await
+    }
+
     /// The node's own status.
     pub(crate) async fn status(&self) -> Result<Status, Problem> {
         self.check(rights::check_look)?;
@@ -310,7 +332,7 @@ impl Client {
     /// The node's figures.
     pub(crate) async fn figures(&self) -> Result<Figures, Problem> {
         self.check(rights::check_look)?;
-        Ok(self.handle.figures().await?)
+        Ok(self.own_figures().await?)
     }
 
     /// Checks the right to send `request`, for an answer that begins before it is sent.

@@ -21,6 +21,9 @@ pub(crate) fn routes() -> Router<Arc<Client>> {
     Router::new().route("/metrics", get(metrics))
 }
 
+/// The time of the reads and writes of keys.
+pub(crate) const KEY_DURATION: &str = "http_key_duration_seconds";
+
 const CONTENT_TYPE: &str = "text/plain; version=0.0.4; charset=utf-8";
 
 async fn metrics(Through(client): Through) -> Result<Response, Problem> {
@@ -45,6 +48,11 @@ fn front_end(figures: &mut Figures, stats: &Stats) {
         "http_request_duration_seconds",
         "Time from the head of an HTTP request to the head of its response.",
         &stats.durations(),
+    );
+    figures.histogram(
+        KEY_DURATION,
+        "Time for which HTTP requests for a key waited for the cluster; without /v1/commands.",
+        &stats.key_durations(),
     );
 }
 

@@ -19,7 +19,10 @@ use crate::error::{Problem, ProblemKind};
 use crate::guard::Guard;
 use crate::options::Options;
 use crate::peer::Peer;
-use crate::{backup, cluster, commands, dashboard, events, health, index, keys, metrics, v1};
+use crate::{
+    backup, cluster, commands, dashboard, doctor, events, health, history, index, keys, log,
+    metrics, v1,
+};
 
 /// Answers HTTP requests for one node; shared by all of its connections.
 pub struct Server {
@@ -51,6 +54,11 @@ impl Server {
     /// Adds its figures. `/metrics` shows them if the node has them in its list.
     pub fn describe(&self, figures: &mut Figures) {
         metrics::describe(&self.client, figures);
+    }
+
+    /// Keeps the samples of `/v1/history`. It never ends, unless there is no clock.
+    pub fn keep_history(&self) -> impl Future<Output = ()> + use<> {
+        history::keep(Arc::clone(&self.client))
     }
 
     /// Answers one request.
@@ -170,6 +178,9 @@ fn routes() -> Router<Arc<Client>> {
         .merge(backup::routes())
         .merge(cluster::routes())
         .merge(events::routes())
+        .merge(history::routes())
+        .merge(log::routes())
+        .merge(doctor::routes())
         .merge(health::routes())
         .merge(metrics::routes())
         .merge(hraftd::routes())

@@ -3,6 +3,7 @@
 
 mod backup;
 mod cluster;
+mod commands;
 mod errors;
 mod guards;
 mod health;

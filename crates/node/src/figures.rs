@@ -1,7 +1,11 @@
 //! The figures of a node that are not in its status.
 
+use std::time::Duration;
+
 use quorate_api::Figures;
-use quorate_api::figures::{APPLY, COMMIT, FSYNC, Kind, ROUND_TRIP, seconds};
+use quorate_api::figures::{
+    APPLY, CLOCK_AHEAD, COMMIT, DISK_DELAY, FSYNC, Kind, ROUND_TRIP, seconds,
+};
 use quorate_env::Usage;
 
 use crate::driver::Driver;
@@ -25,6 +29,7 @@ pub(crate) fn describe(driver: &Driver, figures: &mut Figures) {
             figures.durations(&[("member", &member.name)], histogram);
         }
     }
+    gossip(driver, figures);
     figures.gauge_if_known(
         "disk_free_bytes",
         "Free space on the volume of the data directory.",
@@ -36,6 +41,31 @@ pub(crate) fn describe(driver: &Driver, figures: &mut Figures) {
         driver.backed_up_ms.map(|ms| ms / 1000),
     );
     process(local.env.tasks.usage().as_ref(), figures);
+}
+
+/// What the other members have lately reported about themselves.
+fn gossip(Driver { replica, health, local, .. }: &Driver, figures: &mut Figures) {
+    let (now, wall_ms) = (local.boottime(), local.env.clock.wall_ms());
+    let heard = Vec::from_iter(replica.members().iter().filter_map(|(node, member)| {
+        let ahead_ms = health.gossip.clock_ahead_ms(node, now, wall_ms)?;
+        Some(([("member", member.name.as_str())], ahead_ms, health.gossip.disk_delay(node)))
+    }));
+    figures.begin(
+        CLOCK_AHEAD,
+        Kind::Gauge,
+        "By how much the member's wall clock is ahead of this node's, less the time of a message.",
+    );
+    for (labels, ahead_ms, _) in &heard {
+        let sign = if *ahead_ms < 0 { "-" } else { "" };
+        let ahead = seconds(Duration::from_millis(ahead_ms.unsigned_abs()));
+        figures.labelled(labels, format_args!("{sign}{ahead}"));
+    }
+    figures.begin(
+        DISK_DELAY,
+        Kind::Gauge,
+        "The member's slowest write of its log in the last seconds; 3600 if its disk is full.",
+    );
+    heard.iter().for_each(|(labels, _, delay)| figures.labelled(labels, seconds(*delay)));
 }
 
 fn process(usage: Option<&Usage>, figures: &mut Figures) {

@@ -329,6 +329,14 @@ impl Api for Node {
             match request {
                 AdminRequest::Join { id, addr, place } => node.join_member(id, &addr, place).await,
                 AdminRequest::ReadLog { index } => node.read_log(index),
+                AdminRequest::ListLog { before, limit } => {
+                    let (asker, answer) = oneshot::channel();
+                    // The operator may have gone.
+                    let done = move |excerpt| drop(asker.send(excerpt));
+                    node.driver.borrow().replica.list_log(before, limit, done);
+                    let stopped = |_| Err(Error::not_applied("the node stopped"));
+                    answer.await.unwrap_or_else(stopped).map(AdminReply::Log)
+                }
                 AdminRequest::Wait { index, replicas, timeout_ms } => Ok(AdminReply::Replicas(
                     node.wait_for_replicas(index, replicas, timeout_ms).await,
                 )),

@@ -184,6 +184,7 @@ impl Requests {
             AdminRequest::Join { .. }
             | AdminRequest::Events { .. }
             | AdminRequest::ReadLog { .. }
+            | AdminRequest::ListLog { .. }
             | AdminRequest::Wait { .. } => Action::Answer(refused("not a request for the leader")),
         };
         match action {

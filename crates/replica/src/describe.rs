@@ -1,10 +1,12 @@
 //! Describes log entries for an operator.
 
+mod excerpt;
+
 use std::fmt::Write as _;
 
 use quorate_api::AdminReply;
 use quorate_consensus::log::LogEntry;
-use quorate_consensus::{Change, Group, MemberChange};
+use quorate_consensus::{Change, Group, MemberChange, NodeId};
 
 use crate::entry::{Part, Parts};
 use crate::members::Note;
@@ -15,7 +17,7 @@ const SHOWN_MAX: usize = 64;
 /// An entry, readable.
 pub fn entry(entry: &LogEntry) -> AdminReply {
     let (kind, data) = if Group::is_change(entry.kind) {
-        let text = Group::change_of(entry).and_then(|change| self::change(&change));
+        let text = Group::change_of(entry).and_then(|change| self::change(&change, number));
         ("configuration", text.unwrap_or_else(|| "unreadable".to_owned()))
     } else if entry.data.is_empty() {
         ("empty", String::new())
@@ -25,16 +27,20 @@ pub fn entry(entry: &LogEntry) -> AdminReply {
     AdminReply::LogEntry { index: entry.index.0, term: entry.term.0, kind, data }
 }
 
+fn number(node: NodeId) -> String {
+    format!("number {node}")
+}
+
 /// Describes a change of voters, and its note for the members table.
-fn change(change: &Change) -> Option<String> {
+fn change(change: &Change, name: impl Fn(NodeId) -> String) -> Option<String> {
     let note = Note::decode(change.context.clone()).ok()?;
     let mut said: Vec<_> = change
         .steps
         .iter()
         .map(|step| match step {
-            MemberChange::AddLearner(node) => format!("number {node} has no vote"),
-            MemberChange::Promote(node) => format!("number {node} has a vote"),
-            MemberChange::Remove(node) => format!("number {node} leaves"),
+            MemberChange::AddLearner(node) => format!("{} has no vote", name(*node)),
+            MemberChange::Promote(node) => format!("{} has a vote", name(*node)),
+            MemberChange::Remove(node) => format!("{} leaves", name(*node)),
         })
         .collect();
     if change.steps.is_empty() {

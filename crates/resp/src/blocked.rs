@@ -27,6 +27,7 @@ fn replicas(reply: AdminReply) -> Reply {
         AdminReply::Done
         | AdminReply::Events { .. }
         | AdminReply::LogEntry { .. }
+        | AdminReply::Log(_)
         | AdminReply::Status(_) => Reply::err("the node gave an unexpected answer to WAIT"),
     }
 }

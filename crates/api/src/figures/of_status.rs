@@ -72,6 +72,10 @@ fn consensus(figures: &mut Figures, status: &Status) {
     figures.gauge("members", "Members of the group.", status.members.len());
     let voters = status.members.iter().filter(|member| member.voter).count();
     figures.gauge("voters", "Members with a vote.", voters);
+    figures.begin("member_is_leader", Kind::Gauge, "1 for the leader that this node knows.");
+    for member in &status.members {
+        figures.labelled(&[("member", &member.id)], u8::from(member.leader));
+    }
 }
 
 /// Only the leader knows how far the other members are.

@@ -114,6 +114,13 @@ impl Gossip {
             .map_or(Duration::ZERO, |heard| Duration::from_millis(heard.told.disk_delay_ms))
     }
 
+    /// By how many milliseconds the wall clock of `node` is ahead of `wall_ms`, if it has reported
+    /// lately.
+    pub(crate) fn clock_ahead_ms(&self, node: NodeId, now: Mono, wall_ms: u64) -> Option<i64> {
+        let heard = self.heard.get(&node).filter(|heard| now.since(heard.at) < FRESH)?;
+        heard.wall_ms_at(now).checked_signed_diff(wall_ms)
+    }
+
     /// The members whose disks take at least `delay`.
     pub(crate) fn slower_than(&self, delay: Duration) -> BTreeSet<NodeId> {
         self.heard.keys().copied().filter(|node| self.disk_delay(*node) >= delay).collect()

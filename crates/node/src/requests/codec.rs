@@ -53,6 +53,7 @@ pub(crate) fn encode_request(request: &AdminRequest) -> Bytes {
         AdminRequest::Join { .. }
         | AdminRequest::Events { .. }
         | AdminRequest::ReadLog { .. }
+        | AdminRequest::ListLog { .. }
         | AdminRequest::Wait { .. } => {
             out.push(0);
         }
@@ -94,7 +95,12 @@ pub(crate) fn encode_outcome(outcome: &Outcome) -> Bytes {
             out.push(3);
             put_status(&mut out, status);
         }
-        Ok(AdminReply::LogEntry { .. } | AdminReply::Replicas(_) | AdminReply::Events { .. }) => {
+        Ok(
+            AdminReply::LogEntry { .. }
+            | AdminReply::Log(_)
+            | AdminReply::Replicas(_)
+            | AdminReply::Events { .. },
+        ) => {
             out.push(0);
         }
         Err(error) => failure::encode(error, &mut out),

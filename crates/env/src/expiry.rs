@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use quorate_env::calendar;
+use crate::calendar;
 
 const DAY_S: i64 = 24 * 60 * 60;
 /// Long enough for a holiday. Programs that renew certificates of 90 days do so earlier.

@@ -1,0 +1,106 @@
+//! `/v1/doctor`: what is wrong with the cluster, as far as this node can tell without logging in to
+//! others. The command `quorate doctor` uses the same rules.
+
+mod finding;
+mod report;
+pub mod rules;
+
+use std::future::poll_fn;
+use std::pin::pin;
+use std::sync::Arc;
+use std::task::Poll;
+use std::time::Duration;
+
+use axum::Router;
+use axum::http::Uri;
+use axum::response::Response;
+use axum::routing::get;
+use quorate_api::figures::{CLOCK_AHEAD, DISK_DELAY};
+use quorate_api::{AdminReply, AdminRequest, Figures};
+use serde_json::json;
+
+pub use self::finding::{Finding, State};
+pub use self::report::{Member, Report};
+use crate::client::{Client, Through};
+use crate::error::Problem;
+use crate::{answer, query};
+
+/// Its route.
+pub(crate) fn routes() -> Router<Arc<Client>> {
+    Router::new().route("/v1/doctor", get(doctor))
+}
+
+/// How long the message with a member's clock may have taken.
+const MESSAGE_MS: u64 = 100;
+/// The delay that a member with a full disk reports.
+const FULL: Duration = Duration::from_secs(3600);
+
+async fn doctor(Through(client): Through, uri: Uri) -> Result<Response, Problem> {
+    query::none(&uri)?;
+    let (status, figures) = (client.status().await?, client.figures().await?);
+    let wall_us = client.clock.as_ref().map_or(0, |clock| clock.wall_us());
+    let own = Report::of(&status, &figures, wall_us);
+    let mut findings = vec![rules::leader(&own)];
+    if own.node != 0 {
+        let leader = of_leader(&client, &own).await;
+        findings.push(rules::voters(leader.as_ref().unwrap_or(&own)));
+        findings.push(rules::answers(&own.id, &status.addr, &own));
+        let answered = Vec::from_iter([&own].into_iter().chain(&leader));
+        findings.extend(rules::of_cluster(&own, &answered, &clocks(&own, &figures)));
+        findings.extend(rules::of_member(&own));
+        findings.extend(of_machine(&own.id, &figures));
+        findings.extend(disks_of_others(&figures));
+    }
+    answer::json(&client, &json!({ "findings": findings }))
+}
+
+/// Whom the leader reaches, if it is another node and tells that soon.
+async fn of_leader(client: &Client, own: &Report) -> Option<Report> {
+    own.leading().filter(|leader| leader.alive && leader.node != own.node)?;
+    // A handler can't have a timer, which must stay on its thread. Two samples take a second or
+    // two.
+    let mut samples = client.history.subscribe();
+    let mut late = pin!(async {
+        samples.changed().await?;
+        samples.changed().await
+    });
+    let mut asking = pin!(client.ask(AdminRequest::ClusterStatus));
+    let reply = poll_fn(|cx| match asking.as_mut().poll(cx) {
+        Poll::Ready(reply) => Poll::Ready(reply.ok()),
+        Poll::Pending => late.as_mut().poll(cx).map(|_| None),
+    });
+    let AdminReply::Status(status) = reply.await? else { return None };
+    // It does not send its version.
+    let (version, format_highest) = (own.version.clone(), own.format_highest);
+    Some(Report { version, format_highest, ..Report::of(&status, &Figures::default(), 0) })
+}
+
+fn clocks<'a>(own: &'a Report, figures: &'a Figures) -> Vec<rules::Clock<'a>> {
+    #[expect(clippy::cast_possible_truncation, reason = "it saturates")]
+    let clock = |(id, ahead_s): (_, f64)| (id, ((ahead_s * 1000.0) as i64, MESSAGE_MS));
+    figures.numbers(CLOCK_AHEAD).map(clock).chain([(own.id.as_str(), (0, 0))]).collect()
+}
+
+fn of_machine(id: &str, figures: &Figures) -> impl Iterator<Item = Finding> {
+    let free = |bytes| rules::free_space(&format!("{id} free space"), bytes);
+    let files = |most| rules::open_files(&format!("{id} open files"), Some(most));
+    let free = figures.sum("disk_free_bytes").map(free);
+    free.into_iter().chain(figures.sum("process_max_fds").map(files))
+}
+
+fn disks_of_others(figures: &Figures) -> impl Iterator<Item = Finding> {
+    figures.numbers(DISK_DELAY).map(|(id, delay_s)| {
+        let (what, delay) =
+            (format!("{id} disk"), Duration::try_from_secs_f64(delay_s).unwrap_or(FULL));
+        if delay >= FULL {
+            return Finding::new(
+                &what,
+                State::Wrong,
+                "it is full",
+                "make room; it goes on by itself",
+            );
+        }
+        let found = format!("its slowest recent write took {} ms", delay.as_millis());
+        rules::judged_fsync(&what, u64::try_from(delay.as_micros()).unwrap_or(u64::MAX), found)
+    })
+}

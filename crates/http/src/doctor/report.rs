@@ -1,0 +1,269 @@
+//! What a node reports about itself and its cluster. Commands read it from `INFO`.
+
+use quorate_api::status::MemberStatus;
+use quorate_api::{Figures, Status};
+
+/// The time by which keys expire may differ this much from the wall clock before it is reported.
+const STAMPS_APART_MS: u64 = 5_000;
+
+/// A member, as the node knows it.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Member {
+    /// Its number.
+    pub node: u64,
+    /// Its name.
+    pub id: String,
+    /// Its address for clients.
+    pub addr: String,
+    /// True for a voter, false for a learner.
+    pub voter: bool,
+    /// True for the leader.
+    pub leader: bool,
+    /// The last entry that it certainly has; 0: not known.
+    pub matched: u64,
+    /// How many entries it lacks.
+    pub lag: u64,
+    /// It was heard of recently.
+    pub alive: bool,
+    /// How long it has been unreachable, in milliseconds.
+    pub silent_ms: u64,
+}
+
+/// The cluster as one node sees it.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Report {
+    /// The node's name.
+    pub id: String,
+    /// Its number; 0 while it is in no cluster.
+    pub node: u64,
+    /// The cluster; empty while it is in none.
+    pub cluster: String,
+    /// `leader`, `follower`, ...
+    pub role: String,
+    /// Raft's term.
+    pub term: u64,
+    /// The leader's number; 0 if none is known.
+    pub leader: u64,
+    /// The leader's address for clients; empty if none is known.
+    pub leader_addr: String,
+    /// Why it refuses writes; empty if it does not.
+    pub read_only: String,
+    /// What it waits for while it is in no cluster.
+    pub waits_for: String,
+    /// Why it has stopped; empty if it has not.
+    pub stopped: String,
+    /// Why its disk makes it a bad leader; empty if it does not.
+    pub disk_slow: String,
+    /// Why it can't serve clients; empty if it can.
+    pub trouble: String,
+    /// Its peers that are in other clusters; empty if there are none.
+    pub other_clusters: String,
+    /// No key expires, because an import has not ended.
+    pub holds_expiry: bool,
+    /// On a leader: how much its wall clock is ahead of the time by which keys expire.
+    pub clock_ahead_ms: i64,
+    /// The last entry that it knows to be committed.
+    pub commit: u64,
+    /// The last entry that it has applied.
+    pub applied: u64,
+    /// The last entry of its log.
+    pub log_last: u64,
+    /// Bytes of its log on the disk.
+    pub log_bytes: u64,
+    /// Bytes of its newest snapshot.
+    pub snapshot_bytes: u64,
+    /// 99 of 100 of its latest fsyncs took at most this many microseconds.
+    pub fsync_p99_us: u64,
+    /// The cluster's format.
+    pub format: u64,
+    /// The highest format that it knows.
+    pub format_highest: u64,
+    /// Its version.
+    pub version: String,
+    /// Its wall clock, Unix microseconds.
+    pub wall_us: u64,
+    /// How many Redis clients are connected, and how many are allowed.
+    pub clients: (u64, u64),
+    /// Write commands that it has applied and reads that it has served, since its start.
+    pub commands: (u64, u64),
+    /// Bytes of memory that its data take, and how many are allowed.
+    pub memory: (u64, u64),
+    /// The files of its certificates, and when each expires: Unix seconds.
+    pub certificates: Vec<(String, i64)>,
+    /// All members.
+    pub members: Vec<Member>,
+}
+
+impl Report {
+    /// That of a node with this status and these figures, at `wall_us`.
+    pub(super) fn of(status: &Status, figures: &Figures, wall_us: u64) -> Self {
+        let text = |text: &Option<String>| text.clone().unwrap_or_default();
+        let number = |name| figures.sum(name).unwrap_or_default();
+        let certificates = figures.numbers("certificate_expiry_timestamp_seconds");
+        let leader = crate::status::leader(status);
+        // In INFO, 0 means that there is no limit.
+        let memory_max = Some(status.max_memory_bytes).filter(|max| *max != u64::MAX);
+        Self {
+            id: status.id.clone(),
+            node: status.node,
+            cluster: status.cluster.clone(),
+            role: status.role.as_str().to_owned(),
+            term: status.term,
+            leader: status.leader,
+            leader_addr: leader.map(|leader| leader.addr.clone()).unwrap_or_default(),
+            read_only: text(&status.read_only),
+            waits_for: text(&status.waits_for),
+            stopped: text(&status.stopped),
+            disk_slow: text(&status.disk_slow),
+            trouble: text(&status.trouble),
+            other_clusters: text(&status.other_clusters),
+            holds_expiry: status.holds_expiry,
+            clock_ahead_ms: status.clock_ahead_ms,
+            commit: status.commit,
+            applied: status.applied,
+            log_last: status.log_last,
+            log_bytes: status.log_bytes,
+            snapshot_bytes: status.snapshot_bytes,
+            fsync_p99_us: status.fsync_p99_us,
+            format: status.format,
+            format_highest: status.format_highest,
+            version: figures.label("info", "version").unwrap_or_default().to_owned(),
+            wall_us,
+            clients: (number("redis_connections"), number("redis_connections_max")),
+            commands: (status.writes, status.reads),
+            memory: (status.engine_memory_bytes, memory_max.unwrap_or_default()),
+            certificates: certificates.map(|(file, at_s)| (file.to_owned(), at_s)).collect(),
+            members: status.members.iter().map(Member::of).collect(),
+        }
+    }
+
+    /// Parses the text of `INFO raft server clients memory`; `None` when it is something else.
+    pub fn parse(text: &str) -> Option<Self> {
+        let mut report = Self::default();
+        for line in text.lines() {
+            let Some((name, value)) = line.split_once(':') else { continue };
+            match name {
+                "node_id" => value.clone_into(&mut report.id),
+                "node" => report.node = value.parse().ok()?,
+                "cluster_id" => value.clone_into(&mut report.cluster),
+                "raft_role" => value.clone_into(&mut report.role),
+                "term" => report.term = value.parse().ok()?,
+                "leader" => report.leader = value.parse().ok()?,
+                "leader_addr" => value.clone_into(&mut report.leader_addr),
+                "read_only" => value.clone_into(&mut report.read_only),
+                "waits_for" => value.clone_into(&mut report.waits_for),
+                "stopped" => value.clone_into(&mut report.stopped),
+                "disk_slow" => value.clone_into(&mut report.disk_slow),
+                "trouble" => value.clone_into(&mut report.trouble),
+                "other_clusters" => value.clone_into(&mut report.other_clusters),
+                "expiry_held" => report.holds_expiry = value == "1",
+                "clock_ahead_ms" => report.clock_ahead_ms = value.parse().ok()?,
+                "commit_index" => report.commit = value.parse().ok()?,
+                "applied_index" => report.applied = value.parse().ok()?,
+                "log_last_index" => report.log_last = value.parse().ok()?,
+                "log_bytes" => report.log_bytes = value.parse().ok()?,
+                "snapshot_bytes" => report.snapshot_bytes = value.parse().ok()?,
+                "fsync_p99_us" => report.fsync_p99_us = value.parse().ok()?,
+                "cluster_format" => report.format = value.parse().ok()?,
+                "cluster_format_highest" => report.format_highest = value.parse().ok()?,
+                "quorate_version" => value.clone_into(&mut report.version),
+                "server_time_usec" => report.wall_us = value.parse().ok()?,
+                "connected_clients" => report.clients.0 = value.parse().ok()?,
+                "maxclients" => report.clients.1 = value.parse().ok()?,
+                "writes" => report.commands.0 = value.parse().ok()?,
+                "reads" => report.commands.1 = value.parse().ok()?,
+                "used_memory" => report.memory.0 = value.parse().ok()?,
+                "maxmemory" => report.memory.1 = value.parse().ok()?,
+                _ if name.trim_end_matches(|c: char| c.is_ascii_digit()) == "certificate" => {
+                    let (expires, file) = value.strip_prefix("expires=")?.split_once(",file=")?;
+                    report.certificates.push((file.to_owned(), expires.parse().ok()?));
+                }
+                _ => {
+                    let number = name.strip_prefix("member").and_then(|n| n.parse::<u64>().ok());
+                    if number.is_some() {
+                        report.members.push(Member::parse(value)?);
+                    }
+                }
+            }
+        }
+        (!report.role.is_empty()).then_some(report)
+    }
+
+    /// The leader among the members.
+    pub fn leading(&self) -> Option<&Member> {
+        self.members.iter().find(|member| self.leader != 0 && member.node == self.leader)
+    }
+
+    /// The peers that are in other clusters, if there are any; and what to do.
+    pub fn split(&self) -> Option<(String, &'static str)> {
+        let Self { id, cluster, other_clusters, .. } = self;
+        let advice = "Clusters share no data and no locks. Keep the nodes of one. Stop all others, \
+            empty their data directories and start them again: they join it. If the address is \
+            wrong, correct it in the setting peers or join";
+        (!other_clusters.is_empty())
+            .then(|| (format!("{id} is in cluster {cluster}, but {other_clusters}"), advice))
+    }
+
+    /// The leader's wall clock and the time by which keys expire, if they differ; and what to do.
+    pub fn stamps_apart(&self) -> Option<(String, String)> {
+        let ahead_ms = self.clock_ahead_ms;
+        if !self.is_leaders() || ahead_ms.unsigned_abs() <= STAMPS_APART_MS {
+            return None;
+        }
+        let minutes = ahead_ms.unsigned_abs().div_ceil(60_000);
+        let apart =
+            if minutes < 120 { format!("{minutes} min") } else { format!("{} h", minutes / 60) };
+        let id = &self.id;
+        if ahead_ms < 0 {
+            let found =
+                format!("keys expire by a time that is {apart} ahead of the wall clock of {id}");
+            let advice = "A clock was ahead once. The difference gets smaller by itself, by 6 min \
+                an hour; keys with an absolute time (EXAT) go early by as much";
+            return Some((found, advice.to_owned()));
+        }
+        let voters = self.members.iter().filter(|member| member.voter).count();
+        let at_once =
+            if voters > 1 { "quorate member transfer".to_owned() } else { format!("restart {id}") };
+        let found = format!("keys expire by a time that is {apart} behind the wall clock of {id}");
+        let advice = format!(
+            "The clock was set, or the machine was paused with its clocks. Expiry catches up by \
+             itself, slowly at first, in case that the clock is wrong. If it is right, have it \
+             catch up now: {at_once}"
+        );
+        Some((found, advice))
+    }
+
+    /// True when this is the leader's own report: only the leader knows how far the others are.
+    pub fn is_leaders(&self) -> bool {
+        self.role == "leader"
+    }
+}
+
+impl Member {
+    fn of(status: &MemberStatus) -> Self {
+        let MemberStatus { node, id, addr, voter, leader, matched, lag, alive, silent_ms, .. } =
+            status.clone();
+        Self { node, id, addr, voter, leader, matched, lag, alive, silent_ms }
+    }
+
+    /// Reads `node=1,id=n1,addr=...`.
+    fn parse(text: &str) -> Option<Self> {
+        let mut member = Self::default();
+        for field in text.split(',') {
+            let (name, value) = field.split_once('=')?;
+            match name {
+                "node" => member.node = value.parse().ok()?,
+                "id" => value.clone_into(&mut member.id),
+                "addr" => value.clone_into(&mut member.addr),
+                "voter" => member.voter = value == "1",
+                "leader" => member.leader = value == "1",
+                "matched" => member.matched = value.parse().ok()?,
+                "lag" => member.lag = value.parse().ok()?,
+                "alive" => member.alive = value == "1",
+                "silent_ms" => member.silent_ms = value.parse().ok()?,
+                _ => {}
+            }
+        }
+        Some(member)
+    }
+}

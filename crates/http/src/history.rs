@@ -1,0 +1,64 @@
+//! `/v1/history`: the last quarter of an hour of this node, second by second.
+
+pub(crate) mod sample;
+
+use std::future::{Ready, ready};
+use std::sync::Arc;
+use std::time::Duration;
+
+use axum::Router;
+use axum::http::Uri;
+use axum::response::Response;
+use axum::routing::get;
+use quorate_api::CommandId;
+use serde::Serialize;
+
+use self::sample::{Sample, Second};
+use crate::answer;
+use crate::client::{Client, Through};
+use crate::error::Problem;
+use crate::query::Parameters;
+
+/// Its route.
+pub(crate) fn routes() -> Router<Arc<Client>> {
+    Router::new().route("/v1/history", get(history))
+}
+
+const INTERVAL_MS: u64 = 1000;
+
+/// Takes a sample in each interval, for ever.
+pub(crate) async fn keep(client: Arc<Client>) {
+    let Some(clock) = &client.clock else { return };
+    let mut last = None;
+    loop {
+        // A node that is too busy to answer gets a longer interval.
+        if let Ok(now) = client.own_figures().await {
+            let at = clock.now();
+            if let Some((then, before)) = &last {
+                let second = Second { before, now: &now, length: at.since(*then) };
+                client.history.send_modify(|samples| samples.add(clock.wall_ms(), &second));
+            }
+            last = Some((at, now));
+        }
+        clock.sleep(Duration::from_millis(INTERVAL_MS)).await;
+    }
+}
+
+#[derive(Serialize)]
+struct History<'a> {
+    interval_ms: u64,
+    samples: Vec<&'a Sample>,
+}
+
+#[expect(clippy::needless_pass_by_value, reason = "what the router hands to a handler")]
+fn history(Through(client): Through, uri: Uri) -> Ready<Result<Response, Problem>> {
+    ready(samples(&client, &uri))
+}
+
+fn samples(client: &Client, uri: &Uri) -> Result<Response, Problem> {
+    let after = Parameters::of(uri, &["after"])?.number("after", 0..=u64::MAX)?;
+    client.may_run(CommandId::Info, &[])?;
+    let samples = client.history.borrow();
+    let samples = samples.after(after.unwrap_or_default());
+    answer::json(client, &History { interval_ms: INTERVAL_MS, samples })
+}

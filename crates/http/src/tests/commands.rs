@@ -1,0 +1,64 @@
+//! `/v1/commands` with a Redis front-end whose replies the test chooses. Real ones are in the tests
+//! of processes.
+
+use serde_json::{Value, json};
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::sync::mpsc;
+
+use super::node::Node;
+use super::world::{Answer, World};
+use crate::Options;
+
+/// The memory for answers.
+const ROOM: usize = 300_000;
+
+/// The answer to `body`, if its connection gets `replies` and is closed.
+fn answer(body: &Value, replies: &str) -> Answer {
+    let (pipes, mut opened) = mpsc::channel(1);
+    let options = Options { pipes: Some(pipes), pending_bytes_max: ROOM, ..Options::new("") };
+    let (body, mut bytes) = (body.to_string(), Vec::new());
+    let head = "POST /v1/commands HTTP/1.1\r\nHost: localhost\r\nConnection: close";
+    let request = format!("{head}\r\nContent-Length: {}\r\n\r\n{body}", body.len());
+    World::with(Node::new(), options).talk(async |mut stream| {
+        stream.write_all(request.as_bytes()).await.unwrap();
+        opened.recv().await.unwrap().write_all(replies.as_bytes()).await.unwrap();
+        stream.read_to_end(&mut bytes).await.unwrap();
+    });
+    Answer::all(&bytes, false).pop().unwrap()
+}
+
+fn is_unknown(reply: &Value) -> bool {
+    reply["error"].as_str().is_some_and(|error| error.starts_with("UNKNOWN "))
+}
+
+#[test]
+fn a_reply_without_room_is_replaced_and_leaves_room_for_the_next() {
+    let string = |length| format!("${length}\r\n{}\r\n", "v".repeat(length));
+    let list = format!("*400\r\n{}", string(1000).repeat(400));
+    let replies = [":1\r\n", &string(ROOM + 1), &list, &string(ROOM / 3), ":2\r\n"].concat();
+    let found = answer(&json!({"commands": vec![["PING"]; 5]}), &replies).json()["replies"].take();
+    assert!(is_unknown(&found[1]) && is_unknown(&found[2]));
+    assert_eq!(
+        [&found[0], &found[3], &found[4]],
+        [&json!(1), &json!("v".repeat(ROOM / 3)), &json!(2)]
+    );
+}
+
+#[test]
+fn a_connection_that_ends_leaves_the_unanswered_commands_unknown() {
+    let found =
+        answer(&json!({"commands": vec![["PING"]; 3]}), ":1\r\n*2\r\n:1\r\n$5\r\nab").json();
+    let [first, cut, missing] = &found["replies"].as_array().unwrap()[..] else {
+        panic!("{found}")
+    };
+    assert!(*first == 1 && is_unknown(cut) && is_unknown(missing), "{found}");
+
+    let block = json!({"transaction": true, "commands": [["PING"]]});
+    assert_eq!(answer(&block, "+OK\r\n+QUEUED\r\n").problem(503, "unknown")["outcome"], "unknown");
+    assert!(is_unknown(
+        &answer(&block, "+OK\r\n+QUEUED\r\n-UNKNOWN it may\r\n").json()["replies"][0]
+    ));
+    // Nothing is sent before MULTI has succeeded.
+    answer(&block, "").problem(503, "not-applied");
+    answer(&block, "-NOPERM no\r\n").problem(403, "forbidden");
+}

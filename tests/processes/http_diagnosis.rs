@@ -1,0 +1,144 @@
+//! `/v1/history`, `/v1/log` and `/v1/doctor` on real nodes.
+
+use serde_json::{Value, json};
+
+use crate::cluster::{Cluster, JoinMode};
+use crate::http_commands::run;
+use crate::http_keys::get;
+use crate::patience::{LONG, until};
+use crate::{audit, http, quorate};
+
+fn list(answer: &Value, name: &str) -> Vec<Value> {
+    answer[name].as_array().unwrap().clone()
+}
+
+/// The first sample after `after` that `fits`. Before each look, `meanwhile` is called.
+fn sample(addr: &str, after: &Value, meanwhile: impl Fn(), fits: impl Fn(&Value) -> bool) -> Value {
+    until("a sample fits", LONG, || {
+        meanwhile();
+        let history = get(addr, &format!("/v1/history?after={after}"));
+        list(&history, "samples").into_iter().find(&fits).ok_or_else(|| history.to_string())
+    })
+}
+
+#[test]
+fn the_history_shows_work_and_a_change_of_leader_but_not_who_looks_at_it() {
+    let mut cluster = Cluster::of(3);
+    let (leader, follower) = (cluster.leader(), cluster.followers()[0]);
+    let (name, addr) =
+        (cluster.status(leader).unwrap().text("/id"), cluster.addr(follower).to_owned());
+    let work = || drop(run(&addr, json!([["SET", "k", "v"], ["GET", "k"], ["INCR", "k"]])));
+    let timed = ["latency_p50_us", "latency_p999_us", "commit_p99_us", "fsync_p99_us"];
+    let counted =
+        ["reads", "writes", "errors", "keys", "memory_bytes", "resident_bytes", "disk_bytes"];
+    let busy = sample(&addr, &json!(0), work, |sample| {
+        timed.iter().chain(&counted).all(|name| sample[name].as_u64() > Some(0))
+            && list(sample, "members").iter().all(|it| it["round_trip_us"].is_u64())
+    });
+    assert_eq!((&busy["leader"], list(&busy, "members").len()), (&json!(name), 2));
+    assert_eq!(busy["members"][0]["lag"], Value::Null);
+    sample(cluster.addr(leader), &json!(0), || (), |it| it["members"][1]["lag"] == 0);
+
+    let look = || drop(run(&addr, json!([["INFO"], ["CLIENT", "LIST"], ["SLOWLOG", "GET"]])));
+    let is_idle =
+        |it: &Value| it["reads"] == 0 && it["errors"] == 0 && it["latency_p99_us"].is_null();
+    let idle = sample(&addr, &busy["at_ms"], look, is_idle);
+    let read = || drop(http::get(&addr, "/v1/kv/k").unwrap());
+    sample(&addr, &idle["at_ms"], read, |it| it["reads"] != 0 && it["latency_p99_us"].is_u64());
+
+    cluster.kill(&[leader]);
+    let has_another = |it: &Value| it["leader"].is_string() && it["leader"] != name;
+    let later = sample(&addr, &idle["at_ms"], || (), has_another);
+    assert!(later["term"].as_u64() > busy["term"].as_u64());
+}
+
+#[test]
+fn the_log_is_readable_in_pages_and_shows_no_password() {
+    // With the usual sizes, so that no entry is removed from the log meanwhile.
+    for engine in ["memory", "disk"] {
+        let mut cluster = Cluster::empty(&["--engine", engine]);
+        let file = cluster.dir().join("audit.log");
+        cluster.add_with_flags(JoinMode::Bootstrap, &["--audit-log", file.to_str().unwrap()]);
+        cluster.wait_until_ready();
+        let newest = list(&get(cluster.addr(0), "/v1/log"), "entries");
+        assert!(newest.iter().any(|it| it["kind"] == "empty" && it["at_ms"].is_null()));
+        cluster.add(JoinMode::Join);
+        cluster.wait_for_voters(2);
+        cluster.wait_until_ready();
+        let (addr, binary) = (cluster.addr(0), json!({"base64": "/w=="}));
+        cluster.tell(0, &["ACL", "SETUSER", "ann", "on", ">hush", "+@all"]);
+        let large = "v".repeat(5 << 20);
+        (0..2).for_each(|_| cluster.tell(0, &["SET", "large", &large]));
+        let mut commands = vec![json!(["SET", binary, "€".repeat(100)]), json!(vec!["DEL"; 20])];
+        commands.extend(vec![json!(["INCR", "n"]); 18]);
+        let block = json!({"db": 3, "transaction": true, "commands": commands});
+        assert_eq!(crate::http_commands::post(addr, "", &block).status, 200);
+
+        let (mut page, mut pages, mut entries) = (get(addr, "/v1/log"), 0, Vec::new());
+        let last = page["last"].as_u64().unwrap();
+        while let Some(oldest) = list(&page, "entries").last() {
+            entries.extend(list(&page, "entries"));
+            page = get(addr, &format!("/v1/log?limit=100&before={}", oldest["index"]));
+            pages += 1;
+        }
+        assert_eq!(pages, 2, "two large entries don't fit on a page");
+        let indexes = Vec::from_iter(entries.iter().map(|it| it["index"].as_u64().unwrap()));
+        let first = page["first"].as_u64().unwrap();
+        assert!(indexes[0] <= last && indexes.iter().copied().eq((first..=indexes[0]).rev()));
+        let block = entries.iter().find(|it| it["more"] == 4).unwrap();
+        let value = format!("{}... (300 bytes)", "€".repeat(42));
+        assert_eq!(
+            block["commands"][0],
+            json!({"db": 3, "args": ["SET", binary, value], "cut": true})
+        );
+        assert_eq!(block["commands"][1]["args"][16], "... (4 more arguments)");
+        assert!(block["at_ms"].is_u64() && block["kind"] == "command");
+        let all = json!(entries).to_string();
+        assert!(all.contains(r#"["ACL.PUT","ann","... (3 more arguments)"]"#), "{all}");
+        assert!(all.contains("n2 has a vote"), "{all}");
+        assert!(!all.contains(&quorate_api::acl::digest(b"hush")[..16]), "{all}");
+
+        assert_eq!(list(&get(addr, "/v1/log?limit=1"), "entries").len(), 1);
+        assert_eq!(http::get(addr, "/v1/log?limit=101").unwrap().status, 400);
+        let login = [("Authorization", "Bearer hush")];
+        assert_eq!(http::request(addr, "GET /v1/log", &login, b"").unwrap().status, 403);
+        until("each request has one record", LONG, || {
+            let lines = audit::lines(&file).join("\n");
+            let count = lines.matches("backup ok http default read-log").count();
+            if count == 5 { Ok(()) } else { Err(lines) }
+        });
+    }
+}
+
+#[test]
+fn the_doctor_of_a_follower_says_what_the_command_says_and_needs_no_leader() {
+    let mut cluster = Cluster::of(3);
+    let (leader, followers) = (cluster.leader(), cluster.followers());
+    let addr = cluster.addr(followers[0]).to_owned();
+    let finding = |answer: &Value, what: &str| {
+        list(answer, "findings").into_iter().find(|it| it["what"] == what).unwrap_or_default()
+    };
+    let wait_for = |what: &str, state: &str| {
+        until("the doctor finds it", LONG, || {
+            let answer = get(&addr, "/v1/doctor");
+            let found = finding(&answer, what);
+            if found["state"] == state { Ok(found) } else { Err(answer.to_string()) }
+        })
+    };
+    let other = cluster.status(followers[1]).unwrap().text("/id");
+    wait_for(&format!("{other} disk"), "ok");
+    wait_for("clocks", "ok");
+    let output = quorate::command(&["doctor", "--addr", &addr, "--output", "json"]).output();
+    let told: Value = serde_json::from_slice(&output.unwrap().stdout).unwrap();
+    for what in ["leader", "voters", "links", "versions"] {
+        assert_eq!(wait_for(what, "ok"), finding(&told, what));
+    }
+
+    cluster.kill(&[followers[1]]);
+    let advice = wait_for("voters", "wrong")["advice"].to_string();
+    assert!(advice.contains(&format!("quorate member replace {other}")), "{advice}");
+    let found = wait_for("links", "wrong")["found"].to_string();
+    assert!(found.contains(&format!("does not reach {other}")), "{found}");
+    cluster.pause(leader);
+    assert_eq!(wait_for("leader", "wrong")["found"], "nobody leads");
+}
