@@ -97,7 +97,7 @@ fn disks_of_others(figures: &Figures) -> impl Iterator<Item = Finding> {
                 &what,
                 State::Wrong,
                 "it is full",
-                "make room; it goes on by itself",
+                "free some disk space; it goes on by itself",
             );
         }
         let found = format!("its slowest recent write took {} ms", delay.as_millis());

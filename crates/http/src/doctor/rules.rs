@@ -16,7 +16,7 @@ pub fn of_cluster(from: &Report, answered: &[&Report], known: &[Clock<'_>]) -> V
     let mut findings = vec![who_reaches_whom(answered), clocks(known), versions(from, answered)];
     if answered.iter().any(|report| report.holds_expiry) {
         let found = "no key expires, because an import has not ended";
-        let advice = "finish `quorate import`; or, if it was given up or these data are from a \
+        let advice = "finish `quorate import`; or, if it was given up or this data is from a \
                       backup, send IMPORT END";
         findings.push(Finding::new("import", State::Advice, found, advice));
     }
@@ -48,8 +48,8 @@ pub fn leader(from: &Report) -> Finding {
             "leader",
             State::Wrong,
             format!("{} is in no cluster, and waits: {}", from.id, from.waits_for),
-            "see to what it waits for. A node that was started to found or to join nothing is \
-             added through a member: quorate member add HOST:PORT --addr MEMBER",
+            "fix what it waits for. A node that neither bootstraps nor joins a cluster is added \
+             through a member: quorate member add HOST:PORT --addr MEMBER",
         ),
         None => Finding::new(
             "leader",
@@ -114,7 +114,7 @@ pub fn answers(id: &str, addr: &str, report: &Report) -> Finding {
             &what,
             State::Wrong,
             format!("it has stopped: {}", report.stopped),
-            "mend what it says, then restart it",
+            "fix what it says, then restart it",
         ),
         _ if !report.trouble.is_empty() => Finding::new(
             &what,
@@ -126,7 +126,7 @@ pub fn answers(id: &str, addr: &str, report: &Report) -> Finding {
             &what,
             State::Wrong,
             format!("it takes no writes: {}", report.read_only),
-            "make room on its disk, or see what keeps it from writing (the device, who else uses \
+            "free space on its disk, or see what keeps it from writing (the device, who else uses \
              it); it goes on by itself",
         ),
         _ => Finding::well(&what, format!("at {addr}")),
@@ -199,7 +199,7 @@ const FSYNC_BAD_US: u64 = 500_000;
 /// Whether a disk whose fsyncs take `p99_us` is fast enough.
 pub fn judged_fsync(what: &str, p99_us: u64, found: String) -> Finding {
     let advice = "each write waits for an fsync on a majority: use a disk of its own, an SSD with \
-        power-loss protection, or less load beside it";
+        power-loss protection, or less other load on it";
     match p99_us {
         0..FSYNC_SLOW_US => Finding::well(what, found),
         FSYNC_SLOW_US..FSYNC_BAD_US => Finding::new(what, State::Advice, found, advice),
@@ -277,7 +277,7 @@ const FREE_BYTES_MIN: u64 = 1 << 30;
 pub fn free_space(what: &str, free_bytes: u64) -> Finding {
     let found = format!("{} free", size::show(free_bytes >> 20 << 20));
     if free_bytes < FREE_BYTES_MIN {
-        let advice = "a node refuses writes when its log can't grow: make room";
+        let advice = "a node refuses writes when its log can't grow: free some disk space";
         return Finding::new(what, State::Advice, found, advice);
     }
     Finding::well(what, found)
