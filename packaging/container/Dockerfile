@@ -16,11 +16,14 @@ COPY . .
 # For `quorate --version`: the repository is not copied.
 ARG SOURCE_COMMIT
 RUN if [ "$PGO" = no ]; then packaging/pgo/build --or-plain; else packaging/pgo/build; fi \
- && mkdir -p /image/data \
+ && mkdir -p /image/data /image/certs \
  && cp target/pgo/quorate /image/quorate
+# The small Debian has no CAs, and backups to S3 need them.
+RUN [ ! -e /etc/ssl/certs/ca-certificates.crt ] || cp /etc/ssl/certs/ca-certificates.crt /image/certs/
 
 FROM ${RUNTIME}
 COPY --from=build /image/quorate /usr/bin/quorate
+COPY --from=build /image/certs /etc/ssl/certs
 # Numbers, so that the image needs no entry in /etc/passwd and an orchestrator can see that this is not root.
 COPY --from=build --chown=65532:65532 /image/data /data
 USER 65532:65532

@@ -86,3 +86,16 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "No key expires, because an import has not ended. Finish it, or send IMPORT END."
+      - alert: QuorateBackupFailing
+        expr: max by (job) (quorate_backup_failing) == 1
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "Scheduled backups of {{ $labels.job }} fail. `quorate doctor` says why."
+      - alert: QuorateBackupOverdue
+        # A member that is cut off does not hear of new backups.
+        expr: min by (job) (quorate_backup_overdue) == 1
+        for: 5m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.job }} has had no good backup for two intervals."

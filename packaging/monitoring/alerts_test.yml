@@ -136,3 +136,20 @@ tests:
       - expr: count by (instance) (ALERTS{alertname="QuorateExpiryHeld", alertstate="firing"})
         eval_time: 1450m
         exp_samples: [{labels: '{instance="bad"}', value: 1}]
+  - interval: 1m
+    input_series:
+      - {series: 'quorate_backup_failing{job="bad", instance="a"}', values: "1x30"}
+      - {series: 'quorate_backup_failing{job="good", instance="b"}', values: "0x14 1x5 0x9"}
+    promql_expr_test:
+      - expr: count by (job) (ALERTS{alertname="QuorateBackupFailing", alertstate="firing"})
+        eval_time: 20m
+        exp_samples: [{labels: '{job="bad"}', value: 1}]
+  - interval: 1m
+    input_series:
+      - {series: 'quorate_backup_overdue{job="bad", instance="a"}', values: "1x30"}
+      - {series: 'quorate_backup_overdue{job="good", instance="b"}', values: "1x30"}
+      - {series: 'quorate_backup_overdue{job="good", instance="c"}', values: "0x30"}
+    promql_expr_test:
+      - expr: count by (job) (ALERTS{alertname="QuorateBackupOverdue", alertstate="firing"})
+        eval_time: 10m
+        exp_samples: [{labels: '{job="bad"}', value: 1}]

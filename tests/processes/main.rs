@@ -74,6 +74,7 @@ mod redis_rs;
 mod redis_streams;
 mod redis_tools;
 mod replicas;
+mod schedule;
 mod scripts;
 mod security;
 mod seed;

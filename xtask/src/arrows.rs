@@ -37,9 +37,14 @@ const CRATES: &[Row] = &[
     row("resp", "quorate-resp", &["env", "api", "rdb"]),
     row("http", "quorate-http", &["env", "api"]),
     row("tls", "quorate-tls", &["env"]),
+    row("backup", "quorate-backup", &["env", "api", "offline", "tls"]),
     row("embed", "quorate-embed", &["env", "api", "node", "offline", "resp", "http", "tls"]),
     // The binary connects the command line to the library, so it imports it.
-    row("app", "quorate-app", &["env", "api", "rdb", "node", "offline", "resp", "http", "embed"]),
+    row(
+        "app",
+        "quorate-app",
+        &["env", "api", "rdb", "node", "offline", "resp", "http", "backup", "embed"],
+    ),
     row("sim", "quorate-sim", &["env", "engine", "api", "keyspace", "consensus", "node", "embed"]),
     // The package that people install and depend on. Its tests run real processes, with the clients
     // and checks of the simulator. That does not make any part of the product depend on the
@@ -69,8 +74,8 @@ const HOMES: &[Home] = &[
     Home { dependency: "siphasher", crates: &["engine"] },
     Home { dependency: "libm", crates: &["keyspace"] },
     Home { dependency: "axum", crates: &["http"] },
-    Home { dependency: "hyper", crates: &["http"] },
-    Home { dependency: "hyper-util", crates: &["http"] },
+    Home { dependency: "hyper", crates: &["http", "backup"] },
+    Home { dependency: "hyper-util", crates: &["http", "backup"] },
     Home { dependency: "tower", crates: &["http"] },
     Home { dependency: "base64", crates: &["http", "app"] },
     Home { dependency: "clap", crates: &["app"] },
@@ -84,6 +89,10 @@ const HOMES: &[Home] = &[
     Home { dependency: "rustls", crates: &["tls"] },
     Home { dependency: "rustls-native-certs", crates: &["tls"] },
     Home { dependency: "rustls-webpki", crates: &["tls"] },
+    Home { dependency: "rusty-s3", crates: &["backup"] },
+    Home { dependency: "roxmltree", crates: &["backup"] },
+    Home { dependency: "jiff", crates: &["backup"] },
+    Home { dependency: "url", crates: &["backup"] },
 ];
 
 pub(crate) fn run() -> Outcome {

@@ -2,36 +2,38 @@
 //! file.
 
 mod download;
+mod input;
+mod place;
+pub(crate) mod plan;
 
-use std::fs::{self, File};
-use std::io::{self, BufReader, Read, Write};
+use std::io::Write;
 use std::path::Path;
 
 use quorate::NodeConfig;
+use quorate_backup::s3::Location;
+use quorate_backup::{Destination as _, File, Name};
 use quorate_env::mux::Protocol;
 use quorate_env::real::Executor;
 use quorate_offline::backup::{self, Checked, RestoreError, Verified};
-use serde_json::Value;
+use serde_json::{Value, json};
 
 use self::download::Source;
-use crate::destination::{self, STANDARD, within};
+use self::input::{Input, Newest};
+use self::place::{Place, failed};
+use crate::destination::{self, STANDARD};
 use crate::failure::Failure;
-use crate::flags::table::CommandTable;
-use crate::flags::{BACKUP_CREATE, BACKUP_RESTORE, BACKUP_VERIFY};
+use crate::flags::{BACKUP_CREATE, BACKUP_LIST, BACKUP_RESTORE, BACKUP_VERIFY};
 use crate::http::Server;
 use crate::layers::{Layer, Layers};
 use crate::login::Login;
 use crate::output::show;
 use crate::progress::{Progress, Unit};
-use crate::{advice, path, settings, tls, tool};
+use crate::{advice, moment, path, settings, table, tls, tool};
 
 /// The cache of the disk engine during a restore. It can be small, because nothing is read again.
 const CACHE_BYTES: u64 = 1024 * 1024;
-
-fn layers(table: &'static CommandTable, flags: Layer) -> Result<Layers, Failure> {
-    let env = Layer::of_env(table, |name| std::env::var_os(name))?;
-    Ok(Layers::new(table, vec![flags, env, Layer::of_defaults(table)]))
-}
+/// The size of a backup is not known before it is fetched. With this guess, it may have a terabyte.
+const UPLOADED_BYTES: u64 = 256 << 30;
 
 /// True for JSON.
 fn wants_json(layers: &Layers) -> Result<bool, Failure> {
@@ -47,7 +49,8 @@ fn wants_json(layers: &Layers) -> Result<bool, Failure> {
 pub(crate) fn create(flags: Layer, out: &mut dyn Write) -> Result<(), Failure> {
     let layers = tool::layers(BACKUP_CREATE, flags, Protocol::Http)?;
     let json = wants_json(&layers)?;
-    let target = destination::name(&layers)?;
+    let missing = || Failure::usage("name a file, or - for standard output");
+    let target = Place::of(&layers, "file")?.ok_or_else(missing)?;
     let addrs = tool::addrs(&layers)?;
     let stale = layers
         .parse("stale", |text| settings::choice(text, &[("true", true), ("false", false)]))?;
@@ -60,7 +63,11 @@ pub(crate) fn create(flags: Layer, out: &mut dyn Write) -> Result<(), Failure> {
         let fetching = source.fetch(sink, &mut progress);
         executor.run(fetching).map_err(Failure::other)
     };
-    let Some(checked) = destination::write(&target, "a backup", out, fetch)? else { return Ok(()) };
+    let (checked, target) = match target {
+        Place::Local(path) => (destination::write(&path, "a backup", out, fetch)?, path),
+        Place::S3(location) => (Some(upload(&layers, &location, fetch)?), location.to_string()),
+    };
+    let Some(checked) = checked else { return Ok(()) };
     let Checked { header, file_bytes, raw_bytes } = checked;
     let facts = [
         ("file", Value::from(target)),
@@ -75,24 +82,65 @@ pub(crate) fn create(flags: Layer, out: &mut dyn Write) -> Result<(), Failure> {
     show(&facts, json, out)
 }
 
-/// Opens a backup for reading. Also returns its length, if known.
-fn open(name: &str) -> Result<(Box<dyn Read>, Option<u64>), Failure> {
-    if name == STANDARD {
-        return Ok((Box::new(io::stdin().lock()), None));
+/// Has `fetch` write the object at `location`, which appears only if that succeeds.
+fn upload(
+    layers: &Layers,
+    location: &Location,
+    fetch: impl FnOnce(&mut dyn Write) -> Result<Checked, Failure>,
+) -> Result<Checked, Failure> {
+    let (parent, name) = place::split(location);
+    if name.is_empty() || layers.get("file").is_some_and(|given| given.text.ends_with('/')) {
+        return Err(Failure::usage(format!("name the file, too, as in {location}/backup.qbk")));
     }
-    let path = Path::new(name);
-    let file = File::open(path).map_err(|error| within(path, &error))?;
-    let bytes = file.metadata().ok().filter(fs::Metadata::is_file).map(|file| file.len());
-    Ok((Box::new(BufReader::with_capacity(1 << 20, file)), bytes))
+    let bucket = place::bucket(layers, parent)?;
+    if place::find(&bucket, name)?.is_some() {
+        return Err(failed(format!("{location} is there already; a backup replaces nothing")));
+    }
+    let mut upload = bucket.create(name, UPLOADED_BYTES).map_err(failed)?;
+    let checked = fetch(&mut upload)?;
+    upload.finish().map_err(failed)?;
+    Ok(checked)
+}
+
+/// `quorate backup list`.
+///
+/// # Errors
+/// The place can't be listed.
+pub(crate) fn list(flags: Layer, out: &mut dyn Write) -> Result<(), Failure> {
+    let layers = tool::layers(BACKUP_LIST, flags, Protocol::Http)?;
+    let json = wants_json(&layers)?;
+    let missing = || Failure::usage("name a directory, or s3://BUCKET/PREFIX");
+    let destination = Place::of(&layers, "place")?.ok_or_else(missing)?.destination(&layers)?;
+    let backups = place::backups_in(&*destination)?;
+    if json {
+        let object = |(Name { at_ms, index, cluster }, File { name, bytes })| {
+            json!({
+                "name": name, "cluster": cluster, "at_ms": at_ms, "index": index, "bytes": bytes,
+            })
+        };
+        let backups = Vec::from_iter(backups.into_iter().map(object));
+        return Ok(writeln!(out, "{:#}", json!({ "backups": backups }))?);
+    }
+    if backups.is_empty() {
+        return Ok(writeln!(out, "{destination} has no scheduled backups")?);
+    }
+    let now_ms = quorate::env::real::env().clock.wall_ms();
+    let row = |(name, file): (Name, File)| {
+        vec![file.name, file.bytes.to_string(), moment::show(name.at_ms, now_ms)]
+    };
+    let rows = Vec::from_iter(backups.into_iter().map(row));
+    let lines = table::lines(&["NAME", "BYTES", "TAKEN AT"], &rows);
+    Ok(lines.iter().try_for_each(|line| writeln!(out, "{line}"))?)
 }
 
 fn unusable(name: &str, error: &RestoreError) -> Failure {
     Failure::other(format!("{name}: {error}"))
 }
 
-fn facts(verified: &Verified) -> Vec<(&'static str, Value)> {
+fn facts(backup: &Input, verified: &Verified) -> Vec<(&'static str, Value)> {
     let header = verified.header;
     vec![
+        ("file", backup.name.clone().into()),
         ("cluster", header.cluster.to_string().into()),
         ("index", header.index.0.into()),
         ("term", header.term.0.into()),
@@ -105,14 +153,14 @@ fn facts(verified: &Verified) -> Vec<(&'static str, Value)> {
     ]
 }
 
-/// Reads the whole backup `name`, and checks that it is complete.
-fn checked(name: &str) -> Result<Verified, Failure> {
-    let (mut input, bytes) = open(name)?;
+/// Reads the whole backup, and checks that it is complete.
+fn checked(backup: &Input) -> Result<Verified, Failure> {
+    let (mut input, bytes) = backup.open()?;
     let mut progress = Progress::new();
     let verified =
         backup::verify(&mut *input, &mut |done| progress.show("checked", Unit::Bytes, done, bytes));
     drop(progress);
-    verified.map_err(|error| unusable(name, &error))
+    verified.map_err(|error| unusable(&backup.name, &error))
 }
 
 /// `quorate backup verify`.
@@ -120,11 +168,11 @@ fn checked(name: &str) -> Result<Verified, Failure> {
 /// # Errors
 /// It is not complete.
 pub(crate) fn verify(flags: Layer, out: &mut dyn Write) -> Result<(), Failure> {
-    let layers = layers(BACKUP_VERIFY, flags)?;
+    let layers = tool::layers(BACKUP_VERIFY, flags, Protocol::Http)?;
     let json = wants_json(&layers)?;
-    let name = destination::name(&layers)?;
-    let verified = checked(&name)?;
-    show(&facts(&verified), json, out)
+    let backup = Input::of(&layers, Newest::OfAll)?;
+    let verified = checked(&backup)?;
+    show(&facts(&backup, &verified), json, out)
 }
 
 /// `quorate backup restore`.
@@ -132,9 +180,8 @@ pub(crate) fn verify(flags: Layer, out: &mut dyn Write) -> Result<(), Failure> {
 /// # Errors
 /// There is no new cluster.
 pub(crate) fn restore(flags: Layer, out: &mut dyn Write) -> Result<(), Failure> {
-    let layers = layers(BACKUP_RESTORE, flags)?;
+    let layers = tool::layers(BACKUP_RESTORE, flags, Protocol::Http)?;
     let json = wants_json(&layers)?;
-    let name = destination::name(&layers)?;
     let advice = "say where the new node keeps its data";
     let dir = layers.require("data-dir", path::resolve, advice)?;
     let id = layers.require("id", settings::id, "name the new node")?;
@@ -147,18 +194,19 @@ pub(crate) fn restore(flags: Layer, out: &mut dyn Write) -> Result<(), Failure> 
     let env = crate::failpoints::armed(env, Path::new(&dir))?;
     backup::check_place(&env, Path::new(&dir))
         .map_err(|error| Failure::other(error.to_string()))?;
-    if name != STANDARD {
+    let backup = Input::of(&layers, Newest::OfOneCluster)?;
+    if backup.name != STANDARD {
         // Checked first, so that nothing is changed if the backup is damaged.
-        checked(&name)?;
+        checked(&backup)?;
     }
-    let (mut input, bytes) = open(&name)?;
+    let (mut input, bytes) = backup.open()?;
     let mut progress = Progress::new();
     let executor = Executor::new()?;
     let mut tell = |done| progress.show("restored", Unit::Bytes, done, bytes);
     let restoring = backup::restore(&env, &mut *input, &config, &mut tell);
     let restored = executor.run(restoring);
     drop(progress);
-    let restored = restored.map_err(|error| unusable(&name, &error))?;
+    let restored = restored.map_err(|error| unusable(&backup.name, &error))?;
     let steps = next_steps(&dir, &id, config.cellar.kind().name());
     let mut all = vec![
         ("data_dir", Value::from(dir)),
@@ -167,7 +215,7 @@ pub(crate) fn restore(flags: Layer, out: &mut dyn Write) -> Result<(), Failure> 
         ("new_cluster", restored.cluster.to_string().into()),
         ("new_index", restored.index.0.into()),
     ];
-    all.extend(facts(&restored.verified));
+    all.extend(facts(&backup, &restored.verified));
     show(&all, json, out)?;
     if !json {
         write!(out, "{steps}")?;

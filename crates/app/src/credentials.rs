@@ -7,8 +7,11 @@ use crate::layers::{Layer, Source};
 
 /// Settings that name a file with a secret, and the name of that file in systemd's directory. This
 /// consists of the credential's name and the file's name in the operator's directory.
-const SECRETS: [(&str, &str); 2] =
-    [("password-file", "quorate_password"), ("cluster-secret-file", "quorate_cluster-secret")];
+const SECRETS: [(&str, &str); 3] = [
+    ("s3-credentials-file", "quorate_s3-credentials"),
+    ("password-file", "quorate_password"),
+    ("cluster-secret-file", "quorate_cluster-secret"),
+];
 
 /// The settings for the files in `directory`.
 pub(crate) fn layer(directory: &Path) -> Layer {

@@ -15,6 +15,7 @@ mod member;
 #[cfg(test)]
 mod page;
 mod recover;
+pub(crate) mod s3;
 mod serve;
 mod shared;
 mod shell;
@@ -45,6 +46,8 @@ pub(crate) const DOCTOR: &CommandTable = &doctor::TABLE;
 pub(crate) const RECOVER: &CommandTable = &recover::TABLE;
 /// Fetches a backup from a node.
 pub(crate) const BACKUP_CREATE: &CommandTable = &backup::CREATE;
+/// Lists scheduled backups.
+pub(crate) const BACKUP_LIST: &CommandTable = &backup::LIST;
 /// Checks a backup.
 pub(crate) const BACKUP_VERIFY: &CommandTable = &backup::VERIFY;
 /// Makes a new cluster from a backup.
@@ -84,6 +87,7 @@ pub(crate) const COMMANDS: &[&CommandTable] = &[
     HEALTH,
     DOCTOR,
     BACKUP_CREATE,
+    BACKUP_LIST,
     BACKUP_VERIFY,
     BACKUP_RESTORE,
     IMPORT,
@@ -99,7 +103,7 @@ pub(crate) const COMMANDS: &[&CommandTable] = &[
 /// Commands with the same first word, and what they are for.
 pub(crate) const GROUPS: &[(&str, &str)] = &[
     ("member", "Shows and changes the members of a cluster"),
-    ("backup", "Makes, checks and restores backups"),
+    ("backup", "Makes, lists, checks and restores backups"),
     ("inspect", "Shows what a stopped node's directory holds, and changes nothing"),
 ];
 

@@ -102,6 +102,7 @@ pub fn run(version: &'static str) -> ExitCode {
         "recover" => recover::run(invocation.flags, &mut out),
         name if name.starts_with("member ") => member::run(table, invocation.flags, &mut out),
         "backup create" => backup::create(invocation.flags, &mut out),
+        "backup list" => backup::list(invocation.flags, &mut out),
         "backup verify" => backup::verify(invocation.flags, &mut out),
         "backup restore" => backup::restore(invocation.flags, &mut out),
         "import" => import::run(invocation.flags, &mut out),

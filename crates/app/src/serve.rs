@@ -5,6 +5,7 @@ use std::path::Path;
 
 use quorate::tls::{MemberFiles, Renewal, Tls};
 use quorate::{AuditLog, End, IdentityError, ServeError, Server, StartError};
+use quorate_backup::Plan;
 use quorate_env::real::Executor;
 
 use crate::failure::Failure;
@@ -13,8 +14,8 @@ use crate::layers::{Layer, Layers};
 use crate::settings::Settings;
 use crate::stop::Stop;
 use crate::{
-    advice, allocator, credentials, defaults, file, inspect, joining, logging, notify, open_files,
-    path, private, progress, stop, variables,
+    advice, allocator, backup, credentials, defaults, file, inspect, joining, logging, notify,
+    open_files, path, private, progress, stop, variables,
 };
 
 /// Runs the command.
@@ -31,7 +32,8 @@ pub(crate) fn run(flags: Layer, version: &'static str, out: &mut dyn Write) -> R
         let strange = variables::strange();
         return Ok(strange.iter().try_for_each(|name| writeln!(out, "# ignored: {name}"))?);
     }
-    let Settings { mut server, mut tls, members, audit, logging, stop_on_eof } = settings;
+    backup::plan::prepare(&layers)?;
+    let Settings { mut server, mut tls, members, audit, backups, logging, stop_on_eof } = settings;
     server.node.version = version;
     #[cfg(debug_assertions)]
     let server = fake_formats(server)?;
@@ -58,7 +60,7 @@ pub(crate) fn run(flags: Layer, version: &'static str, out: &mut dyn Write) -> R
     });
     let stop = stop::on_signals(stop_on_eof, Some(reload));
     let stop = stop.map_err(|error| told(&format!("can't listen for signals: {error}")))?;
-    executor.run(serve(server, (tls, members), audit, stop))
+    executor.run(serve(server, (tls, members), audit, backups, stop))
 }
 
 /// SIGHUP: reads the settings again and changes the log level. Wrong settings change nothing.
@@ -115,6 +117,7 @@ async fn serve(
     mut config: quorate::ServerConfig,
     (tls, members): (Option<Tls>, Option<(MemberFiles, Renewal)>),
     audit: Option<AuditLog>,
+    backups: Option<Plan>,
     mut stop: Stop,
 ) -> Result<(), Failure> {
     let (id, dir) = (config.node.id.clone(), path::in_full(&config.node.data_dir));
@@ -146,6 +149,8 @@ async fn serve(
         "listening on {}",
         server.addrs().join(", ")
     );
+    let scheduled = backups.map_or(Ok(()), |plan| plan.start(server.handle()));
+    scheduled.map_err(|error| told(&format!("can't start the thread for backups: {error}")))?;
     notify::tell(notify::State::Ready);
     if progress::is_shown() {
         env.tasks.spawn(Box::pin(joining::show(env.clone(), server.api())));

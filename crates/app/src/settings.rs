@@ -10,13 +10,14 @@ use quorate::guard::{Guards, check_name};
 use quorate::tls::{MemberFiles, Tls};
 use quorate::{AuditLog, JoinMode, Pace, Secret, ServerConfig};
 use quorate_api::{Consistency, EvictionPolicy};
+use quorate_backup::Plan;
 use tracing_subscriber::EnvFilter;
 
 use crate::failure::Failure;
 use crate::layers::{Layers, items, truth};
 use crate::listeners::Addresses;
 use crate::logging::{Format, Logging};
-use crate::{audit, memory, path, secret, size, tls};
+use crate::{audit, backup, memory, path, secret, size, tls};
 
 /// Everything that `quorate serve` needs.
 #[derive(Debug)]
@@ -29,6 +30,8 @@ pub(crate) struct Settings {
     pub(crate) members: Option<MemberFiles>,
     /// The settings of the audit log.
     pub(crate) audit: Option<AuditLog>,
+    /// The scheduled backups.
+    pub(crate) backups: Option<Plan>,
     /// The settings of the log.
     pub(crate) logging: Logging,
     /// The node stops at the end of standard input.
@@ -123,7 +126,10 @@ impl Settings {
         let tls = tls::of_node(layers)?;
         let members = tls::of_members(layers)?;
         let audit = audit::of_node(layers)?;
-        Ok(Self { server, tls, members, audit, logging, stop_on_eof: layers.is_on("stop-on-eof")? })
+        let backups = backup::plan::of_node(layers)?;
+        server.node.backups = backups.as_ref().map(Plan::schedule);
+        let stop_on_eof = layers.is_on("stop-on-eof")?;
+        Ok(Self { server, tls, members, audit, backups, logging, stop_on_eof })
     }
 }
 
@@ -248,9 +254,10 @@ fn filter(text: &str) -> Result<EnvFilter, String> {
 const LEVELS: [&str; 5] = ["error", "warn", "info", "debug", "trace"];
 
 /// The crates that `--log-level` can name.
-const CRATES: [&str; 11] = [
+const CRATES: [&str; 12] = [
     "quorate",
     "quorate_api",
+    "quorate_backup",
     "quorate_consensus",
     "quorate_engine",
     "quorate_env",

@@ -8,6 +8,7 @@ use quorate_env::mux::Protocol;
 
 use crate::failure::Failure;
 use crate::flags::SERVE;
+use crate::flags::s3::S3;
 use crate::flags::table::CommandTable;
 use crate::layers::{Layer, Layers, Source};
 use crate::{file, settings};
@@ -61,6 +62,7 @@ fn of_file(file: &Layer, name: &str, given: &Layers, protocol: Protocol) -> Laye
     for name in ["addr", "db", "user", "password-file", "tls", "tls-ca", "tls-name"] {
         put(name, file.get(name));
     }
+    S3.flags.iter().for_each(|flag| put(flag.name, file.get(flag.name)));
     // Few may read a node's key, so it is used only if the node asks clients for a certificate.
     let is_nodes = ["data-dir", "listen", own].iter().any(|name| file.get(name).is_some());
     if !is_nodes || file.get("tls-client-ca").is_some() {

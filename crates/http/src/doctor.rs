@@ -1,6 +1,7 @@
 //! `/v1/doctor`: what is wrong with the cluster, as far as this node can tell without logging in to
 //! others. The command `quorate doctor` uses the same rules.
 
+mod backups;
 mod finding;
 mod report;
 pub mod rules;

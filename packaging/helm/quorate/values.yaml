@@ -20,6 +20,23 @@ tls:
   # A Secret with the keys `tls.crt`, `tls.key` and `ca.crt`. With it, clients must use TLS.
   existingSecret: ""
 
+# Backups on a schedule.
+backup:
+  # s3://BUCKET/PREFIX. Default: no backups.
+  to: ""
+  # A Secret whose key `credentials` is a file like ~/.aws/credentials.
+  existingSecret: ""
+  every: 1h
+  keep: 24
+  maxAge: ""
+  # Default: Amazon's server of the region.
+  endpoint: ""
+  region: ""
+  # path or virtual-host.
+  urlStyle: ""
+  # Whether that Secret also has the key `ca.crt`, with the CA of the endpoint's certificate.
+  privateCa: false
+
 # Flags of `quorate serve`, such as `engine: disk` or `max-memory-policy: allkeys-lru`.
 settings: {}
 

@@ -36,6 +36,9 @@ BAD_VALUES = {
     "settings.bootstrap=true": "bootstrap",
     "settings.engine=ssd": "engine",
     "storage.size=8GB": "size",
+    "backup.to=/data/backups": "backup",
+    "backup.to=s3://bucket": "needs backup.existingSecret",
+    "backup.every=hourly": "every",
     "memberNames.other-3=a": "none of the pods",
     f"memberNames.{POD[3]}={POD[0]}": "two pods would be",
 }
@@ -219,7 +222,7 @@ def scaling_down(release: Release) -> None:
 
 
 def rolling_upgrade(release: Release) -> None:
-    """an upgrade turns on TLS and the ServiceMonitor, pod by pod, and keeps the Secret"""
+    """an upgrade turns on TLS, backups and the ServiceMonitor, pod by pod, and keeps the Secret"""
     api, before = release.api, release.uids()
     files = {"tls.crt": "tls.crt", "tls.key": "tls.key", "ca.crt": "tls-ca.crt"}
     api.call("POST", SECRETS, {"metadata": {"name": "tls"}, "data": encoded({key: (api.work / file).read_text() for key, file in files.items()})})
@@ -233,7 +236,10 @@ def rolling_upgrade(release: Release) -> None:
     })
     poll("the API server knows ServiceMonitors", lambda: api.has(MONITORS) and api.has("/apis/monitoring.coreos.com/v1"))
     settings = {"max-connections": 1000000, "cluster-mode": True, "http-host": "kv.example"}
-    release.upgrade(tls={"existingSecret": "tls"}, serviceMonitor={"enabled": True}, settings=settings, antiAffinity="preferred")
+    api.call("POST", SECRETS, {"metadata": {"name": "s3"}, "data": encoded({"credentials": "aws_access_key_id=a\naws_secret_access_key=b"})})
+    # Nothing listens there. A pod that gets as far as dialling has its settings and credentials.
+    backup = {"to": "s3://bucket/kv", "existingSecret": "s3", "endpoint": "http://127.0.0.1:1", "keep": 100000}
+    release.upgrade(tls={"existingSecret": "tls"}, serviceMonitor={"enabled": True}, settings=settings, antiAffinity="preferred", backup=backup)
 
     def is_done() -> bool:
         assert sum(not pod.is_stopping for pod in release.kubelet.pods.values()) >= 2, "two pods are down"
@@ -243,6 +249,7 @@ def rolling_upgrade(release: Release) -> None:
     release.expect_whole(3)
     release.expect_sentinels()
     release.get(SERVICE, "/v1/node", "kv.example")
+    release.until("a backup is tried", lambda: "at 127.0.0.1:1: " in release.get(SERVICE, "/v1/node"))
     release.run(POD[0], "quorate", "status")
     [endpoint] = api.call("GET", f"{MONITORS}/{NAME}")["spec"]["endpoints"]
     assert "quorate_has_leader" in release.get(endpoint["tlsConfig"]["serverName"], endpoint["path"], release.kubelet.pods[POD[0]].ip)

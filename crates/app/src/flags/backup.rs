@@ -1,9 +1,21 @@
 //! The flags of `quorate backup`.
 
+use super::s3::S3;
 use super::shared::{
     ADDR, CONFIG, ENGINES, OUTPUT, PASSWORD, TLS, TLS_CA, TLS_CERT, TLS_KEY, TLS_NAME, USER,
 };
 use super::table::{CommandTable, Family, Flag, Offer};
+
+const INPUT: Flag = Flag::word(
+    "file",
+    "FILE",
+    "The backup: a file, s3://BUCKET/KEY, or - for standard input. A directory or \
+     s3://BUCKET/PREFIX means the newest scheduled backup there.",
+)
+.offer(Offer::File);
+const NODE_CONFIG: Flag =
+    Flag::file("config", "A node's file with settings, of which those for S3 are used.")
+        .on_command_line_only();
 
 pub(super) const CREATE: CommandTable = CommandTable {
     name: "backup create",
@@ -12,24 +24,51 @@ pub(super) const CREATE: CommandTable = CommandTable {
         command was given; with --stale it is what that node has, also when no majority can be \
         reached. It is checked on its way; FILE is there when it is whole, and not before.",
     env_prefix: "QUORATE_",
-    families: &[Family {
-        heading: "Options",
-        flags: &[
-            Flag::word("file", "FILE", "Where it goes; - is standard output.").offer(Offer::File),
-            ADDR,
-            CONFIG,
-            USER,
-            PASSWORD,
-            TLS,
-            TLS_CA,
-            TLS_NAME,
-            TLS_CERT,
-            TLS_KEY,
-            Flag::switch("stale", "Takes what the node has, without asking the others.")
-                .on_command_line_only(),
-            OUTPUT,
-        ],
-    }],
+    families: &[
+        Family {
+            heading: "Options",
+            flags: &[
+                Flag::word(
+                    "file",
+                    "FILE",
+                    "Where it goes: a file, s3://BUCKET/KEY, or - for standard output.",
+                )
+                .offer(Offer::File),
+                ADDR,
+                CONFIG,
+                USER,
+                PASSWORD,
+                TLS,
+                TLS_CA,
+                TLS_NAME,
+                TLS_CERT,
+                TLS_KEY,
+                Flag::switch("stale", "Takes what the node has, without asking the others.")
+                    .on_command_line_only(),
+                OUTPUT,
+            ],
+        },
+        S3,
+    ],
+};
+
+pub(super) const LIST: CommandTable = CommandTable {
+    name: "backup list",
+    about: "Lists the scheduled backups in a directory or in S3, the oldest first",
+    after: "It reads only their names and sizes; `quorate backup verify` checks a file.",
+    env_prefix: "QUORATE_",
+    families: &[
+        Family {
+            heading: "Options",
+            flags: &[
+                Flag::word("place", "PLACE", "A directory, or s3://BUCKET/PREFIX.")
+                    .offer(Offer::Directory),
+                NODE_CONFIG,
+                OUTPUT,
+            ],
+        },
+        S3,
+    ],
 };
 
 pub(super) const VERIFY: CommandTable = CommandTable {
@@ -38,13 +77,7 @@ pub(super) const VERIFY: CommandTable = CommandTable {
     after: "Needs little memory, however large the backup is. Exit code 0 when it is whole, 1 when \
         it is not.",
     env_prefix: "QUORATE_",
-    families: &[Family {
-        heading: "Options",
-        flags: &[
-            Flag::word("file", "FILE", "The backup; - is standard input.").offer(Offer::File),
-            OUTPUT,
-        ],
-    }],
+    families: &[Family { heading: "Options", flags: &[INPUT, NODE_CONFIG, OUTPUT] }, S3],
 };
 
 pub(super) const RESTORE: CommandTable = CommandTable {
@@ -57,16 +90,20 @@ pub(super) const RESTORE: CommandTable = CommandTable {
         The cluster has a new id and no members but this one; revisions go on far above those of \
         the old cluster.",
     env_prefix: "QUORATE_",
-    families: &[Family {
-        heading: "Options",
-        flags: &[
-            Flag::word("file", "FILE", "The backup; - is standard input.").offer(Offer::File),
-            Flag::dir("data-dir", "The new node's directory, which holds no node yet."),
-            Flag::value("id", "NAME", "The new node's name."),
-            Flag::value("engine", "ENGINE", "The new node's engine: memory, or disk.")
-                .offer(ENGINES)
-                .default("memory"),
-            OUTPUT,
-        ],
-    }],
+    families: &[
+        Family {
+            heading: "Options",
+            flags: &[
+                INPUT,
+                NODE_CONFIG,
+                Flag::dir("data-dir", "The new node's directory, which holds no node yet."),
+                Flag::value("id", "NAME", "The new node's name."),
+                Flag::value("engine", "ENGINE", "The new node's engine: memory, or disk.")
+                    .offer(ENGINES)
+                    .default("memory"),
+                OUTPUT,
+            ],
+        },
+        S3,
+    ],
 };

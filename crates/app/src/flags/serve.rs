@@ -1,5 +1,6 @@
 //! The flags of `quorate serve`, by family.
 
+use super::s3::S3;
 use super::shared::ENGINES;
 use super::table::{CommandTable, Family, Flag, Offer};
 
@@ -16,7 +17,7 @@ pub(super) const TABLE: CommandTable = CommandTable {
         the log level. Exit codes: 0 after a shutdown, 2 for wrong settings, 3 if the node was \
         removed from its cluster for good, 1 for everything else.",
     env_prefix: "QUORATE_",
-    families: &[NODE, ADDRESSES, ACCESS, TLS, AUDIT, DATA, BEHAVIOUR, LOGGING],
+    families: &[NODE, ADDRESSES, ACCESS, TLS, AUDIT, DATA, BACKUPS, S3, BEHAVIOUR, LOGGING],
 };
 
 const NODE: Family = Family {
@@ -308,6 +309,36 @@ const DATA: Family = Family {
              least two files are allocated.",
         )
         .default("64mb"),
+    ],
+};
+
+const BACKUPS: Family = Family {
+    heading: "Backups",
+    flags: &[
+        Flag::value(
+            "backup-to",
+            "PLACE",
+            "Make backups on a schedule, to this directory or to s3://BUCKET/PREFIX. Give all \
+             members the same settings; one of them makes each backup.",
+        ),
+        Flag::value(
+            "backup-every",
+            "TIME",
+            "The interval: a number and s, m, h or d. Intervals begin at its multiples in UTC, so \
+             1d means at midnight.",
+        )
+        .default("1h"),
+        Flag::value(
+            "backup-keep",
+            "NUMBER",
+            "How many of this cluster's backups are kept, from 1 to 100000.",
+        )
+        .default("24"),
+        Flag::value(
+            "backup-max-age",
+            "TIME",
+            "Backups that are older than this are removed, too, except for the newest.",
+        ),
     ],
 };
 

@@ -1,5 +1,6 @@
 //! What a node reports about itself and its cluster. Commands read it from `INFO`.
 
+use quorate_api::backup::BackupStatus;
 use quorate_api::status::MemberStatus;
 use quorate_api::{Figures, Status};
 
@@ -60,6 +61,8 @@ pub struct Report {
     pub other_clusters: String,
     /// No key expires, because an import has not ended.
     pub holds_expiry: bool,
+    /// Its scheduled backups. Of their history, INFO has only names and the reason of a failure.
+    pub backup: Option<BackupStatus>,
     /// On a leader: how much its wall clock is ahead of the time by which keys expire.
     pub clock_ahead_ms: i64,
     /// The last entry that it knows to be committed.
@@ -118,6 +121,7 @@ impl Report {
             trouble: text(&status.trouble),
             other_clusters: text(&status.other_clusters),
             holds_expiry: status.holds_expiry,
+            backup: status.backup.clone(),
             clock_ahead_ms: status.clock_ahead_ms,
             commit: status.commit,
             applied: status.applied,
@@ -174,6 +178,9 @@ impl Report {
                 "reads" => report.commands.1 = value.parse().ok()?,
                 "used_memory" => report.memory.0 = value.parse().ok()?,
                 "maxmemory" => report.memory.1 = value.parse().ok()?,
+                _ if let Some(name) = name.strip_prefix("backup_") => {
+                    super::backups::parse(&mut report.backup, name, value)?;
+                }
                 _ if name.trim_end_matches(|c: char| c.is_ascii_digit()) == "certificate" => {
                     let (expires, file) = value.strip_prefix("expires=")?.split_once(",file=")?;
                     report.certificates.push((file.to_owned(), expires.parse().ok()?));

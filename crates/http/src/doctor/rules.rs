@@ -20,6 +20,7 @@ pub fn of_cluster(from: &Report, answered: &[&Report], known: &[Clock<'_>]) -> V
                       backup, send IMPORT END";
         findings.push(Finding::new("import", State::Advice, found, advice));
     }
+    findings.extend(super::backups::finding(answered));
     findings
 }
 

@@ -1,5 +1,6 @@
 //! INFO: the figures of the node and the front-end, in Redis' sections and one of our own.
 
+use quorate_api::backup::BackupStatus;
 use quorate_api::figures::{Figure, Value, seconds};
 use quorate_api::status::Role;
 use quorate_api::{Args, Reply, Status};
@@ -344,6 +345,20 @@ fn keyspace(facts: &Facts<'_>, lines: &mut Lines) {
     }
 }
 
+fn backups(lines: &mut Lines, backup: &BackupStatus) {
+    lines.put("backup_destination", one_line(&backup.schedule.destination));
+    lines.put("backup_every_ms", backup.schedule.every_ms());
+    lines.put("backup_overdue", u8::from(backup.is_overdue));
+    if let Some(last) = &backup.history.last {
+        lines.put("backup_last_name", &last.name);
+        lines.put("backup_last_by", &last.by);
+    }
+    if let Some(failure) = &backup.history.failure {
+        lines.put("backup_failure_by", &failure.by);
+        lines.put("backup_failure_reason", one_line(&failure.reason));
+    }
+}
+
 fn raft(facts: &Facts<'_>, lines: &mut Lines) {
     let status = &facts.status;
     lines.put("node_id", &status.id);
@@ -384,6 +399,7 @@ fn raft(facts: &Facts<'_>, lines: &mut Lines) {
     lines.put("trouble", one_line(status.trouble.as_deref().unwrap_or_default()));
     lines.put("other_clusters", one_line(status.other_clusters.as_deref().unwrap_or_default()));
     lines.put("expiry_held", u8::from(status.holds_expiry));
+    status.backup.iter().for_each(|backup| backups(lines, backup));
     lines.put("clock_ahead_ms", status.clock_ahead_ms);
     lines.put("waits_for", one_line(status.waits_for.as_deref().unwrap_or_default()));
     lines.put("stopped", one_line(status.stopped.as_deref().unwrap_or_default()));

@@ -1,5 +1,6 @@
 {{- $name := include "quorate.name" . -}}
 {{- $tls := .Values.tls.existingSecret -}}
+{{- $backup := .Values.backup | default dict -}}
 {{- $scheme := ternary "HTTP" "HTTPS" (empty $tls) -}}
 apiVersion: apps/v1
 kind: StatefulSet
@@ -103,6 +104,20 @@ spec:
             - name: QUORATE_ADDR
               value: $(POD_NAME).{{ include "quorate.headlessHost" . }}
             {{- end }}
+            {{- if $backup.to }}
+            - name: QUORATE_S3_CREDENTIALS_FILE
+              value: /etc/quorate/s3/credentials
+            {{- if $backup.privateCa }}
+            - name: QUORATE_S3_CA
+              value: /etc/quorate/s3/ca.crt
+            {{- end }}
+            {{- range $variable, $value := dict "BACKUP_TO" $backup.to "BACKUP_EVERY" $backup.every "BACKUP_KEEP" $backup.keep "BACKUP_MAX_AGE" $backup.maxAge "S3_ENDPOINT" $backup.endpoint "S3_REGION" $backup.region "S3_URL_STYLE" $backup.urlStyle }}
+            {{- with $value }}
+            - name: QUORATE_{{ $variable }}
+              value: {{ quote . }}
+            {{- end }}
+            {{- end }}
+            {{- end }}
           ports:
             - name: quorate
               containerPort: 7400
@@ -147,6 +162,9 @@ spec:
             {{- if $tls }}
             - { name: tls, mountPath: /etc/quorate/tls, readOnly: true }
             {{- end }}
+            {{- if $backup.to }}
+            - { name: s3, mountPath: /etc/quorate/s3, readOnly: true }
+            {{- end }}
       # With `items`, a missing key is an event of the pod. Mode 288 is 0440: the node warns of secrets that everybody can read.
       volumes:
         - name: pods
@@ -168,6 +186,17 @@ spec:
               - { key: tls.crt, path: tls.crt }
               - { key: tls.key, path: tls.key }
               - { key: ca.crt, path: ca.crt }
+        {{- end }}
+        {{- if $backup.to }}
+        - name: s3
+          secret:
+            secretName: {{ required "backup.to needs backup.existingSecret: a Secret with the key `credentials`" $backup.existingSecret | quote }}
+            defaultMode: 288
+            items:
+              - { key: credentials, path: credentials }
+              {{- if $backup.privateCa }}
+              - { key: ca.crt, path: ca.crt }
+              {{- end }}
         {{- end }}
   volumeClaimTemplates:
     - apiVersion: v1

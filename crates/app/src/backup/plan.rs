@@ -1,0 +1,97 @@
+//! The settings of scheduled backups.
+
+use std::path::Path;
+use std::time::Duration;
+
+use quorate_backup::{Directory, Plan, Retention};
+
+use super::place::{self, Place};
+use crate::failure::Failure;
+use crate::layers::{Layers, Source};
+use crate::settings;
+
+const KEPT: std::ops::RangeInclusive<u64> = 1..=100_000;
+const UNITS: [(char, u64); 4] = [('s', 1), ('m', 60), ('h', 60 * 60), ('d', 24 * 60 * 60)];
+
+fn duration(text: &str) -> Result<Duration, String> {
+    let seconds = UNITS.iter().find_map(|(unit, seconds)| {
+        Some(settings::number(text.strip_suffix(*unit)?, 1..=1_000_000).ok()? * seconds)
+    });
+    let advice = "it must be a number and s, m, h or d, as in 30m or 7d";
+    seconds.map(Duration::from_secs).ok_or_else(|| advice.to_owned())
+}
+
+/// The plan of a node; `None` if it makes no backups. The destination is not touched.
+///
+/// # Errors
+/// A setting is not valid.
+pub(crate) fn of_node(layers: &Layers) -> Result<Option<Plan>, Failure> {
+    // A typo must not wait until there is a bucket.
+    place::style(layers)?;
+    let Some(place) = Place::of(layers, "backup-to")? else {
+        let names = ["backup-every", "backup-keep", "backup-max-age"];
+        let mut given = names.into_iter().filter_map(|name| layers.get(name));
+        return match given.find(|given| !matches!(given.source, Source::Default)) {
+            Some(given) => Err(given.refused("it needs --backup-to: say where the backups go")),
+            None => Ok(None),
+        };
+    };
+    let every = layers.require("backup-every", duration, "say how often")?;
+    let count = layers.require("backup-keep", |it| settings::number(it, KEPT), "say how many")?;
+    let count = usize::try_from(count).unwrap_or(usize::MAX);
+    let retention = Retention { count, age: layers.parse("backup-max-age", duration)? };
+    Ok(Some(Plan { destination: place.destination(layers)?.into(), every, retention }))
+}
+
+/// Makes sure that a directory can take backups. A bucket is not asked: while S3 is down, the node
+/// must still start.
+///
+/// # Errors
+/// It can't.
+pub(crate) fn prepare(layers: &Layers) -> Result<(), Failure> {
+    let Some(Place::Local(path)) = Place::of(layers, "backup-to")? else { return Ok(()) };
+    let prepared = Directory::new(Path::new(&path)).prepare();
+    let advice = |error| format!("{error}; name a directory that this process may write to");
+    layers.parse("backup-to", |_| prepared.map_err(advice)).map(drop)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::flags::SERVE;
+    use crate::layers::Layer;
+
+    fn plan(flags: &[(&'static str, &str)]) -> Result<Option<Plan>, Failure> {
+        let mut layer = Layer::new(Source::Flag);
+        flags.iter().for_each(|(name, text)| layer.put(name, *text));
+        of_node(&Layers::new(SERVE, vec![layer, Layer::of_defaults(SERVE)]))
+    }
+
+    #[test]
+    fn a_destination_alone_makes_a_plan() {
+        assert!(plan(&[]).unwrap().is_none());
+        let plan = plan(&[("backup-to", "/b"), ("backup-max-age", "2d")]).unwrap().unwrap();
+        let age = Some(Duration::from_secs(2 * 86_400));
+        assert_eq!((plan.every.as_secs(), plan.retention), (3600, Retention { count: 24, age }));
+    }
+
+    #[test]
+    fn wrong_settings_are_refused_without_repeating_a_password() {
+        let (dir, s3) = (("backup-to", "/b"), ("backup-to", "s3://abc"));
+        for (flags, advice) in [
+            (&[("backup-every", "1h")][..], "needs --backup-to"),
+            (&[dir, ("backup-every", "60")], "as in 30m"),
+            (&[dir, ("backup-every", "0s")], "as in 30m"),
+            (&[dir, ("backup-keep", "0")], "from 1 to"),
+            (&[("backup-to", "gs://abc")], "s3://BUCKET"),
+            (&[("backup-to", "s3:/abc")], "s3://BUCKET"),
+            (&[("backup-to", "s3://me:hunter2@abc")], "without credentials"),
+            (&[s3, ("s3-endpoint", "http://me:hunter2@localhost")], "without credentials"),
+            (&[s3, ("s3-region", "a/b")], "eu-west-1"),
+            (&[s3, ("s3-credentials-file", "/no/such")], "No such file"),
+        ] {
+            let text = plan(flags).unwrap_err().to_string();
+            assert!(text.contains(advice) && !text.contains("hunter2"), "{text}");
+        }
+    }
+}

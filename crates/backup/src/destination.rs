@@ -1,0 +1,67 @@
+//! A place that keeps files under flat names: a directory, or a prefix in a bucket.
+
+use std::fmt::{Debug, Display};
+use std::io::{self, Read, Write};
+
+/// A file in a destination.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct File {
+    /// Its name there.
+    pub name: String,
+    /// Its size.
+    pub bytes: u64,
+}
+
+/// A file that is being written. Dropping it before [`Upload::finish`] removes what was written.
+pub trait Upload: Write {
+    /// Makes the file complete and durable.
+    ///
+    /// # Errors
+    /// It may not be.
+    fn finish(self: Box<Self>) -> io::Result<()>;
+}
+
+/// See the module. It is displayed as users write it.
+///
+/// Must: name the place in each error, and never a secret.
+pub trait Destination: Debug + Display + Send + Sync {
+    /// True for a directory: each member may see another one, and its calls have no time limit.
+    fn is_directory(&self) -> bool;
+
+    /// The files whose names begin with `prefix`, in any order.
+    ///
+    /// # Errors
+    /// The destination failed.
+    fn list(&self, prefix: &str) -> io::Result<Vec<File>>;
+
+    /// Begins a file of roughly `expected_bytes`.
+    ///
+    /// # Errors
+    /// The destination failed.
+    fn create(&self, name: &str, expected_bytes: u64) -> io::Result<Box<dyn Upload + '_>>;
+
+    /// Opens a file for reading.
+    ///
+    /// # Errors
+    /// The destination failed.
+    fn open(&self, file: &File) -> io::Result<Box<dyn Read>>;
+
+    /// Gives a file another name. No reader sees a part of it under that name.
+    ///
+    /// # Errors
+    /// The destination failed. Either name may exist, or both.
+    fn rename(&self, file: &File, to: &str) -> io::Result<()>;
+
+    /// Removes a file, if it exists.
+    ///
+    /// # Errors
+    /// The destination failed.
+    fn remove(&self, name: &str) -> io::Result<()>;
+
+    /// Aborts unfinished uploads that [`Destination::list`] does not show, if their names begin
+    /// with `prefix` and are `chosen`.
+    ///
+    /// # Errors
+    /// The destination failed.
+    fn abort_uploads(&self, prefix: &str, chosen: &dyn Fn(&str) -> bool) -> io::Result<()>;
+}

@@ -1,0 +1,18 @@
+//! Backups on a schedule, and the directories and S3 buckets that keep them
+//! (`docs/decisions/0041`).
+//!
+//! Everything here blocks, and runs on threads of its own. It reaches a node as any client does,
+//! through a [`quorate_api::Handle`], so a destination that hangs can't stop the node.
+
+mod destination;
+mod directory;
+mod name;
+mod retention;
+pub mod s3;
+mod schedule;
+
+pub use destination::{Destination, File, Upload};
+pub use directory::Directory;
+pub use name::{Name, backups_among};
+pub use retention::Retention;
+pub use schedule::Plan;

@@ -1,0 +1,97 @@
+//! The names of scheduled backups: `quorate-<cluster>-20260131T230000Z-<index>.qbk`, with
+//! `.partial` after it until the file is verified.
+
+use std::fmt;
+
+use jiff::Timestamp;
+use jiff::civil::DateTime;
+use jiff::tz::Offset;
+
+use crate::destination::File;
+
+const TIME: &str = "%Y%m%dT%H%M%SZ";
+const PARTIAL: &str = ".partial";
+
+/// What a name says. The order is that of time.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Name {
+    /// When the backup was begun, in Unix milliseconds. The name has whole seconds.
+    pub at_ms: u64,
+    /// The log index of its state.
+    pub index: u64,
+    /// The id of its cluster.
+    pub cluster: String,
+}
+
+impl Name {
+    /// How all names begin.
+    pub const PREFIX: &str = "quorate-";
+
+    /// How the names of one cluster begin.
+    pub(crate) fn prefix_of(cluster: &str) -> String {
+        format!("{}{cluster}-", Self::PREFIX)
+    }
+
+    /// `None` unless `text` is exactly the name of a complete backup.
+    pub fn parse(text: &str) -> Option<Self> {
+        let mut parts = text.strip_prefix(Self::PREFIX)?.strip_suffix(".qbk")?.split('-');
+        let (cluster, time, index) = (parts.next()?, parts.next()?, parts.next()?);
+        let at = Offset::UTC.to_timestamp(DateTime::strptime(TIME, time).ok()?).ok()?;
+        let at_ms = at.as_millisecond().try_into().ok()?;
+        let name = Self { at_ms, index: index.parse().ok()?, cluster: cluster.to_owned() };
+        let is_id = cluster.bytes().all(|byte| byte.is_ascii_hexdigit());
+        (is_id && name.to_string() == text).then_some(name)
+    }
+
+    /// The same for the name of a file that is not verified yet.
+    pub(crate) fn parse_partial(text: &str) -> Option<Self> {
+        Self::parse(text.strip_suffix(PARTIAL)?)
+    }
+
+    pub(crate) fn partial(&self) -> String {
+        format!("{self}{PARTIAL}")
+    }
+}
+
+impl fmt::Display for Name {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let at = Timestamp::from_millisecond(self.at_ms.cast_signed()).unwrap_or(Timestamp::MAX);
+        write!(f, "{}{}-{}.qbk", Self::prefix_of(&self.cluster), at.strftime(TIME), self.index)
+    }
+}
+
+/// The complete backups among `files`, the oldest first.
+pub fn backups_among(files: &[File]) -> Vec<(Name, File)> {
+    let named = files.iter().filter_map(|file| Some((Name::parse(&file.name)?, file.clone())));
+    let mut backups: Vec<_> = named.collect();
+    backups.sort_by(|one, other| one.0.cmp(&other.0));
+    backups
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_name_has_cluster_time_and_index() {
+        let name = Name { at_ms: 951_782_399_000, index: 7, cluster: "0a1b".to_owned() };
+        assert_eq!(name.to_string(), "quorate-0a1b-20000228T235959Z-7.qbk");
+        assert_eq!(Name::parse(&name.to_string()).as_ref(), Some(&name));
+        assert_eq!(Name::parse_partial(&name.partial()), Some(name));
+    }
+
+    #[test]
+    fn a_copy_that_somebody_has_renamed_is_not_ours() {
+        for text in [
+            "quorate-0a1b-20000228T235959Z-7.qbk.keep",
+            "quorate-0a1b-20000228T235959Z-7.qbk.partial",
+            "quorate-0a1b-20000228T235959Z-7-keep.qbk",
+            "quorate-0a1b-20000228T235959Z-07.qbk",
+            "quorate-0a1b-20000230T235959Z-7.qbk",
+            "quorate-mine-20000228T235959Z-7.qbk",
+            "quorate-.qbk",
+        ] {
+            assert_eq!(Name::parse(text), None, "{text}");
+        }
+    }
+}

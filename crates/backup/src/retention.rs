@@ -1,0 +1,104 @@
+//! Which files of a cluster are removed from a destination.
+
+use std::io;
+use std::time::Duration;
+
+use crate::destination::Destination;
+use crate::name::{Name, backups_among};
+
+/// A backup is removed when it is beyond either limit. The newest one always stays.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Retention {
+    /// How many are kept.
+    pub count: usize,
+    /// How much older than the last good backup another one may be.
+    pub age: Option<Duration>,
+}
+
+impl Retention {
+    /// Removes the backups of `cluster` that are beyond the limits at `now_ms`, and what attempts
+    /// up to then have left.
+    ///
+    /// # Errors
+    /// The first failure. The other files are removed regardless.
+    pub(crate) fn apply(
+        self,
+        destination: &dyn Destination,
+        cluster: &str,
+        now_ms: u64,
+    ) -> io::Result<()> {
+        let prefix = Name::prefix_of(cluster);
+        let files = destination.list(&prefix)?;
+        let is_left = |name: &str| Name::parse_partial(name).is_some_and(|it| it.at_ms <= now_ms);
+        let is_old = |name: &Name| {
+            let age = Duration::from_millis(now_ms.saturating_sub(name.at_ms));
+            self.age.is_some_and(|most| age > most)
+        };
+        let mut backups = backups_among(&files);
+        // A later one was made meanwhile, or its name is wrong. It must not displace good ones.
+        backups.retain(|(name, _)| name.at_ms <= now_ms);
+        let older = backups.iter().rev().enumerate().skip(1);
+        let surplus = older.filter(|(newer, (name, _))| *newer >= self.count || is_old(name));
+        let surplus = surplus.map(|(_, (_, file))| file);
+        let mut outcome = destination.abort_uploads(&prefix, &is_left);
+        let mut failures = 0;
+        for file in files.iter().filter(|file| is_left(&file.name)).chain(surplus) {
+            match destination.remove(&file.name) {
+                Ok(()) => tracing::debug!(file = file.name, "removed from {destination}"),
+                Err(error) => (outcome, failures) = (outcome.and(Err(error)), failures + 1),
+            }
+            if failures == FAILURES_MAX {
+                break;
+            }
+        }
+        outcome
+    }
+}
+
+/// Each failure may take several timeouts.
+const FAILURES_MAX: usize = 3;
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::Directory;
+
+    fn name(cluster: &str, second: u64) -> String {
+        Name { at_ms: second * 1000, index: 1, cluster: cluster.to_owned() }.to_string()
+    }
+
+    fn left(retention: Retention, now_s: u64, names: &[String]) -> Vec<String> {
+        let dir = tempfile::tempdir().unwrap();
+        names.iter().for_each(|name| std::fs::write(dir.path().join(name), "x").unwrap());
+        retention.apply(&Directory::new(dir.path()), "aa", now_s * 1000).unwrap();
+        names.iter().filter(|name| dir.path().join(name).exists()).cloned().collect()
+    }
+
+    #[test]
+    fn backups_beyond_the_count_or_the_age_go_but_never_the_newest() {
+        let names = [10, 20, 30, 40].map(|second| name("aa", second));
+        let retention =
+            |count, age: Option<u64>| Retention { count, age: age.map(Duration::from_secs) };
+        assert_eq!(left(retention(3, None), 40, &names), names[1..]);
+        assert_eq!(left(retention(3, Some(10)), 40, &names), names[2..]);
+        assert_eq!(left(retention(9, Some(10)), 999, &names), names[3..]);
+        assert_eq!(left(retention(0, None), 40, &names), names[3..]);
+    }
+
+    #[test]
+    fn only_this_clusters_files_go_and_none_of_a_later_attempt() {
+        let names = [
+            name("aa", 10),
+            name("aa", 15) + ".partial",
+            name("aa", 20),
+            name("aa", 30) + ".partial",
+            name("aa", 9999),
+            name("aa", 5) + ".keep",
+            name("aab", 1),
+            name("bb", 1),
+            name("bb", 1) + ".partial",
+            "notes.txt".to_owned(),
+        ];
+        assert_eq!(left(Retention { count: 1, age: None }, 20, &names), names[2..]);
+    }
+}

@@ -1,0 +1,168 @@
+//! A prefix in an S3 bucket as a destination.
+
+mod client;
+mod credentials;
+mod settings;
+mod transfer;
+
+use std::io::{self, Read};
+
+use bytes::Bytes;
+use rusty_s3::Method;
+
+use self::client::{Client, Request, text_of};
+pub use self::credentials::Credentials;
+pub use self::settings::{Location, Settings, Style, endpoint, region};
+use self::transfer::{Download, Multipart, Uploading};
+use crate::destination::{Destination, File, Upload};
+
+/// S3 copies at most 5 GB in one request. Larger objects are copied in parts of this size.
+const COPIED_BYTES_MAX: u64 = 1 << 30;
+/// With a thousand names on each, more pages mean that the server goes round in circles.
+const PAGES_MAX: usize = 1000;
+
+/// See the module.
+#[derive(Clone, Debug)]
+pub struct Bucket {
+    client: Client,
+    location: Location,
+}
+
+impl Bucket {
+    /// The prefix at `location`. The server is not asked yet.
+    ///
+    /// # Errors
+    /// The settings can't be used; the text gives the reason.
+    pub fn new(location: Location, settings: Settings) -> Result<Self, String> {
+        Ok(Self { client: Client::new(&location.bucket, settings)?, location })
+    }
+
+    fn key(&self, name: &str) -> String {
+        match self.location.path.as_str() {
+            "" => name.to_owned(),
+            path => format!("{path}/{name}"),
+        }
+    }
+
+    /// Calls `take` with the name and the XML of each `item` of a listing. `markers` are the
+    /// elements that say where the next page begins, and the parameters that ask for it.
+    fn each(
+        &self,
+        (mut request, item): (Request, &str),
+        markers: &[(&str, &'static str)],
+        take: &mut dyn FnMut(&str, roxmltree::Node<'_, '_>) -> Option<()>,
+    ) -> io::Result<()> {
+        let (first_query, directory) = (request.query.clone(), self.key(""));
+        for _ in 0..PAGES_MAX {
+            let answer = self.client.send(&request)?;
+            let document = answer.xml().ok_or_else(|| self.client.unexpected(&request))?;
+            let page = document.root_element();
+            for node in page.children().filter(|node| node.has_tag_name(item)) {
+                let name = text_of(node, "Key").and_then(|key| key.strip_prefix(&directory));
+                if let Some(name) = name.filter(|name| !name.contains('/')) {
+                    take(name, node).ok_or_else(|| self.client.unexpected(&request))?;
+                }
+            }
+            if text_of(page, "IsTruncated") != Some("true") {
+                return Ok(());
+            }
+            request.query.clone_from(&first_query);
+            for (element, parameter) in markers {
+                let marker = text_of(page, element);
+                let marker = marker.ok_or_else(|| self.client.unexpected(&request))?;
+                request.query.push((parameter, marker.to_owned()));
+            }
+        }
+        Err(io::Error::other(format!("{self}: the list has more than {PAGES_MAX} pages")))
+    }
+
+    fn copy(&self, file: &File, to: &str) -> io::Result<()> {
+        let source = ("x-amz-copy-source", self.client.source(&self.key(&file.name)));
+        if file.bytes <= COPIED_BYTES_MAX {
+            let mut request = Request::new("copy to", Method::Put, self.key(to));
+            (request.headers, request.work_bytes) = (vec![source], file.bytes);
+            return self.client.send(&request).map(drop);
+        }
+        let mut multipart = Multipart::begin(&self.client, self.key(to))?;
+        for first in (0..file.bytes.div_ceil(COPIED_BYTES_MAX)).map(|at| at * COPIED_BYTES_MAX) {
+            let bytes = COPIED_BYTES_MAX.min(file.bytes - first);
+            let range = ("x-amz-copy-source-range", format!("bytes={first}-{}", first + bytes - 1));
+            multipart.add(vec![source.clone(), range], Bytes::new(), bytes)?;
+        }
+        multipart.complete()
+    }
+}
+
+impl std::fmt::Display for Bucket {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        self.location.fmt(f)
+    }
+}
+
+impl Destination for Bucket {
+    fn is_directory(&self) -> bool {
+        false
+    }
+
+    fn list(&self, prefix: &str) -> io::Result<Vec<File>> {
+        let mut request = Request::new("list", Method::Get, String::new());
+        request.query = vec![("list-type", "2".to_owned()), ("prefix", self.key(prefix))];
+        let (mut files, markers) = (Vec::new(), [("NextContinuationToken", "continuation-token")]);
+        self.each((request, "Contents"), &markers, &mut |name, node| {
+            files.push(File { name: name.to_owned(), bytes: text_of(node, "Size")?.parse().ok()? });
+            Some(())
+        })?;
+        Ok(files)
+    }
+
+    fn create(&self, name: &str, expected_bytes: u64) -> io::Result<Box<dyn Upload + '_>> {
+        Ok(Box::new(Uploading::new(&self.client, self.key(name), expected_bytes)))
+    }
+
+    fn open(&self, file: &File) -> io::Result<Box<dyn Read>> {
+        Ok(Box::new(Download::new(self.client.clone(), self.key(&file.name), file.bytes)))
+    }
+
+    /// S3 can't rename. The server copies the object, which appears only when it is complete.
+    fn rename(&self, file: &File, to: &str) -> io::Result<()> {
+        self.copy(file, to)?;
+        let head = Request::new("look at", Method::Head, self.key(to));
+        if self.client.send(&head)?.header("content-length") != Some(&file.bytes.to_string()) {
+            self.remove(to)?;
+            return Err(io::Error::other(format!("{self}: the copy {to} has another size")));
+        }
+        // The copy is good even if this fails. Retention tries again, and reports its failure.
+        drop(self.remove(&file.name));
+        Ok(())
+    }
+
+    fn remove(&self, name: &str) -> io::Result<()> {
+        let request = Request::new("remove", Method::Delete, self.key(name));
+        unless_missing(self.client.send(&request).map(drop))
+    }
+
+    fn abort_uploads(&self, prefix: &str, chosen: &dyn Fn(&str) -> bool) -> io::Result<()> {
+        let mut request = Request::new("list the multipart uploads of", Method::Get, String::new());
+        request.query = vec![("uploads", String::new()), ("prefix", self.key(prefix))];
+        let markers = [("NextKeyMarker", "key-marker"), ("NextUploadIdMarker", "upload-id-marker")];
+        let mut uploads = Vec::new();
+        let listed = self.each((request, "Upload"), &markers, &mut |name, node| {
+            // An unfinished copy has the final name.
+            if chosen(name) || chosen(&format!("{name}.partial")) {
+                uploads.push((self.key(name), text_of(node, "UploadId")?.to_owned()));
+            }
+            Some(())
+        });
+        // Some servers answer 404 if there are none.
+        unless_missing(listed)?;
+        uploads.iter().try_for_each(|(key, id)| transfer::abort(&self.client, key, id))
+    }
+}
+
+fn unless_missing(outcome: io::Result<()>) -> io::Result<()> {
+    outcome
+        .or_else(|error| if error.kind() == io::ErrorKind::NotFound { Ok(()) } else { Err(error) })
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,239 @@
+//! The thread that makes a member's scheduled backups, and agrees with the others on who does.
+//!
+//! A member writes its name into the replicated record by a compare-and-set, and renews it while it
+//! works. If the record stays unchanged for too long, another member takes over. This thread never
+//! touches the destination, so it goes on renewing, or gives up, when that hangs.
+
+mod record;
+mod turn;
+mod work;
+
+use std::io;
+use std::sync::Arc;
+use std::sync::mpsc::{self, RecvTimeoutError};
+use std::thread::{self, JoinHandle};
+use std::time::{Duration, Instant};
+
+use quorate_api::backup::{Failure, History, Schedule, Success};
+use quorate_api::status::Role;
+use quorate_api::{CommandId, Handle, Status, command};
+
+use self::record::Record;
+use self::work::Progress;
+use crate::{Destination, File, Name, Retention};
+
+/// How often the work is looked at, and how often its member's name is renewed.
+const WATCHED_EVERY: Duration = Duration::from_millis(100);
+const RENEWED_EVERY: Duration = Duration::from_secs(1);
+/// A directory that does nothing for so long has failed. Requests to S3 have their own limits.
+const STALLED_AFTER: Duration = Duration::from_secs(5 * 60);
+
+/// What a member does about backups.
+#[derive(Clone, Debug)]
+pub struct Plan {
+    /// Where they go.
+    pub destination: Arc<dyn Destination>,
+    /// How often one is made: whole seconds.
+    pub every: Duration,
+    /// Which ones stay.
+    pub retention: Retention,
+}
+
+impl Plan {
+    /// For the node's settings: its status must report on this schedule.
+    pub fn schedule(&self) -> Schedule {
+        Schedule { destination: self.destination.to_string(), every: self.every }
+    }
+
+    /// Follows the plan on a new thread, until `node` has stopped.
+    ///
+    /// # Errors
+    /// The thread can't be started.
+    pub fn start(self, node: Handle) -> io::Result<()> {
+        let record = Record::new(node)?;
+        let scheduler = Scheduler { plan: self, record, worker: None, pruned_for: None };
+        thread::Builder::new().name("backup-schedule".to_owned()).spawn(|| scheduler.run())?;
+        Ok(())
+    }
+}
+
+struct Scheduler {
+    plan: Plan,
+    record: Record,
+    /// The last thread that was given work. While it hangs, this member begins nothing.
+    worker: Option<JoinHandle<()>>,
+    /// The backup after which retention was last applied.
+    pruned_for: Option<Success>,
+}
+
+/// Whether work goes on only while the record names this member.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum As {
+    Maker,
+    AnyMember,
+}
+
+impl Scheduler {
+    fn run(mut self) {
+        let format = command::spec(CommandId::BackupRecord).format;
+        let (every_ms, mut has_warned) = (self.plan.schedule().every_ms(), false);
+        // The version of the record, and since when a backup is due with it.
+        let mut due: Option<(u64, Instant)> = None;
+        loop {
+            thread::sleep(turn::poll(self.plan.every));
+            let Ok((status, backup)) = self.record.read() else { return };
+            if (1..format).contains(&status.format) && !has_warned && backup.is_overdue {
+                tracing::warn!("no scheduled backups until the cluster has format {format}");
+                has_warned = true;
+            }
+            let is_busy = self.worker.as_ref().is_some_and(|worker| !worker.is_finished());
+            if is_busy || status.format < format || !turn::is_fit(&status) {
+                due = None;
+                continue;
+            }
+            let history = &backup.history;
+            let due_ms = turn::due_ms(history, every_ms);
+            if self.record.now_ms() < due_ms {
+                due = None;
+                self.prune_own_directory(history);
+                continue;
+            }
+            let known = due.filter(|(version, _)| *version == backup.version);
+            let since = due.insert(known.unwrap_or((backup.version, Instant::now()))).1;
+            if since.elapsed() >= turn::wait(&status, history, self.record.token, self.plan.every) {
+                due = None;
+                if let Some(at_ms) = self.record.claim(&status.id, &backup, due_ms) {
+                    self.attempt(&status, history, at_ms);
+                }
+            }
+        }
+    }
+
+    /// `before` is the record that this member has replaced with its name.
+    fn attempt(&mut self, status: &Status, before: &History, at_ms: u64) {
+        let destination = self.plan.destination.to_string();
+        let outcome = self.make(status, before, at_ms);
+        let now_ms = self.record.now_ms();
+        let noted = self.record.release(&|history| match &outcome {
+            Ok(success) => {
+                (history.last, history.failure) = (Some(success.clone()), None);
+                history.failures_in_a_row = 0;
+            }
+            Err(reason) => record::add_failure(history, &status.id, reason, now_ms),
+        });
+        match (outcome, noted) {
+            (Err(reason), _) => tracing::warn!(destination, "scheduled backup failed: {reason}"),
+            (Ok(Success { name, .. }), Err(reason)) => {
+                tracing::warn!(destination, "{name} is stored, but not recorded: {reason}");
+            }
+            (Ok(success), Ok(())) => {
+                let Success { name, bytes, .. } = &success;
+                tracing::info!(destination, name, bytes, "scheduled backup stored and verified");
+                if let Err(reason) = self.prune(&status.cluster, &success) {
+                    let (at_ms, by) = (self.record.now_ms(), status.id.clone());
+                    self.record.note(&Failure { at_ms, by, reason });
+                }
+            }
+        }
+    }
+
+    fn make(&mut self, status: &Status, before: &History, at_ms: u64) -> Result<Success, String> {
+        let success = |name: &Name, at_ms, bytes, by: &str| Success {
+            at_ms,
+            index: name.index,
+            bytes,
+            name: name.to_string(),
+            by: by.to_owned(),
+        };
+        let (plan, cluster) = (self.plan.clone(), status.cluster.clone());
+        let prepare = move |_: &Progress| work::prepare(&plan, &cluster, at_ms);
+        if let Some((name, file)) = self.supervise(As::Maker, Progress::default(), prepare)? {
+            let by = before.maker.as_ref().map_or(&status.id, |maker| &maker.by);
+            return Ok(success(&name, name.at_ms, file.bytes, by));
+        }
+        let backup = self.record.back_up()?;
+        let name = Name { at_ms, index: backup.index, cluster: status.cluster.clone() };
+        let (destination, named) = (Arc::clone(&self.plan.destination), name.clone());
+        let expected_bytes = status.engine_payload_bytes;
+        let store = move |it: &Progress| work::store(&*destination, &named, expected_bytes, it);
+        let file: File = self.supervise(As::Maker, Progress::of(backup), store)?;
+        // Order matters: a member that was replaced meanwhile must not add a second backup.
+        self.record.confirm()?;
+        let (destination, to) = (Arc::clone(&self.plan.destination), name.to_string());
+        let bytes = file.bytes;
+        self.supervise(As::Maker, Progress::default(), move |_| destination.rename(&file, &to))?;
+        Ok(success(&name, at_ms, bytes, &status.id))
+    }
+
+    /// Where each member has a disk of its own, nobody else can remove this member's old files.
+    fn prune_own_directory(&mut self, history: &History) {
+        if let Some(last) = &history.last
+            && self.plan.destination.is_directory()
+            && self.pruned_for != history.last
+        {
+            // It is logged. The backups themselves are another member's, and are good.
+            drop(self.prune(&history.cluster, last));
+        }
+    }
+
+    fn prune(&mut self, cluster: &str, last: &Success) -> Result<(), String> {
+        self.pruned_for = Some(last.clone());
+        let (plan, cluster, at_ms) = (self.plan.clone(), cluster.to_owned(), last.at_ms);
+        let prune = move |_: &Progress| plan.retention.apply(&*plan.destination, &cluster, at_ms);
+        let outcome = self.supervise(As::AnyMember, Progress::default(), prune);
+        outcome
+            .map_err(|reason| format!("the backup is good, but old files stay: {reason}"))
+            .inspect_err(|reason| tracing::warn!("{reason}"))
+    }
+
+    /// Runs `work` on a thread of its own, and waits until it ends or has to be given up.
+    fn supervise<T: Send + 'static>(
+        &mut self,
+        role: As,
+        progress: Progress,
+        work: impl FnOnce(&Progress) -> io::Result<T> + Send + 'static,
+    ) -> Result<T, String> {
+        let (progress, (sender, outcome)) = (Arc::new(progress), mpsc::channel());
+        let shared = Arc::clone(&progress);
+        let worker = thread::Builder::new().name("backup-work".to_owned());
+        let worker = worker.spawn(move || drop(sender.send(work(&shared))));
+        self.worker = Some(worker.map_err(|error| format!("can't start a thread: {error}"))?);
+        let (mut steps, mut stepped_at) = (0, Instant::now());
+        let reason = loop {
+            match outcome.recv_timeout(WATCHED_EVERY) {
+                Ok(outcome) => return outcome.map_err(|error| error.to_string()),
+                Err(RecvTimeoutError::Disconnected) => break "its thread has panicked".to_owned(),
+                Err(RecvTimeoutError::Timeout) => {}
+            }
+            if progress.steps() != steps {
+                (steps, stepped_at) = (progress.steps(), Instant::now());
+            } else if self.plan.destination.is_directory() && stepped_at.elapsed() > STALLED_AFTER {
+                let seconds = STALLED_AFTER.as_secs();
+                break format!("{} has not responded for {seconds} s", self.plan.destination);
+            }
+            if role == As::Maker {
+                match self.record.renew_after(RENEWED_EVERY) {
+                    Ok(status) if progress.is_reading() && blocks_writes(&status) => {
+                        break BLOCKS_WRITES.to_owned();
+                    }
+                    Ok(_) => {}
+                    Err(reason) => break reason,
+                }
+            }
+        };
+        progress.cancel();
+        Err(reason)
+    }
+}
+
+const BLOCKS_WRITES: &str = "the values that were overwritten meanwhile take the leader beyond its \
+                             memory limit: use a faster destination, or raise the limit";
+
+/// True if a leader refuses writes because of the old values that a frozen state keeps. On a
+/// follower, the node itself ends such a backup.
+fn blocks_writes(status: &Status) -> bool {
+    status.role == Role::Leader
+        && status.engine == "memory"
+        && status.engine_memory_bytes > status.max_memory_bytes
+        && status.engine_held_bytes > status.max_memory_bytes / 16
+}

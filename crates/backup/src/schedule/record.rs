@@ -1,0 +1,160 @@
+//! Reads and changes the replicated record of backups, and follows the cluster's clock.
+
+use std::io;
+use std::time::{Duration, Instant};
+
+use quorate_api::backup::{BackupStatus, Failure, History, Maker};
+use quorate_api::{Backup, Consistency, Error, Handle, OwnedCall, Reply, Status};
+use quorate_env::real::Executor;
+
+/// How long a change is tried again, for example during an election.
+const PATIENCE: Duration = Duration::from_secs(30);
+const PAUSE: Duration = Duration::from_millis(100);
+
+pub(super) struct Record {
+    node: Handle,
+    executor: Executor,
+    /// In the record, it means this process.
+    pub(super) token: u64,
+    /// The cluster's time at some moment. The stamps of entries decide, not this machine's clock.
+    clock: (u64, Instant),
+    written_at: Instant,
+    /// The version after the last write of this process.
+    written: u64,
+}
+
+pub(super) fn add_failure(history: &mut History, by: &str, reason: &str, at_ms: u64) {
+    history.failure = Some(Failure { at_ms, by: by.to_owned(), reason: reason.to_owned() });
+    history.failures += 1;
+    history.failures_in_a_row += 1;
+}
+
+impl Record {
+    pub(super) fn new(node: Handle) -> io::Result<Self> {
+        let (env, now) = (quorate_env::real::env(), Instant::now());
+        let (token, clock) = (env.rng.next_u64(), (env.clock.wall_ms(), now));
+        Ok(Self { node, executor: Executor::new()?, token, clock, written_at: now, written: 0 })
+    }
+
+    pub(super) fn now_ms(&self) -> u64 {
+        let passed_ms = u64::try_from(self.clock.1.elapsed().as_millis()).unwrap_or(u64::MAX);
+        self.clock.0.saturating_add(passed_ms)
+    }
+
+    /// The node's status, with the record as the node has applied it. Fails once it has stopped.
+    pub(super) fn read(&mut self) -> Result<(Status, BackupStatus), String> {
+        let mut status = loop {
+            match self.executor.run(self.node.status()) {
+                Err(Error::Overloaded { .. }) => std::thread::sleep(PAUSE),
+                outcome => break outcome.map_err(|error| error.to_string())?,
+            }
+        };
+        if status.stamp_ms > self.now_ms() {
+            self.clock = (status.stamp_ms, Instant::now());
+        }
+        let backup = status.backup.take().expect("the node was given the schedule");
+        Ok((status, backup))
+    }
+
+    pub(super) fn back_up(&self) -> Result<Backup, String> {
+        let backup = self.executor.run(self.node.back_up(Consistency::Linearizable));
+        backup.map_err(|error| error.to_string())
+    }
+
+    /// Replaces the record if it has `version`. Returns the entry's stamp if that has certainly
+    /// happened.
+    fn write(&mut self, version: u64, not_before_ms: u64, history: &History) -> Option<u64> {
+        let [number, not_before] = [version, not_before_ms].map(|it| it.to_string().into_bytes());
+        let call =
+            OwnedCall::new([b"BACKUP.RECORD".to_vec(), number, not_before, history.encode()]);
+        let answer = self.executor.run(self.node.call(call.expect("a command of the table")));
+        self.written_at = Instant::now();
+        if let Ok(Reply::Array(items)) = &answer
+            && let [Reply::Int(replaced), Reply::Int(stamp_ms)] = items.as_slice()
+        {
+            self.clock = (stamp_ms.cast_unsigned(), Instant::now());
+            return (*replaced == 1).then(|| {
+                self.written = version + 1;
+                stamp_ms.cast_unsigned()
+            });
+        }
+        tracing::debug!(?answer, "the record of backups may not be written");
+        None
+    }
+
+    /// Makes the member `by` the maker, unless the record has changed since it was `seen`, or the
+    /// cluster's clock is before `due_ms`. Returns the time.
+    pub(super) fn claim(&mut self, by: &str, seen: &BackupStatus, due_ms: u64) -> Option<u64> {
+        let mut history = seen.history.clone();
+        let old = history.maker.replace(Maker { by: by.to_owned(), token: self.token });
+        if let Some(old) = old.filter(|old| old.token != self.token) {
+            let reason = "the member stopped or was cut off during the backup";
+            add_failure(&mut history, &old.by, reason, self.now_ms());
+        }
+        self.write(seen.version, due_ms, &history)
+    }
+
+    /// The same as [`Record::read`], but fails unless this process is still the maker.
+    fn read_own(&mut self) -> Result<(Status, BackupStatus), String> {
+        let (status, backup) = self.read()?;
+        let is_own = backup.history.maker.as_ref().is_some_and(|it| it.token == self.token);
+        // With a full disk the leader answers for this node, whose own state is older.
+        if is_own || backup.version < self.written {
+            return Ok((status, backup));
+        }
+        Err("another member has taken over".to_owned())
+    }
+
+    /// Shows the others that the maker is alive, if the last write is older than `time`. A write
+    /// that fails is not an error: the next one may succeed.
+    pub(super) fn renew_after(&mut self, time: Duration) -> Result<Status, String> {
+        let (status, backup) = self.read_own()?;
+        if self.written_at.elapsed() >= time {
+            self.write(backup.version, 0, &backup.history);
+        }
+        Ok(status)
+    }
+
+    /// Succeeds when a majority has confirmed that this process is the maker.
+    pub(super) fn confirm(&mut self) -> Result<(), String> {
+        self.change(&|_| {})
+    }
+
+    /// Ends the attempt, with its outcome.
+    pub(super) fn release(&mut self, outcome: &dyn Fn(&mut History)) -> Result<(), String> {
+        self.change(&|history| {
+            outcome(history);
+            history.maker = None;
+        })
+    }
+
+    fn change(&mut self, change: &dyn Fn(&mut History)) -> Result<(), String> {
+        let (begun, mut tried) = (Instant::now(), None);
+        while begun.elapsed() < PATIENCE {
+            // A write with an unknown outcome may have taken effect.
+            if tried == Some(self.read()?.1.history) && tried.as_ref().is_some_and(is_released) {
+                return Ok(());
+            }
+            let (_, BackupStatus { version, mut history, .. }) = self.read_own()?;
+            change(&mut history);
+            if self.write(version, 0, &history).is_some() {
+                return Ok(());
+            }
+            tried = Some(history);
+            std::thread::sleep(PAUSE);
+        }
+        Err(format!("the cluster has accepted no write for {} s", PATIENCE.as_secs()))
+    }
+
+    /// Records a failure that needs no new attempt. If that is lost, the next backup repeats it.
+    pub(super) fn note(&mut self, failure: &Failure) {
+        if let Ok((_, BackupStatus { version, mut history, .. })) = self.read() {
+            (history.failure, history.failures) = (Some(failure.clone()), history.failures + 1);
+            self.write(version, 0, &history);
+        }
+    }
+}
+
+fn is_released(history: &History) -> bool {
+    history.maker.is_none()
+}

@@ -1,0 +1,172 @@
+//! The steps of a backup that touch the destination, and may therefore hang.
+
+use std::io::{self, Read};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
+use std::sync::{Mutex, MutexGuard, PoisonError};
+
+use bytes::Bytes;
+use quorate_api::Backup;
+
+use super::Plan;
+use crate::name::backups_among;
+use crate::{Destination, File, Name, Retention};
+
+/// What the thread that works shares with the one that watches it.
+#[derive(Default)]
+pub(super) struct Progress {
+    steps: AtomicU64,
+    is_cancelled: AtomicBool,
+    is_reading: AtomicBool,
+    /// It is here so that the watcher can drop it, which frees the node's frozen state.
+    backup: Mutex<Option<Backup>>,
+}
+
+impl Progress {
+    pub(super) fn of(backup: Backup) -> Self {
+        Self { backup: Mutex::new(Some(backup)), is_reading: true.into(), ..Self::default() }
+    }
+
+    pub(super) fn steps(&self) -> u64 {
+        self.steps.load(Relaxed)
+    }
+
+    /// True while the node may keep a frozen state for this work.
+    pub(super) fn is_reading(&self) -> bool {
+        self.is_reading.load(Relaxed)
+    }
+
+    pub(super) fn cancel(&self) {
+        self.is_cancelled.store(true, Relaxed);
+        self.stop_reading();
+    }
+
+    fn stop_reading(&self) {
+        self.is_reading.store(false, Relaxed);
+        *self.backup() = None;
+    }
+
+    fn backup(&self) -> MutexGuard<'_, Option<Backup>> {
+        self.backup.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn step(&self) -> io::Result<()> {
+        self.steps.fetch_add(1, Relaxed);
+        if self.is_cancelled.load(Relaxed) { Err(io::Error::other("given up")) } else { Ok(()) }
+    }
+
+    fn next_piece(&self) -> io::Result<Option<Bytes>> {
+        let piece = self.backup().as_mut().and_then(|backup| backup.pieces.blocking_recv());
+        self.step()?;
+        piece.transpose().map_err(|error| match error {
+            quorate_api::Error::NotApplied { reason, .. } => io::Error::other(reason),
+            error => io::Error::other(error),
+        })
+    }
+}
+
+struct Watched<'a>(Box<dyn Read>, &'a Progress);
+
+impl Read for Watched<'_> {
+    fn read(&mut self, into: &mut [u8]) -> io::Result<usize> {
+        self.1.step()?;
+        self.0.read(into)
+    }
+}
+
+/// Returns the backup of the interval of `at_ms` if there is one: its maker has stopped before it
+/// could record it. Otherwise makes room for one.
+pub(super) fn prepare(plan: &Plan, cluster: &str, at_ms: u64) -> io::Result<Option<(Name, File)>> {
+    let every_ms = plan.schedule().every_ms();
+    let mut backups = backups_among(&plan.destination.list(&Name::prefix_of(cluster))?);
+    backups.retain(|(name, _)| name.at_ms <= at_ms && name.at_ms / every_ms == at_ms / every_ms);
+    // Not by age: while attempts fail, that would remove all but one.
+    let retention = Retention { age: None, ..plan.retention };
+    if let Err(error) = retention.apply(&*plan.destination, cluster, at_ms) {
+        // It is tried again after the backup, and reported then.
+        tracing::debug!(%error, "old files were not removed before a backup");
+    }
+    Ok(backups.pop())
+}
+
+/// Writes the backup under its temporary name, reads it back, and checks it as a restore would.
+pub(super) fn store(
+    destination: &dyn Destination,
+    name: &Name,
+    expected_bytes: u64,
+    progress: &Progress,
+) -> io::Result<File> {
+    let mut file = File { name: name.partial(), bytes: 0 };
+    let mut upload = destination.create(&file.name, expected_bytes)?;
+    let mut copy = || {
+        while let Some(piece) = progress.next_piece()? {
+            upload.write_all(&piece)?;
+            file.bytes += piece.len() as u64;
+        }
+        io::Result::Ok(())
+    };
+    let copied = copy();
+    // Order matters: aborting an upload may take long.
+    progress.stop_reading();
+    copied?;
+    upload.finish()?;
+    verify(destination, name, &file, progress).inspect_err(|_| {
+        // If this fails, too, the next attempt removes the file.
+        drop(destination.remove(&file.name));
+    })?;
+    Ok(file)
+}
+
+fn verify(
+    destination: &dyn Destination,
+    name: &Name,
+    file: &File,
+    progress: &Progress,
+) -> io::Result<()> {
+    let failed = |why: String| io::Error::other(format!("reading back from {destination}: {why}"));
+    let mut input = Watched(destination.open(file)?, progress);
+    let verified = quorate_offline::backup::verify(&mut input, &mut |_| {});
+    let verified = verified.map_err(|error| failed(error.to_string()))?;
+    let found = (verified.header.cluster.to_string(), verified.header.index.0, verified.file_bytes);
+    if found != (name.cluster.clone(), name.index, file.bytes) {
+        return Err(failed(format!("{} is another backup", file.name)));
+    }
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Arc;
+    use std::time::Duration;
+
+    use super::*;
+    use crate::Directory;
+
+    fn name(at_ms: u64) -> Name {
+        Name { at_ms, index: 1, cluster: "aa".to_owned() }
+    }
+
+    #[test]
+    fn a_file_that_does_not_verify_is_a_failure_and_is_removed() {
+        let dir = tempfile::tempdir().unwrap();
+        let (sender, pieces) = tokio::sync::mpsc::channel(1);
+        sender.try_send(Ok(Bytes::from_static(b"QUORBKUP"))).unwrap();
+        drop(sender);
+        let progress = Progress::of(Backup { index: 1, pieces });
+        let error = store(&Directory::new(dir.path()), &name(0), 0, &progress).unwrap_err();
+        assert!(error.to_string().contains("it ends early"), "{error}");
+        assert_eq!(std::fs::read_dir(dir.path()).unwrap().count(), 0);
+    }
+
+    #[test]
+    fn a_backup_of_this_interval_that_was_not_recorded_is_not_made_again() {
+        let dir = tempfile::tempdir().unwrap();
+        std::fs::write(dir.path().join(name(61_000).to_string()), "x").unwrap();
+        let plan = Plan {
+            destination: Arc::new(Directory::new(dir.path())),
+            every: Duration::from_secs(60),
+            retention: Retention { count: 1, age: None },
+        };
+        assert_eq!(prepare(&plan, "aa", 119_999).unwrap().unwrap().0, name(61_000));
+        assert_eq!(prepare(&plan, "aa", 120_000).unwrap(), None);
+    }
+}
