@@ -279,16 +279,11 @@ impl Server {
         let (pipes, opened) = mpsc::channel(PIPES_MAX);
         let options = quorate_http::Options {
             password,
-            is_unlocked: node.unlock,
             users: Some(users),
             hosts: http_hosts,
-            consistency: node.consistency,
-            audit: audit.clone(),
-            certificates: Some(certificates(env, &node)),
             shutdown: Some(shutdown),
             pipes: Some(pipes),
-            clock: Some(Arc::clone(&env.clock)),
-            ..quorate_http::Options::new(node.version)
+            ..http_options(env, &node, &audit)
         };
         let mut tasks = warnings::of(&options, &handle, env);
         let http_open = Rc::new(Cell::new(0));
@@ -420,6 +415,18 @@ fn resp_options(node: &Config) -> quorate_resp::Options {
         is_cluster_mode: node.cluster_mode,
         consistency: node.consistency,
         ..quorate_resp::Options::default()
+    }
+}
+
+/// What the HTTP front-end takes from its node.
+fn http_options(env: &Env, node: &Config, audit: &Audit) -> quorate_http::Options {
+    quorate_http::Options {
+        is_unlocked: node.unlock,
+        consistency: node.consistency,
+        audit: audit.clone(),
+        certificates: Some(certificates(env, node)),
+        clock: Some(Arc::clone(&env.clock)),
+        ..quorate_http::Options::new(node.version)
     }
 }
 

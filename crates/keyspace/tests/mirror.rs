@@ -203,15 +203,11 @@ fn arguments(spec: &Spec, now_ms: u64, dice: &mut Dice) -> Vec<Vec<u8>> {
         }
         "SLOT.COUNT" => vec![slot(dice)],
         "SLOT.KEYS" => vec![slot(dice), dice.word(&["0", "1", "9"])],
-        "KV.LIST" => {
-            let (prefix, separator) = (dice.word(&["", "k"]), dice.word(&["", "1", ":"]));
-            vec![prefix, separator, dice.word(&["*", "*1*"]), dice.word(&["1", "9"]), dice.key()]
-        }
-        "KV.DESCRIBE" => vec![dice.key()],
+        "KV.LIST" => page(dice),
         "KV.DELETE" => vec![dice.key(), dice.word(&["", "+", "7"])],
         "RANDOMKEY" | "DBSIZE" | "FLUSHDB" | "FLUSHALL" => Vec::new(),
         "GET" | "GETDEL" | "STRLEN" | "INCR" | "DECR" | "TYPE" | "TTL" | "PTTL" | "EXPIRETIME"
-        | "PEXPIRETIME" | "PERSIST" | "KV.GET" | "DIGEST" => vec![dice.key()],
+        | "PEXPIRETIME" | "PERSIST" | "KV.GET" | "KV.DESCRIBE" | "DIGEST" => vec![dice.key()],
         other if other.starts_with("BIT") || other.ends_with("BIT") => of_bits(other, dice),
         other => of_collection(other, dice),
     }
@@ -219,6 +215,11 @@ fn arguments(spec: &Spec, now_ms: u64, dice: &mut Dice) -> Vec<Vec<u8>> {
 
 fn slot(dice: &mut Dice) -> Vec<u8> {
     quorate_keyspace::slot(&dice.key()).to_string().into_bytes()
+}
+
+fn page(dice: &mut Dice) -> Vec<Vec<u8>> {
+    let (prefix, separator) = (dice.word(&["", "k"]), dice.word(&["", "1", ":"]));
+    vec![prefix, separator, dice.word(&["*", "*1*"]), dice.word(&["1", "9"]), dice.key()]
 }
 
 fn comparison(dice: &mut Dice) -> Vec<Vec<u8>> {

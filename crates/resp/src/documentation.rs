@@ -37,7 +37,7 @@ const DIFFERENCES: &str = "
 
 - On a port that takes more than Redis clients, a connection that sends nothing within 60 seconds is closed, whatever `CONFIG GET timeout`
   says. A port for Redis clients only (`--resp-listen`) has no such limit, and a connection that has sent something stays.
-- `CLIENT PAUSE` holds the commands that Redis clients send to this node. HTTP requests, and clients of other nodes, go on.
+- `CLIENT PAUSE` holds the commands that Redis clients and `/v1/commands` send to this node. Other HTTP requests, and clients of other nodes, go on.
   `CLIENT UNPAUSE` is never held. Keys go on expiring during a pause.
 
 **Sentinel and Cluster** ([connecting an application](CONNECTING.md))
