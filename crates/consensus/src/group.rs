@@ -587,6 +587,21 @@ impl Group {
         }
     }
 
+    /// True for a candidate that only asks whether it could win, and has not raised its term.
+    pub fn is_pre_candidate(&self) -> bool {
+        self.raw.raft.state == StateRole::PreCandidate
+    }
+
+    /// The member that got this one's vote in the current term.
+    pub fn vote(&self) -> Option<NodeId> {
+        Some(NodeId(self.raw.raft.vote)).filter(|vote| vote.0 != INVALID_ID)
+    }
+
+    /// The ticks that the election timer has counted, and the ticks at which it runs out.
+    pub fn election_timer(&self) -> (usize, usize) {
+        (self.raw.raft.election_elapsed, self.raw.raft.randomized_election_timeout())
+    }
+
     /// The current term.
     pub fn term(&self) -> Term {
         Term(self.raw.raft.term)

@@ -12,7 +12,8 @@ use raft::eraftpb::{Entry, EntryType, Message, MessageType};
 use crate::codec::{DecodeError, Reader, put_bytes, put_varint};
 use crate::configuration::Change;
 use crate::log::LogEntry;
-use crate::{Index, Term};
+use crate::observer::Sent;
+use crate::{Index, NodeId, Term};
 
 /// Entry kinds, as stored in the log and sent to other members.
 pub(crate) mod kind {
@@ -48,6 +49,31 @@ pub(crate) fn travels(kind: MessageType) -> bool {
 
 fn tag(kind: MessageType) -> Option<u8> {
     KINDS.iter().find(|(_, known)| *known == kind).map(|(tag, _)| *tag)
+}
+
+/// What an observer is told about `message`; `None` for a kind that is not sent.
+#[cold]
+pub(crate) fn summary(message: &Message) -> Option<Sent> {
+    let (kind, is_response) = match message.get_msg_type() {
+        MessageType::MsgAppend => ("append", false),
+        MessageType::MsgAppendResponse => ("append", true),
+        MessageType::MsgRequestVote => ("vote", false),
+        MessageType::MsgRequestVoteResponse => ("vote", true),
+        MessageType::MsgHeartbeat => ("heartbeat", false),
+        MessageType::MsgHeartbeatResponse => ("heartbeat", true),
+        MessageType::MsgRequestPreVote => ("pre-vote", false),
+        MessageType::MsgRequestPreVoteResponse => ("pre-vote", true),
+        MessageType::MsgTimeoutNow => ("timeout-now", false),
+        _ => return None,
+    };
+    Some(Sent {
+        kind,
+        is_response,
+        is_rejection: message.reject,
+        to: NodeId(message.to),
+        term: Term(message.term),
+        entries: message.entries.len(),
+    })
 }
 
 /// Appends `message` to `out`. Appends nothing for a kind that is not sent.
@@ -184,7 +210,6 @@ pub(crate) fn to_log(entry: &Entry) -> LogEntry {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::NodeId;
     use crate::configuration::MemberChange;
     use proptest::prelude::*;
 

@@ -1,4 +1,4 @@
-//! What a group reports to an observer. Only the simulator and the other test tools use this.
+//! What a group reports to an observer. Only the simulator, tests and the demo use this.
 
 use crate::{Index, NodeId, Term};
 
@@ -28,6 +28,23 @@ pub enum Moment {
     AsksQuorum,
 }
 
+/// A Raft message that a member sends.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Sent {
+    /// `heartbeat`, `append`, `pre-vote`, `vote` or `timeout-now`.
+    pub kind: &'static str,
+    /// True for the response to a request of this kind.
+    pub is_response: bool,
+    /// True for a response that says no.
+    pub is_rejection: bool,
+    /// The receiver.
+    pub to: NodeId,
+    /// The term in the message. In a pre-vote it is the term that an election would have.
+    pub term: Term,
+    /// How many entries it carries.
+    pub entries: usize,
+}
+
 /// Observes the groups of a run.
 ///
 /// Must: change nothing, because it is called in the middle of an operation.
@@ -40,4 +57,6 @@ pub trait GroupObserver {
     fn appended(&self, node: NodeId, entry: Appended);
     /// `node` has reached such a moment.
     fn at(&self, node: NodeId, moment: Moment);
+    /// A member sends a message.
+    fn sent(&self, _: Sent) {}
 }

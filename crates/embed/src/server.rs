@@ -332,6 +332,12 @@ impl Server {
         self.handle.clone()
     }
 
+    /// The member itself, which the demo traces.
+    #[doc(hidden)]
+    pub fn node(&self) -> &Node {
+        &self.node
+    }
+
     /// Opens sessions on this thread.
     pub fn api(&self) -> Rc<dyn Api> {
         Rc::new(self.node.clone())

@@ -32,6 +32,7 @@ mod start;
 mod start_error;
 mod status;
 mod topology;
+pub mod trace;
 mod tracking;
 mod volume;
 mod wait_for_replicas;

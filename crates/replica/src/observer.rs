@@ -1,4 +1,4 @@
-//! Hooks through which the simulator checks a node. The product sets no observer.
+//! Hooks through which the simulator checks a node, and the demo watches one. `serve` sets none.
 
 use quorate_consensus::observer::GroupObserver;
 use quorate_consensus::{Index, NodeId, Term};

@@ -218,7 +218,7 @@ impl Group {
             MessageType::MsgHeartbeat if self.asking.spares(&message) => {}
             kind => {
                 if message::travels(kind) {
-                    self.show_vote(&message);
+                    self.show_sent(&message);
                     if kind == MessageType::MsgTimeoutNow {
                         self.show(Moment::HandsOver);
                     }
@@ -336,8 +336,11 @@ impl Group {
         }
     }
 
-    fn show_vote(&self, message: &Message) {
+    fn show_sent(&self, message: &Message) {
         let Some(observer) = &self.observer else { return };
+        if let Some(sent) = message::summary(message) {
+            observer.sent(sent);
+        }
         let candidate = match message.get_msg_type() {
             MessageType::MsgRequestVote => self.node,
             MessageType::MsgRequestVoteResponse if !message.reject => NodeId(message.to),
