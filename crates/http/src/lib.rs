@@ -34,6 +34,7 @@ mod log;
 mod member;
 mod metrics;
 mod options;
+mod page;
 mod path;
 mod peer;
 mod pipe;
@@ -48,5 +49,6 @@ mod tests;
 
 pub use connection::{Refusal, serve, turn_away};
 pub use options::{Certificates, Options};
+pub use page::{Denial, Page};
 pub use pipe::Pipe;
 pub use server::Server;

@@ -152,7 +152,7 @@ impl Server {
 
 /// Keeps browsers from treating a value as a page or a script, and pages of other sites from
 /// reading it.
-const FOR_BROWSERS: [(HeaderName, HeaderValue); 2] = [
+pub(crate) const FOR_BROWSERS: [(HeaderName, HeaderValue); 2] = [
     (header::X_CONTENT_TYPE_OPTIONS, HeaderValue::from_static("nosniff")),
     (
         HeaderName::from_static("cross-origin-resource-policy"),
