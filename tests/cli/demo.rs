@@ -2,23 +2,30 @@
 
 use std::net::{Ipv4Addr, TcpListener};
 use std::path::Path;
+use std::sync::atomic::{AtomicU16, Ordering};
 
 use rustix::process::{Pid, Signal, kill_process};
 
 use crate::process::{Process, ask, quorate, run, until};
 
-fn is_free(port: u16) -> bool {
+pub(crate) fn is_free(port: u16) -> bool {
     TcpListener::bind((Ipv4Addr::LOCALHOST, port)).is_ok()
 }
 
-/// The first of four free ports in a row, outside of the range from which the system gives ports to
-/// everybody else.
-fn free_ports() -> u16 {
-    let from = 10_000 + u16::try_from(std::process::id() % 2_000).unwrap() * 8;
-    (from..32_000).step_by(8).find(|port| (0..4).all(|at| is_free(port + at))).unwrap()
+/// The first of eight free ports in a row, outside of the range from which the system gives ports
+/// to everybody else. Tests that run at the same time get different ones.
+pub(crate) fn free_ports() -> u16 {
+    static ROWS: AtomicU16 = AtomicU16::new(0);
+    let from = 10_000 + u16::try_from(std::process::id() % 250).unwrap() * 64;
+    loop {
+        let port = from + ROWS.fetch_add(8, Ordering::Relaxed);
+        if (0..8).all(|at| is_free(port + at)) {
+            return port;
+        }
+    }
 }
 
-fn start(dir: &Path, port: u16, log: &str) -> Process {
+pub(crate) fn start(dir: &Path, port: u16, log: &str) -> Process {
     let mut command = quorate();
     command.args(["demo", "--port", &port.to_string(), "--dir"]).arg(dir.join("demo"));
     Process::start(&mut command, dir.join(log))

@@ -12,6 +12,7 @@ mod cluster;
 mod config;
 mod demo;
 mod directory;
+mod drill;
 mod newcomer;
 mod process;
 mod stopping;

@@ -2,14 +2,23 @@
 //! killed one by one.
 //!
 //! It starts the nodes, tells how to connect to them, reports what happens to them, and stops them
-//! at the end. It does not restart any node, because the point is to see what a cluster does
-//! without one.
+//! at the end. It restarts no node by itself, because the point is to see what a cluster does
+//! without one. It also serves the drill, a page that draws the cluster and lets the user break it.
 
+pub(crate) mod child;
+mod drill;
+mod history;
+mod ledger;
 mod nodes;
+mod page;
+mod pipe;
 mod plan;
 mod watch;
+mod writer;
 
+use std::cell::RefCell;
 use std::io::Write;
+use std::rc::Rc;
 use std::time::{Duration, Instant};
 
 use quorate_env::Env;
@@ -21,6 +30,7 @@ use crate::layers::{Layer, Layers};
 use crate::report::Report;
 use crate::status::View;
 use crate::stop::{self, Stop};
+use drill::{Drill, SharedDrill};
 use nodes::Nodes;
 use plan::Plan;
 use watch::Watch;
@@ -40,16 +50,31 @@ pub(crate) fn run(flags: Layer, out: &mut dyn Write) -> Result<(), Failure> {
     let plan = Plan::make(&Layers::new(DEMO, vec![flags, env, Layer::of_defaults(DEMO)]))?;
     let stop = stop::on_signals(false, None)?;
     let executor = Executor::new()?;
-    executor.run(play(&plan, &stop, out))
+    executor.run(play(plan, &stop, out))
 }
 
-async fn play(plan: &Plan, stop: &Stop, out: &mut dyn Write) -> Result<(), Failure> {
+async fn play(plan: Plan, stop: &Stop, out: &mut dyn Write) -> Result<(), Failure> {
     let env = quorate::env::real::env();
+    let listener = plan.listen_for_drill(&env)?;
     let verb = if plan.resumes() { "Resuming" } else { "Starting" };
     let count = plan.nodes.len();
     writeln!(out, "{verb} {count} nodes, data and logs in {} ...", plan.dir.display())?;
-    let mut nodes = Nodes::start(plan)?;
-    let outcome = show(&env, plan, &mut nodes, stop, out).await;
+    let mut nodes = Nodes::start(&plan)?;
+    let outcome = match wait_until_ready(&env, &plan, &mut nodes, stop, out).await {
+        Ok(Some(report)) => {
+            let invitation = invitation(&plan, &nodes, &report, &listener.local_addr());
+            let drill = Rc::new(RefCell::new(Drill::new(plan, nodes)));
+            env.tasks.spawn(Box::pin(page::serve(env.clone(), listener, Rc::clone(&drill))));
+            drill::start(&env, &drill);
+            writer::start(&env, &drill);
+            let outcome = show(&env, &drill, (&report, &invitation), stop, out).await;
+            drill.borrow_mut().end();
+            writer::clean_up(&env, &drill).await;
+            nodes = std::mem::take(&mut drill.borrow_mut().nodes);
+            outcome
+        }
+        not_ready => not_ready.map(drop),
+    };
     // Whatever has happened, the nodes must end with the demo, even if nobody reads the output any
     // more.
     drop(writeln!(out, "Stopping the nodes ..."));
@@ -59,21 +84,20 @@ async fn play(plan: &Plan, stop: &Stop, out: &mut dyn Write) -> Result<(), Failu
 
 async fn show(
     env: &Env,
-    plan: &Plan,
-    nodes: &mut Nodes,
+    drill: &SharedDrill,
+    (report, invitation): (&Report, &str),
     stop: &Stop,
     out: &mut dyn Write,
 ) -> Result<(), Failure> {
-    let Some(report) = wait_until_ready(env, plan, nodes, stop, out).await? else { return Ok(()) };
     writeln!(out)?;
     for line in View::of(report.clone()).lines() {
         writeln!(out, "{line}")?;
     }
     writeln!(out)?;
-    writeln!(out, "{}", invitation(plan, nodes, &report))?;
-    let mut watch = Watch::new(nodes, &report);
+    writeln!(out, "{invitation}")?;
+    let mut watch = Watch::new(report);
     while !stop.is_asked() {
-        for line in watch.look(env, nodes).await {
+        for line in watch.look(env, drill).await {
             writeln!(out, "{line}")?;
         }
         tokio::time::sleep(LOOK_PAUSE).await;
@@ -101,10 +125,10 @@ async fn wait_until_ready(
             }
             // The node was removed while it was down, and has only learnt it now.
             writeln!(out, "{}", ended.how)?;
-            nodes.forget_ended();
+            nodes.forget_removed();
         }
         for node in nodes.iter() {
-            let report = node.report(env).await.ok().filter(Report::is_leaders);
+            let report = nodes::report(env, &node.addr).await.ok().filter(Report::is_leaders);
             if let Some(report) = report.filter(|report| has_all(nodes, report)) {
                 return Ok(Some(report));
             }
@@ -130,7 +154,7 @@ fn has_all(nodes: &Nodes, report: &Report) -> bool {
     })
 }
 
-fn invitation(plan: &Plan, nodes: &Nodes, report: &Report) -> String {
+fn invitation(plan: &Plan, nodes: &Nodes, report: &Report, drill: &str) -> String {
     let leader = report.leading().map_or("", |leader| &leader.id);
     let pid = nodes.iter().find(|node| node.id == leader).map_or(0, |node| node.pid);
     let port = |number: Option<&usize>| plan.port(number.copied().unwrap_or(1));
@@ -157,6 +181,10 @@ fn invitation(plan: &Plan, nodes: &Nodes, report: &Report) -> String {
          Kill the leader, {leader}, and see another one take over here:\n\
          \n  \
            kill -9 {pid}\n\
+         \n\
+         Or watch Raft in slow motion, and kill, pause and cut off nodes with a click:\n\
+         \n  \
+           http://{drill}/\n\
          \n\
          Ctrl-C stops all nodes; their data stays in {}.\n",
         plan.dir.display()

@@ -73,7 +73,8 @@ pub fn main() -> ExitCode {
 
 /// Runs the command line of this process. `version` is what it and its nodes call themselves.
 pub fn run(version: &'static str) -> ExitCode {
-    let invocation = match cli::parse(std::env::args_os()) {
+    let (args, is_demo_node) = demo::child::as_serve(std::env::args_os().collect());
+    let invocation = match cli::parse(args) {
         Ok(invocation) => invocation,
         Err(error) if error.kind() == clap::error::ErrorKind::DisplayVersion => {
             // If the output is closed, nobody needs this.
@@ -90,6 +91,7 @@ pub fn run(version: &'static str) -> ExitCode {
     let for_programs = output::is_for_programs(table, &invocation.flags);
     let mut out = output::Said::new(std::io::stdout().lock());
     let outcome = match table.name {
+        "serve" if is_demo_node => demo::child::run(invocation.flags, version, &mut out),
         "serve" => serve::run(invocation.flags, version, &mut out),
         "get" => data::get(invocation.flags, &mut out),
         "set" => data::set(invocation.flags),

@@ -4,7 +4,7 @@ use std::io::Write;
 use std::path::Path;
 
 use quorate::tls::{MemberFiles, Renewal, Tls};
-use quorate::{AuditLog, End, IdentityError, ServeError, Server, StartError};
+use quorate::{AuditLog, End, Env, IdentityError, ServeError, Server, StartError};
 use quorate_backup::Plan;
 use quorate_env::real::Executor;
 
@@ -18,11 +18,32 @@ use crate::{
     open_files, path, private, progress, stop, variables,
 };
 
+/// What the nodes of the demo have in addition. `serve` has none, whatever its settings say.
+pub(crate) trait Harness {
+    /// The environment in which the node runs, made from the real one.
+    fn surround(&self, env: Env) -> Env;
+    /// The node has loaded its data, and is about to run.
+    fn attach(&self, env: &Env, server: &Server);
+}
+
 /// Runs the command.
 ///
 /// # Errors
 /// The settings are wrong, or the node can't start, or it had to stop by itself.
 pub(crate) fn run(flags: Layer, version: &'static str, out: &mut dyn Write) -> Result<(), Failure> {
+    run_in(None, flags, version, out)
+}
+
+/// As [`run`], in a harness if there is one.
+///
+/// # Errors
+/// The same.
+pub(crate) fn run_in(
+    harness: Option<&dyn Harness>,
+    flags: Layer,
+    version: &'static str,
+    out: &mut dyn Write,
+) -> Result<(), Failure> {
     let given = flags.clone();
     let layers = layers(flags, |name| std::env::var_os(name))?;
     let settings = Settings::check(&layers)?;
@@ -60,7 +81,7 @@ pub(crate) fn run(flags: Layer, version: &'static str, out: &mut dyn Write) -> R
     });
     let stop = stop::on_signals(stop_on_eof, Some(reload));
     let stop = stop.map_err(|error| told(&format!("can't listen for signals: {error}")))?;
-    executor.run(serve(server, (tls, members), audit, backups, stop))
+    executor.run(serve(server, (tls, members), audit, backups, stop, harness))
 }
 
 /// SIGHUP: reads the settings again and changes the log level. Wrong settings change nothing.
@@ -119,10 +140,14 @@ async fn serve(
     audit: Option<AuditLog>,
     backups: Option<Plan>,
     mut stop: Stop,
+    harness: Option<&dyn Harness>,
 ) -> Result<(), Failure> {
     let (id, dir) = (config.node.id.clone(), path::in_full(&config.node.data_dir));
     let version = config.node.version;
-    let env = quorate::env::real::env();
+    let mut env = quorate::env::real::env();
+    if let Some(harness) = harness {
+        env = harness.surround(env);
+    }
     let unusable = |error| ended(&dir, &format!("TLS: {error}"), Failure::Settings);
     if let Some((files, renewal)) = members {
         let cipher = files.cipher(&env, renewal).map_err(unusable)?;
@@ -151,6 +176,9 @@ async fn serve(
     );
     let scheduled = backups.map_or(Ok(()), |plan| plan.start(server.handle()));
     scheduled.map_err(|error| told(&format!("can't start the thread for backups: {error}")))?;
+    if let Some(harness) = harness {
+        harness.attach(&env, &server);
+    }
     notify::tell(notify::State::Ready);
     if progress::is_shown() {
         env.tasks.spawn(Box::pin(joining::show(env.clone(), server.api())));

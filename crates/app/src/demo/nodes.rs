@@ -7,7 +7,10 @@ use std::process::{Child, Command, ExitStatus, Stdio};
 use std::time::{Duration, Instant};
 
 use quorate_env::Env;
+use rustix::process::{Pid, Signal, kill_process};
 
+use super::child;
+use super::pipe::{Orders, Pipes, Sample, State};
 use super::plan::Plan;
 use crate::failure::Failure;
 use crate::flags::SERVE;
@@ -25,6 +28,7 @@ const LAST_LINES: usize = 5;
 
 /// A node.
 #[derive(Debug)]
+#[expect(clippy::struct_excessive_bools, reason = "they are independent facts")]
 pub(super) struct Node {
     /// Its name.
     pub(super) id: String,
@@ -32,18 +36,43 @@ pub(super) struct Node {
     pub(super) pid: u32,
     /// True if it did not exist before.
     pub(super) is_new: bool,
-    addr: String,
+    /// Its number in the plan.
+    pub(super) number: usize,
+    /// Where it listens.
+    pub(super) addr: String,
+    /// True while it can exchange nothing with other members.
+    pub(super) is_cut_off: bool,
+    /// What this process has last said about itself.
+    pub(super) state: Option<State>,
+    pipes: Option<Pipes>,
     dir: PathBuf,
     log: PathBuf,
     /// The command that starts it by hand.
     command: String,
     child: Child,
     has_ended: bool,
+    is_removed: bool,
+}
+
+/// What a node's process is doing.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, serde::Serialize)]
+#[serde(rename_all = "kebab-case")]
+pub(super) enum Process {
+    /// It runs.
+    Running,
+    /// It has got SIGSTOP.
+    Paused,
+    /// It has ended.
+    Down,
+    /// It runs, but somebody else has started it.
+    Foreign,
 }
 
 /// A process that has ended.
 #[derive(Debug)]
 pub(super) struct Ended {
+    /// The node's name.
+    pub(super) id: String,
     /// How it ended, with the node's name.
     pub(super) how: String,
     /// The command that starts it again by hand. `None` if it was removed from the cluster and can
@@ -52,21 +81,30 @@ pub(super) struct Ended {
 }
 
 /// All nodes.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(super) struct Nodes(Vec<Node>);
 
 impl Node {
-    fn start(plan: &Plan, number: usize) -> Result<Self, Failure> {
+    /// Starts a process, with the flags in `entrance` and its first orders.
+    ///
+    /// # Errors
+    /// The system refuses it.
+    pub(super) fn start(
+        plan: &Plan,
+        number: usize,
+        entrance: &[String],
+        orders: &Orders,
+    ) -> Result<Self, Failure> {
         let (id, addr) = (Plan::id(number), plan.addr(number));
         let failed = |error: std::io::Error| Failure::Other(format!("can't start {id}: {error}"));
         let log = plan.dir.join(format!("{id}.log"));
         let log_file = OpenOptions::new().create(true).append(true).open(&log).map_err(failed)?;
         let dir = plan.dir.join(&id);
         let mut command = Command::new(std::env::current_exe().map_err(failed)?);
-        command.args(["serve", "--id", &id, "--listen", &addr, "--stop-on-eof"]);
+        command.args([child::COMMAND, "--id", &id, "--listen", &addr]);
         command.arg("--data-dir").arg(&dir);
         command.arg("--max-memory").arg(plan.max_memory_bytes.to_string());
-        command.args(plan.entrance(number));
+        command.args(entrance);
         // The user's settings for other nodes must not affect these.
         for (name, _) in std::env::vars_os() {
             if name.to_string_lossy().starts_with(SERVE.env_prefix) {
@@ -75,20 +113,64 @@ impl Node {
         }
         // The process gets its own group. So Ctrl-C reaches only the demo, which then stops its
         // nodes. If the demo is killed, they notice the end of their standard input.
-        command.process_group(0).stdin(Stdio::piped()).stdout(Stdio::null()).stderr(log_file);
-        let child = command.spawn().map_err(failed)?;
+        command.process_group(0).stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(log_file);
+        let mut child = command.spawn().map_err(failed)?;
+        let mut pipes = Pipes::of(&mut child).map_err(failed)?;
+        pipes.send(orders);
         let command =
             format!("{} serve --id {id} --listen {addr} --data-dir {}", exe_shown(), dir.display());
         let (pid, is_new) = (child.id(), plan.is_new(number));
-        Ok(Self { id, pid, is_new, addr, dir, log, command, child, has_ended: false })
+        Ok(Self {
+            id,
+            pid,
+            is_new,
+            number,
+            addr,
+            is_cut_off: false,
+            state: None,
+            pipes: Some(pipes),
+            dir,
+            log,
+            command,
+            child,
+            has_ended: false,
+            is_removed: false,
+        })
     }
 
-    /// The node's report about itself.
+    /// What the process is doing. This asks the system, so it also sees signals from a terminal.
+    pub(super) fn process(&self) -> Process {
+        if self.has_ended {
+            return Process::Down;
+        }
+        // The state follows the program's name, which may contain anything.
+        let stat = std::fs::read_to_string(format!("/proc/{}/stat", self.pid)).unwrap_or_default();
+        let is_stopped = stat.rsplit_once(") ").is_some_and(|(_, rest)| rest.starts_with('T'));
+        if is_stopped { Process::Paused } else { Process::Running }
+    }
+
+    /// Sends a signal to the process.
     ///
     /// # Errors
-    /// It does not answer.
-    pub(super) async fn report(&self, env: &Env) -> Result<Report, String> {
-        report::ask(env, &self.addr, None, PATIENCE).await
+    /// It has ended, so that its number may be another program's by now.
+    pub(super) fn signal(&mut self, signal: Signal) -> Result<(), String> {
+        if !matches!(self.child.try_wait(), Ok(None)) {
+            return Err(format!("{} is down; restart it first", self.id));
+        }
+        kill_process(Pid::from_child(&self.child), signal)
+            .map_err(|error| format!("can't signal {}: {error}", self.id))
+    }
+
+    /// Sends `orders` if they are new.
+    pub(super) fn order(&mut self, orders: &Orders) {
+        if let Some(pipes) = &mut self.pipes {
+            pipes.send(orders);
+        }
+    }
+
+    /// The samples that have arrived since the last call.
+    pub(super) fn samples(&mut self) -> Vec<Sample> {
+        self.pipes.as_mut().map(Pipes::receive).unwrap_or_default()
     }
 
     /// When the process has ended: how. Reported only once.
@@ -98,12 +180,15 @@ impl Node {
         }
         let status = self.child.try_wait().ok().flatten()?;
         self.has_ended = true;
+        self.pipes = None;
+        let id = self.id.clone();
         if inspect::was_removed(&self.dir) {
+            self.is_removed = true;
             let how = format!("{} was removed from the cluster, and has ended", self.id);
-            return Some(Ended { how, command: None });
+            return Some(Ended { id, how, command: None });
         }
         let how = format!("{} {}", self.id, self.how(status));
-        Some(Ended { how, command: Some(self.command.clone()) })
+        Some(Ended { id, how, command: Some(self.command.clone()) })
     }
 
     fn how(&self, status: ExitStatus) -> String {
@@ -127,7 +212,10 @@ impl Nodes {
     /// # Errors
     /// A process can't be started; those already started end by themselves.
     pub(super) fn start(plan: &Plan) -> Result<Self, Failure> {
-        let nodes = plan.nodes.iter().map(|number| Node::start(plan, *number));
+        let nodes = plan
+            .nodes
+            .iter()
+            .map(|number| Node::start(plan, *number, &plan.entrance(*number), &Orders::default()));
         nodes.collect::<Result<_, _>>().map(Self)
     }
 
@@ -136,9 +224,25 @@ impl Nodes {
         self.0.iter()
     }
 
-    /// Removes the nodes that have ended.
-    pub(super) fn forget_ended(&mut self) {
-        self.0.retain(|node| !node.has_ended);
+    /// The same, to change them.
+    pub(super) fn iter_mut(&mut self) -> impl Iterator<Item = &mut Node> {
+        self.0.iter_mut()
+    }
+
+    /// The names and addresses of the nodes.
+    pub(super) fn addrs(&self) -> Vec<(String, String)> {
+        self.iter().map(|node| (node.id.clone(), node.addr.clone())).collect()
+    }
+
+    /// Adds `node`, in place of the one with its number if there is one.
+    pub(super) fn put(&mut self, node: Node) {
+        self.0.retain(|old| old.number != node.number);
+        self.0.insert(self.0.partition_point(|old| old.number < node.number), node);
+    }
+
+    /// Drops the nodes that have ended because they were removed from the cluster.
+    pub(super) fn forget_removed(&mut self) {
+        self.0.retain(|node| !node.is_removed);
     }
 
     /// The nodes whose processes have ended since the last call.
@@ -150,7 +254,9 @@ impl Nodes {
     pub(super) async fn stop(&mut self) {
         let deadline = Instant::now() + STOP_TIME;
         for node in &mut self.0 {
-            drop(node.child.stdin.take());
+            node.pipes = None;
+            // A paused node would not see the end of its input. One that has ended needs nothing.
+            drop(node.signal(Signal::CONT));
         }
         for node in &mut self.0 {
             while matches!(node.child.try_wait(), Ok(None)) {
@@ -162,6 +268,14 @@ impl Nodes {
             }
         }
     }
+}
+
+/// The report of the node at `addr` about itself.
+///
+/// # Errors
+/// It does not answer.
+pub(super) async fn report(env: &Env, addr: &str) -> Result<Report, String> {
+    report::ask(env, addr, None, PATIENCE).await
 }
 
 /// The path of this binary, in the shortest form that works here.

@@ -4,14 +4,18 @@
 use std::net::{Ipv4Addr, TcpListener};
 use std::path::{Path, PathBuf};
 
+use quorate_env::{Env, Listener};
+
 use crate::failure::Failure;
 use crate::layers::Layers;
 use crate::{inspect, memory, path, settings};
 
 /// The default for the first port.
 const PORT: u16 = 7400;
+/// The default for the port of the drill's page.
+const DRILL_PORT: u16 = 7399;
 /// The largest number of nodes, which is that of voters in a cluster.
-const NODES_MAX: usize = quorate_api::limits::VOTERS_MAX;
+pub(super) const NODES_MAX: usize = quorate_api::limits::VOTERS_MAX;
 /// The default for the number of nodes.
 const NODES: usize = 3;
 /// The highest number of a node. Names and ports of removed nodes are not used again.
@@ -30,6 +34,8 @@ pub(super) struct Plan {
     /// Each node's share of the memory.
     pub(super) max_memory_bytes: u64,
     port: u16,
+    /// The port of the drill's page, if the user has chosen one.
+    drill_port: Option<u16>,
     /// Nodes that existed before.
     found: Vec<usize>,
 }
@@ -65,6 +71,9 @@ impl Plan {
         let last = u64::from(u16::MAX) - NUMBER_MAX as u64;
         let port = layers.parse("port", |text| settings::number(text, 1..=last))?;
         let port = port.and_then(|port| u16::try_from(port).ok());
+        let any = 1..=u64::from(u16::MAX);
+        let drill_port = layers.parse("drill-port", |text| settings::number(text, any.clone()))?;
+        let drill_port = drill_port.and_then(|port| u16::try_from(port).ok());
         let dir = layers.require("dir", path::resolve, "say where its data go")?;
         let dir = PathBuf::from(dir);
         let Before { port: before, nodes: found, removed } = look(&dir)?;
@@ -92,7 +101,7 @@ impl Plan {
             (before, port) => before.or(port).unwrap_or(PORT),
         };
         let max_memory_bytes = (memory::default_limit() / nodes.len() as u64).max(1 << 20);
-        Ok(Self { nodes, dir, max_memory_bytes, port, found })
+        Ok(Self { nodes, dir, max_memory_bytes, port, drill_port, found })
     }
 
     /// True when some of its nodes existed before.
@@ -132,7 +141,48 @@ impl Plan {
         if addrs.is_empty() { Vec::new() } else { vec!["--join".to_owned(), addrs.join(",")] }
     }
 
+    /// The number for one more node: the first that has no directory, and whose port is free.
+    pub(super) fn free_number(&self, is_used: impl Fn(&str) -> bool) -> Option<usize> {
+        (1..=NUMBER_MAX).find(|number| {
+            let id = Self::id(*number);
+            !is_used(&id) && !self.dir.join(id).exists() && self.is_port_free(*number)
+        })
+    }
+
+    /// True if a node with this number could listen now.
+    pub(super) fn is_port_free(&self, number: usize) -> bool {
+        TcpListener::bind((Ipv4Addr::LOCALHOST, self.port(number))).is_ok()
+    }
+
+    /// Opens the port of the drill's page.
+    ///
+    /// # Errors
+    /// The port that the user has chosen can't be used.
+    pub(super) fn listen_for_drill(&self, env: &Env) -> Result<Box<dyn Listener>, Failure> {
+        let listen = |port: u16| env.net.listen(&format!("{}:{port}", Ipv4Addr::LOCALHOST));
+        let listener = match self.drill_port {
+            Some(port) => listen(port),
+            // A node that is added later may need it.
+            None if (self.port(1)..=self.port(NUMBER_MAX)).contains(&DRILL_PORT) => listen(0),
+            None => listen(DRILL_PORT).or_else(|_| listen(0)),
+        };
+        listener.map_err(|error| {
+            Failure::Other(format!(
+                "the drill's page can't listen: {error}; choose another --drill-port"
+            ))
+        })
+    }
+
     fn check_ports(&self) -> Result<(), Failure> {
+        if let Some(port) = self.drill_port {
+            let wrong = |why: &dyn std::fmt::Display| {
+                Failure::Other(format!("--drill-port {port} can't be used: {why}; choose another"))
+            };
+            if self.nodes.iter().any(|number| self.port(*number) == port) {
+                return Err(wrong(&"a node listens there"));
+            }
+            drop(TcpListener::bind((Ipv4Addr::LOCALHOST, port)).map_err(|error| wrong(&error))?);
+        }
         for number in &self.nodes {
             let port = self.port(*number);
             if let Err(error) = TcpListener::bind((Ipv4Addr::LOCALHOST, port)) {

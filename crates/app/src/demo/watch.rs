@@ -5,7 +5,8 @@ use std::time::Instant;
 
 use quorate_env::Env;
 
-use super::nodes::Nodes;
+use super::drill::SharedDrill;
+use super::nodes;
 use crate::report::Report;
 
 /// The last known state of a node.
@@ -24,7 +25,7 @@ enum NodeState {
 #[derive(Debug)]
 pub(super) struct Watch {
     since: Instant,
-    seen: Vec<NodeState>,
+    seen: BTreeMap<String, NodeState>,
     members: Members,
 }
 
@@ -67,27 +68,24 @@ impl Members {
 }
 
 impl Watch {
-    /// Watches `nodes`, which were not checked yet, and the members in the leader's `report`.
-    pub(super) fn new(nodes: &Nodes, report: &Report) -> Self {
-        let seen = nodes.iter().map(|_| NodeState::Never).collect();
-        Self { since: Instant::now(), seen, members: Members::of(report) }
+    /// Begins with the members in the leader's `report`.
+    pub(super) fn new(report: &Report) -> Self {
+        Self { since: Instant::now(), seen: BTreeMap::new(), members: Members::of(report) }
     }
 
     /// Checks all nodes, and returns messages about changes.
-    pub(super) async fn look(&mut self, env: &Env, nodes: &mut Nodes) -> Vec<String> {
-        let mut news = Vec::new();
-        for ended in nodes.ended() {
-            news.push(ended.how);
-            news.extend(ended.command.map(|command| format!("  to start it again: {command}")));
-        }
-        for (node, seen) in nodes.iter().zip(&mut self.seen) {
-            let report = node.report(env).await;
+    pub(super) async fn look(&mut self, env: &Env, drill: &SharedDrill) -> Vec<String> {
+        let mut news = drill.borrow_mut().take_news();
+        let addrs = drill.borrow().nodes.addrs();
+        for (id, addr) in addrs {
+            let report = nodes::report(env, &addr).await;
+            let seen = self.seen.entry(id.clone()).or_default();
             let now = match &report {
                 Ok(report) => NodeState::As(report.role.clone()),
                 Err(_) => NodeState::Silent,
             };
             let report = report.ok();
-            news.extend(change(&node.id, seen, &now, report.as_ref()));
+            news.extend(change(&id, seen, &now, report.as_ref()));
             news.extend(report.map(|report| self.members.news(&report)).unwrap_or_default());
             *seen = now;
         }

@@ -1,0 +1,166 @@
+//! A node of the demo, seen from inside: `serve`, with a clock that can be slowed down, a network
+//! that can be cut, and a trace of Raft.
+//!
+//! It takes orders only from its standard input, so only the process that has started it can give
+//! them. It shuts down when that input ends.
+
+mod clock;
+mod net;
+
+use std::ffi::OsString;
+use std::fs::File;
+use std::io::{self, Write};
+use std::os::fd::AsFd as _;
+use std::sync::{Arc, mpsc};
+use std::time::Duration;
+
+use quorate::{Env, Server};
+use quorate_node::trace::{self, Trace};
+use rustix::process::{Signal, getpid, kill_process, set_parent_process_death_signal};
+use tokio::sync::watch;
+
+use super::pipe::{self, Member, Message, Orders, Sample, State};
+use crate::allocator;
+use crate::failure::Failure;
+use crate::layers::Layer;
+use crate::serve::{self, Harness};
+use clock::{SlowClock, Speed};
+use net::FaultyNet;
+
+/// The command. It is in no table, so that neither help nor completions offer it.
+pub(super) const COMMAND: &str = "demo-node";
+/// How many times slower timers run in slow motion.
+pub(super) const SLOWDOWN: u32 = 10;
+/// How long a message travels in slow motion. A round trip must stay far below an election timeout.
+pub(super) const LINK_DELAY: Duration = Duration::from_millis(450);
+
+/// The time between samples while a page is open, and otherwise.
+const WATCHED_PAUSE: Duration = Duration::from_millis(25);
+const UNWATCHED_PAUSE: Duration = Duration::from_millis(250);
+/// If the demo does not read, samples beyond this number are dropped, and the node goes on.
+const SAMPLES_QUEUED_MAX: usize = 16;
+
+/// The command line with `serve` in place of [`COMMAND`], whose flags are the same, and whether it
+/// was there.
+pub(crate) fn as_serve(mut args: Vec<OsString>) -> (Vec<OsString>, bool) {
+    let command = args.get_mut(1).filter(|command| *command == COMMAND);
+    let is_demo_node = command.map(|command| *command = "serve".into()).is_some();
+    (args, is_demo_node)
+}
+
+/// Runs the command.
+///
+/// # Errors
+/// The demo has not started it, or those of `serve`.
+pub(crate) fn run(flags: Layer, version: &'static str, out: &mut dyn Write) -> Result<(), Failure> {
+    // Order matters: this may execute the binary again, which would forget the orders it has read.
+    allocator::tune();
+    let failed = |error: io::Error| Failure::Other(format!("can't connect to the demo: {error}"));
+    // If the demo is killed while this node is paused, the node must wake up to see that.
+    set_parent_process_death_signal(Some(Signal::CONT)).map_err(|error| failed(error.into()))?;
+    // A node that is restarted while it is cut off must know that before it dials.
+    let first = next_orders()
+        .ok_or_else(|| Failure::other("only `quorate demo` starts this; use `quorate serve`"))?;
+    let (speed_sender, speed) = watch::channel(Speed::new(slowdown(&first)));
+    let (orders_sender, orders) = watch::channel(first);
+    spawn("orders", move || follow_orders(&orders_sender, &speed_sender)).map_err(failed)?;
+    // The main thread holds the lock of standard output.
+    let mut output = File::from(io::stdout().as_fd().try_clone_to_owned().map_err(failed)?);
+    let (samples, queued) = mpsc::sync_channel::<Vec<u8>>(SAMPLES_QUEUED_MAX);
+    // The write fails when the demo has ended, and then the input ends, too.
+    spawn("samples", move || drop(queued.iter().try_for_each(|line| output.write_all(&line))))
+        .map_err(failed)?;
+    serve::run_in(Some(&DemoHarness { orders, speed, samples }), flags, version, out)
+}
+
+fn spawn(name: &str, work: impl FnOnce() + Send + 'static) -> io::Result<()> {
+    std::thread::Builder::new().name(name.to_owned()).spawn(work).map(drop)
+}
+
+fn next_orders() -> Option<Orders> {
+    serde_json::from_str(&io::stdin().lines().next()?.ok()?).ok()
+}
+
+fn slowdown(orders: &Orders) -> u32 {
+    if orders.is_slow { SLOWDOWN } else { 1 }
+}
+
+fn follow_orders(orders: &watch::Sender<Orders>, speed: &watch::Sender<Speed>) {
+    let follow = |next: Orders| {
+        speed.send_modify(|speed| speed.change(slowdown(&next)));
+        orders.send_replace(next);
+    };
+    std::iter::from_fn(next_orders).for_each(follow);
+    // The shutdown has time limits, which must not be slowed down.
+    follow(Orders::default());
+    tracing::info!("standard input has ended");
+    if let Err(error) = kill_process(getpid(), Signal::TERM) {
+        tracing::error!(%error, "can't shut down");
+    }
+}
+
+struct DemoHarness {
+    orders: watch::Receiver<Orders>,
+    speed: watch::Receiver<Speed>,
+    samples: mpsc::SyncSender<Vec<u8>>,
+}
+
+impl Harness for DemoHarness {
+    fn surround(&self, env: Env) -> Env {
+        let clock = Arc::new(SlowClock { real: env.clock, speed: self.speed.clone() });
+        let net = Arc::new(FaultyNet { real: env.net, orders: self.orders.clone() });
+        Env { clock, net, ..env }
+    }
+
+    fn attach(&self, env: &Env, server: &Server) {
+        let (trace, clock) = (Trace::of(server.node()), Arc::clone(&env.clock));
+        let (orders, samples) = (self.orders.clone(), self.samples.clone());
+        env.tasks.spawn(Box::pin(async move {
+            loop {
+                let sample = named(trace.sample(), &orders.borrow(), clock.wall_us());
+                drop(samples.try_send(pipe::line(&sample)));
+                let is_watched = orders.borrow().is_watched;
+                tokio::time::sleep(if is_watched { WATCHED_PAUSE } else { UNWATCHED_PAUSE }).await;
+            }
+        }));
+    }
+}
+
+/// `sample` with the names of members in place of their numbers.
+fn named(sample: trace::Sample, orders: &Orders, at_us: u64) -> Sample {
+    let status = &sample.status;
+    let member = |node: u64| status.members.iter().find(|member| member.node == node);
+    // A node that joins answers its leader before it has learnt any name.
+    let messages = sample.messages.iter().filter_map(|&trace::Message { at_us, sent, is_lost }| {
+        let to = member(sent.to.0)?;
+        Some(Message {
+            at_us,
+            from: status.id.clone(),
+            to: to.id.clone(),
+            kind: sent.kind.to_owned(),
+            term: sent.term.0,
+            entries: sent.entries,
+            is_response: sent.is_response,
+            is_rejection: sent.is_rejection,
+            is_lost: is_lost || orders.unreachable.contains(&to.peer_addr),
+        })
+    });
+    let members = status.members.iter().map(|member| Member {
+        id: member.id.clone(),
+        addr: member.addr.clone(),
+        is_voter: member.voter,
+    });
+    let role = if sample.is_pre_candidate { "pre-candidate" } else { status.role.as_str() };
+    let state = State {
+        role: role.to_owned(),
+        term: status.term,
+        vote: sample.vote.and_then(member).map(|member| member.id.clone()),
+        timer: sample.timer,
+        commit: status.commit,
+        last: sample.last,
+        terms: sample.terms,
+        snapshots: status.snapshots_installed,
+        members: members.collect(),
+    };
+    Sample { at_us, state, messages: messages.collect(), elected: sample.elected }
+}

@@ -1,0 +1,112 @@
+//! A clock whose timers can be slowed down while the node runs.
+//!
+//! Only the monotonic time slows down. To a node that looks like a machine which sleeps most of the
+//! time, and it is safe for the same reason: expiry and leases use clocks that go on.
+
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use quorate_env::clock::{Clock, Mono, Sleep};
+use tokio::sync::watch;
+
+/// How the node's time follows the real time.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Speed {
+    slowdown: u32,
+    /// The real time and the node's time at the last change.
+    since: (Instant, Mono),
+}
+
+impl Speed {
+    /// Begins at zero, `slowdown` times slower than the real time.
+    pub(super) fn new(slowdown: u32) -> Self {
+        Self { slowdown, since: (Instant::now(), Mono::default()) }
+    }
+
+    /// Goes on from the present time at another speed.
+    pub(super) fn change(&mut self, slowdown: u32) {
+        let now = Instant::now();
+        *self = Self { slowdown, since: (now, self.at(now)) };
+    }
+
+    fn at(&self, real: Instant) -> Mono {
+        self.since.1 + real.saturating_duration_since(self.since.0) / self.slowdown
+    }
+
+    /// The real time that is left until `at`, if the speed stays.
+    fn until(&self, at: Mono) -> Duration {
+        at.since(self.at(Instant::now())).saturating_mul(self.slowdown)
+    }
+}
+
+/// See the module.
+pub(super) struct SlowClock {
+    pub(super) real: Arc<dyn Clock>,
+    pub(super) speed: watch::Receiver<Speed>,
+}
+
+impl Clock for SlowClock {
+    fn now(&self) -> Mono {
+        // The real time is read under the lock. Otherwise a change could make this go backwards.
+        self.speed.borrow().at(Instant::now())
+    }
+
+    fn boottime(&self) -> Mono {
+        self.real.boottime()
+    }
+
+    fn wall_ms(&self) -> u64 {
+        self.real.wall_ms()
+    }
+
+    fn wall_us(&self) -> u64 {
+        self.real.wall_us()
+    }
+
+    fn sleep_until(&self, at: Mono) -> Sleep {
+        let mut speed = self.speed.clone();
+        Box::pin(async move {
+            loop {
+                let left = speed.borrow_and_update().until(at);
+                if left.is_zero() {
+                    return;
+                }
+                if let Ok(Err(_no_more_changes)) = tokio::time::timeout(left, speed.changed()).await
+                {
+                    tokio::time::sleep(left).await;
+                }
+            }
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use quorate_env::real::Executor;
+
+    use super::*;
+
+    #[test]
+    fn the_time_goes_on_from_where_it_was_at_the_new_speed() {
+        let mut speed = Speed::new(1);
+        let before = speed.at(Instant::now());
+        speed.change(10);
+        let (real, own) = speed.since;
+        assert!(own >= before);
+        assert_eq!(speed.at(real + Duration::from_secs(10)), own + Duration::from_secs(1));
+    }
+
+    #[test]
+    fn a_timer_that_runs_follows_a_change_of_speed() {
+        Executor::new().unwrap().run(async {
+            let (sender, speed) = watch::channel(Speed::new(u32::MAX));
+            let clock = SlowClock { real: quorate_env::real::env().clock, speed };
+            let at = clock.now() + Duration::from_millis(1);
+            let mut timer = clock.sleep_until(at);
+            assert!(tokio::time::timeout(Duration::from_millis(5), &mut timer).await.is_err());
+            sender.send_modify(|speed| speed.change(1));
+            tokio::time::timeout(Duration::from_secs(60), timer).await.unwrap();
+            assert!(clock.now() >= at);
+        });
+    }
+}

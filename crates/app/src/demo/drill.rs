@@ -1,0 +1,314 @@
+//! The state of the drill: the nodes, their faults and their speed, and the actions that change it.
+//!
+//! While no page is open, the cluster runs in real time and the writer rests.
+
+use std::cell::RefCell;
+use std::collections::BTreeMap;
+use std::rc::Rc;
+use std::time::{Duration, Instant, UNIX_EPOCH};
+
+use quorate_env::Env;
+use rustix::process::Signal;
+
+use super::history::History;
+use super::ledger::Ledger;
+use super::nodes::{self, Node, Nodes, Process};
+use super::pipe::{Member, Orders, State};
+use super::plan::{NODES_MAX, Plan};
+
+/// A page counts as open for this long after it has asked for the state.
+const WATCHED_TIME: Duration = Duration::from_secs(3);
+const TEND_PAUSE: Duration = Duration::from_millis(50);
+/// How often members are asked that the demo does not run.
+const FOREIGN_PAUSE: Duration = Duration::from_millis(250);
+/// The most lines that wait for the terminal.
+const NEWS_MAX: usize = 100;
+
+/// The drill, for all tasks. Nobody holds it across an `await`.
+pub(super) type SharedDrill = Rc<RefCell<Drill>>;
+
+/// What the user can do to a node.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Action {
+    Kill,
+    Restart,
+    Pause,
+    Resume,
+    CutOff,
+    Heal,
+}
+
+/// See the module.
+#[derive(Debug)]
+pub(super) struct Drill {
+    pub(super) nodes: Nodes,
+    pub(super) history: History,
+    pub(super) ledger: Ledger,
+    /// The speed that the user has chosen for the time that a page is open.
+    pub(super) wants_slow: bool,
+    /// Members that somebody else has started, with what INFO tells about them. They take no
+    /// orders, so there are no cuts and no slow motion while they run.
+    pub(super) foreign: BTreeMap<String, State>,
+    /// When it began, in Unix microseconds. A page tells demos apart by it.
+    pub(super) started_us: u64,
+    plan: Plan,
+    watched_at: Option<Instant>,
+    was_slow: bool,
+    has_ended: bool,
+    news: Vec<String>,
+}
+
+/// Starts the tasks that keep `drill` up to date.
+pub(super) fn start(env: &Env, drill: &SharedDrill) {
+    let tended = Rc::clone(drill);
+    env.tasks.spawn(Box::pin(async move {
+        loop {
+            tended.borrow_mut().tend();
+            tokio::time::sleep(TEND_PAUSE).await;
+        }
+    }));
+    env.tasks.spawn(Box::pin(look_for_foreign(env.clone(), Rc::clone(drill))));
+}
+
+async fn look_for_foreign(env: Env, drill: SharedDrill) {
+    loop {
+        let mut addrs: BTreeMap<_, _> = drill.borrow().nodes.addrs().into_iter().collect();
+        addrs.extend(drill.borrow().members().iter().map(|it| (it.id.clone(), it.addr.clone())));
+        addrs.retain(|id, _| !drill.borrow().runs(id));
+        let mut foreign = BTreeMap::new();
+        for (id, addr) in addrs {
+            if let Ok(report) = nodes::report(&env, &addr).await {
+                let (role, term, commit, last) =
+                    (report.role, report.term, report.commit, report.log_last);
+                foreign.insert(id, State { role, term, commit, last, ..State::default() });
+            }
+        }
+        foreign.retain(|id, _| !drill.borrow().runs(id));
+        drill.borrow_mut().foreign = foreign;
+        tokio::time::sleep(FOREIGN_PAUSE).await;
+    }
+}
+
+/// The wall clock, which the demo shares with its nodes, in Unix microseconds.
+pub(super) fn now_us() -> u64 {
+    u64::try_from(UNIX_EPOCH.elapsed().unwrap_or_default().as_micros()).unwrap_or(u64::MAX)
+}
+
+impl Drill {
+    /// A drill for `nodes`, which run.
+    pub(super) fn new(plan: Plan, nodes: Nodes) -> Self {
+        let started_us = now_us();
+        Self {
+            nodes,
+            history: History::default(),
+            ledger: Ledger::new(started_us),
+            wants_slow: true,
+            foreign: BTreeMap::new(),
+            started_us,
+            plan,
+            watched_at: None,
+            was_slow: false,
+            has_ended: false,
+            news: Vec::new(),
+        }
+    }
+
+    /// Notes that a page is open.
+    pub(super) fn watch(&mut self) {
+        self.watched_at = Some(Instant::now());
+    }
+
+    /// True while a page is open.
+    pub(super) fn is_watched(&self) -> bool {
+        !self.has_ended && self.watched_at.is_some_and(|at| at.elapsed() < WATCHED_TIME)
+    }
+
+    /// True in slow motion.
+    pub(super) fn is_slow(&self) -> bool {
+        self.wants_slow && self.is_watched() && self.foreign.is_empty()
+    }
+
+    /// Returns to real time, and starts no node any more.
+    pub(super) fn end(&mut self) {
+        self.has_ended = true;
+        self.tend();
+    }
+
+    /// The lines for the terminal since the last call.
+    pub(super) fn take_news(&mut self) -> Vec<String> {
+        std::mem::take(&mut self.news)
+    }
+
+    /// The members, according to the node that knows most of the log.
+    pub(super) fn members(&self) -> &[Member] {
+        let states = self.nodes.iter().filter_map(|node| node.state.as_ref());
+        states.max_by_key(|state| state.commit).map_or(&[], |state| &state.members)
+    }
+
+    /// Names and addresses of the running nodes that believe they lead, the highest term last.
+    pub(super) fn leaders(&self) -> Vec<(String, String)> {
+        let own = self.nodes.iter().filter(|node| node.process() == Process::Running);
+        let own = own.filter_map(|node| Some((node.state.as_ref()?, &node.id, &node.addr)));
+        let foreign = self.members().iter();
+        let foreign = foreign.filter_map(|it| Some((self.foreign.get(&it.id)?, &it.id, &it.addr)));
+        let mut leaders: Vec<_> = own.chain(foreign).filter(|(state, ..)| state.leads()).collect();
+        leaders.sort_by_key(|(state, ..)| state.term);
+        leaders.into_iter().map(|(_, id, addr)| (id.clone(), addr.clone())).collect()
+    }
+
+    fn runs(&self, id: &str) -> bool {
+        self.nodes.iter().any(|node| node.id == id && node.process() != Process::Down)
+    }
+
+    /// Takes in what the nodes have reported, and gives them their orders.
+    pub(super) fn tend(&mut self) {
+        for node in self.nodes.iter_mut() {
+            for sample in node.samples() {
+                self.history.record(&node.id, node.state.as_ref(), &sample);
+                node.state = Some(sample.state);
+            }
+        }
+        for ended in self.nodes.ended() {
+            let first_clause = ended.how.split(';').next().unwrap_or_default();
+            self.history.tell(now_us(), "down", &ended.id, first_clause.to_owned());
+            self.print(ended.how);
+            if let Some(command) = ended.command {
+                self.print(format!("  to start it again: {command}"));
+            }
+        }
+        self.nodes.forget_removed();
+        if let Some(foreign) = self.foreign.keys().next().cloned() {
+            let cut_off = self.nodes.iter_mut().filter(|node| node.is_cut_off);
+            let heal = |node: &mut Node| {
+                node.is_cut_off = false;
+                node.id.clone()
+            };
+            for id in cut_off.map(heal).collect::<Vec<_>>() {
+                let text = format!("{id} is connected again, because {foreign} can't be cut off");
+                self.tell("healed", &id, text);
+            }
+        }
+        if self.was_slow != self.is_slow() {
+            self.was_slow = self.is_slow();
+            let slow =
+                "slow motion while the drill's page is visible: commands take a second or more";
+            self.print(if self.was_slow { slow } else { "real time again" }.to_owned());
+        }
+        let orders: Vec<_> = self.nodes.iter().map(|node| self.orders(node.number)).collect();
+        self.nodes.iter_mut().zip(orders).for_each(|(node, orders)| node.order(&orders));
+    }
+
+    fn orders(&self, number: usize) -> Orders {
+        let is_cut_off = self.nodes.iter().any(|node| node.number == number && node.is_cut_off);
+        let others = self.nodes.iter().filter(|node| node.number != number);
+        let unreachable = others.filter(|other| is_cut_off || other.is_cut_off);
+        Orders {
+            is_watched: self.is_watched(),
+            is_slow: self.is_slow(),
+            unreachable: unreachable.map(|node| node.addr.clone()).collect(),
+        }
+    }
+
+    fn print(&mut self, line: String) {
+        if self.news.len() < NEWS_MAX {
+            self.news.push(line);
+        }
+    }
+
+    fn tell(&mut self, kind: &'static str, id: &str, text: String) {
+        self.history.tell(now_us(), kind, id, text.clone());
+        self.print(text);
+    }
+
+    /// Does something to the node `id`.
+    ///
+    /// # Errors
+    /// It is not possible now; the text gives the reason.
+    pub(super) fn act(&mut self, id: &str, action: Action) -> Result<(), String> {
+        self.tend();
+        let by_hand = |id: &str| {
+            format!("{id} was started by hand, so the drill can't control it; stop it first")
+        };
+        let mut foreign = self.foreign.keys();
+        if let Some(foreign) = foreign.find(|foreign| *foreign == id || action == Action::CutOff) {
+            return Err(by_hand(foreign));
+        }
+        let node = self.nodes.iter_mut().find(|node| node.id == id);
+        let node = node.ok_or_else(|| format!("the demo has started no node {id}"))?;
+        let (kind, what) = match action {
+            Action::Kill => return node.signal(Signal::KILL),
+            // Before its first sample it has not arranged to wake up when the demo is killed.
+            Action::Pause if node.state.is_none() => {
+                return Err(format!("{id} is still starting; try again in a moment"));
+            }
+            Action::Pause => node.signal(Signal::STOP).map(|()| ("paused", "is paused"))?,
+            Action::Resume => node.signal(Signal::CONT).map(|()| ("resumed", "runs again"))?,
+            Action::CutOff => {
+                node.is_cut_off = true;
+                ("cut-off", "is cut off from the other members")
+            }
+            Action::Heal => {
+                node.is_cut_off = false;
+                ("healed", "is connected again")
+            }
+            Action::Restart if node.process() != Process::Down => {
+                return Err(format!("{id} is running; kill it first"));
+            }
+            Action::Restart => {
+                let number = node.number;
+                self.start_node(number)?;
+                ("restarted", "starts again")
+            }
+        };
+        self.tell(kind, id, format!("{id} {what}"));
+        self.tend();
+        Ok(())
+    }
+
+    /// True while the cluster has room for another node.
+    pub(super) fn has_room(&self) -> bool {
+        let is_own = |member: &&Member| self.nodes.iter().any(|node| node.id == member.id);
+        let others = self.members().iter().filter(|member| !is_own(member));
+        self.nodes.iter().count() + others.count() < NODES_MAX
+    }
+
+    /// Starts a new node, which asks to be added.
+    ///
+    /// # Errors
+    /// It is not possible now; the text gives the reason.
+    pub(super) fn add(&mut self) -> Result<(), String> {
+        if !self.has_room() {
+            return Err(format!("a cluster has at most {NODES_MAX} voters; remove one first"));
+        }
+        let is_used = |id: &str| {
+            self.nodes.iter().any(|node| node.id == id)
+                || self.members().iter().any(|member| member.id == id)
+        };
+        let number = self.plan.free_number(is_used);
+        let number = number.ok_or("no name or port is left; start a demo with another --dir")?;
+        self.start_node(number)?;
+        let id = Plan::id(number);
+        self.tell("added", &id, format!("{id} starts, and asks to join the cluster"));
+        Ok(())
+    }
+
+    fn start_node(&mut self, number: usize) -> Result<(), String> {
+        if self.has_ended {
+            return Err("the demo is stopping".to_owned());
+        }
+        if !self.plan.is_port_free(number) {
+            return Err(format!("port {} is in use; stop what uses it", self.plan.port(number)));
+        }
+        // In slow motion a node waits long for an address that does not answer.
+        let mut others: Vec<_> = self.nodes.iter().filter(|node| node.number != number).collect();
+        others.sort_by_key(|node| node.is_cut_off || node.process() != Process::Running);
+        let addrs: Vec<_> = others.iter().map(|node| node.addr.as_str()).collect();
+        let entrance =
+            if addrs.is_empty() { vec![] } else { vec!["--join".into(), addrs.join(",")] };
+        let node = Node::start(&self.plan, number, &entrance, &self.orders(number));
+        let mut node = node.map_err(|failure| failure.to_string())?;
+        node.is_cut_off = self.nodes.iter().any(|old| old.number == number && old.is_cut_off);
+        self.nodes.put(node);
+        Ok(())
+    }
+}

@@ -1,0 +1,186 @@
+//! The newest messages of the nodes, and the events that follow from their samples.
+//!
+//! Both have a number from one sequence, so that each page can ask for what it has not seen.
+
+use std::collections::VecDeque;
+
+use serde::Serialize;
+
+use super::pipe::{Message, Sample, State};
+
+const EVENTS_MAX: usize = 100;
+const MESSAGES_MAX: usize = 256;
+
+/// Something that a reader should be told.
+#[derive(Clone, Debug, Serialize)]
+pub(super) struct Event {
+    /// When it happened, in Unix microseconds.
+    at_us: u64,
+    /// The scenes wait for these.
+    kind: &'static str,
+    /// The node that it is about.
+    node: String,
+    text: String,
+}
+
+/// An event or a message with its number.
+#[derive(Debug, Serialize)]
+pub(super) struct Numbered<T> {
+    number: u64,
+    #[serde(flatten)]
+    item: T,
+}
+
+/// See the module.
+#[derive(Debug, Default)]
+pub(super) struct History {
+    /// The last number that was given.
+    pub(super) newest: u64,
+    events: VecDeque<Numbered<Event>>,
+    messages: VecDeque<Numbered<Message>>,
+}
+
+impl History {
+    /// Adds an event.
+    pub(super) fn tell(&mut self, at_us: u64, kind: &'static str, node: &str, text: String) {
+        let event = Event { at_us, kind, node: node.to_owned(), text };
+        push(&mut self.events, &mut self.newest, event, EVENTS_MAX);
+    }
+
+    /// Takes in a sample of the node `id`, whose last one had the state `before`.
+    pub(super) fn record(&mut self, id: &str, before: Option<&State>, sample: &Sample) {
+        for message in &sample.messages {
+            if let Some((kind, text)) = about_election(message)
+                && !self.repeats(id, &text)
+            {
+                self.tell(message.at_us, kind, id, text);
+            }
+            push(&mut self.messages, &mut self.newest, message.clone(), MESSAGES_MAX);
+        }
+        if let Some((at_us, term)) = sample.elected {
+            self.tell(at_us, "elected", id, format!("{id} is the leader of term {term}"));
+        }
+        for (kind, text) in before.iter().flat_map(|before| changes(id, before, &sample.state)) {
+            self.tell(sample.at_us, kind, id, text);
+        }
+    }
+
+    /// A request goes to every member, and a node that is cut off asks again and again.
+    fn repeats(&self, id: &str, text: &str) -> bool {
+        let last = self.events.iter().rev().find(|event| event.item.node == id);
+        last.is_some_and(|last| last.item.text == text)
+    }
+
+    /// The events after the number `seen`.
+    pub(super) fn events(&self, seen: u64) -> Vec<&Numbered<Event>> {
+        self.events.iter().filter(|event| event.number > seen).collect()
+    }
+
+    /// The messages after the number `seen`.
+    pub(super) fn messages(&self, seen: u64) -> Vec<&Numbered<Message>> {
+        self.messages.iter().filter(|message| message.number > seen).collect()
+    }
+}
+
+fn push<T>(queue: &mut VecDeque<Numbered<T>>, newest: &mut u64, item: T, most: usize) {
+    if queue.len() == most {
+        queue.pop_front();
+    }
+    *newest += 1;
+    queue.push_back(Numbered { number: *newest, item });
+}
+
+fn about_election(message: &Message) -> Option<(&'static str, String)> {
+    let Message { from, to, term, .. } = message;
+    Some(match (message.kind.as_str(), message.is_response, message.is_rejection) {
+        ("pre-vote", false, _) => {
+            ("pre-vote", format!("{from} hears no leader, and asks if it could win term {term}"))
+        }
+        ("vote", false, _) => ("candidate", format!("{from} is a candidate in term {term}")),
+        ("vote", true, false) => ("vote", format!("{from} votes for {to} in term {term}")),
+        ("vote", true, true) => ("no-vote", format!("{from} refuses {to} its vote in term {term}")),
+        ("timeout-now", ..) => ("handover", format!("{from} hands leadership over to {to}")),
+        _ => return None,
+    })
+}
+
+fn changes(id: &str, before: &State, now: &State) -> Vec<(&'static str, String)> {
+    let mut changes = Vec::new();
+    if before.leads() && !now.leads() {
+        let text = if now.term > before.term {
+            format!("{id} learns of term {}, and steps down", now.term)
+        } else {
+            format!("{id} steps down in term {}", now.term)
+        };
+        changes.push(("stepped-down", text));
+    }
+    // An entry that is too old to be in the new sample tells nothing.
+    let is_replaced = |index: &u64| {
+        let (old, new) = (before.term_at(*index), now.term_at(*index));
+        old.is_some() && (*index > now.last || new.is_some_and(|new| Some(new) != old))
+    };
+    let known = before.last.saturating_sub(before.terms.len() as u64) + 1..=before.last;
+    if let Some(first) = known.into_iter().find(is_replaced) {
+        let entries = match before.last {
+            last if last == first => format!("entry {first}"),
+            last => format!("entries {first} to {last}"),
+        };
+        changes.push(("replaced", format!("{id} replaces its uncommitted {entries}")));
+    }
+    if now.snapshots > before.snapshots {
+        changes.push(("snapshot", format!("{id} has received a snapshot")));
+    }
+    if before.role == "learner" && now.role == "follower" {
+        changes.push(("promoted", format!("{id} has caught up, and is a voter now")));
+    }
+    changes
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn texts(history: &History) -> Vec<&str> {
+        history.events(0).iter().map(|event| event.item.text.as_str()).collect()
+    }
+
+    #[test]
+    fn entries_count_as_replaced_only_if_their_term_has_changed() {
+        let log = |last, terms: &[u64]| State { last, terms: terms.to_vec(), ..State::default() };
+        let told = |now| changes("n1", &log(9, &[1, 2, 2, 2]), &now).pop().map(|(_, text)| text);
+        assert_eq!(told(log(10, &[2, 2, 2, 3])), None);
+        assert_eq!(told(log(500, &[3, 3])), None);
+        assert_eq!(told(log(10, &[2, 2, 3, 3])).unwrap(), "n1 replaces its uncommitted entry 9");
+        let shorter = told(log(8, &[1, 2, 3]));
+        assert_eq!(shorter.unwrap(), "n1 replaces its uncommitted entries 8 to 9");
+    }
+
+    #[test]
+    fn a_request_to_many_members_is_one_event() {
+        let request = |to: &str| Message {
+            from: "n1".to_owned(),
+            to: to.to_owned(),
+            kind: "vote".to_owned(),
+            term: 4,
+            ..Message::default()
+        };
+        let mut history = History::default();
+        let sample = Sample { messages: vec![request("n2"), request("n3")], ..Sample::default() };
+        history.record("n1", None, &sample);
+        assert_eq!(texts(&history), ["n1 is a candidate in term 4"]);
+        assert_eq!(history.messages(0).len(), 2);
+        assert!(history.messages(history.newest).is_empty());
+    }
+
+    #[test]
+    fn only_the_newest_are_kept() {
+        let mut history = History::default();
+        let sample = Sample { messages: vec![Message::default()], ..Sample::default() };
+        for number in 0..1000 {
+            history.tell(0, "down", "n1", number.to_string());
+            history.record("n1", None, &sample);
+        }
+        assert_eq!((texts(&history).len(), history.messages(0).len()), (EVENTS_MAX, MESSAGES_MAX));
+        assert_eq!(texts(&history).last(), Some(&"999"));
+    }
+}

@@ -1,0 +1,199 @@
+//! What became of the writer's writes. Each write has a number, which is also its content.
+//!
+//! A write counts as verified or lost only by a read that began after it was acknowledged.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use serde::Serialize;
+
+/// This many of the newest writes stay in the store, and each read checks them again.
+const KEPT: u64 = 1000;
+/// Older writes are deleted this many at a time.
+const TRIM_STEP: u64 = 100;
+
+/// The answer to a write.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Outcome {
+    Acknowledged,
+    /// It may have taken effect, or may yet.
+    Unknown,
+    /// It has not taken effect, and never will.
+    Refused,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Status {
+    Pending,
+    Acknowledged,
+    Verified,
+    Lost,
+}
+
+/// The figures on the page. Acknowledged writes are verified, lost, or not read back yet.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize)]
+pub(super) struct Counts {
+    pending: u64,
+    acknowledged: u64,
+    unknown: u64,
+    refused: u64,
+    verified: u64,
+    lost: u64,
+}
+
+/// See the module.
+#[derive(Debug)]
+pub(super) struct Ledger {
+    pub(super) counts: Counts,
+    /// The node that has answered the last read, and when, in Unix microseconds.
+    pub(super) last_read: Option<(String, u64)>,
+    first: u64,
+    next: u64,
+    /// Writes below this number are not checked any more, and may be deleted.
+    floor: u64,
+    /// Writes below this number are deleted.
+    trimmed: u64,
+    writes: BTreeMap<u64, Status>,
+}
+
+impl Ledger {
+    /// `first` must be above the numbers of earlier demos, or their writes would be taken for ours.
+    pub(super) fn new(first: u64) -> Self {
+        Self {
+            counts: Counts::default(),
+            last_read: None,
+            first,
+            next: first,
+            floor: first,
+            trimmed: 0,
+            writes: BTreeMap::new(),
+        }
+    }
+
+    /// True if any write has begun.
+    pub(super) fn has_written(&self) -> bool {
+        self.next > self.first
+    }
+
+    /// The number for a new write; `None` while too many old ones are not checked and deleted.
+    pub(super) fn begin_write(&mut self) -> Option<u64> {
+        let number = self.next;
+        if number - self.trimmed.max(self.first) >= 2 * KEPT {
+            return None;
+        }
+        self.next += 1;
+        self.counts.pending += 1;
+        self.writes.insert(number, Status::Pending);
+        Some(number)
+    }
+
+    /// Notes the answer to a write.
+    pub(super) fn end_write(&mut self, number: u64, outcome: Outcome) {
+        self.counts.pending -= 1;
+        self.writes.remove(&number);
+        match outcome {
+            Outcome::Acknowledged => {
+                self.counts.acknowledged += 1;
+                self.writes.insert(number, Status::Acknowledged);
+            }
+            Outcome::Unknown => self.counts.unknown += 1,
+            Outcome::Refused => self.counts.refused += 1,
+        }
+    }
+
+    /// The writes that a read which begins now must find.
+    pub(super) fn expected(&self) -> Vec<u64> {
+        let is_due = |status: &Status| matches!(status, Status::Acknowledged | Status::Verified);
+        self.writes.iter().filter(|(_, status)| is_due(status)).map(|(number, _)| *number).collect()
+    }
+
+    /// Compares what a read has `found` with what was `expected` when it began.
+    pub(super) fn check(&mut self, expected: &[u64], found: &BTreeSet<u64>) {
+        for number in expected {
+            let Some(status) = self.writes.get_mut(number) else { continue };
+            self.counts.verified -= u64::from(*status == Status::Verified);
+            if found.contains(number) {
+                *status = Status::Verified;
+                self.counts.verified += 1;
+            } else {
+                *status = Status::Lost;
+                self.counts.lost += 1;
+            }
+        }
+    }
+
+    /// Stops checking old writes that have been read back. Returns the number below which all must
+    /// be deleted, if that is due.
+    pub(super) fn begin_trim(&mut self) -> Option<u64> {
+        let is_open = |status: &Status| matches!(status, Status::Pending | Status::Acknowledged);
+        let open = self.writes.iter().find(|(_, status)| is_open(status));
+        let open = open.map_or(self.next, |(number, _)| *number);
+        self.floor = self.floor.max(open.min(self.next.saturating_sub(KEPT)));
+        self.writes = self.writes.split_off(&self.floor);
+        (self.floor >= self.trimmed + TRIM_STEP).then_some(self.floor)
+    }
+
+    /// Notes that all writes below `floor` are deleted.
+    pub(super) fn end_trim(&mut self, floor: u64) {
+        self.trimmed = floor;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn write(ledger: &mut Ledger, outcome: Outcome) -> u64 {
+        let number = ledger.begin_write().unwrap();
+        ledger.end_write(number, outcome);
+        number
+    }
+
+    #[test]
+    fn only_acknowledged_writes_that_a_read_has_missed_are_lost() {
+        let mut ledger = Ledger::new(5000);
+        let kept = write(&mut ledger, Outcome::Acknowledged);
+        let removed = write(&mut ledger, Outcome::Acknowledged);
+        write(&mut ledger, Outcome::Unknown);
+        write(&mut ledger, Outcome::Refused);
+        assert_eq!(ledger.counts.verified, 0);
+        ledger.check(&ledger.expected(), &[kept, removed].into());
+        assert_eq!((ledger.counts.verified, ledger.counts.lost), (2, 0));
+
+        let expected = ledger.expected();
+        let during_the_read = write(&mut ledger, Outcome::Acknowledged);
+        ledger.check(&expected, &[kept].into());
+        assert_eq!((ledger.counts.verified, ledger.counts.lost), (1, 1));
+        ledger.check(&ledger.expected(), &[kept, during_the_read].into());
+        let counts =
+            Counts { pending: 0, acknowledged: 3, unknown: 1, refused: 1, verified: 2, lost: 1 };
+        assert_eq!(ledger.counts, counts);
+    }
+
+    #[test]
+    fn the_store_stays_small_and_what_is_deleted_is_not_lost() {
+        let (mut ledger, mut store) = (Ledger::new(5000), BTreeSet::from([17]));
+        for round in 1..=10 * KEPT {
+            store.insert(write(&mut ledger, Outcome::Acknowledged));
+            if round % 50 == 0 {
+                ledger.check(&ledger.expected(), &store);
+                if let Some(floor) = ledger.begin_trim() {
+                    store = store.split_off(&floor);
+                    ledger.end_trim(floor);
+                }
+            }
+            assert!(store.len().max(ledger.writes.len()) as u64 <= KEPT + 2 * TRIM_STEP);
+        }
+        assert!(!store.contains(&17), "what an earlier demo has left is deleted");
+        assert_eq!((ledger.counts.verified, ledger.counts.lost), (10 * KEPT, 0));
+    }
+
+    #[test]
+    fn writing_stops_before_anything_is_deleted_unread() {
+        let mut ledger = Ledger::new(5000);
+        for _ in 0..2 * KEPT {
+            write(&mut ledger, Outcome::Acknowledged);
+        }
+        assert_eq!(ledger.begin_trim(), Some(5000));
+        assert_eq!(ledger.begin_write(), None);
+    }
+}

@@ -1,0 +1,128 @@
+//! The drill's page: its files, and the requests that it sends. These are private to the page, and
+//! may change with any version.
+
+use std::future::poll_fn;
+use std::rc::Rc;
+use std::time::Duration;
+
+use quorate_env::{Env, Listener};
+use quorate_http::{Denial, Page};
+use serde_json::{Value, json};
+
+use super::child::{LINK_DELAY, SLOWDOWN};
+use super::drill::{self, Action, Drill, SharedDrill};
+use super::nodes::Process;
+
+/// Further connections are closed at once. A browser opens up to six.
+const CONNECTIONS_MAX: usize = 64;
+/// The pause after a connection could not be accepted, mostly for lack of file descriptors.
+const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
+
+macro_rules! files {
+    ($($name:literal),*) => {
+        &[$((concat!("/drill/", $name), include_str!(concat!("../../web/", $name)))),*]
+    };
+}
+
+const INDEX: &str = include_str!("../../web/index.html");
+const FILES: &[(&str, &str)] = files![
+    "cluster.js",
+    "drill.css",
+    "drill.js",
+    "logs.js",
+    "messages.js",
+    "panels.js",
+    "scenes.js",
+    "state.js"
+];
+
+/// Serves the page for ever.
+pub(super) async fn serve(env: Env, mut listener: Box<dyn Listener>, drill: SharedDrill) {
+    let page = Rc::new(Page::new(INDEX, FILES));
+    loop {
+        let Ok(stream) = poll_fn(|cx| listener.poll_accept(cx)).await else {
+            tokio::time::sleep(ACCEPT_PAUSE).await;
+            continue;
+        };
+        // Each connection holds a reference.
+        if Rc::strong_count(&page) > CONNECTIONS_MAX {
+            continue;
+        }
+        let (page, clock, drill) = (Rc::clone(&page), env.clock.clone(), Rc::clone(&drill));
+        env.tasks.spawn(Box::pin(async move {
+            page.serve(stream, &*clock, &|path| answer(&mut drill.borrow_mut(), path)).await;
+        }));
+    }
+}
+
+fn answer(drill: &mut Drill, path: &str) -> Result<Value, Denial> {
+    let segments: Vec<&str> = path.split('/').collect();
+    match segments[..] {
+        ["", "drill", "watch", seen] => {
+            let seen = seen.parse().map_err(|_| Denial::NoSuchPath)?;
+            drill.watch();
+            drill.tend();
+            return Ok(state(drill, seen));
+        }
+        ["", "drill", "speed", speed @ ("slow" | "real")] => drill.wants_slow = speed == "slow",
+        ["", "drill", "nodes"] => drill.add().map_err(Denial::Refused)?,
+        ["", "drill", "nodes", id, action] => {
+            let action = match action {
+                "kill" => Action::Kill,
+                "restart" => Action::Restart,
+                "pause" => Action::Pause,
+                "resume" => Action::Resume,
+                "cut-off" => Action::CutOff,
+                "heal" => Action::Heal,
+                _ => return Err(Denial::NoSuchPath),
+            };
+            drill.act(id, action).map_err(Denial::Refused)?;
+        }
+        _ => return Err(Denial::NoSuchPath),
+    }
+    Ok(json!({}))
+}
+
+/// All that the page draws, with the events and messages after the number `seen`. `web/state.js`
+/// has the types.
+fn state(drill: &Drill, seen: u64) -> Value {
+    let own = drill.nodes.iter().map(|node| {
+        let foreign = drill.foreign.get(&node.id);
+        json!({
+            "id": node.id,
+            "addr": node.addr,
+            "pid": node.pid,
+            "process": if foreign.is_some() { Process::Foreign } else { node.process() },
+            "is_cut_off": node.is_cut_off,
+            "raft": foreign.or(node.state.as_ref()),
+        })
+    });
+    let members = drill.members();
+    let others = members.iter().filter(|it| drill.nodes.iter().all(|node| node.id != it.id));
+    let others = others.map(|member| {
+        let foreign = drill.foreign.get(&member.id);
+        json!({
+            "id": member.id,
+            "addr": member.addr,
+            "pid": null,
+            "process": if foreign.is_some() { Process::Foreign } else { Process::Down },
+            "is_cut_off": false,
+            "raft": foreign,
+        })
+    });
+    json!({
+        "started_us": drill.started_us,
+        "now_us": drill::now_us(),
+        "newest": drill.history.newest,
+        "is_slow": drill.is_slow(),
+        "slowdown": SLOWDOWN,
+        "link_delay_ms": LINK_DELAY.as_millis(),
+        "has_room": drill.has_room(),
+        "voters": members.iter().filter(|member| member.is_voter).count(),
+        "nodes": own.chain(others).collect::<Vec<_>>(),
+        "writes": drill.ledger.counts,
+        "last_read": drill.ledger.last_read,
+        "events": drill.history.events(seen),
+        "messages": drill.history.messages(seen),
+    })
+}

@@ -1,0 +1,135 @@
+//! What the demo and a node tell each other: orders on the node's standard input, and samples on
+//! its standard output, one line of JSON each. Both ends are the same binary.
+
+use std::io::{self, Read as _, Write as _};
+use std::process::{Child, ChildStdin, ChildStdout};
+
+use serde::{Deserialize, Serialize};
+
+/// How much is read from a node at once.
+const READ_BYTES_MAX: u64 = 256 * 1024;
+
+/// The conditions in which a node runs. Each line has all of them.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct Orders {
+    /// A page is open, so samples are wanted often.
+    pub(super) is_watched: bool,
+    /// Slow motion.
+    pub(super) is_slow: bool,
+    /// The addresses that it can't reach.
+    pub(super) unreachable: Vec<String>,
+}
+
+/// A node's state, and what it has done since its last sample.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub(super) struct Sample {
+    /// When it was taken, in Unix microseconds.
+    pub(super) at_us: u64,
+    pub(super) state: State,
+    pub(super) messages: Vec<Message>,
+    /// When it has won an election, and for which term.
+    pub(super) elected: Option<(u64, u64)>,
+}
+
+/// The Raft state of a node.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub(super) struct State {
+    /// As in INFO, or `pre-candidate`.
+    pub(super) role: String,
+    pub(super) term: u64,
+    /// Who got its vote in this term.
+    pub(super) vote: Option<String>,
+    /// The ticks that its election timer has counted, and the ticks at which it runs out.
+    pub(super) timer: (usize, usize),
+    pub(super) commit: u64,
+    /// The index of its last entry.
+    pub(super) last: u64,
+    /// The terms of its newest entries, up to `last`.
+    pub(super) terms: Vec<u64>,
+    /// How many snapshots this process has received.
+    pub(super) snapshots: u64,
+    pub(super) members: Vec<Member>,
+}
+
+impl State {
+    /// The term of the entry at `index`, if it is one of the newest.
+    pub(super) fn term_at(&self, index: u64) -> Option<u64> {
+        let behind = usize::try_from(self.last.checked_sub(index)?).ok()?;
+        self.terms.iter().rev().nth(behind).copied()
+    }
+
+    /// True if the node believes that it leads.
+    pub(super) fn leads(&self) -> bool {
+        self.role == "leader"
+    }
+}
+
+/// A member, as a node knows it.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(super) struct Member {
+    pub(super) id: String,
+    pub(super) addr: String,
+    pub(super) is_voter: bool,
+}
+
+/// A Raft message: see [`quorate_node::trace::Sent`].
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub(super) struct Message {
+    pub(super) at_us: u64,
+    pub(super) from: String,
+    pub(super) to: String,
+    pub(super) kind: String,
+    pub(super) term: u64,
+    pub(super) entries: usize,
+    pub(super) is_response: bool,
+    pub(super) is_rejection: bool,
+    /// It will not arrive, because its link is down or cut.
+    pub(super) is_lost: bool,
+}
+
+/// `value` as a line.
+pub(super) fn line(value: &impl Serialize) -> Vec<u8> {
+    let mut line = serde_json::to_vec(value).expect("plain structs are always JSON");
+    line.push(b'\n');
+    line
+}
+
+/// The demo's ends of a node's pipes. They never block, because the node may be paused.
+#[derive(Debug)]
+pub(super) struct Pipes {
+    input: ChildStdin,
+    output: ChildStdout,
+    sent: Option<Orders>,
+    unread: Vec<u8>,
+}
+
+impl Pipes {
+    /// Takes the pipes of `child`.
+    ///
+    /// # Errors
+    /// It has none.
+    pub(super) fn of(child: &mut Child) -> io::Result<Self> {
+        let pipes = child.stdin.take().zip(child.stdout.take());
+        let (input, output) = pipes.ok_or(io::ErrorKind::BrokenPipe)?;
+        rustix::io::ioctl_fionbio(&input, true)?;
+        rustix::io::ioctl_fionbio(&output, true)?;
+        Ok(Self { input, output, sent: None, unread: Vec::new() })
+    }
+
+    /// Sends `orders` unless the node has them. If the pipe is full, the next call tries again.
+    pub(super) fn send(&mut self, orders: &Orders) {
+        // A pipe takes a write below 4 KiB completely or not at all.
+        if self.sent.as_ref() != Some(orders) && self.input.write_all(&line(orders)).is_ok() {
+            self.sent = Some(orders.clone());
+        }
+    }
+
+    /// The samples that have arrived completely.
+    pub(super) fn receive(&mut self) -> Vec<Sample> {
+        // This fails when the pipe is empty, and keeps what it has read until then.
+        drop((&mut self.output).take(READ_BYTES_MAX).read_to_end(&mut self.unread));
+        let end = self.unread.iter().rposition(|byte| *byte == b'\n').map_or(0, |at| at + 1);
+        let lines: Vec<u8> = self.unread.drain(..end).collect();
+        serde_json::Deserializer::from_slice(&lines).into_iter().map_while(Result::ok).collect()
+    }
+}

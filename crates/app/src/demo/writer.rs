@@ -1,0 +1,152 @@
+//! The drill's client: while a page is open, it writes numbers into one sorted set and reads them
+//! back. It uses the nodes' ports like any other client.
+
+use std::collections::BTreeMap;
+use std::rc::Rc;
+use std::time::{Duration, Instant};
+
+use quorate_env::Env;
+use quorate_resp::{Client, Value};
+use tokio::time::{sleep, timeout};
+
+use super::drill::SharedDrill;
+use super::ledger::Outcome;
+
+/// The last database, so that KEYS and DBSIZE in the usual one show only the user's keys.
+const DATABASE: &str = "15";
+const KEY: &str = "quorate:drill";
+
+/// The time between writes. In real time it is below an election timeout, so that a leader which
+/// is cut off gets one before it steps down.
+const WRITE_PAUSE: Duration = Duration::from_millis(200);
+const SLOW_WRITE_PAUSE: Duration = Duration::from_millis(1500);
+const READ_PAUSE: Duration = Duration::from_millis(500);
+const SLOW_READ_PAUSE: Duration = Duration::from_secs(2);
+const LOOK_PAUSE: Duration = Duration::from_millis(50);
+/// The most writes that wait for one node.
+const PENDING_MAX: usize = 4;
+/// Longer than a node waits for a majority in slow motion, so that the node decides the outcome.
+const WRITE_PATIENCE: Duration = Duration::from_secs(40);
+/// A read can be repeated, so it need not wait long for a leader that is cut off.
+const READ_PATIENCE: Duration = Duration::from_secs(4);
+/// The demo's end waits this long for the key to be deleted.
+const CLEAN_UP_PATIENCE: Duration = Duration::from_secs(1);
+
+/// Starts the tasks that write and read.
+pub(super) fn start(env: &Env, drill: &SharedDrill) {
+    env.tasks.spawn(Box::pin(keep_writing(env.clone(), Rc::clone(drill))));
+    env.tasks.spawn(Box::pin(keep_reading(env.clone(), Rc::clone(drill))));
+}
+
+/// Deletes the key. Without a majority it stays, until the next demo's writer deletes its content.
+pub(super) async fn clean_up(env: &Env, drill: &SharedDrill) {
+    let leader = drill.borrow().leaders().pop().filter(|_| drill.borrow().ledger.has_written());
+    if let Some((_, addr)) = leader {
+        drop(call(env, &addr, &["DEL", KEY], CLEAN_UP_PATIENCE).await);
+    }
+}
+
+/// Writes to every node that believes it leads, as clients on both sides of a partition would.
+async fn keep_writing(env: Env, drill: SharedDrill) {
+    let mut last = Instant::now();
+    // Each write that waits for a node holds a reference.
+    let mut waiting: BTreeMap<String, Rc<()>> = BTreeMap::new();
+    loop {
+        sleep(LOOK_PAUSE).await;
+        let pause = if drill.borrow().is_slow() { SLOW_WRITE_PAUSE } else { WRITE_PAUSE };
+        if !drill.borrow().is_watched() || last.elapsed() < pause {
+            continue;
+        }
+        last = Instant::now();
+        let leaders = drill.borrow().leaders();
+        for (id, addr) in leaders {
+            let place = waiting.entry(id).or_default();
+            if Rc::strong_count(place) > PENDING_MAX {
+                continue;
+            }
+            let Some(number) = drill.borrow_mut().ledger.begin_write() else { continue };
+            let (place, own_env, drill) = (Rc::clone(place), env.clone(), Rc::clone(&drill));
+            env.tasks.spawn(Box::pin(async move {
+                let text = number.to_string();
+                let command = ["ZADD", KEY, &text, &text];
+                let outcome = outcome(call(&own_env, &addr, &command, WRITE_PATIENCE).await);
+                drill.borrow_mut().ledger.end_write(number, outcome);
+                drop(place);
+            }));
+        }
+    }
+}
+
+fn outcome(reply: Result<Value, Outcome>) -> Outcome {
+    match reply {
+        Ok(Value::Int(_)) => Outcome::Acknowledged,
+        Ok(Value::Error(text)) if !text.starts_with("UNKNOWN") => Outcome::Refused,
+        Ok(_) => Outcome::Unknown,
+        Err(outcome) => outcome,
+    }
+}
+
+async fn keep_reading(env: Env, drill: SharedDrill) {
+    loop {
+        let pause = if drill.borrow().is_slow() { SLOW_READ_PAUSE } else { READ_PAUSE };
+        sleep(pause).await;
+        let leader = drill.borrow().leaders().pop().filter(|_| drill.borrow().is_watched());
+        let Some((id, addr)) = leader else { continue };
+        let expected = drill.borrow().ledger.expected();
+        // A read that fails proves nothing. The page shows how old the last proof is.
+        let reply = call(&env, &addr, &["ZRANGE", KEY, "0", "-1"], READ_PATIENCE).await;
+        let Ok(Value::Array(members)) = reply else { continue };
+        let trim = {
+            let ledger = &mut drill.borrow_mut().ledger;
+            ledger.check(&expected, &members.iter().filter_map(number).collect());
+            ledger.last_read = Some((id, env.clock.wall_us()));
+            ledger.begin_trim()
+        };
+        if let Some(floor) = trim {
+            let command = ["ZREMRANGEBYSCORE", KEY, "-inf", &format!("({floor}")];
+            if let Ok(Value::Int(_)) = call(&env, &addr, &command, READ_PATIENCE).await {
+                drill.borrow_mut().ledger.end_trim(floor);
+            }
+        }
+    }
+}
+
+fn number(member: &Value) -> Option<u64> {
+    let Value::Bulk(bytes) = member else { return None };
+    std::str::from_utf8(bytes).ok()?.parse().ok()
+}
+
+/// Sends `command` on a connection of its own.
+///
+/// # Errors
+/// There is no reply: refused if the command was never sent, otherwise unknown.
+async fn call(
+    env: &Env,
+    addr: &str,
+    command: &[&str],
+    patience: Duration,
+) -> Result<Value, Outcome> {
+    let mut failure = Outcome::Refused;
+    let exchange = async {
+        let mut client = Client::new(env.net.connect(addr).await.ok()?);
+        // After a SELECT that has failed, the command would change the user's database.
+        let Value::Simple(_) = client.call(["SELECT", DATABASE]).await.ok()? else { return None };
+        failure = Outcome::Unknown;
+        client.call(command).await.ok()
+    };
+    timeout(patience, exchange).await.ok().flatten().ok_or(failure)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_result_acknowledges_a_write() {
+        let error = |text: &str| outcome(Ok(Value::Error(text.to_owned())));
+        assert_eq!(outcome(Ok(Value::Int(1))), Outcome::Acknowledged);
+        assert_eq!(error("UNKNOWN no majority has confirmed it"), Outcome::Unknown);
+        assert_eq!(error("TRYAGAIN leadership has moved"), Outcome::Refused);
+        assert_eq!(outcome(Ok(Value::Nil)), Outcome::Unknown);
+    }
+}

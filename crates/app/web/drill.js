@@ -1,0 +1,115 @@
+// The drill: asks the demo for its state again and again, and draws it.
+
+import { Component, html, render } from "/dashboard/view.js";
+import { Cluster } from "./cluster.js";
+import { Logs } from "./logs.js";
+import { stillShown } from "./messages.js";
+import { Events, Writes } from "./panels.js";
+import { Scenes } from "./scenes.js";
+import { leader, post, tint } from "./state.js";
+
+/** @import { Flight } from "./messages.js" */
+/** @import { Act, State } from "./state.js" */
+
+const POLL_MS = 60;
+const RETRY_MS = 1000;
+const EVENTS_MAX = 100;
+
+/** @typedef {{now?: State, flights: Flight[], isGone: boolean, refusal: string}} Shown */
+
+/** @extends {Component<object, Shown>} */
+class Drill extends Component {
+  /** @type {Shown} */
+  state = { flights: [], isGone: false, refusal: "" };
+
+  async componentDidMount() {
+    for (;;) {
+      // A hidden page asks for nothing, so the cluster returns to real time.
+      const isAnswered = document.hidden || (await this.poll());
+      await new Promise((done) => setTimeout(done, isAnswered ? POLL_MS : RETRY_MS));
+    }
+  }
+
+  async poll() {
+    const before = this.state.now;
+    /** @type {State | undefined} */
+    const now = await post(`watch/${before?.newest ?? 0}`).catch(() => undefined);
+    if (!now) {
+      this.setState({ isGone: true, flights: [] });
+    } else if (before && before.started_us !== now.started_us) {
+      // Another demo has the port now, and its numbers begin again.
+      this.setState({ now: undefined, flights: [] });
+    } else {
+      now.events = [...(before?.events ?? []), ...now.events]
+        .sort((a, b) => a.at_us - b.at_us)
+        .slice(-EVENTS_MAX);
+      this.setState({ now, flights: stillShown(this.state.flights, now), isGone: false });
+    }
+    return now !== undefined;
+  }
+
+  /** @type {Act} */
+  act = async (path) => {
+    try {
+      await post(path);
+      this.setState({ refusal: "" });
+    } catch (error) {
+      this.setState({ refusal: error instanceof Error ? error.message : String(error) });
+    }
+  };
+
+  render() {
+    const { now, flights, isGone, refusal } = this.state;
+    const act = this.act;
+    return html`
+      <header class="top">
+        <img src="/dashboard/icon.svg" alt="" width="28" height="28" />
+        <h1>Quorate drill</h1>
+        <p class="muted">Real processes, real Raft. Break them.</p>
+        ${now && !isGone && html`<${Controls} now=${now} act=${act} />`}
+      </header>
+      ${
+        isGone &&
+        html`<p class="notice bad" role="alert">
+          The demo has stopped. Run <code>quorate demo</code> again, and open the address that it prints.
+        </p>`
+      }
+      ${
+        refusal &&
+        html`<p class="notice warn" role="alert">
+          Not done: ${refusal}.
+          <button class="quiet" onClick=${() => this.setState({ refusal: "" })}>Close</button>
+        </p>`
+      }
+      ${
+        now &&
+        html`<main class=${tint(leader(now)?.raft?.term ?? 2)} inert=${isGone}>
+          <div class="column">
+            <${Cluster} now=${now} flights=${flights} act=${act} />
+            <${Logs} now=${now} act=${act} />
+          </div>
+          <div class="column side">
+            <${Writes} now=${now} />
+            <${Scenes} now=${now} act=${act} />
+            <${Events} now=${now} />
+          </div>
+        </main>`
+      }`;
+  }
+}
+
+/** @param {{now: State, act: Act}} props */
+function Controls({ now, act }) {
+  const hasForeign = now.nodes.some((node) => node.process === "foreign");
+  return html`<div class="controls">
+    <div class="switch" role="group" aria-label="Speed">
+      <button aria-pressed=${now.is_slow} disabled=${hasForeign} onClick=${() => act("speed/slow")}>
+        Slow motion
+      </button>
+      <button aria-pressed=${!now.is_slow} onClick=${() => act("speed/real")}>Real time</button>
+    </div>
+    <button disabled=${!now.has_room} onClick=${() => act("nodes")}>Add a node</button>
+  </div>`;
+}
+
+render(html`<${Drill} />`, document.body);

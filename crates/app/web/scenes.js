@@ -1,0 +1,288 @@
+// Guided scenes. A step ends when the cluster has done what it describes, never after a time.
+
+import { Component, createRef, html } from "/dashboard/view.js";
+import { leader, majority, status } from "./state.js";
+
+/** @import { Act, Node, State } from "./state.js" */
+
+/**
+ * @typedef {object} Play what a step knows
+ * @property {State} now
+ * @property {Node | undefined} node the node that the scene is about
+ * @property {string} id its name
+ * @property {State} atStep the state when this step began
+ * @property {(kind: string) => string | undefined} who the node of the scene's last such event
+ *
+ * @typedef {object} Step
+ * @property {(play: Play) => string} text
+ * @property {[string, string]} [action] the button's label, and its action on the node
+ * @property {(play: Play) => unknown} [until] missing in the last step
+ *
+ * @typedef {{title: string, about: string, role: string, steps: Step[]}} Scene
+ */
+
+/** @param {State} state */
+const committed = (state) => leader(state)?.raft?.commit ?? Number.NaN;
+
+/** @param {Play} play */
+const leading = ({ now }) => `${leader(now)?.id} leads term ${leader(now)?.raft?.term}`;
+
+/** @param {Play} play */
+const hasSuccessor = ({ now, id }) => (leader(now)?.id ?? id) !== id;
+
+/** @param {Play} play */
+function hasCaughtUp({ now, node, atStep }) {
+  const goal = Math.max(...atStep.nodes.map((it) => it.raft?.commit ?? 0));
+  const raft = node?.raft;
+  return raft && raft.term === leader(now)?.raft?.term && raft.commit >= goal;
+}
+
+/** @type {Step[]} */
+const ENDING = [
+  {
+    text: () => "The writer reads back every write that was acknowledged so far.",
+    until: ({ now, atStep }) =>
+      (now.last_read?.[1] ?? 0) > atStep.now_us &&
+      now.writes.verified + now.writes.lost >= atStep.writes.acknowledged,
+  },
+  {
+    text: ({ now }) => `The end: ${now.writes.verified} writes are there, ${now.writes.lost} lost.`,
+  },
+];
+
+/** @type {Scene[]} */
+const SCENES = [
+  {
+    title: "An election",
+    about: "Kill the leader, and see the vote",
+    role: "leader",
+    steps: [
+      {
+        text: (play) =>
+          `${leading(play)}. Its heartbeats refill the ring around each follower: that is the election timer.`,
+        action: ["Kill", "kill"],
+        until: ({ node }) => node?.process === "down",
+      },
+      {
+        text: () =>
+          "No more heartbeats come, and the timers run down. Each has a random length, so usually one ends first.",
+        until: ({ who }) => who("pre-vote"),
+      },
+      {
+        text: ({ who }) =>
+          `${who("pre-vote")} asks if it could win. This pre-vote keeps a node that has only lost its own link from disturbing the others.`,
+        until: ({ who }) => who("candidate"),
+      },
+      {
+        text: ({ who, now }) =>
+          `${who("candidate")} begins a new term and needs ${majority(now)} votes. Each node has one per term; if they split, the timers run again.`,
+        until: hasSuccessor,
+      },
+      {
+        text: (play) =>
+          `${leading(play)}. Nodes vote only for a log that is as recent as their own, so it has every committed entry.`,
+        action: ["Restart", "restart"],
+        until: ({ node }) => node?.process === "running",
+      },
+      {
+        text: ({ id }) => `${id} hears of the higher term, and follows the new leader.`,
+        until: hasCaughtUp,
+      },
+      ...ENDING,
+    ],
+  },
+  {
+    title: "A partition",
+    about: "Cut the leader off from the majority",
+    role: "leader",
+    steps: [
+      {
+        text: (play) =>
+          `${leading(play)}. It acknowledges a write when ${majority(play.now)} of ${play.now.voters} nodes have it on disk.`,
+        action: ["Cut off", "cut-off"],
+        until: ({ node }) => node?.is_cut_off,
+      },
+      {
+        text: ({ id }) =>
+          `${id} takes writes until it notices the cut, but can't commit them: they stay dashed. Meanwhile the others elect a leader.`,
+        until: (play) => hasSuccessor(play) && play.node?.raft?.role !== "leader",
+      },
+      {
+        text: (play) =>
+          `${play.id} has stepped down for lack of a majority. On the other side ${leading(play)}, and writes go on.`,
+        until: ({ now, node }) => committed(now) >= (node?.raft?.last ?? 0),
+      },
+      {
+        text: ({ id }) =>
+          `Compare the logs: ${id} ends in the old term, the others in the new one.`,
+        action: ["Heal", "heal"],
+        until: ({ node }) => !node?.is_cut_off,
+      },
+      {
+        text: ({ id }) =>
+          `The leader finds the last entry that ${id} shares with it. Whatever ${id} has after that is replaced.`,
+        until: hasCaughtUp,
+      },
+      ...ENDING,
+    ],
+  },
+  {
+    title: "A node catches up",
+    about: "Let a follower miss some writes",
+    role: "follower",
+    steps: [
+      {
+        text: ({ id }) => `${id} is a follower. The others are a majority without it.`,
+        action: ["Kill", "kill"],
+        until: ({ node }) => node?.process === "down",
+      },
+      {
+        text: ({ id }) => `Writes go on without an election, and the log of ${id} falls behind.`,
+        until: ({ now, node }) => committed(now) - (node?.raft?.last ?? 0) >= 4,
+      },
+      {
+        text: ({ id }) =>
+          `${id} lacks the newest entries, but the older ones are safe on its disk.`,
+        action: ["Restart", "restart"],
+        until: ({ node }) => node?.process === "running",
+      },
+      {
+        text: ({ id }) =>
+          `${id} reads its disk and connects. The leader finds where its log ends, and sends the rest.`,
+        until: hasCaughtUp,
+      },
+      ...ENDING,
+    ],
+  },
+];
+
+/**
+ * True if there is a leader, and a majority remains when any one node fails.
+ *
+ * @param {State} now
+ */
+function isReady(now) {
+  const term = leader(now)?.raft?.term;
+  const isFit = (/** @type {Node} */ node) =>
+    /^(leader|follower)$/.test(status(node)) && !node.is_cut_off && node.raft?.term === term;
+  const hasForeign = now.nodes.some((node) => node.process === "foreign");
+  return !hasForeign && now.nodes.filter(isFit).length > majority(now);
+}
+
+/**
+ * The requests that undo all faults, and make a cluster of at least three.
+ *
+ * @param {State} now
+ */
+function repairs(now) {
+  const own = now.nodes.filter((node) => node.pid !== null);
+  return [
+    ...own.filter((it) => it.is_cut_off).map((it) => `nodes/${it.id}/heal`),
+    ...own.filter((it) => it.process === "paused").map((it) => `nodes/${it.id}/resume`),
+    ...own.filter((it) => it.process === "down").map((it) => `nodes/${it.id}/restart`),
+    ...Array(Math.max(0, 3 - now.nodes.length)).fill("nodes"),
+  ];
+}
+
+/**
+ * @typedef {{id: string, atStart: State, atStep: State, texts: string[]}} Progress
+ * @typedef {{now: State, act: Act}} Props
+ * @typedef {{scene?: Scene, progress?: Progress}} Own
+ */
+
+/**
+ * Goes through all steps that have ended by `now`.
+ *
+ * @param {Scene} scene
+ * @param {Progress | undefined} before
+ * @param {State} now
+ * @returns {Progress | undefined}
+ */
+function advance(scene, before, now) {
+  const chosen = now.nodes.find((node) => status(node) === scene.role);
+  if (!before && !(chosen && isReady(now))) return undefined;
+  const progress = { id: chosen?.id ?? "", atStart: now, atStep: now, texts: [], ...before };
+  const { id, atStart } = progress;
+  const node = now.nodes.find((it) => it.id === id);
+  /** @param {string} kind */
+  const who = (kind) =>
+    now.events.findLast((it) => it.kind === kind && it.number > atStart.newest)?.node;
+  for (const next of scene.steps.slice(progress.texts.length)) {
+    const step = scene.steps[progress.texts.length - 1];
+    if (step && !step.until?.({ now, node, id, who, atStep: progress.atStep })) break;
+    progress.atStep = now;
+    progress.texts = [...progress.texts, next.text({ now, node, id, who, atStep: now })];
+  }
+  return progress;
+}
+
+/** @extends {Component<Props, Own>} */
+export class Scenes extends Component {
+  /** @type {Own} */
+  state = {};
+  card = createRef();
+
+  /**
+   * @param {Props} props
+   * @param {Own} state
+   */
+  static getDerivedStateFromProps({ now }, { scene, progress }) {
+    return { progress: scene && advance(scene, progress, now) };
+  }
+
+  /**
+   * @param {Props} _
+   * @param {Own} before
+   */
+  componentDidUpdate(_, before) {
+    // The button that had the focus is gone.
+    if (before.scene !== this.state.scene) this.card.current.querySelector(".next, .scene").focus();
+  }
+
+  /** @param {Scene} scene */
+  async begin(scene) {
+    const { now, act } = this.props;
+    this.setState({ scene, progress: undefined });
+    for (const path of ["speed/slow", ...repairs(now)]) await act(path);
+  }
+
+  leave = () => this.setState({ scene: undefined, progress: undefined });
+
+  render() {
+    const { scene } = this.state;
+    return html`<section class="card scenes" aria-label="Scenes" ref=${this.card}>
+      ${scene ? this.playing(scene) : this.choice()}
+    </section>`;
+  }
+
+  choice() {
+    return html`<header><h2>Guided scenes</h2></header>
+      <div class="choice">
+        ${SCENES.map(
+          (scene) => html`<button class="scene" onClick=${() => this.begin(scene)}>
+            <b>${scene.title}</b><span class="muted">${scene.about}</span>
+          </button>`,
+        )}
+      </div>`;
+  }
+
+  /** @param {Scene} scene */
+  playing(scene) {
+    const { id = "", texts = [] } = this.state.progress ?? {};
+    const [label, action] = scene.steps[texts.length - 1]?.action ?? [];
+    const isOver = texts.length === scene.steps.length;
+    const next = isOver ? this.leave : action && (() => this.props.act(`nodes/${id}/${action}`));
+    const waiting = "The scene needs three running voters, and no node that was started by hand.";
+    return html`<header>
+        <h2>${scene.title}</h2>
+        <span class="muted">${texts.length} of ${scene.steps.length}</span>
+        <button class="quiet" onClick=${this.leave}>Leave</button>
+      </header>
+      <div class="steps" tabindex="0"><ol aria-live="polite">
+        ${(texts.length > 0 ? texts : [waiting]).map((text) => html`<li key=${text}>${text}</li>`)}
+      </ol></div>
+      <button class="next ${next ? "primary" : ""}" aria-disabled=${!next} onClick=${next}>
+        ${isOver ? "Finish" : label ? `${label} ${id}` : "Waiting for the cluster…"}
+      </button>`;
+  }
+}

@@ -1,0 +1,178 @@
+// The drill's page, against a real `quorate demo`.
+
+import assert from "node:assert/strict";
+import { spawn } from "node:child_process";
+import { once } from "node:events";
+import { mkdtemp, rm } from "node:fs/promises";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
+import { test } from "node:test";
+import { checkLooks, open, until } from "./browser.js";
+
+/** @import { Page } from "playwright-core" */
+
+/**
+ * Runs a demo for the rest of `t`.
+ *
+ * @param {import("node:test").TestContext} t
+ */
+async function demo(t) {
+  const dir = await mkdtemp(join(tmpdir(), "quorate-drill-"));
+  const binary = process.env.QUORATE_TEST_BINARY ?? "quorate";
+  const child = spawn(binary, ["demo", "--dir", dir, "--port", "23400"]);
+  const ended = once(child, "exit");
+  let said = "";
+  for (const stream of [child.stdout, child.stderr]) stream.on("data", (text) => (said += text));
+  const stop = async () => {
+    child.kill("SIGINT");
+    await ended;
+  };
+  t.after(async () => {
+    await stop();
+    await rm(dir, { recursive: true });
+  });
+  const url = await until("the demo prints its page", async () => {
+    assert.equal(child.exitCode, null, said);
+    return said.match(/http:\/\/127\.0\.0\.1:\d+\//)?.[0];
+  });
+  /** @param {Parameters<typeof open>[2]} [options] */
+  const visit = (options) =>
+    open(t, String(url), { failures: /ERR_CONNECTION|ERR_EMPTY/, ...options });
+  return { visit, stop, said: () => said };
+}
+
+/**
+ * @param {Page} page
+ * @param {string} name
+ */
+const click = (page, name) =>
+  page.getByRole("button", { name, exact: true }).and(page.locator(".top *, .logs *")).click();
+
+/**
+ * @param {Page} page
+ * @param {string} id
+ * @param {string} role
+ */
+const has = (page, id, role) =>
+  page.locator(`[data-node=${id}] .badge`).getByText(role, { exact: true }).waitFor();
+
+/**
+ * @param {Page} page
+ * @param {string | RegExp} text
+ */
+const tells = (page, text) => page.getByRole("log").getByText(text).first().waitFor();
+
+/** @param {Page} page */
+async function leader(page) {
+  const rows = page.locator("[data-node]").filter({ hasText: "leader" });
+  return String(await rows.first().getAttribute("data-node"));
+}
+
+/**
+ * Waits until a write that begins from now on has been read back, and returns the verdict.
+ *
+ * @param {Page} page
+ */
+async function verdict(page) {
+  /** @param {string} name */
+  const count = async (name) => Number(await page.locator(`[data-count=${name}]`).innerText());
+  const before = await count("acknowledged");
+  await until("a new write is read back", async () => (await count("checked")) > before);
+  return page.locator("[data-count=lost]").innerText();
+}
+
+test("each button does what it says, and nothing is lost", async (t) => {
+  const { visit, stop, said } = await demo(t);
+  const page = await visit();
+  await page.locator(".flight[data-kind=heartbeat]").first().waitFor({ state: "attached" });
+  await click(page, "Real time");
+  assert.equal(await verdict(page), "0 lost");
+  const first = await leader(page);
+  const link = page.getByRole("link", { name: "Dashboard of n2" });
+  assert.equal(await link.getAttribute("href"), "http://127.0.0.1:23401/");
+
+  await click(page, `Kill ${first}`);
+  await has(page, first, "down");
+  await tells(page, /n\d votes for n\d in term/);
+  const second = await leader(page);
+  assert.notEqual(second, first);
+  assert.equal(await verdict(page), "0 lost");
+  await click(page, `Restart ${first}`);
+  await has(page, first, "follower");
+
+  await click(page, `Pause ${second}`);
+  await has(page, second, "paused");
+  assert.notEqual(await leader(page), second);
+  await click(page, `Resume ${second}`);
+  await has(page, second, "follower");
+
+  // By keyboard, through the menu of the node in the picture.
+  await page.getByRole("button", { name: `${second}, follower` }).focus();
+  for (const key of ["Enter", "Tab", "Tab", "Tab", "Enter"]) await page.keyboard.press(key);
+  await has(page, second, "pre-candidate");
+  await click(page, `Heal ${second}`);
+  await has(page, second, "follower");
+
+  await click(page, "Add a node");
+  await has(page, "n4", "follower");
+  assert.equal(await verdict(page), "0 lost");
+
+  // A second tab sees the same, and what happens in a terminal.
+  const other = await visit({ reducedMotion: "reduce" });
+  await tells(other, `${first} was killed by signal 9`);
+  const sign = other.locator(".flight[data-kind=heartbeat]").first();
+  assert.equal(await sign.evaluate((it) => it.getAnimations().length), 0);
+  const title = await other.getByRole("link", { name: "Dashboard of n4" }).getAttribute("title");
+  process.kill(Number(title?.match(/process (\d+)/)?.[1]), "SIGKILL");
+  await has(other, "n4", "down");
+  await has(page, "n4", "down");
+  assert.match(said(), /is cut off from the other members/);
+
+  await stop();
+  await page.getByText("The demo has stopped").waitFor();
+});
+
+test("the page shows a write that was removed as lost", async (t) => {
+  const page = await (await demo(t)).visit();
+  await click(page, "Real time");
+  assert.equal(await verdict(page), "0 lost");
+  const binary = process.env.QUORATE_TEST_BINARY ?? "quorate";
+  const shell = spawn(binary, ["shell", "--addr", "127.0.0.1:23400"]);
+  shell.stdin.end("SELECT 15\nZPOPMIN quorate:drill\n");
+  assert.deepEqual(await once(shell, "exit"), [0, null]);
+  await page.locator(".verdict.bad").getByText("1 lost").waitFor();
+});
+
+test("each scene plays to its end", async (t) => {
+  const page = await (await demo(t)).visit();
+  const scenes = page.getByRole("region", { name: "Scenes" });
+  /** @param {RegExp} name */
+  const next = (name) => scenes.getByRole("button", { name }).click();
+  const finish = async () => {
+    await scenes.getByText(/The end: [1-9]\d* writes are there, 0 lost/).waitFor();
+    assert.doesNotMatch(await scenes.innerText(), /undefined|NaN/);
+    await next(/Finish/);
+  };
+
+  // In slow motion, as users see it.
+  await next(/A partition/);
+  const old = await leader(page);
+  await next(/Cut off n\d/);
+  await page.locator(".flight.lost").first().waitFor({ state: "attached" });
+  await scenes.getByRole("button", { name: /Heal/ }).waitFor();
+  const uncommitted = page.locator(`[data-node=${old}] .entry.uncommitted`);
+  assert.ok((await uncommitted.count()) > 0);
+  await checkLooks(page, "drill-partition");
+  await next(/Heal/);
+  await tells(page, `${old} replaces its uncommitted`);
+  await finish();
+
+  for (const scene of [/An election/, /A node catches up/]) {
+    await next(scene);
+    await page.getByRole("button", { name: "Slow motion", pressed: true }).waitFor();
+    await click(page, "Real time");
+    await next(/Kill n\d/);
+    await next(/Restart n\d/);
+    await finish();
+  }
+});

@@ -1,0 +1,167 @@
+//! The demo's drill without a browser: its guards, its limits, and that `serve` has none of it.
+
+use std::io::{Read as _, Write as _};
+use std::net::TcpStream;
+use std::process::Stdio;
+
+use rustix::process::{Signal, getpid, set_child_subreaper};
+use serde_json::Value;
+use tempfile::TempDir;
+
+use crate::demo::{free_ports, is_free, start};
+use crate::process::{Node, Process, ask, quorate, run, until};
+
+/// The status and the whole text of the answer to `line`, such as `GET /`.
+fn request(addr: &str, line: &str, headers: &str) -> (u16, String) {
+    let mut stream = TcpStream::connect(addr).unwrap();
+    let host = if headers.contains("Host:") { String::new() } else { format!("Host: {addr}\r\n") };
+    write!(stream, "{line} HTTP/1.1\r\n{host}{headers}Connection: close\r\n\r\n").unwrap();
+    let mut text = String::new();
+    stream.read_to_string(&mut text).unwrap();
+    (text.split(' ').nth(1).unwrap().parse().unwrap(), text)
+}
+
+struct Demo {
+    process: Process,
+    port: u16,
+    /// The address of its page.
+    page: String,
+    dir: TempDir,
+}
+
+impl Demo {
+    fn start() -> Self {
+        let (dir, port) = (tempfile::tempdir().unwrap(), free_ports());
+        let mut process = start(dir.path(), port, "demo.log");
+        let text = process.says("Ctrl-C stops all nodes");
+        let page = text.split("http://").nth(1).unwrap().split('/').next().unwrap().to_owned();
+        assert!(page.starts_with("127.0.0.1:"), "{text}");
+        let demo = Self { process, port, page, dir };
+        demo.act("speed/real");
+        demo
+    }
+
+    fn act(&self, path: &str) {
+        let (status, text) = request(&self.page, &format!("POST /drill/{path}"), "");
+        assert_eq!(status, 200, "{text}");
+    }
+
+    fn refusal(&self, path: &str) -> String {
+        let (status, text) = request(&self.page, &format!("POST /drill/{path}"), "");
+        assert_eq!(status, 409, "{text}");
+        text
+    }
+
+    /// Watches like a page until the state meets `condition`.
+    fn watch(&self, what: &str, condition: impl Fn(&Value) -> bool) -> Value {
+        until(what, || {
+            let (_, text) = request(&self.page, "POST /drill/watch/0", "");
+            let state = serde_json::from_str(text.split_once("\r\n\r\n").unwrap().1).unwrap();
+            condition(&state).then_some(state)
+        })
+    }
+
+    fn addr(&self, at: u16) -> String {
+        format!("127.0.0.1:{}", self.port + at)
+    }
+}
+
+#[test]
+fn other_sites_can_neither_read_nor_act_and_a_paused_node_ends_with_the_demo() {
+    // The system wakes a stopped process whose parent dies, but not if this process adopts it.
+    set_child_subreaper(Some(getpid())).unwrap();
+    let mut demo = Demo::start();
+    let (status, text) = request(&demo.page, "GET /", "");
+    assert_eq!(status, 200);
+    assert!(text.contains("content-security-policy: default-src 'none'"), "{text}");
+    for path in ["/drill/watch/0", "/drill/nodes/n1/kill", "/drill/nodes"] {
+        let status = |method, headers| request(&demo.page, &format!("{method} {path}"), headers).0;
+        assert_eq!(status("POST", "Origin: http://other.example\r\n"), 403);
+        assert_eq!(status("POST", "Sec-Fetch-Site: same-site\r\n"), 403);
+        assert_eq!(status("POST", "Host: other.example\r\n"), 421);
+        assert_eq!(status("GET", ""), 404);
+    }
+    assert_eq!(request(&demo.page, "GET /", "Host: other.example\r\n").0, 421);
+    assert_eq!(request(&demo.addr(0), "POST /drill/nodes/n1/kill", "").0, 404);
+    assert!(demo.refusal("nodes/n9/kill").contains("no node n9"));
+    assert!(demo.refusal("nodes/n1/restart").contains("kill it first"));
+
+    let state = demo.watch("a sample", |state| state["nodes"][1]["raft"].is_object());
+    assert_eq!(state["nodes"].as_array().unwrap().len(), 3);
+    assert_eq!(state["nodes"][0]["process"], "running");
+    demo.act("nodes/n2/pause");
+    demo.watch("the pause", |state| state["nodes"][1]["process"] == "paused");
+    demo.process.signal(Signal::KILL);
+    demo.process.wait();
+    until("the nodes end", || (0..3).all(|at| is_free(demo.port + at)).then_some(()));
+}
+
+#[test]
+fn the_writer_leaves_no_key_behind_and_nodes_are_added_up_to_a_limit() {
+    let mut demo = Demo::start();
+    let keys = |demo: &Demo| until("INFO", || ask(&demo.addr(0), "INFO keyspace"));
+    assert!(!keys(&demo).contains("db"), "nothing is written before a page is open");
+    demo.watch("a verified write", |state| state["writes"]["verified"].as_u64() > Some(0));
+    until("the writer's key", || keys(&demo).contains("db15:keys=1,").then_some(()));
+    assert!(!keys(&demo).contains("db0"));
+    assert_eq!(demo.process.terminate(), Some(0));
+
+    demo.process = start(demo.dir.path(), demo.port, "again.log");
+    let text = demo.process.says("Ctrl-C stops all nodes");
+    demo.page = text.split("http://").nth(1).unwrap().split('/').next().unwrap().to_owned();
+    until("no key", || (!keys(&demo).contains("db")).then_some(()));
+    demo.act("speed/real");
+    (0..4).for_each(|_| demo.act("nodes"));
+    assert!(demo.refusal("nodes").contains("at most 7 voters"));
+    demo.watch("seven voters", |state| {
+        state["voters"] == 7 && state["nodes"][6]["raft"].is_object()
+    });
+    demo.act("nodes/n7/pause");
+    assert_eq!(demo.process.terminate(), Some(0));
+    assert!((0..7).all(|at| is_free(demo.port + at)), "a node is left behind");
+}
+
+#[test]
+fn a_node_that_is_started_by_hand_is_shown_and_ends_slow_motion() {
+    let demo = Demo::start();
+    demo.act("speed/slow");
+    demo.watch("slow motion", |state| state["is_slow"] == true);
+    demo.act("nodes/n3/kill");
+    demo.act("nodes/n2/cut-off");
+    demo.watch("the end of n3", |state| state["nodes"][2]["process"] == "down");
+    let mut serve = quorate();
+    serve.args(["serve", "--id", "n3", "--listen", &demo.addr(2), "--data-dir"]);
+    let _n3 =
+        Process::start(serve.arg(demo.dir.path().join("demo/n3")), demo.dir.path().join("n3"));
+    let state = demo.watch("n3", |state| state["nodes"][2]["process"] == "foreign");
+    assert_eq!(state["is_slow"], false);
+    assert_eq!(state["nodes"][1]["is_cut_off"], false);
+    for path in ["nodes/n3/restart", "nodes/n1/cut-off"] {
+        assert!(demo.refusal(path).contains("n3 was started by hand"));
+    }
+}
+
+#[test]
+fn serve_takes_no_orders_and_has_no_drill() {
+    let dir = tempfile::tempdir().unwrap();
+    let mut serve = quorate();
+    serve.args(["serve", "--bootstrap", "--listen", "127.0.0.1:0", "--stop-on-eof", "--data-dir"]);
+    serve.arg(dir.path().join("n1")).env("QUORATE_DEMO_DRILL_PORT", free_ports().to_string());
+    let (input, mut orders) = std::io::pipe().unwrap();
+    writeln!(orders, r#"{{"is_watched":true,"is_slow":true,"unreachable":[]}}"#).unwrap();
+    let mut node = Node::start_command(serve.stdin(Stdio::from(input)), &dir.path().join("n1"));
+    assert_eq!(node.ask("SET k v"), "+OK");
+    for line in ["POST /drill/watch/0", "POST /drill/nodes/n1/kill", "GET /drill/drill.js"] {
+        assert!(matches!(request(&node.addr, line, "").0, 404 | 405), "{line}");
+    }
+    drop(orders);
+    assert_eq!(node.process.wait(), Some(0));
+    assert!(!node.process.text().contains("at_us"), "it has printed a sample");
+
+    for args in [["serve", "demo-node"], ["serve", "--drill-port=1"]] {
+        assert_eq!(run(&args).code, Some(2), "{args:?}");
+    }
+    assert!(!run(&["--help"]).out.contains("demo-node"));
+    let alone = run(&["demo-node"]);
+    assert!(alone.code == Some(1) && alone.err.contains("only `quorate demo`"), "{alone:?}");
+}
