@@ -12,6 +12,15 @@ export const PATIENCE_MS = 60_000;
 const browser = await chromium.launch({ executablePath: process.env.QUORATE_TEST_CHROMIUM });
 after(() => browser.close());
 
+/** A page would log errors if its node ended first. */
+export const closePages = () => Promise.all(browser.contexts().map((it) => it.close()));
+
+/** @param {import("playwright-core").Route} route */
+function fromSource(route) {
+  const file = new URL(route.request().url()).pathname.replace("/dashboard/", "");
+  return route.fulfill({ path: join(import.meta.dirname, "../../crates/http/web", file) });
+}
+
 /**
  * Opens `url` for the rest of `test`.
  *
@@ -25,6 +34,7 @@ after(() => browser.close());
 export async function open(test, url, { failures, ...options } = {}) {
   const context = await browser.newContext({ viewport: { width: 1280, height: 800 }, ...options });
   context.setDefaultTimeout(PATIENCE_MS);
+  if (process.env.QUORATE_TEST_UNBUILT) await context.route("**/dashboard/**", fromSource);
   const page = await context.newPage();
   /** @type {string[]} */
   const faults = [];

@@ -17,9 +17,12 @@ use crate::client::{Client, Through};
 use crate::error::Problem;
 use crate::{answer, query};
 
+/// Its path.
+pub(crate) const PATH: &str = "/v1/backup";
+
 /// Its routes.
 pub(crate) fn routes() -> Router<Arc<Client>> {
-    Router::new().route("/v1/backup", get(back_up))
+    Router::new().route(PATH, get(back_up))
 }
 
 /// The log index whose state the file holds.

@@ -5,7 +5,7 @@
 use std::future::ready;
 
 use axum::Router;
-use axum::http::{HeaderValue, header};
+use axum::http::{HeaderMap, HeaderValue, header};
 use axum::response::Response;
 use axum::routing::get;
 
@@ -26,8 +26,48 @@ macro_rules! files {
 
 /// Paths and contents.
 const FILES: &[(&str, &str)] = files![
+    "api.js",
+    "app.js",
     "base.css",
+    "bytes.js",
+    "clients.js",
+    "cluster.css",
+    "cluster.js",
+    "cluster/advice.js",
+    "cluster/events.js",
+    "cluster/members.js",
+    "cluster/picture.js",
+    "cluster/summary.js",
+    "console.css",
+    "console.js",
+    "console/line.js",
+    "console/reply.js",
+    "console/session.js",
+    "console/table.js",
+    "dialog.js",
+    "format.js",
+    "history.js",
     "icon.svg",
+    "icons.js",
+    "keys.css",
+    "keys.js",
+    "keys/changes.js",
+    "keys/edit.js",
+    "keys/groups.js",
+    "keys/key.js",
+    "keys/string.js",
+    "keys/tree.js",
+    "keys/types.js",
+    "layout.css",
+    "log.js",
+    "parts.js",
+    "place.js",
+    "plots.css",
+    "plots.js",
+    "plots/plot.js",
+    "poll.js",
+    "queues.js",
+    "slowlog.js",
     "vendor/LICENSE-htm",
     "vendor/LICENSE-preact",
     "vendor/LICENSE-uplot",
@@ -37,6 +77,16 @@ const FILES: &[(&str, &str)] = files![
     "vendor/uPlot.min.css",
     "view.js",
 ];
+
+/// The page itself, if the request for `/` is a browser's.
+///
+/// `text/html` alone does not show that: Java's HTTP client accepts it by default, and programs
+/// must go on getting JSON. Only browsers also name XHTML.
+pub(crate) fn page_for(headers: &HeaderMap) -> Option<Response> {
+    let accepted = headers.get(header::ACCEPT)?.to_str().ok()?;
+    let is_browser = accepted.contains("text/html") && accepted.contains("application/xhtml+xml");
+    is_browser.then(|| file("index.html", include_str!("../web/index.html")))
+}
 
 /// One route for each file. A wildcard would hide a huffleraft store named "dashboard".
 pub(crate) fn routes<S: Clone + Send + Sync + 'static>() -> Router<S> {

@@ -76,7 +76,9 @@ impl Guard {
         } else {
             self.login.check(&head.headers, peer)?
         };
-        if !head.method.is_safe() {
+        // A browser adds the login of the dashboard to any page's request. Such a page could not
+        // read a backup, but it could keep the node busy with making them.
+        if !head.method.is_safe() || head.uri.path() == crate::backup::PATH {
             origin::check(&head.headers, authority.as_ref())?;
         }
         Ok(caller)

@@ -4,14 +4,14 @@ use std::future::{Ready, ready};
 use std::sync::Arc;
 
 use axum::Router;
-use axum::http::{Method, Uri};
+use axum::http::{HeaderMap, HeaderValue, Method, Uri, header};
 use axum::response::Response;
 use axum::routing::get;
 use serde_json::json;
 
-use crate::answer;
 use crate::client::{Client, Through};
 use crate::error::{Problem, ProblemKind};
+use crate::{answer, dashboard};
 
 /// The reference for users. Problems point to its sections.
 pub(crate) const REFERENCE: &str = include_str!("../HTTP.md");
@@ -31,9 +31,18 @@ pub(crate) fn routes() -> Router<Arc<Client>> {
         .route("/v1/{*rest}", axum::routing::any(no_such_path))
 }
 
-fn index(Through(client): Through) -> Ready<Result<Response, Problem>> {
-    ready(answer::json(
-        &client,
+#[expect(clippy::needless_pass_by_value, reason = "what the router hands to a handler")]
+fn index(Through(client): Through, headers: HeaderMap) -> Ready<Result<Response, Problem>> {
+    let response = dashboard::page_for(&headers).map_or_else(|| links(&client), Ok);
+    ready(response.map(|mut response| {
+        response.headers_mut().insert(header::VARY, HeaderValue::from_static("accept"));
+        response
+    }))
+}
+
+fn links(client: &Client) -> Result<Response, Problem> {
+    answer::json(
+        client,
         &json!({
             "name": "quorate",
             "version": &*client.version,
@@ -49,7 +58,7 @@ fn index(Through(client): Through) -> Ready<Result<Response, Problem>> {
                 "reference": "/docs/HTTP.md",
             },
         }),
-    ))
+    )
 }
 
 fn openapi(Through(client): Through) -> Ready<Response> {

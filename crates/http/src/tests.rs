@@ -4,6 +4,7 @@
 mod backup;
 mod cluster;
 mod commands;
+mod dashboard;
 mod errors;
 mod guards;
 mod health;

@@ -94,6 +94,7 @@ fn a_page_of_another_site_can_not_write() {
             ("DELETE /key/a", ""),
             ("POST /join", r#"{"addr":"a:1"}"#),
             ("POST /v1/cluster/transfer", ""),
+            ("GET /v1/backup", ""),
         ] {
             world.send(line, &[header], body.as_bytes()).problem(403, "foreign-origin");
         }

@@ -1,0 +1,47 @@
+//! The dashboard's files. What they do in a browser is tested in `tests/browser`.
+
+use std::path::Path;
+
+use super::world::World;
+
+const CHROMIUM: &str = "Accept: text/html,application/xhtml+xml,application/xml;q=0.9,*/*;q=0.8";
+const JAVA: &str = "Accept: text/html, image/gif, image/jpeg, */*; q=0.2";
+
+#[test]
+fn a_browser_gets_the_page_and_programs_get_json() {
+    let mut world = World::new();
+    let page = world.send("GET /", &[CHROMIUM], b"");
+    assert_eq!(page.header("content-type"), Some("text/html; charset=utf-8"));
+    assert_eq!(page.header("vary"), Some("accept"));
+    let policy = page.header("content-security-policy").unwrap();
+    assert!(policy.contains("default-src 'none'") && policy.contains("frame-ancestors 'none'"));
+    for headers in [&[][..], &["Accept: */*"], &["Accept: application/json"], &[JAVA]] {
+        let index = world.send("GET /", headers, b"");
+        assert_eq!(index.json()["name"], "quorate", "{headers:?}");
+        assert_eq!(index.header("vary"), Some("accept"));
+    }
+}
+
+#[test]
+#[expect(clippy::disallowed_methods, reason = "it compares the binary with the source")]
+fn every_file_of_the_page_is_served() {
+    let mut world = World::new();
+    let web = Path::new(env!("CARGO_MANIFEST_DIR")).join("web");
+    let mut paths = vec![web.clone()];
+    while let Some(path) = paths.pop() {
+        let name = path.strip_prefix(&web).unwrap().to_str().unwrap();
+        if path.is_dir() {
+            paths.extend(path.read_dir().unwrap().map(|entry| entry.unwrap().path()));
+        } else if name != "index.html" && !name.contains(".d.") {
+            let answer = world.get(&format!("GET /dashboard/{name}"));
+            assert!(answer.body == std::fs::read(&path).unwrap(), "{name} is not in FILES");
+        }
+    }
+}
+
+#[test]
+fn a_huffleraft_store_may_be_called_dashboard() {
+    let mut world = World::new();
+    assert_eq!(world.post("POST /dashboard/key", r#"{"key":"app.js","val":"v"}"#).status, 200);
+    assert_eq!(world.get("GET /dashboard/key/app.js").json()["val"], "v");
+}

@@ -1,0 +1,187 @@
+// The documented HTTP API, which is the page's only source. Paths are relative, so that a proxy may
+// put the node below a path of its own.
+
+import { percentEncoded } from "./bytes.js";
+
+/** @import {Bytes} from "./bytes.js" */
+
+/**
+ * @typedef {object} Member
+ * @property {number} node
+ * @property {string} id
+ * @property {string} addr
+ * @property {boolean} voter
+ * @property {boolean} leader
+ * @property {number} matched
+ * @property {number} lag
+ * @property {boolean} alive
+ * @property {number} silent_ms
+ * @property {"vote" | "learner" | "replace"} wish
+ *
+ * @typedef {object} Cluster
+ * @property {string} id Of the node whose view this is.
+ * @property {string} addr
+ * @property {string} cluster
+ * @property {string} role
+ * @property {number} term
+ * @property {{id: string} | null} leader
+ * @property {number} commit
+ * @property {Member[]} members
+ *
+ * @typedef {object} Backups
+ * @property {string} destination
+ * @property {number} every_ms
+ * @property {{at_ms: number, bytes: number, by: string} | null} last
+ * @property {{at_ms: number, by: string, reason: string} | null} failure
+ * @property {boolean} overdue
+ *
+ * @typedef {object} NodeOnly
+ * @property {string | null} waits_for
+ * @property {string | null} stopped
+ * @property {string | null} read_only
+ * @property {string | null} trouble
+ * @property {{kind: string}} engine
+ * @property {{db: number, keys: number}[]} databases
+ * @property {Backups | null} backup
+ *
+ * @typedef {Cluster & NodeOnly} NodeStatus
+ *
+ * @typedef {object} KeyFacts The details are null for a key that the user may not read.
+ * @property {Bytes} key
+ * @property {string | null} type
+ * @property {string | null} revision
+ * @property {number | null} expires_at_ms
+ * @property {number | null} size
+ *
+ * @typedef {{keys: KeyFacts[], prefixes: Bytes[], next: Bytes | null}} KeyPage
+ * @typedef {(Bytes | number)[]} Command
+ * @typedef {{key: Bytes, revision: string | null}} Watch
+ * @typedef {any} Reply Its shape depends on the command.
+ */
+
+/** How long a read may take. The node's own limits are shorter, so it is paused or cut off then. */
+const PATIENCE_MS = 15_000;
+const SILENCE = "The node does not answer.";
+
+/** An error of the API, or the lack of an answer. */
+export class Problem extends Error {
+  /**
+   * @param {string} kind The end of the problem's `type`, or "unreachable".
+   * @param {string} message
+   */
+  constructor(kind, message) {
+    super(message);
+    this.kind = kind;
+  }
+}
+
+/**
+ * @param {unknown} error
+ * @param {string[]} kinds
+ */
+export const isProblem = (error, ...kinds) =>
+  error instanceof Problem && kinds.includes(error.kind);
+
+/**
+ * @param {string} path
+ * @param {RequestInit} options
+ * @param {string} silence What it means if no answer comes.
+ */
+async function request(path, options, silence) {
+  // A URL with a password in it is the base of relative ones, and `fetch` refuses those.
+  const url = new URL(path, location.origin + location.pathname);
+  let response;
+  let body;
+  try {
+    response = await fetch(url, { cache: "no-store", ...options });
+    body = await response.text();
+  } catch {
+    throw new Problem("unreachable", silence);
+  }
+  const type = response.headers.get("content-type") ?? "";
+  if (response.ok) return type.includes("json") ? JSON.parse(body) : null;
+  if (type.startsWith("application/problem+json")) {
+    const problem = JSON.parse(body);
+    throw new Problem(problem.type.split("#")[1], problem.detail);
+  }
+  // Such a status comes from a proxy that does not reach the node.
+  if (response.status > 500) throw new Problem("unreachable", silence);
+  throw new Problem("unexpected", `The request was answered with the status ${response.status}.`);
+}
+
+/**
+ * @param {string} path
+ * @param {Record<string, Bytes | number | null | undefined>} [parameters]
+ */
+export function get(path, parameters = {}, patienceMs = PATIENCE_MS) {
+  const pairs = Object.entries(parameters).flatMap(([name, value]) =>
+    value === null || value === undefined
+      ? []
+      : [`${name}=${typeof value === "number" ? value : percentEncoded(value)}`],
+  );
+  const url = pairs.length > 0 ? `${path}?${pairs.join("&")}` : path;
+  return request(url, { signal: AbortSignal.timeout(patienceMs) }, SILENCE);
+}
+
+/**
+ * Sends a change, once.
+ *
+ * @param {"POST" | "DELETE"} method
+ * @param {string} path
+ * @param {object} [body]
+ * @param {AbortSignal} [signal]
+ */
+export function send(method, path, body, signal = AbortSignal.timeout(4 * PATIENCE_MS)) {
+  const silence = "No answer came. If this was a change, it may or may not have taken effect.";
+  return request(path, { method, body: body && JSON.stringify(body), signal }, silence);
+}
+
+/**
+ * The replies to commands, with errors among them.
+ *
+ * @param {Command[]} commands
+ * @param {{db?: number, transaction?: boolean, watch?: Watch[]}} [options]
+ * @param {AbortSignal} [signal]
+ * @returns {Promise<Reply[]>}
+ */
+export async function run(commands, options = {}, signal) {
+  return (await send("POST", "v1/commands", { ...options, commands }, signal)).replies;
+}
+
+/**
+ * The same, but the first error is thrown.
+ *
+ * @param {Command[]} commands
+ * @param {Parameters<typeof run>[1]} [options]
+ */
+export const call = async (commands, options) => checked(await run(commands, options));
+
+/**
+ * The same for commands that change nothing, so that a lack of an answer leaves no doubt.
+ *
+ * @param {Command[]} commands
+ * @param {{db?: number}} [options]
+ */
+export async function query(commands, options) {
+  const replies = await run(commands, options, AbortSignal.timeout(PATIENCE_MS)).catch((error) => {
+    throw isProblem(error, "unreachable") ? new Problem("unreachable", SILENCE) : error;
+  });
+  return checked(replies);
+}
+
+/** @param {Reply[]} replies */
+function checked(replies) {
+  const errors = replies.flatMap((reply) => reply?.error ?? []);
+  // In a transaction, EXECABORT only points to the error of another command.
+  const error = errors.find((it) => !it.startsWith("EXECABORT")) ?? errors[0];
+  if (error === undefined) return replies;
+  throw new Problem(String(error).startsWith("NOPERM") ? "forbidden" : "command", String(error));
+}
+
+/**
+ * A map whose names are text, as an object.
+ *
+ * @param {Reply} reply
+ * @returns {Record<string, Reply>}
+ */
+export const fields = (reply) => Object.fromEntries(reply.map);

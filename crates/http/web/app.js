@@ -1,0 +1,160 @@
+// The frame around all views: the navigation, and whether this node still answers.
+
+import { get, isProblem, run } from "./api.js";
+import { shown } from "./bytes.js";
+import { Clients } from "./clients.js";
+import { Cluster } from "./cluster.js";
+import { Console } from "./console.js";
+import { time } from "./format.js";
+import { Icon, IconButton } from "./icons.js";
+import { Keys } from "./keys.js";
+import { Log } from "./log.js";
+import { here, link, onMember } from "./place.js";
+import { Plots } from "./plots.js";
+import { Poll } from "./poll.js";
+import { Queues } from "./queues.js";
+import { SlowLog } from "./slowlog.js";
+import { html, render } from "./view.js";
+
+/** @import {NodeStatus} from "./api.js" */
+/** @import {Polled} from "./poll.js" */
+
+/** @typedef {{place: import("./place.js").Place, node: NodeStatus | null}} ViewProps */
+
+const VIEWS = /** @type {const} */ ([
+  ["cluster", "Cluster", Cluster],
+  ["plots", "Plots", Plots],
+  ["keys", "Keys", Keys],
+  ["queues", "Queues", Queues],
+  ["console", "Console", Console],
+  ["clients", "Clients", Clients],
+  ["slowlog", "Slow log", SlowLog],
+  ["log", "Raft log", Log],
+]);
+
+/** A node answers this from memory, so a longer silence means that it is paused or cut off. */
+const STATUS_PATIENCE_MS = 5000;
+
+let maySeeStatus = true;
+
+/**
+ * The status; `null` for a user who may only learn whether the node is alive.
+ *
+ * @returns {Promise<NodeStatus | null>}
+ */
+async function loadStatus() {
+  try {
+    return await get(maySeeStatus ? "v1/node" : "livez", {}, STATUS_PATIENCE_MS);
+  } catch (error) {
+    if (!isProblem(error, "forbidden")) throw error;
+    maySeeStatus = false;
+    return null;
+  }
+}
+
+/** @returns {Promise<{version: string, user: string | null}>} */
+async function loadAbout() {
+  const [{ version }, [user]] = await Promise.all([get("./"), run([["ACL", "WHOAMI"]])]);
+  return { version, user: user.error ? null : shown(user) };
+}
+
+function toggleTheme() {
+  const { dataset } = document.documentElement;
+  const system = matchMedia("(prefers-color-scheme: dark)").matches ? "dark" : "light";
+  const theme = (dataset.theme ?? system) === "dark" ? "light" : "dark";
+  dataset.theme = theme;
+  if (theme === system) localStorage.removeItem("theme");
+  else localStorage.setItem("theme", theme);
+}
+
+/** @param {{status: Polled<NodeStatus | null>}} props */
+function Banner({ status: { value: node, error, at } }) {
+  if (isProblem(error, "unreachable")) {
+    const others = node?.members.filter((member) => member.id !== node.id) ?? [];
+    return html`
+      <div class="banner notice bad" role="alert">
+        <p>
+          <b>${node?.id ?? "This node"} does not answer.</b>
+          ${at > 0 && ` What you see is from ${time(at)}.`} This page keeps trying.
+        </p>
+        ${
+          node &&
+          others.length > 0 &&
+          html`
+          <p class="others">
+            Continue on${others.map((it) => html`<a href=${onMember(it, node)}>${it.id}</a>`)}
+          </p>`
+        }
+      </div>`;
+  }
+  const trouble = error?.message ?? (node && troubleOf(node));
+  return trouble ? html`<p class="banner notice warn" role="alert">${trouble}</p>` : null;
+}
+
+/** @param {NodeStatus} node */
+function troubleOf({ id, stopped, trouble, read_only, waits_for }) {
+  if (stopped) return `${id} has stopped: ${stopped}`;
+  if (trouble) return `${id} does not serve: ${trouble}`;
+  if (read_only) return `${id} takes no writes: ${read_only}`;
+  return waits_for && `${id} is waiting: ${waits_for}`;
+}
+
+/** @param {{status: Polled<NodeStatus | null>}} props */
+function Frame({ status }) {
+  const place = here();
+  const node = status.value;
+  const isGone = isProblem(status.error, "unreachable");
+  const [current, title, CurrentView] = VIEWS.find(([name]) => name === place.view) ?? VIEWS[0];
+  document.title = [title, node?.id, "Quorate"].filter(Boolean).join(" · ");
+  const skip = () => document.querySelector("main")?.focus();
+  const about = (/** @type {Polled<Awaited<ReturnType<typeof loadAbout>>>} */ { value }) =>
+    value &&
+    html`<p class="muted">${value.user && `User ${value.user}`}<br /><span title=${value.version}>Version ${value.version.split("+")[0]}</span></p>`;
+  return html`
+    <button type="button" class="skip" onClick=${skip}>Skip to the content</button>
+    <aside class="sidebar">
+      <a class="brand" href="#/"><img src="dashboard/icon.svg" alt="" />Quorate</a>
+      <nav aria-label="Views">
+        ${VIEWS.map(
+          ([view, name]) => html`
+          <a href=${link({ view, db: place.db })} aria-current=${view === current && "page"}>
+            <${Icon} name=${view} />${name}
+          </a>`,
+        )}
+      </nav>
+      <footer>
+        <div>
+          <p class="this-node">
+            <span class="dot ${isGone ? "bad" : "good"}" />
+            <b>${node?.id ?? location.host}</b>
+            <span class="muted">${isGone ? "no answer" : node?.role}</span>
+          </p>
+          <${Poll} load=${loadAbout}>${about}<//>
+          ${
+            !isSecureContext &&
+            html`
+            <span class="badge warn" title="Passwords and data can be read on their way. Use TLS.">
+              Not encrypted
+            </span>`
+          }
+        </div>
+        <${IconButton} name="theme" label="Switch between light and dark" onClick=${toggleTheme} />
+      </footer>
+    </aside>
+    <main tabindex="-1">
+      <${Banner} status=${status} />
+      <div class="view ${isGone ? "stale" : ""}"><${CurrentView} place=${place} node=${node} /></div>
+    </main>`;
+}
+
+function show() {
+  const frame = (/** @type {Polled<NodeStatus | null>} */ status) =>
+    html`<${Frame} status=${status} />`;
+  const root = /** @type {HTMLElement} */ (document.getElementById("app"));
+  render(html`<${Poll} load=${loadStatus} every=${1000}>${frame}<//>`, root);
+}
+
+addEventListener("hashchange", show);
+show();
+const theme = localStorage.getItem("theme");
+if (theme) document.documentElement.dataset.theme = theme;

@@ -1,0 +1,84 @@
+// What has happened to the cluster, as this node has seen it.
+
+import { time } from "../format.js";
+import { Card, Empty } from "../parts.js";
+import { Component, html } from "../view.js";
+
+/** @typedef {{id: string, kind: keyof typeof TONES, at_ms: number, text: string}} ClusterEvent */
+
+const TONES = {
+  "leader-changed": "accent",
+  "member-added": "good",
+  "member-promoted": "good",
+  "member-back": "good",
+  "member-demoted": "",
+  "member-removed": "",
+  "member-moved": "",
+  "format-raised": "",
+  "member-silent": "bad",
+  "disk-slow": "warn",
+};
+const KEPT = 100;
+/** An id from no run of the node, which asks for all events that it has. */
+const BEGINNING = "0-0";
+const RETRY_MS = 2000;
+
+/** @extends {Component<{}, {events: ClusterEvent[]}>} */
+export class Events extends Component {
+  /** @type {{events: ClusterEvent[]}} */
+  state = { events: [] };
+  /** @type {EventSource | null} */
+  source = null;
+  timer = 0;
+
+  componentDidMount() {
+    document.addEventListener("visibilitychange", this.connect);
+    this.connect();
+  }
+
+  componentWillUnmount() {
+    document.removeEventListener("visibilitychange", this.connect);
+    this.disconnect();
+  }
+
+  disconnect() {
+    clearTimeout(this.timer);
+    this.source?.close();
+  }
+
+  /** A browser has only six connections to a host, so a hidden tab must not keep one. */
+  connect = () => {
+    this.disconnect();
+    if (document.hidden) return;
+    const source = new EventSource(`v1/events?after=${this.state.events[0]?.id ?? BEGINNING}`);
+    this.source = source;
+    for (const kind of Object.keys(TONES)) {
+      source.addEventListener(kind, ({ data, lastEventId }) => {
+        const event = { ...JSON.parse(data), id: lastEventId, kind };
+        this.setState(({ events }) => ({ events: [event, ...events].slice(0, KEPT) }));
+      });
+    }
+    // The browser would repeat the old `after`, and give up while a node loads its data.
+    source.onerror = () => {
+      this.disconnect();
+      this.timer = window.setTimeout(this.connect, RETRY_MS);
+    };
+  };
+
+  render() {
+    const { events } = this.state;
+    const item = (/** @type {ClusterEvent} */ it) => html`
+      <li key=${it.id}>
+        <time class="muted">${time(it.at_ms)}</time><span class="dot ${TONES[it.kind]}" />
+        <span>${it.text}</span>
+      </li>`;
+    return html`
+      <${Card} title="Events">
+        ${
+          events.length === 0
+            ? html`<${Empty}>Nothing has happened since this node started.<//>`
+            : html`<ol class="events" tabindex="0">${events.map(item)}</ol>`
+        }
+      <//>`;
+  }
+}

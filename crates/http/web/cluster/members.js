@@ -1,0 +1,156 @@
+// The table of members, with what `quorate member` does. The cluster decides what is allowed, and
+// its reasons are shown as they come.
+
+import { isProblem, send } from "../api.js";
+import { ask, Field, textIn } from "../dialog.js";
+import { count, duration, NONE } from "../format.js";
+import { Icon } from "../icons.js";
+import { Bar, Card, table } from "../parts.js";
+import { onMember } from "../place.js";
+import { html } from "../view.js";
+import { roleOf } from "./picture.js";
+
+/** @import {Member} from "../api.js" */
+/** @import {Question} from "../dialog.js" */
+
+/** @type {Record<string, string>} */
+const ROLE_TONES = { leader: "accent", candidate: "warn", learner: "teal" };
+/** The lag that fills a bar, unless a member has more. */
+const LAG_SCALE = 100;
+
+/** @param {Member} member */
+const pathOf = (member) => `v1/cluster/members/${encodeURIComponent(member.id)}`;
+
+const newNode = () => html`
+  <${Field} label="Address" name="addr" required placeholder="10.0.0.4:7400"
+    hint="Where the new node waits: its address for other members." />
+  <${Field} label="Name" name="id" hint="Optional. With it, a wrong node is refused." />`;
+
+/** @param {FormData} form */
+const newNodeIn = (form) => ({ addr: textIn(form, "addr"), id: textIn(form, "id") || undefined });
+
+/**
+ * @param {"POST" | "DELETE"} method
+ * @param {string} path
+ * @returns {Pick<Question, "submit" | "override" | "isDangerous">}
+ */
+const forcible = (method, path) => ({
+  isDangerous: true,
+  submit: () => send(method, path),
+  override: {
+    after: (error) => isProblem(error, "refused") && error.message.includes("force"),
+    action: "Force it",
+    submit: () => send(method, `${path}?force=true`),
+  },
+});
+
+/** @returns {Question} */
+const add = () => ({
+  title: "Add a member",
+  body: html`
+    ${newNode()}
+    <label><input type="checkbox" name="learner" /> Keep it a learner, without a vote</label>`,
+  action: "Add",
+  submit: (form) =>
+    send("POST", "v1/cluster/members", { ...newNodeIn(form), learner: form.has("learner") }),
+});
+
+/** @type {Record<string, (member: Member) => Question>} */
+const ACTIONS = {
+  "Make leader": ({ id }) => ({
+    title: `Make ${id} the leader`,
+    body: html`<p>Writes wait for a moment while leadership is transferred.</p>`,
+    action: "Transfer",
+    submit: () => send("POST", "v1/cluster/transfer", { to: id }),
+  }),
+  Promote: (member) => ({
+    title: `Promote ${member.id}`,
+    body: html`<p>It gets a vote as soon as it has caught up.</p>`,
+    action: "Promote",
+    submit: () => send("POST", `${pathOf(member)}/promote`),
+  }),
+  Demote: (member) => ({
+    title: `Demote ${member.id}`,
+    body: html`<p>It loses its vote, and keeps receiving all data as a learner.</p>`,
+    action: "Demote",
+    ...forcible("POST", `${pathOf(member)}/demote`),
+  }),
+  Replace: (member) => ({
+    title: `Replace ${member.id}`,
+    body: html`<p>The new node catches up, and then takes its place in one step.</p>${newNode()}`,
+    action: "Replace",
+    submit: (form) => send("POST", `${pathOf(member)}/replace`, newNodeIn(form)),
+  }),
+  Remove: (member) => ({
+    title: `Remove ${member.id}`,
+    body: html`<p>It leaves the cluster for good, and its name is never used again.</p>`,
+    action: "Remove",
+    ...forcible("DELETE", pathOf(member)),
+  }),
+};
+
+/** @param {Member} member */
+function actionsFor({ voter, leader }) {
+  if (!voter) return ["Promote", "Replace", "Remove"];
+  return [...(leader ? [] : ["Make leader"]), "Demote", "Replace", "Remove"];
+}
+
+/** @param {import("../cluster.js").Overview & {onChange: () => void}} props */
+export function Members({ onChange, ...overview }) {
+  const { node, cluster, hasLeader } = overview;
+  const scale = Math.max(LAG_SCALE, ...cluster.members.map((it) => it.lag));
+  // A new leader knows nothing about the log of a member that has not answered it.
+  const isKnown = (/** @type {Member} */ it) => hasLeader && it.matched > 0;
+  const open = (/** @type {Question} */ question) =>
+    ask({ ...question, submit: (...args) => question.submit(...args).then(onChange) });
+  /** @type {import("../parts.js").Column<Member>[]} */
+  const columns = [
+    {
+      title: "Name",
+      cell: (it) =>
+        it.id === node.id
+          ? html`<b>${it.id}</b> <span class="muted">this node</span>`
+          : html`<a href=${onMember(it, node)}><b>${it.id}</b></a>`,
+    },
+    {
+      title: "Role",
+      cell: (it) => {
+        const role = roleOf(it, overview);
+        const isJoining = !it.voter && it.wish !== "learner";
+        return html`<span class="badge ${ROLE_TONES[role] ?? ""}">${role}${isJoining && ", catching up"}</span>`;
+      },
+    },
+    {
+      title: "State",
+      cell: (it) => html`
+        <span class="dot ${it.alive ? "good" : "bad"}" />
+        ${it.alive ? "answers" : `silent for ${duration(it.silent_ms)}`}`,
+    },
+    { title: "Address", kind: "mono optional", cell: (it) => it.addr },
+    {
+      title: "Log index",
+      kind: "number optional",
+      cell: (it) => (isKnown(it) ? count(it.matched) : NONE),
+    },
+    {
+      title: "Lag",
+      cell: (it) =>
+        isKnown(it) ? html`<${Bar} share=${it.lag / scale} tone="warn" />${count(it.lag)}` : NONE,
+    },
+    {
+      title: "Actions",
+      kind: "actions",
+      cell: (it) =>
+        actionsFor(it).map(
+          (name) => html`
+        <button type="button" key=${name} class="quiet" aria-label="${name}: ${it.id}"
+          onClick=${() => open(ACTIONS[name](it))}>${name}</button>`,
+        ),
+    },
+  ];
+  const tools = html`<button type="button" onClick=${() => open(add())}><${Icon} name="add" />Add a member</button>`;
+  return html`
+    <${Card} title="Members" tools=${tools}>
+      <div class="members">${table(cluster.members, columns, (it) => it.node)}</div>
+    <//>`;
+}

@@ -1,0 +1,76 @@
+// What a Redis connection would remember between commands. Each request is a connection of its
+// own, so the console keeps the database, the transaction and the watched keys itself.
+
+import { isProblem, run } from "../api.js";
+import { factsOf } from "../keys/edit.js";
+import { DATABASES } from "../place.js";
+
+/** @import {Reply, Watch} from "../api.js" */
+/** @import {Bytes} from "../bytes.js" */
+
+const OK = { status: "OK" };
+
+export class Session {
+  db = 0;
+  /** @type {Bytes[][] | null} The commands since MULTI. */
+  queued = null;
+  /** @type {Watch[]} */
+  watch = [];
+
+  /**
+   * @param {Bytes[]} args
+   * @param {AbortSignal} cancel
+   * @returns {Promise<Reply>}
+   */
+  async execute(args, cancel) {
+    const name = String(args[0]).toUpperCase();
+    if (this.queued) return this.inTransaction(name, args, this.queued, cancel);
+    if (name === "SELECT" && args.length === 2) return this.select(args[1]);
+    if (name === "MULTI" && args.length === 1) {
+      this.queued = [];
+    } else if (name === "WATCH" && args.length > 1) {
+      for (const key of args.slice(1)) {
+        this.watch.push({ key, revision: (await factsOf(this.db, key))?.revision ?? null });
+      }
+    } else if (name === "UNWATCH" && args.length === 1) {
+      this.watch = [];
+    } else {
+      return (await run([args], { db: this.db }, cancel))[0];
+    }
+    return OK;
+  }
+
+  /** @param {Bytes} number */
+  select(number) {
+    if (!/^\d+$/.test(String(number)) || Number(number) >= DATABASES) {
+      return { error: "ERR DB index is out of range" };
+    }
+    if (this.watch.length > 0)
+      return { error: "ERR the console watches keys of one database: send UNWATCH first" };
+    this.db = Number(number);
+    return OK;
+  }
+
+  /**
+   * @param {string} name
+   * @param {Bytes[]} args
+   * @param {Bytes[][]} queued
+   * @param {AbortSignal} cancel
+   */
+  async inTransaction(name, args, queued, cancel) {
+    if (["MULTI", "WATCH", "SELECT"].includes(name))
+      return { error: `ERR ${name} inside MULTI is not allowed here` };
+    if (name !== "EXEC" && name !== "DISCARD") {
+      queued.push(args);
+      return { status: "QUEUED" };
+    }
+    const { db, watch } = this;
+    [this.queued, this.watch] = [null, []];
+    if (name === "DISCARD") return OK;
+    if (queued.length === 0) return [];
+    return run(queued, { db, transaction: true, watch }, cancel).catch((error) => {
+      if (isProblem(error, "precondition-failed")) return null;
+      throw error;
+    });
+  }
+}

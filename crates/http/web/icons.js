@@ -1,0 +1,33 @@
+// Line icons on a grid of 16.
+
+import { html } from "./view.js";
+
+const PATHS = {
+  cluster:
+    "M10 3.5a2 2 0 1 1-4 0 2 2 0 0 1 4 0M5 12a2 2 0 1 1-4 0 2 2 0 0 1 4 0M15 12a2 2 0 1 1-4 0 2 2 0 0 1 4 0M7 5.3l-3 5M9 5.3l3 5M5 12h6",
+  plots: "M1.5 2v12h13M4 10.5l3-4 2.5 2.5L14 3.5",
+  keys: "M8 10.5a3 3 0 1 1-6 0 3 3 0 0 1 6 0M7.2 8.3 13.5 2M11.5 4l2.3 2.3M9.5 6l1.7 1.7",
+  queues: "M2 4v8M5.3 4v8M8.6 4v8M11.5 5.5 14 8l-2.5 2.5",
+  console: "M2.5 4l4 4-4 4M8.5 12.5h5",
+  clients:
+    "M10.7 4.7a2.7 2.7 0 1 1-5.4 0 2.7 2.7 0 0 1 5.4 0M2.5 14c.3-2.7 2.5-4.2 5.5-4.2s5.2 1.5 5.5 4.2",
+  slowlog: "M13.5 9a5.5 5.5 0 1 1-11 0 5.5 5.5 0 0 1 11 0M8 6v3l2 1.2M6.3 1.2h3.4",
+  log: "M5.5 4H14M5.5 8H14M5.5 12H14M2 4h.5M2 8h.5M2 12h.5",
+  theme: "M14 8A6 6 0 1 1 2 8a6 6 0 0 1 12 0M8 2v12M8 5h4.5M8 8h6M8 11h4.5",
+  refresh: "M13.5 8A5.5 5.5 0 1 1 11.7 3.9M13 1.5v3.3H9.7",
+  add: "M8 3v10M3 8h10",
+  edit: "M2.5 13.5l.7-3L11 2.7 13.3 5l-7.8 7.8zM9.5 4.2l2.3 2.3",
+  remove: "M2.5 4.5h11M6 4.5v-2h4v2M4 4.5l.6 9h6.8l.6-9",
+  closed: "M6 4l4 4-4 4",
+  open: "M4 6l4 4 4-4",
+};
+
+/** @param {{name: keyof typeof PATHS}} props */
+export const Icon = ({ name }) =>
+  html`<svg class="icon" viewBox="0 0 16 16" aria-hidden="true"><path d=${PATHS[name]} /></svg>`;
+
+/** @param {{name: keyof typeof PATHS, label: string, onClick: () => void}} props */
+export const IconButton = ({ name, label, onClick }) => html`
+  <button type="button" class="quiet square" title=${label} aria-label=${label} onClick=${onClick}>
+    <${Icon} name=${name} />
+  </button>`;

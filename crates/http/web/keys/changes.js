@@ -1,0 +1,190 @@
+// The dialogs for whole keys: create, rename, expire, delete.
+
+import { call, get } from "../api.js";
+import { shown } from "../bytes.js";
+import { ask, BytesField, bytesIn, Field, textIn } from "../dialog.js";
+import { counted, parseDuration } from "../format.js";
+import { Failure, typed } from "../parts.js";
+import { Component, html } from "../view.js";
+import { apply, isConflict } from "./edit.js";
+import { COLLECTIONS, valueField } from "./types.js";
+
+/** @import {KeyFacts, KeyPage} from "../api.js" */
+/** @import {Bytes} from "../bytes.js" */
+
+const ttlField = () =>
+  html`<${Field} label="TTL" name="ttl" placeholder="30s, 5m, 2h, 1d" hint="Empty: the key does not expire." />`;
+
+/** @extends {Component<{}, {type: string}>} */
+class NewKey extends Component {
+  state = { type: "string" };
+
+  render() {
+    const { type } = this.state;
+    return html`
+      <${BytesField} label="Name" name="key" />
+      <label class="field">
+        <span>Type</span>
+        <select name="type" aria-label="Type" onChange=${(/** @type {Event} */ it) => this.setState({ type: typed(it) })}>
+          ${["string", ...Object.keys(COLLECTIONS)].map((it) => html`<option>${it}</option>`)}
+        </select>
+      </label>
+      <div class="fields" key=${type}>${COLLECTIONS[type]?.fields() ?? valueField()}</div>
+      ${ttlField()}`;
+  }
+}
+
+/**
+ * @param {number} db
+ * @param {(key: Bytes) => void} done
+ */
+export function askNewKey(db, done) {
+  const submit = async (/** @type {FormData} */ form) => {
+    const [key, ttl] = [bytesIn(form, "key"), textIn(form, "ttl")];
+    const collection = COLLECTIONS[textIn(form, "type")];
+    const commands = collection?.add(key, form).commands ?? [["SET", key, bytesIn(form, "value")]];
+    if (ttl) commands.push(["PEXPIRE", key, parseDuration(ttl)]);
+    await apply(db, { key, revision: null }, { commands, seen: "key" }).catch((error) => {
+      throw isConflict(error) ? new Error("Nothing was changed. This key exists already.") : error;
+    });
+    done(key);
+  };
+  ask({ title: "New key", body: html`<${NewKey} />`, action: "Create", submit });
+}
+
+/**
+ * @param {number} db
+ * @param {KeyFacts} facts
+ * @param {(key: Bytes) => void} done
+ */
+export function askRename(db, facts, done) {
+  const submit = async (/** @type {FormData} */ form) => {
+    const key = bytesIn(form, "key");
+    await apply(db, facts, {
+      commands: [["RENAMENX", facts.key, key]],
+      ifZero: "A key has this name already.",
+    });
+    done(key);
+  };
+  const body = html`<${BytesField} label="Name" name="key" initial=${facts.key} />`;
+  ask({ title: "Rename the key", body, action: "Rename", submit });
+}
+
+/**
+ * @param {number} db
+ * @param {KeyFacts} facts
+ * @param {() => void} done
+ */
+export function askTtl(db, facts, done) {
+  const submit = (/** @type {FormData} */ form) => {
+    const { key, expires_at_ms } = facts;
+    const ttl = textIn(form, "ttl");
+    const commands = [ttl ? ["PEXPIRE", key, parseDuration(ttl)] : ["PERSIST", key]];
+    return apply(db, facts, {
+      commands,
+      seen: [[["PEXPIRETIME", key], expires_at_ms ?? -1]],
+    }).finally(done);
+  };
+  ask({ title: "Set the TTL", body: ttlField(), action: "Save", submit });
+}
+
+/**
+ * @param {number} db
+ * @param {KeyFacts} facts
+ * @param {() => void} done
+ */
+export function askDelete(db, facts, done) {
+  const commands = [["DEL", facts.key]];
+  ask({
+    title: "Delete the key",
+    body: html`<p class="mono data">${shown(facts.key)}</p>`,
+    action: "Delete",
+    isDangerous: true,
+    submit: () => apply(db, facts, { commands, seen: "key" }).then(done),
+    override: {
+      after: isConflict,
+      action: "Delete anyway",
+      warning: "That also deletes what you have not seen.",
+      submit: () => apply(db, facts, { commands }).then(done),
+    },
+  });
+}
+
+/**
+ * All keys with a prefix, a page at a time.
+ *
+ * @param {number} db
+ * @param {Bytes} prefix
+ * @param {AbortSignal} stop
+ */
+async function* pagesOf(db, prefix, stop) {
+  /** @type {Bytes | null} */
+  let after = null;
+  do {
+    /** @type {KeyPage} */
+    const page = await get("v1/keys", { db, prefix, after, limit: 1000 });
+    if (stop.aborted) return;
+    yield page.keys.map((it) => it.key);
+    after = page.next;
+  } while (after !== null);
+}
+
+/** @extends {Component<{db: number, prefix: Bytes}, {found: number, isDone: boolean, error: Error | null}>} */
+class KeyCount extends Component {
+  state = { found: 0, isDone: false, error: null };
+  gone = new AbortController();
+
+  async componentDidMount() {
+    try {
+      for await (const keys of pagesOf(this.props.db, this.props.prefix, this.gone.signal)) {
+        this.setState(({ found }) => ({ found: found + keys.length }));
+      }
+      this.setState({ isDone: true });
+    } catch (error) {
+      this.setState({ error: /** @type {Error} */ (error) });
+    }
+  }
+
+  componentWillUnmount() {
+    this.gone.abort();
+  }
+
+  render() {
+    const { found, isDone, error } = this.state;
+    return html`
+      <p role="status"><b>${isDone ? "" : "At least "}${counted(found, "key")}</b></p>
+      <${Failure} error=${error} />`;
+  }
+}
+
+/**
+ * @param {number} db
+ * @param {Bytes} prefix
+ * @param {() => void} done
+ */
+export function askDeletePrefix(db, prefix, done) {
+  const submit = async (/** @type {FormData} */ _, /** @type {AbortSignal} */ closed) => {
+    let deleted = 0;
+    try {
+      for await (const keys of pagesOf(db, prefix, closed)) {
+        if (keys.length > 0) deleted += (await call([["DEL", ...keys]], { db }))[0];
+      }
+    } catch (error) {
+      const { message } = /** @type {Error} */ (error);
+      throw new Error(`Stopped after ${counted(deleted, "key")}. ${message}`);
+    } finally {
+      done();
+    }
+  };
+  const body = html`
+    <p class="mono data">${shown(prefix)}</p>
+    <${KeyCount} db=${db} prefix=${prefix} />
+    <p class="muted">They are deleted a thousand at a time. Closing this dialog stops that.</p>`;
+  ask({
+    title: "Delete all keys with this prefix",
+    body,
+    action: "Delete",
+    isDangerous: true,
+    submit,
+  });
+}

@@ -1,0 +1,81 @@
+// Writes that never overwrite what the user has not seen.
+
+import { call, get, isProblem, Problem, query } from "../api.js";
+
+/** @import {Command, KeyFacts, Reply} from "../api.js" */
+
+/**
+ * @typedef {object} Edit
+ * @property {Command[]} commands
+ * @property {"key" | [Command, Reply][]} [seen] What must still be as the user saw it: the whole key,
+ *   or the replies to some reads. An edit that only adds needs neither.
+ * @property {string} [ifZero] Why nothing was changed if the reply is 0.
+ */
+
+/** How often an edit is tried while others change other parts of its key. */
+const ATTEMPTS = 5;
+
+/** @param {unknown} error */
+export const isConflict = (error) => isProblem(error, "precondition-failed");
+
+const conflict = () =>
+  new Problem(
+    "precondition-failed",
+    "Not saved: somebody else has changed this since it was loaded.",
+  );
+
+/**
+ * The present facts of a key; `null` if it does not exist.
+ *
+ * @param {number} db
+ * @param {import("../bytes.js").Bytes} key
+ * @returns {Promise<KeyFacts | null>}
+ */
+export const factsOf = (db, key) =>
+  get("v1/key", { db, key }).catch((error) => {
+    if (isProblem(error, "key-not-found")) return null;
+    throw error;
+  });
+
+/**
+ * The key's present revision, if the reads still give the same replies.
+ *
+ * Order matters: the revision is read first. A change between the two requests then makes it
+ * outdated, and the write fails.
+ *
+ * @param {number} db
+ * @param {KeyFacts} facts
+ * @param {[Command, Reply][]} seen
+ */
+async function revisionIfSame(db, { key, type }, seen) {
+  const now = await factsOf(db, key);
+  if (now === null || now.type !== type) throw conflict();
+  const replies = await query(
+    seen.map(([command]) => command),
+    { db },
+  );
+  if (JSON.stringify(replies) !== JSON.stringify(seen.map(([, reply]) => reply))) throw conflict();
+  return now.revision;
+}
+
+/**
+ * @param {number} db
+ * @param {Pick<KeyFacts, "key" | "revision"> & Partial<KeyFacts>} facts Read before what the user saw.
+ * @param {Edit} edit
+ */
+export async function apply(db, facts, { commands, seen, ifZero }) {
+  if (commands.length === 0) return;
+  let { revision } = facts;
+  for (let attempt = 1; ; attempt++) {
+    try {
+      const watch = seen && [{ key: facts.key, revision }];
+      const [first] = await call(commands, { db, watch });
+      if (ifZero && first === 0) throw new Error(`Nothing was changed. ${ifZero}`);
+      return;
+    } catch (error) {
+      if (!isConflict(error)) throw error;
+      if (!Array.isArray(seen) || attempt === ATTEMPTS) throw conflict();
+      revision = await revisionIfSame(db, /** @type {KeyFacts} */ (facts), seen);
+    }
+  }
+}

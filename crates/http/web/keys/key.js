@@ -1,0 +1,176 @@
+// One key: its facts, its value, and what can be done with it.
+
+import { query } from "../api.js";
+import { shown } from "../bytes.js";
+import { ask } from "../dialog.js";
+import { count, counted, duration, size, time } from "../format.js";
+import { Icon, IconButton } from "../icons.js";
+import { Empty, loaded, table } from "../parts.js";
+import { go, link } from "../place.js";
+import { Poll } from "../poll.js";
+import { Component, html } from "../view.js";
+import { askDelete, askRename, askTtl } from "./changes.js";
+import { apply, factsOf } from "./edit.js";
+import { groupsOf, groupTable } from "./groups.js";
+import { readString, StringValue } from "./string.js";
+import { COLLECTIONS, TypeBadge } from "./types.js";
+
+/** @import {KeyFacts} from "../api.js" */
+/** @import {Bytes} from "../bytes.js" */
+/** @import {Element, Page} from "./types.js" */
+
+/**
+ * @typedef {object} Loaded
+ * @property {KeyFacts | null} facts
+ * @property {import("./string.js").Value} [value]
+ * @property {Page} [page]
+ * @property {import("./groups.js").Group[]} [groups]
+ */
+
+/**
+ * @extends {Component<
+ *   {db: number, name: Bytes, onChange: () => void},
+ *   {cursors: (string | null)[]}
+ * >}
+ */
+export class Key extends Component {
+  /** @type {{cursors: (string | null)[]}} Where each page up to the present one begins. */
+  state = { cursors: [null] };
+
+  /**
+   * Order matters: the revision is read before the value. It is then never newer than what the user
+   * sees, and an edit under it overwrites nothing else.
+   *
+   * @returns {Promise<Loaded>}
+   */
+  load = async () => {
+    const { db, name } = this.props;
+    const facts = await factsOf(db, name);
+    if (!facts) return { facts };
+    const collection = COLLECTIONS[facts.type ?? ""];
+    if (!collection) return { facts, value: await readString(db, facts) };
+    const page = await collection.read(db, name, this.state.cursors.at(-1) ?? null);
+    if (facts.type !== "stream") return { facts, page };
+    return {
+      facts,
+      page,
+      groups: groupsOf(name, (await query([["XINFO", "GROUPS", name]], { db }))[0]),
+    };
+  };
+
+  /**
+   * @param {KeyFacts} facts
+   * @param {() => void} refresh
+   */
+  tools(facts, refresh) {
+    const { db, onChange } = this.props;
+    const moveTo = (/** @type {Bytes | null} */ key) => {
+      go({ view: "keys", db, key });
+      onChange();
+    };
+    const collection = COLLECTIONS[facts.type ?? ""];
+    const expiry = facts.expires_at_ms;
+    return html`
+      <div class="facts">
+        <dl>
+          <div><dt>Size</dt><dd>${collection ? counted(facts.size ?? 0, ...collection.noun) : size(facts.size)}</dd></div>
+          <div>
+            <dt>TTL</dt>
+            <dd title=${expiry && `Until ${time(expiry)}`}>${expiry ? duration(expiry - Date.now()) : "none"}</dd>
+          </div>
+          <div><dt>Revision</dt><dd>${facts.revision}</dd></div>
+        </dl>
+        <div class="tools">
+          <button type="button" onClick=${() => askTtl(db, facts, refresh)}>Set TTL</button>
+          <button type="button" onClick=${() => askRename(db, facts, moveTo)}>Rename</button>
+          <button type="button" class="danger" onClick=${() => askDelete(db, facts, () => moveTo(null))}>Delete</button>
+        </div>
+      </div>`;
+  }
+
+  /**
+   * @param {KeyFacts} facts
+   * @param {Page} page
+   * @param {() => void} refresh
+   */
+  elements(facts, { elements, next }, refresh) {
+    const { db, name: key } = this.props;
+    const { cursors } = this.state;
+    const { noun, columns, fields, add, remove, editor, change } = COLLECTIONS[facts.type ?? ""];
+    // After a refusal, too, the table behind the dialog shows what is there now.
+    const save = (/** @type {import("./edit.js").Edit} */ edit) =>
+      apply(db, facts, edit).finally(refresh);
+    const askAdd = () =>
+      ask({
+        title: `New ${noun[0]}`,
+        body: fields(),
+        action: "Add",
+        submit: (form) => save(add(key, form)),
+      });
+    const actions = (/** @type {Element} */ it) => {
+      const name = `${noun[0]} ${shown(it.name, 40)}`;
+      const askEdit =
+        change &&
+        (() =>
+          ask({
+            title: `Edit ${name}`,
+            body: editor?.(it),
+            action: "Save",
+            submit: (form) => save(change(key, it, form)),
+          }));
+      const askRemove = () =>
+        ask({
+          title: `Remove ${name}`,
+          body: null,
+          action: "Remove",
+          isDangerous: true,
+          submit: () => save(remove(key, it)),
+        });
+      return html`
+        ${askEdit && html`<${IconButton} name="edit" label="Edit ${name}" onClick=${askEdit} />`}
+        <${IconButton} name="remove" label="Remove ${name}" onClick=${askRemove} />`;
+    };
+    const turn = (/** @type {(string | null)[]} */ cursors) => () =>
+      this.setState({ cursors }, refresh);
+    return html`
+      ${table(elements, [...columns, { title: "Actions", kind: "actions", cell: actions }], (it) => JSON.stringify(it.name))}
+      <footer>
+        <button type="button" onClick=${askAdd}><${Icon} name="add" />New ${noun[0]}</button>
+        ${
+          (next !== null || cursors.length > 1) &&
+          html`
+          <span class="muted">Page ${count(cursors.length)}</span>
+          <button type="button" disabled=${cursors.length === 1} onClick=${turn(cursors.slice(0, -1))}>Previous</button>
+          <button type="button" disabled=${next === null} onClick=${turn([...cursors, next])}>Next</button>`
+        }
+      </footer>`;
+  }
+
+  /** @param {import("../poll.js").Polled<Loaded>} polled */
+  show = (polled) => {
+    const { db, name } = this.props;
+    const { refresh } = polled;
+    const content = (/** @type {Loaded} */ { facts, value, page, groups }) =>
+      !facts
+        ? html`<${Empty}>This key does not exist.<//>`
+        : html`
+          ${this.tools(facts, refresh)}
+          ${value && html`<${StringValue} db=${db} facts=${facts} value=${value} refresh=${refresh} />`}
+          ${groups && groups.length > 0 && html`<div class="groups">${groupTable(groups)}</div>`}
+          ${page && this.elements(facts, page, refresh)}`;
+    return html`
+      <section class="card chosen" aria-label="Chosen key">
+        <header>
+          <a class="back" href=${link({ view: "keys", db })}>‹ All keys</a>
+          <${TypeBadge} type=${polled.value?.facts?.type} />
+          <h2 class="mono data">${shown(name, 1000)}</h2>
+          <${IconButton} name="refresh" label="Reload the key" onClick=${refresh} />
+        </header>
+        ${loaded(polled, content)}
+      </section>`;
+  };
+
+  render() {
+    return html`<${Poll} load=${this.load}>${this.show}<//>`;
+  }
+}

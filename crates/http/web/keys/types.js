@@ -1,0 +1,273 @@
+// How each type of collection is read, shown and changed.
+
+import { query } from "../api.js";
+import { shown } from "../bytes.js";
+import { parseLine } from "../console/line.js";
+import { BytesField, bytesIn, Field, textIn } from "../dialog.js";
+import { time } from "../format.js";
+import { html } from "../view.js";
+
+/** @import {Command, Reply} from "../api.js" */
+/** @import {Bytes} from "../bytes.js" */
+/** @import {View} from "../view.js" */
+/** @import {Edit} from "./edit.js" */
+
+/**
+ * @typedef {object} Element
+ * @property {Bytes} name The field, the member, the index or the id.
+ * @property {Bytes} value The value, or the score.
+ * @property {number} [expiresAtMs]
+ * @property {Bytes[]} [pairs] Of a stream's entry.
+ *
+ * @typedef {{elements: Element[], next: string | null}} Page
+ *
+ * @typedef {object} Collection
+ * @property {[string, string]} noun Of one element, and of several.
+ * @property {(db: number, key: Bytes, cursor: string | null) => Promise<Page>} read
+ * @property {import("../parts.js").Column<Element>[]} columns
+ * @property {() => View} fields The form for a new element.
+ * @property {(key: Bytes, form: FormData) => Edit} add
+ * @property {(key: Bytes, element: Element) => Edit} remove
+ * @property {(element: Element) => View} [editor]
+ * @property {(key: Bytes, element: Element, form: FormData) => Edit} [change]
+ */
+
+const PAGE = 50;
+
+/** @type {Record<string, string>} */
+const TONES = { hash: "accent", list: "good", set: "warn", zset: "violet", stream: "teal" };
+
+/** @param {{type: string | null}} props */
+export const TypeBadge = ({ type }) =>
+  type && html`<span class="badge ${TONES[type] ?? ""}">${type}</span>`;
+
+/**
+ * @template T
+ * @param {T[]} flat
+ */
+const pairs = (flat) => flat.flatMap((it, index) => (index % 2 ? [] : [[it, flat[index + 1]]]));
+
+/**
+ * A scan may return nothing although it has not ended.
+ *
+ * @param {number} db
+ * @param {Command} command Without its cursor.
+ * @param {string | null} cursor
+ * @returns {Promise<{found: Reply[], next: string | null}>}
+ */
+async function scan(db, command, cursor) {
+  const [[next, found]] = await query([[...command, cursor ?? "0", "COUNT", PAGE]], { db });
+  if (next !== "0" && found.length === 0) return scan(db, command, next);
+  return { found, next: next === "0" ? null : next };
+}
+
+/**
+ * Reads one element more than a page has, to know whether another page follows.
+ *
+ * @param {string | null} cursor
+ * @param {(start: number, stop: number) => Promise<Element[]>} read
+ */
+async function range(cursor, read) {
+  const start = Number(cursor);
+  const elements = await read(start, start + PAGE);
+  return {
+    elements: elements.slice(0, PAGE),
+    next: elements.length > PAGE ? String(start + PAGE) : null,
+  };
+}
+
+/**
+ * @param {string} title
+ * @param {"name" | "value"} field
+ */
+const column = (title, field, kind = "data") => ({
+  title,
+  kind,
+  cell: (/** @type {Element} */ it) => shown(it[field]),
+});
+
+/** @param {Bytes} [initial] */
+export const valueField = (initial) =>
+  html`<${BytesField} label="Value" name="value" rows=${8} initial=${initial} />`;
+const memberField = () => html`<${BytesField} label="Member" name="member" />`;
+/** @param {Bytes} [score] */
+const scoreField = (score) =>
+  html`<${Field} label="Score" name="score" required defaultValue=${score} />`;
+
+/**
+ * @param {Bytes} key
+ * @param {Element} element
+ * @returns {[Command, Reply][]}
+ */
+const sameField = (key, { name, value, expiresAtMs = -1 }) => [
+  [["HGET", key, name], value],
+  [["HPEXPIRETIME", key, "FIELDS", 1, name], [expiresAtMs]],
+];
+
+/** @type {Collection} */
+const hash = {
+  noun: ["field", "fields"],
+  async read(db, key, cursor) {
+    const { found, next } = await scan(db, ["HSCAN", key], cursor);
+    const all = pairs(found);
+    if (all.length === 0) return { elements: [], next };
+    const names = all.map(([name]) => name);
+    const [times] = await query([["HPEXPIRETIME", key, "FIELDS", names.length, ...names]], { db });
+    const expiry = (/** @type {number} */ at) => (times[at] > 0 ? { expiresAtMs: times[at] } : {});
+    return { elements: all.map(([name, value], at) => ({ name, value, ...expiry(at) })), next };
+  },
+  columns: [
+    column("Field", "name"),
+    {
+      title: "Value",
+      kind: "data wide",
+      cell: ({ value, expiresAtMs }) =>
+        html`${shown(value)}${expiresAtMs && html` <span class="badge">expires ${time(expiresAtMs)}</span>`}`,
+    },
+  ],
+  fields: () => html`<${BytesField} label="Field" name="field" />${valueField()}`,
+  add: (key, form) => ({
+    commands: [["HSETNX", key, bytesIn(form, "field"), bytesIn(form, "value")]],
+    ifZero: "The hash has this field already.",
+  }),
+  remove: (key, it) => ({ commands: [["HDEL", key, it.name]], seen: sameField(key, it) }),
+  editor: (it) => valueField(it.value),
+  change: (key, it, form) => ({
+    commands: [
+      ["HSET", key, it.name, bytesIn(form, "value")],
+      // HSET removes the field's TTL.
+      ...(it.expiresAtMs ? [["HPEXPIREAT", key, it.expiresAtMs, "FIELDS", 1, it.name]] : []),
+    ],
+    seen: sameField(key, it),
+  }),
+};
+
+/** @type {Collection} */
+const list = {
+  noun: ["element", "elements"],
+  read: (db, key, cursor) =>
+    range(cursor, async (start, stop) => {
+      const [values] = await query([["LRANGE", key, start, stop]], { db });
+      return values.map((/** @type {Bytes} */ value, /** @type {number} */ at) => ({
+        name: String(start + at),
+        value,
+      }));
+    }),
+  columns: [column("Index", "name", "number"), column("Element", "value", "data wide")],
+  fields: () =>
+    html`${valueField()}<label><input type="checkbox" name="left" /> At the head, instead of the tail</label>`,
+  add: (key, form) => ({
+    commands: [[form.has("left") ? "LPUSH" : "RPUSH", key, bytesIn(form, "value")]],
+  }),
+  remove(key, { name }) {
+    // No command removes by index, so the element first gets a value that no other has.
+    const mark = `removed ${crypto.getRandomValues(new Uint32Array(4)).join("")}`;
+    return {
+      commands: [
+        ["LSET", key, name, mark],
+        ["LREM", key, 1, mark],
+      ],
+      seen: "key",
+    };
+  },
+  editor: (it) => valueField(it.value),
+  change: (key, it, form) => ({
+    commands: [["LSET", key, it.name, bytesIn(form, "value")]],
+    seen: "key",
+  }),
+};
+
+/** @type {Collection} */
+const set = {
+  noun: ["member", "members"],
+  async read(db, key, cursor) {
+    const { found, next } = await scan(db, ["SSCAN", key], cursor);
+    return { elements: found.map((name) => ({ name, value: "" })), next };
+  },
+  columns: [column("Member", "name", "data wide")],
+  fields: memberField,
+  add: (key, form) => ({
+    commands: [["SADD", key, bytesIn(form, "member")]],
+    ifZero: "The set has this member already.",
+  }),
+  remove: (key, it) => ({ commands: [["SREM", key, it.name]] }),
+  editor: (it) => html`<${BytesField} label="Member" name="member" rows=${4} initial=${it.name} />`,
+  change: (key, it, form) => ({
+    // In the other order, a set with one member would disappear in between and lose its TTL.
+    commands:
+      JSON.stringify(bytesIn(form, "member")) === JSON.stringify(it.name)
+        ? []
+        : [
+            ["SADD", key, bytesIn(form, "member")],
+            ["SREM", key, it.name],
+          ],
+    seen: [[["SISMEMBER", key, it.name], 1]],
+  }),
+};
+
+/**
+ * @param {Bytes} key
+ * @param {Element} element
+ * @returns {[Command, Reply][]}
+ */
+const sameScore = (key, { name, value }) => [[["ZSCORE", key, name], { double: value }]];
+
+/** @type {Collection} */
+const zset = {
+  noun: ["member", "members"],
+  read: (db, key, cursor) =>
+    range(cursor, async (start, stop) => {
+      const [found] = await query([["ZRANGE", key, start, stop, "WITHSCORES"]], { db });
+      return found.map((/** @type {Reply} */ [name, score]) => ({ name, value: score.double }));
+    }),
+  columns: [column("Member", "name", "data wide"), column("Score", "value", "number")],
+  fields: () => html`${memberField()}${scoreField()}`,
+  add: (key, form) => ({
+    commands: [["ZADD", key, "NX", textIn(form, "score"), bytesIn(form, "member")]],
+    ifZero: "The sorted set has this member already.",
+  }),
+  remove: (key, it) => ({ commands: [["ZREM", key, it.name]], seen: sameScore(key, it) }),
+  editor: (it) => scoreField(it.value),
+  change: (key, it, form) => ({
+    commands: [["ZADD", key, textIn(form, "score"), it.name]],
+    seen: sameScore(key, it),
+  }),
+};
+
+/** @type {Collection} */
+const stream = {
+  noun: ["entry", "entries"],
+  async read(db, key, cursor) {
+    const [found] = await query([["XREVRANGE", key, cursor ?? "+", "-", "COUNT", PAGE + 1]], {
+      db,
+    });
+    const elements = found.map((/** @type {Reply} */ [name, pairs]) => ({
+      name,
+      value: "",
+      pairs,
+    }));
+    return { elements: elements.slice(0, PAGE), next: elements[PAGE]?.name ?? null };
+  },
+  columns: [
+    column("Id, newest first", "name", "mono"),
+    {
+      title: "Fields",
+      kind: "data wide",
+      cell: (it) =>
+        pairs(it.pairs ?? [])
+          .slice(0, 20)
+          .map(
+            ([name, value]) =>
+              html`<span class="pair"><span class="muted">${shown(name)}</span> ${shown(value)}</span>`,
+          ),
+    },
+  ],
+  fields: () => html`
+    <${Field} label="Fields and values" name="pairs" required placeholder='event login user "Ada L."'
+      hint="Separated by blanks, with quotes as in the console." />`,
+  add: (key, form) => ({ commands: [["XADD", key, "*", ...parseLine(textIn(form, "pairs"))]] }),
+  remove: (key, it) => ({ commands: [["XDEL", key, it.name]] }),
+};
+
+/** @type {Record<string, Collection>} */
+export const COLLECTIONS = { hash, list, set, zset, stream };

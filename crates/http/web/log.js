@@ -1,0 +1,96 @@
+// The newest entries of this node's Raft log.
+
+import { get } from "./api.js";
+import { commandLine } from "./bytes.js";
+import { count, counted, size, time } from "./format.js";
+import { Card, Empty, Heading, loaded, table } from "./parts.js";
+import { Poll } from "./poll.js";
+import { Component, html } from "./view.js";
+
+/**
+ * @typedef {object} Entry
+ * @property {number} index
+ * @property {number} term
+ * @property {"command" | "configuration" | "empty"} kind
+ * @property {number | null} at_ms
+ * @property {number} bytes
+ * @property {{db: number, args: import("./bytes.js").Bytes[]}[]} commands
+ * @property {number} more
+ * @property {string | null} text
+ *
+ * @typedef {{first: number, last: number, commit: number, entries: Entry[]}} Excerpt
+ */
+
+/**
+ * One line for each entry, which opens to all its commands.
+ *
+ * @param {Entry} entry
+ */
+function content({ kind, commands, more, text }) {
+  const sentence = text ?? (kind === "empty" && "Empty: a new leader begins its term");
+  if (commands.length === 0) return html`<div class="sentence">${sentence}</div>`;
+  const [first, ...rest] = commands.map(
+    ({ db, args }) => (db > 0 ? `[${db}] ` : "") + commandLine(args),
+  );
+  const others = rest.length + more;
+  return html`
+    <details class="commands">
+      <summary><span>${first}</span>${others > 0 && html`<span class="badge">+${count(others)}</span>`}</summary>
+      ${rest.map((line) => html`<div>${line}</div>`)}
+      ${more > 0 && html`<div class="muted">and ${counted(more, "more command")}</div>`}
+    </details>`;
+}
+
+/** @extends {Component<import("./app.js").ViewProps, {before: number | null, isFollowing: boolean}>} */
+export class Log extends Component {
+  /** @type {{before: number | null, isFollowing: boolean}} Each look is an audit record, so following is a choice. */
+  state = { before: null, isFollowing: false };
+
+  /**
+   * @param {Excerpt} excerpt
+   * @param {() => void} refresh
+   */
+  list({ first, last, commit, entries }, refresh) {
+    /** @type {import("./parts.js").Column<Entry>[]} */
+    const columns = [
+      {
+        title: "Index",
+        kind: "number",
+        cell: ({ index }) =>
+          html`${index > commit && html`<span class="badge warn">not committed</span> `}${count(index)}`,
+      },
+      { title: "Term", kind: "number", cell: (it) => count(it.term) },
+      { title: "Time", kind: "optional", cell: (it) => (it.at_ms ? time(it.at_ms) : "") },
+      { title: "Content", kind: "data wide", cell: content },
+      { title: "Size", kind: "number optional", cell: (it) => size(it.bytes) },
+    ];
+    const oldest = entries.at(-1)?.index ?? first;
+    const from = (/** @type {number | null} */ before) => () =>
+      this.setState({ before, isFollowing: false }, refresh);
+    const tools = html`
+      <button type="button" onClick=${from(null)}>Newest</button>
+      <button type="button" disabled=${oldest <= first} onClick=${from(oldest)}>Older</button>`;
+    return html`
+      <${Card} title="Entries ${count(first)} to ${count(last)}" tools=${tools}>
+        ${
+          entries.length > 0
+            ? table(entries, columns, (it) => it.index)
+            : html`<${Empty}>These entries are in a snapshot by now.<//>`
+        }
+      <//>`;
+  }
+
+  render() {
+    const { isFollowing } = this.state;
+    const about = `What ${this.props.node?.id ?? "this node"} has in its log. Writes that arrive together share an entry.`;
+    const load = () => get("v1/log", { before: this.state.before, limit: 50 });
+    const show = (/** @type {import("./poll.js").Polled<Excerpt>} */ it) =>
+      loaded(it, (excerpt) => this.list(excerpt, it.refresh));
+    const toggle = () => this.setState({ before: null, isFollowing: !isFollowing });
+    return html`
+      <${Heading} title="Raft log" about=${about}>
+        <label><input type="checkbox" checked=${isFollowing} onChange=${toggle} /> Follow</label>
+      <//>
+      <${Poll} load=${load} every=${isFollowing ? 1000 : undefined}>${show}<//>`;
+  }
+}

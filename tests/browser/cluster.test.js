@@ -1,0 +1,132 @@
+// The dashboard's view of a cluster while nodes die, join and leave.
+
+import assert from "node:assert/strict";
+import { mkdirSync, renameSync, rmSync, writeFileSync } from "node:fs";
+import { join } from "node:path";
+import { test } from "node:test";
+import { checkLooks, open, until } from "./browser.js";
+import { Node, startCluster } from "./nodes.js";
+import { card, click, confirm, sees, submit } from "./page.js";
+
+/** @import {Page} from "playwright-core" */
+
+/**
+ * @param {Page} page
+ * @param {string} id
+ */
+const row = (page, id) => card(page, "Members").getByRole("row").filter({ hasText: id });
+
+test("the page shows the next leader when the leader is killed", async (t) => {
+  const [leader, follower, other] = await startCluster(t);
+  const page = await open(t, follower.url, { failures: /status of (409|503)/ });
+  await sees(card(page, "Leader"), leader.id);
+  await sees(card(page, "State"), "Available");
+  await checkLooks(page, "cluster");
+
+  await leader.kill();
+  await sees(card(page, "Leader"), new RegExp(`^(${follower.id}|${other.id})$`));
+  const next = (await follower.ask("v1/cluster")).id;
+  await sees(row(page, next), /^leader$/);
+  await sees(row(page, leader.id), "silent");
+  await sees(card(page, "State"), "2 of 3 voters");
+  await sees(card(page, "Events"), `${next} leads`);
+  await sees(card(page, "Doctor"), `quorate member replace ${leader.id}`);
+  await checkLooks(page, "cluster-degraded");
+
+  // Without the other live voter, no majority would be left.
+  await click(page, `Remove: ${other.id}`);
+  await submit(page, "Remove");
+  await sees(page.getByRole("dialog"), /Nothing was changed: .*majority/);
+  await page.getByRole("button", { name: "Force it" }).waitFor();
+  await checkLooks(page, "refusal");
+  await page.keyboard.press("Escape");
+
+  await page.getByRole("link", { name: "Plots" }).click();
+  await card(page, "Latency")
+    .getByRole("img", { name: `${next} elected` })
+    .waitFor();
+  await checkLooks(page, "plots");
+
+  await page.getByRole("link", { name: "Cluster" }).click();
+  await other.kill();
+  await sees(card(page, "State"), "No leader");
+});
+
+test("a page whose node dies says so, links to the others, and recovers", async (t) => {
+  const [leader, follower] = await startCluster(t);
+  const page = await open(t, `${follower.url}#/plots`, { failures: /net::ERR_|status of 503/ });
+  await card(page, "Memory").waitFor();
+  await sees(page.getByRole("complementary"), follower.id);
+  await follower.kill();
+  const banner = page.getByRole("alert").filter({ hasText: `${follower.id} does not answer` });
+  const link = banner.getByRole("link", { name: leader.id });
+  assert.equal(await link.getAttribute("href"), `${leader.url}#/plots`);
+  // Nothing more has to be loaded to go on looking.
+  await page.getByRole("link", { name: "Console" }).click();
+  await card(page, "Console").waitFor();
+  await checkLooks(page, "node-gone");
+  follower.start();
+  await banner.waitFor({ state: "detached" });
+});
+
+test("the buttons do what quorate member does", async (t) => {
+  const [leader, follower, other] = await startCluster(t);
+  const waiting = (/** @type {string} */ id) =>
+    new Node(t, id, ["--bootstrap=false"]).start().answers("livez");
+  const [fourth, fifth] = [await waiting("n4"), await waiting("n5")];
+  const page = await open(t, follower.url, { failures: /status of (400|503)/ });
+
+  await click(page, `Make leader: ${follower.id}`);
+  await confirm(page, "Transfer");
+  await sees(card(page, "Leader"), follower.id);
+
+  await click(page, "Add a member");
+  await submit(page, "Add", { addr: "nowhere" });
+  await sees(page.getByRole("dialog"), "is not an address");
+  await page.getByRole("checkbox").check();
+  await confirm(page, "Add", { addr: fourth.addr });
+  await sees(row(page, "n4"), /^learner$/);
+
+  await click(page, "Promote: n4");
+  await confirm(page, "Promote");
+  await sees(row(page, "n4"), /^follower$/);
+
+  await click(page, `Demote: ${leader.id}`);
+  await confirm(page, "Demote");
+  await click(page, `Replace: ${other.id}`);
+  await confirm(page, "Replace", { addr: fifth.addr });
+  await sees(row(page, "n5"), /^follower$/);
+  await row(page, other.id).waitFor({ state: "detached" });
+  await checkLooks(page, "cluster-of-four");
+
+  await click(page, `Remove: ${leader.id}`);
+  await confirm(page, "Remove");
+  await until("three members are left", async () => {
+    const { members } = await follower.ask("v1/cluster");
+    return members.map((/** @type {{id: string}} */ it) => it.id).join() === `${follower.id},n4,n5`;
+  });
+});
+
+test("a backup that fails shows until one succeeds", async (t) => {
+  const node = new Node(t, "n1", ["--bootstrap", "--backup-every", "2s"]);
+  const backups = join(node.directory, "backups");
+  node.flags.push("--backup-to", backups);
+  mkdirSync(backups);
+  const page = await open(t, (await node.start().answers("readyz")).url);
+  await sees(card(page, "Backup"), / ago$/);
+
+  renameSync(backups, `${backups}-moved`);
+  writeFileSync(backups, "not a directory");
+  await sees(card(page, "Backup"), "Failed");
+  await sees(
+    card(page, "Doctor")
+      .getByRole("listitem")
+      .filter({ hasText: /^wrong/ }),
+    backups,
+  );
+  await checkLooks(page, "backup-failed");
+
+  rmSync(backups);
+  renameSync(`${backups}-moved`, backups);
+  await sees(card(page, "Backup"), "every 2 s");
+});

@@ -1,0 +1,89 @@
+// The console, the clients, the slow log and the Raft log.
+
+import assert from "node:assert/strict";
+import { once } from "node:events";
+import { connect } from "node:net";
+import { after, test } from "node:test";
+import { checkLooks, open } from "./browser.js";
+import { Node } from "./nodes.js";
+import { click, confirm, enter, sees } from "./page.js";
+
+const node = await new Node({ after }, "n1", ["--bootstrap"]).start().answers("readyz");
+
+test("the console completes, hints and recalls commands", async (t) => {
+  const page = await open(t, `${node.url}#/console`);
+  const input = page.getByRole("combobox", { name: "Command" });
+  assert.equal(await enter(page, 'hset user:1 name "Ada L." plan "\\xff"'), "(integer) 2");
+  assert.equal(await enter(page, "hgetall user:1"), '1# "name" => "Ada L."\n2# "plan" => "\\xff"');
+  assert.match(await enter(page, "get user:1"), /^\(error\) WRONGTYPE/);
+  assert.match(await enter(page, 'get "user'), /quote is not closed/);
+  await input.press("ArrowUp");
+  await input.press("ArrowUp");
+  assert.equal(await input.inputValue(), "get user:1");
+
+  await input.fill("client li");
+  await page.getByRole("option", { name: "LIST" }).waitFor();
+  await input.press("Tab");
+  assert.equal(await input.inputValue(), "client LIST ");
+  await input.fill("zadd");
+  await sees(page.locator("#hint"), "score member [score member ...]");
+  await input.fill("set k v keep");
+  await page.getByRole("option", { name: "KEEPTTL" }).click();
+  assert.equal(await input.inputValue(), "set k v KEEPTTL ");
+  await input.fill("zrange");
+  await checkLooks(page, "console");
+});
+
+test("the console keeps a database, a transaction and watched keys", async (t) => {
+  const page = await open(t, `${node.url}#/console`, { failures: /status of 412/ });
+  for (const line of ["select 3", "set n 1", "select 0", "set n 10", "watch n", "multi"]) {
+    assert.equal(await enter(page, line), "OK");
+  }
+  assert.equal(await enter(page, "incr n"), "QUEUED");
+  await node.run(["SET", "n", 20]);
+  assert.equal(await enter(page, "exec"), "(nil)");
+  for (const line of ["select 3", "multi", "incr n", "incr n"]) await enter(page, line);
+  assert.equal(await enter(page, "exec"), "1) (integer) 2\n2) (integer) 3");
+  assert.equal(await node.run(["GET", "n"]), "20");
+});
+
+test("a blocking command does not wait, and a subscription is refused", async (t) => {
+  const page = await open(t, `${node.url}#/console`, { failures: /status of 400/ });
+  assert.equal(await enter(page, "blpop jobs 0"), "(nil)");
+  assert.match(await enter(page, "subscribe news"), /SUBSCRIBE/);
+  await node.run(["RPUSH", "jobs", "one"]);
+  assert.equal(await node.run(["LLEN", "jobs"]), 1);
+});
+
+test("a client is listed and disconnected", async (t) => {
+  const socket = connect(Number(new URL(node.url).port), "127.0.0.1").resume();
+  socket.write("CLIENT SETNAME mail-worker\r\nBLPOP mail 0\r\n");
+  const closed = once(socket, "close");
+  const page = await open(t, `${node.url}#/clients`);
+  await sees(page.getByRole("row", { name: "mail-worker" }), "blocked");
+  await checkLooks(page, "clients");
+  await click(page, `Disconnect 127.0.0.1:${socket.localPort}`);
+  await confirm(page, "Disconnect");
+  await closed;
+});
+
+test("a slow command is in the slow log, and a write in the Raft log", async (t) => {
+  await node.run(
+    ["CONFIG", "SET", "slowlog-log-slower-than", 0],
+    ["SET", "greeting", "hello world"],
+  );
+  await node.run(["CONFIG", "SET", "slowlog-log-slower-than", 100_000_000]);
+  const page = await open(t, `${node.url}#/slowlog`);
+  await sees(page, 'SET greeting "hello world"');
+  await checkLooks(page, "slowlog");
+  await click(page, "Clear");
+  await confirm(page, "Clear");
+  await sees(page, "No command was slow");
+
+  await page.getByRole("link", { name: "Raft log" }).click();
+  await sees(page, /SET greeting "hello world"/i);
+  await page.getByRole("checkbox", { name: "Follow" }).check();
+  await node.run(["INCRBY", "visits", 7]);
+  await sees(page, /INCRBY visits 7/i);
+  await checkLooks(page, "log");
+});

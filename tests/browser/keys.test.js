@@ -1,0 +1,326 @@
+// Finding, reading and editing keys, through a follower.
+
+import assert from "node:assert/strict";
+import { after, beforeEach, test } from "node:test";
+import { checkLooks, open, until } from "./browser.js";
+import { startCluster } from "./nodes.js";
+import { card, click, confirm, sees, submit } from "./page.js";
+
+/** @import {Page} from "playwright-core" */
+/** @import {TestContext} from "node:test" */
+
+const [leader, follower] = await startCluster({ after });
+beforeEach(() => leader.run(["FLUSHALL"]));
+
+/**
+ * @param {TestContext} t
+ * @param {string} key
+ */
+const openKey = (t, key) =>
+  open(t, `${follower.url}#/keys/0/${key}`, { failures: /status of (404|412)/ });
+/** @param {Page} page */
+const chosen = (page) => card(page, "Chosen key");
+/**
+ * @param {Page} page
+ * @param {string | RegExp} name
+ */
+const item = (page, name) => page.getByRole("treeitem", { name });
+
+/** @type {{type: string, first: Record<string, string>, noun: string, second: Record<string, string>, edit: [string, Record<string, string>], remove: string, read: unknown[], left: unknown}[]} */
+const COLLECTIONS = [
+  {
+    type: "hash",
+    noun: "field",
+    first: { field: "a", value: "1" },
+    second: { field: "b", value: "2" },
+    edit: ["b", { value: "two" }],
+    remove: "a",
+    read: ["HGETALL", "k"],
+    left: { map: [["b", "two"]] },
+  },
+  {
+    type: "list",
+    noun: "element",
+    first: { value: "a" },
+    second: { value: "b" },
+    edit: ["1", { value: "two" }],
+    remove: "0",
+    read: ["LRANGE", "k", 0, -1],
+    left: ["two"],
+  },
+  {
+    type: "set",
+    noun: "member",
+    first: { member: "a" },
+    second: { member: "b" },
+    edit: ["b", { member: "two" }],
+    remove: "a",
+    read: ["SMEMBERS", "k"],
+    left: ["two"],
+  },
+  {
+    type: "zset",
+    noun: "member",
+    first: { member: "a", score: "1" },
+    second: { member: "b", score: "2" },
+    edit: ["b", { score: "2.5" }],
+    remove: "a",
+    read: ["ZRANGE", "k", 0, -1, "WITHSCORES"],
+    left: [["b", { double: "2.5" }]],
+  },
+];
+
+/**
+ * @param {Page} page
+ * @param {string} type
+ * @param {Record<string, string>} fields
+ */
+async function create(page, type, fields) {
+  await click(page, "New key");
+  await page.getByRole("combobox", { name: "Type" }).selectOption(type);
+  await confirm(page, "Create", { key: "k", ttl: "1h", ...fields });
+}
+
+for (const { type, noun, first, second, edit, remove, read, left } of COLLECTIONS) {
+  test(`a ${type} is created and edited, and keeps its TTL`, async (t) => {
+    const page = await open(t, `${follower.url}#/keys`);
+    await create(page, type, first);
+    await click(page, `New ${noun}`);
+    await confirm(page, "Add", second);
+    await click(page, `Edit ${noun} ${edit[0]}`);
+    await confirm(page, "Save", edit[1]);
+    await sees(chosen(page).getByRole("table"), Object.values(edit[1])[0]);
+    await click(page, `Remove ${noun} ${remove}`);
+    await confirm(page, "Remove");
+    assert.deepEqual(await leader.run(read), left);
+    assert.ok((await leader.run(["TTL", "k"])) > 0);
+  });
+}
+
+test("a stream gets and loses entries, and shows its groups", async (t) => {
+  const page = await open(t, `${follower.url}#/keys`);
+  await create(page, "stream", { pairs: 'user "Ada L."' });
+  await leader.run(["XGROUP", "CREATE", "k", "mailers", "0"]);
+  const [[first]] = await leader.run(["XRANGE", "k", "-", "+"]);
+  await click(page, "New entry");
+  await confirm(page, "Add", { pairs: "a 1 b 2" });
+  await sees(chosen(page).getByRole("row", { name: "mailers" }), /^2$/);
+  await click(page, `Remove entry ${first}`);
+  await confirm(page, "Remove");
+  const entries = await leader.run(["XRANGE", "k", "-", "+"]);
+  assert.deepEqual(
+    entries.map((/** @type {unknown[]} */ it) => it[1]),
+    [["a", "1", "b", "2"]],
+  );
+});
+
+test("a string is edited, renamed, given a TTL and deleted", async (t) => {
+  await leader.run(["SET", "taken", "theirs"]);
+  const page = await open(t, `${follower.url}#/keys`, { failures: /status of 412/ });
+  await create(page, "string", { value: "one\ntwo" });
+  await click(page, "Edit");
+  await confirm(page, "Save", { value: '{"id":12345678901234567890}' });
+  await sees(card(page, "Value"), '"id": 12345678901234567890');
+  assert.ok((await leader.run(["TTL", "k"])) > 0);
+
+  await click(page, "Set TTL");
+  await submit(page, "Save", { ttl: "soon" });
+  await sees(page.getByRole("dialog"), "must be a whole number");
+  await confirm(page, "Save", { ttl: "" });
+  assert.equal(await leader.run(["TTL", "k"]), -1);
+
+  await click(page, "Rename");
+  await submit(page, "Rename", { key: "taken" });
+  await sees(page.getByRole("dialog"), "has this name already");
+  await confirm(page, "Rename", { key: "free" });
+  await item(page, "free").waitFor();
+
+  await click(page, "New key");
+  await submit(page, "Create", { key: "taken", value: "mine" });
+  await sees(page.getByRole("dialog"), "exists already");
+  await page.keyboard.press("Escape");
+
+  await click(page, "Delete");
+  await confirm(page, "Delete");
+  assert.deepEqual(await leader.run(["MGET", "free", "taken"]), [null, "theirs"]);
+});
+
+test("an edit never overwrites another's change", async (t) => {
+  for (const [before, edit, field, theirs, read, expected] of /** @type {const} */ ([
+    [["SET", "k", "1"], "Edit", "value", ["SET", "k", "2"], ["GET", "k"], "2"],
+    [
+      ["HSET", "k", "f", "1"],
+      "Edit field f",
+      "value",
+      ["HSET", "k", "f", "2"],
+      ["HGET", "k", "f"],
+      "2",
+    ],
+    [["RPUSH", "k", "a", "b"], "Edit element 0", "value", ["LPOP", "k"], ["LINDEX", "k", 0], "b"],
+    [
+      ["SADD", "k", "a", "b"],
+      "Edit member a",
+      "member",
+      ["SREM", "k", "a"],
+      ["SMEMBERS", "k"],
+      ["b"],
+    ],
+    [
+      ["ZADD", "k", 1, "a"],
+      "Edit member a",
+      "score",
+      ["ZADD", "k", 2, "a"],
+      ["ZSCORE", "k", "a"],
+      { double: "2" },
+    ],
+    [["SET", "k", "1"], "Edit", "value", ["DEL", "k"], ["GET", "k"], null],
+  ])) {
+    await leader.run(["DEL", "k"], [...before]);
+    const page = await openKey(t, "k");
+    await click(page, edit);
+    await leader.run([...theirs]);
+    // The second try must not succeed just because the page behind has been reloaded.
+    for (const value of ["8", "9"]) {
+      await submit(page, "Save", { [field]: value });
+      await sees(page.getByRole("dialog"), "somebody else has changed this");
+    }
+    assert.deepEqual(await leader.run([...read]), expected);
+    await page.close();
+  }
+});
+
+test("a field is saved while others change other fields, and keeps its own TTL", async (t) => {
+  await leader.run(["HSET", "k", "f", "1"], ["HEXPIRE", "k", 3600, "FIELDS", 1, "f"]);
+  const page = await openKey(t, "k");
+  await click(page, "Edit field f");
+  await leader.run(["HSET", "k", "g", "theirs"]);
+  await confirm(page, "Save", { value: "mine" });
+  assert.deepEqual(await leader.run(["HMGET", "k", "f", "g"]), ["mine", "theirs"]);
+  assert.ok((await leader.run(["HTTL", "k", "FIELDS", 1, "f"]))[0] > 0);
+});
+
+test("keys and values that look like HTML stay text", async (t) => {
+  const name = "<img src=x onerror=alert(1)>";
+  await leader.run(
+    ["CONFIG", "SET", "slowlog-log-slower-than", 0],
+    ["SET", name, name],
+    ["HSET", `${name}:${name}`, name, name],
+    ["XGROUP", "CREATE", `<b>${name}`, name, "$", "MKSTREAM"],
+    ["CONFIG", "SET", "slowlog-log-slower-than", 10_000],
+  );
+  const page = await open(t, `${leader.url}#/keys`);
+  await item(page, `${name} string`).click();
+  await sees(card(page, "Value"), name);
+  await item(page, `${name}:`).click();
+  await item(page, `${name} hash`).click();
+  await click(page, `Edit field ${name}`);
+  await sees(page.getByRole("dialog"), name);
+  assert.equal(await page.locator("img").count(), 1);
+  await page.keyboard.press("Escape");
+  for (const view of ["Queues", "Slow log", "Raft log"]) {
+    await page.getByRole("link", { name: view }).click();
+    await page.getByRole("heading", { name: view, exact: true }).waitFor();
+    await sees(page.getByRole("table"), name);
+    assert.equal(await page.locator("img").count(), 1);
+  }
+});
+
+test("bytes that are no text are shown with escapes and saved unchanged", async (t) => {
+  const key = { base64: Buffer.from("..\xff/", "latin1").toString("base64") };
+  await leader.run(["SET", key, "a\r\nb\\"], ["SET", "", "empty"]);
+  const page = await open(t, `${follower.url}#/keys`);
+  await item(page, '"" string').click();
+  await sees(card(page, "Value"), "empty");
+  await item(page, '"..\\xff/"').click();
+  await sees(card(page, "Value"), "a\\r\\nb\\\\");
+  await page.reload();
+  await click(page, "Edit");
+  await page.getByRole("textbox", { name: "Value" }).press("End");
+  await page.keyboard.type("\\x00");
+  await confirm(page, "Save");
+  assert.equal(await leader.run(["GET", key]), "a\r\nb\\\0");
+});
+
+test("the tree is paged, searched and walked by keyboard", async (t) => {
+  const names = Array.from({ length: 20_000 }, (_, at) => `user:${String(at).padStart(5, "0")}`);
+  await leader.run(
+    ["MSET", ...names.flatMap((it) => [it, "v"])],
+    ["MSET", "a", "1", "zone:eu:1", "2"],
+  );
+  const page = await open(t, `${follower.url}#/keys`);
+  await item(page, "a string").focus();
+  await page.keyboard.press("ArrowDown");
+  await page.keyboard.press("ArrowRight");
+  await item(page, "00099").waitFor();
+  assert.equal(await item(page, "00100").count(), 0);
+  await item(page, "Show more").press("Enter");
+  await item(page, "00199").press("Enter");
+  await sees(chosen(page), "user:00199");
+  await page.keyboard.press("ArrowLeft");
+  await page.keyboard.press("ArrowLeft");
+  await until("the folder is closed", async () => (await page.getByRole("treeitem").count()) === 3);
+
+  const search = page.getByRole("searchbox");
+  for (const [text, found] of [
+    ["user:1999", 10],
+    ["*:1999[89]", 2],
+    ["nothing*", 0],
+    ["u", 1],
+  ]) {
+    await search.fill(String(text));
+    const isDone = async () => (await item(page, /Searching|Loading/).count()) === 0;
+    await until(
+      `${text} finds ${found}`,
+      async () => (await page.getByRole("treeitem").count()) === found && isDone(),
+    );
+  }
+
+  await item(page, /^user:$/).press("Delete");
+  await sees(page.getByRole("dialog"), /^20,000 keys$/);
+  await confirm(page, "Delete");
+  assert.equal(await leader.run(["DBSIZE"]), 2);
+});
+
+test("large values and collections are read in parts", async (t) => {
+  const numbers = Array.from({ length: 120 }, (_, at) => `element ${at}`);
+  await leader.run(["SETRANGE", "large", 5_000_000, "end"], ["RPUSH", "list", ...numbers]);
+  const page = await openKey(t, "large");
+  await sees(chosen(page), "The first 16 KiB");
+  assert.ok(await page.getByRole("button", { name: "Edit" }).isDisabled());
+  await item(page, "list list").click();
+  await click(page, "Next");
+  await sees(chosen(page), "element 99");
+  await click(page, "Next");
+  await click(page, "Remove element 119");
+  await confirm(page, "Remove");
+  assert.equal(await leader.run(["LINDEX", "list", -1]), "element 118");
+});
+
+test("queues show their lengths and their groups' lag as they change", async (t) => {
+  const order = (/** @type {number} */ at) => [
+    "XADD",
+    "orders",
+    "*",
+    "order",
+    4100 + at,
+    "total",
+    `${at * 7}.90`,
+  ];
+  await leader.run(
+    ...Array.from({ length: 12 }, (_, at) => order(at)),
+    ["XGROUP", "CREATE", "orders", "billing", "0"],
+    ["XGROUP", "CREATE", "orders", "shipping", "0"],
+    ["XREADGROUP", "GROUP", "billing", "worker", "COUNT", 9, "STREAMS", "orders", ">"],
+    ["RPUSH", "queue:mail", "a", "b", "c"],
+    ["HSET", "user:1", "name", "Ada", "plan", "team"],
+  );
+  const page = await open(t, `${follower.url}#/queues`);
+  await page.getByRole("row", { name: "orders billing 1 9 3" }).waitFor();
+  await leader.run(order(12), ["LPOP", "queue:mail"]);
+  await page.getByRole("row", { name: "orders billing 1 9 4" }).waitFor();
+  await page.getByRole("row", { name: "queue:mail list 2" }).waitFor();
+  await checkLooks(page, "queues");
+  await page.getByRole("link", { name: "orders" }).first().click();
+  await sees(chosen(page), "13 entries");
+  await checkLooks(page, "keys");
+});

@@ -1,0 +1,94 @@
+// A user may do in the dashboard what that user may do otherwise, and another site's page nothing.
+
+import assert from "node:assert/strict";
+import { once } from "node:events";
+import { createServer } from "node:http";
+import { after, test } from "node:test";
+import { checkLooks, open } from "./browser.js";
+import { Node } from "./nodes.js";
+import { card, click, enter, sees, submit } from "./page.js";
+
+const node = await new Node({ after }, "n1", ["--bootstrap"])
+  .protect("secret")
+  .start()
+  .answers("readyz");
+await node.run(
+  ["MSET", "app:colour", "green", "private", "hidden value"],
+  ["ACL", "SETUSER", "nobody", "on", ">nobody"],
+  ["ACL", "SETUSER", "reader", "on", ">reader", "%R~app:*", "+@read", "+info"],
+);
+
+/**
+ * @param {import("node:test").TestContext} t
+ * @param {string} username
+ */
+const openAs = (t, username, password = username) =>
+  open(t, node.url, { httpCredentials: { username, password }, failures: /status of 403/ });
+
+test("without a password there is no page", async (t) => {
+  const page = await open(t, `${node.url}livez`, { failures: /status of 40[14]/ });
+  assert.equal(
+    await page.evaluate(() => fetch("/", { credentials: "omit" }).then((it) => it.status)),
+    401,
+  );
+});
+
+test("a user without rights is told so in every view, and sees no data", async (t) => {
+  const page = await openAs(t, "nobody");
+  for (const view of ["Cluster", "Plots", "Keys", "Queues", "Clients", "Slow log", "Raft log"]) {
+    await page.getByRole("link", { name: view, exact: true }).click();
+    await page.getByRole("heading", { name: view, exact: true }).waitFor();
+    await sees(page.getByRole("main"), "Not allowed.");
+    assert.doesNotMatch(await page.locator("body").innerText(), /app:|private|does not answer/);
+  }
+  await checkLooks(page, "no-rights");
+  await page.getByRole("link", { name: "Console" }).click();
+  assert.match(await enter(page, "get private"), /NOPERM/);
+});
+
+test("a reader sees its keys and the cluster, and changes nothing", async (t) => {
+  const page = await openAs(t, "reader");
+  await click(page, "Demote: n1");
+  await submit(page, "Demote");
+  await sees(page.getByRole("dialog"), "Not allowed.");
+  await page.keyboard.press("Escape");
+
+  await page.goto(`${node.url}#/keys/0/private`);
+  await sees(card(page, "Chosen key"), "Not allowed.");
+  await page.goto(`${node.url}#/keys/0/app:colour`);
+  await sees(card(page, "Value"), "green");
+  await click(page, "Edit");
+  await submit(page, "Save", { value: "red" });
+  await sees(page.getByRole("dialog"), "Not allowed.");
+  assert.equal(await node.run(["GET", "app:colour"]), "green");
+});
+
+test("another site's page can neither write, read nor frame, though the user is logged in", async (t) => {
+  const site = createServer((_, response) =>
+    response.setHeader("content-type", "text/html").end("<p>"),
+  );
+  await once(site.listen(8000, "127.0.0.1"), "listening");
+  t.after(() => site.close().closeAllConnections());
+  const dashboard = await openAs(t, "default", "secret");
+  await sees(card(dashboard, "State"), "Available");
+  const page = await dashboard.context().newPage();
+  await page.goto("http://127.0.0.1:8000/");
+
+  const wasRead = await page.evaluate(async (url) => {
+    const body = JSON.stringify({ commands: [["DEL", "private"]] });
+    /** @type {RequestInit} */
+    const write = { method: "POST", body, mode: "no-cors", credentials: "include" };
+    await fetch(`${url}v1/commands`, write).catch(() => null);
+    const frame = document.body.appendChild(
+      Object.assign(document.createElement("iframe"), { src: url }),
+    );
+    await new Promise((loaded) => frame.addEventListener("load", loaded));
+    return fetch(`${url}v1/keys`, { credentials: "include" }).then(
+      () => true,
+      () => false,
+    );
+  }, node.url);
+  assert.equal(wasRead, false);
+  assert.equal(await page.frames()[1].locator("#app").count(), 0);
+  assert.equal(await node.run(["GET", "private"]), "hidden value");
+});
