@@ -3,7 +3,8 @@
 //! Reading the clock costs more than many commands do. So a [`Meter`] reads it once a turn, and
 //! spreads the time in which the connection was busy evenly over the commands that it answered. If
 //! a pipeline of 1000 GETs takes a millisecond, each counts as a microsecond. The sum is the time
-//! that clients waited for this node, without the network.
+//! that clients waited for this node, without the network. Percentiles are of the whole time, the
+//! millisecond: with shares, a pipeline would hide a slow disk.
 
 use std::cell::{Cell, OnceCell};
 use std::time::Duration;
@@ -161,10 +162,10 @@ impl Calls {
         }
     }
 
-    fn took(&self, of: Counted, each: Duration, calls: u32) {
+    fn took(&self, of: Counted, Took { share, whole }: Took, calls: u32) {
         if let Some(tally) = self.0.get(of.0) {
-            tally.time.set(tally.time.get().saturating_add(each.saturating_mul(calls)));
-            tally.latencies.get_or_init(Histogram::default).add(each, calls.into());
+            tally.time.set(tally.time.get().saturating_add(share.saturating_mul(calls)));
+            tally.latencies.get_or_init(Histogram::default).add(whole, calls.into());
         }
     }
 
@@ -201,6 +202,13 @@ impl Calls {
             }
         }
     }
+}
+
+/// The time for commands that were answered together, and the share of one call in it.
+#[derive(Clone, Copy, Debug)]
+struct Took {
+    share: Duration,
+    whole: Duration,
 }
 
 /// Commands that were answered since the meter was read.
@@ -269,7 +277,7 @@ impl Meter {
         let time = self.since.map_or(Duration::ZERO, |since| now.since(since));
         let each = time / self.commands.max(1);
         for Answered { of, calls: count, commands } in self.answered.drain(..) {
-            calls.took(of, each.saturating_mul(commands), count);
+            calls.took(of, Took { share: each.saturating_mul(commands), whole: time }, count);
         }
         if self.commands > 0 || is_idle {
             self.since = (!is_idle).then_some(now);
@@ -334,7 +342,8 @@ mod tests {
             ]
         );
         let (_, get) = calls.all().next().unwrap();
-        assert_eq!(get.percentiles().unwrap(), "p50=10.239,p99=20.479,p99.9=20.479");
+        // Three of them waited for the whole turn of 40 microseconds.
+        assert_eq!(get.percentiles().unwrap(), "p50=40.959,p99=40.959,p99.9=40.959");
         calls.reset();
         assert_eq!(shown(&calls), Vec::<String>::new());
         assert_eq!(calls.0.iter().find_map(Tally::percentiles), None);

@@ -83,7 +83,7 @@ const DIFFERENCES: &str = "
   `used_memory`, and refuse no write. `lazyfreed_objects` counts such keys, and deleted large collections, once they are freed.
 - `INFO commandstats` counts the calls of a script on the node that runs it, which is the leader unless the script came with `EVAL_RO`. They add no time.
 - The times of `INFO commandstats` and `latencystats` are how long clients waited for the node, with the log's fsync and the other members.
-  (In Redis: the execution alone.) The time for commands that are answered together is spread evenly over them.
+  (In Redis: the execution alone.) Commands that are answered together share their time in `commandstats`; in percentiles each has all of it.
 - `SLOWLOG` and `LATENCY` have such times, too, and `MONITOR` does not show what scripts call: see [MONITORING](MONITORING.md#who-is-slow-and-who-sends-what).
   The only events of `LATENCY` are `command` and `fast-command`. `MEMORY STATS` has none of the fields about Redis' allocator and tables.
 

@@ -62,8 +62,7 @@ impl Server {
         figures.begin(
             "redis_request_duration_seconds",
             Kind::Histogram,
-            "Time for which clients waited for a command, by family. Commands that are answered \
-             together share their time.",
+            "Time for which clients waited for a command, by family.",
         );
         families.iter().for_each(|(family, all)| figures.durations(&[("family", family)], all));
     }
