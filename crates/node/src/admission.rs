@@ -102,7 +102,7 @@ impl Admission for PeerAdmission {
             }
             None => format!("another member refuses this node: {reason}"),
         };
-        driver.replica.turned_away = Some((trouble, driver.local.now()));
+        driver.replica.turned_away(trouble);
         if reason == REMOVED {
             driver.registration.was_removed(&mut driver.local);
         }
@@ -131,7 +131,7 @@ pub(crate) async fn add_member(driver: &Rc<RefCell<Driver>>, info: NodeInfo) -> 
     let (asker, answer) = oneshot::channel();
     let elsewhere = {
         let driver = &mut *driver.borrow_mut();
-        if driver.replica.group.is_none() {
+        if driver.replica.group().is_none() {
             return refused(IN_NO_CLUSTER);
         }
         if driver.replica.is_leading() {

@@ -47,7 +47,7 @@ pub(crate) struct Driver {
 impl Driver {
     /// Stops this node for good, and answers every request that still waits.
     pub(crate) fn stop(&mut self, reason: String) {
-        if self.replica.stopped.is_some() {
+        if self.replica.stopped().is_some() {
             return;
         }
         tracing::warn!(node = self.local.identity.name, %reason, "stopped");
@@ -57,7 +57,7 @@ impl Driver {
         self.membership.fail_all(&unknown);
         self.requests.fail_all(&unknown);
         self.events.fail_all(&stopped);
-        if let Some(peers) = &self.replica.peers {
+        if let Some(peers) = &self.membership.addresses.peers {
             peers.keep(&[]);
         }
     }

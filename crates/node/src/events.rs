@@ -128,8 +128,8 @@ impl Events {
         replica: &Replica,
         before: &ClusterState,
     ) {
-        let after = (replica.members(), replica.machine.configuration());
-        let index = replica.machine.applied();
+        let after = (replica.members(), replica.configuration());
+        let index = replica.applied();
         for Difference { kind, member, text } in
             differences((&before.members, &before.configuration), after)
         {
@@ -170,7 +170,7 @@ impl Events {
         after: Option<EventPlace>,
         asker: oneshot::Sender<Outcome>,
     ) {
-        if replica.stopped.is_some() || replica.draining {
+        if replica.is_ending() {
             let reason = "this node is shutting down".into();
             return drop(asker.send(Err(quorate_api::Error::Stopped { reason })));
         }

@@ -229,7 +229,7 @@ pub(crate) async fn found_together(node: Node, nodes: usize) {
         let step = {
             let driver = &mut *node.driver.borrow_mut();
             driver.membership.addresses.note_founders(&infos);
-            if driver.replica.group.is_some() || driver.replica.stopped.is_some() {
+            if driver.replica.group().is_some() || driver.replica.stopped().is_some() {
                 return;
             }
             decide(&driver.local.info(&driver.replica), &others, nodes)
@@ -300,7 +300,7 @@ fn start_plan(
     let Some((node, _)) = plan.numbered().find(|(_, founder)| founder.instance == own) else {
         return Ok(());
     };
-    if replica.group.is_some() || registration.is_under_way() {
+    if replica.group().is_some() || registration.is_under_way() {
         return Ok(());
     }
     for (node, founder) in plan.numbered().filter(|(_, founder)| founder.instance != own) {

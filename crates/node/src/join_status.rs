@@ -34,10 +34,10 @@ pub(crate) fn at_first(entrance: &JoinMode) -> String {
 impl JoinStatus {
     /// It waits for what `text` says.
     pub(crate) fn waits(&mut self, replica: &mut Replica, text: String) {
-        if replica.waits_for != text {
+        if replica.waits_for() != text {
             tracing::info!("waiting: {text}");
         }
-        replica.waits_for = text;
+        replica.set_waits_for(text);
         self.is_refused = false;
         self.logged.clear();
     }
@@ -45,7 +45,7 @@ impl JoinStatus {
     /// The node at `addr` has not added this node.
     pub(crate) fn was_not_added(&mut self, replica: &mut Replica, addr: &str, error: &DialError) {
         let reason = error.to_string();
-        replica.waits_for = format!("{addr}: {reason}");
+        replica.set_waits_for(format!("{addr}: {reason}"));
         if self.logged.get(addr) != Some(&reason) {
             tracing::warn!(addr, error = reason, "not added yet");
             self.logged.insert(addr.to_owned(), reason);
@@ -55,6 +55,6 @@ impl JoinStatus {
 
     /// The join status, and whether an operator must act on a refusal; `None` in a cluster.
     pub(crate) fn what_it_waits_for(&self, replica: &Replica) -> Option<(String, bool)> {
-        replica.is_waiting().then(|| (replica.waits_for.clone(), self.is_refused))
+        replica.is_waiting().then(|| (replica.waits_for().to_owned(), self.is_refused))
     }
 }

@@ -61,7 +61,7 @@ pub(crate) async fn join(node: Node) {
         seeds.extend(driver.local.config.all_seeds());
         (driver.local.env.clone(), seeds)
     };
-    if seeds.is_empty() && node.driver.borrow().replica.group.is_none() {
+    if seeds.is_empty() && node.driver.borrow().replica.group().is_none() {
         let addr = node.with(|driver| driver.local.info(&driver.replica)).peer_addr;
         tracing::info!(
             "this node is in no cluster and waits until a member adds it: \
@@ -73,7 +73,7 @@ pub(crate) async fn join(node: Node) {
     loop {
         {
             let driver = node.driver.borrow();
-            if driver.replica.group.is_some() || driver.replica.stopped.is_some() {
+            if driver.replica.group().is_some() || driver.replica.stopped().is_some() {
                 return;
             }
         }
@@ -104,12 +104,12 @@ pub(crate) async fn seek(node: Node) {
         return;
     }
     let (mut pause, mut all_are_ours) = (SEEK_PAUSE_MIN, false);
-    if node.with(|driver| driver.replica.closed_to_clients.is_some()) {
+    if node.with(|driver| driver.replica.is_closed_to_clients()) {
         look_first(&node, &env, &seeds).await;
     }
     loop {
         env.clock.sleep(pause).await;
-        if node.driver.borrow().replica.stopped.is_some() {
+        if node.driver.borrow().replica.stopped().is_some() {
             return;
         }
         let has_reason = node.with(|Driver { replica, membership, health, .. }| {
@@ -117,7 +117,7 @@ pub(crate) async fn seek(node: Node) {
             let may_be_split = !all_are_ours && !seeds.iter().all(is_members);
             membership.addresses.misses_members(replica)
                 || health.split.needs_a_look(replica)
-                || (replica.group.is_some() && may_be_split)
+                || (replica.group().is_some() && may_be_split)
         });
         if !has_reason {
             pause = SEEK_PAUSE_MIN;

@@ -79,12 +79,11 @@ impl Membership {
         change: &Change,
         asker: oneshot::Sender<Outcome>,
     ) {
-        let (leading, since) = (replica.is_leading(), replica.now());
-        let Some(group) = replica.group.as_mut().filter(|_| leading) else {
-            let error = replica.no_leader();
-            return give(asker, Err(error));
-        };
-        match group.change(change) {
+        if !replica.is_leading() {
+            return give(asker, Err(replica.no_leader()));
+        }
+        let since = replica.now();
+        match replica.change_members(change) {
             Ok((index, term)) => {
                 let awaits = Awaits::Change;
                 self.await_change(replica, PendingChange { index, term, awaits, asker, since });
@@ -101,7 +100,7 @@ impl Membership {
     /// Asks the replica to hand the entry back when it is applied.
     fn await_change(&mut self, replica: &mut Replica, pending: PendingChange) {
         self.pending.push(pending);
-        replica.awaited = self.first_pending();
+        replica.await_entries(self.first_pending());
     }
 
     /// Answers the callers whose changes are at or below the applied index. `entry` was just
@@ -116,7 +115,7 @@ impl Membership {
         if let Some(entry) = entry {
             self.settle_departure(local, replica, registration, entry);
         }
-        let applied = replica.machine.applied();
+        let applied = replica.applied();
         while let Some(at) = self.pending.iter().position(|one| one.index <= applied) {
             let pending = self.pending.swap_remove(at);
             let here =
@@ -147,7 +146,7 @@ impl Membership {
                 },
             );
         }
-        replica.awaited = self.first_pending();
+        replica.await_entries(self.first_pending());
     }
 
     /// A change of members is applied.
@@ -192,7 +191,7 @@ impl Membership {
     /// ended.
     pub(crate) fn is_gone(&self, replica: &Replica, node: NodeId) -> bool {
         replica.members().has_left(node)
-            && !replica.machine.configuration().is_voter(node)
+            && !replica.configuration().is_voter(node)
             && self.departure.is_known()
     }
 
@@ -245,7 +244,7 @@ impl Membership {
         }
         let own = replica.node();
         let leads = replica.is_elected();
-        if leads && !replica.machine.configuration().is_voter(own) {
+        if leads && !replica.configuration().is_voter(own) {
             // This node was elected before it knew that it has lost its vote. Raft would let it
             // lead.
             gossip.hand_over(replica);
@@ -256,7 +255,7 @@ impl Membership {
 
     /// Proposes the next change that is due without a request, if there is one.
     fn next_change(&mut self, local: &LocalNode, replica: &mut Replica, gossip: &Gossip) {
-        let configuration = replica.machine.configuration();
+        let configuration = replica.configuration();
         let change = if configuration.is_joint() {
             // After a change of leaders, raft-rs may never leave the joint configuration by itself.
             Some(Change { steps: Vec::new(), context: Note::None.encode() })
@@ -266,9 +265,7 @@ impl Membership {
                 .or_else(|| self.formats.next_format(local, replica))
         };
         let Some(change) = change else { return };
-        if let Some(group) = &mut replica.group
-            && let Err(error) = group.change(&change)
-        {
+        if let Err(error) = replica.change_members(&change) {
             tracing::debug!(%error, "change of members has to wait");
         }
     }

@@ -14,7 +14,7 @@ use quorate_api::{
     AdminReply, AdminRequest, Api, Channels, Consistency, Error, Place, Session, Status,
 };
 use quorate_consensus::peers::{Admission, Peers, Purpose};
-use quorate_consensus::{Group, GroupRole, Index};
+use quorate_consensus::{Group, Index};
 use quorate_env::{Env, Stream};
 use quorate_replica::Stop;
 use quorate_replica::observer::Observer;
@@ -99,7 +99,8 @@ impl Node {
         let peers = Peers::new(env.clone(), secret, admission, inbox, pace);
         {
             let driver = &mut *driver.borrow_mut();
-            driver.replica.peers = Some(Rc::clone(&peers));
+            driver.replica.connect(Rc::<Peers>::clone(&peers));
+            driver.membership.addresses.peers = Some(Rc::clone(&peers));
             driver.membership.addresses.link_members(&driver.replica);
         }
         Ok(Self { driver, peers, has_started: Rc::new(Cell::new(false)) })
@@ -149,13 +150,12 @@ impl Node {
     pub async fn drain(&self) {
         let (env, deadline, flushed) = {
             let driver = &mut *self.driver.borrow_mut();
-            driver.replica.draining = true;
             let ending = Error::Stopped { reason: "this node is shutting down".into() };
             driver.events.fail_all(&ending);
-            driver.replica.send_clients_away();
+            driver.replica.begin_to_drain();
             let flushed = driver.replica.flush_before_the_end();
             let deadline = driver.local.now() + HAND_OVER_TIME;
-            if !driver.replica.group.as_ref().is_some_and(Group::is_alone) {
+            if !driver.replica.group().is_some_and(Group::is_alone) {
                 driver.health.gossip.hand_over(&mut driver.replica);
             }
             driver.replica.wake();
@@ -190,12 +190,12 @@ impl Node {
 
     fn is_drained(&self, flushed: Index) -> bool {
         let driver = self.driver.borrow();
-        let alone = driver.replica.group.as_ref().is_none_or(Group::is_alone);
-        let leads =
-            driver.replica.group.as_ref().is_some_and(|group| group.role() == GroupRole::Leader);
+        let alone = driver.replica.group().is_none_or(Group::is_alone);
+        let leads = driver.replica.is_elected();
         let idle = driver.replica.is_idle();
-        let settled = alone || !leads || driver.replica.machine.configuration().voters.len() < 2;
-        driver.replica.stopped.is_some() || (idle && settled && driver.replica.is_flushed(flushed))
+        let settled = alone || !leads || driver.replica.configuration().voters.len() < 2;
+        driver.replica.stopped().is_some()
+            || (idle && settled && driver.replica.is_flushed(flushed))
     }
 
     async fn join_member(
@@ -248,7 +248,7 @@ impl Node {
 
     fn read_log(&self, index: u64) -> Result<AdminReply, Error> {
         let driver = self.driver.borrow();
-        let Some(group) = &driver.replica.group else { return Err(driver.replica.no_leader()) };
+        let Some(group) = driver.replica.group() else { return Err(driver.replica.no_leader()) };
         let entry =
             group.read_log(Index(index)).map_err(|error| Error::not_applied(error.to_string()))?;
         Ok(entry.map_or_else(

@@ -172,7 +172,9 @@ pub(crate) fn build(
     if let Some(why) = format::mismatch(driver.replica.format(), driver.local.config.formats) {
         return Err(StartError::Format(why));
     }
-    driver.replica.observer = observer;
+    if let Some(observer) = observer {
+        driver.replica.observe(observer);
+    }
     driver.membership.doubt_departures(&driver.replica, driver.replica.found_term());
     enter(&mut driver.local, &mut driver.replica, &mut driver.membership.addresses)?;
     driver.health.split.begin(&driver.local, &mut driver.replica);

@@ -105,15 +105,13 @@ impl Hub {
         news.newcomers.retain(|node, _| hears_messages(formats, *node));
         self.tell(&news, listening_members(replica, formats), |node, frame| {
             // An unreachable member gets all topics when its link is back.
-            replica.send_frame(node, LinkKind::Bulk, frame)
-                || replica.peers.as_ref().is_none_or(|peers| !peers.is_up(node, LinkKind::Bulk))
+            replica.send_frame(node, LinkKind::Bulk, frame) || !replica.has_bulk_link(node)
         });
     }
 
     /// On each tick: repeats subscriptions that a member has missed, and logs dropped messages.
     pub(crate) fn tend_messages(&self, replica: &Replica) {
-        let Some(peers) = &replica.peers else { return };
-        self.repeat_news(|node| peers.queued_bytes(node, LinkKind::Bulk) <= QUEUED_BYTES_MAX);
+        self.repeat_news(|node| replica.queued_bytes(node) <= QUEUED_BYTES_MAX);
         self.tell_of_losses(replica.now());
     }
 }
@@ -121,10 +119,9 @@ impl Hub {
 /// What sends a message to the other members.
 fn spread(replica: &Replica, formats: &MemberFormats) -> impl Fn(&Message, &mut Losses) {
     move |message, losses| {
-        let Some(peers) = &replica.peers else { return };
         let frame = Frame::Publish { message: message.clone() };
         for node in listening_members(replica, formats) {
-            if peers.queued_bytes(node, LinkKind::Bulk) <= QUEUED_BYTES_MAX {
+            if replica.queued_bytes(node) <= QUEUED_BYTES_MAX {
                 // At most once: an unreachable member misses the message.
                 replica.send_frame(node, LinkKind::Bulk, &frame);
             } else {

@@ -148,7 +148,7 @@ impl Requests {
             let error = replica.no_leader();
             give(asker, Err(error));
         }
-        let Some(peers) = replica.peers.clone() else { return };
+        let Some(peers) = membership.addresses.peers.clone() else { return };
         local.env.tasks.spawn(Box::pin(async move {
             let lost = Err(Error::unknown("the leader stopped"));
             let outcome = answer.await.unwrap_or(lost);

@@ -43,11 +43,11 @@ pub(crate) fn status(
     status.other_clusters = health.split.other_clusters();
     status.disk_slow = health.disk.disk_trouble(replica);
     status.backup = local.config.backups.clone().map(|schedule| {
-        let (version, record) = replica.machine.keyspace().backups();
+        let (version, record) = replica.keyspace().backups();
         let history = History::of(&status.cluster, record);
         BackupStatus::new(schedule, (version, history), local.env.clock.wall_ms(), status.uptime_ms)
     });
-    if let Some(group) = &replica.group {
+    if let Some(group) = replica.group() {
         status.members = describe_members(local, replica, addresses, &health.detector, group);
     }
     status

@@ -75,10 +75,7 @@ impl Trace {
         let driver = &mut *node.driver.borrow_mut();
         let clock = Arc::clone(&driver.local.env.clock);
         let recorder = Rc::new(Recorder { clock, next: RefCell::default() });
-        driver.replica.observer = Some(Rc::<Recorder>::clone(&recorder));
-        if let Some(group) = &mut driver.replica.group {
-            group.observe(Rc::<Recorder>::clone(&recorder));
-        }
+        driver.replica.observe(Rc::<Recorder>::clone(&recorder));
         Self { node: node.clone(), recorder }
     }
 
@@ -90,7 +87,7 @@ impl Trace {
             let link = if is_bulk { LinkKind::Bulk } else { LinkKind::Control };
             *is_lost = !self.node.peers.is_up(sent.to, link);
         }
-        if let Some(group) = &self.node.driver.borrow().replica.group {
+        if let Some(group) = self.node.driver.borrow().replica.group() {
             sample.is_pre_candidate = group.is_pre_candidate();
             sample.vote = group.vote().map(|vote| vote.0);
             sample.timer = group.election_timer();

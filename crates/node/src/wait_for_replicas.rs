@@ -47,7 +47,7 @@ impl Node {
             let now = env.clock.now();
             if have >= replicas
                 || deadline.is_some_and(|deadline| now >= deadline)
-                || self.driver.borrow().replica.stopped.is_some()
+                || self.driver.borrow().replica.stopped().is_some()
             {
                 return have;
             }
@@ -74,7 +74,7 @@ impl Node {
 
 /// How many other members hold `index` durably; `None` on a follower.
 fn replicas_with(replica: &Replica, index: Index) -> Option<u64> {
-    let progress = replica.group.as_ref()?.progress();
+    let progress = replica.group()?.progress();
     let own = replica.node();
     let others = progress.iter().filter(|member| member.node != own);
     let count = others.filter(|member| member.matched >= index).count() as u64;
@@ -83,6 +83,6 @@ fn replicas_with(replica: &Replica, index: Index) -> Option<u64> {
 
 /// The count that an acknowledgement implies: a majority, without the leader.
 fn replicas_at_least(replica: &Replica) -> u64 {
-    let has_group = replica.group.is_some();
-    if has_group { (replica.machine.configuration().voters.len() / 2) as u64 } else { 0 }
+    let has_group = replica.group().is_some();
+    if has_group { (replica.configuration().voters.len() / 2) as u64 } else { 0 }
 }

@@ -1,22 +1,21 @@
 //! Applies committed entries and answers their clients. Every entry on this node takes this path.
 
 pub(crate) mod addressees;
-pub(crate) mod backlog;
 pub(crate) mod carry;
 mod changes;
 pub(crate) mod error;
 pub(crate) mod lag;
 pub(crate) mod long_entries;
 pub(crate) mod machine;
+mod prefetch;
+pub(crate) mod queue;
 mod rehearsal;
 pub(crate) mod storage;
 
 use std::task::Context;
 
-use quorate_consensus::codec::put_varint;
 use quorate_consensus::log::Done;
-use quorate_consensus::peers::{FrameKind, LinkKind};
-use quorate_consensus::{Body, Committed, GroupRole, LogFailed, Outgoing};
+use quorate_consensus::{Body, Committed, LogFailed};
 use quorate_env::Mono;
 
 use crate::apply::addressees::Addressees;
@@ -26,6 +25,7 @@ use crate::effects::{self, Effect};
 use crate::observer::Applied;
 use crate::replica::{Replica, Stop};
 use crate::session::Waiter;
+use crate::tickets::Tickets;
 use crate::write::placed::Interposed;
 
 /// Steps of freeing memory between two looks at the clock.
@@ -41,9 +41,16 @@ impl Replica {
     /// Sends the messages that have waited for the log, or for their bundle.
     pub fn send_due(&mut self, cx: &mut Context<'_>) {
         self.send_messages();
-        let mut due = Vec::new();
-        self.bundles.poll(&*self.env.clock, cx, &mut due);
-        self.send_now(due);
+        self.links.send_bundles(&*self.env.clock, cx, &mut self.group);
+    }
+
+    fn send_messages(&mut self) {
+        self.links.send_raft(&mut self.out.messages, &*self.env.clock, &mut self.group);
+    }
+
+    /// Members that wait for an entry hear of its commit as soon as they have it.
+    pub fn announce_commit(&mut self) -> bool {
+        self.links.announce_commit(self.group.as_mut())
     }
 
     /// Advances Raft by one step, and applies entries until the node has to act. False if there was
@@ -58,7 +65,7 @@ impl Replica {
         }
         self.carry_out()?;
         // Entries that wait must not become more with each step.
-        self.apply_backlog().map(|_| true)
+        self.apply_queued().map(|_| true)
     }
 
     /// The next effect for the node. See [`Replica::proceed`].
@@ -71,7 +78,7 @@ impl Replica {
         if !self.effects.end_pause() {
             return Ok(());
         }
-        self.apply_backlog()?;
+        self.apply_queued()?;
         self.carry_out()
     }
 
@@ -110,45 +117,6 @@ impl Replica {
         Ok(())
     }
 
-    fn send_messages(&mut self) {
-        if self.peers.is_none() {
-            return;
-        }
-        let mut due = Vec::new();
-        for message in self.out.messages.drain(..) {
-            if message.bulk {
-                let waiting_bytes = message.may_wait.then(|| message.entry_bytes());
-                self.bundles.add(
-                    message.to,
-                    message,
-                    waiting_bytes,
-                    self.env.clock.now(),
-                    &mut due,
-                );
-            } else {
-                due.push(message);
-            }
-        }
-        self.send_now(due);
-    }
-
-    pub(crate) fn send_now(&mut self, messages: Vec<Outgoing>) {
-        let Some(peers) = &self.peers else { return };
-        for message in messages {
-            let link = if message.bulk { LinkKind::Bulk } else { LinkKind::Control };
-            let sent = peers.send(message.to, link, FrameKind::Raft, |out| {
-                put_varint(out, self.id.0);
-                message.encode(out);
-            });
-            if !sent
-                && message.bulk
-                && let Some(group) = &mut self.group
-            {
-                group.unreachable(message.to);
-            }
-        }
-    }
-
     /// The reads of sessions here that are between the parts of `entry`.
     pub(crate) fn placed_in(&self, entry: &Committed) -> Vec<Interposed> {
         self.writes.placed_in(self.node, entry.index, entry.term)
@@ -174,7 +142,7 @@ impl Replica {
             Body::Empty | Body::Normal(_) => None,
         };
         let (own, before_ms) = (self.node, self.machine.keyspace().stamp_ms());
-        let Self { env, machine, writes, reads, released, owed, rounds, .. } = self;
+        let Self { env, machine, writes, reads, released, links, rounds, .. } = self;
         let began = env.clock.now();
         // Housekeeping comes last in its entry.
         let mut cleaned_since = rounds.are_at(entry.index).then_some(began);
@@ -206,7 +174,7 @@ impl Replica {
             }
             match owner {
                 Owner::Origin { node, .. } if was_leading && node != own => {
-                    owed.insert(node, entry.index);
+                    links.owe_commit(node, entry.index);
                 }
                 Owner::Origin { .. } | Owner::Proposer | Owner::Ticket(_) => {}
             }
@@ -218,7 +186,7 @@ impl Replica {
         self.snapshots.replay_records += self.machine.last_records;
         addressees.messages.into_iter().for_each(|it| self.effects.push(Effect::Publish(it)));
         self.refuse_overtaken(addressees.overtaken);
-        self.settle_tickets(entry, attempted, waiting);
+        self.with_tickets(|tickets, on| tickets.entry_applied(on, entry, attempted, waiting));
         self.spread_changes(authors);
         self.spread_users(entry.index, changes);
         self.note_times(began, cleaned_since, addressees.answered);
@@ -277,30 +245,7 @@ impl Replica {
         self.dispel_doubts();
         let highest_ms = self.machine.keyspace().stamp_ms();
         self.stamp.lead_from(highest_ms, &*self.env.clock);
-        self.call_for_all_tickets();
-    }
-
-    /// Members that wait for an entry hear of its commit as soon as they have it.
-    pub fn pay_owed(&mut self) -> bool {
-        if self.owed.is_empty() {
-            return false;
-        }
-        let Some(group) = self.group.as_mut().filter(|group| group.role() == GroupRole::Leader)
-        else {
-            self.owed.clear();
-            return false;
-        };
-        let progress = group.progress();
-        let before = self.owed.len();
-        self.owed.retain(|node, index| {
-            let member = progress.iter().find(|progress| progress.node == *node);
-            member.is_some_and(|member| member.matched < *index)
-        });
-        let paid = self.owed.len() < before;
-        if paid {
-            group.announce_commit();
-        }
-        paid
+        self.with_tickets(Tickets::call_for_all_tickets);
     }
 
     /// Continues commands that waited for earlier ones of their session.

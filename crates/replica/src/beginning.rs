@@ -37,7 +37,7 @@ impl Replica {
         self.machine.found(founders, format).map_err(|error| error.to_string())?;
         let configuration = self.machine.configuration().clone();
         let mark = SnapshotMark { index: Index(1), term: Term(1), configuration };
-        if self.is_on_disk() {
+        if self.settings.is_on_disk() {
             let sealed = self.machine.keyspace_mut().engine_mut().seal(&snapshots::note_of(&mark));
             sealed.map_err(|error| error.to_string())?;
         } else {

@@ -19,6 +19,7 @@ use crate::session::{CommandKind, HeldCommand, Pipeline, Reach, Released, Turn, 
 use crate::users::Mark;
 use crate::write::batch::Side;
 use crate::write::free_space::OVER_MEMORY;
+use crate::write::staging;
 
 /// The most arguments of a read that is placed between writes. Its keys may have to be fetched
 /// first.
@@ -35,7 +36,8 @@ impl Replica {
             return pipeline.refuse(refusal);
         }
         let kind = if call.spec.asked_for(call.args).is_write() {
-            if self.may_be_staged(call) { CommandKind::Staged } else { CommandKind::Write }
+            let is_staged = staging::may_be_staged(self.machine.keyspace_mut(), call);
+            if is_staged { CommandKind::Staged } else { CommandKind::Write }
         } else {
             let reach = match self.reach(call.spec, call.args, call.args.len()) {
                 Reach::Keys if pipeline.is_remaking() && self.is_large(call) => Reach::Wide,
@@ -51,7 +53,7 @@ impl Replica {
         if remakes(call.spec) {
             pipeline.remakes();
         }
-        let mark = self.mark(pipeline);
+        let mark = Mark::of(self.machine.keyspace(), pipeline);
         self.take_in(pipeline, kind, 1, |out| encode_call(out, &mark, call));
     }
 
@@ -79,7 +81,7 @@ impl Replica {
         if calls.iter().any(|call| remakes(call.spec)) {
             pipeline.remakes();
         }
-        let mark = self.mark(pipeline);
+        let mark = Mark::of(self.machine.keyspace(), pipeline);
         let encode = |out: &mut Vec<u8>| match kind {
             CommandKind::Write | CommandKind::Staged => encode_transaction(out, &mark, transaction),
             CommandKind::Read(..) => {
@@ -106,7 +108,7 @@ impl Replica {
             (Turn::Go(waiter), CommandKind::Staged) => {
                 let mut part = Vec::new();
                 encode(&mut part);
-                self.stage(waiter, &part);
+                self.with_staging(|staging, on| staging.stage(on, waiter, &part));
             }
             (Turn::Go(waiter), CommandKind::Read(consistency, _)) => {
                 self.take_read(consistency, waiter, encode);
@@ -187,7 +189,9 @@ impl Replica {
             let (db, spec, args) = (call.db, call.spec, call.args.as_args());
             // A named request may be a repetition, whose own result has used up the memory.
             let is_new = transaction.idempotency.is_none();
-            let too_large = || is_new.then(|| self.refusal_unstaged(db, spec, args))?.map(Ok);
+            let refusal =
+                || staging::refusal_unstaged(self.keyspace(), &self.settings, db, spec, args);
+            let too_large = || is_new.then(refusal)?.map(Ok);
             self.refusal(db, spec, args).or_else(too_large)
         })
     }
@@ -202,13 +206,13 @@ impl Replica {
 
     /// Why this node can take nothing in at the moment.
     pub(crate) fn failure(&self) -> Option<Error> {
-        if let Some(reason) = &self.stopped {
+        if let Some(reason) = &self.availability.stopped {
             return Some(Error::Stopped { reason: reason.clone().into() });
         }
         if self.group.is_none() {
             return Some(self.no_leader());
         }
-        if let Some(why) = &self.closed_to_clients {
+        if let Some(why) = &self.availability.closed_to_clients {
             return Some(Error::not_applied(why.clone()));
         }
         if let Some(doubtful) = self.divergence.refusal() {
@@ -248,7 +252,7 @@ impl Replica {
         }
         if spec.may_wait(args) {
             let keys = spec.key_positions(args).count();
-            let refusal = self.clients.refusal(args.payload_bytes(), keys);
+            let refusal = self.tickets.clients.refusal(args.payload_bytes(), keys);
             if refusal.is_some() {
                 return refusal;
             }
@@ -286,7 +290,7 @@ impl Replica {
         // This session may have seen a newer state than this node has: see `forwarded_reads`.
         // Or an earlier read of it has to wait, and will see a newer one.
         let behind = waiter.seen() > self.machine.applied().0 || waiter.follows_detour();
-        let goes_on = self.stopped.is_none() && !behind;
+        let goes_on = self.availability.stopped.is_none() && !behind;
         let leased = consistency == Consistency::Lease && goes_on && self.is_current();
         let may_now = if leased {
             Ok(false)
@@ -317,7 +321,7 @@ impl Replica {
         if waiter.is_placed() {
             return self.place_read(Side::Behind, released);
         }
-        let Self { stopped, group, .. } = &*self;
+        let (stopped, group) = (&self.availability.stopped, &self.group);
         let needs_leader = !matches!(waiter.kind(),
             CommandKind::Read(stale @ Consistency::Stale { .. }, _)
                 if self.may_read_now(stale) == Ok(true));
@@ -337,7 +341,9 @@ impl Replica {
                 let Self { env, writes, .. } = self;
                 writes.push(|| env.clock.now(), entry::commands_in(&part), waiter, encode);
             }
-            CommandKind::Staged => self.stage(waiter, &part),
+            CommandKind::Staged => {
+                self.with_staging(|staging, on| staging.stage(on, waiter, &part));
+            }
             CommandKind::Read(consistency, _) => self.take_read(consistency, waiter, encode),
         }
         self.wake();

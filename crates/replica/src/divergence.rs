@@ -103,7 +103,10 @@ impl Replica {
 
     /// Acts on the reports of the others: once a second, and when a difference is found.
     pub fn judge_state(&mut self) {
-        let Some(group) = self.group.as_ref().filter(|_| self.stopped.is_none()) else { return };
+        let Some(group) = self.group.as_ref().filter(|_| self.availability.stopped.is_none())
+        else {
+            return;
+        };
         let (now, own, configuration) = (self.now(), self.node, group.configuration());
         let members = configuration.members();
         self.divergence.told.retain(|node, _| members.contains(node));

@@ -4,6 +4,7 @@ use quorate_api::Status;
 use quorate_api::status::Role;
 use quorate_consensus::{Group, GroupRole};
 
+use crate::memory;
 use crate::replica::Replica;
 use crate::timings::Timings;
 
@@ -14,7 +15,7 @@ impl Replica {
             group: self.id.0,
             role: self.role(),
             loading: self.is_loading(),
-            stopped: self.stopped.clone(),
+            stopped: self.availability.stopped.clone(),
             leader: self.leader().map_or(0, |leader| leader.0),
             forwarded: self.forwarded,
             read_rounds: self.reads.rounds,
@@ -22,8 +23,10 @@ impl Replica {
             ..Status::default()
         };
         let doubtful = self.divergence.trouble().map(str::to_owned);
-        let closed = || self.closed_to_clients.clone();
-        status.trouble = doubtful.or_else(closed).or_else(|| self.refused_by_others());
+        let closed = || self.availability.closed_to_clients.clone();
+        status.trouble = doubtful
+            .or_else(closed)
+            .or_else(|| self.availability.refused_by_others(self.group.as_ref(), self.now()));
         if self.is_leading() {
             status.clock_ahead_ms = self.stamp.wall_ahead_ms(&*self.env.clock);
         }
@@ -45,7 +48,8 @@ impl Replica {
     /// True while what was committed before the start is being applied, and no other member could
     /// answer meanwhile.
     pub fn is_loading(&self) -> bool {
-        let Some(group) = self.group.as_ref().filter(|_| self.stopped.is_none()) else {
+        let Some(group) = self.group.as_ref().filter(|_| self.availability.stopped.is_none())
+        else {
             return false;
         };
         self.machine.applied() < group.committed_at_start()
@@ -53,8 +57,9 @@ impl Replica {
     }
 
     fn role(&self) -> Role {
-        let Some(group) = self.group.as_ref().filter(|_| self.stopped.is_none()) else {
-            return if self.stopped.is_some() { Role::Stopped } else { Role::Waiting };
+        let Some(group) = self.group.as_ref().filter(|_| self.availability.stopped.is_none())
+        else {
+            return if self.availability.stopped.is_some() { Role::Stopped } else { Role::Waiting };
         };
         match group.role() {
             GroupRole::Leader => Role::Leader,
@@ -98,12 +103,12 @@ impl Replica {
         status.engine_records = engine.records;
         status.engine_payload_bytes = engine.payload_bytes;
         status.engine_memory_bytes = engine.memory_bytes;
-        status.engine_waiting_bytes = self.waiting_bytes(&engine);
+        status.engine_waiting_bytes = memory::waiting_bytes(self.keyspace(), &self.settings);
         status.engine_held_bytes = engine.held_bytes;
         status.engine_waiting = engine.reclaimable + keyspace.flushed_keys();
         status.engine_disk_bytes = engine.disk_bytes;
         status.engine_durable =
-            if self.is_on_disk() { keyspace.engine().durable_applied() } else { 0 };
+            if self.settings.is_on_disk() { keyspace.engine().durable_applied() } else { 0 };
         status.engine_flushes = engine.flushes;
         status.engine_runs = engine.runs;
         status.engine_waited_reads = engine.waited_reads;

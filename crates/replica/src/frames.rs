@@ -8,7 +8,7 @@ use quorate_api::{Message, Topic, TopicKind};
 use quorate_consensus::codec::{DecodeError, Reader, put_bytes, put_varint};
 use quorate_consensus::{GroupId, Index, Term};
 
-use crate::tickets::word::Word;
+use crate::tickets::message::TicketMessage;
 
 /// A message between members.
 #[allow(missing_docs, reason = "what each carries is said in its first line")]
@@ -52,7 +52,7 @@ pub enum Frame {
     /// earlier ones.
     Subscriptions { is_first: bool, counts: Bytes },
     /// About clients that wait.
-    Tickets { word: Word },
+    Tickets { message: TicketMessage },
     /// Say when you have applied this entry: it has changed users.
     UsersAsk { index: Index },
     /// It is applied.
@@ -141,7 +141,7 @@ impl Frame {
                 out.extend_from_slice(parts);
             }
             Self::Removed => {}
-            Self::Tickets { word } => word.encode(out),
+            Self::Tickets { message } => message.encode(out),
             Self::Trying { number } => put_varint(out, *number),
             Self::UsersAsk { index } | Self::UsersHave { index } => put_varint(out, index.0),
             Self::ReadPass { number, part } => {
@@ -248,7 +248,7 @@ impl Frame {
             }
             14 => Self::Subscriptions { is_first: reader.bool()?, counts: reader.rest() },
             15 => Self::Trying { number: reader.varint()? },
-            16 => Self::Tickets { word: Word::decode(&mut reader)? },
+            16 => Self::Tickets { message: TicketMessage::decode(&mut reader)? },
             17 => Self::UsersAsk { index: Index(reader.varint()?) },
             18 => Self::UsersHave { index: Index(reader.varint()?) },
             25 => Self::Ping { sent_ns: reader.varint()? },
@@ -305,7 +305,7 @@ mod tests {
             Frame::ReadAnswer { number: 1, index: Index(5), now_ms: 77 },
             Frame::StampAsk { stamp_ms: 1 << 40 },
             Frame::Removed,
-            Frame::Tickets { word: Word::Ask },
+            Frame::Tickets { message: TicketMessage::Ask },
             Frame::UsersAsk { index: Index(300) },
             Frame::UsersHave { index: Index(300) },
             Frame::Ping { sent_ns: 1 << 50 },

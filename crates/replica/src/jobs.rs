@@ -9,7 +9,7 @@ use quorate_engine::EngineError;
 use quorate_env::Lane;
 use quorate_keyspace::{Planned, Thawed, Usage, Victims};
 
-use crate::apply::long_entries::state::Returned;
+use crate::apply::long_entries::answers::Returned;
 use crate::read::outcome::Answered;
 use crate::read::overtaking::state::WriteSet;
 use crate::scripts::trial::{End, Made};

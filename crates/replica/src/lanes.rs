@@ -1,5 +1,7 @@
 //! The worker threads on which replicas do what blocks. A node has one set for all its replicas.
 
+use std::cell::Cell;
+
 use quorate_engine::{Engine, Work, WorkKind};
 use quorate_env::{Lane, Tasks};
 
@@ -11,9 +13,10 @@ pub struct Lanes {
     /// Only for engines that wait for a device.
     pub(crate) engine: Option<EngineLanes>,
     readers: Vec<Box<dyn Lane>>,
+    /// Counts the jobs for readers.
+    reader_jobs: Cell<usize>,
     pub(crate) long_reads: Box<dyn Lane>,
-    /// Frees large values.
-    pub(crate) garbage: Box<dyn Lane>,
+    garbage: Box<dyn Lane>,
     pub(crate) snapshot_make: Box<dyn Lane>,
     pub(crate) snapshot_receive: Box<dyn Lane>,
     pub(crate) old_entries: Box<dyn Lane>,
@@ -68,6 +71,7 @@ impl Lanes {
         Self {
             engine,
             readers,
+            reader_jobs: Cell::new(0),
             long_reads: tasks.gathering_lane("long-reads"),
             garbage: tasks.lane("garbage"),
             snapshot_make: tasks.lane("snapshot-make"),
@@ -81,10 +85,16 @@ impl Lanes {
         }
     }
 
-    /// The lane for a replica's `nth` job of reading. The readers take turns.
+    /// The lane for the next job of reading. The readers take turns.
     #[expect(clippy::indexing_slicing, reason = "there is at least one")]
-    pub(crate) fn reader(&self, nth: usize) -> &dyn Lane {
-        &*self.readers[nth % self.readers.len()]
+    pub(crate) fn reader(&self) -> &dyn Lane {
+        self.reader_jobs.set(self.reader_jobs.get().wrapping_add(1));
+        &*self.readers[self.reader_jobs.get() % self.readers.len()]
+    }
+
+    /// Frees a large value off the loop.
+    pub(crate) fn free(&self, garbage: Box<dyn Send>) {
+        self.garbage.submit(Box::new(move || drop(garbage)));
     }
 }
 

@@ -7,6 +7,7 @@
 //! how it works.
 
 mod apply;
+mod availability;
 mod beginning;
 mod catalog;
 pub mod describe;
@@ -20,8 +21,10 @@ pub mod format;
 pub mod frames;
 mod jobs;
 mod lanes;
+mod links;
 mod listeners;
 pub mod members;
+mod memory;
 pub mod observer;
 mod read;
 mod replica;
@@ -46,6 +49,7 @@ pub use beginning::fit_log;
 pub use catalog::Catalog;
 pub use jobs::{Jobs, Report};
 pub use lanes::Lanes;
+pub use links::{Payload, Transport};
 pub use listeners::{Inquirer, Listeners};
 pub use read::follow::Follow;
 pub use replica::{Replica, Start, Stop};

@@ -25,13 +25,22 @@ impl Replica {
                 self.long_read_ended(number);
             }
             Job::HousekeepingDue(due, thawed) => self.told_whether_due(due, thawed)?,
-            Job::Tried { number, made, thawed } => self.tried(number, made, thawed)?,
+            Job::Tried { number, made, thawed } => {
+                self.machine.keyspace_mut().thaw(thawed);
+                if let Some(outcome) = self.with_scripts(|it, on| it.tried(on, number, made)) {
+                    self.end_trial(outcome)?;
+                }
+            }
             Job::Victims(chosen) => self.victims_chosen(chosen)?,
             Job::UsageGrown(grown, old) => self.usage_grown(*grown, old),
             Job::AppliedOnLane(returned) => self.applied_on_lane(*returned)?,
             Job::WriteSet(set) => self.write_set_known(set)?,
-            Job::SourcesRead(number, thawed) => self.sources_read(number, thawed),
-            Job::Planned(object, plan) => self.planned(object, plan)?,
+            Job::SourcesRead(number, thawed) => {
+                self.with_staging(|staging, on| staging.sources_read(on, number, thawed));
+            }
+            Job::Planned(object, plan) => {
+                self.with_staging(|staging, on| staging.planned(on, object, plan))?;
+            }
             Job::ContentScrubbed(walk, more) => self.content_scrubbed(walk, more),
             Job::LogScrubbed(read) => self.log_scrubbed(read),
             Job::PieceTaken(bytes) => self.effects.push(Effect::PieceTaken(bytes)),

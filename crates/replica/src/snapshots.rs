@@ -33,7 +33,7 @@ impl Replica {
         self.tell_of_refusals(now);
         self.repeat_lost_answer();
         self.divide_volume();
-        if self.is_on_disk() {
+        if self.settings.is_on_disk() {
             return self.tend_storage();
         }
         let Some(group) = &mut self.group else { return Ok(()) };
@@ -137,7 +137,7 @@ impl Replica {
     /// disk engine has no such file: it sends its state, and its log is cut up to the engine's
     /// durable index.
     pub(crate) fn check_own_snapshot(&mut self) {
-        if self.is_on_disk() {
+        if self.settings.is_on_disk() {
             return;
         }
         let now = self.now();

@@ -3,57 +3,35 @@
 use bytes::Bytes;
 use quorate_api::Error;
 use quorate_consensus::codec::Reader;
-use quorate_consensus::peers::{FrameKind, LinkKind};
+use quorate_consensus::peers::LinkKind;
 use quorate_consensus::{GroupRole, NodeId};
-use quorate_engine::EngineStats;
-use quorate_keyspace::Keyspace;
 
 use crate::apply::lag::Progress;
 use crate::effects::Effect;
 use crate::frames::Frame;
 use crate::replica::{PATIENCE_TIMES, Replica, Stop};
-
-/// A result may always take this fraction of the limit of memory.
-const SPARE_SHARE: u64 = 8;
-/// What the disk engine needs and does not report: for flushes and compactions, and for caches that
-/// are still to fill.
-const UNCOUNTED_BYTES_ON_DISK: u64 = 128 * 1024 * 1024;
-
-/// The system's own records take at least this, and no flush frees them.
-const SYSTEM_BYTES_MIN: u64 = 256;
-
-/// Estimates the share of `bytes` that flushed databases take, assuming keys of average size.
-fn part_of_flushed(bytes: u64, keyspace: &Keyspace) -> u64 {
-    let flushed = keyspace.flushed_keys();
-    if flushed == 0 {
-        return 0;
-    }
-    let all = flushed + keyspace.databases().iter().map(|row| row.keys).sum::<u64>();
-    let bytes = bytes.saturating_sub(SYSTEM_BYTES_MIN);
-    let part = u128::from(bytes) * u128::from(flushed) / u128::from(all);
-    u64::try_from(part).unwrap_or(bytes)
-}
+use crate::tickets::Tickets;
+use crate::write::staging::state::Staging;
 
 impl Replica {
     /// On each tick: retries and deadlines of commands.
     pub fn tend_commands(&mut self) -> Result<(), Stop> {
         if let Some(group) = &mut self.group {
             group.tick();
-            if group.role() == GroupRole::Leader || group.leader().is_some() {
-                self.led_at = self.env.clock.now();
-                self.leaderless_ticks = 0;
-            } else {
-                self.leaderless_ticks = self.leaderless_ticks.saturating_add(1);
-            }
+            self.availability.on_tick(group, self.env.clock.now());
         }
         self.watch_lag();
-        self.tend_scripts();
-        self.tend_staging();
+        self.refuse_if_busy();
+        self.with_staging(Staging::on_tick);
         self.expire_writes();
         self.expire_reads();
         self.tend_long_reads();
         self.tend_passed();
-        self.tend_deadlines();
+        if self.tickets.queue.awaits_idle() {
+            let now_ms = self.now_ms();
+            self.tickets.queue.check_idle(self.machine.keyspace(), now_ms);
+        }
+        self.with_tickets(Tickets::on_tick);
         self.repeat_question();
         self.repeat_stamp();
         self.watch_memory();
@@ -71,11 +49,10 @@ impl Replica {
     }
 
     fn watch_lag(&mut self) {
-        let last = self.storage.backlog.unapplied().next_back();
         let progress = Progress {
             applied: self.machine.applied(),
-            waiting: last.or(self.long_entries.unapplied().next_back()).map(|entry| entry.index),
-            is_busy: self.long_entries.is_busy(),
+            waiting: self.apply_queue.unapplied().next_back().map(|entry| entry.index),
+            is_busy: self.apply_queue.is_busy(),
         };
         self.lag.observe(self.now(), progress, self.settings.patience);
     }
@@ -115,31 +92,6 @@ impl Replica {
         self.used_bytes() > self.memory_limit
     }
 
-    /// How much memory is left below this node's own limit, with either engine. The limit leaves
-    /// room above it, so a little is always there.
-    pub(crate) fn spare_memory_bytes(&self) -> u64 {
-        let (stats, limit) =
-            (self.machine.keyspace().engine().stats(), self.settings.max_memory_bytes);
-        let spare = if self.is_on_disk() {
-            let used = stats.memory_bytes.saturating_sub(stats.waiting_bytes);
-            // Its caches leave gaps all over the heap, in which a large result finds no room.
-            limit.saturating_sub(used + UNCOUNTED_BYTES_ON_DISK) / 2
-        } else {
-            limit.saturating_sub(stats.memory_bytes.saturating_sub(self.waiting_bytes(&stats)))
-        };
-        spare.max(limit / SPARE_SHARE)
-    }
-
-    /// Bytes that are about to be freed. They do not count against the limit.
-    pub(crate) fn waiting_bytes(&self, stats: &EngineStats) -> u64 {
-        let (held, freed) = if self.is_on_disk() {
-            (stats.payload_bytes, 0)
-        } else {
-            (stats.memory_bytes, stats.waiting_bytes)
-        };
-        freed + part_of_flushed(held - freed, self.machine.keyspace())
-    }
-
     fn housekeep_if_due(&mut self) -> Result<(), Stop> {
         if self.housekeep || self.rounds.are_on() || !self.is_leading() {
             return Ok(());
@@ -173,10 +125,11 @@ impl Replica {
         self.drop_round();
         self.repeat_question();
         if role != GroupRole::Leader {
-            // Order matters: forwarded batches go back to their members.
+            // The forwarded batches of a trial go back to their members with the others.
             self.give_up_trial();
             self.give_back_inbound();
-            self.give_up_tickets();
+            self.with_tickets(Tickets::stop_leading);
+            assert!(self.writes.inbound.is_empty(), "only a leader keeps forwarded batches");
             self.stamp_wanted_ms = 0;
             self.housekeep = false;
             self.rounds.forget();
@@ -187,8 +140,7 @@ impl Replica {
 
     /// Sends a frame of ours; false when the link is down.
     pub fn send_frame(&self, to: NodeId, link: LinkKind, frame: &Frame) -> bool {
-        let encode = |out: &mut Vec<u8>| frame.encode(self.id, out);
-        self.peers.as_ref().is_some_and(|peers| peers.send(to, link, FrameKind::Node, encode))
+        self.links.send_frame(to, link, frame)
     }
 
     /// A Raft message from a member.
@@ -206,11 +158,9 @@ impl Replica {
     /// A link to a member is down.
     pub fn link_down(&mut self, node: NodeId, link: LinkKind) {
         if link == LinkKind::Bulk {
-            let mut due = Vec::new();
-            self.bundles.lose(node, self.now(), &mut due);
-            self.send_now(due);
+            self.links.lose(node, self.now(), &mut self.group);
             self.snapshot_link_down(node);
-            self.member_lost(node);
+            self.with_tickets(|tickets, on| tickets.member_lost(on, node));
         }
         if link == LinkKind::Control {
             self.doubt_answer(node);
@@ -224,9 +174,7 @@ impl Replica {
     /// A message from the same group on another member.
     pub fn hear(&mut self, from: NodeId, frame: Frame) {
         if self.is_leading() {
-            let mut due = Vec::new();
-            self.bundles.hurry(from, self.now(), &mut due);
-            self.send_now(due);
+            self.links.hurry(from, self.now(), &mut self.group);
         }
         match frame {
             Frame::Forward { term, number, parts } => {
@@ -243,7 +191,7 @@ impl Replica {
             }
             Frame::Scrubbed { index, hash } => self.scrubbed_there(from, (index, hash)),
             Frame::StampAsk { stamp_ms } => self.stamp_asked(from, stamp_ms),
-            Frame::Tickets { word } => self.hear_of_tickets(from, word),
+            Frame::Tickets { message } => self.with_tickets(|it, on| it.hear(on, from, message)),
             Frame::Trying { number } => {
                 let now = self.now();
                 self.writes.wait_on(number, now);
@@ -275,7 +223,7 @@ impl Replica {
         }
         if let Some(group) = &self.group {
             // The entry with the stamp is the next one, or is on its way already.
-            self.owed.insert(from, group.last().0.next());
+            self.links.owe_commit(from, group.last().0.next());
         }
     }
 }

@@ -11,6 +11,7 @@ use quorate_api::Reply;
 use quorate_api::acl::{DEFAULT_USER, Grade, Roster};
 use quorate_consensus::peers::LinkKind;
 use quorate_consensus::{GroupRole, Index, NodeId};
+use quorate_keyspace::Keyspace;
 use xxhash_rust::xxh3::xxh3_64;
 
 use crate::frames::Frame;
@@ -30,28 +31,30 @@ pub(crate) struct Mark {
     pub(crate) user: u64,
 }
 
-impl Replica {
-    /// The users as they are applied by now.
-    pub fn roster(&self) -> Rc<Roster> {
-        self.users.roster.follow(self.machine.keyspace().users());
-        Rc::clone(&self.users.roster)
-    }
-
+impl Mark {
     /// The mark for the commands of this pipeline.
-    pub(crate) fn mark(&self, pipeline: &Pipeline) -> Mark {
-        let (users, grade) = (self.machine.keyspace().users(), pipeline.grade());
+    pub(crate) fn of(keyspace: &Keyspace, pipeline: &Pipeline) -> Self {
+        let (users, grade) = (keyspace.users(), pipeline.grade());
         match grade {
             // While `default` has no record, its commands need no mark.
-            Grade::TRUSTED if !users.has_default() => Mark { grade: Grade::IMPLIED, user: 0 },
-            Grade::IMPLIED | Grade::TRUSTED => Mark { grade, user: 0 },
+            Grade::TRUSTED if !users.has_default() => Self { grade: Grade::IMPLIED, user: 0 },
+            Grade::IMPLIED | Grade::TRUSTED => Self { grade, user: 0 },
             grade => {
                 // For repeated requests, `default` must be the same user before and after it gets a
                 // record.
                 let known = users.of_grade(grade).filter(|known| known.name != DEFAULT_USER);
                 let user = known.map_or(0, |known| xxh3_64(&known.name));
-                Mark { grade, user }
+                Self { grade, user }
             }
         }
+    }
+}
+
+impl Replica {
+    /// The users as they are applied by now.
+    pub fn roster(&self) -> Rc<Roster> {
+        self.users.roster.follow(self.machine.keyspace().users());
+        Rc::clone(&self.users.roster)
     }
 
     /// Delays the answers to changes of users until all reachable members have applied them.
@@ -82,7 +85,7 @@ impl Replica {
         if self.group.as_ref().is_some_and(|group| group.role() == GroupRole::Leader) {
             let own = self.node;
             let others = self.machine.catalog().members().iter().map(|(node, _)| node);
-            self.owed.extend(others.filter(|node| *node != own).map(|node| (node, index)));
+            others.filter(|node| *node != own).for_each(|node| self.links.owe_commit(node, index));
         }
     }
 

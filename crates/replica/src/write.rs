@@ -7,6 +7,7 @@ pub(crate) mod eviction;
 pub(crate) mod free_space;
 pub(crate) mod group_commit;
 pub(crate) mod growth;
+mod own;
 pub(crate) mod placed;
 pub(crate) mod staging;
 pub(crate) mod writes;

@@ -70,9 +70,9 @@ pub(crate) async fn export(
             let reason = format!("this node is sending {EXPORTS_MAX} RDB files already");
             return Err(Error::Overloaded { reason: reason.into() });
         }
-        let machine = &driver.replica.machine;
-        let (file, _counted) = (machine.keyspace().rdb_file(export), Arc::clone(&driver.exports));
-        (machine.applied().0, Exporting { file, stage: Stage::Writing, _counted })
+        let replica = &driver.replica;
+        let (file, _counted) = (replica.keyspace().rdb_file(export), Arc::clone(&driver.exports));
+        (replica.applied().0, Exporting { file, stage: Stage::Writing, _counted })
     };
     Ok(stream(node, index, exporting, None))
 }

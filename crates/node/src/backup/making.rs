@@ -74,7 +74,7 @@ impl Pieces for Making {
     /// Otherwise the leader refuses writes until the backup is complete, which a cache must not do.
     /// A follower can't refuse writes, so nothing else would limit its memory.
     fn gives_way(replica: &Replica) -> bool {
-        !replica.is_leading() || replica.machine.keyspace().eviction_policy().evicts()
+        !replica.is_leading() || replica.keyspace().eviction_policy().evicts()
     }
 
     fn completed(driver: &mut Driver) {
@@ -107,17 +107,17 @@ pub(crate) async fn back_up(node: Node, consistency: Consistency) -> Result<Back
     barrier(&node, consistency).await?;
     let (header, view) = {
         let driver = node.driver.borrow();
-        let Some(group) = &driver.replica.group else { return Err(driver.replica.no_leader()) };
-        let index = driver.replica.machine.applied();
+        let Some(group) = driver.replica.group() else { return Err(driver.replica.no_leader()) };
+        let index = driver.replica.applied();
         let mark = group.snapshot().filter(|mark| mark.index == index).map(|mark| mark.term);
         let Some(term) = group.term_at(index).or(mark) else {
             return Err(Error::not_applied("a snapshot is being installed"));
         };
-        let stamp_ms = driver.replica.machine.keyspace().stamp_ms();
+        let stamp_ms = driver.replica.keyspace().stamp_ms();
         let cluster = driver.local.identity.cluster;
         let taken_ms = driver.local.env.clock.wall_ms();
         let header = Header { cluster, group: GROUP.0, index, term, stamp_ms, taken_ms };
-        (header, driver.replica.machine.keyspace().view())
+        (header, driver.replica.keyspace().view())
     };
     let failed = |error: std::io::Error| Error::not_applied(format!("begin a backup: {error}"));
     let (packer, beginning) = Packer::new(&header).map_err(failed)?;
@@ -143,11 +143,11 @@ pub(super) async fn barrier(node: &Node, consistency: Consistency) -> Result<(),
     session.submit(OwnedCall { consistency, ..call }.as_call());
     poll_fn(|cx| session.poll_answer(cx)).await?;
     let driver = node.driver.borrow();
-    if let Some(reason) = &driver.replica.stopped {
-        return Err(Error::Stopped { reason: reason.clone().into() });
+    if let Some(reason) = driver.replica.stopped() {
+        return Err(Error::Stopped { reason: reason.to_owned().into() });
     }
     // If the disk is full the leader answers the read, and this node's state stays behind.
-    if session.seen_index() > driver.replica.machine.applied().0 {
+    if session.seen_index() > driver.replica.applied().0 {
         return Err(driver.replica.no_room("its state lacks recent writes"));
     }
     Ok(())

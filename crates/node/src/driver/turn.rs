@@ -22,19 +22,19 @@ const TURN_TIME_MAX: Duration = Duration::from_millis(2);
 impl Driver {
     /// Runs until nothing is left to do; ready when the node has stopped.
     pub(crate) fn poll_turn(&mut self, cx: &mut Context<'_>, tick: &mut Sleep) -> Poll<Stop> {
-        if self.replica.stopped.is_none()
+        if self.replica.stopped().is_none()
             && let Err(stop) = self.turn(cx, tick)
         {
             self.stop(stop.0);
         }
         self.replica.release_held();
-        if self.replica.stopped.is_some() && self.is_noting(cx, tick) {
+        if self.replica.stopped().is_some() && self.is_noting(cx, tick) {
             return Poll::Pending;
         }
-        if let Some(reason) = &self.replica.stopped {
-            return Poll::Ready(Stop(reason.clone()));
+        if let Some(reason) = self.replica.stopped() {
+            return Poll::Ready(Stop(reason.to_owned()));
         }
-        self.replica.waker = Some(cx.waker().clone());
+        self.replica.sleep(cx.waker().clone());
         Poll::Pending
     }
 
@@ -55,11 +55,11 @@ impl Driver {
             busy |= self.replica.send_writes(cx)?;
             busy |= self.replica.ask_for_reads();
             busy |= self.advance_until(until)?;
-            busy |= self.replica.apply_backlog()?;
+            busy |= self.replica.apply_queued()?;
             self.handle_effects()?;
-            busy |= self.replica.tend_tickets();
+            busy |= self.replica.advance_tickets();
             busy |= self.replica.tend_users();
-            busy |= self.replica.pay_owed();
+            busy |= self.replica.announce_commit();
             busy |= self.replica.serve_reads()?;
             busy |= self.replica.pass_reads(cx);
             busy |= self.replica.release_held();
@@ -193,7 +193,7 @@ impl Driver {
                 self.health.isolation.observe(&self.replica);
             }
             Effect::Changed(changed) => {
-                let told = self.replica.machine.keyspace().key_events();
+                let told = self.replica.keyspace().key_events();
                 self.channels.tell_key_events(&changed.changes, told);
                 self.tracking.changed(&changed);
             }

@@ -128,12 +128,10 @@ impl DiskWatch {
         }
         let worth_it = delay / FASTER;
         let target = gossip.successor_that(replica, |node| gossip.disk_delay(node) <= worth_it);
-        if let Some(target) = target
-            && let Some(group) = &mut replica.group
-        {
+        if let Some(target) = target {
             tracing::warn!(to = target.0, trouble, "handing leadership over");
             self.for_disk_at = Some(now);
-            group.transfer(target);
+            replica.transfer(target);
         }
     }
 }

@@ -163,7 +163,7 @@ impl Gossip {
         disk_delay: impl FnOnce(&Replica) -> Duration,
     ) {
         let now = replica.now();
-        let Some(group) = replica.group.as_ref().filter(|_| now >= self.next) else {
+        let Some(group) = replica.group().filter(|_| now >= self.next) else {
             return;
         };
         let (configuration, leads) = (group.configuration(), group.role() == GroupRole::Leader);
@@ -193,7 +193,7 @@ impl Gossip {
         replica.limit_memory(bytes);
         self.update_replica(replica);
         replica.watch_memory();
-        let in_force = replica.memory_limit;
+        let in_force = replica.memory_limit();
         if in_force < bytes {
             tracing::info!(bytes, in_force, "another member's limit of memory is lower");
         }
@@ -203,10 +203,10 @@ impl Gossip {
     pub(crate) fn check_clock(&mut self, local: &LocalNode, replica: &mut Replica) {
         // Reports from before this machine slept must count as old.
         let (now, wall_ms) = (local.boottime(), local.env.clock.wall_ms());
-        let Some(group) = &mut replica.group else { return };
+        let Some(group) = replica.group() else { return };
         let voters = group.configuration().voters;
         let (clocks, witness) = self.judge(local.identity.node, &voters, now, wall_ms);
-        group.set_may_lead(clocks.may_lead());
+        replica.set_may_lead(clocks.may_lead());
         if clocks == Clocks::Near {
             replica.found_near(wall_ms, now, witness);
         }
@@ -244,12 +244,12 @@ impl Gossip {
         replica: &Replica,
         fits: impl Fn(NodeId) -> bool,
     ) -> Option<NodeId> {
-        let group = replica.group.as_ref()?;
+        let group = replica.group()?;
         let fits = |node: NodeId| {
             node != replica.node()
-                && replica.machine.configuration().is_voter(node)
+                && replica.configuration().is_voter(node)
                 && !self.is_lagging(node)
-                && replica.peers.as_ref().is_some_and(|peers| peers.is_up(node, LinkKind::Control))
+                && replica.is_reachable(node)
                 && fits(node)
         };
         let progress = group.progress().into_iter().filter(|p| p.active && fits(p.node));
@@ -260,23 +260,21 @@ impl Gossip {
 
     /// Hands leadership to the best successor, if there is one.
     pub(crate) fn hand_over(&self, replica: &mut Replica) {
-        if let Some(target) = self.best_successor(replica)
-            && let Some(group) = &mut replica.group
-        {
-            group.transfer(target);
+        if let Some(target) = self.best_successor(replica) {
+            replica.transfer(target);
         }
     }
 
     /// Gives the replica the smallest memory limit, and the members whose disks are full.
     pub(crate) fn update_replica(&self, replica: &mut Replica) {
-        replica.memory_limit = self.smallest_memory(replica.own_memory_limit());
-        replica.without_room = self.slower_than(NO_ROOM);
+        let memory_limit = self.smallest_memory(replica.own_memory_limit());
+        replica.set_cluster_limits(memory_limit, self.slower_than(NO_ROOM));
     }
 
     /// A colon and the reason why `node` can't lead; empty if no reason is known.
     pub(crate) fn why_it_does_not_lead(&self, replica: &Replica, node: NodeId) -> String {
         let name = replica.members().get(node).map_or("it", |member| member.name.as_str());
-        if replica.peers.as_ref().is_none_or(|peers| !peers.is_up(node, LinkKind::Control)) {
+        if !replica.is_reachable(node) {
             format!(": {name} can't be reached")
         } else if self.is_lagging(node) {
             format!(

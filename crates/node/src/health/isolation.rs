@@ -26,7 +26,7 @@ pub(crate) struct Isolation {
 /// because a learner never campaigns, and so never forgets its leader.
 fn is_led(replica: &Replica) -> bool {
     let is_near = |leader| leader == replica.node() || replica.is_reachable(leader);
-    replica.closed_to_clients.is_none() && replica.leader().is_some_and(is_near)
+    !replica.is_closed_to_clients() && replica.leader().is_some_and(is_near)
 }
 
 impl Isolation {

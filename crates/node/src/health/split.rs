@@ -160,7 +160,7 @@ impl Split {
                 tracing::info!("this node serves clients again");
             }
             self.cause = cause;
-            replica.closed_to_clients = cause.map(explain);
+            replica.close_to_clients(cause.map(explain));
         }
         // Only a leader knows that its table is the last one.
         if let Some(cause @ (Cause::Expects(_) | Cause::OtherCluster)) = cause

@@ -1,9 +1,10 @@
 //! The addresses of the other members, from the table, from handshakes and from probes.
 
 use std::collections::BTreeMap;
+use std::rc::Rc;
 
 use quorate_api::limits::MEMBERS_MAX;
-use quorate_consensus::peers::NodeInfo;
+use quorate_consensus::peers::{NodeInfo, Peers};
 use quorate_consensus::{Change, MemberChange, NodeId};
 use quorate_env::Mono;
 use quorate_replica::Replica;
@@ -39,6 +40,8 @@ pub(crate) struct AddressBook {
     founders: BTreeMap<u64, (String, String)>,
     /// Forgets the subscriptions of members whose links are dropped.
     channels: Hub,
+    /// The connections to the other members.
+    pub(crate) peers: Option<Rc<Peers>>,
 }
 
 impl AddressBook {
@@ -123,7 +126,7 @@ impl AddressBook {
     /// True while a member can't be reached.
     pub(crate) fn misses_members(&self, replica: &Replica) -> bool {
         let mut others = self.other_members(replica).into_iter();
-        replica.group.is_some() && others.any(|(node, ..)| !replica.is_reachable(node))
+        replica.group().is_some() && others.any(|(node, ..)| !replica.is_reachable(node))
     }
 
     /// An authenticated member gives its address. We use it if the address in the table fails,
@@ -155,7 +158,7 @@ impl AddressBook {
 
     /// Keeps links to all other members, and for a moment to those who have just left.
     pub(crate) fn link_members(&mut self, replica: &Replica) {
-        let (members, configuration) = (replica.members(), replica.machine.configuration());
+        let (members, configuration) = (replica.members(), replica.configuration());
         let is_gone = |node| members.has_left(node) && !configuration.is_voter(node);
         // A founder has no address in the table at first, so keep the one from its handshake.
         for (node, (_, addr)) in &self.unlisted {
@@ -175,7 +178,7 @@ impl AddressBook {
         // Founders' addresses are not known until they are found.
         others.retain(|(_, _, addr)| !addr.is_empty());
         self.channels.keep(|node| others.iter().any(|(other, ..)| *other == node));
-        if let Some(peers) = &replica.peers {
+        if let Some(peers) = &self.peers {
             peers.keep(&others);
         }
     }
@@ -201,7 +204,7 @@ impl AddressBook {
             }
             self.moved.pop_first();
         };
-        let configuration = replica.machine.configuration();
+        let configuration = replica.configuration();
         let step = if configuration.learners.contains(&node) {
             MemberChange::AddLearner(node)
         } else {

@@ -45,9 +45,9 @@ fn takes_a_vote(before: &Configuration, after: &Configuration) -> bool {
 impl Membership {
     /// A change of members is applied.
     pub(crate) fn note_departure(&mut self, replica: &Replica, before: &Configuration) {
-        if takes_a_vote(before, replica.machine.configuration()) {
+        if takes_a_vote(before, replica.configuration()) {
             let departure = &mut self.departure;
-            (departure.unknown, departure.confirmed_in) = (Some(replica.machine.applied()), None);
+            (departure.unknown, departure.confirmed_in) = (Some(replica.applied()), None);
         }
     }
 
@@ -57,7 +57,7 @@ impl Membership {
         if replica.members().has_leavers() {
             let departure = &mut self.departure;
             departure.term = term;
-            (departure.unknown, departure.confirmed_in) = (Some(replica.machine.applied()), None);
+            (departure.unknown, departure.confirmed_in) = (Some(replica.applied()), None);
         }
     }
 
@@ -65,7 +65,7 @@ impl Membership {
     /// recognize it as an empty entry that is not the first of its term.
     pub(crate) fn confirm_departures(&mut self, replica: &mut Replica) {
         let (leading, term, now) = (replica.is_leading(), replica.term(), replica.now());
-        let is_joint = replica.machine.configuration().is_joint();
+        let is_joint = replica.configuration().is_joint();
         let departure = &mut self.departure;
         let (lost, mut askers): (Vec<_>, Vec<_>) = std::mem::take(&mut departure.askers)
             .into_iter()
@@ -74,13 +74,14 @@ impl Membership {
             give(asker.asker, Err(Error::unknown(UNCONFIRMED)));
         }
         let unknown = departure.unknown.is_some() && departure.confirmed_in != Some(term);
-        let wanted = unknown || replica.leavers.asked_again;
-        let group =
-            replica.group.as_mut().filter(|group| leading && !is_joint && !group.is_changing());
-        if let Some(group) = group.filter(|_| wanted || !askers.is_empty())
-            && let Ok((index, term)) = group.propose(Vec::new())
+        let wanted = unknown || replica.wants_confirmation();
+        let is_calm = replica.group().is_some_and(|group| !is_joint && !group.is_changing());
+        if leading
+            && is_calm
+            && (wanted || !askers.is_empty())
+            && let Ok((index, term)) = replica.confirm_removals()
         {
-            (departure.confirmed_in, replica.leavers.asked_again) = (Some(term), false);
+            departure.confirmed_in = Some(term);
             for asker in askers.drain(..) {
                 let awaits = Awaits::Confirmation;
                 self.await_change(replica, PendingChange { index, term, awaits, ..asker });

@@ -25,7 +25,7 @@ impl Membership {
         hello: &Hello,
     ) -> Result<Decision, String> {
         let info = &hello.info;
-        if let Some(reason) = &replica.stopped {
+        if let Some(reason) = replica.stopped() {
             return Err(format!("this node has stopped: {reason}"));
         }
         if info.cluster.0 == 0 || info.node.0 == 0 {
@@ -70,7 +70,7 @@ impl Membership {
         replica: &mut Replica,
         info: &NodeInfo,
     ) -> Result<(), String> {
-        let Some(group) = &replica.group else { return Ok(()) };
+        let Some(group) = replica.group() else { return Ok(()) };
         if self.processes.knows_process(info) {
             return Ok(());
         }
@@ -92,9 +92,7 @@ impl Membership {
 
     /// Takes in the facts of a handshake, whichever side began it.
     pub(crate) fn reported(&mut self, replica: &mut Replica, info: &NodeInfo) {
-        if let Some(group) = &mut replica.group {
-            group.reported(info.node, info.last);
-        }
+        replica.reported(info.node, info.last);
         self.formats.note_formats(info);
         let known = replica.members().get(info.node);
         let moved = known.is_some_and(|member| {

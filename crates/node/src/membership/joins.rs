@@ -165,7 +165,7 @@ impl Membership {
             );
             return give(asker, refused(text));
         }
-        if replica.machine.configuration().is_voter(node) {
+        if replica.configuration().is_voter(node) {
             let gone = members.get(old).map_or("the other", |member| member.name.as_str());
             let text = format!(
                 "{name} is a voter already, and can't replace another one: give the address of a \
@@ -236,8 +236,7 @@ fn check_room(replica: &Replica, info: &NodeInfo) -> Result<(), String> {
 /// request.
 pub(crate) fn is_no_learner(replica: &Replica, info: &NodeInfo) -> Option<String> {
     let (node, member) = replica.members().by_name(&info.name)?;
-    let stays =
-        member.wish == Wish::StaysLearner && !replica.machine.configuration().is_voter(node);
+    let stays = member.wish == Wish::StaysLearner && !replica.configuration().is_voter(node);
     (member.instance == info.instance && !stays).then(|| {
         let name = &member.name;
         format!(
@@ -257,7 +256,7 @@ fn wish_of(replica: &Replica, info: &NodeInfo) -> Result<Wish, String> {
     let Some(member) = members.get(old) else {
         return Err(format!("node {old}, which is to be replaced, is no member"));
     };
-    if !replica.machine.configuration().is_voter(old) {
+    if !replica.configuration().is_voter(old) {
         let name = &member.name;
         return Err(format!(
             "{name} is no voter, so it can't be replaced; remove it and add the new one"

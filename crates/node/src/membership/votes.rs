@@ -17,7 +17,7 @@ pub(crate) fn check_majority_without(
     node: NodeId,
     caution: Caution,
 ) -> Result<(), String> {
-    let mut left = replica.machine.configuration().clone();
+    let mut left = replica.configuration().clone();
     left.voters.retain(|voter| *voter != node);
     let missing = missing_for_majority(replica, &left);
     if caution == Caution::Force || missing.is_empty() {
@@ -41,11 +41,11 @@ pub(crate) fn check_majority_without(
 
 /// The unreachable voters if `configuration` has no reachable majority; otherwise empty.
 fn missing_for_majority(replica: &Replica, configuration: &Configuration) -> Vec<NodeId> {
-    let progress = replica.group.as_ref().map(Group::progress).unwrap_or_default();
+    let progress = replica.group().map(Group::progress).unwrap_or_default();
     // `active` can be an election timeout old, but a broken link is known at once.
     let linked = |voter| voter == replica.node() || replica.is_reachable(voter);
     // A new leader has heard only from a majority. The others have had no time to answer.
-    let is_new = replica.group.as_ref().is_some_and(Group::leads_newly);
+    let is_new = replica.group().is_some_and(Group::leads_newly);
     let has_answered = |voter| progress.iter().any(|p| p.node == voter && p.active);
     let is_there = |voter| linked(voter) && (is_new || has_answered(voter));
     if configuration.has_quorum(is_there) {
@@ -55,7 +55,7 @@ fn missing_for_majority(replica: &Replica, configuration: &Configuration) -> Vec
 }
 
 pub(crate) fn has_caught_up(replica: &Replica, node: NodeId) -> bool {
-    let Some(group) = &replica.group else { return false };
+    let Some(group) = replica.group() else { return false };
     let last = group.last().0.0;
     group.progress().into_iter().any(|progress| {
         progress.node == node
@@ -73,7 +73,7 @@ pub(crate) fn promotion(replica: &mut Replica, gossip: &Gossip) -> Option<Change
     {
         return Some(change);
     }
-    let configuration = replica.machine.configuration();
+    let configuration = replica.configuration();
     let has_room = configuration.voters.len() < VOTERS_MAX;
     let mut ready = configuration.learners.clone();
     ready.retain(|node| has_caught_up(replica, *node));
@@ -106,7 +106,7 @@ fn succession(
     new: NodeId,
     has_room: bool,
 ) -> Option<Change> {
-    let configuration = replica.machine.configuration();
+    let configuration = replica.configuration();
     if !configuration.is_voter(old) {
         // `old` was removed or demoted meanwhile, so only the promotion is left.
         let member = replica.members().get(new)?.clone();
@@ -137,7 +137,7 @@ fn succession(
 
 /// A member that is being replaced, and its successor, if the successor has a vote already.
 fn voting_successor(replica: &Replica) -> Option<(NodeId, NodeId)> {
-    let configuration = replica.machine.configuration();
+    let configuration = replica.configuration();
     replica.members().iter().find_map(|(node, member)| match member.wish {
         Wish::Replaces(old) if configuration.is_voter(node) => Some((old, node)),
         Wish::Replaces(_) | Wish::Vote | Wish::StaysLearner => None,
@@ -152,7 +152,7 @@ fn finish_replacement(
     old: NodeId,
     new: NodeId,
 ) -> Option<Change> {
-    let mut after = replica.machine.configuration().clone();
+    let mut after = replica.configuration().clone();
     if !after.is_voter(old) {
         // `old` was removed or demoted meanwhile, so the replacement is complete.
         let member = replica.members().get(new)?.clone();

@@ -64,6 +64,6 @@ impl Channels for NodeChannels {
     }
 
     fn key_events(&self) -> KeyEvents {
-        self.driver.borrow().replica.machine.keyspace().key_events()
+        self.driver.borrow().replica.keyspace().key_events()
     }
 }

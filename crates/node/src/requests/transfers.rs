@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use quorate_api::{AdminReply, Error};
-use quorate_consensus::{GroupRole, NodeId, Term};
+use quorate_consensus::{NodeId, Term};
 use quorate_env::Mono;
 use quorate_replica::Replica;
 use tokio::sync::oneshot;
@@ -57,7 +57,7 @@ impl Transfers {
                 Some(node) if node == replica.node() => {
                     return give(asker, Ok(AdminReply::Done));
                 }
-                Some(node) if !replica.machine.configuration().is_voter(node) => {
+                Some(node) if !replica.configuration().is_voter(node) => {
                     return give(asker, refused(format!("{name:?} has no vote (yet)")));
                 }
                 node => node,
@@ -95,10 +95,9 @@ impl Transfers {
             let may_lead = !gossip.is_lagging(waits.to);
             if may_lead
                 && waits.tried_at.is_none_or(|at| now.since(at) > attempt)
-                && let Some(group) =
-                    replica.group.as_mut().filter(|group| group.role() == GroupRole::Leader)
+                && replica.is_elected()
             {
-                group.transfer(waits.to);
+                replica.transfer(waits.to);
                 waits.tried_at = Some(now);
             }
             self.waiting.push(waits);

@@ -22,7 +22,7 @@ pub(crate) fn leave(replica: &Replica, member: &str, caution: Caution) -> Action
     let Some(node) = replica.members().find(member) else {
         return Action::Answer(refused(format!("no member has the name or address {member:?}")));
     };
-    let configuration = replica.machine.configuration();
+    let configuration = replica.configuration();
     if configuration.voters == [node] {
         return Action::Answer(refused("the last voter can't leave: the data would be gone"));
     }
@@ -44,7 +44,7 @@ pub(crate) fn demote(replica: &Replica, member: &str, caution: Caution) -> Actio
     let Some((node, row)) = row(replica, member) else {
         return Action::Answer(refused(format!("no member has the name or address {member:?}")));
     };
-    let configuration = replica.machine.configuration();
+    let configuration = replica.configuration();
     let is_voter = configuration.is_voter(node);
     if !is_voter && row.wish == Wish::StaysLearner {
         return Action::Answer(Ok(AdminReply::Done));
@@ -72,7 +72,7 @@ pub(crate) fn promote(replica: &Replica, member: &str) -> Action {
     let Some((node, row)) = row(replica, member) else {
         return Action::Answer(refused(format!("no member has the name or address {member:?}")));
     };
-    let configuration = replica.machine.configuration();
+    let configuration = replica.configuration();
     if configuration.is_voter(node) {
         return Action::Answer(Ok(AdminReply::Done));
     }

@@ -37,9 +37,7 @@ impl Freshness {
         let (now, timeout) = (replica.boottime(), replica.election_timeout());
         let answer = self.session.poll_weighed(&mut Context::from_waker(Waker::noop()));
         // A follower with a full disk lets the leader answer its reads.
-        if matches!(answer, Poll::Ready((Ok(_), _)))
-            && self.session.seen() <= replica.machine.applied().0
-        {
+        if matches!(answer, Poll::Ready((Ok(_), _))) && self.session.seen() <= replica.applied().0 {
             self.proven_at = self.asked_at;
         }
         if self.session.outstanding() == 0

@@ -19,8 +19,8 @@ impl Replica {
         if changes.is_empty() {
             return;
         }
-        self.queue.stir(&changes);
-        self.clients.followers.ring(&changes);
+        self.tickets.queue.stir(&changes);
+        self.tickets.clients.followers.ring(&changes);
         // A node that starts again repeats no event.
         let is_news = self.machine.applied() > self.told_to;
         let wants_all = self.machine.keyspace().listens_to_all();

@@ -1,21 +1,19 @@
 //! Applies long entries off the loop. One command on a million keys takes seconds. On the loop it
 //! would delay heartbeats and votes, and the leader would lose its lead. So the state machine moves
 //! to a lane with the entry. Meanwhile reads use a twin: the frozen state from before the entry.
-//! Later entries wait.
+//! Later entries wait in the [queue](crate::apply::queue).
 //!
 //! An entry is long if it has very many arguments, or if it exceeds its budget on the loop. Then
 //! what it has done there is rolled back (`docs/decisions/0031`).
 //!
-//! If the engine has no twin, the loop applies the entry. Later entries wait in a queue here
-//! (memory engine) or in the [backlog](crate::apply::backlog) (disk engine).
+//! If the engine has no twin, the loop applies the entry.
 
-pub(crate) mod state;
+pub(crate) mod answers;
 
 use quorate_consensus::planted::{self, Planted};
 use quorate_consensus::{Body, Committed};
 
-use crate::apply::backlog::{BACKLOG_BYTES_MAX, STEP_BYTES, bytes_of};
-use crate::apply::long_entries::state::{KeptAnswers, Returned};
+use crate::apply::long_entries::answers::{KeptAnswers, Returned};
 use crate::apply::stop_for_entry;
 use crate::entry::{self, Effort};
 use crate::jobs::Job;
@@ -24,30 +22,12 @@ use crate::write::batch::Proposed;
 use crate::write::placed::Interposed;
 
 impl Replica {
-    /// Applies a committed entry after those that wait.
-    pub(crate) fn apply_in_order(&mut self, entry: Committed) -> Result<(), Stop> {
-        if self.long_entries.unapplied().next().is_some() || self.is_turn_spent() {
-            self.long_entries.queued_bytes += bytes_of(&entry);
-            self.long_entries.queue.push_back(entry);
-            self.judge_queue();
-            return Ok(());
-        }
-        self.apply_next(entry)
-    }
-
-    /// True after a start while much of the log waits to be applied. Raft must stand still then,
-    /// or it would read the whole log into memory. New entries need no such pause, which could cost
-    /// a leader its lead: a crowded member refuses them.
-    pub(super) fn is_replay_ahead(&self) -> bool {
-        let (queue, backlog) = (&self.long_entries, &self.storage.backlog);
-        queue.unapplied().next().is_some()
-            && queue.queued_bytes + backlog.bytes > BACKLOG_BYTES_MAX
-            && (queue.queue.back().or(backlog.unapplied().next_back()))
-                .is_some_and(|last| last.index < self.found_state.0.commit)
-    }
-
     /// Applies the entry whose turn it is, here or on the lane.
     pub(super) fn apply_next(&mut self, entry: Committed) -> Result<(), Stop> {
+        debug_assert!(
+            !self.effects.are_pausing(),
+            "the node may not know the format of this entry"
+        );
         let placed = self.placed_in(&entry);
         let Body::Normal(bytes) = &entry.body else { return self.apply(&entry, &placed) };
         let effort =
@@ -59,7 +39,7 @@ impl Replica {
             return self.apply(&entry, &placed);
         }
         // No client may hear of an entry that is rolled back: its answers would come twice.
-        let mut answers = std::mem::take(&mut self.long_entries.answers);
+        let mut answers = std::mem::take(&mut self.apply_queue.answers);
         let mut note = |owner, told| answers.push((owner, told));
         let tried = self.machine.try_parts((&entry, bytes), &placed, &mut note);
         let Some(open) = tried.map_err(|error| stop_for_entry(&entry, &error))? else {
@@ -69,7 +49,7 @@ impl Replica {
             answers.drain(..).for_each(|(owner, told)| out(owner, told));
             machine.finish(&entry, open)
         })?;
-        self.long_entries.answers = answers;
+        self.apply_queue.answers = answers;
         Ok(())
     }
 
@@ -79,7 +59,7 @@ impl Replica {
         self.note_spent();
         let mut machine = std::mem::replace(&mut self.machine, twin);
         machine.keyspace_mut().lend_listeners(self.machine.keyspace_mut());
-        self.long_entries.under_way = Some(entry.clone());
+        self.apply_queue.on_lane = Some(entry.clone());
         let is_ours = |one: &Proposed| (one.index, one.term) == (entry.index, entry.term);
         let is_proposer = self.writes.proposed.iter().any(is_ours);
         let mut kept = KeptAnswers::new(self.node, is_proposer, self.settings.max_memory_bytes);
@@ -98,7 +78,7 @@ impl Replica {
     /// The machine comes back.
     pub(crate) fn applied_on_lane(&mut self, returned: Returned) -> Result<(), Stop> {
         let Returned { mut machine, entry, answers, applied } = returned;
-        if self.long_entries.under_way.take_if(|it| it.index == entry.index).is_none() {
+        if self.apply_queue.on_lane.take_if(|it| it.index == entry.index).is_none() {
             // Freeing a large state takes long: not on this thread.
             self.lanes.long_entries.submit(Box::new(move || drop(machine)));
             return Ok(());
@@ -111,47 +91,6 @@ impl Replica {
             answers.into_iter().for_each(|(owner, told)| out(owner, told));
             applied
         })?;
-        if self.storage.blocks() {
-            return self.engine_returned();
-        }
-        self.apply_queued().map(drop)
-    }
-
-    /// Applies one step of the entries that wait, up to one that takes long or that the node has to
-    /// know of first. True if there were any.
-    pub(super) fn apply_queued(&mut self) -> Result<bool, Stop> {
-        let (mut any, mut bytes) = (false, 0);
-        while bytes < STEP_BYTES
-            && !self.is_turn_spent()
-            && !self.long_entries.is_busy()
-            && !self.effects.are_pausing()
-            && let Some(next) = self.long_entries.queue.pop_front()
-        {
-            (any, bytes) = (true, bytes + bytes_of(&next));
-            self.long_entries.queued_bytes -= bytes_of(&next);
-            self.apply_next(next)?;
-        }
-        if any {
-            self.judge_queue();
-        }
-        Ok(any)
-    }
-
-    /// A snapshot has replaced the state, so the entry on the lane and the queue are useless. Order
-    /// matters: a full queue must stop blocking appends when it is dropped.
-    pub(crate) fn forget_long_entries(&mut self) {
-        self.long_entries.under_way = None;
-        self.long_entries.queue.clear();
-        self.long_entries.queued_bytes = 0;
-        if !self.storage.blocks() {
-            self.judge_queue();
-        }
-    }
-
-    fn judge_queue(&mut self) {
-        let crowded = self.long_entries.queued_bytes > BACKLOG_BYTES_MAX;
-        if let Some(group) = &mut self.group {
-            group.set_crowded(crowded);
-        }
+        self.engine_returned()
     }
 }

@@ -6,13 +6,13 @@ use std::collections::VecDeque;
 use bytes::Bytes;
 use quorate_api::command::Flags;
 use quorate_api::{Answer, Reply};
-use quorate_consensus::{Body, Committed, Configuration, Index, NodeId, Term};
+use quorate_consensus::{Body, Committed, Configuration, Group, GroupRole, Index, NodeId, Term};
 use quorate_engine::{Background, Engine, EngineError};
 use quorate_keyspace::{Budget, Keyspace, Moment, Read, wish};
 
-use crate::apply::backlog::bytes_of;
 use crate::apply::carry;
 use crate::apply::error::ApplyError;
+use crate::apply::queue::bytes_of;
 use crate::catalog::Catalog;
 use crate::entry::{Command, Part, Parts};
 use crate::members::{self, Members, Note};
@@ -195,6 +195,11 @@ impl Machine {
             configuration: self.configuration.clone(),
             format: self.catalog.format(),
         }
+    }
+
+    /// True when this node leads `group`, and has applied an entry of its own term.
+    pub(crate) fn is_leading(&self, group: &Group) -> bool {
+        group.role() == GroupRole::Leader && self.applied_term == group.term()
     }
 
     /// The last entry that is applied.

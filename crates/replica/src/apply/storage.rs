@@ -1,5 +1,5 @@
 //! Keeps the loop from waiting for the engine's device. Lanes do the engine's background work and
-//! cold reads, and committed entries wait for their keys in the [`crate::apply::backlog`].
+//! cold reads, and committed entries wait for their keys in the [`crate::apply::queue`].
 //!
 //! ```text
 //!   committed entry ─► are its keys known? ── yes ─► applied, in order, on the loop
@@ -20,7 +20,7 @@ use quorate_consensus::{Configuration, Index, SnapshotMark};
 use quorate_engine::{Background, EngineError};
 use quorate_keyspace::{Budget, Frozen, Thawed};
 
-use crate::apply::backlog::state::Backlog;
+use crate::apply::queue::state::ApplyQueue;
 use crate::entry::Parts;
 use crate::jobs::Job;
 use crate::read::outcome::{Answered, Done, Outcome, outcome_of};
@@ -61,14 +61,13 @@ pub fn stop_for_engine(error: &EngineError) -> Stop {
 
 impl Replica {
     /// Does `job` on a reader's lane.
-    pub(crate) fn read_elsewhere(&mut self, job: impl FnOnce() -> Job + Send + 'static) {
-        self.storage.reader_jobs = self.storage.reader_jobs.wrapping_add(1);
-        self.jobs.run(self.lanes.reader(self.storage.reader_jobs), job);
+    pub(crate) fn read_elsewhere(&self, job: impl FnOnce() -> Job + Send + 'static) {
+        self.jobs.run(self.lanes.reader(), job);
     }
 
     /// Frees a large value on a lane.
     pub fn free(&self, garbage: Box<dyn Send>) {
-        self.lanes.garbage.submit(Box::new(move || drop(garbage)));
+        self.lanes.free(garbage);
     }
 
     /// True when the engine can't take more because the disk is full.
@@ -109,16 +108,11 @@ impl Replica {
     /// more.
     pub(crate) fn engine_returned(&mut self) -> Result<(), Stop> {
         self.machine.keyspace_mut().release();
-        if self.draining {
+        if self.availability.is_draining {
             self.machine.flush_soon();
         }
         self.engine_worked()?;
-        self.apply_backlog().map(drop)
-    }
-
-    /// The entry at `index`, which is applied, has changed the members.
-    pub(crate) fn note_configuration(&mut self, index: Index, configuration: Configuration) {
-        self.storage.configurations.push_back((index, configuration));
+        self.apply_queued().map(drop)
     }
 
     /// The engine has everything up to `durable` on the disk: the log may go.
@@ -151,7 +145,7 @@ impl Replica {
         self.cut_what_is_kept(self.storage.durable)?;
         let Some(group) = &mut self.group else { return Ok(()) };
         let wanted = group.take_snapshot_wanted();
-        if self.long_entries.is_busy() {
+        if self.apply_queue.is_busy() {
             // The engine is on a lane, but its twin can be sent.
             if wanted {
                 self.offer_present_state();
@@ -208,7 +202,7 @@ impl Replica {
     /// Starts a flush, so that the next start has nothing to replay. Returns the index that it
     /// covers.
     pub fn flush_before_the_end(&mut self) -> Index {
-        if !self.is_on_disk() {
+        if !self.settings.is_on_disk() {
             return Index(0);
         }
         self.machine.flush_soon();
@@ -218,7 +212,7 @@ impl Replica {
 
     /// True when the engine has everything up to `index` on the disk, or can't have it.
     pub fn is_flushed(&self, index: Index) -> bool {
-        !self.is_on_disk()
+        !self.settings.is_on_disk()
             || self.storage.durable >= index
             || self.machine.keyspace().engine().stats().disk_full
     }
@@ -239,7 +233,9 @@ impl Replica {
     /// Another state has taken the engine's place.
     pub(crate) fn storage_replaced(&mut self) {
         // Their entries are in the new state, and the log starts anew after it.
-        self.storage.backlog = Backlog::default();
+        self.apply_queue = ApplyQueue::default();
+        // A full queue must stop blocking appends when it is dropped.
+        self.judge_crowd();
         self.storage.configurations.clear();
         self.storage.durable = Index(self.machine.keyspace().engine().durable_applied());
         self.start_engine_work();

@@ -29,13 +29,13 @@ impl Replica {
 
     /// True when a read may be executed at once, without asking anybody.
     pub(crate) fn may_read_now(&self, consistency: Consistency) -> Result<bool, Error> {
-        let (Some(group), true) = (&self.group, self.stopped.is_none()) else {
+        let (Some(group), true) = (&self.group, self.availability.stopped.is_none()) else {
             return Err(self.no_leader());
         };
         match consistency {
             Consistency::Stale { max_staleness: None } => Ok(true),
             Consistency::Stale { max_staleness: Some(max) } => {
-                let age = self.now().since(self.led_at);
+                let age = self.now().since(self.availability.led_at);
                 if age <= max || self.is_leading() {
                     return Ok(true);
                 }
@@ -106,7 +106,7 @@ impl Replica {
             // The round's own heartbeat tells the commit index to those who have the entry by now.
             let behind = progress.iter().any(|p| p.node == asker.node && p.matched < commit);
             if behind {
-                self.owed.insert(asker.node, commit);
+                self.links.owe_commit(asker.node, commit);
             }
         }
         let batch = self.reads.take();
@@ -161,7 +161,7 @@ impl Replica {
         if lease && self.may_read_now(Consistency::Lease) == Ok(true) {
             let (index, now_ms) = (self.machine.applied(), self.now_ms());
             self.send_frame(node, LinkKind::Control, &Frame::ReadAnswer { number, index, now_ms });
-            self.owed.insert(node, index);
+            self.links.owe_commit(node, index);
             return;
         }
         // This node does not lead. The member asks again when it knows the leader.
@@ -275,7 +275,7 @@ impl Replica {
             }
             let outcome = if has_scripts {
                 let since = *scripts_since.get_or_insert_with(|| self.now());
-                self.read_script(now_ms, since, &budget, (&part, &parts))
+                self.with_scripts(|it, on| it.read(on, now_ms, since, &budget, (&part, &parts)))
             } else {
                 outcome_of(&part, &budget, |command| {
                     keyspace.read(&budget, now_ms, command.db, command.spec, parts.args(command))
@@ -311,6 +311,22 @@ impl Replica {
         batch.parts = bytes;
         self.reads.recycle(batch);
         Ok(())
+    }
+
+    /// Executes reads with scripts on their lane, one in each job.
+    fn read_scripts_elsewhere(&mut self, now_ms: u64, batch: ReadBatch) {
+        let ReadBatch { parts, waiters, since } = batch;
+        let (mut cut, mut start) = (Parts::bare(&parts, Vec::new()), 0);
+        for waiter in waiters {
+            if !matches!(cut.next(), Ok(Some(_))) {
+                break;
+            }
+            let bytes = parts.get(start..cut.position()).unwrap_or_default().to_vec();
+            start = cut.position();
+            let number =
+                self.await_cold(ReadBatch { parts: bytes.clone(), waiters: vec![waiter], since });
+            self.with_scripts(|it, on| it.read_on_lane(on, number, now_ms, (bytes, cut.grade())));
+        }
     }
 
     pub(crate) fn answer_read(&mut self, waiter: Waiter, answer: Answer) {

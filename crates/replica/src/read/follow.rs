@@ -21,10 +21,10 @@ use quorate_api::{
 use quorate_env::clock::Sleep;
 use quorate_keyspace::{DbKey, Patience, wish};
 
+use crate::availability::shutting_down;
 use crate::read::follow::state::{Bell, Follower};
 use crate::replica::Replica;
 use crate::session::Pipeline;
-use crate::tickets::shutting_down;
 use crate::users::state::rights_changed;
 
 /// The ID that means the last entry.
@@ -78,7 +78,7 @@ impl Follow {
             Patience::For(time) => replica.now().0.checked_add(time).map(quorate_env::Mono),
         };
         let keys = call.spec.key_positions(call.args).count();
-        if replica.clients.refusal(call.args.payload_bytes(), keys).is_some() {
+        if replica.tickets.clients.refusal(call.args.payload_bytes(), keys).is_some() {
             return None;
         }
         let args = without_patience(call.args);
@@ -98,9 +98,10 @@ impl Follow {
         let keys: Vec<DbKey> =
             ids.iter().map(|(_, key)| (call.db, call.args.at(*key).into())).collect();
         let bell = Rc::<Bell>::default();
-        let _load = replica.clients.put(call.args.payload_bytes(), keys.len());
+        let _load = replica.tickets.clients.put(call.args.payload_bytes(), keys.len());
         let follower = Follower { keys, bell: Rc::clone(&bell), _load };
-        let number = replica.clients.followers.enter(follower, replica.machine.keyspace_mut());
+        let number =
+            replica.tickets.clients.followers.enter(follower, replica.machine.keyspace_mut());
         let (db, consistency) = (call.db, call.consistency);
         let call = OwnedCall { spec: call.spec, db, args, consistency, idempotency: None };
         let alarm = until.map(|until| replica.env.clock.sleep_until(until));
@@ -216,7 +217,7 @@ impl Follow {
 
     /// Nobody waits for it any more.
     pub fn end(&self, replica: &mut Replica) {
-        replica.clients.followers.leave(self.number, replica.machine.keyspace_mut());
+        replica.tickets.clients.followers.leave(self.number, replica.machine.keyspace_mut());
     }
 }
 

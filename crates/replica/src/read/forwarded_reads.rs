@@ -145,11 +145,7 @@ impl Replica {
         }
         let mut any = false;
         for taken in std::mem::take(&mut self.forwarded_reads.taken) {
-            let queued = self
-                .peers
-                .as_ref()
-                .map_or(0, |peers| peers.queued_bytes(taken.from, LinkKind::Bulk));
-            if queued > QUEUED_BYTES_MAX {
+            if self.links.queued_bytes(taken.from) > QUEUED_BYTES_MAX {
                 self.forwarded_reads.taken.push(taken);
                 continue;
             }

@@ -15,6 +15,7 @@ use quorate_keyspace::{Budget, Frozen, Thawed};
 
 use crate::apply::storage::read_frozen;
 use crate::jobs::Job;
+use crate::memory;
 use crate::read::long_reads::state::{Postponed, Shared};
 use crate::read::outcome::Answered;
 use crate::read::reads::ReadBatch;
@@ -84,7 +85,7 @@ impl Replica {
             let batch = ReadBatch { parts: part.clone(), waiters: vec![waiter], since: self.now() };
             let number = self.await_cold(batch);
             self.storage.long_reads.under_way = Some(number);
-            let memory_bytes = self.spare_memory_bytes();
+            let memory_bytes = memory::spare_bytes(self.keyspace(), &self.settings);
             self.jobs.run(&*self.lanes.long_reads, move || {
                 let answered = answer(state, &part, now_ms, memory_bytes).map(Box::new);
                 Job::ColdRead { number, now_ms, answered }

@@ -27,7 +27,9 @@ impl Replica {
                 self.free(outdated);
                 return Ok(true);
             }
-            Overtaking::Nowhere if !self.reads.indexed.is_empty() && self.is_apply_stalled() => {
+            Overtaking::Nowhere
+                if !self.reads.indexed.is_empty() && self.apply_queue.is_stalled() =>
+            {
                 let stamp_ms = self.machine.keyspace().stamp_ms();
                 Box::new(WriteSet { applied, through: applied, stamp_ms, ..WriteSet::default() })
             }
@@ -74,7 +76,7 @@ impl Replica {
 
     /// The committed entries after `index` that wait to be applied, in order.
     fn unapplied_after(&self, index: Index) -> Vec<Committed> {
-        let all = self.long_entries.unapplied().chain(self.storage.backlog.unapplied());
+        let all = self.apply_queue.unapplied();
         let mut later: Vec<_> =
             all.rev().take_while(|entry| entry.index > index).cloned().collect();
         later.reverse();

@@ -7,13 +7,14 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use bytes::Bytes;
 use quorate_api::channels::Inquiry;
-use quorate_api::functions::Running;
 use quorate_api::status::{REDIS_VERSION, ScriptCalls};
 use quorate_api::{Args, Reply, Spec, command};
+use quorate_consensus::GroupRole;
+use quorate_keyspace::Keyspace;
 use quorate_script::{CompiledLibraries, Flags, Halt, QUESTION_STEPS};
 
 use crate::listeners::{Inquirer, Listeners};
-use crate::replica::Replica;
+use crate::scripts::Borrowed;
 use crate::scripts::code::{Code, Wanted};
 use crate::scripts::running_functions::RunningFunctions;
 
@@ -62,31 +63,25 @@ pub(crate) struct ScriptNode {
     pub(crate) shared: Shared,
 }
 
-impl Replica {
-    pub(crate) fn script_node(&self) -> ScriptNode {
-        ScriptNode {
-            is_leader: self.is_elected(),
-            used_bytes: self.machine.keyspace().engine().stats().memory_bytes,
-            max_bytes: self.memory_limit,
-            policy: self.machine.keyspace().eviction_policy(),
-            ..ScriptNode::new(&*self.listeners, self.scripts.shared.clone())
-        }
-    }
-
-    /// True for a call of a script or function with the flag `no-writes`, if this node knows it.
-    pub fn is_read_only_script(&self, spec: &Spec, args: Args<'_>) -> bool {
-        let found = Wanted::of(spec, args).map(|it| it.find(self.machine.keyspace().code()));
-        let reads = |code: Code<'_>| code.flags().is_ok_and(|it| it.has(Flags::NO_WRITES));
-        found.and_then(|found| found.ok()?.ok()).is_some_and(reads)
-    }
-
-    /// The function that has run longest on this node's lanes.
-    pub fn running_function(&self) -> Option<Running> {
-        self.scripts.shared.running.oldest(self.env.clock.wall_us())
-    }
+/// True for a call of a script or function with the flag `no-writes`, if `keyspace` has it.
+pub(crate) fn is_read_only(keyspace: &Keyspace, spec: &Spec, args: Args<'_>) -> bool {
+    let found = Wanted::of(spec, args).map(|it| it.find(keyspace.code()));
+    let reads = |code: Code<'_>| code.flags().is_ok_and(|it| it.has(Flags::NO_WRITES));
+    found.and_then(|found| found.ok()?.ok()).is_some_and(reads)
 }
 
 impl ScriptNode {
+    /// The node as it is now.
+    pub(super) fn of(on: &Borrowed<'_>, shared: &Shared) -> Self {
+        Self {
+            is_leader: on.group.is_some_and(|group| group.role() == GroupRole::Leader),
+            used_bytes: on.machine.keyspace().engine().stats().memory_bytes,
+            max_bytes: on.memory_limit,
+            policy: on.machine.keyspace().eviction_policy(),
+            ..Self::new(on.listeners, shared.clone())
+        }
+    }
+
     /// That of a follower without data.
     pub(crate) fn new(listeners: &dyn Listeners, shared: Shared) -> Self {
         Self {

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use bytes::Bytes;
-use quorate_api::acl::Known;
+use quorate_api::acl::{Grade, Known};
 use quorate_api::limits::OUTPUT_BYTES_MAX;
 use quorate_api::{Args, OwnedArgs, Reply, Spec};
 use quorate_engine::EngineError;
@@ -18,87 +18,85 @@ use quorate_script::{Halt, Host, Interpreter, Limits, LogLevel};
 
 use crate::entry::{Command, Part, Parts};
 use crate::jobs::Job;
+use crate::memory;
 use crate::read::outcome::{Answered, Outcome, outcome_of};
-use crate::read::reads::ReadBatch;
-use crate::replica::Replica;
+use crate::scripts::Borrowed;
 use crate::scripts::budget::{RECORDS_MAX, ScriptBudget, TIME_MAX};
 use crate::scripts::code::Wanted;
 use crate::scripts::context::{Called, ScriptContext};
 use crate::scripts::node::ScriptNode;
-use crate::scripts::state::limits;
+use crate::scripts::state::{Scripts, limits};
 use crate::scripts::trial;
 
-impl Replica {
+impl Scripts {
     /// Executes a read with scripts on the loop, unless the scripts after `since` have used up the
     /// time.
-    pub(crate) fn read_script(
+    pub(crate) fn read(
         &mut self,
+        on: &Borrowed<'_>,
         now_ms: u64,
         since: Mono,
         budget: &Budget,
         (part, parts): (&Part, &Parts<'_>),
     ) -> Result<Outcome, EngineError> {
-        let keyspace = self.machine.keyspace();
-        if keyspace.spent().records > RECORDS_MAX || self.now().since(since) > TIME_MAX {
+        let keyspace = on.machine.keyspace();
+        if keyspace.spent().records > RECORDS_MAX || on.env.clock.now().since(since) > TIME_MAX {
             return Err(EngineError::Cold);
         }
-        let (clock, state) = (&*self.env.clock, At(self.machine.keyspace(), budget, now_ms));
+        let (clock, state) = (&*on.env.clock, At(on.machine.keyspace(), budget, now_ms));
         let reader = Reader {
-            node: self.script_node(),
-            lua: RefCell::new(self.scripts.lua.take()),
-            limits: limits(self.settings.max_memory_bytes),
+            node: ScriptNode::of(on, &self.shared),
+            lua: RefCell::new(self.lua.take()),
+            limits: limits(on.settings.max_memory_bytes),
             on_loop: Some((keyspace, (clock, since))),
             killed: None,
             time_us: clock.wall_us(),
-            seed: Cell::new(self.env.rng.next_u64()),
-            format: self.format(),
-            user: self.machine.keyspace().users().of_grade(parts.grade()).cloned(),
+            seed: Cell::new(on.env.rng.next_u64()),
+            format: on.machine.catalog().format(),
+            user: on.machine.keyspace().users().of_grade(parts.grade()).cloned(),
         };
         let outcome =
             outcome_of(part, budget, |command| reader.read(&state, command, parts.args(command)));
         reader.node.end_attempt(matches!(outcome, Ok(Outcome::Reply(_))));
-        self.scripts.lua = reader.lua.into_inner();
+        self.lua = reader.lua.into_inner();
         outcome
     }
 
-    /// Executes reads with scripts on their lane, each from a state as it is now.
-    pub(crate) fn read_scripts_elsewhere(&mut self, now_ms: u64, batch: ReadBatch) {
-        let ReadBatch { parts, waiters, since } = batch;
-        let (mut cut, mut start) = (Parts::bare(&parts, Vec::new()), 0);
-        for waiter in waiters {
-            if !matches!(cut.next(), Ok(Some(_))) {
-                break;
-            }
-            let bytes = parts.get(start..cut.position()).unwrap_or_default().to_vec();
-            start = cut.position();
-            let batch = ReadBatch { parts: bytes.clone(), waiters: vec![waiter], since };
-            let number = self.await_cold(batch);
-            let killed = Arc::clone(self.scripts.reads.killed.entry(number).or_default());
-            let (frozen, time_us) = (self.machine.keyspace().freeze(), self.env.clock.wall_us());
-            let (format, limits) = (self.format(), limits(self.settings.max_memory_bytes));
-            let (seed, node) = (self.env.rng.next_u64(), self.script_node());
-            let memory_bytes = self.spare_memory_bytes().min(OUTPUT_BYTES_MAX as u64);
-            let user = self.machine.keyspace().users().of_grade(cut.grade()).cloned();
-            self.jobs.run(&*self.lanes.script_reads, move || {
-                let reader = Reader {
-                    node,
-                    lua: RefCell::default(),
-                    limits,
-                    on_loop: None,
-                    killed: Some(&killed),
-                    time_us,
-                    seed: Cell::new(seed),
-                    format,
-                    user,
-                };
-                let budget = Budget::of_memory(memory_bytes);
-                let outcome = read_frozen(&At(&frozen, &budget, now_ms), &bytes, &reader);
-                reader.node.end_attempt(matches!(outcome, Ok(Outcome::Reply(_))));
-                let end = |outcome| Answered::one(outcome, bytes.len(), frozen.end());
-                let answered = outcome.map(end).map(Box::new);
-                Job::ColdRead { number, now_ms, answered }
-            });
-        }
+    /// Executes the read `number` on the lane, from a state as it is now.
+    pub(crate) fn read_on_lane(
+        &mut self,
+        on: &Borrowed<'_>,
+        number: u64,
+        now_ms: u64,
+        (bytes, grade): (Vec<u8>, Grade),
+    ) {
+        let killed = Arc::clone(self.reads.killed.entry(number).or_default());
+        let (frozen, time_us) = (on.machine.keyspace().freeze(), on.env.clock.wall_us());
+        let (format, limits) =
+            (on.machine.catalog().format(), limits(on.settings.max_memory_bytes));
+        let (seed, node) = (on.env.rng.next_u64(), ScriptNode::of(on, &self.shared));
+        let memory_bytes =
+            memory::spare_bytes(on.machine.keyspace(), on.settings).min(OUTPUT_BYTES_MAX as u64);
+        let user = on.machine.keyspace().users().of_grade(grade).cloned();
+        on.jobs.run(&*on.lanes.script_reads, move || {
+            let reader = Reader {
+                node,
+                lua: RefCell::default(),
+                limits,
+                on_loop: None,
+                killed: Some(&killed),
+                time_us,
+                seed: Cell::new(seed),
+                format,
+                user,
+            };
+            let budget = Budget::of_memory(memory_bytes);
+            let outcome = read_frozen(&At(&frozen, &budget, now_ms), &bytes, &reader);
+            reader.node.end_attempt(matches!(outcome, Ok(Outcome::Reply(_))));
+            let end = |outcome| Answered::one(outcome, bytes.len(), frozen.end());
+            let answered = outcome.map(end).map(Box::new);
+            Job::ColdRead { number, now_ms, answered }
+        });
     }
 }
 

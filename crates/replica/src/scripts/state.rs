@@ -29,15 +29,13 @@ pub(super) struct Trying {
 #[derive(Default)]
 pub(crate) struct Scripts {
     /// The loop's Lua VM, made for its first script.
-    pub(crate) lua: Option<Interpreter>,
+    pub(super) lua: Option<Interpreter>,
     pub(crate) reads: ScriptReads,
     pub(crate) shared: Shared,
     pub(super) trying: Option<Trying>,
     pub(super) next_number: u64,
     /// The time that the last script was told.
     pub(super) time_us: Cell<u64>,
-    /// Why the engine can't go on.
-    pub(super) failed: Option<String>,
 }
 
 /// The limits of a script on a node that has `max_memory_bytes` for its data. Up to three run at a

@@ -21,6 +21,7 @@ use crate::effects::Effect;
 use crate::jobs::Job;
 use crate::replica::{Replica, Stop};
 use crate::snapshots::receiving::state::{Answer, NotTaken};
+use crate::tickets::Tickets;
 use crate::write::batch::Lost;
 
 /// A transfer without a piece for so long has lost its sender, which gives up earlier.
@@ -107,9 +108,8 @@ impl Replica {
         };
         let (transfer, arrived) = (answer.transfer, answer.arrived);
         let encode = |out: &mut Vec<u8>| encode_done(out, self.id, transfer, arrived);
-        answer.is_lost = !self.peers.as_ref().is_some_and(|peers| {
-            peers.send(answer.to, LinkKind::Control, FrameKind::SnapshotDone, encode)
-        });
+        answer.is_lost =
+            !self.links.send(answer.to, LinkKind::Control, FrameKind::SnapshotDone, &encode);
     }
 
     /// The last answer to `node` may not have arrived.
@@ -130,7 +130,7 @@ impl Replica {
         match restored {
             Ok(restored) => {
                 (self.snapshots.arriving, self.snapshots.no_room_at) = (None, None);
-                if !self.is_on_disk() {
+                if !self.settings.is_on_disk() {
                     self.snapshots.bytes = restored.bytes;
                 }
                 self.offer_restored(arrival, restored);
@@ -215,7 +215,6 @@ impl Replica {
         // Freeing a large state takes long: not on this thread.
         self.lanes.snapshot_make.submit(Box::new(move || drop(old)));
         self.snapshots.installed += 1;
-        self.forget_long_entries();
         self.storage_replaced();
         self.writes_lost_in_snapshot();
         self.effects.pause_for(Effect::Installed(Box::new((before, mark.clone()))));
@@ -230,7 +229,7 @@ impl Replica {
         let proposed = self.writes.proposed.drain(..).map(Lost::from);
         let lost = sent.chain(proposed).collect();
         self.answer_lost(lost, &unknown);
-        self.tickets_lost_in_snapshot();
+        self.with_tickets(Tickets::snapshot_installed);
         self.spread_changes(Vec::new());
     }
 }

@@ -98,7 +98,7 @@ impl Replica {
         let volume = self.snapshots.room.volume.bytes();
         let stats = self.machine.keyspace().engine().stats();
         let log_min = SEGMENTS_MIN * self.log.borrow().least_bytes();
-        let state = if self.is_on_disk() {
+        let state = if self.settings.is_on_disk() {
             let merged = stats.disk_bytes / MERGED_PART;
             let flushes = FLUSHES_BYTES.min(volume / 8);
             State { next: merged + flushes, last: stats.disk_bytes, then: 0, log_min }
@@ -112,7 +112,7 @@ impl Replica {
         if let Some(background) = self.machine.background() {
             background.save_room(division.is_short);
         }
-        let (now, spares) = (self.now(), division.is_short && self.is_on_disk());
+        let (now, spares) = (self.now(), division.is_short && self.settings.is_on_disk());
         let room = &mut self.snapshots.room;
         room.spares_since = spares.then(|| room.spares_since.unwrap_or(now));
         room.is_sparing = room.spares_since.is_some_and(|since| now.since(since) < SPARED_WITHIN);

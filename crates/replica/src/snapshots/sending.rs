@@ -89,7 +89,7 @@ impl Replica {
 
     /// The snapshot of `mark`, or one of a later state: raft is content with either.
     fn snapshot_source(&self, mark: SnapshotMark) -> Result<(Source, SnapshotMark), String> {
-        if !self.is_on_disk() {
+        if !self.settings.is_on_disk() {
             let file = PieceSource::open(&self.snapshots.store, mark.index);
             return Ok((Source::File(file.map_err(|error| error.to_string())?), mark));
         }
@@ -106,11 +106,10 @@ impl Replica {
 
     /// Reads the next pieces for links that have room.
     pub fn feed_transfers(&mut self) -> bool {
-        let Some(peers) = &self.peers else { return false };
         let mut any = false;
         for at in 0..self.snapshots.sending.len() {
             let Some(sending) = self.snapshots.sending.get_mut(at) else { break };
-            let full = peers.queued_bytes(sending.to, LinkKind::Bulk) > QUEUED_BYTES_MAX;
+            let full = self.links.queued_bytes(sending.to) > QUEUED_BYTES_MAX;
             if sending.reading || sending.all_sent || full {
                 continue;
             }
@@ -147,9 +146,7 @@ impl Replica {
                 let index = sending.mark.index;
                 let piece =
                     Piece { group: self.id, term, index, transfer, offset, total_bytes, bytes };
-                self.peers.as_ref().is_some_and(|peers| {
-                    peers.send(to, LinkKind::Bulk, FrameKind::Snapshot, |out| piece.encode(out))
-                })
+                self.links.send(to, LinkKind::Bulk, FrameKind::Snapshot, &|out| piece.encode(out))
             }
             Err(error) => {
                 tracing::warn!(%error, "snapshot can't be read");

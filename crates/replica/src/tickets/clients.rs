@@ -9,7 +9,7 @@ use quorate_env::Mono;
 
 use crate::read::follow::state::Followers;
 use crate::session::{Load, Scale, Waiter};
-use crate::tickets::word::Round;
+use crate::tickets::message::TicketEpoch;
 
 /// The limit for the bytes of one node's blocked commands. The leader keeps those of all nodes.
 const BYTES_MAX: usize = 64 * 1024 * 1024;
@@ -34,9 +34,9 @@ pub(super) enum Stage {
     #[default]
     Away,
     /// This leader has called for them. They are handed in when `index` is applied here.
-    Called { leader: NodeId, round: Round, index: Index },
+    Called { leader: NodeId, epoch: TicketEpoch, index: Index },
     /// This leader has them, and gets each new one.
-    With { leader: NodeId, round: Round },
+    With { leader: NodeId, epoch: TicketEpoch },
 }
 
 /// Why a client no longer waits.
@@ -152,6 +152,13 @@ impl Clients {
 
     pub(super) fn is_told(&self, ticket: u64) -> bool {
         self.all.get(&ticket).is_some_and(|client| client.is_told)
+    }
+
+    /// True when no entry after `applied` can have an attempt for `ticket`.
+    pub(super) fn is_final(&self, ticket: u64, applied: Index) -> bool {
+        let told = self.all.get(&ticket).filter(|client| client.is_told);
+        let confirmed = |client: &Client| client.ending.as_ref()?.confirmed;
+        told.is_none_or(|client| confirmed(client).is_some_and(|index| index <= applied))
     }
 
     /// The command of a ticket that is told to the leader now.

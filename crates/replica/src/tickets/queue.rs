@@ -7,7 +7,7 @@ use quorate_consensus::{NodeId, Term};
 use quorate_keyspace::{Change, DbKey, Good, Keyspace, Wish, awaited_keys, wish};
 
 use crate::entry::{self, EntryError, Work};
-use crate::tickets::word::Round;
+use crate::tickets::message::TicketEpoch;
 
 /// Attempts in one entry.
 pub(crate) const ATTEMPTS_MAX: usize = 4 * 1024;
@@ -69,33 +69,33 @@ pub(crate) struct Queue {
     /// They wait for a trial, because they may not fit into the free space.
     pub(crate) needs_trial: bool,
     /// The last call that each node has heard.
-    rounds: BTreeMap<NodeId, Round>,
-    last_round: u64,
+    epochs: BTreeMap<NodeId, TicketEpoch>,
+    last_epoch: u64,
 }
 
 impl Queue {
     /// Starts anew with the tickets of `node`.
-    pub(super) fn begin_round(
+    pub(super) fn begin_epoch(
         &mut self,
         node: NodeId,
         term: Term,
         keyspace: &mut Keyspace,
-    ) -> Round {
+    ) -> TicketEpoch {
         self.forget_node(node, keyspace);
-        self.last_round += 1;
-        let round = Round { term, number: self.last_round };
-        self.rounds.insert(node, round);
-        round
+        self.last_epoch += 1;
+        let epoch = TicketEpoch { term, number: self.last_epoch };
+        self.epochs.insert(node, epoch);
+        epoch
     }
 
     /// True when `node` has heard the last call for its tickets.
-    pub(super) fn is_current(&self, node: NodeId, round: Round) -> bool {
-        self.rounds.get(&node) == Some(&round)
+    pub(super) fn is_current(&self, node: NodeId, epoch: TicketEpoch) -> bool {
+        self.epochs.get(&node) == Some(&epoch)
     }
 
     /// Nothing is attempted for `node` any more.
     pub(super) fn forget_node(&mut self, node: NodeId, keyspace: &mut Keyspace) {
-        self.rounds.remove(&node);
+        self.epochs.remove(&node);
         let of_node = self.tickets.iter().filter(|(_, ticket)| ticket.node == node);
         for ticket in of_node.map(|(ticket, _)| *ticket).collect::<Vec<_>>() {
             self.leave(ticket, keyspace);
@@ -107,7 +107,7 @@ impl Queue {
         for ticket in self.tickets.keys().copied().collect::<Vec<_>>() {
             self.leave(ticket, keyspace);
         }
-        *self = Self { last_round: self.last_round, ..Self::default() };
+        *self = Self { last_epoch: self.last_epoch, ..Self::default() };
     }
 
     /// A command waits from now on.
@@ -187,7 +187,7 @@ impl Queue {
 
     /// On each tick: the oldest command is attempted where a pending entry has been idle for long
     /// enough.
-    pub(super) fn check_idle(&mut self, keyspace: &Keyspace, now_ms: u64) {
+    pub(crate) fn check_idle(&mut self, keyspace: &Keyspace, now_ms: u64) {
         let mut due: Vec<_> =
             self.idle_checks.iter_mut().filter(|(_, at)| **at <= now_ms).collect();
         if due.len() > IDLE_CHECKS_MAX {
@@ -212,7 +212,7 @@ impl Queue {
     }
 
     /// True when a command waits for pending entries to become idle.
-    pub(super) fn awaits_idle(&self) -> bool {
+    pub(crate) fn awaits_idle(&self) -> bool {
         !self.idle_checks.is_empty()
     }
 

@@ -144,11 +144,11 @@ fn of_each_group_as_many_are_tried_as_there_are_new_entries_for() {
 #[test]
 fn nothing_is_tried_for_a_node_that_is_lost_until_it_hands_in_anew() {
     let mut play = Play::new();
-    let round = play.queue.begin_round(NODE, Term(1), &mut play.keyspace);
+    let epoch = play.queue.begin_epoch(NODE, Term(1), &mut play.keyspace);
     play.wait(10, NODE, "BLPOP q 0");
     play.wait(11, NodeId(2), "BLPOP q 0");
     play.queue.forget_node(NODE, &mut play.keyspace);
-    assert!(!play.queue.is_current(NODE, round));
+    assert!(!play.queue.is_current(NODE, epoch));
     play.apply("RPUSH q a b");
     assert_eq!(play.tried(), [11]);
     play.ends(11, false);

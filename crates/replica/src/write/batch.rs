@@ -24,8 +24,6 @@ use crate::write::growth::estimate::growth_in;
 use crate::write::placed::{Interposed, Placed, Warmed, each_command};
 
 /// Commands of this node's own sessions, encoded, with those who wait for the answers.
-///
-/// Invariant: an open or sent batch has at least one write. No entry is made for reads alone.
 #[derive(Debug, Default)]
 pub(crate) struct Batch {
     /// The writes.
@@ -595,6 +593,7 @@ impl Writes {
     /// Puts batch `number`, which was certainly not proposed, back to where it was among the
     /// others.
     pub(crate) fn put_back(&mut self, mut batch: Batch, number: u64) {
+        debug_assert!(batch.writes() > 0, "no entry is made for reads alone");
         batch.sent_as = number;
         self.pending_bytes += batch.parts.len();
         let later = |other: &Batch| other.place > batch.place;
@@ -604,6 +603,11 @@ impl Writes {
 
     /// Notes a batch as sent; it counts as pending until it is answered.
     pub(crate) fn insert_sent(&mut self, number: u64, sent: Sent) {
+        debug_assert!(sent.batch.writes() > 0, "no entry is made for reads alone");
+        debug_assert!(
+            !self.any_sent(|other| other.term != sent.term),
+            "it would overtake a batch that may come back from an earlier leader"
+        );
         self.pending_bytes += sent.batch.parts.len();
         self.sent.insert(number, sent);
     }

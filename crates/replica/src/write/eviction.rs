@@ -27,6 +27,7 @@ use crate::jobs::Job;
 use crate::replica::{Replica, Stop};
 use crate::scripts::trial::Made;
 use crate::session::Pipeline;
+use crate::users::Mark;
 use crate::write::batch::Taken;
 use crate::write::free_space::reserve;
 
@@ -88,7 +89,7 @@ impl Replica {
     pub fn holds_too_much(&self) -> bool {
         let (held, limit) =
             (self.machine.keyspace().engine().stats().held_bytes, self.settings.max_memory_bytes);
-        !self.is_on_disk()
+        !self.settings.is_on_disk()
             && held > reserve(limit)
             && self.used_bytes() > limit.saturating_add(reserve(limit))
     }
@@ -102,7 +103,7 @@ impl Replica {
     /// leader with the disk engine goes by the members for whose sake there is a limit.
     fn live_size(&self) -> Option<Size> {
         let now = self.now();
-        if self.is_on_disk() {
+        if self.settings.is_on_disk() {
             return self.eviction.told.filter(|told| now.since(told.heard_at) < SIZE_LIFETIME);
         }
         Some(Size { applied: self.machine.applied(), bytes: self.own_live_bytes(), heard_at: now })
@@ -128,7 +129,7 @@ impl Replica {
         let freed_until = self.eviction.freed_until.min(applied);
         self.eviction.freed_until = freed_until;
         let limit = self.memory_limit;
-        if live.bytes <= limit || live.applied < freed_until || self.long_entries.is_busy() {
+        if live.bytes <= limit || live.applied < freed_until || self.apply_queue.is_busy() {
             return;
         }
         let bytes = live.bytes - limit + (limit / SLACK_SHARE).min(SLACK_BYTES_MAX);
@@ -182,7 +183,10 @@ impl Replica {
         entry::put_header(&mut bytes);
         if let Round::Chosen(Victims { seen, keys }) = &self.eviction.round {
             let (spec, seen) = (command::spec(CommandId::Evict), seen.to_string());
-            let (grade, keys) = (self.mark(&Pipeline::default()).grade, Vec::from_iter(keys));
+            let (grade, keys) = (
+                Mark::of(self.machine.keyspace(), &Pipeline::default()).grade,
+                Vec::from_iter(keys),
+            );
             for of_database in keys.chunk_by(|one, other| one.0 == other.0) {
                 let db = of_database.first().map_or(0, |(db, _)| *db);
                 let keys = of_database.iter().map(|(_, key)| key.as_slice());
@@ -216,7 +220,12 @@ impl Replica {
         {
             self.eviction.configured_at = Some(self.now());
             let args = OwnedArgs::new([spec.name].into_iter().chain(pairs));
-            self.push_own_write(spec.id, args.as_args());
+            self.writes.push_own(
+                &*self.env.clock,
+                self.machine.keyspace(),
+                spec.id,
+                args.as_args(),
+            );
         }
     }
 }
@@ -266,7 +275,7 @@ impl Replica {
 
     /// Tells all members which keys were read here, because any of them may be the next leader.
     fn tell_usage(&self, reads: Bytes) {
-        let bytes = if self.is_on_disk() { 0 } else { self.own_live_bytes() };
+        let bytes = if self.settings.is_on_disk() { 0 } else { self.own_live_bytes() };
         let has_reads = !reads.is_empty();
         let frame = Frame::Usage { applied: self.machine.applied(), bytes, reads };
         for (node, _) in self.members().iter().filter(|(node, _)| *node != self.node) {

@@ -14,6 +14,7 @@ use quorate_env::Mono;
 use quorate_keyspace::Sizes;
 
 use crate::entry::{Effort, Parts, Work};
+use crate::memory;
 use crate::replica::Replica;
 use crate::tickets::queue::Attempts;
 use crate::write::writes::FULL;
@@ -83,10 +84,7 @@ impl Replica {
 
     /// What the data take of the memory limit.
     pub(crate) fn used_bytes(&self) -> u64 {
-        let stats = self.machine.keyspace().engine().stats();
-        // A member that keeps everything in memory must be able to apply what one on disk admits.
-        let held = if self.is_on_disk() { stats.payload_bytes } else { stats.memory_bytes };
-        held.saturating_sub(self.waiting_bytes(&stats))
+        memory::used_bytes(self.keyspace(), &self.settings)
     }
 
     /// The most that the entries add which are proposed and not applied.
@@ -104,7 +102,7 @@ impl Replica {
         let mut space = FreeSpace {
             below_limit: limit.saturating_sub(taken),
             below_ceiling: ceiling.saturating_sub(taken),
-            memory: self.spare_memory_bytes().max(TRIAL_BYTES_MIN),
+            memory: memory::spare_bytes(self.keyspace(), &self.settings).max(TRIAL_BYTES_MIN),
             evictable: 0,
             why: OVER_MEMORY,
         };
@@ -211,7 +209,12 @@ impl Replica {
         }
         if let Some(bytes) = self.machine.keyspace().limit_to_store(self.memory_limit) {
             self.low_water.tables_at = Some(now);
-            self.push_own_write(spec.id, OwnedArgs::new([spec.name, &bytes.to_string()]).as_args());
+            self.writes.push_own(
+                &*self.env.clock,
+                self.machine.keyspace(),
+                spec.id,
+                OwnedArgs::new([spec.name, &bytes.to_string()]).as_args(),
+            );
         }
     }
 }

@@ -11,6 +11,7 @@ use crate::apply::machine::Owner;
 use crate::entry;
 use crate::frames::{Frame, Refusal};
 use crate::replica::{Replica, Stop};
+use crate::scripts::Outcome;
 use crate::scripts::trial::Made;
 use crate::write::batch::{Batch, Forwarded, Lost, Proposed, Sealed, Sent, Taken};
 use crate::write::cleaning::Round;
@@ -25,49 +26,51 @@ const BROKEN: &str = "the way to the leader broke; retry";
 impl Replica {
     /// Proposes or forwards the waiting writes, if possible.
     pub fn send_writes(&mut self, cx: &mut Context<'_>) -> Result<bool, Stop> {
-        self.advance_staging(cx);
+        if !self.staging.is_idle() {
+            self.with_staging(|staging, on| staging.advance(on, cx));
+        }
         let Some(group) = &self.group else { return Ok(false) };
         if group.role() == GroupRole::Leader {
-            let any = self.propose(cx);
-            return self.check_scripts().map(|()| any);
+            return self.propose(cx);
         }
         if self.writes.has_open() { Ok(self.forward(cx)) } else { Ok(false) }
     }
 
-    fn propose(&mut self, cx: &mut Context<'_>) -> bool {
+    fn propose(&mut self, cx: &mut Context<'_>) -> Result<bool, Stop> {
         if self.machine.keyspace().eviction_policy().evicts()
             && let Some(has_proposed) = self.make_room()
         {
-            return has_proposed;
+            return Ok(has_proposed);
         }
         let wanted = self.stamp_wanted_ms > self.machine.keyspace().stamp_ms();
-        let has_attempts = self.is_leading() && self.queue.is_ready(self.machine.keyspace());
+        let has_attempts =
+            self.is_leading() && self.tickets.queue.is_ready(self.machine.keyspace());
         let has_writes = has_attempts || self.writes.has_any();
         // A round of its own would only delay the clients that were just answered and will write
         // again.
         let cleans = (self.housekeep || self.rounds.go_on(&*self.env.clock))
             && (has_writes || !self.group_commit.expects_anybody(&*self.env.clock));
         if !(has_writes || cleans || wanted) || !self.is_leading() {
-            return false;
+            return Ok(false);
         }
         // Order matters: also while an entry waits for room, the others hear at once that there is
         // none.
         if self.is_engine_full() || self.log.borrow().is_stuck() {
-            return self.refuse_full();
+            return Ok(self.refuse_full());
         }
         if self.refuse_growth() {
-            return true;
+            return Ok(true);
         }
         // A read that waits for a stamp goes on.
         if self.snapshots.room.is_sparing() && has_writes && !wanted {
-            return false;
+            return Ok(false);
         }
-        let Some(group) = &mut self.group else { return false };
+        let Some(group) = &mut self.group else { return Ok(false) };
         // A trial must run on the state that its entry will find, so all earlier entries must be
         // applied. Attempts for blocked clients go first.
         let is_applied = group.last().0 == self.machine.applied();
         let has_trial = if has_attempts {
-            self.queue.needs_trial
+            self.tickets.queue.needs_trial
         } else {
             self.writes.needs_trial || self.writes.next_has_scripts()
         };
@@ -77,26 +80,26 @@ impl Replica {
             || group.is_writing()
             || (has_writes && !has_attempts && !wanted && self.gathers_on(cx))
         {
-            return false;
+            return Ok(false);
         }
-        let Some(group) = &mut self.group else { return false };
+        let Some(group) = &mut self.group else { return Ok(false) };
         match group.accepts(self.writes.next_bytes()) {
             Ok(()) => {}
-            Err(ProposeError::Full) => return self.refuse_full(),
+            Err(ProposeError::Full) => return Ok(self.refuse_full()),
             Err(ProposeError::Busy | ProposeError::NotLeader | ProposeError::TooLarge) => {
-                return false;
+                return Ok(false);
             }
         }
         self.propose_next(is_applied, cleans)
     }
 
     /// Makes the next entry, or its trial. False if that has to wait.
-    fn propose_next(&mut self, is_applied: bool, cleans: bool) -> bool {
+    fn propose_next(&mut self, is_applied: bool, cleans: bool) -> Result<bool, Stop> {
         // The log may have found just now that its disk is short. A trial would answer with `OOM`.
         if self.refuse_growth() {
-            return true;
+            return Ok(true);
         }
-        let (space, attempts) = (self.free_space(), self.queue.take_ready());
+        let (space, attempts) = (self.free_space(), self.tickets.queue.take_ready());
         let mut bounds = self.bounds_of_next(&attempts, &space);
         let mut has_trial = bounds.is_none() || self.writes.next_has_scripts();
         // Blocked clients don't wait for the trial of others' writes.
@@ -106,11 +109,11 @@ impl Replica {
             has_trial = bounds.is_none();
         }
         let waits = has_trial && (!is_applied || self.is_turn_spent());
-        self.queue.needs_trial = waits && goes_alone;
+        self.tickets.queue.needs_trial = waits && goes_alone;
         self.writes.needs_trial = waits && !goes_alone && bounds.is_none();
         if waits {
-            self.queue.give_back(&attempts);
-            return false;
+            self.tickets.queue.give_back(&attempts);
+            return Ok(false);
         }
         self.eviction.note_entry();
         let stamp_ms = self.stamp.now_ms(&*self.env.clock).max(self.stamp_wanted_ms);
@@ -120,16 +123,57 @@ impl Replica {
         entry::seal(&mut entry, stamp_ms, self.env.rng.next_u64());
         self.stamp_wanted_ms = 0;
         if has_trial {
-            return self.try_entry(taken, entry, (space, bounds));
+            let tried = self.with_scripts(|it, on| it.try_entry(on, taken, entry, (space, bounds)));
+            return tried.map_or(Ok(true), |outcome| self.end_trial(outcome));
         }
         let made = Made { entry, bounds: bounds.unwrap_or_default(), ..Made::default() };
         self.propose_taken(taken, made, cleans);
-        true
+        Ok(true)
+    }
+
+    /// Proposes what a trial has made, or puts its batches back; false in that case. The entry may
+    /// be larger than what was tried: if the log has no space for it yet, it is tried again later.
+    pub(crate) fn end_trial(&mut self, Outcome { mut taken, made }: Outcome) -> Result<bool, Stop> {
+        let is_accepted = |made: &Made| {
+            self.tickets.queue.still_wants(&taken.attempts)
+                && self.group().is_some_and(|group| group.accepts(made.entry.len()).is_ok())
+        };
+        let made = match made {
+            Ok(Some(made)) if is_accepted(&made) => made,
+            made => {
+                self.give_back(taken);
+                return made.map(|_| false);
+            }
+        };
+        if let Some(cut) = made.cut {
+            let rest = taken.split_off(cut);
+            self.tickets.queue.give_back(&rest.attempts);
+            self.writes.give_back_rest(rest);
+        }
+        self.propose_taken(taken, made, false);
+        Ok(true)
+    }
+
+    /// This node has lost its lead, or stops.
+    pub(crate) fn give_up_trial(&mut self) {
+        if let Some(taken) = self.scripts.give_up() {
+            self.give_back(taken);
+        }
+    }
+
+    /// On each tick: refuses the writes that wait for a script which has run for too long.
+    pub(crate) fn refuse_if_busy(&mut self) {
+        let ran = self.scripts.on_tick(self.now(), &self.writes, &self.links);
+        let threshold = self.settings.busy_reply_threshold;
+        if !threshold.is_zero() && ran.is_some_and(|ran| ran > threshold) {
+            self.refuse_open(&Error::busy());
+            self.refuse_inbound(Refusal::Script);
+        }
     }
 
     /// Puts back what was certainly not proposed.
-    pub(crate) fn give_back(&mut self, taken: Taken) {
-        self.queue.give_back(&taken.attempts);
+    fn give_back(&mut self, taken: Taken) {
+        self.tickets.queue.give_back(&taken.attempts);
         self.writes.give_back(taken);
     }
 
@@ -163,6 +207,7 @@ impl Replica {
     fn propose_sealed(&mut self, sealed: Sealed) {
         let Sealed { bytes, waiters, placed, forwarded, answers, messages, bounds, attempts } =
             sealed;
+        assert!(!self.scripts.is_trying(), "an entry would change what the trial has read");
         let since = self.now();
         if answers > 0 {
             self.group_commit.start_over();
@@ -180,7 +225,7 @@ impl Replica {
             }
             Err(error) => {
                 self.rounds.forget();
-                self.queue.give_back(&attempts);
+                self.tickets.queue.give_back(&attempts);
                 let reason =
                     if error == ProposeError::Full { FULL.into() } else { error.to_string() };
                 self.answer_lost(vec![Lost { waiters, placed }], &Error::not_applied(reason));
@@ -274,8 +319,8 @@ impl Replica {
             }
         }
         let term = self.term();
-        // Order matters: batches that were sent to an earlier leader may come back, and must go
-        // first. A refusal, or the new leader's first entry, decides that.
+        // Batches that were sent to an earlier leader may come back, and must go first. A
+        // refusal, or the new leader's first entry, decides that.
         if self.writes.any_sent(|sent| sent.term != term) {
             return false;
         }
@@ -286,12 +331,10 @@ impl Replica {
         let mut any = false;
         while let Some(batch) = self.writes.pop_for_leader() {
             let number = self.writes.number_forward(self.epoch);
-            let sent = self.peers.as_ref().is_some_and(|peers| {
-                peers.send(leader, LinkKind::Bulk, FrameKind::Node, |out| {
-                    let head = Frame::Forward { term, number, parts: bytes::Bytes::new() };
-                    head.encode(self.id, out);
-                    out.extend_from_slice(&batch.parts);
-                })
+            let sent = self.links.send(leader, LinkKind::Bulk, FrameKind::Node, &|out| {
+                let head = Frame::Forward { term, number, parts: bytes::Bytes::new() };
+                head.encode(self.id, out);
+                out.extend_from_slice(&batch.parts);
             });
             if !sent {
                 self.writes.put_back(batch, number);
@@ -367,8 +410,8 @@ impl Replica {
         let lost = std::iter::from_fn(|| proposed.pop_front_if(|first| first.term < term));
         let lost: Vec<_> = lost.map(Lost::from).collect();
         self.answer_lost(lost, &error);
-        // Forwarded batches are still here, and go to the next leader. Order matters: no later
-        // batch was sent there before (see `forward`), or was applied (see `refuse_overtaken`).
+        // Forwarded batches are still here, and go to the next leader. No later batch was sent
+        // there before (see `insert_sent`), or was applied (see `refuse_overtaken`).
         let mut suspects = Vec::new();
         for (number, sent) in self.writes.take_sent_numbered(|sent| sent.term < term) {
             if self.fell_silent_over(&sent) && sent.batch.may_harm() {
@@ -419,7 +462,7 @@ impl Replica {
         let now = self.now();
         let brief = self.patience();
         let mut lost = Vec::new();
-        // Behind a script they wait for longer: see `tend_scripts`.
+        // Behind a script they wait for longer: see `refuse_if_busy`.
         let waits = self.scripts.is_trying();
         while !waits && self.writes.oldest().is_some_and(|since| now.since(since) > brief) {
             lost.extend(self.writes.pop().map(Lost::from));

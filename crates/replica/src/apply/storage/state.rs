@@ -3,10 +3,9 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
-use quorate_consensus::{Configuration, Index};
+use quorate_consensus::{Body, Committed, Configuration, Index};
 use quorate_env::Mono;
 
-use crate::apply::backlog::state::Backlog;
 use crate::apply::machine::Machine;
 use crate::read::long_reads::state::LongReads;
 use crate::read::reads::ReadBatch;
@@ -20,10 +19,7 @@ const STALLED_AFTER: Duration = Duration::from_secs(10);
 pub(crate) struct Storage {
     /// The engine may wait for a device.
     blocks: bool,
-    /// Counts the jobs for readers.
-    pub(super) reader_jobs: usize,
     pub(crate) long_reads: LongReads,
-    pub(crate) backlog: Backlog,
     /// Reads on the lanes, by number.
     pub(super) cold: BTreeMap<u64, ReadBatch>,
     pub(super) next_cold: u64,
@@ -52,6 +48,15 @@ impl Storage {
         let engine = machine.keyspace().engine();
         let durable = Index(engine.durable_applied());
         Self { blocks: engine.background().is_some(), durable, ..Self::default() }
+    }
+
+    /// Remembers a change of members in `entry` until the engine has made it durable.
+    pub(in crate::apply) fn note_configuration(&mut self, entry: &Committed) {
+        if let Body::Change { configuration, .. } = &entry.body
+            && self.blocks
+        {
+            self.configurations.push_back((entry.index, configuration.clone()));
+        }
     }
 
     /// The engine has room.

@@ -1,6 +1,6 @@
-//! The state of long entries that are applied off the loop.
+//! What comes back from the lane that applies a long entry.
 
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::{BTreeMap, BTreeSet};
 
 use quorate_api::limits::{UNREAD_BYTES_FREE, UNREAD_BYTES_MAX};
 use quorate_api::{Error, Reply};
@@ -103,29 +103,6 @@ fn find_long(reply: &Reply, found: &mut BTreeMap<usize, usize>) -> usize {
         }
         Reply::Map(pairs) => pairs.iter().map(|(_, value)| find_long(value, found)).sum(),
         _ => 0,
-    }
-}
-
-/// The entry on the lane, and those that wait for it.
-#[derive(Default)]
-pub(crate) struct LongEntries {
-    /// The entry on the lane. It changes or is cleared if the machine is replaced meanwhile.
-    pub(super) under_way: Option<Committed>,
-    pub(super) queue: VecDeque<Committed>,
-    pub(super) queued_bytes: usize,
-    /// Reused memory for the answers of an entry that may be rolled back.
-    pub(super) answers: Vec<(Owner, Told)>,
-}
-
-impl LongEntries {
-    /// That entry, and those that wait here behind it.
-    pub(crate) fn unapplied(&self) -> impl DoubleEndedIterator<Item = &Committed> {
-        self.under_way.iter().chain(&self.queue)
-    }
-
-    /// True while an entry is applied there.
-    pub(crate) fn is_busy(&self) -> bool {
-        self.under_way.is_some()
     }
 }
 

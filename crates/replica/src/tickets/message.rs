@@ -6,12 +6,12 @@ use quorate_consensus::{Index, Term};
 
 /// One call of a leader for a node's tickets. It cancels the tickets that were handed in before.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Round {
+pub struct TicketEpoch {
     pub(crate) term: Term,
     pub(crate) number: u64,
 }
 
-impl Round {
+impl TicketEpoch {
     fn put(self, out: &mut Vec<u8>) {
         put_varint(out, self.term.0);
         put_varint(out, self.number);
@@ -24,37 +24,37 @@ impl Round {
 
 /// See the module.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Word {
+pub enum TicketMessage {
     /// To the leader: clients wait here, and nobody has called for their tickets.
     Ask,
     /// From the leader: hand in the tickets of your clients when you have applied `index`.
-    Call { round: Round, index: Index },
+    Call { epoch: TicketEpoch, index: Index },
     /// To the leader: tickets with their commands.
-    HandIn { round: Round, tickets: Bytes },
+    HandIn { epoch: TicketEpoch, tickets: Bytes },
     /// To the leader: the client of `ticket` no longer waits.
-    Back { round: Round, ticket: u64 },
+    Back { epoch: TicketEpoch, ticket: u64 },
     /// From the leader: after `index` nothing is attempted for `ticket`.
     Forgotten { ticket: u64, index: Index },
 }
 
-impl Word {
+impl TicketMessage {
     /// Appends the bytes that travel.
     pub fn encode(&self, out: &mut Vec<u8>) {
         match self {
             Self::Ask => out.push(1),
-            Self::Call { round, index } => {
+            Self::Call { epoch, index } => {
                 out.push(2);
-                round.put(out);
+                epoch.put(out);
                 put_varint(out, index.0);
             }
-            Self::HandIn { round, tickets } => {
+            Self::HandIn { epoch, tickets } => {
                 out.push(3);
-                round.put(out);
+                epoch.put(out);
                 out.extend_from_slice(tickets);
             }
-            Self::Back { round, ticket } => {
+            Self::Back { epoch, ticket } => {
                 out.push(4);
-                round.put(out);
+                epoch.put(out);
                 put_varint(out, *ticket);
             }
             Self::Forgotten { ticket, index } => {
@@ -65,13 +65,13 @@ impl Word {
         }
     }
 
-    /// Reads what [`Word::encode`] wrote.
+    /// Reads what [`TicketMessage::encode`] wrote.
     pub fn decode(reader: &mut Reader) -> Result<Self, DecodeError> {
         Ok(match reader.u8()? {
             1 => Self::Ask,
-            2 => Self::Call { round: Round::read(reader)?, index: Index(reader.varint()?) },
-            3 => Self::HandIn { round: Round::read(reader)?, tickets: reader.rest() },
-            4 => Self::Back { round: Round::read(reader)?, ticket: reader.varint()? },
+            2 => Self::Call { epoch: TicketEpoch::read(reader)?, index: Index(reader.varint()?) },
+            3 => Self::HandIn { epoch: TicketEpoch::read(reader)?, tickets: reader.rest() },
+            4 => Self::Back { epoch: TicketEpoch::read(reader)?, ticket: reader.varint()? },
             5 => Self::Forgotten { ticket: reader.varint()?, index: Index(reader.varint()?) },
             other => return Err(DecodeError::Tag(other.into())),
         })
@@ -83,18 +83,18 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_word_comes_back_as_it_was_sent() {
-        let (round, index) = (Round { term: Term(200), number: 3 }, Index(300));
-        for word in [
-            Word::Ask,
-            Word::Call { round, index },
-            Word::HandIn { round, tickets: Bytes::from_static(b"t") },
-            Word::Back { round, ticket: 1 << 40 },
-            Word::Forgotten { ticket: 1 << 40, index },
+    fn every_message_comes_back_as_it_was_sent() {
+        let (epoch, index) = (TicketEpoch { term: Term(200), number: 3 }, Index(300));
+        for message in [
+            TicketMessage::Ask,
+            TicketMessage::Call { epoch, index },
+            TicketMessage::HandIn { epoch, tickets: Bytes::from_static(b"t") },
+            TicketMessage::Back { epoch, ticket: 1 << 40 },
+            TicketMessage::Forgotten { ticket: 1 << 40, index },
         ] {
             let mut out = Vec::new();
-            word.encode(&mut out);
-            assert_eq!(Word::decode(&mut Reader::new(out.into())), Ok(word));
+            message.encode(&mut out);
+            assert_eq!(TicketMessage::decode(&mut Reader::new(out.into())), Ok(message));
         }
     }
 }

@@ -1,0 +1,177 @@
+//! What a replica sends to the other members, and when. The node makes and keeps the connections.
+
+use std::collections::BTreeMap;
+use std::rc::Rc;
+use std::task::Context;
+
+use quorate_consensus::codec::put_varint;
+use quorate_consensus::peers::{FrameKind, LinkKind, Peers};
+use quorate_consensus::{Group, GroupId, GroupRole, Index, NodeId, Outgoing};
+use quorate_env::{Clock, Mono};
+
+use crate::frames::Frame;
+use crate::write::bundles::Bundles;
+
+/// The connections to the other members.
+pub trait Transport {
+    /// Queues a frame, whose payload `write` appends.
+    ///
+    /// Must: keep the order of the frames on one link, and return false only if the member will
+    /// never get this one.
+    fn send(&self, to: NodeId, link: LinkKind, kind: FrameKind, write: Payload<'_>) -> bool;
+    /// True when the link is connected.
+    fn is_up(&self, to: NodeId, link: LinkKind) -> bool;
+    /// The bytes that wait to be sent on the link.
+    fn queued_bytes(&self, to: NodeId, link: LinkKind) -> usize;
+}
+
+/// Appends the payload of a frame.
+pub type Payload<'a> = &'a dyn Fn(&mut Vec<u8>);
+
+impl Transport for Peers {
+    fn send(&self, to: NodeId, link: LinkKind, kind: FrameKind, write: Payload<'_>) -> bool {
+        self.send(to, link, kind, write)
+    }
+
+    fn is_up(&self, to: NodeId, link: LinkKind) -> bool {
+        self.is_up(to, link)
+    }
+
+    fn queued_bytes(&self, to: NodeId, link: LinkKind) -> usize {
+        self.queued_bytes(to, link)
+    }
+}
+
+/// See the module.
+pub(crate) struct Links {
+    group: GroupId,
+    transport: Option<Rc<dyn Transport>>,
+    bundles: Bundles<Outgoing>,
+    /// Members that wait for a commit index, and may have lacked its entry when it was last sent.
+    owed: BTreeMap<NodeId, Index>,
+}
+
+impl Links {
+    pub(crate) fn new(group: GroupId) -> Self {
+        Self { group, transport: None, bundles: Bundles::new(), owed: BTreeMap::new() }
+    }
+
+    pub(crate) fn connect(&mut self, transport: Rc<dyn Transport>) {
+        self.transport = Some(transport);
+    }
+
+    pub(crate) fn is_up(&self, to: NodeId, link: LinkKind) -> bool {
+        self.transport.as_ref().is_some_and(|it| it.is_up(to, link))
+    }
+
+    /// The bytes that wait on the bulk link.
+    pub(crate) fn queued_bytes(&self, to: NodeId) -> usize {
+        self.transport.as_ref().map_or(0, |it| it.queued_bytes(to, LinkKind::Bulk))
+    }
+
+    /// See [`Transport::send`].
+    pub(crate) fn send(
+        &self,
+        to: NodeId,
+        link: LinkKind,
+        kind: FrameKind,
+        write: Payload<'_>,
+    ) -> bool {
+        self.transport.as_ref().is_some_and(|it| it.send(to, link, kind, write))
+    }
+
+    /// False when the link is down.
+    pub(crate) fn send_frame(&self, to: NodeId, link: LinkKind, frame: &Frame) -> bool {
+        self.send(to, link, FrameKind::Node, &|out| frame.encode(self.group, out))
+    }
+
+    /// Sends Raft's `messages`, except for appends that wait for their bundle.
+    pub(crate) fn send_raft(
+        &mut self,
+        messages: &mut Vec<Outgoing>,
+        clock: &dyn Clock,
+        group: &mut Option<Group>,
+    ) {
+        if self.transport.is_none() {
+            return;
+        }
+        let mut due = Vec::new();
+        for message in messages.drain(..) {
+            if message.bulk {
+                let waiting_bytes = message.may_wait.then(|| message.entry_bytes());
+                self.bundles.add(message.to, message, waiting_bytes, clock.now(), &mut due);
+            } else {
+                due.push(message);
+            }
+        }
+        self.send_now(due, group);
+    }
+
+    /// Sends the bundles whose time has come.
+    pub(crate) fn send_bundles(
+        &mut self,
+        clock: &dyn Clock,
+        cx: &mut Context<'_>,
+        group: &mut Option<Group>,
+    ) {
+        let mut due = Vec::new();
+        self.bundles.poll(clock, cx, &mut due);
+        self.send_now(due, group);
+    }
+
+    /// `node` has clients of its own, so its appends must not wait.
+    pub(crate) fn hurry(&mut self, node: NodeId, now: Mono, group: &mut Option<Group>) {
+        let mut due = Vec::new();
+        self.bundles.hurry(node, now, &mut due);
+        self.send_now(due, group);
+    }
+
+    /// The bulk link to `node` is down.
+    pub(crate) fn lose(&mut self, node: NodeId, now: Mono, group: &mut Option<Group>) {
+        let mut due = Vec::new();
+        self.bundles.lose(node, now, &mut due);
+        self.send_now(due, group);
+    }
+
+    fn send_now(&self, messages: Vec<Outgoing>, group: &mut Option<Group>) {
+        for message in messages {
+            let link = if message.bulk { LinkKind::Bulk } else { LinkKind::Control };
+            let sent = self.send(message.to, link, FrameKind::Raft, &|out| {
+                put_varint(out, self.group.0);
+                message.encode(out);
+            });
+            if !sent
+                && message.bulk
+                && let Some(group) = group
+            {
+                group.unreachable(message.to);
+            }
+        }
+    }
+
+    /// `node` waits for the entry at `index`, and must hear of its commit at once.
+    pub(crate) fn owe_commit(&mut self, node: NodeId, index: Index) {
+        self.owed.insert(node, index);
+    }
+
+    /// Announces the commit index if a member has got the entry that it waits for; true if so.
+    pub(crate) fn announce_commit(&mut self, group: Option<&mut Group>) -> bool {
+        if self.owed.is_empty() {
+            return false;
+        }
+        let Some(group) = group.filter(|group| group.role() == GroupRole::Leader) else {
+            self.owed.clear();
+            return false;
+        };
+        let (progress, before) = (group.progress(), self.owed.len());
+        self.owed.retain(|node, index| {
+            let member = progress.iter().find(|progress| progress.node == *node);
+            member.is_some_and(|member| member.matched < *index)
+        });
+        let is_due = self.owed.len() < before;
+        if is_due {
+            group.announce_commit();
+        }
+        is_due
+    }
+}
