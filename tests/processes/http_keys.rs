@@ -45,6 +45,8 @@ fn a_follower_lists_keys_of_every_type_in_byte_order() {
         assert_eq!(page["keys"][7]["expires_at_ms"], 4_000_000_000_000_u64);
         assert_eq!(page["prefixes"], json!(["d:", {"base64": "/zo="}]));
         assert_eq!(page["next"], Value::Null);
+        assert_eq!(column(&get(addr, "/v1/keys?type=list"), "key"), json!(["l"]));
+        assert_eq!(http::get(addr, "/v1/keys?type=queue").unwrap().status, 400);
         for (at, key) in [(0, ""), (1, ".."), (2, "a+b%2B"), (7, "z")] {
             assert_eq!(get(addr, &format!("/v1/key?key={key}")), page["keys"][at]);
         }

@@ -23,6 +23,7 @@ pub(crate) fn routes() -> Router<Arc<Client>> {
 
 const LIMIT_DEFAULT: usize = 100;
 const LIMIT_MAX: usize = 1000;
+const TYPES: [&str; 6] = ["string", "hash", "list", "set", "zset", "stream"];
 
 #[derive(Serialize)]
 struct Page {
@@ -43,15 +44,29 @@ struct Key {
 }
 
 async fn list(Through(client): Through, uri: Uri) -> Result<Response, Problem> {
-    let known =
-        ["db", "prefix", "separator", "after", "match", "limit", "consistency", "max_staleness"];
+    let known = [
+        "db",
+        "prefix",
+        "separator",
+        "after",
+        "match",
+        "type",
+        "limit",
+        "consistency",
+        "max_staleness",
+    ];
     let given = Parameters::of(&uri, &known)?;
     let limit = given.number("limit", 1..=LIMIT_MAX)?.unwrap_or(LIMIT_DEFAULT).to_string();
+    let kind = given.bytes("type");
+    if kind.is_some_and(|kind| !TYPES.iter().any(|it| it.as_bytes() == kind)) {
+        return Err(Problem::bad(format!("The type must be one of {}.", TYPES.join(", "))));
+    }
     let parts = [
         b"KV.LIST",
         given.bytes("prefix").unwrap_or_default(),
         given.bytes("separator").unwrap_or_default(),
         given.bytes("match").filter(|pattern| !pattern.is_empty()).unwrap_or(b"*"),
+        kind.unwrap_or(b"*"),
         limit.as_bytes(),
     ];
     let parts = parts.into_iter().chain(given.bytes("after"));
@@ -63,6 +78,9 @@ async fn list(Through(client): Through, uri: Uri) -> Result<Response, Problem> {
         if !client.is_allowed(|known| rights::check_details(known, kind, &name.0))? {
             *key = Key { key: name, kind: None, revision: None, expires_at_ms: None, size: None };
         }
+    }
+    if kind.is_some() {
+        page.keys.retain(|key| key.kind.is_some());
     }
     answer::json(&client, &page)
 }

@@ -219,7 +219,8 @@ fn slot(dice: &mut Dice) -> Vec<u8> {
 
 fn page(dice: &mut Dice) -> Vec<Vec<u8>> {
     let (prefix, separator) = (dice.word(&["", "k"]), dice.word(&["", "1", ":"]));
-    vec![prefix, separator, dice.word(&["*", "*1*"]), dice.word(&["1", "9"]), dice.key()]
+    let (pattern, kind) = (dice.word(&["*", "*1*"]), dice.word(&["*", "*", "hash"]));
+    vec![prefix, separator, pattern, kind, dice.word(&["1", "9"]), dice.key()]
 }
 
 fn comparison(dice: &mut Dice) -> Vec<Vec<u8>> {

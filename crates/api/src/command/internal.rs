@@ -75,14 +75,14 @@ pub(super) const COMMANDS: &[Spec] = &[
         .read()
         .flags(Flags::INTERNAL)
         .doc("0.3.0", "O(N)", "Keys of a hash slot, for CLUSTER.", "slot count"),
-    Spec::data(Id::KvList, "KV.LIST", -5, Family::Internal, Format(3), Cost::ByElements)
+    Spec::data(Id::KvList, "KV.LIST", -6, Family::Internal, Format(3), Cost::ByElements)
         .read()
         .flags(Flags::INTERNAL)
         .doc(
             "0.3.0",
             "O(N)",
             "A page of keys in byte order, with their types, revisions, expiries and sizes.",
-            "prefix separator pattern limit [after]",
+            "prefix separator pattern type limit [after]",
         ),
     Spec::data(Id::KvDescribe, "KV.DESCRIBE", 2, Family::Internal, Format(3), Cost::ByElements)
         .read()

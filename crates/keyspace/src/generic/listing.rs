@@ -22,17 +22,19 @@ const RECORD_BYTES: usize = 4 * 1024;
 /// A page ends when its names have so many bytes.
 const NAME_BYTES_MAX: usize = 1024 * 1024;
 
-/// KV.LIST prefix separator pattern limit \[after\]: the keys, the prefixes, and the `after` of the
-/// next page or nil. A key is its name, type, revision, expiry or nil, and size.
+/// KV.LIST prefix separator pattern type limit \[after\]: the keys, the prefixes, and the `after`
+/// of the next page or nil. A key is its name, type, revision, expiry or nil, and size. The type
+/// `*` stands for all.
 pub(crate) fn list(on: &Reading<'_>, args: Args<'_>) -> Outcome {
-    let limit = usize::try_from(number::parse_or_error(args.at(4))?).ok();
-    let limit = limit.filter(|limit| *limit > 0 && args.len() <= 6).ok_or_else(Reply::syntax)?;
+    let limit = usize::try_from(number::parse_or_error(args.at(5))?).ok();
+    let limit = limit.filter(|limit| *limit > 0 && args.len() <= 7).ok_or_else(Reply::syntax)?;
     let (prefix, pattern) = (args.at(1), args.at(3));
     let mut page = Page {
         on,
         prefix,
         separator: args.at(2),
         pattern: (pattern != b"*").then(|| Pattern::new(pattern)),
+        kind: Some(args.at(4)).filter(|kind| *kind != b"*"),
         room: limit,
         name_bytes: 0,
         records: 0,
@@ -41,7 +43,7 @@ pub(crate) fn list(on: &Reading<'_>, args: Args<'_>) -> Outcome {
         last: Vec::new(),
         is_last_listed: true,
     };
-    let has_more = page.fill(glob::literal_prefix(pattern), args.get(5))?;
+    let has_more = page.fill(glob::literal_prefix(pattern), args.get(6))?;
     let keys = page.keys.iter().map(|key| key.reply(on)).collect::<Result<_, _>>()?;
     let next = if has_more { Reply::Bulk(page.last.into()) } else { Reply::Nil };
     Ok(Reply::Array(vec![Reply::Array(keys), Reply::Array(page.prefixes), next]))
@@ -58,6 +60,8 @@ struct Page<'a> {
     prefix: &'a [u8],
     separator: &'a [u8],
     pattern: Option<Pattern<'a>>,
+    /// The name of the only type that is listed.
+    kind: Option<&'a [u8]>,
     /// How many more keys and prefixes it takes.
     room: usize,
     name_bytes: usize,
@@ -128,7 +132,8 @@ impl Page<'_> {
         self.records += 1 + (key.len() + value.len()).saturating_add(steps) / RECORD_BYTES;
         let record = Record::decode(value.lend())?;
         let matches = self.pattern.as_ref().map_or(Ok(true), |it| self.on.matches(it, key))?;
-        self.is_last_listed = matches && self.on.visible(&record);
+        let has_kind = self.kind.is_none_or(|it| it == record.head().kind.name().as_bytes());
+        self.is_last_listed = matches && has_kind && self.on.visible(&record);
         let prefix = self.rolled_up(key).filter(|_| self.is_last_listed);
         let name = prefix.unwrap_or(key);
         name.clone_into(&mut self.last);
@@ -251,11 +256,20 @@ mod tests {
         ] {
             let count = expected.split(' ').count();
             for limit in 1..=count + 1 {
-                let (names, _) = all(&mut play, &format!("{arguments} {limit}"));
+                let (names, _) = all(&mut play, &format!("{arguments} * {limit}"));
                 assert_eq!(names, expected, "{arguments} {limit}");
             }
         }
-        assert_eq!(page(&mut play, "u : * 4").1, None);
+        assert_eq!(page(&mut play, "u : * * 4").1, None);
+    }
+
+    #[test]
+    fn with_a_type_only_its_keys_and_their_prefixes_are_listed() {
+        let mut play = Play::in_format(3);
+        play.run("MSET ka v kb:1 v kc:1 v");
+        play.run("RPUSH kc:2 v");
+        play.run("RPUSH kd v");
+        assert_eq!(all(&mut play, "k : * list 1").0, "kc: kd");
     }
 
     #[test]
@@ -264,8 +278,8 @@ mod tests {
         // The last record of the first search is the key `kb:`, which looks like a prefix.
         let pairs: String = (1..RECORDS_MAX).map(|number| format!(" ka:{number} v")).collect();
         play.run(&format!("MSET{pairs} kb: v kb:1 v kb:x v kc v"));
-        assert_eq!(all(&mut play, "k : * 100"), ("ka: kb: kc".to_owned(), 1));
-        assert_eq!(page(&mut play, "k : *x 100"), (Vec::new(), Some("kb:1".to_owned())));
-        assert_eq!(all(&mut play, "k : *x 100"), ("kb:".to_owned(), 2));
+        assert_eq!(all(&mut play, "k : * * 100"), ("ka: kb: kc".to_owned(), 1));
+        assert_eq!(page(&mut play, "k : *x * 100"), (Vec::new(), Some("kb:1".to_owned())));
+        assert_eq!(all(&mut play, "k : *x * 100"), ("kb:".to_owned(), 2));
     }
 }
