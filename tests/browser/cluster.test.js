@@ -52,6 +52,20 @@ test("the page shows the next leader when the leader is killed", async (t) => {
   await sees(card(page, "State"), "No leader");
 });
 
+test("queues stay on the page while the cluster has no majority", async (t) => {
+  const [leader, follower, other] = await startCluster(t);
+  await leader.run(["RPUSH", "jobs", "one"]);
+  const page = await open(t, `${follower.url}#/queues`, { failures: /status of 503/ });
+  await page.getByRole("row", { name: "jobs list 1" }).waitFor();
+  await Promise.all([leader.kill(), other.kill()]);
+  await page.getByRole("alert").waitFor();
+  await page.getByRole("row", { name: "jobs list 1" }).waitFor();
+  other.start();
+  await page.getByRole("alert").waitFor({ state: "detached" });
+  await follower.run(["RPUSH", "jobs", "two"]);
+  await page.getByRole("row", { name: "jobs list 2" }).waitFor();
+});
+
 test("a page whose node dies says so, links to the others, and recovers", async (t) => {
   const [leader, follower] = await startCluster(t);
   const page = await open(t, `${follower.url}#/plots`, { failures: /net::ERR_|status of 503/ });

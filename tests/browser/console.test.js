@@ -45,6 +45,8 @@ test("the console keeps a database, a transaction and watched keys", async (t) =
   for (const line of ["select 3", "multi", "incr n", "incr n"]) await enter(page, line);
   assert.equal(await enter(page, "exec"), "1) (integer) 2\n2) (integer) 3");
   assert.equal(await node.run(["GET", "n"]), "20");
+  for (const line of ["multi", "select 0", "incr n", "exec"]) await enter(page, line);
+  assert.equal(await enter(page, "get n"), '"21"');
 });
 
 test("a blocking command does not wait, and a subscription is refused", async (t) => {

@@ -189,6 +189,41 @@ test("an edit never overwrites another's change", async (t) => {
   }
 });
 
+test("an element is not added to a key that is gone, which would lose its TTL", async (t) => {
+  const page = await open(t, `${follower.url}#/keys`, { failures: /status of (404|412)/ });
+  const stream = {
+    type: "stream",
+    noun: "entry",
+    first: { pairs: "a 1" },
+    second: { pairs: "b 2" },
+  };
+  for (const { type, noun, first, second } of [...COLLECTIONS, stream]) {
+    await create(page, type, first);
+    await click(page, `New ${noun}`);
+    await leader.run(["DEL", "k"]);
+    await submit(page, "Add", second);
+    await sees(page.getByRole("dialog"), /has expired|does not exist any more/);
+    assert.equal(await leader.run(["EXISTS", "k"]), 0);
+    await page.keyboard.press("Escape");
+    await sees(chosen(page), "This key does not exist");
+  }
+});
+
+test("of equal elements, the chosen one is removed", async (t) => {
+  await leader.run(["RPUSH", "k", "x", "a", "x", "b", "x", "c", "x"]);
+  const page = await openKey(t, "k");
+  for (const [index, left] of [
+    [2, "xabxcx"],
+    [5, "xabxc"],
+    [0, "abxc"],
+  ]) {
+    await click(page, `Remove element ${index}`);
+    await confirm(page, "Remove");
+    await sees(chosen(page), `${String(left).length} elements`);
+    assert.equal((await leader.run(["LRANGE", "k", 0, -1])).join(""), left);
+  }
+});
+
 test("a field is saved while others change other fields, and keeps its own TTL", async (t) => {
   await leader.run(["HSET", "k", "f", "1"], ["HEXPIRE", "k", 3600, "FIELDS", 1, "f"]);
   const page = await openKey(t, "k");

@@ -63,6 +63,15 @@ test("a reader sees its keys and the cluster, and changes nothing", async (t) =>
   assert.equal(await node.run(["GET", "app:colour"]), "green");
 });
 
+test("a reader finds its queues among many that it may not read", async (t) => {
+  const foreign = Array.from({ length: 1200 }, (_, at) => ["RPUSH", `alien:${at}`, "job"]);
+  await node.run(...foreign, ["RPUSH", "app:jobs", "job"], ["ACL", "LOG", "RESET"]);
+  const page = await openAs(t, "reader");
+  await page.getByRole("link", { name: "Queues" }).click();
+  await page.getByRole("row", { name: "app:jobs list 1" }).waitFor();
+  assert.doesNotMatch(JSON.stringify(await node.run(["ACL", "LOG"])), /alien/);
+});
+
 test("another site's page can neither write, read nor frame, though the user is logged in", async (t) => {
   const site = createServer((_, response) =>
     response.setHeader("content-type", "text/html").end("<p>"),

@@ -104,6 +104,9 @@ async function request(path, options, silence) {
     const problem = JSON.parse(body);
     throw new Problem(problem.type.split("#")[1], problem.detail);
   }
+  if (response.status === 414 || response.status === 431) {
+    throw new Problem("key-too-long", "This key is too long for a URL. Use the console for it.");
+  }
   // Such a status comes from a proxy that does not reach the node.
   if (response.status > 500) throw new Problem("unreachable", silence);
   throw new Problem("unexpected", `The request was answered with the status ${response.status}.`);
@@ -161,12 +164,14 @@ export const call = async (commands, options) => checked(await run(commands, opt
  *
  * @param {Command[]} commands
  * @param {{db?: number}} [options]
+ * @param {RegExp} [expected] Errors that are returned instead.
  */
-export async function query(commands, options) {
+export async function query(commands, options, expected) {
   const replies = await run(commands, options, AbortSignal.timeout(PATIENCE_MS)).catch((error) => {
     throw isProblem(error, "unreachable") ? new Problem("unreachable", SILENCE) : error;
   });
-  return checked(replies);
+  checked(replies.filter((it) => !expected?.test(it?.error ?? "")));
+  return replies;
 }
 
 /** @param {Reply[]} replies */

@@ -12,9 +12,9 @@ import { Component, html } from "./view.js";
 /** How long the search waits for the next letter. */
 const TYPING_MS = 200;
 
-/** @extends {Component<import("./app.js").ViewProps, {search: string, separator: string, reloads: number}>} */
+/** @extends {Component<import("./app.js").ViewProps, {search: string, separator: string, reloads: number, creations: number}>} */
 export class Keys extends Component {
-  state = { search: "", separator: ":", reloads: 0 };
+  state = { search: "", separator: ":", reloads: 0, creations: 0 };
   timer = 0;
 
   componentWillUnmount() {
@@ -36,6 +36,8 @@ export class Keys extends Component {
     const { db, key } = place;
     const created = (/** @type {import("./bytes.js").Bytes} */ key) => {
       go({ ...place, key });
+      // The new key may have the name of the chosen one, which was shown as missing.
+      this.setState(({ creations }) => ({ creations: creations + 1 }));
       this.reload();
     };
     return html`
@@ -60,7 +62,7 @@ export class Keys extends Component {
         ${
           key === null
             ? html`<section class="card chosen"><${Empty}>Choose a key to see and edit its value.<//></section>`
-            : html`<${Key} key="${db}/${percentEncoded(key)}" db=${db} name=${key} onChange=${this.reload} />`
+            : html`<${Key} key="${this.state.creations}/${db}/${percentEncoded(key)}" db=${db} name=${key} onChange=${this.reload} />`
         }
       </div>`;
   }

@@ -30,8 +30,9 @@ export function go(place) {
 /**
  * The same place on another member.
  *
- * Members advertise the address for Redis clients. If this node serves HTTP at another port of that
- * host, the others are taken to do the same.
+ * Members advertise only the address for Redis clients. If this page is from another port, the others
+ * are taken to use that port, too; or, on the same host, one that is as far from their own. A page
+ * at the default port is from a proxy.
  *
  * @param {{addr: string}} member
  * @param {{addr: string}} node The one that serves this page.
@@ -39,6 +40,9 @@ export function go(place) {
 export function onMember(member, node) {
   const [own, other] = [node, member].map((it) => URL.parse(`${location.protocol}//${it.addr}`));
   if (!own || !other) return undefined;
-  if (own.hostname === location.hostname && own.port !== location.port) other.port = location.port;
+  if (location.port && location.port !== own.port) {
+    const distance = own.hostname === other.hostname ? Number(other.port) - Number(own.port) : 0;
+    other.port = String(Number(location.port) + distance);
+  }
   return `${other.origin}/${location.hash}`;
 }

@@ -1,6 +1,6 @@
 // Lists and streams with their lengths, and consumer groups with their lag.
 
-import { query, run } from "./api.js";
+import { get, query } from "./api.js";
 import { percentEncoded, shown } from "./bytes.js";
 import { count } from "./format.js";
 import { groupsOf, groupTable } from "./keys/groups.js";
@@ -19,30 +19,31 @@ import { Component, html } from "./view.js";
 
 /** For each type. */
 const SHOWN_MAX = 200;
-/** How many keys one step of the search looks at. */
-const STEP = 20_000;
 /** How long the search goes on before the page shows what it has. */
 const SEARCH_MS = 1000;
 
-/** No index has the keys by type, so all keys are scanned once, while the page shows what is found. */
+/** No index has the keys by type, so all keys are read once, while the page shows what is found. */
 class Search {
-  /** @type {Map<string, Found>} */
-  found = new Map();
-  /** @type {Map<string, string>} The cursors of the types that are not done. */
+  /** @type {Found[]} */
+  found = [];
+  /** @type {Map<string, Bytes | null>} Where it goes on, for the types that are not done. */
   cursors = new Map([
-    ["list", "0"],
-    ["stream", "0"],
+    ["list", null],
+    ["stream", null],
   ]);
   isCut = false;
+  /** Each refusal is an audit record, so one is enough. */
+  maySeeGroups = true;
 
   /** @param {number} db */
   async step(db) {
-    for (const [type, cursor] of [...this.cursors]) {
-      const [[next, keys]] = await query([["SCAN", cursor, "TYPE", type, "COUNT", STEP]], { db });
-      const left = SHOWN_MAX - [...this.found.values()].filter((it) => it.type === type).length;
-      for (const key of keys.slice(0, left)) this.found.set(percentEncoded(key), { key, type });
+    for (const [type, after] of [...this.cursors]) {
+      /** @type {import("./api.js").KeyPage} */
+      const { keys, next } = await get("v1/keys", { db, type, after, limit: 1000 });
+      const left = SHOWN_MAX - this.found.filter((it) => it.type === type).length;
+      this.found.push(...keys.slice(0, left).map(({ key }) => ({ key, type })));
       this.isCut ||= keys.length > left;
-      if (next === "0" || keys.length > left) this.cursors.delete(type);
+      if (next === null || keys.length > left) this.cursors.delete(type);
       else this.cursors.set(type, next);
     }
   }
@@ -52,28 +53,22 @@ class Search {
    * @returns {Promise<Queue[]>}
    */
   async measure(db) {
-    const found = [...this.found].sort(([a], [b]) => (a < b ? -1 : 1)).map(([, it]) => it);
+    const { found } = this;
     if (found.length === 0) return [];
-    const streams = found.filter((it) => it.type === "stream");
+    const streams = found.filter((it) => it.type === "stream" && this.maySeeGroups);
     const lengths = found.map(({ key, type }) => [type === "list" ? "LLEN" : "XLEN", key]);
-    const replies = await run([...lengths, ...streams.map(({ key }) => ["XINFO", "GROUPS", key])], {
-      db,
-    });
-    // A key that the user may not read, or that has another type by now, is not asked for again.
-    return found.flatMap((it, at) => {
-      const groups = it.type === "stream" && replies[found.length + streams.indexOf(it)];
-      if (typeof replies[at] === "number") {
-        return [
-          {
-            ...it,
-            length: replies[at],
-            groups: Array.isArray(groups) ? groupsOf(it.key, groups) : [],
-          },
-        ];
-      }
-      this.found.delete(percentEncoded(it.key));
-      return [];
-    });
+    const commands = [...lengths, ...streams.map(({ key }) => ["XINFO", "GROUPS", key])];
+    // A key may be gone or have another type by now, or the user's rights may have changed.
+    const replies = await query(commands, { db }, /^(WRONGTYPE|NOPERM|ERR no such key)/);
+    const groups = new Map(streams.map((it, at) => [it, replies[found.length + at]]));
+    this.maySeeGroups &&= ![...groups.values()].some((it) => it.error?.startsWith("NOPERM"));
+    const queues = found.map((it, at) => ({
+      ...it,
+      length: replies[at],
+      groups: Array.isArray(groups.get(it)) ? groupsOf(it.key, groups.get(it)) : [],
+    }));
+    this.found = found.filter((_, at) => typeof replies[at] === "number");
+    return queues.filter((it) => typeof it.length === "number");
   }
 }
 
@@ -90,7 +85,7 @@ class Tables extends Component {
 
   /** @param {Queue[]} queues */
   show = (queues) => {
-    const { cursors, isCut } = this.search;
+    const { cursors, isCut, maySeeGroups } = this.search;
     const groups = queues.flatMap((it) => it.groups);
     const longest = Math.max(1, ...queues.map((it) => it.length));
     const named = (/** @type {{key: Bytes}} */ { key }) =>
@@ -110,7 +105,7 @@ class Tables extends Component {
         ${
           groups.length > 0
             ? groupTable(groups, [{ title: "Stream", kind: "data", cell: named }])
-            : html`<${Empty}>No consumer group was found.<//>`
+            : html`<${Empty}>${maySeeGroups ? "No consumer group was found." : "Your user may not run XINFO."}<//>`
         }
       <//>
       <${Card} title="Lists and streams" tools=${html`<span class="muted">${note}</span>`}>

@@ -4,11 +4,11 @@ import { fromArray, toArray, unescaped } from "../bytes.js";
 
 /** @param {string} line */
 export function parseLine(line) {
-  const word = /\s*(?:"((?:[^"\\]|\\.)*)"|'((?:\\'|[^'])*)'|([^\s"']+))(?=\s|$)/sy;
+  // Only ASCII's blanks separate arguments: a no-break space belongs to its word.
+  const word = /[ \t]*(?:"((?:[^"\\]|\\.)*)"|'((?:\\'|[^'])*)'|([^ \t"']+))(?:[ \t]+|$)/sy;
   /** @type {import("../bytes.js").Bytes[]} */
   const args = [];
-  const end = line.trimEnd().length;
-  while (word.lastIndex < end) {
+  while (word.lastIndex < line.length) {
     const match = word.exec(line);
     if (!match)
       throw new Error(

@@ -58,8 +58,8 @@ export class Session {
    * @param {AbortSignal} cancel
    */
   async inTransaction(name, args, queued, cancel) {
-    if (["MULTI", "WATCH", "SELECT"].includes(name))
-      return { error: `ERR ${name} inside MULTI is not allowed here` };
+    if (["MULTI", "WATCH"].includes(name))
+      return { error: `ERR ${name} inside MULTI is not allowed` };
     if (name !== "EXEC" && name !== "DISCARD") {
       queued.push(args);
       return { status: "QUEUED" };
@@ -68,9 +68,14 @@ export class Session {
     [this.queued, this.watch] = [null, []];
     if (name === "DISCARD") return OK;
     if (queued.length === 0) return [];
-    return run(queued, { db, transaction: true, watch }, cancel).catch((error) => {
+    const replies = await run(queued, { db, transaction: true, watch }, cancel).catch((error) => {
       if (isProblem(error, "precondition-failed")) return null;
       throw error;
     });
+    const selected = queued.findLast(
+      ([name], at) => /^select$/i.test(String(name)) && replies?.[at].status,
+    );
+    if (selected) this.db = Number(selected[1]);
+    return replies;
   }
 }

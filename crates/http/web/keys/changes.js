@@ -42,7 +42,9 @@ export function askNewKey(db, done) {
   const submit = async (/** @type {FormData} */ form) => {
     const [key, ttl] = [bytesIn(form, "key"), textIn(form, "ttl")];
     const collection = COLLECTIONS[textIn(form, "type")];
-    const commands = collection?.add(key, form).commands ?? [["SET", key, bytesIn(form, "value")]];
+    const commands = collection?.add(key, form, true).commands ?? [
+      ["SET", key, bytesIn(form, "value")],
+    ];
     if (ttl) commands.push(["PEXPIRE", key, parseDuration(ttl)]);
     await apply(db, { key, revision: null }, { commands, seen: "key" }).catch((error) => {
       throw isConflict(error) ? new Error("Nothing was changed. This key exists already.") : error;

@@ -8,8 +8,8 @@ import { call, get, isProblem, Problem, query } from "../api.js";
  * @typedef {object} Edit
  * @property {Command[]} commands
  * @property {"key" | [Command, Reply][]} [seen] What must still be as the user saw it: the whole key,
- *   or the replies to some reads. An edit that only adds needs neither.
- * @property {string} [ifZero] Why nothing was changed if the reply is 0.
+ *   or the replies to some reads. With no reads, the key must only still exist.
+ * @property {string} [ifZero] Why nothing was changed if the reply is 0 or nil.
  */
 
 /** How often an edit is tried while others change other parts of its key. */
@@ -21,7 +21,7 @@ export const isConflict = (error) => isProblem(error, "precondition-failed");
 const conflict = () =>
   new Problem(
     "precondition-failed",
-    "Not saved: somebody else has changed this since it was loaded.",
+    "Not saved: somebody else has changed this since it was loaded, or it has expired.",
   );
 
 /**
@@ -50,6 +50,7 @@ export const factsOf = (db, key) =>
 async function revisionIfSame(db, { key, type }, seen) {
   const now = await factsOf(db, key);
   if (now === null || now.type !== type) throw conflict();
+  if (seen.length === 0) return now.revision;
   const replies = await query(
     seen.map(([command]) => command),
     { db },
@@ -70,7 +71,8 @@ export async function apply(db, facts, { commands, seen, ifZero }) {
     try {
       const watch = seen && [{ key: facts.key, revision }];
       const [first] = await call(commands, { db, watch });
-      if (ifZero && first === 0) throw new Error(`Nothing was changed. ${ifZero}`);
+      if (ifZero && (first === 0 || first === null))
+        throw new Error(`Nothing was changed. ${ifZero}`);
       return;
     } catch (error) {
       if (!isConflict(error)) throw error;

@@ -124,7 +124,7 @@ export class Key extends Component {
           body: null,
           action: "Remove",
           isDangerous: true,
-          submit: () => save(remove(key, it)),
+          submit: async () => save(await remove(key, it, db)),
         });
       return html`
         ${askEdit && html`<${IconButton} name="edit" label="Edit ${name}" onClick=${askEdit} />`}

@@ -26,13 +26,15 @@ import { html } from "../view.js";
  * @property {(db: number, key: Bytes, cursor: string | null) => Promise<Page>} read
  * @property {import("../parts.js").Column<Element>[]} columns
  * @property {() => View} fields The form for a new element.
- * @property {(key: Bytes, form: FormData) => Edit} add
- * @property {(key: Bytes, element: Element) => Edit} remove
+ * @property {(key: Bytes, form: FormData, isNew?: boolean) => Edit} add Only with `isNew` may
+ *   it create the key: one that has expired must not come back without its TTL.
+ * @property {(key: Bytes, element: Element, db: number) => Edit | Promise<Edit>} remove
  * @property {(element: Element) => View} [editor]
  * @property {(key: Bytes, element: Element, form: FormData) => Edit} [change]
  */
 
 const PAGE = 50;
+const GONE = "The key does not exist any more.";
 
 /** @type {Record<string, string>} */
 const TONES = { hash: "accent", list: "good", set: "warn", zset: "violet", stream: "teal" };
@@ -128,6 +130,7 @@ const hash = {
   fields: () => html`<${BytesField} label="Field" name="field" />${valueField()}`,
   add: (key, form) => ({
     commands: [["HSETNX", key, bytesIn(form, "field"), bytesIn(form, "value")]],
+    seen: [],
     ifZero: "The hash has this field already.",
   }),
   remove: (key, it) => ({ commands: [["HDEL", key, it.name]], seen: sameField(key, it) }),
@@ -156,11 +159,21 @@ const list = {
   columns: [column("Index", "name", "number"), column("Element", "value", "data wide")],
   fields: () =>
     html`${valueField()}<label><input type="checkbox" name="left" /> At the head, instead of the tail</label>`,
-  add: (key, form) => ({
-    commands: [[form.has("left") ? "LPUSH" : "RPUSH", key, bytesIn(form, "value")]],
+  add: (key, form, isNew) => ({
+    commands: [
+      [`${form.has("left") ? "L" : "R"}PUSH${isNew ? "" : "X"}`, key, bytesIn(form, "value")],
+    ],
+    ifZero: GONE,
   }),
-  remove(key, { name }) {
-    // No command removes by index, so the element first gets a value that no other has.
+  async remove(key, { name, value }, db) {
+    const ends = await query(
+      [1, -1].map((rank) => ["LPOS", key, value, "RANK", rank]),
+      { db },
+    );
+    const from = [1, -1][ends.indexOf(Number(name))];
+    if (from) return { commands: [["LREM", key, from, value]], seen: "key" };
+    // No command removes by index, so an element between equal ones first gets a value of its own.
+    // That is refused at the memory limit.
     const mark = `removed ${crypto.getRandomValues(new Uint32Array(4)).join("")}`;
     return {
       commands: [
@@ -188,6 +201,7 @@ const set = {
   fields: memberField,
   add: (key, form) => ({
     commands: [["SADD", key, bytesIn(form, "member")]],
+    seen: [],
     ifZero: "The set has this member already.",
   }),
   remove: (key, it) => ({ commands: [["SREM", key, it.name]] }),
@@ -224,6 +238,7 @@ const zset = {
   fields: () => html`${memberField()}${scoreField()}`,
   add: (key, form) => ({
     commands: [["ZADD", key, "NX", textIn(form, "score"), bytesIn(form, "member")]],
+    seen: [],
     ifZero: "The sorted set has this member already.",
   }),
   remove: (key, it) => ({ commands: [["ZREM", key, it.name]], seen: sameScore(key, it) }),
@@ -265,7 +280,12 @@ const stream = {
   fields: () => html`
     <${Field} label="Fields and values" name="pairs" required placeholder='event login user "Ada L."'
       hint="Separated by blanks, with quotes as in the console." />`,
-  add: (key, form) => ({ commands: [["XADD", key, "*", ...parseLine(textIn(form, "pairs"))]] }),
+  add: (key, form, isNew) => ({
+    commands: [
+      ["XADD", key, ...(isNew ? [] : ["NOMKSTREAM"]), "*", ...parseLine(textIn(form, "pairs"))],
+    ],
+    ifZero: GONE,
+  }),
   remove: (key, it) => ({ commands: [["XDEL", key, it.name]] }),
 };
 
