@@ -1,5 +1,6 @@
 //! Backups on a schedule, to a directory and to a real S3 server.
 
+mod faults;
 mod s3;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -176,17 +177,14 @@ fn a_directory_that_is_gone_shows_on_every_member_until_it_is_back() {
 }
 
 #[test]
-fn a_node_does_not_start_with_a_destination_that_cannot_work() {
+fn a_node_does_not_start_with_a_bucket_and_no_credentials() {
     let dir = tempfile::tempdir().unwrap();
-    fs::write(dir.path().join("file"), "").unwrap();
-    for (place, advice) in [("file/below", "may write to"), ("s3://bucket", "needs credentials")] {
-        let words = ["serve", "--listen", "127.0.0.1:0", "--stop-on-eof", "--backup-to", place];
-        let mut serve = quorate::command(&words);
-        serve.args(["--s3-endpoint", "http://127.0.0.1:1"]).env_remove("AWS_ACCESS_KEY_ID");
-        let ended = serve.current_dir(dir.path()).output().unwrap();
-        let said = String::from_utf8_lossy(&ended.stderr);
-        assert!(ended.status.code() == Some(2) && said.contains(advice), "{said}");
-    }
+    let words = ["serve", "--listen", "127.0.0.1:0", "--stop-on-eof", "--backup-to", "s3://bucket"];
+    let mut serve = quorate::command(&words);
+    serve.args(["--s3-endpoint", "http://127.0.0.1:1"]).env_remove("AWS_ACCESS_KEY_ID");
+    let ended = serve.current_dir(dir.path()).output().unwrap();
+    let said = String::from_utf8_lossy(&ended.stderr);
+    assert!(ended.status.code() == Some(2) && said.contains("needs credentials"), "{said}");
 }
 
 #[test]

@@ -46,7 +46,12 @@ pub trait Api {
     fn back_up(&self, consistency: Consistency) -> Backing {
         backup::none(consistency)
     }
-    /// The same for an RDB file. An empty piece follows the last one of a complete file.
+    /// A linearizable backup that does not count as sent: it is not verified yet.
+    fn back_up_on_schedule(&self) -> Backing {
+        self.back_up(Consistency::Linearizable)
+    }
+    /// As [`Api::back_up`], for an RDB file. An empty piece follows the last one of a complete
+    /// file.
     fn export(&self, _: backup::Export, consistency: Consistency) -> Backing {
         backup::none(consistency)
     }

@@ -8,7 +8,7 @@ use bytes::Bytes;
 use tokio::sync::mpsc;
 
 pub use self::history::{
-    BackupStatus, Failure, HISTORY_BYTES_MAX, History, Maker, Schedule, Success,
+    Age, BackupStatus, Failure, HISTORY_BYTES_MAX, History, Maker, Schedule, Success,
 };
 use crate::{Consistency, Error};
 

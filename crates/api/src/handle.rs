@@ -30,6 +30,8 @@ pub enum Request {
     CatchUp(oneshot::Sender<Result<(), Error>>),
     /// Make a backup.
     BackUp(Consistency, oneshot::Sender<Result<Backup, Error>>),
+    /// Make a scheduled backup.
+    BackUpOnSchedule(oneshot::Sender<Result<Backup, Error>>),
     /// Administer.
     Administer(AdminRequest, oneshot::Sender<Result<AdminReply, Error>>),
 }
@@ -145,6 +147,19 @@ impl Handle {
         receiver.await.unwrap_or(Err(gone))
     }
 
+    /// See [`Api::back_up_on_schedule`].
+    ///
+    /// # Errors
+    /// As [`Error`] says.
+    pub async fn back_up_on_schedule(&self) -> Result<Backup, Error> {
+        let (sender, receiver) = oneshot::channel();
+        self.requests
+            .try_send(Request::BackUpOnSchedule(sender))
+            .map_err(|error| refused(&error))?;
+        let gone = Error::Stopped { reason: "this node has been shut down".into() };
+        receiver.await.unwrap_or(Err(gone))
+    }
+
     /// Administers.
     ///
     /// # Errors
@@ -188,6 +203,10 @@ where
             }
             Request::BackUp(consistency, sender) => {
                 let backing = api.back_up(consistency);
+                spawn(Box::pin(async move { drop(sender.send(backing.await)) }));
+            }
+            Request::BackUpOnSchedule(sender) => {
+                let backing = api.back_up_on_schedule();
                 spawn(Box::pin(async move { drop(sender.send(backing.await)) }));
             }
             Request::Administer(request, sender) => {

@@ -14,8 +14,8 @@ use crate::layers::{Layer, Layers};
 use crate::settings::Settings;
 use crate::stop::Stop;
 use crate::{
-    advice, allocator, backup, credentials, defaults, file, inspect, joining, logging, notify,
-    open_files, path, private, progress, stop, variables,
+    advice, allocator, credentials, defaults, file, inspect, joining, logging, notify, open_files,
+    path, private, progress, stop, variables,
 };
 
 /// What the nodes of the demo have in addition. `serve` has none, whatever its settings say.
@@ -53,7 +53,6 @@ pub(crate) fn run_in(
         let strange = variables::strange();
         return Ok(strange.iter().try_for_each(|name| writeln!(out, "# ignored: {name}"))?);
     }
-    backup::plan::prepare(&layers)?;
     let Settings { mut server, mut tls, members, audit, backups, logging, stop_on_eof } = settings;
     server.node.version = version;
     #[cfg(debug_assertions)]

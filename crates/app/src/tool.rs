@@ -7,9 +7,9 @@ use quorate::address::{self, Address};
 use quorate_env::mux::Protocol;
 
 use crate::failure::Failure;
-use crate::flags::SERVE;
 use crate::flags::s3::S3;
 use crate::flags::table::CommandTable;
+use crate::flags::{BACKUP_RESTORE, SERVE};
 use crate::layers::{Layer, Layers, Source};
 use crate::{file, settings};
 
@@ -27,7 +27,14 @@ pub(crate) fn layers(
     let mut layers = Layers::new(table, vec![flags, env]);
     if let Some(name) = config {
         let file = file::read(&[table, SERVE], &name)?;
-        layers.push(of_file(&file, &name, &layers, protocol));
+        let mut layer = of_file(&file, &name, &layers, protocol);
+        if table.name == BACKUP_RESTORE.name {
+            // The node will start with this file, and refuses a directory that differs from it.
+            for name in ["data-dir", "id", "engine"] {
+                file.get(name).into_iter().for_each(|text| layer.put(name, text));
+            }
+        }
+        layers.push(layer);
     }
     layers.push(Layer::of_defaults(table));
     Ok(layers)

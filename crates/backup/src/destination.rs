@@ -28,6 +28,19 @@ pub trait Destination: Debug + Display + Send + Sync {
     /// True for a directory: each member may see another one, and its calls have no time limit.
     fn is_directory(&self) -> bool;
 
+    /// The host and port of its server, if one was named.
+    fn endpoint(&self) -> Option<&str> {
+        None
+    }
+
+    /// Called at the start and before each backup.
+    ///
+    /// # Errors
+    /// Backups must not go here now.
+    fn prepare(&self) -> io::Result<()> {
+        Ok(())
+    }
+
     /// The files whose names begin with `prefix`, in any order.
     ///
     /// # Errors

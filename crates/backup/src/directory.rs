@@ -2,8 +2,9 @@
 
 use std::fs::{self, DirBuilder, OpenOptions};
 use std::io::{self, BufReader, ErrorKind, Read, Write};
-use std::os::unix::fs::{DirBuilderExt as _, OpenOptionsExt as _};
+use std::os::unix::fs::{DirBuilderExt as _, MetadataExt as _, OpenOptionsExt as _};
 use std::path::{Path, PathBuf};
+use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use rustix::fs::Access;
 
@@ -13,34 +14,39 @@ use crate::destination::{Destination, File, Upload};
 const UNSYNCED_BYTES_MAX: usize = 4 << 20;
 
 /// See the module.
-#[derive(Clone, Debug)]
-pub struct Directory(PathBuf);
+#[derive(Debug)]
+pub struct Directory {
+    path: PathBuf,
+    /// Where its file system was mounted at the last look; `None` until the directory was found.
+    mount_point: Mutex<Option<PathBuf>>,
+}
 
 fn within(path: &Path) -> impl Fn(io::Error) -> io::Error {
     move |error| io::Error::new(error.kind(), format!("{}: {error}", path.display()))
 }
 
+/// The topmost directory above `path` that is on the same device.
+fn mount_point_of(path: &Path) -> io::Result<PathBuf> {
+    let path = fs::canonicalize(path)?;
+    let device = fs::metadata(&path)?.dev();
+    let is_same = |dir: &&Path| fs::metadata(dir).is_ok_and(|found| found.dev() == device);
+    Ok(path.ancestors().take_while(is_same).last().unwrap_or(&path).to_owned())
+}
+
 impl Directory {
     /// The directory at `path`, which is not looked at yet.
     pub fn new(path: impl Into<PathBuf>) -> Self {
-        Self(path.into())
+        Self { path: path.into(), mount_point: Mutex::new(None) }
     }
 
-    /// Creates the directory if it is missing. That is done only at the start: one that disappears
-    /// later was probably unmounted, and backups must not silently go to the disk below it.
-    ///
-    /// # Errors
-    /// This process can't keep files there.
-    pub fn prepare(&self) -> io::Result<()> {
-        DirBuilder::new().recursive(true).mode(0o700).create(&self.0).map_err(within(&self.0))?;
-        let rights = Access::READ_OK | Access::WRITE_OK | Access::EXEC_OK;
-        rustix::fs::access(&self.0, rights).map_err(|error| within(&self.0)(error.into()))
+    fn mount_point(&self) -> MutexGuard<'_, Option<PathBuf>> {
+        self.mount_point.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
 impl std::fmt::Display for Directory {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        self.0.display().fmt(f)
+        self.path.display().fmt(f)
     }
 }
 
@@ -49,10 +55,30 @@ impl Destination for Directory {
         true
     }
 
+    /// Creates the directory until it has been found once. After an unmount, either the directory
+    /// is gone or its mount point is left: in both cases backups must not go to the disk below.
+    /// Device numbers are not remembered, because a file system may get another at each mount.
+    fn prepare(&self) -> io::Result<()> {
+        let (path, before) = (&self.path, self.mount_point().clone());
+        if before.is_none() {
+            DirBuilder::new().recursive(true).mode(0o700).create(path).map_err(within(path))?;
+        }
+        let now = mount_point_of(path).map_err(within(path))?;
+        if let Some(before) = before.filter(|before| *before != now && before.starts_with(&now)) {
+            return Err(io::Error::other(format!(
+                "{} is no longer mounted: mount it, or restart the node to use the disk below",
+                before.display()
+            )));
+        }
+        *self.mount_point() = Some(now);
+        let rights = Access::READ_OK | Access::WRITE_OK | Access::EXEC_OK;
+        rustix::fs::access(path, rights).map_err(|error| within(path)(error.into()))
+    }
+
     fn list(&self, prefix: &str) -> io::Result<Vec<File>> {
         let mut files = Vec::new();
-        for entry in fs::read_dir(&self.0).map_err(within(&self.0))? {
-            let entry = entry.map_err(within(&self.0))?;
+        for entry in fs::read_dir(&self.path).map_err(within(&self.path))? {
+            let entry = entry.map_err(within(&self.path))?;
             let name = entry.file_name().into_string().ok();
             let Some(name) = name.filter(|name| name.starts_with(prefix)) else { continue };
             match fs::metadata(entry.path()) {
@@ -68,26 +94,26 @@ impl Destination for Directory {
     }
 
     fn create(&self, name: &str, _: u64) -> io::Result<Box<dyn Upload + '_>> {
-        let path = self.0.join(name);
+        let path = self.path.join(name);
         let file = OpenOptions::new().write(true).create_new(true).mode(0o600).open(&path);
         let file = file.map_err(within(&path))?;
         Ok(Box::new(Writing { path, file, unsynced_bytes: 0, is_finished: false }))
     }
 
     fn open(&self, file: &File) -> io::Result<Box<dyn Read>> {
-        let path = self.0.join(&file.name);
+        let path = self.path.join(&file.name);
         let file = fs::File::open(&path).map_err(within(&path))?;
         Ok(Box::new(BufReader::with_capacity(1 << 20, file)))
     }
 
     fn rename(&self, file: &File, to: &str) -> io::Result<()> {
-        let from = self.0.join(&file.name);
-        fs::rename(&from, self.0.join(to)).map_err(within(&from))?;
-        fs::File::open(&self.0).and_then(|dir| dir.sync_all()).map_err(within(&self.0))
+        let from = self.path.join(&file.name);
+        fs::rename(&from, self.path.join(to)).map_err(within(&from))?;
+        fs::File::open(&self.path).and_then(|dir| dir.sync_all()).map_err(within(&self.path))
     }
 
     fn remove(&self, name: &str) -> io::Result<()> {
-        let path = self.0.join(name);
+        let path = self.path.join(name);
         match fs::remove_file(&path) {
             Err(error) if error.kind() != ErrorKind::NotFound => Err(within(&path)(error)),
             Ok(()) | Err(_) => Ok(()),
@@ -140,5 +166,24 @@ impl Drop for Writing {
             // If this fails, the next backup removes the file.
             drop(fs::remove_file(&self.path));
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_disk_below_a_mount_point_is_refused_but_a_later_mount_is_not() {
+        assert_eq!(mount_point_of(Path::new("/proc/self/fd")).unwrap(), Path::new("/proc"));
+        let dir = tempfile::tempdir().unwrap();
+        let directory = Directory::new(dir.path().join("new"));
+        directory.prepare().unwrap();
+        *directory.mount_point() = Some(dir.path().canonicalize().unwrap());
+        for _ in 0..2 {
+            assert!(directory.prepare().unwrap_err().to_string().contains("no longer mounted"));
+        }
+        *directory.mount_point() = Some("/".into());
+        directory.prepare().unwrap();
     }
 }

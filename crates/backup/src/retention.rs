@@ -3,10 +3,10 @@
 use std::io;
 use std::time::Duration;
 
-use crate::destination::Destination;
+use crate::destination::{Destination, File};
 use crate::name::{Name, backups_among};
 
-/// A backup is removed when it is beyond either limit. The newest one always stays.
+/// A backup is removed when it is beyond either limit. The newest good one always stays.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Retention {
     /// How many are kept.
@@ -17,7 +17,8 @@ pub struct Retention {
 
 impl Retention {
     /// Removes the backups of `cluster` that are beyond the limits at `now_ms`, and what attempts
-    /// up to then have left.
+    /// up to then have left. Counting begins at the newest file that `is_good`, and later ones
+    /// stay: a name alone proves nothing, and must not displace a good backup.
     ///
     /// # Errors
     /// The first failure. The other files are removed regardless.
@@ -26,6 +27,7 @@ impl Retention {
         destination: &dyn Destination,
         cluster: &str,
         now_ms: u64,
+        is_good: &dyn Fn(&Name, &File) -> bool,
     ) -> io::Result<()> {
         let prefix = Name::prefix_of(cluster);
         let files = destination.list(&prefix)?;
@@ -35,14 +37,23 @@ impl Retention {
             self.age.is_some_and(|most| age > most)
         };
         let mut backups = backups_among(&files);
-        // A later one was made meanwhile, or its name is wrong. It must not displace good ones.
         backups.retain(|(name, _)| name.at_ms <= now_ms);
-        let older = backups.iter().rev().enumerate().skip(1);
-        let surplus = older.filter(|(newer, (name, _))| *newer >= self.count || is_old(name));
-        let surplus = surplus.map(|(_, (_, file))| file);
+        let surplus_of = |backups: &[(Name, File)]| {
+            let older = backups.iter().rev().enumerate().skip(1);
+            let surplus = older.filter(|(newer, (name, _))| *newer >= self.count || is_old(name));
+            Vec::from_iter(surplus.map(|(_, (_, file))| file.clone()))
+        };
+        // Asking may read a whole file, so it is done only while something could be removed.
+        let surplus = loop {
+            let surplus = surplus_of(&backups);
+            if surplus.is_empty() || backups.pop().is_some_and(|(name, file)| is_good(&name, &file))
+            {
+                break surplus;
+            }
+        };
         let mut outcome = destination.abort_uploads(&prefix, &is_left);
         let mut failures = 0;
-        for file in files.iter().filter(|file| is_left(&file.name)).chain(surplus) {
+        for file in files.iter().filter(|file| is_left(&file.name)).chain(&surplus) {
             match destination.remove(&file.name) {
                 Ok(()) => tracing::debug!(file = file.name, "removed from {destination}"),
                 Err(error) => (outcome, failures) = (outcome.and(Err(error)), failures + 1),
@@ -67,10 +78,12 @@ mod tests {
         Name { at_ms: second * 1000, index: 1, cluster: cluster.to_owned() }.to_string()
     }
 
+    /// A backup is good if its second is a multiple of ten.
     fn left(retention: Retention, now_s: u64, names: &[String]) -> Vec<String> {
         let dir = tempfile::tempdir().unwrap();
         names.iter().for_each(|name| std::fs::write(dir.path().join(name), "x").unwrap());
-        retention.apply(&Directory::new(dir.path()), "aa", now_s * 1000).unwrap();
+        let is_good = |name: &Name, _: &File| name.at_ms.is_multiple_of(10_000);
+        retention.apply(&Directory::new(dir.path()), "aa", now_s * 1000, &is_good).unwrap();
         names.iter().filter(|name| dir.path().join(name).exists()).cloned().collect()
     }
 
@@ -83,6 +96,14 @@ mod tests {
         assert_eq!(left(retention(3, Some(10)), 40, &names), names[2..]);
         assert_eq!(left(retention(9, Some(10)), 999, &names), names[3..]);
         assert_eq!(left(retention(0, None), 40, &names), names[3..]);
+    }
+
+    #[test]
+    fn files_that_are_not_good_do_not_displace_the_newest_good_one() {
+        let names = [10, 20, 21, 22].map(|second| name("aa", second));
+        let retention = Retention { count: 1, age: Some(Duration::from_secs(1)) };
+        assert_eq!(left(retention, 99, &names), names[1..]);
+        assert_eq!(left(retention, 99, &names[2..]), names[2..]);
     }
 
     #[test]

@@ -26,6 +26,7 @@ const PAGES_MAX: usize = 1000;
 pub struct Bucket {
     client: Client,
     location: Location,
+    endpoint: Option<String>,
 }
 
 impl Bucket {
@@ -34,7 +35,8 @@ impl Bucket {
     /// # Errors
     /// The settings can't be used; the text gives the reason.
     pub fn new(location: Location, settings: Settings) -> Result<Self, String> {
-        Ok(Self { client: Client::new(&location.bucket, settings)?, location })
+        let endpoint = settings.endpoint.as_ref().map(|url| url.authority().to_owned());
+        Ok(Self { client: Client::new(&location.bucket, settings)?, location, endpoint })
     }
 
     fn key(&self, name: &str) -> String {
@@ -104,6 +106,10 @@ impl Destination for Bucket {
         false
     }
 
+    fn endpoint(&self) -> Option<&str> {
+        self.endpoint.as_deref()
+    }
+
     fn list(&self, prefix: &str) -> io::Result<Vec<File>> {
         let mut request = Request::new("list", Method::Get, String::new());
         request.query = vec![("list-type", "2".to_owned()), ("prefix", self.key(prefix))];
@@ -141,6 +147,7 @@ impl Destination for Bucket {
         unless_missing(self.client.send(&request).map(drop))
     }
 
+    /// MinIO lists no uploads for a prefix, but removes stale ones by itself.
     fn abort_uploads(&self, prefix: &str, chosen: &dyn Fn(&str) -> bool) -> io::Result<()> {
         let mut request = Request::new("list the multipart uploads of", Method::Get, String::new());
         request.query = vec![("uploads", String::new()), ("prefix", self.key(prefix))];

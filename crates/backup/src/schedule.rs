@@ -1,7 +1,7 @@
 //! The thread that makes a member's scheduled backups, and agrees with the others on who does.
 //!
 //! A member writes its name into the replicated record by a compare-and-set, and renews it while it
-//! works. If the record stays unchanged for too long, another member takes over. This thread never
+//! works. If the record stays unchanged for too long, another member replaces it. This thread never
 //! touches the destination, so it goes on renewing, or gives up, when that hangs.
 
 mod record;
@@ -42,7 +42,13 @@ pub struct Plan {
 impl Plan {
     /// For the node's settings: its status must report on this schedule.
     pub fn schedule(&self) -> Schedule {
-        Schedule { destination: self.destination.to_string(), every: self.every }
+        Schedule {
+            destination: self.destination.to_string(),
+            endpoint: self.destination.endpoint().unwrap_or_default().to_owned(),
+            every: self.every,
+            keep: self.retention.count,
+            max_age: self.retention.age,
+        }
     }
 
     /// Follows the plan on a new thread, until `node` has stopped.
@@ -51,7 +57,20 @@ impl Plan {
     /// The thread can't be started.
     pub fn start(self, node: Handle) -> io::Result<()> {
         let record = Record::new(node)?;
-        let scheduler = Scheduler { plan: self, record, worker: None, pruned_for: None };
+        // Each member notes early what is mounted. A destination that hangs holds only this thread.
+        let destination = Arc::clone(&self.destination);
+        thread::Builder::new().name("backup-work".to_owned()).spawn(move || {
+            if let Err(error) = destination.prepare() {
+                tracing::warn!("scheduled backups will fail: {error}");
+            }
+        })?;
+        let scheduler = Scheduler {
+            plan: self,
+            record,
+            worker: None,
+            pruned_for: None,
+            has_seen_own_place: false,
+        };
         thread::Builder::new().name("backup-schedule".to_owned()).spawn(|| scheduler.run())?;
         Ok(())
     }
@@ -64,6 +83,9 @@ struct Scheduler {
     worker: Option<JoinHandle<()>>,
     /// The backup after which retention was last applied.
     pruned_for: Option<Success>,
+    /// Until a backup has gone to this member's place, one is due. It is never reset, or members
+    /// with different places would answer each other's backups without end.
+    has_seen_own_place: bool,
 }
 
 /// Whether work goes on only while the record names this member.
@@ -77,6 +99,7 @@ impl Scheduler {
     fn run(mut self) {
         let format = command::spec(CommandId::BackupRecord).format;
         let (every_ms, mut has_warned) = (self.plan.schedule().every_ms(), false);
+        let (place, mut has_caught_up) = (self.plan.schedule().place(), false);
         // The version of the record, and since when a backup is due with it.
         let mut due: Option<(u64, Instant)> = None;
         loop {
@@ -91,8 +114,14 @@ impl Scheduler {
                 due = None;
                 continue;
             }
+            if !has_caught_up {
+                // After a start, the record may still be an old one that names this member's place.
+                has_caught_up = self.record.catch_up();
+                continue;
+            }
             let history = &backup.history;
-            let due_ms = turn::due_ms(history, every_ms);
+            self.has_seen_own_place |= history.last.as_ref().is_some_and(|it| it.place == place);
+            let due_ms = if self.has_seen_own_place { turn::due_ms(history, every_ms) } else { 0 };
             if self.record.now_ms() < due_ms {
                 due = None;
                 self.prune_own_directory(history);
@@ -112,12 +141,28 @@ impl Scheduler {
     /// `before` is the record that this member has replaced with its name.
     fn attempt(&mut self, status: &Status, before: &History, at_ms: u64) {
         let destination = self.plan.destination.to_string();
-        let outcome = self.make(status, before, at_ms);
+        let (plan, history) = (self.plan.clone(), before.clone());
+        let prepare = move |it: &Progress| work::prepare(&plan, &history, at_ms, it);
+        let found = self.supervise(As::Maker, Progress::default(), prepare);
+        let lacks_last = found.as_ref().is_ok_and(|found| found.lacks_last);
+        // Another member's backup may be on that member's own disk.
+        let vanished = before.last.as_ref().filter(|last| {
+            lacks_last && (last.by == status.id || !self.plan.destination.is_directory())
+        });
+        let outcome = found.and_then(|it| it.adopted.map_or_else(|| self.make(status, at_ms), Ok));
         let now_ms = self.record.now_ms();
+        let failure = |reason| Failure { at_ms: now_ms, by: status.id.clone(), reason };
+        let vanished = vanished.map(|Success { name, place, .. }| {
+            failure(format!(
+                "the backup is good, but the one before it, {name}, has vanished from {place}: is \
+                 it unmounted, or does something else remove files there?"
+            ))
+        });
         let noted = self.record.release(&|history| match &outcome {
             Ok(success) => {
-                (history.last, history.failure) = (Some(success.clone()), None);
-                history.failures_in_a_row = 0;
+                (history.last, history.pending) = (Some(success.clone()), None);
+                (history.failure, history.failures_in_a_row) = (vanished.clone(), 0);
+                history.failures += u64::from(vanished.is_some());
             }
             Err(reason) => record::add_failure(history, &status.id, reason, now_ms),
         });
@@ -129,40 +174,36 @@ impl Scheduler {
             (Ok(success), Ok(())) => {
                 let Success { name, bytes, .. } = &success;
                 tracing::info!(destination, name, bytes, "scheduled backup stored and verified");
+                vanished.iter().for_each(|failure| tracing::warn!("{}", failure.reason));
+                self.has_seen_own_place = true;
                 if let Err(reason) = self.prune(&status.cluster, &success) {
-                    let (at_ms, by) = (self.record.now_ms(), status.id.clone());
-                    self.record.note(&Failure { at_ms, by, reason });
+                    self.record.note(&failure(reason));
                 }
             }
         }
     }
 
-    fn make(&mut self, status: &Status, before: &History, at_ms: u64) -> Result<Success, String> {
-        let success = |name: &Name, at_ms, bytes, by: &str| Success {
-            at_ms,
-            index: name.index,
-            bytes,
-            name: name.to_string(),
-            by: by.to_owned(),
-        };
-        let (plan, cluster) = (self.plan.clone(), status.cluster.clone());
-        let prepare = move |_: &Progress| work::prepare(&plan, &cluster, at_ms);
-        if let Some((name, file)) = self.supervise(As::Maker, Progress::default(), prepare)? {
-            let by = before.maker.as_ref().map_or(&status.id, |maker| &maker.by);
-            return Ok(success(&name, name.at_ms, file.bytes, by));
-        }
+    fn make(&mut self, status: &Status, at_ms: u64) -> Result<Success, String> {
         let backup = self.record.back_up()?;
         let name = Name { at_ms, index: backup.index, cluster: status.cluster.clone() };
         let (destination, named) = (Arc::clone(&self.plan.destination), name.clone());
         let expected_bytes = status.engine_payload_bytes;
         let store = move |it: &Progress| work::store(&*destination, &named, expected_bytes, it);
         let file: File = self.supervise(As::Maker, Progress::of(backup), store)?;
-        // Order matters: a member that was replaced meanwhile must not add a second backup.
-        self.record.confirm()?;
+        let success = Success {
+            at_ms,
+            index: name.index,
+            bytes: file.bytes,
+            name: name.to_string(),
+            by: status.id.clone(),
+            place: self.plan.schedule().place(),
+        };
+        // Order matters: a member that was replaced meanwhile must not add a second backup, and a
+        // successor adopts only a file that the record names.
+        self.record.confirm(&success)?;
         let (destination, to) = (Arc::clone(&self.plan.destination), name.to_string());
-        let bytes = file.bytes;
         self.supervise(As::Maker, Progress::default(), move |_| destination.rename(&file, &to))?;
-        Ok(success(&name, at_ms, bytes, &status.id))
+        Ok(success)
     }
 
     /// Where each member has a disk of its own, nobody else can remove this member's old files.
@@ -178,8 +219,10 @@ impl Scheduler {
 
     fn prune(&mut self, cluster: &str, last: &Success) -> Result<(), String> {
         self.pruned_for = Some(last.clone());
-        let (plan, cluster, at_ms) = (self.plan.clone(), cluster.to_owned(), last.at_ms);
-        let prune = move |_: &Progress| plan.retention.apply(&*plan.destination, &cluster, at_ms);
+        let (plan, at_ms) = (self.plan.clone(), last.at_ms);
+        let history =
+            History { cluster: cluster.to_owned(), last: Some(last.clone()), ..History::default() };
+        let prune = move |it: &Progress| work::prune(&plan, &history, at_ms, it);
         let outcome = self.supervise(As::AnyMember, Progress::default(), prune);
         outcome
             .map_err(|reason| format!("the backup is good, but old files stay: {reason}"))

@@ -183,6 +183,13 @@ impl Api for Member {
         }
     }
 
+    fn back_up_on_schedule(&self) -> Backing {
+        match self.node() {
+            Some(node) => node.back_up_on_schedule(),
+            None => Box::pin(std::future::ready(Err(Error::loading()))),
+        }
+    }
+
     fn back_up(&self, consistency: Consistency) -> Backing {
         match self.node() {
             Some(node) => node.back_up(consistency),

@@ -59,6 +59,7 @@ struct LastBackup<'a> {
     bytes: u64,
     name: &'a str,
     by: &'a str,
+    place: &'a str,
 }
 
 #[derive(Debug, Serialize)]
@@ -79,6 +80,7 @@ impl<'a> From<&'a BackupStatus> for Backup<'a> {
                 bytes: last.bytes,
                 name: &last.name,
                 by: &last.by,
+                place: &last.place,
             }),
             failure: history.failure.as_ref().map(|failure| BackupFailure {
                 at_ms: failure.at_ms,

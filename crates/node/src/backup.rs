@@ -9,4 +9,4 @@ mod making;
 
 pub(crate) use exporting::export;
 pub use file::{BackupError, Header, Unpacker};
-pub(crate) use making::back_up;
+pub(crate) use making::{Reader, back_up};

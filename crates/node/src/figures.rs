@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use quorate_api::Figures;
+use quorate_api::backup::History;
 use quorate_api::figures::{
     APPLY, CLOCK_AHEAD, COMMIT, DISK_DELAY, FSYNC, Kind, ROUND_TRIP, seconds,
 };
@@ -37,10 +38,18 @@ pub(crate) fn describe(driver: &Driver, figures: &mut Figures) {
     );
     figures.gauge_if_known(
         "last_backup_timestamp_seconds",
-        "When this node last sent a whole backup since its start, as Unix time.",
-        driver.backed_up_ms.map(|ms| ms / 1000),
+        "When this node last sent a client a whole backup since its start, or began the last good \
+         scheduled one, as Unix time.",
+        driver.backed_up_ms.max(scheduled_ms(driver)).map(|ms| ms / 1000),
     );
     process(local.env.tasks.usage().as_ref(), figures);
+}
+
+/// When the cluster's last good scheduled backup was begun, if this node made it.
+fn scheduled_ms(Driver { replica, local, .. }: &Driver) -> Option<u64> {
+    let (_, record) = replica.keyspace().backups();
+    let last = History::of(&local.identity.cluster.to_string(), record).last?;
+    (last.by == local.identity.name).then_some(last.at_ms)
 }
 
 /// What the other members have lately reported about themselves.

@@ -18,6 +18,7 @@ pub(crate) struct LocalNode {
     pub(crate) identity: Identity,
     pub(crate) join_status: JoinStatus,
     pub(crate) started_at: Mono,
+    pub(crate) backup_age: quorate_api::backup::Age,
     /// Held for as long as the node lives.
     pub(crate) _lock: Box<dyn DirLock>,
 }

@@ -285,7 +285,11 @@ impl Api for Node {
     }
 
     fn back_up(&self, consistency: Consistency) -> Backing {
-        Box::pin(backup::back_up(self.clone(), consistency))
+        Box::pin(backup::back_up(self.clone(), consistency, backup::Reader::Client))
+    }
+
+    fn back_up_on_schedule(&self) -> Backing {
+        Box::pin(backup::back_up(self.clone(), Consistency::Linearizable, backup::Reader::Schedule))
     }
 
     fn export(&self, export: Export, consistency: Consistency) -> Backing {

@@ -459,6 +459,7 @@ fn assemble(
         identity,
         join_status: JoinStatus::default(),
         started_at: env.clock.now(),
+        backup_age: quorate_api::backup::Age::default(),
         _lock: lock,
     };
     Ok(Driver {

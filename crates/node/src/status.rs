@@ -45,7 +45,8 @@ pub(crate) fn status(
     status.backup = local.config.backups.clone().map(|schedule| {
         let (version, record) = replica.keyspace().backups();
         let history = History::of(&status.cluster, record);
-        BackupStatus::new(schedule, (version, history), local.env.clock.wall_ms(), status.uptime_ms)
+        let age_ms = local.backup_age.in_ms(&history, status.stamp_ms, status.uptime_ms);
+        BackupStatus::new(schedule, (version, history), age_ms)
     });
     if let Some(group) = replica.group() {
         status.members = describe_members(local, replica, addresses, &health.detector, group);

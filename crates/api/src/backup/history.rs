@@ -1,24 +1,38 @@
 //! What the members know of the scheduled backups: one record of the replicated state.
 
+use std::cell::Cell;
 use std::time::Duration;
 
 /// The longest text in the record. Longer ones are cut.
 const TEXT_BYTES_MAX: usize = 600;
-/// The longest record: it has six texts and a few numbers.
-pub const HISTORY_BYTES_MAX: usize = 4096;
+/// The longest record: it has ten texts and a few numbers.
+pub const HISTORY_BYTES_MAX: usize = 8192;
 /// With a shorter interval, a change of leader would make a backup overdue.
 const GRACE_MS_MIN: u64 = 10_000;
 
-/// Where backups go, and how often.
-#[derive(Clone, Debug, PartialEq, Eq)]
+/// Where backups go, how often, and which ones stay.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Schedule {
     /// A directory, or `s3://bucket/prefix`.
     pub destination: String,
+    /// The host and port of the S3 server, if one was named; otherwise empty.
+    pub endpoint: String,
     /// The interval.
     pub every: Duration,
+    /// How many backups are kept.
+    pub keep: usize,
+    /// How old they may get.
+    pub max_age: Option<Duration>,
 }
 
 impl Schedule {
+    /// The destination as the record has it. Two servers may have buckets of the same name.
+    pub fn place(&self) -> String {
+        let Self { destination, endpoint, .. } = self;
+        let at = if endpoint.is_empty() { "" } else { " at " };
+        cut(&format!("{destination}{at}{endpoint}")).to_owned()
+    }
+
     /// The interval in milliseconds, at least 1.
     pub fn every_ms(&self) -> u64 {
         u64::try_from(self.every.as_millis()).unwrap_or(u64::MAX).max(1)
@@ -38,6 +52,8 @@ pub struct Success {
     pub name: String,
     /// The member that made it.
     pub by: String,
+    /// Where it went: the [`Schedule::place`] of that member.
+    pub place: String,
 }
 
 /// An attempt that failed.
@@ -75,14 +91,27 @@ pub struct History {
     pub failures_in_a_row: u64,
     /// The attempt that is under way.
     pub maker: Option<Maker>,
+    /// A verified backup that was about to get its name. If its maker has stopped, it may have it.
+    pub pending: Option<Success>,
+}
+
+fn cut(text: &str) -> &str {
+    &text[..text.floor_char_boundary(TEXT_BYTES_MAX)]
 }
 
 fn put(out: &mut Vec<u8>, numbers: &[u64], texts: &[&str]) {
     numbers.iter().for_each(|number| out.extend_from_slice(&number.to_be_bytes()));
     for text in texts {
-        let text = &text[..text.floor_char_boundary(TEXT_BYTES_MAX)];
+        let text = cut(text);
         out.extend_from_slice(&(text.len() as u64).to_be_bytes());
         out.extend_from_slice(text.as_bytes());
+    }
+}
+
+fn put_success(out: &mut Vec<u8>, success: Option<&Success>) {
+    match success {
+        Some(it) => put(out, &[1, it.at_ms, it.index, it.bytes], &[&it.name, &it.by, &it.place]),
+        None => put(out, &[0], &[]),
     }
 }
 
@@ -102,6 +131,12 @@ impl Decoder<'_> {
         String::from_utf8(bytes.to_vec()).ok()
     }
 
+    fn success(&mut self) -> Option<Success> {
+        let (at_ms, index, bytes) = (self.number()?, self.number()?, self.number()?);
+        let (name, by, place) = (self.text()?, self.text()?, self.text()?);
+        Some(Success { at_ms, index, bytes, name, by, place })
+    }
+
     fn optional<T>(&mut self, read: impl FnOnce(&mut Self) -> Option<T>) -> Option<Option<T>> {
         if self.number()? == 0 { Some(None) } else { read(self).map(Some) }
     }
@@ -112,10 +147,7 @@ impl History {
     pub fn encode(&self) -> Vec<u8> {
         let mut out = Vec::new();
         put(&mut out, &[self.failures, self.failures_in_a_row], &[&self.cluster]);
-        match &self.last {
-            Some(it) => put(&mut out, &[1, it.at_ms, it.index, it.bytes], &[&it.name, &it.by]),
-            None => put(&mut out, &[0], &[]),
-        }
+        put_success(&mut out, self.last.as_ref());
         match &self.failure {
             Some(it) => put(&mut out, &[1, it.at_ms], &[&it.by, &it.reason]),
             None => put(&mut out, &[0], &[]),
@@ -124,6 +156,7 @@ impl History {
             Some(it) => put(&mut out, &[1, it.token], &[&it.by]),
             None => put(&mut out, &[0], &[]),
         }
+        put_success(&mut out, self.pending.as_ref());
         out
     }
 
@@ -140,14 +173,12 @@ impl History {
             failures: from.number()?,
             failures_in_a_row: from.number()?,
             cluster: from.text()?,
-            last: from.optional(|it| {
-                let (at_ms, index, bytes) = (it.number()?, it.number()?, it.number()?);
-                Some(Success { at_ms, index, bytes, name: it.text()?, by: it.text()? })
-            })?,
+            last: from.optional(Decoder::success)?,
             failure: from.optional(|it| {
                 Some(Failure { at_ms: it.number()?, by: it.text()?, reason: it.text()? })
             })?,
             maker: from.optional(|it| Some(Maker { token: it.number()?, by: it.text()? }))?,
+            pending: from.optional(Decoder::success)?,
         })
     }
 }
@@ -165,16 +196,37 @@ pub struct BackupStatus {
     pub is_overdue: bool,
 }
 
+/// Measures the age of the last good backup.
+///
+/// The backup has the timestamp of an entry, which may be far from any wall clock. But timestamps
+/// stand still while no entry is applied, so the member's monotonic clock counts, too.
+#[derive(Debug, Default)]
+pub struct Age(Cell<Option<Sighting>>);
+
+/// When a member first saw a backup in the record.
+#[derive(Clone, Copy, Debug)]
+struct Sighting {
+    backup_ms: u64,
+    age_ms: u64,
+    uptime_ms: u64,
+}
+
+impl Age {
+    /// The age for a member whose last entry has `stamp_ms`; its uptime if there is no backup.
+    pub fn in_ms(&self, history: &History, stamp_ms: u64, uptime_ms: u64) -> u64 {
+        let Some(last) = &history.last else { return uptime_ms };
+        let age_ms = stamp_ms.saturating_sub(last.at_ms);
+        let first = self.0.get().filter(|first| first.backup_ms == last.at_ms);
+        let first = first.unwrap_or(Sighting { backup_ms: last.at_ms, age_ms, uptime_ms });
+        self.0.set(Some(first));
+        age_ms.max(first.age_ms.saturating_add(uptime_ms.saturating_sub(first.uptime_ms)))
+    }
+}
+
 impl BackupStatus {
-    /// The status at `now_ms` of a member that has run for `uptime_ms`.
-    pub fn new(
-        schedule: Schedule,
-        (version, history): (u64, History),
-        now_ms: u64,
-        uptime_ms: u64,
-    ) -> Self {
+    /// The status when the last good backup has this [`Age`].
+    pub fn new(schedule: Schedule, (version, history): (u64, History), age_ms: u64) -> Self {
         let every_ms = schedule.every_ms();
-        let age_ms = history.last.as_ref().map_or(uptime_ms, |it| now_ms.saturating_sub(it.at_ms));
         let is_overdue = age_ms > every_ms.saturating_add(every_ms.max(GRACE_MS_MIN));
         Self { schedule, version, history, is_overdue }
     }
@@ -186,9 +238,12 @@ mod tests {
 
     fn full(text: &str) -> History {
         let text = || text.to_owned();
+        let last =
+            Success { at_ms: 3, index: 4, bytes: 5, name: text(), by: text(), place: text() };
         History {
             cluster: "c".to_owned(),
-            last: Some(Success { at_ms: 3, index: 4, bytes: 5, name: text(), by: text() }),
+            pending: Some(Success { at_ms: 8, ..last.clone() }),
+            last: Some(last),
             failure: Some(Failure { at_ms: 6, by: text(), reason: text() }),
             failures: 1,
             failures_in_a_row: 2,
@@ -200,8 +255,10 @@ mod tests {
     fn the_record_has_its_documented_bytes() {
         let record = full("x").encode();
         let without_zeros: Vec<u8> = record.iter().copied().filter(|byte| *byte != 0).collect();
-        let expected = b"\x01\x02\x01c\x01\x03\x04\x05\x01x\x01x\x01\x06\x01x\x01x\x01\x07\x01x";
-        assert_eq!((&without_zeros[..], record.len()), (&expected[..], 16 * 8 + 6));
+        let expected =
+            b"\x01\x02\x01c\x01\x03\x04\x05\x01x\x01x\x01x\x01\x06\x01x\x01x\x01\x07\x01x\
+                         \x01\x08\x04\x05\x01x\x01x\x01x";
+        assert_eq!((&without_zeros[..], record.len()), (&expected[..], 24 * 8 + 10));
         assert_eq!(History::of("c", &record), full("x"));
     }
 
@@ -220,14 +277,26 @@ mod tests {
     }
 
     #[test]
+    fn a_place_that_is_too_long_for_the_record_still_equals_the_recorded_one() {
+        let place = Schedule { destination: "x".repeat(5000), ..Schedule::default() }.place();
+        assert_eq!(History::of("c", &full(&place).encode()).last.unwrap().place, place);
+    }
+
+    #[test]
     fn a_backup_is_overdue_after_two_intervals() {
-        let is_overdue = |history: History, now_ms, uptime_ms| {
-            let schedule = Schedule { destination: String::new(), every: Duration::from_secs(60) };
-            BackupStatus::new(schedule, (1, history), now_ms, uptime_ms).is_overdue
-        };
-        assert!(!is_overdue(full("x"), 120_003, 999_999));
-        assert!(is_overdue(full("x"), 120_004, 0));
-        assert!(!is_overdue(History::default(), 999_999, 120_000));
-        assert!(is_overdue(History::default(), 0, 120_001));
+        let schedule = Schedule { every: Duration::from_secs(60), ..Schedule::default() };
+        let status = |age_ms| BackupStatus::new(schedule.clone(), (1, full("x")), age_ms);
+        assert!(!status(120_000).is_overdue && status(120_001).is_overdue);
+    }
+
+    #[test]
+    fn a_backup_ages_by_timestamps_and_also_while_they_stand_still() {
+        let (age, mut history) = (Age::default(), full("x"));
+        assert_eq!(age.in_ms(&History::default(), 999_999, 70), 70);
+        assert_eq!(age.in_ms(&history, 103, 5000), 100);
+        assert_eq!(age.in_ms(&history, 103, 6000), 1100);
+        assert_eq!(age.in_ms(&history, 9003, 6000), 9000);
+        history.last.as_mut().unwrap().at_ms = 9000;
+        assert_eq!(age.in_ms(&history, 9003, 7000), 3);
     }
 }

@@ -1,9 +1,8 @@
 //! The settings of scheduled backups.
 
-use std::path::Path;
 use std::time::Duration;
 
-use quorate_backup::{Directory, Plan, Retention};
+use quorate_backup::{Plan, Retention};
 
 use super::place::{self, Place};
 use crate::failure::Failure;
@@ -21,7 +20,8 @@ fn duration(text: &str) -> Result<Duration, String> {
     seconds.map(Duration::from_secs).ok_or_else(|| advice.to_owned())
 }
 
-/// The plan of a node; `None` if it makes no backups. The destination is not touched.
+/// The plan of a node; `None` if it makes no backups. The destination is not touched: its outage
+/// must not keep the database from starting.
 ///
 /// # Errors
 /// A setting is not valid.
@@ -41,18 +41,6 @@ pub(crate) fn of_node(layers: &Layers) -> Result<Option<Plan>, Failure> {
     let count = usize::try_from(count).unwrap_or(usize::MAX);
     let retention = Retention { count, age: layers.parse("backup-max-age", duration)? };
     Ok(Some(Plan { destination: place.destination(layers)?.into(), every, retention }))
-}
-
-/// Makes sure that a directory can take backups. A bucket is not asked: while S3 is down, the node
-/// must still start.
-///
-/// # Errors
-/// It can't.
-pub(crate) fn prepare(layers: &Layers) -> Result<(), Failure> {
-    let Some(Place::Local(path)) = Place::of(layers, "backup-to")? else { return Ok(()) };
-    let prepared = Directory::new(Path::new(&path)).prepare();
-    let advice = |error| format!("{error}; name a directory that this process may write to");
-    layers.parse("backup-to", |_| prepared.map_err(advice)).map(drop)
 }
 
 #[cfg(test)]

@@ -95,7 +95,12 @@ pub(super) const RESTORE: CommandTable = CommandTable {
             heading: "Options",
             flags: &[
                 INPUT,
-                NODE_CONFIG,
+                Flag::file(
+                    "config",
+                    "The new node's file with settings. Its data-dir, id, engine and settings for \
+                     S3 are used.",
+                )
+                .on_command_line_only(),
                 Flag::dir("data-dir", "The new node's directory, which holds no node yet."),
                 Flag::value("id", "NAME", "The new node's name."),
                 Flag::value("engine", "ENGINE", "The new node's engine: memory, or disk.")

@@ -113,9 +113,9 @@ impl Write for Uploading<'_> {
             };
             multipart.add(Vec::new(), std::mem::take(&mut self.part).into(), 0)?;
         }
-        let room = self.part_bytes - self.part.len();
-        self.part.reserve_exact(room);
-        self.part.write(bytes.get(..room).unwrap_or(bytes))
+        let free_bytes = self.part_bytes - self.part.len();
+        self.part.reserve_exact(free_bytes);
+        self.part.write(bytes.get(..free_bytes).unwrap_or(bytes))
     }
 
     fn flush(&mut self) -> io::Result<()> {

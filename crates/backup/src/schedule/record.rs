@@ -3,7 +3,7 @@
 use std::io;
 use std::time::{Duration, Instant};
 
-use quorate_api::backup::{BackupStatus, Failure, History, Maker};
+use quorate_api::backup::{BackupStatus, Failure, History, Maker, Success};
 use quorate_api::{Backup, Consistency, Error, Handle, OwnedCall, Reply, Status};
 use quorate_env::real::Executor;
 
@@ -16,7 +16,7 @@ pub(super) struct Record {
     executor: Executor,
     /// In the record, it means this process.
     pub(super) token: u64,
-    /// The cluster's time at some moment. The stamps of entries decide, not this machine's clock.
+    /// The cluster's time at some moment. Entries' timestamps decide, not this machine's clock.
     clock: (u64, Instant),
     written_at: Instant,
     /// The version after the last write of this process.
@@ -56,13 +56,20 @@ impl Record {
         Ok((status, backup))
     }
 
+    /// True if the node has now applied all that was committed before this call.
+    pub(super) fn catch_up(&self) -> bool {
+        let call = OwnedCall::new(["DBSIZE"]).expect("a command of the table");
+        let call = OwnedCall { consistency: Consistency::Linearizable, ..call };
+        self.executor.run(self.node.call(call)).is_ok()
+    }
+
     pub(super) fn back_up(&self) -> Result<Backup, String> {
-        let backup = self.executor.run(self.node.back_up(Consistency::Linearizable));
+        let backup = self.executor.run(self.node.back_up_on_schedule());
         backup.map_err(|error| error.to_string())
     }
 
-    /// Replaces the record if it has `version`. Returns the entry's stamp if that has certainly
-    /// happened.
+    /// Replaces the record if it has `version`. Returns the entry's timestamp if that has
+    /// certainly happened.
     fn write(&mut self, version: u64, not_before_ms: u64, history: &History) -> Option<u64> {
         let [number, not_before] = [version, not_before_ms].map(|it| it.to_string().into_bytes());
         let call =
@@ -102,7 +109,7 @@ impl Record {
         if is_own || backup.version < self.written {
             return Ok((status, backup));
         }
-        Err("another member has taken over".to_owned())
+        Err("another member has replaced this one".to_owned())
     }
 
     /// Shows the others that the maker is alive, if the last write is older than `time`. A write
@@ -115,9 +122,10 @@ impl Record {
         Ok(status)
     }
 
-    /// Succeeds when a majority has confirmed that this process is the maker.
-    pub(super) fn confirm(&mut self) -> Result<(), String> {
-        self.change(&|_| {})
+    /// Succeeds when a majority has confirmed that this process is the maker, and knows of the
+    /// backup that it is about to name.
+    pub(super) fn confirm(&mut self, pending: &Success) -> Result<(), String> {
+        self.change(&|history| history.pending = Some(pending.clone()))
     }
 
     /// Ends the attempt, with its outcome.
@@ -146,7 +154,7 @@ impl Record {
         Err(format!("the cluster has accepted no write for {} s", PATIENCE.as_secs()))
     }
 
-    /// Records a failure that needs no new attempt. If that is lost, the next backup repeats it.
+    /// Records a failure that needs no new attempt. If that is lost, only the log has it.
     pub(super) fn note(&mut self, failure: &Failure) {
         if let Ok((_, BackupStatus { version, mut history, .. })) = self.read() {
             (history.failure, history.failures) = (Some(failure.clone()), history.failures + 1);

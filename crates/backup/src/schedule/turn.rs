@@ -7,7 +7,7 @@ use quorate_api::backup::History;
 use quorate_api::status::Role;
 
 /// A maker that has not renewed its name for so long is replaced.
-const TAKEN_OVER_AFTER: Duration = Duration::from_secs(10);
+const REPLACED_AFTER: Duration = Duration::from_secs(10);
 /// The pause after a failure doubles up to this, or up to half of the interval.
 const PAUSE_MAX: Duration = Duration::from_secs(5 * 60);
 /// A member with more entries to apply has not caught up.
@@ -36,7 +36,7 @@ pub(super) fn is_fit(status: &Status) -> bool {
 /// How long the member with `token` leaves a due backup to others, while the record is unchanged.
 pub(super) fn wait(status: &Status, history: &History, token: u64, every: Duration) -> Duration {
     let pause = match (&history.maker, history.failures_in_a_row) {
-        (Some(maker), _) if maker.token != token => TAKEN_OVER_AFTER,
+        (Some(maker), _) if maker.token != token => REPLACED_AFTER,
         (_, 0) => Duration::ZERO,
         (_, failures) => Duration::from_secs(1 << failures.min(16)).min(every / 2).min(PAUSE_MAX),
     };

@@ -6,9 +6,9 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use bytes::Bytes;
 use quorate_api::Backup;
+use quorate_api::backup::{History, Success};
 
 use super::Plan;
-use crate::name::backups_among;
 use crate::{Destination, File, Name, Retention};
 
 /// What the thread that works shares with the one that watches it.
@@ -73,19 +73,69 @@ impl Read for Watched<'_> {
     }
 }
 
-/// Returns the backup of the interval of `at_ms` if there is one: its maker has stopped before it
-/// could record it. Otherwise makes room for one.
-pub(super) fn prepare(plan: &Plan, cluster: &str, at_ms: u64) -> io::Result<Option<(Name, File)>> {
-    let every_ms = plan.schedule().every_ms();
-    let mut backups = backups_among(&plan.destination.list(&Name::prefix_of(cluster))?);
-    backups.retain(|(name, _)| name.at_ms <= at_ms && name.at_ms / every_ms == at_ms / every_ms);
+/// What the destination has of the backups in the record.
+#[derive(Debug, PartialEq, Eq)]
+pub(super) struct Found {
+    /// The pending backup, if it is of this interval, has its name, and verifies.
+    pub(super) adopted: Option<Success>,
+    /// True if the last good backup was written to this place, and is not there.
+    pub(super) lacks_last: bool,
+}
+
+fn is_file_of(success: &Success, file: &File) -> bool {
+    success.name == file.name && success.bytes == file.bytes
+}
+
+/// Looks at the destination before the attempt of `at_ms`, and frees space there.
+pub(super) fn prepare(
+    plan: &Plan,
+    history: &History,
+    at_ms: u64,
+    progress: &Progress,
+) -> io::Result<Found> {
+    let (destination, schedule) = (&*plan.destination, plan.schedule());
+    destination.prepare()?;
+    let files = destination.list(&Name::prefix_of(&history.cluster))?;
+    let file_of = |success: &Success| files.iter().find(|file| is_file_of(success, file));
+    let is_here = |success: &&Success| success.place == schedule.place();
+    let adopted = history.pending.as_ref().filter(is_here).filter(|pending| {
+        pending.at_ms / schedule.every_ms() == at_ms / schedule.every_ms()
+            && Name::parse(&pending.name)
+                .zip(file_of(pending))
+                .is_some_and(|(name, file)| verifies(destination, &name, file, progress))
+    });
+    let lacks_last = history.last.as_ref().filter(is_here).is_some_and(|it| file_of(it).is_none());
     // Not by age: while attempts fail, that would remove all but one.
-    let retention = Retention { age: None, ..plan.retention };
-    if let Err(error) = retention.apply(&*plan.destination, cluster, at_ms) {
+    let plan = Plan { retention: Retention { age: None, ..plan.retention }, ..plan.clone() };
+    if let Err(error) = prune(&plan, history, at_ms, progress) {
         // It is tried again after the backup, and reported then.
         tracing::debug!(%error, "old files were not removed before a backup");
     }
-    Ok(backups.pop())
+    Ok(Found { adopted: adopted.cloned(), lacks_last })
+}
+
+/// Applies the retention at `now_ms`. It counts from the recorded backup, which therefore stays. In
+/// a place without that one, it counts from the newest file that verifies.
+pub(super) fn prune(
+    plan: &Plan,
+    history: &History,
+    now_ms: u64,
+    progress: &Progress,
+) -> io::Result<()> {
+    let (destination, last) = (&*plan.destination, history.last.as_ref());
+    let is_good = |name: &Name, file: &File| {
+        let Some(last) = last else { return false };
+        let is_earlier = Name::parse(&last.name).is_some_and(|recorded| *name < recorded);
+        is_file_of(last, file) || (is_earlier && verifies(destination, name, file, progress))
+    };
+    plan.retention.apply(destination, &history.cluster, now_ms, &is_good)
+}
+
+fn verifies(destination: &dyn Destination, name: &Name, file: &File, progress: &Progress) -> bool {
+    let outcome = verify(destination, name, file, progress);
+    outcome
+        .inspect_err(|error| tracing::warn!("{name} does not count as a backup: {error}"))
+        .is_ok()
 }
 
 /// Writes the backup under its temporary name, reads it back, and checks it as a restore would.
@@ -158,15 +208,26 @@ mod tests {
     }
 
     #[test]
-    fn a_backup_of_this_interval_that_was_not_recorded_is_not_made_again() {
+    fn a_damaged_file_is_not_adopted_and_does_not_displace_another() {
         let dir = tempfile::tempdir().unwrap();
-        std::fs::write(dir.path().join(name(61_000).to_string()), "x").unwrap();
         let plan = Plan {
             destination: Arc::new(Directory::new(dir.path())),
             every: Duration::from_secs(60),
             retention: Retention { count: 1, age: None },
         };
-        assert_eq!(prepare(&plan, "aa", 119_999).unwrap().unwrap().0, name(61_000));
-        assert_eq!(prepare(&plan, "aa", 120_000).unwrap(), None);
+        let success = |at_ms| {
+            let (name, place) = (name(at_ms).to_string(), plan.schedule().place());
+            Some(Success { at_ms, name, place, bytes: 1, ..Success::default() })
+        };
+        for at_ms in [1000, 61_000] {
+            std::fs::write(dir.path().join(name(at_ms).to_string()), "x").unwrap();
+        }
+        let history = History { cluster: "aa".to_owned(), ..History::default() };
+        for (last, lacks_last) in [(None, false), (success(1000), false), (success(62_000), true)] {
+            let history = History { last, pending: success(61_000), ..history.clone() };
+            let found = prepare(&plan, &history, 119_999, &Progress::default()).unwrap();
+            assert_eq!(found, Found { adopted: None, lacks_last });
+            assert_eq!(std::fs::read_dir(dir.path()).unwrap().count(), 2);
+        }
     }
 }

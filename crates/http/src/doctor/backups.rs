@@ -14,7 +14,7 @@ const FORMAT: u64 = 3;
 /// Takes a field of INFO whose name is `backup_` and `name`; `None` if its value is malformed.
 pub(super) fn parse(backup: &mut Option<BackupStatus>, name: &str, value: &str) -> Option<()> {
     let BackupStatus { schedule, history, is_overdue, .. } = backup.get_or_insert(BackupStatus {
-        schedule: Schedule { destination: String::new(), every: Duration::ZERO },
+        schedule: Schedule::default(),
         version: 0,
         history: History::default(),
         is_overdue: false,
@@ -23,6 +23,10 @@ pub(super) fn parse(backup: &mut Option<BackupStatus>, name: &str, value: &str) 
     match name {
         "destination" => schedule.destination = text,
         "every_ms" => schedule.every = Duration::from_millis(value.parse().ok()?),
+        "endpoint" => schedule.endpoint = text,
+        "keep" => schedule.keep = value.parse().ok()?,
+        "max_age_ms" => schedule.max_age = Some(Duration::from_millis(value.parse().ok()?)),
+        "last_place" => history.last.get_or_insert_default().place = text,
         "overdue" => *is_overdue = value == "1",
         "last_name" => history.last.get_or_insert_default().name = text,
         "last_by" => history.last.get_or_insert_default().by = text,
@@ -33,17 +37,39 @@ pub(super) fn parse(backup: &mut Option<BackupStatus>, name: &str, value: &str) 
     Some(())
 }
 
+/// The first setting that `other` does not share with the member `id`.
+fn difference(id: &str, schedule: &Schedule, other: &Report) -> Option<String> {
+    let Some(BackupStatus { schedule: its, .. }) = &other.backup else {
+        return Some(format!("{} does not have the schedule of {id}", other.id));
+    };
+    let settings = [
+        ("backup-to", its.destination != schedule.destination),
+        ("s3-endpoint", its.endpoint != schedule.endpoint),
+        ("backup-every", its.every != schedule.every),
+        ("backup-keep", its.keep != schedule.keep),
+        ("backup-max-age", its.max_age != schedule.max_age),
+    ];
+    let (name, _) = settings.into_iter().find(|(_, differs)| *differs)?;
+    Some(format!("{} and {id} differ in {name}", other.id))
+}
+
 /// `None` if no member has a schedule.
 pub(super) fn finding(answered: &[&Report]) -> Option<Finding> {
     let scheduled = answered.iter().filter_map(|report| Some((report, report.backup.as_ref()?)));
     // A member that is behind does not know of the newest backup.
     let (report, backup) = scheduled.max_by_key(|(report, _)| report.applied)?;
-    let BackupStatus { schedule: Schedule { destination, every }, history, .. } = backup;
-    let last = match &history.last {
-        Some(last) => {
-            format!("the last good one is {} in {destination}, by {}", last.name, last.by)
-        }
-        None => format!("there is no good one in {destination} yet"),
+    let BackupStatus { schedule, history, .. } = backup;
+    let place = schedule.place();
+    let differs = answered.iter().find_map(|other| difference(&report.id, schedule, other));
+    let has_moved = history.last.as_ref().is_some_and(|last| last.place != place);
+    let good = history.last.as_ref().map_or_else(
+        || format!("there is no good one in {place} yet"),
+        |last| format!("the last good one is {} in {}, by {}", last.name, last.place, last.by),
+    );
+    let last = match &differs {
+        Some(difference) => format!("{difference}; {good}"),
+        None if has_moved => format!("there is no good one in {place} yet; {good}"),
+        None => good,
     };
     let state = if backup.is_overdue { State::Wrong } else { State::Advice };
     let overdue = if backup.is_overdue { "overdue: " } else { "" };
@@ -62,13 +88,12 @@ pub(super) fn finding(answered: &[&Report]) -> Option<Finding> {
                       at the members' logs";
         return Some(Finding::new(WHAT, state, format!("{overdue}{last}"), advice));
     }
-    let differs = |it: &&&Report| it.backup.as_ref().is_none_or(|it| it.schedule.every != *every);
-    Some(match answered.iter().find(differs) {
-        None => Finding::well(WHAT, last),
-        Some(other) => {
-            let found = format!("{} does not have the schedule of {}; {last}", other.id, report.id);
-            Finding::new(WHAT, state, found, "give all members the same settings for backups")
-        }
+    Some(if differs.is_some() {
+        Finding::new(WHAT, state, last, "give all members the same settings for backups")
+    } else if has_moved {
+        Finding::new(WHAT, state, last, "keep the old destination until the new one has a backup")
+    } else {
+        Finding::well(WHAT, last)
     })
 }
 
@@ -84,7 +109,9 @@ mod tests {
 
     #[test]
     fn a_failure_is_advice_until_a_backup_is_overdue() {
-        let good = "backup_destination:s3://b\nbackup_last_name:f\nbackup_last_by:n2";
+        let good = "backup_destination:s3://b\nbackup_last_name:f\nbackup_last_by:n2\n\
+                    backup_last_place:s3://b";
+        let with = |line| format!("{good}\nbackup_{line}");
         let failed = format!("{good}\nbackup_failure_by:n3\nbackup_failure_reason:403: no");
         let (overdue, newer) =
             (format!("{failed}\nbackup_overdue:1"), format!("{good}\napplied_index:1"));
@@ -96,6 +123,13 @@ mod tests {
             (&[&overdue], State::Wrong, "overdue: n3 has failed"),
             (&[&newer, &overdue], State::Well, "is f"),
             (&[good, "node_id:n1"], State::Advice, "n1 does not have the schedule"),
+            (&[&with("destination:/d")], State::Advice, "in /d yet; the last good one is f in s3:"),
+            (&[&with("endpoint:h:1")], State::Advice, "no good one in s3://b at h:1 yet"),
+            (&[good, &with("destination:/d")], State::Advice, "differ in backup-to; the last"),
+            (&[good, &with("endpoint:h:1")], State::Advice, "differ in s3-endpoint"),
+            (&[good, &with("every_ms:1")], State::Advice, "differ in backup-every"),
+            (&[good, &with("max_age_ms:1")], State::Advice, "differ in backup-max-age"),
+            (&[&with("keep:1"), &failed], State::Advice, "differ in backup-keep"),
             (&[&old], State::Advice, "format 3"),
         ] {
             let (is, text) = found(members).unwrap();

@@ -100,6 +100,7 @@ impl Node {
                 let backup = Backup { index: 7, pieces: backup };
                 drop(sender.send(self.failure.clone().map_or(Ok(backup), Err)));
             }
+            Request::BackUpOnSchedule(_) => panic!("no route makes a scheduled backup"),
             Request::Administer(request, sender) => drop(sender.send(self.administer(&request))),
         }
     }

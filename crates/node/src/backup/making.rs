@@ -55,11 +55,20 @@ pub(super) trait Pieces: Send + 'static {
     fn next(&mut self) -> Result<Option<Bytes>, Failed>;
 
     /// The last piece was handed to the reader.
-    fn completed(_: &mut Driver) {}
+    fn completed(&self, _: &mut Driver) {}
+}
+
+/// Who takes a backup.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Reader {
+    Client,
+    /// Its backup may still fail after the last piece. Only the record says that it is good.
+    Schedule,
 }
 
 /// A backup in the making.
 struct Making {
+    reader: Reader,
     export: Export,
     packer: Packer,
     /// Bytes that are exported but not packed yet.
@@ -77,8 +86,10 @@ impl Pieces for Making {
         !replica.is_leading() || replica.keyspace().eviction_policy().evicts()
     }
 
-    fn completed(driver: &mut Driver) {
-        driver.backed_up_ms = Some(driver.local.env.clock.wall_ms());
+    fn completed(&self, driver: &mut Driver) {
+        if self.reader == Reader::Client {
+            driver.backed_up_ms = Some(driver.local.env.clock.wall_ms());
+        }
     }
 
     fn next(&mut self) -> Result<Option<Bytes>, Failed> {
@@ -103,7 +114,11 @@ impl Pieces for Making {
 }
 
 /// Starts a backup when the state is as recent as `consistency` requires.
-pub(crate) async fn back_up(node: Node, consistency: Consistency) -> Result<Backup, Error> {
+pub(crate) async fn back_up(
+    node: Node,
+    consistency: Consistency,
+    reader: Reader,
+) -> Result<Backup, Error> {
     barrier(&node, consistency).await?;
     let (header, view) = {
         let driver = node.driver.borrow();
@@ -122,7 +137,7 @@ pub(crate) async fn back_up(node: Node, consistency: Consistency) -> Result<Back
     let failed = |error: std::io::Error| Error::not_applied(format!("begin a backup: {error}"));
     let (packer, beginning) = Packer::new(&header).map_err(failed)?;
     let export = Export::new(view);
-    let making = Making { export, packer, raw: Vec::new(), exported: false, ended: false };
+    let making = Making { reader, export, packer, raw: Vec::new(), exported: false, ended: false };
     Ok(stream(node, header.index.0, making, Some(beginning.into())))
 }
 
@@ -179,7 +194,7 @@ async fn pump<P: Pieces>(
         match next {
             Ok(Some(bytes)) => piece = Some(bytes),
             Ok(None) => {
-                P::completed(&mut node.driver.borrow_mut());
+                making.completed(&mut node.driver.borrow_mut());
                 break None;
             }
             Err(failed) => break Some(failed),

@@ -347,11 +347,17 @@ fn keyspace(facts: &Facts<'_>, lines: &mut Lines) {
 
 fn backups(lines: &mut Lines, backup: &BackupStatus) {
     lines.put("backup_destination", one_line(&backup.schedule.destination));
+    lines.put("backup_endpoint", &backup.schedule.endpoint);
     lines.put("backup_every_ms", backup.schedule.every_ms());
+    lines.put("backup_keep", backup.schedule.keep);
+    if let Some(age) = backup.schedule.max_age {
+        lines.put("backup_max_age_ms", age.as_millis());
+    }
     lines.put("backup_overdue", u8::from(backup.is_overdue));
     if let Some(last) = &backup.history.last {
         lines.put("backup_last_name", &last.name);
         lines.put("backup_last_by", &last.by);
+        lines.put("backup_last_place", one_line(&last.place));
     }
     if let Some(failure) = &backup.history.failure {
         lines.put("backup_failure_by", &failure.by);
