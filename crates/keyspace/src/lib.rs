@@ -77,7 +77,9 @@ pub use patience::Patience;
 pub use quorate_api::glob;
 pub use rdb_file::{RdbError, RdbFile};
 pub use reach::Sizes;
-pub use read_set::{Access, leaves_keys_known};
+pub use read_set::{
+    Access, leaves_keys_known, reads_elements, reads_only_named_keys, remakes_value,
+};
 pub use revision::Moment;
 pub use slot::{SLOTS, slot};
 pub use staging::plan::{Plan, Planned, Planner};

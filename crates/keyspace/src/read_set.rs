@@ -3,9 +3,9 @@
 
 use std::iter;
 
-use quorate_api::command::{Flags, spec};
+use quorate_api::command::{Family, Flags, spec};
 use quorate_api::limits::{DATABASES, IDEMPOTENCY_KEY_BYTES_MAX};
-use quorate_api::{Args, CommandId as Id};
+use quorate_api::{Args, CommandId as Id, Spec};
 use quorate_engine::Prefetch;
 
 use crate::database::Databases;
@@ -82,6 +82,27 @@ pub fn leaves_keys_known(command: Id, args: Args<'_>) -> bool {
         Id::Copy | Id::StagePublish => false,
         _ => !only_replaces(command, args),
     }
+}
+
+/// True for a command that may read elements of its keys, which its arguments don't name.
+pub fn reads_elements(command: Id) -> bool {
+    use Family::{Geo, Hash, List, Set, SortedSet, Stream};
+    matches!(spec(command).family, Geo | Hash | List | Set | SortedSet | Stream)
+        && !matches!(command, Id::Lpush | Id::Rpush | Id::Lpushx | Id::Rpushx)
+}
+
+/// True for a write that makes a value anew from the old one and a few bytes.
+#[inline]
+pub fn remakes_value(command: Id) -> bool {
+    matches!(command, Id::Append | Id::Setrange | Id::Setbit | Id::Bitfield)
+}
+
+/// True for a read that needs no record besides those of the keys that it names.
+#[inline]
+pub fn reads_only_named_keys(spec: &Spec, args: Args<'_>) -> bool {
+    // The keys that a script or SORT reads are not known in advance. DBSIZE reads none.
+    !spec.flags.has(Flags::TRIED | Flags::SEEKS)
+        && (spec.id == Id::Dbsize || spec.key_positions(args).next().is_some())
 }
 
 /// The logical databases in which `command`, executed in `db`, uses its key at `at`. An invalid

@@ -1,16 +1,15 @@
 //! Routes the commands of a session: into a batch, to the read barrier, or into the queue of their
 //! session.
 
-use quorate_api::command::{Cost, FORMAT_NEWEST, Flags};
+use quorate_api::command::{Cost, FORMAT_NEWEST};
 use quorate_api::limits::{
     ARGS_MAX, COMMAND_BYTES_MAX, DATABASES, KEY_BYTES_MAX, PIPELINE_COMMANDS_MAX,
     TRANSACTION_COMMANDS_MAX, UNREAD_BYTES_MAX, VALUE_BYTES_MAX, WATCHES_MAX,
 };
 use quorate_api::{
-    Args, Call, CommandId, Consistency, Error, ErrorCode, Idempotency, OwnedCall, Reply, Spec,
-    Transaction,
+    Args, Call, Consistency, Error, ErrorCode, Idempotency, OwnedCall, Reply, Spec, Transaction,
 };
-use quorate_keyspace::Read;
+use quorate_keyspace::{Read, reads_only_named_keys, remakes_value};
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 use crate::entry;
@@ -50,7 +49,7 @@ impl Replica {
             };
             CommandKind::Read(self.consistency(pipeline, call.consistency), reach)
         };
-        if remakes(call.spec) {
+        if remakes_value(call.spec.id) {
             pipeline.remakes();
         }
         let mark = Mark::of(self.machine.keyspace(), pipeline);
@@ -78,7 +77,7 @@ impl Replica {
         if let Some(refusal) = self.transaction_refusal(transaction) {
             return pipeline.refuse(refusal);
         }
-        if calls.iter().any(|call| remakes(call.spec)) {
+        if calls.iter().any(|call| remakes_value(call.spec.id)) {
             pipeline.remakes();
         }
         let mark = Mark::of(self.machine.keyspace(), pipeline);
@@ -133,11 +132,7 @@ impl Replica {
     /// prefetched with the entry; a scan can't, and takes long.
     fn reach(&self, spec: &Spec, args: Args<'_>, count: usize) -> Reach {
         let args_max = if self.storage.blocks() { PLACED_ARGS_MAX } else { entry::LONG_ARGS };
-        // It names no keys, and scans none.
-        let counts = spec.id == CommandId::Dbsize;
-        // The keys that a script or SORT reads are not known in advance.
-        let is_narrow = !spec.flags.has(Flags::TRIED | Flags::SEEKS)
-            && (counts || spec.key_positions(args).next().is_some());
+        let is_narrow = reads_only_named_keys(spec, args);
         if is_narrow && count <= args_max { Reach::Keys } else { Reach::Wide }
     }
 
@@ -348,12 +343,6 @@ impl Replica {
         }
         self.wake();
     }
-}
-
-/// True for a write that makes a value anew from the old one and a few bytes.
-fn remakes(spec: &Spec) -> bool {
-    let in_place = [CommandId::Append, CommandId::Setrange, CommandId::Setbit, CommandId::Bitfield];
-    in_place.contains(&spec.id)
 }
 
 fn encode_call(out: &mut Vec<u8>, mark: &Mark, call: &Call<'_>) {

@@ -107,8 +107,7 @@ impl Replica {
         status.engine_held_bytes = engine.held_bytes;
         status.engine_waiting = engine.reclaimable + keyspace.flushed_keys();
         status.engine_disk_bytes = engine.disk_bytes;
-        status.engine_durable =
-            if self.settings.is_on_disk() { keyspace.engine().durable_applied() } else { 0 };
+        status.engine_durable = keyspace.engine().durable_applied();
         status.engine_flushes = engine.flushes;
         status.engine_runs = engine.runs;
         status.engine_waited_reads = engine.waited_reads;

@@ -3,7 +3,7 @@
 
 use quorate_api::command::Flags;
 use quorate_consensus::{Body, Committed, Index};
-use quorate_keyspace::{Access, Thawed};
+use quorate_keyspace::{Access, Thawed, reads_elements};
 
 use crate::apply::queue::state::{Housekeep, ReadSet};
 use crate::apply::rehearsal;
@@ -93,7 +93,7 @@ impl Replica {
         } else {
             accesses_of(bytes, placed, &mut |access| {
                 if let Access::Key { command, .. } = access {
-                    has_elements |= rehearsal::reads_elements(command);
+                    has_elements |= reads_elements(command);
                 }
                 keyspace.add_needs_of(&access, &mut needs);
             })

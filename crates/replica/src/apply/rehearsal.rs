@@ -4,9 +4,7 @@
 //! arguments. The rehearsal brings them into memory, and the loop does not wait for the disk. It
 //! decides nothing: what it misses only costs a wait.
 
-use quorate_api::CommandId as Id;
-use quorate_api::command::{Family, spec};
-use quorate_keyspace::{Keyspace, Moment};
+use quorate_keyspace::{Keyspace, Moment, reads_elements};
 
 use crate::apply::carry;
 use crate::apply::error::ApplyError;
@@ -15,13 +13,6 @@ use crate::entry::{Part, Parts};
 /// A rehearsal doubles the work. A smaller collection fills few blocks, which stay in the cache
 /// while it is in use.
 const ELEMENTS_MIN: u64 = 8192;
-
-/// True for a command that may read elements of its keys.
-pub(super) fn reads_elements(id: Id) -> bool {
-    use Family::{Geo, Hash, List, Set, SortedSet, Stream};
-    matches!(spec(id).family, Geo | Hash | List | Set | SortedSet | Stream)
-        && !matches!(id, Id::Lpush | Id::Rpush | Id::Lpushx | Id::Rpushx)
-}
 
 /// True when `entry` reads elements of a very large collection. The records of its keys must be in
 /// memory.

@@ -72,9 +72,7 @@ impl Replica {
 
     /// True when the engine can't take more because the disk is full.
     pub(crate) fn is_engine_full(&self) -> bool {
-        self.storage.blocks()
-            && !self.machine.has_room()
-            && self.machine.keyspace().engine().stats().disk_full
+        !self.machine.has_room() && self.machine.keyspace().engine().stats().disk_full
     }
 
     /// Starts the engine's due background work.
@@ -212,9 +210,7 @@ impl Replica {
 
     /// True when the engine has everything up to `index` on the disk, or can't have it.
     pub fn is_flushed(&self, index: Index) -> bool {
-        !self.settings.is_on_disk()
-            || self.storage.durable >= index
-            || self.machine.keyspace().engine().stats().disk_full
+        self.storage.durable >= index || self.machine.keyspace().engine().stats().disk_full
     }
 
     /// A follower needs a newer state than the durable one. It gets a view, which need not be
