@@ -16,7 +16,7 @@ pub use denied::{Denied, IN_SCRIPT};
 pub use proof::{Caller, Proof};
 pub use selector::Wrong;
 pub use user::{Rules, User, digest, merge, sought};
-pub use users::{Grade, Known, Roster, Users};
+pub use users::{AclVersion, Known, Roster, Users};
 
 /// True for a possible name of a user.
 pub fn is_name(name: &[u8]) -> bool {

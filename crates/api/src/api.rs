@@ -5,7 +5,7 @@ use std::pin::Pin;
 use std::rc::Rc;
 use std::task::{Context, Poll};
 
-use crate::acl::{Grade, Roster};
+use crate::acl::{AclVersion, Roster};
 use crate::backup::{self, Backing};
 use crate::channels::{Channels, NoChannels};
 use crate::tracking::{Invalidations, Tracker, TrackingFigures};
@@ -112,7 +112,7 @@ pub trait Session {
     fn set_consistency(&mut self, consistency: Option<Consistency>);
     /// Commands submitted from now on were checked under these rights; before the first call, they
     /// are nobody's.
-    fn act_under(&mut self, _: Grade) {}
+    fn act_under(&mut self, _: AclVersion) {}
     /// The highest log index whose effects this session has seen in an answer.
     fn seen_index(&self) -> u64;
     /// True while a command has found nothing and waits (BLPOP). Dropping the session ends that,

@@ -7,7 +7,7 @@ use std::rc::Rc;
 
 use tokio::sync::{mpsc, oneshot};
 
-use crate::acl::Grade;
+use crate::acl::AclVersion;
 use crate::{
     AdminReply, AdminRequest, Answer, Api, Backup, Consistency, Error, Figures, OwnedCall, Session,
     Status, Transaction,
@@ -19,7 +19,7 @@ pub enum Request {
     /// Execute a command.
     Call(OwnedCall, oneshot::Sender<Answer>),
     /// The same for somebody who has these rights.
-    CallUnder(Grade, OwnedCall, oneshot::Sender<Answer>),
+    CallUnder(AclVersion, OwnedCall, oneshot::Sender<Answer>),
     /// Execute a block.
     Transact(Transaction, oneshot::Sender<Answer>),
     /// Report the status.
@@ -85,9 +85,9 @@ impl Handle {
     ///
     /// # Errors
     /// As [`Error`] says.
-    pub async fn call_under(&self, grade: Grade, call: OwnedCall) -> Answer {
+    pub async fn call_under(&self, acl_version: AclVersion, call: OwnedCall) -> Answer {
         let (sender, receiver) = oneshot::channel();
-        let request = Request::CallUnder(grade, call, sender);
+        let request = Request::CallUnder(acl_version, call, sender);
         self.requests.try_send(request).map_err(|error| refused(&error))?;
         receiver.await.unwrap_or(Err(LOST))
     }
@@ -184,9 +184,9 @@ where
                 session.submit(call.as_call());
                 spawn(Box::pin(answer(session, sender)));
             }
-            Request::CallUnder(grade, call, sender) => {
+            Request::CallUnder(acl_version, call, sender) => {
                 let mut session = api.open();
-                session.act_under(grade);
+                session.act_under(acl_version);
                 session.submit(call.as_call());
                 spawn(Box::pin(answer(session, sender)));
             }

@@ -236,7 +236,7 @@ pub struct Group {
     /// The term that is durable on the disk.
     durable_term: Term,
     lease: LeaderLease,
-    rounds: VecDeque<reads::Round>,
+    rounds: VecDeque<reads::ReadRound>,
     next_round: u64,
     asking: reads::Asking,
     /// The followers whose last acknowledgement came after those of a quorum.
@@ -254,7 +254,7 @@ pub struct Group {
     unled_ticks: usize,
     /// The owner has more committed entries than it can apply, so no more are accepted.
     crowded: bool,
-    /// True when the log had no room for the last entry that was to be appended.
+    /// True when the log had no space for the last entry that was to be appended.
     starved: Cell<bool>,
     /// Ticks since this node was elected; 0 when it does not lead.
     led_ticks: u32,
@@ -455,7 +455,7 @@ impl Group {
         }
         let early = message.get_msg_type() == MessageType::MsgTimeoutNow && self.is_loading();
         let let_in = !early && self.guard.lets_in(&message, self.raw.raft.state, now);
-        if let_in && self.has_room_for(&message) {
+        if let_in && self.has_space_for(&message) {
             self.note_answer(&message);
             self.note_acknowledged(&message);
             if let Err(error) = self.raw.step(message) {
@@ -466,9 +466,9 @@ impl Group {
         Ok(())
     }
 
-    /// A follower without room drops appends before raft sees them: what raft accepts must be
+    /// A follower without space drops appends before raft sees them: what raft accepts must be
     /// written.
-    fn has_room_for(&self, message: &Message) -> bool {
+    fn has_space_for(&self, message: &Message) -> bool {
         let bytes: usize =
             message.entries.iter().map(|entry| entry.data.len() + ENTRY_OVERHEAD).sum();
         let mut log = self.log.borrow_mut();
@@ -478,7 +478,7 @@ impl Group {
         if bytes == 0 || self.is_crowded() {
             return bytes == 0;
         }
-        let fits = log.has_room(piece);
+        let fits = log.has_space(piece);
         self.starved.set(!fits);
         fits
     }
@@ -495,7 +495,7 @@ impl Group {
     }
 
     /// Tells whether the owner has more committed entries than it can apply now. Appends are then
-    /// dropped and proposals refused, as when the log has no room.
+    /// dropped and proposals refused, as when the log has no space.
     pub fn set_crowded(&mut self, crowded: bool) {
         self.crowded = crowded;
     }
@@ -511,9 +511,9 @@ impl Group {
         if bytes > self.log.borrow().batch_bytes_max() {
             return Err(ProposeError::TooLarge);
         }
-        if !self.log.borrow_mut().has_room(bytes) {
+        if !self.log.borrow_mut().has_space(bytes) {
             self.starved.set(true);
-            return Err(no_room(&self.log.borrow()));
+            return Err(no_space(&self.log.borrow()));
         }
         self.starved.set(false);
         let place = (Index(self.raw.raft.raft_log.last_index() + 1), self.term());
@@ -539,9 +539,9 @@ impl Group {
         let mut log = self.log.borrow_mut();
         let (bytes, ordinary) = ((bytes + ENTRY_OVERHEAD) as u64, ordinary(&log));
         let ends = log.is_disk_full() || log.is_limited();
-        if !log.has_room(if ends { bytes.min(ordinary) } else { ordinary }) {
+        if !log.has_space(if ends { bytes.min(ordinary) } else { ordinary }) {
             self.starved.set(true);
-            return Err(no_room(&log));
+            return Err(no_space(&log));
         }
         // A proposal that no segment can hold does not wait: it is refused with its own error.
         let is_possible = bytes + ordinary <= log.batch_bytes_max() && !log.is_disk_full();
@@ -550,16 +550,16 @@ impl Group {
     }
 
     /// True when this node's disk is full: it can neither propose nor receive entries.
-    pub fn lacks_room(&self) -> bool {
+    pub fn lacks_space(&self) -> bool {
         let log = self.log.borrow();
         log.is_disk_full() && (self.starved.get() || !log.fits(ordinary(&log) / LAST_PART))
     }
 
-    /// True when this node's disk is full or nearly full. The remaining room should then be left to
-    /// commands that free some.
+    /// True when this node's disk is full or nearly full. The remaining space should then be left
+    /// to commands that free some.
     pub fn is_short(&self) -> bool {
         let log = self.log.borrow();
-        self.lacks_room() || (log.is_disk_full() && !log.fits(2 * ordinary(&log)))
+        self.lacks_space() || (log.is_disk_full() && !log.fits(2 * ordinary(&log)))
     }
 
     fn check_leading(&self) -> Result<(), ProposeError> {
@@ -644,12 +644,12 @@ impl Group {
     }
 }
 
-/// The log may also lack room because its next segment is still being made.
-fn no_room(log: &Log) -> ProposeError {
+/// The log may also lack space because its next segment is still being made.
+fn no_space(log: &Log) -> ProposeError {
     if log.is_disk_full() { ProposeError::Full } else { ProposeError::Busy }
 }
 
-/// The room that a node needs to accept writes at all: this many bytes, or this part of a small
+/// The space that a node needs to accept writes at all: this many bytes, or this part of a small
 /// segment.
 fn ordinary(log: &Log) -> u64 {
     ORDINARY_BYTES.min(log.usual_bytes().min(log.batch_bytes_max()) / ORDINARY_PART)
@@ -657,7 +657,7 @@ fn ordinary(log: &Log) -> u64 {
 
 const ORDINARY_BYTES: u64 = 2 * 1024 * 1024;
 const ORDINARY_PART: u64 = 8;
-/// When the room is less than this part of an ordinary proposal, there is none.
+/// When the space is less than this part of an ordinary proposal, there is none.
 const LAST_PART: u64 = 32;
 /// More than the record header and Raft's own fields take.
 const ENTRY_OVERHEAD: usize = 128;

@@ -20,9 +20,9 @@
 //! # Full and failing disks
 //!
 //! Writes go only into allocated space: the rest of the segment in use, then the spare. When there
-//! is no space for a new spare, [`Log::has_room`] says so *before* something is proposed, and keeps
-//! a reserve for votes. It tries again from time to time. A submitted batch is never refused for
-//! lack of space: it waits. A failed write or fsync closes the log for good. Only a restart may
+//! is no space for a new spare, [`Log::has_space`] says so *before* something is proposed, and
+//! keeps a reserve for votes. It tries again from time to time. A submitted batch is never refused
+//! for lack of space: it waits. A failed write or fsync closes the log for good. Only a restart may
 //! find out what is on the disk, because it writes the uncertain end of the log again.
 
 mod ballast;
@@ -185,7 +185,7 @@ impl Log {
     /// Takes a batch. Its effect is visible at once, and durable when [`Log::poll_done`] says so.
     /// Never blocks. A batch with `sync: false` waits for the next one with `sync: true`.
     ///
-    /// Ask [`Log::has_room`] before you propose something: a batch without space is accepted all
+    /// Ask [`Log::has_space`] before you propose something: a batch without space is accepted all
     /// the same, and waits until there is some.
     ///
     /// # Errors
@@ -234,7 +234,7 @@ impl Log {
     /// it, for everything that is submitted, for everything that this function has granted since
     /// the last submission, and for the reserve. On a full disk it returns false, and asks for
     /// space again from time to time.
-    pub fn has_room(&mut self, bytes: u64) -> bool {
+    pub fn has_space(&mut self, bytes: u64) -> bool {
         while self.queue.step(&mut self.groups) {}
         self.queue.grant(bytes, self.groups.len() + 1)
     }
@@ -278,7 +278,7 @@ impl Log {
         self.queue.is_disk_full()
     }
 
-    /// As [`Log::has_room`], but grants nothing and does not ask for space.
+    /// As [`Log::has_space`], but grants nothing and does not ask for space.
     pub fn fits(&self, bytes: u64) -> bool {
         self.queue.fits(bytes, self.groups.len() + 1)
     }

@@ -7,7 +7,7 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::task::{Context, Poll};
 
-use quorate_api::acl::{Grade, Roster};
+use quorate_api::acl::{AclVersion, Roster};
 use quorate_api::api::{Administering, CatchingUp};
 use quorate_api::backup::{Backing, Export};
 use quorate_api::channels::NoChannels;
@@ -97,7 +97,7 @@ impl Api for Member {
                 member: self.clone(),
                 refused: 0,
                 consistency: None,
-                grade: None,
+                acl_version: None,
                 session: None,
             }),
         }
@@ -205,7 +205,7 @@ struct Early {
     /// before those of the node.
     refused: usize,
     consistency: Option<Consistency>,
-    grade: Option<Grade>,
+    acl_version: Option<AclVersion>,
     session: Option<Box<dyn Session>>,
 }
 
@@ -215,8 +215,8 @@ impl Early {
             self.session = self.member.node().map(Api::open);
             if let Some(session) = &mut self.session {
                 session.set_consistency(self.consistency);
-                if let Some(grade) = self.grade {
-                    session.act_under(grade);
+                if let Some(acl_version) = self.acl_version {
+                    session.act_under(acl_version);
                 }
             }
         }
@@ -263,10 +263,10 @@ impl Session for Early {
         self.session().ok_or_else(Error::loading)?.track(queue)
     }
 
-    fn act_under(&mut self, grade: Grade) {
-        self.grade = Some(grade);
+    fn act_under(&mut self, acl_version: AclVersion) {
+        self.acl_version = Some(acl_version);
         if let Some(session) = &mut self.session {
-            session.act_under(grade);
+            session.act_under(acl_version);
         }
     }
 

@@ -47,7 +47,7 @@ pub trait Background {
 
     /// False while the next batch should wait for some work to end, because memory is full of
     /// records that are not durable yet. A batch that is written anyway is accepted.
-    fn has_room(&self) -> bool {
+    fn has_space(&self) -> bool {
         true
     }
 
@@ -56,7 +56,7 @@ pub trait Background {
 
     /// Tells the engine whether the disk is nearly full. While it is, deleted data free their space
     /// as soon as the deletion is durable, whatever that costs.
-    fn save_room(&mut self, is_short: bool) {
+    fn save_space(&mut self, is_short: bool) {
         let _ = is_short;
     }
 

@@ -21,7 +21,7 @@
 //!
 //! A full disk loses nothing either. What could not be flushed stays in memory. The tree is closed
 //! and opened again, which removes half-written files, unless a view keeps it open. The flush is
-//! repeated when [`Background::checkpoint`] asks for it. Until then [`Background::has_room`] says
+//! repeated when [`Background::checkpoint`] asks for it. Until then [`Background::has_space`] says
 //! no once memory holds enough.
 
 mod base;
@@ -106,7 +106,7 @@ pub struct DiskEngine {
     in_batch: bool,
     busy: Busy,
     wanted: Wanted,
-    room: DiskSpace,
+    space: DiskSpace,
     clock: Clock,
     /// Grows whenever the state of the base or of this engine is replaced: data read before that
     /// may be out of date.
@@ -157,7 +157,7 @@ impl DiskEngine {
             in_batch: false,
             busy: Busy::default(),
             wanted: Wanted { compaction: true, ..Wanted::default() },
-            room: DiskSpace::default(),
+            space: DiskSpace::default(),
             clock: Clock::default(),
             // Each engine starts at a number that no other engine reaches.
             epoch: ENGINES.fetch_add(1, Ordering::Relaxed) << 40,
@@ -179,7 +179,7 @@ impl DiskEngine {
 
     /// True when the overlay should be flushed: its records fill a table, or it takes most of its
     /// memory. Many small records do the second long before the first. Without the second
-    /// condition, memory could be full ([`Background::has_room`]) with no flush under way to free
+    /// condition, memory could be full ([`Background::has_space`]) with no flush under way to free
     /// some.
     fn has_grown(&self) -> bool {
         let recent = self.resident.recent.stats();
@@ -193,7 +193,7 @@ impl DiskEngine {
         self.base = Arc::new(base);
         // Results of work for the old base no longer matter.
         (self.busy, self.outcomes) = (Busy::default(), mpsc::channel());
-        (self.wanted, self.room) = (Wanted::default(), DiskSpace::default());
+        (self.wanted, self.space) = (Wanted::default(), DiskSpace::default());
         self.resident.base_is_empty.set(true);
         self.figures = self.base.figures();
         self.note.clear();
@@ -491,7 +491,7 @@ impl Engine for DiskEngine {
                 + self.garbage.iter().map(Reclaim::waiting).sum::<u64>(),
             disk_bytes,
             long_value_bytes,
-            disk_full: self.room.full,
+            disk_full: self.space.full,
             flushes: self.flushes,
             runs,
             waited_reads: self.waited_reads.get(),
@@ -617,7 +617,7 @@ impl Background for DiskEngine {
         self.take_reports()
     }
 
-    fn has_room(&self) -> bool {
+    fn has_space(&self) -> bool {
         self.waiting_bytes() <= WAITING_MAX * self.options.flush_bytes
     }
 
@@ -625,9 +625,9 @@ impl Background for DiskEngine {
         self.want_checkpoint();
     }
 
-    fn save_room(&mut self, is_short: bool) {
-        self.wanted.compaction |= is_short && !self.room.is_short;
-        self.room.is_short = is_short;
+    fn save_space(&mut self, is_short: bool) {
+        self.wanted.compaction |= is_short && !self.space.is_short;
+        self.space.is_short = is_short;
     }
 
     fn tidy(&mut self, free_bytes: u64) {

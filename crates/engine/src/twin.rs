@@ -28,7 +28,7 @@ pub(crate) struct Twin<S> {
 
 /// Background work goes on when the engine is back.
 struct PausedWork {
-    has_room: bool,
+    has_space: bool,
 }
 
 impl Background for PausedWork {
@@ -37,8 +37,8 @@ impl Background for PausedWork {
         false
     }
 
-    fn has_room(&self) -> bool {
-        self.has_room
+    fn has_space(&self) -> bool {
+        self.has_space
     }
 }
 
@@ -51,7 +51,7 @@ impl<S: TwinState> Twin<S> {
             durable: engine.durable_applied(),
             stats: engine.stats(),
             note: engine.note().to_vec(),
-            background: engine.background().map(|it| PausedWork { has_room: it.has_room() }),
+            background: engine.background().map(|it| PausedWork { has_space: it.has_space() }),
         }
     }
 }

@@ -8,7 +8,7 @@ use axum::extract::FromRequestParts;
 use axum::http::StatusCode;
 use axum::http::request::Parts;
 use bytes::Bytes;
-use quorate_api::acl::{Caller, Grade, Known, Users};
+use quorate_api::acl::{AclVersion, Caller, Known, Users};
 use quorate_api::audit::{Actor, Audit, OpenRecord, Outcome, Record, Subject};
 use quorate_api::{
     AdminReply, AdminRequest, Backup, CommandId, Consistency, Error, Handle, Idempotency,
@@ -127,7 +127,7 @@ impl Client {
             consistency: options.consistency,
             has_password: options.password.is_some(),
             peer: Arc::default(),
-            caller: Caller::Free(Grade::IMPLIED),
+            caller: Caller::Free(AclVersion::IMPLIED),
             users: options.users.clone(),
         }
     }
@@ -140,11 +140,11 @@ impl Client {
         is_limited: bool,
     ) -> Through {
         let caller = match caller {
-            Caller::Known(..) if !is_limited => Caller::Free(Grade::TRUSTED),
+            Caller::Known(..) if !is_limited => Caller::Free(AclVersion::TRUSTED),
             caller => caller,
         };
         Through(match caller {
-            Caller::Free(Grade::IMPLIED) if !shared.audit.is_on() => Arc::clone(shared),
+            Caller::Free(AclVersion::IMPLIED) if !shared.audit.is_on() => Arc::clone(shared),
             caller => Arc::new(Self { caller, peer: Arc::clone(peer), ..Self::clone(shared) }),
         })
     }
@@ -154,17 +154,19 @@ impl Client {
     }
 
     /// Checks that the caller is allowed something. Returns the rights that it has now.
-    fn check(&self, check: impl FnOnce(&Known) -> Verdict) -> Result<Grade, Problem> {
+    fn check(&self, check: impl FnOnce(&Known) -> Verdict) -> Result<AclVersion, Problem> {
         let users = self.users.as_ref().map(watch::Receiver::borrow);
         match (&self.caller, users) {
-            (Caller::Free(grade), None) => Ok(*grade),
-            (Caller::Free(grade), Some(users)) if users.uphold(*grade) => Ok(*grade),
+            (Caller::Free(acl_version), None) => Ok(*acl_version),
+            (Caller::Free(acl_version), Some(users)) if users.uphold(*acl_version) => {
+                Ok(*acl_version)
+            }
             (Caller::Known(known, proof), Some(users)) => {
                 match users.get(&known.name) {
                     Some(now) if !proof.holds_for(&now.user) => Err(self
                         .deny(Denial { problem: changed(), record: Record::of_revoked_login() })),
                     Some(now) if now.born == known.born => {
-                        check(now).map(|()| now.grade).map_err(|denial| self.deny(*denial))
+                        check(now).map(|()| now.acl_version).map_err(|denial| self.deny(*denial))
                     }
                     _ => Err(changed()),
                 }
@@ -179,14 +181,14 @@ impl Client {
         &self,
         needs_cluster: bool,
         check: impl Fn(&Known) -> Verdict,
-    ) -> Result<Grade, Problem> {
-        let grade = self.check(&check)?;
+    ) -> Result<AclVersion, Problem> {
+        let acl_version = self.check(&check)?;
         let has_logged_in = match self.caller {
             Caller::Known(..) => true,
-            Caller::Free(grade) => grade == Grade::IMPLIED && self.has_password,
+            Caller::Free(acl_version) => acl_version == AclVersion::IMPLIED && self.has_password,
         };
         if !needs_cluster || !has_logged_in {
-            return Ok(grade);
+            return Ok(acl_version);
         }
         self.handle.catch_up().await?;
         self.check(check)
@@ -284,7 +286,7 @@ impl Client {
         // The cluster itself refuses the commands of `default` once that user has a record.
         let needs_cluster = matches!(self.caller, Caller::Known(..))
             && (call.spec.is_write() || !self.is_stale(call.consistency));
-        let grade = self.confirm(needs_cluster, check).await?;
+        let acl_version = self.confirm(needs_cluster, check).await?;
         let record = || Record::of_write(call.spec, call.db, call.args.as_args()).by(self.actor());
         let record = if call.spec.is_write() {
             self.audit.begin_write(record)
@@ -292,7 +294,7 @@ impl Client {
             OpenRecord::default()
         };
         let began = self.clock.as_ref().map(|clock| (clock, clock.now()));
-        let answer = self.handle.call_under(grade, call).await;
+        let answer = self.handle.call_under(acl_version, call).await;
         if let Some((clock, began)) = began {
             self.stats.key_durations().add(clock.now().since(began), 1);
         }

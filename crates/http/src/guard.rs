@@ -8,7 +8,7 @@ mod origin;
 mod password;
 
 use axum::http::request::Parts;
-use quorate_api::acl::{Caller, Grade};
+use quorate_api::acl::{AclVersion, Caller};
 
 use crate::error::Problem;
 use crate::health::Probe;
@@ -70,9 +70,9 @@ impl Guard {
             authority
         };
         let caller = if head.uri.path() == OPEN_PATH {
-            Caller::Free(Grade::IMPLIED)
+            Caller::Free(AclVersion::IMPLIED)
         } else if probe.is_some() {
-            Caller::Free(Grade::TRUSTED)
+            Caller::Free(AclVersion::TRUSTED)
         } else {
             self.login.check(&head.headers, peer)?
         };

@@ -8,8 +8,8 @@ use crate::reading::Reading;
 use crate::stop::Outcome;
 use crate::types::{bitmap, hash, hyperloglog, list, set, sorted_set, stream, string};
 use crate::{
-    backups, events, eviction, functions, generic, import, kv, scripts, staging, tables, users,
-    wish,
+    backups, blocking, events, eviction, functions, generic, import, kv, scripts, staging, tables,
+    users,
 };
 
 /// Carries out a write.
@@ -52,7 +52,7 @@ pub(crate) fn write(on: &mut Applying<'_>, id: Id, args: Args<'_>) -> Outcome {
         Id::EvictionSet => eviction::set(on, args),
         Id::Evict => eviction::evict(on, args),
         Id::KvUsed => eviction::restore(on, args),
-        Id::AttemptRefused => Ok(wish::refusal(args)),
+        Id::AttemptRefused => Ok(blocking::refusal(args)),
         Id::ImportStep => import::step(on, args),
         Id::ImportEnd => import::end(on),
         Id::BackupRecord => backups::record(on, args),

@@ -107,17 +107,17 @@ impl std::fmt::Debug for Frozen {
 }
 
 /// What reads of a frozen state have fetched from the disk, and how many keys they have found and
-/// not found: for [`Keyspace::thaw`].
+/// not found: for [`Keyspace::admit`].
 #[derive(Debug, Default)]
-pub struct Thawed {
-    pub(crate) fetched: Fetched,
+pub struct FetchedRecords {
+    pub(crate) records: Fetched,
     pub(crate) hits: u64,
     pub(crate) misses: u64,
 }
 
-impl From<Fetched> for Thawed {
-    fn from(fetched: Fetched) -> Self {
-        Self { fetched, ..Self::default() }
+impl From<Fetched> for FetchedRecords {
+    fn from(records: Fetched) -> Self {
+        Self { records, ..Self::default() }
     }
 }
 
@@ -215,9 +215,9 @@ impl Frozen {
 
     /// Ends the reads; returns what the keyspace should know.
     #[must_use]
-    pub fn end(mut self) -> Thawed {
-        let fetched = self.view.take_fetched();
-        Thawed { fetched, hits: self.hits.get(), misses: self.misses.get() }
+    pub fn end(mut self) -> FetchedRecords {
+        let records = self.view.take_fetched();
+        FetchedRecords { records, hits: self.hits.get(), misses: self.misses.get() }
     }
 }
 
@@ -240,7 +240,7 @@ impl Rehearsal {
     pub(crate) fn on<T>(
         self,
         work: impl FnOnce(&mut Keyspace) -> Result<T, EngineError>,
-    ) -> (Result<T, EngineError>, Thawed) {
+    ) -> (Result<T, EngineError>, FetchedRecords) {
         let fetched = Arc::<Mutex<Fetched>>::default();
         let store = Store::open(Box::new(Scratch::new(self.0, &fetched)));
         let result = store.and_then(|mut store| {
@@ -252,19 +252,19 @@ impl Rehearsal {
     }
 
     /// Whether housekeeping is due at `now_ms`, see [`Keyspace::housekeeping_due`]. Pass the second
-    /// result to [`Keyspace::thaw`].
-    pub fn due(self, now_ms: u64) -> (Result<bool, EngineError>, Thawed) {
+    /// result to [`Keyspace::admit`].
+    pub fn due(self, now_ms: u64) -> (Result<bool, EngineError>, FetchedRecords) {
         self.on(|keyspace| keyspace.housekeeping_due(now_ms))
     }
 
     /// Runs housekeeping to learn which records it reads. [`Keyspace::hold`] reports read errors.
     #[must_use]
-    pub fn housekeep(self, stamp_ms: u64, expire_max: usize, clear_max: usize) -> Thawed {
-        let (result, thawed) = self.on(|keyspace| {
+    pub fn housekeep(self, stamp_ms: u64, expire_max: usize, clear_max: usize) -> FetchedRecords {
+        let (result, fetched) = self.on(|keyspace| {
             let index = keyspace.applied() + 1;
             keyspace.begin(Moment { index, stamp_ms, seed: 0 });
             keyspace.housekeep(expire_max, clear_max).map(drop)
         });
-        result.map_or_else(|error| Fetched::failed(error).into(), |()| thawed)
+        result.map_or_else(|error| Fetched::failed(error).into(), |()| fetched)
     }
 }

@@ -9,6 +9,7 @@
 
 mod applying;
 mod backups;
+mod blocking;
 mod budget;
 mod chance;
 mod changes;
@@ -33,12 +34,12 @@ mod kv;
 mod limits;
 mod long_double;
 mod long_hash;
+mod memory_bound;
 mod meter;
 mod number;
 mod once;
 mod patience;
 mod rdb_file;
-mod reach;
 mod read_set;
 mod reading;
 mod record;
@@ -60,23 +61,23 @@ mod trial;
 mod types;
 mod users;
 mod watch;
-mod wish;
 
+pub use blocking::{AwaitedKind, BlockedOn, awaited_keys, blocked_on};
 pub use budget::{Budget, reply_too_large};
 pub use changes::{Change, DbKey, KeyChange};
 pub use code::StoredCode;
 pub use eviction::{Usage, Victims};
 pub use expect::Upcoming;
-pub use frozen::{Frozen, Rehearsal, Thawed};
+pub use frozen::{FetchedRecords, Frozen, Rehearsal};
 pub use generic::sort::stored;
 pub use housekeep::Housekept;
 pub use keyspace::{Counters, DatabaseFigures, Keyspace, Read};
+pub use memory_bound::Sizes;
 pub use meter::{Exceeded, Spent};
 pub use once::{ONCE_BYTES_MAX, ONCE_RECORDS_MAX, ONCE_WINDOW_MS};
 pub use patience::Patience;
 pub use quorate_api::glob;
 pub use rdb_file::{RdbError, RdbFile};
-pub use reach::Sizes;
 pub use read_set::{
     Access, leaves_keys_known, reads_elements, reads_only_named_keys, remakes_value,
 };
@@ -86,4 +87,3 @@ pub use staging::plan::{Plan, Planned, Planner};
 pub use system::CLUSTER_FORMAT;
 pub use trial::Tried;
 pub use watch::WatchRef;
-pub use wish::{Good, Wish, awaited_keys, wish};

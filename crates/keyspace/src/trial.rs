@@ -7,7 +7,7 @@ use quorate_api::{Args, Reply, Spec};
 use quorate_engine::{EngineError, Lent, MemoryEngine, Scratch};
 
 use crate::budget::Budget;
-use crate::frozen::{Rehearsal, Thawed};
+use crate::frozen::{FetchedRecords, Rehearsal};
 use crate::keyspace::Keyspace;
 use crate::scripts;
 
@@ -83,7 +83,7 @@ impl Rehearsal {
     pub fn try_out<T>(
         self,
         work: impl FnOnce(&mut Keyspace) -> T,
-    ) -> (Result<T, EngineError>, Thawed) {
+    ) -> (Result<T, EngineError>, FetchedRecords) {
         self.on(|keyspace| Ok(work(keyspace)))
     }
 }

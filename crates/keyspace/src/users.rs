@@ -2,14 +2,14 @@
 //! affair of the state: it keeps the text, and who has changed it when.
 //!
 //! ```text
-//! [01][22][name] -> born u64, grade u64, changed u64, rules
+//! [01][22][name] -> born u64, ACL version u64, changed u64, rules
 //! ```
 
 use std::ops::ControlFlow;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use quorate_api::acl::{Grade, Known, User, Users};
+use quorate_api::acl::{AclVersion, Known, User, Users};
 use quorate_api::limits::{USER_BYTES_MAX, USER_NAME_BYTES_MAX, USERS_MAX};
 use quorate_api::{Args, Reply};
 use quorate_engine::{Engine, EngineError};
@@ -41,7 +41,7 @@ fn decode(name: &[u8], record: &[u8]) -> Option<Known> {
     Some(Known {
         name: Bytes::copy_from_slice(name),
         born: decoder.u64()?,
-        grade: Grade(decoder.u64()?),
+        acl_version: AclVersion(decoder.u64()?),
         changed: decoder.u64()?,
         user: User::decode(decoder.rest()),
     })
@@ -66,9 +66,11 @@ pub(crate) fn put(on: &mut Applying<'_>, args: Args<'_>) -> Outcome {
         return Ok(Reply::err(format!("there are {USERS_MAX} users, and that is the most")));
     }
     let revision = on.revision;
-    let grade = before.filter(|_| args.at(3) == b"1").map_or(Grade(revision), |known| known.grade);
+    let acl_version = before
+        .filter(|_| args.at(3) == b"1")
+        .map_or(AclVersion(revision), |known| known.acl_version);
     let born = before.map_or(revision, |known| known.born);
-    let words = [born, grade.0, revision].map(u64::to_be_bytes);
+    let words = [born, acl_version.0, revision].map(u64::to_be_bytes);
     let record = [words.concat().as_slice(), rules].concat();
     let known = decode(name, &record).ok_or_else(|| damaged("user"))?;
     on.store.put(system::user_key(name).as_slice(), record.into())?;

@@ -59,13 +59,13 @@ fn fill(keyspace: &mut Keyspace, more: &[&str]) {
 fn clean(keyspace: &mut Keyspace, now_ms: u64) -> u64 {
     let before = keyspace.engine().stats().passed_records;
     loop {
-        let (due, thawed) = keyspace.rehearsal().due(now_ms);
-        keyspace.thaw(thawed);
+        let (due, fetched) = keyspace.rehearsal().due(now_ms);
+        keyspace.admit(fetched);
         if !due.unwrap() {
             break;
         }
-        let thawed = keyspace.rehearsal().housekeep(now_ms, EXPIRE_MAX, CLEAR_MAX);
-        keyspace.hold(thawed).unwrap();
+        let fetched = keyspace.rehearsal().housekeep(now_ms, EXPIRE_MAX, CLEAR_MAX);
+        keyspace.hold(fetched).unwrap();
         entry(keyspace, now_ms, |keyspace| keyspace.housekeep(EXPIRE_MAX, CLEAR_MAX).unwrap());
         keyspace.release();
     }
@@ -131,7 +131,7 @@ fn a_database_of_which_all_keys_were_deleted_is_scanned_at_once() {
         let (frozen, args) = (keyspace.freeze(), OwnedArgs::new(["SCAN", "0"]));
         let spec = command::lookup(b"SCAN").unwrap();
         frozen.read(&Budget::of_a_lane(), 1_000, 0, spec, args.as_args()).unwrap();
-        keyspace.thaw(frozen.end());
+        keyspace.admit(frozen.end());
         keyspace.engine().stats().passed_records - before
     };
     assert_eq!(scan(&mut keyspace), 0);

@@ -233,7 +233,7 @@ fn a_write_that_looks_at_nothing_reads_nothing_of_a_plain_record() {
         let of_records: Vec<_> = needs.iter().filter(|need| need.only_replaced).cloned().collect();
         assert!(keyspace.fetch(&of_records).is_none(), "{words:?}");
         while let Some(fetch) = keyspace.fetch(&needs) {
-            keyspace.thaw(fetch.run().into());
+            keyspace.admit(fetch.run().into());
         }
         apply(&mut keyspace, words);
         assert_eq!(waited(&keyspace), before, "{words:?}");
@@ -250,7 +250,7 @@ fn a_write_that_looks_at_the_record_has_it_read_ahead() {
         let before = keyspace.engine().stats().waited_reads;
         assert!(keyspace.fetch(&needs).is_some(), "{words:?} has its record in no cache");
         while let Some(fetch) = keyspace.fetch(&needs) {
-            keyspace.thaw(fetch.run().into());
+            keyspace.admit(fetch.run().into());
         }
         apply(&mut keyspace, words);
         assert_eq!(keyspace.engine().stats().waited_reads, before, "{words:?}");
@@ -270,7 +270,7 @@ fn a_read_behind_a_write_in_the_same_entry_finds_its_key_in_memory() {
         }
         let needs = needs(&keyspace, words);
         while let Some(fetch) = keyspace.fetch(&needs) {
-            keyspace.thaw(fetch.run().into());
+            keyspace.admit(fetch.run().into());
         }
         let index = keyspace.applied() + 1;
         keyspace.begin(Moment { index, stamp_ms: 1000 + index, seed: 0 });
@@ -297,7 +297,7 @@ fn a_key_that_is_only_read_can_be_read_ahead() {
     let mut needs = Vec::new();
     keyspace.add_needs_of(&Access::Read { db: 0, key: b"k50" }, &mut needs);
     let fetch = keyspace.fetch(&needs).unwrap();
-    keyspace.thaw(fetch.run().into());
+    keyspace.admit(fetch.run().into());
     assert!(keyspace.knows(0, b"k50"));
     assert!(keyspace.fetch(&needs).is_none());
 }

@@ -26,7 +26,7 @@ fn value(keyspace: &mut Keyspace) -> bytes::Bytes {
     let reply = frozen
         .read(&Budget::of_an_entry(), 1_000, 0, command::lookup(b"GET").unwrap(), args.as_args())
         .unwrap();
-    keyspace.thaw(frozen.end());
+    keyspace.admit(frozen.end());
     let Read::Reply(Reply::Bulk(value)) = reply else { panic!("{reply:?}") };
     value
 }

@@ -589,7 +589,7 @@ fn read(keyspace: &mut Keyspace, dice: &mut Dice) {
         Err(EngineError::Cold) => {
             let frozen = keyspace.freeze();
             let answer = frozen.read(&Budget::of_an_entry(), now_ms, db, spec, args.as_args());
-            keyspace.thaw(frozen.end());
+            keyspace.admit(frozen.end());
             answer
         }
         answer => answer,
@@ -612,7 +612,7 @@ fn read_ahead(keyspace: &mut Keyspace, dice: &mut Dice) {
     let Some(fetch) = keyspace.fetch(&needs) else { return };
     let read = fetch.run().into();
     if dice.below(2) == 0 {
-        keyspace.thaw(read);
+        keyspace.admit(read);
     } else {
         keyspace.hold(read).unwrap();
     }

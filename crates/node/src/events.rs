@@ -10,7 +10,7 @@ use std::time::Duration;
 use quorate_api::{AdminReply, Event, EventKind, EventPlace};
 use quorate_consensus::{Configuration, Index, NodeId};
 use quorate_env::Mono;
-use quorate_replica::members::{Member, Members, Wish};
+use quorate_replica::members::{DesiredRole, Member, Members};
 use quorate_replica::{ClusterState, Replica};
 use tokio::sync::oneshot;
 
@@ -179,7 +179,7 @@ impl Events {
     }
 
     /// On each tick: readers that have waited long enough get an empty answer.
-    pub(crate) fn tend_readers(&mut self, local: &LocalNode) {
+    pub(crate) fn on_tick(&mut self, local: &LocalNode) {
         let now = local.now();
         self.answer(|since| now.since(since) > READER_PATIENCE);
     }
@@ -206,7 +206,9 @@ fn differences(
         let (name, addr) = (&member.name, &member.peer_addr);
         let had = before.get(node);
         match had {
-            None => tell(EventKind::MemberAdded, member, added(name, addr, member.wish, after)),
+            None => {
+                tell(EventKind::MemberAdded, member, added(name, addr, member.desired_role, after));
+            }
             // A founder has no address in the first table. Getting one is not a move.
             Some(old) if !old.peer_addr.is_empty() => {
                 if let Some(text) = moved(old, member) {
@@ -253,11 +255,11 @@ fn moved(old: &Member, new: &Member) -> Option<String> {
     }
 }
 
-fn added(name: &str, addr: &str, wish: Wish, members: &Members) -> String {
-    let until = match wish {
-        Wish::Vote => "has no vote until it has caught up".to_owned(),
-        Wish::StaysLearner => "stays a learner".to_owned(),
-        Wish::Replaces(node) => {
+fn added(name: &str, addr: &str, desired_role: DesiredRole, members: &Members) -> String {
+    let until = match desired_role {
+        DesiredRole::Vote => "has no vote until it has caught up".to_owned(),
+        DesiredRole::StaysLearner => "stays a learner".to_owned(),
+        DesiredRole::Replaces(node) => {
             let old = members.get(node).map_or("a member that has left", |old| &old.name);
             format!("takes the place of {old} when it has caught up")
         }

@@ -29,7 +29,7 @@ use std::time::Duration;
 
 use quorate_consensus::NodeId;
 use quorate_consensus::peers::{ClusterId, NodeInfo, Purpose, all_addrs};
-use quorate_replica::members::{Member, Wish};
+use quorate_replica::members::{DesiredRole, Member};
 use quorate_replica::{Replica, Stop};
 
 use crate::joining::ask_to_be_added;
@@ -122,7 +122,7 @@ impl Plan {
             instance: founder.instance,
             peer_addr: String::new(),
             client_addr: String::new(),
-            wish: Wish::Vote,
+            desired_role: DesiredRole::Vote,
         };
         self.numbered().map(|(node, founder)| (node, row(founder))).collect()
     }

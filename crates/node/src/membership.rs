@@ -219,12 +219,7 @@ impl Membership {
     }
 
     /// On each tick: promotions, joint configurations to leave, changed addresses, deadlines.
-    pub(crate) fn tend_members(
-        &mut self,
-        local: &LocalNode,
-        replica: &mut Replica,
-        gossip: &Gossip,
-    ) {
+    pub(crate) fn on_tick(&mut self, local: &LocalNode, replica: &mut Replica, gossip: &Gossip) {
         self.confirm_departures(replica);
         let now = replica.now();
         let before = self.addresses.departing.len();

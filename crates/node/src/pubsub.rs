@@ -82,7 +82,7 @@ impl Hub {
 
     /// At the end of a turn: delivers waiting messages, and exchanges subscriptions with the other
     /// members.
-    pub(crate) fn tend_channels(
+    pub(crate) fn end_turn(
         &self,
         local: &LocalNode,
         replica: &Replica,
@@ -110,7 +110,7 @@ impl Hub {
     }
 
     /// On each tick: repeats subscriptions that a member has missed, and logs dropped messages.
-    pub(crate) fn tend_messages(&self, replica: &Replica) {
+    pub(crate) fn on_tick(&self, replica: &Replica) {
         self.repeat_news(|node| replica.queued_bytes(node) <= QUEUED_BYTES_MAX);
         self.tell_of_losses(replica.now());
     }

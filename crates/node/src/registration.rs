@@ -180,7 +180,7 @@ impl Registration {
     }
 
     /// On each tick: repeats a save that has failed.
-    pub(crate) fn tend_registration(&mut self, local: &LocalNode) {
+    pub(crate) fn on_tick(&mut self, local: &LocalNode) {
         let due = |at: Mono| local.now().since(at) > RETRY;
         if self.failed_at.is_some_and(due) {
             self.failed_at = None;

@@ -213,7 +213,7 @@ impl Requests {
     }
 
     /// On each tick: goes on with the requests that wait, and fails those that are overdue.
-    pub(crate) fn tend_requests(
+    pub(crate) fn on_tick(
         &mut self,
         local: &LocalNode,
         replica: &mut Replica,

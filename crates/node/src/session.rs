@@ -4,7 +4,7 @@ use std::cell::RefCell;
 use std::rc::Rc;
 use std::task::{Context, Poll, ready};
 
-use quorate_api::acl::Grade;
+use quorate_api::acl::AclVersion;
 use quorate_api::tracking::{Invalidations, Tracker};
 use quorate_api::{Answer, Call, Consistency, Error, Session, Transaction};
 use quorate_replica::{Follow, Pipeline};
@@ -69,8 +69,8 @@ impl Session for NodeSession {
         self.pipeline.set_consistency(consistency);
     }
 
-    fn act_under(&mut self, grade: Grade) {
-        self.pipeline.act_under(grade);
+    fn act_under(&mut self, acl_version: AclVersion) {
+        self.pipeline.act_under(acl_version);
     }
 
     fn track(&mut self, queue: Rc<Invalidations>) -> Result<Box<dyn Tracker>, Error> {

@@ -3,7 +3,7 @@
 use quorate_consensus::NodeId;
 use quorate_consensus::peers::ClusterId;
 use quorate_env::Mono;
-use quorate_replica::members::{Member, Wish};
+use quorate_replica::members::{DesiredRole, Member};
 use quorate_replica::{Replica, Stop};
 
 use crate::config::JoinMode;
@@ -28,7 +28,7 @@ pub(crate) fn enter(
             instance: local.identity.instance,
             peer_addr: local.config.peer_addr.clone(),
             client_addr: local.config.client_addr.clone(),
-            wish: Wish::Vote,
+            desired_role: DesiredRole::Vote,
         };
         let cluster = ClusterId(local.env.rng.next_u64() | 1);
         let format = local.config.formats.highest;

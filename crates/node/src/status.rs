@@ -5,7 +5,7 @@ use quorate_api::backup::{BackupStatus, History};
 use quorate_api::status::{self, MemberStatus};
 use quorate_consensus::{Group, NodeId};
 use quorate_replica::Replica;
-use quorate_replica::members::{Member, Wish};
+use quorate_replica::members::{DesiredRole, Member};
 
 use crate::health::Health;
 use crate::health::failure_detector::FailureDetector;
@@ -79,10 +79,10 @@ fn describe_members(
             lag: if matched == 0 { 0 } else { last.0.saturating_sub(matched) },
             alive: own || replica.is_reachable(node) && known.is_none_or(|known| known.active),
             silent_ms: millis(detector.of(node, replica.now())).max(detector.is_down(node).into()),
-            wish: match member.wish {
-                Wish::Vote => status::Wish::Vote,
-                Wish::StaysLearner => status::Wish::StaysLearner,
-                Wish::Replaces(node) => status::Wish::Replaces(node.0),
+            wish: match member.desired_role {
+                DesiredRole::Vote => status::Wish::Vote,
+                DesiredRole::StaysLearner => status::Wish::StaysLearner,
+                DesiredRole::Replaces(node) => status::Wish::Replaces(node.0),
             },
         }
     };

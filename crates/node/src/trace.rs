@@ -19,7 +19,7 @@ use crate::Node;
 
 /// The most heartbeats and appends that are kept until the next sample.
 const ROUTINE_MAX: usize = 32;
-/// The most messages of all kinds. The room above [`ROUTINE_MAX`] is for elections, so that a busy
+/// The most messages of all kinds. The space above [`ROUTINE_MAX`] is for elections, so that a busy
 /// cluster does not hide them.
 const MESSAGES_MAX: usize = 96;
 /// How many of the newest entries a sample describes.

@@ -206,7 +206,7 @@ impl Tracking {
     }
 
     /// On each tick.
-    pub(crate) fn tend(&mut self, replica: &mut Replica) {
+    pub(crate) fn on_tick(&mut self, replica: &mut Replica) {
         if !self.garbage.is_empty() {
             replica.free(Box::new(std::mem::take(&mut self.garbage)));
         }

@@ -77,7 +77,7 @@ impl Volume {
     }
 
     /// On each tick: keeps the log within the space that the state leaves, and measures again.
-    pub(crate) fn tend(&mut self, local: &LocalNode, replica: &Replica) {
+    pub(crate) fn on_tick(&mut self, local: &LocalNode, replica: &Replica) {
         self.log.borrow_mut().keep_within(replica.log_bytes_max());
         let now = local.now();
         if self.is_asking || self.asked_at.is_some_and(|at| now.since(at) < MEASURED_EVERY) {

@@ -24,7 +24,7 @@ use crate::new_state::{NewState, PIECE_BYTES};
 
 /// How far indexes, and with them revisions, jump: more than the old cluster writes after the
 /// backup, at a hundred entries a second for four months, or at a hundred thousand for three hours.
-/// There is room for ten thousand such jumps.
+/// There is space for ten thousand such jumps.
 const JUMP: u64 = 1 << 30;
 
 /// Is told how many bytes of the file were read.

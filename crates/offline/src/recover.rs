@@ -32,8 +32,8 @@ use crate::stored::{self, Kept};
 use crate::{fresh_log, new_state};
 
 /// How far indexes, and with them revisions, jump: more than a cluster writes while one member
-/// lags, at a hundred thousand entries a second for three hours. Indexes have room for ten thousand
-/// such jumps.
+/// lags, at a hundred thousand entries a second for three hours. Indexes have space for ten
+/// thousand such jumps.
 const JUMP: u64 = 1 << 30;
 /// Marks what was put aside.
 const BEFORE: &str = ".before-recovery-";

@@ -142,10 +142,10 @@ impl Replica {
             Body::Empty | Body::Normal(_) => None,
         };
         let (own, before_ms) = (self.node, self.machine.keyspace().stamp_ms());
-        let Self { env, machine, writes, reads, released, links, rounds, .. } = self;
+        let Self { env, machine, writes, reads, released, links, cleanup, .. } = self;
         let began = env.clock.now();
         // Housekeeping comes last in its entry.
-        let mut cleaned_since = rounds.are_at(entry.index).then_some(began);
+        let mut cleaned_since = cleanup.are_at(entry.index).then_some(began);
         let mut addressees = Addressees::new(own, writes, entry);
         let index = entry.index.0;
         let (mut attempted, mut waiting) = (Vec::new(), Vec::new());
@@ -210,7 +210,7 @@ impl Replica {
         let now = self.now();
         self.timings.apply.add(now.since(began), 1);
         if let Some(since) = cleaned_since {
-            self.rounds.end(now.since(since), now, self.machine.more_to_clean);
+            self.cleanup.end(now.since(since), now, self.machine.more_to_clean);
         }
         if let Some((answers, since)) = answered.filter(|(answers, _)| *answers > 0) {
             self.timings.commit.add(now.since(since), 1);

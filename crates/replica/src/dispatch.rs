@@ -14,7 +14,9 @@ use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 use crate::entry;
 use crate::replica::Replica;
-use crate::session::{CommandKind, HeldCommand, Pipeline, Reach, Released, Turn, Waiter, bytes_of};
+use crate::session::{
+    CommandKind, HeldCommand, Pipeline, ReadCost, Released, Turn, Waiter, bytes_of,
+};
 use crate::users::Mark;
 use crate::write::batch::Side;
 use crate::write::free_space::OVER_MEMORY;
@@ -38,16 +40,17 @@ impl Replica {
             let is_staged = staging::may_be_staged(self.machine.keyspace_mut(), call);
             if is_staged { CommandKind::Staged } else { CommandKind::Write }
         } else {
-            let reach = match self.reach(call.spec, call.args, call.args.len()) {
-                Reach::Keys if pipeline.is_remaking() && self.is_large(call) => Reach::Wide,
-                Reach::Keys
-                    if pipeline.is_writing() && self.may_walk(call.db, call.spec, call.args) =>
+            let read_cost = match self.read_cost(call.spec, call.args, call.args.len()) {
+                ReadCost::Keys if pipeline.is_remaking() && self.is_large(call) => ReadCost::Wide,
+                ReadCost::Keys
+                    if pipeline.is_writing()
+                        && self.may_read_many(call.db, call.spec, call.args) =>
                 {
-                    Reach::Wide
+                    ReadCost::Wide
                 }
-                reach => reach,
+                read_cost => read_cost,
             };
-            CommandKind::Read(self.consistency(pipeline, call.consistency), reach)
+            CommandKind::Read(self.consistency(pipeline, call.consistency), read_cost)
         };
         if remakes_value(call.spec.id) {
             pipeline.remakes();
@@ -66,11 +69,11 @@ impl Replica {
             let is_writing = pipeline.is_writing();
             let is_wide = |call: &OwnedCall| {
                 let of_call = call.args.as_args();
-                self.reach(call.spec, of_call, args) == Reach::Wide
-                    || (is_writing && self.may_walk(call.db, call.spec, of_call))
+                self.read_cost(call.spec, of_call, args) == ReadCost::Wide
+                    || (is_writing && self.may_read_many(call.db, call.spec, of_call))
             };
-            let reach = if calls.iter().any(is_wide) { Reach::Wide } else { Reach::Keys };
-            CommandKind::Read(self.consistency(pipeline, Consistency::Configured), reach)
+            let read_cost = if calls.iter().any(is_wide) { ReadCost::Wide } else { ReadCost::Keys };
+            CommandKind::Read(self.consistency(pipeline, Consistency::Configured), read_cost)
         } else {
             CommandKind::Write
         };
@@ -84,7 +87,7 @@ impl Replica {
         let encode = |out: &mut Vec<u8>| match kind {
             CommandKind::Write | CommandKind::Staged => encode_transaction(out, &mark, transaction),
             CommandKind::Read(..) => {
-                entry::put_grade(out, mark.grade);
+                entry::put_acl_version(out, mark.acl_version);
                 entry::put_transaction(out, transaction);
             }
         };
@@ -130,15 +133,15 @@ impl Replica {
 
     /// How much a read with `count` arguments (for a block: in total) looks at. Named keys can be
     /// prefetched with the entry; a scan can't, and takes long.
-    fn reach(&self, spec: &Spec, args: Args<'_>, count: usize) -> Reach {
+    fn read_cost(&self, spec: &Spec, args: Args<'_>, count: usize) -> ReadCost {
         let args_max = if self.storage.blocks() { PLACED_ARGS_MAX } else { entry::LONG_ARGS };
         let is_narrow = reads_only_named_keys(spec, args);
-        if is_narrow && count <= args_max { Reach::Keys } else { Reach::Wide }
+        if is_narrow && count <= args_max { ReadCost::Keys } else { ReadCost::Wide }
     }
 
     /// True for a read of many elements of a collection. Between writes it would make their entry
     /// long; alone it can go to a lane by itself.
-    fn may_walk(&self, db: u8, spec: &'static Spec, args: Args<'_>) -> bool {
+    fn may_read_many(&self, db: u8, spec: &'static Spec, args: Args<'_>) -> bool {
         spec.cost() == Cost::ByElements
             && (self.is_turn_spent() || !self.machine.keyspace().is_quick(db, spec, args))
     }
@@ -362,7 +365,7 @@ fn encode(
     put: impl FnOnce(&mut Vec<u8>),
 ) {
     let Some(name) = name else {
-        entry::put_grade(out, mark.grade);
+        entry::put_acl_version(out, mark.acl_version);
         return put(out);
     };
     let mut part = Vec::new();
@@ -370,6 +373,6 @@ fn encode(
     // The stored reply belongs to its user, even if the user's rights change.
     let fingerprint = xxh3_64_with_seed(&part, mark.user);
     entry::put_once(out, &name.client, name.sequence, fingerprint);
-    entry::put_grade(out, mark.grade);
+    entry::put_acl_version(out, mark.acl_version);
     out.extend_from_slice(&part);
 }

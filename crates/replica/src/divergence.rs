@@ -194,7 +194,7 @@ impl Replica {
 
     /// On each tick: a node that starts in a dispute needs new entries to be compared at, even if
     /// no client writes.
-    pub(crate) fn tend_dispute(&mut self) {
+    pub(crate) fn tick_dispute(&mut self) {
         let is_open = |told: &StateReport| told.agrees.is_none();
         let has_enough = self.machine.entries >= ENTRIES;
         if self.divergence.disputed && !has_enough && self.divergence.told.values().any(is_open) {

@@ -20,8 +20,8 @@ pub enum Effect {
     Applied(Box<Applied>),
     /// A snapshot is installed. Holds the cluster state from before, and the snapshot's mark.
     Installed(Box<(ClusterState, SnapshotMark)>),
-    /// A piece of a snapshot with this many bytes is on the disk, or was dropped: there is room for
-    /// the next one.
+    /// A piece of a snapshot with this many bytes is on the disk, or was dropped: there is space
+    /// for the next one.
     PieceTaken(usize),
     /// Role, term or leader have changed.
     RoleChanged,

@@ -11,7 +11,7 @@
 //! 5  housekeep    expire max | clear max
 //! 6  tried        reply | calls | { command } ...              (what a script has answered and written)
 //! 7  attempt      ticket | command                             (again, for a client that waits)
-//! 8  grade        revision                                     (the rights for the part behind it)
+//! 8  ACL version  revision                                     (the rights for the part behind it)
 //! ```
 //!
 //! Numbers without a width are varints, and byte strings carry their length. A command is encoded
@@ -19,7 +19,7 @@
 
 use std::collections::VecDeque;
 
-use quorate_api::acl::Grade;
+use quorate_api::acl::AclVersion;
 use quorate_api::command::{Flags, by_id};
 use quorate_api::limits::{
     ARGS_MAX, DATABASES, ENTRY_COMMANDS_MAX, TRANSACTION_COMMANDS_MAX, WATCHES_MAX,
@@ -30,10 +30,10 @@ use quorate_consensus::codec::{put_bytes, put_varint};
 use quorate_keyspace::keyspace::EXPECTED_MAX;
 use quorate_keyspace::{Upcoming, reply_codec};
 
-mod effort;
+mod cost;
 
-use effort::FORMAT_LONG;
-pub(crate) use effort::{Effort, LONG_ARGS, Work, effort, is_long, mark};
+use cost::FORMAT_LONG;
+pub(crate) use cost::{EntryCost, LONG_ARGS, Work, cost, is_long, mark};
 
 /// The format of entries.
 const FORMAT: u8 = 1;
@@ -52,7 +52,7 @@ const ORIGIN: u8 = 4;
 const HOUSEKEEP: u8 = 5;
 const TRIED: u8 = 6;
 const ATTEMPT: u8 = 7;
-const GRADE: u8 = 8;
+const ACL_VERSION: u8 = 8;
 
 /// The bytes are not an entry of this version: the replica can't apply it and must stop.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
@@ -64,18 +64,18 @@ pub struct EntryError {
 
 /// Appends the rights under which the part that follows was checked. It is read as one with that
 /// part.
-pub(crate) fn put_grade(out: &mut Vec<u8>, grade: Grade) {
-    if grade != Grade::IMPLIED {
-        out.push(GRADE);
-        put_varint(out, grade.0);
+pub(crate) fn put_acl_version(out: &mut Vec<u8>, acl_version: AclVersion) {
+    if acl_version != AclVersion::IMPLIED {
+        out.push(ACL_VERSION);
+        put_varint(out, acl_version.0);
     }
 }
 
 /// Where the part itself begins in `part`.
-fn behind_grade(part: &[u8]) -> usize {
+fn behind_acl_version(part: &[u8]) -> usize {
     let ends = |byte: &u8| byte & 0x80 == 0;
     match part {
-        [GRADE, rest @ ..] => rest.iter().position(ends).map_or(part.len(), |at| at + 2),
+        [ACL_VERSION, rest @ ..] => rest.iter().position(ends).map_or(part.len(), |at| at + 2),
         _ => 0,
     }
 }
@@ -99,8 +99,8 @@ pub(crate) fn put_tried(out: &mut Vec<u8>, reply: &[u8], count: usize, calls: &[
 /// Appends another attempt at the command that waits under `ticket`; `part` is what [`put_command`]
 /// made of it.
 pub(crate) fn put_attempt(out: &mut Vec<u8>, ticket: u64, part: &[u8]) {
-    let (grade, part) = part.split_at(behind_grade(part));
-    out.extend_from_slice(grade);
+    let (acl_version, part) = part.split_at(behind_acl_version(part));
+    out.extend_from_slice(acl_version);
     out.push(ATTEMPT);
     put_varint(out, ticket);
     out.extend_from_slice(part.get(1..).unwrap_or_default());
@@ -189,7 +189,7 @@ pub(crate) fn put_housekeep(out: &mut Vec<u8>, expire_max: usize, clear_max: usi
     put_varint(out, clear_max as u64);
 }
 
-/// An entry's header with room for the stamp, which [`seal`] sets.
+/// An entry's header with space for the stamp, which [`seal`] sets.
 pub(crate) fn put_header(out: &mut Vec<u8>) {
     out.push(FORMAT);
     out.extend_from_slice(&[0; HEADER_BYTES - 1]);
@@ -197,13 +197,13 @@ pub(crate) fn put_header(out: &mut Vec<u8>) {
 
 /// Sets stamp and seed in an entry that begins with a header.
 pub(crate) fn seal(entry: &mut [u8], stamp_ms: u64, seed: u64) {
-    let effort = effort(entry);
+    let cost = cost(entry);
     if let Some(header) = entry.get_mut(1..HEADER_BYTES) {
         let (stamp, chance) = header.split_at_mut(8);
         stamp.copy_from_slice(&stamp_ms.to_le_bytes());
         chance.copy_from_slice(&seed.to_le_bytes());
     }
-    mark(entry, effort);
+    mark(entry, cost);
 }
 
 /// A command inside an entry.
@@ -286,13 +286,13 @@ pub(crate) struct Parts<'a> {
     /// The argument spans of the current part, and of those that were read ahead.
     spans: Vec<Span>,
     /// Parts that were read ahead, each with its rights and where it ends.
-    ahead: VecDeque<(Part, Grade, usize)>,
+    ahead: VecDeque<(Part, AclVersion, usize)>,
     /// The error that ended the reading ahead.
     failed: Option<EntryError>,
     /// The end of the last part that was returned.
     given: usize,
     /// The rights for the current part.
-    grade: Grade,
+    acl_version: AclVersion,
 }
 
 impl<'a> Parts<'a> {
@@ -312,8 +312,8 @@ impl<'a> Parts<'a> {
 
     /// Parts without a header, as they are forwarded.
     pub(crate) fn bare(bytes: &'a [u8], spans: Vec<Span>) -> Self {
-        let (ahead, grade) = (VecDeque::new(), Grade::IMPLIED);
-        Self { bytes, at: 0, spans, ahead, failed: None, given: 0, grade }
+        let (ahead, acl_version) = (VecDeque::new(), AclVersion::IMPLIED);
+        Self { bytes, at: 0, spans, ahead, failed: None, given: 0, acl_version }
     }
 
     /// True when nothing is left to give out.
@@ -327,8 +327,8 @@ impl<'a> Parts<'a> {
     }
 
     /// The rights under which the current part was checked.
-    pub(crate) fn grade(&self) -> Grade {
-        self.grade
+    pub(crate) fn acl_version(&self) -> AclVersion {
+        self.acl_version
     }
 
     /// Gives the reused memory back.
@@ -452,18 +452,18 @@ impl<'a> Parts<'a> {
     pub(crate) fn next(&mut self) -> Result<Option<Part>, EntryError> {
         self.read_ahead();
         match self.ahead.pop_front() {
-            Some((part, grade, end)) => {
-                (self.grade, self.given) = (grade, end);
+            Some((part, acl_version, end)) => {
+                (self.acl_version, self.given) = (acl_version, end);
                 Ok(Some(part))
             }
             None => self.failed.map_or(Ok(None), Err),
         }
     }
 
-    fn read(&mut self) -> Result<(Part, Grade), EntryError> {
-        let (mut kind, mut grade) = (self.u8()?, Grade::IMPLIED);
-        if kind == GRADE {
-            grade = Grade(self.varint()?);
+    fn read(&mut self) -> Result<(Part, AclVersion), EntryError> {
+        let (mut kind, mut acl_version) = (self.u8()?, AclVersion::IMPLIED);
+        if kind == ACL_VERSION {
+            acl_version = AclVersion(self.varint()?);
             kind = self.u8()?;
         }
         let part = match kind {
@@ -489,7 +489,7 @@ impl<'a> Parts<'a> {
             ATTEMPT => Part::Attempt { ticket: self.varint()?, command: self.command()? },
             _ => return Err(self.wrong("unknown part")),
         };
-        Ok((part, grade))
+        Ok((part, acl_version))
     }
 
     /// Reads the next parts ahead, as many as have [`EXPECTED_MAX`] commands, unless some are left
@@ -503,9 +503,9 @@ impl<'a> Parts<'a> {
         while commands < EXPECTED_MAX && self.ahead.len() < AHEAD_MAX && self.at < self.bytes.len()
         {
             match self.read() {
-                Ok((part, grade)) => {
+                Ok((part, acl_version)) => {
                     commands += part.commands().len();
-                    self.ahead.push_back((part, grade, self.at));
+                    self.ahead.push_back((part, acl_version, self.at));
                 }
                 Err(error) => {
                     self.failed = Some(error);

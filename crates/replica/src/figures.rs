@@ -78,9 +78,9 @@ impl Replica {
         status.log_segments = stats.segments;
         status.fsyncs = stats.fsyncs;
         status.fsync_p99_us = u64::try_from(stats.fsync_p99.as_micros()).unwrap_or(u64::MAX);
-        if stats.disk_full || self.lacks_room() {
+        if stats.disk_full || self.lacks_space() {
             status.read_only = Some("the disk is full".to_owned());
-        } else if self.is_short_of_room() {
+        } else if self.is_short_of_space() {
             let why = "the disk is too small for more data: it would be full with the next \
                 snapshot and the log";
             status.read_only = Some(why.to_owned());

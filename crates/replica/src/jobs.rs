@@ -7,7 +7,7 @@ use quorate_consensus::snapshot::{Arrival, SnapshotError};
 use quorate_consensus::{Fetch, Index, NodeId, SnapshotMark};
 use quorate_engine::EngineError;
 use quorate_env::Lane;
-use quorate_keyspace::{Planned, Thawed, Usage, Victims};
+use quorate_keyspace::{FetchedRecords, Planned, Usage, Victims};
 
 use crate::apply::long_entries::answers::Returned;
 use crate::read::outcome::Answered;
@@ -47,13 +47,13 @@ pub(crate) enum Job {
     Fetched(Fetch, Vec<LogEntry>),
     EngineWorked,
     /// The read set of the entry at this index.
-    KeysRead(Index, Thawed, For),
+    KeysRead(Index, FetchedRecords, For),
     ColdRead {
         number: u64,
         now_ms: u64,
         answered: Result<Box<Answered>, EngineError>,
     },
-    HousekeepingDue(Result<bool, EngineError>, Thawed),
+    HousekeepingDue(Result<bool, EngineError>, FetchedRecords),
     /// The log, read again, is not what was written.
     LogDamaged(String),
     /// The segment of the entry at this index is gone.
@@ -62,7 +62,7 @@ pub(crate) enum Job {
     Tried {
         number: u64,
         made: Result<Result<Made, End>, EngineError>,
-        thawed: Thawed,
+        fetched: FetchedRecords,
     },
     /// The keys to evict.
     Victims(Result<Victims, EngineError>),
@@ -73,7 +73,7 @@ pub(crate) enum Job {
     /// The keys of entries that wait to be applied.
     WriteSet(Result<Box<WriteSet>, EngineError>),
     /// The records of the sources of a command that may have to be staged.
-    SourcesRead(u64, Thawed),
+    SourcesRead(u64, FetchedRecords),
     /// The plan for the staged object with this id.
     Planned(u64, Result<Planned, EngineError>),
     /// A part of the content was read again; whether more is left.

@@ -18,12 +18,12 @@ pub(crate) const CONFIGURATION: &[u8] = b"configuration";
 pub(crate) const RECOVERED: &[u8] = b"recovered";
 
 const FORMAT: u8 = 2;
-/// Rows without a wish, as they were written first.
-const FORMAT_WITHOUT_WISH: u8 = 1;
+/// Rows without a desired role, as they were written first.
+const FORMAT_WITHOUT_DESIRED_ROLE: u8 = 1;
 
 /// The intended role of a member.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub enum Wish {
+pub enum DesiredRole {
     /// It gets a vote when it has caught up; or has one.
     #[default]
     Vote,
@@ -45,7 +45,7 @@ pub struct Member {
     /// Where clients reach it.
     pub client_addr: String,
     /// Its intended role.
-    pub wish: Wish,
+    pub desired_role: DesiredRole,
 }
 
 /// The change that a configuration entry makes to the table, besides the change of voters.
@@ -78,10 +78,10 @@ fn put_member(out: &mut Vec<u8>, member: &Member) {
     put_varint(out, member.instance);
     put_bytes(out, member.peer_addr.as_bytes());
     put_bytes(out, member.client_addr.as_bytes());
-    match member.wish {
-        Wish::Vote => out.push(0),
-        Wish::StaysLearner => out.push(1),
-        Wish::Replaces(node) => {
+    match member.desired_role {
+        DesiredRole::Vote => out.push(0),
+        DesiredRole::StaysLearner => out.push(1),
+        DesiredRole::Replaces(node) => {
             out.push(2);
             put_varint(out, node.0);
         }
@@ -89,23 +89,23 @@ fn put_member(out: &mut Vec<u8>, member: &Member) {
 }
 
 fn read_member(reader: &mut Reader) -> Result<Member, DecodeError> {
-    let member = read_member_without_wish(reader)?;
-    let wish = match reader.u8()? {
-        0 => Wish::Vote,
-        1 => Wish::StaysLearner,
-        2 => Wish::Replaces(NodeId(reader.varint()?)),
+    let member = read_member_without_desired_role(reader)?;
+    let desired_role = match reader.u8()? {
+        0 => DesiredRole::Vote,
+        1 => DesiredRole::StaysLearner,
+        2 => DesiredRole::Replaces(NodeId(reader.varint()?)),
         other => return Err(DecodeError::Tag(other.into())),
     };
-    Ok(Member { wish, ..member })
+    Ok(Member { desired_role, ..member })
 }
 
-fn read_member_without_wish(reader: &mut Reader) -> Result<Member, DecodeError> {
+fn read_member_without_desired_role(reader: &mut Reader) -> Result<Member, DecodeError> {
     Ok(Member {
         name: reader.text()?,
         instance: reader.varint()?,
         peer_addr: reader.text()?,
         client_addr: reader.text()?,
-        wish: Wish::Vote,
+        desired_role: DesiredRole::Vote,
     })
 }
 
@@ -148,12 +148,14 @@ impl Note {
         let mut reader = Reader::new(bytes);
         let note = match reader.u8()? {
             0 => Self::None,
-            1 => Self::Put(NodeId(reader.varint()?), read_member_without_wish(&mut reader)?),
+            1 => {
+                Self::Put(NodeId(reader.varint()?), read_member_without_desired_role(&mut reader)?)
+            }
             2 => Self::Gone(NodeId(reader.varint()?)),
             3 => Self::Replace(
                 NodeId(reader.varint()?),
                 NodeId(reader.varint()?),
-                read_member_without_wish(&mut reader)?,
+                read_member_without_desired_role(&mut reader)?,
             ),
             4 => Self::Put(NodeId(reader.varint()?), read_member(&mut reader)?),
             5 => Self::Replace(
@@ -245,7 +247,7 @@ impl Members {
             Note::Succeed(old, new) => {
                 self.apply(&Note::Gone(*old));
                 if let Some(member) = self.present.get_mut(new) {
-                    member.wish = Wish::Vote;
+                    member.desired_role = DesiredRole::Vote;
                 }
             }
             Note::Format(_) | Note::None => {}
@@ -259,7 +261,7 @@ impl Members {
         self.gone.values_mut().for_each(String::clear);
         let others = std::mem::take(&mut self.present).into_keys();
         self.gone.extend(others.map(|node| (node, String::new())));
-        self.present.insert(successor, Member { wish: Wish::Vote, ..member });
+        self.present.insert(successor, Member { desired_role: DesiredRole::Vote, ..member });
         Some(successor)
     }
 
@@ -284,7 +286,7 @@ impl Members {
         let mut reader = Reader::new(bytes);
         let read_row = match reader.u8()? {
             FORMAT => read_member,
-            FORMAT_WITHOUT_WISH => read_member_without_wish,
+            FORMAT_WITHOUT_DESIRED_ROLE => read_member_without_desired_role,
             other => return Err(DecodeError::Tag(other.into())),
         };
         let mut members = Self::default();
@@ -311,7 +313,7 @@ mod tests {
             instance: 7,
             peer_addr: "p".to_owned(),
             client_addr: "c".to_owned(),
-            wish: Wish::Vote,
+            desired_role: DesiredRole::Vote,
         }
     }
 
@@ -344,8 +346,8 @@ mod tests {
     fn who_succeeds_another_takes_its_place() {
         let mut members = Members::default();
         members.apply(&Note::Put(NodeId(1), member("a")));
-        let wish = Wish::Replaces(NodeId(1));
-        members.apply(&Note::Put(NodeId(2), Member { wish, ..member("b") }));
+        let desired_role = DesiredRole::Replaces(NodeId(1));
+        members.apply(&Note::Put(NodeId(2), Member { desired_role, ..member("b") }));
         members.apply(&Note::Succeed(NodeId(1), NodeId(2)));
         assert!(members.has_left(NodeId(1)) && members.name_was_used("a"));
         assert_eq!(members.get(NodeId(2)), Some(&member("b")));
@@ -368,8 +370,8 @@ mod tests {
     #[test]
     fn a_note_comes_back_as_it_was_written() {
         let replace = Note::Replace(NodeId(1), NodeId(5), member("y"));
-        let learner = Member { wish: Wish::StaysLearner, ..member("x") };
-        let heir = Member { wish: Wish::Replaces(NodeId(300)), ..member("x") };
+        let learner = Member { desired_role: DesiredRole::StaysLearner, ..member("x") };
+        let heir = Member { desired_role: DesiredRole::Replaces(NodeId(300)), ..member("x") };
         for note in [
             Note::None,
             Note::Put(NodeId(3), member("x")),

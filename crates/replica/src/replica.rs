@@ -42,14 +42,14 @@ use crate::scripts::state::Scripts;
 use crate::scrub::state::Scrub;
 use crate::session::{Pipeline, Waiter};
 use crate::settings::Settings;
-use crate::snapshots::room::state::{Measured, Room};
+use crate::snapshots::disk_share::state::{DiskShare, Measured};
 use crate::snapshots::state::Snapshots;
 use crate::stamp::StampClock;
 use crate::tickets::Tickets;
 use crate::timings::Timings;
 use crate::users::state::Watch;
 use crate::write::batch::Writes;
-use crate::write::cleaning::{Allowance, Rounds};
+use crate::write::cleaning::{Allowance, CleanupPace};
 use crate::write::eviction::state::Eviction;
 use crate::write::free_space::LowWater;
 use crate::write::group_commit::GroupCommit;
@@ -88,7 +88,7 @@ pub struct Replica {
     /// The smallest memory limit of all members.
     pub(crate) memory_limit: u64,
     /// Members that report a full disk.
-    pub(crate) without_room: BTreeSet<NodeId>,
+    pub(crate) without_space: BTreeSet<NodeId>,
     pub(crate) log: SharedLog,
     /// `None` while the node waits to be added to a cluster.
     pub(crate) group: Option<Group>,
@@ -109,7 +109,7 @@ pub struct Replica {
     /// A read waits for a stamp of at least this; 0: none does.
     pub(crate) stamp_wanted_ms: u64,
     pub(crate) housekeep: bool,
-    pub(crate) rounds: Rounds,
+    pub(crate) cleanup: CleanupPace,
     pub(crate) freeing: Allowance,
     pub(crate) links: Links,
     pub(crate) availability: Availability,
@@ -209,7 +209,7 @@ impl Replica {
         let Start { log, hard_state, doubt, machine, mark, store, .. } = start;
         let (kind, told_to) = (settings.factory.kind(), log.borrow().last_index(id));
         let engine_bytes = machine.keyspace().engine().stats().disk_bytes;
-        let room = Room::new(start.volume, engine_bytes, env.clock.now());
+        let disk_share = DiskShare::new(start.volume, engine_bytes, env.clock.now());
         Self {
             id,
             env: env.clone(),
@@ -223,7 +223,7 @@ impl Replica {
             awaited: None,
             leavers: Leavers::default(),
             memory_limit: 0,
-            without_room: BTreeSet::new(),
+            without_space: BTreeSet::new(),
             log,
             group: None,
             storage: Storage::new(&machine),
@@ -242,13 +242,13 @@ impl Replica {
             stamp: StampClock::default(),
             stamp_wanted_ms: 0,
             housekeep: false,
-            rounds: Rounds::new(kind),
+            cleanup: CleanupPace::new(kind),
             freeing: Allowance::for_freeing(),
             links: Links::new(id),
             availability: Availability::new(waits_for, env.clock.now()),
             released: Vec::new(),
             jobs,
-            snapshots: Snapshots::new(store, room, start.snapshot_bytes),
+            snapshots: Snapshots::new(store, disk_share, start.snapshot_bytes),
             scrub: Scrub::new(),
             listeners,
             users: Watch::default(),

@@ -19,14 +19,14 @@ impl Replica {
             }
             Job::Checked(index, checked) => self.snapshot_checked(index, checked),
             Job::EngineWorked => self.engine_worked()?,
-            Job::KeysRead(index, thawed, purpose) => self.keys_read(index, thawed, purpose),
+            Job::KeysRead(index, fetched, purpose) => self.keys_read(index, fetched, purpose),
             Job::ColdRead { number, now_ms, answered } => {
                 self.cold_read(number, now_ms, answered)?;
                 self.long_read_ended(number);
             }
-            Job::HousekeepingDue(due, thawed) => self.told_whether_due(due, thawed)?,
-            Job::Tried { number, made, thawed } => {
-                self.machine.keyspace_mut().thaw(thawed);
+            Job::HousekeepingDue(due, fetched) => self.told_whether_due(due, fetched)?,
+            Job::Tried { number, made, fetched } => {
+                self.machine.keyspace_mut().admit(fetched);
                 if let Some(outcome) = self.with_scripts(|it, on| it.tried(on, number, made)) {
                     self.end_trial(outcome)?;
                 }
@@ -35,8 +35,8 @@ impl Replica {
             Job::UsageGrown(grown, old) => self.usage_grown(*grown, old),
             Job::AppliedOnLane(returned) => self.applied_on_lane(*returned)?,
             Job::WriteSet(set) => self.write_set_known(set)?,
-            Job::SourcesRead(number, thawed) => {
-                self.with_staging(|staging, on| staging.sources_read(on, number, thawed));
+            Job::SourcesRead(number, fetched) => {
+                self.with_staging(|staging, on| staging.sources_read(on, number, fetched));
             }
             Job::Planned(object, plan) => {
                 self.with_staging(|staging, on| staging.planned(on, object, plan))?;

@@ -61,7 +61,7 @@ impl Replica {
     }
 
     /// On each tick: starts the next step, and acts on damage that was found.
-    pub(crate) fn tend_scrub(&mut self) -> Result<(), Stop> {
+    pub(crate) fn tick_scrub(&mut self) -> Result<(), Stop> {
         self.step_scrub();
         match self.scrub.damage.take() {
             Some(damage) if self.can_be_spared() => Err(Stop(damage)),

@@ -13,7 +13,7 @@ use std::collections::VecDeque;
 use std::rc::Rc;
 use std::task::{Context, Poll, Waker};
 
-use quorate_api::acl::Grade;
+use quorate_api::acl::AclVersion;
 use quorate_api::limits::UNREAD_BYTES_MAX;
 use quorate_api::{Answer, Consistency, Error, Reply};
 pub(crate) use quorate_keyspace::reply_size::bytes_of;
@@ -45,7 +45,7 @@ impl Scale {
         self.0.get()
     }
 
-    /// Why there is no room for an answer of this size. An answer that is too large by itself is
+    /// Why there is no space for an answer of this size. An answer that is too large by itself is
     /// left for the protocol to refuse, because a retry would not help.
     fn refusal(&self, bytes: usize) -> Option<Error> {
         let reason =
@@ -81,12 +81,12 @@ pub(crate) enum CommandKind {
     Write,
     /// A write of many steps. No other command of its session runs beside it.
     Staged,
-    Read(Consistency, Reach),
+    Read(Consistency, ReadCost),
 }
 
 /// How much a read looks at.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Reach {
+pub(crate) enum ReadCost {
     /// Some keys, by their names: it may be placed between writes.
     Keys,
     /// More than that, or so much that its answers must not pile up.
@@ -99,7 +99,7 @@ impl CommandKind {
     }
 
     fn is_placeable(self) -> bool {
-        matches!(self, Self::Read(_, Reach::Keys))
+        matches!(self, Self::Read(_, ReadCost::Keys))
     }
 }
 
@@ -155,7 +155,7 @@ struct State {
     /// The tickets of its blocked commands.
     tickets: Vec<u64>,
     /// The rights of its user, if it has one.
-    grade: Option<Grade>,
+    acl_version: Option<AclVersion>,
     /// See [`Pipeline::sign_writes`].
     signature: Option<u64>,
 }
@@ -274,9 +274,9 @@ impl Pipeline {
         self.0.borrow_mut().consistency = consistency;
     }
 
-    /// Its commands are judged by the rights of `grade` from now on.
-    pub fn act_under(&self, grade: Grade) {
-        self.0.borrow_mut().grade = Some(grade);
+    /// Its commands are judged by the rights of `acl_version` from now on.
+    pub fn act_under(&self, acl_version: AclVersion) {
+        self.0.borrow_mut().acl_version = Some(acl_version);
     }
 
     /// Has this node's changes say which of them the session has made, by this number.
@@ -285,8 +285,8 @@ impl Pipeline {
     }
 
     /// The rights of its user.
-    pub(crate) fn grade(&self) -> Grade {
-        self.0.borrow().grade.unwrap_or(Grade::TRUSTED)
+    pub(crate) fn acl_version(&self) -> AclVersion {
+        self.0.borrow().acl_version.unwrap_or(AclVersion::TRUSTED)
     }
 
     pub(crate) fn consistency(&self) -> Option<Consistency> {
@@ -383,7 +383,7 @@ impl Pipeline {
 }
 
 impl State {
-    /// Counts a large answer, or refuses it if there is no room. The answer to a write is never
+    /// Counts a large answer, or refuses it if there is no space. The answer to a write is never
     /// refused, because the write has happened.
     fn weigh(&self, waiter: &Waiter, answer: Answer) -> Weighed {
         let Ok(reply) = &answer else { return (answer, None) };

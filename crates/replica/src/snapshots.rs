@@ -2,11 +2,11 @@
 //!
 //! All disk work runs on lanes. The loop only switches to a state that was read and checked before.
 
+pub(crate) mod disk_share;
 pub(crate) mod file;
 mod pace;
 mod planted;
 pub(crate) mod receiving;
-pub(crate) mod room;
 pub(crate) mod sending;
 pub(crate) mod state;
 
@@ -20,13 +20,13 @@ use crate::jobs::Job;
 use crate::replica::{Replica, Stop};
 use crate::snapshots::state::{Failed, RETRY};
 
+pub use self::disk_share::state::Measured;
 pub(crate) use self::file::write;
 pub use self::file::{Loading, Restored, note_of, place_of, read, read_telling};
-pub use self::room::state::Measured;
 
 impl Replica {
     /// On each tick: makes a snapshot when the log has grown, gives up transfers that are stuck.
-    pub(crate) fn tend_snapshots(&mut self) -> Result<(), Stop> {
+    pub(crate) fn tick_snapshots(&mut self) -> Result<(), Stop> {
         let now = self.now();
         self.give_up_stuck_transfers(now);
         self.drop_abandoned_transfer(now);
@@ -34,7 +34,7 @@ impl Replica {
         self.repeat_lost_answer();
         self.divide_volume();
         if self.settings.is_on_disk() {
-            return self.tend_storage();
+            return self.tick_storage();
         }
         let Some(group) = &mut self.group else { return Ok(()) };
         let wanted = group.take_snapshot_wanted();
@@ -46,19 +46,20 @@ impl Replica {
         self.cut_what_is_kept(since)?;
         let state_bytes = self.machine.keyspace().engine().stats().payload_bytes;
         let usual_bytes = self.settings.snapshot_log_bytes;
-        // Leave room for entries that are written while a snapshot is made.
+        // Leave space for entries that are written while a snapshot is made.
         let has_grown = log_bytes.max(self.snapshots.replay_bytes()) > usual_bytes.max(state_bytes)
             || self.snapshots.pace.is_due(now, Sizes { log_bytes, state_bytes, usual_bytes })
-            || (log_bytes > self.snapshots.room.log_bytes() / 2 && !self.snapshots.room.is_short());
+            || (log_bytes > self.snapshots.disk_share.log_bytes() / 2
+                && !self.snapshots.disk_share.is_short());
         // A snapshot that does not fit fills the disk while it is tried. (The superuser has
         // reserved space that is not reported.)
-        let pause = if self.lacks_room_for_snapshot() { 12 * RETRY } else { RETRY };
+        let pause = if self.lacks_space_for_snapshot() { 12 * RETRY } else { RETRY };
         let failed = self.snapshots.failed;
         let recently = failed.is_some_and(|failed| now.since(failed.at) < pause);
-        // If the state has shrunk, retry at once: otherwise new writes take the freed room.
+        // If the state has shrunk, retry at once: otherwise new writes take the freed space.
         let may_fit = failed.is_some_and(|failed| state_bytes < failed.state_bytes / 4 * 3);
         let is_due =
-            wanted || (has_grown && is_replayed) || self.is_snapshot_due_for_room(log_bytes);
+            wanted || (has_grown && is_replayed) || self.is_snapshot_due_for_space(log_bytes);
         if may_fit || (is_due && !recently) {
             self.make_snapshot();
         }
@@ -124,7 +125,8 @@ impl Replica {
         // One that was installed meanwhile may be newer.
         if group.snapshot().is_none_or(|known| known.index < mark.index) {
             group.snapshot_made(mark.clone());
-            let bytes_kept = self.settings.bytes_kept().min(self.snapshots.room.log_bytes() / 8);
+            let bytes_kept =
+                self.settings.bytes_kept().min(self.snapshots.disk_share.log_bytes() / 8);
             let cut = group.cut_before(mark.index, self.settings.entries_kept, bytes_kept);
             group.compact(cut).map_err(|error| Stop(error.to_string()))?;
         }

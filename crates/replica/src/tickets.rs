@@ -30,7 +30,7 @@ use quorate_consensus::peers::LinkKind;
 use quorate_consensus::planted::{self, Planted};
 use quorate_consensus::{Body, Committed, Group, Index, NodeId, Term};
 use quorate_env::Clock;
-use quorate_keyspace::{Patience, awaited_keys, wish};
+use quorate_keyspace::{Patience, awaited_keys, blocked_on};
 
 use self::clients::{Clients, End, Stage, Waits};
 use self::message::{TicketEpoch, TicketMessage};
@@ -124,11 +124,11 @@ impl Tickets {
         if on.availability.is_draining {
             return on.answer(waiter, Err(shutting_down()));
         }
-        let wish = entry::check_waiting(part).ok().and_then(|(parts, command)| {
+        let blocked_on = entry::check_waiting(part).ok().and_then(|(parts, command)| {
             let (spec, args) = (command.spec, parts.args(&command));
-            Some((wish(spec, args)?.patience, awaited_keys(spec, args).count()))
+            Some((blocked_on(spec, args)?.patience, awaited_keys(spec, args).count()))
         });
-        let Some((patience, keys)) = wish else {
+        let Some((patience, keys)) = blocked_on else {
             return on.answer(waiter, Ok(Reply::NilArray));
         };
         let until = match patience {

@@ -15,7 +15,7 @@ use crate::write::staging::state::Staging;
 
 impl Replica {
     /// On each tick: retries and deadlines of commands.
-    pub fn tend_commands(&mut self) -> Result<(), Stop> {
+    pub fn tick_commands(&mut self) -> Result<(), Stop> {
         if let Some(group) = &mut self.group {
             group.tick();
             self.availability.on_tick(group, self.env.clock.now());
@@ -25,8 +25,8 @@ impl Replica {
         self.with_staging(Staging::on_tick);
         self.expire_writes();
         self.expire_reads();
-        self.tend_long_reads();
-        self.tend_passed();
+        self.tick_long_reads();
+        self.tick_forwarded_reads();
         if self.tickets.queue.awaits_idle() {
             let now_ms = self.now_ms();
             self.tickets.queue.check_idle(self.machine.keyspace(), now_ms);
@@ -36,15 +36,15 @@ impl Replica {
         self.repeat_stamp();
         self.watch_memory();
         self.size_tables();
-        self.tend_eviction();
+        self.tick_eviction();
         self.housekeep_if_due()
     }
 
     /// On each tick: upkeep of the state, the snapshots and the log.
-    pub fn tend_state(&mut self) -> Result<(), Stop> {
-        self.tend_snapshots()?;
-        self.tend_scrub()?;
-        self.tend_dispute();
+    pub fn tick_state(&mut self) -> Result<(), Stop> {
+        self.tick_snapshots()?;
+        self.tick_scrub()?;
+        self.tick_dispute();
         Ok(())
     }
 
@@ -93,7 +93,7 @@ impl Replica {
     }
 
     fn housekeep_if_due(&mut self) -> Result<(), Stop> {
-        if self.housekeep || self.rounds.are_on() || !self.is_leading() {
+        if self.housekeep || self.cleanup.are_on() || !self.is_leading() {
             return Ok(());
         }
         let now_ms = self.now_ms();
@@ -132,7 +132,7 @@ impl Replica {
             assert!(self.writes.inbound.is_empty(), "only a leader keeps forwarded batches");
             self.stamp_wanted_ms = 0;
             self.housekeep = false;
-            self.rounds.forget();
+            self.cleanup.forget();
             self.eviction.give_up();
             self.snapshots.stop_sending();
         }

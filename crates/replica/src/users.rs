@@ -8,7 +8,7 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use quorate_api::Reply;
-use quorate_api::acl::{DEFAULT_USER, Grade, Roster};
+use quorate_api::acl::{AclVersion, DEFAULT_USER, Roster};
 use quorate_consensus::peers::LinkKind;
 use quorate_consensus::{GroupRole, Index, NodeId};
 use quorate_keyspace::Keyspace;
@@ -26,7 +26,7 @@ const SPREAD_TIME: Duration = Duration::from_secs(5);
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Mark {
     /// The rights under which it was checked.
-    pub(crate) grade: Grade,
+    pub(crate) acl_version: AclVersion,
     /// The user: 0 for `default`, and for users without a record.
     pub(crate) user: u64,
 }
@@ -34,17 +34,20 @@ pub(crate) struct Mark {
 impl Mark {
     /// The mark for the commands of this pipeline.
     pub(crate) fn of(keyspace: &Keyspace, pipeline: &Pipeline) -> Self {
-        let (users, grade) = (keyspace.users(), pipeline.grade());
-        match grade {
+        let (users, acl_version) = (keyspace.users(), pipeline.acl_version());
+        match acl_version {
             // While `default` has no record, its commands need no mark.
-            Grade::TRUSTED if !users.has_default() => Self { grade: Grade::IMPLIED, user: 0 },
-            Grade::IMPLIED | Grade::TRUSTED => Self { grade, user: 0 },
-            grade => {
+            AclVersion::TRUSTED if !users.has_default() => {
+                Self { acl_version: AclVersion::IMPLIED, user: 0 }
+            }
+            AclVersion::IMPLIED | AclVersion::TRUSTED => Self { acl_version, user: 0 },
+            acl_version => {
                 // For repeated requests, `default` must be the same user before and after it gets a
                 // record.
-                let known = users.of_grade(grade).filter(|known| known.name != DEFAULT_USER);
+                let known =
+                    users.of_acl_version(acl_version).filter(|known| known.name != DEFAULT_USER);
                 let user = known.map_or(0, |known| xxh3_64(&known.name));
-                Self { grade, user }
+                Self { acl_version, user }
             }
         }
     }
@@ -102,7 +105,7 @@ impl Replica {
     }
 
     /// Publishes the applied users to the connections, and then answers those who wait for that.
-    pub fn tend_users(&mut self) -> bool {
+    pub fn advance_users(&mut self) -> bool {
         self.users.roster.follow(self.machine.keyspace().users());
         if self.users.asked.is_empty() && self.users.spreading.is_empty() {
             return false;

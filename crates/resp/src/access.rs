@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 
 use bytes::Bytes;
-use quorate_api::acl::{DEFAULT_USER, Denied, Grade, Known, Proof};
+use quorate_api::acl::{AclVersion, DEFAULT_USER, Denied, Known, Proof};
 use quorate_api::{Args, Spec, TopicKind};
 use quorate_env::clock::Sleep;
 
@@ -91,11 +91,11 @@ impl Access {
         }
     }
 
-    fn grade(&self) -> Grade {
+    fn acl_version(&self) -> AclVersion {
         match &self.who {
-            Who::Known(known) => known.grade,
-            Who::Unlocked => Grade::TRUSTED,
-            Who::Stranger | Who::Implied => Grade::IMPLIED,
+            Who::Known(known) => known.acl_version,
+            Who::Unlocked => AclVersion::TRUSTED,
+            Who::Stranger | Who::Implied => AclVersion::IMPLIED,
         }
     }
 
@@ -132,7 +132,7 @@ impl Session {
             }
         };
         self.access = Access { who, seen: version, free_at, is_early, alarm };
-        self.node.act_under(self.access.grade());
+        self.node.act_under(self.access.acl_version());
         self.profile.user.replace(self.access.name());
     }
 
@@ -183,7 +183,9 @@ impl Session {
             who @ (Who::Stranger | Who::Unlocked) => self.speak_for(who.clone()),
             Who::Known(before) => match users.get(&before.name) {
                 // A blocked command was checked under the old rights.
-                Some(known) if known.grade != before.grade && self.node.is_waiting() => {
+                Some(known)
+                    if known.acl_version != before.acl_version && self.node.is_waiting() =>
+                {
                     return false;
                 }
                 Some(known) if known.born == before.born => {

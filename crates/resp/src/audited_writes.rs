@@ -5,7 +5,7 @@ use std::collections::VecDeque;
 use std::rc::Rc;
 use std::task::{Context, Poll, ready};
 
-use quorate_api::acl::Grade;
+use quorate_api::acl::AclVersion;
 use quorate_api::audit::{Audit, OpenRecord, Outcome, Record};
 use quorate_api::tracking::{Invalidations, Tracker};
 use quorate_api::{Answer, Call, CommandId, Consistency, Error, Reply, Session, Transaction};
@@ -95,8 +95,8 @@ impl Session for AuditedSession {
         self.node.set_consistency(consistency);
     }
 
-    fn act_under(&mut self, grade: Grade) {
-        self.node.act_under(grade);
+    fn act_under(&mut self, acl_version: AclVersion) {
+        self.node.act_under(acl_version);
     }
 
     fn track(&mut self, queue: Rc<Invalidations>) -> Result<Box<dyn Tracker>, Error> {

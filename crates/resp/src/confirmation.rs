@@ -11,7 +11,7 @@ use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
-use quorate_api::acl::{Caller, Grade, Proof, Users};
+use quorate_api::acl::{AclVersion, Caller, Proof, Users};
 use quorate_api::audit::{Outcome, Record};
 use quorate_api::command::Flags;
 use quorate_api::{Args, CommandId as Id, Consistency, Error, Spec};
@@ -44,7 +44,7 @@ impl Session {
     pub(crate) fn log_in_caller(&mut self, caller: Caller) {
         let users = self.server.users();
         let (who, proof) = match caller {
-            Caller::Free(Grade::TRUSTED) => (Who::Unlocked, Proof::Nothing),
+            Caller::Free(AclVersion::TRUSTED) => (Who::Unlocked, Proof::Nothing),
             Caller::Free(_) if !users.has_default() => (Who::Implied, Proof::Nothing),
             Caller::Known(known, proof)
                 if let Some(now) = users.get(&known.name)

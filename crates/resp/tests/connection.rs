@@ -11,7 +11,7 @@ mod support;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use quorate_api::acl::{DEFAULT_USER, Grade, Known, User, Users};
+use quorate_api::acl::{AclVersion, DEFAULT_USER, Known, User, Users};
 use quorate_api::limits::{
     COMMAND_BYTES_MAX, OUTPUT_BYTES_PAUSE, PENDING_BYTES_MAX, PIPELINE_COMMANDS_MAX,
     REFUSED_BYTES_MAX, UNREAD_BYTES_EASY, UNREAD_BYTES_FREE, UNREAD_BYTES_MAX, UNREAD_PAUSE_MS_MAX,
@@ -102,7 +102,7 @@ fn an_unlocked_node_lets_default_do_everything_also_when_it_learns_of_its_users_
             user.set(rule.as_bytes()).unwrap();
         }
         let name = Bytes::from_static(DEFAULT_USER);
-        users.put(Known { name, user, born: 100, grade: Grade(100), changed: 100 });
+        users.put(Known { name, user, born: 100, acl_version: AclVersion(100), changed: 100 });
         // After a start, it may have been the last entry of the log.
         world.fake.roster.follow(&Arc::new(users));
         let answer = world.send(link, b"SET k v\r\n");

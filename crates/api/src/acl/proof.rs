@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
-use super::{DEFAULT_USER, Grade, Known, User, digest};
+use super::{AclVersion, DEFAULT_USER, Known, User, digest};
 
 /// See the top of this file.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -39,7 +39,7 @@ impl Proof {
 #[derive(Clone, Debug)]
 pub enum Caller {
     /// `default` with all rights: it has no record, or the node is unlocked.
-    Free(Grade),
+    Free(AclVersion),
     /// A user with a record.
     Known(Arc<Known>, Proof),
 }

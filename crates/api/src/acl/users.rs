@@ -11,9 +11,9 @@ use super::{DEFAULT_USER, User};
 
 /// Under which rights a command was checked, as the log names it (`docs/decisions/0025`).
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Grade(pub u64);
+pub struct AclVersion(pub u64);
 
-impl Grade {
+impl AclVersion {
     /// Those of the `default` user as long as it has no record.
     pub const IMPLIED: Self = Self(0);
     /// Nobody's: a program that embeds the member, say. There is nothing to take away.
@@ -30,7 +30,7 @@ pub struct Known {
     /// The revision of its creation: one that was deleted and created again is another one.
     pub born: u64,
     /// The revision of the change since which its rights have only grown.
-    pub grade: Grade,
+    pub acl_version: AclVersion,
     /// The revision of the last change.
     pub changed: u64,
 }
@@ -39,7 +39,7 @@ pub struct Known {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Users {
     by_name: BTreeMap<Bytes, Arc<Known>>,
-    by_grade: BTreeMap<Grade, Arc<Known>>,
+    by_acl_version: BTreeMap<AclVersion, Arc<Known>>,
 }
 
 impl Users {
@@ -71,9 +71,9 @@ impl Users {
         }
     }
 
-    /// The user whose commands name this grade.
-    pub fn of_grade(&self, grade: Grade) -> Option<&Arc<Known>> {
-        self.by_grade.get(&grade)
+    /// The user whose commands name this ACL version.
+    pub fn of_acl_version(&self, acl_version: AclVersion) -> Option<&Arc<Known>> {
+        self.by_acl_version.get(&acl_version)
     }
 
     /// All of them, by name.
@@ -91,18 +91,19 @@ impl Users {
         self.by_name.is_empty()
     }
 
-    /// True when `default` has a record: its commands, and those of nobody, name a grade then.
+    /// True when `default` has a record: its commands, and those of nobody, name an ACL version
+    /// then.
     pub fn has_default(&self) -> bool {
         !self.by_name.is_empty() && self.by_name.contains_key(DEFAULT_USER)
     }
 
-    /// True when a command that was checked under `grade` may still take effect.
+    /// True when a command that was checked under `acl_version` may still take effect.
     #[inline]
-    pub fn uphold(&self, grade: Grade) -> bool {
-        match grade {
-            Grade::IMPLIED => !self.has_default(),
-            Grade::TRUSTED => true,
-            grade => self.by_grade.contains_key(&grade),
+    pub fn uphold(&self, acl_version: AclVersion) -> bool {
+        match acl_version {
+            AclVersion::IMPLIED => !self.has_default(),
+            AclVersion::TRUSTED => true,
+            acl_version => self.by_acl_version.contains_key(&acl_version),
         }
     }
 
@@ -110,15 +111,15 @@ impl Users {
     pub fn put(&mut self, known: Known) {
         self.remove(&known.name);
         let known = Arc::new(known);
-        self.by_grade.insert(known.grade, Arc::clone(&known));
+        self.by_acl_version.insert(known.acl_version, Arc::clone(&known));
         self.by_name.insert(known.name.clone(), known);
     }
 
     /// Removes a user; false where there is none.
     pub fn remove(&mut self, name: &[u8]) -> bool {
         let known = self.by_name.remove(name);
-        let grade = known.as_ref().map(|known| known.grade);
-        drop(grade.and_then(|grade| self.by_grade.remove(&grade)));
+        let acl_version = known.as_ref().map(|known| known.acl_version);
+        drop(acl_version.and_then(|acl_version| self.by_acl_version.remove(&acl_version)));
         known.is_some()
     }
 }
@@ -165,26 +166,32 @@ mod tests {
 
     use super::*;
 
-    fn known(name: &'static str, grade: u64) -> Known {
+    fn known(name: &'static str, acl_version: u64) -> Known {
         let name = Bytes::from_static(name.as_bytes());
-        Known { name, user: User::default(), born: 7, grade: Grade(grade), changed: grade }
+        Known {
+            name,
+            user: User::default(),
+            born: 7,
+            acl_version: AclVersion(acl_version),
+            changed: acl_version,
+        }
     }
 
     #[test]
-    fn a_grade_holds_until_its_user_has_another_one_or_is_gone() {
+    fn a_acl_version_holds_until_its_user_has_another_one_or_is_gone() {
         let mut users = Users::default();
-        assert!(users.uphold(Grade::IMPLIED) && users.uphold(Grade::TRUSTED));
-        assert!(!users.uphold(Grade(100)));
+        assert!(users.uphold(AclVersion::IMPLIED) && users.uphold(AclVersion::TRUSTED));
+        assert!(!users.uphold(AclVersion(100)));
         users.put(known("ann", 100));
         users.put(known("bob", 101));
-        assert!(users.uphold(Grade(100)) && users.uphold(Grade::IMPLIED));
-        assert_eq!(users.of_grade(Grade(101)).unwrap().name, "bob");
+        assert!(users.uphold(AclVersion(100)) && users.uphold(AclVersion::IMPLIED));
+        assert_eq!(users.of_acl_version(AclVersion(101)).unwrap().name, "bob");
         users.put(known("ann", 102));
-        assert!(!users.uphold(Grade(100)) && users.uphold(Grade(102)));
+        assert!(!users.uphold(AclVersion(100)) && users.uphold(AclVersion(102)));
         assert!(users.remove(b"ann") && !users.remove(b"ann"));
-        assert!(!users.uphold(Grade(102)) && users.uphold(Grade(101)));
+        assert!(!users.uphold(AclVersion(102)) && users.uphold(AclVersion(101)));
         users.put(known("default", 103));
-        assert!(!users.uphold(Grade::IMPLIED) && users.uphold(Grade::TRUSTED));
+        assert!(!users.uphold(AclVersion::IMPLIED) && users.uphold(AclVersion::TRUSTED));
         assert_eq!(
             users.iter().map(|known| known.name.clone()).collect::<Vec<_>>(),
             ["bob", "default"]

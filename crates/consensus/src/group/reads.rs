@@ -77,7 +77,7 @@ impl Asking {
 }
 
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Round {
+pub(super) struct ReadRound {
     number: u64,
     term: Term,
     sent: Mono,
@@ -107,7 +107,7 @@ impl Group {
         self.next_round += 1;
         let configuration = self.raw.store().configuration();
         self.asking.choose(number, self.node, askers, configuration);
-        self.rounds.push_back(Round { number, term: self.term(), sent: now });
+        self.rounds.push_back(ReadRound { number, term: self.term(), sent: now });
         self.raw.read_index(number.to_be_bytes().to_vec());
         self.show(Moment::AsksQuorum);
         Some(number)
@@ -124,7 +124,7 @@ impl Group {
         let number = self.next_round;
         self.next_round += 1;
         self.asking.only = None;
-        self.rounds.push_back(Round { number, term: self.term(), sent: now });
+        self.rounds.push_back(ReadRound { number, term: self.term(), sent: now });
         let data = number.to_be_bytes().to_vec().into();
         let mut request = Message::default();
         request.set_msg_type(MessageType::MsgReadIndex);
@@ -163,7 +163,7 @@ impl Group {
             self.rounds.pop_front();
             if round.number == number && round.term == self.term() {
                 let round = if planted::is(Planted::LeaseFromReceiveTimes) {
-                    Round { sent: planted::noted_time(), ..round }
+                    ReadRound { sent: planted::noted_time(), ..round }
                 } else {
                     round
                 };
@@ -179,7 +179,7 @@ impl Group {
             return;
         }
         let number = <[u8; 8]>::try_from(&message.context[..]).map(u64::from_be_bytes);
-        let waits = |round: &Round| number.is_ok_and(|number| round.number <= number);
+        let waits = |round: &ReadRound| number.is_ok_and(|number| round.number <= number);
         if self.rounds.front().is_some_and(waits) {
             self.asking.answered(NodeId(message.from));
         }

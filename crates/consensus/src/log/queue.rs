@@ -6,7 +6,7 @@
 //! only one wake-up.
 
 pub(super) mod pace;
-mod room;
+mod space;
 
 use std::collections::{BTreeMap, VecDeque};
 use std::future::Future;
@@ -21,7 +21,7 @@ use quorate_env::{Clock, Disk, Env, Lane, Mono};
 use tokio::sync::oneshot;
 
 use self::pace::Activity;
-use self::room::Next;
+use self::space::Next;
 use super::ballast;
 use super::batch::LogBatch;
 use super::draft::Progress;
@@ -120,7 +120,7 @@ pub(super) struct WriteQueue {
     ballast: ballast::State,
     /// When to try again to fill the ballast.
     ballast_retry: Option<Mono>,
-    /// Bytes of records that did not fit into any segment: the next segment must have room for
+    /// Bytes of records that did not fit into any segment: the next segment must have space for
     /// them. Zero means no special size.
     wanted: u64,
     /// The most that all segments together should take, as far as the log can be cut.
@@ -384,11 +384,11 @@ impl WriteQueue {
         }
         let mut heads = Vec::new();
         let mut rotate = None;
-        let mut room = self.active_room();
-        if self.batches.front()?.2 > room {
+        let mut space = self.active_space();
+        if self.batches.front()?.2 > space {
             let front = self.batches.front()?.2;
-            room = self.spare_room(groups.len()).unwrap_or_default();
-            if front > room {
+            space = self.spare_space(groups.len()).unwrap_or_default();
+            if front > space {
                 // The batch waits for the next segment, which will be large enough for it.
                 self.want(front);
                 return None;
@@ -402,9 +402,9 @@ impl WriteQueue {
         let (start, mark) = (self.tail, self.durable);
         self.advance(record_bytes(STATE_BYTES as u64) * heads.len() as u64);
         let mut batches = Vec::new();
-        while self.batches.front().is_some_and(|(.., bytes)| *bytes <= room) {
+        while self.batches.front().is_some_and(|(.., bytes)| *bytes <= space) {
             let Some((ticket, batch, bytes)) = self.batches.pop_front() else { break };
-            room -= bytes;
+            space -= bytes;
             self.queued_bytes -= bytes;
             self.awaited -= usize::from(batch.sync);
             self.place(groups, ticket, &batch);

@@ -39,7 +39,7 @@ use crate::id::GroupId;
 /// The size of a segment is a multiple of this.
 const ROUND_BYTES: u64 = 4096;
 
-/// The first segment of a start has room for this part of a usual one. So nothing is refused even
+/// The first segment of a start has space for this part of a usual one. So nothing is refused even
 /// if the disk is so slow that the file worker needs seconds for a spare segment.
 const FIRST_PART: u64 = 4;
 
@@ -295,7 +295,9 @@ impl Recovery<'_> {
         let bytes: u64 = entries.map(|wanted| record_bytes(u64::from(wanted.data_bytes))).sum();
         let heads = record_bytes(STATE_BYTES as u64) * groups.len() as u64;
         let need = u64::from(SEGMENT_HEADER_BYTES) + heads + bytes + END_BYTES;
-        let Some(segment) = self.room(need + self.config.reserve_bytes)? else { return Ok(None) };
+        let Some(segment) = self.segment_for(need + self.config.reserve_bytes)? else {
+            return Ok(None);
+        };
         self.replay.segments.insert(segment.name);
         let mut encoder = Encoder::new(segment.name.start(), self.durable);
         for (id, wanted) in &groups {
@@ -357,10 +359,10 @@ impl Recovery<'_> {
         Ok(())
     }
 
-    /// Creates a segment for at least `need` bytes. It has some extra room for writes before the
+    /// Creates a segment for at least `need` bytes. It has some extra space for writes before the
     /// file worker has brought a spare; on a full disk it has none. It never has the usual size,
     /// because the start would have to wait until all of it is filled with zeros.
-    fn room(&mut self, need: u64) -> Result<Option<OpenSegment>, LogError> {
+    fn segment_for(&mut self, need: u64) -> Result<Option<OpenSegment>, LogError> {
         let size = |bytes: u64| {
             let rounded = bytes.next_multiple_of(ROUND_BYTES);
             u32::try_from(rounded).map_err(|_| LogError::Config("too large".into()))

@@ -81,7 +81,7 @@ impl Inbox {
     }
 
     /// Ready when more may be read.
-    pub(super) fn poll_room(&self, freight: Freight, cx: &mut Context<'_>) -> Poll<()> {
+    pub(super) fn poll_space(&self, freight: Freight, cx: &mut Context<'_>) -> Poll<()> {
         let mut state = self.0.borrow_mut();
         let snapshots = freight == Freight::Snapshots;
         if state.bytes <= WAITING_BYTES_MAX
@@ -146,7 +146,7 @@ mod tests {
     fn pieces_of_a_snapshot_count_until_they_are_settled_and_keep_nobody_else_waiting() {
         let inbox = Inbox::default();
         let mut cx = Context::from_waker(Waker::noop());
-        let mut is_open = |freight| inbox.poll_room(freight, &mut cx).is_ready();
+        let mut is_open = |freight| inbox.poll_space(freight, &mut cx).is_ready();
         inbox.push(frame(FrameKind::Snapshot, SNAPSHOT_BYTES_MAX + 1));
         assert!(inbox.pop().is_some());
         assert!(!is_open(Freight::Snapshots), "taken, but not written yet");
@@ -160,8 +160,8 @@ mod tests {
         let inbox = Inbox::default();
         let mut cx = Context::from_waker(Waker::noop());
         inbox.push(frame(FrameKind::Raft, WAITING_BYTES_MAX + 1));
-        assert!(inbox.poll_room(Freight::Messages, &mut cx).is_pending());
+        assert!(inbox.poll_space(Freight::Messages, &mut cx).is_pending());
         assert!(inbox.pop().is_some());
-        assert!(inbox.poll_room(Freight::Messages, &mut cx).is_ready());
+        assert!(inbox.poll_space(Freight::Messages, &mut cx).is_ready());
     }
 }

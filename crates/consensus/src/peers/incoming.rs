@@ -205,7 +205,7 @@ struct Incoming {
 impl Incoming {
     /// Reads into the buffer; 0 means that the connection has ended.
     fn poll(&mut self, inbox: &Inbox, cx: &mut Context<'_>) -> Poll<io::Result<usize>> {
-        if inbox.poll_room(self.freight, cx).is_pending() {
+        if inbox.poll_space(self.freight, cx).is_pending() {
             // We do not read at the moment, so the silence is not the other side's fault.
             self.beat.heard();
         } else if let Poll::Ready(read) = self.poll_read(cx) {

@@ -16,7 +16,7 @@ pub struct Arrival {
     pub transfer: u64,
 }
 
-/// Where the pieces of one transfer go. Dropping it gives back the room that they have taken.
+/// Where the pieces of one transfer go. Dropping it gives back the space that they have taken.
 pub trait Sink {
     /// Why it can't take a piece.
     type Error;
@@ -64,7 +64,7 @@ impl<S: Sink> Receiver<S> {
         let Piece { term, index, transfer, offset, .. } = *piece;
         let this = Next { from, transfer, offset };
         if offset == 0 {
-            // Order matters: the new sink may need the room and the names of the old one.
+            // Order matters: the new sink may need the space and the names of the old one.
             self.give_up();
             self.incoming = Some((this, open()?));
         }

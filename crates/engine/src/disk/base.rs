@@ -93,7 +93,7 @@ pub(super) struct Base {
     pins: AtomicUsize,
     /// Kinds of work that find the disk full, for tests.
     #[cfg(test)]
-    pub(super) no_room_for: Mutex<Vec<crate::work::WorkKind>>,
+    pub(super) no_space_for: Mutex<Vec<crate::work::WorkKind>>,
     // Declared last: the tree has the files open, so it must be dropped before they are removed.
     home: Home,
 }
@@ -161,7 +161,7 @@ impl Base {
             spared: Mutex::default(),
             pins: AtomicUsize::new(0),
             #[cfg(test)]
-            no_room_for: Mutex::default(),
+            no_space_for: Mutex::default(),
             home,
         };
         base.home.keep_until_later();
@@ -372,10 +372,10 @@ impl Base {
     }
 
     #[cfg(test)]
-    fn find_room(&self, kind: crate::work::WorkKind) -> Result<(), EngineError> {
-        let no_room_for = self.no_room_for.lock().unwrap_or_else(PoisonError::into_inner);
+    fn find_space(&self, kind: crate::work::WorkKind) -> Result<(), EngineError> {
+        let no_space_for = self.no_space_for.lock().unwrap_or_else(PoisonError::into_inner);
         let full = || EngineError::Io(std::io::ErrorKind::StorageFull.into());
-        if no_room_for.contains(&kind) { Err(full()) } else { Ok(()) }
+        if no_space_for.contains(&kind) { Err(full()) } else { Ok(()) }
     }
 
     /// Adds all `changes` (a tombstone removes) and the meta record, atomically and durably.
@@ -383,7 +383,7 @@ impl Base {
         point::arrive("flush", Moment::Before);
         let replaced = self.replaced_by(changes, LOOKED_UP)?;
         #[cfg(test)]
-        self.find_room(crate::work::WorkKind::Flush)?;
+        self.find_space(crate::work::WorkKind::Flush)?;
         let flushed = self.with(|tree| {
             let mut ingestion = tree.ingestion().map_err(told)?;
             ingestion.write(META, meta.encode()).map_err(told)?;
@@ -436,7 +436,7 @@ impl Base {
         point::arrive("compaction", Moment::Before);
         self.home.let_go()?;
         #[cfg(test)]
-        self.find_room(crate::work::WorkKind::Compact)?;
+        self.find_space(crate::work::WorkKind::Compact)?;
         let compacted = self.with(|tree| {
             self.checked().before_compaction(tree)?;
             let before = internals::version(tree);
@@ -449,11 +449,11 @@ impl Base {
             let is_worth_it =
                 |more| self.waste().is_worth_a_merge(tree, (step.pace, step.flush_bytes), more);
             // Other programs write to the disk, too.
-            let has_room =
+            let has_space =
                 self.waste().merge_bytes(tree) < self.free.load(Ordering::Relaxed) / 4 * 3;
             let wants_merge =
                 || step.purges || is_worth_it(0) || step.is_short && self.may_spare(tree);
-            if compacted.is_ok() && has_room && wants_merge() {
+            if compacted.is_ok() && has_space && wants_merge() {
                 compacted = self.merge_all(tree, step.table_bytes);
             }
             let is_changed = internals::version(tree) != before;
@@ -538,7 +538,7 @@ pub(super) struct Compaction {
     pub(super) table_bytes: u64,
     pub(super) flush_bytes: u64,
     pub(super) pace: Pace,
-    /// See [`crate::Background::save_room`].
+    /// See [`crate::Background::save_space`].
     pub(super) is_short: bool,
     /// Visits pass many tombstones: all tables are merged to drop them.
     pub(super) purges: bool,

@@ -8,7 +8,7 @@ mod crash;
 mod damage;
 mod gaps;
 mod marks;
-mod room;
+mod space;
 mod states;
 mod upkeep;
 mod waste;

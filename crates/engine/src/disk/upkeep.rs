@@ -80,7 +80,7 @@ pub(super) struct DiskSpace {
     pub(super) full: bool,
     /// Nothing is written until [`crate::Background::checkpoint`] asks to try again.
     pub(super) waits: bool,
-    /// See [`crate::Background::save_room`].
+    /// See [`crate::Background::save_space`].
     pub(super) is_short: bool,
 }
 
@@ -116,7 +116,7 @@ impl DiskEngine {
         self.busy.compact = true;
         self.wanted.compaction = false;
         let (base, done) = (Arc::clone(&self.base), self.outcomes.0.clone());
-        let (is_short, is_quiet) = (self.room.is_short, self.clock.quiet >= QUIET);
+        let (is_short, is_quiet) = (self.space.is_short, self.clock.quiet >= QUIET);
         let step = Compaction {
             table_bytes: self.options.table_bytes(),
             flush_bytes: self.options.flush_bytes,
@@ -207,12 +207,12 @@ impl DiskEngine {
                 // Success of other work does not show that the failed work would now find space.
                 // Nor does a step that did nothing, while a flush waits.
                 if done || self.resident.flushing.is_none() {
-                    self.room.full = self.room.waits;
+                    self.space.full = self.space.waits;
                 }
                 Ok(done)
             }
             Err(EngineError::Io(error)) if is_full(error.kind()) => {
-                (self.room.full, self.room.waits) = (true, true);
+                (self.space.full, self.space.waits) = (true, true);
                 self.wanted.reopening = Reopening::Now;
                 Ok(false)
             }
@@ -229,7 +229,7 @@ impl DiskEngine {
         if let Some(work) = self.leave_work() {
             return Some(work);
         }
-        if self.room.waits {
+        if self.space.waits {
             return None;
         }
         if !self.busy.flush && !self.in_batch && self.figures.runs < self.base.runs_max() {
@@ -289,7 +289,7 @@ impl DiskEngine {
         }
         // A compaction that found the disk full has ended. Without another one, no flush begins
         // when there are many sorted runs.
-        self.wanted.compaction |= self.room.full;
-        self.room.waits = false;
+        self.wanted.compaction |= self.space.full;
+        self.space.waits = false;
     }
 }

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use axum::http::{HeaderMap, HeaderValue, header};
 use base64::prelude::{BASE64_STANDARD_NO_PAD, Engine as _};
-use quorate_api::acl::{Caller, DEFAULT_USER, Grade, Proof, Users, digest};
+use quorate_api::acl::{AclVersion, Caller, DEFAULT_USER, Proof, Users, digest};
 use quorate_api::audit::{Audit, Outcome, Record, Subject};
 use tokio::sync::watch;
 
@@ -104,7 +104,7 @@ impl Login {
             }
             (Some(_), Given::Nothing) => false,
         };
-        is_right.then_some(Caller::Free(Grade::IMPLIED))
+        is_right.then_some(Caller::Free(AclVersion::IMPLIED))
     }
 
     fn find(&self, users: &Users, given: &Given) -> Option<Caller> {
@@ -124,7 +124,7 @@ impl Login {
                 Some(known)
                     if self.is_unlocked && known.name == DEFAULT_USER && is_file(password) =>
                 {
-                    Some(Caller::Free(Grade::TRUSTED))
+                    Some(Caller::Free(AclVersion::TRUSTED))
                 }
                 Some(known) => known
                     .user
@@ -137,7 +137,8 @@ impl Login {
                 let mut known = users.iter().filter(|known| known.user.is_on());
                 let known = known.find(|known| known.user.digests().contains(&digest));
                 let implied = || {
-                    (default.is_none() && is_file(password)).then_some(Caller::Free(Grade::IMPLIED))
+                    (default.is_none() && is_file(password))
+                        .then_some(Caller::Free(AclVersion::IMPLIED))
                 };
                 known.map(|known| Caller::of(known, Proof::Password(digest))).or_else(implied)
             }

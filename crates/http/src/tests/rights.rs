@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use quorate_api::Error;
-use quorate_api::acl::{Grade, Known, User, Users, merge};
+use quorate_api::acl::{AclVersion, Known, User, Users, merge};
 use serde_json::Value;
 use tokio::sync::watch;
 
@@ -24,9 +24,15 @@ fn users(rules: &[(&'static str, &str)]) -> Arc<Users> {
         for rule in merge(rules.split(' ').map(str::as_bytes)).unwrap() {
             user.set(&rule).unwrap();
         }
-        let grade = 100 + u64::from(name == "ann");
+        let acl_version = 100 + u64::from(name == "ann");
         let name = Bytes::from_static(name.as_bytes());
-        users.put(Known { name, user, born: grade, grade: Grade(grade), changed: grade });
+        users.put(Known {
+            name,
+            user,
+            born: acl_version,
+            acl_version: AclVersion(acl_version),
+            changed: acl_version,
+        });
     }
     Arc::new(users)
 }

@@ -39,9 +39,9 @@ impl View for Rotten {
 
 #[test]
 fn damage_that_a_rehearsal_meets_is_told_to_who_would_hold_what_it_has_read() {
-    let thawed = Rehearsal::new(Box::new(Rotten), None).housekeep(1, 10, 10);
+    let fetched = Rehearsal::new(Box::new(Rotten), None).housekeep(1, 10, 10);
     let mut play = Play::default();
-    let told = play.keyspace.hold(thawed);
+    let told = play.keyspace.hold(fetched);
     assert!(matches!(&told, Err(EngineError::Damage(what)) if what == "rotten"), "{told:?}");
 }
 

@@ -5,7 +5,7 @@ use quorate_api::limits::DATABASES;
 use quorate_engine::{EngineError, Fetch, Prefetch};
 
 use super::Keyspace;
-use crate::frozen::{Rehearsal, Thawed};
+use crate::frozen::{FetchedRecords, Rehearsal};
 use crate::read_set::{self, Access};
 use crate::record::Record;
 use crate::space;
@@ -64,27 +64,27 @@ impl Keyspace {
     }
 
     /// Takes in what a frozen state was asked, and had to read.
-    pub fn thaw(&mut self, thawed: Thawed) {
-        self.hits.set(self.hits.get() + thawed.hits);
-        self.misses.set(self.misses.get() + thawed.misses);
+    pub fn admit(&mut self, fetched: FetchedRecords) {
+        self.hits.set(self.hits.get() + fetched.hits);
+        self.misses.set(self.misses.get() + fetched.misses);
         if let Some(background) = self.store.engine_mut().background_mut() {
-            background.admit(thawed.fetched);
+            background.admit(fetched.records);
         }
     }
 
-    /// As [`Keyspace::thaw`], for the next entry: until [`Keyspace::release`] it is known, whatever
-    /// the engine's caches let go of. False when it may be out of date by now.
+    /// As [`Keyspace::admit`], for the next entry: until [`Keyspace::release`] it is known,
+    /// whatever the engine's caches let go of. False when it may be out of date by now.
     ///
     /// # Errors
     /// It could not be read.
-    pub fn hold(&mut self, mut thawed: Thawed) -> Result<bool, EngineError> {
-        match thawed.fetched.take_failed() {
+    pub fn hold(&mut self, mut fetched: FetchedRecords) -> Result<bool, EngineError> {
+        match fetched.records.take_failed() {
             Some(error) => Err(error),
             None => Ok(self
                 .store
                 .engine_mut()
                 .background_mut()
-                .is_none_or(|it| it.hold(thawed.fetched))),
+                .is_none_or(|it| it.hold(fetched.records))),
         }
     }
 

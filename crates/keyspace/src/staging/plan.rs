@@ -67,7 +67,7 @@ impl Keyspace {
     /// About how many elements a command reads, if it can be staged. 0 for other commands, and for
     /// sources that only the disk knows.
     #[must_use]
-    pub fn staged_reach(&self, db: u8, spec: &'static Spec, args: Args<'_>) -> u64 {
+    pub fn staged_elements(&self, db: u8, spec: &'static Spec, args: Args<'_>) -> u64 {
         let sizes = || sources(spec, args).map(|key| self.elements_in_records(db, key));
         match spec.id {
             _ if args.len() > ARGS_MAX => 0,
@@ -81,7 +81,7 @@ impl Keyspace {
         }
     }
 
-    /// What must be read from the device to know [`Keyspace::staged_reach`]. Nothing for sources
+    /// What must be read from the device to know [`Keyspace::staged_elements`]. Nothing for sources
     /// of which memory knows that they are absent or small.
     pub fn fetch_sources(&mut self, db: u8, spec: &Spec, args: Args<'_>) -> Option<Fetch> {
         use Id::{Copy, Sdiffstore, Sinterstore, Sunionstore};
@@ -108,7 +108,7 @@ impl Keyspace {
         args: Args<'_>,
         bytes_max: u64,
     ) -> Option<Reply> {
-        (self.staged_reach(db, spec, args).saturating_mul(ELEMENT_BYTES) > bytes_max)
+        (self.staged_elements(db, spec, args).saturating_mul(ELEMENT_BYTES) > bytes_max)
             .then(too_large)
     }
 

@@ -210,7 +210,7 @@ fn only_elements_that_a_command_reads_count_for_staging() {
     ] {
         let args = OwnedArgs::new(words(line));
         let spec = command::lookup(args.as_args().at(0)).unwrap();
-        assert_eq!(play.keyspace.staged_reach(0, spec, args.as_args()), elements, "{line}");
+        assert_eq!(play.keyspace.staged_elements(0, spec, args.as_args()), elements, "{line}");
     }
 }
 

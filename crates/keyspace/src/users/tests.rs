@@ -20,14 +20,18 @@ fn a_user_is_changed_only_by_who_has_seen_its_last_change() {
     assert_eq!(put(&mut play, "ann", 0, "1", "on +get"), Reply::Ok);
     assert_eq!(put(&mut play, "ann", 0, "1", "on +set"), Reply::Nil);
     let first = known(&play, "ann");
-    assert!(first.born == first.changed && first.grade == Grade(first.born) && first.user.is_on());
+    assert!(
+        first.born == first.changed
+            && first.acl_version == AclVersion(first.born)
+            && first.user.is_on()
+    );
     assert_eq!(put(&mut play, "ann", first.changed, "1", "on +get +set"), Reply::Ok);
     let second = known(&play, "ann");
-    assert_eq!((second.born, second.grade), (first.born, first.grade));
+    assert_eq!((second.born, second.acl_version), (first.born, first.acl_version));
     assert_eq!(put(&mut play, "ann", second.changed, "0", "on +set"), Reply::Ok);
     let third = known(&play, "ann");
-    assert_eq!((third.born, third.grade), (first.born, Grade(third.changed)));
-    assert!(!play.keyspace.users().uphold(first.grade));
+    assert_eq!((third.born, third.acl_version), (first.born, AclVersion(third.changed)));
+    assert!(!play.keyspace.users().uphold(first.acl_version));
 }
 
 #[test]

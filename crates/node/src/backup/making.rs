@@ -22,7 +22,7 @@ use crate::node::Node;
 
 /// Pieces that wait to be taken.
 const PIECES_MAX: usize = 2;
-/// How often the memory is checked while the reader takes nothing. Writes wait longer for room.
+/// How often the memory is checked while the reader takes nothing. Writes wait longer for space.
 const CHECKED_EVERY: Duration = Duration::from_millis(100);
 
 /// Why a file ends early.
@@ -163,7 +163,7 @@ pub(super) async fn barrier(node: &Node, consistency: Consistency) -> Result<(),
     }
     // If the disk is full the leader answers the read, and this node's state stays behind.
     if session.seen_index() > driver.replica.applied().0 {
-        return Err(driver.replica.no_room("its state lacks recent writes"));
+        return Err(driver.replica.no_space("its state lacks recent writes"));
     }
     Ok(())
 }
@@ -207,7 +207,7 @@ async fn pump<P: Pieces>(
     }
 }
 
-/// Waits until the reader has room for `bytes`, unless it goes away or its state takes too much
+/// Waits until the reader has space for `bytes`, unless it goes away or its state takes too much
 /// memory.
 async fn hand_over<P: Pieces>(
     node: &Node,

@@ -58,7 +58,7 @@ impl Driver {
             busy |= self.replica.apply_queued()?;
             self.handle_effects()?;
             busy |= self.replica.advance_tickets();
-            busy |= self.replica.tend_users();
+            busy |= self.replica.advance_users();
             busy |= self.replica.announce_commit();
             busy |= self.replica.serve_reads()?;
             busy |= self.replica.pass_reads(cx);
@@ -74,7 +74,7 @@ impl Driver {
         if self.replica.end_turn(|| self.channels.spent()) || is_cut_short {
             self.local.env.tasks.wake_later(cx.waker());
         }
-        self.channels.tend_channels(&self.local, &self.replica, &self.membership.formats, cx);
+        self.channels.end_turn(&self.local, &self.replica, &self.membership.formats, cx);
         self.tracking.end_turn();
         self.replica.free_memory();
         Ok(())
@@ -88,33 +88,28 @@ impl Driver {
     /// One tick has passed.
     fn tick(&mut self) -> Result<(), Stop> {
         self.health.gossip.check_clock(&self.local, &mut self.replica);
-        self.replica.tend_commands()?;
+        self.replica.tick_commands()?;
         self.registration.leave_when_removed(&self.local)?;
-        self.requests.tend_requests(
-            &self.local,
-            &mut self.replica,
-            &mut self.membership,
-            &self.health,
-        );
-        self.membership.tend_members(&self.local, &mut self.replica, &self.health.gossip);
+        self.requests.on_tick(&self.local, &mut self.replica, &mut self.membership, &self.health);
+        self.membership.on_tick(&self.local, &mut self.replica, &self.health.gossip);
         if self.health.detector.check_members(&self.local, &self.replica, &mut self.events) {
             self.health.isolation.members_changed();
         }
         self.health.split.update_replica(&self.local, &mut self.replica);
         self.health.isolation.on_tick(&self.replica, self.local.config.pace);
-        self.channels.tend_messages(&self.replica);
-        self.tracking.tend(&mut self.replica);
-        self.events.tend_readers(&self.local);
+        self.channels.on_tick(&self.replica);
+        self.tracking.on_tick(&mut self.replica);
+        self.events.on_tick(&self.local);
         self.health.disk.watch_disk(
             &self.local,
             &mut self.replica,
             &mut self.health.gossip,
             &mut self.events,
         );
-        self.registration.tend_registration(&self.local);
-        self.replica.tend_state()?;
-        self.volume.tend(&self.local, &self.replica);
-        self.health.round_trips.tend(&self.replica);
+        self.registration.on_tick(&self.local);
+        self.replica.tick_state()?;
+        self.volume.on_tick(&self.local, &self.replica);
+        self.health.round_trips.on_tick(&self.replica);
         self.health.gossip.exchange(&self.local, &mut self.replica, |replica| {
             self.health.disk.worst_disk_delay(replica)
         });

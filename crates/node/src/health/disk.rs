@@ -14,11 +14,11 @@ use quorate_env::Mono;
 use quorate_replica::Replica;
 
 use crate::events::Events;
-use crate::health::gossip::{Gossip, NO_ROOM, SLOW};
+use crate::health::gossip::{Gossip, NO_SPACE, SLOW};
 use crate::local::LocalNode;
 
 /// The delay that is reported for a disk that was full a moment ago.
-const HAD_NO_ROOM: Duration = Duration::from_secs(3599);
+const HAD_NO_SPACE: Duration = Duration::from_secs(3599);
 
 /// Another voter's disk must be this many times faster to justify a handover.
 const FASTER: u32 = 4;
@@ -70,14 +70,18 @@ pub(crate) struct DiskWatch {
 
 /// How long recent writes of the log took.
 fn disk_delay(replica: &Replica) -> Duration {
-    if replica.lacks_room() || replica.is_short_of_room() { NO_ROOM } else { replica.log_delay() }
+    if replica.lacks_space() || replica.is_short_of_space() {
+        NO_SPACE
+    } else {
+        replica.log_delay()
+    }
 }
 
 impl DiskWatch {
     /// Why this node's disk makes it a bad leader, or made it one a moment ago.
     pub(crate) fn disk_trouble(&self, replica: &Replica) -> Option<String> {
         let delay = self.worst_disk_delay(replica);
-        if delay >= HAD_NO_ROOM {
+        if delay >= HAD_NO_SPACE {
             return Some(
                 "the disk is full or too small for more data, or was a moment ago".to_owned(),
             );
@@ -89,7 +93,7 @@ impl DiskWatch {
     /// The time of the slowest write in the last seconds, for the health report.
     pub(crate) fn worst_disk_delay(&self, replica: &Replica) -> Duration {
         let now = disk_delay(replica);
-        if now >= NO_ROOM { now } else { self.worst.get() }
+        if now >= NO_SPACE { now } else { self.worst.get() }
     }
 
     /// On each tick: a leader whose disk is too slow hands over.
@@ -101,7 +105,7 @@ impl DiskWatch {
         events: &mut Events,
     ) {
         let (now, delay) = (replica.now(), disk_delay(replica));
-        self.worst.note(delay.min(HAD_NO_ROOM), now);
+        self.worst.note(delay.min(HAD_NO_SPACE), now);
         let Some(trouble) = self.disk_trouble(replica).filter(|_| delay >= SLOW) else {
             if self.slow_since.take().is_some() {
                 // The leader needs to know whether a majority has disk space.

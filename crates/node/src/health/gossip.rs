@@ -22,7 +22,7 @@ use crate::local::LocalNode;
 pub(crate) const SLOW: Duration = Duration::from_millis(500);
 
 /// The delay that is reported for a full disk.
-pub(crate) const NO_ROOM: Duration = Duration::from_secs(3600);
+pub(crate) const NO_SPACE: Duration = Duration::from_secs(3600);
 
 const PERIOD: Duration = Duration::from_secs(1);
 /// How far a wall clock may be from the majority's for its node to lead.
@@ -268,7 +268,7 @@ impl Gossip {
     /// Gives the replica the smallest memory limit, and the members whose disks are full.
     pub(crate) fn update_replica(&self, replica: &mut Replica) {
         let memory_limit = self.smallest_memory(replica.own_memory_limit());
-        replica.set_cluster_limits(memory_limit, self.slower_than(NO_ROOM));
+        replica.set_cluster_limits(memory_limit, self.slower_than(NO_SPACE));
     }
 
     /// A colon and the reason why `node` can't lead; empty if no reason is known.

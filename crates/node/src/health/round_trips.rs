@@ -24,7 +24,7 @@ pub(crate) struct RoundTrips {
 
 impl RoundTrips {
     /// On each tick.
-    pub(crate) fn tend(&mut self, replica: &Replica) {
+    pub(crate) fn on_tick(&mut self, replica: &Replica) {
         let now = replica.now();
         if now < self.next || replica.format() < PING_FORMAT {
             return;

@@ -8,19 +8,19 @@ use quorate_consensus::peers::{NodeInfo, Peers};
 use quorate_consensus::{Change, MemberChange, NodeId};
 use quorate_env::Mono;
 use quorate_replica::Replica;
-use quorate_replica::members::{Member, Members, Note, Wish};
+use quorate_replica::members::{DesiredRole, Member, Members, Note};
 
 use crate::local::LocalNode;
 use crate::pubsub::Hub;
 
 /// The row in the members table for a new node.
-pub(super) fn member_of(info: &NodeInfo, wish: Wish) -> Member {
+pub(super) fn member_of(info: &NodeInfo, desired_role: DesiredRole) -> Member {
     Member {
         name: info.name.clone(),
         instance: info.instance,
         peer_addr: info.peer_addr.clone(),
         client_addr: info.client_addr.clone(),
-        wish,
+        desired_role,
     }
 }
 
@@ -186,7 +186,7 @@ impl AddressBook {
     /// The change that updates the address of a member that has moved, the leader included.
     pub(crate) fn new_address(&mut self, local: &LocalNode, replica: &Replica) -> Option<Change> {
         let own = local.info(replica);
-        let differs = |known: &Member| *known != member_of(&own, known.wish);
+        let differs = |known: &Member| *known != member_of(&own, known.desired_role);
         if replica.members().get(own.node).is_some_and(differs) {
             self.moved(&own);
         }
@@ -197,10 +197,10 @@ impl AddressBook {
             let same = |known: &&Member| {
                 known.instance == info.instance
                     && known.name == info.name
-                    && **known != member_of(info, known.wish)
+                    && **known != member_of(info, known.desired_role)
             };
             if let Some(known) = known.filter(same) {
-                break (*node, member_of(info, known.wish));
+                break (*node, member_of(info, known.desired_role));
             }
             self.moved.pop_first();
         };

@@ -5,7 +5,7 @@ use quorate_api::{AdminReply, Error};
 use quorate_consensus::peers::NodeInfo;
 use quorate_consensus::{Change, MemberChange, NodeId};
 use quorate_replica::Replica;
-use quorate_replica::members::{Member, Note, Wish};
+use quorate_replica::members::{DesiredRole, Member, Note};
 use tokio::sync::oneshot;
 
 use crate::local::LocalNode;
@@ -45,22 +45,22 @@ impl Membership {
             }
             // It has lost entries that it acknowledged under its old number.
             if same && info.lost_node == node {
-                let wish = member.wish;
-                return self.replace(replica, node, info, wish, asker);
+                let desired_role = member.desired_role;
+                return self.replace(replica, node, info, desired_role, asker);
             }
             if same && info.replaces.0 != 0 && info.replaces != OF_ITS_NAME {
                 return self.name_successor(replica, node, info, asker);
             }
             // It asks again because the first answer was lost, or because it has a new address.
             if same {
-                if *member != member_of(info, member.wish) {
+                if *member != member_of(info, member.desired_role) {
                     self.addresses.moved(info);
                 }
                 return give(asker, Ok(AdminReply::Done));
             }
-            let wish = member.wish;
+            let desired_role = member.desired_role;
             return match self.check_takeover(replica, (node, member), info) {
-                Ok(()) => self.replace(replica, node, info, wish, asker),
+                Ok(()) => self.replace(replica, node, info, desired_role, asker),
                 Err(outcome) => give(asker, outcome),
             };
         }
@@ -84,12 +84,13 @@ impl Membership {
             );
             return give(asker, refused(text));
         }
-        let wish = match check_room(replica, info).and_then(|()| wish_of(replica, info)) {
-            Ok(wish) => wish,
-            Err(why) => return give(asker, refused(why)),
-        };
+        let desired_role =
+            match check_space(replica, info).and_then(|()| desired_role_of(replica, info)) {
+                Ok(desired_role) => desired_role,
+                Err(why) => return give(asker, refused(why)),
+            };
         let node = members.next_node();
-        let context = Note::Put(node, member_of(info, wish)).encode();
+        let context = Note::Put(node, member_of(info, desired_role)).encode();
         self.propose_change(
             replica,
             &Change { steps: vec![MemberChange::AddLearner(node)], context },
@@ -154,7 +155,7 @@ impl Membership {
             );
         };
         // It asks again because the first answer was lost.
-        if row.wish == Wish::Replaces(old) {
+        if row.desired_role == DesiredRole::Replaces(old) {
             return give(asker, Ok(AdminReply::Done));
         }
         let name = &row.name;
@@ -173,9 +174,9 @@ impl Membership {
             );
             return give(asker, refused(text));
         }
-        match wish_of(replica, info) {
-            Ok(wish) => {
-                let context = Note::Put(node, Member { wish, ..row.clone() }).encode();
+        match desired_role_of(replica, info) {
+            Ok(desired_role) => {
+                let context = Note::Put(node, Member { desired_role, ..row.clone() }).encode();
                 let steps = vec![MemberChange::AddLearner(node)];
                 self.propose_change(replica, &Change { steps, context }, asker);
             }
@@ -190,11 +191,11 @@ impl Membership {
         replica: &mut Replica,
         old: NodeId,
         info: &NodeInfo,
-        wish: Wish,
+        desired_role: DesiredRole,
         asker: oneshot::Sender<Outcome>,
     ) {
         let node = replica.members().next_node();
-        let context = Note::Replace(old, node, member_of(info, wish)).encode();
+        let context = Note::Replace(old, node, member_of(info, desired_role)).encode();
         let steps = vec![MemberChange::Remove(old), MemberChange::AddLearner(node)];
         self.propose_change(replica, &Change { steps, context }, asker);
     }
@@ -216,7 +217,7 @@ fn check_origin(local: &LocalNode, replica: &Replica, info: &NodeInfo) -> Result
 }
 
 /// Checks that the new node's address is free, or will be, and that another member fits in.
-fn check_room(replica: &Replica, info: &NodeInfo) -> Result<(), String> {
+fn check_space(replica: &Replica, info: &NodeInfo) -> Result<(), String> {
     let (members, addr) = (replica.members(), &info.peer_addr);
     let mut staying = members.iter().filter(|(node, _)| *node != info.replaces);
     if let Some((_, Member { name, .. })) = staying.find(|(_, member)| member.peer_addr == *addr) {
@@ -236,7 +237,8 @@ fn check_room(replica: &Replica, info: &NodeInfo) -> Result<(), String> {
 /// request.
 pub(crate) fn is_no_learner(replica: &Replica, info: &NodeInfo) -> Option<String> {
     let (node, member) = replica.members().by_name(&info.name)?;
-    let stays = member.wish == Wish::StaysLearner && !replica.configuration().is_voter(node);
+    let stays =
+        member.desired_role == DesiredRole::StaysLearner && !replica.configuration().is_voter(node);
     (member.instance == info.instance && !stays).then(|| {
         let name = &member.name;
         format!(
@@ -247,10 +249,10 @@ pub(crate) fn is_no_learner(replica: &Replica, info: &NodeInfo) -> Option<String
 }
 
 /// The role that the new node will get.
-fn wish_of(replica: &Replica, info: &NodeInfo) -> Result<Wish, String> {
+fn desired_role_of(replica: &Replica, info: &NodeInfo) -> Result<DesiredRole, String> {
     let old = info.replaces;
     if old.0 == 0 {
-        return Ok(if info.learner { Wish::StaysLearner } else { Wish::Vote });
+        return Ok(if info.learner { DesiredRole::StaysLearner } else { DesiredRole::Vote });
     }
     let members = replica.members();
     let Some(member) = members.get(old) else {
@@ -262,12 +264,16 @@ fn wish_of(replica: &Replica, info: &NodeInfo) -> Result<Wish, String> {
             "{name} is no voter, so it can't be replaced; remove it and add the new one"
         ));
     }
-    check_no_successor(replica, old, member).map(|()| Wish::Replaces(old))
+    check_no_successor(replica, old, member).map(|()| DesiredRole::Replaces(old))
 }
 
 /// Two successors of one member would both get a vote.
 fn check_no_successor(replica: &Replica, old: NodeId, member: &Member) -> Result<(), String> {
-    match replica.members().iter().find(|(_, successor)| successor.wish == Wish::Replaces(old)) {
+    match replica
+        .members()
+        .iter()
+        .find(|(_, successor)| successor.desired_role == DesiredRole::Replaces(old))
+    {
         Some((_, successor)) => {
             Err(format!("{} is about to take the place of {} already", successor.name, member.name))
         }

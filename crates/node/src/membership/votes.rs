@@ -5,7 +5,7 @@ use quorate_api::limits::VOTERS_MAX;
 use quorate_consensus::planted::{self, Planted};
 use quorate_consensus::{Change, Configuration, Group, MemberChange, NodeId};
 use quorate_replica::Replica;
-use quorate_replica::members::{Member, Note, Wish};
+use quorate_replica::members::{DesiredRole, Member, Note};
 
 use crate::health::gossip::Gossip;
 
@@ -74,25 +74,25 @@ pub(crate) fn promotion(replica: &mut Replica, gossip: &Gossip) -> Option<Change
         return Some(change);
     }
     let configuration = replica.configuration();
-    let has_room = configuration.voters.len() < VOTERS_MAX;
+    let has_space = configuration.voters.len() < VOTERS_MAX;
     let mut ready = configuration.learners.clone();
     ready.retain(|node| has_caught_up(replica, *node));
-    if planted::is(Planted::MembersWithoutJoint) && has_room && ready.len() > 1 {
+    if planted::is(Planted::MembersWithoutJoint) && has_space && ready.len() > 1 {
         let steps = ready.iter().map(|node| MemberChange::Promote(*node)).collect();
         return Some(Change { steps, context: Note::None.encode() });
     }
     for node in ready {
-        match replica.members().get(node).map(|member| member.wish) {
-            Some(Wish::Vote) if has_room => {
+        match replica.members().get(node).map(|member| member.desired_role) {
+            Some(DesiredRole::Vote) if has_space => {
                 let steps = vec![MemberChange::Promote(node)];
                 return Some(Change { steps, context: Note::None.encode() });
             }
-            Some(Wish::Replaces(old)) => {
-                if let Some(change) = succession(replica, gossip, old, node, has_room) {
+            Some(DesiredRole::Replaces(old)) => {
+                if let Some(change) = succession(replica, gossip, old, node, has_space) {
                     return Some(change);
                 }
             }
-            Some(Wish::Vote | Wish::StaysLearner) | None => {}
+            Some(DesiredRole::Vote | DesiredRole::StaysLearner) | None => {}
         }
     }
     None
@@ -104,14 +104,14 @@ fn succession(
     gossip: &Gossip,
     old: NodeId,
     new: NodeId,
-    has_room: bool,
+    has_space: bool,
 ) -> Option<Change> {
     let configuration = replica.configuration();
     if !configuration.is_voter(old) {
         // `old` was removed or demoted meanwhile, so only the promotion is left.
         let member = replica.members().get(new)?.clone();
-        let context = Note::Put(new, Member { wish: Wish::Vote, ..member }).encode();
-        return has_room.then(|| Change { steps: vec![MemberChange::Promote(new)], context });
+        let context = Note::Put(new, Member { desired_role: DesiredRole::Vote, ..member }).encode();
+        return has_space.then(|| Change { steps: vec![MemberChange::Promote(new)], context });
     }
     if configuration.voters == [old] {
         // The only voter can hand over only to `new`: see [`finish_replacement`].
@@ -138,9 +138,9 @@ fn succession(
 /// A member that is being replaced, and its successor, if the successor has a vote already.
 fn voting_successor(replica: &Replica) -> Option<(NodeId, NodeId)> {
     let configuration = replica.configuration();
-    replica.members().iter().find_map(|(node, member)| match member.wish {
-        Wish::Replaces(old) if configuration.is_voter(node) => Some((old, node)),
-        Wish::Replaces(_) | Wish::Vote | Wish::StaysLearner => None,
+    replica.members().iter().find_map(|(node, member)| match member.desired_role {
+        DesiredRole::Replaces(old) if configuration.is_voter(node) => Some((old, node)),
+        DesiredRole::Replaces(_) | DesiredRole::Vote | DesiredRole::StaysLearner => None,
     })
 }
 
@@ -156,7 +156,7 @@ fn finish_replacement(
     if !after.is_voter(old) {
         // `old` was removed or demoted meanwhile, so the replacement is complete.
         let member = replica.members().get(new)?.clone();
-        let context = Note::Put(new, Member { wish: Wish::Vote, ..member }).encode();
+        let context = Note::Put(new, Member { desired_role: DesiredRole::Vote, ..member }).encode();
         return Some(Change { steps: vec![MemberChange::Promote(new)], context });
     }
     after.voters.retain(|voter| *voter != old);

@@ -85,7 +85,7 @@ pub(super) struct Queue {
 }
 
 impl Queue {
-    fn has_room(&self, message: &Message) -> bool {
+    fn has_space(&self, message: &Message) -> bool {
         self.bytes == 0 || self.bytes + message.weight() <= MESSAGE_BYTES_MAX
     }
 
@@ -237,7 +237,7 @@ impl Hub {
             if let Poll::Ready(count) = delivered {
                 return Told::Now(Ok(number(count)));
             }
-        } else if !state.published.has_room(&post.message) {
+        } else if !state.published.has_space(&post.message) {
             let reason = "messages are published faster than this node can deliver them".into();
             return Told::Now(Err(Error::Overloaded { reason }));
         }
@@ -252,7 +252,7 @@ impl Hub {
     /// Another member has published a message.
     pub(super) fn arrive(&self, message: Message) {
         let mut state = self.0.borrow_mut();
-        if !state.arrived.has_room(&message) {
+        if !state.arrived.has_space(&message) {
             return state.losses.add(None);
         }
         let origin = Origin::Elsewhere;

@@ -213,17 +213,17 @@ impl Hub {
         state.wake();
     }
 
-    /// A member has missed changes. It gets all topics when its link has room.
+    /// A member has missed changes. It gets all topics when its link has space.
     pub(super) fn owe_news(&self, node: NodeId) {
         let mut state = self.0.borrow_mut();
         state.newcomers.remove(&node);
         state.uninformed.insert(node);
     }
 
-    /// Queues all topics for the members that have missed changes, if their links have room now.
-    pub(super) fn repeat_news(&self, has_room: impl Fn(NodeId) -> bool) {
+    /// Queues all topics for the members that have missed changes, if their links have space now.
+    pub(super) fn repeat_news(&self, has_space: impl Fn(NodeId) -> bool) {
         let mut state = self.0.borrow_mut();
-        let ready: Vec<_> = state.uninformed.extract_if(.., |node| has_room(*node)).collect();
+        let ready: Vec<_> = state.uninformed.extract_if(.., |node| has_space(*node)).collect();
         if !ready.is_empty() {
             state.newcomers.extend(ready.into_iter().map(|node| (node, None)));
             state.wake();

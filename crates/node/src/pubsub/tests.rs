@@ -203,16 +203,16 @@ fn who_has_taken_the_most_without_reading_it_is_the_slowest() {
 }
 
 #[test]
-fn news_for_which_a_link_had_no_room_are_told_again() {
+fn news_for_which_a_link_had_no_space_are_told_again() {
     let (hub, bell) = (Hub::default(), Arc::new(Bell::default()));
     let waker = Waker::from(Arc::clone(&bell));
     let mut one = hub.enter();
     one.subscribe(&[channel("a")]).unwrap();
     let (other, mut told) = (Hub::default(), Vec::new());
-    let mut tell = |has_room: bool| {
+    let mut tell = |has_space: bool| {
         hub.tell(&hub.news(&waker), [NodeId(2), NodeId(3)].into_iter(), |node, frame| {
             let Frame::Subscriptions { is_first, counts } = frame else { panic!("{frame:?}") };
-            let is_taken = node == NodeId(3) || has_room;
+            let is_taken = node == NodeId(3) || has_space;
             if is_taken {
                 told.push((node.0, *is_first));
             }
@@ -406,7 +406,7 @@ fn one_message_for_very_many_takes_several_turns_and_reaches_each_once() {
 }
 
 #[test]
-fn a_message_for_which_the_queue_has_no_room_is_refused() {
+fn a_message_for_which_the_queue_has_no_space_is_refused() {
     let hub = Hub::default();
     let mut one = hub.enter();
     one.subscribe(&patterns((0..5000).map(|team| format!("*:{team}")))).unwrap();

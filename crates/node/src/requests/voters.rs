@@ -4,7 +4,7 @@ use quorate_api::limits::VOTERS_MAX;
 use quorate_api::{AdminReply, AdminRequest, Caution};
 use quorate_consensus::{Change, MemberChange, NodeId};
 use quorate_replica::Replica;
-use quorate_replica::members::{Member, Note, Wish};
+use quorate_replica::members::{DesiredRole, Member, Note};
 
 use crate::membership::votes::{check_majority_without, has_caught_up};
 use crate::outcome::{Outcome, refused};
@@ -46,7 +46,7 @@ pub(crate) fn demote(replica: &Replica, member: &str, caution: Caution) -> Actio
     };
     let configuration = replica.configuration();
     let is_voter = configuration.is_voter(node);
-    if !is_voter && row.wish == Wish::StaysLearner {
+    if !is_voter && row.desired_role == DesiredRole::StaysLearner {
         return Action::Answer(Ok(AdminReply::Done));
     }
     if configuration.voters == [node] {
@@ -63,7 +63,8 @@ pub(crate) fn demote(replica: &Replica, member: &str, caution: Caution) -> Actio
             return Action::HandOverFirst(request);
         }
     }
-    let context = Note::Put(node, Member { wish: Wish::StaysLearner, ..row }).encode();
+    let context =
+        Note::Put(node, Member { desired_role: DesiredRole::StaysLearner, ..row }).encode();
     Action::Propose(Change { steps: vec![MemberChange::AddLearner(node)], context })
 }
 
@@ -84,7 +85,7 @@ pub(crate) fn promote(replica: &Replica, member: &str) -> Action {
     } else {
         MemberChange::AddLearner(node)
     };
-    let context = Note::Put(node, Member { wish: Wish::Vote, ..row }).encode();
+    let context = Note::Put(node, Member { desired_role: DesiredRole::Vote, ..row }).encode();
     Action::Propose(Change { steps: vec![step], context })
 }
 

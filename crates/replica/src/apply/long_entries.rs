@@ -15,7 +15,7 @@ use quorate_consensus::{Body, Committed};
 
 use crate::apply::long_entries::answers::{KeptAnswers, Returned};
 use crate::apply::stop_for_entry;
-use crate::entry::{self, Effort};
+use crate::entry::{self, EntryCost};
 use crate::jobs::Job;
 use crate::replica::{Replica, Stop};
 use crate::write::batch::Proposed;
@@ -30,12 +30,11 @@ impl Replica {
         );
         let placed = self.placed_in(&entry);
         let Body::Normal(bytes) = &entry.body else { return self.apply(&entry, &placed) };
-        let effort =
-            placed.iter().map(|(_, reads)| reads.effort).fold(entry::effort(bytes), Ord::max);
+        let cost = placed.iter().map(|(_, reads)| reads.cost).fold(entry::cost(bytes), Ord::max);
         if entry::is_long(bytes) {
             return self.apply_on_lane(entry, placed);
         }
-        if effort == Effort::Short || planted::is(Planted::NoBudget) {
+        if cost == EntryCost::Short || planted::is(Planted::NoBudget) {
             return self.apply(&entry, &placed);
         }
         // No client may hear of an entry that is rolled back: its answers would come twice.

@@ -8,7 +8,7 @@ use quorate_api::command::Flags;
 use quorate_api::{Answer, Reply};
 use quorate_consensus::{Body, Committed, Configuration, Group, GroupRole, Index, NodeId, Term};
 use quorate_engine::{Background, Engine, EngineError};
-use quorate_keyspace::{Budget, Keyspace, Moment, Read, wish};
+use quorate_keyspace::{Budget, Keyspace, Moment, Read, blocked_on};
 
 use crate::apply::carry;
 use crate::apply::error::ApplyError;
@@ -166,9 +166,9 @@ impl Machine {
         self.keyspace.engine_mut().background_mut()
     }
 
-    /// See [`Background::has_room`].
-    pub(crate) fn has_room(&self) -> bool {
-        self.keyspace.engine().background().is_none_or(Background::has_room)
+    /// See [`Background::has_space`].
+    pub(crate) fn has_space(&self) -> bool {
+        self.keyspace.engine().background().is_none_or(Background::has_space)
     }
 
     /// Asks the engine to make everything applied so far durable.
@@ -411,7 +411,7 @@ impl Machine {
                     continue;
                 }
                 Part::Attempt { ticket, command } => {
-                    let answer = if self.keyspace.users().uphold(parts.grade()) {
+                    let answer = if self.keyspace.users().uphold(parts.acl_version()) {
                         Ok(carry::command(&mut self.keyspace, &parts, &command)?)
                     } else {
                         Err(rights_changed())
@@ -421,7 +421,7 @@ impl Machine {
                 }
                 // Order matters: a user without rights must not get a stored reply either.
                 Part::Command(_) | Part::Transaction { .. } | Part::Tried { .. }
-                    if !self.keyspace.users().uphold(parts.grade()) =>
+                    if !self.keyspace.users().uphold(parts.acl_version()) =>
                 {
                     name = None;
                     answers(owner, Told::Answer(Err(rights_changed())));
@@ -478,7 +478,7 @@ impl Machine {
         answers: Answers<'_>,
     ) -> Result<(), ApplyError> {
         while let Some(part) = reads.next()? {
-            if !self.keyspace.users().uphold(reads.grade()) {
+            if !self.keyspace.users().uphold(reads.acl_version()) {
                 answers(owner, Told::Answer(Err(rights_changed())));
                 continue;
             }
@@ -507,7 +507,7 @@ impl Machine {
 fn waits(parts: &Parts<'_>, part: &Part, reply: &Reply) -> bool {
     match part {
         Part::Command(command) if command.spec.flags.has(Flags::BLOCKING) => {
-            is_nothing(reply) && wish(command.spec, parts.args(command)).is_some()
+            is_nothing(reply) && blocked_on(command.spec, parts.args(command)).is_some()
         }
         _ => false,
     }

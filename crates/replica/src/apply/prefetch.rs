@@ -3,7 +3,7 @@
 
 use quorate_api::command::Flags;
 use quorate_consensus::{Body, Committed, Index};
-use quorate_keyspace::{Access, Thawed, reads_elements};
+use quorate_keyspace::{Access, FetchedRecords, reads_elements};
 
 use crate::apply::queue::state::{Housekeep, ReadSet};
 use crate::apply::rehearsal;
@@ -133,8 +133,8 @@ impl Replica {
         let Housekeep { stamp_ms, expire_max, clear_max } = housekeep;
         let rehearsal = self.machine.keyspace().rehearsal();
         self.read_elsewhere(move || {
-            let thawed = rehearsal.housekeep(stamp_ms, expire_max, clear_max);
-            Job::KeysRead(index, thawed, purpose)
+            let fetched = rehearsal.housekeep(stamp_ms, expire_max, clear_max);
+            Job::KeysRead(index, fetched, purpose)
         });
     }
 
@@ -179,32 +179,32 @@ impl Replica {
             let frozen = self.machine.keyspace().rehearsal();
             self.read_elsewhere(move || {
                 // Applying the entry meets an error again, and reports it.
-                let (_failure, thawed) = frozen.try_out(|state| rehearsal::run(state, &bytes));
-                Job::KeysRead(index, thawed, For::Now)
+                let (_failure, fetched) = frozen.try_out(|state| rehearsal::run(state, &bytes));
+                Job::KeysRead(index, fetched, For::Now)
             });
             return false;
         }
         let Some(housekeep) = read_set.housekeep else { return true };
-        self.rounds.rehearse(index, self.env.clock.now());
+        self.cleanup.rehearse(index, self.env.clock.now());
         self.rehearse(index, housekeep, For::Now);
         false
     }
 
     /// The records for the entry at `index` have arrived.
-    pub(crate) fn keys_read(&mut self, index: Index, thawed: Thawed, purpose: For) {
+    pub(crate) fn keys_read(&mut self, index: Index, fetched: FetchedRecords, purpose: For) {
         let (keyspace, queue) = (self.machine.keyspace_mut(), &mut self.apply_queue);
         let first = queue.entries.front().map_or(Index(0), |waiting| waiting.entry.index);
         let at = usize::try_from(index.0.wrapping_sub(first.0)).unwrap_or(usize::MAX);
         let waiting = queue.entries.get_mut(at).and_then(|waiting| waiting.read_set.as_mut());
         let is_next = purpose == For::Now && at == 0 && waiting.is_some();
         let Some(read_set) = waiting.or(queue.early.get_mut(&index)) else {
-            return keyspace.thaw(thawed);
+            return keyspace.admit(fetched);
         };
         read_set.fetching = read_set.fetching.saturating_sub(1);
         if !is_next {
-            return keyspace.thaw(thawed);
+            return keyspace.admit(fetched);
         }
-        match keyspace.hold(thawed) {
+        match keyspace.hold(fetched) {
             Ok(true) => {}
             // A flush has ended meanwhile: once more.
             Ok(false) => read_set.rehearsed = false,

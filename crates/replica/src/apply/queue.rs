@@ -91,17 +91,17 @@ impl Replica {
     /// On a full disk no flush ends, but reads must see committed entries, so the engine takes them
     /// anyway. They are few, because no new ones are accepted, and they are in memory already.
     fn takes_committed(&self) -> bool {
-        self.machine.has_room() || self.machine.keyspace().engine().stats().disk_full
+        self.machine.has_space() || self.machine.keyspace().engine().stats().disk_full
     }
 
     /// Tells the group whether it may accept more entries.
     pub(crate) fn judge_crowd(&mut self) {
-        let full = !self.machine.has_room();
+        let full = !self.machine.has_space();
         if full {
             let now = self.now();
-            self.storage.note_no_room(now);
+            self.storage.note_no_space(now);
         } else {
-            self.storage.note_room();
+            self.storage.note_space();
         }
         let crowded = full || self.apply_queue.bytes > BYTES_MAX;
         if crowded != std::mem::replace(&mut self.apply_queue.crowded, crowded) {

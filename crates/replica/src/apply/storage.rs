@@ -18,7 +18,7 @@ use std::time::Duration;
 
 use quorate_consensus::{Configuration, Index, SnapshotMark};
 use quorate_engine::{Background, EngineError};
-use quorate_keyspace::{Budget, Frozen, Thawed};
+use quorate_keyspace::{Budget, FetchedRecords, Frozen};
 
 use crate::apply::queue::state::ApplyQueue;
 use crate::entry::Parts;
@@ -43,7 +43,7 @@ const REPLAYED_SHARE: u64 = 2;
 const REPLAYED_BYTES_MIN: u64 = 1024 * 1024;
 /// The pause between two attempts to write to a full disk.
 const RETRY: Duration = Duration::from_secs(5);
-/// How often the engine looks for room to give back.
+/// How often the engine looks for space to give back.
 const TIDIED_EVERY: Duration = Duration::from_secs(1);
 
 /// The engine's failure, which ends the replica.
@@ -72,7 +72,7 @@ impl Replica {
 
     /// True when the engine can't take more because the disk is full.
     pub(crate) fn is_engine_full(&self) -> bool {
-        !self.machine.has_room() && self.machine.keyspace().engine().stats().disk_full
+        !self.machine.has_space() && self.machine.keyspace().engine().stats().disk_full
     }
 
     /// Starts the engine's due background work.
@@ -129,7 +129,7 @@ impl Replica {
         if group.snapshot().is_none_or(|known| known.index < durable) {
             group.snapshot_made(SnapshotMark { index: durable, term, configuration });
         }
-        let bytes_kept = self.settings.bytes_kept().min(self.snapshots.room.log_bytes() / 8);
+        let bytes_kept = self.settings.bytes_kept().min(self.snapshots.disk_share.log_bytes() / 8);
         let cut = group.cut_before(durable, self.settings.entries_kept, bytes_kept);
         group.compact(cut).map_err(|error| Stop(error.to_string()))?;
         tracing::debug!(index = durable.0, "engine flushed");
@@ -138,7 +138,7 @@ impl Replica {
 
     /// On each tick: flushes if the log has grown, offers the present state to a follower that
     /// needs it, and retries a full disk.
-    pub(crate) fn tend_storage(&mut self) -> Result<(), Stop> {
+    pub(crate) fn tick_storage(&mut self) -> Result<(), Stop> {
         let now = self.now();
         self.cut_what_is_kept(self.storage.durable)?;
         let Some(group) = &mut self.group else { return Ok(()) };
@@ -154,7 +154,7 @@ impl Replica {
         let log_bytes = group.log_bytes_since(self.storage.durable.max(self.storage.checkpoint));
         let log_bytes = log_bytes.max(self.snapshots.replay_bytes());
         let most = self.settings.snapshot_log_bytes;
-        let limit = most.min(self.snapshots.room.log_bytes()) / REPLAYED_SHARE;
+        let limit = most.min(self.snapshots.disk_share.log_bytes()) / REPLAYED_SHARE;
         let limit = limit.max(most.min(REPLAYED_BYTES_MIN));
         let full = self.machine.keyspace().engine().stats().disk_full;
         if full && now < self.storage.retry_at {
@@ -165,9 +165,9 @@ impl Replica {
         }
         let applied = self.machine.applied();
         // Deleted and overwritten data free their space only after a flush.
-        let room = &self.snapshots.room;
-        let is_time = now >= self.storage.retry_at || room.is_sparing();
-        let frees = room.takes_too_much() && is_time && applied > self.storage.checkpoint;
+        let disk_share = &self.snapshots.disk_share;
+        let is_time = now >= self.storage.retry_at || disk_share.is_sparing();
+        let frees = disk_share.takes_too_much() && is_time && applied > self.storage.checkpoint;
         if full || log_bytes > limit || frees {
             (self.storage.checkpoint, self.snapshots.replay_records) = (applied, 0);
             self.storage.retry_at = now + RETRY;
@@ -176,7 +176,7 @@ impl Replica {
         }
         if self.storage.tidied_at.is_none_or(|at| now.since(at) >= TIDIED_EVERY) {
             self.storage.tidied_at = Some(now);
-            let free_bytes = self.snapshots.room.free_bytes();
+            let free_bytes = self.snapshots.disk_share.free_bytes();
             if let Some(background) = self.machine.background() {
                 background.tidy(free_bytes);
             }
@@ -282,8 +282,8 @@ impl Replica {
     ) -> Result<(), Stop> {
         self.scripts.reads.end(number);
         let answered = answered.map_err(|error| stop_for_engine(&error))?;
-        let Answered { reads, frozen, thawed } = *answered;
-        self.machine.keyspace_mut().thaw(thawed);
+        let Answered { reads, frozen, fetched } = *answered;
+        self.machine.keyspace_mut().admit(fetched);
         // Clients that timed out have their answer already.
         let Some(batch) = self.storage.cold.remove(&number) else {
             self.free(Box::new(reads));
@@ -332,8 +332,8 @@ impl Replica {
         self.storage.asking_due = true;
         let rehearsal = self.machine.keyspace().rehearsal();
         self.read_elsewhere(move || {
-            let (due, thawed) = rehearsal.due(now_ms);
-            Job::HousekeepingDue(due, thawed)
+            let (due, fetched) = rehearsal.due(now_ms);
+            Job::HousekeepingDue(due, fetched)
         });
     }
 
@@ -341,10 +341,10 @@ impl Replica {
     pub(crate) fn told_whether_due(
         &mut self,
         due: Result<bool, EngineError>,
-        thawed: Thawed,
+        fetched: FetchedRecords,
     ) -> Result<(), Stop> {
         self.storage.asking_due = false;
-        self.machine.keyspace_mut().thaw(thawed);
+        self.machine.keyspace_mut().admit(fetched);
         let due = due.map_err(|error| stop_for_engine(&error))?;
         self.storage.not_due_at = (!due).then(|| self.now());
         self.housekeep |= due && self.is_leading();
@@ -358,7 +358,7 @@ fn answer_frozen(frozen: Frozen, bytes: &[u8], now_ms: u64) -> Result<Answered, 
     Ok(if reads.iter().all(|read| read.outcome.is_some()) {
         Answered::ended(reads, frozen.end())
     } else {
-        Answered { reads, frozen: Some(frozen), thawed: Thawed::default() }
+        Answered { reads, frozen: Some(frozen), fetched: FetchedRecords::default() }
     })
 }
 

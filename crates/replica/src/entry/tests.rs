@@ -111,17 +111,17 @@ fn what_takes_long_is_found_by_its_arguments_not_by_its_bytes() {
         out
     };
     let large = "v".repeat(8 * LONG_ARGS);
-    assert_eq!(Work::of_parts(&part(&["SET", "k", &large])).effort, Effort::Short);
+    assert_eq!(Work::of_parts(&part(&["SET", "k", &large])).cost, EntryCost::Short);
     let many = part(&[&["DEL"][..], &vec!["k"; LONG_ARGS]].concat());
-    assert_eq!(Work::of_parts(&many).effort, Effort::Long);
+    assert_eq!(Work::of_parts(&many).cost, EntryCost::Long);
     let calls = vec![call(&["SET", "k", "v"]); LONG_ARGS / 2];
     let mut block = Vec::new();
     put_transaction(&mut block, &Transaction { watches: vec![], calls, idempotency: None });
-    assert_eq!(Work::of_parts(&block).effort, Effort::Long);
+    assert_eq!(Work::of_parts(&block).cost, EntryCost::Long);
     let small = part(&["SET", "k", "v"]);
-    let checked = |parts: &[u8]| check_forwarded(parts).map(|(answers, it)| (answers, it.effort));
-    assert_eq!(checked(&small.repeat(LONG_ARGS)), Ok((LONG_ARGS, Effort::Short)));
-    assert_eq!(checked(&[small, many].concat()), Ok((2, Effort::Long)));
+    let checked = |parts: &[u8]| check_forwarded(parts).map(|(answers, it)| (answers, it.cost));
+    assert_eq!(checked(&small.repeat(LONG_ARGS)), Ok((LONG_ARGS, EntryCost::Short)));
+    assert_eq!(checked(&[small, many].concat()), Ok((2, EntryCost::Long)));
 }
 
 #[test]
@@ -131,7 +131,7 @@ fn an_entry_that_takes_long_says_so_and_is_one_that_versions_can_read_which_know
     put_command(&mut out, &call(&[&["DEL"][..], &vec!["k"; LONG_ARGS]].concat()).as_call());
     seal(&mut out, 7, 0);
     assert!(!is_long(&out));
-    mark(&mut out, Effort::Long);
+    mark(&mut out, EntryCost::Long);
     seal(&mut out, 7, 0x1122_3344_5566_7788);
     assert!(is_long(&out));
     assert_eq!(out.first(), Some(&1), "the format of all entries");
@@ -158,13 +158,13 @@ fn an_entry_says_whether_its_work_depends_on_what_its_keys_hold() {
         let mut body = Vec::new();
         put_command(&mut body, &call(words).as_call());
         out.extend_from_slice(&body);
-        mark(&mut out, Work::of_parts(&body).effort);
+        mark(&mut out, Work::of_parts(&body).cost);
         seal(&mut out, 5, 7);
         out
     };
     for words in [&["COPY", "from", "to"][..], &["LPOP", "l"], &["SINTERCARD", "1", "s"]] {
-        assert_eq!(effort(&entry(words)), Effort::ByState, "{words:?}");
+        assert_eq!(cost(&entry(words)), EntryCost::ByState, "{words:?}");
         assert!(!is_long(&entry(words)), "that depends on what is there");
     }
-    assert_eq!(effort(&entry(&["SET", "k", "v"])), Effort::Short);
+    assert_eq!(cost(&entry(&["SET", "k", "v"])), EntryCost::Short);
 }

@@ -11,7 +11,7 @@ use crate::apply::storage::stop_for_engine;
 use crate::entry::Parts;
 use crate::frames::Frame;
 use crate::read::outcome::{Outcome, outcome_of};
-use crate::read::reads::{Asker, Indexed, Question, ReadBatch, Round};
+use crate::read::reads::{Asker, Indexed, Question, ReadBatch, ReadRound};
 use crate::replica::{Replica, Stop};
 use crate::session::Waiter;
 use crate::users::state::rights_changed;
@@ -111,7 +111,7 @@ impl Replica {
         }
         let batch = self.reads.take();
         self.reads.rounds += 1;
-        self.reads.round = Some(Round { number, batch, askers });
+        self.reads.round = Some(ReadRound { number, batch, askers });
         true
     }
 
@@ -259,7 +259,7 @@ impl Replica {
             self.machine.hint(&mut parts);
             let part = parts.next().map_err(|error| Stop(format!("a read of ours: {error}")))?;
             let Some(part) = part else { break };
-            if !self.machine.keyspace().users().uphold(parts.grade()) {
+            if !self.machine.keyspace().users().uphold(parts.acl_version()) {
                 self.answer_read(waiter, Err(rights_changed()));
                 continue;
             }
@@ -325,7 +325,9 @@ impl Replica {
             start = cut.position();
             let number =
                 self.await_cold(ReadBatch { parts: bytes.clone(), waiters: vec![waiter], since });
-            self.with_scripts(|it, on| it.read_on_lane(on, number, now_ms, (bytes, cut.grade())));
+            self.with_scripts(|it, on| {
+                it.read_on_lane(on, number, now_ms, (bytes, cut.acl_version()));
+            });
         }
     }
 

@@ -13,13 +13,13 @@ use std::rc::Rc;
 use std::task::{Context, Poll, ready};
 
 use bytes::Bytes;
-use quorate_api::acl::Grade;
+use quorate_api::acl::AclVersion;
 use quorate_api::{
     Answer, Args, Call, CommandId, Consistency, ErrorCode, OwnedArgs, OwnedCall, Reply,
     Transaction, command,
 };
 use quorate_env::clock::Sleep;
-use quorate_keyspace::{DbKey, Patience, wish};
+use quorate_keyspace::{DbKey, Patience, blocked_on};
 
 use crate::availability::shutting_down;
 use crate::read::follow::state::{Bell, Follower};
@@ -57,7 +57,7 @@ pub struct Follow {
     /// It is to wait no more.
     is_over: bool,
     /// The rights under which it was checked.
-    grade: Grade,
+    acl_version: AclVersion,
 }
 
 impl std::fmt::Debug for Follow {
@@ -73,7 +73,7 @@ impl Follow {
         if call.spec.id != CommandId::Xread {
             return None;
         }
-        let until = match wish(call.spec, call.args)?.patience {
+        let until = match blocked_on(call.spec, call.args)?.patience {
             Patience::Forever => None,
             Patience::For(time) => replica.now().0.checked_add(time).map(quorate_env::Mono),
         };
@@ -106,8 +106,8 @@ impl Follow {
         let call = OwnedCall { spec: call.spec, db, args, consistency, idempotency: None };
         let alarm = until.map(|until| replica.env.clock.sleep_until(until));
         let (has_waited, is_over) = (false, false);
-        let grade = pipeline.grade();
-        Some(Self { call, number, bell, stage, ahead, alarm, has_waited, is_over, grade })
+        let acl_version = pipeline.acl_version();
+        Some(Self { call, number, bell, stage, ahead, alarm, has_waited, is_over, acl_version })
     }
 
     /// The next answer of its session, and whether it is that of this read.
@@ -169,7 +169,7 @@ impl Follow {
     /// Repeats the read; `Err` is the answer if that is not allowed. The session's rights may have
     /// changed since the read was checked.
     fn read(&mut self, replica: &mut Replica, pipeline: &Pipeline) -> Result<(), Answer> {
-        if pipeline.grade() != self.grade {
+        if pipeline.acl_version() != self.acl_version {
             return Err(Err(rights_changed()));
         }
         // Order matters: a change from now on must cause another read.

@@ -24,7 +24,7 @@ use crate::failure;
 use crate::frames::Frame;
 use crate::read::forwarded_reads::state::{Sent, Taken};
 use crate::replica::Replica;
-use crate::session::{CommandKind, Pipeline, Reach, Turn};
+use crate::session::{CommandKind, Pipeline, ReadCost, Turn};
 
 /// The most reads that a member has at the leader at a time. The others wait on the member.
 const PASSED_MAX: usize = 32;
@@ -47,7 +47,7 @@ impl Replica {
 
     /// Finds the reads that wait for entries which this node can't store.
     fn pass_unreachable(&mut self) {
-        if self.reads.indexed.is_empty() || self.is_leading() || !self.lacks_room() {
+        if self.reads.indexed.is_empty() || self.is_leading() || !self.lacks_space() {
             return;
         }
         let applied = self.machine.applied();
@@ -72,7 +72,7 @@ impl Replica {
         if !self.forwarded_reads.has_waiting() {
             return false;
         }
-        if self.is_leading() || !self.lacks_room() {
+        if self.is_leading() || !self.lacks_space() {
             self.reads.put_back(self.forwarded_reads.take_waiting());
             return true;
         }
@@ -96,8 +96,8 @@ impl Replica {
     }
 
     /// On each tick: sends lost reads again, and fails those that are overdue.
-    pub(crate) fn tend_passed(&mut self) {
-        self.forwarded_reads.told &= self.lacks_room();
+    pub(crate) fn tick_forwarded_reads(&mut self) {
+        self.forwarded_reads.told &= self.lacks_space();
         let (now, leader) = (self.now(), self.leader());
         // Long enough for a large answer, short enough for two more attempts.
         let limit = self.settings.patience / 3;
@@ -105,12 +105,12 @@ impl Replica {
             .take_back(|sent| Some(sent.leader) != leader || now.since(sent.at) > limit);
         let Some(limit) = now.0.checked_sub(self.patience()) else { return };
         let error =
-            self.no_room("it has fallen behind the leader, and the leader did not answer for it");
+            self.no_space("it has fallen behind the leader, and the leader did not answer for it");
         let overdue = self.forwarded_reads.take_overdue(Mono(limit));
         self.answer_all(overdue, &error);
     }
 
-    /// A member without room passes a read to us.
+    /// A member without space passes a read to us.
     pub(crate) fn read_passed(&mut self, from: NodeId, number: u64, part: &[u8]) {
         // This node does not lead. The member sends the read again when it knows the leader.
         if self.group.as_ref().is_none_or(|group| group.role() != GroupRole::Leader) {
@@ -133,7 +133,7 @@ impl Replica {
             return;
         }
         let pipeline = Pipeline::default();
-        let kind = CommandKind::Read(Consistency::Linearizable, Reach::Wide);
+        let kind = CommandKind::Read(Consistency::Linearizable, ReadCost::Wide);
         let Turn::Go(waiter) = pipeline.enter(kind) else { return };
         self.take_read(Consistency::Linearizable, waiter, |out| out.extend_from_slice(part));
         self.forwarded_reads.taken.push(Taken { from, number, pipeline });

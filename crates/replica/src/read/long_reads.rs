@@ -11,7 +11,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 use quorate_api::Error;
 use quorate_engine::EngineError;
 use quorate_env::Mono;
-use quorate_keyspace::{Budget, Frozen, Thawed};
+use quorate_keyspace::{Budget, FetchedRecords, Frozen};
 
 use crate::apply::storage::read_frozen;
 use crate::jobs::Job;
@@ -35,7 +35,7 @@ fn answer(
     // The last one ends it.
     let frozen =
         Arc::into_inner(state).map(|it| it.into_inner().unwrap_or_else(PoisonError::into_inner));
-    Ok(Answered::ended(reads, frozen.map_or_else(Thawed::default, Frozen::end)))
+    Ok(Answered::ended(reads, frozen.map_or_else(FetchedRecords::default, Frozen::end)))
 }
 
 impl Replica {
@@ -94,7 +94,7 @@ impl Replica {
     }
 
     /// On each tick: continues for clients that have taken their answers, and fails overdue reads.
-    pub(crate) fn tend_long_reads(&mut self) {
+    pub(crate) fn tick_long_reads(&mut self) {
         let patience = self.settings.patience.saturating_mul(PATIENCE_TIMES);
         let limit = Mono(self.now().0.saturating_sub(patience));
         let waiting = &mut self.storage.long_reads.waiting;

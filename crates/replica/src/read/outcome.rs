@@ -2,7 +2,7 @@
 
 use quorate_api::Reply;
 use quorate_engine::EngineError;
-use quorate_keyspace::{Budget, Frozen, Read, Thawed, reply_too_large};
+use quorate_keyspace::{Budget, FetchedRecords, Frozen, Read, reply_too_large};
 
 use crate::entry::{Command, Part};
 use crate::session::bytes_of;
@@ -78,17 +78,17 @@ pub(crate) struct Answered {
     pub(crate) reads: Vec<Done>,
     /// The state that was used, if a read still needs it.
     pub(crate) frozen: Option<Frozen>,
-    pub(crate) thawed: Thawed,
+    pub(crate) fetched: FetchedRecords,
 }
 
 impl Answered {
     /// One read that has ended, and what its state had to read.
-    pub(crate) fn one(outcome: Outcome, bytes: usize, thawed: Thawed) -> Self {
-        Self::ended(vec![Done::new(Some(outcome), bytes)], thawed)
+    pub(crate) fn one(outcome: Outcome, bytes: usize, fetched: FetchedRecords) -> Self {
+        Self::ended(vec![Done::new(Some(outcome), bytes)], fetched)
     }
 
     /// Reads that have all ended.
-    pub(crate) fn ended(reads: Vec<Done>, thawed: Thawed) -> Self {
-        Self { reads, frozen: None, thawed }
+    pub(crate) fn ended(reads: Vec<Done>, fetched: FetchedRecords) -> Self {
+        Self { reads, frozen: None, fetched }
     }
 }

@@ -51,7 +51,7 @@ pub(crate) struct Asker {
 
 /// A round under way, at the leader.
 #[derive(Debug)]
-pub(crate) struct Round {
+pub(crate) struct ReadRound {
     pub(crate) number: u64,
     pub(crate) batch: ReadBatch,
     pub(crate) askers: Vec<Asker>,
@@ -92,7 +92,7 @@ pub(crate) struct Reads {
     /// True while one of `gathering` insists on more than a lease.
     strict: bool,
     pub(crate) askers: Vec<Asker>,
-    pub(crate) round: Option<Round>,
+    pub(crate) round: Option<ReadRound>,
     pub(crate) question: Option<Question>,
     pub(crate) indexed: VecDeque<Indexed>,
     /// Numbers begin at the epoch: an answer to the process before a restart is not ours.

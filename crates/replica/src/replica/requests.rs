@@ -75,7 +75,7 @@ impl Replica {
 
     /// What gossip says: the smallest memory limit, and the members whose disks are full.
     pub fn set_cluster_limits(&mut self, memory_limit: u64, full_disks: BTreeSet<NodeId>) {
-        (self.memory_limit, self.without_room) = (memory_limit, full_disks);
+        (self.memory_limit, self.without_space) = (memory_limit, full_disks);
     }
 
     /// Changes [`crate::Settings::busy_reply_threshold`], also for the script that runs.

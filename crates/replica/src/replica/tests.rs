@@ -6,13 +6,13 @@ mod world;
 use std::sync::Arc;
 use std::task::{Context, Poll};
 
-use quorate_api::acl::{DEFAULT_USER, Grade};
+use quorate_api::acl::{AclVersion, DEFAULT_USER};
 use quorate_api::{Consistency, Idempotency, OwnedCall, Reply};
 
 use self::world::World;
 use super::*;
 use crate::read::follow::Follow;
-use crate::session::{CommandKind, Reach, Turn};
+use crate::session::{CommandKind, ReadCost, Turn};
 
 #[test]
 fn what_has_happened_to_keys_is_not_told_again_after_a_restart() {
@@ -75,7 +75,7 @@ fn entries_that_have_waited_for_a_long_one_or_for_a_restart_are_applied_in_small
         }
     }
     assert_eq!(world.replica.apply_queue.unapplied().count(), 13);
-    world.replica.tend_commands().unwrap();
+    world.replica.tick_commands().unwrap();
     long_entry.unwrap()();
     let (patience, before) = (world.replica.settings.patience, world.replica.machine.applied());
     world.replica.take_report(world.finished.try_recv().unwrap()).unwrap();
@@ -125,7 +125,7 @@ fn a_stale_read_does_not_overtake_one_of_its_session_that_had_to_wait() {
     world.read_stale();
     let session = world.clients[0].1.clone();
     // Another member has answered a read of this session from the next entry.
-    let kind = CommandKind::Read(Consistency::Linearizable, Reach::Keys);
+    let kind = CommandKind::Read(Consistency::Linearizable, ReadCost::Keys);
     let Turn::Go(earlier) = session.enter(kind) else { panic!("it is held") };
     earlier.answer(Ok(Reply::Nil), world.replica.machine.applied().0 + 1);
     let is_immediate = |world: &mut World| {
@@ -144,20 +144,20 @@ fn a_stale_read_does_not_overtake_one_of_its_session_that_had_to_wait() {
     assert!(is_immediate(&mut world));
 }
 
-/// From now on `default` has a record, which gives it its grade.
-fn put_default(world: &mut World) -> Grade {
+/// From now on `default` has a record, which gives it its ACL version.
+fn put_default(world: &mut World) -> AclVersion {
     world.command("ACL.PUT default 0 0 on");
     world.settle();
-    world.replica.machine.keyspace().users().get(DEFAULT_USER).unwrap().grade
+    world.replica.machine.keyspace().users().get(DEFAULT_USER).unwrap().acl_version
 }
 
 #[test]
 fn a_request_that_default_repeats_is_the_same_when_it_has_a_record() {
     let mut world = World::new();
     world.pass_ms(1500);
-    let ask = |world: &mut World, grade| {
+    let ask = |world: &mut World, acl_version| {
         let pipeline = world.replica.open_session();
-        pipeline.act_under(grade);
+        pipeline.act_under(acl_version);
         let name = Idempotency { client: "c".into(), sequence: 1 };
         let call = OwnedCall::new(["INCR", "n"]).unwrap();
         let call = OwnedCall { idempotency: Some(name), ..call };
@@ -165,9 +165,9 @@ fn a_request_that_default_repeats_is_the_same_when_it_has_a_record() {
         world.settle();
         pipeline.poll_answer(&mut Context::from_waker(Waker::noop()))
     };
-    assert_eq!(ask(&mut world, Grade::IMPLIED), Poll::Ready(Ok(Reply::Int(1))));
-    let grade = put_default(&mut world);
-    assert_eq!(ask(&mut world, grade), Poll::Ready(Ok(Reply::Int(1))));
+    assert_eq!(ask(&mut world, AclVersion::IMPLIED), Poll::Ready(Ok(Reply::Int(1))));
+    let acl_version = put_default(&mut world);
+    assert_eq!(ask(&mut world, acl_version), Poll::Ready(Ok(Reply::Int(1))));
 }
 
 #[test]
@@ -175,14 +175,14 @@ fn a_read_that_waits_is_not_repeated_under_rights_that_came_later() {
     let mut world = World::new();
     world.pass_ms(1500);
     let pipeline = world.replica.open_session();
-    pipeline.act_under(Grade::IMPLIED);
+    pipeline.act_under(AclVersion::IMPLIED);
     let call = OwnedCall::new("XREAD BLOCK 0 STREAMS s 0".split(' ')).unwrap();
     let mut follow = Follow::begin(&mut world.replica, &pipeline, &call.as_call()).unwrap();
     world.settle();
     let cx = &mut Context::from_waker(Waker::noop());
     assert!(follow.poll(&mut world.replica, &pipeline, cx).is_pending());
-    let grade = put_default(&mut world);
-    pipeline.act_under(grade);
+    let acl_version = put_default(&mut world);
+    pipeline.act_under(acl_version);
     world.command("XADD s 1-1 a b");
     world.settle();
     let answer = follow.poll(&mut world.replica, &pipeline, cx);

@@ -176,16 +176,16 @@ impl Replica {
         self.log.borrow().delay()
     }
 
-    /// True when this node's disk has no room for another entry, neither its clients' nor the
+    /// True when this node's disk has no space for another entry, neither its clients' nor the
     /// leader's, or for the state that the leader sends.
-    pub fn lacks_room(&self) -> bool {
+    pub fn lacks_space(&self) -> bool {
         self.is_engine_full()
-            || self.group.as_ref().is_some_and(Group::lacks_room)
-            || (!self.is_leading() && self.snapshots.lacks_room(self.now()))
+            || self.group.as_ref().is_some_and(Group::lacks_space)
+            || (!self.is_leading() && self.snapshots.lacks_space(self.now()))
     }
 
     /// The error of a follower whose disk is full.
-    pub fn no_room(&self, what: &str) -> Error {
+    pub fn no_space(&self, what: &str) -> Error {
         let reason = format!(
             "the disk of this node is full, so {what}; free space on it, or ask another node"
         );

@@ -118,11 +118,11 @@ impl Scripts {
                 format,
                 node: &node,
             };
-            let (made, thawed) = rehearsal.try_out(|keyspace| {
+            let (made, fetched) = rehearsal.try_out(|keyspace| {
                 let mut lua = Interpreter::new(limits);
                 trial::make_entry(keyspace, &mut lua, bytes, count, &bounds)
             });
-            Job::Tried { number, made, thawed }
+            Job::Tried { number, made, fetched }
         });
         let told_at = since;
         let trying = Trying { number, taken, last, since, told_at, killed, is_given_up };

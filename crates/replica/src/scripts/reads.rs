@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use bytes::Bytes;
-use quorate_api::acl::{Grade, Known};
+use quorate_api::acl::{AclVersion, Known};
 use quorate_api::limits::OUTPUT_BYTES_MAX;
 use quorate_api::{Args, OwnedArgs, Reply, Spec};
 use quorate_engine::EngineError;
@@ -53,7 +53,7 @@ impl Scripts {
             time_us: clock.wall_us(),
             seed: Cell::new(on.env.rng.next_u64()),
             format: on.machine.catalog().format(),
-            user: on.machine.keyspace().users().of_grade(parts.grade()).cloned(),
+            user: on.machine.keyspace().users().of_acl_version(parts.acl_version()).cloned(),
         };
         let outcome =
             outcome_of(part, budget, |command| reader.read(&state, command, parts.args(command)));
@@ -68,7 +68,7 @@ impl Scripts {
         on: &Borrowed<'_>,
         number: u64,
         now_ms: u64,
-        (bytes, grade): (Vec<u8>, Grade),
+        (bytes, acl_version): (Vec<u8>, AclVersion),
     ) {
         let killed = Arc::clone(self.reads.killed.entry(number).or_default());
         let (frozen, time_us) = (on.machine.keyspace().freeze(), on.env.clock.wall_us());
@@ -77,7 +77,7 @@ impl Scripts {
         let (seed, node) = (on.env.rng.next_u64(), ScriptNode::of(on, &self.shared));
         let memory_bytes =
             memory::spare_bytes(on.machine.keyspace(), on.settings).min(OUTPUT_BYTES_MAX as u64);
-        let user = on.machine.keyspace().users().of_grade(grade).cloned();
+        let user = on.machine.keyspace().users().of_acl_version(acl_version).cloned();
         on.jobs.run(&*on.lanes.script_reads, move || {
             let reader = Reader {
                 node,

@@ -22,7 +22,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use bytes::Bytes;
-use quorate_api::acl::{Grade, Known};
+use quorate_api::acl::{AclVersion, Known};
 use quorate_api::limits::{ENTRY_BYTES_MAX, ENTRY_BYTES_TARGET, ENTRY_COMMANDS_MAX};
 use quorate_api::{ErrorCode, Message, Reply};
 use quorate_consensus::planted::{self, Planted};
@@ -34,7 +34,7 @@ use quorate_script::{Interpreter, LogLevel, Session};
 use self::calls::{Caller, Calls, EntrySpace};
 use crate::apply::carry::{self, Name};
 use crate::apply::error::ApplyError;
-use crate::entry::{self, Command, Effort, EntryError, Part, Parts, Work};
+use crate::entry::{self, Command, EntryCost, EntryError, Part, Parts, Work};
 use crate::scripts::budget::ENTRY_RECORDS;
 use crate::scripts::node::ScriptNode;
 use crate::write::batch::Cut;
@@ -87,7 +87,7 @@ enum Stop {
     /// This part has no place in the entry; this is its reply. The others are tried anew without
     /// it.
     Without(usize, Reply),
-    /// The entry has become large, or has no room for this part: it ends there.
+    /// The entry has become large, or has no space for this part: it ends there.
     Full(Ending),
     /// Applying the entry will take long, and its seed does not say so.
     Unmarked,
@@ -169,7 +169,7 @@ pub(crate) fn make_entry(
             }
             Err(Stop::Unmarked) => {
                 let mut marked = input.to_vec();
-                entry::mark(&mut marked, Effort::Long);
+                entry::mark(&mut marked, EntryCost::Long);
                 input = marked.into();
             }
         }
@@ -283,7 +283,7 @@ impl Attempt<'_, '_, '_, '_> {
         let is_settled = {
             let keyspace = &*self.calls.borrow().keyspace;
             let stored = |(client, sequence, print)| keyspace.once_before(client, sequence, print);
-            !keyspace.users().uphold(parts.grade())
+            !keyspace.users().uphold(parts.acl_version())
                 || name.map(stored).transpose()?.flatten().is_some()
         };
         if !is_settled && let Some(refusal) = self.admit(nth, (parts, part), work)? {
@@ -292,7 +292,7 @@ impl Attempt<'_, '_, '_, '_> {
                     entry::put_refused_attempt(self.out, *ticket, &error.message);
                 }
                 // Without its name, so that it can be sent again.
-                _ => put_reply(self.out, parts.grade(), &refusal),
+                _ => put_reply(self.out, parts.acl_version(), &refusal),
             }
             return Ok(());
         }
@@ -300,7 +300,7 @@ impl Attempt<'_, '_, '_, '_> {
         if !part.is_tried() {
             self.out.extend_from_slice(part_bytes);
         } else if is_settled {
-            put_reply(self.out, parts.grade(), &Reply::Nil);
+            put_reply(self.out, parts.acl_version(), &Reply::Nil);
         }
         if is_settled {
             return Ok(());
@@ -338,7 +338,7 @@ impl Attempt<'_, '_, '_, '_> {
         self.ending.filter(|_| is_large || is_long).map_or(Ok(()), |ending| Err(Stop::Full(ending)))
     }
 
-    /// There is no room for what this script writes, publishes or answers.
+    /// There is no space for what this script writes, publishes or answers.
     fn full(&self, nth: usize) -> Stop {
         self.ending.map_or_else(|| Stop::Without(nth, too_much()), Stop::Full)
     }
@@ -364,16 +364,17 @@ impl Attempt<'_, '_, '_, '_> {
         if !reply_codec::encode(&reply, &mut self.reply, bytes.saturating_sub(calls.out.len())) {
             return Err(self.full(nth));
         }
-        if calls.is_long() && entry::effort(self.input) < Effort::Long {
+        if calls.is_long() && entry::cost(self.input) < EntryCost::Long {
             return Err(Stop::Unmarked);
         }
-        entry::put_grade(self.out, parts.grade());
+        entry::put_acl_version(self.out, parts.acl_version());
         entry::put_tried(self.out, &self.reply, calls.count, &calls.out);
         Ok(reply)
     }
 
     fn execute(&mut self, parts: &Parts<'_>, part: &Part) -> Result<Reply, Halted> {
-        self.user = self.calls.borrow().keyspace.users().of_grade(parts.grade()).cloned();
+        self.user =
+            self.calls.borrow().keyspace.users().of_acl_version(parts.acl_version()).cloned();
         match part {
             Part::Command(command) => self.command(parts, command),
             Part::Transaction { watches, commands } => {
@@ -428,11 +429,11 @@ fn commands_behind(parts: &[u8]) -> usize {
 }
 
 /// Appends a part that changes nothing, and has this reply unless applying it finds another.
-fn put_reply(out: &mut Vec<u8>, grade: Grade, reply: &Reply) {
+fn put_reply(out: &mut Vec<u8>, acl_version: AclVersion, reply: &Reply) {
     let mut encoded = Vec::new();
     let fits = reply_codec::encode(reply, &mut encoded, ENTRY_BYTES_MAX);
     assert!(fits, "a refusal is short");
-    entry::put_grade(out, grade);
+    entry::put_acl_version(out, acl_version);
     entry::put_tried(out, &encoded, 0, &[]);
 }
 
@@ -441,7 +442,7 @@ enum Halted {
     Stop(Stop),
     /// It leaves nothing behind, and this is its reply.
     Refused(Reply),
-    /// The entry has no room for it.
+    /// The entry has no space for it.
     Full,
 }
 

@@ -4,8 +4,8 @@ use super::*;
 use quorate_api::Reply;
 use std::task::Waker;
 
-const READ: CommandKind = CommandKind::Read(Consistency::Linearizable, Reach::Keys);
-const WIDE: CommandKind = CommandKind::Read(Consistency::Linearizable, Reach::Wide);
+const READ: CommandKind = CommandKind::Read(Consistency::Linearizable, ReadCost::Keys);
+const WIDE: CommandKind = CommandKind::Read(Consistency::Linearizable, ReadCost::Wide);
 
 fn answers(pipeline: &Pipeline) -> Vec<Reply> {
     let mut cx = Context::from_waker(Waker::noop());

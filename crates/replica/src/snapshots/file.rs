@@ -230,7 +230,7 @@ mod tests {
     }
 
     #[test]
-    fn whoever_reads_a_snapshot_learns_whether_the_engine_had_no_room_for_it() {
+    fn whoever_reads_a_snapshot_learns_whether_the_engine_had_no_space_for_it() {
         let mut keyspace = Keyspace::open(Box::new(MemoryEngine::new())).unwrap();
         keyspace.begin(Moment { index: 1, stamp_ms: 1, seed: 0 });
         keyspace.finish().unwrap();

@@ -62,7 +62,7 @@ impl Replica {
             let (taken, transfer) =
                 (lock(&receiver).take(from, &piece, || site.open()), piece.transfer);
             drop(piece);
-            // Order matters: there is room for the next snapshot's pieces while this one is
+            // Order matters: there is space for the next snapshot's pieces while this one is
             // restored.
             jobs.tell(Job::PieceTaken(payload_bytes));
             let job = match taken {
@@ -78,7 +78,7 @@ impl Replica {
         true
     }
 
-    /// On each tick: gives back the room of a snapshot whose sender has gone. The next leader may
+    /// On each tick: gives back the space of a snapshot whose sender has gone. The next leader may
     /// have the entries, and send no other one.
     pub(super) fn drop_abandoned_transfer(&mut self, now: Mono) {
         if self.snapshots.piece_at.take_if(|at| now.since(*at) > ABANDONED_AFTER).is_some() {
@@ -129,7 +129,7 @@ impl Replica {
     ) {
         match restored {
             Ok(restored) => {
-                (self.snapshots.arriving, self.snapshots.no_room_at) = (None, None);
+                (self.snapshots.arriving, self.snapshots.no_space_at) = (None, None);
                 if !self.settings.is_on_disk() {
                     self.snapshots.bytes = restored.bytes;
                 }
@@ -144,8 +144,8 @@ impl Replica {
     /// full.
     pub(crate) fn not_taken(&mut self, from: NodeId, transfer: u64, error: &NotTaken) {
         self.snapshots.arriving = None;
-        if error.no_room {
-            self.snapshots.no_room_at = Some(self.now());
+        if error.no_space {
+            self.snapshots.no_space_at = Some(self.now());
             tracing::warn!(
                 from = from.0,
                 error = error.why,

@@ -104,7 +104,7 @@ impl Replica {
         Ok((Source::View(Box::new(source)), mark))
     }
 
-    /// Reads the next pieces for links that have room.
+    /// Reads the next pieces for links that have space.
     pub fn feed_transfers(&mut self) -> bool {
         let mut any = false;
         for at in 0..self.snapshots.sending.len() {

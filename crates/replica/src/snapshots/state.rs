@@ -7,11 +7,11 @@ use quorate_consensus::snapshot::{Receiver, SnapshotStore};
 use quorate_consensus::{Index, NodeId};
 use quorate_env::Mono;
 
+use crate::snapshots::disk_share::state::DiskShare;
 use crate::snapshots::file::Restored;
 use crate::snapshots::pace::Pace;
 use crate::snapshots::receiving::landing::Landing;
 use crate::snapshots::receiving::state::Answer;
-use crate::snapshots::room::state::Room;
 use crate::snapshots::sending::state::Sending;
 
 /// The last attempt to make a snapshot, if it has failed.
@@ -46,11 +46,11 @@ pub(crate) struct Snapshots {
     pub(crate) installed: u64,
     /// The received bytes of the incoming snapshot, and its size if known.
     pub(crate) arriving: Option<(u64, Option<u64>)>,
-    /// When one was refused last because there was no room for it.
-    pub(super) no_room_at: Option<Mono>,
+    /// When one was refused last because there was no space for it.
+    pub(super) no_space_at: Option<Mono>,
     /// To a sender.
     pub(super) answer: Option<Answer>,
-    pub(crate) room: Room,
+    pub(crate) disk_share: DiskShare,
     /// The work of the entries since the last snapshot or flush that was asked for. A start would
     /// do it again.
     pub(crate) replay_records: u64,
@@ -61,7 +61,7 @@ pub(super) const RETRY: Duration = Duration::from_secs(5);
 
 impl Snapshots {
     /// The newest file in `store` has so many `bytes`.
-    pub(crate) fn new(store: SnapshotStore, room: Room, bytes: u64) -> Self {
+    pub(crate) fn new(store: SnapshotStore, disk_share: DiskShare, bytes: u64) -> Self {
         Self {
             receiver: Arc::default(),
             piece_at: None,
@@ -80,9 +80,9 @@ impl Snapshots {
             made: 0,
             installed: 0,
             arriving: None,
-            no_room_at: None,
+            no_space_at: None,
             answer: None,
-            room,
+            disk_share,
             replay_records: 0,
         }
     }
@@ -94,10 +94,10 @@ impl Snapshots {
         self.replay_records * BYTES_PER_RECORD
     }
 
-    /// True when this node recently had no room for the leader's snapshot. The leader keeps
+    /// True when this node recently had no space for the leader's snapshot. The leader keeps
     /// retrying.
-    pub(crate) fn lacks_room(&self, now: Mono) -> bool {
-        self.no_room_at.is_some_and(|at| now.since(at) < 2 * RETRY)
+    pub(crate) fn lacks_space(&self, now: Mono) -> bool {
+        self.no_space_at.is_some_and(|at| now.since(at) < 2 * RETRY)
     }
 
     /// Leadership is lost: the next leader sends its own.

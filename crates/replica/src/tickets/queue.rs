@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use quorate_api::limits::ENTRY_BYTES_TARGET;
 use quorate_consensus::{NodeId, Term};
-use quorate_keyspace::{Change, DbKey, Good, Keyspace, Wish, awaited_keys, wish};
+use quorate_keyspace::{AwaitedKind, BlockedOn, Change, DbKey, Keyspace, awaited_keys, blocked_on};
 
 use crate::entry::{self, EntryError, Work};
 use crate::tickets::message::TicketEpoch;
@@ -32,7 +32,7 @@ struct Ticket {
 }
 
 /// A key at which commands wait, and the type that they wait for.
-type Place = (DbKey, Good);
+type Place = (DbKey, AwaitedKind);
 
 /// The attempts that go into the next entry.
 #[derive(Debug, Default)]
@@ -120,16 +120,17 @@ impl Queue {
     ) -> Result<(), EntryError> {
         let (parts, command) = entry::check_waiting(part)?;
         let args = parts.args(&command);
-        let wish = wish(command.spec, args).ok_or_else(|| parts.wrong("nothing to wait for"))?;
-        let Wish { good, most, .. } = wish;
-        let place = |at| ((command.db, args.at(at).into()), good.clone());
+        let blocked_on =
+            blocked_on(command.spec, args).ok_or_else(|| parts.wrong("nothing to wait for"))?;
+        let BlockedOn { kind, most, .. } = blocked_on;
+        let place = |at| ((command.db, args.at(at).into()), kind.clone());
         let keys: Vec<Place> = awaited_keys(command.spec, args).map(place).collect();
         self.leave(ticket, keyspace);
         for place in &keys {
             let ((db, key), _) = place;
             keyspace.listen(*db, key);
             self.places.entry(place.clone()).or_default().insert(ticket);
-            if matches!(good, Good::EntriesOrIdle(..)) {
+            if matches!(kind, AwaitedKind::EntriesOrIdle(..)) {
                 self.idle_checks.entry(place.clone()).or_default();
             }
             // Something may have come since it looked.
@@ -179,7 +180,7 @@ impl Queue {
             return self.stirred.extend(self.places.keys().cloned());
         }
         for key in changes.iter().filter_map(Change::record) {
-            let places = self.places.range((key.clone(), Good::Elements)..);
+            let places = self.places.range((key.clone(), AwaitedKind::Elements)..);
             let at_key = places.map(|(place, _)| place).take_while(|place| place.0 == *key);
             self.stirred.extend(at_key.cloned());
         }
@@ -194,7 +195,7 @@ impl Queue {
             due.select_nth_unstable_by_key(IDLE_CHECKS_MAX, |(_, at)| **at);
         }
         for (place, check_ms) in due.into_iter().take(IDLE_CHECKS_MAX) {
-            let ((db, key), Good::EntriesOrIdle(group, idle_ms)) = place else { continue };
+            let ((db, key), AwaitedKind::EntriesOrIdle(group, idle_ms)) = place else { continue };
             let first_ms = keyspace.first_delivery_ms(*db, key, group);
             let idle_at = |first_ms: u64| first_ms.saturating_add(*idle_ms);
             let idle_at = first_ms.map(|first_ms| first_ms.map_or(u64::MAX, idle_at));
@@ -227,8 +228,8 @@ impl Queue {
 
     fn choose(&mut self, place: &Place, keyspace: &Keyspace) {
         let Some(waiting) = self.places.get(place) else { return };
-        let ((db, key), good) = place;
-        let mut left = keyspace.supply(*db, key, good, waiting.len() as u64);
+        let ((db, key), kind) = place;
+        let mut left = keyspace.supply(*db, key, kind, waiting.len() as u64);
         for ticket in waiting {
             if left == 0 {
                 return;

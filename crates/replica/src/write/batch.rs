@@ -16,7 +16,7 @@ use quorate_env::Mono;
 use quorate_keyspace::Keyspace;
 
 use crate::apply::machine::Owner;
-use crate::entry::{self, Command, Effort, Part, Parts, Work};
+use crate::entry::{self, Command, EntryCost, Part, Parts, Work};
 use crate::session::{Scale, Waiter};
 use crate::tickets::queue::{ATTEMPTS_MAX, Attempts};
 use crate::write::free_space::Bounds;
@@ -221,8 +221,8 @@ impl Taken {
             entry::put_origin(&mut bytes, one.from, one.number, one.answers);
             bytes.extend_from_slice(&one.parts);
         }
-        let inbound = self.inbound.iter().map(|one| one.work.effort).max().unwrap_or_default();
-        entry::mark(&mut bytes, self.batch.work.effort.max(inbound).max(attempts.work.effort));
+        let inbound = self.inbound.iter().map(|one| one.work.cost).max().unwrap_or_default();
+        entry::mark(&mut bytes, self.batch.work.cost.max(inbound).max(attempts.work.cost));
         bytes
     }
 }
@@ -281,7 +281,7 @@ pub(crate) struct Writes {
     /// The last forward taken from each member: an older one that comes late must not overtake it.
     taken: BTreeMap<NodeId, u64>,
     inbound_bytes: usize,
-    /// The last entry had no room for what members have forwarded: the next one has.
+    /// The last entry had no space for what members have forwarded: the next one has.
     is_their_turn: bool,
     /// The next entry waits for a trial, because it may not fit into the free space.
     pub(crate) needs_trial: bool,
@@ -370,7 +370,7 @@ impl Batch {
         let mut parts = Parts::bare(&self.parts, Vec::new());
         let is_unbounded = |part: Part| {
             let is_wide = |one: &Command| one.spec.flags.has(Flags::TRIED | Flags::COPIES);
-            part.commands().iter().any(is_wide) || Work::of(&part, 0).effort == Effort::Long
+            part.commands().iter().any(is_wide) || Work::of(&part, 0).cost == EntryCost::Long
         };
         std::iter::from_fn(|| parts.next().ok()?).any(is_unbounded)
     }
@@ -447,7 +447,7 @@ impl Writes {
     fn choose_next(&self) -> (bool, usize) {
         let own = self.open.front().map_or(0, |batch| batch.parts.len());
         let first = self.inbound.first().map_or(0, |one| one.parts.len());
-        // If one entry has no room for both they take turns, so neither waits for long.
+        // If one entry has no space for both they take turns, so neither waits for long.
         let takes_own = !self.is_their_turn || first == 0;
         if takes_own && own > 0 && own + first > BOTH_BYTES_MAX {
             return (true, 0);
@@ -455,9 +455,9 @@ impl Writes {
         // The rest goes into the next entry.
         let mut work = Work::default();
         let fits = |(nth, one): &(usize, &Forwarded)| {
-            let has_room = work.bytes + one.parts.len() < INBOUND_BYTES_MAX && !work.is_enough();
+            let has_space = work.bytes + one.parts.len() < INBOUND_BYTES_MAX && !work.is_enough();
             work.add(Work { bytes: one.parts.len(), ..one.work });
-            *nth == 0 || has_room
+            *nth == 0 || has_space
         };
         (takes_own, self.inbound.iter().enumerate().take_while(fits).count())
     }
@@ -728,7 +728,7 @@ impl Writes {
         self.inbound = inbound;
     }
 
-    /// Puts back what the last entry had no room for.
+    /// Puts back what the last entry had no space for.
     pub(crate) fn give_back_rest(&mut self, rest: Taken) {
         self.is_their_turn = !rest.inbound.is_empty();
         self.give_back(rest);

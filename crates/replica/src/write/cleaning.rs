@@ -86,7 +86,7 @@ impl Allowance {
 
 /// The limits of one round.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Round {
+pub(crate) struct CleanupBatch {
     pub(crate) expire_max: usize,
     pub(crate) clear_max: usize,
 }
@@ -94,7 +94,7 @@ pub(crate) struct Round {
 /// The leader's rounds of housekeeping. They run one at a time, except those that go with clients'
 /// writes.
 #[derive(Debug)]
-pub(crate) struct Rounds {
+pub(crate) struct CleanupPace {
     allowance: Allowance,
     /// The entry that has one, until it is applied.
     under_way: Option<Index>,
@@ -120,7 +120,7 @@ pub(crate) struct Rounds {
     records_put: u64,
 }
 
-impl Rounds {
+impl CleanupPace {
     pub(crate) fn new(engine: EngineKind) -> Self {
         let (times_written_max, short_round) = match engine {
             EngineKind::Disk => (TIMES_WRITTEN_MAX_ON_DISK, SHORT_ROUND_ON_DISK),
@@ -166,7 +166,7 @@ impl Rounds {
     }
 
     /// Starts the round for the entry at `index`. `records_put` counts what clients have added.
-    pub(crate) fn begin(&mut self, index: Index, now: Mono, records_put: u64) -> Round {
+    pub(crate) fn begin(&mut self, index: Index, now: Mono, records_put: u64) -> CleanupBatch {
         // If several rounds are under way, the first one tells whether more is left.
         if self.under_way.is_none() {
             (self.under_way, self.proposed_at, self.rehearsed_at) = (Some(index), now, None);
@@ -180,7 +180,7 @@ impl Rounds {
         let for_writes = self.owed.min(CLEAR_MAX * written.max(CLEAR_TIMES_MAX));
         let clear_max = for_writes.max(CLEAR_MAX * self.clear_times);
         self.owed = self.owed.saturating_sub(clear_max);
-        Round { expire_max: EXPIRE_MAX * self.times.max(self.times_written), clear_max }
+        CleanupBatch { expire_max: EXPIRE_MAX * self.times.max(self.times_written), clear_max }
     }
 
     /// True when the entry at `index` has the one that is under way.
@@ -275,7 +275,7 @@ mod tests {
             }
         }
         let clock = At(Mono::default() + 1000 * MS);
-        let mut rounds = Rounds::new(EngineKind::Disk);
+        let mut rounds = CleanupPace::new(EngineKind::Disk);
         assert!(!rounds.are_on() && !rounds.go_on(&clock));
         let mut sizes = Vec::new();
         for index in 1..=5 {
@@ -295,7 +295,7 @@ mod tests {
     }
 
     /// The time that rounds use within `seconds`, if each takes `round` and leaves something.
-    fn spent(rounds: &mut Rounds, now: &mut Mono, seconds: u32, round: Duration) -> Duration {
+    fn spent(rounds: &mut CleanupPace, now: &mut Mono, seconds: u32, round: Duration) -> Duration {
         let (end, mut spent) = (*now + 1000 * MS * seconds, Duration::ZERO);
         while *now < end {
             if rounds.allowance.is_left(*now) {
@@ -312,7 +312,8 @@ mod tests {
 
     #[test]
     fn rounds_that_fall_behind_for_seconds_get_half_of_the_time_until_all_is_done() {
-        let (mut rounds, mut now) = (Rounds::new(EngineKind::Memory), Mono::default() + 1000 * MS);
+        let (mut rounds, mut now) =
+            (CleanupPace::new(EngineKind::Memory), Mono::default() + 1000 * MS);
         let first = spent(&mut rounds, &mut now, 1, 2 * MS);
         assert!((240 * MS..300 * MS).contains(&first), "{first:?}");
         spent(&mut rounds, &mut now, 2, 2 * MS);
@@ -326,7 +327,7 @@ mod tests {
 
     #[test]
     fn more_garbage_is_removed_at_once_while_that_is_quick_or_commits_are_slow() {
-        let mut rounds = Rounds::new(EngineKind::Memory);
+        let mut rounds = CleanupPace::new(EngineKind::Memory);
         let mut times = |(took, commit)| {
             let round = rounds.begin(Index(1), Mono::default(), 0);
             rounds.end(took, Mono::default() + commit + took, true);
@@ -339,7 +340,7 @@ mod tests {
 
     #[test]
     fn the_time_for_reading_a_rounds_records_counts_as_its_own() {
-        let (mut rounds, now) = (Rounds::new(EngineKind::Disk), Mono::default() + 1000 * MS);
+        let (mut rounds, now) = (CleanupPace::new(EngineKind::Disk), Mono::default() + 1000 * MS);
         rounds.begin(Index(1), now, 0);
         rounds.rehearse(Index(1), now + MS);
         rounds.end(MS / 2, now + 20 * MS, true);
@@ -349,7 +350,7 @@ mod tests {
 
     #[test]
     fn a_round_beside_writes_removes_twice_the_records_that_they_add() {
-        let (mut rounds, now) = (Rounds::new(EngineKind::Disk), Mono::default());
+        let (mut rounds, now) = (CleanupPace::new(EngineKind::Disk), Mono::default());
         rounds.begin(Index(0), now, 1_000_000);
         rounds.end(10 * MS, now, true);
         let removed = [0, 1024, 2048, 5048, 5048].map(|added| {
@@ -366,7 +367,8 @@ mod tests {
     #[test]
     fn what_waits_does_not_grow_however_much_clients_write() {
         const SET_BYTES: usize = 24;
-        let (mut rounds, mut now) = (Rounds::new(EngineKind::Memory), Mono::default() + 1000 * MS);
+        let (mut rounds, mut now) =
+            (CleanupPace::new(EngineKind::Memory), Mono::default() + 1000 * MS);
         let (mut waiting, mut most) = (0_usize, 0);
         rounds.begin(Index(0), Mono::default(), 0);
         rounds.end(1000 * MS, now, true);

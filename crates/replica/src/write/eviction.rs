@@ -19,7 +19,7 @@ use quorate_consensus::{Index, ProposeError};
 use quorate_engine::EngineError;
 use quorate_keyspace::{Usage, Victims};
 
-use self::state::{Round, Size};
+use self::state::{EvictionStep, Size};
 use crate::apply::storage::stop_for_engine;
 use crate::entry;
 use crate::frames::Frame;
@@ -59,10 +59,10 @@ impl Replica {
         let bytes = live.map_or_else(|| self.own_live_bytes(), |live| live.bytes);
         let work = self.writes.next_work();
         let holds = self.is_behind(bytes) && (work.grows || work.scripts > 0);
-        let cleans = self.housekeep || self.rounds.go_on(&*self.env.clock);
+        let cleans = self.housekeep || self.cleanup.go_on(&*self.env.clock);
         let is_stamp_wanted = self.stamp_wanted_ms > self.machine.keyspace().stamp_ms();
         // Garbage and reads must not wait behind the writes.
-        let has_entry = matches!(self.eviction.round, Round::Chosen(_))
+        let has_entry = matches!(self.eviction.step, EvictionStep::Chosen(_))
             || (holds && (cleans || is_stamp_wanted));
         if !has_entry {
             return holds.then_some(false);
@@ -112,18 +112,18 @@ impl Replica {
     /// Has keys chosen if the data exceed the limit.
     fn begin_round(&mut self, live: Size) {
         let applied = self.machine.applied();
-        match self.eviction.round {
-            Round::Proposed(index) if index <= applied => {
-                (self.eviction.round, self.eviction.freed_until) = (Round::None, index);
+        match self.eviction.step {
+            EvictionStep::Proposed(index) if index <= applied => {
+                (self.eviction.step, self.eviction.freed_until) = (EvictionStep::None, index);
             }
-            Round::None => {}
+            EvictionStep::None => {}
             _ => return,
         }
         // The elements of an evicted collection are freed later. Whoever went on meanwhile would
         // evict many times as much as necessary.
-        if self.machine.keyspace().has_garbage() || self.rounds.have_left_some() {
+        if self.machine.keyspace().has_garbage() || self.cleanup.have_left_some() {
             self.eviction.freed_until = applied.next();
-            self.housekeep |= live.bytes > self.memory_limit && !self.rounds.are_on();
+            self.housekeep |= live.bytes > self.memory_limit && !self.cleanup.are_on();
             return;
         }
         let freed_until = self.eviction.freed_until.min(applied);
@@ -134,7 +134,7 @@ impl Replica {
         }
         let bytes = live.bytes - limit + (limit / SLACK_SHARE).min(SLACK_BYTES_MAX);
         let (frozen, seed) = (self.machine.keyspace().freeze(), self.env.rng.next_u64());
-        self.eviction.round = Round::Choosing;
+        self.eviction.step = EvictionStep::Choosing;
         self.read_elsewhere(move || Job::Victims(frozen.victims(bytes, live.bytes, seed)));
     }
 
@@ -145,10 +145,10 @@ impl Replica {
     ) -> Result<(), Stop> {
         let victims = chosen.map_err(|error| stop_for_engine(&error))?;
         let is_wanted = self.is_leading() && self.machine.keyspace().can_evict();
-        self.eviction.round = if is_wanted && !victims.keys.is_empty() {
-            Round::Chosen(victims)
+        self.eviction.step = if is_wanted && !victims.keys.is_empty() {
+            EvictionStep::Chosen(victims)
         } else {
-            Round::Failed
+            EvictionStep::Failed
         };
         Ok(())
     }
@@ -181,10 +181,10 @@ impl Replica {
         let Some(group) = &self.group else { return };
         let (index, mut bytes) = (group.last().0.next(), Vec::new());
         entry::put_header(&mut bytes);
-        if let Round::Chosen(Victims { seen, keys }) = &self.eviction.round {
+        if let EvictionStep::Chosen(Victims { seen, keys }) = &self.eviction.step {
             let (spec, seen) = (command::spec(CommandId::Evict), seen.to_string());
-            let (grade, keys) = (
-                Mark::of(self.machine.keyspace(), &Pipeline::default()).grade,
+            let (acl_version, keys) = (
+                Mark::of(self.machine.keyspace(), &Pipeline::default()).acl_version,
                 Vec::from_iter(keys),
             );
             for of_database in keys.chunk_by(|one, other| one.0 == other.0) {
@@ -193,13 +193,13 @@ impl Replica {
                 let args =
                     OwnedArgs::new([spec.name.as_bytes(), seen.as_bytes()].into_iter().chain(keys));
                 let (args, consistency) = (args.as_args(), Consistency::Configured);
-                entry::put_grade(&mut bytes, grade);
+                entry::put_acl_version(&mut bytes, acl_version);
                 entry::put_command(
                     &mut bytes,
                     &Call { spec, db, args, consistency, idempotency: None },
                 );
             }
-            self.eviction.round = Round::Proposed(index);
+            self.eviction.step = EvictionStep::Proposed(index);
         }
         let stamp_ms = self.stamp.now_ms(&*self.env.clock).max(self.stamp_wanted_ms);
         entry::seal(&mut bytes, stamp_ms, self.env.rng.next_u64());
@@ -233,7 +233,7 @@ impl Replica {
 /// The side of every member.
 impl Replica {
     /// On each tick.
-    pub(crate) fn tend_eviction(&mut self) {
+    pub(crate) fn tick_eviction(&mut self) {
         self.configure_eviction();
         let evicts = self.machine.keyspace().eviction_policy().evicts();
         if !evicts || !self.is_leading() {
@@ -243,15 +243,15 @@ impl Replica {
             self.eviction.ticked_at = None;
             return;
         }
-        if matches!(self.eviction.round, Round::Failed) {
-            self.eviction.round = Round::None;
+        if matches!(self.eviction.step, EvictionStep::Failed) {
+            self.eviction.step = EvictionStep::None;
         }
         let usage = self.machine.keyspace().usage().cloned();
         self.tell_usage(usage.as_deref().map(Usage::take_news).unwrap_or_default().into());
-        usage.into_iter().for_each(|usage| self.tend_usage(usage));
+        usage.into_iter().for_each(|usage| self.maintain_usage(usage));
     }
 
-    fn tend_usage(&mut self, usage: Arc<Usage>) {
+    fn maintain_usage(&mut self, usage: Arc<Usage>) {
         let now = self.now();
         let ticked_at = self.eviction.ticked_at.get_or_insert(now);
         // The table counts whole milliseconds: the rest is left for the next tick.

@@ -13,7 +13,7 @@ use quorate_api::{CommandId, OwnedArgs};
 use quorate_env::Mono;
 use quorate_keyspace::Sizes;
 
-use crate::entry::{Effort, Parts, Work};
+use crate::entry::{EntryCost, Parts, Work};
 use crate::memory;
 use crate::replica::Replica;
 use crate::tickets::queue::Attempts;
@@ -151,7 +151,7 @@ impl Replica {
         if self.format() < command::spec(refusal).format {
             return Some(bounds);
         }
-        if work.effort != Effort::Short {
+        if work.cost != EntryCost::Short {
             self.add_bounds_by_state(&mut bounds, parts, space)?;
         }
         (bounds.growth <= space.below_limit).then_some(bounds)

@@ -16,14 +16,14 @@ use crate::write::writes::FULL;
 
 impl Replica {
     /// True when the remaining space should be kept for deletions.
-    pub fn is_short_of_room(&self) -> bool {
-        self.snapshots.room.is_short()
+    pub fn is_short_of_space(&self) -> bool {
+        self.snapshots.disk_share.is_short()
             || self.group.as_ref().is_some_and(quorate_consensus::Group::is_short)
     }
 
     /// True when this leader or a majority has no space for writes that grow the data.
     pub(crate) fn is_disk_full(&self) -> bool {
-        self.is_short_of_room() || self.is_majority_without_room()
+        self.is_short_of_space() || self.is_majority_without_space()
     }
 
     /// A leader without space refuses the writes that may grow the data. None of them was proposed.
@@ -43,10 +43,10 @@ impl Replica {
     }
 
     /// True when too many voters have full disks for a proposal to find a majority.
-    fn is_majority_without_room(&self) -> bool {
+    fn is_majority_without_space(&self) -> bool {
         let voters = &self.machine.configuration().voters;
         let without = |node: &&quorate_consensus::NodeId| {
-            **node != self.node && self.without_room.contains(node)
+            **node != self.node && self.without_space.contains(node)
         };
         let without = voters.iter().filter(without).count();
         without > 0 && voters.len() - without <= voters.len() / 2

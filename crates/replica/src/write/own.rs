@@ -1,6 +1,6 @@
 //! Writes that no session has encoded: the steps of staging, and those of the node itself.
 
-use quorate_api::acl::Grade;
+use quorate_api::acl::AclVersion;
 use quorate_api::{Args, Call, CommandId, Consistency, command};
 use quorate_env::Clock;
 use quorate_keyspace::Keyspace;
@@ -16,7 +16,7 @@ impl Writes {
         &mut self,
         clock: &dyn Clock,
         waiter: Waiter,
-        (grade, db): (Grade, u8),
+        (acl_version, db): (AclVersion, u8),
         id: CommandId,
         args: Args<'_>,
     ) {
@@ -26,7 +26,7 @@ impl Writes {
             1,
             waiter,
             |out| {
-                entry::put_grade(out, grade);
+                entry::put_acl_version(out, acl_version);
                 entry::put_command(out, &Call { spec, db, args, consistency, idempotency: None });
             },
         );
@@ -41,8 +41,8 @@ impl Writes {
         args: Args<'_>,
     ) {
         let session = Pipeline::default();
-        let grade = Mark::of(keyspace, &session).grade;
-        self.push_command(clock, write_in(&session), (grade, 0), id, args);
+        let acl_version = Mark::of(keyspace, &session).acl_version;
+        self.push_command(clock, write_in(&session), (acl_version, 0), id, args);
     }
 }
 

@@ -21,12 +21,12 @@ use std::slice::Iter;
 use std::sync::Arc;
 
 use quorate_api::Args;
-use quorate_api::acl::Grade;
+use quorate_api::acl::AclVersion;
 use quorate_keyspace::leaves_keys_known;
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 use crate::apply::machine::Owner;
-use crate::entry::{Command, Effort, EntryError, Part, Parts, Work};
+use crate::entry::{Command, EntryCost, EntryError, Part, Parts, Work};
 
 /// The position of a read in its batch.
 #[derive(Clone, Copy, Debug)]
@@ -43,7 +43,7 @@ pub(crate) struct Placed {
     parts: Vec<u8>,
     places: Vec<Place>,
     /// How long the longest may take.
-    pub(crate) effort: Effort,
+    pub(crate) cost: EntryCost,
     args: usize,
 }
 
@@ -52,7 +52,7 @@ impl Placed {
     pub(crate) fn push(&mut self, part: &[u8], writes: usize, wants_keys: bool) {
         self.parts.extend_from_slice(part);
         let work = Work::of_parts(part);
-        (self.effort, self.args) = (self.effort.max(work.effort), self.args + work.args);
+        (self.cost, self.args) = (self.cost.max(work.cost), self.args + work.args);
         self.places.push(Place { writes, wants_keys });
     }
 
@@ -62,7 +62,7 @@ impl Placed {
 
     /// True when no more reads should be added: see [`Work::is_enough`].
     pub(crate) fn is_enough(&self) -> bool {
-        Work { effort: self.effort, args: self.args, ..Work::default() }.is_enough()
+        Work { cost: self.cost, args: self.args, ..Work::default() }.is_enough()
     }
 
     pub(crate) fn bytes(&self) -> usize {
@@ -140,8 +140,8 @@ impl<'a> Visit<'a> {
     }
 
     /// The rights under which that read was checked.
-    pub(crate) fn grade(&self) -> Grade {
-        self.current.as_ref().map_or(Grade::IMPLIED, |(_, parts)| parts.grade())
+    pub(crate) fn acl_version(&self) -> AclVersion {
+        self.current.as_ref().map_or(AclVersion::IMPLIED, |(_, parts)| parts.acl_version())
     }
 
     pub(crate) fn args(&self, command: &Command) -> Args<'_> {

@@ -19,7 +19,7 @@ use quorate_api::{Answer, Args, Call, CommandId, Error, OwnedArgs, Reply, Spec};
 use quorate_consensus::Group;
 use quorate_engine::EngineError;
 use quorate_env::Clock;
-use quorate_keyspace::{Keyspace, Plan, Planned, Thawed};
+use quorate_keyspace::{FetchedRecords, Keyspace, Plan, Planned};
 
 use self::state::{Build, Request, Staging, Step};
 use crate::apply::machine::Machine;
@@ -64,7 +64,8 @@ pub(crate) fn may_be_staged(keyspace: &mut Keyspace, call: &Call<'_>) -> bool {
 
 #[inline]
 fn stores_much(keyspace: &Keyspace, db: u8, spec: &'static Spec, args: Args<'_>) -> bool {
-    spec.flags.has(Flags::COPIES) && keyspace.staged_reach(db, spec, args) > entry::LONG_ARGS as u64
+    spec.flags.has(Flags::COPIES)
+        && keyspace.staged_elements(db, spec, args) > entry::LONG_ARGS as u64
 }
 
 /// The error for a command that is not staged, if its result is too large. Once it is in the log, a
@@ -92,7 +93,7 @@ impl Staging {
             db: command.db,
             spec: command.spec,
             args: parts.args(&command).into(),
-            grade: parts.grade(),
+            acl_version: parts.acl_version(),
             since: on.clock.now(),
             _load: on.writes.held.put(part.len()),
         };
@@ -110,8 +111,13 @@ impl Staging {
     }
 
     /// The records of a command's sources come back from the lane.
-    pub(crate) fn sources_read(&mut self, on: &mut Borrowed<'_>, number: u64, thawed: Thawed) {
-        on.machine.keyspace_mut().thaw(thawed);
+    pub(crate) fn sources_read(
+        &mut self,
+        on: &mut Borrowed<'_>,
+        number: u64,
+        fetched: FetchedRecords,
+    ) {
+        on.machine.keyspace_mut().admit(fetched);
         if let Some(request) = self.measuring.remove(&number) {
             self.route(on, request);
         }
@@ -237,8 +243,14 @@ impl Staging {
             Step::Publish(plan) => (CommandId::StagePublish, &plan.publish),
             Step::Plan => unreachable!("a plan is not sent"),
         };
-        let Request { db, grade, .. } = build.request;
-        on.writes.push_command(on.clock, write_in(&build.session), (grade, db), id, args.as_args());
+        let Request { db, acl_version, .. } = build.request;
+        on.writes.push_command(
+            on.clock,
+            write_in(&build.session),
+            (acl_version, db),
+            id,
+            args.as_args(),
+        );
         build.attempts += 1;
         self.build = Some(build);
     }
@@ -300,8 +312,8 @@ impl Borrowed<'_> {
     }
 
     fn push_unchecked(&mut self, request: Request) {
-        let Request { waiter, db, spec, args, grade, .. } = request;
-        self.writes.push_command(self.clock, waiter, (grade, db), spec.id, args.as_args());
+        let Request { waiter, db, spec, args, acl_version, .. } = request;
+        self.writes.push_command(self.clock, waiter, (acl_version, db), spec.id, args.as_args());
     }
 
     /// Has the pieces removed. Nobody waits for that: if it fails, housekeeping finds them later.

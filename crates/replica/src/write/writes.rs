@@ -14,7 +14,7 @@ use crate::replica::{Replica, Stop};
 use crate::scripts::Outcome;
 use crate::scripts::trial::Made;
 use crate::write::batch::{Batch, Forwarded, Lost, Proposed, Sealed, Sent, Taken};
-use crate::write::cleaning::Round;
+use crate::write::cleaning::CleanupBatch;
 
 /// Writes that may grow the data get this error first, so that space is left for deletions.
 pub(crate) const FULL: &str = "the disk of the leader is full, or too small for more data; \
@@ -48,12 +48,12 @@ impl Replica {
         let has_writes = has_attempts || self.writes.has_any();
         // A round of its own would only delay the clients that were just answered and will write
         // again.
-        let cleans = (self.housekeep || self.rounds.go_on(&*self.env.clock))
+        let cleans = (self.housekeep || self.cleanup.go_on(&*self.env.clock))
             && (has_writes || !self.group_commit.expects_anybody(&*self.env.clock));
         if !(has_writes || cleans || wanted) || !self.is_leading() {
             return Ok(false);
         }
-        // Order matters: also while an entry waits for room, the others hear at once that there is
+        // Order matters: also while an entry waits for space, the others hear at once that there is
         // none.
         if self.is_engine_full() || self.log.borrow().is_stuck() {
             return Ok(self.refuse_full());
@@ -62,7 +62,7 @@ impl Replica {
             return Ok(true);
         }
         // A read that waits for a stamp goes on.
-        if self.snapshots.room.is_sparing() && has_writes && !wanted {
+        if self.snapshots.disk_share.is_sparing() && has_writes && !wanted {
             return Ok(false);
         }
         let Some(group) = &mut self.group else { return Ok(false) };
@@ -182,10 +182,10 @@ impl Replica {
         let Made { entry: mut bytes, messages, bounds, .. } = made;
         let Some(group) = &self.group else { return };
         let next = group.last().0.next();
-        if self.rounds.go_with(bytes.len()) || cleans {
+        if self.cleanup.go_with(bytes.len()) || cleans {
             self.housekeep = false;
             let (now, records_put) = (self.now(), self.machine.keyspace().records_put());
-            let Round { expire_max, clear_max } = self.rounds.begin(next, now, records_put);
+            let CleanupBatch { expire_max, clear_max } = self.cleanup.begin(next, now, records_put);
             entry::put_housekeep(&mut bytes, expire_max, clear_max);
         }
         let sealed = self.writes.seal(taken, bytes);
@@ -224,7 +224,7 @@ impl Replica {
                 self.writes.proposed.push_back(proposed);
             }
             Err(error) => {
-                self.rounds.forget();
+                self.cleanup.forget();
                 self.tickets.queue.give_back(&attempts);
                 let reason =
                     if error == ProposeError::Full { FULL.into() } else { error.to_string() };
@@ -251,7 +251,7 @@ impl Replica {
     /// A write is answered when it is applied here. A follower with a full disk applies nothing, so
     /// it forwards nothing.
     fn refuse_unseen(&mut self) -> bool {
-        self.refuse_open(&self.no_room("it can't see what becomes of a write"))
+        self.refuse_open(&self.no_space("it can't see what becomes of a write"))
     }
 
     /// Fails the unsent writes; false if there are none.
@@ -308,13 +308,16 @@ impl Replica {
         let Some(leader) = self.leader().filter(|leader| *leader != self.node) else {
             return false;
         };
-        if self.lacks_room() {
+        if self.lacks_space() {
             return self.refuse_unseen();
         }
-        if self.is_short_of_room() {
+        if self.is_short_of_space() {
             let growing = self.writes.take_growing();
             if !growing.is_empty() {
-                self.answer_lost(growing, &self.no_room("it takes nothing that may grow the data"));
+                self.answer_lost(
+                    growing,
+                    &self.no_space("it takes nothing that may grow the data"),
+                );
                 return true;
             }
         }

@@ -300,7 +300,7 @@ impl Background for WaitingEngine {
         Ok(())
     }
 
-    fn has_room(&self) -> bool {
+    fn has_space(&self) -> bool {
         self.applied() < self.durable + BEHIND_MAX || !self.sealed
     }
 

@@ -206,7 +206,7 @@ fn a_failed_fsync_closes_the_log_until_a_restart() {
     assert!(done[0].ticket == ticket && done[0].result.is_err());
     world.disk.fail_syncs(false);
     assert!(log.submit(entries(5, 6, 1)).is_err());
-    assert!(log.failure().is_some() && !log.has_room(1));
+    assert!(log.failure().is_some() && !log.has_space(1));
     assert_eq!(log.entries(GROUP, Index(1), Index(9), 999).unwrap().len(), 2, "reads go on");
 }
 

@@ -13,7 +13,7 @@ use crate::log::{Log, LogBatch, LogEntry};
 /// Writes entries until there is no space; returns their number.
 fn fill(log: &mut Log) -> u64 {
     let mut next = log.last_index(GROUP).0 + 1;
-    while log.has_room(40) {
+    while log.has_space(40) {
         write(log, entries(next, next + 1, 1));
         next += 1;
         assert!(next < 1000, "the disk never gets full");
@@ -34,7 +34,7 @@ fn full_world() -> (World, Log, u64) {
 fn a_full_disk_is_told_before_anything_is_proposed() {
     let (world, mut log, last) = full_world();
     assert!(log.stats().disk_full);
-    assert!(!log.has_room(0), "no smaller entry either");
+    assert!(!log.has_space(0), "no smaller entry either");
     assert_eq!(log.entries(GROUP, Index(last), Index(last + 1), 99).unwrap().len(), 1);
     drop(log);
     let (mut log, recovered) = world.open().unwrap();
@@ -43,7 +43,7 @@ fn a_full_disk_is_told_before_anything_is_proposed() {
 }
 
 #[test]
-fn votes_have_room_on_a_full_disk() {
+fn votes_have_space_on_a_full_disk() {
     let (world, mut log, last) = full_world();
     for term in 2..5 {
         write(&mut log, hard(term, 3, last));
@@ -55,12 +55,12 @@ fn votes_have_room_on_a_full_disk() {
 }
 
 #[test]
-fn service_resumes_when_there_is_room_again() {
+fn service_resumes_when_there_is_space_again() {
     let (world, mut log, _) = full_world();
     world.disk.set_capacity(u64::MAX);
-    assert!(!log.has_room(40), "not asked again at every call");
+    assert!(!log.has_space(40), "not asked again at every call");
     world.pass(Duration::from_secs(2));
-    assert!(log.has_room(40));
+    assert!(log.has_space(40));
     assert!(!log.stats().disk_full);
     let next = log.last_index(GROUP).0 + 1;
     write(&mut log, entries(next, next + 1, 1));
@@ -69,13 +69,13 @@ fn service_resumes_when_there_is_room_again() {
 #[test]
 fn a_purge_makes_room_on_a_full_disk() {
     let (_, mut log, last) = full_world();
-    let mut room = false;
+    let mut space = false;
     for _ in 0..3 {
         let purge = Some((Index(last), Term(1)));
         write(&mut log, LogBatch { group: GROUP, purge, sync: true, ..LogBatch::default() });
-        room |= log.has_room(40);
+        space |= log.has_space(40);
     }
-    assert!(room);
+    assert!(space);
 }
 
 #[test]
@@ -86,7 +86,7 @@ fn what_was_granted_together_fits_together() {
     assert!(drain(&mut log).is_empty());
     world.disk.set_capacity(world.disk.used());
     let mut granted = 0;
-    while log.has_room(40) {
+    while log.has_space(40) {
         granted += 1;
     }
     assert!(granted > 20, "{granted}");
@@ -96,7 +96,7 @@ fn what_was_granted_together_fits_together() {
 }
 
 #[test]
-fn a_batch_without_room_waits_and_is_not_lost() {
+fn a_batch_without_space_waits_and_is_not_lost() {
     let (world, mut log, last) = full_world();
     let mut tickets = Vec::new();
     for index in last + 1..last + 30 {
@@ -121,7 +121,7 @@ fn a_write_refused_in_allocated_space_is_tried_again() {
     world.disk.fail_writes(Some(ErrorKind::StorageFull));
     assert!(submit(&mut log, &mut oracle, entries(3, 4, 1)));
     assert_eq!(log.in_flight(), 1);
-    assert!(!log.has_room(1) && log.stats().disk_full);
+    assert!(!log.has_space(1) && log.stats().disk_full);
     assert!(submit(&mut log, &mut oracle, entries(4, 6, 1)));
     world.disk.fail_writes(None);
     world.pass(Duration::from_secs(2));
@@ -141,7 +141,7 @@ fn a_log_opens_on_a_full_disk() {
     for term in 2..5 {
         let (mut log, recovered) = world.open().unwrap();
         assert_eq!(recovered.groups[&GROUP].last, Index(last));
-        assert!(!log.has_room(40));
+        assert!(!log.has_space(40));
         write(&mut log, hard(term, 1, last));
         drop(log);
         world.disk.crash(Crash::Power);
@@ -159,20 +159,20 @@ fn a_spare_that_is_used_while_segments_are_removed_is_no_full_disk() {
         write(&mut log, entries(next, next + 1, 1));
         next += 1;
     }
-    // The segment in use has no room for the next entries.
+    // The segment in use has no space for the next entries.
     write(&mut log, entries(next, next + 15, 1));
     next += 15;
     world.hold_jobs();
     let purge = Some((Index(next - 1), Term(1)));
     log.submit(LogBatch { group: GROUP, purge, sync: true, ..LogBatch::default() }).unwrap();
     assert!(world.run_job(), "the purge is written");
-    assert!(log.has_room(40), "what is dead is on its way out");
+    assert!(log.has_space(40), "what is dead is on its way out");
     let large =
         LogEntry { data: vec![7; 3000].into(), ..entries(next, next + 1, 1).entries[0].clone() };
     log.submit(LogBatch { group: GROUP, entries: vec![large], sync: true, ..LogBatch::default() })
         .unwrap();
     while world.run_job() {
-        log.has_room(0);
+        log.has_space(0);
         assert!(!log.stats().disk_full);
     }
     assert!(!log.stats().disk_full);
@@ -180,7 +180,7 @@ fn a_spare_that_is_used_while_segments_are_removed_is_no_full_disk() {
 }
 
 #[test]
-fn votes_have_room_on_a_full_disk_where_allocated_space_is_not_there_for_writes() {
+fn votes_have_space_on_a_full_disk_where_allocated_space_is_not_there_for_writes() {
     let mut world = World::new();
     // These sizes make the log write whole blocks.
     (world.config.segment_bytes, world.config.reserve_bytes) = (64 * 1024, 8 * 1024);
@@ -188,9 +188,9 @@ fn votes_have_room_on_a_full_disk_where_allocated_space_is_not_there_for_writes(
     write(&mut log, entries(1, 2, 1));
     world.disk.copy_on_write();
     world.disk.set_capacity(world.disk.used());
-    assert!(log.has_room(40), "nobody can know yet");
+    assert!(log.has_space(40), "nobody can know yet");
     write(&mut log, entries(2, 3, 1));
-    assert!(!log.has_room(0) && log.stats().disk_full, "the rest is for votes");
+    assert!(!log.has_space(0) && log.stats().disk_full, "the rest is for votes");
     // Some of the allocated space is shared, and there is no free space to write it again.
     world.disk.set_capacity(world.disk.used() + 4096);
     for term in 2..5 {
@@ -207,7 +207,7 @@ fn votes_have_room_on_a_full_disk_where_allocated_space_is_not_there_for_writes(
         world.pass(Duration::from_secs(2));
         drain(&mut log);
     }
-    assert!(log.has_room(40) && !log.stats().disk_full);
+    assert!(log.has_space(40) && !log.stats().disk_full);
 }
 
 #[test]
@@ -240,7 +240,7 @@ fn a_log_that_can_open_no_file_waits_for_one_and_loses_nothing() {
     assert_eq!(log.failure(), None);
     world.disk.set_too_many_files(false);
     world.pass(Duration::from_secs(2));
-    assert!(log.has_room(40) && !log.is_short_of_files());
+    assert!(log.has_space(40) && !log.is_short_of_files());
     write(&mut log, entries(last + 1, last + 2, 1));
     drop(log);
     assert_eq!(world.open().unwrap().1.groups[&GROUP].last, Index(last + 1));

@@ -82,8 +82,8 @@ fn an_entry_that_needs_the_next_segment_has_it_completed_at_once() {
     let world = world();
     let (mut log, _) = rotated(&world);
     let bytes = log.batch_bytes_max() - 100;
-    assert!(!log.has_room(bytes));
-    assert!(log.has_room(bytes));
+    assert!(!log.has_space(bytes));
+    assert!(log.has_space(bytes));
     append(&mut log, bytes);
 }
 
@@ -98,8 +98,8 @@ fn a_draft_that_is_too_small_for_an_entry_is_replaced() {
         append(&mut log, 1000);
     }
     assert_eq!((log.stats().segments, log.usual_bytes()), (2, 4 * STEP));
-    assert!(!log.has_room(8 * STEP));
-    assert!(log.has_room(8 * STEP));
+    assert!(!log.has_space(8 * STEP));
+    assert!(log.has_space(8 * STEP));
     assert_eq!((log.stats().segments, world.segments().len()), (3, 3));
 }
 
@@ -132,7 +132,7 @@ fn removed_by_each_job(is_waited_for: bool) -> (Vec<usize>, usize) {
         log.keep_within(1);
         let bytes = world.config.segment_bytes / 4 * 3;
         append(&mut log, bytes);
-        assert!(!log.has_room(bytes));
+        assert!(!log.has_space(bytes));
     }
     world.hold_jobs();
     let purge = Some((log.last_index(GROUP), Term(1)));
@@ -149,7 +149,7 @@ fn removed_by_each_job(is_waited_for: bool) -> (Vec<usize>, usize) {
 }
 
 #[test]
-fn old_segments_are_removed_gently_and_a_few_at_a_time_unless_a_write_waits_for_room() {
+fn old_segments_are_removed_gently_and_a_few_at_a_time_unless_a_write_waits_for_space() {
     assert_eq!(removed_by_each_job(false), (vec![2, 2, 1], 5));
     assert_eq!(removed_by_each_job(true), (vec![6], 0));
 }

@@ -30,7 +30,7 @@ fn sizes(world: &World) -> Vec<usize> {
 /// Writes small entries until the log has reached its limit; returns the last one.
 fn fill(log: &mut Log) -> u64 {
     let mut next = log.last_index(GROUP).next().0;
-    while log.has_room(40) {
+    while log.has_space(40) {
         write(log, entries(next, next + 1, 1));
         next += 1;
         assert!(next < 10_000, "it grows without end");
@@ -52,7 +52,7 @@ fn a_log_that_is_to_stay_small_waits_to_be_cut_and_goes_on_right_behind_that() {
     log.submit(purge(last)).unwrap();
     log.flush();
     drain(&mut log);
-    assert!(!log.is_limited() && log.has_room(40));
+    assert!(!log.is_limited() && log.has_space(40));
     assert!(log.stats().segments <= 2, "{:?}", log.stats());
 }
 
@@ -66,7 +66,7 @@ fn one_segment_beside_the_one_in_use_is_there_however_small_the_log_is_to_be() {
         assert!(last >= next + 20, "{last}");
         next = last + 1;
         write(&mut log, LogBatch { sync: true, ..purge(last) });
-        assert!(log.has_room(40), "behind {last}");
+        assert!(log.has_space(40), "behind {last}");
     }
 }
 
@@ -77,30 +77,30 @@ fn a_batch_that_no_small_segment_holds_gets_one_of_its_own() {
     log.keep_within(0);
     let last = fill(&mut log);
     write(&mut log, LogBatch { sync: true, ..purge(last) });
-    assert!(!log.has_room(20_000), "the spare is too small, and gives way");
+    assert!(!log.has_space(20_000), "the spare is too small, and gives way");
     drain(&mut log);
-    assert!(log.has_room(20_000));
+    assert!(log.has_space(20_000));
     write(&mut log, large(last + 1));
     assert!(
         sizes(&world).iter().any(|bytes| (20_000..32_000).contains(bytes)),
         "{:?}",
         sizes(&world)
     );
-    assert!(log.has_room(40) && log.stats().segments <= 3);
+    assert!(log.has_space(40) && log.stats().segments <= 3);
     drop(log);
     assert_eq!(world.open().unwrap().1.groups[&GROUP].last, Index(last + 1));
 }
 
 #[test]
-fn a_spare_that_is_too_small_for_one_batch_stays_where_there_is_no_room_for_a_larger_one() {
+fn a_spare_that_is_too_small_for_one_batch_stays_where_there_is_no_space_for_a_larger_one() {
     let world = world();
     let (mut log, _) = world.open().unwrap();
     log.keep_within(0);
     write(&mut log, entries(1, 2, 1));
     world.disk.set_capacity(world.disk.used() + 8_000);
-    assert!(!log.has_room(30_000));
+    assert!(!log.has_space(30_000));
     drain(&mut log);
-    assert!(log.stats().disk_full && !log.has_room(30_000));
+    assert!(log.stats().disk_full && !log.has_space(30_000));
     let last = fill(&mut log);
     assert!(last > 50, "{last}");
 }

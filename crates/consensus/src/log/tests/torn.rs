@@ -21,7 +21,7 @@ impl Torn {
     /// `written`.
     fn new(durable: &[usize], written: &[usize]) -> Self {
         let mut world = World::new();
-        // The first segment has room for both writes.
+        // The first segment has space for both writes.
         world.config.segment_bytes = 128 * 1024;
         world.config.reserve_bytes = 32 * 1024;
         let batch = |from: u64, sizes: &[usize]| {

@@ -55,8 +55,8 @@ impl Filter {
         let (bits, numbers) = numbers.split_first_chunk()?;
         let (hashes, map) = numbers.split_first_chunk()?;
         let (bits, hashes) = (u64::from_le_bytes(*bits), u64::from_le_bytes(*hashes));
-        let has_room = bits > 1 && bits.div_ceil(8) <= map.len() as u64;
-        if !has_room || bits > u64::from(u32::MAX) || hashes < 2 {
+        let has_space = bits > 1 && bits.div_ceil(8) <= map.len() as u64;
+        if !has_space || bits > u64::from(u32::MAX) || hashes < 2 {
             return None;
         }
         let inverse = u128::MAX / u128::from(bits) + 1;

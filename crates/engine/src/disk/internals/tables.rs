@@ -113,14 +113,14 @@ impl Tables {
                     _ => table.clone(),
                 };
                 let tables: Vec<_> = run.iter().map(open).collect();
-                let mut has_room = |table: &Table| {
+                let mut has_space = |table: &Table| {
                     let left = bytes_left.checked_sub(Filter::bytes_of(table));
                     bytes_left = left.unwrap_or(0);
                     left.is_some()
                 };
                 let filter = |table: &Table| {
                     let known = known.get(&table.id()).and_then(|(_, filter)| (*filter).clone());
-                    let wanted = level == 0 || has_room(table);
+                    let wanted = level == 0 || has_space(table);
                     if wanted { known.or_else(|| Filter::of(table)) } else { None }
                 };
                 let filters: Vec<_> = tables.iter().map(filter).collect();

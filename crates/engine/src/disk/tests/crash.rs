@@ -52,7 +52,7 @@ fn writes_go_on_after_any_number_of_crashes() {
             attended.put(key.as_bytes(), Bytes::from(vec![1; 500])).unwrap();
             let next = attended.applied() + 1;
             attended.write(next).unwrap();
-            assert!(attended.background().unwrap().has_room(), "life {life}, write {n}");
+            assert!(attended.background().unwrap().has_space(), "life {life}, write {n}");
         }
         engine = attended.into_inner();
         for n in 0..5_u64 {

@@ -24,7 +24,7 @@ fn flushes_wait_for_compaction_and_compaction_for_nobody() {
             engine.background_mut().unwrap().settle().unwrap();
         }
         assert!(engine.stats().runs <= RUNS_MAX);
-        if !engine.background().unwrap().has_room() {
+        if !engine.background().unwrap().has_space() {
             waited += 1;
             for work in compactions.drain(..) {
                 work.run();

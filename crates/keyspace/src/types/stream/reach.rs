@@ -1,4 +1,4 @@
-//! How many entries a write reads at most, as far as its arguments tell: see [`crate::reach`].
+//! How many entries a write reads at most, by its arguments: see [`crate::memory_bound`].
 
 use std::ops::ControlFlow;
 

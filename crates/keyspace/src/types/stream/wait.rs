@@ -9,20 +9,20 @@ use super::group::Pending;
 use super::id::Range;
 use super::request::Request;
 use super::view::{Order, View};
+use crate::blocking::{AwaitedKind, BlockedOn};
 use crate::reading::Reading;
 use crate::types::Kind;
-use crate::wish::{Good, Wish};
 
 /// What XREAD or XREADGROUP waits for; `None` if it does not wait.
-pub(crate) fn awaits(spec: &Spec, args: Args<'_>) -> Option<Wish> {
+pub(crate) fn awaits(spec: &Spec, args: Args<'_>) -> Option<BlockedOn> {
     let request = Request::parse(args, spec.name, spec.id == Id::Xreadgroup, true).ok()?;
     let (group, _) = request.group.unwrap_or_default();
-    let good = match request.claim_ms {
-        None => Good::Entries(group.into()),
-        Some(idle_ms) => Good::EntriesOrIdle(group.into(), idle_ms),
+    let kind = match request.claim_ms {
+        None => AwaitedKind::Entries(group.into()),
+        Some(idle_ms) => AwaitedKind::EntriesOrIdle(group.into(), idle_ms),
     };
     let most = u64::try_from(request.count).unwrap_or(u64::MAX);
-    Some(Wish { patience: request.patience?, good, most })
+    Some(BlockedOn { patience: request.patience?, kind, most })
 }
 
 /// The earliest time at which a pending entry of `group` was delivered, of those that still exist.

@@ -35,8 +35,8 @@ pub(crate) struct Storage {
     pub(super) retry_at: Mono,
     /// When the engine was last asked to tidy up.
     pub(super) tidied_at: Option<Mono>,
-    /// Since when the engine has no room.
-    no_room_since: Option<Mono>,
+    /// Since when the engine has no space.
+    no_space_since: Option<Mono>,
     /// That was said.
     pub(super) stall_is_told: bool,
     pub(crate) cold_reads: u64,
@@ -59,19 +59,19 @@ impl Storage {
         }
     }
 
-    /// The engine has room.
-    pub(crate) fn note_room(&mut self) {
-        (self.no_room_since, self.stall_is_told) = (None, false);
+    /// The engine has space.
+    pub(crate) fn note_space(&mut self) {
+        (self.no_space_since, self.stall_is_told) = (None, false);
     }
 
-    /// The engine has no room at `now`.
-    pub(crate) fn note_no_room(&mut self, now: Mono) {
-        self.no_room_since.get_or_insert(now);
+    /// The engine has no space at `now`.
+    pub(crate) fn note_no_space(&mut self, now: Mono) {
+        self.no_space_since.get_or_insert(now);
     }
 
-    /// How long the engine has had no room, if that is longer than flushes take.
+    /// How long the engine has had no space, if that is longer than flushes take.
     pub(crate) fn stalled_for(&self, now: Mono) -> Option<Duration> {
-        self.no_room_since.map(|since| now.since(since)).filter(|waited| *waited >= STALLED_AFTER)
+        self.no_space_since.map(|since| now.since(since)).filter(|waited| *waited >= STALLED_AFTER)
     }
 
     /// True when the engine may wait for a device.

@@ -8,7 +8,7 @@ use super::*;
 #[test]
 fn sessions_take_turns_and_each_has_one_read_out_at_a_time() {
     let (mut reads, sessions) = (ForwardedReads::default(), [(); 3].map(|()| Pipeline::default()));
-    let kind = CommandKind::Read(Consistency::Linearizable, Reach::Keys);
+    let kind = CommandKind::Read(Consistency::Linearizable, ReadCost::Keys);
     for (session, pipeline) in (0..).zip(&sessions) {
         for nth in 0..3 {
             let Turn::Go(waiter) = pipeline.enter(kind) else { panic!("a read is held") };

@@ -18,7 +18,7 @@ use quorate_env::local::MemoryDisk;
 
 use super::world::{TICK_MS, World, member};
 use crate::frames::Frame;
-use crate::members::{Member, Note, Wish};
+use crate::members::{DesiredRole, Member, Note};
 use crate::{Payload, Transport};
 
 /// Frames on their way: sender, receiver, kind and payload.
@@ -163,7 +163,10 @@ impl Cluster {
             }
             // n1 adds a learner.
             ["add", name] => {
-                let note = Note::Put(id(name), Member { wish: Wish::StaysLearner, ..member(name) });
+                let note = Note::Put(
+                    id(name),
+                    Member { desired_role: DesiredRole::StaysLearner, ..member(name) },
+                );
                 let steps = vec![MemberChange::AddLearner(id(name))];
                 self.nodes[0]
                     .replica

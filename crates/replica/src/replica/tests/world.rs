@@ -381,8 +381,8 @@ impl World {
 
     pub(super) fn tick(&mut self) {
         *self.outside.now_ms.lock().unwrap() += TICK_MS;
-        self.replica.tend_commands().unwrap();
-        self.replica.tend_state().unwrap();
+        self.replica.tick_commands().unwrap();
+        self.replica.tick_state().unwrap();
     }
 
     pub(super) fn pass_ms(&mut self, ms: u64) {

@@ -42,7 +42,7 @@ pub(super) struct Calls<'t> {
     pub(super) grows: bool,
     /// The budget of each read.
     budget: Budget,
-    room: EntrySpace,
+    space: EntrySpace,
     /// The memory of the messages that all parts have published so far.
     pub(super) published_bytes: usize,
     pub(super) messages: Vec<Message>,
@@ -65,7 +65,7 @@ impl<'t> Calls<'t> {
             has_written: false,
             grows: false,
             budget: Budget::of_memory(memory.min(OUTPUT_BYTES_MAX as u64)),
-            room: EntrySpace::default(),
+            space: EntrySpace::default(),
             published_bytes: 0,
             messages: Vec::new(),
             last_script: None,
@@ -91,9 +91,9 @@ impl<'t> Calls<'t> {
         if self.is_full() { Err(Halted::Full) } else { Ok(reply) }
     }
 
-    pub(super) fn begin(&mut self, room: EntrySpace) {
+    pub(super) fn begin(&mut self, space: EntrySpace) {
         self.out.clear();
-        (self.count, self.args, self.room) = (0, 0, room);
+        (self.count, self.args, self.space) = (0, 0, space);
         (self.has_written, self.grows) = (false, false);
     }
 
@@ -211,18 +211,18 @@ impl<'t> Calls<'t> {
         self.args > entry::LONG_ARGS
     }
 
-    /// Counts a message, which waits for its entry; false if there is no room for it.
+    /// Counts a message, which waits for its entry; false if there is no space for it.
     fn publish(&mut self, message: &Message) -> bool {
         let bytes = message.weight();
         self.published_bytes += bytes;
-        let left = self.room.bytes.checked_sub(bytes);
-        self.room.bytes = left.unwrap_or(0);
+        let left = self.space.bytes.checked_sub(bytes);
+        self.space.bytes = left.unwrap_or(0);
         left.is_some() && !self.is_full()
     }
 
-    /// True when the entry has no room for more.
+    /// True when the entry has no space for more.
     fn is_full(&self) -> bool {
-        self.out.len() > self.room.bytes || self.keyspace.position() >= self.room.position
+        self.out.len() > self.space.bytes || self.keyspace.position() >= self.space.position
     }
 }
 

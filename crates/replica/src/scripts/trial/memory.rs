@@ -49,7 +49,7 @@ impl Attempt<'_, '_, '_, '_> {
         }
         let (space, commands) = (&self.bounds.space, part.commands());
         // The parts before it may have replaced more than they have added, or eviction may make
-        // room: the next entry will see.
+        // space: the next entry will see.
         let ending = self.ending.filter(|_| self.growth > 0 && space.below_limit > 0);
         if let Some(ending) = ending.filter(|_| work.scripts > 0 && self.is_full()) {
             return Err(Stop::Full(ending));

@@ -427,7 +427,7 @@ fn a_trial_that_is_given_up_ends_with_all_of_its_scripts() {
 }
 
 #[test]
-fn what_a_script_publishes_has_no_more_room_than_what_it_writes() {
+fn what_a_script_publishes_has_no_more_space_than_what_it_writes() {
     let mut play = Play::default();
     let mut parts = Vec::new();
     let publish = "local v = string.rep('x', 1000000)
@@ -463,7 +463,7 @@ fn a_script_reads_no_large_collection_on_the_loop() {
 }
 
 #[test]
-fn no_script_is_refused_because_others_have_taken_the_room_in_its_entry() {
+fn no_script_is_refused_because_others_have_taken_the_space_in_its_entry() {
     let mut play = Play::default();
     let large = "redis.call('INCR', KEYS[1]) return string.rep('x', 20 * 1024 * 1024)";
     let mut parts = Vec::new();

@@ -1,7 +1,7 @@
 //! Where the pieces of a snapshot go, and how they become a durable state. All of it blocks.
 //!
 //! The memory engine needs the file, and reads it back to check what the disk has. The disk engine
-//! takes the pieces at once: a file would need as much room again as the new state.
+//! takes the pieces at once: a file would need as much space again as the new state.
 
 use std::io::IoSlice;
 use std::path::PathBuf;

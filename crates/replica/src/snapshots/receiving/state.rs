@@ -22,13 +22,13 @@ pub(crate) struct Answer {
 pub(crate) struct NotTaken {
     pub(super) why: String,
     /// The disk or the user's quota is full.
-    pub(super) no_room: bool,
+    pub(super) no_space: bool,
 }
 
 impl NotTaken {
     pub(super) fn of(why: String, error: Option<&io::Error>) -> Self {
         let full = [io::ErrorKind::StorageFull, io::ErrorKind::QuotaExceeded];
-        Self { why, no_room: error.is_some_and(|error| full.contains(&error.kind())) }
+        Self { why, no_space: error.is_some_and(|error| full.contains(&error.kind())) }
     }
 }
 

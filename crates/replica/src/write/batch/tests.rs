@@ -3,7 +3,7 @@
 use quorate_api::{Consistency, OwnedCall, Transaction};
 
 use super::*;
-use crate::session::{CommandKind, HeldCommand, Pipeline, Reach, Turn};
+use crate::session::{CommandKind, HeldCommand, Pipeline, ReadCost, Turn};
 
 fn push(writes: &mut Writes, bytes: &[u8]) {
     let Turn::Go(waiter) = Pipeline::default().enter(CommandKind::Write) else { panic!("held") };
@@ -198,7 +198,7 @@ fn push_pair(writes: &mut Writes, write: &[&str], read: &str) {
     let Turn::Go(waiter) = pipeline.enter(CommandKind::Write) else { panic!("held") };
     let call = OwnedCall::new(write).unwrap();
     writes.push(Mono::default, 1, waiter, |out| entry::put_command(out, &call.as_call()));
-    let kind = CommandKind::Read(Consistency::Linearizable, Reach::Keys);
+    let kind = CommandKind::Read(Consistency::Linearizable, ReadCost::Keys);
     let Turn::Hold(number) = pipeline.enter(kind) else { panic!("it has to wait") };
     let mut part = Vec::new();
     entry::put_command(&mut part, &OwnedCall::new(["GET", read]).unwrap().as_call());
@@ -233,7 +233,7 @@ fn a_batch_with_many_scripts_goes_to_the_leader_in_several_that_keep_their_order
 }
 
 #[test]
-fn where_an_entry_has_no_room_for_all_members_have_their_turn_next() {
+fn where_an_entry_has_no_space_for_all_members_have_their_turn_next() {
     let mut writes = Writes::default();
     (0..3).for_each(|_| push_pair(&mut writes, &["EVAL", "return 1", "0"], "k"));
     assert!(writes.take_in(forwarded(1)));

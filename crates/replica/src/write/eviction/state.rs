@@ -6,7 +6,7 @@ use quorate_keyspace::Victims;
 
 /// How far the leader's round of eviction has come. One is under way at a time.
 #[derive(Debug, Default)]
-pub(crate) enum Round {
+pub(crate) enum EvictionStep {
     #[default]
     None,
     /// A lane chooses the keys.
@@ -29,7 +29,7 @@ pub(crate) struct Size {
 /// See the module.
 #[derive(Debug, Default)]
 pub(crate) struct Eviction {
-    pub(crate) round: Round,
+    pub(crate) step: EvictionStep,
     /// The size that another member has told last.
     pub(crate) told: Option<Size>,
     /// Up to this entry, memory was being freed. A size from before it is too high.
@@ -59,8 +59,8 @@ impl Eviction {
 
     /// This node does not lead any more, or the policy evicts no more.
     pub(crate) fn give_up(&mut self) {
-        if !matches!(self.round, Round::Choosing) {
-            self.round = Round::None;
+        if !matches!(self.step, EvictionStep::Choosing) {
+            self.step = EvictionStep::None;
         }
         (self.lowest, self.admits_at, self.behind_since) = (None, None, None);
     }

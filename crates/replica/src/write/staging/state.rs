@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 
-use quorate_api::acl::Grade;
+use quorate_api::acl::AclVersion;
 use quorate_api::{OwnedArgs, Spec};
 use quorate_env::Mono;
 use quorate_keyspace::Plan;
@@ -17,7 +17,7 @@ pub(super) struct Request {
     pub(super) db: u8,
     pub(super) spec: &'static Spec,
     pub(super) args: OwnedArgs,
-    pub(super) grade: Grade,
+    pub(super) acl_version: AclVersion,
     pub(super) since: Mono,
     /// Counts it among the commands that wait on this node.
     pub(super) _load: Load,

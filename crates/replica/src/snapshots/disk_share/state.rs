@@ -8,7 +8,7 @@ use quorate_env::Mono;
 /// their next commit.
 const FREED_WITHIN: Duration = Duration::from_secs(20);
 
-/// The room for log and snapshots, as it was found.
+/// The space for log and snapshots, as it was found.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Measured {
     /// Free bytes.
@@ -56,7 +56,7 @@ pub(crate) struct Division {
 
 /// See the module.
 #[derive(Debug, Default)]
-pub(crate) struct Room {
+pub(crate) struct DiskShare {
     pub(super) volume: Volume,
     pub(super) free: Option<u64>,
     pub(super) told_at: Option<Mono>,
@@ -73,12 +73,12 @@ pub(crate) struct Room {
     pub(super) forced_at: Option<Mono>,
 }
 
-impl Room {
+impl DiskShare {
     /// As it was found at the start.
     pub(crate) fn new(measured: Measured, engine_bytes: u64, now: Mono) -> Self {
-        let mut room = Self::default();
-        room.note(measured, engine_bytes, now);
-        room
+        let mut disk_share = Self::default();
+        disk_share.note(measured, engine_bytes, now);
+        disk_share
     }
 
     /// `engine_bytes` is the size of the engine's files.
@@ -107,7 +107,7 @@ impl Room {
         self.division.is_some_and(|division| division.is_short)
     }
 
-    /// True when there may be enough room in a moment: writes wait.
+    /// True when there may be enough space in a moment: writes wait.
     pub(crate) fn is_sparing(&self) -> bool {
         self.is_sparing
     }

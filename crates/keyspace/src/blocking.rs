@@ -1,5 +1,5 @@
-//! What a command waits for that finds nothing (BLPOP). The replica does the waiting: here it
-//! answers nil at once, as it does in MULTI and in scripts.
+//! What a blocking command such as BLPOP waits for. The keyspace itself never waits: it answers
+//! nil at once, as in MULTI and in scripts, and the replica keeps the client.
 
 use quorate_api::command::{Family, Flags};
 use quorate_api::{Args, CommandId as Id, ErrorCode, OwnedArgs, Reply, Spec, command};
@@ -12,20 +12,20 @@ use crate::patience::Patience;
 use crate::reading::Reading;
 use crate::types::stream;
 
-/// What a command waits for that has found nothing.
+/// What a blocked command waits for.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Wish {
+pub struct BlockedOn {
     /// How long.
     pub patience: Patience,
     /// What must come to one of its keys.
-    pub good: Good,
+    pub kind: AwaitedKind,
     /// How much of it the command takes at most.
     pub most: u64,
 }
 
-/// What can come to a key.
+/// The kind of element that a command waits for.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Good {
+pub enum AwaitedKind {
     /// Elements of a list.
     Elements,
     /// Members of a sorted set.
@@ -37,13 +37,13 @@ pub enum Good {
 }
 
 /// What this command waits for after it has answered nil; `None` for one that does not wait.
-pub fn wish(spec: &Spec, args: Args<'_>) -> Option<Wish> {
+pub fn blocked_on(spec: &Spec, args: Args<'_>) -> Option<BlockedOn> {
     if !spec.flags.has(Flags::BLOCKING) {
         return None;
     }
-    let good = match spec.family {
-        Family::List => Good::Elements,
-        Family::SortedSet => Good::Members,
+    let kind = match spec.family {
+        Family::List => AwaitedKind::Elements,
+        Family::SortedSet => AwaitedKind::Members,
         _ => return stream::awaits(spec, args),
     };
     let last = args.len() - 1;
@@ -55,7 +55,7 @@ pub fn wish(spec: &Spec, args: Args<'_>) -> Option<Wish> {
         _ => (last, None),
     };
     let patience = Patience::of_seconds(args.at(at)).ok()?;
-    Some(Wish { patience, good, most: most.unwrap_or(1) })
+    Some(BlockedOn { patience, kind, most: most.unwrap_or(1) })
 }
 
 /// The positions of the keys for which a command waits.
@@ -90,17 +90,17 @@ impl Keyspace {
         self.look_quietly(&Budget::of_one(RECORDS_MAX), db, first)
     }
 
-    /// How much of `good` there is at `key`, `most` at most, as far as can be told without a
-    /// device; 1 where only that can tell.
+    /// How many elements of this `kind` there are at `key`, `most` at most, as far as can be told
+    /// without a device; 1 where only that can tell.
     ///
     /// # Panics
     /// Within an entry.
-    pub fn supply(&self, db: u8, key: &[u8], good: &Good, most: u64) -> u64 {
+    pub fn supply(&self, db: u8, key: &[u8], kind: &AwaitedKind, most: u64) -> u64 {
         let budget = Budget::least();
-        let counts = match good {
-            Good::Elements => command::spec(Id::Llen),
-            Good::Members => command::spec(Id::Zcard),
-            Good::Entries(group) | Good::EntriesOrIdle(group, _) => {
+        let counts = match kind {
+            AwaitedKind::Elements => command::spec(Id::Llen),
+            AwaitedKind::Members => command::spec(Id::Zcard),
+            AwaitedKind::Entries(group) | AwaitedKind::EntriesOrIdle(group, _) => {
                 let supply = |on: &Reading<'_>| stream::supply(on, key, group, most);
                 return self.look_quietly(&budget, db, supply).unwrap_or(1);
             }
@@ -140,20 +140,20 @@ mod tests {
     fn what_a_command_waits_for_is_read_from_its_arguments() {
         let of = |line: &str| {
             let call = quorate_api::OwnedCall::new(line.split(' ')).unwrap();
-            wish(call.spec, call.args.as_args())
+            blocked_on(call.spec, call.args.as_args())
         };
         let second = Patience::For(Duration::from_secs(1));
-        let entries = |group: &str| Good::Entries(group.as_bytes().into());
-        for (line, patience, good, most) in [
-            ("BLPOP a b 0", Patience::Forever, Good::Elements, 1),
-            ("BLMOVE a b LEFT LEFT 1", second, Good::Elements, 1),
-            ("BLMPOP 1 1 a LEFT", second, Good::Elements, 1),
-            ("BLMPOP 0 1 a LEFT COUNT 7", Patience::Forever, Good::Elements, 7),
-            ("BZMPOP 0 1 a MIN COUNT 7", Patience::Forever, Good::Members, 7),
+        let entries = |group: &str| AwaitedKind::Entries(group.as_bytes().into());
+        for (line, patience, kind, most) in [
+            ("BLPOP a b 0", Patience::Forever, AwaitedKind::Elements, 1),
+            ("BLMOVE a b LEFT LEFT 1", second, AwaitedKind::Elements, 1),
+            ("BLMPOP 1 1 a LEFT", second, AwaitedKind::Elements, 1),
+            ("BLMPOP 0 1 a LEFT COUNT 7", Patience::Forever, AwaitedKind::Elements, 7),
+            ("BZMPOP 0 1 a MIN COUNT 7", Patience::Forever, AwaitedKind::Members, 7),
             ("XREAD BLOCK 0 STREAMS a $", Patience::Forever, entries(""), u64::MAX),
             ("XREADGROUP GROUP g c COUNT 5 BLOCK 1000 STREAMS a >", second, entries("g"), 5),
         ] {
-            assert_eq!(of(line), Some(Wish { patience, good, most }), "{line}");
+            assert_eq!(of(line), Some(BlockedOn { patience, kind, most }), "{line}");
         }
         for line in ["LPOP a", "BLPOP a x", "XREAD STREAMS a $", "XREAD BLOCK x STREAMS a $"] {
             assert_eq!(of(line), None, "{line}");
@@ -164,8 +164,9 @@ mod tests {
     fn of_a_group_that_is_far_behind_many_are_served_at_a_time() {
         let mut play = Play::default();
         play.run("XGROUP CREATE s g $ MKSTREAM");
-        let supply =
-            |play: &Play, most| play.keyspace.supply(0, b"s", &Good::Entries((*b"g").into()), most);
+        let supply = |play: &Play, most| {
+            play.keyspace.supply(0, b"s", &AwaitedKind::Entries((*b"g").into()), most)
+        };
         assert_eq!(supply(&play, 1000), 0);
         (1..=200).for_each(|n| drop(play.run(&format!("XADD s {n}-0 f v"))));
         assert_eq!(supply(&play, 5), 5);

@@ -3,7 +3,7 @@
 use quorate_api::Spec;
 use quorate_api::command::{Cost, Flags, by_id};
 
-use super::{COMMAND, Part, Parts, behind_grade};
+use super::{COMMAND, Part, Parts, behind_acl_version};
 
 /// An old format byte for long entries. It is read but never written, because not all builds can
 /// read it.
@@ -12,7 +12,7 @@ pub(super) const FORMAT_LONG: u8 = 2;
 /// is then applied on a lane, with the same result.
 const SEED_LONG: [u8; 2] = *b"LO";
 /// The mark of an entry that is long only if its keys are large. Each member finds that out.
-const SEED_WALKS: [u8; 2] = *b"LW";
+const SEED_BY_STATE: [u8; 2] = *b"LW";
 const SEED_AT: usize = 9;
 
 /// A command or block with more arguments counts as long.
@@ -20,7 +20,7 @@ pub(crate) const LONG_ARGS: usize = 8 * 1024;
 
 /// How long a part or an entry may take to apply.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum Effort {
+pub(crate) enum EntryCost {
     #[default]
     Short,
     /// It is applied under a budget, and is long if it exceeds that.
@@ -32,7 +32,7 @@ pub(crate) enum Effort {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Work {
     /// How long the longest may take.
-    pub(crate) effort: Effort,
+    pub(crate) cost: EntryCost,
     /// How many parts need a trial: scripts, and commands like them.
     pub(crate) scripts: usize,
     /// The arguments of all commands, and their bytes.
@@ -48,7 +48,7 @@ impl Work {
     /// The work of parts that this node has encoded. For one command only its head is read, because
     /// every SET passes here.
     pub(crate) fn of_parts(bytes: &[u8]) -> Self {
-        let bare = bytes.get(behind_grade(bytes)..).unwrap_or_default();
+        let bare = bytes.get(behind_acl_version(bytes)..).unwrap_or_default();
         if let [COMMAND, _, low, high, args @ 0..0x80, ..] = *bare
             && let Some(spec) = by_id(u16::from_le_bytes([low, high]))
         {
@@ -64,7 +64,11 @@ impl Work {
 
     fn of_command(spec: &Spec, args: usize) -> Self {
         Self {
-            effort: if spec.cost() == Cost::ByArguments { Effort::Short } else { Effort::ByState },
+            cost: if spec.cost() == Cost::ByArguments {
+                EntryCost::Short
+            } else {
+                EntryCost::ByState
+            },
             args,
             grows: spec.flags.has(Flags::DENYOOM | Flags::DRAINS),
             renames: spec.flags.has(Flags::RENAMES | Flags::TRIED),
@@ -77,13 +81,13 @@ impl Work {
         let mut work = Self { scripts: usize::from(part.is_tried()), bytes, ..Self::default() };
         part.commands().iter().for_each(|one| work.add(Self::of_command(one.spec, one.count)));
         if work.args > LONG_ARGS {
-            work.effort = Effort::Long;
+            work.cost = EntryCost::Long;
         }
         work
     }
 
     pub(crate) fn add(&mut self, more: Self) {
-        self.effort = self.effort.max(more.effort);
+        self.cost = self.cost.max(more.cost);
         self.scripts += more.scripts;
         self.args += more.args;
         self.bytes += more.bytes;
@@ -94,7 +98,7 @@ impl Work {
     /// True when no more parts should be added: the loop applies an entry without a pause, and each
     /// argument brings a share of work that no budget limits.
     pub(crate) fn is_enough(&self) -> bool {
-        self.args >= if self.effort == Effort::Short { 4 * LONG_ARGS } else { LONG_ARGS }
+        self.args >= if self.cost == EntryCost::Short { 4 * LONG_ARGS } else { LONG_ARGS }
     }
 }
 
@@ -103,27 +107,27 @@ impl Work {
 pub(crate) fn is_long(entry: &[u8]) -> bool {
     // An argument takes two bytes at least.
     entry.len() > 2 * LONG_ARGS
-        && (entry.first() == Some(&FORMAT_LONG) || effort(entry) == Effort::Long)
+        && (entry.first() == Some(&FORMAT_LONG) || cost(entry) == EntryCost::Long)
 }
 
-/// The effort in the header of `entry`.
-pub(crate) fn effort(entry: &[u8]) -> Effort {
+/// The cost in the header of `entry`.
+pub(crate) fn cost(entry: &[u8]) -> EntryCost {
     let begins = |mark: [u8; 2]| entry.get(SEED_AT..).is_some_and(|seed| seed.starts_with(&mark));
     if begins(SEED_LONG) {
-        Effort::Long
-    } else if begins(SEED_WALKS) {
-        Effort::ByState
+        EntryCost::Long
+    } else if begins(SEED_BY_STATE) {
+        EntryCost::ByState
     } else {
-        Effort::Short
+        EntryCost::Short
     }
 }
 
 /// Says in the header of `entry` how long it may take.
-pub(crate) fn mark(entry: &mut [u8], effort: Effort) {
-    let mark = match effort {
-        Effort::Short => return,
-        Effort::ByState => SEED_WALKS,
-        Effort::Long => SEED_LONG,
+pub(crate) fn mark(entry: &mut [u8], cost: EntryCost) {
+    let mark = match cost {
+        EntryCost::Short => return,
+        EntryCost::ByState => SEED_BY_STATE,
+        EntryCost::Long => SEED_LONG,
     };
     if let Some(beginning) = entry.get_mut(SEED_AT..SEED_AT + mark.len()) {
         beginning.copy_from_slice(&mark);

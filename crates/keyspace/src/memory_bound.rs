@@ -1,7 +1,7 @@
-//! An upper bound for the memory that a command of an entry takes, before it is proposed.
+//! An upper bound for the memory that a command will take, computed before it is proposed.
 //!
-//! It decides only whether the leader tries the entry out first, which tells exactly. So a bound
-//! that is too high costs time, and a command without a rule of its own gets the size of its keys.
+//! The bound only decides whether the leader runs a trial, which measures the memory exactly. So a
+//! bound that is too high costs only time. By default it is the size of the command's keys.
 
 use quorate_api::command::{Cost, Family, Flags};
 use quorate_api::limits::{OUTPUT_BYTES_MAX, VALUE_BYTES_MAX};

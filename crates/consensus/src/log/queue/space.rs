@@ -73,7 +73,7 @@ impl WriteQueue {
         });
         // If the log's data are also kept elsewhere, everything that will be written into these
         // segments takes the same space once more.
-        let unwritten = size + self.active_room();
+        let unwritten = size + self.active_space();
         // One segment besides the one in use is always allowed. Without it the log could neither
         // grow nor be cut.
         if count > 1 && bytes + size + unwritten > self.bytes_max {
@@ -87,12 +87,12 @@ impl WriteQueue {
         self.next_segment(&[], groups) == Next::IsTooMuch
     }
 
-    pub(super) fn active_room(&self) -> u64 {
+    pub(super) fn active_space(&self) -> u64 {
         let used = u64::from(self.tail.at.offset) + END_BYTES;
         u64::from(self.active.bytes).saturating_sub(used)
     }
 
-    pub(super) fn spare_room(&self, groups: usize) -> Option<u64> {
+    pub(super) fn spare_space(&self, groups: usize) -> Option<u64> {
         let bytes = u64::from(self.spare.as_ref()?.name.bytes);
         Some(bytes.saturating_sub(overhead(groups)))
     }
@@ -103,7 +103,7 @@ impl WriteQueue {
         self.config.segment_bytes.saturating_sub(reserved)
     }
 
-    /// See [`crate::log::Log::has_room`].
+    /// See [`crate::log::Log::has_space`].
     pub(in crate::log) fn grant(&mut self, bytes: u64, groups: usize) -> bool {
         let granted = self.make_room(bytes, groups);
         if granted {
@@ -161,8 +161,8 @@ impl WriteQueue {
         let reserve =
             |segment: u32| self.config.reserve_bytes.min(u64::from(segment) / RESERVED_PART);
         let spare = self.spare.as_ref().map_or(0, |spare| spare.name.bytes);
-        need + reserve(self.active.bytes) <= self.active_room()
-            || self.spare_room(groups).is_some_and(|room| need + reserve(spare) <= room)
+        need + reserve(self.active.bytes) <= self.active_space()
+            || self.spare_space(groups).is_some_and(|space| need + reserve(spare) <= space)
     }
 
     /// See [`crate::log::Log::is_stuck`].

@@ -1,8 +1,8 @@
 //! Divides the volume between log and state, so that the log can always be cut.
 //!
 //! ```text
-//!   memory engine   | newest snapshot | room for the next one | log ...... |
-//!   disk engine     | (the engine)    | room to merge tables  | log ...... |
+//!   memory engine   | newest snapshot | space for the next one | log ...... |
+//!   disk engine     | (the engine)    | space to merge tables  | log ...... |
 //! ```
 //!
 //! Cutting the log needs a snapshot. If the log took the space for that snapshot, the disk would
@@ -17,7 +17,7 @@ use quorate_consensus::Index;
 use quorate_engine::EngineStats;
 
 use crate::replica::{Replica, Stop};
-use crate::snapshots::room::state::{Division, Measured};
+use crate::snapshots::disk_share::state::{Division, Measured};
 
 /// The pause between two warnings that the disk is too small.
 const TOLD_EVERY: Duration = Duration::from_secs(60);
@@ -84,7 +84,8 @@ fn snapshot_bytes(stats: &EngineStats) -> u64 {
 impl Replica {
     /// Divides the volume anew if much was applied since the last time, and says so.
     pub fn divide_volume_if_grown(&mut self) -> bool {
-        let applied_bytes = self.machine.entry_bytes.abs_diff(self.snapshots.room.divided_at_bytes);
+        let applied_bytes =
+            self.machine.entry_bytes.abs_diff(self.snapshots.disk_share.divided_at_bytes);
         let has_grown = applied_bytes >= DIVIDED_EVERY_BYTES;
         if has_grown {
             self.divide_volume();
@@ -94,8 +95,8 @@ impl Replica {
 
     /// On each tick: divides the volume anew.
     pub(crate) fn divide_volume(&mut self) {
-        self.snapshots.room.divided_at_bytes = self.machine.entry_bytes;
-        let volume = self.snapshots.room.volume.bytes();
+        self.snapshots.disk_share.divided_at_bytes = self.machine.entry_bytes;
+        let volume = self.snapshots.disk_share.volume.bytes();
         let stats = self.machine.keyspace().engine().stats();
         let log_min = SEGMENTS_MIN * self.log.borrow().least_bytes();
         let state = if self.settings.is_on_disk() {
@@ -108,16 +109,17 @@ impl Replica {
             State { next, last: self.snapshots.bytes, then: next, log_min }
         };
         let division = state.divide(volume);
-        self.snapshots.room.division = Some(division);
+        self.snapshots.disk_share.division = Some(division);
         if let Some(background) = self.machine.background() {
-            background.save_room(division.is_short);
+            background.save_space(division.is_short);
         }
         let (now, spares) = (self.now(), division.is_short && self.settings.is_on_disk());
-        let room = &mut self.snapshots.room;
-        room.spares_since = spares.then(|| room.spares_since.unwrap_or(now));
-        room.is_sparing = room.spares_since.is_some_and(|since| now.since(since) < SPARED_WITHIN);
-        let (is_short, is_sparing) = (room.is_short(), room.is_sparing);
-        let told_at = &mut room.told_at;
+        let disk_share = &mut self.snapshots.disk_share;
+        disk_share.spares_since = spares.then(|| disk_share.spares_since.unwrap_or(now));
+        disk_share.is_sparing =
+            disk_share.spares_since.is_some_and(|since| now.since(since) < SPARED_WITHIN);
+        let (is_short, is_sparing) = (disk_share.is_short(), disk_share.is_sparing);
+        let told_at = &mut disk_share.told_at;
         if is_short && told_at.is_none_or(|at| now.since(at) > TOLD_EVERY) {
             *told_at = Some(now);
             tracing::warn!(
@@ -134,30 +136,31 @@ impl Replica {
     /// The node has measured the volume, and gives `share` of it to this replica.
     pub fn set_share_of_volume(&mut self, share: Measured) {
         let (engine_bytes, now) = (self.machine.keyspace().engine().stats().disk_bytes, self.now());
-        self.snapshots.room.note(share, engine_bytes, now);
+        self.snapshots.disk_share.note(share, engine_bytes, now);
     }
 
     /// The space of its share that the state leaves for the log.
     pub fn log_bytes_max(&self) -> u64 {
-        self.snapshots.room.log_bytes()
+        self.snapshots.disk_share.log_bytes()
     }
 
     /// On each tick, after deciding how to cut the log. `will_be_cut` is true if a cut is under
     /// way.
     pub(crate) fn note_whether_stuck(&mut self, will_be_cut: bool) {
-        let (now, room) = (self.now(), &mut self.snapshots.room);
+        let (now, disk_share) = (self.now(), &mut self.snapshots.disk_share);
         let is_uncut = !will_be_cut && self.log.borrow().is_limited();
-        room.uncut_since = is_uncut.then(|| room.uncut_since.unwrap_or(now));
-        // A log that was just cut will have room in a moment, so writes wait.
-        room.is_stuck = room.uncut_since.is_some_and(|since| now.since(since) >= CUT_WITHIN);
+        disk_share.uncut_since = is_uncut.then(|| disk_share.uncut_since.unwrap_or(now));
+        // A log that was just cut will have space in a moment, so writes wait.
+        disk_share.is_stuck =
+            disk_share.uncut_since.is_some_and(|since| now.since(since) >= CUT_WITHIN);
     }
 
-    /// If the log is full, or a snapshot needs its room, drops the entries up to `durable` that
+    /// If the log is full, or a snapshot needs its space, drops the entries up to `durable` that
     /// are kept only for lagging members.
     pub(crate) fn cut_what_is_kept(&mut self, durable: Index) -> Result<(), Stop> {
         let ends = self.log.borrow().is_disk_full()
             || self.log.borrow().is_limited()
-            || (!self.is_leading() && self.snapshots.lacks_room(self.now()));
+            || (!self.is_leading() && self.snapshots.lacks_space(self.now()));
         match &mut self.group {
             Some(group) if ends && group.first() <= durable => {
                 group.compact(durable).map_err(|error| Stop(error.to_string()))
@@ -168,32 +171,35 @@ impl Replica {
 
     /// True when the log, or a transfer, can't continue without the space that a snapshot would
     /// free.
-    pub(super) fn is_snapshot_due_for_room(&mut self, log_bytes: u64) -> bool {
+    pub(super) fn is_snapshot_due_for_space(&mut self, log_bytes: u64) -> bool {
         let now = self.now();
         let next = snapshot_bytes(&self.machine.keyspace().engine().stats());
         let shrunk = self.snapshots.bytes.saturating_sub(next);
         let is_worth_it = log_bytes + shrunk > next / WORTH_PART;
         // The leader's snapshot may fit once the member's log is cut, or once it is made anew
         // without the data that were deleted.
-        let helps_transfer = self.snapshots.lacks_room(now)
+        let helps_transfer = self.snapshots.lacks_space(now)
             || (!self.snapshots.refused.is_empty() && shrunk > next / WORTH_PART);
-        let (log, room) = (self.log.borrow(), &mut self.snapshots.room);
+        let (log, disk_share) = (self.log.borrow(), &mut self.snapshots.disk_share);
         if is_worth_it {
-            return log.is_disk_full() || log.is_limited() || room.is_short() || helps_transfer;
+            return log.is_disk_full()
+                || log.is_limited()
+                || disk_share.is_short()
+                || helps_transfer;
         }
         // Entries that the leader has appended are waiting, and block all later ones.
-        let waits = room.uncut_since.is_some_and(|since| now.since(since) >= CUT_WITHIN);
-        let due = waits && room.forced_at.is_none_or(|at| now.since(at) >= FORCED_EVERY);
+        let waits = disk_share.uncut_since.is_some_and(|since| now.since(since) >= CUT_WITHIN);
+        let due = waits && disk_share.forced_at.is_none_or(|at| now.since(at) >= FORCED_EVERY);
         if due {
-            room.forced_at = Some(now);
+            disk_share.forced_at = Some(now);
         }
         due
     }
 
-    /// True when there is no room for a snapshot, as far as is known.
-    pub(super) fn lacks_room_for_snapshot(&self) -> bool {
+    /// True when there is no space for a snapshot, as far as is known.
+    pub(super) fn lacks_space_for_snapshot(&self) -> bool {
         let stats = self.machine.keyspace().engine().stats();
-        self.snapshots.room.free.is_some_and(|free| free < snapshot_bytes(&stats))
+        self.snapshots.disk_share.free.is_some_and(|free| free < snapshot_bytes(&stats))
     }
 }
 

@@ -6,36 +6,36 @@ use super::super::base::RUNS_MAX;
 use super::*;
 
 /// An engine that finds the disk full for work of `kind`, until the list is cleared.
-fn without_room_for(dir: &Path, kind: WorkKind) -> DiskEngine {
+fn without_space_for(dir: &Path, kind: WorkKind) -> DiskEngine {
     let factory = DiskFactory::new(DiskOptions { flush_bytes: 1024, ..SMALL });
     let engine = factory.opener().open_at(home::Home::new(dir, 1)).unwrap();
-    engine.base.no_room_for.lock().unwrap().push(kind);
+    engine.base.no_space_for.lock().unwrap().push(kind);
     engine
 }
 
 #[test]
-fn a_compaction_that_found_no_room_is_tried_again_and_flushes_go_on_behind_it() {
+fn a_compaction_that_found_no_space_is_tried_again_and_flushes_go_on_behind_it() {
     let dir = tempfile::tempdir().unwrap();
-    let mut engine = without_room_for(dir.path(), WorkKind::Compact);
-    while engine.background().unwrap().has_room() {
+    let mut engine = without_space_for(dir.path(), WorkKind::Compact);
+    while engine.background().unwrap().has_space() {
         write_and_work(&mut engine);
         assert!(engine.applied() < 1_000, "nothing is held up");
         engine.background_mut().unwrap().checkpoint();
     }
     assert!(engine.stats().runs >= RUNS_MAX && engine.stats().disk_full);
-    engine.base.no_room_for.lock().unwrap().clear();
+    engine.base.no_space_for.lock().unwrap().clear();
     engine.background_mut().unwrap().checkpoint();
     write_and_work(&mut engine);
-    assert!(engine.background().unwrap().has_room() && !engine.stats().disk_full);
+    assert!(engine.background().unwrap().has_space() && !engine.stats().disk_full);
     engine.background_mut().unwrap().checkpoint();
     write_and_work(&mut engine);
     assert_eq!(engine.durable_applied(), engine.applied());
 }
 
 #[test]
-fn a_flush_that_found_no_room_is_repeated_though_a_view_keeps_the_tree_open() {
+fn a_flush_that_found_no_space_is_repeated_though_a_view_keeps_the_tree_open() {
     let dir = tempfile::tempdir().unwrap();
-    let mut engine = without_room_for(dir.path(), WorkKind::Flush);
+    let mut engine = without_space_for(dir.path(), WorkKind::Flush);
     let view = engine.view();
     write_and_work(&mut engine);
     assert!(engine.stats().disk_full && engine.durable_applied() == 0);
@@ -44,7 +44,7 @@ fn a_flush_that_found_no_room_is_repeated_though_a_view_keeps_the_tree_open() {
         write_and_work(&mut engine);
         assert!(engine.stats().disk_full && engine.durable_applied() == 0);
     }
-    engine.base.no_room_for.lock().unwrap().clear();
+    engine.base.no_space_for.lock().unwrap().clear();
     engine.background_mut().unwrap().checkpoint();
     write_and_work(&mut engine);
     assert!(!engine.stats().disk_full && engine.durable_applied() > 0);
@@ -97,7 +97,7 @@ fn large_values_take_no_more_than_three_times_their_size_and_nothing_when_they_a
 }
 
 #[test]
-fn on_a_disk_short_of_room_a_part_that_was_deleted_gives_its_room_back_at_once() {
+fn on_a_disk_short_of_space_a_part_that_was_deleted_gives_its_space_back_at_once() {
     const KEYS: u64 = 4_000;
     for value_bytes in [500, 5_000] {
         let dir = tempfile::tempdir().unwrap();
@@ -120,7 +120,7 @@ fn on_a_disk_short_of_room_a_part_that_was_deleted_gives_its_room_back_at_once()
             engine.delete(&key.to_be_bytes()).unwrap();
         }
         engine.write(KEYS + 1).unwrap();
-        engine.background_mut().unwrap().save_room(true);
+        engine.background_mut().unwrap().save_space(true);
         engine.background_mut().unwrap().checkpoint();
         engine.rest().unwrap();
         let after = engine.stats().disk_bytes;
@@ -129,7 +129,7 @@ fn on_a_disk_short_of_room_a_part_that_was_deleted_gives_its_room_back_at_once()
 }
 
 #[test]
-fn there_is_room_again_however_small_the_records_are() {
+fn there_is_space_again_however_small_the_records_are() {
     let dir = tempfile::tempdir().unwrap();
     let mut engine = Attended::inline(fresh(dir.path(), SMALL));
     let mut applied = 0;
@@ -143,7 +143,7 @@ fn there_is_room_again_however_small_the_records_are() {
             applied += 1;
             engine.write(applied).unwrap();
             assert!(
-                engine.background().unwrap().has_room(),
+                engine.background().unwrap().has_space(),
                 "nobody makes room for entry {applied}"
             );
         }
