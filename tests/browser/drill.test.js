@@ -42,6 +42,19 @@ async function demo(t) {
 }
 
 /**
+ * Runs a command of `quorate` against the demo.
+ *
+ * @param {string[]} args
+ * @param {string} [input]
+ */
+async function run(args, input) {
+  const binary = process.env.QUORATE_TEST_BINARY ?? "quorate";
+  const child = spawn(binary, [...args, "--addr", "127.0.0.1:23400"]);
+  child.stdin.end(input);
+  assert.deepEqual(await once(child, "exit"), [0, null]);
+}
+
+/**
  * @param {Page} page
  * @param {string} name
  */
@@ -132,15 +145,90 @@ test("each button does what it says, and nothing is lost", async (t) => {
   await page.getByText("The demo has stopped").waitFor();
 });
 
-test("the page shows a write that was removed as lost", async (t) => {
+test("removed writes count as lost until the user has the count begin again", async (t) => {
   const page = await (await demo(t)).visit();
   await click(page, "Real time");
   assert.equal(await verdict(page), "0 lost");
-  const binary = process.env.QUORATE_TEST_BINARY ?? "quorate";
-  const shell = spawn(binary, ["shell", "--addr", "127.0.0.1:23400"]);
-  shell.stdin.end("SELECT 15\nZPOPMIN quorate:drill\n");
-  assert.deepEqual(await once(shell, "exit"), [0, null]);
+  await run(["shell"], "SELECT 15\nZPOPMIN quorate:drill\n");
   await page.locator(".verdict.bad").getByText("1 lost").waitFor();
+
+  await verdict(page);
+  await run(["shell"], "FLUSHALL\n");
+  // The read that checks the second of these writes has begun after FLUSHALL.
+  await verdict(page);
+  const lost = await verdict(page);
+  assert.ok(Number.parseInt(lost, 10) > 1, lost);
+  assert.match(await page.locator(".verdict.bad").innerText(), /If a client.*FLUSHALL.*If not/s);
+  await checkLooks(page, "drill-lost");
+  await page.getByRole("button", { name: "Count again from zero" }).click();
+  await page.locator(".verdict.good").getByText(`${lost} before this count began`).waitFor();
+  assert.equal(await verdict(page), "0 lost");
+});
+
+test("a scene that the user contradicts says so, and can begin again", async (t) => {
+  const page = await (await demo(t)).visit();
+  const scenes = page.getByRole("region", { name: "Scenes" });
+  /** @param {RegExp} name */
+  const next = (name) => scenes.getByRole("button", { name }).click();
+  /** Presses the button of the scene's first step, and returns its node. */
+  const first = async () => {
+    const button = scenes.getByRole("button", { name: /^(Kill|Cut off) n\d$/ });
+    const id = (await button.innerText()).slice(-2);
+    await button.click();
+    await scenes.getByText(/^2 of/).waitFor();
+    return id;
+  };
+  /** @param {string} why */
+  const stops = (why) => scenes.getByText(`The scene can't go on: ${why}.`).waitFor();
+
+  await next(/A partition/);
+  const cut = await first();
+  await click(page, `Heal ${cut}`);
+  await stops(`${cut} was healed too early`);
+  await next(/Leave/);
+
+  await next(/An election/);
+  const killed = await first();
+  await click(page, `Restart ${killed}`);
+  await stops(`${killed} was restarted too early`);
+  await next(/Leave/);
+  await click(page, "Real time");
+  await verdict(page);
+
+  await next(/A node catches up/);
+  const behind = await first();
+  await click(page, `Pause ${await leader(page)}`);
+  await stops("too few of the other nodes are left for a majority");
+  await next(/Begin again/);
+  await has(page, behind, "follower");
+  await scenes.getByText(/^1 of/).waitFor();
+  await click(page, "Real time");
+  await run(["member", "remove", behind]);
+  await scenes.getByText(/can't go on: (the number of voters|n\d was removed)/).waitFor();
+  await scenes.getByRole("button", { name: "Begin again" }).waitFor();
+});
+
+test("the captions of seven nodes fit into a narrow window", async (t) => {
+  const page = await (await demo(t)).visit({ viewport: { width: 400, height: 800 } });
+  await click(page, "Real time");
+  const ids = ["n1", "n2", "n3", "n4", "n5", "n6", "n7"];
+  for (const id of ids.slice(3)) {
+    await click(page, "Add a node");
+    await has(page, id, "follower");
+  }
+  const clipped = () =>
+    page.locator(".stage").evaluate((stage) => {
+      const { left, right, top, bottom } = stage.getBoundingClientRect();
+      const outside = [...stage.querySelectorAll(".caption")].filter((caption) => {
+        const box = caption.getBoundingClientRect();
+        return box.left < left || box.right > right || box.top < top || box.bottom > bottom;
+      });
+      return outside.map((caption) => caption.textContent);
+    });
+  for (const id of ids) await click(page, `Cut off ${id}`);
+  for (const id of ids) await has(page, id, "pre-candidate");
+  assert.deepEqual(await clipped(), []);
+  await checkLooks(page, "drill-seven");
 });
 
 test("each scene plays to its end", async (t) => {

@@ -4,7 +4,7 @@ use std::io::{Read as _, Write as _};
 use std::net::TcpStream;
 use std::process::Stdio;
 
-use rustix::process::{Signal, getpid, set_child_subreaper};
+use rustix::process::{Pid, Signal, getpid, kill_process, set_child_subreaper};
 use serde_json::Value;
 use tempfile::TempDir;
 
@@ -83,6 +83,7 @@ fn other_sites_can_neither_read_nor_act_and_a_paused_node_ends_with_the_demo() {
     }
     assert_eq!(request(&demo.page, "GET /", "Host: other.example\r\n").0, 421);
     assert_eq!(request(&demo.addr(0), "POST /drill/nodes/n1/kill", "").0, 404);
+    assert!(demo.refusal("count-again").contains("no write is lost"));
     assert!(demo.refusal("nodes/n9/kill").contains("no node n9"));
     assert!(demo.refusal("nodes/n1/restart").contains("kill it first"));
 
@@ -128,10 +129,11 @@ fn a_node_that_is_started_by_hand_is_shown_and_ends_slow_motion() {
     demo.watch("slow motion", |state| state["is_slow"] == true);
     demo.act("nodes/n3/kill");
     demo.act("nodes/n2/cut-off");
-    demo.watch("the end of n3", |state| state["nodes"][2]["process"] == "down");
+    let last = |state: &Value| state["nodes"][2]["raft"]["last"].as_u64();
+    let killed = demo.watch("the end of n3", |state| state["nodes"][2]["process"] == "down");
     let mut serve = quorate();
     serve.args(["serve", "--id", "n3", "--listen", &demo.addr(2), "--data-dir"]);
-    let _n3 =
+    let mut n3 =
         Process::start(serve.arg(demo.dir.path().join("demo/n3")), demo.dir.path().join("n3"));
     let state = demo.watch("n3", |state| state["nodes"][2]["process"] == "foreign");
     assert_eq!(state["is_slow"], false);
@@ -139,6 +141,43 @@ fn a_node_that_is_started_by_hand_is_shown_and_ends_slow_motion() {
     for path in ["nodes/n3/restart", "nodes/n1/cut-off"] {
         assert!(demo.refusal(path).contains("n3 was started by hand"));
     }
+
+    let grown = demo.watch("a longer log", |state| last(state) > last(&killed));
+    n3.signal(Signal::KILL);
+    n3.wait();
+    let state = demo.watch("its end", |state| state["nodes"][2]["process"] == "down");
+    assert!(last(&state) >= last(&grown), "the log of the earlier process is shown: {state}");
+    demo.act("nodes/n3/restart");
+    demo.watch("the log of the new process", |now| last(now) > last(&state));
+}
+
+#[test]
+fn only_a_node_that_stops_alone_waits_for_the_others() {
+    let mut demo = Demo::start();
+    let leader = |state: &Value| {
+        let mut nodes = state["nodes"].as_array().unwrap().iter();
+        nodes.find(|it| it["process"] == "running" && it["raft"]["role"] == "leader").cloned()
+    };
+    let first = leader(&demo.watch("a leader", |state| leader(state).is_some())).unwrap();
+    let pid = Pid::from_raw(first["pid"].as_i64().unwrap().try_into().unwrap());
+    kill_process(pid.unwrap(), Signal::TERM).unwrap();
+    let state = demo.watch("the next leader", |state| {
+        state["nodes"].as_array().unwrap().iter().any(|node| node["process"] == "down")
+            && leader(state).is_some()
+    });
+    let log = |node: &Value| {
+        let name = format!("demo/{}.log", node["id"].as_str().unwrap());
+        std::fs::read_to_string(demo.dir.path().join(name)).unwrap()
+    };
+    let second = leader(&state).unwrap();
+    assert_eq!(demo.process.terminate(), Some(0));
+
+    // A node that waits goes on with Raft, and so logs that it has lost its role.
+    let after_the_signal = |node| log(node).split_once("SIGTERM").unwrap().1.to_owned();
+    let (alone, together) = (after_the_signal(&first), after_the_signal(&second));
+    assert!(alone.contains("role=Follower"), "{alone}");
+    assert!(!together.contains("role=") && !together.contains("ERROR"), "{together}");
+    assert!(together.contains("serve: shut down"), "{together}");
 }
 
 #[test]

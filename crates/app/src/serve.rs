@@ -24,6 +24,8 @@ pub(crate) trait Harness {
     fn surround(&self, env: Env) -> Env;
     /// The node has loaded its data, and is about to run.
     fn attach(&self, env: &Env, server: &Server);
+    /// True if all nodes of the cluster are stopping now.
+    fn stops_all(&self) -> bool;
 }
 
 /// Runs the command.
@@ -138,7 +140,7 @@ async fn serve(
     (tls, members): (Option<Tls>, Option<(MemberFiles, Renewal)>),
     audit: Option<AuditLog>,
     backups: Option<Plan>,
-    mut stop: Stop,
+    stop: Stop,
     harness: Option<&dyn Harness>,
 ) -> Result<(), Failure> {
     let (id, dir) = (config.node.id.clone(), path::in_full(&config.node.data_dir));
@@ -182,11 +184,7 @@ async fn serve(
     if progress::is_shown() {
         env.tasks.spawn(Box::pin(joining::show(env.clone(), server.api())));
     }
-    let asked = async {
-        stop.asked().await;
-        notify::tell(notify::State::Stopping);
-    };
-    match server.run(asked).await {
+    match run_until(&server, stop, harness).await {
         End::ShutDown => {
             drop(server);
             tracing::info!("shut down");
@@ -196,6 +194,21 @@ async fn serve(
             Err(ended(&dir, &format!("this node had to stop: {why}"), Failure::Told))
         }
     }
+}
+
+async fn run_until(server: &Server, mut stop: Stop, harness: Option<&dyn Harness>) -> End {
+    let mut is_closed = false;
+    let asked = async {
+        stop.asked().await;
+        notify::tell(notify::State::Stopping);
+        // Nobody is left to take over or to confirm a write, so a leader would wait in vain.
+        if harness.is_some_and(Harness::stops_all) {
+            server.node().close();
+            is_closed = true;
+        }
+    };
+    let end = server.run(asked).await;
+    if is_closed { End::ShutDown } else { end }
 }
 
 /// True when the settings contradict the data directory, so that another start would fail, too.

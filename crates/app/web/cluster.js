@@ -3,7 +3,7 @@
 import { Component, createRef, html } from "/dashboard/view.js";
 import { along, Legend, Sign } from "./messages.js";
 import { Actions } from "./panels.js";
-import { leader, majority, runs, status, tint } from "./state.js";
+import { able, leader, majority, status, tint } from "./state.js";
 
 /** @import { Flight, Point } from "./messages.js" */
 /** @import { Act, Node, State } from "./state.js" */
@@ -97,6 +97,7 @@ function layout(nodes, width, height) {
   if (width === 0) return new Map();
   const first = nodes.length % 2 === 0 ? -0.5 : 0;
   const angles = nodes.map((_, at) => (2 * Math.PI * (at + first)) / nodes.length);
+  // The rest is for the captions, which have two short lines.
   const [across, down] = [Math.min(width - 130, height * 1.3), height - 176];
   const xs = spread(angles.map(Math.sin), width / 2, across);
   const ys = spread(
@@ -123,13 +124,10 @@ function spread(values, middle, size) {
 /** @param {State} now */
 function headline(now) {
   const leading = leader(now);
-  const able = now.nodes.filter(
-    (node) => runs(node) && !node.is_cut_off && !["learner", "waiting"].includes(status(node)),
-  );
-  if (now.voters > 1 && able.length < majority(now)) {
+  if (now.voters > 1 && able(now).length < majority(now)) {
     return `No majority: ${majority(now)} of ${now.voters} voters must reach each other`;
   }
-  const candidate = able.find((node) => status(node) === "candidate");
+  const candidate = able(now).find((node) => status(node) === "candidate");
   if (candidate) return `An election for term ${candidate.raft?.term}`;
   if (!leading) return "No leader";
   const but = leading.is_cut_off ? ", but is cut off" : "";
@@ -187,8 +185,8 @@ function Disc({ now, node, isOpen, onClick }) {
       <b>${node.id}</b><small>${term}</small>
     </button>
     <p class="caption">
-      <b>${role}${node.is_cut_off && html`<span class="cut">, cut off</span>`}</b>
-      <span class="muted">${detail(now, node)}</span>
+      <b>${role}</b>
+      ${node.is_cut_off ? html`<b class="cut">cut off</b>` : html`<span class="muted">${detail(now, node)}</span>`}
     </p>`;
 }
 

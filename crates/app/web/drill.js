@@ -89,7 +89,7 @@ class Drill extends Component {
             <${Logs} now=${now} act=${act} />
           </div>
           <div class="column side">
-            <${Writes} now=${now} />
+            <${Writes} now=${now} act=${act} />
             <${Scenes} now=${now} act=${act} />
             <${Events} now=${now} />
           </div>

@@ -36,9 +36,23 @@ export function Actions({ now, node, act }) {
 /** @param {number} count */
 const figure = (count) => count.toLocaleString("en");
 
-/** @param {{now: State}} props */
-export function Writes({ now }) {
-  const { acknowledged, verified, lost, unknown, refused, pending } = now.writes;
+/**
+ * A read sees that a write is missing, but not why. So the user decides what the loss means.
+ *
+ * @param {{act: Act}} props
+ */
+function Loss({ act }) {
+  return html`<p class="loss">
+      The writes are kept in the key <code>quorate:drill</code> of database 15. If a client has
+      changed it, for example with FLUSHALL, FLUSHDB, SWAPDB or DEL, that is the cause. If not, the
+      cluster has lost them.
+    </p>
+    <button onClick=${() => act("count-again")}>Count again from zero</button>`;
+}
+
+/** @param {{now: State, act: Act}} props */
+export function Writes({ now, act }) {
+  const { acknowledged, verified, lost, lost_before, unknown, refused, pending } = now.writes;
   const checked = verified + lost;
   const [reader, readAt] = now.last_read ?? ["", now.now_us];
   const age = Math.floor((now.now_us - readAt) / 1e6);
@@ -57,7 +71,9 @@ export function Writes({ now }) {
       <p>
         of <b data-count="checked">${figure(checked)}</b> acknowledged writes that were read back.
         <span class="muted">${leader(now) ? proof : "No leader: the writer waits."}</span>
+        ${lost_before > 0 && html`<span class="muted">${figure(lost_before)} lost before this count began.</span>`}
       </p>
+      ${lost > 0 && html`<${Loss} act=${act} />`}
     </div>
     <dl>
       ${counts.map(

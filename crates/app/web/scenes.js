@@ -1,7 +1,8 @@
 // Guided scenes. A step ends when the cluster has done what it describes, never after a time.
+// The user can still press every button, so a scene stops when its story is no longer true.
 
 import { Component, createRef, html } from "/dashboard/view.js";
-import { leader, majority, status } from "./state.js";
+import { able, leader, majority, status } from "./state.js";
 
 /** @import { Act, Node, State } from "./state.js" */
 
@@ -16,7 +17,9 @@ import { leader, majority, status } from "./state.js";
  * @typedef {object} Step
  * @property {(play: Play) => string} text
  * @property {[string, string]} [action] the button's label, and its action on the node
+ * @property {string} [fault] the node's `condition` during the step; missing if it does not matter
  * @property {(play: Play) => unknown} [until] missing in the last step
+ * @property {(play: Play) => string | false} [unless] why the step can't go on, apart from faults
  *
  * @typedef {{title: string, about: string, role: string, steps: Step[]}} Scene
  */
@@ -31,6 +34,25 @@ const leading = ({ now }) => `${leader(now)?.id} leads term ${leader(now)?.raft?
 const hasSuccessor = ({ now, id }) => (leader(now)?.id ?? id) !== id;
 
 /** @param {Play} play */
+function leaderChanged({ now, atStep }) {
+  const [old, present] = [leader(atStep), leader(now)];
+  const isSame = old?.id === present?.id && old?.raft?.term === present?.raft?.term;
+  return !isSame && `${old?.id} no longer leads term ${old?.raft?.term}`;
+}
+
+/**
+ * A leader that gets SIGTERM hands over, and no timer runs out.
+ *
+ * @param {Play} play
+ */
+const handedOver = (play) => hasSuccessor(play) && `${leading(play)} without a pre-vote`;
+
+/** @param {Node} node */
+const condition = ({ process, is_cut_off }) => (is_cut_off ? `${process} and cut off` : process);
+
+const [RUNNING, DOWN, CUT_OFF] = ["running", "down", "running and cut off"];
+
+/** @param {Play} play */
 function hasCaughtUp({ now, node, atStep }) {
   const goal = Math.max(...atStep.nodes.map((it) => it.raft?.commit ?? 0));
   const raft = node?.raft;
@@ -43,7 +65,9 @@ const ENDING = [
     text: () => "The writer reads back every write that was acknowledged so far.",
     until: ({ now, atStep }) =>
       (now.last_read?.[1] ?? 0) > atStep.now_us &&
-      now.writes.verified + now.writes.lost >= atStep.writes.acknowledged,
+      // A count that has begun again has forgotten those writes.
+      now.writes.verified + now.writes.lost >=
+        (now.writes.lost_before === atStep.writes.lost_before ? atStep.writes.acknowledged : 1),
   },
   {
     text: ({ now }) => `The end: ${now.writes.verified} writes are there, ${now.writes.lost} lost.`,
@@ -60,32 +84,41 @@ const SCENES = [
       {
         text: (play) =>
           `${leading(play)}. Its heartbeats refill the ring around each follower: that is the election timer.`,
+        fault: RUNNING,
+        unless: leaderChanged,
         action: ["Kill", "kill"],
         until: ({ node }) => node?.process === "down",
       },
       {
         text: () =>
           "No more heartbeats come, and the timers run down. Each has a random length, so usually one ends first.",
+        fault: DOWN,
+        unless: handedOver,
         until: ({ who }) => who("pre-vote"),
       },
       {
         text: ({ who }) =>
           `${who("pre-vote")} asks if it could win. This pre-vote keeps a node that has only lost its own link from disturbing the others.`,
+        fault: DOWN,
         until: ({ who }) => who("candidate"),
       },
       {
         text: ({ who, now }) =>
           `${who("candidate")} begins a new term and needs ${majority(now)} votes. Each node has one per term; if they split, the timers run again.`,
+        fault: DOWN,
         until: hasSuccessor,
       },
       {
         text: (play) =>
           `${leading(play)}. Nodes vote only for a log that is as recent as their own, so it has every committed entry.`,
+        fault: DOWN,
+        unless: leaderChanged,
         action: ["Restart", "restart"],
         until: ({ node }) => node?.process === "running",
       },
       {
         text: ({ id }) => `${id} hears of the higher term, and follows the new leader.`,
+        fault: RUNNING,
         until: hasCaughtUp,
       },
       ...ENDING,
@@ -99,28 +132,35 @@ const SCENES = [
       {
         text: (play) =>
           `${leading(play)}. It acknowledges a write when ${majority(play.now)} of ${play.now.voters} nodes have it on disk.`,
+        fault: RUNNING,
+        unless: leaderChanged,
         action: ["Cut off", "cut-off"],
         until: ({ node }) => node?.is_cut_off,
       },
       {
         text: ({ id }) =>
           `${id} takes writes until it notices the cut, but can't commit them: they stay dashed. Meanwhile the others elect a leader.`,
+        fault: CUT_OFF,
         until: (play) => hasSuccessor(play) && play.node?.raft?.role !== "leader",
       },
       {
         text: (play) =>
           `${play.id} has stepped down for lack of a majority. On the other side ${leading(play)}, and writes go on.`,
+        fault: CUT_OFF,
+        unless: leaderChanged,
         until: ({ now, node }) => committed(now) >= (node?.raft?.last ?? 0),
       },
       {
         text: ({ id }) =>
           `Compare the logs: ${id} ends in the old term, the others in the new one.`,
+        fault: CUT_OFF,
         action: ["Heal", "heal"],
         until: ({ node }) => !node?.is_cut_off,
       },
       {
         text: ({ id }) =>
           `The leader finds the last entry that ${id} shares with it. Whatever ${id} has after that is replaced.`,
+        fault: RUNNING,
         until: hasCaughtUp,
       },
       ...ENDING,
@@ -133,22 +173,28 @@ const SCENES = [
     steps: [
       {
         text: ({ id }) => `${id} is a follower. The others are a majority without it.`,
+        fault: RUNNING,
+        unless: leaderChanged,
         action: ["Kill", "kill"],
         until: ({ node }) => node?.process === "down",
       },
       {
         text: ({ id }) => `Writes go on without an election, and the log of ${id} falls behind.`,
+        fault: DOWN,
+        unless: leaderChanged,
         until: ({ now, node }) => committed(now) - (node?.raft?.last ?? 0) >= 4,
       },
       {
         text: ({ id }) =>
           `${id} lacks the newest entries, but the older ones are safe on its disk.`,
+        fault: DOWN,
         action: ["Restart", "restart"],
         until: ({ node }) => node?.process === "running",
       },
       {
         text: ({ id }) =>
           `${id} reads its disk and connects. The leader finds where its log ends, and sends the rest.`,
+        fault: RUNNING,
         until: hasCaughtUp,
       },
       ...ENDING,
@@ -185,7 +231,38 @@ function repairs(now) {
 }
 
 /**
- * @typedef {{id: string, atStart: State, atStep: State, texts: string[]}} Progress
+ * What has happened to the nodes that `step` does not expect, if anything.
+ *
+ * @param {Step} step
+ * @param {Play} play
+ * @param {State} atStart
+ */
+function surprise(step, { now, node, id, atStep }, atStart) {
+  const foreign = now.nodes.find((it) => it.process === "foreign");
+  if (foreign) return `${foreign.id} was started by hand`;
+  if (!node) return `${id} was removed from the cluster`;
+  if (now.voters !== atStart.voters) {
+    return `the number of voters has changed from ${atStart.voters} to ${now.voters}`;
+  }
+  if (step.fault && condition(node) !== step.fault) {
+    const isHealed = step.fault === CUT_OFF && !node.is_cut_off;
+    if (isHealed) return `${id} was healed too early`;
+    const isRestarted = step.fault === DOWN && node.process !== DOWN;
+    return isRestarted ? `${id} was restarted too early` : `${id} is ${condition(node)}`;
+  }
+  // The first step is about to take its node away.
+  const left = able(now).filter((it) => it !== node || atStep !== atStart);
+  return left.length < majority(now) && "too few of the other nodes are left for a majority";
+}
+
+/**
+ * @typedef {object} Progress
+ * @property {string} id
+ * @property {State} atStart
+ * @property {State} atStep
+ * @property {string[]} texts
+ * @property {string | false} [stopped] why the scene can't go on
+ *
  * @typedef {{now: State, act: Act}} Props
  * @typedef {{scene?: Scene, progress?: Progress}} Own
  */
@@ -199,8 +276,11 @@ function repairs(now) {
  * @returns {Progress | undefined}
  */
 function advance(scene, before, now) {
-  const chosen = now.nodes.find((node) => status(node) === scene.role);
+  if (before?.stopped) return before;
+  const term = leader(now)?.raft?.term;
+  const chosen = able(now).find((it) => status(it) === scene.role && it.raft?.term === term);
   if (!before && !(chosen && isReady(now))) return undefined;
+  /** @type {Progress} */
   const progress = { id: chosen?.id ?? "", atStart: now, atStep: now, texts: [], ...before };
   const { id, atStart } = progress;
   const node = now.nodes.find((it) => it.id === id);
@@ -209,7 +289,13 @@ function advance(scene, before, now) {
     now.events.findLast((it) => it.kind === kind && it.number > atStart.newest)?.node;
   for (const next of scene.steps.slice(progress.texts.length)) {
     const step = scene.steps[progress.texts.length - 1];
-    if (step && !step.until?.({ now, node, id, who, atStep: progress.atStep })) break;
+    if (step) {
+      const play = { now, node, id, who, atStep: progress.atStep };
+      const hasEnded = step.until?.(play);
+      // A step's own action changes its node, which is no surprise.
+      const why = !(hasEnded && step.action) && surprise(step, play, atStart);
+      if (why || !hasEnded) return { ...progress, stopped: why || step.unless?.(play) || false };
+    }
     progress.atStep = now;
     progress.texts = [...progress.texts, next.text({ now, node, id, who, atStep: now })];
   }
@@ -268,10 +354,11 @@ export class Scenes extends Component {
 
   /** @param {Scene} scene */
   playing(scene) {
-    const { id = "", texts = [] } = this.state.progress ?? {};
+    const { id = "", texts = [], stopped } = this.state.progress ?? {};
     const [label, action] = scene.steps[texts.length - 1]?.action ?? [];
     const isOver = texts.length === scene.steps.length;
-    const next = isOver ? this.leave : action && (() => this.props.act(`nodes/${id}/${action}`));
+    const goOn = isOver ? this.leave : action && (() => this.props.act(`nodes/${id}/${action}`));
+    const next = stopped ? () => this.begin(scene) : goOn;
     const waiting = "The scene needs three running voters, and no node that was started by hand.";
     return html`<header>
         <h2>${scene.title}</h2>
@@ -280,9 +367,10 @@ export class Scenes extends Component {
       </header>
       <div class="steps" tabindex="0"><ol aria-live="polite">
         ${(texts.length > 0 ? texts : [waiting]).map((text) => html`<li key=${text}>${text}</li>`)}
+        ${stopped && html`<li class="stopped">The scene can't go on: ${stopped}.</li>`}
       </ol></div>
       <button class="next ${next ? "primary" : ""}" aria-disabled=${!next} onClick=${next}>
-        ${isOver ? "Finish" : label ? `${label} ${id}` : "Waiting for the cluster…"}
+        ${stopped ? "Begin again" : isOver ? "Finish" : label ? `${label} ${id}` : "Waiting for the cluster…"}
       </button>`;
   }
 }

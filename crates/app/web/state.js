@@ -43,7 +43,7 @@
  * @property {boolean} has_room
  * @property {number} voters
  * @property {Node[]} nodes
- * @property {Record<Count, number>} writes
+ * @property {Record<Count | "lost_before", number>} writes
  * @property {[string, number] | null} last_read who has answered it, and when
  * @property {Event[]} events
  * @property {Message[]} messages
@@ -85,6 +85,16 @@ export function leader(state) {
  * @param {Node} node
  */
 export const status = (node) => (runs(node) ? (node.raft?.role ?? "starting") : node.process);
+
+/**
+ * The voters that run and can reach each other.
+ *
+ * @param {State} state
+ */
+export const able = (state) =>
+  state.nodes.filter(
+    (node) => runs(node) && !node.is_cut_off && !["learner", "waiting"].includes(status(node)),
+  );
 
 /**
  * The class that gives a term its colour.

@@ -63,7 +63,7 @@ pub(crate) fn run(flags: Layer, version: &'static str, out: &mut dyn Write) -> R
         .ok_or_else(|| Failure::other("only `quorate demo` starts this; use `quorate serve`"))?;
     let (speed_sender, speed) = watch::channel(Speed::new(slowdown(&first)));
     let (orders_sender, orders) = watch::channel(first);
-    spawn("orders", move || follow_orders(&orders_sender, &speed_sender)).map_err(failed)?;
+    spawn("orders", move || follow_orders(orders_sender, &speed_sender)).map_err(failed)?;
     // The main thread holds the lock of standard output.
     let mut output = File::from(io::stdout().as_fd().try_clone_to_owned().map_err(failed)?);
     let (samples, queued) = mpsc::sync_channel::<Vec<u8>>(SAMPLES_QUEUED_MAX);
@@ -85,7 +85,7 @@ fn slowdown(orders: &Orders) -> u32 {
     if orders.is_slow { SLOWDOWN } else { 1 }
 }
 
-fn follow_orders(orders: &watch::Sender<Orders>, speed: &watch::Sender<Speed>) {
+fn follow_orders(orders: watch::Sender<Orders>, speed: &watch::Sender<Speed>) {
     let follow = |next: Orders| {
         speed.send_modify(|speed| speed.change(slowdown(&next)));
         orders.send_replace(next);
@@ -93,6 +93,8 @@ fn follow_orders(orders: &watch::Sender<Orders>, speed: &watch::Sender<Speed>) {
     std::iter::from_fn(next_orders).for_each(follow);
     // The shutdown has time limits, which must not be slowed down.
     follow(Orders::default());
+    // Order matters: `stops_all` must be true when the signal arrives.
+    drop(orders);
     tracing::info!("standard input has ended");
     if let Err(error) = kill_process(getpid(), Signal::TERM) {
         tracing::error!(%error, "can't shut down");
@@ -123,6 +125,10 @@ impl Harness for DemoHarness {
                 tokio::time::sleep(if is_watched { WATCHED_PAUSE } else { UNWATCHED_PAUSE }).await;
             }
         }));
+    }
+
+    fn stops_all(&self) -> bool {
+        self.orders.has_changed().is_err()
     }
 }
 

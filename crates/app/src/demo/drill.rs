@@ -49,6 +49,9 @@ pub(super) struct Drill {
     /// Members that somebody else has started, with what INFO tells about them. They take no
     /// orders, so there are no cuts and no slow motion while they run.
     pub(super) foreign: BTreeMap<String, State>,
+    /// The same, but it stays when they stop answering. It is newer than what the demo's own
+    /// process of that name has said.
+    pub(super) last_foreign: BTreeMap<String, State>,
     /// When it began, in Unix microseconds. A page tells demos apart by it.
     pub(super) started_us: u64,
     plan: Plan,
@@ -76,6 +79,7 @@ async fn look_for_foreign(env: Env, drill: SharedDrill) {
         addrs.extend(drill.borrow().members().iter().map(|it| (it.id.clone(), it.addr.clone())));
         addrs.retain(|id, _| !drill.borrow().runs(id));
         let mut foreign = BTreeMap::new();
+        drill.borrow_mut().last_foreign.retain(|id, _| addrs.contains_key(id));
         for (id, addr) in addrs {
             if let Ok(report) = nodes::report(&env, &addr).await {
                 let (role, term, commit, last) =
@@ -84,6 +88,7 @@ async fn look_for_foreign(env: Env, drill: SharedDrill) {
             }
         }
         foreign.retain(|id, _| !drill.borrow().runs(id));
+        drill.borrow_mut().last_foreign.extend(foreign.clone());
         drill.borrow_mut().foreign = foreign;
         tokio::time::sleep(FOREIGN_PAUSE).await;
     }
@@ -104,6 +109,7 @@ impl Drill {
             ledger: Ledger::new(started_us),
             wants_slow: true,
             foreign: BTreeMap::new(),
+            last_foreign: BTreeMap::new(),
             started_us,
             plan,
             watched_at: None,
@@ -265,6 +271,16 @@ impl Drill {
         Ok(())
     }
 
+    /// Sets the writer's figures to zero.
+    ///
+    /// # Errors
+    /// No write is lost.
+    pub(super) fn count_again(&mut self) -> Result<(), String> {
+        let lost = self.ledger.count_again().ok_or("no write is lost, so the count goes on")?;
+        self.tell("count", "", format!("the count of writes begins again, after {lost} lost"));
+        Ok(())
+    }
+
     /// True while the cluster has room for another node.
     pub(super) fn has_room(&self) -> bool {
         let is_own = |member: &&Member| self.nodes.iter().any(|node| node.id == member.id);
@@ -308,6 +324,7 @@ impl Drill {
         let node = Node::start(&self.plan, number, &entrance, &self.orders(number));
         let mut node = node.map_err(|failure| failure.to_string())?;
         node.is_cut_off = self.nodes.iter().any(|old| old.number == number && old.is_cut_off);
+        self.last_foreign.remove(&node.id);
         self.nodes.put(node);
         Ok(())
     }

@@ -38,6 +38,8 @@ pub(super) struct Counts {
     refused: u64,
     verified: u64,
     lost: u64,
+    /// All that were lost before the user had the count begin again.
+    lost_before: u64,
 }
 
 /// See the module.
@@ -121,6 +123,20 @@ impl Ledger {
         }
     }
 
+    /// Forgets all writes that have an answer, and returns how many of them were lost. Changes
+    /// nothing if none was.
+    ///
+    /// Only the user may ask for this: a read can't tell a client's FLUSHALL from a real loss.
+    pub(super) fn count_again(&mut self) -> Option<u64> {
+        let Counts { pending, lost, lost_before, .. } = self.counts;
+        if lost == 0 {
+            return None;
+        }
+        self.counts = Counts { pending, lost_before: lost_before + lost, ..Counts::default() };
+        self.writes.retain(|_, status| *status == Status::Pending);
+        Some(lost)
+    }
+
     /// Stops checking old writes that have been read back. Returns the number below which all must
     /// be deleted, if that is due.
     pub(super) fn begin_trim(&mut self) -> Option<u64> {
@@ -164,9 +180,27 @@ mod tests {
         ledger.check(&expected, &[kept].into());
         assert_eq!((ledger.counts.verified, ledger.counts.lost), (1, 1));
         ledger.check(&ledger.expected(), &[kept, during_the_read].into());
-        let counts =
-            Counts { pending: 0, acknowledged: 3, unknown: 1, refused: 1, verified: 2, lost: 1 };
-        assert_eq!(ledger.counts, counts);
+        let answers = Counts { acknowledged: 3, unknown: 1, refused: 1, ..Counts::default() };
+        assert_eq!(ledger.counts, Counts { verified: 2, lost: 1, ..answers });
+    }
+
+    #[test]
+    fn a_new_count_keeps_the_old_losses_apart_and_finds_new_ones() {
+        let mut ledger = Ledger::new(5000);
+        let kept = write(&mut ledger, Outcome::Acknowledged);
+        write(&mut ledger, Outcome::Acknowledged);
+        assert_eq!(ledger.count_again(), None);
+        ledger.check(&ledger.expected(), &[kept].into());
+        write(&mut ledger, Outcome::Acknowledged);
+        let (pending, read_under_way) = (ledger.begin_write().unwrap(), ledger.expected());
+
+        assert_eq!(ledger.count_again(), Some(1));
+        ledger.check(&read_under_way, &BTreeSet::new());
+        assert_eq!(ledger.counts, Counts { pending: 1, lost_before: 1, ..Counts::default() });
+        ledger.end_write(pending, Outcome::Acknowledged);
+        ledger.check(&ledger.expected(), &BTreeSet::new());
+        assert_eq!(ledger.count_again(), Some(1));
+        assert_eq!(ledger.counts.lost_before, 2);
     }
 
     #[test]

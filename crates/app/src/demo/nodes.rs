@@ -19,8 +19,7 @@ use crate::report::{self, Report};
 
 /// If a node on this machine takes longer, it counts as not answering.
 const PATIENCE: Duration = Duration::from_millis(500);
-/// How long a node may need to shut down. It first transfers leadership and lets connections
-/// finish.
+/// How long a node may need to shut down. One that is starting first loads its data.
 const STOP_TIME: Duration = Duration::from_secs(15);
 const STOP_PAUSE: Duration = Duration::from_millis(20);
 /// How many lines of a node's log are shown when it has ended.

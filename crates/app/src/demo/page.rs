@@ -65,6 +65,7 @@ fn answer(drill: &mut Drill, path: &str) -> Result<Value, Denial> {
             return Ok(state(drill, seen));
         }
         ["", "drill", "speed", speed @ ("slow" | "real")] => drill.wants_slow = speed == "slow",
+        ["", "drill", "count-again"] => drill.count_again().map_err(Denial::Refused)?,
         ["", "drill", "nodes"] => drill.add().map_err(Denial::Refused)?,
         ["", "drill", "nodes", id, action] => {
             let action = match action {
@@ -94,7 +95,7 @@ fn state(drill: &Drill, seen: u64) -> Value {
             "pid": node.pid,
             "process": if foreign.is_some() { Process::Foreign } else { node.process() },
             "is_cut_off": node.is_cut_off,
-            "raft": foreign.or(node.state.as_ref()),
+            "raft": drill.last_foreign.get(&node.id).or(node.state.as_ref()),
         })
     });
     let members = drill.members();
@@ -107,7 +108,7 @@ fn state(drill: &Drill, seen: u64) -> Value {
             "pid": null,
             "process": if foreign.is_some() { Process::Foreign } else { Process::Down },
             "is_cut_off": false,
-            "raft": foreign,
+            "raft": drill.last_foreign.get(&member.id),
         })
     });
     json!({
