@@ -6,7 +6,8 @@ use quorate_backup::{Plan, Retention};
 
 use super::place::{self, Place};
 use crate::failure::Failure;
-use crate::layers::{Layers, Source};
+use crate::flags::SERVE;
+use crate::layers::{Layer, Layers};
 use crate::settings;
 
 const KEPT: std::ops::RangeInclusive<u64> = 1..=100_000;
@@ -30,8 +31,10 @@ pub(crate) fn of_node(layers: &Layers) -> Result<Option<Plan>, Failure> {
     place::style(layers)?;
     let Some(place) = Place::of(layers, "backup-to")? else {
         let names = ["backup-every", "backup-keep", "backup-max-age"];
-        let mut given = names.into_iter().filter_map(|name| layers.get(name));
-        return match given.find(|given| !matches!(given.source, Source::Default)) {
+        // A file that `--print-config` has written names the defaults, too.
+        let defaults = Layer::of_defaults(SERVE);
+        let changed = |name| layers.get(name).filter(|it| Some(it.text) != defaults.get(name));
+        return match names.into_iter().find_map(changed) {
             Some(given) => Err(given.refused("it needs --backup-to: say where the backups go")),
             None => Ok(None),
         };
@@ -46,8 +49,7 @@ pub(crate) fn of_node(layers: &Layers) -> Result<Option<Plan>, Failure> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::flags::SERVE;
-    use crate::layers::Layer;
+    use crate::layers::Source;
 
     fn plan(flags: &[(&'static str, &str)]) -> Result<Option<Plan>, Failure> {
         let mut layer = Layer::new(Source::Flag);
@@ -67,7 +69,7 @@ mod tests {
     fn wrong_settings_are_refused_without_repeating_a_password() {
         let (dir, s3) = (("backup-to", "/b"), ("backup-to", "s3://abc"));
         for (flags, advice) in [
-            (&[("backup-every", "1h")][..], "needs --backup-to"),
+            (&[("backup-every", "2h")][..], "needs --backup-to"),
             (&[dir, ("backup-every", "60")], "as in 30m"),
             (&[dir, ("backup-every", "0s")], "as in 30m"),
             (&[dir, ("backup-keep", "0")], "from 1 to"),
