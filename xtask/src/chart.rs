@@ -1,4 +1,4 @@
-//! Draws the chart of `docs/PERFORMANCE.md` from the first table of that page.
+//! Draws the chart of `docs/PERFORMANCE.md` from the table below it.
 
 use std::fs;
 
@@ -16,8 +16,9 @@ const SERIES: [(&str, &str); 2] =
     [("50 connections", "#1f6fb2"), ("with pipelines of 16", "#e08a1e")];
 
 pub(crate) fn run() -> Outcome {
-    let wrong =
-        format!("{PAGE}: each row of the first table must begin with a name and two ratios");
+    let wrong = format!(
+        "{PAGE}: each row of the table below the chart must begin with a name and two ratios"
+    );
     fs::write(CHART, draw(&rows(&fs::read_to_string(PAGE)?).ok_or(wrong)?))?;
     println!("wrote {CHART}");
     Ok(Verdict::Passed)
@@ -25,7 +26,8 @@ pub(crate) fn run() -> Outcome {
 
 fn rows(page: &str) -> Option<Vec<(String, [f64; 2])>> {
     let is_row = |line: &&str| line.starts_with('|');
-    let table = page.lines().skip_while(|line| !is_row(line)).take_while(is_row).skip(2);
+    let (_, below) = page.split_once("(performance.svg)")?;
+    let table = below.lines().skip_while(|line| !is_row(line)).take_while(is_row).skip(2);
     let row = |line: &str| {
         let mut cells = line.split('|').skip(1).map(str::trim);
         let name = cells.next()?.replace('&', "&amp;").replace('<', "&lt;");
@@ -69,9 +71,9 @@ mod tests {
     use super::*;
 
     #[test]
-    fn bars_are_as_long_as_the_ratios_of_the_first_table() {
+    fn bars_are_as_long_as_the_ratios_of_the_table_below_the_chart() {
         let chart =
-            draw(&rows("text\n| | a | b |\n|-|\n| A < B | 2 | 0.5 | x |\n\n| other |").unwrap());
+            draw(&rows("| x |\n![](performance.svg)\n| | a | b |\n|-|\n| A < B | 2 | 0.5 | x |\n\n| other |").unwrap());
         for part in ["A &lt; B", "width='420'", "width='105'", "M460 "] {
             assert!(chart.contains(part), "{part} in {chart}");
         }
