@@ -62,12 +62,13 @@ impl Digest {
     /// Hashes one block of fixed size per operation. A hash of long values with a key would be
     /// slower, because XXH3 has to prepare the key each time.
     fn chain(&mut self, operation: u64, first: u64, second: u64) {
-        let mut block = [0; 32];
-        let words = [self.0, operation, first, second];
-        for (room, word) in block.chunks_exact_mut(8).zip(words) {
-            room.copy_from_slice(&word.to_le_bytes());
-        }
-        self.0 = xxh3_64(&block);
+        let block = [
+            self.0.to_le_bytes(),
+            operation.to_le_bytes(),
+            first.to_le_bytes(),
+            second.to_le_bytes(),
+        ];
+        self.0 = xxh3_64(block.as_flattened());
     }
 }
 

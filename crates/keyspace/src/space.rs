@@ -54,7 +54,7 @@ impl KeyBuf {
     pub(crate) fn new(space: u8) -> Self {
         debug_assert!(ALL.contains(&space), "no snapshot with such a record could be read");
         let mut key = Self::EMPTY;
-        key.push(&[space]);
+        (key.inline[0], key.len) = (space, 1);
         key
     }
 
