@@ -236,13 +236,13 @@ test("a field is saved while others change other fields, and keeps its own TTL",
 
 test("keys and values that look like HTML stay text", async (t) => {
   const name = "<img src=x onerror=alert(1)>";
+  await leader.run(["CONFIG", "SET", "slowlog-log-slower-than", 0]);
   await leader.run(
-    ["CONFIG", "SET", "slowlog-log-slower-than", 0],
     ["SET", name, name],
     ["HSET", `${name}:${name}`, name, name],
     ["XGROUP", "CREATE", `<b>${name}`, name, "$", "MKSTREAM"],
-    ["CONFIG", "SET", "slowlog-log-slower-than", 10_000],
   );
+  await leader.run(["CONFIG", "SET", "slowlog-log-slower-than", 10_000]);
   const page = await open(t, `${leader.url}#/keys`);
   await item(page, `${name} string`).click();
   await sees(card(page, "Value"), name);
