@@ -112,6 +112,10 @@ fn each_interval_has_one_backup_through_kills_and_the_newest_is_restored() {
         let by_follower = |it: &Value| it["last"]["by"].as_str().is_some_and(|by| by != "n1");
         let first = shown(&cluster, leader, "another member makes one", by_follower);
         assert_eq!((&first["destination"], &first["every_ms"]), (&place.into(), &2000.into()));
+        let findings =
+            http::get(cluster.addr(cluster.followers()[0]), "/v1/doctor").unwrap().text();
+        assert!(findings.contains(r#""backups""#), "{findings}");
+        assert!(!findings.contains("the schedule of"), "{findings}");
 
         cluster.kill(&[leader]);
         next_backup(&cluster, cluster.leader());

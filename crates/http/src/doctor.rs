@@ -71,9 +71,10 @@ async fn of_leader(client: &Client, own: &Report) -> Option<Report> {
         Poll::Pending => late.as_mut().poll(cx).map(|_| None),
     });
     let AdminReply::Status(status) = reply.await? else { return None };
-    // It does not send its version.
+    // It sends neither its version nor its schedule of backups, which must not seem to differ.
     let (version, format_highest) = (own.version.clone(), own.format_highest);
-    Some(Report { version, format_highest, ..Report::of(&status, &Figures::default(), 0) })
+    let (backup, told) = (own.backup.clone(), Report::of(&status, &Figures::default(), 0));
+    Some(Report { version, format_highest, backup, ..told })
 }
 
 fn clocks<'a>(own: &'a Report, figures: &'a Figures) -> Vec<rules::Clock<'a>> {
