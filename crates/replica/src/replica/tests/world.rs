@@ -354,14 +354,13 @@ impl World {
             else {
                 unreachable!("an entry is described as one")
             };
-            let mut text =
-                data.split_once("; ").filter(|_| kind == "command").map_or(&*data, |it| it.1);
+            let mut text = &*data;
             // The arguments of the steps of staging are records.
             if let Some(at) = text.find("STAGE.P") {
                 text = &text[..text[at..].find(' ').map_or(text.len(), |end| at + end)];
             }
             let text: String =
-                if text.is_empty() { kind } else { text }.chars().take(120).collect();
+                if text.is_empty() { kind } else { text }.chars().take(138).collect();
             self.line(&format!("entry {index} of term {term}: {}", text.trim_end()));
         }
         self.shown_to = last;
