@@ -92,20 +92,38 @@ impl OwnedArgs {
     /// # Panics
     /// `parts` together have more than 4 GiB. All limits are far below that.
     pub fn new(parts: impl IntoIterator<Item: AsRef<[u8]>>) -> Self {
-        let mut bytes = Vec::new();
-        let mut spans = Vec::new();
+        let mut builder = ArgsBuilder::default();
         for part in parts {
-            let start = u32::try_from(bytes.len()).expect("arguments below 4 GiB");
-            bytes.extend_from_slice(part.as_ref());
-            let end = u32::try_from(bytes.len()).expect("arguments below 4 GiB");
-            spans.push(Span { start, end });
+            builder.push(part.as_ref());
         }
-        Self { bytes: bytes.into(), spans: spans.into() }
+        builder.finish()
     }
 
     /// Borrows them.
     pub fn as_args(&self) -> Args<'_> {
         Args { bytes: &self.bytes, spans: &self.spans }
+    }
+}
+
+/// Collects arguments one by one. It panics where [`OwnedArgs::new`] does.
+#[derive(Default)]
+pub(crate) struct ArgsBuilder {
+    bytes: Vec<u8>,
+    spans: Vec<Span>,
+}
+
+impl ArgsBuilder {
+    #[inline]
+    pub(crate) fn push(&mut self, part: &[u8]) {
+        let start = u32::try_from(self.bytes.len()).expect("arguments below 4 GiB");
+        self.bytes.extend_from_slice(part);
+        let end = u32::try_from(self.bytes.len()).expect("arguments below 4 GiB");
+        self.spans.push(Span { start, end });
+    }
+
+    #[inline]
+    pub(crate) fn finish(self) -> OwnedArgs {
+        OwnedArgs { bytes: self.bytes.into(), spans: self.spans.into() }
     }
 }
 

@@ -26,6 +26,7 @@ mod stream;
 mod string;
 pub mod subcommand;
 mod transaction;
+mod versioned;
 
 pub use category::{CATEGORIES, Categories};
 pub use cost::Cost;
@@ -40,7 +41,7 @@ struct Format(u64);
 pub const FORMAT_NEWEST: u64 = 3;
 
 /// The families in the order of the documentation.
-const FAMILIES: [&[Spec]; 16] = [
+const FAMILIES: [&[Spec]; 17] = [
     string::COMMANDS,
     bitmap::COMMANDS,
     hyperloglog::COMMANDS,
@@ -51,6 +52,7 @@ const FAMILIES: [&[Spec]; 16] = [
     geo::COMMANDS,
     stream::COMMANDS,
     generic::COMMANDS,
+    versioned::COMMANDS,
     script::COMMANDS,
     transaction::COMMANDS,
     pubsub::COMMANDS,

@@ -32,6 +32,7 @@ pub mod status;
 pub mod stream_fields;
 pub mod topology;
 pub mod tracking;
+pub mod versioned;
 
 pub use admin::{AdminReply, AdminRequest, Caution, Place};
 pub use api::{Answer, Api, Session};

@@ -95,9 +95,21 @@ pub const USER_BYTES_MAX: usize = 16 * 1024;
 pub const LIBRARIES_BYTES_MAX: usize = VALUE_BYTES_MAX / 2;
 /// The name of a library or of a function.
 pub const FUNCTION_NAME_BYTES_MAX: usize = 1024;
+/// Conditions, or operations of one branch, in a transaction on versioned keys (as etcd).
+pub const TXN_OPS_MAX: usize = 128;
+/// Conditions and operations of such a transaction with all that are nested in it.
+pub const TXN_OPS_TOTAL_MAX: usize = 2048;
+/// Levels of such transactions, the outermost included.
+pub const TXN_DEPTH_MAX: usize = 12;
+/// The shortest TTL of a lease, in seconds (as etcd): a holder must outlast an election.
+pub const LEASE_SECONDS_MIN: i64 = 2;
+/// The longest TTL of a lease, in seconds (as etcd).
+pub const LEASE_SECONDS_MAX: i64 = 9_000_000_000;
 /// Nesting of RESP aggregates in replies that the client decodes.
 pub const NESTING_MAX: usize = 32;
 
+// Each level of a transaction is a map and a list in the reply; a range and MULTI add four.
+const _: () = assert!(2 * TXN_DEPTH_MAX + 4 < NESTING_MAX);
 const _: () = assert!(KEY_BYTES_MAX + VALUE_BYTES_MAX < COMMAND_BYTES_MAX);
 const _: () = assert!(COMMAND_BYTES_MAX + ENTRY_BYTES_TARGET < ENTRY_BYTES_MAX);
 const _: () =

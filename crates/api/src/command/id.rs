@@ -584,6 +584,32 @@ pub enum CommandId {
     Evict = 652,
     /// KV.USED.
     KvUsed = 653,
+    /// VKV.RANGE.
+    VkvRange = 660,
+    /// VKV.PUT.
+    VkvPut = 661,
+    /// VKV.DEL.
+    VkvDel = 662,
+    /// VKV.TXN.
+    VkvTxn = 663,
+    /// VKV.TXN_RO.
+    VkvTxnRo = 664,
+    /// VKV.TXN_DEL.
+    VkvTxnDel = 665,
+    /// VKV.COMPACT.
+    VkvCompact = 666,
+    /// VKV.LEASE.
+    VkvLease = 667,
+    /// VKV.LEASE_RO.
+    VkvLeaseRo = 668,
+    /// VKV.LEASE_KEEP.
+    VkvLeaseKeep = 669,
+    /// VKV.CHANGES.
+    VkvChanges = 670,
+    /// VKV.IMPORT.
+    VkvImport = 671,
+    /// VKV.TICK.
+    VkvTick = 672,
 }
 
 /// Above the highest number. Each family has a range: hashes from 256, sorted sets from 288, sets

@@ -27,6 +27,8 @@ pub enum Family {
     Stream,
     /// Keys of any type.
     Generic,
+    /// The versioned keys, which are in no database.
+    Versioned,
     /// Scripts.
     Scripting,
     /// MULTI and its kin.
@@ -487,6 +489,7 @@ impl Spec {
             CommandId::Georadiusbymember => CommandId::GeoradiusbymemberRo,
             CommandId::Bitfield if !changes_bits(args) => CommandId::BitfieldRo,
             CommandId::Set if args.len() > 4 && names_digest(args) => CommandId::SetDigest,
+            CommandId::VkvTxn | CommandId::VkvLease => super::versioned::asked_for(self.id, args),
             _ => return self,
         };
         if self.destination(args).is_none() { super::spec(asked) } else { self }

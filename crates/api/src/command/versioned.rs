@@ -1,0 +1,89 @@
+//! The commands on versioned keys. Their keys are in no database, so the rows name none.
+
+use super::{CommandId as Id, Cost, Family, Flags, Format, Spec};
+use crate::Args;
+use crate::versioned::parse::{self, Lease};
+
+const fn row(id: Id, name: &'static str, arity: i32) -> Spec {
+    Spec::data(id, name, arity, Family::Versioned, Format(3), Cost::ByElements)
+        .flags(Flags::NO_SCRIPT)
+        .flags(Flags::INTERNAL)
+}
+
+/// The rows.
+pub(super) const COMMANDS: &[Spec] = &[
+    row(Id::VkvRange, "VKV.RANGE", -2).read().doc(
+        "0.3.0",
+        "O(N) where N is the number of keys returned, or of the whole range if it is sorted by \
+         anything but the key.",
+        "Returns versioned keys, at present or at a revision, and counts them.",
+        "key [TO end | PREFIX] [LIMIT limit] [REV revision] \
+         [SORTBY <KEY | VERSION | CREATE | MOD | VALUE>] [ASC | DESC] [KEYSONLY] [COUNTONLY] \
+         [MINMOD revision] [MAXMOD revision] [MINCREATE revision] [MAXCREATE revision]",
+    ),
+    row(Id::VkvPut, "VKV.PUT", -3).grow().returns_values().doc(
+        "0.3.0",
+        "O(1)",
+        "Writes a versioned key.",
+        "key value [LEASE id] [PREVKV] [IGNOREVALUE] [IGNORELEASE]",
+    ),
+    row(Id::VkvDel, "VKV.DEL", -2).write().returns_values().doc(
+        "0.3.0",
+        "O(N) where N is the number of keys deleted.",
+        "Deletes versioned keys, in one revision.",
+        "key [TO end | PREFIX] [PREVKV]",
+    ),
+    row(Id::VkvTxn, "VKV.TXN", -1).grow().returns_values().doc(
+        "0.3.0",
+        "That of its conditions and operations.",
+        "Compares versioned keys, then reads and writes some, in one revision.",
+        "[IF condition [IF condition ...]] [THEN operation [THEN operation ...]] \
+         [ELSE operation [ELSE operation ...]]",
+    ),
+    row(Id::VkvCompact, "VKV.COMPACT", 2).write().doc(
+        "0.3.0",
+        "O(1)",
+        "Gives up the history before a revision.",
+        "revision",
+    ),
+    row(Id::VkvLease, "VKV.LEASE", -2).grow().doc(
+        "0.3.0",
+        "O(N) where N is the number of keys or leases that it deletes or returns.",
+        "Grants, renews, revokes or shows leases.",
+        "<GRANT seconds [ID id] | KEEPALIVE id | REVOKE id | TTL id [KEYS] | LIST>",
+    ),
+    row(Id::VkvChanges, "VKV.CHANGES", -2).read().doc(
+        "0.3.0",
+        "O(N) where N is the number of changes looked at.",
+        "Returns the changes of versioned keys from a revision on, or waits for one.",
+        "key [TO end | PREFIX] [FROM revision] [LIMIT limit] [PREVKV] [BLOCK milliseconds]",
+    ),
+    row(Id::VkvImport, "VKV.IMPORT", -2).grow().flags(Flags::ADMIN).doc(
+        "0.3.0",
+        "O(N) where N is the number of keys added or discarded.",
+        "Takes the versioned keys of another cluster, with their revisions.",
+        "<BEGIN revision | ADD revision item [item ...] | END revision | ABORT>",
+    ),
+    internal(Id::VkvTxnRo, "VKV.TXN_RO", -1, "VKV.TXN without writes.").read(),
+    internal(Id::VkvTxnDel, "VKV.TXN_DEL", -1, "VKV.TXN without puts.").write().returns_values(),
+    internal(Id::VkvLeaseRo, "VKV.LEASE_RO", -2, "VKV.LEASE TTL and LIST.").read(),
+    internal(Id::VkvLeaseKeep, "VKV.LEASE_KEEP", -2, "VKV.LEASE KEEPALIVE and REVOKE.").write(),
+    internal(Id::VkvTick, "VKV.TICK", 2, "Advances the lease clock, and ends leases.").write(),
+];
+
+const fn internal(id: Id, name: &'static str, arity: i32, summary: &'static str) -> Spec {
+    row(id, name, arity).flags(Flags::INTERNAL).doc("0.3.0", "O(N)", summary, "")
+}
+
+/// What VKV.TXN or VKV.LEASE is with these arguments: a read, a write that a full store allows, or
+/// the command itself. Words that make no sense are a read, which says what is wrong with them.
+pub(super) fn asked_for(id: Id, args: Args<'_>) -> Id {
+    if id == Id::VkvTxn {
+        return parse::txn_outline(args).map_or(Id::VkvTxnRo, |txn| txn.asked_for());
+    }
+    match parse::lease(args) {
+        Ok(Lease::Grant(_)) => Id::VkvLease,
+        Ok(Lease::KeepAlive(_) | Lease::Revoke(_)) => Id::VkvLeaseKeep,
+        Ok(Lease::TimeToLive(_) | Lease::List) | Err(_) => Id::VkvLeaseRo,
+    }
+}

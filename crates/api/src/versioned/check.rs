@@ -1,0 +1,95 @@
+//! What is refused whatever the state is. The rules and their order are etcd's, so that a request
+//! with two mistakes gets the same refusal from both.
+
+use std::collections::BTreeSet;
+use std::ops::Bound;
+
+use super::{KeyRange, Op, Put, Refusal, Txn};
+use crate::limits::TXN_OPS_MAX;
+
+impl KeyRange {
+    pub(super) fn check(&self) -> Result<(), Refusal> {
+        if self.key.is_empty() { Err(Refusal::EmptyKey) } else { Ok(()) }
+    }
+}
+
+impl Put {
+    pub(super) fn check(&self) -> Result<(), Refusal> {
+        if self.key.is_empty() {
+            Err(Refusal::EmptyKey)
+        } else if self.ignore_value && !self.value.is_empty() {
+            Err(Refusal::ValueProvided)
+        } else if self.ignore_lease && self.lease != 0 {
+            Err(Refusal::LeaseProvided)
+        } else {
+            Ok(())
+        }
+    }
+}
+
+impl Txn {
+    pub(super) fn check(&self) -> Result<(), Refusal> {
+        self.check_ops(TXN_OPS_MAX)?;
+        Writes::of(&self.success)?;
+        Writes::of(&self.failure).map(drop)
+    }
+
+    /// A nested transaction may have as many operations as the ones around it have left over.
+    fn check_ops(&self, ops_max: usize) -> Result<(), Refusal> {
+        let ops = self.compare.len().max(self.success.len()).max(self.failure.len());
+        let left = ops_max.checked_sub(ops).ok_or(Refusal::TooManyOps)?;
+        self.compare.iter().try_for_each(|compare| compare.range.check())?;
+        self.success.iter().chain(&self.failure).try_for_each(|op| match op {
+            Op::Range(request) => request.range.check(),
+            Op::Put(put) => put.check(),
+            Op::DeleteRange(delete) => delete.range.check(),
+            Op::Txn(nested) => nested.check_ops(left),
+        })
+    }
+}
+
+/// What a branch may write.
+#[derive(Default)]
+struct Writes<'a> {
+    puts: BTreeSet<&'a [u8]>,
+    deletes: Vec<&'a KeyRange>,
+}
+
+impl<'a> Writes<'a> {
+    /// Refuses a key that is put twice, or put and deleted. Like etcd, it overlooks a deletion
+    /// without an end, and one in a later nested transaction than the put. Those are executed.
+    fn of(ops: &'a [Op]) -> Result<Self, Refusal> {
+        let mut writes = Self::default();
+        for op in ops {
+            if let Op::DeleteRange(delete) = op {
+                writes.deletes.push(&delete.range);
+            }
+        }
+        for op in ops {
+            if let Op::Txn(nested) = op {
+                let (mut then, mut other) =
+                    (Self::of(&nested.success)?, Self::of(&nested.failure)?);
+                then.puts.append(&mut other.puts);
+                writes.add(then.puts)?;
+                writes.deletes.extend(then.deletes.into_iter().chain(other.deletes));
+            }
+        }
+        let mut own = BTreeSet::new();
+        if ops.iter().any(|op| matches!(op, Op::Put(put) if !own.insert(&*put.key))) {
+            return Err(Refusal::DuplicateKey);
+        }
+        writes.add(own).map(|()| writes)
+    }
+
+    fn add(&mut self, puts: BTreeSet<&'a [u8]>) -> Result<(), Refusal> {
+        let is_deleted = |range: &&KeyRange| {
+            let mut from = puts.range::<[u8], _>((Bound::Included(&*range.key), Bound::Unbounded));
+            *range.range_end != *b"\0" && from.next().is_some_and(|key| range.contains(key))
+        };
+        let overlaps = !puts.is_empty() && self.deletes.iter().any(is_deleted);
+        if overlaps || puts.into_iter().any(|key| !self.puts.insert(key)) {
+            return Err(Refusal::DuplicateKey);
+        }
+        Ok(())
+    }
+}

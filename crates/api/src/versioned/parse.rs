@@ -1,0 +1,360 @@
+//! From the words of a `VKV.*` command to its request. Each function takes all arguments, the
+//! command's name first.
+
+use std::time::Duration;
+
+use bytes::Bytes;
+
+use super::spell::{COMPARE_OPS, SORT_TARGETS};
+use super::{
+    Changes, Compact, Compare, CompareTarget, DeleteRange, Import, ImportStep, ImportedLease,
+    KeyRange, KeyValue, LeaseGrant, LeaseKeepAlive, LeaseRevoke, LeaseTimeToLive, Op, Put,
+    RangeRequest, Refusal, SortOrder, Txn,
+};
+use crate::limits::{KEY_BYTES_MAX, TXN_DEPTH_MAX, TXN_OPS_TOTAL_MAX};
+use crate::{Args, ErrorCode, ReplyError};
+
+/// A request, or why the words are none.
+pub type Parsed<T> = Result<T, Refusal>;
+
+/// What VKV.LEASE is asked to do.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Lease {
+    /// GRANT.
+    Grant(LeaseGrant),
+    /// REVOKE.
+    Revoke(LeaseRevoke),
+    /// KEEPALIVE.
+    KeepAlive(LeaseKeepAlive),
+    /// TTL.
+    TimeToLive(LeaseTimeToLive),
+    /// LIST.
+    List,
+}
+
+/// VKV.RANGE.
+///
+/// # Errors
+/// Here and below: the words are not of this command, or the request is refused in any state.
+pub fn range(args: Args<'_>) -> Parsed<RangeRequest> {
+    let request = Words::new(args).whole(Words::range)?;
+    request.range.check().map(|()| request)
+}
+
+/// VKV.PUT.
+///
+/// # Errors
+/// See [`range`].
+pub fn put(args: Args<'_>) -> Parsed<Put> {
+    let put = Words::new(args).whole(Words::put)?;
+    put.check().map(|()| put)
+}
+
+/// VKV.DEL.
+///
+/// # Errors
+/// See [`range`].
+pub fn delete(args: Args<'_>) -> Parsed<DeleteRange> {
+    let delete = Words::new(args).whole(Words::delete)?;
+    delete.range.check().map(|()| delete)
+}
+
+/// VKV.TXN.
+///
+/// # Errors
+/// See [`range`].
+pub fn txn(args: Args<'_>) -> Parsed<Txn> {
+    let txn = Words::new(args).whole(|words| words.txn(1))?;
+    txn.check().map(|()| txn)
+}
+
+/// VKV.TXN without its values, and unchecked: enough to tell what it reads and writes.
+pub(crate) fn txn_outline(args: Args<'_>) -> Parsed<Txn> {
+    Words { skips_values: true, ..Words::new(args) }.whole(|words| words.txn(1))
+}
+
+/// The keys of a command that begins with a key or a range.
+///
+/// # Errors
+/// See [`range`].
+pub fn leading_keys(args: Args<'_>) -> Parsed<KeyRange> {
+    Words::new(args).keys()
+}
+
+/// VKV.COMPACT.
+///
+/// # Errors
+/// See [`range`].
+pub fn compact(args: Args<'_>) -> Parsed<Compact> {
+    Words::new(args).whole(|words| Ok(Compact { revision: words.number()? }))
+}
+
+/// VKV.LEASE.
+///
+/// # Errors
+/// See [`range`].
+pub fn lease(args: Args<'_>) -> Parsed<Lease> {
+    Words::new(args).whole(|words| {
+        Ok(if words.takes("GRANT") {
+            let ttl = words.number()?;
+            Lease::Grant(LeaseGrant {
+                ttl,
+                id: if words.takes("ID") { words.number()? } else { 0 },
+            })
+        } else if words.takes("REVOKE") {
+            Lease::Revoke(LeaseRevoke { id: words.number()? })
+        } else if words.takes("KEEPALIVE") {
+            Lease::KeepAlive(LeaseKeepAlive { id: words.number()? })
+        } else if words.takes("TTL") {
+            Lease::TimeToLive(LeaseTimeToLive { id: words.number()?, keys: words.takes("KEYS") })
+        } else if words.takes("LIST") {
+            Lease::List
+        } else {
+            return Err(words.expected("GRANT, REVOKE, KEEPALIVE, TTL or LIST"));
+        })
+    })
+}
+
+/// VKV.CHANGES.
+///
+/// # Errors
+/// See [`range`].
+pub fn changes(args: Args<'_>) -> Parsed<Changes> {
+    Words::new(args).whole(|words| {
+        let mut changes = Changes { range: words.keys()?, ..Changes::default() };
+        loop {
+            if words.takes("FROM") {
+                changes.start_revision = words.unsigned()?;
+            } else if words.takes("LIMIT") {
+                changes.limit = words.unsigned()?;
+            } else if words.takes("PREVKV") {
+                changes.prev_kv = true;
+            } else if words.takes("BLOCK") {
+                changes.block = Some(Duration::from_millis(words.unsigned()?.cast_unsigned()));
+            } else {
+                return changes.range.check().map(|()| changes);
+            }
+        }
+    })
+}
+
+/// VKV.IMPORT.
+///
+/// # Errors
+/// See [`range`].
+pub fn import(args: Args<'_>) -> Parsed<Import> {
+    Words::new(args).whole(|words| {
+        if words.takes("ABORT") {
+            return Ok(Import { revision: 0, step: ImportStep::Abort });
+        }
+        let steps = [("BEGIN", Some(ImportStep::Begin)), ("END", Some(ImportStep::End))];
+        let step = if words.takes("ADD") {
+            None
+        } else {
+            words.named(&steps, "BEGIN, ADD, END or ABORT")?
+        };
+        let revision = words.unsigned()?;
+        Ok(Import { revision, step: step.map_or_else(|| words.piece(), Ok)? })
+    })
+}
+
+struct Words<'a> {
+    args: Args<'a>,
+    at: usize,
+    /// Conditions and operations so far.
+    ops: usize,
+    skips_values: bool,
+}
+
+impl<'a> Words<'a> {
+    fn new(args: Args<'a>) -> Self {
+        Self { args, at: 1, ops: 0, skips_values: false }
+    }
+
+    fn whole<T>(mut self, parse: impl FnOnce(&mut Self) -> Parsed<T>) -> Parsed<T> {
+        let parsed = parse(&mut self)?;
+        if self.at == self.args.len() { Ok(parsed) } else { Err(self.expected("a known option")) }
+    }
+
+    fn expected(&self, what: &str) -> Refusal {
+        let message = format!("syntax error: argument {} must be {what}", self.at);
+        Refusal::Other(ReplyError { code: ErrorCode::Err, message: message.into() })
+    }
+
+    fn takes(&mut self, name: &str) -> bool {
+        let is_next = self.args.at(self.at).eq_ignore_ascii_case(name.as_bytes());
+        self.at += usize::from(is_next);
+        is_next
+    }
+
+    fn named<T: Clone>(&mut self, names: &[(&str, T)], what: &str) -> Parsed<T> {
+        let found = names.iter().find(|(name, _)| self.takes(name));
+        found.map(|(_, it)| it.clone()).ok_or_else(|| self.expected(what))
+    }
+
+    fn next<T>(&mut self, what: &str, parse: impl FnOnce(&'a [u8]) -> Option<T>) -> Parsed<T> {
+        let parsed = self.args.get(self.at).and_then(parse).ok_or_else(|| self.expected(what))?;
+        self.at += 1;
+        Ok(parsed)
+    }
+
+    fn number(&mut self) -> Parsed<i64> {
+        self.next("an integer", integer)
+    }
+
+    fn unsigned(&mut self) -> Parsed<i64> {
+        self.next("an integer that is not negative", |word| integer(word).filter(|it| *it >= 0))
+    }
+
+    fn value(&mut self) -> Parsed<Bytes> {
+        let value = self.next("a value", Some)?;
+        Ok(if self.skips_values { Bytes::new() } else { Bytes::copy_from_slice(value) })
+    }
+
+    fn key(&mut self) -> Parsed<Bytes> {
+        self.bytes_up_to(KEY_BYTES_MAX)
+    }
+
+    fn bytes_up_to(&mut self, bytes_max: usize) -> Parsed<Bytes> {
+        let key = self.next("a key", Some)?;
+        if key.len() > bytes_max { Err(Refusal::KeyTooLarge) } else { Ok(key.to_vec().into()) }
+    }
+
+    fn keys(&mut self) -> Parsed<KeyRange> {
+        // A client asks for the page after a key by appending a zero byte to it.
+        let key = self.bytes_up_to(KEY_BYTES_MAX + 1)?;
+        Ok(if self.takes("TO") {
+            KeyRange { key, range_end: self.bytes_up_to(KEY_BYTES_MAX + 1)? }
+        } else if self.takes("PREFIX") {
+            KeyRange::prefix(key)
+        } else {
+            KeyRange::key(key)
+        })
+    }
+
+    fn range(&mut self) -> Parsed<RangeRequest> {
+        let mut request = RangeRequest::new(self.keys()?);
+        loop {
+            let numbers = [
+                ("LIMIT", &mut request.limit),
+                ("REV", &mut request.revision),
+                ("MINMOD", &mut request.min_mod_revision),
+                ("MAXMOD", &mut request.max_mod_revision),
+                ("MINCREATE", &mut request.min_create_revision),
+                ("MAXCREATE", &mut request.max_create_revision),
+            ];
+            if let Some((_, number)) = numbers.into_iter().find(|(name, _)| self.takes(name)) {
+                *number = self.number()?;
+            } else if self.takes("SORTBY") {
+                request.sort_target =
+                    self.named(&SORT_TARGETS, "KEY, VERSION, CREATE, MOD or VALUE")?;
+            } else if self.takes("ASC") {
+                request.sort_order = SortOrder::Ascend;
+            } else if self.takes("DESC") {
+                request.sort_order = SortOrder::Descend;
+            } else if self.takes("KEYSONLY") {
+                request.keys_only = true;
+            } else if self.takes("COUNTONLY") {
+                request.count_only = true;
+            } else {
+                return Ok(request);
+            }
+        }
+    }
+
+    fn put(&mut self) -> Parsed<Put> {
+        let mut put = Put::new(self.key()?, self.value()?);
+        loop {
+            if self.takes("LEASE") {
+                put.lease = self.number()?;
+            } else if self.takes("PREVKV") {
+                put.prev_kv = true;
+            } else if self.takes("IGNOREVALUE") {
+                put.ignore_value = true;
+            } else if self.takes("IGNORELEASE") {
+                put.ignore_lease = true;
+            } else {
+                return Ok(put);
+            }
+        }
+    }
+
+    fn delete(&mut self) -> Parsed<DeleteRange> {
+        Ok(DeleteRange { range: self.keys()?, prev_kv: self.takes("PREVKV") })
+    }
+
+    fn compare(&mut self) -> Parsed<Compare> {
+        type Numeric = Option<fn(i64) -> CompareTarget>;
+        let targets: [(&str, Numeric); 5] = [
+            ("MOD", Some(CompareTarget::Mod)),
+            ("CREATE", Some(CompareTarget::Create)),
+            ("VERSION", Some(CompareTarget::Version)),
+            ("LEASE", Some(CompareTarget::Lease)),
+            ("VALUE", None),
+        ];
+        let range = self.keys()?;
+        let numeric = self.named(&targets, "MOD, CREATE, VERSION, LEASE or VALUE")?;
+        let op = self.named(&COMPARE_OPS, "=, !=, < or >")?;
+        let target = match numeric {
+            Some(target) => target(self.number()?),
+            None => CompareTarget::Value(self.value()?),
+        };
+        Ok(Compare { range, target, op })
+    }
+
+    fn op(&mut self, depth: usize) -> Parsed<Op> {
+        if self.takes("PUT") {
+            self.put().map(Op::Put)
+        } else if self.takes("RANGE") {
+            self.range().map(Op::Range)
+        } else if self.takes("DEL") {
+            self.delete().map(Op::DeleteRange)
+        } else if self.takes("TXN") {
+            let nested = self.txn(depth + 1)?;
+            self.named(&[("END", ())], "IF, THEN, ELSE or END").map(|()| Op::Txn(nested))
+        } else {
+            Err(self.expected("RANGE, PUT, DEL or TXN"))
+        }
+    }
+
+    fn txn(&mut self, depth: usize) -> Parsed<Txn> {
+        let mut txn = Txn::default();
+        while depth <= TXN_DEPTH_MAX && self.ops <= TXN_OPS_TOTAL_MAX {
+            if self.takes("IF") {
+                txn.compare.push(self.compare()?);
+            } else if self.takes("THEN") {
+                txn.success.push(self.op(depth)?);
+            } else if self.takes("ELSE") {
+                txn.failure.push(self.op(depth)?);
+            } else {
+                return Ok(txn);
+            }
+            self.ops += 1;
+        }
+        Err(Refusal::TooManyOps)
+    }
+
+    fn piece(&mut self) -> Parsed<ImportStep> {
+        let (mut leases, mut kvs) = (Vec::new(), Vec::new());
+        loop {
+            if self.takes("LEASE") {
+                leases.push(ImportedLease { id: self.number()?, ttl: self.number()? });
+            } else if self.takes("KEY") {
+                kvs.push(KeyValue {
+                    key: self.key()?,
+                    value: self.value()?,
+                    create_revision: self.unsigned()?,
+                    mod_revision: self.unsigned()?,
+                    version: self.unsigned()?,
+                    lease: self.number()?,
+                });
+            } else {
+                return Ok(ImportStep::Add { leases, kvs });
+            }
+        }
+    }
+}
+
+fn integer(word: &[u8]) -> Option<i64> {
+    std::str::from_utf8(word).ok()?.parse().ok()
+}

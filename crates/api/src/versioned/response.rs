@@ -1,0 +1,327 @@
+//! The responses, and the replies that carry them: a map of named fields, in a fixed order.
+
+use bytes::Bytes;
+
+use crate::Reply;
+
+/// A response that travels as a [`Reply`].
+pub trait Response: Sized {
+    /// Its reply.
+    fn into_reply(self) -> Reply;
+    /// The reverse; `None` for a reply of another shape.
+    fn from_reply(reply: Reply) -> Option<Self>;
+}
+
+/// A key with its value. In a reply it is a list of these fields.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct KeyValue {
+    /// The key.
+    pub key: Bytes,
+    /// Its value.
+    pub value: Bytes,
+    /// The revision that created it.
+    pub create_revision: i64,
+    /// The revision that last changed it.
+    pub mod_revision: i64,
+    /// How often it was written since it was created.
+    pub version: i64,
+    /// Its lease, or 0.
+    pub lease: i64,
+}
+
+/// What happened to a key.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum EventKind {
+    /// It was created or changed.
+    Put,
+    /// It was deleted, or its lease ended.
+    Delete,
+}
+
+/// A change of a key. In a reply it is a list of these fields.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Event {
+    /// What happened.
+    pub kind: EventKind,
+    /// The key after a put. After a deletion, only `key` and `mod_revision` are set.
+    pub kv: KeyValue,
+    /// The key before this revision, if it existed and was asked for.
+    pub prev_kv: Option<KeyValue>,
+}
+
+/// Declares a response whose reply is a map of its fields.
+macro_rules! response {
+    ($(#[$doc:meta])* $name:ident { $($(#[$field_doc:meta])* $field:ident: $kind:ty,)* }) => {
+        $(#[$doc])*
+        #[derive(Clone, Debug, Default, PartialEq, Eq)]
+        pub struct $name {
+            /// The revision of the key space after the request.
+            pub revision: i64,
+            $($(#[$field_doc])* pub $field: $kind,)*
+        }
+
+        impl Response for $name {
+            fn into_reply(self) -> Reply {
+                Reply::Map(vec![
+                    (word("revision"), self.revision.into_reply()),
+                    $((word(stringify!($field)), self.$field.into_reply()),)*
+                ])
+            }
+
+            fn from_reply(reply: Reply) -> Option<Self> {
+                let mut fields = pairs(reply)?.into_iter();
+                Some(Self {
+                    revision: field(&mut fields, "revision")?,
+                    $($field: field(&mut fields, stringify!($field))?,)*
+                })
+            }
+        }
+    };
+}
+
+response! {
+    /// The response to a compaction, a revocation, or a step of an import.
+    Header {}
+}
+
+response! {
+    /// The response to a [`RangeRequest`](super::RangeRequest).
+    RangeResponse {
+        /// How many keys the range has, whatever the limit and the filters.
+        count: i64,
+        /// True if the limit has left keys out.
+        more: bool,
+        /// The keys.
+        kvs: Vec<KeyValue>,
+    }
+}
+
+response! {
+    /// The response to a [`Put`](super::Put).
+    PutResponse {
+        /// The key before, if it existed and was asked for.
+        prev_kv: Option<KeyValue>,
+    }
+}
+
+response! {
+    /// The response to a [`DeleteRange`](super::DeleteRange).
+    DeleteRangeResponse {
+        /// How many keys were deleted.
+        deleted: i64,
+        /// These keys, if they were asked for.
+        prev_kvs: Vec<KeyValue>,
+    }
+}
+
+response! {
+    /// The response to a [`Txn`](super::Txn). As in etcd, a nested one has the revision 0.
+    TxnResponse {
+        /// True if all conditions held.
+        succeeded: bool,
+        /// One for each operation of the branch that was taken.
+        responses: Vec<OpResponse>,
+    }
+}
+
+response! {
+    /// The response to a grant or a keep-alive.
+    LeaseResponse {
+        /// The lease.
+        id: i64,
+        /// Its seconds; 0 if the lease to be kept alive does not exist.
+        ttl: i64,
+    }
+}
+
+response! {
+    /// The response to a [`LeaseTimeToLive`](super::LeaseTimeToLive).
+    LeaseTimeToLiveResponse {
+        /// The lease.
+        id: i64,
+        /// The whole seconds that it has left; -1 if it does not exist.
+        ttl: i64,
+        /// The seconds that it was granted.
+        granted_ttl: i64,
+        /// Its keys, if they were asked for.
+        keys: Vec<Bytes>,
+    }
+}
+
+response! {
+    /// The response to a [`LeaseList`](super::LeaseList).
+    LeaseListResponse {
+        /// The ids.
+        leases: Vec<i64>,
+    }
+}
+
+response! {
+    /// The response to [`Changes`](super::Changes).
+    ChangesResponse {
+        /// The first revision that was not looked at: the start of the next request. If it is not
+        /// above `revision`, there is more history.
+        next_revision: i64,
+        /// The events, in their order.
+        events: Vec<Event>,
+    }
+}
+
+/// The response to an [`Op`](super::Op).
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum OpResponse {
+    /// To a read.
+    Range(RangeResponse),
+    /// To a put.
+    Put(PutResponse),
+    /// To a deletion.
+    DeleteRange(DeleteRangeResponse),
+    /// To a nested transaction.
+    Txn(TxnResponse),
+}
+
+impl Response for OpResponse {
+    fn into_reply(self) -> Reply {
+        match self {
+            Self::Range(response) => response.into_reply(),
+            Self::Put(response) => response.into_reply(),
+            Self::DeleteRange(response) => response.into_reply(),
+            Self::Txn(response) => response.into_reply(),
+        }
+    }
+
+    fn from_reply(reply: Reply) -> Option<Self> {
+        let fields = pairs(reply)?;
+        // The field after the revision tells them apart.
+        let Reply::Bulk(name) = fields.get(1)?.0.clone() else { return None };
+        let reply = Reply::Map(fields);
+        match &*name {
+            b"count" => Response::from_reply(reply).map(Self::Range),
+            b"prev_kv" => Response::from_reply(reply).map(Self::Put),
+            b"deleted" => Response::from_reply(reply).map(Self::DeleteRange),
+            _ => Response::from_reply(reply).map(Self::Txn),
+        }
+    }
+}
+
+impl Response for KeyValue {
+    fn into_reply(self) -> Reply {
+        Reply::Array(vec![
+            Reply::Bulk(self.key),
+            Reply::Bulk(self.value),
+            Reply::Int(self.create_revision),
+            Reply::Int(self.mod_revision),
+            Reply::Int(self.version),
+            Reply::Int(self.lease),
+        ])
+    }
+
+    fn from_reply(reply: Reply) -> Option<Self> {
+        let [key, value, create_revision, mod_revision, version, lease] = items(reply)?;
+        Some(Self {
+            key: Response::from_reply(key)?,
+            value: Response::from_reply(value)?,
+            create_revision: Response::from_reply(create_revision)?,
+            mod_revision: Response::from_reply(mod_revision)?,
+            version: Response::from_reply(version)?,
+            lease: Response::from_reply(lease)?,
+        })
+    }
+}
+
+impl Response for Event {
+    fn into_reply(self) -> Reply {
+        let kind = word(if self.kind == EventKind::Put { "put" } else { "delete" });
+        Reply::Array(vec![kind, self.kv.into_reply(), self.prev_kv.into_reply()])
+    }
+
+    fn from_reply(reply: Reply) -> Option<Self> {
+        let [kind, kv, prev_kv] = items(reply)?;
+        let kind = match &*Bytes::from_reply(kind)? {
+            b"put" => EventKind::Put,
+            b"delete" => EventKind::Delete,
+            _ => return None,
+        };
+        Some(Self { kind, kv: Response::from_reply(kv)?, prev_kv: Response::from_reply(prev_kv)? })
+    }
+}
+
+impl Response for i64 {
+    fn into_reply(self) -> Reply {
+        Reply::Int(self)
+    }
+
+    fn from_reply(reply: Reply) -> Option<Self> {
+        if let Reply::Int(number) = reply { Some(number) } else { None }
+    }
+}
+
+impl Response for bool {
+    fn into_reply(self) -> Reply {
+        Reply::Int(self.into())
+    }
+
+    fn from_reply(reply: Reply) -> Option<Self> {
+        i64::from_reply(reply).map(|number| number != 0)
+    }
+}
+
+impl Response for Bytes {
+    fn into_reply(self) -> Reply {
+        Reply::Bulk(self)
+    }
+
+    fn from_reply(reply: Reply) -> Option<Self> {
+        if let Reply::Bulk(bytes) = reply { Some(bytes) } else { None }
+    }
+}
+
+impl<T: Response> Response for Option<T> {
+    fn into_reply(self) -> Reply {
+        self.map_or(Reply::Nil, T::into_reply)
+    }
+
+    fn from_reply(reply: Reply) -> Option<Self> {
+        match reply {
+            Reply::Nil | Reply::NilArray => Some(None),
+            reply => T::from_reply(reply).map(Some),
+        }
+    }
+}
+
+impl<T: Response> Response for Vec<T> {
+    fn into_reply(self) -> Reply {
+        Reply::Array(self.into_iter().map(T::into_reply).collect())
+    }
+
+    fn from_reply(reply: Reply) -> Option<Self> {
+        let Reply::Array(items) = reply else { return None };
+        items.into_iter().map(T::from_reply).collect()
+    }
+}
+
+fn word(word: &'static str) -> Reply {
+    Reply::Bulk(Bytes::from_static(word.as_bytes()))
+}
+
+fn items<const N: usize>(reply: Reply) -> Option<[Reply; N]> {
+    let Reply::Array(items) = reply else { return None };
+    items.try_into().ok()
+}
+
+/// The pairs of a map, which RESP2 has made a flat list.
+fn pairs(reply: Reply) -> Option<Vec<(Reply, Reply)>> {
+    match reply {
+        Reply::Map(pairs) => Some(pairs),
+        Reply::Array(flat) => {
+            let mut flat = flat.into_iter();
+            Some(std::iter::from_fn(|| flat.next().zip(flat.next())).collect())
+        }
+        _ => None,
+    }
+}
+
+fn field<T: Response>(fields: &mut impl Iterator<Item = (Reply, Reply)>, name: &str) -> Option<T> {
+    let found = fields.find(|(it, _)| matches!(it, Reply::Bulk(it) if it == name.as_bytes()));
+    T::from_reply(found?.1)
+}
