@@ -9,6 +9,7 @@ use crate::acl::{AclVersion, Roster};
 use crate::backup::{self, Backing};
 use crate::channels::{Channels, NoChannels};
 use crate::tracking::{Invalidations, Tracker, TrackingFigures};
+use crate::versioned::watch::WatchStream;
 use crate::{AdminReply, AdminRequest, Call, Consistency, Error, Reply, Status, Transaction};
 
 /// A reply that is a result, or a failure of this node.
@@ -88,6 +89,18 @@ pub trait Api {
     }
     /// Limits the keys that are tracked; with 0, only their memory is limited.
     fn limit_tracking(&self, _keys_max: usize) {}
+    /// The revision of the versioned keys that this member has applied; cheap, never waits. It is 0
+    /// while the member loads its data, and on a test double.
+    fn revision(&self) -> i64 {
+        0
+    }
+    /// Opens a stream of watchers of versioned keys. It ends when the rights of this version do.
+    ///
+    /// # Errors
+    /// The member is loading its data, has too many streams, or is a test double.
+    fn watch(&self, _: AclVersion) -> Result<Box<dyn WatchStream>, Error> {
+        Err(Error::not_applied("this member has no watchers"))
+    }
 }
 
 /// One connection's thread of commands.

@@ -8,6 +8,7 @@ use std::rc::Rc;
 use tokio::sync::{mpsc, oneshot};
 
 use crate::acl::AclVersion;
+use crate::versioned::watch::{self, WatchRequest, Watcher};
 use crate::{
     AdminReply, AdminRequest, Answer, Api, Backup, Consistency, Error, Figures, OwnedCall, Session,
     Status, Transaction,
@@ -32,6 +33,10 @@ pub enum Request {
     BackUp(Consistency, oneshot::Sender<Result<Backup, Error>>),
     /// Make a scheduled backup.
     BackUpOnSchedule(oneshot::Sender<Result<Backup, Error>>),
+    /// Report the revision of the versioned keys.
+    Revision(oneshot::Sender<i64>),
+    /// Watch versioned keys for somebody who has these rights.
+    Watch(AclVersion, WatchRequest, oneshot::Sender<Result<Watcher, Error>>),
     /// Administer.
     Administer(AdminRequest, oneshot::Sender<Result<AdminReply, Error>>),
 }
@@ -160,6 +165,32 @@ impl Handle {
         receiver.await.unwrap_or(Err(gone))
     }
 
+    /// See [`Api::revision`].
+    ///
+    /// # Errors
+    /// [`Error::Stopped`] or [`Error::Overloaded`].
+    pub async fn revision(&self) -> Result<i64, Error> {
+        let (sender, receiver) = oneshot::channel();
+        self.requests.try_send(Request::Revision(sender)).map_err(|error| refused(&error))?;
+        receiver.await.map_err(|_| Error::Stopped { reason: "this node has been shut down".into() })
+    }
+
+    /// Creates one watcher of versioned keys, which was checked under these rights.
+    ///
+    /// # Errors
+    /// As for [`Api::watch`], or the text of a [`WatchRefusal`](watch::WatchRefusal).
+    pub async fn watch(
+        &self,
+        acl_version: AclVersion,
+        request: WatchRequest,
+    ) -> Result<Watcher, Error> {
+        let (sender, receiver) = oneshot::channel();
+        let request = Request::Watch(acl_version, request, sender);
+        self.requests.try_send(request).map_err(|error| refused(&error))?;
+        let gone = Error::Stopped { reason: "this node has been shut down".into() };
+        receiver.await.unwrap_or(Err(gone))
+    }
+
     /// Administers.
     ///
     /// # Errors
@@ -208,6 +239,10 @@ where
             Request::BackUpOnSchedule(sender) => {
                 let backing = api.back_up_on_schedule();
                 spawn(Box::pin(async move { drop(sender.send(backing.await)) }));
+            }
+            Request::Revision(sender) => drop(sender.send(api.revision())),
+            Request::Watch(acl_version, request, sender) => {
+                spawn(Box::pin(watch::serve(api.watch(acl_version), request, sender)));
             }
             Request::Administer(request, sender) => {
                 let administering = api.administer(request);

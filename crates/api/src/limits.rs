@@ -72,6 +72,10 @@ pub const IDEMPOTENCY_KEY_BYTES_MAX: usize = 255;
 pub const IMPORT_POSITION_BYTES_MAX: usize = 64 * 1024;
 /// Keys watched by one connection.
 pub const WATCHES_MAX: usize = 64 * 1024;
+/// Watchers of versioned keys on one node, and also their streams.
+pub const WATCHERS_MAX: usize = 64 * 1024;
+/// Bytes of the ranges of all those watchers.
+pub const WATCHER_BYTES_MAX: usize = 64 * 1024 * 1024;
 /// A channel's name, and a pattern of channels.
 pub const CHANNEL_BYTES_MAX: usize = KEY_BYTES_MAX;
 /// Channels and patterns of one subscriber.

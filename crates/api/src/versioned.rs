@@ -14,6 +14,7 @@ mod response;
 mod spell;
 #[cfg(test)]
 mod tests;
+pub mod watch;
 
 pub use key_range::KeyRange;
 pub use refusal::Refusal;

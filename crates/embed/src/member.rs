@@ -13,6 +13,7 @@ use quorate_api::backup::{Backing, Export};
 use quorate_api::channels::NoChannels;
 use quorate_api::status::Role;
 use quorate_api::tracking::{Invalidations, Tracker, TrackingFigures};
+use quorate_api::versioned::watch::WatchStream;
 use quorate_api::{
     AdminRequest, Answer, Api, Call, Channels, Consistency, Error, Figures, OwnedCall, Session,
     Status, Transaction,
@@ -161,6 +162,14 @@ impl Api for Member {
         if let Some(node) = self.node() {
             node.limit_tracking(keys_max);
         }
+    }
+
+    fn revision(&self) -> i64 {
+        self.node().map_or(0, Api::revision)
+    }
+
+    fn watch(&self, acl_version: AclVersion) -> Result<Box<dyn WatchStream>, Error> {
+        self.node().ok_or_else(Error::loading)?.watch(acl_version)
     }
 
     fn free(&self, garbage: Box<dyn Send>) {

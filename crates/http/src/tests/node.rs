@@ -101,6 +101,7 @@ impl Node {
                 drop(sender.send(self.failure.clone().map_or(Ok(backup), Err)));
             }
             Request::BackUpOnSchedule(_) => panic!("no route makes a scheduled backup"),
+            Request::Revision(_) | Request::Watch(..) => panic!("this node has no versioned keys"),
             Request::Administer(request, sender) => drop(sender.send(self.administer(&request))),
         }
     }

@@ -1,0 +1,83 @@
+//! One watcher for a consumer on another thread.
+
+use std::future::poll_fn;
+use std::pin::pin;
+use std::task::{Context, Poll, ready};
+
+use tokio::sync::{mpsc, oneshot};
+
+use super::{Notice, WatchRefusal, WatchRequest, WatchStream};
+use crate::Error;
+
+/// A watcher that any thread may hold. Dropping it cancels it.
+///
+/// Its first notice is [`Notice::Created`], unless [`Notice::NoLeader`] or [`Notice::Ended`] comes
+/// before. After its last notice it says [`Notice::Ended`].
+#[derive(Debug)]
+pub struct Watcher {
+    /// It holds one notice, so that a slow consumer leaves the rest in the history.
+    notices: mpsc::Receiver<Notice>,
+    progress: mpsc::Sender<()>,
+}
+
+impl Watcher {
+    /// The next notice.
+    pub fn poll_next(&mut self, cx: &mut Context<'_>) -> Poll<Notice> {
+        let ended = || Notice::Ended(Error::Stopped { reason: "this watch has ended".into() });
+        Poll::Ready(ready!(self.notices.poll_recv(cx)).unwrap_or_else(ended))
+    }
+
+    /// The next notice. None is lost if the future is dropped.
+    pub async fn next(&mut self) -> Notice {
+        poll_fn(|cx| self.poll_next(cx)).await
+    }
+
+    /// See [`WatchStream::request_progress`].
+    pub fn request_progress(&self) {
+        // It fails if a request waits already, or if the watch has ended, which `next` says.
+        self.progress.try_send(()).unwrap_or_default();
+    }
+}
+
+/// Creates the watcher on the node's thread, and passes its notices on until either side ends.
+pub(crate) async fn serve(
+    stream: Result<Box<dyn WatchStream>, Error>,
+    request: WatchRequest,
+    asker: oneshot::Sender<Result<Watcher, Error>>,
+) {
+    let created = stream.and_then(|mut stream| match stream.create(None, request) {
+        Ok(_) => Ok(stream),
+        Err(many @ WatchRefusal::TooMany) => {
+            Err(Error::Overloaded { reason: many.to_string().into() })
+        }
+        Err(refusal) => Err(Error::not_applied(refusal.to_string())),
+    });
+    let mut stream = match created {
+        Ok(stream) => stream,
+        Err(error) => return drop(asker.send(Err(error))),
+    };
+    let ((sender, notices), (progress, mut requests)) = (mpsc::channel(1), mpsc::channel(1));
+    // If the caller has gone, the channels are closed, which ends the loop.
+    drop(asker.send(Ok(Watcher { notices, progress })));
+    while let Ok(room) = sender.reserve().await {
+        let mut closed = pin!(sender.closed());
+        let next = poll_fn(|cx| {
+            if closed.as_mut().poll(cx).is_ready() {
+                return Poll::Ready(None);
+            }
+            while requests.poll_recv(cx) == Poll::Ready(Some(())) {
+                stream.request_progress();
+            }
+            stream.poll_next(cx).map(Some)
+        });
+        let Some(notice) = next.await else { return };
+        let is_last = matches!(
+            notice,
+            Notice::Compacted { .. } | Notice::Cancelled { .. } | Notice::Ended(_)
+        );
+        room.send(notice);
+        if is_last {
+            return;
+        }
+    }
+}
