@@ -21,14 +21,14 @@ impl Server {
     pub(crate) fn start(command: &[String], dir: &Path) -> Result<Self, Fault> {
         let log = dir.join("output");
         let file = File::create(&log).context(format_args!("create {}", log.display()))?;
-        let twin = file.try_clone().context("duplicate a file")?;
+        let duplicate = file.try_clone().context("duplicate a file")?;
         let guarded =
             Command::new("setpriv").arg("--version").stdout(Stdio::null()).status().is_ok();
         let guard: &[&str] = if guarded { &["setpriv", "--pdeathsig", "KILL", "--"] } else { &[] };
         let mut words = guard.iter().copied().chain(command.iter().map(String::as_str));
         let program = words.next().ok_or_else(|| Fault::new("an empty command"))?;
         let mut started = Command::new(program);
-        started.args(words).stdin(Stdio::null()).stdout(file).stderr(twin).current_dir(dir);
+        started.args(words).stdin(Stdio::null()).stdout(file).stderr(duplicate).current_dir(dir);
         let child = started.spawn().context(format_args!("start {}", command.join(" ")))?;
         Ok(Self { child, log })
     }

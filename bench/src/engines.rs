@@ -5,8 +5,8 @@
 
 mod limit;
 mod load;
+mod options;
 mod snapshot;
-mod wish;
 
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -15,7 +15,7 @@ use std::time::{Duration, Instant};
 
 use self::limit::Limit;
 use self::load::{CONNECTIONS, HOT_KEYS, Keys, PIPELINE, Seen, Work, client, load, random_after};
-use self::wish::{HELP, Wish};
+use self::options::{HELP, Options};
 use crate::fault::{Context, Fault};
 use crate::fleet::{Node, quorate};
 use crate::http;
@@ -28,24 +28,24 @@ const READY_WITHIN: Duration = Duration::from_secs(120);
 type Costs = Vec<(&'static str, f64)>;
 
 pub(crate) fn run(args: impl Iterator<Item = String>) -> Result<(), Fault> {
-    let Some(wish) = Wish::parse(args)? else {
+    let Some(options) = Options::parse(args)? else {
         println!("{HELP}");
         return Ok(());
     };
-    let place = Place::new(wish.dir.as_deref())?;
+    let place = Place::new(options.dir.as_deref())?;
     println!(
         "{} node(s), {} keys of {} bytes, {CONNECTIONS} connections x pipeline {PIPELINE}, {}",
-        wish.nodes,
-        wish.keys,
-        wish.value_bytes,
+        options.nodes,
+        options.keys,
+        options.value_bytes,
         place.filesystem()
     );
     let mut first: Option<Costs> = None;
-    for engine in &wish.engines {
+    for engine in &options.engines {
         let dir = place.subdirectory(engine)?;
-        let costs = measure(&wish, engine, &dir)?;
+        let costs = measure(&options, engine, &dir)?;
         if let Some(first) = &first {
-            println!("{engine} / {}, CPU per command", wish.engines[0]);
+            println!("{engine} / {}, CPU per command", options.engines[0]);
             for ((what, cost), (_, base)) in costs.iter().zip(first) {
                 println!("  {what:<22} {:>6.2} x", cost / base);
             }
@@ -119,10 +119,10 @@ impl Fleet {
         self.nodes[at].server.stop();
     }
 
-    fn start(&mut self, wish: &Wish, at: usize) -> Result<(), Fault> {
+    fn start(&mut self, options: &Options, at: usize) -> Result<(), Fault> {
         let (id, port) = (format!("n{}", at + 1), self.nodes[at].port);
         let home = self.dir.join(&id);
-        self.nodes[at] = quorate::start_one(&wish.quorate, &id, &home, port, &self.flags)?;
+        self.nodes[at] = quorate::start_one(&options.quorate, &id, &home, port, &self.flags)?;
         if let Some(limit) = self.limits.get(at) {
             limit.add(self.nodes[at].server.pid())?;
         }
@@ -145,14 +145,14 @@ fn rss_mib(pid: u32) -> u64 {
 /// Runs a load, and waits until the work that it has caused has ended, because that is part of the
 /// cost.
 fn measured(
-    wish: &Wish,
+    options: &Options,
     fleet: &Fleet,
     name: &'static str,
     (work, keys, count): (Work, Keys, u64),
     costs: &mut Costs,
 ) -> Result<(), Fault> {
     let before = fleet.cpu()?;
-    let seen = load(wish, fleet.port(), work, keys, count)?;
+    let seen = load(options, fleet.port(), work, keys, count)?;
     if work == Work::Set {
         fleet.rest()?;
     }
@@ -171,15 +171,15 @@ fn measured(
     Ok(())
 }
 
-fn start(wish: &Wish, engine: &str, dir: &Path) -> Result<Fleet, Fault> {
+fn start(options: &Options, engine: &str, dir: &Path) -> Result<Fleet, Fault> {
     let mut flags = Vec::new();
     if engine != "memory" {
-        flags = ["--engine", engine, "--cache-size", &wish.cache].map(str::to_owned).to_vec();
+        flags = ["--engine", engine, "--cache-size", &options.cache].map(str::to_owned).to_vec();
     }
-    let nodes = quorate::start_with(&wish.quorate, dir, wish.nodes, &flags)?;
+    let nodes = quorate::start_with(&options.quorate, dir, options.nodes, &flags)?;
     let mut limits = Vec::new();
     // The memory engine needs all its data in memory, so it gets no limit.
-    if let Some(bytes) = wish.memory_bytes.filter(|_| engine != "memory") {
+    if let Some(bytes) = options.memory_bytes.filter(|_| engine != "memory") {
         for (at, node) in nodes.iter().enumerate() {
             let limit = Limit::new(&format!("{engine}-{at}"), bytes)?;
             limit.add(node.server.pid())?;
@@ -191,13 +191,13 @@ fn start(wish: &Wish, engine: &str, dir: &Path) -> Result<Fleet, Fault> {
     Ok(fleet)
 }
 
-fn measure(wish: &Wish, engine: &str, dir: &Path) -> Result<Costs, Fault> {
-    let mut fleet = start(wish, engine, dir)?;
+fn measure(options: &Options, engine: &str, dir: &Path) -> Result<Costs, Fault> {
+    let mut fleet = start(options, engine, dir)?;
     println!("{engine}");
     let (mut costs, written) = (Costs::new(), fleet.written());
-    let each = (Work::Set, Keys::All, wish.keys);
-    measured(wish, &fleet, "SET, new keys", each, &mut costs)?;
-    let payload = (wish.keys * (wish.value_bytes as u64 + 20) * wish.nodes as u64) as f64;
+    let each = (Work::Set, Keys::All, options.keys);
+    measured(options, &fleet, "SET, new keys", each, &mut costs)?;
+    let payload = (options.keys * (options.value_bytes as u64 + 20) * options.nodes as u64) as f64;
     let pid = fleet.nodes[fleet.leader].server.pid();
     println!(
         "  {:.2} bytes written per byte (log included); RSS {} MiB, peak {} MiB",
@@ -205,38 +205,38 @@ fn measure(wish: &Wish, engine: &str, dir: &Path) -> Result<Costs, Fault> {
         rss_mib(pid),
         meter::peak_kib(pid)? / 1024,
     );
-    if wish.wants("get") {
-        load(wish, fleet.port(), Work::Get, Keys::Hot, HOT_KEYS * 5)?;
+    if options.wants("get") {
+        load(options, fleet.port(), Work::Get, Keys::Hot, HOT_KEYS * 5)?;
         for (name, keys) in [("GET, hot keys", Keys::Hot), ("GET, any key", Keys::Uniform)] {
-            measured(wish, &fleet, name, (Work::Get, keys, wish.requests), &mut costs)?;
+            measured(options, &fleet, name, (Work::Get, keys, options.requests), &mut costs)?;
         }
     }
-    if wish.wants("set") {
+    if options.wants("set") {
         for (name, keys) in [("SET, hot keys", Keys::Hot), ("SET, any key", Keys::Uniform)] {
-            measured(wish, &fleet, name, (Work::Set, keys, wish.requests), &mut costs)?;
+            measured(options, &fleet, name, (Work::Set, keys, options.requests), &mut costs)?;
         }
     }
-    if wish.wants("beside") {
-        hot_beside_cold(wish, &fleet)?;
+    if options.wants("beside") {
+        hot_beside_cold(options, &fleet)?;
     }
-    if wish.wants("snapshot") {
-        snapshot::measure(wish, &mut fleet)?;
+    if options.wants("snapshot") {
+        snapshot::measure(options, &mut fleet)?;
     }
     let pid = fleet.nodes[fleet.leader].server.pid();
     println!("  RSS {} MiB, peak {} MiB", rss_mib(pid), meter::peak_kib(pid)? / 1024);
-    if wish.wants("restart") {
-        restart(wish, &mut fleet)?;
+    if options.wants("restart") {
+        restart(options, &mut fleet)?;
     }
     Ok(costs)
 }
 
 /// One connection reads frequently used keys one by one, first alone and then beside others that
 /// read any key.
-fn hot_beside_cold(wish: &Wish, fleet: &Fleet) -> Result<(), Fault> {
-    let (value, port) = (wish.value(), fleet.port());
+fn hot_beside_cold(options: &Options, fleet: &Fleet) -> Result<(), Fault> {
+    let (value, port) = (options.value(), fleet.port());
     for beside in [false, true] {
         let stop = &AtomicBool::new(false);
-        let (value, all) = (&value, wish.keys);
+        let (value, all) = (&value, options.keys);
         let mut hot = thread::scope(|scope| {
             for client_number in 0..if beside { 4 } else { 0 } {
                 scope.spawn(move || {
@@ -272,16 +272,16 @@ fn hot_beside_cold(wish: &Wish, fleet: &Fleet) -> Result<(), Fault> {
 }
 
 /// Kills and restarts a follower, while nothing else uses the processors, and then all nodes.
-fn restart(wish: &Wish, fleet: &mut Fleet) -> Result<(), Fault> {
+fn restart(options: &Options, fleet: &mut Fleet) -> Result<(), Fault> {
     let all: Vec<_> = (0..fleet.nodes.len()).collect();
     if let [_, others @ ..] = &all[..]
         && !others.is_empty()
     {
         fleet.find_leader()?;
         let follower = (fleet.leader + 1) % all.len();
-        kill_and_start(wish, fleet, &[follower])?;
+        kill_and_start(options, fleet, &[follower])?;
     }
-    kill_and_start(wish, fleet, &all)
+    kill_and_start(options, fleet, &all)
 }
 
 /// Repeats until it succeeds.
@@ -298,13 +298,13 @@ fn until(what: &str, mut done: impl FnMut() -> bool) -> Result<(), Fault> {
 
 /// How long it takes until all of `these` have opened their data, one node leads, the first of them
 /// can read the first key, and it has caught up with the others.
-fn kill_and_start(wish: &Wish, fleet: &mut Fleet, these: &[usize]) -> Result<(), Fault> {
+fn kill_and_start(options: &Options, fleet: &mut Fleet, these: &[usize]) -> Result<(), Fault> {
     for at in these {
         fleet.stop(*at);
     }
     let begun = Instant::now();
     for at in these {
-        fleet.start(wish, *at)?;
+        fleet.start(options, *at)?;
     }
     let ports: Vec<_> = these.iter().map(|at| fleet.nodes[*at].port).collect();
     for port in &ports {
@@ -313,7 +313,7 @@ fn kill_and_start(wish: &Wish, fleet: &mut Fleet, these: &[usize]) -> Result<(),
     let opened = begun.elapsed().as_secs_f64();
     fleet.find_leader()?;
     let led = begun.elapsed().as_secs_f64();
-    let (value, never) = (wish.value(), AtomicBool::new(false));
+    let (value, never) = (options.value(), AtomicBool::new(false));
     until("no read after the restart", || {
         client(ports[0], Work::Get, || 4711, 1, &value, 1, &never).is_ok()
     })?;

@@ -14,7 +14,7 @@ use rustls::pki_types::pem::PemObject;
 use rustls::{ClientConfig, ClientConnection, RootCertStore, StreamOwned};
 
 use crate::fault::{Context, Fault};
-use crate::fleet::quorate::AUTHORITY;
+use crate::fleet::quorate::CA;
 use crate::random::Random;
 use crate::redis_benchmark::{Load, Seen};
 use crate::resp::{self, VALUE_BYTES};
@@ -47,7 +47,7 @@ pub(crate) fn run(load: Load) -> Result<Seen, Fault> {
 
 fn tls_config() -> Result<Arc<ClientConfig>, Fault> {
     let mut roots = RootCertStore::empty();
-    roots.add(CertificateDer::from_pem_file(AUTHORITY).context(AUTHORITY)?).context(AUTHORITY)?;
+    roots.add(CertificateDer::from_pem_file(CA).context(CA)?).context(CA)?;
     #[expect(deprecated, reason = "the nodes use the same: docs/decisions/0024")]
     let provider = rustls::crypto::ring::default_provider();
     let config = ClientConfig::builder_with_provider(Arc::new(provider));

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use crate::case::Work;
 use crate::fault::{Context, Fault};
-use crate::fleet::quorate::AUTHORITY;
+use crate::fleet::quorate::CA;
 use crate::large::ELEMENTS;
 use crate::resp::VALUE_BYTES;
 
@@ -106,7 +106,7 @@ pub(crate) fn run(load: Load) -> Result<Seen, Fault> {
         .args(["-n".to_owned(), load.requests.to_string()])
         .args(["-c".to_owned(), load.connections.to_string()])
         .args(["-P".to_owned(), load.pipeline.to_string()])
-        .args(if load.is_tls { &["--tls", "--cacert", AUTHORITY][..] } else { &[] })
+        .args(if load.is_tls { &["--tls", "--cacert", CA][..] } else { &[] })
         .args(command)
         .stdin(Stdio::null())
         .output()

@@ -49,11 +49,11 @@ pub(crate) fn run(
     flags: &Flags,
 ) -> Result<Vec<Outcome>, Fault> {
     let mut outcomes = Vec::new();
-    let is_twin = |case: &Case| cases.iter().any(|small| case.is_large_form_of(small));
-    for case in cases.iter().filter(|case| !is_twin(case)) {
+    let is_large_form = |case: &Case| cases.iter().any(|small| case.is_large_form_of(small));
+    for case in cases.iter().filter(|case| !is_large_form(case)) {
         // Small and large collections are compared, so their runs take turns, too.
-        let twins = cases.iter().filter(|large| large.is_large_form_of(case));
-        let together: Vec<_> = [case].into_iter().chain(twins).collect();
+        let large_forms = cases.iter().filter(|large| large.is_large_form_of(case));
+        let together: Vec<_> = [case].into_iter().chain(large_forms).collect();
         eprint!("{}", together.iter().map(ToString::to_string).collect::<Vec<_>>().join(" and "));
         let mut runs: Vec<_> =
             together.iter().map(|case| begin(case, stable, tools, flags)).collect();

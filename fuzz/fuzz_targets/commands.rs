@@ -111,7 +111,7 @@ fuzz_target!(|steps: Vec<Step>| {
         now_ms += u64::from(step.wait_ms);
         let mut replies = keyspaces.iter_mut().map(|keyspace| {
             let index = keyspace.applied() + 1;
-            keyspace.begin(Moment { index, stamp_ms: now_ms, seed: index });
+            keyspace.begin(Moment { index, timestamp_ms: now_ms, seed: index });
             let reply = keyspace.apply(step.db % 16, spec, args.as_args()).expect("applied");
             if step.housekeep {
                 keyspace.housekeep(3, 3).expect("kept");

@@ -16,7 +16,7 @@ use quorate_keyspace::{Keyspace, Moment};
 fn keyspace() -> Keyspace {
     let mut keyspace = Keyspace::open(Box::new(MemoryEngine::new())).expect("fresh");
     for index in 1..40_u64 {
-        keyspace.begin(Moment { index, stamp_ms: 1_700_000_000_000 + index, seed: index });
+        keyspace.begin(Moment { index, timestamp_ms: 1_700_000_000_000 + index, seed: index });
         let args =
             OwnedArgs::new(["SET".to_owned(), format!("k{index}"), "v".repeat(index as usize)]);
         let spec = command::lookup(b"SET").expect("SET");

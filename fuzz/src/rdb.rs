@@ -33,7 +33,7 @@ pub fn read(payload: &[u8]) -> Result<Option<Vec<Piece>>, Error> {
 
 fn apply(keyspace: &mut Keyspace, args: &OwnedArgs) {
     let index = keyspace.applied() + 1;
-    keyspace.begin(Moment { index, stamp_ms: 1_700_000_000_000, seed: index });
+    keyspace.begin(Moment { index, timestamp_ms: 1_700_000_000_000, seed: index });
     let spec = command::lookup(args.as_args().at(0)).expect("a command");
     assert_eq!(keyspace.apply(0, spec, args.as_args()).expect("applied"), Reply::Ok, "{args:?}");
     keyspace.finish().expect("finished");

@@ -71,13 +71,13 @@ fn a_health_check_by_the_binary_tells_a_node_that_lives_from_one_that_is_ready()
     assert_eq!(health(&[]).code, Some(0));
     let waits = health(&["--ready"]);
     assert_eq!((waits.code, waits.err.contains("no cluster")), (Some(1), true), "{waits:?}");
-    let founder = Node::start_as("n1", &dir.path().join("n1"), &["--bootstrap"]);
+    let first_node = Node::start_as("n1", &dir.path().join("n1"), &["--bootstrap"]);
     until("the founder is ready", || {
-        let ended = run(&["health", "--ready", "--addr", &founder.addr]);
+        let ended = run(&["health", "--ready", "--addr", &first_node.addr]);
         (ended.code == Some(0)).then_some(())
     });
-    let gone = founder.addr.clone();
-    drop(founder);
+    let gone = first_node.addr.clone();
+    drop(first_node);
     let ended = run(&["health", "--addr", &gone]);
     assert_eq!((ended.code, ended.err.contains("--addr")), (Some(1), true), "{ended:?}");
 }

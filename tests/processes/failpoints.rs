@@ -105,8 +105,11 @@ fn walk_through(mut walk: Walk, scenarios: &[Scenario], elsewhere: &[&str]) -> M
 
 #[test]
 fn a_lone_node_that_dies_at_any_disk_operation_comes_back_with_every_acknowledged_write() {
-    use Scenario::{Founding, HalfFounded, LargeRestart, Leftovers, Restart, Rolling, Service};
-    let scenarios = [Founding, Restart, LargeRestart, Service, Leftovers, HalfFounded, Rolling];
+    use Scenario::{
+        Bootstrap, HalfBootstrapped, LargeRestart, Leftovers, Restart, Rolling, Service,
+    };
+    let scenarios =
+        [Bootstrap, Restart, LargeRestart, Service, Leftovers, HalfBootstrapped, Rolling];
     let map = walk_through(Walk::solo(), &scenarios, &[]);
     assert_complete(&map, ALONE, &[]);
 }
@@ -120,10 +123,10 @@ fn a_member_that_dies_at_any_disk_operation_while_it_catches_up_comes_back() {
 
 #[test]
 fn a_lone_node_that_dies_between_any_two_steps_of_its_disk_engine_comes_back() {
-    use Scenario::{Flushing, Founding, Restart};
+    use Scenario::{Bootstrap, Flushing, Restart};
     // Where the log is cut, and what a start finds, depends on the engine: the log's operations are
     // walked again.
-    let map = walk_through(Walk::alone(ENGINE_FLAGS), &[Founding, Restart, Flushing], &[]);
+    let map = walk_through(Walk::alone(ENGINE_FLAGS), &[Bootstrap, Restart, Flushing], &[]);
     assert_complete(&map, ENGINE, ALONE);
 }
 

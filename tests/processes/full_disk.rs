@@ -325,13 +325,13 @@ fn a_volume_of_four_times_the_data_never_fills_and_a_full_one_mends_when_data_go
     if can_mount() {
         for flags in ENGINES {
             for nodes in [1, 3] {
-                fills_and_mends(nodes, flags);
+                fills_and_recovers(nodes, flags);
             }
         }
     }
 }
 
-fn fills_and_mends(nodes: usize, flags: &[&str]) {
+fn fills_and_recovers(nodes: usize, flags: &[&str]) {
     let mut cluster = Cluster::empty(flags);
     cluster.add_on_disk(JoinMode::Bootstrap, SMALL_DISK_BYTES);
     for _ in 1..nodes {

@@ -10,7 +10,7 @@ use crate::quorate::{done, refused, run};
 use crate::writer::Load;
 
 /// Three founders, which all have `flags`.
-fn founded(flags: &[&str]) -> Cluster {
+fn bootstrapped(flags: &[&str]) -> Cluster {
     let mut cluster = Cluster::empty(flags);
     for _ in 0..3 {
         cluster.plan(&[]);
@@ -51,7 +51,7 @@ fn votes_as(cluster: &Cluster, node: usize, number: u64) {
 #[test]
 fn one_command_puts_an_empty_node_in_the_place_of_the_member_of_its_name() {
     for flags in ENGINES {
-        let mut cluster = founded(flags);
+        let mut cluster = bootstrapped(flags);
         let load = Load::start(&cluster, 2);
         load.go_on(30);
         let lost = lose_disk(&mut cluster, 2);
@@ -82,7 +82,7 @@ fn one_command_puts_an_empty_node_in_the_place_of_the_member_of_its_name() {
 
 #[test]
 fn a_node_that_has_only_waited_takes_another_name_and_the_address_of_the_lost_member() {
-    let mut cluster = founded(&["--engine", "disk"]);
+    let mut cluster = bootstrapped(&["--engine", "disk"]);
     cluster.tell(0, &["SET", "k", "v"]);
     lose_disk(&mut cluster, 2);
     cluster.restart(2);
@@ -103,7 +103,7 @@ fn a_node_that_has_only_waited_takes_another_name_and_the_address_of_the_lost_me
 
 #[test]
 fn where_it_is_allowed_every_member_comes_back_by_itself_in_turn() {
-    let mut cluster = founded(&["--replace-lost"]);
+    let mut cluster = bootstrapped(&["--replace-lost"]);
     cluster.tell(0, &["SET", "k", "v"]);
     for (node, number) in [(0, 4), (1, 5), (2, 6), (0, 7)] {
         lose_disk(&mut cluster, node);
@@ -116,7 +116,7 @@ fn where_it_is_allowed_every_member_comes_back_by_itself_in_turn() {
 
 #[test]
 fn a_member_that_runs_is_not_replaced_by_a_node_of_its_name() {
-    let mut cluster = founded(&[]);
+    let mut cluster = bootstrapped(&[]);
     let (first, third) = (cluster.addr(0).to_owned(), cluster.addr(2).to_owned());
     let namesake = |cluster: &mut Cluster, flags: &[&str]| {
         let node = cluster.plan(&[&["--join", &first, "--replace-lost"], flags].concat());
@@ -147,7 +147,7 @@ fn a_member_that_runs_is_not_replaced_by_a_node_of_its_name() {
 
 #[test]
 fn without_a_majority_nobody_is_replaced_and_the_last_member_says_who_answers() {
-    let mut cluster = founded(&["--replace-lost"]);
+    let mut cluster = bootstrapped(&["--replace-lost"]);
     cluster.tell(0, &["SET", "k", "v"]);
     cluster.kill(&[1]);
     lose_disk(&mut cluster, 2);
@@ -169,17 +169,17 @@ fn without_a_majority_nobody_is_replaced_and_the_last_member_says_who_answers() 
 #[test]
 fn a_founder_that_has_lost_its_disk_and_founds_again_reports_its_old_cluster() {
     let mut cluster = Cluster::empty(&[]);
-    let founder = cluster.plan(&["--bootstrap"]);
-    cluster.restart(founder);
-    let addr = cluster.addr(founder).to_owned();
+    let first_node = cluster.plan(&["--bootstrap"]);
+    cluster.restart(first_node);
+    let addr = cluster.addr(first_node).to_owned();
     for _ in 0..2 {
         let node = cluster.plan(&["--join", &addr]);
         cluster.restart(node);
     }
     cluster.wait_for_voters(3);
-    let lost = lose_disk(&mut cluster, founder);
-    cluster.restart(founder);
-    cluster.wait_for_log(founder, "another cluster has a member at this node's address");
+    let lost = lose_disk(&mut cluster, first_node);
+    cluster.restart(first_node);
+    cluster.wait_for_log(first_node, "another cluster has a member at this node's address");
     let doctor = run(&["doctor", "--addr", &addr]);
     assert!(doctor.code == Some(1) && doctor.out.contains("n1 peers"), "{doctor:?}");
 

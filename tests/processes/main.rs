@@ -16,6 +16,7 @@
 
 mod audit;
 mod backup;
+mod bootstrap;
 mod client;
 mod cluster;
 mod collections;
@@ -32,7 +33,6 @@ mod failing_sync;
 mod failover;
 #[cfg(feature = "failpoints")]
 mod failpoints;
-mod founding;
 mod full_disk;
 mod functions;
 mod gate;

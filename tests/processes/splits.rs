@@ -11,7 +11,7 @@ use crate::quorate::{done, run};
 const OTHER_CLUSTER: &str = "a peer is in another cluster";
 
 /// Three stopped nodes, each of which has founded a cluster and stored its name there.
-fn founded_apart() -> Cluster {
+fn bootstrapped_apart() -> Cluster {
     let mut cluster = Cluster::empty(&[]);
     for _ in 0..3 {
         let node = cluster.add(JoinMode::Bootstrap);
@@ -71,7 +71,7 @@ fn names_the_cluster_of(cluster: &Cluster, node: usize, other: usize) -> Option<
 
 #[test]
 fn nodes_that_have_founded_alone_and_then_expect_each_other_serve_nobody_until_they_are_one() {
-    let mut cluster = founded_apart();
+    let mut cluster = bootstrapped_apart();
     expect_each_other(&mut cluster);
     for node in 0..3 {
         // The first one has nobody to meet.
@@ -92,7 +92,7 @@ fn nodes_that_have_founded_alone_and_then_expect_each_other_serve_nobody_until_t
 
 #[test]
 fn a_node_that_is_told_to_join_another_cluster_than_its_own_serves_nobody() {
-    let mut cluster = founded_apart();
+    let mut cluster = bootstrapped_apart();
     cluster.restart(0);
     cluster.wait_until_ready();
     let first = cluster.addr(0).to_owned();
@@ -105,7 +105,7 @@ fn a_node_that_is_told_to_join_another_cluster_than_its_own_serves_nobody() {
 
 #[test]
 fn a_cluster_of_several_members_names_another_one_and_serves_on() {
-    let mut cluster = founded_apart();
+    let mut cluster = bootstrapped_apart();
     expect_each_other(&mut cluster);
     (0..3).for_each(|node| cluster.restart(node));
     // It must not see the third one, or it might join that.

@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
 use std::time::{Duration, Instant};
 
-use super::wish::Wish;
+use super::options::Options;
 use crate::fault::{Context, Fault};
 
 pub(super) const CONNECTIONS: usize = 8;
@@ -120,15 +120,15 @@ pub(super) fn client(
 }
 
 pub(super) fn load(
-    wish: &Wish,
+    options: &Options,
     port: u16,
     work: Work,
     keys: Keys,
     count: u64,
 ) -> Result<Seen, Fault> {
-    let value = wish.value();
+    let value = options.value();
     let each = count / CONNECTIONS as u64;
-    let (value, begun, all) = (&value, Instant::now(), wish.keys);
+    let (value, begun, all) = (&value, Instant::now(), options.keys);
     let never = &AtomicBool::new(false);
     let batches = thread::scope(|scope| {
         let clients: Vec<_> = (0..CONNECTIONS as u64)

@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 
 use super::Fleet;
 use super::load::{HOT_KEYS, Keys, Seen, Work, client, load, random_after};
-use super::wish::Wish;
+use super::options::Options;
 use crate::fault::{Context, Fault};
 use crate::fleet::quorate;
 use crate::http;
@@ -24,12 +24,12 @@ const WITHIN: Duration = Duration::from_secs(120);
 /// Runs two clients during `work`. One reads frequently used keys, the other overwrites them, one
 /// by one.
 fn beside<T>(
-    wish: &Wish,
+    options: &Options,
     port: u16,
     name: &str,
     work: impl FnOnce() -> Result<T, Fault>,
 ) -> Result<T, Fault> {
-    let (stop, value) = (&AtomicBool::new(false), &wish.value());
+    let (stop, value) = (&AtomicBool::new(false), &options.value());
     let (result, reads, writes) = thread::scope(|scope| {
         let paced = |work, mut random: u64| {
             scope.spawn(move || {
@@ -63,20 +63,21 @@ fn beside<T>(
     Ok(result)
 }
 
-pub(super) fn measure(wish: &Wish, fleet: &mut Fleet) -> Result<(), Fault> {
-    beside(wish, fleet.port(), "alone", || {
+pub(super) fn measure(options: &Options, fleet: &mut Fleet) -> Result<(), Fault> {
+    beside(options, fleet.port(), "alone", || {
         thread::sleep(ALONE);
         Ok(())
     })?;
     let rss_mib = fleet.leader_rss_mib();
-    let (seconds, bytes) = beside(wish, fleet.port(), "beside a backup", || back_up(fleet.port()))?;
+    let (seconds, bytes) =
+        beside(options, fleet.port(), "beside a backup", || back_up(fleet.port()))?;
     println!(
         "  a backup: {seconds:.2} s, {:.0} MiB, {:.0} MiB/s; RSS {rss_mib} -> {} MiB",
         bytes as f64 / 1048576.0,
         bytes as f64 / 1048576.0 / seconds,
         fleet.leader_rss_mib(),
     );
-    if wish.nodes == 3 { help_a_follower(wish, fleet) } else { Ok(()) }
+    if options.nodes == 3 { help_a_follower(options, fleet) } else { Ok(()) }
 }
 
 /// Reads a whole backup; returns its time and its size.
@@ -110,7 +111,7 @@ fn node_number(port: u16, section: &str, name: &str) -> Option<u64> {
 
 /// Stops a follower until the logs no longer have all entries that it lacks. It then needs a
 /// snapshot.
-fn help_a_follower(wish: &Wish, fleet: &mut Fleet) -> Result<(), Fault> {
+fn help_a_follower(options: &Options, fleet: &mut Fleet) -> Result<(), Fault> {
     let away = (fleet.leader + 1) % fleet.nodes.len();
     let port = fleet.nodes[away].port;
     let have = node_number(port, "log", "last").ok_or_else(|| Fault::new("no log"))?;
@@ -120,13 +121,13 @@ fn help_a_follower(wish: &Wish, fleet: &mut Fleet) -> Result<(), Fault> {
         if begun.elapsed() > WITHIN {
             return Err(Fault::new("the log is not cut"));
         }
-        load(wish, fleet.port(), Work::Set, Keys::Uniform, 50_000)?;
+        load(options, fleet.port(), Work::Set, Keys::Uniform, 50_000)?;
     }
     fleet.rest()?;
     let leader_port = fleet.port();
     let (before, rss_mib) = (fleet.cpu()?, fleet.leader_rss_mib());
-    fleet.start(wish, away)?;
-    let seconds = beside(wish, leader_port, "beside a follower's snapshot", || {
+    fleet.start(options, away)?;
+    let seconds = beside(options, leader_port, "beside a follower's snapshot", || {
         let begun = Instant::now();
         while node_number(port, "snapshot", "installed").is_none_or(|count| count == 0) {
             if begun.elapsed() > WITHIN {
@@ -139,7 +140,7 @@ fn help_a_follower(wish: &Wish, fleet: &mut Fleet) -> Result<(), Fault> {
     let used = fleet.cpu()?[fleet.leader].since(&before[fleet.leader]);
     println!(
         "  a follower helped by a snapshot of {} keys: {seconds:.2} s; the leader's CPU {:.2} s, RSS {rss_mib} -> {} MiB",
-        wish.keys,
+        options.keys,
         used.as_secs_f64(),
         fleet.leader_rss_mib(),
     );

@@ -31,13 +31,12 @@ pub(super) fn start_with_secret(
 }
 
 /// The authority of the certificate that nodes with TLS have.
-pub(crate) const AUTHORITY: &str =
+pub(crate) const CA: &str =
     concat!(env!("CARGO_MANIFEST_DIR"), "/../crates/tls/tests/data/authority.pem");
 
 /// Starts nodes that also take clients with TLS.
 pub(super) fn start_with_tls(tools: &Tools, dir: &Path, count: usize) -> Result<Vec<Node>, Fault> {
-    let [cert, key] =
-        ["server.pem", "server.key"].map(|name| AUTHORITY.replace("authority.pem", name));
+    let [cert, key] = ["server.pem", "server.key"].map(|name| CA.replace("authority.pem", name));
     start(tools, dir, count, &["--tls", "allow", "--tls-cert", &cert, "--tls-key", &key])
 }
 

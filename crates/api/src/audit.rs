@@ -240,7 +240,7 @@ pub trait Sink: Debug + Send + Sync {
     /// True if writes of data are to be recorded.
     fn wants_writes(&self) -> bool;
     /// False when so many records wait that administration must stop.
-    fn has_room(&self) -> bool;
+    fn has_space(&self) -> bool;
     /// Its figures.
     fn stats(&self) -> AuditStats;
 }
@@ -293,7 +293,7 @@ impl Audit {
     /// # Errors
     /// The log is full. The request must not be executed, because it would leave no trace.
     pub fn begin(&self, record: impl FnOnce() -> Record) -> Result<OpenRecord, Error> {
-        if self.0.as_ref().is_some_and(|sink| !sink.has_room()) {
+        if self.0.as_ref().is_some_and(|sink| !sink.has_space()) {
             let reason = "this node can't write its audit log: repair that, or ask another node";
             return Err(Error::Overloaded { reason: reason.into() });
         }

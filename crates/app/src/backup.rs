@@ -75,7 +75,7 @@ pub(crate) fn create(flags: Layer, out: &mut dyn Write) -> Result<(), Failure> {
         ("index", header.index.0.into()),
         ("term", header.term.0.into()),
         ("taken_at_ms", header.taken_ms.into()),
-        ("last_write_ms", header.stamp_ms.into()),
+        ("last_write_ms", header.timestamp_ms.into()),
         ("bytes", file_bytes.into()),
         ("bytes_restored", raw_bytes.into()),
     ];
@@ -145,7 +145,7 @@ fn facts(backup: &Input, verified: &Verified) -> Vec<(&'static str, Value)> {
         ("index", header.index.0.into()),
         ("term", header.term.0.into()),
         ("taken_at_ms", header.taken_ms.into()),
-        ("last_write_ms", header.stamp_ms.into()),
+        ("last_write_ms", header.timestamp_ms.into()),
         ("keys", verified.keys.into()),
         ("records", verified.records.into()),
         ("bytes", verified.file_bytes.into()),

@@ -199,7 +199,7 @@ pub(crate) fn engine(flags: Layer, out: &mut dyn Write) -> Result<(), Failure> {
             "engine": view.engine,
             "snapshot": view.snapshot,
             "applied": view.applied,
-            "stamp_ms": view.stamp_ms,
+            "stamp_ms": view.timestamp_ms,
             "digest": format!("{:016x}", view.digest),
             "records": view.records,
             "estimated": view.estimated,
@@ -215,7 +215,7 @@ pub(crate) fn engine(flags: Layer, out: &mut dyn Write) -> Result<(), Failure> {
         owner_line(&view.owner),
         format!("engine {}: what it kept at entry {}, and the log", view.engine, view.snapshot),
         format!("applied to entry {}, digest {:016x}", view.applied, view.digest),
-        format!("last write {}", moment::show(view.stamp_ms, now_ms)),
+        format!("last write {}", moment::show(view.timestamp_ms, now_ms)),
         format!("{}{} records, {} bytes", about, view.records, view.payload_bytes),
         String::new(),
     ];

@@ -2,11 +2,11 @@
 
 use quorate_env::calendar;
 
-/// How long ago `stamp_ms` was; `never` for 0.
-pub(crate) fn age(stamp_ms: u64, now_ms: u64) -> String {
-    let seconds = now_ms.saturating_sub(stamp_ms) / 1000;
+/// How long ago `timestamp_ms` was; `never` for 0.
+pub(crate) fn age(timestamp_ms: u64, now_ms: u64) -> String {
+    let seconds = now_ms.saturating_sub(timestamp_ms) / 1000;
     match seconds {
-        _ if stamp_ms == 0 => "never".to_owned(),
+        _ if timestamp_ms == 0 => "never".to_owned(),
         0..120 => format!("{seconds} s ago"),
         120..7_200 => format!("{} min ago", seconds / 60),
         7_200..172_800 => format!("{} h ago", seconds / 3_600),

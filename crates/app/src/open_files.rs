@@ -8,6 +8,6 @@ use quorate_env::Env;
 const OTHERS: usize = quorate_api::limits::CONNECTIONS_MAX + 2048;
 
 /// Raises the limit for `connections` connections. The server reports if that is not enough.
-pub(crate) fn make_room(env: &Env, connections: usize) {
+pub(crate) fn raise_file_limit(env: &Env, connections: usize) {
     env.net.files_max(connections.saturating_add(OTHERS));
 }

@@ -158,7 +158,7 @@ async fn serve(
         None => env,
         Some(tls) => tls.secure(&env).map_err(unusable)?,
     };
-    open_files::make_room(&env, config.connections_max);
+    open_files::raise_file_limit(&env, config.connections_max);
     #[cfg(feature = "failpoints")]
     let env = crate::failpoints::armed(env, &config.node.data_dir)?;
     let audit = audit.map(|log| log.open(&env, &id)).transpose();

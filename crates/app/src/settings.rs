@@ -162,9 +162,9 @@ pub(crate) fn addrs(layers: &Layers, name: &str) -> Result<Vec<String>, Failure>
 /// the command line replaces a `bootstrap = true` in the file.
 fn entrance(layers: &Layers) -> Result<JoinMode, Failure> {
     let [bootstrap, expect, join] = layers.get_together(["bootstrap", "bootstrap-expect", "join"]);
-    let founds = bootstrap.map(|given| given.parse(truth)).transpose()?.unwrap_or_default();
+    let bootstraps = bootstrap.map(|given| given.parse(truth)).transpose()?.unwrap_or_default();
     if let Some(expect) = expect {
-        if founds || join.is_some_and(|join| items(join.text).next().is_some()) {
+        if bootstraps || join.is_some_and(|join| items(join.text).next().is_some()) {
             return Err(expect.refused(
                 "a node creates a cluster alone (--bootstrap) or with others (--bootstrap-expect), \
                  or joins one (--join); leave the others out",
@@ -178,11 +178,11 @@ fn entrance(layers: &Layers) -> Result<JoinMode, Failure> {
         });
     }
     let Some(join) = join else {
-        return Ok(if founds { JoinMode::Bootstrap } else { JoinMode::Wait });
+        return Ok(if bootstraps { JoinMode::Bootstrap } else { JoinMode::Wait });
     };
     let members: Result<Vec<String>, String> = items(join.text).map(other_node).collect();
     let members = members.map_err(|advice| join.refused(&advice))?;
-    match (founds, members.is_empty()) {
+    match (bootstraps, members.is_empty()) {
         (true, false) => Err(join.refused(
             "a node either creates a cluster (--bootstrap) or joins one (--join); leave one of \
              them out",

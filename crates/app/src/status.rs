@@ -122,7 +122,7 @@ impl View {
             lines.push(String::new());
             lines.push(format!("{} takes no writes at the moment: {}", best.id, best.read_only));
         }
-        if let Some((apart, remedy)) = best.stamps_apart() {
+        if let Some((apart, remedy)) = best.timestamps_apart() {
             lines.extend([String::new(), format!("{apart}. {remedy}")]);
         }
         if let Some((split, remedy)) = self.split() {

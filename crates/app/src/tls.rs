@@ -65,7 +65,7 @@ fn clients(
 ) -> Result<Option<Clients>, Failure> {
     let file = |name| layers.parse(name, path::resolve).map(|file| file.map(PathBuf::from));
     let revoked = file("tls-client-crl")?;
-    let Some(authorities) = file("tls-client-ca")? else {
+    let Some(ca_file) = file("tls-client-ca")? else {
         let given = ["tls-client-crl", "tls-client-user"]
             .into_iter()
             .find(|name| layers.get(name).is_some());
@@ -75,7 +75,7 @@ fn clients(
             )))
         });
     };
-    let mut clients = Clients::new(authorities);
+    let mut clients = Clients::new(ca_file);
     (clients.optional, clients.revoked, clients.user) = (optional, revoked, user);
     Ok(Some(clients))
 }
@@ -86,10 +86,10 @@ fn clients(
 /// The settings contradict each other.
 pub(crate) fn of_members(layers: &Layers) -> Result<Option<MemberFiles>, Failure> {
     let file = |name| layers.parse(name, path::resolve).map(|file| file.map(PathBuf::from));
-    let authorities = file("peer-ca")?;
+    let ca_file = file("peer-ca")?;
     let pair = match (file("peer-cert")?, file("peer-key")?) {
         (Some(certificate), Some(key)) => Pair::new(certificate, key),
-        (None, None) if authorities.is_none() => return Ok(None),
+        (None, None) if ca_file.is_none() => return Ok(None),
         (None, None) => {
             return Err(Failure::usage(
                 "--peer-ca has members show certificates to each other: give this node's as \
@@ -105,7 +105,7 @@ pub(crate) fn of_members(layers: &Layers) -> Result<Option<MemberFiles>, Failure
         ));
     }
     let mut files = MemberFiles::new(pair);
-    files.authorities = authorities;
+    files.authorities = ca_file;
     Ok(Some(files))
 }
 

@@ -545,7 +545,7 @@ impl Group {
         }
         // A proposal that no segment can hold does not wait: it is refused with its own error.
         let is_possible = bytes + ordinary <= log.batch_bytes_max() && !log.is_disk_full();
-        let waits = is_possible && !log.make_room(bytes);
+        let waits = is_possible && !log.make_space(bytes);
         if waits { Err(ProposeError::Busy) } else { Ok(()) }
     }
 

@@ -284,8 +284,8 @@ impl Log {
     }
 
     /// As [`Log::fits`]. If the entry does not fit, the next segment is made large enough for it.
-    pub fn make_room(&mut self, bytes: u64) -> bool {
-        self.queue.make_room(bytes, self.groups.len() + 1)
+    pub fn make_space(&mut self, bytes: u64) -> bool {
+        self.queue.make_space(bytes, self.groups.len() + 1)
     }
 
     /// The largest batch (entries with 64 bytes of header each, padded to eight) that fits.

@@ -60,7 +60,7 @@ bugs! {
     /// A node that loses leadership tells its clients that nothing was applied.
     LostLeadIsNotApplied,
     /// The stamps of a new leader are ahead of its clock.
-    StampsAhead,
+    TimestampsAhead,
     /// A client that waited too long is told that nothing was applied.
     TimeoutIsNotApplied,
     /// A read is placed between its session's writes although they have already been sent.

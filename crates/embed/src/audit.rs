@@ -135,8 +135,8 @@ impl Sink for Log {
         self.settings.writes
     }
 
-    fn has_room(&self) -> bool {
-        locked(&self.queue).has_room()
+    fn has_space(&self) -> bool {
+        locked(&self.queue).has_space()
     }
 
     fn stats(&self) -> AuditStats {

@@ -267,7 +267,7 @@ impl Server {
         let options = quorate_resp::Options {
             password: password.clone(),
             connections_max: clients,
-            make_room: Some(Rc::new(move |clients| capacity.make_for(clients, true))),
+            raise_file_limit: Some(Rc::new(move |clients| capacity.make_for(clients, true))),
             settings: settings(&node, &member, &keep_alive),
             audit: audit.clone(),
             certificates: Some(certificates(env, &node)),

@@ -35,10 +35,10 @@ mod internals;
 mod marks;
 mod merge;
 mod pin;
+mod read_only;
 mod resident;
 #[cfg(test)]
 mod tests;
-mod twin;
 mod upkeep;
 mod view;
 mod waste;
@@ -57,8 +57,8 @@ use self::cache::RecordCache;
 pub use self::factory::{DiskFactory, DiskOptions};
 use self::held::HeldRecords;
 use self::marks::Marks;
+use self::read_only::DiskCopy;
 use self::resident::Resident;
-use self::twin::DiskTwin;
 use self::upkeep::{Busy, Clock, DiskSpace, Report, Wanted, changes_in};
 use self::view::DiskView;
 use self::wire::Meta;
@@ -66,7 +66,7 @@ use crate::background::Background;
 use crate::engine::{Engine, EngineError, EngineStats, Found, Reader, Replaced, View, Visitor};
 use crate::memory::{MemoryEngine, Reclaim, is_gone};
 use crate::patch::Patch;
-use crate::twin::Twin;
+use crate::read_only::ReadOnlyCopy;
 use crate::way::Way;
 use crate::work::{Fetch, Fetched, Prefetch, Work};
 
@@ -430,10 +430,10 @@ impl Engine for DiskEngine {
         Box::new(self.freeze_all())
     }
 
-    fn twin(&self) -> Option<Box<dyn Engine>> {
-        let twin = Twin::new(DiskTwin::of(self)?, self);
+    fn read_only_copy(&self) -> Option<Box<dyn Engine>> {
+        let copy = ReadOnlyCopy::new(DiskCopy::of(self)?, self);
         self.is_away.set(true);
-        Some(Box::new(twin))
+        Some(Box::new(copy))
     }
 
     fn reset(&mut self) {

@@ -401,7 +401,7 @@ pub trait Engine: Reader + Send {
     /// [`Background::settle`] when the engine is back.
     ///
     /// Must: never show anything of that batch.
-    fn twin(&self) -> Option<Box<dyn Engine>> {
+    fn read_only_copy(&self) -> Option<Box<dyn Engine>> {
         None
     }
     /// Throws everything away and starts an empty state with applied index 0: the first step of
@@ -544,8 +544,8 @@ impl<E: Engine + ?Sized> Engine for Box<E> {
         (**self).view()
     }
 
-    fn twin(&self) -> Option<Box<dyn Engine>> {
-        (**self).twin()
+    fn read_only_copy(&self) -> Option<Box<dyn Engine>> {
+        (**self).read_only_copy()
     }
 
     fn reset(&mut self) {

@@ -15,9 +15,9 @@ pub mod lent;
 pub mod memory;
 pub mod patch;
 pub mod point;
+mod read_only;
 pub mod scratch;
 pub mod testing;
-mod twin;
 mod way;
 pub mod work;
 

@@ -23,13 +23,13 @@ mod ledger;
 mod node;
 mod path;
 mod prefetch;
+mod read_only;
 mod reclaim;
 mod sizes;
 #[cfg(test)]
 mod tests;
 mod tombstone;
 mod tree;
-mod twin;
 mod undo;
 mod value;
 mod values;
@@ -48,7 +48,7 @@ use self::undo::UndoLog;
 use self::value::NewValue;
 use crate::engine::{Engine, EngineError, EngineStats, Found, Reader, View, Visitor};
 use crate::patch::Patch;
-use crate::twin::Twin;
+use crate::read_only::ReadOnlyCopy;
 
 /// An engine that keeps everything in memory.
 ///
@@ -257,8 +257,8 @@ impl Engine for MemoryEngine {
         Box::new(self.freeze())
     }
 
-    fn twin(&self) -> Option<Box<dyn Engine>> {
-        Some(Box::new(Twin::new(self.freeze(), self)))
+    fn read_only_copy(&self) -> Option<Box<dyn Engine>> {
+        Some(Box::new(ReadOnlyCopy::new(self.freeze(), self)))
     }
 
     fn reset(&mut self) {

@@ -29,14 +29,14 @@ pub(crate) fn record(on: &mut Applying<'_>, args: Args<'_>) -> Outcome {
     if content.len() > HISTORY_BYTES_MAX {
         return Ok(Reply::err(format!("the record has at most {HISTORY_BYTES_MAX} bytes")));
     }
-    let stamp_ms = on.now_ms;
-    let replaces = parts(&on.store.backups).0 == version && stamp_ms >= not_before_ms;
+    let timestamp_ms = on.now_ms;
+    let replaces = parts(&on.store.backups).0 == version && timestamp_ms >= not_before_ms;
     if replaces {
         let stored = Bytes::from([&version.wrapping_add(1).to_be_bytes(), content].concat());
         on.store.put(system::backups_key().as_slice(), stored.clone())?;
         on.store.backups = stored;
     }
-    Ok(Reply::Array(vec![Reply::Int(replaces.into()), Reply::Int(stamp_ms.cast_signed())]))
+    Ok(Reply::Array(vec![Reply::Int(replaces.into()), Reply::Int(timestamp_ms.cast_signed())]))
 }
 
 impl Keyspace {
@@ -53,7 +53,7 @@ mod tests {
 
     fn replaces(play: &mut Play, args: &str) -> bool {
         let Reply::Array(reply) = play.run(&format!("BACKUP.RECORD {args}")) else { panic!() };
-        assert_eq!(reply[1], Reply::Int(play.keyspace.stamp_ms().cast_signed()));
+        assert_eq!(reply[1], Reply::Int(play.keyspace.timestamp_ms().cast_signed()));
         reply[0] == Reply::Int(1)
     }
 

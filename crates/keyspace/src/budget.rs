@@ -256,7 +256,7 @@ mod tests {
     fn read(keyspace: &Keyspace, budget: &Budget, words: &[&str]) -> Result<Read, EngineError> {
         let args = OwnedArgs::new(words);
         let spec = command::lookup(args.as_args().at(0)).unwrap();
-        keyspace.read(budget, keyspace.stamp_ms(), 0, spec, args.as_args())
+        keyspace.read(budget, keyspace.timestamp_ms(), 0, spec, args.as_args())
     }
 
     #[test]

@@ -159,7 +159,7 @@ impl Changes {
     /// Adds a change of `key`, whoever listens.
     #[inline(never)]
     pub(crate) fn push_key(&mut self, db: u8, key: &[u8], kind: KeyChange) {
-        if self.has_room(key.len()) {
+        if self.has_space(key.len()) {
             self.key_bytes += key.len();
             self.items.push(Change::Key { revision: self.revision, key: (db, key.into()), kind });
         } else {
@@ -172,7 +172,7 @@ impl Changes {
         if !self.is_heard {
             return;
         }
-        if self.has_room(0) {
+        if self.has_space(0) {
             self.items.push(change);
         } else {
             self.lost.get_or_insert(0);
@@ -180,7 +180,7 @@ impl Changes {
     }
 
     /// Nothing follows a lost item until the gap is taken, or the order would be wrong.
-    fn has_room(&self, key_bytes: usize) -> bool {
+    fn has_space(&self, key_bytes: usize) -> bool {
         self.lost.is_none()
             && self.items.len() < ITEMS_MAX
             && self.key_bytes + key_bytes <= KEY_BYTES_MAX
@@ -223,17 +223,17 @@ impl Changes {
         self.listen_to_all(other.hears_all);
     }
 
-    /// `twin` stands in while this state applies an entry on a lane. Listeners come and go there,
+    /// `copy` stands in while this state applies an entry on a lane. Listeners come and go there,
     /// so all keys are recorded here if there are any.
-    pub(crate) fn lend_listeners(&mut self, twin: &mut Self) {
-        twin.take_over(self);
-        self.listen_to_all(twin.is_heard);
+    pub(crate) fn lend_listeners(&mut self, copy: &mut Self) {
+        copy.take_over(self);
+        self.listen_to_all(copy.is_heard);
     }
 
     /// Ends what [`Changes::lend_listeners`] began.
-    pub(crate) fn take_listeners_back(&mut self, twin: &mut Self) {
+    pub(crate) fn take_listeners_back(&mut self, copy: &mut Self) {
         let has_recorded = self.hears_all;
-        self.take_over(twin);
+        self.take_over(copy);
         if !has_recorded {
             self.any_key(Change::Gap { events: 0 });
         }

@@ -55,8 +55,8 @@ impl Digest {
     }
 
     /// Adds the end of an entry.
-    pub(crate) fn entry(&mut self, index: u64, stamp_ms: u64) {
-        self.chain(ENTRY, index, stamp_ms);
+    pub(crate) fn entry(&mut self, index: u64, timestamp_ms: u64) {
+        self.chain(ENTRY, index, timestamp_ms);
     }
 
     /// Hashes one block of fixed size per operation. A hash of long values with a key would be

@@ -20,7 +20,7 @@ pub(crate) enum Unit {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Origin {
     /// The entry's stamp.
-    Stamp,
+    Timestamp,
     /// 1 January 1970.
     Epoch,
 }
@@ -40,8 +40,8 @@ impl<'a> Time<'a> {
     /// The time `text` behind the option `word`, if that is EX, PX, EXAT or PXAT.
     pub(crate) fn of_option(word: &[u8], text: &'a [u8]) -> Option<Self> {
         let words = [
-            ("EX", Unit::Seconds, Origin::Stamp),
-            ("PX", Unit::Milliseconds, Origin::Stamp),
+            ("EX", Unit::Seconds, Origin::Timestamp),
+            ("PX", Unit::Milliseconds, Origin::Timestamp),
             ("EXAT", Unit::Seconds, Origin::Epoch),
             ("PXAT", Unit::Milliseconds, Origin::Epoch),
         ];
@@ -72,7 +72,7 @@ impl<'a> Time<'a> {
             Unit::Milliseconds => number,
         };
         match self.origin {
-            Origin::Stamp => ms.checked_add_unsigned(now_ms),
+            Origin::Timestamp => ms.checked_add_unsigned(now_ms),
             Origin::Epoch => Some(ms),
         }
     }
@@ -100,9 +100,9 @@ mod tests {
 
     #[test]
     fn relative_times_count_from_the_stamp() {
-        let ten = time("10", Unit::Seconds, Origin::Stamp);
+        let ten = time("10", Unit::Seconds, Origin::Timestamp);
         assert_eq!(ten.positive(NOW, "SET").unwrap(), NOW + 10_000);
-        let ten = time("10", Unit::Milliseconds, Origin::Stamp);
+        let ten = time("10", Unit::Milliseconds, Origin::Timestamp);
         assert_eq!(ten.any(NOW, "SET").unwrap(), NOW.cast_signed() + 10);
         let ten = time("10", Unit::Seconds, Origin::Epoch);
         assert_eq!(ten.positive(NOW, "SET").unwrap(), 10_000);
@@ -115,7 +115,7 @@ mod tests {
             ("9223372036854775", Unit::Seconds),
             ("9223372036854775807", Unit::Milliseconds),
         ] {
-            let time = time(text, unit, Origin::Stamp);
+            let time = time(text, unit, Origin::Timestamp);
             assert!(time.positive(NOW, "SET").is_err(), "{text} {unit:?}");
             assert!(time.any(NOW, "SET").is_err(), "{text} {unit:?}");
         }
@@ -124,7 +124,7 @@ mod tests {
     #[test]
     fn zero_and_the_past_are_only_for_expire() {
         for text in ["0", "-1", "-9223372036854775808"] {
-            let time = time(text, Unit::Milliseconds, Origin::Stamp);
+            let time = time(text, Unit::Milliseconds, Origin::Timestamp);
             assert!(time.positive(NOW, "SET").is_err(), "{text}");
             assert!(time.any(NOW, "EXPIRE").is_ok(), "{text}");
         }

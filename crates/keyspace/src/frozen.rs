@@ -28,7 +28,7 @@ pub(crate) struct StateRead<'a> {
     pub(crate) copies: &'a Copies,
     pub(crate) databases: &'a Databases,
     pub(crate) usage: Option<&'a Usage>,
-    pub(crate) stamp_ms: u64,
+    pub(crate) timestamp_ms: u64,
     pub(crate) applied: u64,
     /// Makes several RANDOMKEY commands in the same millisecond return different keys.
     pub(crate) draw: u64,
@@ -56,7 +56,7 @@ impl StateRead<'_> {
                     count(&reading.met);
                     Ok(Read::Reply(reply))
                 }
-                crossed_ms => Ok(Read::NeedsStamp(crossed_ms)),
+                crossed_ms => Ok(Read::NeedsTimestamp(crossed_ms)),
             }
         })
     }
@@ -76,8 +76,8 @@ impl StateRead<'_> {
             copies: self.copies,
             databases: self.databases,
             db,
-            stamp_ms: self.stamp_ms,
-            now_ms: now_ms.max(self.stamp_ms),
+            timestamp_ms: self.timestamp_ms,
+            now_ms: now_ms.max(self.timestamp_ms),
             seen: revision_after(self.applied),
             chance: [now_ms, self.applied << 32 ^ self.draw],
             name,
@@ -93,7 +93,7 @@ pub struct Frozen {
     view: Box<dyn View>,
     databases: Databases,
     eviction: Eviction,
-    stamp_ms: u64,
+    timestamp_ms: u64,
     draws: Cell<u64>,
     copies: Copies,
     hits: Cell<u64>,
@@ -126,12 +126,21 @@ impl Frozen {
         view: Box<dyn View>,
         databases: Databases,
         eviction: Eviction,
-        stamp_ms: u64,
+        timestamp_ms: u64,
         draw: u64,
     ) -> Self {
         let zero = || Cell::new(0);
         let (copies, draws) = (Copies::default(), Cell::new(draw << 16));
-        Self { view, databases, eviction, stamp_ms, draws, copies, hits: zero(), misses: zero() }
+        Self {
+            view,
+            databases,
+            eviction,
+            timestamp_ms,
+            draws,
+            copies,
+            hits: zero(),
+            misses: zero(),
+        }
     }
 
     /// Answers a read command, as [`Keyspace::read`].
@@ -166,7 +175,7 @@ impl Frozen {
         look: impl FnOnce(&Reading<'_>) -> Result<T, EngineError>,
     ) -> Result<T, EngineError> {
         self.state(&Budget::of_memory(u64::MAX), &Meter::default()).look(
-            self.stamp_ms,
+            self.timestamp_ms,
             db,
             "",
             look,
@@ -183,7 +192,7 @@ impl Frozen {
             copies: &self.copies,
             databases: &self.databases,
             usage: self.eviction.usage.as_deref(),
-            stamp_ms: self.stamp_ms,
+            timestamp_ms: self.timestamp_ms,
             applied: self.view.applied(),
             draw,
         }
@@ -259,10 +268,15 @@ impl Rehearsal {
 
     /// Runs housekeeping to learn which records it reads. [`Keyspace::hold`] reports read errors.
     #[must_use]
-    pub fn housekeep(self, stamp_ms: u64, expire_max: usize, clear_max: usize) -> FetchedRecords {
+    pub fn housekeep(
+        self,
+        timestamp_ms: u64,
+        expire_max: usize,
+        clear_max: usize,
+    ) -> FetchedRecords {
         let (result, fetched) = self.on(|keyspace| {
             let index = keyspace.applied() + 1;
-            keyspace.begin(Moment { index, stamp_ms, seed: 0 });
+            keyspace.begin(Moment { index, timestamp_ms, seed: 0 });
             keyspace.housekeep(expire_max, clear_max).map(drop)
         });
         result.map_or_else(|error| Fetched::failed(error).into(), |()| fetched)

@@ -94,8 +94,8 @@ impl Keyspace {
         assert!(self.open.is_none(), "the entry before was not finished");
         let next = self.applied() + 1;
         assert_eq!(moment.index, next, "entries are applied in order and once");
-        let stamp_ms = moment.stamp_ms.max(self.stamp_ms());
-        self.open = Some(Open { moment: Moment { stamp_ms, ..moment }, position: 0 });
+        let timestamp_ms = moment.timestamp_ms.max(self.timestamp_ms());
+        self.open = Some(Open { moment: Moment { timestamp_ms, ..moment }, position: 0 });
     }
 
     /// As [`Keyspace::begin`], for an entry far behind the last one: in a cluster that is made of
@@ -106,8 +106,8 @@ impl Keyspace {
     pub fn begin_beyond(&mut self, moment: Moment) {
         assert!(self.open.is_none(), "the entry before was not finished");
         assert!(moment.index > self.applied(), "indexes never go back");
-        let stamp_ms = moment.stamp_ms.max(self.stamp_ms());
-        self.open = Some(Open { moment: Moment { stamp_ms, ..moment }, position: 0 });
+        let timestamp_ms = moment.timestamp_ms.max(self.timestamp_ms());
+        self.open = Some(Open { moment: Moment { timestamp_ms, ..moment }, position: 0 });
     }
 
     /// Lets the next entry be taken back, and ends its commands with [`EngineError::Cold`] if they
@@ -171,7 +171,7 @@ impl Keyspace {
         args: Args<'_>,
     ) -> Result<Reply, EngineError> {
         let open = self.entry();
-        let now_ms = open.moment.stamp_ms;
+        let now_ms = open.moment.timestamp_ms;
         let revision = open.revision();
         self.open = Some(Open { position: open.position + 1, ..open });
         if let Some(refusal) = refusal(db, spec, args) {
@@ -288,7 +288,7 @@ impl Keyspace {
         &self,
         watches: impl IntoIterator<Item = WatchRef<'a>>,
     ) -> Result<bool, EngineError> {
-        let now_ms = self.entry().moment.stamp_ms;
+        let now_ms = self.entry().moment.timestamp_ms;
         for watch in watches {
             if watch.db >= DATABASES || !watch::holds(&self.store, now_ms, watch)? {
                 return Ok(false);
@@ -314,7 +314,7 @@ impl Keyspace {
             return Ok(Reply::NilArray);
         }
         let replies = calls.into_iter().map(|(db, spec, args)| self.apply(db, spec, args));
-        crate::reply_size::block_reply(replies)
+        crate::reply_size::transaction_reply(replies)
     }
 
     /// The stored answer when this request was answered before; a Conflict error when its name was
@@ -349,9 +349,9 @@ impl Keyspace {
         fingerprint: u64,
         reply: &Reply,
     ) -> Result<(), EngineError> {
-        let stamp_ms = self.entry().moment.stamp_ms;
+        let timestamp_ms = self.entry().moment.timestamp_ms;
         let key = system::once_key(client, sequence);
-        once::after(&mut self.store, &key, fingerprint, stamp_ms, reply)
+        once::after(&mut self.store, &key, fingerprint, timestamp_ms, reply)
     }
 
     /// Removes up to `expire_max` keys whose time has come at the entry's stamp, up to `clear_max`
@@ -368,7 +368,7 @@ impl Keyspace {
         expire_max: usize,
         clear_max: usize,
     ) -> Result<Housekept, EngineError> {
-        let Moment { index, stamp_ms: now_ms, .. } = self.entry().moment;
+        let Moment { index, timestamp_ms: now_ms, .. } = self.entry().moment;
         // Of the entry, not of a command: a full entry has no position left for it.
         let revision = revision(index, 0);
         // Its changes come last in the entry, and no client has made them.
@@ -416,24 +416,24 @@ impl Keyspace {
     /// # Panics
     /// Outside of an entry.
     pub fn finish(&mut self) -> Result<(), EngineError> {
-        let Moment { index, stamp_ms, .. } = self.entry().moment;
+        let Moment { index, timestamp_ms, .. } = self.entry().moment;
         self.open = None;
-        self.store.finish(index, stamp_ms)
+        self.store.finish(index, timestamp_ms)
     }
 
     /// The same state for reading, while this one is on another thread to apply a long entry;
-    /// `None` where the engine has no [`Engine::twin`].
+    /// `None` where the engine has no [`Engine::read_only_copy`].
     ///
     /// # Panics
     /// Within an entry.
-    pub fn twin(&self) -> Option<Self> {
+    pub fn read_only_copy(&self) -> Option<Self> {
         assert!(self.open.is_none(), "a twin never shows half an entry");
-        let engine = self.engine().twin()?;
-        let mut twin = Self::of(self.store.over(engine));
-        twin.take_counts(self);
+        let engine = self.engine().read_only_copy()?;
+        let mut copy = Self::of(self.store.over(engine));
+        copy.take_counts(self);
         // It is asked for them while it stands here, also by those who tell older events.
-        twin.store.set_key_events(self.key_events());
-        Some(twin)
+        copy.store.set_key_events(self.key_events());
+        Some(copy)
     }
 
     /// The store, for tests that make records no command makes yet.
@@ -448,8 +448,8 @@ impl Keyspace {
     }
 
     /// The stamp of the last finished entry, Unix milliseconds.
-    pub fn stamp_ms(&self) -> u64 {
-        self.store.state().stamp_ms
+    pub fn timestamp_ms(&self) -> u64 {
+        self.store.state().timestamp_ms
     }
 
     /// The digest after the last finished entry.

@@ -14,7 +14,8 @@ use crate::{eviction, number};
 
 /// The memory for an element that is returned, or removed from a disk, if it is short.
 const ELEMENT_BYTES: u64 = 256;
-/// The most that the replies of a transaction can take: see [`crate::reply_size::block_reply`].
+/// The most that the replies of a transaction can take: see
+/// [`crate::reply_size::transaction_reply`].
 const REPLIES_BYTES_MAX: u64 = 2 * OUTPUT_BYTES_MAX as u64;
 /// The bound of a command of which nothing can be told.
 const UNKNOWN: u64 = u64::MAX;

@@ -56,7 +56,7 @@ impl OnceTable {
 /// The entry of one request in the table's order: when it came, and where its record is.
 struct Remembered {
     number: u64,
-    stamp_ms: u64,
+    timestamp_ms: u64,
     bytes: u64,
     key: Vec<u8>,
 }
@@ -64,7 +64,7 @@ struct Remembered {
 impl Remembered {
     fn encode(&self) -> Vec<u8> {
         let mut bytes = Vec::with_capacity(16 + self.key.len());
-        bytes.extend_from_slice(&self.stamp_ms.to_be_bytes());
+        bytes.extend_from_slice(&self.timestamp_ms.to_be_bytes());
         bytes.extend_from_slice(&self.bytes.to_be_bytes());
         bytes.extend_from_slice(&self.key);
         bytes
@@ -76,7 +76,7 @@ impl Remembered {
             at.u16()?;
             Some(Self {
                 number: at.u64()?,
-                stamp_ms: decoder.u64()?,
+                timestamp_ms: decoder.u64()?,
                 bytes: decoder.u64()?,
                 key: decoder.rest().to_vec(),
             })
@@ -113,7 +113,7 @@ pub(crate) fn after(
     store: &mut Store,
     key: &KeyBuf,
     fingerprint: u64,
-    stamp_ms: u64,
+    timestamp_ms: u64,
     reply: &Reply,
 ) -> Result<(), EngineError> {
     assert!(
@@ -132,7 +132,7 @@ pub(crate) fn after(
     }
     value.shrink_to_fit();
     let bytes = length(key.as_slice()) + length(&value);
-    let remembered = Remembered { number, stamp_ms, bytes, key: key.as_slice().to_vec() };
+    let remembered = Remembered { number, timestamp_ms, bytes, key: key.as_slice().to_vec() };
     store.put(key.as_slice(), value.into())?;
     store.put(system::once_order_key(number).as_slice(), remembered.encode().into())?;
     let table = store.once.change();
@@ -187,7 +187,7 @@ fn forget(store: &mut Store, remembered: &Remembered) -> Result<(), EngineError>
 
 /// The oldest request, if it is outside of the window at `now_ms`.
 fn overdue(store: &Store, now_ms: u64) -> Result<Option<Remembered>, EngineError> {
-    let is_out = |oldest: &Remembered| oldest.stamp_ms.saturating_add(ONCE_WINDOW_MS) <= now_ms;
+    let is_out = |oldest: &Remembered| oldest.timestamp_ms.saturating_add(ONCE_WINDOW_MS) <= now_ms;
     Ok(oldest(store)?.filter(is_out))
 }
 

@@ -26,7 +26,7 @@ const STEPS_MAX: usize = 1024;
 pub struct RdbFile {
     view: Box<dyn View>,
     databases: Databases,
-    stamp_ms: u64,
+    timestamp_ms: u64,
     /// What has a deadline up to this time is left out.
     expired_ms: u64,
     stage: Stage,
@@ -82,8 +82,8 @@ impl Keyspace {
         RdbFile {
             view: self.view(),
             databases: self.store.databases.get().clone(),
-            stamp_ms: self.stamp_ms(),
-            expired_ms: self.store.databases.get().expiry_clock(self.stamp_ms()),
+            timestamp_ms: self.timestamp_ms(),
+            expired_ms: self.store.databases.get().expiry_clock(self.timestamp_ms()),
             stage: Stage::Head(target),
             db: if is_functions_only { DATABASES } else { 0 },
             from: (!is_functions_only).then(Vec::new),
@@ -134,7 +134,7 @@ impl RdbFile {
         let is_for_redis =
             target == Target::Any && self.db < DATABASES && self.has_fields_that_expire()?;
         let mut writer = Writer::new(if is_for_redis { Target::Redis } else { target });
-        writer.aux("ctime", &(self.stamp_ms / 1000).to_string());
+        writer.aux("ctime", &(self.timestamp_ms / 1000).to_string());
         StoredCode(&*self.view).libraries()?.iter().for_each(|code| writer.library(code));
         Ok(writer)
     }

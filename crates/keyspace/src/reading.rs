@@ -31,8 +31,8 @@ pub(crate) struct Reading<'a> {
     /// The database the command runs in.
     pub(crate) db: u8,
     /// The last stamp that was applied. Keys that had expired by then are gone for good.
-    pub(crate) stamp_ms: u64,
-    /// The time of the read, not before `stamp_ms`.
+    pub(crate) timestamp_ms: u64,
+    /// The time of the read, not before `timestamp_ms`.
     pub(crate) now_ms: u64,
     /// The revision of the state that is read.
     pub(crate) seen: u64,
@@ -157,7 +157,7 @@ impl<'a> Reading<'a> {
     /// True when `expire_ms` is in the past; noted as in [`Reading::visible`].
     pub(crate) fn has_passed(&self, expire_ms: u64) -> bool {
         let has_passed = expire_ms <= self.expiry_clock();
-        if has_passed && expire_ms > self.stamp_ms {
+        if has_passed && expire_ms > self.timestamp_ms {
             self.met.crossed_ms.set(self.met.crossed_ms.get().max(expire_ms));
         }
         has_passed

@@ -88,7 +88,7 @@ impl Head {
     }
 
     /// True when it has a place for an expiry, used or not.
-    pub(crate) fn has_room(&self) -> bool {
+    pub(crate) fn has_space(&self) -> bool {
         self.keeps_room || self.expire_ms.is_some()
     }
 

@@ -16,7 +16,7 @@ pub fn bytes_of(reply: &Reply) -> usize {
 
 /// The reply of a transaction. What exceeds the most that a client can get is dropped at once: many
 /// reads of one large key would otherwise fill the memory of every replica, at each restart again.
-pub fn block_reply<E>(replies: impl Iterator<Item = Result<Reply, E>>) -> Result<Reply, E> {
+pub fn transaction_reply<E>(replies: impl Iterator<Item = Result<Reply, E>>) -> Result<Reply, E> {
     let mut kept_bytes = 0;
     let mut bounded = |reply: Reply| {
         let bytes = bytes_of(&reply);
@@ -39,7 +39,7 @@ mod tests {
     fn a_transaction_keeps_no_replies_beyond_the_limit_of_output() {
         let large = Reply::Bulk(vec![0; 1 << 20].into());
         let replies = std::iter::repeat_n(large, 1000).chain([Reply::Int(7)]);
-        let reply = block_reply(replies.map(Ok::<_, ()>)).unwrap();
+        let reply = transaction_reply(replies.map(Ok::<_, ()>)).unwrap();
         assert!(bytes_of(&reply) < OUTPUT_BYTES_MAX + (2 << 20));
         let Reply::Array(all) = reply else { panic!("no list") };
         assert!(all[999].is_error() && all[1000] == Reply::Int(7));

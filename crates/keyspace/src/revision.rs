@@ -20,7 +20,7 @@ pub struct Moment {
     /// Its index in the log.
     pub index: u64,
     /// The leader's stamp for it, in Unix milliseconds.
-    pub stamp_ms: u64,
+    pub timestamp_ms: u64,
     /// The random seed. Commands that need random numbers compute them from it.
     pub seed: u64,
 }

@@ -187,7 +187,7 @@ fn append(
 }
 
 /// Removes scripts until `shelf` has room for `more`.
-fn make_room(
+fn make_space(
     store: &mut Store,
     (shelf, origin): (&mut Shelf, Origin),
     more: (u64, u64),
@@ -204,7 +204,7 @@ fn make_room(
 pub(crate) fn fit(store: &mut Store) -> Result<(), EngineError> {
     let mut shelves = shelves(store.engine())?;
     for origin in Origin::ALL {
-        make_room(store, (shelf_of(&mut shelves, origin), origin), (0, 0))?;
+        make_space(store, (shelf_of(&mut shelves, origin), origin), (0, 0))?;
     }
     put_shelves(store, shelves)
 }
@@ -226,11 +226,11 @@ pub(crate) fn keep(on: &mut Applying<'_>, args: Args<'_>) -> Outcome {
     // Order matters: if all others are in use, the new one must not be the first to go. The digest
     // of older formats covers the other order.
     if logs_use(on.store.format()) {
-        make_room(on.store, (shelf, origin), (1, body.len() as u64))?;
+        make_space(on.store, (shelf, origin), (1, body.len() as u64))?;
         append(on.store, (shelf, origin), sha, body)?;
     } else {
         append(on.store, (shelf, origin), sha, body)?;
-        make_room(on.store, (shelf, origin), (0, 0))?;
+        make_space(on.store, (shelf, origin), (0, 0))?;
     }
     put_shelves(on.store, shelves)?;
     Ok(Reply::bulk(sha))

@@ -50,15 +50,15 @@ const SOURCES: usize = 10;
 /// The system record of an object that is being written.
 struct Progress {
     pieces: u64,
-    stamp_ms: u64,
+    timestamp_ms: u64,
 }
 
 impl Progress {
     fn decode(bytes: &[u8]) -> Result<Self, EngineError> {
         let mut decoder = Decoder::new(bytes);
         let numbers = decoder.u64().zip(decoder.u64());
-        let (pieces, stamp_ms) = numbers.ok_or_else(|| damaged("staged object"))?;
-        Ok(Self { pieces, stamp_ms })
+        let (pieces, timestamp_ms) = numbers.ok_or_else(|| damaged("staged object"))?;
+        Ok(Self { pieces, timestamp_ms })
     }
 
     fn load(store: &Store, object: u64) -> Result<Option<Self>, EngineError> {
@@ -67,7 +67,7 @@ impl Progress {
     }
 
     fn save(&self, store: &mut Store, object: u64) -> Result<(), EngineError> {
-        let bytes = [self.pieces, self.stamp_ms].map(u64::to_be_bytes).concat();
+        let bytes = [self.pieces, self.timestamp_ms].map(u64::to_be_bytes).concat();
         store.put_copy(system::staged_key(object).as_slice(), &bytes)
     }
 }
@@ -89,7 +89,7 @@ pub(crate) fn database_of(args: Args<'_>) -> Result<u8, Stop> {
 
 /// STAGE.BEGIN: the id of a new object.
 pub(crate) fn begin(on: &mut Applying<'_>) -> Outcome {
-    Progress { pieces: 0, stamp_ms: on.now_ms }.save(on.store, on.revision)?;
+    Progress { pieces: 0, timestamp_ms: on.now_ms }.save(on.store, on.revision)?;
     Ok(Reply::Int(on.revision.cast_signed()))
 }
 
@@ -107,7 +107,7 @@ pub(crate) fn put(on: &mut Applying<'_>, args: Args<'_>) -> Outcome {
         let (key, value) = records.slice().zip(records.slice()).ok_or_else(Reply::syntax)?;
         on.store.put_copy(space::sub(object, key).as_slice(), value)?;
     }
-    Progress { pieces: number + 1, stamp_ms: on.now_ms }.save(on.store, object)?;
+    Progress { pieces: number + 1, timestamp_ms: on.now_ms }.save(on.store, object)?;
     Ok(Reply::Ok)
 }
 
@@ -189,7 +189,7 @@ pub(crate) fn forsaken(store: &Store, now_ms: u64) -> Result<Vec<u64>, EngineErr
     let (all, mut found) = (system::staged_prefix(), Vec::new());
     store.engine().visit(all.as_slice(), &all.end(), &mut |key, value| {
         match Progress::decode(value) {
-            Ok(progress) if now_ms.saturating_sub(progress.stamp_ms) < SILENCE_MS_MAX => {}
+            Ok(progress) if now_ms.saturating_sub(progress.timestamp_ms) < SILENCE_MS_MAX => {}
             decoded => found.push(decoded.and_then(|_| system::object_of_staged_key(key))),
         }
         if found.len() < DROPPED_MAX { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }

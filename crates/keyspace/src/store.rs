@@ -63,7 +63,7 @@ pub(crate) struct Cached<T> {
 
 impl<T> Cached<T> {
     /// The same, as it is now.
-    fn twin(&self) -> Self
+    fn read_only_copy(&self) -> Self
     where
         T: Clone,
     {
@@ -222,9 +222,9 @@ impl Store {
             memory_limit: self.memory_limit,
             eviction: self.eviction.clone(),
             backups: self.backups.clone(),
-            databases: self.databases.twin(),
-            housekeeping: self.housekeeping.twin(),
-            once: self.once.twin(),
+            databases: self.databases.read_only_copy(),
+            housekeeping: self.housekeeping.read_only_copy(),
+            once: self.once.read_only_copy(),
             users: Arc::clone(&self.users),
             garbage: self.garbage,
             long_hashes: LongHashes::default(),
@@ -333,7 +333,7 @@ impl Store {
     }
 
     /// Writes what is dirty and ends the entry's batch.
-    pub(crate) fn finish(&mut self, applied: u64, stamp_ms: u64) -> Result<(), EngineError> {
+    pub(crate) fn finish(&mut self, applied: u64, timestamp_ms: u64) -> Result<(), EngineError> {
         if self.databases.take_dirty() {
             let bytes = self.databases.get().encode();
             self.put(system::databases_key().as_slice(), bytes.into())?;
@@ -346,8 +346,8 @@ impl Store {
             let bytes = self.once.get().encode();
             self.put(system::once_table_key().as_slice(), bytes.into())?;
         }
-        self.digest.entry(applied, stamp_ms);
-        self.state = State { applied, stamp_ms, digest: self.digest.value() };
+        self.digest.entry(applied, timestamp_ms);
+        self.state = State { applied, timestamp_ms, digest: self.digest.value() };
         // The one record that the digest leaves out, because it holds the digest.
         self.engine.put(system::state_key().as_slice(), self.state.encode().into())?;
         self.engine.write(applied)
@@ -382,7 +382,7 @@ impl Store {
         new: Record<'_>,
     ) -> Result<(), EngineError> {
         let brief = *new.brief();
-        self.make_room(place, old, &brief)?;
+        self.make_space(place, old, &brief)?;
         self.put(place.meta.as_slice(), new.into_bytes())?;
         self.mark(place, brief);
         Ok(())
@@ -426,7 +426,7 @@ impl Store {
         let payload_at = record.len();
         encode(&mut record);
         let brief = Brief::of_parts(&head, record.get(payload_at..).unwrap_or_default());
-        self.make_room(place, old, &brief)?;
+        self.make_space(place, old, &brief)?;
         self.digest.put(place.meta.as_slice(), &record);
         let put = self.engine.put_copy(place.meta.as_slice(), &record);
         self.scratch = record;
@@ -447,7 +447,7 @@ impl Store {
     }
 
     /// Brings in line what goes with a record, before `new` comes to `place`, where `old` is now.
-    fn make_room(
+    fn make_space(
         &mut self,
         place: &Place<'_>,
         old: Option<&Brief>,

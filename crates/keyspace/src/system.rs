@@ -248,7 +248,7 @@ pub(crate) struct State {
     /// Index of the last entry applied.
     pub(crate) applied: u64,
     /// Its stamp.
-    pub(crate) stamp_ms: u64,
+    pub(crate) timestamp_ms: u64,
     /// The digest after it.
     pub(crate) digest: u64,
 }
@@ -258,7 +258,7 @@ impl State {
     pub(crate) fn encode(&self) -> Vec<u8> {
         let mut bytes = Vec::with_capacity(25);
         bytes.push(FORMAT);
-        for word in [self.applied, self.stamp_ms, self.digest] {
+        for word in [self.applied, self.timestamp_ms, self.digest] {
             bytes.extend_from_slice(&word.to_be_bytes());
         }
         bytes
@@ -273,8 +273,11 @@ impl State {
             return Err(EngineError::Damage(text));
         }
         let state = (|| {
-            let state =
-                Self { applied: decoder.u64()?, stamp_ms: decoder.u64()?, digest: decoder.u64()? };
+            let state = Self {
+                applied: decoder.u64()?,
+                timestamp_ms: decoder.u64()?,
+                digest: decoder.u64()?,
+            };
             decoder.is_empty().then_some(state)
         })();
         state.ok_or_else(|| damaged("state record"))
@@ -320,7 +323,7 @@ mod tests {
 
     #[test]
     fn the_state_record_has_its_documented_bytes() {
-        let state = State { applied: 1, stamp_ms: 2, digest: 3 };
+        let state = State { applied: 1, timestamp_ms: 2, digest: 3 };
         let bytes = state.encode();
         assert_eq!(bytes, b"\x01\0\0\0\0\0\0\0\x01\0\0\0\0\0\0\0\x02\0\0\0\0\0\0\0\x03");
         assert_eq!(State::decode(&bytes).unwrap(), state);

@@ -53,7 +53,7 @@ impl Play {
     pub(crate) fn entry<T>(&mut self, work: impl FnOnce(&mut Keyspace) -> T) -> T {
         let index = self.keyspace.applied() + 1;
         let seed = index.wrapping_mul(0x9e37_79b9_7f4a_7c15);
-        self.keyspace.begin(Moment { index, stamp_ms: self.now_ms, seed });
+        self.keyspace.begin(Moment { index, timestamp_ms: self.now_ms, seed });
         let result = work(&mut self.keyspace);
         self.keyspace.finish().expect("the entry is written");
         result
@@ -86,8 +86,10 @@ impl Play {
         let reply = loop {
             match self.read(line) {
                 Read::Reply(reply) => break reply,
-                Read::NeedsStamp(stamp_ms) => {
-                    assert!(stamp_ms <= self.now_ms && stamp_ms > self.keyspace.stamp_ms());
+                Read::NeedsTimestamp(timestamp_ms) => {
+                    assert!(
+                        timestamp_ms <= self.now_ms && timestamp_ms > self.keyspace.timestamp_ms()
+                    );
                     self.entry(|_| ());
                 }
             }

@@ -28,9 +28,13 @@ fn open(dir: &Path, options: DiskOptions) -> Keyspace {
     Keyspace::open(Box::new(Attended::inline(disk))).unwrap()
 }
 
-fn entry<T>(keyspace: &mut Keyspace, stamp_ms: u64, work: impl FnOnce(&mut Keyspace) -> T) -> T {
+fn entry<T>(
+    keyspace: &mut Keyspace,
+    timestamp_ms: u64,
+    work: impl FnOnce(&mut Keyspace) -> T,
+) -> T {
     let index = keyspace.applied() + 1;
-    keyspace.begin(Moment { index, stamp_ms, seed: 0 });
+    keyspace.begin(Moment { index, timestamp_ms, seed: 0 });
     let result = work(keyspace);
     keyspace.finish().unwrap();
     result

@@ -170,7 +170,7 @@ fn apply(keyspace: &mut Keyspace, words: &[&str]) {
 fn apply_in(keyspace: &mut Keyspace, db: u8, words: &[&str]) {
     let (spec, args) = parsed(words);
     let index = keyspace.applied() + 1;
-    keyspace.begin(Moment { index, stamp_ms: 1000 + index, seed: 0 });
+    keyspace.begin(Moment { index, timestamp_ms: 1000 + index, seed: 0 });
     keyspace.apply(db, spec, args.as_args()).unwrap();
     keyspace.finish().unwrap();
 }
@@ -273,7 +273,7 @@ fn a_read_behind_a_write_in_the_same_entry_finds_its_key_in_memory() {
             keyspace.admit(fetch.run().into());
         }
         let index = keyspace.applied() + 1;
-        keyspace.begin(Moment { index, stamp_ms: 1000 + index, seed: 0 });
+        keyspace.begin(Moment { index, timestamp_ms: 1000 + index, seed: 0 });
         keyspace.apply(0, spec, args).unwrap();
         let before = keyspace.engine().stats().waited_reads;
         for at in spec.key_positions(args) {

@@ -105,7 +105,7 @@ impl Dice {
 
 fn begin(keyspace: &mut Keyspace) {
     let index = keyspace.applied() + 1;
-    keyspace.begin(Moment { index, stamp_ms: 20 * index, seed: index });
+    keyspace.begin(Moment { index, timestamp_ms: 20 * index, seed: index });
 }
 
 fn in_format(format: u8) -> Keyspace {

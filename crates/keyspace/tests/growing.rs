@@ -15,7 +15,7 @@ fn apply(keyspace: &mut Keyspace, words: &[&str]) -> Reply {
     let args = OwnedArgs::new(words);
     let spec = command::lookup(args.as_args().at(0)).unwrap();
     let index = keyspace.applied() + 1;
-    keyspace.begin(Moment { index, stamp_ms: 1_000, seed: 0 });
+    keyspace.begin(Moment { index, timestamp_ms: 1_000, seed: 0 });
     let reply = keyspace.apply(0, spec, args.as_args()).unwrap();
     keyspace.finish().unwrap();
     reply
@@ -38,7 +38,7 @@ fn moves(
     change: impl Fn(&mut Keyspace, &mut Vec<u8>),
 ) -> usize {
     let mut keyspace = Keyspace::open(engine).unwrap();
-    keyspace.begin(Moment { index: 1, stamp_ms: 1_000, seed: 0 });
+    keyspace.begin(Moment { index: 1, timestamp_ms: 1_000, seed: 0 });
     keyspace.system_put(CLUSTER_FORMAT, vec![format].into()).unwrap();
     keyspace.finish().unwrap();
     let mut expected = vec![b'a'; START_BYTES];

@@ -379,7 +379,7 @@ fn of_stream(name: &str, dice: &mut Dice) -> Vec<Vec<u8>> {
     let key = |dice: &mut Dice| vec![dice.collection("x")];
     let words =
         |text: &str| text.split(' ').map(|word| word.as_bytes().to_vec()).collect::<Vec<_>>();
-    let id = |dice: &mut Dice| words(&stamp_of(dice.below(3_000)).to_string());
+    let id = |dice: &mut Dice| words(&timestamp_of(dice.below(3_000)).to_string());
     let behind = match name {
         "XADD" => {
             let options = match dice.below(9) {
@@ -436,7 +436,7 @@ fn of_groups(key: Vec<Vec<u8>>, dice: &mut Dice) -> Vec<Vec<u8>> {
 fn of_group(name: &str, dice: &mut Dice) -> Vec<Vec<u8>> {
     let words =
         |text: &str| text.split(' ').map(|word| word.as_bytes().to_vec()).collect::<Vec<_>>();
-    let mut id = || format!("{}-0", stamp_of(dice.below(3_000)));
+    let mut id = || format!("{}-0", timestamp_of(dice.below(3_000)));
     match name {
         "XACK" => (0..20).map(|_| id().into()).collect(),
         "XACKDEL" => [words(&format!("IDS 2 {} {}", id(), id())), vec![references(dice)]].concat(),
@@ -530,7 +530,7 @@ fn any_command(writes: bool, dice: &mut Dice) -> &'static Spec {
     }
 }
 
-fn stamp_of(index: u64) -> u64 {
+fn timestamp_of(index: u64) -> u64 {
     1_700_000_000_000 + index * 20
 }
 
@@ -538,7 +538,7 @@ fn stamp_of(index: u64) -> u64 {
 fn transact(keyspace: &mut Keyspace, db: u8, index: u64, dice: &mut Dice) -> quorate_api::Reply {
     let key = dice.key();
     let watch = WatchRef { db, key: &key, revision: 0, seen: dice.below(index << 20) };
-    let now_ms = stamp_of(index);
+    let now_ms = timestamp_of(index);
     let calls: Vec<_> = (0..3)
         .map(|_| {
             let spec = any_command(true, dice);
@@ -552,8 +552,8 @@ fn transact(keyspace: &mut Keyspace, db: u8, index: u64, dice: &mut Dice) -> quo
 /// Applies entry `index` of `seed`: the same on every engine.
 fn apply(keyspace: &mut Keyspace, seed: u64, index: u64) {
     let mut dice = Dice(seed ^ index.wrapping_mul(0x2545_f491_4f6c_dd1d));
-    let now_ms = stamp_of(index);
-    keyspace.begin(Moment { index, stamp_ms: now_ms, seed: dice.roll() });
+    let now_ms = timestamp_of(index);
+    keyspace.begin(Moment { index, timestamp_ms: now_ms, seed: dice.roll() });
     if index == UPGRADE_INDEX {
         keyspace.system_put(CLUSTER_FORMAT, vec![3].into()).unwrap();
     }
@@ -582,7 +582,7 @@ fn apply(keyspace: &mut Keyspace, seed: u64, index: u64) {
 
 /// Reads as a node does: without the device where that is enough, else from a frozen state.
 fn read(keyspace: &mut Keyspace, dice: &mut Dice) {
-    let now_ms = keyspace.stamp_ms();
+    let now_ms = keyspace.timestamp_ms();
     let spec = any_command(false, dice);
     let (db, args) = (u8::try_from(dice.below(3)).unwrap(), call(spec, now_ms, dice));
     let answer = match keyspace.read(&Budget::of_a_turn(), now_ms, db, spec, args.as_args()) {
@@ -599,7 +599,7 @@ fn read(keyspace: &mut Keyspace, dice: &mut Dice) {
 
 /// Has what some writes look at read ahead, as a node does.
 fn read_ahead(keyspace: &mut Keyspace, dice: &mut Dice) {
-    let now_ms = keyspace.stamp_ms();
+    let now_ms = keyspace.timestamp_ms();
     let mut needs = Vec::new();
     for _ in 0..=dice.below(4) {
         let (db, spec) = (u8::try_from(dice.below(3)).unwrap(), any_command(true, dice));
@@ -657,12 +657,12 @@ fn live(dir: &Path, seed: u64) {
         if dice.below(2) == 0 {
             read_ahead(&mut keyspace, &mut dice);
         }
-        let twin = if dice.below(8) == 0 { keyspace.twin() } else { None };
+        let copy = if dice.below(8) == 0 { keyspace.read_only_copy() } else { None };
         apply(&mut keyspace, seed, index);
         keyspace.release();
-        if let Some(mut twin) = twin {
-            assert_eq!(twin.applied(), index - 1);
-            (0..4).for_each(|_| read(&mut twin, &mut dice));
+        if let Some(mut copy) = copy {
+            assert_eq!(copy.applied(), index - 1);
+            (0..4).for_each(|_| read(&mut copy, &mut dice));
         }
         for _ in 0..dice.below(6) {
             read(&mut keyspace, &mut dice);
@@ -738,7 +738,7 @@ fn the_disk_engine_is_the_memory_engine_through_any_number_of_kills() {
 fn every_command_that_touches_keys_has_arguments_here() {
     for spec in command::all().filter(|spec| is_of_keys(spec)) {
         for seed in 0..50 {
-            let args = call(spec, stamp_of(1), &mut Dice(seed));
+            let args = call(spec, timestamp_of(1), &mut Dice(seed));
             assert!(spec.arity_fits(args.as_args().len()), "{}", spec.name);
         }
     }

@@ -311,10 +311,10 @@ mod tests {
 
     #[test]
     fn a_founder_whose_first_address_becomes_known_has_not_moved() {
-        let founder = |name: &str| Member { peer_addr: String::new(), ..member(name) };
-        let founded = state(&[(1, founder("a")), (2, founder("b"))], &[1, 2]);
-        let known = state(&[(1, founder("a")), (2, member("b"))], &[1, 2]);
-        assert_eq!(told(&founded, &known), Vec::<String>::new());
+        let initial_member = |name: &str| Member { peer_addr: String::new(), ..member(name) };
+        let bootstrapped = state(&[(1, initial_member("a")), (2, initial_member("b"))], &[1, 2]);
+        let known = state(&[(1, initial_member("a")), (2, member("b"))], &[1, 2]);
+        assert_eq!(told(&bootstrapped, &known), Vec::<String>::new());
     }
 
     #[test]

@@ -7,12 +7,12 @@
 
 mod admission;
 pub mod backup;
+mod bootstrap;
 pub mod config;
 pub mod directory;
 mod driver;
 mod events;
 mod figures;
-mod founding;
 mod health;
 pub mod identity;
 mod join_status;

@@ -22,9 +22,9 @@ use tokio::sync::oneshot;
 
 use crate::admission::{PeerAdmission, add_member};
 use crate::backup;
+use crate::bootstrap::bootstrap_together;
 use crate::config::Config;
 use crate::driver::Driver;
-use crate::founding::found_together;
 use crate::joining::{join, seek};
 use crate::load;
 use crate::membership::joins::is_no_learner;
@@ -112,7 +112,9 @@ impl Node {
             let env = self.driver.borrow().local.env.clone();
             let expected = self.driver.borrow().local.expected();
             match usize::try_from(expected) {
-                Ok(nodes @ 1..) => env.tasks.spawn(Box::pin(found_together(self.clone(), nodes))),
+                Ok(nodes @ 1..) => {
+                    env.tasks.spawn(Box::pin(bootstrap_together(self.clone(), nodes)))
+                }
                 Ok(0) | Err(_) => env.tasks.spawn(Box::pin(join(self.clone()))),
             }
             env.tasks.spawn(Box::pin(seek(self.clone())));

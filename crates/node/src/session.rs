@@ -47,7 +47,7 @@ impl Session for NodeSession {
         let Some(follow) = &mut self.follow else {
             let (answer, load) = ready!(self.pipeline.poll_weighed(cx));
             if load.is_some() {
-                self.driver.borrow_mut().replica.made_room();
+                self.driver.borrow_mut().replica.memory_freed();
             }
             return Poll::Ready(answer);
         };

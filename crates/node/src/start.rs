@@ -32,7 +32,7 @@ pub(crate) fn enter(
         };
         let cluster = ClusterId(local.env.rng.next_u64() | 1);
         let format = local.config.formats.highest;
-        found_cluster(
+        bootstrap_cluster(
             local,
             replica,
             addresses,
@@ -46,16 +46,16 @@ pub(crate) fn enter(
 }
 
 /// Begins as member `node` of a new cluster of these founders.
-pub(crate) fn found_cluster(
+pub(crate) fn bootstrap_cluster(
     local: &mut LocalNode,
     replica: &mut Replica,
     addresses: &mut AddressBook,
-    founders: &[(NodeId, Member)],
+    initial_members: &[(NodeId, Member)],
     cluster: ClusterId,
     node: NodeId,
     format: u64,
 ) -> Result<(), StartError> {
-    replica.found(founders, format).map_err(StartError::Snapshot)?;
+    replica.bootstrap(initial_members, format).map_err(StartError::Snapshot)?;
     // Order matters: the identity may name a member only when the state is on the disk.
     let mut identity = local.identity.clone();
     identity.cluster = cluster;

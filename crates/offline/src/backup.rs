@@ -109,7 +109,9 @@ fn sift(
     let mut keys = 0;
     let mut checked = |sifted: Sifted<'_>| {
         if let Sifted::System(keyspace) = &sifted {
-            if keyspace.applied() != header.index.0 || keyspace.stamp_ms() != header.stamp_ms {
+            if keyspace.applied() != header.index.0
+                || keyspace.timestamp_ms() != header.timestamp_ms
+            {
                 return Err(Stream::Malformed("content and header disagree"));
             }
             keys = keyspace.databases().iter().map(|row| row.keys).sum();
@@ -171,7 +173,7 @@ impl Passage {
             Sifted::System(keyspace) => {
                 let (index, node, member) = begin;
                 let mut machine = Machine::of(*keyspace).map_err(unusable)?;
-                machine.found_beyond(index, node, member).map_err(unusable)?;
+                machine.bootstrap_beyond(index, node, member).map_err(unusable)?;
                 self.stream = StreamWriter::begin(index.0, &mut self.piece);
                 machine.keyspace().view().visit(&[], &[], &mut |key, value| {
                     self.stream.record(key, value, &mut self.piece);

@@ -130,7 +130,7 @@ pub struct EngineView {
     /// The last entry applied: what the log says is committed.
     pub applied: u64,
     /// The leader's clock then, Unix milliseconds.
-    pub stamp_ms: u64,
+    pub timestamp_ms: u64,
     /// The digest there; members compare it.
     pub digest: u64,
     /// Records of all kinds.
@@ -296,7 +296,7 @@ pub fn engine(env: &Env, dir: &Path) -> Result<EngineView, InspectError> {
         engine: held.engine.name(),
         snapshot: kept.0.0,
         applied: keyspace.applied(),
-        stamp_ms: keyspace.stamp_ms(),
+        timestamp_ms: keyspace.timestamp_ms(),
         digest: keyspace.digest(),
         records: stats.records,
         estimated: stats.estimated,

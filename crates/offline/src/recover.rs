@@ -252,7 +252,7 @@ impl StoredState {
             commit: self.hard_state.commit.0.max(self.mark.index.0),
             last: self.last.0.0,
             term: self.last.1.0,
-            stamp_ms: keyspace.stamp_ms(),
+            stamp_ms: keyspace.timestamp_ms(),
             keys: keyspace.databases().iter().map(|row| row.keys).sum(),
             others: others
                 .map(|(_, member)| (member.name.clone(), member.client_addr.clone()))

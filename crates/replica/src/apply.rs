@@ -141,7 +141,7 @@ impl Replica {
             Body::Change { .. } => Some(self.machine.cluster_state()),
             Body::Empty | Body::Normal(_) => None,
         };
-        let (own, before_ms) = (self.node, self.machine.keyspace().stamp_ms());
+        let (own, before_ms) = (self.node, self.machine.keyspace().timestamp_ms());
         let Self { env, machine, writes, reads, released, links, cleanup, .. } = self;
         let began = env.clock.now();
         // Housekeeping comes last in its entry.
@@ -243,8 +243,8 @@ impl Replica {
     /// The first entry of its own term is applied: it leads from now on.
     pub fn begin_to_lead(&mut self) {
         self.dispel_doubts();
-        let highest_ms = self.machine.keyspace().stamp_ms();
-        self.stamp.lead_from(highest_ms, &*self.env.clock);
+        let highest_ms = self.machine.keyspace().timestamp_ms();
+        self.timestamp.lead_from(highest_ms, &*self.env.clock);
         self.with_tickets(Tickets::call_for_all_tickets);
     }
 

@@ -33,8 +33,12 @@ impl Replica {
     ///
     /// # Errors
     /// The state can't be made or saved.
-    pub fn found(&mut self, founders: &[(NodeId, Member)], format: u64) -> Result<(), String> {
-        self.machine.found(founders, format).map_err(|error| error.to_string())?;
+    pub fn bootstrap(
+        &mut self,
+        initial_members: &[(NodeId, Member)],
+        format: u64,
+    ) -> Result<(), String> {
+        self.machine.bootstrap(initial_members, format).map_err(|error| error.to_string())?;
         let configuration = self.machine.configuration().clone();
         let mark = SnapshotMark { index: Index(1), term: Term(1), configuration };
         if self.settings.is_on_disk() {

@@ -41,14 +41,14 @@ impl Catalog {
         self.format
     }
 
-    /// Starts the table anew, with `founders` and without former members.
-    pub(crate) fn found(
+    /// Starts the table anew, with `initial_members` and without former members.
+    pub(crate) fn bootstrap(
         &mut self,
         keyspace: &mut Keyspace,
-        founders: &[(NodeId, members::Member)],
+        initial_members: &[(NodeId, members::Member)],
     ) -> Result<(), EngineError> {
         self.members = Members::default();
-        for (node, member) in founders {
+        for (node, member) in initial_members {
             self.members.apply(&Note::Put(*node, member.clone()));
         }
         self.save_members(keyspace)

@@ -62,10 +62,10 @@ fn change(change: &Change, name: impl Fn(NodeId) -> String) -> Option<String> {
 }
 
 fn parts(bytes: &[u8]) -> String {
-    let Ok((stamp_ms, _, mut parts)) = Parts::of_entry(bytes, Vec::new()) else {
+    let Ok((timestamp_ms, _, mut parts)) = Parts::of_entry(bytes, Vec::new()) else {
         return "unreadable".to_owned();
     };
-    let mut out = format!("at {stamp_ms}");
+    let mut out = format!("at {timestamp_ms}");
     let mut shown = 0;
     while let Ok(Some(part)) = parts.next() {
         shown += 1;

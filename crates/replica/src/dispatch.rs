@@ -149,7 +149,7 @@ impl Replica {
     /// True for a read with a large answer, as far as that can be told without a device.
     fn is_large(&self, call: &Call<'_>) -> bool {
         let keyspace = self.machine.keyspace();
-        let (budget, now_ms) = (self.read_budget(), keyspace.stamp_ms());
+        let (budget, now_ms) = (self.read_budget(), keyspace.timestamp_ms());
         let answer = keyspace.read(&budget, now_ms, call.db, call.spec, call.args);
         matches!(answer, Ok(Read::Reply(reply)) if bytes_of(&reply) > REMADE_BYTES_MAX)
     }
@@ -259,7 +259,7 @@ impl Replica {
         if self.over_memory
             && spec.needs_free_space()
             && self.is_over_memory()
-            && !self.can_make_room()
+            && !self.can_free_memory()
         {
             return Some(Ok(Reply::error(ErrorCode::Oom, OVER_MEMORY)));
         }

@@ -198,7 +198,7 @@ impl Replica {
         let is_open = |told: &StateReport| told.agrees.is_none();
         let has_enough = self.machine.entries >= ENTRIES;
         if self.divergence.disputed && !has_enough && self.divergence.told.values().any(is_open) {
-            self.want_stamp(self.machine.keyspace().stamp_ms() + 1);
+            self.want_timestamp(self.machine.keyspace().timestamp_ms() + 1);
         }
     }
 }

@@ -196,11 +196,11 @@ pub(crate) fn put_header(out: &mut Vec<u8>) {
 }
 
 /// Sets stamp and seed in an entry that begins with a header.
-pub(crate) fn seal(entry: &mut [u8], stamp_ms: u64, seed: u64) {
+pub(crate) fn seal(entry: &mut [u8], timestamp_ms: u64, seed: u64) {
     let cost = cost(entry);
     if let Some(header) = entry.get_mut(1..HEADER_BYTES) {
-        let (stamp, chance) = header.split_at_mut(8);
-        stamp.copy_from_slice(&stamp_ms.to_le_bytes());
+        let (timestamp, chance) = header.split_at_mut(8);
+        timestamp.copy_from_slice(&timestamp_ms.to_le_bytes());
         chance.copy_from_slice(&seed.to_le_bytes());
     }
     mark(entry, cost);
@@ -305,9 +305,9 @@ impl<'a> Parts<'a> {
         if !matches!(parts.u8()?, FORMAT | FORMAT_LONG) {
             return Err(parts.wrong("unknown format"));
         }
-        let (stamp_ms, seed) = (parts.u64()?, parts.u64()?);
+        let (timestamp_ms, seed) = (parts.u64()?, parts.u64()?);
         parts.given = parts.at;
-        Ok((stamp_ms, seed, parts))
+        Ok((timestamp_ms, seed, parts))
     }
 
     /// Parts without a header, as they are forwarded.

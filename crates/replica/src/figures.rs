@@ -28,7 +28,7 @@ impl Replica {
             .or_else(closed)
             .or_else(|| self.availability.refused_by_others(self.group.as_ref(), self.now()));
         if self.is_leading() {
-            status.clock_ahead_ms = self.stamp.wall_ahead_ms(&*self.env.clock);
+            status.clock_ahead_ms = self.timestamp.wall_ahead_ms(&*self.env.clock);
         }
         if let Some(group) = &self.group {
             status.term = group.term().0;
@@ -98,7 +98,7 @@ impl Replica {
         let counters = keyspace.counters();
         status.applied = keyspace.applied();
         status.digest = keyspace.digest();
-        status.stamp_ms = keyspace.stamp_ms();
+        status.stamp_ms = keyspace.timestamp_ms();
         status.engine = self.settings.factory.kind().name();
         status.engine_records = engine.records;
         status.engine_payload_bytes = engine.payload_bytes;

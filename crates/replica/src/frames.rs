@@ -22,8 +22,8 @@ pub enum Frame {
     ReadAsk { number: u64, lease: bool },
     /// The answer, with the leader's time.
     ReadAnswer { number: u64, index: Index, now_ms: u64 },
-    /// A read has met a key that expires by `stamp_ms`: commit that time.
-    StampAsk { stamp_ms: u64 },
+    /// A read has met a key that expires by `timestamp_ms`: commit that time.
+    TimestampRequest { timestamp_ms: u64 },
     /// Once a second to everybody: the wall clock, and the digest at a checkpoint.
     Health {
         wall_ms: u64,
@@ -110,7 +110,7 @@ impl Frame {
             Self::Refused { .. } => 2,
             Self::ReadAsk { .. } => 3,
             Self::ReadAnswer { .. } => 4,
-            Self::StampAsk { .. } => 5,
+            Self::TimestampRequest { .. } => 5,
             Self::Health { .. } => 6,
             Self::AdminAsk { .. } => 7,
             Self::AdminAnswer { .. } => 8,
@@ -184,7 +184,7 @@ impl Frame {
                 put_varint(out, index.0);
                 put_varint(out, *now_ms);
             }
-            Self::StampAsk { stamp_ms } => put_varint(out, *stamp_ms),
+            Self::TimestampRequest { timestamp_ms } => put_varint(out, *timestamp_ms),
             Self::Health { wall_ms, checkpoint, max_memory_bytes, lagging, disk_delay_ms } => {
                 put_varint(out, *wall_ms);
                 let (index, digest) = checkpoint.unwrap_or_default();
@@ -220,7 +220,7 @@ impl Frame {
                 index: Index(reader.varint()?),
                 now_ms: reader.varint()?,
             },
-            5 => Self::StampAsk { stamp_ms: reader.varint()? },
+            5 => Self::TimestampRequest { timestamp_ms: reader.varint()? },
             6 => {
                 let wall_ms = reader.varint()?;
                 let (index, digest) = (Index(reader.varint()?), reader.varint()?);
@@ -303,7 +303,7 @@ mod tests {
             Frame::Trying { number: 300 },
             Frame::ReadAsk { number: 1, lease: true },
             Frame::ReadAnswer { number: 1, index: Index(5), now_ms: 77 },
-            Frame::StampAsk { stamp_ms: 1 << 40 },
+            Frame::TimestampRequest { timestamp_ms: 1 << 40 },
             Frame::Removed,
             Frame::Tickets { message: TicketMessage::Ask },
             Frame::UsersAsk { index: Index(300) },

@@ -44,8 +44,8 @@ use crate::session::{Pipeline, Waiter};
 use crate::settings::Settings;
 use crate::snapshots::disk_share::state::{DiskShare, Measured};
 use crate::snapshots::state::Snapshots;
-use crate::stamp::StampClock;
 use crate::tickets::Tickets;
+use crate::timestamp::TimestampClock;
 use crate::timings::Timings;
 use crate::users::state::Watch;
 use crate::write::batch::Writes;
@@ -105,9 +105,9 @@ pub struct Replica {
     pub(crate) reads: Reads,
     pub(crate) overtaking: Overtaking,
     pub(crate) forwarded_reads: ForwardedReads,
-    pub(crate) stamp: StampClock,
+    pub(crate) timestamp: TimestampClock,
     /// A read waits for a stamp of at least this; 0: none does.
-    pub(crate) stamp_wanted_ms: u64,
+    pub(crate) timestamp_wanted_ms: u64,
     pub(crate) housekeep: bool,
     pub(crate) cleanup: CleanupPace,
     pub(crate) freeing: Allowance,
@@ -239,8 +239,8 @@ impl Replica {
             reads: Reads::default(),
             overtaking: Overtaking::default(),
             forwarded_reads: ForwardedReads::default(),
-            stamp: StampClock::default(),
-            stamp_wanted_ms: 0,
+            timestamp: TimestampClock::default(),
+            timestamp_wanted_ms: 0,
             housekeep: false,
             cleanup: CleanupPace::new(kind),
             freeing: Allowance::for_freeing(),

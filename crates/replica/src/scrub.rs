@@ -31,14 +31,14 @@ const TOLD: Duration = Duration::from_secs(3600);
 /// Whether a day of the cluster ends between two stamps. A cluster's first stamp ends none.
 fn day_ends(every: Duration, cluster: ClusterId, before_ms: u64, after_ms: u64) -> bool {
     let every_ms = u64::try_from(every.as_millis()).unwrap_or(u64::MAX).max(1);
-    let day_of = |stamp_ms: u64| stamp_ms.saturating_add(cluster.0 % every_ms) / every_ms;
+    let day_of = |timestamp_ms: u64| timestamp_ms.saturating_add(cluster.0 % every_ms) / every_ms;
     before_ms != 0 && day_of(before_ms) != day_of(after_ms)
 }
 
 impl Replica {
     /// Whether an entry with the time `now_ms` would begin a scrub.
     pub(crate) fn is_scrub_due(&self, now_ms: u64) -> bool {
-        let before_ms = self.machine.keyspace().stamp_ms();
+        let before_ms = self.machine.keyspace().timestamp_ms();
         day_ends(self.settings.scrub_every, self.cluster, before_ms, now_ms)
     }
 
@@ -48,7 +48,7 @@ impl Replica {
         let keyspace = self.machine.keyspace();
         let (every, cluster) = (self.settings.scrub_every, self.cluster);
         if !matches!(self.scrub.stage, Stage::Idle)
-            || !day_ends(every, cluster, before_ms, keyspace.stamp_ms())
+            || !day_ends(every, cluster, before_ms, keyspace.timestamp_ms())
         {
             return;
         }

@@ -33,7 +33,7 @@ impl Replica {
         }
         self.with_tickets(Tickets::on_tick);
         self.repeat_question();
-        self.repeat_stamp();
+        self.repeat_timestamp_request();
         self.watch_memory();
         self.size_tables();
         self.tick_eviction();
@@ -79,11 +79,11 @@ impl Replica {
     }
 
     /// Asks for a stamp again, because the leader that was asked may be gone.
-    fn repeat_stamp(&mut self) {
-        let applied_ms = self.machine.keyspace().stamp_ms();
-        let wanted = self.reads.indexed.iter().map(|one| one.stamp_ms).max().unwrap_or(0);
+    fn repeat_timestamp_request(&mut self) {
+        let applied_ms = self.machine.keyspace().timestamp_ms();
+        let wanted = self.reads.indexed.iter().map(|one| one.timestamp_ms).max().unwrap_or(0);
         if wanted > applied_ms {
-            self.want_stamp(wanted);
+            self.want_timestamp(wanted);
         }
     }
 
@@ -130,7 +130,7 @@ impl Replica {
             self.give_back_inbound();
             self.with_tickets(Tickets::stop_leading);
             assert!(self.writes.inbound.is_empty(), "only a leader keeps forwarded batches");
-            self.stamp_wanted_ms = 0;
+            self.timestamp_wanted_ms = 0;
             self.housekeep = false;
             self.cleanup.forget();
             self.eviction.give_up();
@@ -190,7 +190,7 @@ impl Replica {
                 self.passed_answered(number, index, answer);
             }
             Frame::Scrubbed { index, hash } => self.scrubbed_there(from, (index, hash)),
-            Frame::StampAsk { stamp_ms } => self.stamp_asked(from, stamp_ms),
+            Frame::TimestampRequest { timestamp_ms } => self.timestamp_request(from, timestamp_ms),
             Frame::Tickets { message } => self.with_tickets(|it, on| it.hear(on, from, message)),
             Frame::Trying { number } => {
                 let now = self.now();
@@ -212,14 +212,14 @@ impl Replica {
         }
     }
 
-    /// A member has a read that waits for `stamp_ms`. That time is committed only when the leader's
-    /// own clock has reached it.
-    fn stamp_asked(&mut self, from: NodeId, stamp_ms: u64) {
-        if !self.is_leading() || stamp_ms > self.now_ms() {
+    /// A member has a read that waits for `timestamp_ms`. That time is committed only when the
+    /// leader's own clock has reached it.
+    fn timestamp_request(&mut self, from: NodeId, timestamp_ms: u64) {
+        if !self.is_leading() || timestamp_ms > self.now_ms() {
             return;
         }
-        if stamp_ms > self.machine.keyspace().stamp_ms() {
-            self.stamp_wanted_ms = self.stamp_wanted_ms.max(stamp_ms);
+        if timestamp_ms > self.machine.keyspace().timestamp_ms() {
+            self.timestamp_wanted_ms = self.timestamp_wanted_ms.max(timestamp_ms);
         }
         if let Some(group) = &self.group {
             // The entry with the stamp is the next one, or is on its way already.

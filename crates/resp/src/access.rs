@@ -223,7 +223,7 @@ impl Session {
     /// Ends a connection that has lost its rights. Replies to earlier commands are still sent.
     pub(crate) fn end_access(&mut self) {
         tracing::debug!(addr = %self.profile.addr, "closed: its user's rights have changed");
-        self.end_block();
+        self.end_transaction();
         self.forget_subscriptions();
         self.log_in(Who::Stranger, Proof::Nothing);
         self.ending = true;

@@ -33,7 +33,7 @@ struct AuditedSession {
 
 enum Submission {
     Command(OpenRecord),
-    Block(Vec<OpenRecord>),
+    Multi(Vec<OpenRecord>),
 }
 
 impl AuditedSession {
@@ -53,7 +53,7 @@ impl AuditedSession {
 }
 
 /// The outcome of the command at position `at` of a block.
-fn outcome_in_block(answer: &Answer, at: usize) -> Outcome {
+fn outcome_in_transaction(answer: &Answer, at: usize) -> Outcome {
     match answer {
         Ok(Reply::Array(replies)) => replies.get(at).map_or(Outcome::Unknown, Outcome::of_reply),
         Ok(_) => Outcome::Failed,
@@ -69,7 +69,7 @@ impl Session for AuditedSession {
 
     fn transact(&mut self, transaction: Transaction) {
         let records = transaction.calls.iter().map(|call| self.begin(call.as_call())).collect();
-        self.unanswered.push_back(Submission::Block(records));
+        self.unanswered.push_back(Submission::Multi(records));
         self.node.transact(transaction);
     }
 
@@ -77,9 +77,9 @@ impl Session for AuditedSession {
         let answer = ready!(self.node.poll_answer(cx));
         match self.unanswered.pop_front() {
             Some(Submission::Command(record)) => record.end(Outcome::of(&answer)),
-            Some(Submission::Block(records)) => {
+            Some(Submission::Multi(records)) => {
                 for (at, record) in records.into_iter().enumerate() {
-                    record.end(outcome_in_block(&answer, at));
+                    record.end(outcome_in_transaction(&answer, at));
                 }
             }
             None => unreachable!("an answer without a submission"),

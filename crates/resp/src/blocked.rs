@@ -16,7 +16,7 @@ use crate::replies::Due;
 use crate::session::Session;
 use crate::session::offloading::Translating;
 use crate::subscribing::Subscribing;
-use crate::transaction::{Block, Splice};
+use crate::transaction::{Multi, Splice};
 use crate::worker::{Job, Queueing};
 
 /// The reply to WAIT.
@@ -49,7 +49,7 @@ pub(crate) enum Blocked {
     /// The worker translates a large command.
     Translating(Translating),
     /// It translates commands of the block for which EXEC has come.
-    TranslatingBlock(Job<Block>),
+    TranslatingMulti(Job<Multi>),
     /// It has too many jobs to take one of these.
     Worker(Queueing),
     /// SUBSCRIBE or UNSUBSCRIBE of many topics.
@@ -72,7 +72,7 @@ pub(crate) enum Blocked {
     /// SCRIPT KILL.
     Kill { administering: Administering, muted: bool },
     /// A transaction with a WAIT has taken effect, and the node counts the replicas that have it.
-    Block { administering: Administering, answer: Answer, splice: Splice, muted: bool },
+    Multi { administering: Administering, answer: Answer, splice: Splice, muted: bool },
     /// SYNC, until it fails or the connection ends.
     Sync(Box<Sending>),
     /// CLIENT PAUSE, until this timer fires at the latest.
@@ -94,7 +94,7 @@ impl Session {
             return true;
         }
         let (answer, muted): (Answer, bool) = match &mut self.blocked {
-            Blocked::Translating(_) | Blocked::TranslatingBlock(_) | Blocked::Worker(_) => {
+            Blocked::Translating(_) | Blocked::TranslatingMulti(_) | Blocked::Worker(_) => {
                 return self.poll_worker(cx);
             }
             Blocked::Sync(_) => return self.poll_sync(cx),
@@ -137,10 +137,10 @@ impl Session {
                 }
                 (Ok(Reply::Ok), *muted)
             }
-            Blocked::Block { administering, .. } => {
+            Blocked::Multi { administering, .. } => {
                 let Poll::Ready(result) = administering.as_mut().poll(cx) else { return false };
                 let counted = result.map(replicas);
-                self.finish_block(&counted);
+                self.finish_transaction(&counted);
                 return true;
             }
             Blocked::Kill { administering, muted } => {
@@ -182,9 +182,9 @@ impl Session {
     }
 
     /// Answers a transaction with a WAIT, now that the replicas are counted.
-    fn finish_block(&mut self, counted: &Answer) {
+    fn finish_transaction(&mut self, counted: &Answer) {
         // Order matters: a DEBUG SLEEP in the block blocks the connection anew.
-        let Blocked::Block { answer, splice, muted, .. } =
+        let Blocked::Multi { answer, splice, muted, .. } =
             std::mem::replace(&mut self.blocked, Blocked::No)
         else {
             return;
@@ -197,7 +197,7 @@ impl Session {
             Ok(Reply::Int(count)) => admin::counted(spec.id, args, *count),
             _ => admin::counted(spec.id, args, 0),
         };
-        self.deliver_block(&splice, answer, Due::Write, local);
+        self.deliver_transaction(&splice, answer, Due::Write, local);
     }
 
     /// `Ready` when the client has been idle for longer than `CONFIG SET timeout` allows. A client

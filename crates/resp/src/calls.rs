@@ -255,7 +255,7 @@ impl Meter {
     }
 
     /// An EXEC was answered. Its `commands` are reported separately.
-    pub(crate) fn answered_block(&mut self, of: Counted, commands: u32) {
+    pub(crate) fn answered_transaction(&mut self, of: Counted, commands: u32) {
         if commands == 0 {
             return self.answered(of);
         }
@@ -355,7 +355,7 @@ mod tests {
         meter.start(at(0));
         calls.begin(of(Id::Exec));
         (0..4).for_each(|_| calls.begin(of(Id::Set)));
-        meter.answered_block(of(Id::Exec), 4);
+        meter.answered_transaction(of(Id::Exec), 4);
         (0..4).for_each(|_| meter.answered(of(Id::Set)));
         meter.read(at(80), true, &calls);
         assert_eq!(

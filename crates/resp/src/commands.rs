@@ -72,7 +72,7 @@ impl Session {
             Id::Replconf => self.replconf(args),
             Id::Sentinel => self.sentinel(args),
             Id::Cluster => self.cluster(args),
-            Id::Debug => self.debug_within_block(args),
+            Id::Debug => self.debug_within_transaction(args),
             // The table sends no other command here.
             _ => Reply::err(format!("'{}' can't be executed here", spec.name)),
         }

@@ -105,8 +105,8 @@ impl Session {
             Id::Config => config::sets_shared(args),
             Id::Cluster => self.asks_for_keys(args) && !reads_alone,
             Id::Watch => true,
-            Id::Exec => self.block.as_ref().is_some_and(|block| {
-                block.has_writes() || !reads_alone || !self.watches.is_empty()
+            Id::Exec => self.multi.as_ref().is_some_and(|multi| {
+                multi.has_writes() || !reads_alone || !self.watches.is_empty()
             }),
             _ => {
                 let flags = spec.asked_for(args).flags;

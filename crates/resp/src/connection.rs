@@ -179,7 +179,7 @@ impl Connection {
     #[inline]
     fn add_unasked(&mut self, cx: &Context<'_>) -> bool {
         if self.session.is_sending_file() {
-            return !self.session.has_room_for_file();
+            return !self.session.has_memory_for_file();
         }
         self.session.move_messages();
         self.session.subscriptions.wake(cx.waker());
@@ -201,16 +201,16 @@ impl Connection {
             if self.session.waits_for_element() {
                 // Nothing tells that an HTTP client has gone, so none may wait.
                 if self.session.profile.is_http.get()
-                    || !self.input.make_room_ahead(WAITING_BYTES_MAX)
+                    || !self.input.reserve_ahead(WAITING_BYTES_MAX)
                 {
                     self.session.node.cut_short();
                     return Ok(progress);
                 }
-            } else if self.input.make_room(self.needed).is_err() {
-                if self.session.is_ready() && self.decoder.refuse(Refusal::NoRoom) {
+            } else if self.input.reserve(self.needed).is_err() {
+                if self.session.is_ready() && self.decoder.refuse(Refusal::NoMemory) {
                     continue;
                 }
-                self.session.end_with(&error::refusal(Refusal::NoRoom));
+                self.session.end_with(&error::refusal(Refusal::NoMemory));
                 return Ok(true);
             }
             match self.input.poll_read(cx, &mut self.stream) {
@@ -379,7 +379,7 @@ impl Connection {
     fn throw_away(&mut self, cx: &mut Context<'_>, budget: &mut Budget) -> io::Result<()> {
         while !self.is_at_end && budget.bytes > 0 && self.thrown_away < REFUSED_BYTES_MAX {
             self.input.consume(usize::MAX);
-            if self.input.make_room(0).is_err() {
+            if self.input.reserve(0).is_err() {
                 break;
             }
             match self.input.poll_read(cx, &mut self.stream) {

@@ -94,7 +94,7 @@ pub(crate) fn refusal(why: Refusal) -> Answer {
             "nothing was changed: a command has at most {COMMAND_BYTES_MAX} bytes; split it into \
              several"
         ),
-        Refusal::NoRoom => {
+        Refusal::NoMemory => {
             let reason = "too many bytes of unfinished commands".into();
             return Err(Error::Overloaded { reason });
         }

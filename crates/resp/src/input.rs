@@ -13,7 +13,7 @@ use tokio::io::AsyncReadExt;
 use crate::server::{Account, BUFFER_BYTES, BUFFER_KEPT_BYTES_MAX, Server};
 
 /// A read into less space than this is not worth a system call.
-const ROOM_BYTES_MIN: usize = 4 * 1024;
+const FREE_BYTES_MIN: usize = 4 * 1024;
 
 /// Bytes received and not yet consumed.
 pub(crate) struct Input {
@@ -53,7 +53,7 @@ impl Input {
     ///
     /// The buffer at most doubles, so a client can't reserve much more memory than it has really
     /// sent.
-    pub(crate) fn make_room(&mut self, needed: usize) -> Result<(), Overloaded> {
+    pub(crate) fn reserve(&mut self, needed: usize) -> Result<(), Overloaded> {
         let unread = self.bytes.len() - self.start;
         if unread == 0 {
             self.bytes.clear();
@@ -62,7 +62,7 @@ impl Input {
                 self.bytes = self.server.take_buffer();
             }
         }
-        let wanted = needed.saturating_sub(unread).max(ROOM_BYTES_MIN);
+        let wanted = needed.saturating_sub(unread).max(FREE_BYTES_MIN);
         if self.free_bytes() < wanted {
             drop(self.bytes.drain(..self.start));
             self.start = 0;
@@ -75,10 +75,10 @@ impl Input {
 
     /// Makes room for bytes that can't be consumed yet; false if there are `bytes_max` already, or
     /// the server has no memory for more.
-    pub(crate) fn make_room_ahead(&mut self, bytes_max: usize) -> bool {
+    pub(crate) fn reserve_ahead(&mut self, bytes_max: usize) -> bool {
         let unread = self.unread().len();
-        let needed = if self.free_bytes() < ROOM_BYTES_MIN { bytes_max } else { 0 };
-        if unread < bytes_max && self.make_room(needed).is_ok() {
+        let needed = if self.free_bytes() < FREE_BYTES_MIN { bytes_max } else { 0 };
+        if unread < bytes_max && self.reserve(needed).is_ok() {
             return true;
         }
         // The commands that are there must not be refused for room that they don't need.

@@ -14,7 +14,7 @@ use quorate_env::net::Certificate;
 pub type Change = Rc<dyn Fn(&str) -> Result<String, String>>;
 
 /// Tries to allow this many connections, and returns how many are possible.
-pub type MakeRoom = Rc<dyn Fn(usize) -> usize>;
+pub type RaiseFileLimit = Rc<dyn Fn(usize) -> usize>;
 
 /// Returns the certificates that the node uses at the moment.
 pub type Certificates = Arc<dyn Fn() -> Vec<Certificate> + Send + Sync>;
@@ -69,7 +69,7 @@ pub struct Options {
     /// Connections at most; CONFIG SET maxclients changes it.
     pub connections_max: usize,
     /// Called by CONFIG SET maxclients; `None`: any number is possible.
-    pub make_room: Option<MakeRoom>,
+    pub raise_file_limit: Option<RaiseFileLimit>,
     /// Settings beyond those that the front-end itself knows (`port`, `bind`, `dir`,
     /// `maxmemory`...). One with the name of a built-in replaces it.
     pub settings: Vec<Setting>,
@@ -92,7 +92,7 @@ impl Default for Options {
             master_name: quorate_api::topology::MASTER_NAME.to_owned(),
             is_cluster_mode: false,
             connections_max: CONNECTIONS_MAX,
-            make_room: None,
+            raise_file_limit: None,
             settings: Vec::new(),
             facts: Vec::new(),
             consistency: Consistency::Linearizable,

@@ -74,7 +74,7 @@ pub(crate) enum Awaited {
     /// It answers ACL DELUSER, or a CONFIG SET for all nodes.
     Change { of: Counted, record: OpenRecord, muted: bool },
     /// It is a block's answer, into which local replies are spliced.
-    Block { splice: Splice, due: Due, muted: bool },
+    Multi { splice: Splice, due: Due, muted: bool },
 }
 
 /// A command that publishes, its message, and whether its reply is muted.

@@ -16,7 +16,7 @@ use crate::commands::pause::state::Pause;
 use crate::commands::role::leading;
 use crate::denials::Denials;
 use crate::diagnostics::Diagnostics;
-use crate::options::{Certificates, MakeRoom, Options, Setting};
+use crate::options::{Certificates, Options, RaiseFileLimit, Setting};
 use crate::registry::Registry;
 pub use crate::serve::{serve, turn_away};
 use crate::settings;
@@ -67,7 +67,7 @@ pub struct Server {
     pub(crate) run_id: String,
     pub(crate) settings: RefCell<Vec<Setting>>,
     pub(crate) connections_max: Cell<usize>,
-    pub(crate) make_room: Option<MakeRoom>,
+    pub(crate) raise_file_limit: Option<RaiseFileLimit>,
     /// An idle connection is closed after this many seconds; 0: never.
     pub(crate) idle_seconds_max: Cell<usize>,
     /// The setting `tracking-table-max-keys`.
@@ -135,7 +135,7 @@ impl Server {
             consistency: options.consistency,
             settings: RefCell::new(settings),
             connections_max: Cell::new(options.connections_max),
-            make_room: options.make_room,
+            raise_file_limit: options.raise_file_limit,
             idle_seconds_max: Cell::new(0),
             tracked_keys_max: Cell::new(TRACKED_KEYS_DEFAULT),
             invalidation_bytes: Rc::default(),

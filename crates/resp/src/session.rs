@@ -19,7 +19,7 @@ use crate::access::Access;
 use crate::audited_writes;
 use crate::blocked::Blocked;
 use crate::calls::{Counted, Meter};
-use crate::commands::sync::state::Wishes;
+use crate::commands::sync::state::SyncOptions;
 use crate::confirmation::unconfirmed::Unconfirmed;
 use crate::decode::Trust;
 use crate::diagnostics::monitors::Feed;
@@ -30,7 +30,7 @@ use crate::replies::Replies;
 use crate::server::{Account, Server};
 use crate::subscriptions::Subscriptions;
 use crate::tracking::{Executed, Tracking};
-use crate::transaction::Block;
+use crate::transaction::Multi;
 use crate::watches::Watches;
 use crate::worker::{Job, Permit};
 
@@ -87,7 +87,7 @@ pub(crate) struct Session {
     unanswered: Unanswered,
     /// Set by MONITOR.
     pub(crate) feed: Option<Rc<Feed>>,
-    pub(crate) block: Option<Block>,
+    pub(crate) multi: Option<Multi>,
     pub(crate) watches: Watches,
     pub(crate) subscriptions: Subscriptions,
     /// Set by CLIENT TRACKING ON.
@@ -95,11 +95,11 @@ pub(crate) struct Session {
     pub(crate) executed: Executed,
     /// Deliveries to subscribers in this turn.
     pub(crate) copies: usize,
-    /// For the bytes of `block` and `watches`.
+    /// For the bytes of `multi` and `watches`.
     pub(crate) account: Account,
     /// What CLIENT CONSISTENCY or READONLY asked for; `None`: the node's default.
     pub(crate) consistency: Option<Consistency>,
-    pub(crate) sync_wishes: Wishes,
+    pub(crate) sync_options: SyncOptions,
     /// Why no command may be executed at the moment.
     pub(crate) blocked: Blocked,
     /// No more commands; what is answered is sent, then the connection is closed.
@@ -131,7 +131,7 @@ impl Session {
             meter: Meter::default(),
             unanswered: Unanswered::default(),
             feed: None,
-            block: None,
+            multi: None,
             watches: Watches::default(),
             subscriptions: Subscriptions::default(),
             tracking: None,
@@ -139,7 +139,7 @@ impl Session {
             copies: 0,
             account: Account::new(Rc::clone(&server)),
             consistency: None,
-            sync_wishes: Wishes::default(),
+            sync_options: SyncOptions::default(),
             blocked: Blocked::No,
             ending: false,
             idle_alarm: None,

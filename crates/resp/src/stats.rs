@@ -116,7 +116,7 @@ impl Counters {
     /// An error reply whose first word may be its own, like `NOGROUP`.
     pub(crate) fn count_reply(&self, error: &ReplyError) {
         let is_plain = |byte: u8| byte.is_ascii_graphic() && !b"#:,".contains(&byte);
-        let has_room = |word: &str| {
+        let has_space = |word: &str| {
             let errors = self.errors.borrow();
             errors.len() < ERROR_KINDS_MAX || errors.contains_key(word)
         };
@@ -124,7 +124,7 @@ impl Counters {
         let own = own.map(|(word, _)| word).filter(|word| {
             (1..=ERROR_WORD_BYTES_MAX).contains(&word.len())
                 && word.bytes().all(is_plain)
-                && has_room(word)
+                && has_space(word)
         });
         self.count_error(own.unwrap_or(error.code.word()));
     }

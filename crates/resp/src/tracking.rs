@@ -60,8 +60,8 @@ pub(crate) enum Caching {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Executed {
     Command,
-    Block,
-    BlockWithReads,
+    Multi,
+    MultiWithReads,
 }
 
 /// See the module.
@@ -138,15 +138,15 @@ impl Session {
     }
 
     /// The same for the block, before EXEC.
-    pub(crate) fn track_block(&mut self) -> Option<TrackedRead> {
-        let block = self.block.as_ref()?;
-        let reads = block.commands().any(|(spec, args)| is_cacheable(spec, args));
-        self.executed = if reads { Executed::BlockWithReads } else { Executed::Block };
-        let tracking = self.tracking.as_mut().filter(|_| !block.aborted)?;
+    pub(crate) fn track_transaction(&mut self) -> Option<TrackedRead> {
+        let multi = self.multi.as_ref()?;
+        let reads = multi.commands().any(|(spec, args)| is_cacheable(spec, args));
+        self.executed = if reads { Executed::MultiWithReads } else { Executed::Multi };
+        let tracking = self.tracking.as_mut().filter(|_| !multi.aborted)?;
         // A CLIENT CACHING in the block is executed too late to choose, so all reads are tracked.
         let chooses =
             |spec: &Spec, args: Args<'_>| spec.id == CommandId::Client && is(args.at(1), "CACHING");
-        (tracking.wants_read() || block.has(chooses)).then(|| tracking.enter(block.commands()))?
+        (tracking.wants_read() || multi.has(chooses)).then(|| tracking.enter(multi.commands()))?
     }
 
     /// Invalidations from now on wait for the reply that was awaited last.
@@ -178,7 +178,7 @@ impl Session {
     /// After each command but CLIENT.
     pub(crate) fn use_caching(&mut self) {
         if let Some(tracking) = self.tracking.as_mut().filter(|it| it.caching == Caching::Said)
-            && self.block.is_none()
+            && self.multi.is_none()
         {
             tracking.caching = Caching::Used;
         }
@@ -198,10 +198,10 @@ impl Session {
         }
         self.move_own(waker);
         self.move_redirected();
-        !self.has_room_to_push()
+        !self.has_memory_to_push()
     }
 
-    fn has_room_to_push(&self) -> bool {
+    fn has_memory_to_push(&self) -> bool {
         self.replies.unsent_bytes() < UNREAD_BYTES_FREE
     }
 
@@ -211,11 +211,11 @@ impl Session {
             (Rc::clone(&tracking.queue), tracking.options);
         queue.wake(waker);
         // Order matters: the node has answered this block, but its reply is not in the output yet.
-        if matches!(self.blocked, Blocked::Block { .. }) {
+        if matches!(self.blocked, Blocked::Multi { .. }) {
             return;
         }
         let target = redirect.and_then(|id| self.server.registry.get(id));
-        while (target.is_some() || self.has_room_to_push())
+        while (target.is_some() || self.has_memory_to_push())
             && let Some(invalidation) = queue.take()
         {
             let is_broadcast = mode == Mode::Broadcast;
@@ -234,7 +234,7 @@ impl Session {
     }
 
     fn push_invalidation(&mut self, invalidation: &Invalidation) {
-        let fits = self.server.has_room_to_answer(invalidation.weight());
+        let fits = self.server.has_memory_to_answer(invalidation.weight());
         let told = if fits { invalidation } else { &Invalidation::All };
         self.replies.put_with(|out, protocol| put(out, protocol, told));
     }
@@ -267,7 +267,7 @@ impl Session {
         let Some(queue) = self.profile.redirected.get().cloned() else { return };
         // In RESP2, only a subscriber can tell a message from a reply.
         let listens = self.replies.protocol == Protocol::Resp3 || self.only_listens();
-        while self.has_room_to_push()
+        while self.has_memory_to_push()
             && let Some(invalidation) = queue.take()
         {
             if listens {

@@ -7,7 +7,7 @@ use quorate_api::{Transaction, Watch, command, command::Flags};
 
 use crate::calls::Counted;
 use crate::error;
-use crate::translated::{self, Effort, Finish, Translation};
+use crate::translated::{self, Finish, LcsBudget, Translation};
 use crate::words::{database, is_about_node};
 
 /// A command queued by MULTI.
@@ -16,13 +16,13 @@ pub(crate) struct Queued {
     pub(crate) spec: &'static Spec,
     pub(crate) of: Counted,
     pub(crate) args: OwnedArgs,
-    /// Set by [`Block::translate`], if it is translated.
+    /// Set by [`Multi::translate`], if it is translated.
     translation: Option<Box<Result<Translation, Reply>>>,
 }
 
 /// The block between MULTI and EXEC.
 #[derive(Debug, Default)]
-pub(crate) struct Block {
+pub(crate) struct Multi {
     queued: Vec<Queued>,
     bytes: usize,
     untranslated_bytes: usize,
@@ -32,7 +32,7 @@ pub(crate) struct Block {
     pub(crate) aborted: bool,
 }
 
-impl Block {
+impl Multi {
     /// Commands queued.
     pub(crate) fn len(&self) -> usize {
         self.queued.len()
@@ -88,7 +88,7 @@ impl Block {
         Ok(())
     }
 
-    /// What [`Block::translate`] has to go through at most.
+    /// What [`Multi::translate`] has to go through at most.
     pub(crate) fn untranslated_bytes(&self) -> usize {
         self.untranslated_bytes
     }
@@ -262,11 +262,11 @@ impl Splice {
             return Ok(Reply::Array(replies));
         }
         let mut replies = replies.into_iter();
-        let mut effort = Effort::default();
+        let mut budget = LcsBudget::default();
         let spliced = self.parts.iter().enumerate().map(|(at, part)| match &part.by {
             By::Node => replies.next().unwrap_or(Reply::Nil),
             By::Translation(finish) => {
-                finish.reply(replies.next().unwrap_or(Reply::Nil), &mut effort)
+                finish.reply(replies.next().unwrap_or(Reply::Nil), &mut budget)
             }
             By::Connection(spec, args) => local(at, spec, args.as_args()),
             By::Nobody(reply) => reply.clone(),

@@ -42,11 +42,11 @@ pub(crate) enum Finish {
 
 /// Work that one turn of the connection may do for its client. See [`lcs::CELLS_MAX`].
 #[derive(Debug)]
-pub(crate) struct Effort {
+pub(crate) struct LcsBudget {
     cells: usize,
 }
 
-impl Default for Effort {
+impl Default for LcsBudget {
     fn default() -> Self {
         Self { cells: lcs::CELLS_MAX }
     }
@@ -96,10 +96,10 @@ impl Finish {
     }
 
     /// The reply to the client.
-    pub(crate) fn reply(&self, reply: Reply, effort: &mut Effort) -> Reply {
+    pub(crate) fn reply(&self, reply: Reply, budget: &mut LcsBudget) -> Reply {
         match (self, reply) {
             (_, Reply::Error(error)) => Reply::Error(error),
-            (Self::Lcs(lcs), reply) => lcs.reply(&reply, effort),
+            (Self::Lcs(lcs), reply) => lcs.reply(&reply, budget),
             (Self::FunctionDump, reply) => function::dumped(reply),
             (Self::FunctionStats(running), counts) => function::stated(running.as_deref(), counts),
             (Self::Dump, reply) => dump::reply(&reply),

@@ -57,7 +57,7 @@ impl Unread {
 
 impl Server {
     /// True if there is room for a reply of this size. If not, stalled clients are closed.
-    pub(crate) fn has_room_to_answer(&self, bytes: usize) -> bool {
+    pub(crate) fn has_memory_to_answer(&self, bytes: usize) -> bool {
         let fits =
             bytes <= UNREAD_BYTES_FREE || self.unread.bytes.get() + bytes <= UNREAD_BYTES_MAX;
         if !fits {

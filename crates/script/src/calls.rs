@@ -108,7 +108,7 @@ impl<'a, H: Host> HostBridge<'a, H> {
         let line = match answered {
             Ok(Ok(Reply::Error(error))) => error.spelled().into_owned(),
             Ok(Ok(reply)) => {
-                meter.make_room(lua, weight(&reply))?;
+                meter.make_space(lua, weight(&reply))?;
                 return LuaReply { reply: &reply, resp3, meter }.into_lua(lua);
             }
             Ok(Err(halt)) => return Err(meter.halt(halt)),
@@ -117,7 +117,7 @@ impl<'a, H: Host> HostBridge<'a, H> {
         if !quietly {
             return Err(Raised::Reply(cut(line.as_bytes()).to_vec()).into());
         }
-        meter.make_room(lua, 3 * VALUE_BYTES + line.len())?;
+        meter.make_space(lua, 3 * VALUE_BYTES + line.len())?;
         error_table(lua, &line)
     }
 
@@ -135,7 +135,7 @@ impl<'a, H: Host> HostBridge<'a, H> {
             Err(refusal) => return Ok(Err(refusal)),
         };
         let meter = &self.run.meter;
-        meter.make_room(lua, bytes)?;
+        meter.make_space(lua, bytes)?;
         let steps = COMMAND_STEPS + values.len() * VALUE_STEPS + bytes / COPIED_BYTES_PER_STEP;
         meter.charge(lua, steps)?;
         let Words { buffer, args } = &mut *self.words.borrow_mut();

@@ -143,7 +143,7 @@ impl Conversion<'_> {
         if self.bytes > ENTRY_BYTES_MAX {
             return Err(refused(TOO_LARGE));
         }
-        self.run.meter.make_room(self.lua, self.memory_bytes)?;
+        self.run.meter.make_space(self.lua, self.memory_bytes)?;
         self.run.meter.charge(self.lua, VALUE_STEPS + memory_bytes / COPIED_BYTES_PER_STEP)
     }
 

@@ -348,7 +348,7 @@ impl Vm {
 
     fn strings(&self, items: impl IntoIterator<Item: AsRef<[u8]>>) -> mlua::Result<Table> {
         let (items, meter) = (items.into_iter(), &self.run.meter);
-        meter.make_room(&self.lua, items.size_hint().0 * VALUE_BYTES)?;
+        meter.make_space(&self.lua, items.size_hint().0 * VALUE_BYTES)?;
         self.lua.create_sequence_from(items.map(|bytes| LuaBytes { bytes, meter }))
     }
 }

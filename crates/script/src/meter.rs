@@ -165,7 +165,7 @@ impl Meter {
     }
 
     /// Fails unless the script has memory for `bytes` more, inside of the VM or beside it.
-    pub(crate) fn make_room(&self, lua: &Lua, bytes: usize) -> mlua::Result<()> {
+    pub(crate) fn make_space(&self, lua: &Lua, bytes: usize) -> mlua::Result<()> {
         let limit = self.limit_bytes.get();
         let fits = || lua.used_memory().saturating_add(bytes) <= limit;
         if !fits() && bytes <= limit {
@@ -176,7 +176,7 @@ impl Meter {
 
     /// Copies `bytes` into the VM.
     pub(crate) fn string(&self, lua: &Lua, bytes: &[u8]) -> mlua::Result<LuaString> {
-        self.make_room(lua, bytes.len())?;
+        self.make_space(lua, bytes.len())?;
         self.charge(lua, VALUE_STEPS + bytes.len() / COPIED_BYTES_PER_STEP)?;
         // Lua allocates nothing for a string that it has already.
         self.largest_bytes.set(self.largest_bytes.get().max(bytes.len()));
@@ -188,7 +188,7 @@ impl Meter {
         let needed = out.len().saturating_add(bytes);
         if needed > out.capacity() {
             // The buffer and its copy in the VM exist at the same time.
-            self.make_room(lua, needed.saturating_mul(2))?;
+            self.make_space(lua, needed.saturating_mul(2))?;
             let most = self.limit_bytes.get().saturating_sub(lua.used_memory()) / 2;
             out.reserve_exact((2 * out.capacity()).max(128).min(most).max(needed) - out.len());
         }
@@ -278,7 +278,7 @@ impl Meter {
 }
 
 /// Does `work` without the VM's own limit. Without one, mlua needs no protection against failed
-/// allocations, which is faster. `work` must check what it allocates with [`Meter::make_room`].
+/// allocations, which is faster. `work` must check what it allocates with [`Meter::make_space`].
 pub(crate) fn unlimited<T>(lua: &Lua, work: impl FnOnce() -> mlua::Result<T>) -> mlua::Result<T> {
     limited(lua, 0, work)
 }

@@ -84,7 +84,7 @@ pub struct NodeSpec {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum JoinMode {
     /// It founds the cluster.
-    Founds,
+    Bootstraps,
     /// It asks the others to be added.
     Joins,
     /// It waits until somebody adds it.
@@ -153,7 +153,7 @@ impl Cluster {
         let slot = |member: &Member| Slot {
             host: world.add_host(&member.name),
             part: if member.number <= count { Part::Node } else { Part::Spare },
-            entrance: if member.number == 1 { JoinMode::Founds } else { JoinMode::Joins },
+            entrance: if member.number == 1 { JoinMode::Bootstraps } else { JoinMode::Joins },
             name: member.name.clone(),
             generation: 0,
             starts: 0,

@@ -6,12 +6,12 @@
 
 pub mod act;
 pub mod ambush;
+pub mod area;
 pub mod effect;
 pub mod kind;
 pub mod partition;
 pub mod plan;
 pub mod profile;
-pub mod room;
 pub mod scene;
 
 pub use act::Act;

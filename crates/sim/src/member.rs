@@ -66,7 +66,7 @@ fn config(spec: &NodeSpec) -> Config {
     }
     let others = spec.members.iter().filter(|member| member.number != spec.number);
     config.entrance = match spec.entrance {
-        cluster::JoinMode::Founds => JoinMode::Bootstrap,
+        cluster::JoinMode::Bootstraps => JoinMode::Bootstrap,
         cluster::JoinMode::Joins => {
             JoinMode::Join(others.map(|member| member.addr.clone()).collect())
         }

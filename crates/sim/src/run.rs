@@ -489,7 +489,7 @@ impl<'a> Run<'a> {
         self.agenda.clear();
         self.waiting.clear();
         for host in self.cluster.hosts() {
-            self.world.disk(host).mend();
+            self.world.disk(host).repair();
             self.world.set_clock_right(host);
             self.world.resume(host);
         }

@@ -82,7 +82,7 @@ const fn place(bug: Planted) -> Place {
             Place { profile: Some("cut"), seeds: 150, properties: &["whole"] }
         }
         Planted::DoubtIgnored => Place { profile: Some("doubt"), ..everywhere },
-        Planted::StampsAhead => {
+        Planted::TimestampsAhead => {
             Place { profile: Some("power"), properties: &["lifetime"], ..everywhere }
         }
         Planted::SnapshotOverlays | Planted::SnapshotWithoutIndex => {

@@ -77,7 +77,7 @@ impl Trust {
         usual: impl FnOnce() -> Result<(), Error>,
     ) -> Result<(), Error> {
         let fields = Fields::parse(chain.own);
-        let Some(fields) = fields.filter(|it| it.is_version_1 || it.is_authority()) else {
+        let Some(fields) = fields.filter(|it| it.is_version_1 || it.is_ca()) else {
             return usual();
         };
         if !fields.is_version_1 {

@@ -165,7 +165,7 @@ impl<'a> Fields<'a> {
     }
 
     /// True if it may sign other certificates. `openssl req -x509` marks every certificate so.
-    pub(crate) fn is_authority(&self) -> bool {
+    pub(crate) fn is_ca(&self) -> bool {
         let constraints = self.extensions.get(BASIC_CONSTRAINTS);
         let flag = constraints.and_then(|value| element(element(value, SEQUENCE)?.0, BOOLEAN));
         flag.is_some_and(|(flag, _)| flag != [0])

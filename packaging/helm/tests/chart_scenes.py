@@ -152,7 +152,7 @@ def lint(api: ControlPlane) -> None:
         api.helm("template", "kv", CHART, image, f"--set={value}", refusal=refusal)
 
 
-def founding(release: Release) -> None:
+def bootstrap(release: Release) -> None:
     """three pods bootstrap one cluster, which answers under all its names"""
     notes = release.upgrade()
     password = base64.b64decode(release.api.call("GET", f"{SECRETS}/{NAME}")["data"]["password"]).decode()
@@ -329,7 +329,7 @@ def five_at_once(release: Release) -> None:
 
 
 # Each scene begins where the one before it has ended.
-SCENES = [founding, restart, lost_volume, rolling_upgrade, three_empty_pods]
+SCENES = [bootstrap, restart, lost_volume, rolling_upgrade, three_empty_pods]
 if os.environ.get("QUORATE_TEST_ALL"):
     SCENES += [scaling_down, eviction, scaling_up, reinstallation, lost_majority, restore, lost_secret, five_at_once]
 

@@ -20,11 +20,11 @@ pub(super) const HEAVY_BYTES: usize = 6 << 20;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Scenario {
     /// A new directory, a new cluster.
-    Founding,
+    Bootstrap,
     /// A directory to which somebody was about to give an identity.
     Leftovers,
     /// A founding that was interrupted.
-    HalfFounded,
+    HalfBootstrapped,
     /// A start after kill -9.
     Restart,
     /// As [`Self::Restart`], with more in the log than a start writes again: it goes on in another
@@ -48,12 +48,12 @@ impl Scenario {
     pub(super) fn play(self, walk: &mut Walk, point: Option<&Point>) -> End {
         walk.arm(point);
         match self {
-            Self::Founding | Self::Leftovers | Self::HalfFounded => {
+            Self::Bootstrap | Self::Leftovers | Self::HalfBootstrapped => {
                 walk.cluster.kill(&walk.cluster.running());
                 walk.clear();
                 match self {
                     Self::Leftovers => walk.leave("identity.tmp"),
-                    Self::HalfFounded => walk.found_half_way(point),
+                    Self::HalfBootstrapped => walk.bootstrap_half_way(point),
                     _ => {}
                 }
                 walk.cluster.restart(walk.victim);

@@ -286,7 +286,7 @@ impl Walk {
     }
 
     /// Dies where the log's first manifest is written, and is then armed for its next life.
-    pub(super) fn found_half_way(&mut self, next: Option<&Point>) {
+    pub(super) fn bootstrap_half_way(&mut self, next: Option<&Point>) {
         let here = Point { name: "log/manifest.tmp write half".to_owned(), nth: 1 };
         self.arm(Some(&here));
         self.cluster.restart(self.victim);

@@ -212,10 +212,10 @@ struct Sighting {
 }
 
 impl Age {
-    /// The age for a member whose last entry has `stamp_ms`; its uptime if there is no backup.
-    pub fn in_ms(&self, history: &History, stamp_ms: u64, uptime_ms: u64) -> u64 {
+    /// The age for a member whose last entry has `timestamp_ms`; its uptime if there is no backup.
+    pub fn in_ms(&self, history: &History, timestamp_ms: u64, uptime_ms: u64) -> u64 {
         let Some(last) = &history.last else { return uptime_ms };
-        let age_ms = stamp_ms.saturating_sub(last.at_ms);
+        let age_ms = timestamp_ms.saturating_sub(last.at_ms);
         let first = self.0.get().filter(|first| first.backup_ms == last.at_ms);
         let first = first.unwrap_or(Sighting { backup_ms: last.at_ms, age_ms, uptime_ms });
         self.0.set(Some(first));

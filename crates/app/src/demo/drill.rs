@@ -282,7 +282,7 @@ impl Drill {
     }
 
     /// True while the cluster has room for another node.
-    pub(super) fn has_room(&self) -> bool {
+    pub(super) fn has_space(&self) -> bool {
         let is_own = |member: &&Member| self.nodes.iter().any(|node| node.id == member.id);
         let others = self.members().iter().filter(|member| !is_own(member));
         self.nodes.iter().count() + others.count() < NODES_MAX
@@ -293,7 +293,7 @@ impl Drill {
     /// # Errors
     /// It is not possible now; the text gives the reason.
     pub(super) fn add(&mut self) -> Result<(), String> {
-        if !self.has_room() {
+        if !self.has_space() {
             return Err(format!("a cluster has at most {NODES_MAX} voters; remove one first"));
         }
         let is_used = |id: &str| {

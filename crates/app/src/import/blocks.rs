@@ -83,7 +83,7 @@ impl Blocks {
 
     /// Adds a command for `db`.
     pub(super) fn command(&mut self, db: u64, args: Args<'_>) -> Outcome<()> {
-        self.make_room(db, args.len(), args.payload_bytes())?;
+        self.make_space(db, args.len(), args.payload_bytes())?;
         self.end_pairs();
         put_header(&mut self.block.bytes, '*', args.len());
         args.iter_from(0).for_each(|word| put_word(&mut self.block.bytes, word));
@@ -101,7 +101,7 @@ impl Blocks {
     }
 
     /// Sends the block if more would not fit, and selects `db`.
-    fn make_room(&mut self, db: u64, args: usize, bytes: usize) -> Outcome<()> {
+    fn make_space(&mut self, db: u64, args: usize, bytes: usize) -> Outcome<()> {
         let bytes = bytes + args * BYTES_PER_ARG;
         let is_full = match self.is_in_transaction {
             true => self.bytes + bytes > BYTES_MAX || self.block.commands >= COMMANDS_MAX,
@@ -155,7 +155,7 @@ impl Sink for Blocks {
                 && key.deadline_ms.is_none()
                 && key.name.len() + value.len() <= GATHERED_BYTES_MAX
             {
-                self.make_room(key.db, 2, key.name.len() + value.len())?;
+                self.make_space(key.db, 2, key.name.len() + value.len())?;
                 put_word(&mut self.pairs, &key.name);
                 put_word(&mut self.pairs, value);
                 self.pair_count += 1;

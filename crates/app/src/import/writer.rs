@@ -47,7 +47,7 @@ impl<'a> Writer<'a> {
                 let Ok(block) = blocks.recv() else { return Ok((self.step, self.record)) };
                 self.take(block);
             }
-            while self.has_room()
+            while self.has_space()
                 && let Ok(block) = blocks.try_recv()
             {
                 self.take(block);
@@ -65,7 +65,7 @@ impl<'a> Writer<'a> {
         }
     }
 
-    fn has_room(&self) -> bool {
+    fn has_space(&self) -> bool {
         let bytes: usize = self.flying.iter().map(|(_, block)| block.bytes.len()).sum();
         self.flying.len() < FLYING_MAX && bytes < FLYING_BYTES_MAX
     }

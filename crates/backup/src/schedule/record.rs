@@ -77,12 +77,12 @@ impl Record {
         let answer = self.executor.run(self.node.call(call.expect("a command of the table")));
         self.written_at = Instant::now();
         if let Ok(Reply::Array(items)) = &answer
-            && let [Reply::Int(replaced), Reply::Int(stamp_ms)] = items.as_slice()
+            && let [Reply::Int(replaced), Reply::Int(timestamp_ms)] = items.as_slice()
         {
-            self.clock = (stamp_ms.cast_unsigned(), Instant::now());
+            self.clock = (timestamp_ms.cast_unsigned(), Instant::now());
             return (*replaced == 1).then(|| {
                 self.written = version + 1;
-                stamp_ms.cast_unsigned()
+                timestamp_ms.cast_unsigned()
             });
         }
         tracing::debug!(?answer, "the record of backups may not be written");

@@ -40,7 +40,7 @@ impl Secret {
     pub(super) fn accepted(&self) -> impl Iterator<Item = Self> {
         let other = Self { bytes: self.other.clone(), ..self.clone() };
         let both = [self.clone()].into_iter().chain((!other.is_empty()).then_some(other));
-        both.flat_map(|secret| [secret.clone(), secret.twin()])
+        both.flat_map(|secret| [secret.clone(), secret.other_spelling()])
     }
 
     /// Encrypts connections between members that share this secret.
@@ -57,7 +57,7 @@ impl Secret {
 
     /// The same secret with a byte-order mark if this one has none, and without it otherwise.
     /// Members of older versions include the mark in the secret, so it can't simply be ignored.
-    fn twin(&self) -> Self {
+    fn other_spelling(&self) -> Self {
         const MARK: &[u8] = b"\xef\xbb\xbf";
         let bytes = match self.bytes.strip_prefix(MARK) {
             Some(rest) => Bytes::copy_from_slice(rest.trim_ascii()),
@@ -122,7 +122,10 @@ mod tests {
     #[test]
     fn a_byte_order_mark_makes_a_twin_and_no_other_secret() {
         let (plain, marked) = (Secret::new(b"s3cret"), Secret::new(b"\xef\xbb\xbfs3cret\r\n"));
-        assert_eq!((plain.twin().bytes, marked.twin().bytes), (marked.bytes, plain.bytes));
-        assert!(Secret::default().twin().is_empty());
+        assert_eq!(
+            (plain.other_spelling().bytes, marked.other_spelling().bytes),
+            (marked.bytes, plain.bytes)
+        );
+        assert!(Secret::default().other_spelling().is_empty());
     }
 }

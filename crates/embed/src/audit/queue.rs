@@ -70,7 +70,7 @@ impl Queue {
     }
 
     /// True if an administrator's request may begin.
-    pub(super) fn has_room(&self) -> bool {
+    pub(super) fn has_space(&self) -> bool {
         self.lines.len() < ADMINISTRATION_BYTES_MAX
     }
 

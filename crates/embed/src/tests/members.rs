@@ -10,7 +10,7 @@ fn builder(network: &Network, name: &str) -> Builder {
     Builder::new(name).network(network)
 }
 
-async fn founder(network: &Network) -> Node {
+async fn first_node(network: &Network) -> Node {
     builder(network, "n1").bootstrap().start().await.unwrap()
 }
 
@@ -30,7 +30,7 @@ fn assert_rejected(outcome: Result<(), Error>, words: &str) {
 fn a_node_is_started_as_a_learner_and_reads_what_was_written() {
     run(async {
         let network = Network::new();
-        let n1 = founder(&network).await;
+        let n1 = first_node(&network).await;
         n1.store().set("k", "v").await.unwrap();
         let learner = builder(&network, "n2").join(["n1"]).learner().start().await.unwrap();
         assert_eq!(learner.store().get("k").await.unwrap().unwrap(), "v");
@@ -46,7 +46,7 @@ fn a_node_is_started_as_a_learner_and_reads_what_was_written() {
 fn a_call_about_a_member_returns_when_it_is_so() {
     run(async {
         let network = Network::new();
-        let n1 = founder(&network).await;
+        let n1 = first_node(&network).await;
         let _n2 = builder(&network, "n2").start().await.unwrap();
         let _n3 = builder(&network, "n3").start().await.unwrap();
         let store = n1.store().timeout(LONG);
@@ -68,7 +68,7 @@ fn a_call_about_a_member_returns_when_it_is_so() {
 fn a_learner_that_is_there_takes_a_voters_place() {
     run(async {
         let network = Network::new();
-        let n1 = founder(&network).await;
+        let n1 = first_node(&network).await;
         let n2 = builder(&network, "n2").join(["n1"]).start().await.unwrap();
         let _n3 = builder(&network, "n3").join(["n1"]).start().await.unwrap();
         let _n4 = builder(&network, "n4").join(["n1"]).learner().start().await.unwrap();
@@ -83,7 +83,7 @@ fn a_learner_that_is_there_takes_a_voters_place() {
 fn an_empty_node_takes_the_place_of_the_member_of_its_name_when_told_or_by_itself() {
     run(async {
         let network = Network::new();
-        let n1 = founder(&network).await;
+        let n1 = first_node(&network).await;
         let _n2 = builder(&network, "n2").join(["n1"]).start().await.unwrap();
         let n3 = builder(&network, "n3").join(["n1"]).start().await.unwrap();
         let store = n1.store().timeout(LONG);
@@ -106,7 +106,7 @@ fn an_empty_node_takes_the_place_of_the_member_of_its_name_when_told_or_by_itsel
 fn a_voter_takes_nobodys_place_and_is_made_no_learner_by_adding_it_and_that_is_said() {
     run(async {
         let network = Network::new();
-        let n1 = founder(&network).await;
+        let n1 = first_node(&network).await;
         let _n2 = builder(&network, "n2").join(["n1"]).start().await.unwrap();
         let n3 = builder(&network, "n3").join(["n1"]).start().await.unwrap();
         for store in [n1.store(), n3.store()] {
@@ -142,7 +142,7 @@ fn a_call_about_members_ends_with_its_timeout() {
 fn a_node_that_is_refused_for_good_ends_at_once_and_says_why() {
     run(async {
         let network = Network::new();
-        let n1 = founder(&network).await;
+        let n1 = first_node(&network).await;
         let n2 = builder(&network, "n2").join(["n1"]).start().await.unwrap();
         n1.store().timeout(LONG).remove_member("n2").await.unwrap();
         drop(n2);

@@ -176,7 +176,7 @@ impl Inner {
 
     /// Merges or refills child `at`, which has too few children or records, with the help of a
     /// neighbour.
-    pub(super) fn mend(&mut self, at: usize, books: &mut Books) {
+    pub(super) fn rebalance(&mut self, at: usize, books: &mut Books) {
         // Invariant: there are at least two children (asserted above, and ensured by where nodes
         // are split).
         let left_at = if at + 1 < self.len() { at } else { at - 1 };

@@ -377,7 +377,7 @@ fn a_twin_and_its_views_show_the_state_from_before_a_batch_that_another_thread_w
     let mut engine = MemoryEngine::new();
     engine.put(b"k", Bytes::from_static(b"old")).unwrap();
     engine.write(1).unwrap();
-    let twin = engine.twin().unwrap();
+    let copy = engine.read_only_copy().unwrap();
     let engine = std::thread::scope(|scope| {
         let written = scope.spawn(move || {
             for number in 0..10_000_u32 {
@@ -388,9 +388,9 @@ fn a_twin_and_its_views_show_the_state_from_before_a_batch_that_another_thread_w
             engine
         });
         for _ in 0..1000 {
-            let view = twin.view();
-            assert_eq!((view.applied(), twin.applied()), (1, 1));
-            for reader in [&*view as &dyn crate::engine::Reader, &*twin] {
+            let view = copy.view();
+            assert_eq!((view.applied(), copy.applied()), (1, 1));
+            for reader in [&*view as &dyn crate::engine::Reader, &*copy] {
                 assert_eq!(reader.get(b"k").unwrap().as_deref(), Some(&b"old"[..]));
                 assert_eq!(reader.first(b"", b"j").unwrap(), None);
                 assert_eq!(reader.last(b"", b"j").unwrap(), None);
@@ -399,5 +399,5 @@ fn a_twin_and_its_views_show_the_state_from_before_a_batch_that_another_thread_w
         written.join().unwrap()
     });
     assert_eq!(engine.get(b"k").unwrap().as_deref(), Some(&b"new"[..]));
-    assert_eq!((twin.stats().records, engine.stats().records), (1, 10_001));
+    assert_eq!((copy.stats().records, engine.stats().records), (1, 10_001));
 }

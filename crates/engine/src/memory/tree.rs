@@ -417,7 +417,7 @@ fn remove_below(node: &mut SharedNode, mut path: Path, count: usize, books: &mut
     match own(node, books) {
         Node::Inner(inner) => {
             if remove_below(inner.child_mut(at), path, count, books) {
-                inner.mend(at, books);
+                inner.rebalance(at, books);
             }
             inner.is_scant()
         }

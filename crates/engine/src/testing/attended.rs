@@ -182,8 +182,8 @@ impl<E: Engine> Engine for Attended<E> {
         self.engine.view()
     }
 
-    fn twin(&self) -> Option<Box<dyn Engine>> {
-        self.engine.twin()
+    fn read_only_copy(&self) -> Option<Box<dyn Engine>> {
+        self.engine.read_only_copy()
     }
 
     fn reset(&mut self) {

@@ -240,8 +240,11 @@ impl<A: Engine, B: Engine> Engine for MirrorEngine<A, B> {
         Box::new(MirrorView { first: self.both.first.view(), second: self.both.second.view() })
     }
 
-    fn twin(&self) -> Option<Box<dyn Engine>> {
-        let both = Both { first: self.both.first.twin()?, second: self.both.second.twin()? };
+    fn read_only_copy(&self) -> Option<Box<dyn Engine>> {
+        let both = Both {
+            first: self.both.first.read_only_copy()?,
+            second: self.both.second.read_only_copy()?,
+        };
         Some(Box::new(MirrorEngine { both, plain: self.plain.clone() }))
     }
 

@@ -332,7 +332,7 @@ pub fn a_twin_stays_as_it_was(open: Open<'_>) {
     let mut model = Model::new();
     let mut dice = Dice::new(7);
     for applied in 1..=60 {
-        let twin = engine.twin();
+        let copy = engine.read_only_copy();
         let before = model.clone();
         for _ in 0..20 {
             let (key, value) = (dice.key(), dice.value());
@@ -345,13 +345,13 @@ pub fn a_twin_stays_as_it_was(open: Open<'_>) {
             }
         }
         engine.write(applied).expect("write");
-        let Some(twin) = twin else { return };
-        assert_eq!((twin.applied(), twin.view().applied()), (applied - 1, applied - 1));
+        let Some(copy) = copy else { return };
+        assert_eq!((copy.applied(), copy.view().applied()), (applied - 1, applied - 1));
         let what = || format!("the twin of {}", applied - 1);
-        assert_same(&twin, &before, &what);
-        assert_same(&*twin.view(), &before, &what);
+        assert_same(&copy, &before, &what);
+        assert_same(&*copy.view(), &before, &what);
         for key in before.keys().chain(model.keys()) {
-            match twin.resident().get(key) {
+            match copy.resident().get(key) {
                 Err(EngineError::Cold) => {}
                 found => {
                     let found = found.expect("get").map(Found::into_bytes);
@@ -359,7 +359,7 @@ pub fn a_twin_stays_as_it_was(open: Open<'_>) {
                 }
             }
         }
-        drop(twin);
+        drop(copy);
         assert_same(engine.as_ref(), &model, &|| "the engine itself".into());
     }
 }

@@ -5,7 +5,7 @@ use quorate_api::status::MemberStatus;
 use quorate_api::{Figures, Status};
 
 /// The time by which keys expire may differ this much from the wall clock before it is reported.
-const STAMPS_APART_MS: u64 = 5_000;
+const TIMESTAMPS_APART_MS: u64 = 5_000;
 
 /// A member, as the node knows it.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -212,9 +212,9 @@ impl Report {
     }
 
     /// The leader's wall clock and the time by which keys expire, if they differ; and what to do.
-    pub fn stamps_apart(&self) -> Option<(String, String)> {
+    pub fn timestamps_apart(&self) -> Option<(String, String)> {
         let ahead_ms = self.clock_ahead_ms;
-        if !self.is_leaders() || ahead_ms.unsigned_abs() <= STAMPS_APART_MS {
+        if !self.is_leaders() || ahead_ms.unsigned_abs() <= TIMESTAMPS_APART_MS {
             return None;
         }
         let minutes = ahead_ms.unsigned_abs().div_ceil(60_000);

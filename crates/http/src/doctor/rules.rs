@@ -27,7 +27,7 @@ pub fn of_cluster(from: &Report, answered: &[&Report], known: &[Clock<'_>]) -> V
 /// The findings about one member.
 pub fn of_member(report: &Report) -> Vec<Finding> {
     let mut findings = Vec::new();
-    if let Some((found, advice)) = report.stamps_apart() {
+    if let Some((found, advice)) = report.timestamps_apart() {
         findings.push(Finding::new("time to live", State::Wrong, found, advice));
     }
     if let Some((found, advice)) = report.split() {

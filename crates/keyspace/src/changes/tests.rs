@@ -63,11 +63,11 @@ fn an_entry_on_a_lane_leaves_a_gap_only_if_the_first_listener_came_meanwhile() {
         if listens_before {
             play.keyspace.listen(0, b"other");
         }
-        let mut twin = play.keyspace.twin().expect("the memory engine has twins");
-        play.keyspace.lend_listeners(&mut twin);
-        twin.listen(0, b"k");
+        let mut copy = play.keyspace.read_only_copy().expect("the memory engine has twins");
+        play.keyspace.lend_listeners(&mut copy);
+        copy.listen(0, b"k");
         play.run("SET k v");
-        play.keyspace.take_listeners_back(&mut twin);
+        play.keyspace.take_listeners_back(&mut copy);
         assert_eq!(taken(&mut play), expected);
         assert_eq!(run(&mut play, &["SET l v", "DEL k"]), "Removed 0 k");
     }

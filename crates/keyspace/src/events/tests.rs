@@ -55,10 +55,10 @@ fn what_a_long_entry_does_is_told_when_its_state_comes_back() {
     let mut play = heard();
     play.say("SET k v");
     assert_eq!(play.events(), "new k, set k");
-    let mut twin = play.keyspace.twin().expect("the memory engine has twins");
-    play.keyspace.lend_listeners(&mut twin);
-    assert_eq!(twin.key_events(), play.keyspace.key_events());
+    let mut copy = play.keyspace.read_only_copy().expect("the memory engine has twins");
+    play.keyspace.lend_listeners(&mut copy);
+    assert_eq!(copy.key_events(), play.keyspace.key_events());
     play.say("DEL k");
-    play.keyspace.take_listeners_back(&mut twin);
+    play.keyspace.take_listeners_back(&mut copy);
     assert_eq!(play.events(), "del k");
 }

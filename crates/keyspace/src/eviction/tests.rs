@@ -27,7 +27,7 @@ fn say(play: &mut Play, line: &str) -> String {
         .unwrap()
     {
         Read::Reply(reply) => show(&reply),
-        Read::NeedsStamp(_) => unreachable!("no time has passed"),
+        Read::NeedsTimestamp(_) => unreachable!("no time has passed"),
     }
 }
 

@@ -65,10 +65,10 @@ impl Conditions {
 /// EXPIRE, PEXPIRE, EXPIREAT, PEXPIREAT key time [NX | XX | GT | LT].
 pub(crate) fn expire(on: &mut Applying<'_>, id: CommandId, args: Args<'_>) -> Outcome {
     let (unit, origin) = match id {
-        CommandId::Pexpire => (Unit::Milliseconds, Origin::Stamp),
+        CommandId::Pexpire => (Unit::Milliseconds, Origin::Timestamp),
         CommandId::Expireat => (Unit::Seconds, Origin::Epoch),
         CommandId::Pexpireat => (Unit::Milliseconds, Origin::Epoch),
-        _ => (Unit::Seconds, Origin::Stamp),
+        _ => (Unit::Seconds, Origin::Timestamp),
     };
     let conditions = Conditions::parse(args.iter_from(3))?;
     let when = Time { text: args.at(2), unit, origin }.any(on.now_ms, on.name)?;

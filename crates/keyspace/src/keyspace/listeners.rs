@@ -43,13 +43,13 @@ impl Keyspace {
         self.store.changes.replace(&mut old.store.changes);
     }
 
-    /// Leaves the listeners with `twin`, while this state applies an entry on another thread.
-    pub fn lend_listeners(&mut self, twin: &mut Self) {
-        self.store.changes.lend_listeners(&mut twin.store.changes);
+    /// Leaves the listeners with `copy`, while this state applies an entry on another thread.
+    pub fn lend_listeners(&mut self, copy: &mut Self) {
+        self.store.changes.lend_listeners(&mut copy.store.changes);
     }
 
     /// Ends what [`Keyspace::lend_listeners`] began.
-    pub fn take_listeners_back(&mut self, twin: &mut Self) {
-        self.store.changes.take_listeners_back(&mut twin.store.changes);
+    pub fn take_listeners_back(&mut self, copy: &mut Self) {
+        self.store.changes.take_listeners_back(&mut copy.store.changes);
     }
 }

@@ -18,7 +18,7 @@ pub enum Read {
     Reply(Reply),
     /// A key was met whose expiry lies between the applied stamp and the time of the read. An entry
     /// with a stamp not below this must be applied first; then ask again.
-    NeedsStamp(u64),
+    NeedsTimestamp(u64),
 }
 
 impl Keyspace {
@@ -62,7 +62,7 @@ impl Keyspace {
         spec: &'static Spec,
         args: Args<'_>,
     ) -> Result<Read, EngineError> {
-        self.state(budget).read(self.stamp_ms(), db, spec, args, |_| ())
+        self.state(budget).read(self.timestamp_ms(), db, spec, args, |_| ())
     }
 
     /// As [`Keyspace::read_quietly`], for what no command tells.
@@ -72,7 +72,7 @@ impl Keyspace {
         db: u8,
         look: impl FnOnce(&Reading<'_>) -> Result<T, EngineError>,
     ) -> Result<T, EngineError> {
-        self.state(budget).look(self.stamp_ms(), db, "", look)
+        self.state(budget).look(self.timestamp_ms(), db, "", look)
     }
 
     fn state<'a>(&'a self, budget: &'a Budget) -> StateRead<'a> {
@@ -85,7 +85,7 @@ impl Keyspace {
             meter: self.store.meter(),
             copies: &self.copies,
             databases: self.store.databases.get(),
-            stamp_ms: self.stamp_ms(),
+            timestamp_ms: self.timestamp_ms(),
             usage: self.store.eviction.usage.as_deref(),
             applied: self.applied(),
             draw,
@@ -138,7 +138,7 @@ impl Keyspace {
         [seen, draw]: [u64; 2],
         usage: Option<&Usage>,
     ) -> Result<Reply, EngineError> {
-        let Moment { stamp_ms: now_ms, seed, .. } = self.entry().moment;
+        let Moment { timestamp_ms: now_ms, seed, .. } = self.entry().moment;
         let reader = Budgeted::new(self.engine(), budget, self.store.meter(), &self.copies);
         let reading = Reading {
             reader: &reader,
@@ -146,7 +146,7 @@ impl Keyspace {
             copies: &self.copies,
             databases: self.store.databases.get(),
             db,
-            stamp_ms: now_ms,
+            timestamp_ms: now_ms,
             now_ms,
             seen,
             chance: [seed ^ draw, seen],
@@ -169,7 +169,7 @@ impl Keyspace {
         let draw = self.draws.get().wrapping_add(1);
         self.draws.set(draw);
         let databases = self.store.databases.get().clone();
-        Frozen::new(self.view(), databases, self.store.eviction.clone(), self.stamp_ms(), draw)
+        Frozen::new(self.view(), databases, self.store.eviction.clone(), self.timestamp_ms(), draw)
     }
 
     fn count(&self, met: &Met, db: u8, spec: &Spec, args: Args<'_>) {

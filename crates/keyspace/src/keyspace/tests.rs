@@ -79,7 +79,7 @@ fn a_stamp_never_goes_backwards() {
     play.run("SET k v PX 100");
     play.now_ms -= 50_000;
     play.run("SET l v PX 100");
-    assert_eq!(play.keyspace.stamp_ms(), START_MS);
+    assert_eq!(play.keyspace.timestamp_ms(), START_MS);
     let expires = (START_MS + 100).to_string();
     assert_eq!(play.say("PEXPIRETIME l"), expires);
 }
@@ -110,7 +110,7 @@ fn a_read_that_crosses_an_expiry_asks_for_its_stamp() {
         play.now_ms = START_MS + at;
         let needs = match play.read(line) {
             Read::Reply(_) => None,
-            Read::NeedsStamp(stamp_ms) => Some(stamp_ms),
+            Read::NeedsTimestamp(timestamp_ms) => Some(timestamp_ms),
         };
         assert_eq!(needs, needed, "{line} after {at} ms");
     }
@@ -327,7 +327,7 @@ fn stopping_an_export_stops_it() {
 fn a_look_within_an_entry_sees_what_is_applied_so_far_and_leaves_no_trace() {
     let play = |looks: bool| {
         let (mut keyspace, mut seen) = (Keyspace::open(engine()).unwrap(), Vec::new());
-        keyspace.begin(Moment { index: 1, stamp_ms: START_MS, seed: 1 });
+        keyspace.begin(Moment { index: 1, timestamp_ms: START_MS, seed: 1 });
         for line in ["SET k 1 PX 100", "INCR k", "DEL k", "SET l 1"] {
             let mut look = |line| {
                 let (spec, args) = args(line);

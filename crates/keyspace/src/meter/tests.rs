@@ -21,8 +21,8 @@ fn large() -> Play {
 
 /// Begins the next entry, and applies `lines` in it.
 fn apply(keyspace: &mut Keyspace, lines: &[&str]) -> Result<Vec<Reply>, EngineError> {
-    let (index, stamp_ms) = (keyspace.applied() + 1, keyspace.stamp_ms());
-    keyspace.begin(Moment { index, stamp_ms, seed: 7 });
+    let (index, timestamp_ms) = (keyspace.applied() + 1, keyspace.timestamp_ms());
+    keyspace.begin(Moment { index, timestamp_ms, seed: 7 });
     let apply = |line: &&str| {
         let args = OwnedArgs::new(line.split(' '));
         keyspace.apply(0, command::lookup(args.as_args().at(0)).unwrap(), args.as_args())

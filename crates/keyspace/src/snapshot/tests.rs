@@ -51,7 +51,7 @@ fn pieces_may_be_of_any_size() {
         let keyspace = restore(&stream, piece_bytes).expect("restored");
         assert_eq!(keyspace.digest(), play.keyspace.digest());
         assert_eq!(keyspace.applied(), play.keyspace.applied());
-        assert_eq!(keyspace.stamp_ms(), play.keyspace.stamp_ms());
+        assert_eq!(keyspace.timestamp_ms(), play.keyspace.timestamp_ms());
         let again = Play { keyspace, ..Play::default() };
         assert!(again.snapshot() == stream);
     }

@@ -201,11 +201,11 @@ fn plan(
         Some(Ok(options)) => (options.db.unwrap_or(db), options.replace),
         Some(Err(_)) => return Ok(Planned::StoresNothing),
     };
-    let stamp_ms = keyspace.stamp_ms();
+    let timestamp_ms = keyspace.timestamp_ms();
     // Order matters: the destination may be one of the sources.
-    let versions = super::versions(&keyspace.store, db, stamp_ms, sources(spec, args))?;
+    let versions = super::versions(&keyspace.store, db, timestamp_ms, sources(spec, args))?;
     let Some(versions) = versions else { return Ok(Planned::AsItIs) };
-    keyspace.begin(Moment { index: keyspace.applied() + 1, stamp_ms, seed: 0 });
+    keyspace.begin(Moment { index: keyspace.applied() + 1, timestamp_ms, seed: 0 });
     let reply = keyspace.apply(db, spec, args)?;
     if reply == too_large() {
         return Ok(Planned::Refused(reply));

@@ -31,7 +31,7 @@ impl Store {
 
     /// True when `old` can get `head` without being written anew.
     pub(crate) fn can_replace_head(&self, old: &Record<'_>, head: &Head) -> bool {
-        let fits = old.head().has_room() || head.expire_ms.is_none();
+        let fits = old.head().has_space() || head.expire_ms.is_none();
         old.is_long_string() && fits && self.format >= PATCH_FORMAT
     }
 
@@ -47,7 +47,7 @@ impl Store {
         let (brief, before) = (*old.brief(), *old.head());
         // Order matters: what somebody else holds is copied.
         drop(old);
-        self.make_room(place, Some(&brief), &Brief::of_whole(head))?;
+        self.make_space(place, Some(&brief), &Brief::of_whole(head))?;
         self.patch(place, &before, head, patches)
     }
 
@@ -65,7 +65,7 @@ impl Store {
         self.digest.rename(from.meta.as_slice(), to.meta.as_slice());
         self.engine.rename(from.meta.as_slice(), to.meta.as_slice())?;
         self.remove(from, &brief, Elements::Keep, head.revision)?;
-        self.make_room(to, replaced, &brief)?;
+        self.make_space(to, replaced, &brief)?;
         self.patch(to, &before, head, &[])
     }
 
@@ -78,7 +78,7 @@ impl Store {
         patches: &[Patch<'_>],
     ) -> Result<(), EngineError> {
         let (key, mut front) = (place.meta.as_slice(), Vec::new());
-        Head { keeps_room: before.has_room(), ..head }.put(&mut front);
+        Head { keeps_room: before.has_space(), ..head }.put(&mut front);
         let mut all = vec![Patch { offset: 0, bytes: &front }];
         all.extend(patches.iter().map(|it| Patch { offset: front.len() + it.offset, ..*it }));
         if self.format >= PATCH_FORMAT {

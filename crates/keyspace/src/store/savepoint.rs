@@ -67,9 +67,9 @@ impl Store {
         } = self;
         *savepoint = Some(Savepoint {
             digest: *digest,
-            databases: databases.twin(),
-            housekeeping: housekeeping.twin(),
-            once: once.twin(),
+            databases: databases.read_only_copy(),
+            housekeeping: housekeeping.read_only_copy(),
+            once: once.read_only_copy(),
             users: Arc::clone(users),
             eviction: eviction.clone(),
             backups: backups.clone(),

@@ -51,7 +51,7 @@ fn line(dice: &mut Dice) -> String {
 
 fn moment(play: &Play) -> Moment {
     let index = play.keyspace.applied() + 1;
-    Moment { index, stamp_ms: play.now_ms, seed: index ^ 0x5eed }
+    Moment { index, timestamp_ms: play.now_ms, seed: index ^ 0x5eed }
 }
 
 /// Tries `lines` out as the next entry: those that belong into it with their replies, and the
@@ -111,7 +111,7 @@ fn a_script_that_draws_twice_draws_anew() {
     let spec = command::lookup(b"RANDOMKEY").unwrap();
     let args = OwnedArgs::new(["RANDOMKEY"]);
     let mut drawn = play.keyspace.try_out(|keyspace| {
-        keyspace.begin(Moment { index: 65, stamp_ms: START_MS, seed: 1 });
+        keyspace.begin(Moment { index: 65, timestamp_ms: START_MS, seed: 1 });
         let budget = Budget::of_an_entry();
         let mut draw = |n| {
             let tried = keyspace.try_command(&budget, 0, spec, args.as_args(), n);

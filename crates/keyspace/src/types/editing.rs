@@ -200,7 +200,7 @@ impl<'k> Editing<'k> {
             }
             Form::Spread(_) => (None, 0),
         };
-        self.make_room(
+        self.make_space(
             on,
             added,
             replaced.as_ref().map_or(0, ExactSizeIterator::len),
@@ -316,7 +316,7 @@ impl<'k> Editing<'k> {
 
     /// Moves the elements to records of their own if they would not fit into one record any more:
     /// with one more element, or with one that replaces `freed` bytes.
-    fn make_room(
+    fn make_space(
         &mut self,
         on: &mut Applying<'_>,
         added: usize,

@@ -19,7 +19,7 @@ pub(crate) struct Data {
 
 fn begin(keyspace: &mut Keyspace) {
     let index = keyspace.applied() + 1;
-    keyspace.begin(Moment { index, stamp_ms: 10 * index, seed: index });
+    keyspace.begin(Moment { index, timestamp_ms: 10 * index, seed: index });
 }
 
 fn call(line: &str) -> (&'static Spec, OwnedArgs) {

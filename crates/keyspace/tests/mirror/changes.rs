@@ -6,7 +6,7 @@ use quorate_api::{CommandId, OwnedCall, Reply};
 use quorate_engine::MemoryEngine;
 use quorate_keyspace::{Budget, CLUSTER_FORMAT, Change, DbKey, KeyChange, Keyspace, Moment, Read};
 
-use super::{Dice, SEED, any_command, apply, call, number_of, stamp_of};
+use super::{Dice, SEED, any_command, apply, call, number_of, timestamp_of};
 
 fn seed() -> u64 {
     let now = std::time::SystemTime::now().duration_since(std::time::UNIX_EPOCH).unwrap();
@@ -25,7 +25,7 @@ fn read(keyspace: &Keyspace, db: u8, words: &[&[u8]]) -> Reply {
     let OwnedCall { spec, args, .. } = OwnedCall::new(words).unwrap();
     match keyspace.read(&Budget::of_an_entry(), 0, db, spec, args.as_args()).unwrap() {
         Read::Reply(reply) => reply,
-        Read::NeedsStamp(_) => unreachable!("the read has the time of the last entry"),
+        Read::NeedsTimestamp(_) => unreachable!("the read has the time of the last entry"),
     }
 }
 
@@ -73,7 +73,7 @@ fn a_copy_that_follows_the_changes_of_a_random_run_has_the_same_state() {
             }
         }
         // Reads hide what has expired before it is removed.
-        if keyspace.next_expiry_ms().unwrap().is_some_and(|time| time <= keyspace.stamp_ms())
+        if keyspace.next_expiry_ms().unwrap().is_some_and(|time| time <= keyspace.timestamp_ms())
             || !index.is_multiple_of(5)
         {
             continue;
@@ -92,14 +92,14 @@ fn every_write_of_a_key_names_an_event_for_it() {
     let (mut dice, mut keyspace) = (Dice(seed()), listened_to());
     let all_events = OwnedCall::new(["KEY.EVENTS", "EA"]).unwrap();
     for index in 1..=6000 {
-        keyspace.begin(Moment { index, stamp_ms: stamp_of(index), seed: dice.roll() });
+        keyspace.begin(Moment { index, timestamp_ms: timestamp_of(index), seed: dice.roll() });
         if index == 1 {
             keyspace.system_put(CLUSTER_FORMAT, vec![3].into()).unwrap();
             keyspace.apply(0, all_events.spec, all_events.args.as_args()).unwrap();
         }
         let spec = any_command(true, &mut dice);
         if spec.id != CommandId::KeyEvents {
-            keyspace.apply(0, spec, call(spec, stamp_of(index), &mut dice).as_args()).unwrap();
+            keyspace.apply(0, spec, call(spec, timestamp_of(index), &mut dice).as_args()).unwrap();
         }
         keyspace.finish().unwrap();
         let changes = keyspace.take_changes();

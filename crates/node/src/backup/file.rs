@@ -48,7 +48,7 @@ pub struct Header {
     /// That one's term.
     pub term: Term,
     /// The leader's clock at the last entry that carried it, Unix milliseconds.
-    pub stamp_ms: u64,
+    pub timestamp_ms: u64,
     /// The creation time by the node's clock, in Unix milliseconds; 0 if unknown.
     pub taken_ms: u64,
 }
@@ -86,7 +86,7 @@ impl Header {
             self.group,
             self.index.0,
             self.term.0,
-            self.stamp_ms,
+            self.timestamp_ms,
             // The base of an increment.
             0,
             self.taken_ms,
@@ -114,7 +114,7 @@ impl Header {
             group: number()?,
             index: Index(number()?),
             term: Term(number()?),
-            stamp_ms: number()?,
+            timestamp_ms: number()?,
             taken_ms: 0,
         };
         if number()? != 0 {
@@ -211,7 +211,7 @@ impl<'a> Unpacker<'a> {
             group: 0,
             index: Index(0),
             term: Term(0),
-            stamp_ms: 0,
+            timestamp_ms: 0,
             taken_ms: 0,
         };
         let mut unpacker = Self {
@@ -330,7 +330,7 @@ mod tests {
             group: 1,
             index: Index(300),
             term: Term(2),
-            stamp_ms: 9,
+            timestamp_ms: 9,
             taken_ms: 10,
         }
     }

@@ -128,10 +128,10 @@ pub(crate) async fn back_up(
         let Some(term) = group.term_at(index).or(mark) else {
             return Err(Error::not_applied("a snapshot is being installed"));
         };
-        let stamp_ms = driver.replica.keyspace().stamp_ms();
+        let timestamp_ms = driver.replica.keyspace().timestamp_ms();
         let cluster = driver.local.identity.cluster;
         let taken_ms = driver.local.env.clock.wall_ms();
-        let header = Header { cluster, group: GROUP.0, index, term, stamp_ms, taken_ms };
+        let header = Header { cluster, group: GROUP.0, index, term, timestamp_ms, taken_ms };
         (header, driver.replica.keyspace().view())
     };
     let failed = |error: std::io::Error| Error::not_applied(format!("begin a backup: {error}"));

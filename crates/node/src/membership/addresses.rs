@@ -37,7 +37,7 @@ pub(crate) struct AddressBook {
     pub(super) departing: Vec<((NodeId, u64, String), Mono)>,
     /// The client and peer addresses of founders, by instance, until the leader has put them into
     /// the table.
-    founders: BTreeMap<u64, (String, String)>,
+    initial_members: BTreeMap<u64, (String, String)>,
     /// Forgets the subscriptions of members whose links are dropped.
     channels: Hub,
     /// The connections to the other members.
@@ -50,13 +50,14 @@ impl AddressBook {
     }
 
     /// Remembers where the nodes are that may become founders.
-    pub(crate) fn note_founders(&mut self, founders: &[&NodeInfo]) {
-        if self.founders.len() >= MEMBERS_MAX {
+    pub(crate) fn note_initial_members(&mut self, initial_members: &[&NodeInfo]) {
+        if self.initial_members.len() >= MEMBERS_MAX {
             // A node that loses its disk again and again comes with a new instance each time.
-            self.founders.clear();
+            self.initial_members.clear();
         }
-        for info in founders {
-            self.founders.insert(info.instance, (info.client_addr.clone(), info.peer_addr.clone()));
+        for info in initial_members {
+            self.initial_members
+                .insert(info.instance, (info.client_addr.clone(), info.peer_addr.clone()));
         }
     }
 
@@ -119,7 +120,7 @@ impl AddressBook {
         }
         match self.moved.get(&node).filter(|info| info.instance == member.instance) {
             Some(info) => (info.client_addr.clone(), info.peer_addr.clone()),
-            None => self.founders.get(&member.instance).cloned().unwrap_or_default(),
+            None => self.initial_members.get(&member.instance).cloned().unwrap_or_default(),
         }
     }
 

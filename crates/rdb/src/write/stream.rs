@@ -19,9 +19,9 @@ pub(super) fn nodes(mut entries: &[Entry]) -> impl Iterator<Item = &[Entry]> {
     std::iter::from_fn(move || {
         let mut fill = Fill::default();
         let fits = |entry: &&Entry| {
-            let has_room = !fill.is_full();
+            let has_space = !fill.is_full();
             fill.add(entry.fields.iter().map(Vec::len).sum());
-            has_room
+            has_space
         };
         let count = entries.iter().take(NODE_ENTRIES_MAX).take_while(fits).count();
         entries.split_off(..count).filter(|node| !node.is_empty())

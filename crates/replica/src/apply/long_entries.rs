@@ -53,10 +53,10 @@ impl Replica {
     }
 
     fn apply_on_lane(&mut self, entry: Committed, placed: Vec<Interposed>) -> Result<(), Stop> {
-        let Some(twin) = self.machine.twin() else { return self.apply(&entry, &placed) };
+        let Some(copy) = self.machine.read_only_copy() else { return self.apply(&entry, &placed) };
         tracing::debug!(index = entry.index.0, "a long entry");
         self.note_spent();
-        let mut machine = std::mem::replace(&mut self.machine, twin);
+        let mut machine = std::mem::replace(&mut self.machine, copy);
         machine.keyspace_mut().lend_listeners(self.machine.keyspace_mut());
         self.apply_queue.on_lane = Some(entry.clone());
         let is_ours = |one: &Proposed| (one.index, one.term) == (entry.index, entry.term);
@@ -83,10 +83,10 @@ impl Replica {
             return Ok(());
         }
         self.note_spent();
-        self.apply_by(&entry, |twin, out| {
-            machine.keyspace_mut().take_counts(twin.keyspace());
-            machine.keyspace_mut().take_listeners_back(twin.keyspace_mut());
-            *twin = machine;
+        self.apply_by(&entry, |copy, out| {
+            machine.keyspace_mut().take_counts(copy.keyspace());
+            machine.keyspace_mut().take_listeners_back(copy.keyspace_mut());
+            *copy = machine;
             answers.into_iter().for_each(|(owner, told)| out(owner, told));
             applied
         })?;

@@ -131,8 +131,8 @@ impl Machine {
     }
 
     /// The same state for reading, while this one is on a lane; `None` if the engine has no twin.
-    pub(crate) fn twin(&self) -> Option<Self> {
-        self.keyspace.twin().map(|keyspace| Self {
+    pub(crate) fn read_only_copy(&self) -> Option<Self> {
+        self.keyspace.read_only_copy().map(|keyspace| Self {
             keyspace,
             catalog: self.catalog.clone(),
             configuration: self.configuration.clone(),
@@ -230,14 +230,14 @@ impl Machine {
 
     /// The first entry of a new cluster: its founders, all of them voters. Not a log entry; it
     /// becomes the first snapshot. The same for each of them.
-    pub fn found(
+    pub fn bootstrap(
         &mut self,
-        founders: &[(NodeId, members::Member)],
+        initial_members: &[(NodeId, members::Member)],
         format: u64,
     ) -> Result<(), ApplyError> {
-        self.keyspace.begin(Moment { index: 1, stamp_ms: 0, seed: 0 });
-        self.catalog.found(&mut self.keyspace, founders)?;
-        let voters = founders.iter().map(|(node, _)| *node).collect();
+        self.keyspace.begin(Moment { index: 1, timestamp_ms: 0, seed: 0 });
+        self.catalog.bootstrap(&mut self.keyspace, initial_members)?;
+        let voters = initial_members.iter().map(|(node, _)| *node).collect();
         self.configuration = Configuration { voters, ..Configuration::default() };
         self.save_configuration()?;
         self.catalog.raise_format(&mut self.keyspace, format)?;
@@ -256,7 +256,7 @@ impl Machine {
         index: Index,
         note: Bytes,
     ) -> Result<Option<NodeId>, ApplyError> {
-        self.keyspace.begin_beyond(Moment { index: index.0, stamp_ms: 0, seed: 0 });
+        self.keyspace.begin_beyond(Moment { index: index.0, timestamp_ms: 0, seed: 0 });
         let successor = self.catalog.recover(&mut self.keyspace, node)?;
         self.configuration = successor.map_or_else(Configuration::default, Configuration::of_one);
         self.save_configuration()?;
@@ -270,14 +270,14 @@ impl Machine {
     ///
     /// # Errors
     /// [`ApplyError`].
-    pub fn found_beyond(
+    pub fn bootstrap_beyond(
         &mut self,
         index: Index,
         node: NodeId,
         member: &members::Member,
     ) -> Result<(), ApplyError> {
-        self.keyspace.begin_beyond(Moment { index: index.0, stamp_ms: 0, seed: 0 });
-        self.catalog.found(&mut self.keyspace, &[(node, member.clone())])?;
+        self.keyspace.begin_beyond(Moment { index: index.0, timestamp_ms: 0, seed: 0 });
+        self.catalog.bootstrap(&mut self.keyspace, &[(node, member.clone())])?;
         self.configuration = Configuration::of_one(node);
         self.save_configuration()?;
         self.keyspace.finish()?;
@@ -366,8 +366,8 @@ impl Machine {
         Ok(())
     }
 
-    fn begin(&mut self, entry: &Committed, stamp_ms: u64, seed: u64) {
-        self.keyspace.begin(Moment { index: entry.index.0, stamp_ms, seed });
+    fn begin(&mut self, entry: &Committed, timestamp_ms: u64, seed: u64) {
+        self.keyspace.begin(Moment { index: entry.index.0, timestamp_ms, seed });
     }
 
     /// Returns the bounds of the housekeeping at the entry's end, which is left to the caller.
@@ -379,8 +379,8 @@ impl Machine {
         answers: Answers<'_>,
     ) -> Result<Option<(usize, usize)>, ApplyError> {
         let spans = std::mem::take(&mut self.spans);
-        let (stamp_ms, seed, mut parts) = Parts::of_entry(bytes, spans)?;
-        self.begin(entry, stamp_ms, seed);
+        let (timestamp_ms, seed, mut parts) = Parts::of_entry(bytes, spans)?;
+        self.begin(entry, timestamp_ms, seed);
         let mut reads = Visit::new(placed);
         self.look(&mut reads, Owner::Proposer, answers)?;
         let mut owner = Owner::Proposer;
@@ -488,7 +488,7 @@ impl Machine {
             };
             match outcome_of(&part, &Budget::of_an_entry(), look)? {
                 Outcome::Reply(reply) => answers(owner, Told::Answer(Ok(reply))),
-                Outcome::NeedsStamp(_) => unreachable!("an entry has its stamp"),
+                Outcome::NeedsTimestamp(_) => unreachable!("an entry has its stamp"),
             }
         }
         Ok(())

@@ -25,7 +25,7 @@ fn accesses_of(
     for (_, placed) in placed {
         placed.wanted_keys(&mut |db, key| access(Access::Read { db, key }));
     }
-    let Ok((stamp_ms, _, mut parts)) = Parts::of_entry(bytes, Vec::new()) else { return None };
+    let Ok((timestamp_ms, _, mut parts)) = Parts::of_entry(bytes, Vec::new()) else { return None };
     let mut housekeep = None;
     while let Ok(Some(part)) = parts.next() {
         let mut add_keys = |command: &entry::Command| {
@@ -51,7 +51,7 @@ fn accesses_of(
                 access(Access::Once { client: parts.client(client), sequence });
             }
             Part::Housekeep { expire_max, clear_max } => {
-                housekeep = Some(Housekeep { stamp_ms, expire_max, clear_max });
+                housekeep = Some(Housekeep { timestamp_ms, expire_max, clear_max });
             }
             Part::Origin { .. } => {}
         }
@@ -130,10 +130,10 @@ impl Replica {
 
     /// Runs housekeeping on a frozen state, to learn which records it reads.
     fn rehearse(&mut self, index: Index, housekeep: Housekeep, purpose: For) {
-        let Housekeep { stamp_ms, expire_max, clear_max } = housekeep;
+        let Housekeep { timestamp_ms, expire_max, clear_max } = housekeep;
         let rehearsal = self.machine.keyspace().rehearsal();
         self.read_elsewhere(move || {
-            let fetched = rehearsal.housekeep(stamp_ms, expire_max, clear_max);
+            let fetched = rehearsal.housekeep(timestamp_ms, expire_max, clear_max);
             Job::KeysRead(index, fetched, purpose)
         });
     }

@@ -33,9 +33,9 @@ pub(super) fn is_needed(keyspace: &Keyspace, entry: &[u8]) -> bool {
 /// Executes `entry` as the next one of `keyspace`, as far as the loop would: a long entry is
 /// applied on a lane, which may wait for the disk.
 pub(super) fn run(keyspace: &mut Keyspace, entry: &[u8]) -> Result<(), ApplyError> {
-    let (stamp_ms, seed, mut parts) = Parts::of_entry(entry, Vec::new())?;
+    let (timestamp_ms, seed, mut parts) = Parts::of_entry(entry, Vec::new())?;
     keyspace.limit_work();
-    keyspace.begin(Moment { index: keyspace.applied() + 1, stamp_ms, seed });
+    keyspace.begin(Moment { index: keyspace.applied() + 1, timestamp_ms, seed });
     while let Some(part) = parts.next()? {
         if let Part::Housekeep { expire_max, clear_max } = part {
             keyspace.housekeep(expire_max, clear_max)?;

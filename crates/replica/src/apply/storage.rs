@@ -294,9 +294,9 @@ impl Replica {
         for (waiter, read) in batch.waiters.into_iter().zip(reads) {
             let part = batch.parts.get(start..read.end).unwrap_or_default();
             match read.outcome {
-                Some(outcome) if let Some(stamp_ms) = waiter.must_wait() => {
+                Some(outcome) if let Some(timestamp_ms) = waiter.must_wait() => {
                     self.free(Box::new(outcome));
-                    self.park_read(stamp_ms, now_ms, part, waiter);
+                    self.park_read(timestamp_ms, now_ms, part, waiter);
                 }
                 Some(Outcome::Reply(reply)) => {
                     waiter.keep_part(now_ms, part);
@@ -310,8 +310,8 @@ impl Replica {
                     };
                     self.answer_read(waiter, answer);
                 }
-                Some(Outcome::NeedsStamp(stamp_ms)) => {
-                    self.wait_for_stamp(stamp_ms, now_ms, part, waiter);
+                Some(Outcome::NeedsTimestamp(timestamp_ms)) => {
+                    self.wait_for_timestamp(timestamp_ms, now_ms, part, waiter);
                 }
                 None => long.push((waiter, part.to_vec())),
             }

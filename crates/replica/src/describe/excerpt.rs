@@ -75,8 +75,8 @@ fn entry(logged: &LogEntry, names: &BTreeMap<NodeId, String>) -> Entry {
 }
 
 fn add_commands(entry: &mut Entry, bytes: &[u8]) -> Option<()> {
-    let (stamp_ms, _, mut parts) = Parts::of_entry(bytes, Vec::new()).ok()?;
-    entry.at_ms = Some(stamp_ms);
+    let (timestamp_ms, _, mut parts) = Parts::of_entry(bytes, Vec::new()).ok()?;
+    entry.at_ms = Some(timestamp_ms);
     while let Some(part) = parts.next().ok()? {
         for command in part.commands() {
             if entry.commands.len() < COMMANDS_MAX {

@@ -135,9 +135,9 @@ fn an_entry_that_takes_long_says_so_and_is_one_that_versions_can_read_which_know
     seal(&mut out, 7, 0x1122_3344_5566_7788);
     assert!(is_long(&out));
     assert_eq!(out.first(), Some(&1), "the format of all entries");
-    let (stamp_ms, seed, _) = Parts::of_entry(&out, Vec::new()).unwrap();
+    let (timestamp_ms, seed, _) = Parts::of_entry(&out, Vec::new()).unwrap();
     assert_eq!(
-        (stamp_ms, seed >> 16),
+        (timestamp_ms, seed >> 16),
         (7, 0x1122_3344_5566),
         "the rest of the seed is left to chance"
     );

@@ -19,9 +19,9 @@ use crate::users::state::rights_changed;
 impl Replica {
     /// The leader's time, by which reads decide about expiry.
     pub(crate) fn now_ms(&mut self) -> u64 {
-        let applied_ms = self.machine.keyspace().stamp_ms();
+        let applied_ms = self.machine.keyspace().timestamp_ms();
         if self.is_leading() {
-            self.stamp.now_ms(&*self.env.clock).max(applied_ms)
+            self.timestamp.now_ms(&*self.env.clock).max(applied_ms)
         } else {
             applied_ms
         }
@@ -123,7 +123,7 @@ impl Replica {
             self.send_frame(asker.node, LinkKind::Control, &answer);
         }
         let batch = self.reads.take();
-        self.reads.index(Indexed { index, stamp_ms: 0, now_ms, batch });
+        self.reads.index(Indexed { index, timestamp_ms: 0, now_ms, batch });
         true
     }
 
@@ -135,7 +135,7 @@ impl Replica {
             let answer = Frame::ReadAnswer { number: asker.number, index, now_ms };
             self.send_frame(asker.node, LinkKind::Control, &answer);
         }
-        self.reads.index(Indexed { index, stamp_ms: 0, now_ms, batch: round.batch });
+        self.reads.index(Indexed { index, timestamp_ms: 0, now_ms, batch: round.batch });
     }
 
     fn ask_leader(&mut self) -> bool {
@@ -175,7 +175,7 @@ impl Replica {
     pub(crate) fn read_answered(&mut self, from: NodeId, number: u64, index: Index, now_ms: u64) {
         let ours = |question: &mut Question| question.number == number && question.leader == from;
         if let Some(question) = self.reads.question.take_if(ours) {
-            self.reads.index(Indexed { index, stamp_ms: 0, now_ms, batch: question.batch });
+            self.reads.index(Indexed { index, timestamp_ms: 0, now_ms, batch: question.batch });
         }
     }
 
@@ -203,10 +203,11 @@ impl Replica {
     pub fn serve_reads(&mut self) -> Result<bool, Stop> {
         let mut any = self.serve_immediate()?;
         loop {
-            let (applied, stamp_ms) = (self.machine.applied(), self.machine.keyspace().stamp_ms());
+            let (applied, timestamp_ms) =
+                (self.machine.applied(), self.machine.keyspace().timestamp_ms());
             let applied =
                 if planted::is(Planted::ReadBeforeApplied) { Index(u64::MAX) } else { applied };
-            let Some(ready) = self.reads.pop_ready(applied, stamp_ms) else {
+            let Some(ready) = self.reads.pop_ready(applied, timestamp_ms) else {
                 return Ok(self.serve_overtaking()? || any);
             };
             any = true;
@@ -219,7 +220,7 @@ impl Replica {
         let leased = self.serve_leased()?;
         let Some(batch) = self.reads.take_immediate() else { return Ok(leased) };
         let now_ms = self.now_ms();
-        self.execute_reads(Indexed { index: Index(0), stamp_ms: 0, now_ms, batch })?;
+        self.execute_reads(Indexed { index: Index(0), timestamp_ms: 0, now_ms, batch })?;
         Ok(true)
     }
 
@@ -233,7 +234,7 @@ impl Replica {
                 observer.leased(self.node);
             }
             let now_ms = self.now_ms();
-            self.execute_reads(Indexed { index: Index(0), stamp_ms: 0, now_ms, batch })?;
+            self.execute_reads(Indexed { index: Index(0), timestamp_ms: 0, now_ms, batch })?;
         } else {
             self.reads.gather_leased(batch);
         }
@@ -265,8 +266,8 @@ impl Replica {
             }
             let (keyspace, has_scripts) = (self.machine.keyspace(), part.has_scripts());
             let encoded = bytes.get(start..parts.position()).unwrap_or_default();
-            if let Some(stamp_ms) = waiter.must_wait() {
-                self.park_read(stamp_ms, now_ms, encoded, waiter);
+            if let Some(timestamp_ms) = waiter.must_wait() {
+                self.park_read(timestamp_ms, now_ms, encoded, waiter);
                 continue;
             }
             if waiter.follows_passed(keyspace.applied()) {
@@ -286,8 +287,8 @@ impl Replica {
                     waiter.keep_part(now_ms, encoded);
                     self.answer_read(waiter, Ok(reply));
                 }
-                Ok(Outcome::NeedsStamp(stamp_ms)) => {
-                    self.wait_for_stamp(stamp_ms, now_ms, encoded, waiter);
+                Ok(Outcome::NeedsTimestamp(timestamp_ms)) => {
+                    self.wait_for_timestamp(timestamp_ms, now_ms, encoded, waiter);
                 }
                 Err(EngineError::Cold) => {
                     let since = batch.since;
@@ -338,33 +339,40 @@ impl Replica {
 
     /// A key that expired after the last stamp is gone for good only when that time is committed.
     /// Otherwise a new leader with a slower clock would show it again.
-    pub(crate) fn wait_for_stamp(
+    pub(crate) fn wait_for_timestamp(
         &mut self,
-        stamp_ms: u64,
+        timestamp_ms: u64,
         now_ms: u64,
         part: &[u8],
         waiter: Waiter,
     ) {
-        self.park_read(stamp_ms, now_ms, part, waiter);
-        self.want_stamp(stamp_ms);
+        self.park_read(timestamp_ms, now_ms, part, waiter);
+        self.want_timestamp(timestamp_ms);
     }
 
-    /// Executes a read again when `stamp_ms` is applied, and then the later ones of its session.
-    pub(crate) fn park_read(&mut self, stamp_ms: u64, now_ms: u64, part: &[u8], waiter: Waiter) {
-        let (later, since) = (waiter.park(stamp_ms), self.now());
-        self.reads.park(stamp_ms, now_ms.max(stamp_ms), since, part, waiter);
+    /// Executes a read again when `timestamp_ms` is applied, and then the later ones of its
+    /// session.
+    pub(crate) fn park_read(
+        &mut self,
+        timestamp_ms: u64,
+        now_ms: u64,
+        part: &[u8],
+        waiter: Waiter,
+    ) {
+        let (later, since) = (waiter.park(timestamp_ms), self.now());
+        self.reads.park(timestamp_ms, now_ms.max(timestamp_ms), since, part, waiter);
         for read in later {
             self.free(Box::new(read.answer.0));
-            self.park_read(stamp_ms, read.now_ms, &read.part, read.waiter);
+            self.park_read(timestamp_ms, read.now_ms, &read.part, read.waiter);
         }
     }
 
-    /// Gets a stamp of at least `stamp_ms` committed. A follower asks the leader.
-    pub(crate) fn want_stamp(&mut self, stamp_ms: u64) {
+    /// Gets a stamp of at least `timestamp_ms` committed. A follower asks the leader.
+    pub(crate) fn want_timestamp(&mut self, timestamp_ms: u64) {
         if self.is_leading() {
-            self.stamp_wanted_ms = self.stamp_wanted_ms.max(stamp_ms);
+            self.timestamp_wanted_ms = self.timestamp_wanted_ms.max(timestamp_ms);
         } else if let Some(leader) = self.leader() {
-            self.send_frame(leader, LinkKind::Control, &Frame::StampAsk { stamp_ms });
+            self.send_frame(leader, LinkKind::Control, &Frame::TimestampRequest { timestamp_ms });
         }
     }
 }

@@ -59,7 +59,7 @@ impl Replica {
     }
 
     /// A client has taken a large answer.
-    pub fn made_room(&mut self) {
+    pub fn memory_freed(&mut self) {
         if !self.storage.long_reads.waiting.is_empty() {
             self.begin_long_read();
         }

@@ -10,7 +10,7 @@ use crate::session::bytes_of;
 /// The result of executing a read.
 pub(crate) enum Outcome {
     Reply(Reply),
-    NeedsStamp(u64),
+    NeedsTimestamp(u64),
 }
 
 /// Executes `part` with `read`, command by command. The replies of a transaction share the memory
@@ -23,7 +23,7 @@ pub(crate) fn outcome_of(
     match part {
         Part::Command(command) => Ok(match read(command)? {
             Read::Reply(reply) => Outcome::Reply(reply),
-            Read::NeedsStamp(stamp_ms) => Outcome::NeedsStamp(stamp_ms),
+            Read::NeedsTimestamp(timestamp_ms) => Outcome::NeedsTimestamp(timestamp_ms),
         }),
         Part::Transaction { commands, .. } => {
             let mut replies = Vec::with_capacity(commands.len());
@@ -37,7 +37,9 @@ pub(crate) fn outcome_of(
                         bytes += bytes_of(&reply);
                         replies.push(reply);
                     }
-                    Read::NeedsStamp(stamp_ms) => return Ok(Outcome::NeedsStamp(stamp_ms)),
+                    Read::NeedsTimestamp(timestamp_ms) => {
+                        return Ok(Outcome::NeedsTimestamp(timestamp_ms));
+                    }
                 }
             }
             Ok(Outcome::Reply(Reply::Array(replies)))
@@ -67,7 +69,7 @@ impl Done {
     pub(crate) fn new(outcome: Option<Outcome>, end: usize) -> Self {
         let weight = match &outcome {
             Some(Outcome::Reply(reply)) => bytes_of(reply),
-            Some(Outcome::NeedsStamp(_)) | None => 0,
+            Some(Outcome::NeedsTimestamp(_)) | None => 0,
         };
         Self { outcome, weight, end }
     }

@@ -30,8 +30,13 @@ impl Replica {
             Overtaking::Nowhere
                 if !self.reads.indexed.is_empty() && self.apply_queue.is_stalled() =>
             {
-                let stamp_ms = self.machine.keyspace().stamp_ms();
-                Box::new(WriteSet { applied, through: applied, stamp_ms, ..WriteSet::default() })
+                let timestamp_ms = self.machine.keyspace().timestamp_ms();
+                Box::new(WriteSet {
+                    applied,
+                    through: applied,
+                    timestamp_ms,
+                    ..WriteSet::default()
+                })
             }
             other => {
                 self.overtaking = other;
@@ -103,6 +108,6 @@ fn take_spared(waiting: &mut Indexed, set: &WriteSet) -> Result<Indexed, Stop> {
         batch.push(|| since, waiter, |out| out.extend_from_slice(part));
     }
     // A key that has expired by the stamp of one of the entries must not be shown.
-    let now_ms = waiting.now_ms.max(set.stamp_ms);
-    Ok(Indexed { index: waiting.index, stamp_ms: 0, now_ms, batch: spared })
+    let now_ms = waiting.now_ms.max(set.timestamp_ms);
+    Ok(Indexed { index: waiting.index, timestamp_ms: 0, now_ms, batch: spared })
 }

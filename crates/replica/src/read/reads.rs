@@ -70,7 +70,7 @@ pub(crate) struct Question {
 #[derive(Debug)]
 pub(crate) struct Indexed {
     pub(crate) index: Index,
-    pub(crate) stamp_ms: u64,
+    pub(crate) timestamp_ms: u64,
     /// The leader's time at which expiry is judged.
     pub(crate) now_ms: u64,
     pub(crate) batch: ReadBatch,
@@ -226,27 +226,28 @@ impl Reads {
     /// Adds a read that waits only for a stamp.
     pub(crate) fn park(
         &mut self,
-        stamp_ms: u64,
+        timestamp_ms: u64,
         now_ms: u64,
         since: Mono,
         part: &[u8],
         waiter: Waiter,
     ) {
         let index = Index(0);
-        let is_same =
-            |last: &Indexed| (last.index, last.stamp_ms, last.now_ms) == (index, stamp_ms, now_ms);
+        let is_same = |last: &Indexed| {
+            (last.index, last.timestamp_ms, last.now_ms) == (index, timestamp_ms, now_ms)
+        };
         if !self.indexed.back().is_some_and(is_same) {
             let batch = ReadBatch::default();
-            self.indexed.push_back(Indexed { index, stamp_ms, now_ms, batch });
+            self.indexed.push_back(Indexed { index, timestamp_ms, now_ms, batch });
         }
         if let Some(last) = self.indexed.back_mut() {
             last.batch.push(|| since, waiter, |out| out.extend_from_slice(part));
         }
     }
 
-    /// The next batch for which `applied` and `stamp_ms` are far enough.
-    pub(crate) fn pop_ready(&mut self, applied: Index, stamp_ms: u64) -> Option<Indexed> {
-        let ready = |one: &Indexed| one.index <= applied && one.stamp_ms <= stamp_ms;
+    /// The next batch for which `applied` and `timestamp_ms` are far enough.
+    pub(crate) fn pop_ready(&mut self, applied: Index, timestamp_ms: u64) -> Option<Indexed> {
+        let ready = |one: &Indexed| one.index <= applied && one.timestamp_ms <= timestamp_ms;
         let at = self.indexed.iter().position(ready)?;
         self.indexed.remove(at)
     }

@@ -13,8 +13,8 @@ use super::Replica;
 use crate::links::Transport;
 use crate::observer::Observer;
 use crate::session::{Owned, Pipeline};
-use crate::stamp::Witness;
 use crate::tickets::Tickets;
+use crate::timestamp::Witness;
 
 impl Replica {
     /// Gives it the connections to the other members.
@@ -157,7 +157,7 @@ impl Replica {
 
     /// `witness` says that the wall clock is right, which shows `wall_ms` now.
     pub fn found_near(&mut self, wall_ms: u64, now: Mono, witness: Witness) {
-        self.stamp.found_near(wall_ms, now, witness);
+        self.timestamp.found_near(wall_ms, now, witness);
     }
 
     /// Asks for another entry that confirms removals. A member may have missed the last one because

@@ -218,9 +218,9 @@ struct Attempt<'a, 's, 'c, 't> {
 impl Attempt<'_, '_, '_, '_> {
     fn run(&mut self, scripts: usize) -> Result<(), Stop> {
         let input = self.input;
-        let (stamp_ms, seed, mut parts) = Parts::of_entry(input, Vec::new())?;
+        let (timestamp_ms, seed, mut parts) = Parts::of_entry(input, Vec::new())?;
         let index = self.calls.borrow().keyspace.applied() + 1;
-        self.calls.borrow_mut().keyspace.begin(Moment { index, stamp_ms, seed });
+        self.calls.borrow_mut().keyspace.begin(Moment { index, timestamp_ms, seed });
         let mut start = parts.position();
         self.out.extend_from_slice(input.get(..start).unwrap_or_default());
         let mut behind = commands_behind(input.get(start..).unwrap_or_default());
@@ -391,7 +391,7 @@ impl Attempt<'_, '_, '_, '_> {
                         }
                         reply => Ok(self.calls.borrow_mut().keep(reply)?),
                     });
-                reply_size::block_reply(replies)
+                reply_size::transaction_reply(replies)
             }
             Part::Once { .. }
             | Part::Origin { .. }

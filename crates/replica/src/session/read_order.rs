@@ -81,7 +81,8 @@ impl Waiter {
         if order.is_empty() {
             return None;
         }
-        let earlier = order.parked.range(..self.number).next().map(|(_, stamp_ms)| *stamp_ms);
+        let earlier =
+            order.parked.range(..self.number).next().map(|(_, timestamp_ms)| *timestamp_ms);
         earlier.or_else(|| (order.on_lanes.get(&self.number) == Some(&true)).then_some(0))
     }
 
@@ -151,9 +152,9 @@ impl Waiter {
         }
     }
 
-    /// This read will be executed again when `stamp_ms` is applied. Returns the later reads that
-    /// were answered already, in order.
-    pub(crate) fn park(&self, stamp_ms: u64) -> Vec<Retracted> {
+    /// This read will be executed again when `timestamp_ms` is applied. Returns the later reads
+    /// that were answered already, in order.
+    pub(crate) fn park(&self, timestamp_ms: u64) -> Vec<Retracted> {
         let state = &mut *self.pipeline.0.borrow_mut();
         let order = &mut state.read_order;
         let later = order.answered.split_off(&self.number);
@@ -162,7 +163,7 @@ impl Waiter {
         if order.parked.range(..self.number).next().is_none() {
             order.on_lanes.range_mut(self.number..).for_each(|(_, outdated)| *outdated = true);
         }
-        order.parked.insert(self.number, stamp_ms);
+        order.parked.insert(self.number, timestamp_ms);
         let retract = |(number, Answered { kind, now_ms, part }): (u64, Answered)| {
             let at = usize::try_from(number - state.base).ok()?;
             let answer = state.answers.get_mut(at)?.take()?;

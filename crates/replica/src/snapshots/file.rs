@@ -232,7 +232,7 @@ mod tests {
     #[test]
     fn whoever_reads_a_snapshot_learns_whether_the_engine_had_no_space_for_it() {
         let mut keyspace = Keyspace::open(Box::new(MemoryEngine::new())).unwrap();
-        keyspace.begin(Moment { index: 1, stamp_ms: 1, seed: 0 });
+        keyspace.begin(Moment { index: 1, timestamp_ms: 1, seed: 0 });
         keyspace.finish().unwrap();
         let disk = Arc::new(MemoryDisk::default());
         let store = SnapshotStore::open(disk, Path::new("/snapshots"), GroupId(1)).unwrap();

@@ -25,7 +25,7 @@ impl Play {
     fn apply(&mut self, line: &str) {
         let call = OwnedCall::new(line.split(' ')).unwrap();
         let index = self.keyspace.applied() + 1;
-        self.keyspace.begin(Moment { index, stamp_ms: index, seed: 0 });
+        self.keyspace.begin(Moment { index, timestamp_ms: index, seed: 0 });
         self.keyspace.apply(0, call.spec, call.args.as_args()).unwrap();
         self.keyspace.finish().unwrap();
         self.queue.stir(&self.keyspace.take_changes());

@@ -42,10 +42,10 @@ impl Replica {
     /// Called before the leader makes an entry, unless the policy is `noeviction`. `None`: it may
     /// go on. Otherwise its writes have to wait, and the result tells whether an entry was
     /// proposed.
-    pub(crate) fn make_room(&mut self) -> Option<bool> {
+    pub(crate) fn evict_for_batch(&mut self) -> Option<bool> {
         self.eviction.admits_at = None;
         if !self.is_leading()
-            || !self.can_make_room()
+            || !self.can_free_memory()
             // The policy of a restored backup, or of a flag that was removed, is about to end.
             || self.machine.keyspace().eviction_to_store(self.settings.eviction_policy).is_some()
             || self.is_engine_full()
@@ -60,10 +60,10 @@ impl Replica {
         let work = self.writes.next_work();
         let holds = self.is_behind(bytes) && (work.grows || work.scripts > 0);
         let cleans = self.housekeep || self.cleanup.go_on(&*self.env.clock);
-        let is_stamp_wanted = self.stamp_wanted_ms > self.machine.keyspace().stamp_ms();
+        let is_timestamp_wanted = self.timestamp_wanted_ms > self.machine.keyspace().timestamp_ms();
         // Garbage and reads must not wait behind the writes.
         let has_entry = matches!(self.eviction.step, EvictionStep::Chosen(_))
-            || (holds && (cleans || is_stamp_wanted));
+            || (holds && (cleans || is_timestamp_wanted));
         if !has_entry {
             return holds.then_some(false);
         }
@@ -80,7 +80,7 @@ impl Replica {
     }
 
     /// True if keys can be evicted, or the elements of the last ones are still being freed.
-    pub(crate) fn can_make_room(&self) -> bool {
+    pub(crate) fn can_free_memory(&self) -> bool {
         let keyspace = self.machine.keyspace();
         keyspace.eviction_policy().evicts() && (keyspace.can_evict() || keyspace.has_garbage())
     }
@@ -201,9 +201,9 @@ impl Replica {
             }
             self.eviction.step = EvictionStep::Proposed(index);
         }
-        let stamp_ms = self.stamp.now_ms(&*self.env.clock).max(self.stamp_wanted_ms);
-        entry::seal(&mut bytes, stamp_ms, self.env.rng.next_u64());
-        self.stamp_wanted_ms = 0;
+        let timestamp_ms = self.timestamp.now_ms(&*self.env.clock).max(self.timestamp_wanted_ms);
+        entry::seal(&mut bytes, timestamp_ms, self.env.rng.next_u64());
+        self.timestamp_wanted_ms = 0;
         self.propose_taken(Taken::default(), Made { entry: bytes, ..Made::default() }, cleans);
     }
 

@@ -107,7 +107,7 @@ impl Replica {
             why: OVER_MEMORY,
         };
         // Eviction takes back what the entry adds, and the next one waits for that if necessary.
-        if self.eviction.admits_at.is_some() && self.can_make_room() {
+        if self.eviction.admits_at.is_some() && self.can_free_memory() {
             space.below_limit = space.below_limit.max(reserve(limit) / 2);
             space.below_ceiling = space.below_ceiling.max(reserve(limit));
             space.evictable = (limit / 2).min(quorate_api::limits::VALUE_BYTES_MAX as u64);

@@ -38,11 +38,11 @@ impl Replica {
 
     fn propose(&mut self, cx: &mut Context<'_>) -> Result<bool, Stop> {
         if self.machine.keyspace().eviction_policy().evicts()
-            && let Some(has_proposed) = self.make_room()
+            && let Some(has_proposed) = self.evict_for_batch()
         {
             return Ok(has_proposed);
         }
-        let wanted = self.stamp_wanted_ms > self.machine.keyspace().stamp_ms();
+        let wanted = self.timestamp_wanted_ms > self.machine.keyspace().timestamp_ms();
         let has_attempts =
             self.is_leading() && self.tickets.queue.is_ready(self.machine.keyspace());
         let has_writes = has_attempts || self.writes.has_any();
@@ -116,12 +116,12 @@ impl Replica {
             return Ok(false);
         }
         self.eviction.note_entry();
-        let stamp_ms = self.stamp.now_ms(&*self.env.clock).max(self.stamp_wanted_ms);
+        let timestamp_ms = self.timestamp.now_ms(&*self.env.clock).max(self.timestamp_wanted_ms);
         let batches = if goes_alone { None } else { self.writes.take_next() };
         let taken = batches.unwrap_or_default().behind(attempts);
         let mut entry = taken.encode();
-        entry::seal(&mut entry, stamp_ms, self.env.rng.next_u64());
-        self.stamp_wanted_ms = 0;
+        entry::seal(&mut entry, timestamp_ms, self.env.rng.next_u64());
+        self.timestamp_wanted_ms = 0;
         if has_trial {
             let tried = self.with_scripts(|it, on| it.try_entry(on, taken, entry, (space, bounds)));
             return tried.map_or(Ok(true), |outcome| self.end_trial(outcome));

@@ -207,10 +207,10 @@ impl Session {
         Reply::Bulk(password.into())
     }
 
-    fn denied_lately(&self, wish: Option<&[u8]>) -> Reply {
-        let count = match wish {
+    fn denied_lately(&self, option: Option<&[u8]>) -> Reply {
+        let count = match option {
             None => 10,
-            Some(wish) if is(wish, "RESET") => {
+            Some(option) if is(option, "RESET") => {
                 self.server.denials.forget();
                 return Reply::Ok;
             }

@@ -14,12 +14,12 @@ use crate::words::is;
 const UNBLOCKED: &str = "UNBLOCKED";
 
 /// The arguments of WAIT.
-struct Wish {
+struct WaitArgs {
     replicas: u64,
     timeout_ms: u64,
 }
 
-fn parse(command: CommandId, args: Args<'_>) -> Result<Wish, Reply> {
+fn parse(command: CommandId, args: Args<'_>) -> Result<WaitArgs, Reply> {
     let is_aof = command == CommandId::Waitaof;
     if is_aof && !matches!(integer(args.at(1)).ok_or_else(Reply::not_an_integer)?, 0 | 1) {
         return Err(Reply::err("value is out of range, value must between 0 and 1"));
@@ -31,7 +31,7 @@ fn parse(command: CommandId, args: Args<'_>) -> Result<Wish, Reply> {
     let timeout = integer(args.at(args.len() - 1))
         .ok_or_else(|| Reply::err("timeout is not an integer or out of range"))?;
     let timeout_ms = u64::try_from(timeout).map_err(|_| Reply::err("timeout is negative"))?;
-    Ok(Wish { replicas: u64::try_from(replicas).unwrap_or_default(), timeout_ms })
+    Ok(WaitArgs { replicas: u64::try_from(replicas).unwrap_or_default(), timeout_ms })
 }
 
 impl Session {
@@ -42,7 +42,7 @@ impl Session {
         }
         match parse(command, args) {
             Err(reply) => self.reply(reply),
-            Ok(Wish { replicas, timeout_ms }) => {
+            Ok(WaitArgs { replicas, timeout_ms }) => {
                 let index = self.node.seen_index();
                 let request = AdminRequest::Wait { index, replicas, timeout_ms };
                 self.blocked = Blocked::Replicas {

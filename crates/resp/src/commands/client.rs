@@ -79,14 +79,14 @@ impl Session {
         Ok(Reply::Ok)
     }
 
-    fn set_replying(&mut self, wish: &[u8]) -> Result<Reply, Reply> {
-        if is(wish, "ON") {
+    fn set_replying(&mut self, option: &[u8]) -> Result<Reply, Reply> {
+        if is(option, "ON") {
             self.replying = Replying::On;
             self.muted = false;
-        } else if is(wish, "OFF") {
+        } else if is(option, "OFF") {
             self.replying = Replying::Off;
             self.muted = true;
-        } else if is(wish, "SKIP") {
+        } else if is(option, "SKIP") {
             if self.replying != Replying::Off {
                 self.replying = Replying::Skip;
             }
@@ -99,7 +99,7 @@ impl Session {
 
     /// CLIENT CONSISTENCY [LINEARIZABLE | LEASE | STALE [max-ms]].
     fn client_consistency(&mut self, args: Args<'_>) -> Result<Reply, Reply> {
-        let Some(wish) = args.get(2) else {
+        let Some(option) = args.get(2) else {
             let text = match self.consistency {
                 None | Some(Consistency::Configured) => "default".to_owned(),
                 Some(Consistency::Linearizable) => "linearizable".to_owned(),
@@ -112,10 +112,10 @@ impl Session {
             return Ok(Reply::Bulk(Bytes::from(text)));
         };
         let consistency = match args.get(3) {
-            None if is(wish, "LINEARIZABLE") => Consistency::Linearizable,
-            None if is(wish, "LEASE") => Consistency::Lease,
-            None if is(wish, "STALE") => Consistency::Stale { max_staleness: None },
-            Some(bound) if is(wish, "STALE") && args.len() == 4 => {
+            None if is(option, "LINEARIZABLE") => Consistency::Linearizable,
+            None if is(option, "LEASE") => Consistency::Lease,
+            None if is(option, "STALE") => Consistency::Stale { max_staleness: None },
+            Some(bound) if is(option, "STALE") && args.len() == 4 => {
                 let bound = integer(bound).and_then(|bound| u64::try_from(bound).ok());
                 let bound = bound.ok_or_else(Reply::not_an_integer)?;
                 Consistency::Stale { max_staleness: Some(Duration::from_millis(bound)) }

@@ -289,8 +289,9 @@ impl Session {
                 return Err(format!("argument must be between {low} and {high} inclusive"));
             }
             if own.name == MAXCLIENTS {
-                let make_room = self.server.make_room.as_ref();
-                let possible = make_room.map_or(number, |make_room| make_room(number));
+                let raise_file_limit = self.server.raise_file_limit.as_ref();
+                let possible =
+                    raise_file_limit.map_or(number, |raise_file_limit| raise_file_limit(number));
                 if possible < number {
                     return Err(format!(
                         "The operating system is not able to handle the specified number of \

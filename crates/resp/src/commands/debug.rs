@@ -115,7 +115,7 @@ impl Session {
     }
 
     /// Within EXEC: the delay follows the reply.
-    pub(crate) fn debug_within_block(&mut self, args: Args<'_>) -> Reply {
+    pub(crate) fn debug_within_transaction(&mut self, args: Args<'_>) -> Reply {
         match parse(args) {
             Parsed::Reply(reply) => reply,
             // These are refused when they are queued, because they can't be elements of EXEC's

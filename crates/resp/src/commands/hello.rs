@@ -14,18 +14,18 @@ pub(crate) const REDIS_VERSION: &str = quorate_api::status::REDIS_VERSION;
 
 /// The arguments of HELLO.
 #[derive(Default)]
-struct Wishes<'a> {
+struct HelloArgs<'a> {
     protocol: Option<Protocol>,
     credentials: Option<(&'a [u8], &'a [u8])>,
     name: Option<&'a [u8]>,
 }
 
-fn parse<'a>(args: Args<'a>) -> Result<Wishes<'a>, Reply> {
-    let mut wishes = Wishes::default();
+fn parse<'a>(args: Args<'a>) -> Result<HelloArgs<'a>, Reply> {
+    let mut hello = HelloArgs::default();
     if args.len() < 2 {
-        return Ok(wishes);
+        return Ok(hello);
     }
-    wishes.protocol = Some(match integer(args.at(1)) {
+    hello.protocol = Some(match integer(args.at(1)) {
         Some(2) => Protocol::Resp2,
         Some(3) => Protocol::Resp3,
         Some(_) => {
@@ -40,11 +40,11 @@ fn parse<'a>(args: Args<'a>) -> Result<Wishes<'a>, Reply> {
     while let Some(option) = args.get(at) {
         match (args.get(at + 1), args.get(at + 2)) {
             (Some(user), Some(password)) if is(option, "AUTH") => {
-                wishes.credentials = Some((user, password));
+                hello.credentials = Some((user, password));
                 at += 3;
             }
             (Some(name), _) if is(option, "SETNAME") => {
-                wishes.name = Some(name);
+                hello.name = Some(name);
                 at += 2;
             }
             _ => {
@@ -53,7 +53,7 @@ fn parse<'a>(args: Args<'a>) -> Result<Wishes<'a>, Reply> {
             }
         }
     }
-    Ok(wishes)
+    Ok(hello)
 }
 
 impl Session {
@@ -70,19 +70,18 @@ impl Session {
     /// Executes HELLO, also within EXEC.
     pub(crate) fn greet(&mut self, args: Args<'_>) -> Reply {
         match parse(args) {
-            Ok(wishes) => self.grant(&wishes),
+            Ok(hello) => self.grant(&hello),
             Err(reply) => reply,
         }
     }
 
     /// True for a HELLO that would make this connection speak the other protocol.
     pub(crate) fn switches_protocol(&self, args: Args<'_>) -> bool {
-        parse(args)
-            .is_ok_and(|wishes| wishes.protocol.is_some_and(|it| it != self.replies.protocol))
+        parse(args).is_ok_and(|hello| hello.protocol.is_some_and(|it| it != self.replies.protocol))
     }
 
-    fn grant(&mut self, wishes: &Wishes<'_>) -> Reply {
-        if let Some((user, password)) = wishes.credentials {
+    fn grant(&mut self, hello: &HelloArgs<'_>) -> Reply {
+        if let Some((user, password)) = hello.credentials {
             let proof = self.prove(b"HELLO", user, password);
             if proof.is_error() {
                 return proof;
@@ -96,13 +95,13 @@ impl Session {
                  select the RESP protocol version at the same time",
             );
         }
-        if let Some(name) = wishes.name {
+        if let Some(name) = hello.name {
             match client::name(name) {
                 Ok(name) => drop(self.profile.name.replace(name)),
                 Err(reply) => return reply,
             }
         }
-        if let Some(protocol) = wishes.protocol {
+        if let Some(protocol) = hello.protocol {
             self.set_protocol(protocol);
         }
         self.introduce()
@@ -132,7 +131,7 @@ impl Session {
         if !self.replies.all_answered() {
             return Flow::Later;
         }
-        self.end_block();
+        self.end_transaction();
         self.forget_subscriptions();
         self.end_tracking();
         self.feed = None;

@@ -80,7 +80,7 @@ impl Session {
             // commands.
             CommandId::Client if is(args.at(1), "UNPAUSE") => false,
             _ if !pause.writes_only => true,
-            CommandId::Exec => self.block.as_ref().is_some_and(|block| block.has(may_write)),
+            CommandId::Exec => self.multi.as_ref().is_some_and(|multi| multi.has(may_write)),
             _ => may_write(spec, args),
         };
         if waits {

@@ -37,7 +37,7 @@ fn kind(id: Id) -> TopicKind {
 }
 
 /// A failure as one of the replies of a block.
-pub(super) fn within_block(answer: Answer) -> Reply {
+pub(super) fn within_transaction(answer: Answer) -> Reply {
     answer.unwrap_or_else(|failure| {
         let (word, text) = error::failure(&failure);
         Reply::Error(ReplyError::from_spelled(format!("{word} {text}")))
@@ -91,7 +91,7 @@ impl Session {
             return Flow::Later;
         }
         let bytes = args.payload_bytes() + args.len() * CONFIRMATION_BYTES;
-        if !self.server.has_room_to_answer(bytes) {
+        if !self.server.has_memory_to_answer(bytes) {
             self.answer(&Err(crate::unread::overloaded()));
             return Flow::Done;
         }
@@ -217,7 +217,7 @@ impl Session {
                 _ => return local(self, spec, args),
             };
             match told {
-                Told::Now(answer) => within_block(answer),
+                Told::Now(answer) => within_transaction(answer),
                 Told::Later(telling) => {
                     missing.push((at, telling));
                     Reply::Nil
@@ -229,12 +229,12 @@ impl Session {
 
     /// Sends the answer to EXEC when it has the `missing` replies. No reply is queued after it: a
     /// block with local commands is the last command until it is answered.
-    pub(crate) fn await_block(&mut self, exec: Counted, answer: Answer, missing: Missing) {
+    pub(crate) fn await_transaction(&mut self, exec: Counted, answer: Answer, missing: Missing) {
         let completed = async move {
             let Ok(Reply::Array(mut replies)) = answer else { return answer };
             let mut bytes = 0;
             for (at, telling) in missing {
-                let mut reply = within_block(telling.await);
+                let mut reply = within_transaction(telling.await);
                 bytes += encode::bytes(&reply);
                 if bytes > OUTPUT_BYTES_MAX && matches!(reply, Reply::Array(_)) {
                     reply =

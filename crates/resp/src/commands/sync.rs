@@ -9,7 +9,7 @@ use quorate_api::backup::Target;
 use quorate_api::limits::UNREAD_BYTES_FREE;
 use quorate_api::{Args, Consistency, Reply};
 
-use self::state::{Sending, Wishes};
+use self::state::{Sending, SyncOptions};
 use crate::blocked::Blocked;
 use crate::decode::integer;
 use crate::replies::Due;
@@ -21,7 +21,7 @@ use crate::words::is;
 const NO_REPLICAS: &str = "Quorate has no replicas of Redis. SYNC only sends an RDB file, after \
     REPLCONF capa eof rdb-only 1, as `redis-cli --rdb` and `quorate export` do";
 
-impl Wishes {
+impl SyncOptions {
     fn take(&mut self, option: &[u8], value: &[u8]) -> Result<(), Reply> {
         let unknown = |what: &str, word: &[u8]| {
             let word = word.get(..64).unwrap_or(word).escape_ascii();
@@ -65,13 +65,13 @@ impl Session {
         if args.len().is_multiple_of(2) {
             return Reply::syntax();
         }
-        let mut wishes = self.sync_wishes;
+        let mut options = self.sync_options;
         for at in (1..args.len()).step_by(2) {
-            if let Err(reply) = wishes.take(args.at(at), args.at(at + 1)) {
+            if let Err(reply) = options.take(args.at(at), args.at(at + 1)) {
                 return reply;
             }
         }
-        self.sync_wishes = wishes;
+        self.sync_options = options;
         Reply::Ok
     }
 
@@ -81,7 +81,7 @@ impl Session {
         if !self.replies.all_answered() {
             return Flow::Later;
         }
-        let Wishes { takes_mark, is_file_only, export, consistency } = self.sync_wishes;
+        let SyncOptions { takes_mark, is_file_only, export, consistency } = self.sync_options;
         if !(takes_mark && is_file_only) || self.muted {
             self.reply(Reply::err(NO_REPLICAS));
             return Flow::Done;
@@ -105,13 +105,14 @@ impl Session {
     }
 
     /// True if more of a file could be added to the output.
-    pub(crate) fn has_room_for_file(&self) -> bool {
+    pub(crate) fn has_memory_for_file(&self) -> bool {
         !self.ending && self.replies.unsent_bytes() < UNREAD_BYTES_FREE
     }
 
     /// Goes on with SYNC; true if something has happened.
     pub(crate) fn poll_sync(&mut self, cx: &mut Context<'_>) -> bool {
-        (!self.is_sending_file() || self.has_room_for_file()) && self.poll_next_part(cx).is_ready()
+        (!self.is_sending_file() || self.has_memory_for_file())
+            && self.poll_next_part(cx).is_ready()
     }
 
     fn poll_next_part(&mut self, cx: &mut Context<'_>) -> Poll<()> {

@@ -9,7 +9,7 @@ use quorate_api::limits::KEY_BYTES_MAX;
 use quorate_api::tracking::{Invalidation, Invalidations, TRACKED_PREFIXES_MAX};
 use quorate_api::{Args, Error, Reply};
 
-use crate::commands::pubsub::within_block;
+use crate::commands::pubsub::within_transaction;
 use crate::decode::integer;
 use crate::session::Session;
 use crate::tracking::{Caching, Executed, Mode, Options, Tracking};
@@ -154,14 +154,16 @@ impl Session {
         let mut new = None;
         let tracking = match &mut self.tracking {
             Some(tracking) => tracking,
-            None => new.insert(self.new_tracking(options).map_err(|it| within_block(Err(it)))?),
+            None => {
+                new.insert(self.new_tracking(options).map_err(|it| within_transaction(Err(it)))?)
+            }
         };
-        tracking.tracker.add_prefixes(&prefixes).map_err(|it| within_block(Err(it)))?;
+        tracking.tracker.add_prefixes(&prefixes).map_err(|it| within_transaction(Err(it)))?;
         tracking.tracker.hear_own_writes(!no_loop);
         tracking.prefixes.extend(prefixes);
         tracking.options = options;
         // The node has answered the reads of this block before they could be tracked.
-        if self.executed == Executed::BlockWithReads {
+        if self.executed == Executed::MultiWithReads {
             tracking.queue.push(Invalidation::All);
         }
         self.tracking = self.tracking.take().or(new);

@@ -11,7 +11,7 @@ use crate::commands::pubsub::subscribes;
 use crate::error;
 use crate::replies::{Awaited, Due};
 use crate::session::{Flow, Session};
-use crate::transaction::Block;
+use crate::transaction::Multi;
 use crate::translated::import;
 use crate::unread::{overloaded, returns_values};
 use crate::watches::Watches;
@@ -19,10 +19,10 @@ use crate::words::is;
 
 impl Session {
     pub(crate) fn multi(&mut self) {
-        if self.block.is_some() {
+        if self.multi.is_some() {
             return self.reply(Reply::err("MULTI calls can not be nested"));
         }
-        self.block = Some(Block::default());
+        self.multi = Some(Multi::default());
         self.profile.queued.set(Some(0));
         self.reply(Reply::Ok);
     }
@@ -42,10 +42,10 @@ impl Session {
             let text = "Command not allowed inside a transaction";
             return self.refuse(spec, of, Ok(Reply::err(text)));
         }
-        let queued = match &mut self.block {
+        let queued = match &mut self.multi {
             // As in Redis, a transaction that will fail keeps no more commands.
-            Some(block) if block.aborted => Ok(()),
-            Some(block) => block.queue(spec, of, args),
+            Some(multi) if multi.aborted => Ok(()),
+            Some(multi) => multi.queue(spec, of, args),
             None => Ok(()),
         };
         if let Err(reply) = queued {
@@ -54,24 +54,24 @@ impl Session {
         if !self.hold() {
             return self.refuse(spec, of, Err(too_much_held()));
         }
-        self.profile.queued.set(self.block.as_ref().map(Block::len));
+        self.profile.queued.set(self.multi.as_ref().map(Multi::len));
         self.reply(Reply::Simple("QUEUED".into()));
         Flow::Done
     }
 
     pub(crate) fn exec(&mut self) {
-        if self.block.is_none() {
+        if self.multi.is_none() {
             return self.reply(Reply::err("EXEC without MULTI"));
         }
         let watch_failed = self.watches.failed;
         let watches = std::mem::take(&mut self.watches);
-        let mut block = self.end_block().unwrap_or_default();
-        if block.aborted || watch_failed {
+        let mut multi = self.end_transaction().unwrap_or_default();
+        if multi.aborted || watch_failed {
             return self.reply(error::exec_abort());
         }
-        block.translate(|| self.format());
-        if block.is_too_large() {
-            self.server.api.free(Box::new(block));
+        multi.translate(|| self.format());
+        if multi.is_too_large() {
+            self.server.api.free(Box::new(multi));
             return self
                 .reply(error::exec_abort_because("ERR transaction exceeds maximum allowed size"));
         }
@@ -81,17 +81,17 @@ impl Session {
             self.note_denied(denied, spec, args);
             Some(denied.since_queued())
         };
-        let (mut transaction, splice) = block.split(self.db, watches.into_vec(), denial);
+        let (mut transaction, splice) = multi.split(self.db, watches.into_vec(), denial);
         transaction.watches.extend(transaction.calls.iter().filter_map(import::watch));
         let muted = self.muted;
         if asks_nobody && transaction.calls.is_empty() && !splice.counts_replicas() {
             let (answer, missing) = self.splice(&splice, Ok(Reply::Array(Vec::new())), Self::local);
             self.muted = muted;
-            let exec = self.count_block(&splice, &answer);
+            let exec = self.count_transaction(&splice, &answer);
             self.server.counters.calls.begin(exec);
             self.under_way = None;
             if !missing.is_empty() {
-                return self.await_block(exec, answer, missing);
+                return self.await_transaction(exec, answer, missing);
             }
             return self.reply(answer.unwrap_or(Reply::NilArray));
         }
@@ -104,30 +104,30 @@ impl Session {
             // The block may change the connection (SELECT), but only if it takes effect.
             self.blocked = Blocked::Answers;
         }
-        self.replies.await_other(Awaited::Block { splice, due, muted });
+        self.replies.await_other(Awaited::Multi { splice, due, muted });
     }
 
     pub(crate) fn discard(&mut self) {
-        if self.block.is_none() {
+        if self.multi.is_none() {
             return self.reply(Reply::err("DISCARD without MULTI"));
         }
-        self.end_block();
+        self.end_transaction();
         self.reply(Reply::Ok);
     }
 
     /// Forgets the block and the watched keys.
-    pub(crate) fn end_block(&mut self) -> Option<Block> {
-        let block = self.block.take();
+    pub(crate) fn end_transaction(&mut self) -> Option<Multi> {
+        let multi = self.multi.take();
         self.watches = Watches::default();
         self.profile.queued.set(None);
         self.profile.watched.set(0);
         // Holding less is always allowed.
         let _less = self.hold();
-        block
+        multi
     }
 
     pub(crate) fn watch(&mut self, args: Args<'_>) {
-        if self.block.is_some() {
+        if self.multi.is_some() {
             return self.reply(Reply::err("WATCH inside MULTI is not allowed"));
         }
         if let Err(reply) = self.watches.check(args.len() - 1, args.payload_bytes()) {
@@ -173,8 +173,8 @@ impl Session {
 
     /// Accounts for what the block and the watches hold; false when all connections hold too much.
     fn hold(&mut self) -> bool {
-        let block = self.block.as_ref().map_or(0, Block::bytes);
-        self.account.hold(block + self.watches.bytes())
+        let multi = self.multi.as_ref().map_or(0, Multi::bytes);
+        self.account.hold(multi + self.watches.bytes())
     }
 }
 

@@ -16,7 +16,7 @@ pub enum Refusal {
     /// All arguments together are too large.
     Command,
     /// There is no room for it at the moment.
-    NoRoom,
+    NoMemory,
 }
 
 /// The progress of discarding a command.

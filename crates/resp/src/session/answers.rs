@@ -26,7 +26,7 @@ impl Session {
     /// Answers the current command.
     pub(crate) fn reply(&mut self, reply: Reply) {
         // Local commands with large replies change nothing, so they can be refused.
-        let answer = if self.server.has_room_to_answer(encode::bytes(&reply)) {
+        let answer = if self.server.has_memory_to_answer(encode::bytes(&reply)) {
             Ok(reply)
         } else {
             Err(overloaded())
@@ -135,19 +135,19 @@ impl Session {
                 let muted_now = std::mem::replace(&mut self.muted, muted);
                 self.meter.answered(of);
                 let answer =
-                    answer.map(|reply| finish.reply(reply, &mut translated::Effort::default()));
+                    answer.map(|reply| finish.reply(reply, &mut translated::LcsBudget::default()));
                 self.deliver(of, answer, due);
                 self.muted = muted_now;
             }
-            Awaited::Block { splice, muted, .. }
+            Awaited::Multi { splice, muted, .. }
                 if splice.counts_replicas() && matches!(answer, Ok(Reply::Array(_))) =>
             {
                 let administering = self.count_replicas();
-                self.blocked = Blocked::Block { administering, answer, splice, muted };
+                self.blocked = Blocked::Multi { administering, answer, splice, muted };
             }
-            Awaited::Block { splice, due, muted } => {
+            Awaited::Multi { splice, due, muted } => {
                 self.muted = muted;
-                self.deliver_block(&splice, answer, due, Self::local);
+                self.deliver_transaction(&splice, answer, due, Self::local);
             }
         }
     }
@@ -193,7 +193,7 @@ impl Session {
 
     /// Executes the local commands of a block that the node has answered, and sends the answer to
     /// EXEC, unless it is muted.
-    pub(crate) fn deliver_block(
+    pub(crate) fn deliver_transaction(
         &mut self,
         splice: &Splice,
         answer: Answer,
@@ -202,11 +202,11 @@ impl Session {
     ) {
         let (answer, missing) = self.splice(splice, answer, local);
         let answer = self.shaped(splice, answer);
-        let exec = self.count_block(splice, &answer);
+        let exec = self.count_transaction(splice, &answer);
         if missing.is_empty() {
             return self.deliver(exec, answer, due);
         }
-        self.await_block(exec, answer, missing);
+        self.await_transaction(exec, answer, missing);
     }
 
     /// Sends the answer to a data command in the shape of the connection's protocol.
@@ -238,7 +238,7 @@ impl Session {
             _ => 0,
         };
         if bytes > UNREAD_BYTES_FREE || (bytes > 0 && self.replies.is_refusing()) {
-            if let Some(refusal) = self.no_room(bytes, due) {
+            if let Some(refusal) = self.no_memory(bytes, due) {
                 self.server.api.free(Box::new(answer));
                 self.count(of, &refusal);
                 return self.replies.put(&refusal);
@@ -255,7 +255,7 @@ impl Session {
     }
 
     /// The error that replaces a large reply if there is no room for it.
-    fn no_room(&mut self, bytes: usize, due: Due) -> Option<Answer> {
+    fn no_memory(&mut self, bytes: usize, due: Due) -> Option<Answer> {
         if self.replies.unsent_bytes() + bytes > OUTPUT_BYTES_MAX {
             let text = format!("the reply would have more than {OUTPUT_BYTES_MAX} bytes");
             return Some(match due {
@@ -267,7 +267,7 @@ impl Session {
                 }
             });
         }
-        let fits = !self.replies.is_refusing() && self.server.has_room_to_answer(bytes);
+        let fits = !self.replies.is_refusing() && self.server.has_memory_to_answer(bytes);
         (due.is_read() && !fits).then(|| Err(overloaded()))
     }
 }

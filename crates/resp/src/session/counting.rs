@@ -17,7 +17,7 @@ impl Session {
     }
 
     /// Counts EXEC, and the commands of its block if it took effect. Returns the former.
-    pub(crate) fn count_block(&mut self, splice: &Splice, answer: &Answer) -> Counted {
+    pub(crate) fn count_transaction(&mut self, splice: &Splice, answer: &Answer) -> Counted {
         let exec = Counted::command(command::spec(Id::Exec));
         let mut commands = 0;
         if let Ok(Reply::Array(replies)) = answer {
@@ -32,7 +32,7 @@ impl Session {
                 commands += 1;
             }
         }
-        self.meter.answered_block(exec, commands);
+        self.meter.answered_transaction(exec, commands);
         exec
     }
 

@@ -18,7 +18,7 @@ use crate::commands::subcommands::{self, Subcommand};
 use crate::error;
 use crate::replies::{Awaited, Due};
 use crate::tracking::Executed;
-use crate::transaction::Block;
+use crate::transaction::Multi;
 use crate::translated::{self, Translation};
 use crate::unread::{overloaded, returns_values};
 use crate::words::{is, is_about_node};
@@ -42,7 +42,7 @@ impl Session {
             && spec.subcommands.is_empty()
             && !spec.flags.has(Flags::INTERNAL | Flags::TRANSLATED)
             && !spec.may_wait(args)
-            && self.block.is_none()
+            && self.multi.is_none()
             && self.watches.is_empty()
             && self.tracking.is_none()
             && self.replying == Replying::On
@@ -124,7 +124,7 @@ impl Session {
         if needs_member && self.server.is_loading() {
             return self.refuse(spec, of, Err(Error::loading()));
         }
-        if self.block.is_some() && !spec.flags.has(Flags::NO_QUEUE) {
+        if self.multi.is_some() && !spec.flags.has(Flags::NO_QUEUE) {
             self.note_command(spec, args);
             return self.queue(spec, of, args);
         }
@@ -139,7 +139,8 @@ impl Session {
             Poll::Ready(Ok(())) => {}
         }
         self.under_way = Some(of);
-        let outline = if spec.id == Id::Exec { self.outline_of_block(args.at(0)) } else { None };
+        let outline =
+            if spec.id == Id::Exec { self.outline_of_transaction(args.at(0)) } else { None };
         let flow = self.carry_out(spec, of, args);
         if flow == Flow::Done {
             self.note_command(spec, args);
@@ -158,14 +159,14 @@ impl Session {
             Id::Multi => self.multi(),
             // Order matters: its messages must follow the effects of earlier commands.
             Id::Exec
-                if self.block.as_ref().is_some_and(Block::publishes)
+                if self.multi.as_ref().is_some_and(Multi::publishes)
                     && !self.replies.all_answered() =>
             {
                 return Flow::Later;
             }
-            Id::Exec if self.translates_block_elsewhere() => return Flow::Later,
+            Id::Exec if self.translates_transaction_elsewhere() => return Flow::Later,
             Id::Exec => {
-                let read = self.track_block();
+                let read = self.track_transaction();
                 self.exec();
                 self.await_tracked(read);
             }
@@ -295,7 +296,7 @@ impl Session {
             self.ending = true;
             return Flow::Done;
         }
-        self.spoil_block();
+        self.abort_transaction();
         let text = error::unknown_command(args);
         let word = ErrorCode::Err.word();
         self.server.counters.count_error(word);
@@ -309,7 +310,7 @@ impl Session {
     pub(crate) fn refuse(&mut self, spec: &'static Spec, of: Counted, answer: Answer) -> Flow {
         self.server.counters.calls.reject(of);
         if spec.id == Id::Exec {
-            self.end_block();
+            self.end_transaction();
             let answer = match answer {
                 Ok(Reply::Error(error)) => Ok(error::exec_abort_because(&error.message)),
                 other => other,
@@ -317,7 +318,7 @@ impl Session {
             self.answer(&answer);
             return Flow::Refused;
         }
-        self.spoil_block();
+        self.abort_transaction();
         self.answer(&answer);
         Flow::Refused
     }
@@ -332,7 +333,7 @@ impl Session {
         match found {
             Some(spec) => self.refuse(spec, Counted::command(spec), Err(overloaded())),
             None => {
-                self.spoil_block();
+                self.abort_transaction();
                 self.answer(&Err(overloaded()));
                 Flow::Done
             }
@@ -345,14 +346,14 @@ impl Session {
         if self.replying == Replying::Skip {
             self.replying = Replying::On;
         }
-        self.spoil_block();
+        self.abort_transaction();
         self.answer(answer);
     }
 
     /// Makes the next EXEC fail, because a command of the transaction is missing.
-    fn spoil_block(&mut self) {
-        if let Some(block) = &mut self.block {
-            block.aborted = true;
+    fn abort_transaction(&mut self) {
+        if let Some(multi) = &mut self.multi {
+            multi.aborted = true;
         }
     }
 }

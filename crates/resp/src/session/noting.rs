@@ -62,8 +62,8 @@ impl Session {
     }
 
     /// For the slow log: EXEC, with the name and the first key of each of its commands.
-    pub(super) fn outline_of_block(&self, exec: &[u8]) -> Option<OwnedArgs> {
-        let commands = self.block.as_ref()?.commands().take(ARGUMENTS_MAX);
+    pub(super) fn outline_of_transaction(&self, exec: &[u8]) -> Option<OwnedArgs> {
+        let commands = self.multi.as_ref()?.commands().take(ARGUMENTS_MAX);
         let words = commands.flat_map(|(spec, args)| {
             let key = spec.key_positions(args).next().map(|at| args.at(at));
             [args.at(0)].into_iter().chain(key)

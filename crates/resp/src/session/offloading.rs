@@ -10,8 +10,8 @@ use crate::blocked::Blocked;
 use crate::calls::Counted;
 use crate::encode;
 use crate::replies::Awaited;
-use crate::transaction::Block;
-use crate::translated::{self, Effort, Finish, Translation};
+use crate::transaction::Multi;
+use crate::translated::{self, Finish, LcsBudget, Translation};
 use crate::worker::{Job, Permit};
 
 /// An answer with more items is measured by the worker.
@@ -68,7 +68,7 @@ impl Session {
         let (answer, bytes) = ready!(job.poll(cx));
         self.preparing = None;
         // The connection's own replies may still be added to those of a block.
-        let may_grow = matches!(self.replies.next_other(), Some(Awaited::Block { splice, .. }) if !splice.is_remote());
+        let may_grow = matches!(self.replies.next_other(), Some(Awaited::Multi { splice, .. }) if !splice.is_remote());
         self.measured_bytes = (!may_grow).then_some(bytes);
         Poll::Ready(answer)
     }
@@ -89,7 +89,7 @@ impl Session {
     fn is_next_made_here(&mut self) -> bool {
         match self.replies.next_other() {
             Some(Awaited::Translated { finish, .. }) => finish.is_work(),
-            Some(Awaited::Block { splice, .. }) => splice.has_work(),
+            Some(Awaited::Multi { splice, .. }) => splice.has_work(),
             _ => false,
         }
     }
@@ -97,18 +97,18 @@ impl Session {
     fn prepare(&mut self, mut reply: Reply) -> Job<Measured> {
         let (whole, each) = match self.replies.next_other() {
             Some(Awaited::Translated { finish, .. }) => (finish.take(), Vec::new()),
-            Some(Awaited::Block { splice, .. }) => (Finish::Plain, splice.take_finishes()),
+            Some(Awaited::Multi { splice, .. }) => (Finish::Plain, splice.take_finishes()),
             _ => (Finish::Plain, Vec::new()),
         };
         // An answer can't wait for a permit: no limit would count it meanwhile.
         self.server.worker.run(&*self.server.env.tasks, self.server.worker.permit(), move || {
-            let mut effort = Effort::default();
+            let mut budget = LcsBudget::default();
             if let Reply::Array(replies) = &mut reply {
                 for (reply, finish) in replies.iter_mut().zip(each) {
-                    *reply = finish.reply(std::mem::replace(reply, Reply::Nil), &mut effort);
+                    *reply = finish.reply(std::mem::replace(reply, Reply::Nil), &mut budget);
                 }
             }
-            let reply = whole.reply(reply, &mut effort);
+            let reply = whole.reply(reply, &mut budget);
             let bytes = encode::bytes(&reply);
             (Ok(reply), bytes)
         })
@@ -148,26 +148,26 @@ impl Session {
     }
 
     /// True if EXEC must wait until the worker has translated commands of its block.
-    pub(super) fn translates_block_elsewhere(&mut self) -> bool {
-        if self.may_translate(self.block.as_ref().map_or(0, Block::untranslated_bytes)) {
+    pub(super) fn translates_transaction_elsewhere(&mut self) -> bool {
+        if self.may_translate(self.multi.as_ref().map_or(0, Multi::untranslated_bytes)) {
             return false;
         }
         let permit @ Some(_) = self.take_permit() else { return true };
-        let (mut block, format) = (self.block.take().unwrap_or_default(), self.format());
+        let (mut multi, format) = (self.multi.take().unwrap_or_default(), self.format());
         let job = self.server.worker.run(&*self.server.env.tasks, permit, move || {
-            block.translate(|| format);
-            block
+            multi.translate(|| format);
+            multi
         });
-        self.blocked = Blocked::TranslatingBlock(job);
+        self.blocked = Blocked::TranslatingMulti(job);
         true
     }
 
     /// Goes on with what has waited for the worker; false while it still waits.
     pub(crate) fn poll_worker(&mut self, cx: &mut Context<'_>) -> bool {
         match &mut self.blocked {
-            Blocked::TranslatingBlock(job) => {
-                let Poll::Ready(block) = job.poll(cx) else { return false };
-                self.block = Some(block);
+            Blocked::TranslatingMulti(job) => {
+                let Poll::Ready(multi) = job.poll(cx) else { return false };
+                self.multi = Some(multi);
             }
             Blocked::Worker(queueing) => {
                 let Poll::Ready(permit) = queueing.as_mut().poll(cx) else { return false };

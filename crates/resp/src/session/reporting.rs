@@ -76,7 +76,7 @@ impl Session {
     fn context(&self) -> &'static str {
         // During EXEC the block is already gone.
         let is_exec = self.profile.command.get().is_some_and(|spec| spec.id == CommandId::Exec);
-        if self.block.is_some() || is_exec { "multi" } else { "toplevel" }
+        if self.multi.is_some() || is_exec { "multi" } else { "toplevel" }
     }
 
     fn note_denial(&self, reason: Reason, context: &'static str, object: &[u8], user: &[u8]) {

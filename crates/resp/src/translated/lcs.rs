@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use quorate_api::{Args, CommandId, OwnedArgs, Reply, command};
 
-use super::{Effort, Finish, Translation};
+use super::{Finish, LcsBudget, Translation};
 use crate::decode::integer;
 use crate::words::is;
 
@@ -119,7 +119,7 @@ fn number(number: usize) -> Reply {
 
 impl Lcs {
     /// Makes the reply from the node's reply to MGET.
-    pub(super) fn reply(self, values: &Reply, effort: &mut Effort) -> Reply {
+    pub(super) fn reply(self, values: &Reply, budget: &mut LcsBudget) -> Reply {
         // A key that does not exist is an empty value.
         let value = |reply: &Reply| match reply {
             Reply::Bulk(value) => value.clone(),
@@ -132,13 +132,13 @@ impl Lcs {
             },
             _ => return Reply::err("the node's answer does not fit LCS"),
         };
-        let Some(left) = effort.cells.checked_sub(a.len().saturating_mul(b.len())) else {
+        let Some(left) = budget.cells.checked_sub(a.len().saturating_mul(b.len())) else {
             return Reply::err(format!(
                 "the values are too long for LCS: the product of their lengths is at most \
                  {CELLS_MAX}"
             ));
         };
-        effort.cells = left;
+        budget.cells = left;
         let table = Table::new(&a, &b);
         let length = usize::from(table.length(a.len(), b.len()));
         if self.length_only {

@@ -203,7 +203,7 @@ impl Vm {
         // The bytecode is smaller than what the compiler has allocated.
         let allocated = meter.allocated_bytes.get().wrapping_sub(before);
         meter.charge(lua, BYTECODE_STEPS * allocated)?;
-        meter.make_room(lua, allocated)?;
+        meter.make_space(lua, allocated)?;
         let bytecode = chunk.dump(false);
         let (findings, bytes) = (bytecode::examine(&bytecode), bytecode.capacity());
         let compiled = Arc::new(Compiled { bytecode, findings });

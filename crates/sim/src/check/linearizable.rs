@@ -217,7 +217,7 @@ struct Furthest {
 
 fn search(group: &Group<'_>) -> Verdict {
     let operations = &group.operations;
-    let (twins, earlier) = (twins(operations), earlier(operations));
+    let (duplicates, earlier) = (duplicates(operations), earlier(operations));
     let mut open = operations.iter().filter(|it| matches!(it.outcome, Outcome::Done(_))).count();
     let mut chain = Chain::new(operations);
     let mut placed = Placed(vec![0; operations.len().div_ceil(64)]);
@@ -233,8 +233,9 @@ fn search(group: &Group<'_>) -> Verdict {
         match chain.step(place) {
             Some(Step::Call(number)) => {
                 let mut before = earlier.get(number).into_iter().flatten();
-                let waits = twins.get(number).copied().flatten().is_some_and(|it| !placed.has(it))
-                    || before.any(|it| !placed.has(*it));
+                let waits =
+                    duplicates.get(number).copied().flatten().is_some_and(|it| !placed.has(it))
+                        || before.any(|it| !placed.has(*it));
                 let fitting = operations.get(number).filter(|_| !waits);
                 let next = fitting.and_then(|operation| execute(group, &model, operation));
                 placed.flip(number);
@@ -289,16 +290,16 @@ fn execute(group: &Group<'_>, model: &Model, operation: &Operation) -> Option<Mo
 
 /// Pairs of unknown operations with the same commands. The earlier one can always be placed first,
 /// so unanswered increments need not be tried in every combination.
-fn twins(operations: &[&Operation]) -> Vec<Option<usize>> {
+fn duplicates(operations: &[&Operation]) -> Vec<Option<usize>> {
     let mut seen: Vec<(&[Command], usize)> = Vec::new();
-    let mut twins = Vec::with_capacity(operations.len());
+    let mut duplicates = Vec::with_capacity(operations.len());
     for (number, operation) in operations.iter().enumerate() {
         if operation.replies().is_some() {
-            twins.push(None);
+            duplicates.push(None);
             continue;
         }
         let known = seen.iter_mut().find(|(commands, _)| *commands == operation.commands);
-        twins.push(match known {
+        duplicates.push(match known {
             Some((_, last)) => Some(std::mem::replace(last, number)),
             None => {
                 seen.push((&operation.commands, number));
@@ -306,7 +307,7 @@ fn twins(operations: &[&Operation]) -> Vec<Option<usize>> {
             }
         });
     }
-    twins
+    duplicates
 }
 
 /// For each operation, the ones of the same connection that must take effect before it.

@@ -37,7 +37,7 @@ pub(super) struct WaitingEngine {
     flushes: u64,
     flushed: Flushed,
     /// Another engine does the work and takes in the results.
-    is_twin: bool,
+    is_copy: bool,
 }
 
 struct Resident {
@@ -97,7 +97,7 @@ impl WaitingEngine {
             waits: false,
             flushes: 0,
             flushed: Flushed::default(),
-            is_twin: false,
+            is_copy: false,
         }
     }
 }
@@ -169,14 +169,14 @@ impl Engine for WaitingEngine {
         self.resident.content.view()
     }
 
-    fn twin(&self) -> Option<Box<dyn Engine>> {
+    fn read_only_copy(&self) -> Option<Box<dyn Engine>> {
         let Resident { content, known, plain, all_known } = &self.resident;
-        let (content, known, plain) = (content.twin()?, known.clone(), plain.clone());
+        let (content, known, plain) = (content.read_only_copy()?, known.clone(), plain.clone());
         Some(Box::new(Self {
             resident: Resident { content, known, plain, all_known: *all_known },
             state: self.state.clone(),
             flushed: Flushed::default(),
-            is_twin: true,
+            is_copy: true,
             ..*self
         }))
     }
@@ -262,7 +262,7 @@ impl Background for WaitingEngine {
     fn take_work(&mut self) -> Option<Work> {
         let grown = self.applied() >= self.durable + FLUSH_BATCHES;
         let due = self.sealed && !self.flushing && !self.waits && (grown || self.wanted);
-        if !due || self.is_twin || self.applied() == self.durable {
+        if !due || self.is_copy || self.applied() == self.durable {
             return None;
         }
         (self.flushing, self.wanted) = (true, false);

@@ -4,8 +4,8 @@ use std::path::Path;
 use std::time::Duration;
 
 use super::ambush::{Ambush, Strike};
+use super::area::Area;
 use super::partition::Link;
-use super::room::Room;
 use crate::client::operator::Office;
 use crate::cluster::Cluster;
 use crate::world::{Chance, HostId, Kill, Pause, World};
@@ -54,7 +54,7 @@ pub enum Act {
     /// The disk has only this many bytes of free space left.
     FillDisk(HostId, u64),
     /// It has its free space again.
-    MakeRoom(HostId, u64),
+    FreeSpace(HostId, u64),
     /// The next syncs fail.
     FailSyncs(HostId, u32),
     /// The next writes fail.
@@ -130,7 +130,7 @@ impl Act {
             | Self::SlowDisk(host, _)
             | Self::HastenDisk(host, _)
             | Self::FillDisk(host, _)
-            | Self::MakeRoom(host, _)
+            | Self::FreeSpace(host, _)
             | Self::FailSyncs(host, _)
             | Self::FailWrites(host, _)
             | Self::FailReads(host, _)
@@ -232,15 +232,15 @@ impl Act {
             Self::JumpBack(host, ms) => world.take_clock_jump_back(host, ms),
             Self::RateBack(host, ppm) => world.take_clock_rate_back(host, ppm),
             Self::HastenDisk(host, factor) => world.disk(host).hasten(factor),
-            Self::MakeRoom(host, bytes) => world.disk(host).make_room(bytes),
+            Self::FreeSpace(host, bytes) => world.disk(host).free_space(bytes),
             Self::FailSyncs(host, count) => world.disk(host).fail_syncs(count),
             Self::FailWrites(host, count) => world.disk(host).fail_writes(count),
             Self::FailReads(host, count) => world.disk(host).fail_reads(count),
             Self::StrayWrites(host, count) => {
                 let (disk, mut chance) = (world.disk(host), chance_of_harm(world, host));
-                let targets: Vec<&Path> = Room::ALL.iter().map(|room| room.dir()).collect();
-                if let Some(room) = Room::pick(disk, &mut chance) {
-                    disk.stray_writes(count, room.dir(), &targets);
+                let targets: Vec<&Path> = Area::ALL.iter().map(|area| area.dir()).collect();
+                if let Some(area) = Area::pick(disk, &mut chance) {
+                    disk.stray_writes(count, area.dir(), &targets);
                 }
             }
             Self::Order(order) => cluster.order(world, order, office),
@@ -266,12 +266,12 @@ impl Act {
 /// acknowledged.
 fn lose_sector(world: &World, host: HostId) -> bool {
     let (disk, mut chance) = (world.disk(host), chance_of_harm(world, host));
-    let room = if chance.one_in(2) { Room::Engine } else { Room::Log };
-    let lost = disk.lose_sector(room.dir()).is_some();
+    let area = if chance.one_in(2) { Area::Engine } else { Area::Log };
+    let lost = disk.lose_sector(area.dir()).is_some();
     if lost {
-        world.clock().count(&format!("Zero in {}", room.dir().display()));
+        world.clock().count(&format!("Zero in {}", area.dir().display()));
     }
-    lost || room != Room::Log && disk.lose_sector(Room::Log.dir()).is_some()
+    lost || area != Area::Log && disk.lose_sector(Area::Log.dir()).is_some()
 }
 
 /// True when at least one of the links was intact, and a process runs on both of its hosts.
@@ -296,16 +296,16 @@ fn chance_of_harm(world: &World, host: HostId) -> Chance {
 
 fn harm(world: &World, host: HostId, how: Harm) -> bool {
     let (disk, mut chance) = (world.disk(host), chance_of_harm(world, host));
-    let Some(room) = Room::pick(disk, &mut chance) else { return false };
+    let Some(area) = Area::pick(disk, &mut chance) else { return false };
     let mut paths = disk.paths();
-    paths.retain(|path| path.starts_with(room.dir()));
+    paths.retain(|path| path.starts_with(area.dir()));
     let Some(path) = chance.pick(&paths) else { return false };
     let harmed = match how {
         Harm::Flip => disk.flip_bit(path).is_some(),
         Harm::Lose => disk.vanish(path),
     };
     if harmed {
-        world.clock().count(&format!("{how:?} in {}", room.dir().display()));
+        world.clock().count(&format!("{how:?} in {}", area.dir().display()));
     }
     harmed
 }

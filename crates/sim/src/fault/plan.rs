@@ -265,10 +265,10 @@ impl Drawing<'_> {
     /// idle.
     fn partition(&mut self, kind: FaultKind, host: HostId) -> Vec<Link> {
         let nodes = self.scene.all_nodes();
-        let founder = |host: &HostId| self.scene.nodes.contains(host);
+        let initial_member = |host: &HostId| self.scene.nodes.contains(host);
         for _ in 0..DRAWS_MAX {
             let links = partition::cut(kind, &nodes, host, self.chance);
-            if links.iter().any(|(from, to)| founder(from) && founder(to)) {
+            if links.iter().any(|(from, to)| initial_member(from) && initial_member(to)) {
                 return links;
             }
         }
@@ -327,7 +327,7 @@ impl Drawing<'_> {
                     let most = if self.chance.one_in(4) { 100_000 } else { 2_000 };
                     let bytes = self.chance.below(most);
                     self.add(at, Act::FillDisk(host, bytes));
-                    self.add(over, Act::MakeRoom(host, bytes));
+                    self.add(over, Act::FreeSpace(host, bytes));
                 }
             }
             FaultKind::FailSync => self.add(at, Act::FailSyncs(host, few)),

@@ -51,14 +51,14 @@ async fn answer(
 ) -> io::Result<()> {
     let mut inner = env.net.connect(server).await?;
     let (mut requests, mut replies) = (Reader::default(), Reader::default());
-    let mut in_block = false;
+    let mut in_transaction = false;
     loop {
         let malformed = || io::Error::from(io::ErrorKind::InvalidData);
         let frame = next(&mut stream, &mut requests).await?;
         let words = words(frame).ok_or_else(malformed)?;
         let name = words.first().map_or("", String::as_str);
-        in_block = name == "MULTI" || in_block && name != "EXEC";
-        let key = words.get(1).filter(|_| name == "GET" && !in_block).cloned();
+        in_transaction = name == "MULTI" || in_transaction && name != "EXEC";
+        let key = words.get(1).filter(|_| name == "GET" && !in_transaction).cloned();
         let reply = match key.as_ref().and_then(|key| remembered(env, memory, key)) {
             Some(reply) => reply,
             None => forward(&mut inner, &mut replies, &words).await?,

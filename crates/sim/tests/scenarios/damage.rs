@@ -13,7 +13,7 @@ use crate::sim::{LONG, Sim, ok};
 /// for ever.
 #[test]
 fn a_leader_that_finds_its_old_entries_damaged_makes_room_for_another() {
-    makes_room_for_another(|disk, path| {
+    is_replaced_by_another(|disk, path| {
         let flipped = (0..100).filter_map(|_| disk.flip_bit(path)).count();
         assert!(flipped > 0, "{}", path.display());
     });
@@ -22,12 +22,12 @@ fn a_leader_that_finds_its_old_entries_damaged_makes_room_for_another() {
 /// Seed 200821: the same with a missing segment.
 #[test]
 fn a_leader_whose_old_entries_have_vanished_makes_room_for_another() {
-    makes_room_for_another(|disk, path| {
+    is_replaced_by_another(|disk, path| {
         disk.vanish(path);
     });
 }
 
-fn makes_room_for_another(harm: impl Fn(DiskControl<'_>, &Path)) {
+fn is_replaced_by_another(harm: impl Fn(DiskControl<'_>, &Path)) {
     let adjust = |_: &NodeSpec, config: &mut Config| {
         config.entries_kept = 10_000;
         config.snapshot_log_bytes = 1 << 30;

@@ -39,10 +39,10 @@ fn a_leader_whose_engine_takes_no_more_answers_reads() {
         assert_eq!(answer, Frame::Bulk("v".to_owned()), "seed {seed}");
         assert!(took < Duration::from_secs(1), "seed {seed}: {took:?}");
 
-        sim.world.disk(sim.host(1)).mend();
-        let mended = sim.world.now();
+        sim.world.disk(sim.host(1)).repair();
+        let repaired = sim.world.now();
         while sim.ask(1, &["SET", "after", "v"]).0 != ok() {
-            assert!(sim.world.now() - mended < LONG, "seed {seed}");
+            assert!(sim.world.now() - repaired < LONG, "seed {seed}");
             sim.run_for(Duration::from_millis(100));
         }
     }
@@ -53,7 +53,7 @@ fn a_leader_whose_engine_takes_no_more_answers_reads() {
 #[test]
 fn a_member_without_room_for_a_snapshot_passes_reads_on_and_refuses_writes_and_backups() {
     for seed in 1..4 {
-        let (mut sim, leader, away) = with_member_without_room(seed);
+        let (mut sim, leader, away) = with_member_without_space(seed);
         let (answer, took) = sim.ask(away, &["GET", "last"]);
         assert_eq!(answer, Frame::Bulk("acknowledged".to_owned()), "seed {seed}");
         assert!(took < Duration::from_secs(2), "seed {seed}: {took:?}");
@@ -62,7 +62,7 @@ fn a_member_without_room_for_a_snapshot_passes_reads_on_and_refuses_writes_and_b
         let backup = sim.back_up(away);
         assert!(backup.is_err(), "seed {seed}: it would hold what was there before");
 
-        sim.world.disk(sim.host(away)).mend();
+        sim.world.disk(sim.host(away)).repair();
         sim.until("it has caught up", |sim| sim.status(away).applied >= sim.status(leader).applied);
         assert_eq!(sim.ask(away, &["SET", "after", "v"]).0, ok(), "seed {seed}");
         assert!(sim.back_up(away).is_ok(), "seed {seed}");
@@ -70,7 +70,7 @@ fn a_member_without_room_for_a_snapshot_passes_reads_on_and_refuses_writes_and_b
 }
 
 /// A cluster with its leader, and a member that is far behind and has no room for a snapshot.
-fn with_member_without_room(seed: u64) -> (Sim, u64, u64) {
+fn with_member_without_space(seed: u64) -> (Sim, u64, u64) {
     let mut sim = Sim::with(
         seed,
         3,
@@ -103,7 +103,7 @@ fn with_member_without_room(seed: u64) -> (Sim, u64, u64) {
 /// The first read meets a key that has just expired, so the leader executes it again later.
 #[test]
 fn reads_of_one_connection_that_are_passed_on_never_go_back_in_time() {
-    let (mut sim, leader, away) = with_member_without_room(1);
+    let (mut sim, leader, away) = with_member_without_space(1);
     assert_eq!(sim.ask(leader, &["INCR", "count"]).0, Frame::Int(1));
     for step in 0..100 {
         assert_eq!(sim.ask(leader, &["SET", "short", "v", "PX", "20"]).0, ok());

@@ -9,6 +9,7 @@
 )]
 
 mod addresses;
+mod bootstrap;
 mod caches;
 mod catching_up;
 mod clocks;
@@ -16,7 +17,6 @@ mod damage;
 mod divergence;
 mod eviction;
 mod failover;
-mod founding;
 mod full_disk;
 mod handshakes;
 mod hot_paths;

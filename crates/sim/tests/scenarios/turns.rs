@@ -98,21 +98,21 @@ type Words = Vec<String>;
 #[derive(Clone, Copy, Debug, PartialEq)]
 enum Way {
     Alone,
-    InABlock,
+    InTransaction,
     InAScript,
     BehindARename,
     BeforeAScript,
-    RepeatedInABlock,
+    RepeatedInTransaction,
     InAPipeline,
 }
 
 const WAYS: [Way; 7] = [
     Way::Alone,
-    Way::InABlock,
+    Way::InTransaction,
     Way::InAScript,
     Way::BehindARename,
     Way::BeforeAScript,
-    Way::RepeatedInABlock,
+    Way::RepeatedInTransaction,
     Way::InAPipeline,
 ];
 
@@ -201,8 +201,11 @@ impl Data {
 
     /// The most excess of a turn while `call` is executed in this `way`.
     fn excess(&mut self, call: &str, way: Way) -> u64 {
-        let size =
-            if matches!(way, Way::RepeatedInABlock | Way::InAPipeline) { MEDIUM } else { LARGE };
+        let size = if matches!(way, Way::RepeatedInTransaction | Way::InAPipeline) {
+            MEDIUM
+        } else {
+            LARGE
+        };
         let mut kinds: Vec<char> =
             call.split('$').skip(1).flat_map(|it| it.chars().next()).collect();
         kinds.dedup();
@@ -225,14 +228,14 @@ impl Data {
         let script = |text: &str| vec!["EVAL".to_owned(), text.to_owned(), "0".to_owned()];
         let commands = match way {
             Way::Alone => vec![one],
-            Way::InABlock => block(vec![write, one]),
+            Way::InTransaction => block(vec![write, one]),
             Way::InAScript => vec![[script("redis.call(unpack(ARGV)) return 1"), one].concat()],
             Way::BehindARename => {
                 let (away, back) = (rename("RENAME # renamed:#"), rename("RENAME renamed:# #"));
                 block([vec![write], away, vec![one], back].concat())
             }
             Way::BeforeAScript => [block(vec![write, one]), vec![script("return 1")]].concat(),
-            Way::RepeatedInABlock => block(vec![vec![write, one]; REPEATED].concat()),
+            Way::RepeatedInTransaction => block(vec![vec![write, one]; REPEATED].concat()),
             Way::InAPipeline => vec![vec![write, one]; REPEATED].concat(),
         };
         self.0.cluster.watch().take_most_excess();
@@ -287,11 +290,11 @@ fn entries_and_scripts_without_a_budget_are_found() {
     let mut data = Data::new(EngineKind::Memory);
     plant(Some(Planted::NoBudget));
     let cases = [
-        ("SINTERCARD 2 $s $s", Way::InABlock),
+        ("SINTERCARD 2 $s $s", Way::InTransaction),
         ("LREM $l 0 none", Way::BehindARename),
         ("ZUNIONSTORE to 1 $z", Way::BeforeAScript),
         ("EVAL LOOP 1 $s", Way::Alone),
-        ("BITCOUNT $b", Way::RepeatedInABlock),
+        ("BITCOUNT $b", Way::RepeatedInTransaction),
     ];
     let found = cases.map(|(call, way)| data.excess(call, way) > EXCESS_MAX);
     plant(None);

@@ -105,15 +105,15 @@ impl WriteQueue {
 
     /// See [`crate::log::Log::has_space`].
     pub(in crate::log) fn grant(&mut self, bytes: u64, groups: usize) -> bool {
-        let granted = self.make_room(bytes, groups);
+        let granted = self.make_space(bytes, groups);
         if granted {
             self.granted += record_bytes(bytes);
         }
         granted
     }
 
-    /// See [`crate::log::Log::make_room`].
-    pub(in crate::log) fn make_room(&mut self, bytes: u64, groups: usize) -> bool {
+    /// See [`crate::log::Log::make_space`].
+    pub(in crate::log) fn make_space(&mut self, bytes: u64, groups: usize) -> bool {
         let fits = self.fits(bytes, groups);
         if !fits {
             self.want(record_bytes(bytes));

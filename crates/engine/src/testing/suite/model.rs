@@ -21,7 +21,7 @@ const OPERATIONS: usize = 6_000;
 /// How many views of a random run may live at the same time.
 const VIEWS_MAX: usize = 6;
 /// How many twins may live at the same time. A node has only one, but a twin's views live on.
-const TWINS_MAX: usize = 2;
+const COPIES_MAX: usize = 2;
 
 /// The seeds to run.
 pub(super) fn seeds() -> Vec<u64> {
@@ -154,7 +154,7 @@ struct Run {
     plain: BTreeSet<Vec<u8>>,
     in_batch: bool,
     views: Vec<(Box<dyn View>, Model)>,
-    twins: Vec<(Box<dyn Engine>, Model)>,
+    copies: Vec<(Box<dyn Engine>, Model)>,
     /// A read that ends late.
     late: Option<Fetch>,
 }
@@ -173,7 +173,7 @@ pub fn random_operations_equal_the_model(open: Open<'_>, seed: u64) {
         plain: BTreeSet::new(),
         in_batch: false,
         views: Vec::new(),
-        twins: Vec::new(),
+        copies: Vec::new(),
         late: None,
     };
     // Phases of growth and shrinking, to cause splits as well as merges.
@@ -188,9 +188,9 @@ pub fn random_operations_equal_the_model(open: Open<'_>, seed: u64) {
             90..96 => run.end_batch(),
             96..99 => run.look(),
             99..102 => run.view(),
-            102 => run.twin(),
+            102 => run.copy(),
             103..105 => run.drop_view(),
-            105 => run.drop_twin(),
+            105 => run.drop_copy(),
             106..109 => drop(run.engine.maintain(run.dice.index(50))),
             109..119 => run.read_ahead(),
             _ => run.reset_rarely(),
@@ -344,13 +344,13 @@ impl Run {
         if let Some((view, frozen)) = self.views.first() {
             assert_same_range(view.as_ref(), frozen, &from, &to, &|| self.at());
         }
-        if let Some((twin, frozen)) = self.twins.first() {
-            assert_same_range(twin, frozen, &from, &to, &|| self.at());
-            self.assert_resident(&**twin, frozen);
+        if let Some((copy, frozen)) = self.copies.first() {
+            assert_same_range(copy, frozen, &from, &to, &|| self.at());
+            self.assert_resident(&**copy, frozen);
         }
         self.look_at_some(&from, &to);
         let stats = self.engine.stats();
-        let frozen = self.views.len() + self.twins.len();
+        let frozen = self.views.len() + self.copies.len();
         assert_eq!(stats.views, frozen as u64, "{}", self.at());
         if stats.estimated {
             return;
@@ -395,33 +395,33 @@ impl Run {
             self.end_batch();
         }
         if self.views.len() < VIEWS_MAX {
-            self.views.push(match self.twins.first() {
-                Some((twin, frozen)) if self.dice.below(2) == 0 => (twin.view(), frozen.clone()),
+            self.views.push(match self.copies.first() {
+                Some((copy, frozen)) if self.dice.below(2) == 0 => (copy.view(), frozen.clone()),
                 _ => (self.engine.view(), self.model.clone()),
             });
         }
     }
 
-    fn twin(&mut self) {
+    fn copy(&mut self) {
         if self.in_batch {
             self.end_batch();
         }
-        if self.twins.len() < TWINS_MAX
-            && let Some(twin) = self.engine.twin()
+        if self.copies.len() < COPIES_MAX
+            && let Some(copy) = self.engine.read_only_copy()
         {
-            assert_eq!(twin.applied(), self.engine.applied(), "{}", self.at());
-            self.twins.push((twin, self.model.clone()));
+            assert_eq!(copy.applied(), self.engine.applied(), "{}", self.at());
+            self.copies.push((copy, self.model.clone()));
         }
     }
 
-    fn drop_twin(&mut self) {
-        if self.twins.is_empty() {
+    fn drop_copy(&mut self) {
+        if self.copies.is_empty() {
             return;
         }
-        let (twin, frozen) = self.twins.swap_remove(self.dice.index(self.twins.len()));
-        assert_same(&twin, &frozen, &|| self.at());
-        assert_same(&*twin.view(), &frozen, &|| self.at());
-        self.assert_resident(&*twin, &frozen);
+        let (copy, frozen) = self.copies.swap_remove(self.dice.index(self.copies.len()));
+        assert_same(&copy, &frozen, &|| self.at());
+        assert_same(&*copy.view(), &frozen, &|| self.at());
+        self.assert_resident(&*copy, &frozen);
     }
 
     /// What `engine` knows without a device must be right.
@@ -459,8 +459,8 @@ impl Run {
         while !self.views.is_empty() {
             self.drop_view();
         }
-        while !self.twins.is_empty() {
-            self.drop_twin();
+        while !self.copies.is_empty() {
+            self.drop_copy();
         }
         for key in std::mem::take(&mut self.model).keys() {
             self.engine.delete(key).expect("delete");

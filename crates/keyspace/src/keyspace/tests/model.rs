@@ -305,7 +305,7 @@ fn one_run(seed: u64) {
         play.now_ms += dice.below(8);
         model.now_ms = play.now_ms;
         let index = play.keyspace.applied() + 1;
-        let moment = Moment { index, stamp_ms: play.now_ms, seed: dice.roll() };
+        let moment = Moment { index, timestamp_ms: play.now_ms, seed: dice.roll() };
         let mut deeds = Vec::new();
         play.keyspace.begin(moment);
         for _ in 0..=dice.below(3) {

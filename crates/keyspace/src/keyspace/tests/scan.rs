@@ -199,7 +199,7 @@ fn cursors_are_below_two_to_the_53_once_all_members_know_them_and_older_ones_go_
         let found = scan_all(|cursor, call| {
             if call == 20 {
                 let index = play.keyspace.applied() + 1;
-                play.keyspace.begin(Moment { index, stamp_ms: 0, seed: 0 });
+                play.keyspace.begin(Moment { index, timestamp_ms: 0, seed: 0 });
                 play.keyspace.system_put(crate::CLUSTER_FORMAT, vec![2].into()).unwrap();
                 play.keyspace.finish().unwrap();
             }

@@ -75,10 +75,10 @@ pub(super) fn deadline(on: &Applying<'_>, time: Time<'_>) -> Result<u64, Stop> {
 /// [field ...].
 pub(crate) fn hexpire(on: &mut Applying<'_>, id: CommandId, args: Args<'_>) -> Outcome {
     let (unit, origin) = match id {
-        CommandId::Hpexpire => (Unit::Milliseconds, Origin::Stamp),
+        CommandId::Hpexpire => (Unit::Milliseconds, Origin::Timestamp),
         CommandId::Hexpireat => (Unit::Seconds, Origin::Epoch),
         CommandId::Hpexpireat => (Unit::Milliseconds, Origin::Epoch),
-        _ => (Unit::Seconds, Origin::Stamp),
+        _ => (Unit::Seconds, Origin::Timestamp),
     };
     let last = args.len() - 1;
     let has_one_more = number::parse(args.at(4)) == i64::try_from(last - 5).ok();

@@ -83,7 +83,7 @@ pub(crate) fn setnx(on: &mut Applying<'_>, args: Args<'_>) -> Outcome {
 /// SETEX key seconds value, PSETEX key milliseconds value.
 pub(crate) fn setex(on: &mut Applying<'_>, id: CommandId, args: Args<'_>) -> Outcome {
     let unit = if id == CommandId::Setex { Unit::Seconds } else { Unit::Milliseconds };
-    let time = Time { text: args.at(2), unit, origin: Origin::Stamp };
+    let time = Time { text: args.at(2), unit, origin: Origin::Timestamp };
     let expire_ms = time.positive(on.now_ms, on.name)?;
     Applying::check_length(args.at(3).len())?;
     let place = on.place(args.at(1));

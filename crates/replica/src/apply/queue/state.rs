@@ -28,7 +28,7 @@ pub(in crate::apply) struct ReadSet {
 /// The stamp and the bounds of a round of housekeeping.
 #[derive(Clone, Copy)]
 pub(in crate::apply) struct Housekeep {
-    pub(in crate::apply) stamp_ms: u64,
+    pub(in crate::apply) timestamp_ms: u64,
     pub(in crate::apply) expire_max: usize,
     pub(in crate::apply) clear_max: usize,
 }

@@ -27,7 +27,7 @@ pub(crate) struct WriteSet {
     /// Hashes of keys, in whichever database. A collision only makes a read wait.
     pub(super) keys: BTreeSet<u64>,
     /// The highest stamp.
-    pub(super) stamp_ms: u64,
+    pub(super) timestamp_ms: u64,
 }
 
 impl WriteSet {
@@ -67,17 +67,17 @@ impl WriteSet {
         keys: &mut Vec<u64>,
     ) -> Result<bool, EngineError> {
         // Applying a malformed entry will report it.
-        let Ok((stamp_ms, _, mut parts)) = Parts::of_entry(bytes, Vec::new()) else {
+        let Ok((timestamp_ms, _, mut parts)) = Parts::of_entry(bytes, Vec::new()) else {
             return Ok(false);
         };
-        self.stamp_ms = self.stamp_ms.max(stamp_ms);
+        self.timestamp_ms = self.timestamp_ms.max(timestamp_ms);
         loop {
             let Ok(next) = parts.next() else { return Ok(false) };
             let Some(part) = next else { return Ok(true) };
             // Reads notice by themselves that a key has expired. But a hash exists until
             // housekeeping has removed its last field.
             if let Part::Housekeep { .. } = part {
-                let hashes = state.hashes_with_expired_fields(self.stamp_ms, HASHES_MAX)?;
+                let hashes = state.hashes_with_expired_fields(self.timestamp_ms, HASHES_MAX)?;
                 if hashes.len() == HASHES_MAX {
                     return Ok(false);
                 }

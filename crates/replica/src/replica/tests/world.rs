@@ -216,8 +216,9 @@ impl World {
         };
         let mut replica = Replica::new(&env, start, jobs);
         replica.memory_limit = u64::MAX;
-        let founders: Vec<_> = (1..=count).map(|n| (NodeId(n), member(&format!("n{n}")))).collect();
-        replica.found(&founders, FORMAT_NEWEST).unwrap();
+        let initial_members: Vec<_> =
+            (1..=count).map(|n| (NodeId(n), member(&format!("n{n}")))).collect();
+        replica.bootstrap(&initial_members, FORMAT_NEWEST).unwrap();
         if let Some(group) = found.groups.get(&GroupId(1)) {
             replica.found_state = (group.hard_state, None);
         }

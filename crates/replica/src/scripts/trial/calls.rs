@@ -136,7 +136,7 @@ impl<'t> Calls<'t> {
         };
         match part {
             Part::Command(command) | Part::Attempt { command, .. } => run(command),
-            _ => reply_size::block_reply(part.commands().iter().map(run)),
+            _ => reply_size::transaction_reply(part.commands().iter().map(run)),
         }
     }
 

@@ -39,7 +39,7 @@ struct Play {
     leader: State,
     follower: State,
     lua: Interpreter,
-    stamp_ms: u64,
+    timestamp_ms: u64,
     messages: Vec<Message>,
     cut: Option<Cut>,
     is_given_up: AtomicBool,
@@ -55,7 +55,7 @@ impl Default for Play {
             leader: state(),
             follower: state(),
             lua,
-            stamp_ms: 1_700_000_000_000,
+            timestamp_ms: 1_700_000_000_000,
             messages: Vec::new(),
             cut: None,
             is_given_up: AtomicBool::new(false),
@@ -118,13 +118,13 @@ impl Play {
         let mut input = Vec::new();
         entry::put_header(&mut input);
         input.extend_from_slice(parts);
-        self.stamp_ms += 10;
-        entry::seal(&mut input, self.stamp_ms, 0x5eed);
+        self.timestamp_ms += 10;
+        entry::seal(&mut input, self.timestamp_ms, 0x5eed);
         let bounds = Bounds {
             loop_since: clock.map(|clock| (clock, clock.now())),
             killed,
             is_given_up: &self.is_given_up,
-            time_us: &Cell::new(self.stamp_ms * 1000),
+            time_us: &Cell::new(self.timestamp_ms * 1000),
             space: self.space,
             known: self.known,
             format: 2,

@@ -6,7 +6,7 @@ use quorate_api::{Backup, Consistency};
 
 /// What REPLCONF has said.
 #[derive(Clone, Copy, Debug, Default)]
-pub(crate) struct Wishes {
+pub(crate) struct SyncOptions {
     /// The client needs no length beforehand: a mark ends the file.
     pub(super) takes_mark: bool,
     /// The client expects no commands after the file.

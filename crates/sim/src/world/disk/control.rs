@@ -57,7 +57,7 @@ impl<'a> DiskControl<'a> {
     /// Cancels the effects of [`DiskControl::fail_power_after`], [`DiskControl::fail_syncs`],
     /// [`DiskControl::fail_writes`], [`DiskControl::fail_reads`], [`DiskControl::stray_writes`],
     /// [`DiskControl::fill`] and [`DiskControl::slow`].
-    pub fn mend(self) {
+    pub fn repair(self) {
         self.with(|device| {
             device.power_fails_at = None;
             device.failing_syncs = 0;
@@ -127,7 +127,7 @@ impl<'a> DiskControl<'a> {
     }
 
     /// Ends the effect of one call of [`DiskControl::fill`] with the same `bytes`.
-    pub fn make_room(self, bytes: u64) {
+    pub fn free_space(self, bytes: u64) {
         self.note(format_args!("room again, where {bytes} bytes were left"));
         self.with(|device| {
             let full = device.full.iter().find(|(left, _)| *left == bytes);

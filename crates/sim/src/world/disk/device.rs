@@ -176,12 +176,12 @@ impl Device {
             self.inode(inode)?.write(bytes, offset);
             return Ok(());
         }
-        let room = self.free();
-        if end - len <= room {
+        let space = self.free();
+        if end - len <= space {
             self.inode(inode)?.write(bytes, offset);
             return Ok(());
         }
-        let fits = usize::try_from((len + room).saturating_sub(offset)).unwrap_or(usize::MAX);
+        let fits = usize::try_from((len + space).saturating_sub(offset)).unwrap_or(usize::MAX);
         let prefix = bytes.get(..fits).unwrap_or(bytes);
         if !prefix.is_empty() {
             self.inode(inode)?.write(prefix, offset);

@@ -99,7 +99,7 @@ fn replaced_file_holds_old_or_new_wherever_the_power_fails() {
         world.disk(host).fail_power_after(1 + seed % 8);
         let acknowledged = replace_file(&*env.disk, Path::new(FILE), b"newer").is_ok();
         world.kill(host, Kill::Power);
-        world.disk(host).mend();
+        world.disk(host).repair();
         let env = boot(&mut world, host);
         let bytes = read_file(&*env.disk, Path::new(FILE)).unwrap();
         assert!(bytes == b"newer" || bytes == b"old" && !acknowledged, "{bytes:?}");
@@ -160,7 +160,7 @@ fn full_disk_refuses_growth_and_takes_overwrites() {
     assert_eq!(file.allocate(100).unwrap_err().kind(), ErrorKind::StorageFull);
     assert_eq!(file.len().unwrap(), 14, "any prefix may have been written");
     file.write_at(&[IoSlice::new(b"abc")], 0).unwrap();
-    world.disk(host).mend();
+    world.disk(host).repair();
     file.allocate(100).unwrap();
     assert_eq!(file.len().unwrap(), 100);
 }
@@ -177,13 +177,13 @@ fn end_of_one_fault_leaves_the_others_alone() {
     disk.fill(4);
     disk.fill(100);
     disk.hasten(7);
-    disk.make_room(4);
+    disk.free_space(4);
     assert_eq!(lock(&world.shared.disks).slowness(host), 3);
     assert!(file.write_at(&[IoSlice::new(b"a")], 0).is_err() && file.sync_data().is_err());
     assert_eq!(file.allocate(111).unwrap_err().kind(), ErrorKind::StorageFull);
     file.allocate(110).unwrap();
     disk.hasten(3);
-    disk.make_room(100);
+    disk.free_space(100);
     assert_eq!(lock(&world.shared.disks).slowness(host), 1);
     file.allocate(1_000).unwrap();
 }

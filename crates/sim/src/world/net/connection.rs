@@ -209,7 +209,7 @@ impl Wire {
         turn: &mut Turn,
         (id, side): (ConnectionId, Side),
         waker: &Waker,
-        room: usize,
+        space: usize,
     ) -> Poll<io::Result<Vec<u8>>> {
         let Some(connection) = self.connections.get_mut(&id) else {
             return Poll::Ready(Err(io::ErrorKind::NotConnected.into()));
@@ -219,8 +219,8 @@ impl Wire {
             return Poll::Ready(Err(error.into()));
         }
         let inbox = &mut this.inbox;
-        let mut len = room.min(inbox.arrived.len());
-        if len == 0 && (inbox.eof || room == 0) {
+        let mut len = space.min(inbox.arrived.len());
+        if len == 0 && (inbox.eof || space == 0) {
             return Poll::Ready(Ok(Vec::new()));
         }
         if len == 0 {
@@ -258,8 +258,8 @@ impl Wire {
         if this.fin_sent {
             return Poll::Ready(Err(io::ErrorKind::BrokenPipe.into()));
         }
-        let room = WINDOW.saturating_sub(other.inbox.outstanding);
-        let mut len = room.min(bytes.len()).min(SEGMENT);
+        let space = WINDOW.saturating_sub(other.inbox.outstanding);
+        let mut len = space.min(bytes.len()).min(SEGMENT);
         if len == 0 && !bytes.is_empty() {
             turn.dropped.extend(this.writer.replace(waker.clone()));
             return Poll::Pending;

@@ -62,8 +62,8 @@ impl AsyncRead for SimStream {
             return Poll::Pending;
         }
         let end = (self.connection, self.side);
-        let room = buf.remaining();
-        let read = self.shared.turn(|wire, turn| wire.read(turn, end, cx.waker(), room));
+        let space = buf.remaining();
+        let read = self.shared.turn(|wire, turn| wire.read(turn, end, cx.waker(), space));
         read.map_ok(|bytes| buf.put_slice(&bytes))
     }
 }

@@ -4,9 +4,9 @@ use std::sync::Arc;
 
 use super::MemoryView;
 use crate::engine::{Reader, View};
-use crate::twin::TwinState;
+use crate::read_only::CopyState;
 
-impl TwinState for MemoryView {
+impl CopyState for MemoryView {
     fn view(&self) -> Box<dyn View> {
         Box::new(Self {
             root: self.root.clone(),

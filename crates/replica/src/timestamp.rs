@@ -61,14 +61,14 @@ struct WallReading {
 
 /// Microseconds are kept inside, so that many small steps do not lose their fractions.
 #[derive(Debug, Default)]
-pub(crate) struct StampClock {
+pub(crate) struct TimestampClock {
     last_us: u64,
     read_at: Mono,
     /// The wall clock when it was last found near those of a majority.
     near: Option<WallReading>,
 }
 
-impl StampClock {
+impl TimestampClock {
     /// The wall clock shows `wall_ms` and is near those of a majority, or nobody can say that it is
     /// not.
     pub(crate) fn found_near(&mut self, wall_ms: u64, now: Mono, witness: Witness) {
@@ -93,7 +93,7 @@ impl StampClock {
             wall_us.clamp(slowest.saturating_sub(1000), fastest.saturating_add(1000))
         });
         self.last_us = start_us.max(highest_ms.saturating_mul(1000));
-        if planted::is(Planted::StampsAhead) {
+        if planted::is(Planted::TimestampsAhead) {
             self.last_us += 1_000_000;
         }
     }
@@ -167,54 +167,54 @@ mod tests {
 
     #[test]
     fn a_new_leader_never_stamps_below_its_log() {
-        let (hands, mut stamps) = (Hands::default(), StampClock::default());
+        let (hands, mut timestamps) = (Hands::default(), TimestampClock::default());
         set(&hands, 0, 5_000);
-        stamps.lead_from(9_000, &hands);
-        assert_eq!(stamps.now_ms(&hands), 9_000);
+        timestamps.lead_from(9_000, &hands);
+        assert_eq!(timestamps.now_ms(&hands), 9_000);
         set(&hands, 1_000, 6_000);
-        assert_eq!(stamps.now_ms(&hands), 9_900, "slowly, until the wall clock has caught up");
+        assert_eq!(timestamps.now_ms(&hands), 9_900, "slowly, until the wall clock has caught up");
     }
 
     #[test]
     fn a_wall_clock_that_jumps_ahead_is_followed_slowly() {
-        let (hands, mut stamps) = (Hands::default(), StampClock::default());
+        let (hands, mut timestamps) = (Hands::default(), TimestampClock::default());
         set(&hands, 0, 10_000);
-        stamps.lead_from(0, &hands);
+        timestamps.lead_from(0, &hands);
         set(&hands, 1_000, 3_600_000);
-        assert_eq!(stamps.now_ms(&hands), 11_100);
+        assert_eq!(timestamps.now_ms(&hands), 11_100);
     }
 
     #[test]
     fn a_wall_clock_that_jumps_back_never_turns_stamps_back() {
-        let (hands, mut stamps) = (Hands::default(), StampClock::default());
+        let (hands, mut timestamps) = (Hands::default(), TimestampClock::default());
         set(&hands, 0, 10_000);
-        stamps.lead_from(0, &hands);
+        timestamps.lead_from(0, &hands);
         set(&hands, 100, 0);
-        assert_eq!(stamps.now_ms(&hands), 10_090);
+        assert_eq!(timestamps.now_ms(&hands), 10_090);
     }
 
     #[test]
     fn a_wall_clock_that_jumps_between_the_votes_and_the_term_is_not_believed() {
         for jumped_ms in [5 * 3_600_000, 0] {
             let hands = Hands::default();
-            let mut stamps = StampClock::default();
+            let mut timestamps = TimestampClock::default();
             set(&hands, 0, 1_000_000);
-            stamps.found_near(1_000_000, hands.boottime(), Witness::Majority);
+            timestamps.found_near(1_000_000, hands.boottime(), Witness::Majority);
             set(&hands, 100, jumped_ms);
-            stamps.lead_from(0, &hands);
-            let began_ms = stamps.now_ms(&hands);
+            timestamps.lead_from(0, &hands);
+            let began_ms = timestamps.now_ms(&hands);
             assert!((1_000_089..=1_000_111).contains(&began_ms), "{began_ms}");
         }
     }
 
     #[test]
     fn a_steady_wall_clock_is_kept_exactly() {
-        let (hands, mut stamps) = (Hands::default(), StampClock::default());
+        let (hands, mut timestamps) = (Hands::default(), TimestampClock::default());
         set(&hands, 0, 10_000);
-        stamps.lead_from(0, &hands);
+        timestamps.lead_from(0, &hands);
         for step in 1..100 {
             set(&hands, step * 7, 10_000 + step * 7);
-            assert_eq!(stamps.now_ms(&hands), 10_000 + step * 7);
+            assert_eq!(timestamps.now_ms(&hands), 10_000 + step * 7);
         }
     }
 
@@ -222,30 +222,30 @@ mod tests {
 
     #[test]
     fn time_that_passed_in_sleep_has_passed() {
-        let (hands, mut stamps) = (Hands::default(), StampClock::default());
+        let (hands, mut timestamps) = (Hands::default(), TimestampClock::default());
         set(&hands, 0, 10_000);
-        stamps.lead_from(0, &hands);
+        timestamps.lead_from(0, &hands);
         set(&hands, 1_000, 11_000 + 8 * HOUR_MS);
         hands.slept_ms.store(8 * HOUR_MS, Ordering::Relaxed);
-        assert_eq!(stamps.now_ms(&hands), 11_000 + 8 * HOUR_MS);
+        assert_eq!(timestamps.now_ms(&hands), 11_000 + 8 * HOUR_MS);
     }
 
     /// Leads for `minutes` with a wall clock that was set ahead by `ahead_ms` at the beginning, and
     /// is looked at every second. By how much it is ahead of the stamps then.
     fn left_after(minutes: u64, ahead_ms: u64, witness: Witness) -> i64 {
-        let (hands, mut stamps) = (Hands::default(), StampClock::default());
+        let (hands, mut timestamps) = (Hands::default(), TimestampClock::default());
         set(&hands, 0, 1_000_000);
-        stamps.found_near(1_000_000, hands.boottime(), witness);
-        stamps.lead_from(0, &hands);
+        timestamps.found_near(1_000_000, hands.boottime(), witness);
+        timestamps.lead_from(0, &hands);
         let mut last = 0;
         for second in 1..=minutes * 60 {
             set(&hands, second * 1000, 1_000_000 + second * 1000 + ahead_ms);
-            stamps.found_near(hands.wall_ms(), hands.boottime(), witness);
-            let stamp = stamps.now_ms(&hands);
-            assert!(stamp > last, "it went back");
-            last = stamp;
+            timestamps.found_near(hands.wall_ms(), hands.boottime(), witness);
+            let timestamp = timestamps.now_ms(&hands);
+            assert!(timestamp > last, "it went back");
+            last = timestamp;
         }
-        stamps.wall_ahead_ms(&hands)
+        timestamps.wall_ahead_ms(&hands)
     }
 
     #[test]

@@ -20,7 +20,7 @@
 //! **Sooner or later one.** If N nodes can see each other and keep their disks, all pledge to the
 //! same plan. If one loses its disk between pledge and start, the others can't start, and can't
 //! know whether it has started. Then they wait and say so. None holds data yet, so an operator
-//! empties their directories and starts again. See `docs/decisions/0011-founding-together.md`.
+//! empties their directories and starts again. See `docs/decisions/0011-bootstrapping-together.md`.
 //!
 //! All founders have the same first state, byte for byte. It has no addresses, because those may
 //! still change. The first leader enters them, as it does when a member moves.
@@ -37,14 +37,14 @@ use crate::local::LocalNode;
 use crate::membership::addresses::AddressBook;
 use crate::node::Node;
 use crate::registration::Registration;
-use crate::start::found_cluster;
+use crate::start::bootstrap_cluster;
 
 /// Between two looks around.
 const PAUSE: Duration = Duration::from_millis(300);
 
 /// A node that takes part.
 #[derive(Clone, Debug, PartialEq, Eq)]
-struct Founder {
+struct InitialMember {
     name: String,
     instance: u64,
     peer_addr: String,
@@ -53,7 +53,7 @@ struct Founder {
 /// The future cluster: its founders, sorted by name and numbered from 1.
 #[derive(Clone, Debug, PartialEq, Eq)]
 struct Plan {
-    founders: Vec<Founder>,
+    initial_members: Vec<InitialMember>,
     format: u64,
 }
 
@@ -77,7 +77,7 @@ struct Responder {
     info: NodeInfo,
 }
 
-impl Founder {
+impl InitialMember {
     fn of(info: &NodeInfo) -> Self {
         let peer_addr = info.peer_addr.clone();
         Self { name: info.name.clone(), instance: info.instance, peer_addr }
@@ -86,9 +86,10 @@ impl Founder {
 
 impl Plan {
     fn of(infos: &[&NodeInfo], format: u64) -> Self {
-        let mut founders: Vec<_> = infos.iter().map(|info| Founder::of(info)).collect();
-        founders.sort_by(|a, b| a.name.cmp(&b.name));
-        Self { founders, format }
+        let mut initial_members: Vec<_> =
+            infos.iter().map(|info| InitialMember::of(info)).collect();
+        initial_members.sort_by(|a, b| a.name.cmp(&b.name));
+        Self { initial_members, format }
     }
 
     /// The plans that these nodes could agree on, newest format first. Older formats count because
@@ -103,7 +104,7 @@ impl Plan {
     fn cluster(&self) -> ClusterId {
         let mut bytes = b"quorate founding 1".to_vec();
         bytes.extend_from_slice(&self.format.to_le_bytes());
-        for Founder { name, instance, .. } in &self.founders {
+        for InitialMember { name, instance, .. } in &self.initial_members {
             bytes.extend_from_slice(&(name.len() as u64).to_le_bytes());
             bytes.extend_from_slice(name.as_bytes());
             bytes.extend_from_slice(&instance.to_le_bytes());
@@ -111,20 +112,20 @@ impl Plan {
         ClusterId(xxhash_rust::xxh3::xxh3_64(&bytes) | 1)
     }
 
-    fn numbered(&self) -> impl Iterator<Item = (NodeId, &Founder)> {
-        (1..).map(NodeId).zip(&self.founders)
+    fn numbered(&self) -> impl Iterator<Item = (NodeId, &InitialMember)> {
+        (1..).map(NodeId).zip(&self.initial_members)
     }
 
     /// The same for all founders: without addresses.
     fn members(&self) -> Vec<(NodeId, Member)> {
-        let row = |founder: &Founder| Member {
-            name: founder.name.clone(),
-            instance: founder.instance,
+        let row = |initial_member: &InitialMember| Member {
+            name: initial_member.name.clone(),
+            instance: initial_member.instance,
             peer_addr: String::new(),
             client_addr: String::new(),
             desired_role: DesiredRole::Vote,
         };
-        self.numbered().map(|(node, founder)| (node, row(founder))).collect()
+        self.numbered().map(|(node, initial_member)| (node, row(initial_member))).collect()
     }
 }
 
@@ -142,22 +143,22 @@ fn decide(own: &NodeInfo, others: &[Responder], nodes: usize) -> Step {
         return Step::Join(member.addr.clone());
     }
     let takes_part = |seen: &&Responder| seen.info.expect != 0;
-    let founders: Vec<_> = others.iter().filter(takes_part).map(|seen| &seen.info).collect();
-    if let Some(other) = founders.iter().find(|info| info.expect != nodes as u64) {
+    let initial_members: Vec<_> = others.iter().filter(takes_part).map(|seen| &seen.info).collect();
+    if let Some(other) = initial_members.iter().find(|info| info.expect != nodes as u64) {
         return Step::Wait(format!(
             "{} expects {} nodes, this node {nodes}: give all the same bootstrap-expect",
             other.name, other.expect
         ));
     }
-    if let Some(duplicate) = founders.iter().find(|info| info.name == own.name) {
+    if let Some(duplicate) = initial_members.iter().find(|info| info.name == own.name) {
         return Step::Wait(format!(
             "the node at {} is called {:?} as well: give each node an id of its own",
             duplicate.peer_addr, own.name
         ));
     }
-    let count = founders.len() + 1;
+    let count = initial_members.len() + 1;
     if count != nodes {
-        let mut names: Vec<_> = founders.iter().map(|info| info.name.as_str()).collect();
+        let mut names: Vec<_> = initial_members.iter().map(|info| info.name.as_str()).collect();
         names.push(&own.name);
         names.sort_unstable();
         let names = names.join(", ");
@@ -169,14 +170,14 @@ fn decide(own: &NodeInfo, others: &[Responder], nodes: usize) -> Step {
             )
         });
     }
-    let all = [&founders[..], &[own]].concat();
+    let all = [&initial_members[..], &[own]].concat();
     let mut clusters = Plan::possible(&all).map(|plan| plan.cluster());
-    let cluster = match founders.iter().find(|info| info.pledge.0 != 0) {
+    let cluster = match initial_members.iter().find(|info| info.pledge.0 != 0) {
         Some(bound) => clusters.find(|cluster| *cluster == bound.pledge),
         None => clusters.next(),
     };
     let differs = |info: &&&NodeInfo| info.pledge.0 != 0 && Some(info.pledge) != cluster;
-    match (founders.iter().find(differs), cluster) {
+    match (initial_members.iter().find(differs), cluster) {
         (None, Some(cluster)) => Step::Pledge(cluster),
         (bound, _) => Step::Wait(stuck(bound.map_or(&own.name, |bound| &bound.name))),
     }
@@ -218,7 +219,7 @@ fn stuck(name: &str) -> String {
 }
 
 /// Runs until this node is a member of a cluster.
-pub(crate) async fn found_together(node: Node, nodes: usize) {
+pub(crate) async fn bootstrap_together(node: Node, nodes: usize) {
     let (env, seeds) = {
         let driver = node.driver.borrow();
         (driver.local.env.clone(), driver.local.config.seeds.clone())
@@ -228,7 +229,7 @@ pub(crate) async fn found_together(node: Node, nodes: usize) {
         let infos: Vec<_> = others.iter().map(|other| &other.info).collect();
         let step = {
             let driver = &mut *node.driver.borrow_mut();
-            driver.membership.addresses.note_founders(&infos);
+            driver.membership.addresses.note_initial_members(&infos);
             if driver.replica.group().is_some() || driver.replica.stopped().is_some() {
                 return;
             }
@@ -297,19 +298,30 @@ fn start_plan(
     plan: &Plan,
 ) -> Result<(), Stop> {
     let own = local.identity.instance;
-    let Some((node, _)) = plan.numbered().find(|(_, founder)| founder.instance == own) else {
+    let Some((node, _)) =
+        plan.numbered().find(|(_, initial_member)| initial_member.instance == own)
+    else {
         return Ok(());
     };
     if replica.group().is_some() || registration.is_under_way() {
         return Ok(());
     }
-    for (node, founder) in plan.numbered().filter(|(_, founder)| founder.instance != own) {
-        addresses.found_at(node, String::new(), founder.peer_addr.clone());
+    for (node, initial_member) in
+        plan.numbered().filter(|(_, initial_member)| initial_member.instance != own)
+    {
+        addresses.found_at(node, String::new(), initial_member.peer_addr.clone());
     }
-    let founders = plan.members();
-    let founded =
-        found_cluster(local, replica, addresses, &founders, plan.cluster(), node, plan.format);
-    founded.map_err(|error| Stop(error.to_string()))
+    let initial_members = plan.members();
+    let bootstrapped = bootstrap_cluster(
+        local,
+        replica,
+        addresses,
+        &initial_members,
+        plan.cluster(),
+        node,
+        plan.format,
+    );
+    bootstrapped.map_err(|error| Stop(error.to_string()))
 }
 
 #[cfg(test)]

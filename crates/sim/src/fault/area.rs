@@ -7,7 +7,7 @@ use crate::world::{Chance, DiskControl};
 
 /// A part of a node that has files.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Room {
+pub enum Area {
     /// The log.
     Log,
     /// Snapshots.
@@ -16,7 +16,7 @@ pub enum Room {
     Engine,
 }
 
-impl Room {
+impl Area {
     /// All parts.
     pub const ALL: &[Self] = &[Self::Log, Self::Snapshots, Self::Engine];
 
@@ -33,8 +33,8 @@ impl Room {
     /// have.
     pub fn pick(disk: DiskControl<'_>, chance: &mut Chance) -> Option<Self> {
         let paths = disk.paths();
-        let has_files = |room: &Self| paths.iter().any(|path| path.starts_with(room.dir()));
-        let rooms: Vec<Self> = Self::ALL.iter().copied().filter(has_files).collect();
-        chance.pick(&rooms).copied()
+        let has_files = |area: &Self| paths.iter().any(|path| path.starts_with(area.dir()));
+        let areas: Vec<Self> = Self::ALL.iter().copied().filter(has_files).collect();
+        chance.pick(&areas).copied()
     }
 }

@@ -11,11 +11,11 @@ use super::view::DiskView;
 use super::{DiskEngine, is_gone, merge};
 use crate::engine::{Engine, EngineError, Found, Reader, View, Visitor};
 use crate::gaps::Known;
-use crate::twin::TwinState;
+use crate::read_only::CopyState;
 use crate::way::Way;
 
-/// See [`Engine::twin`].
-pub(super) struct DiskTwin {
+/// See [`Engine::read_only_copy`].
+pub(super) struct DiskCopy {
     overlays: Overlays,
     /// Answers for the engine itself, also from the device.
     view: DiskView,
@@ -31,10 +31,11 @@ struct Overlays {
     gaps: Known,
 }
 
-impl DiskTwin {
+impl DiskCopy {
     /// `None` if an overlay can't have a twin.
     pub(super) fn of(engine: &DiskEngine) -> Option<Self> {
-        let layers = engine.resident.layers().map(Engine::twin).collect::<Option<Vec<_>>>()?;
+        let layers =
+            engine.resident.layers().map(Engine::read_only_copy).collect::<Option<Vec<_>>>()?;
         let is_all = engine.resident.base_is_empty.get();
         let gaps = engine.resident.gaps.borrow().known();
         Some(Self {
@@ -83,7 +84,7 @@ impl Reader for Overlays {
     }
 }
 
-impl Reader for DiskTwin {
+impl Reader for DiskCopy {
     fn get(&self, key: &[u8]) -> Result<Option<Found<'_>>, EngineError> {
         self.view.get(key)
     }
@@ -97,7 +98,7 @@ impl Reader for DiskTwin {
     }
 }
 
-impl TwinState for DiskTwin {
+impl CopyState for DiskCopy {
     fn view(&self) -> Box<dyn View> {
         let layers = self.overlays.layers.iter().map(|layer| layer.view()).collect();
         Box::new(self.view.again(layers))

@@ -20,7 +20,7 @@ Measures quorate's engines one after the other, each in processes of its own.
   --quorate PATH      the binary (default: target/dist/quorate of this checkout)
   --dir PATH          where data goes: on a disk (default: the system's temporary directory)";
 
-pub(super) struct Wish {
+pub(super) struct Options {
     pub(super) engines: Vec<String>,
     pub(super) nodes: usize,
     pub(super) keys: u64,
@@ -33,7 +33,7 @@ pub(super) struct Wish {
     pub(super) dir: Option<PathBuf>,
 }
 
-impl Default for Wish {
+impl Default for Options {
     fn default() -> Self {
         let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("..");
         let words = |list: &str| list.split(',').map(str::to_owned).collect();
@@ -52,10 +52,10 @@ impl Default for Wish {
     }
 }
 
-impl Wish {
+impl Options {
     /// `None`: only the help was requested.
     pub(super) fn parse(mut args: impl Iterator<Item = String>) -> Result<Option<Self>, Fault> {
-        let mut wish = Self::default();
+        let mut options = Self::default();
         while let Some(arg) = args.next() {
             if arg == "--help" {
                 return Ok(None);
@@ -65,26 +65,26 @@ impl Wish {
             let number = || value.parse::<u64>().context(format_args!("{arg} {value}"));
             let words = || value.split(',').map(str::to_owned).collect();
             match arg.as_str() {
-                "--engines" => wish.engines = words(),
-                "--nodes" => wish.nodes = usize::try_from(number()?).context("--nodes")?,
-                "--keys" => wish.keys = number()?.max(HOT_KEYS),
+                "--engines" => options.engines = words(),
+                "--nodes" => options.nodes = usize::try_from(number()?).context("--nodes")?,
+                "--keys" => options.keys = number()?.max(HOT_KEYS),
                 "--value-bytes" => {
-                    wish.value_bytes = usize::try_from(number()?).context("bytes")?;
+                    options.value_bytes = usize::try_from(number()?).context("bytes")?;
                 }
-                "--cache-size" => wish.cache = value,
-                "--memory" => wish.memory_bytes = Some(number()?),
-                "--requests" => wish.requests = number()?,
-                "--phases" => wish.phases = words(),
+                "--cache-size" => options.cache = value,
+                "--memory" => options.memory_bytes = Some(number()?),
+                "--requests" => options.requests = number()?,
+                "--phases" => options.phases = words(),
                 // The nodes start in another directory, so the path must be absolute.
                 "--quorate" => {
-                    wish.quorate =
+                    options.quorate =
                         std::fs::canonicalize(&value).context(format_args!("--quorate {value}"))?;
                 }
-                "--dir" => wish.dir = Some(value.into()),
+                "--dir" => options.dir = Some(value.into()),
                 _ => return Err(Fault::new(format!("unknown argument {arg}\n{HELP}"))),
             }
         }
-        Ok(Some(wish))
+        Ok(Some(options))
     }
 
     pub(super) fn wants(&self, phase: &str) -> bool {

@@ -72,7 +72,7 @@ fn three_nodes_found_one_cluster_in_any_order_one_late_one_killed_on_the_way() {
     assert_eq!(ids(&cluster).len(), 1);
     cluster.tell(late, &["SET", "k", "v"]);
     cluster.wait_until_equal();
-    let founded = ids(&cluster);
+    let bootstrapped = ids(&cluster);
 
     // The same command again changes nothing; also when one has lost its directory.
     for node in 0..3 {
@@ -85,7 +85,7 @@ fn three_nodes_found_one_cluster_in_any_order_one_late_one_killed_on_the_way() {
     cluster.wait_for_log(late, "a member is called");
     assert_eq!(cluster.status(late).unwrap().text("/role"), "waiting");
     assert_eq!(cluster.ask::<String>(first, &["GET", "k"]), "v");
-    assert_eq!(cluster.status(first).unwrap().text("/cluster"), *founded.first().unwrap());
+    assert_eq!(cluster.status(first).unwrap().text("/cluster"), *bootstrapped.first().unwrap());
     cluster.kill(&[late]);
 }
 
@@ -221,7 +221,7 @@ fn one_member_that_moved_and_then_all_at_once_are_the_same_cluster() {
     (0..3).for_each(|node| cluster.restart(node));
     cluster.wait_for_voters(3);
     cluster.tell(0, &["SET", "k", "v"]);
-    let founded = ids(&cluster);
+    let bootstrapped = ids(&cluster);
 
     // One moves, and the others are told nothing.
     cluster.terminate(1);
@@ -249,7 +249,7 @@ fn one_member_that_moved_and_then_all_at_once_are_the_same_cluster() {
     (0..3).for_each(|node| cluster.restart(node));
     cluster.wait_for_voters(3);
     (0..3).for_each(|node| stands_there(&cluster, node));
-    assert_eq!(ids(&cluster), founded);
+    assert_eq!(ids(&cluster), bootstrapped);
     assert_eq!(cluster.ask::<String>(2, &["GET", "k"]), "v");
 
     // And once more, when one of them alone is told of one other: that is enough.

@@ -7,7 +7,7 @@ use crate::engine::{Engine, EngineError, EngineStats, Found, Reader, View, Visit
 use crate::work::Fetched;
 
 /// What differs between the twins of the engines. The methods are those of [`Engine`].
-pub(crate) trait TwinState: Reader + Send {
+pub(crate) trait CopyState: Reader + Send {
     fn view(&self) -> Box<dyn View>;
     fn resident(&self) -> &dyn Reader;
     fn maintain(&mut self, _budget: usize) -> bool {
@@ -16,8 +16,8 @@ pub(crate) trait TwinState: Reader + Send {
     fn retire(&mut self) {}
 }
 
-/// See [`Engine::twin`]. Every write panics, because it would be lost.
-pub(crate) struct Twin<S> {
+/// See [`Engine::read_only_copy`]. Every write panics, because it would be lost.
+pub(crate) struct ReadOnlyCopy<S> {
     state: S,
     applied: u64,
     durable: u64,
@@ -42,7 +42,7 @@ impl Background for PausedWork {
     }
 }
 
-impl<S: TwinState> Twin<S> {
+impl<S: CopyState> ReadOnlyCopy<S> {
     /// `state` is the present state of `engine`.
     pub(crate) fn new(state: S, engine: &dyn Engine) -> Self {
         Self {
@@ -56,7 +56,7 @@ impl<S: TwinState> Twin<S> {
     }
 }
 
-impl<S: TwinState> Reader for Twin<S> {
+impl<S: CopyState> Reader for ReadOnlyCopy<S> {
     fn get(&self, key: &[u8]) -> Result<Option<Found<'_>>, EngineError> {
         self.state.get(key)
     }
@@ -70,7 +70,7 @@ impl<S: TwinState> Reader for Twin<S> {
     }
 }
 
-impl<S: TwinState> Engine for Twin<S> {
+impl<S: CopyState> Engine for ReadOnlyCopy<S> {
     fn put(&mut self, _: &[u8], _: Bytes) -> Result<(), EngineError> {
         panic!("a write to a twin")
     }

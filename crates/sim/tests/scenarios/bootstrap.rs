@@ -79,7 +79,7 @@ fn run(seed: u64, nodes: u64) {
     sim.world.wire().heal_all();
     for number in 1..=nodes {
         let host = sim.host(number);
-        sim.world.disk(host).mend();
+        sim.world.disk(host).repair();
         sim.stop(number, Kill::Process);
         sim.start(number);
     }
@@ -117,8 +117,8 @@ fn a_founder_that_loses_its_disk_before_its_address_is_in_the_log_takes_its_plac
     for (seed, lost) in (0..2).flat_map(|seed| (1..=3).map(move |lost| (seed, lost))) {
         let mut sim = Sim::unstarted(seed, 3, |_| (), adjust, |_| ());
         (1..=3).for_each(|number| sim.start(number));
-        let is_founded = |status: &&Status| status.members.len() == 3;
-        while sim.statuses().iter().filter(is_founded).count() < 3 {
+        let is_bootstrapped = |status: &&Status| status.members.len() == 3;
+        while sim.statuses().iter().filter(is_bootstrapped).count() < 3 {
             sim.run_for(Duration::from_micros(200));
         }
         // The others forget what they know from handshakes.
