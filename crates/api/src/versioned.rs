@@ -6,7 +6,10 @@
 //! command. Revisions, versions and lease ids are signed, as in etcd; 0 means "none".
 
 mod check;
+mod client;
+pub mod election;
 mod key_range;
+pub mod lock;
 pub mod parse;
 mod refusal;
 mod request;
@@ -16,6 +19,7 @@ mod spell;
 mod tests;
 pub mod watch;
 
+pub use client::{Client, Failure, Notices};
 pub use key_range::KeyRange;
 pub use refusal::Refusal;
 pub use request::{

@@ -1,0 +1,94 @@
+//! What locks and elections need of a front-end, and how they repeat their requests.
+
+use std::pin::Pin;
+use std::task::{Context, Poll};
+use std::time::Duration;
+
+use super::watch::{Notice, WatchRequest, WatchStream, Watcher};
+use super::{Refusal, Request};
+use crate::{Answer, Error, Idempotency, OwnedCall};
+
+/// How often a request is sent before its failure is reported. A node keeps each attempt while a
+/// leader is being elected, so a few are enough.
+pub(super) const ATTEMPTS: u32 = 4;
+/// The pause between two attempts.
+const PAUSE: Duration = Duration::from_millis(250);
+
+/// One user's way to a node.
+///
+/// Must: check that user's rights for each call and each watcher.
+pub trait Client: Clone + 'static {
+    /// What [`Client::watch`] gives.
+    type Watcher: Notices;
+
+    /// Executes a command once. A missing right is a NOPERM reply.
+    fn call(&self, call: OwnedCall) -> impl Future<Output = Answer>;
+    /// Creates one watcher.
+    fn watch(&self, request: WatchRequest) -> impl Future<Output = Result<Self::Watcher, Failure>>;
+    /// Resolves after `duration`.
+    fn sleep(&self, duration: Duration) -> impl Future<Output = ()>;
+    /// Starts a task on this thread.
+    fn spawn(&self, task: Pin<Box<dyn Future<Output = ()>>>);
+    /// A random number.
+    fn random(&self) -> u64;
+}
+
+/// The notices of one watcher.
+pub trait Notices {
+    /// The next notice.
+    fn poll_notice(&mut self, cx: &mut Context<'_>) -> Poll<Notice>;
+}
+
+impl Notices for Watcher {
+    fn poll_notice(&mut self, cx: &mut Context<'_>) -> Poll<Notice> {
+        self.poll_next(cx)
+    }
+}
+
+impl Notices for Box<dyn WatchStream> {
+    fn poll_notice(&mut self, cx: &mut Context<'_>) -> Poll<Notice> {
+        self.poll_next(cx)
+    }
+}
+
+/// Why a request has no response.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum Failure {
+    /// The node could not answer.
+    #[error(transparent)]
+    Node(#[from] Error),
+    /// The request was refused.
+    #[error(transparent)]
+    Refused(#[from] Refusal),
+}
+
+/// Executes `request`, and repeats it after a failure that may pass. A write gets a name, so it
+/// takes effect once: a copy that arrived late could bring back the key of a released lock.
+pub(super) async fn run<R: Request>(
+    client: &impl Client,
+    request: &R,
+    attempts: u32,
+) -> Result<R::Response, Failure> {
+    let mut call = request.call();
+    let is_write = call.spec.is_write();
+    if is_write {
+        let name = [client.random(), client.random()].map(u64::to_be_bytes).concat();
+        call.idempotency = Some(Idempotency { client: name.into(), sequence: 0 });
+    }
+    let (mut attempt, mut doubt) = (1, None);
+    loop {
+        let error = match client.call(call.clone()).await {
+            Ok(reply) => return Ok(R::parse(reply)?),
+            Err(error) => error,
+        };
+        if attempt >= attempts || matches!(error, Error::Stopped { .. }) {
+            // An earlier attempt may have had an effect, even if the last one had none.
+            return Err(doubt.unwrap_or(error).into());
+        }
+        if is_write && matches!(error, Error::Unknown { .. }) {
+            doubt = Some(error);
+        }
+        attempt += 1;
+        client.sleep(PAUSE).await;
+    }
+}

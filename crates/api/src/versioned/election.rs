@@ -1,0 +1,121 @@
+//! Elections, by etcd's recipe (`docs/decisions/0048`).
+//!
+//! An election is a lock whose key has a value: [`lock::acquire`] campaigns, [`lock::release`]
+//! resigns, and [`lock::holder`] reads the leader.
+
+use std::collections::VecDeque;
+use std::future::poll_fn;
+use std::sync::Arc;
+
+use bytes::Bytes;
+
+use super::client::{ATTEMPTS, run};
+use super::watch::{Notice, WatchRequest};
+use super::{
+    Client, Event, EventKind, Failure, KeyValue, Notices, Op, Put, RangeRequest, Refusal, Txn, lock,
+};
+use crate::Error;
+
+/// Gives the leader's key another value. It succeeds if the key is still the one with `token`.
+pub fn proclaim(key: &Bytes, token: i64, value: Bytes) -> Txn {
+    let put = Put { ignore_lease: true, ..Put::new(key.clone(), value) };
+    Txn { compare: vec![lock::is_held(key, token)], success: vec![Op::Put(put)], ..Txn::default() }
+}
+
+/// The leader of an election at a revision.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Observed {
+    /// The revision.
+    pub revision: i64,
+    /// The leader's key; `None` if there is no candidate.
+    pub leader: Option<KeyValue>,
+}
+
+/// Follows an election.
+pub struct Observer<C: Client> {
+    client: C,
+    name: Bytes,
+    /// What was returned last.
+    last: Option<Observed>,
+    /// `None`: the present must be read first.
+    watcher: Option<C::Watcher>,
+    /// The events of one notice that have not been looked at.
+    events: VecDeque<Arc<Event>>,
+}
+
+impl<C: Client> std::fmt::Debug for Observer<C> {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("Observer").field("name", &self.name).finish_non_exhaustive()
+    }
+}
+
+impl<C: Client> Observer<C> {
+    /// An observer of the election `name`.
+    pub fn new(client: C, name: Bytes) -> Self {
+        Self { client, name, last: None, watcher: None, events: VecDeque::new() }
+    }
+
+    /// First the present leader, then each change of the leader or of its value. Only changes that
+    /// were compacted before they were looked at are skipped. Dropping the future loses nothing.
+    ///
+    /// # Errors
+    /// The node can't tell. A later call goes on from the present.
+    pub async fn next(&mut self) -> Result<Observed, Failure> {
+        loop {
+            let seen = match self.step().await {
+                Ok(seen) => seen,
+                Err(failure) => {
+                    (self.watcher, self.events) = (None, VecDeque::new());
+                    if matches!(failure, Failure::Refused(Refusal::Compacted { .. })) {
+                        continue;
+                    }
+                    return Err(failure);
+                }
+            };
+            let is_new = |it: &Observed| self.last.as_ref().is_none_or(|l| l.leader != it.leader);
+            if let Some(seen) = seen.filter(is_new) {
+                self.last = Some(seen.clone());
+                return Ok(seen);
+            }
+        }
+    }
+
+    /// Takes a notice or an event. Returns the leader if that may have changed.
+    async fn step(&mut self) -> Result<Option<Observed>, Failure> {
+        let Some(watcher) = &mut self.watcher else {
+            let seen = self.read(0).await?;
+            let request = WatchRequest::new(lock::contenders(&self.name));
+            self.watcher = Some(self.client.watch(request.starting_at(seen.revision + 1)).await?);
+            return Ok(Some(seen));
+        };
+        let Some(event) = self.events.front() else {
+            match poll_fn(|cx| watcher.poll_notice(cx)).await {
+                Notice::Events { events, .. } => self.events = events.into(),
+                Notice::Created { .. } | Notice::Progress { .. } => {}
+                // Without a leader the read fails, and the client can ask another node.
+                Notice::Compacted { .. } | Notice::NoLeader => self.watcher = None,
+                Notice::Cancelled { reason, .. } => return Err(Error::not_applied(reason).into()),
+                Notice::Ended(error) => return Err(error.into()),
+            }
+            return Ok(None);
+        };
+        let revision = event.kv.mod_revision;
+        let seen = match self.last.as_ref().and_then(|last| last.leader.as_ref()) {
+            Some(leader) if leader.key != event.kv.key => None,
+            Some(_) if event.kind == EventKind::Put => {
+                Some(Observed { revision, leader: Some(event.kv.clone()) })
+            }
+            _ => Some(self.read(revision).await?),
+        };
+        self.events.pop_front();
+        Ok(seen)
+    }
+
+    /// The leader at `revision`; with 0, at present.
+    async fn read(&self, revision: i64) -> Result<Observed, Failure> {
+        let request = RangeRequest { revision, ..lock::holder(&self.name) };
+        let mut found = run(&self.client, &request, ATTEMPTS).await?;
+        let revision = if revision == 0 { found.revision } else { revision };
+        Ok(Observed { revision, leader: found.kvs.pop() })
+    }
+}

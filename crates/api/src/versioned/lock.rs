@@ -1,0 +1,291 @@
+//! Locks, by etcd's recipe (`docs/decisions/0048`).
+//!
+//! Each contender writes the key `name/lease` with its lease. The key with the lowest create
+//! revision holds the lock, and each other one waits for the deletion of the key before it. So
+//! these locks exclude those of `etcdctl lock` and of etcd's client libraries.
+
+use std::future::{pending, poll_fn};
+use std::pin::{Pin, pin};
+use std::task::{Context, Poll, ready};
+use std::time::Duration;
+
+use bytes::Bytes;
+use tokio::sync::oneshot;
+
+use super::client::{ATTEMPTS, run};
+use super::watch::{Notice, WatchRequest};
+use super::{
+    Client, Compare, CompareOp, CompareTarget, DeleteRange, Failure, KeyRange, KeyValue, Notices,
+    Op, OpResponse, Put, RangeRequest, Refusal, SortOrder, SortTarget, Txn, TxnResponse,
+};
+use crate::Error;
+
+/// How often a waiter that has gone tries to delete its key. If all attempts fail, the key stays
+/// until its lease ends or its owner releases it.
+const WITHDRAW_ATTEMPTS: u32 = 60;
+
+/// A request for a lock.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Claim {
+    /// The name of the lock.
+    pub name: Bytes,
+    /// The lease with which the claim ends. A second claim with the same lease takes over the place
+    /// of the first one, so a client can ask again on any node.
+    pub lease: i64,
+    /// The value of the key.
+    pub value: Bytes,
+    /// How long to wait for other holders; `None`: without end.
+    pub wait: Option<Duration>,
+}
+
+/// A lock that was acquired.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Held {
+    /// The holder's key.
+    pub key: Bytes,
+    /// The fencing token: the key's create revision. Each later holder has a higher one.
+    pub token: i64,
+    /// The revision at which the lock was seen to be held.
+    pub revision: i64,
+}
+
+/// How a claim has ended.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Outcome {
+    /// It holds the lock.
+    Held(Held),
+    /// Its time was over while another key came before it.
+    TimedOut,
+    /// Its key was deleted while it waited: the lease has ended, or somebody has removed the key.
+    Lost,
+}
+
+/// The keys of all contenders for the lock `name`.
+pub fn contenders(name: &[u8]) -> KeyRange {
+    KeyRange::prefix([name, b"/"].concat())
+}
+
+/// The key of `lease` among them, as etcd's clients write it.
+pub fn key(name: &[u8], lease: i64) -> Bytes {
+    let sign = if lease < 0 { "-" } else { "" };
+    [name, format!("/{sign}{:x}", lease.unsigned_abs()).as_bytes()].concat().into()
+}
+
+/// Reads the key that holds the lock `name`. The count is that of all contenders.
+pub fn holder(name: &[u8]) -> RangeRequest {
+    RangeRequest {
+        limit: 1,
+        sort_order: SortOrder::Ascend,
+        sort_target: SortTarget::Create,
+        ..RangeRequest::new(contenders(name))
+    }
+}
+
+/// The condition that `key` is still the one that was given `token`.
+pub fn is_held(key: &Bytes, token: i64) -> Compare {
+    equals(key, CompareTarget::Create(token))
+}
+
+/// Releases a lock. It succeeds if the lock was still held, and never deletes a later claim.
+pub fn release(key: &Bytes, token: i64) -> Txn {
+    Txn { compare: vec![is_held(key, token)], success: vec![delete(key)], failure: Vec::new() }
+}
+
+/// Asks for a lock, in a task of its own. If the [`Waiter`] is dropped before it has given its
+/// result, or the result is not [`Outcome::Held`], that task deletes the key.
+pub fn acquire<C: Client>(client: &C, claim: Claim) -> Waiter {
+    let (sender, receiver) = oneshot::channel();
+    client.spawn(Box::pin(contend(client.clone(), claim, sender)));
+    Waiter(receiver)
+}
+
+/// The result, and where to confirm that it has arrived.
+type Delivery = (Result<Outcome, Failure>, oneshot::Sender<()>);
+
+/// The future of [`acquire`], for any thread.
+#[derive(Debug)]
+#[must_use = "dropping it gives the claim up"]
+pub struct Waiter(oneshot::Receiver<Delivery>);
+
+impl Future for Waiter {
+    type Output = Result<Outcome, Failure>;
+
+    fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Self::Output> {
+        let Ok((result, receipt)) = ready!(Pin::new(&mut self.0).poll(cx)) else {
+            return Poll::Ready(Err(
+                Error::unknown("the node was shut down before it answered").into()
+            ));
+        };
+        // The task waits for this only if the lock is held.
+        receipt.send(()).unwrap_or_default();
+        Poll::Ready(result)
+    }
+}
+
+async fn contend<C: Client>(client: C, claim: Claim, mut asker: oneshot::Sender<Delivery>) {
+    let (receipt, received) = oneshot::channel();
+    // Order matters: this write is never abandoned, or it could arrive after its withdrawal.
+    let (place, is_first) = match Place::take(&client, &claim).await {
+        Ok(taken) => taken,
+        Err(failure) => return drop(asker.send((Err(failure), receipt))),
+    };
+    let result = if is_first {
+        Some(Ok(place.held_at(place.written)))
+    } else {
+        let time_is_over = async {
+            match claim.wait {
+                Some(wait) => client.sleep(wait).await,
+                None => pending().await,
+            }
+            Ok(Outcome::TimedOut)
+        };
+        let waiting = first(place.wait(&client), time_is_over);
+        let gone = async {
+            asker.closed().await;
+            None
+        };
+        first(async { Some(waiting.await) }, gone).await
+    };
+    let withdrawal = place.withdrawal();
+    match result {
+        Some(Ok(Outcome::Lost)) => return drop(asker.send((Ok(Outcome::Lost), receipt))),
+        // The key goes before the answer, which says that the caller has no claim.
+        Some(Ok(Outcome::TimedOut)) => match run(&client, &withdrawal, ATTEMPTS).await {
+            Ok(_) => return drop(asker.send((Ok(Outcome::TimedOut), receipt))),
+            Err(failure) => drop(asker.send((Err(failure), receipt))),
+        },
+        Some(result) => {
+            let is_held = result.is_ok();
+            if asker.send((result, receipt)).is_ok() && is_held && received.await.is_ok() {
+                return;
+            }
+        }
+        None => {}
+    }
+    // Nobody is left to be told of a failure.
+    drop(run(&client, &withdrawal, WITHDRAW_ATTEMPTS).await);
+}
+
+/// The result of the future that ends first.
+async fn first<T>(a: impl Future<Output = T>, b: impl Future<Output = T>) -> T {
+    let (mut a, mut b) = (pin!(a), pin!(b));
+    poll_fn(|cx| match a.as_mut().poll(cx) {
+        Poll::Pending => b.as_mut().poll(cx),
+        ready @ Poll::Ready(_) => ready,
+    })
+    .await
+}
+
+/// A claim's key among the contenders.
+struct Place {
+    name: Bytes,
+    key: Bytes,
+    /// The key's create revision.
+    token: i64,
+    /// The revision at which this claim wrote it. It is above the token if the key existed.
+    written: i64,
+}
+
+impl Place {
+    /// Writes the key. Also returns whether it is the oldest.
+    async fn take(client: &impl Client, claim: &Claim) -> Result<(Self, bool), Failure> {
+        if claim.lease == 0 {
+            return Err(Refusal::LeaseNotFound.into());
+        }
+        let key = key(&claim.name, claim.lease);
+        let put = Put { lease: claim.lease, ..Put::new(key.clone(), claim.value.clone()) };
+        let own = RangeRequest { keys_only: true, ..RangeRequest::new(KeyRange::key(key.clone())) };
+        let oldest = RangeRequest { keys_only: true, ..holder(&claim.name) };
+        let success = vec![Op::Put(put), Op::Range(own), Op::Range(oldest)];
+        let mut response = run(client, &Txn { success, ..Txn::default() }, ATTEMPTS).await?;
+        let (Some(oldest), Some(own)) = (last_key(&mut response)?, last_key(&mut response)?) else {
+            return Err(Refusal::UnexpectedReply.into());
+        };
+        let is_first = oldest.key == key;
+        let (token, written) = (own.create_revision, own.mod_revision);
+        Ok((Self { name: claim.name.clone(), key, token, written }, is_first))
+    }
+
+    fn held_at(&self, revision: i64) -> Outcome {
+        Outcome::Held(Held { key: self.key.clone(), token: self.token, revision })
+    }
+
+    /// Waits until no older key is left. One read shows that, and that the own key still exists.
+    async fn wait(&self, client: &impl Client) -> Result<Outcome, Failure> {
+        let before = RangeRequest {
+            keys_only: true,
+            sort_order: SortOrder::Descend,
+            max_create_revision: self.token - 1,
+            ..holder(&self.name)
+        };
+        let compare = vec![is_held(&self.key, self.token)];
+        let look = Txn { compare, success: vec![Op::Range(before)], failure: Vec::new() };
+        loop {
+            let mut seen = run(client, &look, ATTEMPTS).await?;
+            if !seen.succeeded {
+                return Ok(Outcome::Lost);
+            }
+            let Some(before) = last_key(&mut seen)? else { return Ok(self.held_at(seen.revision)) };
+            let own = deletion(client, self.key.clone(), seen.revision);
+            first(deletion(client, before.key, seen.revision), own).await?;
+        }
+    }
+
+    /// Deletes the key, unless another claim with the same lease may rely on it: a later one that
+    /// has written it again, or an earlier one that may have been told that it holds the lock.
+    fn withdrawal(&self) -> Txn {
+        let mut withdraw = delete(&self.key);
+        if self.written != self.token {
+            let (range, target) = (contenders(&self.name), CompareTarget::Create(self.token - 1));
+            let is_first = vec![Compare { range, target, op: CompareOp::Greater }];
+            withdraw =
+                Op::Txn(Txn { compare: is_first, success: Vec::new(), failure: vec![withdraw] });
+        }
+        let compare = vec![equals(&self.key, CompareTarget::Mod(self.written))];
+        Txn { compare, success: vec![withdraw], failure: Vec::new() }
+    }
+}
+
+/// Waits until `key` is deleted after `revision`, or until the watcher can't tell any more.
+async fn deletion(client: &impl Client, key: Bytes, revision: i64) -> Result<(), Failure> {
+    let request = WatchRequest::new(KeyRange::key(key)).starting_at(revision + 1);
+    let mut watcher = client.watch(WatchRequest { no_put: true, ..request }).await?;
+    loop {
+        match poll_fn(|cx| watcher.poll_notice(cx)).await {
+            Notice::Created { .. } | Notice::Progress { .. } => {}
+            // Without a leader the next read fails, and the client can ask another node.
+            Notice::Events { .. } | Notice::Compacted { .. } | Notice::NoLeader => return Ok(()),
+            Notice::Cancelled { reason, .. } => return Err(Error::not_applied(reason).into()),
+            Notice::Ended(error) => return Err(error.into()),
+        }
+    }
+}
+
+/// Takes the last response, which must be that of a range, and returns its key.
+fn last_key(response: &mut TxnResponse) -> Result<Option<KeyValue>, Refusal> {
+    match response.responses.pop() {
+        Some(OpResponse::Range(mut range)) => Ok(range.kvs.pop()),
+        _ => Err(Refusal::UnexpectedReply),
+    }
+}
+
+fn equals(key: &Bytes, target: CompareTarget) -> Compare {
+    Compare { range: KeyRange::key(key.clone()), target, op: CompareOp::Equal }
+}
+
+fn delete(key: &Bytes) -> Op {
+    Op::DeleteRange(DeleteRange { range: KeyRange::key(key.clone()), prev_kv: false })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn keys_are_those_of_etcds_clients() {
+        assert_eq!(key(b"jobs", 0x694d_7e1f_0a2b), "jobs/694d7e1f0a2b");
+        assert_eq!(key(b"jobs", -255), "jobs/-ff");
+        assert!(contenders(b"jobs").contains(&key(b"jobs", i64::MIN)));
+        assert!(!contenders(b"job").contains(&key(b"jobs", 1)));
+    }
+}
