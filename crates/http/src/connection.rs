@@ -56,7 +56,7 @@ pub enum Refusal {
 
 async fn serve_unless(server: Arc<Server>, stream: Box<dyn Stream>, refusal: Option<Refusal>) {
     let peer = &Arc::new(Peer::of(&stream));
-    let progress = Arc::new(Progress::default());
+    let progress = Arc::new(Progress::of(Arc::clone(peer)));
     let _open = Open::new(Arc::clone(&server.client.stats));
     let mut shut_down = pin!(shut_down(server.shutdown.clone()));
     let mut overdue = pin!(watchdog::overdue(server.time.clone(), Arc::clone(&progress)));
@@ -89,6 +89,9 @@ async fn serve_unless(server: Arc<Server>, stream: Box<dyn Stream>, refusal: Opt
                 return Poll::Ready(());
             }
             Poll::Pending => {}
+        }
+        if closing && peer.is_open_ended() {
+            return Poll::Ready(());
         }
         if progress.lingers() {
             // Without a clock there can be no time limit. So the connection is closed at once, and

@@ -1,10 +1,18 @@
 //! The other end of a connection.
+#![allow(dead_code, reason = "the routes with open-ended answers follow")]
 
+use std::pin::Pin;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::task::{Context, Poll};
+
+use axum::body::{Body, HttpBody};
 use bytes::Bytes;
+use hyper::body::Frame;
 use quorate_api::audit::Actor;
 use quorate_env::Stream;
 
-/// What is known about a client before its first request.
+/// What is known about the client of a connection.
 #[derive(Debug, Default)]
 pub(crate) struct Peer {
     /// Its `host:port`.
@@ -13,6 +21,8 @@ pub(crate) struct Peer {
     pub(crate) local_addr: String,
     /// The user names in its certificate.
     pub(crate) certified_names: Vec<String>,
+    /// How many [`OpenEnded`] exist.
+    open_ended: AtomicUsize,
 }
 
 impl Peer {
@@ -21,11 +31,58 @@ impl Peer {
             addr: stream.peer_addr(),
             local_addr: stream.local_addr(),
             certified_names: stream.certified_names().to_vec(),
+            open_ended: AtomicUsize::new(0),
         }
+    }
+
+    /// Marks the current answer as one that may take any time.
+    pub(crate) fn open_ended(self: &Arc<Self>) -> OpenEnded {
+        self.open_ended.fetch_add(1, Ordering::Relaxed);
+        OpenEnded(Arc::clone(self))
+    }
+
+    pub(crate) fn is_open_ended(&self) -> bool {
+        self.open_ended.load(Ordering::Relaxed) > 0
     }
 
     /// The client as `user`, for the audit log.
     pub(crate) fn actor(&self, user: Option<Bytes>) -> Actor {
         Actor { protocol: "http", addr: self.addr.clone(), user }
+    }
+}
+
+/// Marks an answer that may take any time, such as a watch or the wait for a lock. While it exists,
+/// silence does not close the connection. A client that closes its sending side does, and so does a
+/// shutdown; the handler and the body are dropped then.
+#[derive(Debug)]
+pub(crate) struct OpenEnded(Arc<Peer>);
+
+impl OpenEnded {
+    /// Keeps the mark until `body` has ended.
+    pub(crate) fn during(self, body: Body) -> Body {
+        Body::new(OpenEndedBody { body, _mark: self })
+    }
+}
+
+impl Drop for OpenEnded {
+    fn drop(&mut self) {
+        self.0.open_ended.fetch_sub(1, Ordering::Relaxed);
+    }
+}
+
+struct OpenEndedBody {
+    body: Body,
+    _mark: OpenEnded,
+}
+
+impl HttpBody for OpenEndedBody {
+    type Data = Bytes;
+    type Error = axum::Error;
+
+    fn poll_frame(
+        mut self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+    ) -> Poll<Option<Result<Frame<Bytes>, axum::Error>>> {
+        Pin::new(&mut self.body).poll_frame(cx)
     }
 }

@@ -13,6 +13,8 @@ use quorate_api::limits;
 use quorate_env::Stream;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
+use crate::peer::Peer;
+
 /// Figures about a connection. They are shared with handlers, which are `Send`. Nothing relies on
 /// the order in which the fields change.
 #[derive(Debug, Default)]
@@ -25,6 +27,8 @@ pub(super) struct Progress {
     refused_body: AtomicBool,
     lingers: AtomicBool,
     unread: AtomicBool,
+    /// See [`OpenEnded`](crate::peer::OpenEnded).
+    peer: Arc<Peer>,
 }
 
 /// The figures at one moment.
@@ -43,14 +47,21 @@ pub(super) struct Sight {
 }
 
 impl Progress {
+    pub(super) fn of(peer: Arc<Peer>) -> Self {
+        Self { peer, ..Self::default() }
+    }
+
     pub(super) fn look(&self) -> Sight {
-        let answering = self.answering.load(Ordering::Relaxed);
-        let in_head = self.in_head.load(Ordering::Relaxed);
+        let is_open_ended = self.peer.is_open_ended();
+        let answering = is_open_ended || self.answering.load(Ordering::Relaxed);
+        let in_head = !is_open_ended && self.in_head.load(Ordering::Relaxed);
+        // An open-ended answer may be silent for ever, but its client must read what comes.
+        let waits_for_client = if is_open_ended { &self.unread } else { &self.wants_body };
         Sight {
             moved: self.moved.load(Ordering::Relaxed),
             requests: self.requests.load(Ordering::Relaxed),
             in_head,
-            owes_answer: answering && !self.wants_body.load(Ordering::Relaxed),
+            owes_answer: answering && !waits_for_client.load(Ordering::Relaxed),
             between_requests: !answering && !in_head && !self.unread.load(Ordering::Relaxed),
         }
     }
@@ -96,11 +107,27 @@ pub(super) struct WatchedStream {
     /// We have closed our side.
     shut: bool,
     discarded: usize,
+    /// A byte that was read to see whether the client is still there.
+    ahead: Option<u8>,
 }
 
 impl WatchedStream {
     pub(super) fn new(stream: Box<dyn Stream>, progress: Arc<Progress>) -> Self {
-        Self { stream, progress, shut: false, discarded: 0 }
+        Self { stream, progress, shut: false, discarded: 0, ahead: None }
+    }
+
+    /// Fails if the client has hung up. hyper does not read while it answers, because we allow a
+    /// client to close its sending side.
+    fn check_client(&mut self, cx: &mut Context<'_>) -> io::Result<()> {
+        let mut byte = [0];
+        let mut buffer = ReadBuf::new(&mut byte);
+        if self.ahead.is_none() && Pin::new(&mut self.stream).poll_read(cx, &mut buffer)?.is_ready()
+        {
+            self.ahead = Some(*buffer.filled().first().ok_or(io::ErrorKind::ConnectionAborted)?);
+            // hyper may be waiting for this byte.
+            cx.waker().wake_by_ref();
+        }
+        Ok(())
     }
 
     /// Reads what the client still sends, up to a limit. Closing a connection with unread bytes
@@ -135,7 +162,13 @@ impl AsyncRead for WatchedStream {
         buffer: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
         let before = buffer.filled().len();
-        let read = Pin::new(&mut self.stream).poll_read(cx, buffer);
+        let read = match self.ahead.take_if(|_| buffer.remaining() > 0) {
+            Some(byte) => {
+                buffer.put_slice(&[byte]);
+                Poll::Ready(Ok(()))
+            }
+            None => Pin::new(&mut self.stream).poll_read(cx, buffer),
+        };
         self.progress.reads(buffer.filled().len() - before);
         read
     }
@@ -165,6 +198,10 @@ impl AsyncWrite for WatchedStream {
     }
 
     fn poll_flush(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        // hyper flushes each time it is polled.
+        if self.progress.peer.is_open_ended() {
+            self.check_client(cx)?;
+        }
         Pin::new(&mut self.stream).poll_flush(cx)
     }
 
