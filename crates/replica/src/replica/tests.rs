@@ -1,5 +1,6 @@
 //! Replicas that are driven without a process.
 
+mod cluster;
 mod scripts;
 mod world;
 

@@ -1,59 +1,30 @@
 //! Runs the [goldenscript]s in `testscripts`. `QUORATE_BLESS=1` writes down what happened instead.
 //!
 //! A word in capitals begins a command of a client, and the commands of a block are sent together.
-//! The other words are those of [`Cluster::act`]. The output shows who leads, the entries that
-//! leaders append, and what clients hear.
+//! The other words are those of [`Script::act`] and [`setups`]. The output shows who leads, the
+//! entries that leaders append, the background work that ends, and what clients hear.
 
-use std::cell::RefCell;
-use std::collections::VecDeque;
+use std::collections::BTreeSet;
 use std::error::Error;
+use std::io::IoSlice;
 use std::path::Path;
-use std::rc::Rc;
-use std::sync::Arc;
+use std::time::Duration;
 
+use bytes::Bytes;
 use goldenscript::{Block, Command, Context, Runner};
-use quorate_consensus::peers::{FrameKind, LinkKind};
+use quorate_api::{EvictionOrder, EvictionPolicy};
 use quorate_consensus::{Change, MemberChange, NodeId};
-use quorate_env::local::MemoryDisk;
+use quorate_env::disk::{OpenMode, read_file};
 
-use super::world::{TICK_MS, World, member};
-use crate::frames::Frame;
+use super::cluster::Cluster;
+use super::world::{DIR, Setup, World, member};
 use crate::members::{DesiredRole, Member, Note};
-use crate::{Payload, Transport};
-
-/// Frames on their way: sender, receiver, kind and payload.
-type Network = Rc<RefCell<VecDeque<(NodeId, NodeId, FrameKind, Vec<u8>)>>>;
-
-/// The links of one node. They lose frames without notice, as in a partition.
-struct Wire(NodeId, Network);
-
-impl Transport for Wire {
-    fn send(&self, to: NodeId, _: LinkKind, kind: FrameKind, write: Payload<'_>) -> bool {
-        let mut payload = Vec::new();
-        write(&mut payload);
-        self.1.borrow_mut().push_back((self.0, to, kind, payload));
-        true
-    }
-
-    fn is_up(&self, _: NodeId, _: LinkKind) -> bool {
-        true
-    }
-
-    fn queued_bytes(&self, _: NodeId, _: LinkKind) -> usize {
-        0
-    }
-}
 
 #[derive(Default)]
-struct Cluster {
-    nodes: Vec<World>,
-    network: Network,
-    /// The node of the client that speaks.
+struct Script {
+    cluster: Cluster,
+    /// The position of the node whose client speaks.
     current: usize,
-    isolated: Option<NodeId>,
-    /// The node that is isolated as soon as it appends an entry with this text.
-    ambush: Option<(NodeId, String)>,
-    shown: String,
 }
 
 /// The position of the node `n1`, `n2` and so on.
@@ -61,150 +32,153 @@ fn position(name: &str) -> usize {
     name[1..].parse::<usize>().unwrap() - 1
 }
 
-impl Cluster {
-    /// Starts `count` voters. n1 is elected; only n2 may succeed it.
-    fn start(&mut self, count: u64) {
-        for node in (1..=count).map(NodeId) {
-            let mut world = World::member(Arc::new(MemoryDisk::new()), node, count);
-            world.replica.connect(Rc::new(Wire(node, Rc::clone(&self.network))));
-            world.replica.set_may_lead(node == NodeId(1));
-            self.nodes.push(world);
-        }
-        self.nodes[0].speak_as("a");
-        self.pass(1500);
-        self.nodes.iter_mut().take(2).for_each(|world| world.replica.set_may_lead(true));
-    }
+fn id(name: &str) -> NodeId {
+    NodeId(position(name) as u64 + 1)
+}
 
-    /// Lets all nodes work, and delivers their frames, until nothing is left to do.
-    fn settle(&mut self) {
-        loop {
-            for world in &mut self.nodes {
-                world.settle();
-                let node = world.replica.node();
-                let shown = std::mem::take(&mut world.shown);
-                self.shown.extend(shown.lines().map(|line| format!("n{node}: {line}\n")));
-                if self
-                    .ambush
-                    .take_if(|(at, text)| *at == node && shown.contains(&**text))
-                    .is_some()
-                {
-                    self.shown += &format!("n{node}: is isolated\n");
-                    self.isolated = Some(node);
+/// The nodes of `nodes COUNT [OPTION=VALUE ...]`.
+fn setups(count: u64, options: &[(&str, &str)]) -> Vec<Setup> {
+    let mut setups: Vec<_> = (0..count).map(|_| Setup::new(count)).collect();
+    for (at, setup) in setups.iter_mut().enumerate() {
+        let settings = &mut setup.settings;
+        for option in options {
+            match *option {
+                ("policy", "allkeys-lru") => {
+                    settings.eviction_policy = EvictionPolicy::AllKeys(EvictionOrder::Lru)
                 }
-            }
-            let frames = self.network.take();
-            if frames.is_empty() {
-                return;
-            }
-            for (from, to, kind, payload) in frames {
-                let is_lost = [Some(from), Some(to)].contains(&self.isolated);
-                let receiver = self.nodes.iter_mut().find(|it| it.replica.node() == to && !is_lost);
-                let Some(World { replica, .. }) = receiver else { continue };
-                match kind {
-                    FrameKind::Raft => replica.raft_frame(from, payload.into()),
-                    FrameKind::Node => replica.hear(from, Frame::decode(payload.into()).unwrap().1),
-                    FrameKind::Snapshot | FrameKind::SnapshotDone => panic!("a node is far behind"),
+                ("snapshot_log_bytes", bytes) => {
+                    settings.snapshot_log_bytes = bytes.parse().unwrap()
                 }
+                ("entries_kept", entries) => settings.entries_kept = entries.parse().unwrap(),
+                ("scrub_every_s", s) => {
+                    settings.scrub_every = Duration::from_secs(s.parse().unwrap())
+                }
+                ("misapplies" | "rots", node) if position(node) != at => {}
+                // This node writes a record differently, so its digest differs from then on.
+                ("misapplies", _) => setup.members[0].1.instance += 1,
+                // This node's engine has a record that nobody wrote. Its digest is right.
+                ("rots", _) => setup.engine.put(&[1, 0xff], Bytes::from_static(b"rot")).unwrap(),
+                _ => panic!("unknown option {option:?}"),
             }
         }
     }
+    setups
+}
 
-    fn pass(&mut self, ms: u64) {
-        for _ in 0..ms.div_ceil(TICK_MS) {
-            self.nodes.iter_mut().for_each(World::tick);
-            self.settle();
-        }
-    }
+/// Changes a byte of `text` where the log of `world` has it.
+fn damage_log(world: &World, text: &str) {
+    let dir = Path::new(DIR).join("log");
+    let places = world.disk.list(&dir).unwrap().into_iter().find_map(|name| {
+        let bytes = read_file(&*world.disk, &dir.join(&name)).unwrap();
+        Some((name, bytes.windows(text.len()).position(|it| it == text.as_bytes())?))
+    });
+    let (name, at) = places.unwrap();
+    let file = world.disk.open(&dir.join(name), OpenMode::Write).unwrap();
+    file.write_at(&[IoSlice::new(b"?")], at as u64).unwrap();
+}
 
-    /// Connects the isolated node again, with new links.
-    fn heal(&mut self) {
-        let isolated = self.isolated.take().unwrap();
-        let all: Vec<_> = self.nodes.iter().map(|world| world.replica.node()).collect();
-        for World { replica, .. } in &mut self.nodes {
-            let own = replica.node();
-            for other in all.iter().filter(|it| **it != own && [own, **it].contains(&isolated)) {
-                replica.link_down(*other, LinkKind::Control);
-                replica.link_down(*other, LinkKind::Bulk);
-                replica.call_for_tickets(*other);
-            }
-        }
-        self.pass(300);
-    }
-
+impl Script {
+    /// What clients do.
     fn act(&mut self, words: &[&str]) {
-        let id = |name| NodeId(position(name) as u64 + 1);
+        let world = &mut self.cluster.nodes[self.current];
         match *words {
-            ["nodes", count] => self.start(count.parse().unwrap()),
             // The following commands are those of this client, which is connected to this node.
             ["client", name, node] => {
                 self.current = position(node);
-                self.nodes[self.current].speak_as(name);
+                self.cluster.nodes[self.current].speak_as(name);
             }
-            ["stale"] => self.nodes[self.current].read_stale(),
-            // Milliseconds pass, tick by tick.
-            ["pass", ms] => self.pass(ms.parse().unwrap()),
-            ["transfer", from, to] => self.nodes[position(from)].replica.transfer(id(to)),
-            ["isolate", node] => self.isolated = Some(id(node)),
-            // The same later, before anybody else gets the entry with this text.
-            ["isolate", node, "at", text] => self.ambush = Some((id(node), text.to_owned())),
-            ["heal"] => self.heal(),
-            // This lane stops working on all nodes, until `release`.
-            ["hold", _] | ["release"] => {
-                for world in &self.nodes {
-                    *world.outside.held.lock().unwrap() =
-                        words.get(1).map(|lane| (*lane).to_owned());
-                }
-            }
+            ["stale"] => world.read_stale(),
+            ["login", user] => world.log_in(user),
+            ["hangup"] => world.hang_up(),
             // Sends a command with the numbers from 1 to `count` as further arguments.
             ["many", count, ref command @ ..] => {
                 let numbers = (1..=count.parse::<u32>().unwrap()).map(|n| format!(" {n}"));
-                self.nodes[self.current]
-                    .command(&(command.join(" ") + &String::from_iter(numbers)));
+                world.command(&(command.join(" ") + &String::from_iter(numbers)));
             }
+            // Sets a key to a value of so many bytes.
+            ["large", key, bytes] => {
+                world.command(&format!("SET {key} {}", ".".repeat(bytes.parse().unwrap())));
+            }
+            // Sends a command `count` times, each in an entry of its own. Shows the last time.
+            ["repeat", count, ref command @ ..] => {
+                let before = self.cluster.shown.len();
+                for _ in 0..count.parse::<u32>().unwrap() {
+                    self.cluster.shown.truncate(before);
+                    self.cluster.nodes[self.current].submit(command.to_vec());
+                    self.cluster.settle();
+                }
+            }
+            _ => self.operate(words),
+        }
+    }
+
+    /// What happens to nodes.
+    fn operate(&mut self, words: &[&str]) {
+        let cluster = &mut self.cluster;
+        match *words {
+            ["pass", ms] => cluster.pass(ms.parse().unwrap()),
+            ["transfer", from, to] => cluster.nodes[position(from)].replica.transfer(id(to)),
+            ["isolate", node] => cluster.isolated = Some(id(node)),
+            // The same later, before anybody else gets the entry or the piece with this text.
+            ["isolate", node, "at", text] => cluster.isolate_at = Some((id(node), text.to_owned())),
+            ["disconnect", node] => cluster.disconnect(id(node)),
+            ["heal"] => cluster.heal(),
+            // This lane stops working on the named nodes, or on all, until `release`.
+            ["hold", lane, ref nodes @ ..] => {
+                for (at, world) in cluster.nodes.iter().enumerate() {
+                    if nodes.is_empty() || nodes.iter().any(|node| position(node) == at) {
+                        world.outside.held.lock().unwrap().insert(lane.to_owned());
+                    }
+                }
+            }
+            // The named lanes work again, or all.
+            ["release", ref lanes @ ..] => {
+                let stays = |lane: &String| !lanes.is_empty() && !lanes.contains(&&**lane);
+                cluster.nodes.iter().for_each(|it| it.outside.held.lock().unwrap().retain(stays));
+            }
+            // Sets the cluster's memory limit.
+            ["limit", bytes] => {
+                for World { replica, .. } in &mut cluster.nodes {
+                    replica.set_cluster_limits(bytes.parse().unwrap(), BTreeSet::new());
+                }
+            }
+            ["damage", node, text] => damage_log(&cluster.nodes[position(node)], text),
+            ["drain", node] => cluster.nodes[position(node)].replica.begin_to_drain(),
+            ["stop", node] => cluster.nodes[position(node)].stop("it was told to".to_owned()),
             // n1 adds a learner.
             ["add", name] => {
-                let note = Note::Put(
-                    id(name),
-                    Member { desired_role: DesiredRole::StaysLearner, ..member(name) },
-                );
+                let learner = Member { desired_role: DesiredRole::StaysLearner, ..member(name) };
                 let steps = vec![MemberChange::AddLearner(id(name))];
-                self.nodes[0]
-                    .replica
-                    .change_members(&Change { steps, context: note.encode() })
-                    .unwrap();
-            }
-            ["snapshot"] => {
-                let world = &mut self.nodes[self.current];
-                world.replica.make_snapshot();
-                world.work_off();
-                let group = world.replica.group().unwrap();
-                let (index, first) = (group.snapshot().unwrap().index, group.first());
-                world.line(&format!("snapshot of entry {index}, the log begins at {first}"));
+                let change = Change { steps, context: Note::Put(id(name), learner).encode() };
+                cluster.nodes[0].replica.change_members(&change).unwrap();
             }
             _ => panic!("unknown action {words:?}"),
         }
     }
 }
 
-impl Runner for Cluster {
+impl Runner for Script {
     type Command = Command;
 
     fn run(&mut self, command: &Command, _: &Context) -> Result<String, Box<dyn Error>> {
         let (mut args, mut words) = (command.consume_args(), vec![command.name.as_str()]);
         words.extend(std::iter::from_fn(|| args.next_pos()));
-        args.reject_next()?;
-        if command.name.starts_with(char::is_uppercase) {
-            self.nodes[self.current].submit(words);
+        if let ["nodes", count] = *words {
+            let options = Vec::from_iter(std::iter::from_fn(|| args.next_key()));
+            self.cluster.start(setups(count.parse()?, &options));
+        } else if command.name.starts_with(char::is_uppercase) {
+            self.cluster.nodes[self.current].submit(words);
         } else {
-            self.settle();
+            self.cluster.settle();
             self.act(&words);
         }
-        Ok(std::mem::take(&mut self.shown))
+        args.reject_next()?;
+        Ok(std::mem::take(&mut self.cluster.shown))
     }
 
     fn end_block(&mut self, _: &Block) -> Result<String, Box<dyn Error>> {
-        self.settle();
-        Ok(std::mem::take(&mut self.shown))
+        self.cluster.settle();
+        Ok(std::mem::take(&mut self.cluster.shown))
     }
 }
 
@@ -213,10 +187,10 @@ fn replay(name: &str) {
     let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("testscripts").join(name);
     if std::env::var_os("QUORATE_BLESS").is_some() {
         let script = std::fs::read_to_string(&path).unwrap();
-        let shown = goldenscript::generate(&mut Cluster::default(), &script).unwrap();
+        let shown = goldenscript::generate(&mut Script::default(), &script).unwrap();
         return std::fs::write(&path, shown).unwrap();
     }
-    goldenscript::run(&mut Cluster::default(), path).unwrap();
+    goldenscript::run(&mut Script::default(), path).unwrap();
 }
 
 macro_rules! scripts {
@@ -225,5 +199,8 @@ macro_rules! scripts {
     };
 }
 
-scripts! { write read transaction expiry waiting script members snapshot staging long_entry }
+scripts! { write read transaction expiry waiting script members staging long_entry }
+scripts! { snapshot eviction users scrub divergence availability links }
 scripts! { write_failover read_failover waiting_failover script_failover staging_failover }
+scripts! { snapshot_failover eviction_failover users_failover scrub_failover divergence_failover }
+scripts! { expiry_failover members_failover }

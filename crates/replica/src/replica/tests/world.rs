@@ -1,7 +1,9 @@
 //! One replica with all that a node would give it: a clock, lanes, a log and clients.
+//!
+//! It is driven only through the methods that the node calls, and in the same order.
 
 use std::cell::RefCell;
-use std::collections::VecDeque;
+use std::collections::{BTreeSet, VecDeque};
 use std::io;
 use std::path::Path;
 use std::rc::Rc;
@@ -10,12 +12,12 @@ use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 
 use quorate_api::command::FORMAT_NEWEST;
-use quorate_api::{AdminReply, Call, Consistency, OwnedCall, Reply, Transaction};
-use quorate_consensus::log::{HardState, Log, LogConfig};
+use quorate_api::{AdminReply, Call, Consistency, Error, OwnedCall, Reply, Status, Transaction};
+use quorate_consensus::log::{Log, LogConfig};
 use quorate_consensus::peers::ClusterId;
 use quorate_consensus::snapshot::SnapshotStore;
-use quorate_consensus::{GroupId, Index, NodeId, Pace};
-use quorate_engine::{MemoryEngine, MemoryFactory};
+use quorate_consensus::{GroupId, Index, NodeId, Pace, SnapshotMark, Term};
+use quorate_engine::{Engine, MemoryEngine, MemoryFactory};
 use quorate_env::clock::Sleep;
 use quorate_env::local::MemoryDisk;
 use quorate_env::net::Connecting;
@@ -26,19 +28,22 @@ use quorate_keyspace::KeyChange;
 use crate::effects::Effect;
 use crate::members::Member;
 use crate::snapshots::Measured;
-use crate::{Jobs, Lanes, Listeners, Machine, Pipeline, Replica, Report, Settings, Start};
+use crate::{Jobs, Lanes, Listeners, Machine, Pipeline, Replica, Report, Settings, Start, Stop};
 
 /// The wall clock at the beginning of every script.
 const WALL_MS: u64 = 1_700_000_000_000;
 pub(super) const TICK_MS: u64 = 30;
+/// More turns or deliveries than this without a tick are a busy loop.
+pub(super) const ROUNDS_MAX: u32 = 10_000;
+pub(super) const DIR: &str = "/data";
 
 /// Time passes only when a script says so; lanes work when the replica has nothing to do.
 #[derive(Default)]
 pub(super) struct Outside {
     now_ms: Arc<Mutex<u64>>,
     pub(super) work: Waiting,
-    /// The name of a lane that does not work.
-    pub(super) held: Mutex<Option<String>>,
+    /// The names of the lanes that do not work.
+    pub(super) held: Mutex<BTreeSet<String>>,
 }
 
 /// Jobs, each with the name of its lane.
@@ -47,7 +52,7 @@ type Waiting = Arc<Mutex<VecDeque<(String, Work)>>>;
 impl Outside {
     pub(super) fn next_work(&self) -> Option<Work> {
         let (mut work, held) = (self.work.lock().unwrap(), self.held.lock().unwrap());
-        let at = work.iter().position(|(lane, _)| held.as_ref() != Some(lane))?;
+        let at = work.iter().position(|(lane, _)| !held.contains(lane))?;
         work.remove(at).map(|(_, work)| work)
     }
 }
@@ -118,10 +123,10 @@ pub(super) fn member(name: &str) -> Member {
     Member { name: name.to_owned(), instance: 1, peer_addr: addr, ..Member::default() }
 }
 
-fn settings(dir: &Path) -> Settings {
+fn settings() -> Settings {
     Settings {
         eviction_policy: quorate_api::EvictionPolicy::NoEviction,
-        engine_dir: dir.join("engine"),
+        engine_dir: Path::new(DIR).join("engine"),
         factory: Arc::new(MemoryFactory),
         consistency: Consistency::Linearizable,
         pace: Pace::default(),
@@ -132,6 +137,10 @@ fn settings(dir: &Path) -> Settings {
         patience: Duration::from_secs(3),
         busy_reply_threshold: Duration::from_secs(5),
     }
+}
+
+fn first_sentence(text: &str) -> &str {
+    text.split_once(". ").map_or(text, |(first, _)| first)
 }
 
 fn show(reply: &Reply) -> String {
@@ -149,19 +158,44 @@ fn show(reply: &Reply) -> String {
     }
 }
 
+/// How a member begins.
+pub(super) struct Setup {
+    pub(super) disk: Arc<dyn Disk>,
+    pub(super) settings: Settings,
+    pub(super) engine: Box<dyn Engine>,
+    /// The first voters of its cluster.
+    pub(super) members: Vec<(NodeId, Member)>,
+}
+
+impl Setup {
+    /// For one of `count` voters.
+    pub(super) fn new(count: u64) -> Self {
+        Self {
+            disk: Arc::new(MemoryDisk::new()),
+            settings: settings(),
+            engine: Box::new(MemoryEngine::new()),
+            members: (1..=count).map(|n| (NodeId(n), member(&format!("n{n}")))).collect(),
+        }
+    }
+}
+
 /// See the module.
 pub(super) struct World {
+    pub(super) disk: Arc<dyn Disk>,
+    log: Rc<RefCell<Log>>,
     pub(super) outside: Arc<Outside>,
     pub(super) replica: Replica,
     pub(super) finished: mpsc::Receiver<Report>,
     /// By the names that the script gives them.
     pub(super) clients: Vec<(String, Pipeline)>,
     current: usize,
-    /// Commands of a block that is not executed yet.
-    block: Option<Vec<OwnedCall>>,
+    /// The commands since MULTI.
+    multi: Option<Vec<OwnedCall>>,
     /// Entries up to here were shown.
     shown_to: Index,
     leads: bool,
+    /// The status whose changes were shown last.
+    status: Status,
     pub(super) shown: String,
 }
 
@@ -172,64 +206,72 @@ impl World {
 
     /// Goes on with what `disk` has.
     pub(super) fn on(disk: Arc<dyn Disk>) -> Self {
-        let mut world = Self::member(disk, NodeId(1), 1);
+        let mut world = Self::member(NodeId(1), Setup { disk, ..Setup::new(1) });
         world.replica.set_may_lead(true);
         world.speak_as("a");
         world
     }
 
-    /// One of the `count` voters of a cluster.
-    pub(super) fn member(disk: Arc<dyn Disk>, node: NodeId, count: u64) -> Self {
+    /// Bootstraps, or replays the log that the disk has.
+    pub(super) fn member(node: NodeId, setup: Setup) -> Self {
+        let Setup { disk, settings, engine, members } = setup;
         let outside = Arc::new(Outside::default());
         let env = Env {
             clock: Arc::clone(&outside) as Arc<dyn Clock>,
             rng: Arc::clone(&outside) as Arc<dyn Rng>,
             net: Arc::clone(&outside) as Arc<dyn Net>,
-            disk,
+            disk: Arc::clone(&disk),
             tasks: Arc::clone(&outside) as Arc<dyn Tasks>,
         };
         let (sender, finished) = mpsc::channel();
         let sender = Mutex::new(sender);
         let jobs = Jobs::new(Arc::new(move |job| sender.lock().unwrap().send(job).unwrap()));
-        let dir = Path::new("/data");
+        let dir = Path::new(DIR);
         let (log, found) = Log::open(&env, &dir.join("log"), LogConfig::default()).unwrap();
         let store =
             SnapshotStore::open(Arc::clone(&env.disk), &dir.join("snapshots"), GroupId(1)).unwrap();
+        let (log, mut machine) = (Rc::new(RefCell::new(log)), Machine::open(engine).unwrap());
+        let hard_state = found.groups.get(&GroupId(1)).map(|group| group.hard_state);
+        let mark = hard_state.map(|_| {
+            machine.bootstrap(&members, FORMAT_NEWEST).unwrap();
+            let configuration = machine.configuration().clone();
+            SnapshotMark { index: Index(1), term: Term(1), configuration }
+        });
         let start = Start {
             id: GroupId(1),
-            settings: settings(dir),
+            settings,
             cluster: ClusterId(5),
             node,
             name: format!("n{node}"),
             waits_for: String::new(),
             listeners: Rc::new(Nobody),
-            log: Rc::new(RefCell::new(log)),
+            log: Rc::clone(&log),
             lanes: Rc::new(Lanes::start(&*env.tasks, &MemoryEngine::new())),
-            hard_state: HardState::default(),
+            hard_state: hard_state.unwrap_or_default(),
             doubt: None,
-            machine: Machine::open(Box::new(MemoryEngine::new())).unwrap(),
-            mark: None,
+            machine,
+            mark,
             store,
             snapshot_bytes: 0,
             volume: Measured { free: 1 << 40, used: 0 },
             verdict: None,
         };
         let mut replica = Replica::new(&env, start, jobs);
-        replica.memory_limit = u64::MAX;
-        let initial_members: Vec<_> =
-            (1..=count).map(|n| (NodeId(n), member(&format!("n{n}")))).collect();
-        replica.bootstrap(&initial_members, FORMAT_NEWEST).unwrap();
-        if let Some(group) = found.groups.get(&GroupId(1)) {
-            replica.found_state = (group.hard_state, None);
+        replica.set_cluster_limits(u64::MAX, BTreeSet::new());
+        if hard_state.is_none() {
+            replica.bootstrap(&members, FORMAT_NEWEST).unwrap();
         }
         replica.join(1, Mono::default()).unwrap();
         Self {
+            disk,
+            log,
+            status: Status::default(),
             outside,
             replica,
             finished,
             clients: Vec::new(),
             current: 0,
-            block: None,
+            multi: None,
             shown_to: Index(1),
             leads: false,
             shown: String::new(),
@@ -251,8 +293,11 @@ impl World {
 
     /// Drives the replica as a node's turn does.
     pub(super) fn turn(&mut self) -> bool {
+        if self.replica.stopped().is_some() {
+            return self.replica.release_held();
+        }
         let cx = &mut Context::from_waker(Waker::noop());
-        let (mut busy, log) = (false, Rc::clone(&self.replica.log));
+        let (mut busy, log) = (false, Rc::clone(&self.log));
         let mut poll = || log.borrow_mut().poll_done(cx);
         while let Poll::Ready(done) = poll() {
             self.replica.log_done(&done).unwrap();
@@ -261,9 +306,10 @@ impl World {
         self.replica.send_due(cx);
         while let Ok(report) = self.finished.try_recv() {
             self.replica.take_report(report).unwrap();
+            self.heed();
             busy = true;
         }
-        busy |= self.replica.start_fetches();
+        busy |= self.replica.start_fetches() | self.replica.feed_transfers();
         busy |= self.replica.send_writes(cx).unwrap();
         busy |= self.replica.ask_for_reads();
         while self.replica.advance().unwrap() {
@@ -272,10 +318,13 @@ impl World {
         }
         busy |= self.replica.apply_queued().unwrap();
         self.heed();
-        busy |= self.replica.advance_tickets() | self.replica.announce_commit();
+        busy |= self.replica.advance_tickets() | self.replica.advance_users();
+        busy |= self.replica.announce_commit();
         busy |= self.replica.serve_reads().unwrap();
         busy |= self.replica.pass_reads(cx);
-        busy | self.replica.release_held() | self.replica.end_turn(Default::default)
+        busy |= self.replica.release_held() | self.replica.end_turn(Default::default);
+        self.replica.free_memory();
+        busy
     }
 
     pub(super) fn heed(&mut self) {
@@ -283,10 +332,7 @@ impl World {
             match effect {
                 Effect::Applied(applied) => {
                     if let Some(before) = applied.before {
-                        let count =
-                            |state: &crate::apply::machine::ClusterState| state.members.len();
-                        let (before, after) =
-                            (count(&before), count(&self.replica.machine.cluster_state()));
+                        let (before, after) = (before.members.len(), self.replica.members().len());
                         self.line(&format!("members: {before} before, {after} now"));
                     }
                     if applied.leads {
@@ -321,24 +367,58 @@ impl World {
                         }
                     }
                 }
-                Effect::Installed(_) | Effect::Note(_) | Effect::PieceTaken(_) => {}
-                Effect::Stop(why) => self.line(&format!("it stops: {why}")),
+                Effect::Installed(installed) => {
+                    self.line(&format!("installs the snapshot of entry {}", installed.1.index));
+                }
+                Effect::Note(verdict) => {
+                    verdict
+                        .into_iter()
+                        .for_each(|it| self.line(&format!("saves the verdict {it:?}")));
+                    self.replica.verdict_noted(Ok(()));
+                }
+                Effect::PieceTaken(_) => {}
+                Effect::Stop(why) => self.stop(why),
             }
             self.replica.proceed().unwrap();
         }
     }
 
+    pub(super) fn stop(&mut self, why: String) {
+        if self.replica.stopped().is_none() {
+            self.line(&format!("stops: {}", first_sentence(&why)));
+            let stopped = Error::Stopped { reason: "this node has stopped".into() };
+            self.replica.end(why, &stopped, &Error::unknown("this node has stopped"));
+        }
+    }
+
+    /// Shows the background work that has ended since the last call.
+    fn show_status(&mut self) {
+        let now = self.replica.status();
+        if now.snapshots_made > self.status.snapshots_made {
+            let (index, first) = (now.snapshot_index, now.log_first);
+            self.line(&format!("has made a snapshot of entry {index}; its log begins at {first}"));
+        }
+        if now.scrub_index != self.status.scrub_index {
+            self.line(&format!("has hashed the state of entry {}", now.scrub_index));
+        }
+        if now.scrubs > self.status.scrubs {
+            self.line("has checked its log");
+        }
+        self.status = now;
+    }
+
     /// Lets replica and lanes work until nothing is left to do.
     pub(super) fn work_off(&mut self) {
-        loop {
+        for _ in 0..ROUNDS_MAX {
             let busy = self.turn();
             self.show_entries();
             match self.outside.next_work() {
                 Some(work) => work(),
-                None if !busy => break,
+                None if !busy => return,
                 None => {}
             }
         }
+        panic!("the replica never comes to rest:\n{}", self.shown);
     }
 
     /// Shows the entries that it has appended as the leader.
@@ -360,6 +440,10 @@ impl World {
             if let Some(at) = text.find("STAGE.P") {
                 text = &text[..text[at..].find(' ').map_or(text.len(), |end| at + end)];
             }
+            // The value of `large` is a row of dots.
+            if let Some(at) = text.find("....") {
+                text = &text[..at + 3];
+            }
             let text: String =
                 if text.is_empty() { kind } else { text }.chars().take(138).collect();
             self.line(&format!("entry {index} of term {term}: {}", text.trim_end()));
@@ -370,10 +454,14 @@ impl World {
     /// Works, and shows the answers that its clients have got.
     pub(super) fn settle(&mut self) {
         self.work_off();
+        self.show_status();
         let cx = &mut Context::from_waker(Waker::noop());
         for (name, pipeline) in self.clients.clone() {
             while let Poll::Ready(answer) = pipeline.poll_answer(cx) {
-                let text = answer.map_or_else(|error| format!("({error})"), |reply| show(&reply));
+                let text = answer.map_or_else(
+                    |error| format!("({})", first_sentence(&error.to_string())),
+                    |reply| show(&reply),
+                );
                 self.line(&format!("{name} < {text}"));
             }
         }
@@ -381,8 +469,13 @@ impl World {
 
     pub(super) fn tick(&mut self) {
         *self.outside.now_ms.lock().unwrap() += TICK_MS;
-        self.replica.tick_commands().unwrap();
-        self.replica.tick_state().unwrap();
+        if self.replica.stopped().is_none() {
+            self.replica.tick_commands().unwrap();
+            if let Err(Stop(why)) = self.replica.tick_state() {
+                self.stop(why);
+            }
+            self.heed();
+        }
     }
 
     pub(super) fn pass_ms(&mut self, ms: u64) {
@@ -398,20 +491,33 @@ impl World {
         self.clients[self.current].1.set_consistency(Some(stale));
     }
 
+    /// The present client acts with the rights that this node knows for `user` now.
+    pub(super) fn log_in(&self, user: &str) {
+        let users = self.replica.roster().users();
+        self.clients[self.current].1.act_under(users.get(user.as_bytes()).unwrap().acl_version);
+    }
+
+    /// The present client closes its connection.
+    pub(super) fn hang_up(&mut self) {
+        let (_, pipeline) = self.clients.remove(self.current);
+        pipeline.abandon();
+        self.replica.session_left(&pipeline);
+    }
+
     pub(super) fn command(&mut self, text: &str) {
         self.submit(text.split(' ').collect());
     }
 
     pub(super) fn submit(&mut self, words: Vec<&str>) {
         let pipeline = self.clients[self.current].1.clone();
-        match (words[0], &mut self.block) {
-            ("MULTI", _) => self.block = Some(Vec::new()),
-            ("EXEC", block) => {
-                let calls = block.take().unwrap();
+        match (words[0], &mut self.multi) {
+            ("MULTI", _) => self.multi = Some(Vec::new()),
+            ("EXEC", multi) => {
+                let calls = multi.take().unwrap();
                 let transaction = Transaction { calls, ..Transaction::default() };
                 self.replica.submit_transaction(&pipeline, &transaction);
             }
-            (_, Some(block)) => block.push(OwnedCall::new(words).unwrap()),
+            (_, Some(multi)) => multi.push(OwnedCall::new(words).unwrap()),
             (_, None) => {
                 let call =
                     OwnedCall::new(&words).unwrap_or_else(|| panic!("{words:?}: no command"));
