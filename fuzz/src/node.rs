@@ -13,6 +13,16 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 /// What a node answers to `bytes`, which arrive in steps of `step` and are all that its client
 /// says. Panics when the node ends, or never closes the connection.
 pub fn converse(bytes: &[u8], step: usize) -> Vec<u8> {
+    talk(bytes, step, Duration::ZERO)
+}
+
+/// As [`converse`], with time for the answers before the client closes its side. In HTTP/2 that
+/// ends all calls.
+pub fn converse_with_pause(bytes: &[u8], step: usize) -> Vec<u8> {
+    talk(bytes, step, Duration::from_millis(500))
+}
+
+fn talk(bytes: &[u8], step: usize, pause: Duration) -> Vec<u8> {
     let mut world = World::new(1, Recording::Digest);
     let mut cluster = Cluster::new(&mut world, 1, 0, boot(), Sizes::default());
     cluster.start_all(&mut world);
@@ -33,6 +43,7 @@ pub fn converse(bytes: &[u8], step: usize) -> Vec<u8> {
                     break;
                 }
             }
+            env.clock.sleep(pause).await;
             if stream.shutdown().await.is_ok() {
                 while let Ok(len @ 1..) = stream.read(&mut buffer).await {
                     said.borrow_mut().extend_from_slice(&buffer[..len]);

@@ -36,9 +36,14 @@ const CRATES: &[Row] = &[
     row("offline", "quorate-offline", &["env", "engine", "api", "keyspace", "consensus", "node"]),
     row("resp", "quorate-resp", &["env", "api", "rdb"]),
     row("http", "quorate-http", &["env", "api"]),
+    row("etcd", "quorate-etcd", &["env", "api"]),
     row("tls", "quorate-tls", &["env"]),
     row("backup", "quorate-backup", &["env", "api", "offline", "tls"]),
-    row("embed", "quorate-embed", &["env", "api", "node", "offline", "resp", "http", "tls"]),
+    row(
+        "embed",
+        "quorate-embed",
+        &["env", "api", "node", "offline", "resp", "http", "etcd", "tls"],
+    ),
     // The binary connects the command line to the library, so it imports it.
     row(
         "app",
@@ -77,7 +82,9 @@ const HOMES: &[Home] = &[
     Home { dependency: "hyper", crates: &["http", "backup"] },
     Home { dependency: "hyper-util", crates: &["http", "backup"] },
     Home { dependency: "tower", crates: &["http"] },
-    Home { dependency: "base64", crates: &["http", "app"] },
+    Home { dependency: "h2", crates: &["etcd"] },
+    Home { dependency: "prost", crates: &["etcd"] },
+    Home { dependency: "base64", crates: &["http", "etcd", "app"] },
     Home { dependency: "clap", crates: &["app"] },
     Home { dependency: "clap_complete", crates: &["app"] },
     Home { dependency: "clap_mangen", crates: &["app"] },

@@ -41,7 +41,23 @@ const BUSY: &str = "a script takes long, and writes wait for its end; SCRIPT KIL
 /// Why a node executes nothing right after its start.
 const LOADING: &str = "this node is reading its data back";
 
+/// Why writes are refused while the leader's disk is full.
+pub const DISK_FULL: &str = "the disk of the leader is full, or too small for more data; \
+    delete data, or free space on it: writes then resume by themselves";
+/// What may have killed one leader does not go to the next unless its client sends it again.
+pub const LEADER_SILENT: &str = "the leader went silent while it had this request; retry";
+
 impl Error {
+    /// True if a write was refused with [`DISK_FULL`].
+    pub fn is_disk_full(&self) -> bool {
+        matches!(self, Self::NotApplied { reason, .. } if reason == DISK_FULL)
+    }
+
+    /// True if it was refused with [`LEADER_SILENT`]. A front-end must not repeat it by itself.
+    pub fn is_suspect(&self) -> bool {
+        matches!(self, Self::NotApplied { reason, .. } if reason == LEADER_SILENT)
+    }
+
     /// Not applied: the node is still loading its data after a start.
     pub fn loading() -> Self {
         Self::not_applied(LOADING)

@@ -66,6 +66,16 @@ pub const HTTP_HEADER_BYTES_MAX: usize = 64 * 1024;
 /// Bytes of a refused HTTP request that are read and thrown away, so that its answer is not lost:
 /// as many as the largest request has that would have been taken.
 pub const HTTP_LINGER_BYTES_MAX: usize = COMMAND_BYTES_MAX;
+/// Calls of etcd's clients that a node serves at a time; a stream of watchers is one.
+pub const ETCD_CALLS_MAX: usize = 64 * 1024;
+/// The same for one connection.
+pub const ETCD_CONNECTION_CALLS_MAX: usize = 4096;
+/// The same before it has logged in.
+pub const ETCD_STRANGER_CALLS_MAX: usize = 16;
+/// Bytes of a request of such a client.
+pub const ETCD_STRANGER_BYTES_MAX: usize = 8 * 1024;
+/// Bytes of a request to etcd's API that has no value: enough for two keys in base64.
+pub const ETCD_SMALL_REQUEST_BYTES_MAX: usize = 4 * KEY_BYTES_MAX;
 /// Bytes of an idempotency key.
 pub const IDEMPOTENCY_KEY_BYTES_MAX: usize = 255;
 /// Bytes of the position that an import stores with each of its blocks.

@@ -264,3 +264,16 @@ pub struct Status {
     /// The scheduled backups; `None` if this node has no schedule.
     pub backup: Option<crate::backup::BackupStatus>,
 }
+
+impl Status {
+    /// Whether writes that add data are answered with `-OOM`, by the node's own rule.
+    pub fn is_over_memory(&self) -> bool {
+        let max = self.max_memory_bytes;
+        let used = self.engine_memory_bytes.saturating_sub(self.engine_waiting_bytes);
+        let policy = self.eviction.policy;
+        let has_victims = |(_, keys, expiring): &(u8, u64, u64)| {
+            policy.evicts() && *(if policy.is_volatile() { expiring } else { keys }) > 0
+        };
+        self.engine == "memory" && max > 0 && used > max && !self.databases.iter().any(has_victims)
+    }
+}

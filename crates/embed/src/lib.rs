@@ -50,6 +50,7 @@ mod channels;
 mod end;
 mod errand;
 mod error;
+mod etcd;
 #[doc(hidden)]
 pub mod guard;
 mod keep_alive;

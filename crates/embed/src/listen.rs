@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use quorate_api::Api as _;
 use quorate_api::audit::{Actor, Audit, Outcome, Record, Subject};
-use quorate_env::mux::{Protocol, heard, sniff};
+use quorate_env::mux::{Detected, Protocol, detect};
 use quorate_env::tasks::Task;
 use quorate_env::{Env, Listener, Stream};
 use quorate_http::{Pipe, Refusal};
@@ -56,7 +56,8 @@ pub(crate) struct Fronts {
     pub(crate) member: Member,
     pub(crate) resp: Rc<quorate_resp::Server>,
     pub(crate) http: Arc<quorate_http::Server>,
-    /// The number of open HTTP connections.
+    pub(crate) etcd: Rc<quorate_etcd::Server>,
+    /// The number of open HTTP connections, those of gRPC included.
     pub(crate) http_open: Rc<Cell<usize>>,
     pub(crate) keep_alive: KeepAlive,
     pub(crate) room: Rc<Capacity>,
@@ -120,26 +121,31 @@ async fn serve(env: Env, listen: Listen, stream: Box<dyn Stream>, fronts: Fronts
         let opening = pin!(within(&env, FIRST_BYTES_TIME, open(&listen, stream, &fronts.audit)));
         fronts.room.unopened.keep(place, env.clock.now(), pacer.pace(opening)).await
     };
-    let Some((Some(Some((protocol, stream))), _place)) = opened else { return };
-    if protocol == Protocol::Peer {
-        return serve_peer(&env, &fronts.member, stream).await;
+    let Some((Some(Some(client)), _place)) = opened else { return };
+    if client.protocol == Protocol::Peer {
+        return serve_peer(&env, &fronts.member, client.stream).await;
     }
-    pacer.pace(pin!(serve_client(env, protocol, stream, fronts))).await;
+    pacer.pace(pin!(serve_client(env, client, fronts))).await;
 }
 
-async fn serve_client(env: Env, protocol: Protocol, stream: Box<dyn Stream>, fronts: Fronts) {
+async fn serve_client(env: Env, client: Detected, fronts: Fronts) {
+    let Detected { protocol, is_http2, stream } = client;
     node_within(&env, &fronts.member, START_TIME).await;
     if protocol == Protocol::Resp {
         return quorate_resp::serve(fronts.resp, stream).await;
     }
-    if fronts.member.is_loading() {
+    if fronts.member.is_loading() && !is_http2 {
         let refusing = quorate_http::turn_away(fronts.http, stream, Refusal::Loading);
         Box::pin(within(&env, GOODBYE_TIME, refusing)).await;
         return;
     }
     let open = fronts.http_open;
     open.set(open.get() + 1);
-    quorate_http::serve(fronts.http, stream).await;
+    if is_http2 {
+        Box::pin(quorate_etcd::serve(fronts.etcd, stream)).await;
+    } else {
+        quorate_http::serve(fronts.http, stream).await;
+    }
     open.set(open.get() - 1);
 }
 
@@ -157,11 +163,7 @@ pub(crate) fn accept_pipes(env: &Env, mut pipes: mpsc::Receiver<Pipe>, fronts: &
 }
 
 /// Completes the handshake of a connection, and finds its protocol.
-async fn open(
-    listen: &Listen,
-    mut stream: Box<dyn Stream>,
-    audit: &Audit,
-) -> Option<(Protocol, Box<dyn Stream>)> {
+async fn open(listen: &Listen, mut stream: Box<dyn Stream>, audit: &Audit) -> Option<Detected> {
     // Order matters: the front-ends ask for the client's certificate before they read.
     if let Err(error) = poll_fn(|cx| stream.poll_handshake(cx)).await {
         if error.kind() == io::ErrorKind::InvalidData {
@@ -174,7 +176,9 @@ async fn open(
     }
     match listen.protocols.as_slice() {
         // These two limit the time of a silent stranger themselves.
-        [only @ (Protocol::Resp | Protocol::Peer)] => Some((*only, stream)),
+        [only @ (Protocol::Resp | Protocol::Peer)] => {
+            Some(Detected { protocol: *only, is_http2: false, stream })
+        }
         _ => first_bytes(listen, stream).await,
     }
 }
@@ -205,7 +209,9 @@ async fn turn_away(env: Env, listen: Listen, stream: Box<dyn Stream>, fronts: Fr
         );
     }
     let speaking = within(&env, CROWDED_TIME, first_bytes(&listen, stream));
-    let Some((protocol, stream)) = room.silent.keep(speaking).await.flatten().flatten() else {
+    let Some(Detected { protocol, is_http2, stream }) =
+        room.silent.keep(speaking).await.flatten().flatten()
+    else {
         return;
     };
     if protocol == Protocol::Peer {
@@ -214,7 +220,9 @@ async fn turn_away(env: Env, listen: Listen, stream: Box<dyn Stream>, fronts: Fr
         }
         return;
     }
-    let told: Pin<Box<dyn Future<Output = ()>>> = if protocol == Protocol::Http {
+    let told: Pin<Box<dyn Future<Output = ()>>> = if is_http2 {
+        Box::pin(quorate_etcd::turn_away(fronts.etcd, stream))
+    } else if protocol == Protocol::Http {
         Box::pin(quorate_http::turn_away(fronts.http, stream, Refusal::Full))
     } else {
         Box::pin(quorate_resp::turn_away(fronts.resp, stream))
@@ -225,19 +233,15 @@ async fn turn_away(env: Env, listen: Listen, stream: Box<dyn Stream>, fronts: Fr
 
 /// Waits for the first bytes of a connection. `None` if it was closed, or uses a protocol that this
 /// port does not accept.
-async fn first_bytes(
-    listen: &Listen,
-    stream: Box<dyn Stream>,
-) -> Option<(Protocol, Box<dyn Stream>)> {
-    if let [only] = listen.protocols.as_slice() {
-        return heard(stream).await.ok().map(|stream| (*only, stream));
-    }
-    let (protocol, stream) = sniff(stream).await.ok()?;
+async fn first_bytes(listen: &Listen, stream: Box<dyn Stream>) -> Option<Detected> {
+    let only = if let [only] = listen.protocols.as_slice() { Some(*only) } else { None };
+    let detected = detect(stream, only).await.ok()?;
+    let protocol = detected.protocol;
     if !listen.takes(protocol) {
         tracing::debug!(?protocol, addr = listen.addr, "not a protocol of this port");
         return None;
     }
-    Some((protocol, stream))
+    Some(detected)
 }
 
 /// The result of `future`, if it takes no longer than `time`.

@@ -21,6 +21,8 @@ use quorate_api::{
 use quorate_node::{Config, Node};
 use tokio::sync::watch;
 
+use crate::listen::Fronts;
+
 /// The node, once it exists.
 #[derive(Clone)]
 pub(crate) struct Member(Rc<State>);
@@ -65,15 +67,13 @@ impl Member {
     }
 
     /// Its figures will include those of these servers. They are held weakly, since they hold it.
-    pub(crate) fn count_in(
-        &self,
-        resp: &Rc<quorate_resp::Server>,
-        http: &Arc<quorate_http::Server>,
-    ) {
-        let (resp, http) = (Rc::downgrade(resp), Arc::downgrade(http));
+    pub(crate) fn count_in(&self, fronts: &Fronts) {
+        let (resp, http) = (Rc::downgrade(&fronts.resp), Arc::downgrade(&fronts.http));
+        let etcd = Rc::downgrade(&fronts.etcd);
         let describe = move |figures: &mut Figures| {
             resp.upgrade().into_iter().for_each(|resp| resp.describe(figures));
             http.upgrade().into_iter().for_each(|http| http.describe(figures));
+            etcd.upgrade().into_iter().for_each(|etcd| etcd.describe(figures));
         };
         assert!(self.0.front_ends.set(Box::new(describe)).is_ok(), "a member has one of each");
     }

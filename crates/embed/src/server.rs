@@ -14,6 +14,7 @@ use quorate_api::acl::Users;
 use quorate_api::audit::{Audit, Outcome, Record, Subject};
 use quorate_api::{Api, Handle, handle};
 use quorate_env::mux::Protocol;
+use quorate_env::tasks::Task;
 use quorate_env::{Env, Listener};
 use quorate_http::Certificates;
 use quorate_node::{Config, Node, Secret, StartError};
@@ -27,7 +28,7 @@ use crate::listen::{self, Fronts, Listen};
 use crate::member::Member;
 use crate::pacer::Pacer;
 use crate::places::Capacity;
-use crate::{busy_threshold, max_memory, warnings};
+use crate::{busy_threshold, etcd, max_memory, warnings};
 
 /// A server's settings.
 #[derive(Clone, Debug)]
@@ -185,6 +186,13 @@ fn addr_for(bound: &[Bound], protocol: Protocol) -> String {
     found.map(|(_, listener)| listener.local_addr()).unwrap_or_default()
 }
 
+/// The port for HTTP, if the listener whose address clients are told does not take it.
+fn separate_http_port(bound: &[Bound]) -> Option<u16> {
+    let (told, _) = bound.iter().find(|(listen, _)| listen.takes(Protocol::Resp))?;
+    let port = addr_for(bound, Protocol::Http).rsplit(':').next()?.parse().ok();
+    port.filter(|_| !told.takes(Protocol::Http))
+}
+
 /// Sets the addresses for others, unless they are in the settings.
 fn find_addrs(node: &mut Config, bound: &[Bound]) {
     if node.peer_addr.is_empty() {
@@ -258,12 +266,10 @@ impl Server {
         find_addrs(&mut node, &bound);
         node.secret = encrypting(env, node.secret)?;
         http_hosts.extend([node.client_addr.clone(), node.peer_addr.clone()]);
-        let keep_alive = KeepAlive::default();
         let (room, clients) = room(env, &node, connections_max);
-        let member = Member::new(&node);
+        let (member, keep_alive) = (Member::new(&node), KeepAlive::default());
         let api: Rc<dyn Api> = Rc::new(member.clone());
-        let handle = handle_for(env, &api);
-        let capacity = Rc::clone(&room);
+        let (handle, capacity) = (handle_for(env, &api), Rc::clone(&room));
         let options = quorate_resp::Options {
             password: password.clone(),
             connections_max: clients,
@@ -273,8 +279,9 @@ impl Server {
             certificates: Some(certificates(env, &node)),
             ..resp_options(&node)
         };
-        let resp = quorate_resp::Server::new(api, env.clone(), options);
+        let resp = quorate_resp::Server::new(Rc::clone(&api), env.clone(), options);
         let (http_shutdown, shutdown) = watch::channel(false);
+        let (mount, mounted) = etcd::mount();
         let (http_users, users) = watch::channel(Arc::default());
         let (pipes, opened) = mpsc::channel(PIPES_MAX);
         let options = quorate_http::Options {
@@ -283,41 +290,39 @@ impl Server {
             hosts: http_hosts,
             shutdown: Some(shutdown),
             pipes: Some(pipes),
+            mount: Some(mount),
             ..http_options(env, &node, &audit)
         };
         let mut tasks = warnings::of(&options, &handle, env);
-        let http_open = Rc::new(Cell::new(0));
         let fronts = Fronts {
             member: member.clone(),
             resp: Rc::clone(&resp),
+            etcd: etcd::server(api, env, &node, &options, separate_http_port(&bound)),
             http: Arc::new(quorate_http::Server::new(handle.clone(), options)),
-            http_open: Rc::clone(&http_open),
+            http_open: Rc::default(),
             keep_alive,
             room,
             pacer: Pacer::new(Arc::clone(&env.tasks)),
             audit: audit.clone(),
         };
-        member.count_in(&resp, &fronts.http);
+        member.count_in(&fronts);
         if world == World::Real && bound.iter().any(|(listen, _)| listen.takes(Protocol::Http)) {
             tasks.push(Box::pin(fronts.http.keep_history()));
             tasks.push(listen::accept_pipes(env, opened, &fronts));
+            tasks.push(etcd::serve_gateway(env, mounted, &fronts));
         }
         let addrs = bound.iter().map(|(_, listener)| listener.local_addr()).collect();
         let listening = accept_all(env, bound, &fronts);
-        let (env, start) = (env.clone(), start_record(&node));
+        let (env, start, http_open) = (env.clone(), start_record(&node), fronts.http_open);
         let server = move |node: Node| {
             show_users(&node, http_users);
             member.starts(node.clone());
             tasks.push(Box::pin(follow_topology(node.topology_changes(), Rc::clone(&resp))));
-            if audit.is_on() {
-                audit.note(Outcome::Ok, || start);
-                tasks.push(Box::pin(members::follow(node.clone(), audit, Arc::clone(&env.clock))));
-            }
+            tasks.extend(begin_audit(&env, &node, audit, start));
             for task in tasks {
                 env.tasks.spawn(Box::pin(while_held(listening.subscribe(), task)));
             }
-            let _listening = listening;
-            Self { env, node, resp, handle, addrs, http_shutdown, http_open, _listening }
+            Self { env, node, resp, handle, addrs, http_shutdown, http_open, _listening: listening }
         };
         Ok((node, server))
     }
@@ -392,6 +397,13 @@ fn accept_all(env: &Env, bound: Vec<Bound>, fronts: &Fronts) -> watch::Sender<()
         env.tasks.spawn(Box::pin(while_held(listening.subscribe(), accepting)));
     }
     listening
+}
+
+/// Writes the first line of the audit log, if there is one. The task writes the changes of members.
+fn begin_audit(env: &Env, node: &Node, audit: Audit, start: Record) -> Option<Task> {
+    audit.note(Outcome::Ok, || start);
+    let clock = Arc::clone(&env.clock);
+    audit.is_on().then(|| Box::pin(members::follow(node.clone(), audit, clock)) as Task)
 }
 
 /// The first line of a run in the audit log.

@@ -3,7 +3,8 @@
 //! Other members begin with [`PEER_MAGIC`], which is not ASCII. `GET foo` (Redis' inline form) and
 //! `GET /x HTTP/1.1` begin alike. So when a line starts like an HTTP request, this waits for its
 //! end, up to a limit. It is HTTP only if it ends in `HTTP/1.x`. A line with an unknown method and
-//! a path is treated as HTTP, too, because its sender understands only an answer over HTTP.
+//! a path is treated as HTTP, too, because its sender understands only an answer over HTTP. HTTP/2
+//! begins with a fixed line, and belongs to the ports that take HTTP.
 
 use std::io;
 use std::pin::Pin;
@@ -27,6 +28,9 @@ pub const TLS_HANDSHAKE: u8 = 0x16;
 /// HTTP server answers that the URI is too long.
 const FIRST_LINE_BYTES_MAX: usize = 8 * 1024;
 
+/// The first line from a client of HTTP/2.
+const HTTP2_LINE: &[u8] = b"PRI * HTTP/2.0\r\n";
+
 const METHODS: [&[u8]; 9] =
     [b"GET", b"PUT", b"POST", b"HEAD", b"PATCH", b"TRACE", b"DELETE", b"CONNECT", b"OPTIONS"];
 
@@ -35,7 +39,7 @@ const METHODS: [&[u8]; 9] =
 pub enum Protocol {
     /// The Redis protocol.
     Resp,
-    /// HTTP/1.x.
+    /// HTTP/1.x, and HTTP/2 for etcd's gRPC.
     Http,
     /// Another member.
     Peer,
@@ -51,6 +55,9 @@ pub fn decide(first: &[u8]) -> Option<Protocol> {
             true => None,
             false => Some(Protocol::Resp),
         };
+    }
+    if is_http2(first)? {
+        return Some(Protocol::Http);
     }
     let has_method = METHODS.iter().any(|method| match first.split_at_checked(method.len()) {
         Some((head, rest)) => head == *method && rest.first().is_none_or(|byte| *byte == b' '),
@@ -68,6 +75,12 @@ pub fn decide(first: &[u8]) -> Option<Protocol> {
         None if first.len() < FIRST_LINE_BYTES_MAX => None,
         None => Some(if has_method { Protocol::Http } else { Protocol::Resp }),
     }
+}
+
+/// Whether `first` is the beginning of HTTP/2; `None`: more bytes are needed.
+fn is_http2(first: &[u8]) -> Option<bool> {
+    let is_undecided = first.len() < HTTP2_LINE.len() && HTTP2_LINE.starts_with(first);
+    (!is_undecided).then(|| first.starts_with(HTTP2_LINE))
 }
 
 /// True for `put /x` and `PURGE /x`, as far as they have arrived.
@@ -116,21 +129,48 @@ pub async fn first_byte(mut stream: Box<dyn Stream>) -> io::Result<(u8, Box<dyn 
 ///
 /// # Errors
 /// The connection failed, or ended without a byte.
-pub async fn sniff(mut stream: Box<dyn Stream>) -> io::Result<(Protocol, Box<dyn Stream>)> {
+pub async fn sniff(stream: Box<dyn Stream>) -> io::Result<(Protocol, Box<dyn Stream>)> {
+    detect(stream, None).await.map(|detected| (detected.protocol, detected.stream))
+}
+
+/// A connection whose protocol is known.
+#[expect(missing_debug_implementations, reason = "a stream has none")]
+pub struct Detected {
+    /// Its protocol.
+    pub protocol: Protocol,
+    /// True if that is HTTP in version 2.
+    pub is_http2: bool,
+    /// The connection, from its first byte.
+    pub stream: Box<dyn Stream>,
+}
+
+/// As [`sniff`], and tells the version of HTTP. On a port that takes `only` one protocol, any bytes
+/// are taken for that one.
+///
+/// # Errors
+/// The same.
+pub async fn detect(mut stream: Box<dyn Stream>, only: Option<Protocol>) -> io::Result<Detected> {
     let mut first = Vec::with_capacity(1024);
-    loop {
+    let protocol = loop {
         if stream.read_buf(&mut first).await? == 0 {
             if first.is_empty() {
                 return Err(io::ErrorKind::UnexpectedEof.into());
             }
             // Whatever it was, the Redis decoder will say what is wrong with it.
-            return Ok((Protocol::Resp, Box::new(Replayed { first, at: 0, stream })));
+            break only.unwrap_or(Protocol::Resp);
         }
-        if let Some(protocol) = decide(&first) {
-            return Ok((protocol, Box::new(Replayed { first, at: 0, stream })));
+        let decided = match only {
+            None => decide(&first),
+            Some(Protocol::Http) => is_http2(&first).and(only),
+            Some(_) => only,
+        };
+        if let Some(protocol) = decided {
+            break protocol;
         }
         first.reserve(1024);
-    }
+    };
+    let is_http2 = protocol == Protocol::Http && is_http2(&first) == Some(true);
+    Ok(Detected { protocol, is_http2, stream: Box::new(Replayed { first, at: 0, stream }) })
 }
 
 impl AsyncRead for Replayed {
@@ -198,5 +238,9 @@ impl Stream for Replayed {
 
     fn certified_names(&self) -> &[String] {
         self.stream.certified_names()
+    }
+
+    fn is_encrypted(&self) -> bool {
+        self.stream.is_encrypted()
     }
 }

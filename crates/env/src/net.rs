@@ -36,6 +36,10 @@ pub trait Stream: AsyncRead + AsyncWrite + Unpin + Send {
     fn certified_names(&self) -> &[String] {
         &[]
     }
+    /// True if it uses TLS, after the handshake.
+    fn is_encrypted(&self) -> bool {
+        false
+    }
 }
 
 impl Stream for Box<dyn Stream> {
@@ -53,6 +57,9 @@ impl Stream for Box<dyn Stream> {
     }
     fn certified_names(&self) -> &[String] {
         (**self).certified_names()
+    }
+    fn is_encrypted(&self) -> bool {
+        (**self).is_encrypted()
     }
 }
 

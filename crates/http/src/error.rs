@@ -175,7 +175,6 @@ impl Problem {
     }
 
     /// Its kind.
-    #[cfg(test)]
     pub(crate) fn kind(&self) -> ProblemKind {
         self.0.kind
     }

@@ -50,6 +50,17 @@ impl Guard {
             .then_some(Probe)
     }
 
+    /// The checks for a request that another front-end answers: all except the login.
+    pub(crate) fn check_mounted(&self, head: &Parts) -> Result<(), Problem> {
+        let authority = authority::of(head)?;
+        self.hosts.check(authority.as_ref())?;
+        if head.method.is_safe() {
+            Ok(())
+        } else {
+            origin::check(&head.headers, authority.as_ref())
+        }
+    }
+
     /// Allows the request and returns its user, or the reason for a refusal.
     ///
     /// # Errors

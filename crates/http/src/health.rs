@@ -84,17 +84,6 @@ async fn readiness(client: &Client, uri: &Uri) -> Result<Response, Problem> {
     Ok(answer::text(lines.chain(["ok\n".to_owned()]).collect::<String>()))
 }
 
-/// Whether writes that add data are answered with `-OOM`, by the node's own rule.
-fn is_over_memory(status: &Status) -> bool {
-    let max = status.max_memory_bytes;
-    let used = status.engine_memory_bytes.saturating_sub(status.engine_waiting_bytes);
-    let policy = status.eviction.policy;
-    let has_victims = |(_, keys, expiring): &(u8, u64, u64)| {
-        policy.evicts() && *(if policy.is_volatile() { expiring } else { keys }) > 0
-    };
-    status.engine == "memory" && max > 0 && used > max && !status.databases.iter().any(has_victims)
-}
-
 /// Whether this node can answer a read that sees every write acknowledged so far. After a restart,
 /// a node does not know by itself how many writes it has missed.
 async fn current(client: &Client) -> Check {
@@ -151,7 +140,7 @@ fn checks(status: &Status) -> Vec<Check> {
     // A full disk stops writes, not reads. So it is shown, but it is no reason to send reads to
     // another node.
     let writable = match &status.read_only {
-        None if is_over_memory(status) => {
+        None if status.is_over_memory() => {
             "writes that grow the data are refused: the memory limit is reached".to_owned()
         }
         None => "writes are accepted".to_owned(),

@@ -33,6 +33,7 @@ mod keys;
 mod log;
 mod member;
 mod metrics;
+mod mount;
 mod options;
 mod page;
 mod path;
@@ -48,7 +49,9 @@ mod v1;
 mod tests;
 
 pub use connection::{Refusal, serve, turn_away};
+pub use mount::{BodyError, Mount, Mounted, MountedAnswer, UnreadBody};
 pub use options::{Certificates, Options};
 pub use page::{Denial, Page};
+pub use peer::Peer;
 pub use pipe::Pipe;
 pub use server::Server;

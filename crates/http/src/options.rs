@@ -12,6 +12,7 @@ use quorate_env::Clock;
 use quorate_env::net::Certificate;
 use tokio::sync::{mpsc, watch};
 
+use crate::mount::Mount;
 use crate::pipe::Pipe;
 
 /// Returns the certificates that the node uses at the moment.
@@ -42,6 +43,8 @@ pub struct Options {
     pub shutdown: Option<watch::Receiver<bool>>,
     /// Gets the Redis connections over which `/v1/commands` runs its commands, and must serve them.
     pub pipes: Option<mpsc::Sender<Pipe>>,
+    /// Answers the paths of another front-end.
+    pub mount: Option<Mount>,
     /// Without a clock there are no time limits.
     pub clock: Option<Arc<dyn Clock>>,
     /// A request's head must arrive within this time. It is checked at intervals of this length, so
@@ -79,6 +82,7 @@ impl Options {
             certificates: None,
             shutdown: None,
             pipes: None,
+            mount: None,
             clock: None,
             head_time_max: HEAD_TIME_MAX,
             stuck_time_max: STUCK_TIME_MAX,

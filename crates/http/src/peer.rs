@@ -14,14 +14,16 @@ use quorate_env::Stream;
 
 /// What is known about the client of a connection.
 #[derive(Debug, Default)]
-pub(crate) struct Peer {
+pub struct Peer {
     /// Its `host:port`.
-    pub(crate) addr: String,
+    pub addr: String,
     /// The address that it has connected to.
     pub(crate) local_addr: String,
     /// The user names in its certificate.
-    pub(crate) certified_names: Vec<String>,
-    /// How many [`OpenEnded`] exist.
+    pub certified_names: Vec<String>,
+    /// True if it uses TLS.
+    pub is_encrypted: bool,
+    /// How many `OpenEnded` exist.
     open_ended: AtomicUsize,
 }
 
@@ -32,6 +34,7 @@ impl Peer {
             local_addr: stream.local_addr(),
             certified_names: stream.certified_names().to_vec(),
             open_ended: AtomicUsize::new(0),
+            is_encrypted: stream.is_encrypted(),
         }
     }
 

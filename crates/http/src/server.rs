@@ -6,6 +6,7 @@ use std::time::{Duration, UNIX_EPOCH};
 
 use axum::Router;
 use axum::body::Body;
+use axum::http::request::Parts;
 use axum::http::{HeaderName, HeaderValue, Request, StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use quorate_api::{Error, Figures, Handle};
@@ -17,6 +18,7 @@ use crate::connection::{Refusal, TimeLimits};
 use crate::dialect::{hraftd, huffleraft, raftkv};
 use crate::error::{Problem, ProblemKind};
 use crate::guard::Guard;
+use crate::mount::Mount;
 use crate::options::Options;
 use crate::peer::Peer;
 use crate::{
@@ -28,6 +30,7 @@ use crate::{
 pub struct Server {
     guard: Guard,
     router: Router,
+    mount: Option<Mount>,
     pub(crate) client: Arc<Client>,
     pub(crate) time: Option<TimeLimits>,
     pub(crate) shutdown: Option<tokio::sync::watch::Receiver<bool>>,
@@ -48,7 +51,7 @@ impl Server {
         let (head, stuck) = (options.head_time_max, options.stuck_time_max);
         let unused = options.unused_time_max;
         let time = options.clock.map(|clock| TimeLimits { clock, head, stuck, unused });
-        Self { guard, router, client, time, shutdown: options.shutdown }
+        Self { guard, router, mount: options.mount, client, time, shutdown: options.shutdown }
     }
 
     /// Adds its figures. `/metrics` shows them if the node has them in its list.
@@ -121,8 +124,22 @@ impl Server {
         response
     }
 
+    async fn mounted(&self, mount: &Mount, peer: &Arc<Peer>, request: (Parts, Body)) -> Response {
+        let answer = match self.guard.check_mounted(&request.0) {
+            Ok(()) => mount.answer(&self.client, peer, request).await,
+            Err(problem) => {
+                Err(problem.with_header(header::CONNECTION, HeaderValue::from_static("close")))
+            }
+        };
+        answer.unwrap_or_else(IntoResponse::into_response)
+    }
+
     async fn guarded(&self, peer: &Arc<Peer>, request: Request<Body>) -> Response {
         let (mut head, body) = request.into_parts();
+        if let Some(mount) = self.mount.as_ref().filter(|mount| (mount.takes)(head.uri.path())) {
+            // In an allocation of its own, so that other requests need no memory for it.
+            return Box::pin(self.mounted(mount, peer, (head, body))).await;
+        }
         let probe = self.guard.probe(&head, peer);
         let checked = self.guard.check(&head, peer, probe);
         let is_stranger = probe.is_some() || self.guard.is_stranger(&head, &checked);

@@ -75,6 +75,13 @@ impl Connector {
         Self { name: Some(name.into()), named_addr: Some(addr.into()), ..self }
     }
 
+    /// Asks servers for this protocol (ALPN), as gRPC demands.
+    #[must_use]
+    pub fn asking_for(mut self, protocol: &[u8]) -> Self {
+        Arc::make_mut(&mut self.config).alpn_protocols = vec![protocol.to_vec()];
+        self
+    }
+
     fn config_for(&self, addr: &str, host: &str) -> Arc<ClientConfig> {
         if self.named_addr.as_ref().is_none_or(|named| named == addr) {
             return Arc::clone(&self.config);

@@ -109,9 +109,15 @@ impl Files {
             reason: explain(&error),
         })?;
         let config = config.with_client_cert_verifier(verifier);
-        Ok(Arc::new(config.with_cert_resolver(Arc::new(ByName(keys)))))
+        let mut config = config.with_cert_resolver(Arc::new(ByName(keys)));
+        config.alpn_protocols = APPLICATION_PROTOCOLS.map(|name| name.as_bytes().to_vec()).into();
+        Ok(Arc::new(config))
     }
 }
+
+/// What a client may ask for (ALPN), in the order of our choice. gRPC's clients insist on `h2`.
+/// Browsers and curl offer it too, but our paths are served only with HTTP/1.
+const APPLICATION_PROTOCOLS: [&str; 3] = ["http/1.1", "http/1.0", "h2"];
 
 /// The encryption algorithms. Every build of Quorate has to compile their C code, and that of
 /// `ring` compiles by far the fastest.

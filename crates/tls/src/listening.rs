@@ -285,6 +285,10 @@ impl Stream for Opening {
         }
     }
 
+    fn is_encrypted(&self) -> bool {
+        matches!(self, Self::Done(stream) if stream.is_encrypted())
+    }
+
     /// Called only once, right after a connection was accepted.
     fn keep_alive(&self, idle: Option<Duration>) -> io::Result<()> {
         match self {

@@ -164,4 +164,8 @@ impl Stream for TlsStream {
     fn certified_names(&self) -> &[String] {
         &self.certified_names
     }
+
+    fn is_encrypted(&self) -> bool {
+        true
+    }
 }

@@ -43,6 +43,12 @@ impl Secret {
         both.flat_map(|secret| [secret.clone(), secret.other_spelling()])
     }
 
+    /// Keys for another `purpose`, which tell nothing about the secret: that of this secret, and
+    /// those of the others that members may have.
+    pub fn keys_for(&self, purpose: &str) -> Vec<Vec<u8>> {
+        self.accepted().map(|secret| secret.prove(purpose.as_bytes(), &[])).collect()
+    }
+
     /// Encrypts connections between members that share this secret.
     #[must_use]
     pub fn encrypted_by(self, cipher: Arc<dyn Cipher>) -> Self {

@@ -18,6 +18,7 @@ fn an_http_request_line_is_http() {
         "GET /with space HTTP/1.1\r\n",
         "put /v1/kv/a HTTP/1.1\r\n",
         "PURGE / HTTP/1.1\r\n",
+        "PRI * HTTP/2.0\r\n",
     ] {
         assert_eq!(decide(line.as_bytes()), Some(Protocol::Http), "{line}");
     }
@@ -36,6 +37,7 @@ fn an_inline_get_is_redis_though_it_begins_like_http() {
         "get a HTTP/1.1\r\n",
         "set /x HTTP/2.0\r\n",
         "MGET /x /y\r\n",
+        "PRI * HTTP/2.1\r\n",
     ] {
         assert_eq!(decide(line.as_bytes()), Some(Protocol::Resp), "{line}");
     }
@@ -50,7 +52,8 @@ fn redis_commands_with_arguments_do_not_wait_for_their_line_to_end() {
 
 #[test]
 fn a_line_that_is_not_whole_yet_is_waited_for() {
-    for line in [&b"GET /some/where HTTP/1.1\r\n"[..], b"put /some/where HTTP/1.1\r\n"] {
+    for line in [&b"GET /some/where HTTP/1.1\r\n"[..], b"put /some/where HTTP/1.1\r\n", HTTP2_LINE]
+    {
         for end in 0..line.len() {
             assert_eq!(decide(&line[..end]), None, "{end}");
         }

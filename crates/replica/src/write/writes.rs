@@ -17,10 +17,8 @@ use crate::write::batch::{Batch, Forwarded, Lost, Proposed, Sealed, Sent, Taken}
 use crate::write::cleaning::CleanupBatch;
 
 /// Writes that may grow the data get this error first, so that space is left for deletions.
-pub(crate) const FULL: &str = "the disk of the leader is full, or too small for more data; \
-    delete data, or free space on it: writes then resume by themselves";
-/// What may have killed one leader does not go to the next unless its client sends it again.
-const SILENT: &str = "the leader went silent while it had this request; retry";
+pub(crate) const FULL: &str = quorate_api::error::DISK_FULL;
+const SILENT: &str = quorate_api::error::LEADER_SILENT;
 const BROKEN: &str = "the way to the leader broke; retry";
 
 impl Replica {

@@ -1,0 +1,71 @@
+//! Connects etcd's API to the node, and its JSON gateway to the HTTP server.
+
+use std::pin::pin;
+use std::rc::Rc;
+use std::sync::Arc;
+
+use quorate_api::Api;
+use quorate_env::Env;
+use quorate_env::tasks::Task;
+use quorate_etcd::{Code, Options, Origin, Server, Status, gateway};
+use quorate_http::{BodyError, Mount, Mounted};
+use quorate_node::Config;
+use tokio::sync::mpsc;
+
+use crate::listen::Fronts;
+
+/// Requests to the gateway that wait for their task; further ones wait in their connections.
+const REQUESTS_MAX: usize = 1024;
+
+/// etcd's front-end. It is on the ports of HTTP, and has the same users and the same end.
+pub(crate) fn server(
+    api: Rc<dyn Api>,
+    env: &Env,
+    node: &Config,
+    http: &quorate_http::Options,
+    http_port: Option<u16>,
+) -> Rc<Server> {
+    let options = Options {
+        password: http.password.clone(),
+        is_unlocked: node.unlock,
+        token_keys: node.secret.keys_for("quorate etcd token 1"),
+        consistency: node.consistency,
+        http_port,
+        audit: http.audit.clone(),
+        shutdown: http.shutdown.clone(),
+    };
+    Server::new(api, env.clone(), options)
+}
+
+/// The gateway's paths in the HTTP server, and where the requests for them arrive.
+pub(crate) fn mount() -> (Mount, mpsc::Receiver<Mounted>) {
+    let (requests, arriving) = mpsc::channel(REQUESTS_MAX);
+    (Mount { takes: gateway::takes, is_open_ended: gateway::is_open_ended, requests }, arriving)
+}
+
+/// Serves the requests to the gateway.
+pub(crate) fn serve_gateway(env: &Env, mut all: mpsc::Receiver<Mounted>, fronts: &Fronts) -> Task {
+    let (tasks, etcd) = (Arc::clone(&env.tasks), Rc::clone(&fronts.etcd));
+    let pacer = Rc::clone(&fronts.pacer);
+    Box::pin(async move {
+        while let Some(Mounted { head, peer, body, respond }) = all.recv().await {
+            let origin = Origin {
+                addr: peer.addr.clone(),
+                certified_names: peer.certified_names.clone(),
+                is_encrypted: peer.is_encrypted,
+            };
+            let read = async |most| body.read(most).await.map_err(|error| refusal(error, most));
+            let serving = gateway::serve(Rc::clone(&etcd), (head, origin), read, respond);
+            let pacer = Rc::clone(&pacer);
+            tasks.spawn(Box::pin(async move { pacer.pace(pin!(serving)).await }));
+        }
+    })
+}
+
+fn refusal(error: BodyError, bytes_max: usize) -> Status {
+    match error {
+        BodyError::TooLarge => Status::too_large(bytes_max),
+        BodyError::Overloaded => Status::TOO_MANY_REQUESTS,
+        BodyError::Broken => Status::new(Code::InvalidArgument, "the request is cut off"),
+    }
+}

@@ -1,0 +1,290 @@
+//! One call, however it has arrived: its user, its messages, and its commands for the node.
+
+use std::future::poll_fn;
+use std::pin::pin;
+use std::rc::Rc;
+use std::task::Poll;
+use std::time::Duration;
+
+use bytes::Bytes;
+use quorate_api::acl::{AclVersion, Caller};
+use quorate_api::audit::{OpenRecord, Outcome, Record, Subject};
+use quorate_api::limits::{
+    COMMAND_BYTES_MAX, ETCD_CALLS_MAX, ETCD_CONNECTION_CALLS_MAX, ETCD_SMALL_REQUEST_BYTES_MAX,
+    ETCD_STRANGER_BYTES_MAX, ETCD_STRANGER_CALLS_MAX,
+};
+use quorate_api::{Answer, Consistency, Error, OwnedCall, Reply};
+
+use crate::messages::{Message, TxnRequest};
+use crate::method::Method;
+use crate::peer::Peer;
+use crate::server::Server;
+use crate::status::{Code, Status};
+use crate::wire::{Format, Wire};
+
+/// A command that was not applied is sent again for this long, which is etcd's time for a request.
+/// etcd's clients repeat no write by themselves, so they would see every election.
+const HOLD_TIME: Duration = Duration::from_secs(7);
+const HOLD_PAUSE: Duration = Duration::from_millis(25);
+/// The one request of a call must arrive within this time, as the body of an HTTP request.
+const REQUEST_TIME: Duration = Duration::from_secs(75);
+/// Larger messages are read and written on a lane.
+pub(crate) const LARGE_BYTES: usize = 512 * 1024;
+
+/// See the top of this file.
+pub(crate) struct Call {
+    pub(crate) server: Rc<Server>,
+    pub(crate) peer: Rc<Peer>,
+    pub(crate) method: Method,
+    pub(crate) format: Format,
+    /// The client wants a stream to end while this node has no leader.
+    pub(crate) needs_leader: bool,
+    /// `None` only for a method that is open to strangers.
+    caller: Option<Caller>,
+}
+
+/// A copy counts as a call, too: it may go on after its client has left.
+impl Clone for Call {
+    fn clone(&self) -> Self {
+        let (server, peer) = (Rc::clone(&self.server), Rc::clone(&self.peer));
+        Self { server, peer, caller: self.caller.clone(), ..*self }.counted()
+    }
+}
+
+impl Drop for Call {
+    fn drop(&mut self) {
+        self.server.calls.update(|calls| calls - 1);
+        self.peer.calls.update(|calls| calls - 1);
+    }
+}
+
+impl Call {
+    /// Admits a call, before any of its messages is read.
+    pub(crate) fn begin(
+        server: &Rc<Server>,
+        peer: &Rc<Peer>,
+        (method, format): (Method, Format),
+        token: Option<&[u8]>,
+    ) -> Result<Self, Status> {
+        server.stats.count_call(method);
+        // Patroni asks for the members before it logs in.
+        let is_open =
+            matches!(method, Method::Authenticate | Method::MemberList | Method::HealthCheck);
+        let caller = match identify(server, peer, token) {
+            Ok(caller) => Some(caller),
+            Err(_) if is_open => None,
+            Err(status) => {
+                note_failure(server, peer, token);
+                return Err(status);
+            }
+        };
+        peer.has_logged_in.update(|has| has || caller.is_some());
+        let calls_max = match peer.has_logged_in.get() {
+            true => ETCD_CONNECTION_CALLS_MAX,
+            false => ETCD_STRANGER_CALLS_MAX,
+        };
+        let refused = |why: String| Err(Status::TOO_MANY_REQUESTS.because(why));
+        if peer.calls.get() >= calls_max {
+            return refused(format!("this connection may have {calls_max} calls at a time"));
+        } else if server.calls.get() >= ETCD_CALLS_MAX {
+            return refused(format!("a node serves {ETCD_CALLS_MAX} calls at a time"));
+        } else if !peer.has_space(0) {
+            return Err(unread());
+        }
+        let (server, peer) = (Rc::clone(server), Rc::clone(peer));
+        Ok(Self { server, peer, method, format, needs_leader: false, caller }.counted())
+    }
+
+    fn counted(self) -> Self {
+        self.server.calls.update(|calls| calls + 1);
+        self.peer.calls.update(|calls| calls + 1);
+        self
+    }
+
+    pub(crate) fn is_stranger(&self) -> bool {
+        self.caller.is_none()
+    }
+
+    /// The limit for each of its requests.
+    pub(crate) fn request_bytes_max(&self) -> usize {
+        match self.method {
+            _ if self.is_stranger() => ETCD_STRANGER_BYTES_MAX,
+            Method::Put | Method::Txn | Method::Campaign | Method::Proclaim => COMMAND_BYTES_MAX,
+            _ => ETCD_SMALL_REQUEST_BYTES_MAX,
+        }
+    }
+
+    /// The request of a method that has one.
+    pub(crate) async fn request<M: Message>(&self, wire: &dyn Wire) -> Result<M, Status> {
+        let (bytes, format) = (self.only_request(wire).await?, self.format);
+        self.server.work(bytes.len() > LARGE_BYTES, move || format.decode(bytes)).await
+    }
+
+    pub(crate) async fn txn_request(&self, wire: &dyn Wire) -> Result<TxnRequest, Status> {
+        let (bytes, format) = (self.only_request(wire).await?, self.format);
+        self.server.work(bytes.len() > LARGE_BYTES, move || format.decode_txn(bytes)).await
+    }
+
+    async fn only_request(&self, wire: &dyn Wire) -> Result<Bytes, Status> {
+        let request = self.in_time(poll_fn(|cx| wire.poll_receive(cx, self.request_bytes_max())));
+        request.await?.ok_or_else(|| Status::invalid("the call has ended without a request"))
+    }
+
+    /// Waits for a request, but not for ever. Most are there at once, and need no timer.
+    pub(crate) async fn in_time<T>(
+        &self,
+        request: impl Future<Output = Result<T, Status>>,
+    ) -> Result<T, Status> {
+        let (mut request, mut overdue) = (pin!(request), None);
+        poll_fn(|cx| {
+            if let Poll::Ready(request) = request.as_mut().poll(cx) {
+                return Poll::Ready(request);
+            }
+            let overdue = overdue.get_or_insert_with(|| self.server.env.clock.sleep(REQUEST_TIME));
+            let late = || Status::new(Code::DeadlineExceeded, "the request did not arrive in time");
+            overdue.as_mut().poll(cx).map(|()| Err(late()))
+        })
+        .await
+    }
+
+    /// Queues a small response.
+    pub(crate) fn send(&self, wire: &dyn Wire, message: &impl Message) -> Result<(), Status> {
+        wire.send(self.peer.hold(self.format.encode(message)))
+    }
+
+    /// Checks that the caller may run `command`. Returns the rights that it has now.
+    pub(crate) fn check(&self, command: Option<&OwnedCall>) -> Result<AclVersion, Status> {
+        let users = self.server.api.roster().users();
+        // The client logs in again, and repeats its call.
+        let changed = || Status::INVALID_TOKEN.because("this login has ended");
+        let (known, proof) = match self.caller.as_ref().ok_or(Status::NO_USER)? {
+            Caller::Free(rights) => {
+                return users.uphold(*rights).then_some(*rights).ok_or_else(changed);
+            }
+            Caller::Known(known, proof) => (known, proof),
+        };
+        let now =
+            users.get(&known.name).filter(|now| now.born == known.born).ok_or_else(changed)?;
+        if !proof.holds_for(&now.user) {
+            self.note(Record::of_revoked_login);
+            return Err(changed());
+        }
+        let Some(OwnedCall { spec, args, .. }) = command else { return Ok(now.acl_version) };
+        let args = args.as_args();
+        now.user.check(spec, args).map(|()| now.acl_version).map_err(|denied| {
+            self.note(|| Record::of_denial(denied, spec, args));
+            Status::PERMISSION_DENIED.because(denied.brief(&now.name, spec, args))
+        })
+    }
+
+    fn note(&self, record: impl FnOnce() -> Record) {
+        self.server.audit.note(Outcome::Failed, || self.signed(record()));
+    }
+
+    fn signed(&self, record: Record) -> Record {
+        record.by(self.peer.actor(self.caller.as_ref().map(Caller::name)))
+    }
+
+    /// Passes a read barrier once for each login of a connection: a node that is behind may know a
+    /// password that was removed. The next [`Call::check`] finds that out.
+    pub(crate) async fn confirm_login(&self) -> Result<(), Error> {
+        let Some(caller) = &self.caller else { return Ok(()) };
+        let login = self.server.logins.proof_of(caller).map(|proof| (caller.name(), proof));
+        if login.is_some() && *self.peer.confirmed.borrow() != login {
+            self.server.api.catch_up().await?;
+            self.peer.confirmed.replace(login);
+        }
+        Ok(())
+    }
+
+    /// Executes a command as the caller. An election delays it, and does not make it fail.
+    pub(crate) async fn execute(&self, command: &OwnedCall) -> Result<Reply, Status> {
+        let (clock, mut record) = (&self.server.env.clock, None);
+        let began = clock.now();
+        let outcome = loop {
+            match self.attempt(command, &mut record).await {
+                Ok(Err(error @ Error::NotApplied { .. }))
+                    if !error.is_disk_full()
+                        && !error.is_suspect()
+                        && clock.now() < began + HOLD_TIME =>
+                {
+                    clock.sleep(HOLD_PAUSE).await;
+                }
+                outcome => break outcome,
+            }
+        };
+        self.server.stats.durations.add(clock.now().since(began), 1);
+        record.unwrap_or_default().end(outcome.as_ref().map_or(Outcome::Failed, Outcome::of));
+        Ok(outcome??)
+    }
+
+    /// The same, for a caller that repeats commands itself. The error is a denial.
+    pub(crate) async fn execute_once(&self, command: &OwnedCall) -> Result<Answer, Status> {
+        let mut record = None;
+        let outcome = self.attempt(command, &mut record).await;
+        record.unwrap_or_default().end(outcome.as_ref().map_or(Outcome::Failed, Outcome::of));
+        outcome
+    }
+
+    async fn attempt(
+        &self,
+        command: &OwnedCall,
+        record: &mut Option<OpenRecord>,
+    ) -> Result<Answer, Status> {
+        if !matches!(command.consistency, Consistency::Stale { .. })
+            && let Err(error) = self.confirm_login().await
+        {
+            return Ok(Err(error));
+        }
+        let rights = self.check(Some(command))?;
+        if command.spec.is_write() && record.is_none() {
+            let write = || Record::of_write(command.spec, 0, command.args.as_args());
+            *record = Some(self.server.audit.begin_write(|| self.signed(write())));
+        }
+        Ok(self.server.execute(rights, command).await)
+    }
+
+    /// Runs work that may last for ever, unless the node shuts down. The client then turns to
+    /// another node.
+    pub(crate) async fn until_shutdown(
+        &self,
+        work: impl Future<Output = Result<(), Status>>,
+    ) -> Result<(), Status> {
+        let (mut work, mut shut_down) = (pin!(work), pin!(self.server.shut_down()));
+        poll_fn(|cx| match work.as_mut().poll(cx) {
+            Poll::Pending => shut_down.as_mut().poll(cx).map(|()| Err(Status::STOPPED)),
+            done @ Poll::Ready(_) => done,
+        })
+        .await
+    }
+}
+
+/// Why a client gets no more responses for now.
+pub(crate) fn unread() -> Status {
+    Status::TOO_MANY_REQUESTS.because("too many responses wait for clients that read slowly")
+}
+
+fn identify(server: &Server, peer: &Peer, token: Option<&[u8]>) -> Result<Caller, Status> {
+    let (users, logins) = (server.api.roster().users(), &server.logins);
+    if let Some(token) = token.filter(|token| !token.is_empty() && !logins.are_off(&users)) {
+        let caller = logins.user_of(&users, token, server.env.clock.wall_ms());
+        return caller.ok_or(Status::INVALID_TOKEN);
+    }
+    if let Ok(known) = users.certified(&peer.origin.certified_names) {
+        return Ok(Caller::of(known, quorate_api::acl::Proof::Certificate));
+    }
+    logins.anybody(&users).ok_or_else(|| {
+        Status::NO_USER.because("this node asks for a user: log in, or show a user's certificate")
+    })
+}
+
+fn note_failure(server: &Server, peer: &Peer, token: Option<&[u8]>) {
+    let names = &peer.origin.certified_names;
+    let record = match (token, server.api.roster().users().certified(names)) {
+        (Some(_), _) => Record::new(Subject::Login, "token"),
+        (None, Err(why)) if !names.is_empty() => Record::of_certificate(names, why),
+        // Many clients log in only after they were asked to.
+        (None, _) => return,
+    };
+    server.audit.note(Outcome::Failed, || record.by(peer.actor(None)));
+}

@@ -1,0 +1,239 @@
+//! A small gRPC client for etcd's API, for Quorate and for etcd itself.
+//!
+//! It has one connection, repeats nothing, and has no time limits. Dropping a future or a
+//! [`Receiver`] together with its [`Sender`] cancels the call.
+
+use std::future::poll_fn;
+use std::io;
+
+use bytes::Bytes;
+use h2::client::{ResponseFuture, SendRequest};
+use h2::{RecvStream, SendStream};
+use http::{HeaderMap, HeaderName, HeaderValue, Request, Uri, header};
+use quorate_env::Stream;
+
+use crate::frame::{Deframer, framed};
+use crate::messages::{AuthenticateRequest, AuthenticateResponse, Message};
+use crate::method::Method;
+use crate::status::{Code, Status};
+
+const STREAM_WINDOW_BYTES: u32 = 1024 * 1024;
+/// Many streams that nobody reads must leave space for the others.
+const CONNECTION_WINDOW_BYTES: u32 = 256 * STREAM_WINDOW_BYTES;
+/// As large as protobuf allows. Memory is taken only as the bytes arrive.
+const RESPONSE_BYTES_MAX: usize = i32::MAX as usize;
+
+/// See the top of this file. Clones share the connection.
+#[derive(Clone, Debug)]
+pub struct Client {
+    connection: SendRequest<Bytes>,
+    origin: Uri,
+    metadata: HeaderMap,
+}
+
+impl Client {
+    /// Begins HTTP/2 on `stream`, a connection to `addr` (`host:port`). With TLS, the handshake
+    /// must have asked for [`crate::ALPN`].
+    ///
+    /// The future moves the bytes of all calls, so it must run beside them. It ends when the
+    /// connection is lost, or all clients and calls are dropped.
+    ///
+    /// # Errors
+    /// The connection has failed, or `addr` is not an address.
+    pub async fn connect(
+        stream: Box<dyn Stream>,
+        addr: &str,
+    ) -> io::Result<(Self, impl Future<Output = ()> + Send + use<>)> {
+        let scheme = if stream.is_encrypted() { "https" } else { "http" };
+        let origin = format!("{scheme}://{addr}/").parse().map_err(io::Error::other)?;
+        let handshake = h2::client::Builder::new()
+            .initial_window_size(STREAM_WINDOW_BYTES)
+            .initial_connection_window_size(CONNECTION_WINDOW_BYTES)
+            .enable_push(false)
+            .handshake(stream);
+        let (connection, driver) = handshake.await.map_err(io::Error::other)?;
+        let driver = async {
+            if let Err(error) = driver.await {
+                // Each call that was under way gets this error, too.
+                tracing::debug!(%error, "a gRPC connection has ended");
+            }
+        };
+        let metadata = HeaderMap::from_iter([
+            (header::CONTENT_TYPE, crate::grpc::CONTENT_TYPE),
+            (header::TE, HeaderValue::from_static("trailers")),
+        ]);
+        Ok((Self { connection, origin, metadata }, driver))
+    }
+
+    /// Sends this metadata with every later call, such as `hasleader` or `grpc-timeout`. The name
+    /// must be in lower case.
+    ///
+    /// # Errors
+    /// `value` has characters that a header can't have.
+    pub fn set_metadata(&mut self, name: &'static str, value: &str) -> Result<(), Status> {
+        let value = HeaderValue::try_from(value)
+            .map_err(|_| Status::invalid(format!("the value of {name} is not printable")))?;
+        self.metadata.insert(HeaderName::from_static(name), value);
+        Ok(())
+    }
+
+    /// Gets a token for the later calls. It is no error if the server needs none.
+    ///
+    /// # Errors
+    /// The server refuses the login.
+    pub async fn log_in(&mut self, name: &str, password: &str) -> Result<(), Status> {
+        let request = AuthenticateRequest { name: name.to_owned(), password: password.to_owned() };
+        match self.call::<AuthenticateResponse>(Method::Authenticate, &request).await {
+            Ok(response) => self.set_metadata("token", &response.token),
+            Err(status) if status.is(&Status::NO_LOGIN_NEEDED) => Ok(()),
+            Err(status) => Err(status),
+        }
+    }
+
+    /// Sends one request, and waits for the one response.
+    ///
+    /// # Errors
+    /// The server's, or [`Code::Unavailable`] if the connection has failed. Then the outcome is
+    /// unknown.
+    pub async fn call<R: Message>(
+        &self,
+        method: Method,
+        request: &impl Message,
+    ) -> Result<R, Status> {
+        let (mut sender, mut receiver) = self.open(method).await?;
+        // A server may refuse a call before it has the request. Its answer then tells why.
+        drop(sender.0.send_data(framed(request), true));
+        let response = receiver.next().await?;
+        let is_last = receiver.next::<R>().await?.is_none();
+        response.filter(|_| is_last).ok_or_else(|| broken("there is not exactly one response"))
+    }
+
+    /// Begins a call with any number of requests and responses.
+    ///
+    /// # Errors
+    /// The connection has failed.
+    pub async fn open(&self, method: Method) -> Result<(Sender, Receiver), Status> {
+        self.open_path(method.path()).await
+    }
+
+    /// As [`Client::open`], for a method that Quorate does not have.
+    ///
+    /// # Errors
+    /// The connection has failed, or `path` is not a path.
+    pub async fn open_path(&self, path: &'static str) -> Result<(Sender, Receiver), Status> {
+        let mut uri = self.origin.clone().into_parts();
+        uri.path_and_query = Some(path.try_into().map_err(|_| Status::invalid("not a path"))?);
+        let mut request = Request::new(());
+        *request.method_mut() = http::Method::POST;
+        *request.uri_mut() = Uri::from_parts(uri).map_err(|_| Status::invalid("not a path"))?;
+        *request.headers_mut() = self.metadata.clone();
+        let mut connection = self.connection.clone().ready().await.map_err(lost)?;
+        let (head, stream) = connection.send_request(request, false).map_err(lost)?;
+        let receiver = Receiver { stage: Stage::Head(head), deframer: Deframer::default() };
+        Ok((Sender(stream), receiver))
+    }
+}
+
+/// The requests of a call.
+#[derive(Debug)]
+pub struct Sender(SendStream<Bytes>);
+
+impl Sender {
+    /// Queues a request.
+    ///
+    /// # Errors
+    /// The call has ended. Its [`Receiver`] tells why.
+    pub fn send(&mut self, request: &impl Message) -> Result<(), Status> {
+        self.send_bytes(framed(request))
+    }
+
+    /// Queues bytes that have their framing.
+    ///
+    /// # Errors
+    /// As [`Sender::send`].
+    pub fn send_bytes(&mut self, bytes: Bytes) -> Result<(), Status> {
+        self.0.send_data(bytes, false).map_err(lost)
+    }
+
+    /// Tells the server that there are no more requests.
+    ///
+    /// # Errors
+    /// As [`Sender::send`].
+    pub fn finish(&mut self) -> Result<(), Status> {
+        self.0.send_data(Bytes::new(), true).map_err(lost)
+    }
+}
+
+/// The responses of a call.
+#[derive(Debug)]
+pub struct Receiver {
+    stage: Stage,
+    deframer: Deframer,
+}
+
+#[derive(Debug)]
+enum Stage {
+    Head(ResponseFuture),
+    Body(RecvStream),
+    Ended(Result<(), Status>),
+}
+
+impl Receiver {
+    /// The next response; `None` when the call has ended well. Dropping the future loses nothing.
+    ///
+    /// # Errors
+    /// As [`Client::call`].
+    pub async fn next<R: Message>(&mut self) -> Result<Option<R>, Status> {
+        loop {
+            if let Some(bytes) = self.deframer.next(RESPONSE_BYTES_MAX)? {
+                return R::decode(bytes).map(Some).map_err(broken);
+            }
+            if let Stage::Ended(result) = &self.stage {
+                return result.clone().map(|()| None);
+            }
+            if let Err(status) = self.advance().await {
+                self.stage = Stage::Ended(Err(status));
+            }
+        }
+    }
+
+    async fn advance(&mut self) -> Result<(), Status> {
+        match &mut self.stage {
+            Stage::Head(head) => {
+                let (head, body) = head.await.map_err(lost)?.into_parts();
+                self.stage = match Status::read(&head.headers) {
+                    Some(result) => Stage::Ended(result),
+                    None if head.status.is_success() => Stage::Body(body),
+                    None => return Err(broken(format_args!("its status is {}", head.status))),
+                };
+            }
+            Stage::Body(body) => {
+                if let Some(piece) = body.data().await.transpose().map_err(lost)? {
+                    body.flow_control().release_capacity(piece.len()).map_err(lost)?;
+                    self.deframer.push(piece);
+                    return Ok(());
+                }
+                let trailers = poll_fn(|cx| body.poll_trailers(cx)).await.map_err(lost)?;
+                trailers
+                    .as_ref()
+                    .and_then(Status::read)
+                    .ok_or_else(|| broken("it has no status"))??;
+                if self.deframer.held_bytes() > 0 {
+                    return Err(broken("it ends within a message"));
+                }
+                self.stage = Stage::Ended(Ok(()));
+            }
+            Stage::Ended(_) => {}
+        }
+        Ok(())
+    }
+}
+
+#[expect(clippy::needless_pass_by_value, reason = "it is an argument of `map_err`")]
+fn lost(error: h2::Error) -> Status {
+    Status::new(Code::Unavailable, format!("the gRPC connection has failed: {error}"))
+}
+
+fn broken(why: impl std::fmt::Display) -> Status {
+    Status::new(Code::Internal, format!("the answer is not one of etcd's API: {why}"))
+}

@@ -1,0 +1,231 @@
+//! etcd's JSON gateway: the same calls as `POST /v3/...` over HTTP/1.1, and `/version` and
+//! `/health`.
+//!
+//! An HTTP server passes the requests on. A request's body is read whole, so a stream of watchers
+//! has only the requests that are in it from the start.
+
+use std::cell::RefCell;
+use std::future::poll_fn;
+use std::pin::{Pin, pin};
+use std::rc::Rc;
+use std::task::{Context, Poll, ready};
+
+use bytes::Bytes;
+use http::request::Parts;
+use http::{HeaderValue, StatusCode, header};
+use serde_json::json;
+use tokio::sync::{mpsc, oneshot};
+
+use crate::call::Call;
+use crate::method::Method;
+use crate::peer::{Held, Origin, Peer};
+use crate::server::Server;
+use crate::status::{Code, Status};
+use crate::wire::{Format, Received, Wire};
+use crate::{ETCD_CLUSTER_VERSION, ETCD_VERSION, services};
+
+/// A response: its body, or the first chunk of it and where the others come from.
+pub type Response = http::Response<(Bytes, Option<mpsc::Receiver<Bytes>>)>;
+
+/// What follows `/v3/`. Other paths there may be those of a node with the name `v3`.
+const SERVICES: [&str; 8] =
+    ["kv", "watch", "lease", "cluster", "maintenance", "auth", "lock", "election"];
+
+/// True for the paths of the gateway.
+pub fn takes(path: &str) -> bool {
+    matches!(path, "/version" | "/health") || within(path).is_some()
+}
+
+/// True for those whose response may take any time.
+pub fn is_open_ended(path: &str) -> bool {
+    let method = within(path).and_then(|path| Method::at_json(path).ok());
+    matches!(method, Some(Method::Watch | Method::Observe | Method::Lock | Method::Campaign))
+}
+
+/// `path` without its version, if it is that of a service.
+fn within(path: &str) -> Option<&str> {
+    let rest = ["/v3/", "/v3beta/", "/v3alpha/"].iter().find_map(|it| path.strip_prefix(it))?;
+    SERVICES.contains(&rest.split('/').next()?).then_some(rest)
+}
+
+/// Serves a request for a path that the gateway [`takes`], until its response has ended or nobody
+/// waits for it any more. `read_body` gets the most bytes that the body may have.
+pub async fn serve(
+    server: Rc<Server>,
+    (head, origin): (Parts, Origin),
+    read_body: impl AsyncFnOnce(usize) -> Result<Bytes, Status>,
+    respond: oneshot::Sender<Response>,
+) {
+    let peer = Rc::new(Peer::new(&server, origin));
+    let (chunks, rest) = mpsc::channel(1);
+    let exchange = Exchange {
+        server: &server,
+        peer: &peer,
+        requests: RefCell::default(),
+        respond: RefCell::new(Some((respond, rest))),
+        chunks,
+        space: RefCell::new(None),
+    };
+    let Some(path) = within(head.uri.path()) else { return exchange.report(&head).await };
+    let method = match Method::at_json(path) {
+        Ok(method) if head.method == http::Method::POST => method,
+        Ok(_) => {
+            let status = Status::new(Code::Unimplemented, "Method Not Allowed: use POST");
+            return exchange.fail(Format::Json, &status).await;
+        }
+        Err(status) => return exchange.fail(Format::Json, &status).await,
+    };
+    let format = if method.is_streaming() { Format::JsonLines } else { Format::Json };
+    let mut serving = Box::pin(async {
+        let token = head.headers.get(header::AUTHORIZATION).map(HeaderValue::as_bytes);
+        let mut call = Call::begin(&server, &peer, (method, format), token)?;
+        call.needs_leader =
+            head.headers.get("grpc-metadata-hasleader").is_some_and(|it| it == "true");
+        let body = call.in_time(read_body(call.request_bytes_max())).await?;
+        exchange.requests.replace(Requests { body: Some(body), is_stream: method.is_streaming() });
+        services::serve(&call, &exchange).await
+    });
+    let mut unwanted = pin!(exchange.unwanted());
+    let result = poll_fn(|cx| match serving.as_mut().poll(cx) {
+        Poll::Pending => unwanted.as_mut().poll(cx).map(Ok),
+        done @ Poll::Ready(_) => done,
+    });
+    match result.await {
+        Err(status) => exchange.fail(format, &status).await,
+        // A stream may end without any response.
+        Ok(()) => exchange.begin(StatusCode::OK, Bytes::new(), Format::Json),
+    }
+}
+
+/// One request and its response.
+struct Exchange<'a> {
+    server: &'a Server,
+    peer: &'a Peer,
+    requests: RefCell<Requests>,
+    /// Taken by the first response.
+    respond: RefCell<Option<(oneshot::Sender<Response>, mpsc::Receiver<Bytes>)>>,
+    chunks: mpsc::Sender<Bytes>,
+    space: RefCell<Option<Space>>,
+}
+
+/// Resolves when another chunk can be sent; to false if the client has gone.
+type Space = Pin<Box<dyn Future<Output = bool>>>;
+
+#[derive(Default)]
+struct Requests {
+    /// What is left of the body.
+    body: Option<Bytes>,
+    /// The body has any number of requests.
+    is_stream: bool,
+}
+
+impl Exchange<'_> {
+    /// Sends the head and the first bytes, unless that was done.
+    fn begin(&self, status: StatusCode, first: Bytes, format: Format) {
+        let Some((respond, rest)) = self.respond.take() else { return };
+        let mut response = Response::new((first, (format == Format::JsonLines).then_some(rest)));
+        *response.status_mut() = status;
+        let headers = response.headers_mut();
+        headers.insert(header::CONTENT_TYPE, HeaderValue::from_static("application/json"));
+        let users = self.server.api.roster().users();
+        if !self.peer.has_logged_in.get() && self.server.logins.anybody(&users).is_none() {
+            // Otherwise anybody could keep all connections of the node for ever.
+            headers.insert(header::CONNECTION, HeaderValue::from_static("close"));
+        }
+        // It fails only if the client has gone.
+        drop(respond.send(response));
+    }
+
+    /// Resolves when the client has gone.
+    async fn unwanted(&self) {
+        let mut closed = pin!(self.chunks.closed());
+        poll_fn(|cx| match &mut *self.respond.borrow_mut() {
+            Some((respond, _)) => respond.poll_closed(cx),
+            None => closed.as_mut().poll(cx),
+        })
+        .await;
+    }
+
+    /// Sends an error with the fields of old and new versions of etcd: clients read either.
+    async fn fail(&self, format: Format, status: &Status) {
+        self.server.stats.count_failure(status);
+        let http = StatusCode::from_u16(status.code.http_status());
+        let http = http.unwrap_or(StatusCode::INTERNAL_SERVER_ERROR);
+        let (code, message) = (status.code as u8, &status.message);
+        let mut error = json!({ "code": code, "message": message });
+        let fields = error.as_object_mut().expect("it is an object");
+        fields.extend(status.reason.as_ref().map(|reason| ("reason".into(), json!(reason))));
+        if format == Format::JsonLines {
+            fields.insert("grpc_code".into(), json!(code));
+            fields.insert("http_code".into(), json!(http.as_u16()));
+            fields.insert("http_status".into(), json!(http.canonical_reason()));
+            error = json!({ "error": error });
+        } else {
+            fields.insert("error".into(), json!(message));
+        }
+        let line = Bytes::from(format!("{error}\n"));
+        if self.respond.borrow().is_some() {
+            self.begin(http, line, Format::Json);
+        } else {
+            drop(self.chunks.send(line).await);
+        }
+    }
+
+    /// Answers `/version` and `/health`, for anybody.
+    async fn report(&self, head: &Parts) {
+        let (status, body) = if head.uri.path() == "/version" {
+            let cluster = ETCD_CLUSTER_VERSION;
+            let all =
+                json!({ "etcdserver": ETCD_VERSION, "etcdcluster": cluster, "storage": cluster });
+            (StatusCode::OK, all)
+        } else {
+            let mut query = head.uri.query().unwrap_or_default().split('&');
+            match services::health(self.server, query.all(|it| it != "serializable=true")).await {
+                Ok(()) => (StatusCode::OK, json!({ "health": "true", "reason": "" })),
+                Err(why) => {
+                    (StatusCode::SERVICE_UNAVAILABLE, json!({ "health": "false", "reason": why }))
+                }
+            }
+        };
+        self.begin(status, body.to_string().into(), Format::Json);
+    }
+}
+
+impl Wire for Exchange<'_> {
+    fn poll_receive(&self, _: &mut Context<'_>, _: usize) -> Poll<Received> {
+        let Requests { body, is_stream } = &mut *self.requests.borrow_mut();
+        let Some(rest) = body.as_mut().filter(|_| *is_stream) else {
+            return Poll::Ready(Ok(body.take()));
+        };
+        let mut values =
+            serde_json::Deserializer::from_slice(rest).into_iter::<serde_json::Value>();
+        // What is not JSON goes on whole, and is refused by whoever decodes it.
+        let end = values.next().map(|value| value.map_or(rest.len(), |_| values.byte_offset()));
+        Poll::Ready(Ok(end.map(|end| rest.split_to(end))))
+    }
+
+    fn poll_ready(&self, cx: &mut Context<'_>) -> Poll<Result<(), Status>> {
+        let mut space = self.space.borrow_mut();
+        if space.is_none() && self.chunks.capacity() > 0 {
+            return Poll::Ready(Ok(()));
+        }
+        let waiting = space.get_or_insert_with(|| {
+            let chunks = self.chunks.clone();
+            Box::pin(async move { chunks.reserve().await.is_ok() })
+        });
+        let is_open = ready!(waiting.as_mut().poll(cx));
+        *space = None;
+        Poll::Ready(if is_open { Ok(()) } else { Err(Status::CANCELLED) })
+    }
+
+    fn send(&self, response: Held) -> Result<(), Status> {
+        let bytes = Bytes::from_owner(response);
+        if self.respond.borrow().is_none() {
+            return self.chunks.try_send(bytes).map_err(|_| Status::CANCELLED);
+        }
+        let format =
+            if self.requests.borrow().is_stream { Format::JsonLines } else { Format::Json };
+        self.begin(StatusCode::OK, bytes, format);
+        Ok(())
+    }
+}

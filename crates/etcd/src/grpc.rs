@@ -1,0 +1,180 @@
+//! One HTTP/2 connection with gRPC calls. One task serves it, and all its calls.
+//!
+//! A client that has logged in may stay silent for ever: Kubernetes keeps dozens of quiet watches.
+//! Its pings are answered however often they come.
+
+mod cork;
+mod stream;
+
+use std::cell::Cell;
+use std::future::poll_fn;
+use std::io;
+use std::pin::pin;
+use std::rc::Rc;
+use std::task::Poll;
+use std::time::Duration;
+
+use futures_util::StreamExt as _;
+use futures_util::stream::FuturesUnordered;
+use http::HeaderValue;
+use quorate_api::limits::{ETCD_CONNECTION_CALLS_MAX, HTTP_HEADER_BYTES_MAX, UNREAD_STALL_MS_MAX};
+use quorate_env::Stream;
+
+use self::cork::Cork;
+use crate::peer::{Held, Origin, Peer};
+use crate::server::Server;
+use crate::status::Status;
+
+pub(crate) const CONTENT_TYPE: HeaderValue = HeaderValue::from_static("application/grpc");
+
+/// What a client may send on one stream before we have read it.
+const STREAM_WINDOW_BYTES: u32 = 256 * 1024;
+/// Larger than that, so that a stream which we don't read leaves space for the others.
+const CONNECTION_WINDOW_BYTES: u32 = 16 * STREAM_WINDOW_BYTES;
+/// The memory for small frames that wait, at 256 bytes each; more end the connection. A client may
+/// fill the window of a stream with the renewals of its leases, each in a frame of its own.
+const SMALL_FRAMES_BYTES_MAX: usize = 32 * STREAM_WINDOW_BYTES as usize;
+/// A stream gets no further response while this much of it is unsent.
+const UNSENT_BYTES_MAX: usize = 64 * 1024;
+/// Calls that are cancelled before we have seen them. More of them at once end the connection.
+const EARLY_CANCELS_MAX: usize = 1024;
+/// Calls that begin in one turn.
+const TURN_CALLS_MAX: usize = 256;
+/// How long a connection waits for a node that is loading its data.
+const LOADING_TIME: Duration = Duration::from_secs(10);
+const LOADING_PAUSE: Duration = Duration::from_millis(50);
+/// How long a client has for the first frames of HTTP/2.
+const HANDSHAKE_TIME: Duration = Duration::from_secs(10);
+
+type Connection = h2::server::Connection<Cork, Held>;
+
+/// Serves gRPC on `stream` until the client closes it, or the server shuts down. Dropping the
+/// future closes the connection; writes that were under way may still take effect.
+pub async fn serve(server: Rc<Server>, stream: Box<dyn Stream>) {
+    // A client sends its calls to all nodes that have answered its handshake, and repeats no write.
+    let (clock, began) = (&server.env.clock, server.env.clock.now());
+    while server.api.is_loading() {
+        if clock.now().since(began) > LOADING_TIME {
+            return;
+        }
+        clock.sleep(LOADING_PAUSE).await;
+    }
+    let peer = Rc::new(Peer::new(&server, Origin::of(&stream)));
+    let cork = Cork::new(stream);
+    let serving = async { serve_calls(&server, &peer, handshake(&server, &cork).await?).await };
+    let _open = Open::new(&server);
+    if let Err(error) = cork.sending(pin!(serving)).await {
+        tracing::debug!(peer = peer.origin.addr, %error, "a gRPC connection has ended");
+    }
+}
+
+/// Counts an open connection.
+struct Open<'a>(&'a Cell<usize>);
+
+impl<'a> Open<'a> {
+    fn new(server: &'a Server) -> Self {
+        server.stats.connections.update(|open| open + 1);
+        Self(&server.stats.connections)
+    }
+}
+
+impl Drop for Open<'_> {
+    fn drop(&mut self) {
+        self.0.update(|open| open - 1);
+    }
+}
+
+/// Tells the client on `stream` that the node has too many connections. The caller must limit the
+/// time.
+pub async fn turn_away(server: Rc<Server>, stream: Box<dyn Stream>) {
+    let cork = Cork::new(stream);
+    let why = "this node has as many connections as it can take; close some, or ask another node";
+    let refusing = async {
+        let mut connection = handshake(&server, &cork).await?;
+        while let Some(Ok((_, mut respond))) = connection.accept().await {
+            stream::end_at_once(&mut respond, &Err(Status::TOO_MANY_REQUESTS.because(why)));
+            connection.graceful_shutdown();
+        }
+        Ok(())
+    };
+    if let Err(error) = cork.sending(pin!(refusing)).await {
+        tracing::debug!(%error, "a gRPC client was not told that it is refused");
+    }
+}
+
+async fn handshake(server: &Server, cork: &Cork) -> io::Result<Connection> {
+    let number = |limit: usize| u32::try_from(limit).unwrap_or(u32::MAX);
+    let mut handshake = pin!(
+        h2::server::Builder::new()
+            .initial_window_size(STREAM_WINDOW_BYTES)
+            .initial_connection_window_size(CONNECTION_WINDOW_BYTES)
+            .max_send_buffer_size(UNSENT_BYTES_MAX)
+            .max_header_list_size(number(HTTP_HEADER_BYTES_MAX))
+            // Clients wait in silence at this limit. Ours is lower, and its refusal says why.
+            .max_concurrent_streams(number(2 * ETCD_CONNECTION_CALLS_MAX))
+            .max_pending_accept_reset_streams(EARLY_CANCELS_MAX)
+            .data_frame_budget(SMALL_FRAMES_BYTES_MAX)
+            .handshake(cork.clone())
+    );
+    let mut overdue = server.env.clock.sleep(HANDSHAKE_TIME);
+    poll_fn(|cx| match handshake.as_mut().poll(cx) {
+        Poll::Ready(connection) => Poll::Ready(connection.map_err(io::Error::other)),
+        Poll::Pending => overdue.as_mut().poll(cx).map(|()| Err(io::ErrorKind::TimedOut.into())),
+    })
+    .await
+}
+
+async fn serve_calls(
+    server: &Rc<Server>,
+    peer: &Rc<Peer>,
+    mut connection: Connection,
+) -> io::Result<()> {
+    let mut calls = FuturesUnordered::new();
+    let (mut shut_down, mut is_closing) = (pin!(server.shut_down()), false);
+    let is_unwelcome = Cell::new(false);
+    let mut overdue = pin!(overdue(server, peer, &is_unwelcome));
+    poll_fn(|cx| {
+        if overdue.as_mut().poll(cx).is_ready() {
+            return Poll::Ready(Ok(()));
+        }
+        if !is_closing && (is_unwelcome.get() || shut_down.as_mut().poll(cx).is_ready()) {
+            is_closing = true;
+            connection.graceful_shutdown();
+        }
+        // Order matters: the responses that are ready now leave in one write.
+        while calls.poll_next_unpin(cx) == Poll::Ready(Some(())) {}
+        let mut begun = 0;
+        while let Poll::Ready(next) = connection.poll_accept(cx) {
+            let Some((request, respond)) = next.transpose().map_err(io::Error::other)? else {
+                return Poll::Ready(Ok(()));
+            };
+            calls.push(stream::serve(server, peer, request, respond));
+            begun += 1;
+            if begun == TURN_CALLS_MAX {
+                server.env.tasks.wake_later(cx.waker());
+                break;
+            }
+        }
+        while begun > 0 && calls.poll_next_unpin(cx) == Poll::Ready(Some(())) {}
+        Poll::Pending
+    })
+    .await
+}
+
+/// Resolves when the connection must be closed: its client does not read while the memory for
+/// responses is used up, or has not logged in. Such a client is first asked to leave, so that it
+/// loses no call that is on its way.
+async fn overdue(server: &Server, peer: &Peer, is_unwelcome: &Cell<bool>) {
+    loop {
+        let (had_space, progress) = (peer.has_space(0), peer.progress());
+        server.env.clock.sleep(Duration::from_millis(UNREAD_STALL_MS_MAX)).await;
+        let is_stalled = !had_space && !peer.has_space(0) && peer.progress() == progress;
+        let is_stranger = !peer.has_logged_in.get()
+            && server.logins.anybody(&server.api.roster().users()).is_none()
+            && server.api.roster().users().certified(&peer.origin.certified_names).is_err();
+        if is_stalled || is_unwelcome.replace(is_stranger) && is_stranger {
+            tracing::debug!(peer = peer.origin.addr, is_stalled, "a gRPC connection is overdue");
+            return;
+        }
+    }
+}

@@ -1,0 +1,237 @@
+//! One gRPC call on its HTTP/2 stream: headers, messages, and the status in the trailers.
+
+use std::cell::{Cell, RefCell};
+use std::future::poll_fn;
+use std::pin::pin;
+use std::rc::Rc;
+use std::task::{Context, Poll, ready};
+use std::time::Duration;
+
+use h2::server::SendResponse;
+use h2::{RecvStream, SendStream};
+use http::request::Parts;
+use http::{HeaderMap, HeaderValue, Request, Response, StatusCode, header};
+use quorate_api::limits::PENDING_BYTES_MAX;
+
+use super::CONTENT_TYPE;
+use crate::call::Call;
+use crate::frame::Deframer;
+use crate::method::Method;
+use crate::peer::{Held, Peer};
+use crate::server::Server;
+use crate::services;
+use crate::status::Status;
+use crate::wire::{Format, Received, Wire};
+
+/// Serves a call to its end.
+pub(super) async fn serve(
+    server: &Rc<Server>,
+    peer: &Rc<Peer>,
+    request: Request<RecvStream>,
+    mut respond: SendResponse<Held>,
+) {
+    let (head, body) = request.into_parts();
+    if !is_grpc(&head) {
+        return refuse_other(peer, &mut respond);
+    }
+    let timeout = head.headers.get("grpc-timeout").and_then(timeout);
+    let call = match begin(server, peer, head) {
+        Ok(call) => call,
+        Err(status) => {
+            server.stats.count_failure(&status);
+            return end_at_once(&mut respond, &Err(status));
+        }
+    };
+    let stream = Stream {
+        server,
+        requests: RefCell::new((body, Deframer::default())),
+        request_bytes: Cell::new(0),
+        responses: RefCell::new(Responses::Unbegun(respond)),
+    };
+    let mut deadline = timeout.map(|timeout| server.env.clock.sleep(timeout));
+    let mut serving = pin!(services::serve(&call, &stream));
+    let result = poll_fn(|cx| {
+        // Order matters: a call that was cancelled must not begin.
+        if stream.poll_cancelled(cx).is_ready() {
+            return Poll::Ready(Err(Status::CANCELLED));
+        }
+        match (serving.as_mut().poll(cx), &mut deadline) {
+            (Poll::Pending, Some(end)) => end.as_mut().poll(cx).map(|()| Err(Status::DEADLINE)),
+            (result, _) => result,
+        }
+    })
+    .await;
+    if let Err(status) = &result {
+        server.stats.count_failure(status);
+        let (peer, method) = (&peer.origin.addr, call.method);
+        tracing::debug!(peer, ?method, %status, "a call has failed");
+    }
+    stream.end(&result);
+}
+
+fn is_grpc(head: &Parts) -> bool {
+    let kind = head.headers.get(header::CONTENT_TYPE).map(HeaderValue::as_bytes);
+    head.method == http::Method::POST
+        && matches!(kind, Some(b"application/grpc" | b"application/grpc+proto"))
+}
+
+fn begin(server: &Rc<Server>, peer: &Rc<Peer>, head: Parts) -> Result<Call, Status> {
+    let Parts { uri, headers, .. } = head;
+    let token = headers.get("token").or_else(|| headers.get(header::AUTHORIZATION));
+    let method = (Method::at(uri.path())?, Format::Protobuf);
+    let mut call = Call::begin(server, peer, method, token.map(HeaderValue::as_bytes))?;
+    call.needs_leader = headers.get("hasleader").is_some_and(|value| value == "true");
+    Ok(call)
+}
+
+/// Up to eight digits, and a unit.
+fn timeout(value: &HeaderValue) -> Option<Duration> {
+    let (unit, digits) = value.as_bytes().split_last().filter(|(_, digits)| digits.len() <= 8)?;
+    let number: u64 = str::from_utf8(digits).ok()?.parse().ok()?;
+    Some(match unit {
+        b'H' => Duration::from_hours(number),
+        b'M' => Duration::from_mins(number),
+        b'S' => Duration::from_secs(number),
+        b'm' => Duration::from_millis(number),
+        b'u' => Duration::from_micros(number),
+        b'n' => Duration::from_nanos(number),
+        _ => return None,
+    })
+}
+
+fn head() -> Response<()> {
+    let mut head = Response::new(());
+    head.headers_mut().insert(header::CONTENT_TYPE, CONTENT_TYPE);
+    head
+}
+
+/// Ends a call that has sent nothing yet. Sending fails only if the client has gone.
+pub(super) fn end_at_once(respond: &mut SendResponse<Held>, result: &Result<(), Status>) {
+    let mut head = head();
+    Status::write(result, head.headers_mut());
+    drop(respond.send_response(head, true));
+}
+
+/// Answers a request of HTTP/2 that is not gRPC. No browser can send one that is, so gRPC needs no
+/// check of `Host` or `Origin`.
+fn refuse_other(peer: &Peer, respond: &mut SendResponse<Held>) {
+    let text = "This port takes HTTP/2 only for etcd's gRPC. Use HTTP/1.1 for everything else.\n";
+    let mut head = Response::new(());
+    *head.status_mut() = StatusCode::UNSUPPORTED_MEDIA_TYPE;
+    head.headers_mut().insert(header::CONTENT_TYPE, HeaderValue::from_static("text/plain"));
+    let body = respond.send_response(head, false);
+    drop(body.and_then(|mut body| body.send_data(peer.hold(text.into()), true)));
+}
+
+struct Stream<'a> {
+    server: &'a Server,
+    requests: RefCell<(RecvStream, Deframer)>,
+    /// Its share of the server's `request_bytes`.
+    request_bytes: Cell<usize>,
+    responses: RefCell<Responses>,
+}
+
+/// The headers go with the first response. A call that fails before it has only trailers.
+enum Responses {
+    Unbegun(SendResponse<Held>),
+    Begun(SendStream<Held>),
+}
+
+impl Stream<'_> {
+    fn poll_cancelled(&self, cx: &mut Context<'_>) -> Poll<()> {
+        match &mut *self.responses.borrow_mut() {
+            Responses::Unbegun(respond) => respond.poll_reset(cx).map(drop),
+            Responses::Begun(body) => body.poll_reset(cx).map(drop),
+        }
+    }
+
+    fn end(&self, result: &Result<(), Status>) {
+        match &mut *self.responses.borrow_mut() {
+            Responses::Unbegun(respond) => end_at_once(respond, result),
+            Responses::Begun(body) => {
+                let mut trailers = HeaderMap::new();
+                Status::write(result, &mut trailers);
+                drop(body.send_trailers(trailers));
+            }
+        }
+    }
+
+    /// Notes that it holds this many bytes of requests. Returns those of all streams.
+    fn holds(&self, bytes: usize) -> usize {
+        let before = self.request_bytes.replace(bytes);
+        self.server.request_bytes.update(|all| all - before + bytes);
+        self.server.request_bytes.get()
+    }
+}
+
+impl Drop for Stream<'_> {
+    fn drop(&mut self) {
+        self.holds(0);
+    }
+}
+
+impl Wire for Stream<'_> {
+    fn poll_receive(&self, cx: &mut Context<'_>, bytes_max: usize) -> Poll<Received> {
+        let (body, deframer) = &mut *self.requests.borrow_mut();
+        loop {
+            if let Some(request) = deframer.next(bytes_max)? {
+                self.holds(request.len() + deframer.held_bytes());
+                return Poll::Ready(Ok(Some(request)));
+            }
+            let begun = deframer.held_bytes();
+            if self.holds(begun) > PENDING_BYTES_MAX && begun > 0 {
+                let why = "too many bytes of unfinished requests wait on this node";
+                return Poll::Ready(Err(Status::TOO_MANY_REQUESTS.because(why)));
+            }
+            match ready!(body.poll_data(cx)).transpose().map_err(cancelled)? {
+                Some(piece) => {
+                    body.flow_control().release_capacity(piece.len()).map_err(cancelled)?;
+                    deframer.push(piece);
+                }
+                None if begun == 0 => return Poll::Ready(Ok(None)),
+                None => return Poll::Ready(Err(Status::invalid("the request is cut off"))),
+            }
+        }
+    }
+
+    fn poll_ready(&self, cx: &mut Context<'_>) -> Poll<Result<(), Status>> {
+        if let Responses::Begun(body) = &mut *self.responses.borrow_mut() {
+            // What is reserved is taken from the window that all streams of the connection share.
+            body.reserve_capacity(1);
+            while body.capacity() == 0 {
+                ready!(body.poll_capacity(cx)).ok_or(Status::CANCELLED)?.map_err(cancelled)?;
+            }
+        }
+        Poll::Ready(Ok(()))
+    }
+
+    fn send(&self, response: Held) -> Result<(), Status> {
+        let responses = &mut *self.responses.borrow_mut();
+        match responses {
+            Responses::Begun(body) => body.send_data(response, false).map_err(cancelled),
+            Responses::Unbegun(respond) => {
+                let mut body = respond.send_response(head(), false).map_err(cancelled)?;
+                let sent = body.send_data(response, false).map_err(cancelled);
+                *responses = Responses::Begun(body);
+                sent
+            }
+        }
+    }
+}
+
+fn cancelled(error: h2::Error) -> Status {
+    Status::CANCELLED.because(error)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_timeout_has_up_to_eight_digits_and_a_unit() {
+        let read = |text| timeout(&HeaderValue::from_static(text));
+        assert_eq!(read("4999876u"), Some(Duration::from_micros(4_999_876)));
+        assert_eq!(read("99999999H"), Some(Duration::from_secs(99_999_999 * 3600)));
+        assert_eq!(["", "S", "5", "5s", "999999999H"].map(read), [None; 5]);
+    }
+}

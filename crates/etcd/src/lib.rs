@@ -1,0 +1,38 @@
+//! etcd's v3 API: gRPC, the JSON gateway, and a small client (`docs/decisions/0047`).
+//!
+//! Both ways in make a [`call::Call`], and `services` translates its messages into the requests of
+//! [`quorate_api::versioned`]. This crate does not know how keys are stored, or that there is
+//! consensus. It has no runtime or clock of its own.
+
+mod call;
+mod client;
+pub mod frame;
+pub mod gateway;
+mod grpc;
+mod login;
+pub mod messages;
+mod method;
+mod peer;
+mod refusals;
+mod server;
+mod services;
+mod stats;
+mod status;
+mod wire;
+
+pub use client::{Client, Receiver, Sender};
+pub use grpc::{serve, turn_away};
+pub use method::Method;
+pub use peer::Origin;
+pub use server::{Options, Server};
+pub use status::{Code, Status};
+pub use wire::Format;
+
+/// The version of etcd that a node says it is. Clients decide by it which features they use, and
+/// Patroni can't parse a suffix.
+pub const ETCD_VERSION: &str = "3.6.5";
+/// The same for the cluster, which etcd reports without a patch level.
+const ETCD_CLUSTER_VERSION: &str = "3.6.0";
+
+/// What a gRPC client asks for in its TLS handshake.
+pub const ALPN: &[u8] = b"h2";

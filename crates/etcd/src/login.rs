@@ -1,0 +1,170 @@
+//! Who calls: the user of a token, of a certificate, or `default` if that needs no password.
+//!
+//! A token is its end, a MAC and a name. The MAC covers these and the hash of the password, and its
+//! key comes from the cluster's secret. So every node can check a token, none stores one, and it
+//! ends when its password is removed.
+
+use base64::prelude::{BASE64_URL_SAFE_NO_PAD, Engine as _};
+use hmac::{Hmac, Mac as _};
+use quorate_api::acl::{AclVersion, Caller, DEFAULT_USER, Proof, Users, digest};
+use sha2::Sha256;
+
+use crate::server::Options;
+
+/// etcd's clients log in again when a token is refused.
+const TOKEN_MS: u64 = 60 * 60 * 1000;
+const MAC_BYTES: usize = 32;
+
+/// Checks passwords and tokens.
+pub(crate) struct Logins {
+    /// The hash of the password of `default`, as long as that user has no record.
+    password: Option<String>,
+    is_unlocked: bool,
+    /// Never empty.
+    keys: Vec<Vec<u8>>,
+}
+
+/// One way in for a user: the hash of a password, or none if it needs none.
+struct Way<'a> {
+    digest: Option<&'a str>,
+    caller: Caller,
+}
+
+impl Logins {
+    pub(crate) fn new(options: &Options) -> Self {
+        let keys = options.token_keys.clone();
+        Self {
+            password: options.password.as_ref().map(|password| digest(password.as_bytes())),
+            is_unlocked: options.is_unlocked,
+            keys: if keys.is_empty() { vec![Vec::new()] } else { keys },
+        }
+    }
+
+    /// True if nobody has a password or a record, so that logins mean nothing.
+    pub(crate) fn are_off(&self, users: &Users) -> bool {
+        users.is_empty() && self.password.is_none()
+    }
+
+    /// The user of a client that proves nothing, if there is one.
+    pub(crate) fn anybody(&self, users: &Users) -> Option<Caller> {
+        match users.get(DEFAULT_USER) {
+            Some(known) => {
+                Proof::Nothing.holds_for(&known.user).then(|| Caller::of(known, Proof::Nothing))
+            }
+            None => self.password.is_none().then_some(Caller::Free(AclVersion::IMPLIED)),
+        }
+    }
+
+    /// What `caller` has proved, if a node that is behind could wrongly accept that.
+    pub(crate) fn proof_of(&self, caller: &Caller) -> Option<Proof> {
+        match caller {
+            Caller::Known(_, proof) => Some(proof.clone()),
+            Caller::Free(AclVersion::IMPLIED) => self.password.clone().map(Proof::Password),
+            Caller::Free(_) => None,
+        }
+    }
+
+    /// A token, if the password is right. A name that no user has stands for `default`, as in HTTP:
+    /// etcd's tools often say `root`.
+    pub(crate) fn token(&self, users: &Users, login: (&str, &str), now_ms: u64) -> Option<String> {
+        let (name, given) = (login.0.as_bytes(), digest(login.1.as_bytes()));
+        let name = if users.get(name).is_some() { name } else { DEFAULT_USER };
+        let mut ways = self.ways(users, name).into_iter();
+        let way = ways.find(|way| way.digest.is_none_or(|digest| digest == given))?;
+        let end = now_ms.saturating_add(TOKEN_MS).to_be_bytes();
+        let mac = mac(self.keys.first()?, end, &way).finalize().into_bytes();
+        Some(BASE64_URL_SAFE_NO_PAD.encode([&end, &*mac, name].concat()))
+    }
+
+    /// The user of a token that is valid.
+    pub(crate) fn user_of(&self, users: &Users, token: &[u8], now_ms: u64) -> Option<Caller> {
+        let token = token.strip_prefix(b"Bearer ").unwrap_or(token);
+        let token = BASE64_URL_SAFE_NO_PAD.decode(token).ok()?;
+        let (end, rest) = token.split_first_chunk()?;
+        let (given, name) = rest.split_at_checked(MAC_BYTES)?;
+        let fits = |way: &Way<'_>| {
+            self.keys.iter().any(|key| mac(key, *end, way).verify_slice(given).is_ok())
+        };
+        let way = self.ways(users, name).into_iter().find(fits)?;
+        (now_ms < u64::from_be_bytes(*end)).then_some(way.caller)
+    }
+
+    fn ways<'a>(&'a self, users: &'a Users, name: &[u8]) -> Vec<Way<'a>> {
+        let file = |rights| Way { digest: self.password.as_deref(), caller: Caller::Free(rights) };
+        let Some(known) = users.get(name) else {
+            return Vec::from_iter((name == DEFAULT_USER).then(|| file(AclVersion::IMPLIED)));
+        };
+        let is_unlocked = self.is_unlocked && name == DEFAULT_USER && self.password.is_some();
+        let mut ways = Vec::from_iter(is_unlocked.then(|| file(AclVersion::TRUSTED)));
+        if Proof::Nothing.holds_for(&known.user) {
+            ways.push(Way { digest: None, caller: Caller::of(known, Proof::Nothing) });
+        } else if known.user.is_on() {
+            ways.extend(known.user.digests().iter().map(|digest| Way {
+                digest: Some(digest),
+                caller: Caller::of(known, Proof::Password(digest.clone())),
+            }));
+        }
+        ways
+    }
+}
+
+fn mac(key: &[u8], end: [u8; 8], way: &Way<'_>) -> Hmac<Sha256> {
+    // A user that was deleted and created again is another one.
+    let born = if let Caller::Known(known, _) = &way.caller { known.born } else { 0 };
+    let digest = way.digest.unwrap_or_default().as_bytes();
+    let mut mac = Hmac::<Sha256>::new_from_slice(key).expect("HMAC takes any key");
+    for part in [&end, &born.to_be_bytes(), digest, b":", &way.caller.name()] {
+        mac.update(part);
+    }
+    mac
+}
+
+#[cfg(test)]
+mod tests {
+    use quorate_api::acl::{Known, User};
+
+    use super::*;
+
+    fn logins(keys: &[&str]) -> Logins {
+        let token_keys = keys.iter().map(|key| key.as_bytes().to_vec()).collect();
+        Logins::new(&Options { password: Some("file".into()), token_keys, ..Options::default() })
+    }
+
+    fn ann(rules: &str, born: u64) -> Users {
+        let (mut users, mut user) = (Users::default(), User::default());
+        rules.split(' ').for_each(|rule| user.set(rule.as_bytes()).unwrap());
+        users.put(Known { name: "ann".into(), user, born, acl_version: AclVersion(9), changed: 9 });
+        users
+    }
+
+    #[test]
+    fn a_token_holds_on_other_nodes_until_its_time_its_password_or_its_user_ends() {
+        let users = ann("on >one >two", 7);
+        assert_eq!(logins(&["key"]).token(&users, ("ann", "file"), 0), None);
+        let token = logins(&["key"]).token(&users, ("ann", "two"), 0).unwrap();
+        let user = |keys: &[&str], users: &Users, now_ms| {
+            logins(keys).user_of(users, token.as_bytes(), now_ms).map(|caller| caller.name())
+        };
+        assert_eq!(user(&["new", "key"], &users, TOKEN_MS - 1).unwrap(), "ann");
+        assert_eq!(user(&["key"], &users, TOKEN_MS), None);
+        assert_eq!(user(&["new"], &users, 0), None);
+        for changed in [ann("on >one", 7), ann("off >two", 7), ann("on >two", 8), Users::default()]
+        {
+            assert_eq!(user(&["key"], &changed, 0), None);
+        }
+    }
+
+    #[test]
+    fn no_byte_of_a_token_can_be_changed() {
+        let (logins, users) = (logins(&["key"]), Users::default());
+        let token = logins.token(&users, ("root", "file"), 0).unwrap();
+        assert_eq!(logins.user_of(&users, token.as_bytes(), 0).unwrap().name(), "default");
+        let bytes = BASE64_URL_SAFE_NO_PAD.decode(token).unwrap();
+        for at in 0..bytes.len() {
+            let mut changed = bytes.clone();
+            changed[at] ^= 1;
+            let changed = BASE64_URL_SAFE_NO_PAD.encode(changed);
+            assert!(logins.user_of(&users, changed.as_bytes(), 0).is_none(), "{at}");
+        }
+    }
+}

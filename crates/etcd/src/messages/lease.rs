@@ -1,0 +1,47 @@
+//! The messages of the service Lease.
+
+use bytes::Bytes;
+
+use super::{ResponseHeader, messages};
+
+messages! {
+    /// Asks for a lease. With the id 0 the server chooses one.
+    LeaseGrantRequest {
+        1 ttl as "TTL": i64,
+        2 id as "ID": i64,
+    }
+
+    /// A lease that was granted or renewed, and its seconds. After a renewal, 0 means that the
+    /// lease has ended.
+    LeaseResponse {
+        1 header: Option<ResponseHeader>,
+        2 id as "ID": i64,
+        3 ttl as "TTL": i64,
+    }
+
+    /// Names a lease: to revoke it, to renew it, or in a list.
+    LeaseId {
+        1 id as "ID": i64,
+    }
+
+    /// Asks how long a lease still lasts.
+    LeaseTimeToLiveRequest {
+        1 id as "ID": i64,
+        2 keys: bool,
+    }
+
+    /// The seconds that are left; -1 if there is no such lease.
+    LeaseTimeToLiveResponse {
+        1 header: Option<ResponseHeader>,
+        2 id as "ID": i64,
+        3 ttl as "TTL": i64,
+        4 granted_ttl as "grantedTTL": i64,
+        5 keys: Vec<Bytes>,
+    }
+
+    /// All leases.
+    LeaseLeasesResponse {
+        1 header: Option<ResponseHeader>,
+        2 leases: Vec<LeaseId>,
+    }
+}

@@ -1,0 +1,128 @@
+//! etcd's methods, with their paths in gRPC and in the JSON gateway.
+
+use crate::status::{Code, Status};
+
+macro_rules! methods {
+    ($($name:ident $grpc:literal $($json:literal)*;)*) => {
+        /// A method that Quorate serves.
+        #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+        pub enum Method {$(
+            #[doc = concat!("`", $grpc, "`")]
+            $name,
+        )*}
+
+        impl Method {
+            /// All of them.
+            pub const ALL: &[Self] = &[$(Self::$name),*];
+
+            /// Its path in gRPC.
+            pub fn path(self) -> &'static str {
+                match self {
+                    $(Self::$name => $grpc,)*
+                }
+            }
+
+            /// Its paths in the gateway, after `/v3/`.
+            pub fn json_paths(self) -> &'static [&'static str] {
+                match self {
+                    $(Self::$name => &[$($json),*],)*
+                }
+            }
+        }
+    };
+}
+
+methods! {
+    Range "/etcdserverpb.KV/Range" "kv/range";
+    Put "/etcdserverpb.KV/Put" "kv/put";
+    Txn "/etcdserverpb.KV/Txn" "kv/txn";
+    DeleteRange "/etcdserverpb.KV/DeleteRange" "kv/deleterange";
+    Compact "/etcdserverpb.KV/Compact" "kv/compaction";
+    Watch "/etcdserverpb.Watch/Watch" "watch";
+    LeaseGrant "/etcdserverpb.Lease/LeaseGrant" "lease/grant";
+    LeaseRevoke "/etcdserverpb.Lease/LeaseRevoke" "lease/revoke" "kv/lease/revoke";
+    LeaseKeepAlive "/etcdserverpb.Lease/LeaseKeepAlive" "lease/keepalive";
+    LeaseTimeToLive "/etcdserverpb.Lease/LeaseTimeToLive" "lease/timetolive" "kv/lease/timetolive";
+    LeaseLeases "/etcdserverpb.Lease/LeaseLeases" "lease/leases" "kv/lease/leases";
+    MemberList "/etcdserverpb.Cluster/MemberList" "cluster/member/list";
+    Status "/etcdserverpb.Maintenance/Status" "maintenance/status";
+    Alarm "/etcdserverpb.Maintenance/Alarm" "maintenance/alarm";
+    Defragment "/etcdserverpb.Maintenance/Defragment" "maintenance/defragment";
+    Authenticate "/etcdserverpb.Auth/Authenticate" "auth/authenticate";
+    AuthStatus "/etcdserverpb.Auth/AuthStatus" "auth/status";
+    Lock "/v3lockpb.Lock/Lock" "lock/lock";
+    Unlock "/v3lockpb.Lock/Unlock" "lock/unlock";
+    Campaign "/v3electionpb.Election/Campaign" "election/campaign";
+    Proclaim "/v3electionpb.Election/Proclaim" "election/proclaim";
+    Leader "/v3electionpb.Election/Leader" "election/leader";
+    Observe "/v3electionpb.Election/Observe" "election/observe";
+    Resign "/v3electionpb.Election/Resign" "election/resign";
+    HealthCheck "/grpc.health.v1.Health/Check";
+}
+
+/// What etcd does and we do in another way: how its paths begin in gRPC and in the gateway, and
+/// our way.
+const ELSEWHERE: [(&str, &str, &str); 9] = [
+    (
+        "/etcdserverpb.Cluster/MemberUpdate",
+        "cluster/member/update",
+        "restart the node with its new address",
+    ),
+    ("/etcdserverpb.Cluster/", "cluster/", "change the members with `quorate member`"),
+    (
+        "/etcdserverpb.Maintenance/MoveLeader",
+        "maintenance/transfer-leadership",
+        "use `quorate member transfer`",
+    ),
+    ("/etcdserverpb.Maintenance/Snapshot", "maintenance/snapshot", "use `quorate backup create`"),
+    (
+        "/etcdserverpb.Maintenance/Hash",
+        "maintenance/hash",
+        "members compare their data by themselves; `quorate doctor` reports a difference",
+    ),
+    (
+        "/etcdserverpb.Maintenance/Downgrade",
+        "maintenance/downgrade",
+        "to go back, use `quorate backup restore` with a backup from before the upgrade",
+    ),
+    ("/etcdserverpb.Auth/Auth", "auth/enable", LOGINS),
+    ("/etcdserverpb.Auth/Auth", "auth/disable", LOGINS),
+    (
+        "/etcdserverpb.Auth/",
+        "auth/",
+        "manage users and their rights with the commands ACL SETUSER and ACL LIST",
+    ),
+];
+
+const LOGINS: &str = "clients must log in when the user `default` has a password: use ACL SETUSER";
+
+impl Method {
+    /// The method with this path in gRPC.
+    pub(crate) fn at(path: &str) -> Result<Self, Status> {
+        let found = Self::ALL.iter().find(|method| method.path() == path);
+        found.copied().ok_or_else(|| {
+            missing(path, ELSEWHERE.iter().find(|(begins, _, _)| path.starts_with(begins)))
+        })
+    }
+
+    /// The method with this path in the gateway, after `/v3/`.
+    pub(crate) fn at_json(path: &str) -> Result<Self, Status> {
+        let found = Self::ALL.iter().find(|method| method.json_paths().contains(&path));
+        found.copied().ok_or_else(|| {
+            missing(path, ELSEWHERE.iter().find(|(_, begins, _)| path.starts_with(begins)))
+        })
+    }
+
+    /// True if it may answer with any number of messages.
+    pub(crate) fn is_streaming(self) -> bool {
+        matches!(self, Self::Watch | Self::LeaseKeepAlive | Self::Observe)
+    }
+}
+
+fn missing(path: &str, known: Option<&(&str, &str, &str)>) -> Status {
+    let text = match known {
+        Some((_, _, our_way)) => format!("Quorate does not serve {path}: {our_way}"),
+        None => format!("unknown method {path}"),
+    };
+    Status::new(Code::Unimplemented, text)
+}

@@ -1,0 +1,58 @@
+//! Our errors and refusals as etcd's.
+
+use quorate_api::Error;
+use quorate_api::versioned::{Failure, Refusal};
+
+use crate::status::{Code, Status};
+
+impl From<Error> for Status {
+    fn from(error: Error) -> Self {
+        let status = match &error {
+            _ if error.is_disk_full() => Self::NO_SPACE,
+            Error::NotApplied { .. } => Self::NO_LEADER,
+            Error::Unknown { .. } => Self::TIMED_OUT,
+            Error::Overloaded { .. } => Self::TOO_MANY_REQUESTS,
+            Error::Stopped { .. } => Self::STOPPED,
+        };
+        status.because(error)
+    }
+}
+
+impl From<Failure> for Status {
+    fn from(failure: Failure) -> Self {
+        match failure {
+            Failure::Node(error) => error.into(),
+            Failure::Refused(refusal) => refusal.into(),
+        }
+    }
+}
+
+impl From<Refusal> for Status {
+    fn from(refusal: Refusal) -> Self {
+        let own = |code| Self::new(code, refusal.to_string());
+        let status = match &refusal {
+            Refusal::EmptyKey => Self::EMPTY_KEY,
+            Refusal::KeyTooLarge => Self::TOO_LARGE,
+            Refusal::KeyNotFound => Self::KEY_NOT_FOUND,
+            Refusal::ValueProvided => Self::VALUE_PROVIDED,
+            Refusal::LeaseProvided => Self::LEASE_PROVIDED,
+            Refusal::TooManyOps => Self::TOO_MANY_OPERATIONS,
+            Refusal::DuplicateKey => Self::DUPLICATE_KEY,
+            Refusal::Compacted { .. } => Self::COMPACTED,
+            Refusal::FutureRevision => Self::FUTURE_REVISION,
+            Refusal::LeaseNotFound => Self::LEASE_NOT_FOUND,
+            Refusal::LeaseExists => Self::LEASE_EXISTS,
+            Refusal::LeaseTtlTooLarge => Self::LEASE_TTL_TOO_LARGE,
+            Refusal::NoSpace(_) => Self::NO_SPACE,
+            Refusal::PermissionDenied(_) => Self::PERMISSION_DENIED,
+            Refusal::Importing => return own(Code::Unavailable),
+            Refusal::UnexpectedReply => return own(Code::Internal),
+            Refusal::Other(error) if error.message.contains("exceeds maximum allowed size") => {
+                Self::TOO_LARGE
+            }
+            // Such as a cluster whose members are not all upgraded.
+            _ => return own(Code::FailedPrecondition),
+        };
+        status.because(refusal)
+    }
+}

@@ -1,0 +1,177 @@
+//! What all connections of one node share.
+
+use std::cell::{Cell, OnceCell, RefCell};
+use std::fmt;
+use std::future::{pending, poll_fn};
+use std::rc::Rc;
+use std::sync::Arc;
+use std::sync::atomic::AtomicUsize;
+use std::time::Duration;
+
+use quorate_api::acl::AclVersion;
+use quorate_api::audit::Audit;
+use quorate_api::{Answer, Api, Consistency, OwnedCall, Session};
+use quorate_env::{Env, Lane, Mono};
+use tokio::sync::{Semaphore, oneshot, watch};
+
+use crate::login::Logins;
+use crate::messages::ResponseHeader;
+use crate::stats::Stats;
+
+/// Sessions that are kept for later calls.
+const IDLE_SESSIONS_MAX: usize = 1024;
+/// How old the term in a header may be. Asking for the status costs more than a whole call.
+const HEADER_AGE_MAX: Duration = Duration::from_millis(50);
+/// Each job on the lane makes a large message that no limit counts yet.
+const JOBS_MAX: usize = 4;
+
+/// Settings and components of a [`Server`].
+#[derive(Clone, Default)]
+pub struct Options {
+    /// The password of the user `default`, until ACL SETUSER changes that user.
+    pub password: Option<String>,
+    /// With that password the `default` user has all rights, whatever its record says.
+    pub is_unlocked: bool,
+    /// Keys for tokens, which all members share. The first one signs, and all are accepted.
+    pub token_keys: Vec<Vec<u8>>,
+    /// The node's default for reads. Only `Lease` counts: etcd's clients rely on linearizable
+    /// reads.
+    pub consistency: Consistency,
+    /// The port that takes HTTP, if the node's address for clients does not.
+    pub http_port: Option<u16>,
+    /// The audit log.
+    pub audit: Audit,
+    /// Becomes true when connections must end after their current calls.
+    pub shutdown: Option<watch::Receiver<bool>>,
+}
+
+/// Leaves out the password and the keys, so that they are never written to logs.
+impl fmt::Debug for Options {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Options").field("http_port", &self.http_port).finish_non_exhaustive()
+    }
+}
+
+/// Serves etcd's API for one node, on that node's thread.
+pub struct Server {
+    pub(crate) api: Rc<dyn Api>,
+    pub(crate) env: Env,
+    pub(crate) logins: Logins,
+    pub(crate) audit: Audit,
+    pub(crate) http_port: Option<u16>,
+    /// The consistency of reads that must see every write.
+    pub(crate) linearizable: Consistency,
+    /// Calls under way.
+    pub(crate) calls: Cell<usize>,
+    /// Bytes of requests that are held.
+    pub(crate) request_bytes: Cell<usize>,
+    /// Bytes of responses that clients have not read.
+    pub(crate) unread_bytes: Arc<AtomicUsize>,
+    pub(crate) stats: Stats,
+    shutdown: Option<watch::Receiver<bool>>,
+    idle_sessions: RefCell<Vec<Box<dyn Session>>>,
+    header: RefCell<Option<(Mono, ResponseHeader)>>,
+    lane: OnceCell<Box<dyn Lane>>,
+    jobs: Arc<Semaphore>,
+}
+
+impl fmt::Debug for Server {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Server").field("calls", &self.calls.get()).finish_non_exhaustive()
+    }
+}
+
+impl Server {
+    /// A front-end for the node behind `api`.
+    pub fn new(api: Rc<dyn Api>, env: Env, options: Options) -> Rc<Self> {
+        Rc::new(Self {
+            api,
+            env,
+            logins: Logins::new(&options),
+            audit: options.audit,
+            http_port: options.http_port,
+            linearizable: match options.consistency {
+                Consistency::Lease => Consistency::Lease,
+                _ => Consistency::Linearizable,
+            },
+            calls: Cell::new(0),
+            request_bytes: Cell::new(0),
+            unread_bytes: Arc::default(),
+            stats: Stats::default(),
+            shutdown: options.shutdown,
+            idle_sessions: RefCell::default(),
+            header: RefCell::default(),
+            lane: OnceCell::new(),
+            jobs: Arc::new(Semaphore::new(JOBS_MAX)),
+        })
+    }
+
+    /// Executes one command. Each call in flight has a session of its own, because a session
+    /// answers in order, and a slow call would hold up the others.
+    pub(crate) async fn execute(&self, rights: AclVersion, call: &OwnedCall) -> Answer {
+        let idle = self.idle_sessions.borrow_mut().pop();
+        let mut session = idle.unwrap_or_else(|| self.api.open());
+        session.act_under(rights);
+        session.submit(call.as_call());
+        let answer = poll_fn(|cx| session.poll_answer(cx)).await;
+        let mut idle = self.idle_sessions.borrow_mut();
+        if idle.len() < IDLE_SESSIONS_MAX {
+            idle.push(session);
+        }
+        answer
+    }
+
+    /// The header of a response about `revision`.
+    pub(crate) fn header(&self, revision: i64) -> ResponseHeader {
+        let (now, mut last) = (self.env.clock.now(), self.header.borrow_mut());
+        last.take_if(|(at, header)| now.since(*at) > HEADER_AGE_MAX || header.cluster_id == 0);
+        let (_, header) = last.get_or_insert_with(|| (now, header_of(&self.api.status())));
+        ResponseHeader { revision, ..header.clone() }
+    }
+
+    /// The revision that this node has applied.
+    pub(crate) fn revision(&self) -> i64 {
+        self.api.revision()
+    }
+
+    /// Does `work`, on a lane if it is large: other clients must not wait for it.
+    pub(crate) async fn work<T: Send + 'static>(
+        &self,
+        is_large: bool,
+        work: impl FnOnce() -> T + Send + 'static,
+    ) -> T {
+        if !is_large {
+            return work();
+        }
+        let permit = Arc::clone(&self.jobs).acquire_owned().await;
+        let (result, done) = oneshot::channel();
+        let lane = self.lane.get_or_init(|| self.env.tasks.lane("etcd-messages"));
+        lane.submit(Box::new(move || {
+            // If the call has ended, the result is freed where it was made.
+            drop(result.send(work()));
+            drop(permit);
+        }));
+        done.await.expect("a lane runs all its jobs")
+    }
+
+    /// Resolves when the node shuts down.
+    pub(crate) async fn shut_down(&self) {
+        if let Some(mut signal) = self.shutdown.clone()
+            && signal.wait_for(|down| *down).await.is_ok()
+        {
+            return;
+        }
+        pending().await
+    }
+}
+
+/// The header that `status` gives, without a revision.
+pub(crate) fn header_of(status: &quorate_api::Status) -> ResponseHeader {
+    let digits = status.cluster.get(..16).unwrap_or(&status.cluster);
+    ResponseHeader {
+        cluster_id: u64::from_str_radix(digits, 16).unwrap_or_default(),
+        member_id: status.node,
+        revision: 0,
+        raft_term: status.term,
+    }
+}

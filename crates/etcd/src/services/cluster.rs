@@ -1,0 +1,148 @@
+//! The services Cluster and Maintenance, as far as they report, and the health checks.
+
+use quorate_api::status::{MemberStatus, Role};
+
+use super::at;
+use crate::call::Call;
+use crate::messages::{
+    AlarmAction, AlarmMember, AlarmRequest, AlarmResponse, AlarmType, Done, DowngradeInfo, Empty,
+    HealthCheckResponse, Member, MemberListRequest, MemberListResponse, ServingStatus,
+    StatusResponse,
+};
+use crate::server::{Server, header_of};
+use crate::status::{Code, Status};
+use crate::wire::Wire;
+use crate::{ETCD_CLUSTER_VERSION, ETCD_VERSION};
+
+/// A stranger learns only the names and the addresses for clients.
+pub(super) async fn members(call: &Call, wire: &dyn Wire) -> Result<(), Status> {
+    let MemberListRequest { linearizable } = call.request(wire).await?;
+    let server = &call.server;
+    if linearizable {
+        server.api.catch_up().await?;
+    }
+    let status = server.api.status();
+    let scheme = if call.peer.origin.is_encrypted { "https" } else { "http" };
+    let member = |member: &MemberStatus| {
+        let client_addr = http_addr(&member.addr, server.http_port);
+        let peer_addr = Some(member.peer_addr.clone()).filter(|_| !call.is_stranger());
+        let urls = |scheme, addr: Option<String>| {
+            Vec::from_iter(addr.filter(|it| !it.is_empty()).map(|it| format!("{scheme}://{it}")))
+        };
+        Member {
+            id: member.node,
+            name: member.id.clone(),
+            peer_urls: urls("quorate", peer_addr),
+            client_urls: urls(scheme, client_addr),
+            is_learner: !member.voter,
+        }
+    };
+    // Like etcd's, this header has no revision.
+    let header = Some(header_of(&status));
+    call.send(
+        wire,
+        &MemberListResponse { header, members: status.members.iter().map(member).collect() },
+    )
+}
+
+/// Where the member with this address for clients takes HTTP. Members don't tell each other about
+/// a separate port for it, so all are taken to have the same one as this node.
+fn http_addr(addr: &str, http_port: Option<u16>) -> Option<String> {
+    let Some(port) = http_port else { return Some(addr.to_owned()) };
+    addr.rsplit_once(':').map(|(host, _)| format!("{host}:{port}"))
+}
+
+pub(super) async fn status(call: &Call, wire: &dyn Wire) -> Result<(), Status> {
+    let Empty {} = call.request(wire).await?;
+    let status = call.server.api.status();
+    let signed = |bytes: u64| i64::try_from(bytes).unwrap_or(i64::MAX);
+    let is_in_memory = status.engine == "memory";
+    let size = if is_in_memory { status.engine_memory_bytes } else { status.engine_disk_bytes };
+    let no_leader = (status.leader == 0).then(|| Status::NO_LEADER.to_string());
+    let no_space =
+        is_out_of_space(&status).then(|| format!("memberID:{} alarm:NOSPACE ", status.node));
+    let response = StatusResponse {
+        header: at(header_of(&status), call.server.revision()),
+        version: ETCD_VERSION.to_owned(),
+        // etcdctl divides by it.
+        db_size: signed(size.max(1)),
+        db_size_in_use: signed(size.max(1)),
+        db_size_quota: if is_in_memory { signed(status.max_memory_bytes) } else { 0 },
+        leader: status.leader,
+        raft_index: status.commit,
+        raft_term: status.term,
+        raft_applied_index: status.applied,
+        is_learner: status.role == Role::Learner,
+        errors: [no_leader, no_space, status.trouble].into_iter().flatten().collect(),
+        storage_version: ETCD_CLUSTER_VERSION.to_owned(),
+        downgrade_info: Some(DowngradeInfo::default()),
+    };
+    call.send(wire, &response)
+}
+
+fn is_out_of_space(status: &quorate_api::Status) -> bool {
+    status.is_over_memory() || status.read_only.is_some()
+}
+
+/// An alarm is no state here: it lasts as long as its cause.
+pub(super) async fn alarm(call: &Call, wire: &dyn Wire) -> Result<(), Status> {
+    let request: AlarmRequest = call.request(wire).await?;
+    let status = call.server.api.status();
+    let no_space = AlarmMember { member_id: status.node, alarm: AlarmType::NOSPACE };
+    let alarms = Vec::from_iter(is_out_of_space(&status).then_some(no_space));
+    match request.action {
+        AlarmAction::GET => {}
+        AlarmAction::DEACTIVATE if alarms.is_empty() => {}
+        AlarmAction::DEACTIVATE => {
+            let text = "the alarm ends by itself when there is space: delete keys and compact, or \
+                        raise the memory limit";
+            return Err(Status::new(Code::FailedPrecondition, text));
+        }
+        _ => return Err(Status::new(Code::Unimplemented, "Quorate raises alarms only by itself")),
+    }
+    call.send(
+        wire,
+        &AlarmResponse { header: at(header_of(&status), call.server.revision()), alarms },
+    )
+}
+
+/// Both engines give space back by themselves.
+pub(super) async fn defragment(call: &Call, wire: &dyn Wire) -> Result<(), Status> {
+    let Empty {} = call.request(wire).await?;
+    call.send(wire, &Done { header: Some(call.server.header(call.server.revision())) })
+}
+
+pub(super) async fn health_check(call: &Call, wire: &dyn Wire) -> Result<(), Status> {
+    let Empty {} = call.request(wire).await?;
+    let status = match health(&call.server, true).await {
+        Ok(()) => ServingStatus::SERVING,
+        Err(_) => ServingStatus::NOT_SERVING,
+    };
+    call.send(wire, &HealthCheckResponse { status })
+}
+
+/// Whether this node serves, with etcd's word for the reason if not. Strangers may ask.
+pub(crate) async fn health(server: &Server, needs_leader: bool) -> Result<(), &'static str> {
+    let status = server.api.status();
+    if status.loading || status.stopped.is_some() {
+        Err("NOT RUNNING")
+    } else if !needs_leader {
+        Ok(())
+    } else if status.leader == 0 {
+        Err("RAFT NO LEADER")
+    } else {
+        server.api.catch_up().await.map_err(|_| "RANGE ERROR")
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_separate_port_for_http_replaces_that_of_redis() {
+        assert_eq!(http_addr("[::1]:7400", Some(2379)).unwrap(), "[::1]:2379");
+        assert_eq!(http_addr("n1:7400", None).unwrap(), "n1:7400");
+        assert_eq!(http_addr("", Some(2379)), None);
+    }
+}

@@ -1,0 +1,147 @@
+//! The services Lock and Election, on the recipe that all front-ends share.
+
+use std::future::poll_fn;
+use std::pin::Pin;
+use std::time::Duration;
+
+use bytes::Bytes;
+use quorate_api::versioned::election::{self, Observer};
+use quorate_api::versioned::lock::{self, Claim, Held, Outcome};
+use quorate_api::versioned::watch::{WatchRequest, WatchStream};
+use quorate_api::versioned::{
+    Changes, Client, DeleteRange, Failure, KeyRange, LeaseGrant, RangeRequest, Refusal,
+    Request as _, Txn,
+};
+use quorate_api::{Answer, Consistency, Error, OwnedCall};
+
+use super::{answer, at};
+use crate::call::Call;
+use crate::messages::{
+    CampaignRequest, CampaignResponse, Done, LeaderKey, LeaderRequest, LeaderResponse, LockRequest,
+    LockResponse, ProclaimRequest, ResignRequest, UnlockRequest,
+};
+use crate::status::{Code, Status};
+use crate::wire::Wire;
+
+/// As in etcd, a claim without a lease gets one of this many seconds, which nobody renews.
+const DEFAULT_TTL: i64 = 60;
+
+pub(super) async fn lock(call: &Call, wire: &dyn Wire) -> Result<(), Status> {
+    let LockRequest { name, lease } = call.request(wire).await?;
+    let (Held { key, revision, .. }, _) = acquire(call, name, lease, Bytes::new()).await?;
+    call.send(wire, &LockResponse { header: Some(call.server.header(revision)), key })
+}
+
+pub(super) async fn unlock(call: &Call, wire: &dyn Wire) -> Result<(), Status> {
+    let UnlockRequest { key } = call.request(wire).await?;
+    let delete = DeleteRange { range: KeyRange::key(key), prev_kv: false };
+    answer((call, wire), delete, Consistency::Linearizable, |response, header| Done {
+        header: at(header, response.revision),
+    })
+    .await
+}
+
+pub(super) async fn campaign(call: &Call, wire: &dyn Wire) -> Result<(), Status> {
+    let CampaignRequest { name, lease, value } = call.request(wire).await?;
+    let (Held { key, token, revision }, lease) = acquire(call, name.clone(), lease, value).await?;
+    let leader = Some(LeaderKey { name, key, rev: token, lease });
+    call.send(wire, &CampaignResponse { header: Some(call.server.header(revision)), leader })
+}
+
+/// Waits for a lock. Also returns its lease.
+async fn acquire(
+    call: &Call,
+    name: Bytes,
+    mut lease: i64,
+    value: Bytes,
+) -> Result<(Held, i64), Status> {
+    if lease == 0 {
+        let grant = LeaseGrant { ttl: DEFAULT_TTL, id: 0 };
+        lease = LeaseGrant::parse(call.execute(&grant.call()).await?)?.id;
+    }
+    match lock::acquire(call, Claim { name, lease, value, wait: None }).await? {
+        Outcome::Held(held) => Ok((held, lease)),
+        Outcome::Lost => Err(Status::SESSION_EXPIRED),
+        Outcome::TimedOut => Err(Status::DEADLINE),
+    }
+}
+
+pub(super) async fn proclaim(call: &Call, wire: &dyn Wire) -> Result<(), Status> {
+    let ProclaimRequest { leader, value } = call.request(wire).await?;
+    let LeaderKey { key, rev, .. } = leader.ok_or_else(no_leader_key)?;
+    let (was_leader, done) = as_leader(call, election::proclaim(&key, rev, value)).await?;
+    if was_leader { call.send(wire, &done) } else { Err(Status::NOT_ELECTED) }
+}
+
+/// As in etcd, it is no error if the lead was already lost.
+pub(super) async fn resign(call: &Call, wire: &dyn Wire) -> Result<(), Status> {
+    let ResignRequest { leader } = call.request(wire).await?;
+    let LeaderKey { key, rev, .. } = leader.ok_or_else(no_leader_key)?;
+    call.send(wire, &as_leader(call, lock::release(&key, rev)).await?.1)
+}
+
+fn no_leader_key() -> Status {
+    Status::new(Code::Unknown, "\"leader\" field must be provided")
+}
+
+/// Runs a transaction whose condition is that the caller leads. Also returns whether it does.
+async fn as_leader(call: &Call, txn: Txn) -> Result<(bool, Done), Status> {
+    let response = Txn::parse(call.execute(&txn.call()).await?)?;
+    Ok((response.succeeded, Done { header: Some(call.server.header(response.revision)) }))
+}
+
+pub(super) async fn leader(call: &Call, wire: &dyn Wire) -> Result<(), Status> {
+    let LeaderRequest { name } = call.request(wire).await?;
+    let reply = call.execute(&lock::holder(&name).call()).await?;
+    let mut found = RangeRequest::parse(reply)?;
+    let kv = Some(found.kvs.pop().ok_or(Status::NOBODY_ELECTED)?.into());
+    call.send(wire, &LeaderResponse { header: Some(call.server.header(found.revision)), kv })
+}
+
+/// etcd says nothing while there is no candidate.
+pub(super) async fn observe(call: &Call, wire: &dyn Wire) -> Result<(), Status> {
+    let LeaderRequest { name } = call.request(wire).await?;
+    let mut observer = Observer::new(call.clone(), name);
+    loop {
+        let seen = observer.next().await?;
+        if let Some(leader) = seen.leader {
+            poll_fn(|cx| wire.poll_ready(cx)).await?;
+            let header = Some(call.server.header(seen.revision));
+            call.send(wire, &LeaderResponse { header, kv: Some(leader.into()) })?;
+        }
+    }
+}
+
+impl Client for Call {
+    type Watcher = Box<dyn WatchStream>;
+
+    async fn call(&self, command: OwnedCall) -> Answer {
+        self.execute_once(&command).await.unwrap_or_else(|denied| Ok(denial(&denied).into()))
+    }
+
+    async fn watch(&self, request: WatchRequest) -> Result<Self::Watcher, Failure> {
+        self.confirm_login().await?;
+        let changes = Changes { range: request.range.clone(), ..Changes::default() };
+        let rights = self.check(Some(&changes.call())).map_err(|denied| denial(&denied))?;
+        let mut stream = self.server.api.watch(rights)?;
+        let created = stream.create(None, request);
+        created.map_err(|refusal| Error::Overloaded { reason: refusal.to_string().into() })?;
+        Ok(stream)
+    }
+
+    fn sleep(&self, duration: Duration) -> impl Future<Output = ()> {
+        self.server.env.clock.sleep(duration)
+    }
+
+    fn spawn(&self, task: Pin<Box<dyn Future<Output = ()>>>) {
+        self.server.env.tasks.spawn(task);
+    }
+
+    fn random(&self) -> u64 {
+        self.server.env.rng.next_u64()
+    }
+}
+
+fn denial(status: &Status) -> Refusal {
+    Refusal::PermissionDenied(status.reason.as_deref().unwrap_or(&status.message).to_owned())
+}

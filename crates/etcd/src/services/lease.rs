@@ -1,0 +1,87 @@
+//! The service Lease.
+
+use std::future::poll_fn;
+use std::task::{Poll, ready};
+
+use futures_util::StreamExt as _;
+use futures_util::stream::FuturesOrdered;
+use quorate_api::Consistency::Linearizable;
+use quorate_api::versioned::{
+    self, LeaseGrant, LeaseKeepAlive, LeaseList, LeaseRevoke, LeaseTimeToLive, Request as _,
+};
+
+use super::{answer, at, kv};
+use crate::call::Call;
+use crate::messages::{
+    Empty, LeaseGrantRequest, LeaseId, LeaseLeasesResponse, LeaseResponse, LeaseTimeToLiveRequest,
+    LeaseTimeToLiveResponse, ResponseHeader,
+};
+use crate::status::Status;
+use crate::wire::Wire;
+
+/// Renewals of one stream that are under way. A client renews all its leases on one stream, and
+/// each renewal is an entry: one after the other, thousands would take longer than they last.
+const RENEWALS_MAX: usize = 256;
+
+pub(super) async fn grant(call: &Call, wire: &dyn Wire) -> Result<(), Status> {
+    let LeaseGrantRequest { ttl, id } = call.request(wire).await?;
+    answer((call, wire), LeaseGrant { ttl, id }, Linearizable, lease_response).await
+}
+
+pub(super) async fn revoke(call: &Call, wire: &dyn Wire) -> Result<(), Status> {
+    let LeaseId { id } = call.request(wire).await?;
+    answer((call, wire), LeaseRevoke { id }, Linearizable, kv::done).await
+}
+
+pub(super) async fn keep_alive(call: &Call, wire: &dyn Wire) -> Result<(), Status> {
+    let (mut renewals, mut has_ended) = (FuturesOrdered::new(), false);
+    poll_fn(|cx| {
+        loop {
+            ready!(wire.poll_ready(cx))?;
+            while !has_ended && renewals.len() < RENEWALS_MAX {
+                match wire.poll_receive(cx, call.request_bytes_max())? {
+                    Poll::Ready(Some(bytes)) => {
+                        renewals.push_back(renew(call, call.format.decode(bytes)?));
+                    }
+                    Poll::Ready(None) => has_ended = true,
+                    Poll::Pending => break,
+                }
+            }
+            match ready!(renewals.poll_next_unpin(cx)) {
+                Some(response) => call.send(wire, &response?)?,
+                None if has_ended => return Poll::Ready(Ok(())),
+                None => return Poll::Pending,
+            }
+        }
+    })
+    .await
+}
+
+async fn renew(call: &Call, LeaseId { id }: LeaseId) -> Result<LeaseResponse, Status> {
+    let reply = call.execute(&LeaseKeepAlive { id }.call()).await?;
+    Ok(lease_response(LeaseKeepAlive::parse(reply)?, call.server.header(0)))
+}
+
+pub(super) async fn time_to_live(call: &Call, wire: &dyn Wire) -> Result<(), Status> {
+    let LeaseTimeToLiveRequest { id, keys } = call.request(wire).await?;
+    let request = LeaseTimeToLive { id, keys };
+    answer((call, wire), request, call.server.linearizable, |response, header| {
+        let versioned::LeaseTimeToLiveResponse { revision, id, ttl, granted_ttl, keys } = response;
+        LeaseTimeToLiveResponse { header: at(header, revision), id, ttl, granted_ttl, keys }
+    })
+    .await
+}
+
+pub(super) async fn list(call: &Call, wire: &dyn Wire) -> Result<(), Status> {
+    let Empty {} = call.request(wire).await?;
+    answer((call, wire), LeaseList, call.server.linearizable, |response, header| {
+        let leases = response.leases.into_iter().map(|id| LeaseId { id }).collect();
+        LeaseLeasesResponse { header: at(header, response.revision), leases }
+    })
+    .await
+}
+
+fn lease_response(response: versioned::LeaseResponse, header: ResponseHeader) -> LeaseResponse {
+    let versioned::LeaseResponse { revision, id, ttl } = response;
+    LeaseResponse { header: at(header, revision), id, ttl }
+}

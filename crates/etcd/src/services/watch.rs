@@ -1,0 +1,244 @@
+//! The service Watch: any number of watchers on one stream.
+//!
+//! Nothing is taken from the node, and no request is read, while the client has not read what was
+//! sent. So a slow client has no queue here: it falls behind in the history.
+
+use std::collections::BTreeSet;
+use std::future::poll_fn;
+use std::sync::Arc;
+use std::task::{Context, Poll, ready};
+
+use bytes::Bytes;
+use prost::Message as _;
+use quorate_api::versioned::watch::{self, Notice, WatchId, WatchRefusal, WatchStream};
+use quorate_api::versioned::{self, Changes, EventKind, KeyRange, Request as _};
+
+use crate::call::{Call, LARGE_BYTES};
+use crate::messages::{Event, EventType, Filter, WatchCreateRequest, WatchRequest, WatchResponse};
+use crate::status::{Code, Status};
+use crate::wire::{Format, Wire};
+
+/// The id in a response that is about no watcher, or about all.
+const NO_WATCHER: WatchId = -1;
+/// A watcher that takes fragments gets no larger ones, unless a single event is.
+const FRAGMENT_BYTES: usize = 1536 * 1024;
+/// Requests and notices of one stream in one turn.
+const TURN_STEPS_MAX: usize = 128;
+
+pub(super) async fn serve(call: &Call, wire: &dyn Wire) -> Result<(), Status> {
+    call.confirm_login().await.map_err(resumable)?;
+    let stream = call.server.api.watch(call.check(None)?).map_err(resumable)?;
+    let mut watchers = Watchers {
+        call,
+        wire,
+        stream,
+        fragmented: BTreeSet::new(),
+        unannounced: 0,
+        held: None,
+        has_requests: true,
+        steps: 0,
+    };
+    loop {
+        let (id, revision, events) = poll_fn(|cx| watchers.poll_events(cx)).await?;
+        let response = watchers.response(id, revision);
+        let is_large = events.iter().map(|event| weight(event)).sum::<usize>() > LARGE_BYTES;
+        let bytes_max = if watchers.fragmented.contains(&id) { FRAGMENT_BYTES } else { usize::MAX };
+        let format = call.format;
+        let encode = move || fragments(format, &response, &events, bytes_max);
+        for bytes in call.server.work(is_large, encode).await {
+            poll_fn(|cx| wire.poll_ready(cx)).await?;
+            if !call.peer.has_space(0) {
+                return Err(resumable("this client has left too many responses unread"));
+            }
+            wire.send(call.peer.hold(bytes))?;
+        }
+    }
+}
+
+/// Ends a stream so that etcd's clients go on with another one. "No leader" ends their watches for
+/// good.
+fn resumable(why: impl ToString) -> Status {
+    Status::new(Code::Unavailable, why.to_string())
+}
+
+struct Watchers<'a> {
+    call: &'a Call,
+    wire: &'a dyn Wire,
+    stream: Box<dyn WatchStream>,
+    /// The watchers that take fragments.
+    fragmented: BTreeSet<WatchId>,
+    /// Watchers whose creation the client has not been told of.
+    unannounced: usize,
+    /// What must wait until there are none: clients match answers to requests by their order.
+    held: Option<Held>,
+    /// False after the client's last request. Its watchers go on.
+    has_requests: bool,
+    /// Steps since this stream has last let others run.
+    steps: usize,
+}
+
+enum Held {
+    Refusal(String),
+    Cancel(WatchId),
+}
+
+/// A watcher, up to which revision it has then been sent everything, and its events.
+type Events = (WatchId, i64, Vec<Arc<versioned::Event>>);
+
+impl Watchers<'_> {
+    /// Serves requests and notices until there are events.
+    fn poll_events(&mut self, cx: &mut Context<'_>) -> Poll<Result<Events, Status>> {
+        loop {
+            self.steps += 1;
+            if self.steps > TURN_STEPS_MAX {
+                self.steps = 0;
+                self.call.server.env.tasks.wake_later(cx.waker());
+                return Poll::Pending;
+            }
+            ready!(self.wire.poll_ready(cx))?;
+            if let Some(held) = self.held.take_if(|_| self.unannounced == 0) {
+                self.release(held)?;
+                continue;
+            }
+            let has_asked = self.poll_request(cx)?.is_ready();
+            match self.stream.poll_next(cx) {
+                Poll::Ready(Notice::Events { id, revision, events }) => {
+                    return Poll::Ready(Ok((id, revision, events)));
+                }
+                Poll::Ready(notice) => self.tell(notice)?,
+                Poll::Pending if has_asked => {}
+                Poll::Pending => {
+                    self.steps = 0;
+                    return Poll::Pending;
+                }
+            }
+        }
+    }
+
+    fn poll_request(&mut self, cx: &mut Context<'_>) -> Poll<Result<(), Status>> {
+        if !self.has_requests || self.held.is_some() {
+            return Poll::Pending;
+        }
+        let Some(bytes) = ready!(self.wire.poll_receive(cx, self.call.request_bytes_max()))? else {
+            self.has_requests = false;
+            return Poll::Pending;
+        };
+        let request: WatchRequest = self.call.format.decode(bytes)?;
+        if let Some(create) = request.create_request {
+            self.held = self.create(create).err().map(Held::Refusal);
+        } else if let Some(cancel) = request.cancel_request {
+            self.held = Some(Held::Cancel(cancel.watch_id));
+        } else if request.progress_request.is_some() {
+            self.stream.request_progress();
+        }
+        Poll::Ready(Ok(()))
+    }
+
+    /// The error is etcd's text for the refusal.
+    fn create(&mut self, create: WatchCreateRequest) -> Result<(), String> {
+        let key = if create.key.is_empty() { Bytes::from_static(b"\0") } else { create.key };
+        let range = KeyRange { key, range_end: create.range_end };
+        let start = create.start_revision;
+        if start < 0 {
+            return Err(Status::COMPACTED.to_string());
+        }
+        let changes = Changes { range: range.clone(), ..Changes::default() };
+        self.call.check(Some(&changes.call())).map_err(|Status { code, message, .. }| {
+            format!("rpc error: code = {code:?} desc = {message}")
+        })?;
+        let request = watch::WatchRequest {
+            range,
+            start_revision: (start > 0).then_some(start),
+            prev_kv: create.prev_kv,
+            no_put: create.filters.contains(&Filter::NOPUT),
+            no_delete: create.filters.contains(&Filter::NODELETE),
+            progress_notify: create.progress_notify,
+        };
+        let id = self.stream.create((create.watch_id != 0).then_some(create.watch_id), request);
+        let id = id.map_err(|refusal| match refusal {
+            WatchRefusal::DuplicateId => {
+                "mvcc: duplicate watch ID provided on the WatchStream".into()
+            }
+            WatchRefusal::EmptyRange => "mvcc: watcher range is empty".into(),
+            other => other.to_string(),
+        })?;
+        self.fragmented.extend(create.fragment.then_some(id));
+        self.unannounced += 1;
+        Ok(())
+    }
+
+    fn release(&mut self, held: Held) -> Result<(), Status> {
+        let response = match held {
+            Held::Refusal(cancel_reason) => {
+                WatchResponse { created: true, cancel_reason, ..self.cancelled(NO_WATCHER) }
+            }
+            Held::Cancel(id) if self.stream.cancel(id) => self.cancelled(id),
+            // etcd is silent about a watcher that it does not have.
+            Held::Cancel(_) => return Ok(()),
+        };
+        self.call.send(self.wire, &response)
+    }
+
+    fn tell(&mut self, notice: Notice) -> Result<(), Status> {
+        let response = match notice {
+            Notice::Created { id, revision } => {
+                self.unannounced = self.unannounced.saturating_sub(1);
+                WatchResponse { created: true, ..self.response(id, revision) }
+            }
+            Notice::Progress { id, revision } => self.response(id.unwrap_or(NO_WATCHER), revision),
+            Notice::Compacted { id, compact_revision } => {
+                WatchResponse { compact_revision, ..self.cancelled(id) }
+            }
+            Notice::Cancelled { id, reason } => {
+                WatchResponse { cancel_reason: reason, ..self.cancelled(id) }
+            }
+            Notice::NoLeader if self.call.needs_leader => return Err(Status::NO_LEADER),
+            Notice::NoLeader | Notice::Events { .. } => return Ok(()),
+            Notice::Ended(error) => return Err(resumable(error)),
+        };
+        self.call.send(self.wire, &response)
+    }
+
+    fn response(&self, watch_id: WatchId, revision: i64) -> WatchResponse {
+        let header = Some(self.call.server.header(revision));
+        WatchResponse { header, watch_id, ..WatchResponse::default() }
+    }
+
+    fn cancelled(&mut self, id: WatchId) -> WatchResponse {
+        self.fragmented.remove(&id);
+        WatchResponse { canceled: true, ..self.response(id, self.call.server.revision()) }
+    }
+}
+
+/// About what an event costs to encode.
+fn weight(event: &versioned::Event) -> usize {
+    let kvs = [&event.kv].into_iter().chain(&event.prev_kv);
+    kvs.map(|kv| 6 * super::PART_BYTES + kv.key.len() + kv.value.len()).sum()
+}
+
+/// `events` in copies of `response`, each with at most `bytes_max` bytes of them.
+fn fragments(
+    format: Format,
+    response: &WatchResponse,
+    events: &[Arc<versioned::Event>],
+    bytes_max: usize,
+) -> Vec<Bytes> {
+    let (mut encoded, mut next, mut bytes) = (Vec::new(), response.clone(), 0);
+    for event in events {
+        let event = Event {
+            kind: if event.kind == EventKind::Put { EventType::PUT } else { EventType::DELETE },
+            kv: Some(event.kv.clone().into()),
+            prev_kv: event.prev_kv.clone().map(Into::into),
+        };
+        let length = event.encoded_len();
+        if bytes + length > bytes_max && !next.events.is_empty() {
+            let full = std::mem::replace(&mut next, response.clone());
+            encoded.push(format.encode(&WatchResponse { fragment: true, ..full }));
+            bytes = 0;
+        }
+        bytes += length;
+        next.events.push(event);
+    }
+    encoded.push(format.encode(&next));
+    encoded
+}

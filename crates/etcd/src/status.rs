@@ -1,0 +1,223 @@
+//! Why a call has failed, in the codes of gRPC and the words of etcd.
+//!
+//! etcd's clients recognize an error by its code and its whole text. So what we know beyond that
+//! travels beside the text, as the reason.
+
+use std::borrow::Cow;
+use std::fmt::{self, Write as _};
+
+use http::{HeaderMap, HeaderName, HeaderValue};
+
+const CODE: HeaderName = HeaderName::from_static("grpc-status");
+const MESSAGE: HeaderName = HeaderName::from_static("grpc-message");
+const REASON: HeaderName = HeaderName::from_static("quorate-reason");
+
+/// Clients refuse large trailers, and a text may repeat what a client has sent.
+const TEXT_BYTES_MAX: usize = 1024;
+
+/// gRPC's codes of failure, with their numbers.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[expect(missing_docs, reason = "gRPC defines them")]
+pub enum Code {
+    Cancelled = 1,
+    Unknown = 2,
+    InvalidArgument = 3,
+    DeadlineExceeded = 4,
+    NotFound = 5,
+    AlreadyExists = 6,
+    PermissionDenied = 7,
+    ResourceExhausted = 8,
+    FailedPrecondition = 9,
+    Aborted = 10,
+    OutOfRange = 11,
+    Unimplemented = 12,
+    Internal = 13,
+    Unavailable = 14,
+    DataLoss = 15,
+    Unauthenticated = 16,
+}
+
+/// Each code with its status in the JSON gateway.
+const CODES: [(Code, u16); 16] = [
+    (Code::Cancelled, 499),
+    (Code::Unknown, 500),
+    (Code::InvalidArgument, 400),
+    (Code::DeadlineExceeded, 504),
+    (Code::NotFound, 404),
+    (Code::AlreadyExists, 409),
+    (Code::PermissionDenied, 403),
+    (Code::ResourceExhausted, 429),
+    (Code::FailedPrecondition, 400),
+    (Code::Aborted, 409),
+    (Code::OutOfRange, 400),
+    (Code::Unimplemented, 501),
+    (Code::Internal, 500),
+    (Code::Unavailable, 503),
+    (Code::DataLoss, 500),
+    (Code::Unauthenticated, 401),
+];
+
+impl Code {
+    pub(crate) fn all() -> impl Iterator<Item = Self> {
+        CODES.into_iter().map(|(code, _)| code)
+    }
+
+    pub(crate) fn http_status(self) -> u16 {
+        CODES.iter().find(|(code, _)| *code == self).map_or(500, |(_, status)| *status)
+    }
+}
+
+/// See the top of this file.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Status {
+    /// Its kind.
+    pub code: Code,
+    /// Its text.
+    pub message: Cow<'static, str>,
+    /// The cause and the way out, if the text does not tell them. etcd sends none.
+    pub reason: Option<Box<str>>,
+}
+
+macro_rules! known {
+    ($($name:ident: $code:ident, $text:literal;)*) => {
+        impl Status {$(
+            #[doc = concat!("`", $text, "`")]
+            pub const $name: Self =
+                Self { code: Code::$code, message: Cow::Borrowed($text), reason: None };
+        )*}
+    };
+}
+
+known! {
+    CANCELLED: Cancelled, "context canceled";
+    DEADLINE: DeadlineExceeded, "context deadline exceeded";
+    NO_LEADER: Unavailable, "etcdserver: no leader";
+    TIMED_OUT: Unavailable, "etcdserver: request timed out";
+    STOPPED: Unavailable, "etcdserver: server stopped";
+    NO_SPACE: ResourceExhausted, "etcdserver: mvcc: database space exceeded";
+    TOO_MANY_REQUESTS: ResourceExhausted, "etcdserver: too many requests";
+    NOT_CAPABLE: FailedPrecondition, "etcdserver: not capable";
+    TOO_LARGE: InvalidArgument, "etcdserver: request is too large";
+    EMPTY_KEY: InvalidArgument, "etcdserver: key is not provided";
+    KEY_NOT_FOUND: InvalidArgument, "etcdserver: key not found";
+    VALUE_PROVIDED: InvalidArgument, "etcdserver: value is provided";
+    LEASE_PROVIDED: InvalidArgument, "etcdserver: lease is provided";
+    TOO_MANY_OPERATIONS: InvalidArgument, "etcdserver: too many operations in txn request";
+    DUPLICATE_KEY: InvalidArgument, "etcdserver: duplicate key given in txn request";
+    INVALID_SORT: InvalidArgument, "etcdserver: invalid sort option";
+    COMPACTED: OutOfRange, "etcdserver: mvcc: required revision has been compacted";
+    FUTURE_REVISION: OutOfRange, "etcdserver: mvcc: required revision is a future revision";
+    LEASE_NOT_FOUND: NotFound, "etcdserver: requested lease not found";
+    LEASE_EXISTS: FailedPrecondition, "etcdserver: lease already exists";
+    LEASE_TTL_TOO_LARGE: OutOfRange, "etcdserver: too large lease TTL";
+    NO_USER: InvalidArgument, "etcdserver: user name is empty";
+    WRONG_LOGIN: InvalidArgument, "etcdserver: authentication failed, invalid user ID or password";
+    NO_LOGIN_NEEDED: FailedPrecondition, "etcdserver: authentication is not enabled";
+    INVALID_TOKEN: Unauthenticated, "etcdserver: invalid auth token";
+    PERMISSION_DENIED: PermissionDenied, "etcdserver: permission denied";
+    RIGHTS_CHANGED: InvalidArgument, "etcdserver: revision of auth store is old";
+    SESSION_EXPIRED: Unknown, "mutex: session is expired";
+    NOT_ELECTED: Unknown, "election: not leader";
+    NOBODY_ELECTED: Unknown, "election: no leader";
+}
+
+impl Status {
+    /// A failure in our own words.
+    pub fn new(code: Code, message: impl Into<Cow<'static, str>>) -> Self {
+        Self { code, message: message.into(), reason: None }
+    }
+
+    /// True if it has the code and the text of `other`, whatever its reason is.
+    pub fn is(&self, other: &Self) -> bool {
+        self.code == other.code && self.message == other.message
+    }
+
+    pub(crate) fn because(self, reason: impl fmt::Display) -> Self {
+        Self { reason: Some(reason.to_string().into()), ..self }
+    }
+
+    /// A request has more bytes than it may.
+    pub fn too_large(bytes_max: usize) -> Self {
+        Self::TOO_LARGE.because(format_args!("this message may have {bytes_max} bytes"))
+    }
+
+    pub(crate) fn invalid(message: impl Into<Cow<'static, str>>) -> Self {
+        Self::new(Code::InvalidArgument, message)
+    }
+
+    /// Adds the end of a call to its last headers.
+    pub(crate) fn write(result: &Result<(), Self>, headers: &mut HeaderMap) {
+        let Err(status) = result else {
+            headers.insert(CODE, HeaderValue::from_static("0"));
+            return;
+        };
+        headers.insert(CODE, HeaderValue::from(status.code as u16));
+        headers.insert(MESSAGE, escaped(&status.message));
+        if let Some(reason) = &status.reason {
+            headers.insert(REASON, escaped(reason));
+        }
+    }
+
+    /// The end of a call, if these headers tell it.
+    pub(crate) fn read(headers: &HeaderMap) -> Option<Result<(), Self>> {
+        let number = headers.get(CODE)?.to_str().ok()?.parse::<u8>().ok()?;
+        if number == 0 {
+            return Some(Ok(()));
+        }
+        Some(Err(Self {
+            code: Code::all().find(|code| *code as u8 == number).unwrap_or(Code::Unknown),
+            message: headers.get(MESSAGE).map(unescaped).unwrap_or_default().into(),
+            reason: headers.get(REASON).map(|reason| unescaped(reason).into()),
+        }))
+    }
+}
+
+impl fmt::Display for Status {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&self.message)?;
+        self.reason.iter().try_for_each(|reason| write!(f, " ({reason})"))
+    }
+}
+
+impl std::error::Error for Status {}
+
+/// `text` with `%XX` for all that is not printable ASCII.
+fn escaped(text: &str) -> HeaderValue {
+    let mut out = String::new();
+    for byte in text.trim().bytes().take(TEXT_BYTES_MAX) {
+        if byte != b'%' && (b' '..=b'~').contains(&byte) {
+            out.push(char::from(byte));
+        } else {
+            write!(out, "%{byte:02X}").expect("writing to a string can't fail");
+        }
+    }
+    HeaderValue::try_from(out).expect("printable ASCII")
+}
+
+fn unescaped(value: &HeaderValue) -> String {
+    let (mut rest, mut out) = (value.as_bytes(), Vec::new());
+    while let Some((first, after)) = rest.split_first() {
+        let digits = after.split_at_checked(2).filter(|_| *first == b'%');
+        let escape = digits.and_then(|(digits, after)| {
+            Some((u8::from_str_radix(str::from_utf8(digits).ok()?, 16).ok()?, after))
+        });
+        let (byte, after) = escape.unwrap_or((*first, after));
+        out.push(byte);
+        rest = after;
+    }
+    String::from_utf8_lossy(&out).into_owned()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn any_text_stays_text_in_a_trailer() {
+        let status = Status::invalid("100% caf\u{e9}\r\nx: y").because("a\0b");
+        let mut headers = HeaderMap::new();
+        Status::write(&Err(status.clone()), &mut headers);
+        assert_eq!(headers[MESSAGE], "100%25 caf%C3%A9%0D%0Ax: y");
+        assert_eq!(Status::read(&headers), Some(Err(status)));
+    }
+}

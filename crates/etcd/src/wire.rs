@@ -1,0 +1,133 @@
+//! How the messages of one call travel: over gRPC as protobuf, or through the gateway as JSON.
+
+#[cfg(test)]
+mod tests;
+
+use std::task::{Context, Poll};
+
+use bytes::Bytes;
+use prost::encoding::{DecodeContext, WireType, decode_key, decode_varint, skip_field};
+use quorate_api::limits::{TXN_DEPTH_MAX, TXN_OPS_TOTAL_MAX};
+use quorate_api::versioned::Refusal;
+
+use crate::frame::framed;
+use crate::messages::{Message, TxnRequest};
+use crate::peer::Held;
+use crate::status::Status;
+
+/// The most fields and members of lists in a request in JSON: enough for the largest transaction.
+/// Each takes far more memory than its few bytes of text.
+const JSON_VALUES_MAX: usize = 16 * TXN_OPS_TOTAL_MAX;
+
+/// Both directions of one call. One task uses it, from several futures.
+pub(crate) trait Wire {
+    /// The next request, which may have `bytes_max` bytes; `None` after the last one.
+    fn poll_receive(&self, cx: &mut Context<'_>, bytes_max: usize) -> Poll<Received>;
+    /// Resolves when the client has read enough for another response.
+    fn poll_ready(&self, cx: &mut Context<'_>) -> Poll<Result<(), Status>>;
+    /// Queues a response. A stream must call [`Wire::poll_ready`] before each.
+    fn send(&self, response: Held) -> Result<(), Status>;
+}
+
+pub(crate) type Received = Result<Option<Bytes>, Status>;
+
+/// How messages are written.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Format {
+    /// Protobuf. Responses get gRPC's prefix.
+    Protobuf,
+    /// JSON.
+    Json,
+    /// JSON, with each response as a line of a stream.
+    JsonLines,
+}
+
+impl Format {
+    /// Writes a response.
+    pub fn encode(self, message: &impl Message) -> Bytes {
+        let (before, after): (&[u8], &[u8]) = match self {
+            Self::Protobuf => return framed(message),
+            Self::Json => (b"", b""),
+            Self::JsonLines => (b"{\"result\":", b"}\n"),
+        };
+        let mut out = before.to_vec();
+        message.to_json(&mut out);
+        out.extend_from_slice(after);
+        out.into()
+    }
+
+    /// Reads a request. Transactions need [`Format::decode_txn`].
+    ///
+    /// # Errors
+    /// It is not such a message.
+    pub fn decode<M: Message>(self, bytes: Bytes) -> Result<M, Status> {
+        if self == Self::Protobuf {
+            return M::decode(bytes).map_err(undecodable);
+        }
+        if bytes.trim_ascii().is_empty() {
+            return Ok(M::default());
+        }
+        // Base64 has none of these.
+        if bytes.iter().filter(|byte| matches!(byte, b',' | b'{' | b'[')).count() > JSON_VALUES_MAX
+        {
+            return Err(Refusal::TooManyOps.into());
+        }
+        M::from_json(&serde_json::from_slice(&bytes).map_err(undecodable)?).map_err(undecodable)
+    }
+
+    /// Reads a transaction, after counting its operations: an empty one has two bytes on the wire,
+    /// and hundreds in memory.
+    ///
+    /// # Errors
+    /// It is not a transaction, or has too many operations or levels.
+    pub fn decode_txn(self, bytes: Bytes) -> Result<TxnRequest, Status> {
+        if self == Self::Protobuf {
+            count_txn(&bytes, 1, &mut 0)?;
+        }
+        self.decode(bytes)
+    }
+}
+
+fn undecodable(why: impl std::fmt::Display) -> Status {
+    Status::invalid(format!("the request can't be decoded: {why}"))
+}
+
+/// Adds the conditions and operations of an encoded [`TxnRequest`] to `count`.
+fn count_txn(txn: &[u8], depth: usize, count: &mut usize) -> Result<(), Status> {
+    const OPERATIONS: [u32; 2] = [2, 3];
+    const NESTED: u32 = 4;
+    if depth > TXN_DEPTH_MAX {
+        return Err(Refusal::TooManyOps.into());
+    }
+    each_field(txn, &mut |tag, operation| {
+        *count += 1;
+        if *count > TXN_OPS_TOTAL_MAX {
+            return Err(Refusal::TooManyOps.into());
+        }
+        if !OPERATIONS.contains(&tag) {
+            return Ok(());
+        }
+        each_field(operation, &mut |tag, nested| {
+            if tag == NESTED { count_txn(nested, depth + 1, count) } else { Ok(()) }
+        })
+    })
+}
+
+type Visit<'a> = dyn FnMut(u32, &[u8]) -> Result<(), Status> + 'a;
+
+/// Visits the fields of `message` that have a length.
+fn each_field(mut message: &[u8], visit: &mut Visit<'_>) -> Result<(), Status> {
+    while !message.is_empty() {
+        let (tag, wire) = decode_key(&mut message).map_err(undecodable)?;
+        if wire != WireType::LengthDelimited {
+            skip_field(wire, tag, &mut message, DecodeContext::default()).map_err(undecodable)?;
+            continue;
+        }
+        let length = usize::try_from(decode_varint(&mut message).map_err(undecodable)?);
+        let parts = length.ok().and_then(|length| message.split_at_checked(length));
+        let (field, rest) = parts.ok_or_else(|| undecodable("a field is cut off"))?;
+        visit(tag, field)?;
+        message = rest;
+    }
+    Ok(())
+}

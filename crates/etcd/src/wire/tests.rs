@@ -1,0 +1,58 @@
+//! Messages in both formats. The bytes of protobuf are those that Python's client for etcd sends.
+
+use super::*;
+use crate::messages::{Filter, LeaseResponse, ResponseHeader, WatchRequest};
+
+const TXN: &[u8] =
+    b"\n\r\x08\x03\x10\x02\x1a\x01k0\x00\x82\x04\x01l\x12\x15\x12\x13\n\x01k\x12\x01v\
+    \x18\xff\xff\xff\xff\xff\xff\xff\xff\xff\x01 \x01\x1a\x0b\n\t\n\x01k\x18\x05(\x02h\t";
+
+const TXN_JSON: &str = concat!(
+    r#"{"compare":[{"result":"NOT_EQUAL","target":"MOD","key":"aw==","mod_revision":"0","#,
+    r#""range_end":"bA=="}],"success":[{"request_put":{"key":"aw==","value":"dg==","lease":"-1","#,
+    r#""prev_kv":true}}],"failure":[{"request_range":{"key":"aw==","limit":"5","#,
+    r#""sort_order":"DESCEND","max_create_revision":"9"}}]}"#,
+);
+
+#[test]
+fn a_transaction_is_the_same_in_protobuf_and_in_json() {
+    let txn = Format::Protobuf.decode_txn(TXN.into()).unwrap();
+    assert_eq!(Format::Protobuf.encode(&txn).slice(5..), TXN);
+    assert_eq!(Format::Json.encode(&txn), TXN_JSON);
+    assert_eq!(Format::Json.decode_txn(TXN_JSON.into()), Ok(txn));
+}
+
+#[test]
+fn filters_are_read_packed_by_name_and_by_number() {
+    let packed: WatchRequest =
+        Format::Protobuf.decode(b"\n\t\n\x01k*\x02\x00\x010\x01"[..].into()).unwrap();
+    assert_eq!(packed.create_request.as_ref().unwrap().filters, [Filter::NOPUT, Filter::NODELETE]);
+    let json = r#"{"createRequest":{"key":"aw","filters":["NOPUT",1],"prevKv":true,"new":1}}"#;
+    assert_eq!(Format::Json.decode(json.into()), Ok(packed));
+}
+
+#[test]
+fn a_line_of_json_has_no_zeros_and_its_numbers_as_strings() {
+    let header = Some(ResponseHeader { cluster_id: u64::MAX, ..ResponseHeader::default() });
+    let line = Format::JsonLines.encode(&LeaseResponse { header, id: 7, ttl: 0 });
+    assert_eq!(
+        line,
+        "{\"result\":{\"header\":{\"cluster_id\":\"18446744073709551615\"},\"ID\":\"7\"}}\n"
+    );
+}
+
+#[test]
+fn every_beginning_of_a_transaction_is_refused_or_is_a_shorter_one() {
+    let whole =
+        (0..TXN.len()).filter(|end| Format::Protobuf.decode_txn(TXN[..*end].into()).is_ok());
+    assert_eq!(whole.collect::<Vec<_>>(), [0, 15, 38]);
+}
+
+#[test]
+fn operations_are_counted_before_they_take_memory() {
+    let empty = |count| Format::Protobuf.decode_txn(b"\x12\0".repeat(count).into());
+    assert_eq!(empty(TXN_OPS_TOTAL_MAX).unwrap().success.len(), TXN_OPS_TOTAL_MAX);
+    assert!(empty(TXN_OPS_TOTAL_MAX + 1).unwrap_err().is(&Status::TOO_MANY_OPERATIONS));
+    let json = format!("{{\"success\":[{}{{}}]}}", "{},".repeat(JSON_VALUES_MAX));
+    assert!(Format::Json.decode_txn(json.into()).unwrap_err().is(&Status::TOO_MANY_OPERATIONS));
+}

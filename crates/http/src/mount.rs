@@ -1,0 +1,129 @@
+//! Paths that another front-end answers. This crate checks `Host` and `Origin`, and keeps its
+//! limits on bodies and time. Who the client is, and what it may do, is for the other front-end to
+//! check.
+
+use std::convert::Infallible;
+use std::pin::Pin;
+use std::sync::Arc;
+use std::task::{Context, Poll};
+
+use axum::body::{Body, HttpBody};
+use axum::http::request::Parts;
+use axum::response::Response;
+use bytes::Bytes;
+use hyper::body::Frame;
+use quorate_api::Error;
+use tokio::sync::{mpsc, oneshot};
+
+use crate::body::{self, HeldBody};
+use crate::client::Client;
+use crate::error::{Problem, ProblemKind};
+use crate::peer::Peer;
+
+/// Another front-end.
+#[derive(Clone, Debug)]
+pub struct Mount {
+    /// True for its paths.
+    pub takes: fn(&str) -> bool,
+    /// True for those whose answer may take any time. It ends when its client hangs up.
+    pub is_open_ended: fn(&str) -> bool,
+    /// Gets the requests for them.
+    pub requests: mpsc::Sender<Mounted>,
+}
+
+/// The answer of a [`Mount`]: its body, or the first chunk of it and where the others come from.
+pub type MountedAnswer = axum::http::Response<(Bytes, Option<mpsc::Receiver<Bytes>>)>;
+
+/// A request for a [`Mount`].
+#[derive(Debug)]
+pub struct Mounted {
+    /// Its method, path and headers.
+    pub head: Parts,
+    /// Its client.
+    pub peer: Arc<Peer>,
+    /// Its body.
+    pub body: UnreadBody,
+    /// Takes the answer. It is closed when the client has gone.
+    pub respond: oneshot::Sender<MountedAnswer>,
+}
+
+/// A body that is still with the client.
+#[derive(Debug)]
+pub struct UnreadBody {
+    client: Arc<Client>,
+    body: Body,
+}
+
+/// Why a body was not read.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum BodyError {
+    /// It has more bytes than it may.
+    TooLarge,
+    /// The bodies of all clients have too many.
+    Overloaded,
+    /// It ended too early.
+    Broken,
+}
+
+impl UnreadBody {
+    /// Reads it. Its bytes count towards the limit for all bodies until they are dropped.
+    ///
+    /// # Errors
+    /// [`BodyError`].
+    pub async fn read(self, bytes_max: usize) -> Result<Bytes, BodyError> {
+        let body = body::read(&self.client, self.body, bytes_max).await;
+        body.map(Bytes::from_owner).map_err(|problem| match problem.kind() {
+            ProblemKind::TooLarge => BodyError::TooLarge,
+            ProblemKind::Overloaded => BodyError::Overloaded,
+            _ => BodyError::Broken,
+        })
+    }
+}
+
+impl AsRef<[u8]> for HeldBody {
+    fn as_ref(&self) -> &[u8] {
+        &self.bytes
+    }
+}
+
+impl Mount {
+    /// Has the other front-end answer a request.
+    pub(crate) async fn answer(
+        &self,
+        client: &Arc<Client>,
+        peer: &Arc<Peer>,
+        (head, body): (Parts, Body),
+    ) -> Result<Response, Problem> {
+        let open_ended = (self.is_open_ended)(head.uri.path()).then(|| peer.open_ended());
+        let (respond, answer) = oneshot::channel();
+        let body = UnreadBody { client: Arc::clone(client), body };
+        let request = Mounted { head, peer: Arc::clone(peer), body, respond };
+        // Each connection has one request at a time, so their number limits those that wait here.
+        let stopped = |_| Error::Stopped { reason: "this node has been shut down".into() };
+        self.requests.send(request).await.map_err(stopped)?;
+        let lost = |_| Error::unknown("the node was shut down before it answered");
+        Ok(answer.await.map_err(lost)?.map(|(first, rest)| {
+            let Some(rest) = rest else { return Body::from(first) };
+            let body = Body::new(Chunks { first: Some(first), rest });
+            open_ended.into_iter().fold(body, |body, mark| mark.during(body))
+        }))
+    }
+}
+
+struct Chunks {
+    first: Option<Bytes>,
+    rest: mpsc::Receiver<Bytes>,
+}
+
+impl HttpBody for Chunks {
+    type Data = Bytes;
+    type Error = Infallible;
+
+    fn poll_frame(
+        mut self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+    ) -> Poll<Option<Result<Frame<Bytes>, Infallible>>> {
+        let next = self.first.take().map_or_else(|| self.rest.poll_recv(cx), |it| Some(it).into());
+        next.map(|chunk| chunk.map(|chunk| Ok(Frame::data(chunk))))
+    }
+}

@@ -1,0 +1,54 @@
+//! gRPC's framing and etcd's messages: the same messages come out however the bytes are cut, and
+//! what is read from protobuf or JSON is the same after it was written in either.
+#![no_main]
+
+use bytes::Bytes;
+use libfuzzer_sys::fuzz_target;
+use quorate_etcd::Format;
+use quorate_etcd::frame::Deframer;
+use quorate_etcd::messages::{
+    AuthenticateRequest, LeaseGrantRequest, Message, ProclaimRequest, StatusResponse, TxnRequest,
+    WatchRequest, WatchResponse,
+};
+
+/// The messages in `stream`, and whether one was refused.
+fn messages(stream: &[u8], step: usize) -> (Vec<Bytes>, bool) {
+    let (mut deframer, mut found) = (Deframer::default(), Vec::new());
+    for piece in stream.chunks(step.max(1)) {
+        deframer.push(Bytes::copy_from_slice(piece));
+        loop {
+            match deframer.next(1000) {
+                Ok(Some(message)) => found.push(message),
+                Ok(None) => break,
+                Err(_) => return (found, true),
+            }
+        }
+    }
+    (found, false)
+}
+
+fn survives<M: Message + std::fmt::Debug>(message: &M) {
+    let protobuf = Format::Protobuf.encode(message).slice(5..);
+    assert_eq!(Format::Protobuf.decode::<M>(protobuf).as_ref(), Ok(message));
+    assert_eq!(Format::Json.decode::<M>(Format::Json.encode(message)).as_ref(), Ok(message));
+}
+
+fn read<M: Message + std::fmt::Debug>(format: Format, bytes: &Bytes) {
+    format.decode::<M>(bytes.clone()).iter().for_each(survives);
+}
+
+fuzz_target!(|input: &[u8]| {
+    let Some((step, bytes)) = input.split_first() else { return };
+    assert_eq!(messages(bytes, usize::from(*step)), messages(bytes, bytes.len()));
+    let bytes = Bytes::copy_from_slice(bytes);
+    Format::Protobuf.decode_txn(bytes.clone()).iter().for_each(survives::<TxnRequest>);
+    Format::Json.decode_txn(bytes.clone()).iter().for_each(survives::<TxnRequest>);
+    for format in [Format::Protobuf, Format::Json] {
+        read::<WatchRequest>(format, &bytes);
+        read::<WatchResponse>(format, &bytes);
+        read::<LeaseGrantRequest>(format, &bytes);
+        read::<AuthenticateRequest>(format, &bytes);
+        read::<ProclaimRequest>(format, &bytes);
+        read::<StatusResponse>(format, &bytes);
+    }
+});
