@@ -6,6 +6,7 @@ mod commands;
 mod finding;
 mod flags;
 mod headers;
+mod layers;
 mod leftovers;
 mod links;
 mod locks;
@@ -27,6 +28,7 @@ const RULES: &[Rule] = &[
     ratchet::check,
     leftovers::check,
     names::check,
+    layers::check,
     headers::check,
     links::check,
     locks::check,

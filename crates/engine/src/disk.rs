@@ -301,7 +301,7 @@ impl DiskEngine {
 impl Reader for DiskEngine {
     fn get(&self, key: &[u8]) -> Result<Option<Found<'_>>, EngineError> {
         match self.resident.get(key) {
-            Err(EngineError::Cold) => {
+            Err(EngineError::Deferred(_)) => {
                 self.note_wait();
                 Ok(self.base.get(key)?.map(Found::Given))
             }
@@ -355,7 +355,7 @@ impl Engine for DiskEngine {
 
     fn replaced(&self, key: &[u8]) -> Result<Replaced<'_>, EngineError> {
         match self.resident.replaced(key) {
-            Err(EngineError::Cold) => {
+            Err(EngineError::Deferred(_)) => {
                 self.note_wait();
                 Ok(self.base.get(key)?.map(Found::Given).into())
             }

@@ -10,7 +10,8 @@ use crate::background::Background;
 use crate::patch::{Patch, Patched};
 use crate::work::Fetched;
 
-/// Why an engine cannot go on. None of these is sent to a client: the replica stops.
+/// Why an engine cannot go on. None of these is sent to a client; after a failure the replica
+/// stops.
 #[derive(Debug, thiserror::Error)]
 pub enum EngineError {
     /// A checksum or a structure is wrong: the replica must fetch its state again from the other
@@ -20,10 +21,37 @@ pub enum EngineError {
     /// The device failed.
     #[error("engine i/o: {0}")]
     Io(#[from] std::io::Error),
-    /// Only the device can answer, and the caller must not wait for it: read from a [`View`] on
-    /// another thread. Only [`Engine::resident`] returns this.
+    /// No failure: the work has stopped on this thread, and the caller does it elsewhere or later.
+    #[error("deferred: {0}")]
+    Deferred(Deferral),
+}
+
+/// Why work has stopped before its end. An engine itself gives only the first reason; the layers
+/// above it end a command through the same error.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum Deferral {
+    /// Only the device has the record, and the caller must not wait for it: read from a [`View`] on
+    /// another thread. See [`Engine::resident`].
     #[error("not in memory")]
-    Cold,
+    NotInMemory,
+    /// It looks at more records than its thread has time for.
+    #[error("over its budget")]
+    OverBudget,
+    /// It needs more memory than it was given.
+    #[error("over its memory limit")]
+    OverMemory,
+    /// A script runs for longer than its thread has time for.
+    #[error("the script is too slow")]
+    ScriptTooSlow,
+    /// Nobody wants the result of a dry run any more, or it can't be cut into pieces.
+    #[error("cancelled")]
+    Cancelled,
+}
+
+impl From<Deferral> for EngineError {
+    fn from(cause: Deferral) -> Self {
+        Self::Deferred(cause)
+    }
 }
 
 /// Receives records in order; `Break` ends the visit.
@@ -421,12 +449,17 @@ pub trait Engine: Reader + Send {
     fn stats(&self) -> EngineStats;
 
     /// The same state, for a thread that must not wait for a device: records that are not in memory
-    /// return [`EngineError::Cold`].
+    /// return [`EngineError::Deferred`].
     fn resident(&self) -> &dyn Reader;
     /// `None` if no read or write of this engine ever waits for a device. Otherwise a thread that
     /// applies entries and must not wait has to fetch their keys first.
     fn background(&self) -> Option<&dyn Background> {
         None
+    }
+    /// True if the engine makes its state durable by itself: see [`Engine::durable_applied`].
+    /// Otherwise the caller has to write snapshots of it.
+    fn is_durable(&self) -> bool {
+        self.background().is_some()
     }
     /// As [`Engine::background`].
     fn background_mut(&mut self) -> Option<&mut dyn Background> {

@@ -3,7 +3,7 @@
 
 use std::sync::{Arc, Mutex, PoisonError};
 
-use crate::engine::{Engine, EngineError, Found, Reader, View, Visitor};
+use crate::engine::{Deferral, Engine, EngineError, Found, Reader, View, Visitor};
 
 /// Holds the engine once the trial has ended.
 #[derive(Default)]
@@ -24,7 +24,7 @@ impl Lender {
 }
 
 /// See the top of this file. Never waits for a device: records that only the device has return
-/// [`EngineError::Cold`].
+/// [`EngineError::Deferred`].
 pub struct Lent {
     /// `None` only while being dropped.
     engine: Option<Box<dyn Engine>>,
@@ -46,7 +46,7 @@ impl Lent {
     }
 
     fn resident(&self) -> Result<&dyn Reader, EngineError> {
-        self.engine.as_deref().map(Engine::resident).ok_or(EngineError::Cold)
+        self.engine.as_deref().map(Engine::resident).ok_or(Deferral::NotInMemory.into())
     }
 }
 

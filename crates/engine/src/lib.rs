@@ -23,7 +23,7 @@ pub mod work;
 
 pub use background::Background;
 pub use disk::{DiskFactory, DiskOptions};
-pub use engine::{Engine, EngineError, EngineStats, Found, Reader, Replaced, View};
+pub use engine::{Deferral, Engine, EngineError, EngineStats, Found, Reader, Replaced, View};
 pub use factory::{EngineFactory, EngineKind, MemoryFactory};
 pub use lent::{Lender, Lent};
 pub use memory::{MemoryEngine, Reclaim};

@@ -9,7 +9,7 @@ use bytes::{Bytes, BytesMut};
 
 use crate::cursor::Cursor;
 use crate::engine::{
-    ChangeVisitor, Engine, EngineError, EngineStats, Found, Reader, View, Visitor,
+    ChangeVisitor, Deferral, Engine, EngineError, EngineStats, Found, Reader, View, Visitor,
 };
 use crate::gaps::{Gaps, Trail};
 use crate::memory::{MemoryEngine, is_gone};
@@ -31,7 +31,7 @@ pub struct Scratch {
 }
 
 /// Takes the records in a range of keys, so that the trial need not keep them. Reading or deleting
-/// there returns [`EngineError::Cold`].
+/// there returns [`Deferral::Cancelled`].
 pub struct Diversion {
     /// The keys.
     pub range: Range<Vec<u8>>,
@@ -81,7 +81,11 @@ impl Scratch {
     }
 
     fn refuse_diverted(&self, is_it: impl FnOnce(&Diversion) -> bool) -> Result<(), EngineError> {
-        if self.diversion.as_ref().is_some_and(is_it) { Err(EngineError::Cold) } else { Ok(()) }
+        if self.diversion.as_ref().is_some_and(is_it) {
+            Err(Deferral::Cancelled.into())
+        } else {
+            Ok(())
+        }
     }
 
     /// What a reader gets for a value of `written`.
@@ -334,9 +338,9 @@ mod tests {
             trial.put_copy(key, b"2").unwrap();
         }
         assert_eq!(Vec::from_iter(told.try_iter()), [b"b1", b"c2"]);
-        assert!(matches!(trial.get(b"c"), Err(EngineError::Cold)));
-        assert!(matches!(trial.delete(b"b"), Err(EngineError::Cold)));
-        assert!(matches!(trial.first(b"a", b""), Err(EngineError::Cold)));
+        assert!(matches!(trial.get(b"c"), Err(EngineError::Deferred(_))));
+        assert!(matches!(trial.delete(b"b"), Err(EngineError::Deferred(_))));
+        assert!(matches!(trial.first(b"a", b""), Err(EngineError::Deferred(_))));
         assert_eq!(trial.last(b"", b"b").unwrap().unwrap().0, b"a");
         assert_eq!(trial.first(b"d", b"").unwrap().unwrap().0, b"d");
     }

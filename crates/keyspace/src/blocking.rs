@@ -72,10 +72,15 @@ pub(crate) fn refusal(args: Args<'_>) -> Reply {
 }
 
 impl Keyspace {
+    /// False in a cluster format that has no blocking commands.
+    pub fn has_blocking_commands(&self) -> bool {
+        command::spec(Id::Blpop).format <= self.format()
+    }
+
     /// When the pending entry of `group` that has been idle for longest was delivered.
     ///
     /// # Errors
-    /// [`EngineError::Cold`] if there are too many to look at, or only a device can tell.
+    /// [`EngineError::Deferred`] if there are too many to look at, or only a device can tell.
     ///
     /// # Panics
     /// Within an entry.

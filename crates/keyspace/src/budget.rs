@@ -2,8 +2,8 @@
 //!
 //! What a read has to look at is known only when it is under way: it depends on the data, and not
 //! on the arguments. So whoever executes reads where others wait gives them a budget. One that
-//! exceeds it ends with [`EngineError::Cold`], as if the rest were not in memory, and is executed
-//! again elsewhere: a read changes nothing.
+//! exceeds it ends with [`Deferral::OverBudget`], and is executed again elsewhere: a read changes
+//! nothing.
 //!
 //! Where a read may look at any number of records, its reply has a limit of memory instead. A
 //! collection on disk can be larger than the memory, and the limit for replies that clients have
@@ -15,7 +15,7 @@ use std::ops::ControlFlow;
 use quorate_api::limits::OUTPUT_BYTES_MAX;
 use quorate_api::{ErrorCode, Reply};
 use quorate_engine::engine::Visitor;
-use quorate_engine::{EngineError, Found, Reader};
+use quorate_engine::{Deferral, EngineError, Found, Reader};
 
 use crate::copies::{Copies, ELEMENT_BYTES};
 use crate::meter::{Meter, records_in};
@@ -180,7 +180,7 @@ impl<'a> Budgeted<'a> {
     fn check_reply(&self) -> Result<(), EngineError> {
         if self.copies.element_bytes().wrapping_sub(self.elements_before) > self.reply_bytes() {
             self.is_too_large.set(true);
-            return Err(EngineError::Cold);
+            return Err(Deferral::OverMemory.into());
         }
         Ok(())
     }
@@ -201,7 +201,7 @@ impl<'a> Budgeted<'a> {
         all.set(all.get().saturating_sub(count));
         let left = self.left.get().checked_sub(count);
         self.left.set(left.unwrap_or(0));
-        left.ok_or(EngineError::Cold)?;
+        left.ok_or(Deferral::OverBudget)?;
         self.meter.spend(records)
     }
 
@@ -273,7 +273,11 @@ mod tests {
         for words in [&["KEYS", "*"][..], &["SCAN", "0", "COUNT", "300"], &many] {
             assert!(read(keyspace, &budget(301, 1000), words).is_ok(), "{}", words[0]);
             let refused = read(keyspace, &budget(299, 1000), words);
-            assert!(matches!(refused, Err(EngineError::Cold)), "{}", words[0]);
+            assert!(
+                matches!(refused, Err(EngineError::Deferred(Deferral::OverBudget))),
+                "{}",
+                words[0]
+            );
         }
         // Those before it have used up what there was.
         let shared = budget(300, 700);

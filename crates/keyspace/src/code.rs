@@ -7,7 +7,7 @@ use crate::functions::{self, Counts, Function};
 use crate::keyspace::Keyspace;
 use crate::scripts;
 
-/// See the module. On the loop, each method may fail with [`EngineError::Cold`].
+/// See the module. On the loop, each method may fail with [`EngineError::Deferred`].
 #[derive(Clone, Copy)]
 pub struct StoredCode<'a>(pub(crate) &'a dyn Reader);
 

@@ -1,11 +1,10 @@
-//! Reads and rehearsals on a frozen state, on a thread that may wait for a disk.
+//! Reads on a frozen state, on a thread that may wait for a disk.
 
 use std::cell::Cell;
 use std::ops::ControlFlow;
-use std::sync::{Arc, Mutex, PoisonError};
 
 use quorate_api::{Args, Spec};
-use quorate_engine::{EngineError, Fetched, Reader, Scratch, View};
+use quorate_engine::{EngineError, Fetched, Reader, View};
 
 use crate::budget::{Budget, Budgeted};
 use crate::code::StoredCode;
@@ -13,12 +12,11 @@ use crate::commands;
 use crate::copies::Copies;
 use crate::database::Databases;
 use crate::eviction::{Eviction, Usage};
-use crate::keyspace::{Keyspace, Read, refusal};
+use crate::keyspace::{Read, refusal};
 use crate::meter::Meter;
 use crate::reading::{Met, Reading};
-use crate::revision::{Moment, revision_after};
+use crate::revision::revision_after;
 use crate::space;
-use crate::store::Store;
 
 /// A state that is read between entries.
 pub(crate) struct StateRead<'a> {
@@ -107,7 +105,7 @@ impl std::fmt::Debug for Frozen {
 }
 
 /// What reads of a frozen state have fetched from the disk, and how many keys they have found and
-/// not found: for [`Keyspace::admit`].
+/// not found: for [`crate::Keyspace::admit`].
 #[derive(Debug, Default)]
 pub struct FetchedRecords {
     pub(crate) records: Fetched,
@@ -143,11 +141,11 @@ impl Frozen {
         }
     }
 
-    /// Answers a read command, as [`Keyspace::read`].
+    /// Answers a read command, as [`crate::Keyspace::read`].
     ///
     /// # Errors
-    /// The engine failed. Or the result is [`EngineError::Cold`], because the command needs more
-    /// than `budget`.
+    /// The engine failed. Or the result is [`EngineError::Deferred`], because the command needs
+    /// more than `budget`.
     pub fn read(
         &self,
         budget: &Budget,
@@ -227,58 +225,5 @@ impl Frozen {
     pub fn end(mut self) -> FetchedRecords {
         let records = self.view.take_fetched();
         FetchedRecords { records, hits: self.hits.get(), misses: self.misses.get() }
-    }
-}
-
-/// A state on which housekeeping can be tried out on another thread. Housekeeping searches indexes,
-/// so its records can't be fetched by key.
-pub struct Rehearsal(Box<dyn View>, Option<Arc<Usage>>);
-
-impl std::fmt::Debug for Rehearsal {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        write!(f, "Rehearsal(at {})", self.0.applied())
-    }
-}
-
-impl Rehearsal {
-    /// Uses the state of `view`. What scripts read is noted in `usage`.
-    pub(crate) fn new(view: Box<dyn View>, usage: Option<Arc<Usage>>) -> Self {
-        Self(view, usage)
-    }
-
-    pub(crate) fn on<T>(
-        self,
-        work: impl FnOnce(&mut Keyspace) -> Result<T, EngineError>,
-    ) -> (Result<T, EngineError>, FetchedRecords) {
-        let fetched = Arc::<Mutex<Fetched>>::default();
-        let store = Store::open(Box::new(Scratch::new(self.0, &fetched)));
-        let result = store.and_then(|mut store| {
-            store.eviction.usage = self.1;
-            work(&mut Keyspace::of(store))
-        });
-        let fetched = std::mem::take(&mut *fetched.lock().unwrap_or_else(PoisonError::into_inner));
-        (result, fetched.into())
-    }
-
-    /// Whether housekeeping is due at `now_ms`, see [`Keyspace::housekeeping_due`]. Pass the second
-    /// result to [`Keyspace::admit`].
-    pub fn due(self, now_ms: u64) -> (Result<bool, EngineError>, FetchedRecords) {
-        self.on(|keyspace| keyspace.housekeeping_due(now_ms))
-    }
-
-    /// Runs housekeeping to learn which records it reads. [`Keyspace::hold`] reports read errors.
-    #[must_use]
-    pub fn housekeep(
-        self,
-        timestamp_ms: u64,
-        expire_max: usize,
-        clear_max: usize,
-    ) -> FetchedRecords {
-        let (result, fetched) = self.on(|keyspace| {
-            let index = keyspace.applied() + 1;
-            keyspace.begin(Moment { index, timestamp_ms, seed: 0 });
-            keyspace.housekeep(expire_max, clear_max).map(drop)
-        });
-        result.map_or_else(|error| Fetched::failed(error).into(), |()| fetched)
     }
 }

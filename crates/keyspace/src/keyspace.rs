@@ -7,6 +7,7 @@
 mod fetching;
 mod figures;
 mod listeners;
+mod memory;
 mod reads;
 
 use std::cell::Cell;
@@ -19,7 +20,7 @@ use quorate_api::limits::{
     DATABASES, ENTRY_COMMANDS_MAX, IDEMPOTENCY_KEY_BYTES_MAX, KEY_BYTES_MAX, OUTPUT_BYTES_MAX,
 };
 use quorate_api::{Args, ErrorCode, Reply, Spec};
-use quorate_engine::{Engine, EngineError, Found, View};
+use quorate_engine::{Deferral, Engine, EngineError, Found, View};
 
 pub use self::figures::{Counters, DatabaseFigures};
 pub use self::reads::Read;
@@ -28,7 +29,7 @@ use crate::budget::Budget;
 use crate::copies::Copies;
 pub use crate::hint::EXPECTED_MAX;
 use crate::housekeep::{self, Housekept};
-use crate::meter::Exceeded;
+
 use crate::revision::{Moment, revision, revision_after};
 use crate::stop::settle;
 use crate::store::Store;
@@ -110,8 +111,8 @@ impl Keyspace {
         self.open = Some(Open { moment: Moment { timestamp_ms, ..moment }, position: 0 });
     }
 
-    /// Lets the next entry be taken back, and ends its commands with [`EngineError::Cold`] if they
-    /// take too long for the loop. False if the engine has no savepoints.
+    /// Lets the next entry be taken back, and ends its commands with [`EngineError::Deferred`] if
+    /// they take too long for the loop. False if the engine has no savepoints.
     ///
     /// # Panics
     /// Within an entry.
@@ -159,8 +160,8 @@ impl Keyspace {
     /// Applies a command, write or read, at the entry's next position.
     ///
     /// # Errors
-    /// The engine failed: the replica must stop. Or [`EngineError::Cold`]: the command has exceeded
-    /// a limit, and may be half done.
+    /// The engine failed: the replica must stop. Or [`EngineError::Deferred`]: the command has
+    /// exceeded a limit, and may be half done.
     ///
     /// # Panics
     /// Outside of an entry, or beyond [`quorate_api::limits::ENTRY_COMMANDS_MAX`] commands.
@@ -219,7 +220,7 @@ impl Keyspace {
             Ok(Reply::Error(error))
                 if error.code == ErrorCode::Oom && self.store.metered().memory_max().is_some() =>
             {
-                Err(self.store.meter().exceed(Exceeded::Memory))
+                Err(self.store.meter().exceed(Deferral::OverMemory))
             }
             _ => reply,
         }

@@ -19,6 +19,7 @@ mod commands;
 mod copies;
 mod database;
 mod digest;
+mod dry_run;
 mod events;
 mod eviction;
 mod expect;
@@ -57,7 +58,6 @@ mod system;
 mod tables;
 #[cfg(test)]
 mod testing;
-mod trial;
 mod types;
 mod users;
 mod watch;
@@ -66,24 +66,26 @@ pub use blocking::{AwaitedKind, BlockedOn, awaited_keys, blocked_on};
 pub use budget::{Budget, reply_too_large};
 pub use changes::{Change, DbKey, KeyChange};
 pub use code::StoredCode;
+pub use dry_run::{DryRun, Tried};
 pub use eviction::{Usage, Victims};
 pub use expect::Upcoming;
-pub use frozen::{FetchedRecords, Frozen, Rehearsal};
+pub use frozen::{FetchedRecords, Frozen};
 pub use generic::sort::stored;
 pub use housekeep::Housekept;
 pub use keyspace::{Counters, DatabaseFigures, Keyspace, Read};
 pub use memory_bound::Sizes;
-pub use meter::{Exceeded, Spent};
+pub use meter::Spent;
 pub use once::{ONCE_BYTES_MAX, ONCE_RECORDS_MAX, ONCE_WINDOW_MS};
 pub use patience::Patience;
 pub use quorate_api::glob;
 pub use rdb_file::{RdbError, RdbFile};
 pub use read_set::{
-    Access, leaves_keys_known, reads_elements, reads_only_named_keys, remakes_value,
+    Access, depends_only_on_its_keys, leaves_keys_known, reads_elements, reads_only_named_keys,
+    remakes_value, written_keys,
 };
 pub use revision::Moment;
 pub use slot::{SLOTS, slot};
-pub use staging::plan::{Plan, Planned, Planner};
+pub use staging::plan::{Plan, Planned};
 pub use system::CLUSTER_FORMAT;
-pub use trial::Tried;
+pub use types::stream::repeated::RepeatedRead;
 pub use watch::WatchRef;

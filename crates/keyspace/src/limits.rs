@@ -1,10 +1,10 @@
 //! The limits of work and memory that a keyspace can be given, and what it has counted
 //! (`docs/decisions/0031`).
 
-use quorate_engine::EngineError;
+use quorate_engine::{Deferral, EngineError};
 
 use crate::keyspace::Keyspace;
-use crate::meter::{Exceeded, Spent, records_in};
+use crate::meter::{Spent, records_in};
 
 impl Keyspace {
     /// The work since the last [`Keyspace::take_spent`], that of trials included.
@@ -27,7 +27,7 @@ impl Keyspace {
     }
 
     /// For a trial: from now on, commands that take too long for the loop end with
-    /// [`EngineError::Cold`]. Their trial can't go on.
+    /// [`EngineError::Deferred`]. Their trial can't go on.
     pub fn limit_work(&mut self) {
         self.store.meter().limit_work();
     }
@@ -42,7 +42,7 @@ impl Keyspace {
     /// For a trial: counts a reply of `bytes` that applying the entry will hold.
     ///
     /// # Errors
-    /// [`EngineError::Cold`]: there is no memory for it.
+    /// [`EngineError::Deferred`]: there is no memory for it.
     pub fn keep_reply(&mut self, bytes: usize) -> Result<(), EngineError> {
         let records = records_in(bytes);
         self.store.meter().add(Spent { records, excess: records });
@@ -59,13 +59,13 @@ impl Keyspace {
     /// How many bytes a trial has added to the data beyond those that it has replaced or removed.
     ///
     /// # Errors
-    /// The engine failed, or is [`EngineError::Cold`].
+    /// The engine failed, or is [`EngineError::Deferred`].
     pub fn net_growth(&self) -> Result<u64, EngineError> {
         self.store.metered().net_growth()
     }
 
     /// The limit at which a command was ended, if one was.
-    pub fn exceeded(&self) -> Option<Exceeded> {
+    pub fn exceeded(&self) -> Option<Deferral> {
         self.store.meter().exceeded()
     }
 }

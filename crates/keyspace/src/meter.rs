@@ -1,9 +1,9 @@
 //! Counts the work of commands, in records, and ends a command that exceeds a limit
 //! (`docs/decisions/0031`).
 //!
-//! A command that is ended gets [`EngineError::Cold`] from the engine, as if the rest were not in
-//! memory. It may have written a part of its result, so limits are set only where that can be taken
-//! back: after a savepoint, or in a trial.
+//! A command that is ended gets [`EngineError::Deferred`] from the engine. It may have written a
+//! part of its result, so limits are set only where that can be taken back: after a savepoint, or
+//! in a dry run.
 
 mod engine;
 
@@ -12,7 +12,7 @@ use std::ops::AddAssign;
 
 use quorate_api::command::Cost;
 use quorate_api::{Args, Spec};
-use quorate_engine::EngineError;
+use quorate_engine::{Deferral, EngineError};
 
 pub(crate) use self::engine::Metered;
 use crate::space;
@@ -48,15 +48,6 @@ impl AddAssign for Spent {
     }
 }
 
-/// The limit at which a command was ended.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Exceeded {
-    /// It takes too long for the thread that serves all clients.
-    Work,
-    /// It takes more memory than is free.
-    Memory,
-}
-
 /// See the module.
 #[derive(Debug)]
 pub(crate) struct Meter {
@@ -68,7 +59,7 @@ pub(crate) struct Meter {
     excess_max: Cell<Option<u64>>,
     /// Of the present command.
     cost: Cell<Cost>,
-    exceeded: Cell<Option<Exceeded>>,
+    exceeded: Cell<Option<Deferral>>,
 }
 
 impl Default for Meter {
@@ -127,15 +118,16 @@ impl Meter {
         self.exceeded.set(None);
     }
 
-    pub(crate) fn exceeded(&self) -> Option<Exceeded> {
+    pub(crate) fn exceeded(&self) -> Option<Deferral> {
         self.exceeded.get()
     }
 
     /// Ends the present command.
     #[cold]
-    pub(crate) fn exceed(&self, limit: Exceeded) -> EngineError {
-        self.exceeded.set(self.exceeded.get().or(Some(limit)));
-        EngineError::Cold
+    pub(crate) fn exceed(&self, limit: Deferral) -> EngineError {
+        let first = self.exceeded.get().unwrap_or(limit);
+        self.exceeded.set(Some(first));
+        first.into()
     }
 
     /// Counts `command`. Its result is an error if it was ended, whatever it has made of that.
@@ -157,7 +149,7 @@ impl Meter {
         let (cost, records) = (spec.cost(), self.records.get());
         if let Some(excess_max) = self.excess_max.get().filter(|_| cost != Cost::ByArguments) {
             let left = excess_max.checked_sub(self.excess.get());
-            let left = left.ok_or_else(|| self.exceed(Exceeded::Work))?;
+            let left = left.ok_or_else(|| self.exceed(Deferral::OverBudget))?;
             self.records_max.set(records + share(cost, args) + left.min(COMMAND_EXCESS_MAX));
         }
         self.cost.set(cost);
@@ -172,7 +164,7 @@ impl Meter {
         if used > COMMAND_SHARE {
             self.excess.update(|excess| excess + used.saturating_sub(share(cost, args)));
         }
-        self.exceeded.get().map_or(Ok(()), |_| Err(EngineError::Cold))
+        self.exceeded.get().map_or(Ok(()), |limit| Err(limit.into()))
     }
 
     /// Counts work that is about to be done, unless that exceeds the limit.
@@ -180,7 +172,7 @@ impl Meter {
     pub(crate) fn spend(&self, records: u64) -> Result<(), EngineError> {
         let total = self.records.get() + records;
         if total > self.records_max.get() {
-            return Err(self.exceed(Exceeded::Work));
+            return Err(self.exceed(Deferral::OverBudget));
         }
         self.records.set(total);
         Ok(())

@@ -16,6 +16,14 @@ pub enum Patience {
 }
 
 impl Patience {
+    /// When a wait ends that begins at `now`; `None`: never.
+    pub fn ends(self, now: Duration) -> Option<Duration> {
+        match self {
+            Self::Forever => None,
+            Self::For(time) => now.checked_add(time),
+        }
+    }
+
     /// Reads a number of seconds, which may have fractions.
     pub(crate) fn of_seconds(text: &[u8]) -> Result<Self, Stop> {
         let seconds = std::str::from_utf8(text).ok().and_then(|text| text.parse::<f64>().ok());

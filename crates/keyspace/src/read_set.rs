@@ -105,6 +105,35 @@ pub fn reads_only_named_keys(spec: &Spec, args: Args<'_>) -> bool {
         && (spec.id == Id::Dbsize || spec.key_positions(args).next().is_some())
 }
 
+/// True for a read whose answer stays the same while the keys that it names do.
+pub fn depends_only_on_its_keys(spec: &Spec, args: Args<'_>) -> bool {
+    // WATCH learns the revision of the whole state, and an old one could abort its transaction
+    // without need.
+    reads_only_named_keys(spec, args) && !matches!(spec.id, Id::Dbsize | Id::Revisions)
+}
+
+/// Visits the keys that a command may change. False for a write that names none, such as FLUSHDB or
+/// a change of users: it may change anything.
+pub fn written_keys(spec: &Spec, args: Args<'_>, mut visit: impl FnMut(&[u8])) -> bool {
+    let is_unseen = matches!(
+        spec.id,
+        Id::ScriptKeep | Id::ScriptUsed | Id::StageBegin | Id::StagePut | Id::StageDrop
+    );
+    if !spec.is_write() || is_unseen {
+        return true;
+    }
+    let mut any = false;
+    for (nth, at) in spec.key_positions(args).enumerate() {
+        // Only sources beside a destination stay as they are: Redis calls XREADGROUP's key RO, too.
+        let used = spec.uses.get(nth).or(spec.uses.last()).filter(|_| spec.uses.len() > 1);
+        if !used.is_some_and(|used| used.starts_with("RO")) {
+            visit(args.at(at));
+            any = true;
+        }
+    }
+    any
+}
+
 /// The logical databases in which `command`, executed in `db`, uses its key at `at`. An invalid
 /// number of a database is refused before anything is read.
 fn databases_of(db: u8, command: Id, args: Args<'_>, at: usize) -> (u8, Option<u8>) {

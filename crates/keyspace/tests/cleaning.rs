@@ -63,12 +63,12 @@ fn fill(keyspace: &mut Keyspace, more: &[&str]) {
 fn clean(keyspace: &mut Keyspace, now_ms: u64) -> u64 {
     let before = keyspace.engine().stats().passed_records;
     loop {
-        let (due, fetched) = keyspace.rehearsal().due(now_ms);
+        let (due, fetched) = keyspace.dry_run().run(|state| state.housekeeping_due(now_ms));
         keyspace.admit(fetched);
         if !due.unwrap() {
             break;
         }
-        let fetched = keyspace.rehearsal().housekeep(now_ms, EXPIRE_MAX, CLEAR_MAX);
+        let fetched = keyspace.dry_run().housekeep(now_ms, EXPIRE_MAX, CLEAR_MAX);
         keyspace.hold(fetched).unwrap();
         entry(keyspace, now_ms, |keyspace| keyspace.housekeep(EXPIRE_MAX, CLEAR_MAX).unwrap());
         keyspace.release();

@@ -146,7 +146,7 @@ fn both_formats_give_the_same_replies_directly_and_in_a_trial() {
             (replies, keyspace.digest())
         };
         let [old, new] = keyspaces.each_mut().map(|keyspace| {
-            let (tried, applied) = (keyspace.try_out(run), run(keyspace));
+            let (tried, applied) = (keyspace.dry_run_here(run), run(keyspace));
             assert!(tried == applied, "the trial of entry {nth} differs");
             applied.0
         });

@@ -586,7 +586,7 @@ fn read(keyspace: &mut Keyspace, dice: &mut Dice) {
     let spec = any_command(false, dice);
     let (db, args) = (u8::try_from(dice.below(3)).unwrap(), call(spec, now_ms, dice));
     let answer = match keyspace.read(&Budget::of_a_turn(), now_ms, db, spec, args.as_args()) {
-        Err(EngineError::Cold) => {
+        Err(EngineError::Deferred(_)) => {
             let frozen = keyspace.freeze();
             let answer = frozen.read(&Budget::of_an_entry(), now_ms, db, spec, args.as_args());
             keyspace.admit(frozen.end());

@@ -269,7 +269,7 @@ fn snapshot_failed(error: &SnapshotError) -> Damaged {
 fn engine_failed(error: &EngineError) -> Damaged {
     match error {
         EngineError::Damage(_) => Damaged::Yes(error.to_string()),
-        EngineError::Io(_) | EngineError::Cold => {
+        EngineError::Io(_) | EngineError::Deferred(_) => {
             Damaged::Not(StartError::Snapshot(error.to_string()))
         }
     }

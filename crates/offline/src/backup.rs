@@ -94,7 +94,7 @@ fn failed(error: impl std::fmt::Display) -> RestoreError {
 /// What an error in the midst of a backup means.
 fn told(error: Stream) -> RestoreError {
     match error {
-        Stream::Engine(EngineError::Io(_) | EngineError::Cold) => failed(error),
+        Stream::Engine(EngineError::Io(_) | EngineError::Deferred(_)) => failed(error),
         error => BackupError::Damage(error.to_string()).into(),
     }
 }

@@ -1,32 +1,39 @@
-//! Applies committed entries and answers their clients. Every entry on this node takes this path.
+//! Applies committed entries and answers their clients. Every entry on this node takes this path:
+//! from Raft into the [`queue`], through the [`machine`], and to its [`addressees`].
 
 pub(crate) mod addressees;
 pub(crate) mod carry;
-mod changes;
+
 pub(crate) mod error;
 pub(crate) mod lag;
 pub(crate) mod long_entries;
 pub(crate) mod machine;
-mod prefetch;
+pub(crate) mod prefetch;
 pub(crate) mod queue;
-mod rehearsal;
-pub(crate) mod storage;
 
+use quorate_keyspace::Change;
+use std::ops::Range;
 use std::task::Context;
 
 use quorate_consensus::log::Done;
-use quorate_consensus::{Body, Committed, LogFailed};
+use quorate_consensus::planted::{self, Planted};
+use quorate_consensus::{Body, Committed, LogFailed, SnapshotMark};
+use quorate_engine::Background;
 use quorate_env::Mono;
+use quorate_keyspace::KeyChange;
 
 use crate::apply::addressees::Addressees;
 use crate::apply::error::ApplyError;
+use crate::apply::long_entries::{Returned, apply_on_lane};
 use crate::apply::machine::{Answers, ClusterState, Machine, Owner, Told};
-use crate::effects::{self, Effect};
+use crate::apply::queue::{ApplyQueue, bytes_of};
+use crate::effects::{self, Changed, Effect, Stop};
+use crate::entry;
+use crate::entry::EntryCost;
+use crate::local::Local;
 use crate::observer::Applied;
-use crate::replica::{Replica, Stop};
+use crate::replica::Replica;
 use crate::session::Waiter;
-use crate::tickets::Tickets;
-use crate::write::placed::Interposed;
 
 /// Steps of freeing memory between two looks at the clock.
 const MAINTAIN_STEPS: usize = 64;
@@ -34,32 +41,37 @@ const MAINTAIN_STEPS: usize = 64;
 impl Replica {
     /// A write of the log has ended. It may have had entries and votes of this group.
     pub fn log_done(&mut self, done: &Done) -> Result<(), Stop> {
-        let taken = self.group.as_mut().map_or(Ok(()), |group| group.log_done(done, &mut self.out));
+        let taken =
+            self.local.group.as_mut().map_or(Ok(()), |group| group.log_done(done, &mut self.out));
         taken.map_err(|failed| stop_for_log(&failed))
     }
 
     /// Sends the messages that have waited for the log, or for their bundle.
     pub fn send_due(&mut self, cx: &mut Context<'_>) {
         self.send_messages();
-        self.links.send_bundles(&*self.env.clock, cx, &mut self.group);
+        self.local.links.send_bundles(&*self.local.env.clock, cx, &mut self.local.group);
     }
 
     fn send_messages(&mut self) {
-        self.links.send_raft(&mut self.out.messages, &*self.env.clock, &mut self.group);
+        self.local.links.send_raft(
+            &mut self.out.messages,
+            &*self.local.env.clock,
+            &mut self.local.group,
+        );
     }
 
     /// Members that wait for an entry hear of its commit as soon as they have it.
     pub fn announce_commit(&mut self) -> bool {
-        self.links.announce_commit(self.group.as_mut())
+        self.local.links.announce_commit(self.local.group.as_mut())
     }
 
     /// Advances Raft by one step, and applies entries until the node has to act. False if there was
     /// nothing to do.
     pub fn advance(&mut self) -> Result<bool, Stop> {
-        if self.is_replay_ahead() {
+        if self.apply_queue.is_replay_ahead(self.found_state.0.commit) {
             return Ok(false);
         }
-        let Some(group) = &mut self.group else { return Ok(false) };
+        let Some(group) = &mut self.local.group else { return Ok(false) };
         if !group.advance(&mut self.out).map_err(|failed| stop_for_log(&failed))? {
             return Ok(false);
         }
@@ -70,12 +82,12 @@ impl Replica {
 
     /// The next effect for the node. See [`Replica::proceed`].
     pub fn next_effect(&mut self) -> Option<Effect> {
-        self.effects.next()
+        self.local.effects.next()
     }
 
     /// Continues after the node has carried out all effects.
     pub fn proceed(&mut self) -> Result<(), Stop> {
-        if !self.effects.end_pause() {
+        if !self.local.effects.end_pause() {
             return Ok(());
         }
         self.apply_queued()?;
@@ -84,65 +96,146 @@ impl Replica {
 
     fn carry_out(&mut self) -> Result<(), Stop> {
         self.send_messages();
-        if !self.effects.are_pausing()
+        if !self.local.effects.are_pausing()
             && let Some(mark) = self.out.install.take()
         {
             self.install(&mark)?;
         }
-        if !self.effects.are_pausing() && std::mem::take(&mut self.out.role_changed) {
+        if !self.local.effects.are_pausing() && std::mem::take(&mut self.out.role_changed) {
             self.role_changed();
         }
-        if self.effects.are_pausing() {
+        if self.local.effects.are_pausing() {
             return Ok(());
         }
         let mut committed = std::mem::take(&mut self.out.committed);
         let mut entries = committed.drain(..);
-        while !self.effects.are_pausing()
+        while !self.local.effects.are_pausing()
             && let Some(entry) = entries.next()
         {
-            self.take_committed(entry)?;
+            if self.apply_queue.push(&mut self.local, &self.writes, entry) == 1 {
+                self.apply_queued()?;
+            }
         }
         let rest: Vec<_> = entries.collect();
         committed.extend(rest);
         self.out.committed = committed;
-        if self.effects.are_pausing() {
+        if self.local.effects.are_pausing() {
             return Ok(());
         }
         for (number, index) in std::mem::take(&mut self.out.reads) {
-            self.round_over(number, index);
+            self.reads.round_over(&mut self.local, number, index);
         }
         for (to, mark) in std::mem::take(&mut self.out.send_snapshot) {
-            self.send_snapshot(to, mark);
+            let is_doubted = self.divergence.trouble().is_some();
+            self.sender.send(&mut self.local, &mut self.durability, (to, mark), is_doubted);
         }
         Ok(())
     }
 
-    /// The reads of sessions here that are between the parts of `entry`.
-    pub(crate) fn placed_in(&self, entry: &Committed) -> Vec<Interposed> {
-        self.writes.placed_in(self.node, entry.index, entry.term)
+    /// Applies one step of the entries that need not wait any more. True if there were any.
+    pub fn apply_queued(&mut self) -> Result<bool, Stop> {
+        if self.apply_queue.is_empty() {
+            return Ok(false);
+        }
+        let (mut any, mut bytes) = (false, 0);
+        while let Some(entry) =
+            self.apply_queue.pop(&mut self.local, &self.writes, &mut self.cleanup, bytes)
+        {
+            (any, bytes) = (true, bytes + bytes_of(&entry));
+            self.apply_next(entry)?;
+            self.local.machine.keyspace_mut().release();
+            self.local.start_engine_work();
+        }
+        self.apply_queue.judge_crowd(&mut self.local);
+        Ok(any)
     }
 
-    /// Applies `entry` on the loop, however long that takes.
-    pub(crate) fn apply(&mut self, entry: &Committed, placed: &[Interposed]) -> Result<(), Stop> {
-        self.apply_by(entry, |machine, answers| machine.apply(entry, placed, answers))
+    /// Applies the entry whose turn it is: here, or on the lane if it is [long](long_entries).
+    fn apply_next(&mut self, entry: Committed) -> Result<(), Stop> {
+        debug_assert!(
+            !self.local.effects.are_pausing(),
+            "the node may not know this entry's format"
+        );
+        let placed = self.writes.placed_in(self.local.node, entry.index, entry.term);
+        let mut is_long = false;
+        if let Body::Normal(bytes) = &entry.body {
+            let cost =
+                placed.iter().map(|(_, reads)| reads.cost).fold(entry::cost(bytes), Ord::max);
+            is_long = entry::is_long(bytes);
+            if !is_long && cost != EntryCost::Short && !planted::is(Planted::NoBudget) {
+                // No client may hear of an entry that is rolled back: its answers would come twice.
+                let mut answers = std::mem::take(&mut self.apply_queue.answers);
+                let mut note = |owner, told| answers.push((owner, told));
+                let tried = self.local.machine.try_parts((&entry, bytes), &placed, &mut note);
+                if let Some(open) = tried.map_err(|error| stop_for_entry(&entry, &error))? {
+                    self.apply_by(&entry, |machine, out| {
+                        answers.drain(..).for_each(|(owner, told)| out(owner, told));
+                        machine.finish(&entry, open)
+                    })?;
+                    self.apply_queue.answers = answers;
+                    return Ok(());
+                }
+                is_long = true;
+            }
+        }
+        if is_long && let Some(copy) = self.local.machine.read_only_copy() {
+            self.apply_queue.on_lane = Some(entry.clone());
+            apply_on_lane(&mut self.local, &self.writes, copy, entry, placed);
+            return Ok(());
+        }
+        self.apply_by(&entry, |machine, answers| machine.apply(&entry, &placed, answers))
+    }
+
+    /// The machine comes back.
+    pub(crate) fn applied_on_lane(&mut self, returned: Returned) -> Result<(), Stop> {
+        let Returned { mut machine, entry, answers, applied } = returned;
+        if self.apply_queue.on_lane.take_if(|it| it.index == entry.index).is_none() {
+            // Freeing a large state takes long: not on this thread.
+            self.local.lanes.long_entries.submit(Box::new(move || drop(machine)));
+            return Ok(());
+        }
+        self.local.note_spent();
+        self.apply_by(&entry, |copy, out| {
+            machine.keyspace_mut().take_counts(copy.keyspace());
+            machine.keyspace_mut().take_listeners_back(copy.keyspace_mut());
+            *copy = machine;
+            answers.into_iter().for_each(|(owner, told)| out(owner, told));
+            applied
+        })?;
+        self.local.machine.keyspace_mut().release();
+        if self.local.availability.is_draining {
+            self.local.machine.flush_soon();
+        }
+        self.engine_worked()?;
+        self.apply_queued().map(drop)
+    }
+
+    /// Takes in the engine's background work that has ended, and starts more.
+    pub(crate) fn engine_worked(&mut self) -> Result<(), Stop> {
+        self.local.machine.background().map_or(Ok(()), Background::settle)?;
+        self.durability.engine_worked(&mut self.local)?;
+        self.local.start_engine_work();
+        self.apply_queue.judge_crowd(&mut self.local);
+        Ok(())
     }
 
     /// Does the work around applying `entry`. `by` applies it.
-    pub(crate) fn apply_by(
+    fn apply_by(
         &mut self,
         entry: &Committed,
         by: impl FnOnce(&mut Machine, Answers<'_>) -> Result<(), ApplyError>,
     ) -> Result<(), Stop> {
         let was_leading = self.is_leading();
-        if entry.term != self.machine.applied_term() {
-            self.settle_older_than(entry.term);
+        if entry.term != self.local.machine.applied_term() {
+            self.writes.settle_older_than(&mut self.local, entry.term);
         }
         let before = match entry.body {
-            Body::Change { .. } => Some(self.machine.cluster_state()),
+            Body::Change { .. } => Some(self.local.machine.cluster_state()),
             Body::Empty | Body::Normal(_) => None,
         };
-        let (own, before_ms) = (self.node, self.machine.keyspace().timestamp_ms());
-        let Self { env, machine, writes, reads, released, links, cleanup, .. } = self;
+        let (own, before_ms) = (self.local.node, self.keyspace().timestamp_ms());
+        let Self { local, writes, reads, cleanup, .. } = self;
+        let Local { env, machine, released, links, .. } = local;
         let began = env.clock.now();
         // Housekeeping comes last in its entry.
         let mut cleaned_since = cleanup.are_at(entry.index).then_some(began);
@@ -183,20 +276,42 @@ impl Replica {
             }
         });
         applied.map_err(|error| stop_for_entry(entry, &error))?;
-        self.snapshots.replay_records += self.machine.last_records;
-        addressees.messages.into_iter().for_each(|it| self.effects.push(Effect::Publish(it)));
-        self.refuse_overtaken(addressees.overtaken);
-        self.with_tickets(|tickets, on| tickets.entry_applied(on, entry, attempted, waiting));
+        self.durability.entry_applied(entry, self.local.machine.last_records);
+        addressees.messages.into_iter().for_each(|it| self.local.effects.push(Effect::Publish(it)));
+        self.writes.refuse_overtaken(&mut self.local, addressees.overtaken);
+        self.tickets.entry_applied(&mut self.local, entry, attempted, waiting);
         self.spread_changes(authors);
-        self.spread_users(entry.index, changes);
+        self.users.spread(&mut self.local, entry.index, changes);
         self.note_times(began, cleaned_since, addressees.answered);
-        if let Some(observer) = &self.observer {
+        if let Some(observer) = &self.local.observer {
             let applied = Applied { index: entry.index, term: entry.term, known_in: self.term() };
-            observer.applied(own, applied, self.machine.keyspace());
+            observer.applied(own, applied, self.keyspace());
         }
-        self.begin_scrub_if_due(before_ms);
+        self.scrub.begin_if_due(&self.local, before_ms);
         self.hand_back(entry, before, !was_leading && self.is_leading());
         Ok(())
+    }
+
+    /// After each entry and each snapshot: hands the changes to the blocked clients, and then to
+    /// the node. For `authors`, see [`Changed::authors`].
+    fn spread_changes(&mut self, authors: Vec<(Range<u64>, u64)>) {
+        let mut changes = self.local.machine.keyspace_mut().take_changes();
+        if changes.is_empty() {
+            return;
+        }
+        self.tickets.queue.stir(&changes);
+        self.tickets.clients.followers.ring(&changes);
+        // A node that starts again repeats no event.
+        let is_news = self.applied() > self.told_to;
+        let wants_all = self.keyspace().listens_to_all();
+        changes.retain(|change| match change {
+            Change::Key { kind: KeyChange::Event(_), .. } => is_news,
+            Change::Gap { events } => wants_all || (is_news && *events > 0),
+            _ => wants_all,
+        });
+        if !changes.is_empty() {
+            self.local.effects.push(Effect::Changed(Box::new(Changed { changes, authors })));
+        }
     }
 
     /// An entry is applied, which `began` then. See [`Addressees::answered`].
@@ -210,47 +325,66 @@ impl Replica {
         let now = self.now();
         self.timings.apply.add(now.since(began), 1);
         if let Some(since) = cleaned_since {
-            self.cleanup.end(now.since(since), now, self.machine.more_to_clean);
+            self.cleanup.end(now.since(since), now, self.local.machine.more_to_clean);
         }
         if let Some((answers, since)) = answered.filter(|(answers, _)| *answers > 0) {
             self.timings.commit.add(now.since(since), 1);
-            self.expect_more(answers, since, now);
+            self.writes.expect_more(&self.local, answers, since, now);
         }
-    }
-
-    /// Tells the group commit how many clients were answered, and how long they waited. They may
-    /// write again.
-    fn expect_more(&mut self, answers: usize, since: Mono, now: Mono) {
-        let expected = self.writes.gathered() + answers;
-        let counters = self.machine.keyspace().counters();
-        self.group_commit.note_reads(counters.hits + counters.misses, now);
-        self.group_commit.answered(expected, now.since(since), now);
     }
 
     /// Hands an entry back to the node, if the node needs it.
     fn hand_back(&mut self, entry: &Committed, before: Option<ClusterState>, leads: bool) {
         if before.is_some() {
-            let commit = self.group.as_ref().map(quorate_consensus::Group::commit);
-            self.leavers.others_know = commit.unwrap_or_default();
+            let commit = self.local.group.as_ref().map(quorate_consensus::Group::commit);
+            self.local.leavers.others_know = commit.unwrap_or_default();
         }
         let is_awaited = self.awaited.is_some_and(|index| index <= entry.index);
         if before.is_some() || entry.body == Body::Empty || is_awaited || leads {
             let applied = effects::Applied { entry: entry.clone(), before, leads };
-            self.effects.pause_for(Effect::Applied(Box::new(applied)));
+            self.local.effects.pause_for(Effect::Applied(Box::new(applied)));
         }
+    }
+
+    /// Raft has accepted the snapshot: switches to its state, at once and whole.
+    fn install(&mut self, mark: &SnapshotMark) -> Result<(), Stop> {
+        let mut machine = Machine::of(self.receiver.take_accepted(&self.local, mark)?)
+            .map_err(|error| Stop(format!("the snapshot's state can't be used: {error}")))?;
+        (machine.writes, machine.entries) = (self.local.machine.writes, self.local.machine.entries);
+        let before = self.local.machine.cluster_state();
+        let mut old = std::mem::replace(&mut self.local.machine, machine);
+        self.local.machine.keyspace_mut().take_listeners(old.keyspace_mut());
+        self.local.machine.keyspace_mut().take_usage(old.keyspace());
+        old.keyspace_mut().engine_mut().retire();
+        if let Some(observer) = &self.local.observer {
+            observer.stood(self.local.node, self.keyspace());
+        }
+        // Freeing a large state takes long: not on this thread.
+        self.local.lanes.snapshot_make.submit(Box::new(move || drop(old)));
+        // Their entries are in the new state, and the log starts anew after it.
+        self.apply_queue = ApplyQueue::default();
+        // A full queue must stop blocking appends when it is dropped.
+        self.apply_queue.judge_crowd(&mut self.local);
+        self.durability.state_replaced(&self.local);
+        self.local.start_engine_work();
+        self.writes.skipped_by_snapshot(&mut self.local);
+        self.tickets.snapshot_installed(&mut self.local);
+        self.spread_changes(Vec::new());
+        self.local.effects.pause_for(Effect::Installed(Box::new((before, mark.clone()))));
+        Ok(())
     }
 
     /// The first entry of its own term is applied: it leads from now on.
     pub fn begin_to_lead(&mut self) {
-        self.dispel_doubts();
-        let highest_ms = self.machine.keyspace().timestamp_ms();
-        self.timestamp.lead_from(highest_ms, &*self.env.clock);
-        self.with_tickets(Tickets::call_for_all_tickets);
+        self.local.dispel_doubts();
+        let highest_ms = self.keyspace().timestamp_ms();
+        self.local.timestamp.lead_from(highest_ms, &*self.local.env.clock);
+        self.tickets.call_for_all_tickets(&mut self.local);
     }
 
     /// Continues commands that waited for earlier ones of their session.
     pub fn release_held(&mut self) -> bool {
-        let released = std::mem::take(&mut self.released);
+        let released = std::mem::take(&mut self.local.released);
         let mut any = false;
         for pipeline in released {
             any |= self.go_on(&pipeline);
@@ -260,11 +394,11 @@ impl Replica {
 
     /// Frees some unused memory. If there is much, it frees as much as the time allows.
     pub fn free_memory(&mut self) {
-        let engine = self.machine.keyspace_mut().engine_mut();
+        let engine = self.local.machine.keyspace_mut().engine_mut();
         if !engine.maintain(MAINTAIN_STEPS) {
             return;
         }
-        let (clock, freeing) = (&*self.env.clock, &mut self.freeing);
+        let (clock, freeing) = (&*self.local.env.clock, &mut self.freeing);
         let mut now = clock.now();
         let mut more = true;
         while more && freeing.is_left(now) {
@@ -276,7 +410,7 @@ impl Replica {
     }
 }
 
-pub(crate) fn stop_for_entry(entry: &Committed, error: &ApplyError) -> Stop {
+fn stop_for_entry(entry: &Committed, error: &ApplyError) -> Stop {
     Stop(format!("entry {} can't be applied: {error}", entry.index.0))
 }
 

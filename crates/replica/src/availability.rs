@@ -1,17 +1,11 @@
 //! Why a replica serves no clients at the moment, and what they are told.
 
-use std::borrow::Cow;
 use std::time::Duration;
 
 use quorate_api::Error;
-use quorate_consensus::{Group, GroupRole, Pace};
+use quorate_consensus::{Group, GroupRole};
 use quorate_env::Mono;
 
-use crate::members::Members;
-
-/// How many election timeouts a change of leaders may take: two until a split vote is repeated, and
-/// one for the vote itself.
-const CHANGE_TIMEOUTS: u32 = 3;
 /// How long a refusal counts as recent. A refused node dials again well within this time.
 const LATELY: Duration = Duration::from_secs(5);
 
@@ -31,7 +25,7 @@ pub(crate) struct Availability {
     /// When a leader was last heard of (or this node led).
     pub(crate) led_at: Mono,
     /// Ticks since then. As in Raft, time during which the process was paused does not count.
-    leaderless_ticks: u32,
+    pub(crate) leaderless_ticks: u32,
 }
 
 impl Availability {
@@ -47,37 +41,18 @@ impl Availability {
         }
     }
 
-    /// True when no leader has been known for longer than a change of leaders takes.
-    pub(crate) fn is_leaderless(&self, pace: Pace) -> bool {
-        self.leaderless_ticks >= pace.election_ticks.saturating_mul(CHANGE_TIMEOUTS)
-    }
-
     /// Why a member has recently refused this node, if no leader is known.
     pub(crate) fn refused_by_others(&self, group: Option<&Group>, now: Mono) -> Option<String> {
         let (why, at) = self.turned_away.as_ref()?;
         (group.and_then(Group::leader).is_none() && now.since(*at) < LATELY).then(|| why.clone())
     }
-
-    /// The error for a command that has found no leader in time.
-    pub(crate) fn no_leader(&self, group: Option<&Group>, members: &Members, now: Mono) -> Error {
-        let reason: Cow<'static, str> = if group.is_none() && self.stopped.is_none() {
-            format!("this node is in no cluster yet: {}", self.waits_for).into()
-        } else if group.and_then(Group::leader).is_some() {
-            "the leader can't be reached from this node, or has no majority".into()
-        } else if let Some(why) = self.refused_by_others(group, now) {
-            why.into()
-        } else {
-            "no leader is known; a majority of the voters may be unreachable".into()
-        };
-        Error::NotApplied { reason, hint: leader_addr(group, members) }
-    }
-}
-
-/// The client address of the leader, for hints.
-pub(crate) fn leader_addr(group: Option<&Group>, members: &Members) -> Option<String> {
-    members.get(group?.leader()?).map(|member| member.client_addr.clone())
 }
 
 pub(crate) fn shutting_down() -> Error {
     Error::Stopped { reason: "this node is shutting down".into() }
+}
+
+/// A command was on its way while the rights of its user were reduced.
+pub(crate) fn rights_changed() -> Error {
+    Error::not_applied("the rights of this user have changed meanwhile; send it again")
 }

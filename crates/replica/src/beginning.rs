@@ -6,10 +6,10 @@ use quorate_consensus::log::{HardState, Log, LogBatch, SubmitError};
 use quorate_consensus::{Group, GroupId, GroupStart, Index, NodeId, SnapshotMark, Term};
 use quorate_env::Mono;
 
+use crate::effects::Stop;
 use crate::members::Member;
 use crate::observer::Observer;
-use crate::replica::{Replica, Stop};
-use crate::snapshots;
+use crate::replica::Replica;
 
 /// Resets `log` to continue after `mark`, unless it contains that entry. This is needed after a
 /// crash between the arrival of a snapshot and the reset of the log.
@@ -38,18 +38,12 @@ impl Replica {
         initial_members: &[(NodeId, Member)],
         format: u64,
     ) -> Result<(), String> {
-        self.machine.bootstrap(initial_members, format).map_err(|error| error.to_string())?;
-        let configuration = self.machine.configuration().clone();
+        self.local.machine.bootstrap(initial_members, format).map_err(|error| error.to_string())?;
+        let configuration = self.local.machine.configuration().clone();
         let mark = SnapshotMark { index: Index(1), term: Term(1), configuration };
-        if self.settings.is_on_disk() {
-            let sealed = self.machine.keyspace_mut().engine_mut().seal(&snapshots::note_of(&mark));
-            sealed.map_err(|error| error.to_string())?;
-        } else {
-            let view = self.machine.keyspace().view();
-            snapshots::write(&self.snapshots.store, &mark, &*view)
-                .map_err(|error| error.to_string())?;
-        }
-        fit_log(&mut self.log.borrow_mut(), self.id, &mark).map_err(|error| error.to_string())?;
+        self.durability.save_first(&mut self.local, &mark)?;
+        fit_log(&mut self.local.log.borrow_mut(), self.local.id, &mark)
+            .map_err(|error| error.to_string())?;
         self.found_state = (HardState { term: Term(1), ..HardState::default() }, None);
         self.found_snapshot = Some(mark);
         Ok(())
@@ -68,23 +62,23 @@ impl Replica {
     pub fn join(&mut self, seed: u64, since: Mono) -> Result<(), Stop> {
         let (hard_state, doubt) = self.found_state;
         let start = GroupStart {
-            group: self.id,
-            node: self.node,
-            pace: self.settings.pace,
+            group: self.local.id,
+            node: self.local.node,
+            pace: self.local.settings.pace,
             hard_state,
-            configuration: self.machine.configuration().clone(),
-            applied: self.machine.applied(),
+            configuration: self.local.machine.configuration().clone(),
+            applied: self.applied(),
             snapshot: self.found_snapshot.clone(),
             doubt,
             seed,
             since,
             now: self.now(),
         };
-        let group = Group::start(&start, Rc::clone(&self.log));
-        let group = self.group.insert(group.map_err(|error| Stop(error.to_string()))?);
-        if let Some(observer) = &self.observer {
+        let group = Group::start(&start, Rc::clone(&self.local.log));
+        let group = self.local.group.insert(group.map_err(|error| Stop(error.to_string()))?);
+        if let Some(observer) = &self.local.observer {
             group.observe(Rc::<dyn Observer>::clone(observer));
-            observer.stood(self.node, self.machine.keyspace());
+            observer.stood(self.local.node, self.local.machine.keyspace());
         }
         Ok(())
     }

@@ -37,7 +37,7 @@ impl Replica {
             return pipeline.refuse(refusal);
         }
         let kind = if call.spec.asked_for(call.args).is_write() {
-            let is_staged = staging::may_be_staged(self.machine.keyspace_mut(), call);
+            let is_staged = staging::may_be_staged(self.local.machine.keyspace_mut(), call);
             if is_staged { CommandKind::Staged } else { CommandKind::Write }
         } else {
             let read_cost = match self.read_cost(call.spec, call.args, call.args.len()) {
@@ -55,11 +55,14 @@ impl Replica {
         if remakes_value(call.spec.id) {
             pipeline.remakes();
         }
-        let mark = Mark::of(self.machine.keyspace(), pipeline);
-        self.take_in(pipeline, kind, 1, |out| encode_call(out, &mark, call));
+        let mark = Mark::of(self.keyspace(), pipeline);
+        let name = call.idempotency.filter(|_| kind.is_write());
+        self.take_in(pipeline, kind, 1, |out| {
+            encode(out, &mark, name, |out| entry::put_command(out, call))
+        });
     }
 
-    /// Takes a MULTI/EXEC block in. A block of reads that watches nothing goes behind the barrier.
+    /// Takes a transaction in. A transaction of reads that watches nothing goes behind the barrier.
     pub fn submit_transaction(&mut self, pipeline: &Pipeline, transaction: &Transaction) {
         let calls = &transaction.calls;
         let is_read = |call: &OwnedCall| call.spec.asked_for(call.args.as_args()).is_read();
@@ -83,18 +86,13 @@ impl Replica {
         if calls.iter().any(|call| remakes_value(call.spec.id)) {
             pipeline.remakes();
         }
-        let mark = Mark::of(self.machine.keyspace(), pipeline);
-        let encode = |out: &mut Vec<u8>| match kind {
-            CommandKind::Write | CommandKind::Staged => encode_transaction(out, &mark, transaction),
-            CommandKind::Read(..) => {
-                entry::put_acl_version(out, mark.acl_version);
-                entry::put_transaction(out, transaction);
-            }
-        };
-        self.take_in(pipeline, kind, calls.len() + 1, encode);
+        let mark = Mark::of(self.keyspace(), pipeline);
+        let name = transaction.idempotency.as_ref().filter(|_| kind.is_write());
+        let put = |out: &mut Vec<u8>| entry::put_transaction(out, transaction);
+        self.take_in(pipeline, kind, calls.len() + 1, |out| encode(out, &mark, name, put));
     }
 
-    /// Routes a command that was not refused.
+    /// Takes a command in that was not refused.
     fn take_in(
         &mut self,
         pipeline: &Pipeline,
@@ -102,20 +100,9 @@ impl Replica {
         commands: usize,
         encode: impl FnOnce(&mut Vec<u8>),
     ) {
-        match (pipeline.enter(kind), kind) {
-            (Turn::Go(waiter), CommandKind::Write) => {
-                let Self { env, writes, .. } = self;
-                writes.push(|| env.clock.now(), commands, waiter, encode);
-            }
-            (Turn::Go(waiter), CommandKind::Staged) => {
-                let mut part = Vec::new();
-                encode(&mut part);
-                self.with_staging(|staging, on| staging.stage(on, waiter, &part));
-            }
-            (Turn::Go(waiter), CommandKind::Read(consistency, _)) => {
-                self.take_read(consistency, waiter, encode);
-            }
-            (Turn::Hold(number), _) => {
+        match pipeline.enter(kind) {
+            Turn::Go(waiter) => self.route(waiter, commands, encode),
+            Turn::Hold(number) => {
                 let mut part = Vec::new();
                 encode(&mut part);
                 let load = self.writes.held.put(part.len());
@@ -131,24 +118,24 @@ impl Replica {
         self.wake();
     }
 
-    /// How much a read with `count` arguments (for a block: in total) looks at. Named keys can be
-    /// prefetched with the entry; a scan can't, and takes long.
+    /// How much a read with `count` arguments (for a transaction: in total) looks at. Named keys
+    /// can be prefetched with the entry; a scan can't, and takes long.
     fn read_cost(&self, spec: &Spec, args: Args<'_>, count: usize) -> ReadCost {
-        let args_max = if self.storage.blocks() { PLACED_ARGS_MAX } else { entry::LONG_ARGS };
-        let is_narrow = reads_only_named_keys(spec, args);
-        if is_narrow && count <= args_max { ReadCost::Keys } else { ReadCost::Wide }
+        let is_short = count <= PLACED_ARGS_MAX
+            || (count <= entry::LONG_ARGS && !self.keyspace().may_be_cold());
+        if is_short && reads_only_named_keys(spec, args) { ReadCost::Keys } else { ReadCost::Wide }
     }
 
     /// True for a read of many elements of a collection. Between writes it would make their entry
     /// long; alone it can go to a lane by itself.
     fn may_read_many(&self, db: u8, spec: &'static Spec, args: Args<'_>) -> bool {
         spec.cost() == Cost::ByElements
-            && (self.is_turn_spent() || !self.machine.keyspace().is_quick(db, spec, args))
+            && (self.is_turn_spent() || !self.keyspace().is_quick(db, spec, args))
     }
 
     /// True for a read with a large answer, as far as that can be told without a device.
     fn is_large(&self, call: &Call<'_>) -> bool {
-        let keyspace = self.machine.keyspace();
+        let keyspace = self.keyspace();
         let (budget, now_ms) = (self.read_budget(), keyspace.timestamp_ms());
         let answer = keyspace.read(&budget, now_ms, call.db, call.spec, call.args);
         matches!(answer, Ok(Read::Reply(reply)) if bytes_of(&reply) > REMADE_BYTES_MAX)
@@ -156,9 +143,8 @@ impl Replica {
 
     /// Places a read beside the last write that came in.
     fn place_read(&mut self, side: Side, (waiter, part): Released) {
-        let Self { writes, storage, machine, .. } = self;
-        let keyspace = storage.blocks().then(|| machine.keyspace());
-        writes.place(side, waiter, &part, keyspace);
+        let keyspace = Some(self.local.keyspace()).filter(|keyspace| keyspace.may_be_cold());
+        self.writes.place(side, waiter, &part, keyspace);
     }
 
     /// Continues the held commands of a session as far as possible; true if any has continued.
@@ -187,8 +173,7 @@ impl Replica {
             let (db, spec, args) = (call.db, call.spec, call.args.as_args());
             // A named request may be a repetition, whose own result has used up the memory.
             let is_new = transaction.idempotency.is_none();
-            let refusal =
-                || staging::refusal_unstaged(self.keyspace(), &self.settings, db, spec, args);
+            let refusal = || staging::refusal_unstaged(self, db, spec, args);
             let too_large = || is_new.then(refusal)?.map(Ok);
             self.refusal(db, spec, args).or_else(too_large)
         })
@@ -216,9 +201,7 @@ impl Replica {
         if let Some(doubtful) = self.divergence.refusal() {
             return Some(doubtful);
         }
-        if self.writes.is_full(self.settings.max_memory_bytes)
-            || self.reads.is_full(self.storage.cold_bytes() + self.forwarded_reads.bytes())
-        {
+        if self.writes.is_full(self.settings.max_memory_bytes) || self.reads.is_full() {
             let reason = "too many commands wait on this node; retry later, with fewer at a time";
             return Some(Error::Overloaded { reason: reason.into() });
         }
@@ -255,8 +238,8 @@ impl Replica {
                 return refusal;
             }
         }
-        // Asked anew: a FLUSHALL makes room at once.
-        if self.over_memory
+        // Asked anew: a FLUSHALL frees memory at once.
+        if self.limit.is_exceeded
             && spec.needs_free_space()
             && self.is_over_memory()
             && !self.can_free_memory()
@@ -278,41 +261,6 @@ impl Replica {
         None
     }
 
-    /// Takes a read. If no other member must be asked, it runs at the end of this turn.
-    pub(crate) fn take_read(
-        &mut self,
-        consistency: Consistency,
-        waiter: Waiter,
-        encode: impl FnOnce(&mut Vec<u8>),
-    ) {
-        // This session may have seen a newer state than this node has: see `forwarded_reads`.
-        // Or an earlier read of it has to wait, and will see a newer one.
-        let behind = waiter.seen() > self.machine.applied().0 || waiter.follows_detour();
-        let goes_on = self.availability.stopped.is_none() && !behind;
-        let leased = consistency == Consistency::Lease && goes_on && self.is_current();
-        let may_now = if leased {
-            Ok(false)
-        } else {
-            self.may_read_now(consistency).map(|may| may && !behind)
-        };
-        let term = self.term();
-        let Self { env, reads, group, .. } = self;
-        let now = || env.clock.now();
-        match may_now {
-            Ok(_) if leased => reads.push_leased(now, term, waiter, encode),
-            Ok(true) => reads.immediate.push(now, waiter, encode),
-            Ok(false) => {
-                let is_alone = group.as_ref().is_some_and(quorate_consensus::Group::is_alone);
-                if is_alone || matches!(consistency, Consistency::Lease | Consistency::Stale { .. })
-                {
-                    waiter.take_detour();
-                }
-                reads.push(now, consistency, waiter, encode);
-            }
-            Err(error) => self.answer(waiter, Err(error)),
-        }
-    }
-
     /// A held command whose turn has come.
     fn execute_held(&mut self, released: Released) {
         let waiter = &released.0;
@@ -327,35 +275,33 @@ impl Replica {
         // command.
         if needs_leader && (stopped.is_some() || group.is_none() || self.is_leaderless()) {
             let error = self.no_leader();
-            return self.answer(released.0, Err(error));
+            return self.local.answer(released.0, Err(error));
         }
         self.execute(released);
     }
 
     fn execute(&mut self, (waiter, part): Released) {
-        let encode = |out: &mut Vec<u8>| out.extend_from_slice(&part);
-        match waiter.kind() {
-            CommandKind::Write => {
-                let Self { env, writes, .. } = self;
-                writes.push(|| env.clock.now(), entry::commands_in(&part), waiter, encode);
-            }
-            CommandKind::Staged => {
-                self.with_staging(|staging, on| staging.stage(on, waiter, &part));
-            }
-            CommandKind::Read(consistency, _) => self.take_read(consistency, waiter, encode),
-        }
+        let commands = if waiter.kind().is_write() { entry::commands_in(&part) } else { 0 };
+        self.route(waiter, commands, |out| out.extend_from_slice(&part));
         self.wake();
     }
-}
 
-fn encode_call(out: &mut Vec<u8>, mark: &Mark, call: &Call<'_>) {
-    let name = call.idempotency.filter(|_| call.spec.asked_for(call.args).is_write());
-    encode(out, mark, name, |out| entry::put_command(out, call));
-}
-
-fn encode_transaction(out: &mut Vec<u8>, mark: &Mark, transaction: &Transaction) {
-    let name = transaction.idempotency.as_ref();
-    encode(out, mark, name, |out| entry::put_transaction(out, transaction));
+    /// Passes a command whose turn has come to its part. It counts as so many `commands`.
+    #[inline]
+    fn route(&mut self, waiter: Waiter, commands: usize, encode: impl FnOnce(&mut Vec<u8>)) {
+        let on = &mut self.local;
+        match waiter.kind() {
+            CommandKind::Write => self.writes.push(|| on.now(), commands, waiter, encode),
+            CommandKind::Staged => {
+                let mut part = Vec::new();
+                encode(&mut part);
+                self.staging.stage(on, &mut self.writes, waiter, &part);
+            }
+            CommandKind::Read(consistency, _) => {
+                self.reads.take_in(on, consistency, waiter, encode)
+            }
+        }
+    }
 }
 
 fn encode(

@@ -66,7 +66,7 @@ impl Replica {
             }
             told.digests.push_back((index, theirs));
         }
-        let Some(ours) = self.machine.digest_at(index) else { return };
+        let Some(ours) = self.local.machine.digest_at(index) else { return };
         let agrees = ours == theirs;
         let before = told.agrees.replace(agrees);
         if !agrees && before != Some(false) {
@@ -164,9 +164,9 @@ impl Replica {
         let by_digest = self.divergence.told.values().any(|told| told.agrees == Some(false));
         if verdict == Verdict::Outvoted || by_digest {
             self.divergence.noting = Some(self.now());
-            self.effects.push(Effect::Note(Some(verdict)));
+            self.local.effects.push(Effect::Note(Some(verdict)));
         }
-        self.effects.push(Effect::Stop(why.to_owned()));
+        self.local.effects.push(Effect::Stop(why.to_owned()));
     }
 
     fn settle_dispute(&mut self) {
@@ -175,7 +175,7 @@ impl Replica {
             "a majority agrees with this node's state: it serves again"
         );
         self.divergence.disputed = false;
-        self.effects.push(Effect::Note(None));
+        self.local.effects.push(Effect::Note(None));
     }
 
     /// Since when a verdict is on its way to the disk.
@@ -198,7 +198,7 @@ impl Replica {
         let is_open = |told: &StateReport| told.agrees.is_none();
         let has_enough = self.machine.entries >= ENTRIES;
         if self.divergence.disputed && !has_enough && self.divergence.told.values().any(is_open) {
-            self.want_timestamp(self.machine.keyspace().timestamp_ms() + 1);
+            self.local.want_timestamp(self.machine.keyspace().timestamp_ms() + 1);
         }
     }
 }

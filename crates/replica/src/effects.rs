@@ -8,6 +8,7 @@ use std::ops::Range;
 
 use quorate_api::Message;
 use quorate_consensus::{Committed, SnapshotMark};
+use quorate_engine::EngineError;
 use quorate_keyspace::Change;
 
 use crate::apply::machine::ClusterState;
@@ -95,5 +96,30 @@ impl Effects {
     /// True when a pause ends: the node has done all that waited.
     pub(crate) fn end_pause(&mut self) -> bool {
         self.waiting.is_empty() && std::mem::take(&mut self.is_paused)
+    }
+}
+
+/// This node has stopped for good.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("{0}")]
+pub struct Stop(pub String);
+
+impl From<EngineError> for Stop {
+    fn from(error: EngineError) -> Self {
+        Self::from(&error)
+    }
+}
+
+impl From<&EngineError> for Stop {
+    fn from(error: &EngineError) -> Self {
+        match error {
+            EngineError::Damage(_) => Self(format!(
+                "{error}. Restart the node: it then gives up its vote and fetches its state from \
+                 its peers (one that has none needs a backup: `quorate backup restore`)"
+            )),
+            EngineError::Io(_) | EngineError::Deferred(_) => {
+                Self(format!("{error}. Restart the node when the disk is well"))
+            }
+        }
     }
 }

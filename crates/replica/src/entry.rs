@@ -2,7 +2,7 @@
 //! random seed for all replicas.
 //!
 //! ```text
-//! format u8 | stamp ms u64 LE | seed u64 LE | part ...
+//! format u8 | timestamp ms u64 LE | seed u64 LE | part ...
 //!
 //! 1  command      db u8 | command id u16 LE | argument count | { length | bytes } ...
 //! 2  transaction  watches | { db u8 | key | revision | seen } ... | calls | { command } ...
@@ -17,8 +17,11 @@
 //! Numbers without a width are varints, and byte strings carry their length. A command is encoded
 //! once, from the connection's buffer. The same bytes are logged, sent and applied.
 
+mod cost;
+
 use std::collections::VecDeque;
 
+use cost::FORMAT_LONG;
 use quorate_api::acl::AclVersion;
 use quorate_api::command::{Flags, by_id};
 use quorate_api::limits::{
@@ -28,11 +31,9 @@ use quorate_api::{Args, Call, CommandId, OwnedArgs, Reply, Span, Spec, Transacti
 use quorate_consensus::NodeId;
 use quorate_consensus::codec::{put_bytes, put_varint};
 use quorate_keyspace::keyspace::EXPECTED_MAX;
+
 use quorate_keyspace::{Upcoming, reply_codec};
 
-mod cost;
-
-use cost::FORMAT_LONG;
 pub(crate) use cost::{EntryCost, LONG_ARGS, Work, cost, is_long, mark};
 
 /// The format of entries.
@@ -189,13 +190,13 @@ pub(crate) fn put_housekeep(out: &mut Vec<u8>, expire_max: usize, clear_max: usi
     put_varint(out, clear_max as u64);
 }
 
-/// An entry's header with space for the stamp, which [`seal`] sets.
+/// An entry's header with space for the timestamp, which [`seal`] sets.
 pub(crate) fn put_header(out: &mut Vec<u8>) {
     out.push(FORMAT);
     out.extend_from_slice(&[0; HEADER_BYTES - 1]);
 }
 
-/// Sets stamp and seed in an entry that begins with a header.
+/// Sets timestamp and seed in an entry that begins with a header.
 pub(crate) fn seal(entry: &mut [u8], timestamp_ms: u64, seed: u64) {
     let cost = cost(entry);
     if let Some(header) = entry.get_mut(1..HEADER_BYTES) {
@@ -256,15 +257,16 @@ impl Part {
         self.asks_for(Command::is_script)
     }
 
+    /// True for one that is refused when there is no free space.
+    pub(crate) fn needs_free_space(&self) -> bool {
+        self.commands().iter().any(|command| command.spec.needs_free_space())
+    }
+
     fn asks_for(&self, what: impl Fn(&Command) -> bool) -> bool {
         match self {
             Self::Command(command) => what(command),
             Self::Transaction { commands, .. } => commands.iter().any(what),
-            Self::Once { .. }
-            | Self::Origin { .. }
-            | Self::Housekeep { .. }
-            | Self::Tried { .. }
-            | Self::Attempt { .. } => false,
+            _ => false,
         }
     }
 
@@ -296,7 +298,7 @@ pub(crate) struct Parts<'a> {
 }
 
 impl<'a> Parts<'a> {
-    /// The header's stamp and seed, and the parts after it. `spans` is reused memory.
+    /// The header's timestamp and seed, and the parts after it. `spans` is reused memory.
     pub(crate) fn of_entry(
         bytes: &'a [u8],
         spans: Vec<Span>,
@@ -543,18 +545,24 @@ impl<'a> Parts<'a> {
     }
 }
 
-/// The commands in parts of our own, those inside of transactions counted.
+/// The requests in parts that are known to be well-formed. Each comes with its bytes, which include
+/// the parts that only name it.
+pub(crate) fn requests(bytes: &[u8]) -> impl Iterator<Item = (&[u8], Part)> {
+    let (mut parts, mut start) = (Parts::bare(bytes, Vec::new()), 0);
+    std::iter::from_fn(move || {
+        let is_request = |part: &Part| !matches!(part, Part::Once { .. } | Part::Origin { .. });
+        let part = std::iter::from_fn(|| parts.next().ok()?).find(is_request)?;
+        let end = parts.position();
+        Some((bytes.get(std::mem::replace(&mut start, end)..end)?, part))
+    })
+}
+
+/// The commands in parts of our own. A transaction counts besides its commands.
 pub(crate) fn commands_in(bytes: &[u8]) -> usize {
-    let mut parts = Parts::bare(bytes, Vec::new());
-    let mut count = 0;
-    while let Ok(Some(part)) = parts.next() {
-        count += match part {
-            Part::Command(_) | Part::Attempt { .. } => 1,
-            Part::Transaction { commands, .. } | Part::Tried { commands, .. } => commands.len() + 1,
-            Part::Once { .. } | Part::Origin { .. } | Part::Housekeep { .. } => 0,
-        };
-    }
-    count
+    let is_transaction = |part: &Part| matches!(part, Part::Transaction { .. });
+    requests(bytes)
+        .map(|(_, part)| part.commands().len() + usize::from(is_transaction(&part)))
+        .sum()
 }
 
 /// Checks a peer's parts before they enter the log, because an entry that can't be applied would

@@ -4,8 +4,8 @@ use quorate_api::Status;
 use quorate_api::status::Role;
 use quorate_consensus::{Group, GroupRole};
 
-use crate::memory;
 use crate::replica::Replica;
+use crate::snapshots::Durability;
 use crate::timings::Timings;
 
 impl Replica {
@@ -17,7 +17,7 @@ impl Replica {
             loading: self.is_loading(),
             stopped: self.availability.stopped.clone(),
             leader: self.leader().map_or(0, |leader| leader.0),
-            forwarded: self.forwarded,
+            forwarded: self.writes.forwarded,
             read_rounds: self.reads.rounds,
             reads: self.reads.served,
             ..Status::default()
@@ -84,7 +84,7 @@ impl Replica {
             let why = "the disk is too small for more data: it would be full with the next \
                 snapshot and the log";
             status.read_only = Some(why.to_owned());
-        } else if let Some(waited) = self.storage.stalled_for(self.now()) {
+        } else if let Some(waited) = self.apply_queue.stalled_for(self) {
             let waited = waited.as_secs();
             let why =
                 format!("for {waited} s, what the engine has in memory has not got to the disk");
@@ -103,7 +103,7 @@ impl Replica {
         status.engine_records = engine.records;
         status.engine_payload_bytes = engine.payload_bytes;
         status.engine_memory_bytes = engine.memory_bytes;
-        status.engine_waiting_bytes = memory::waiting_bytes(self.keyspace(), &self.settings);
+        status.engine_waiting_bytes = keyspace.waiting_bytes();
         status.engine_held_bytes = engine.held_bytes;
         status.engine_waiting = engine.reclaimable + keyspace.flushed_keys();
         status.engine_disk_bytes = engine.disk_bytes;
@@ -111,7 +111,7 @@ impl Replica {
         status.engine_flushes = engine.flushes;
         status.engine_runs = engine.runs;
         status.engine_waited_reads = engine.waited_reads;
-        status.cold_reads = self.storage.cold_reads;
+        status.cold_reads = self.reads.deferred.cold;
         status.max_memory_bytes = self.memory_limit;
         let databases = keyspace.databases().into_iter();
         status.databases = databases.map(|row| (row.db, row.keys, row.expiring)).collect();
@@ -129,11 +129,12 @@ impl Replica {
         status.keyspace_misses = counters.misses;
         let mark = self.group.as_ref().and_then(Group::snapshot);
         status.snapshot_index = mark.map_or(0, |mark| mark.index.0);
-        status.snapshot_bytes = self.snapshots.bytes;
-        status.snapshots_made = self.snapshots.made;
-        status.snapshots_installed = self.snapshots.installed;
+        if let Durability::Files(files) = &self.durability {
+            (status.snapshot_bytes, status.snapshots_made) = (files.bytes, files.made);
+        }
+        status.snapshots_installed = self.receiver.installed;
         status.scrubs = self.scrub.done;
         status.scrub_index = self.scrub.finding().map_or(0, |(index, _)| index.0);
-        status.snapshot_arriving = self.snapshots.arriving;
+        status.snapshot_arriving = self.receiver.arriving;
     }
 }

@@ -104,101 +104,53 @@ impl Refusal {
 }
 
 impl Frame {
-    fn tag(&self) -> u8 {
-        match self {
-            Self::Forward { .. } => 1,
-            Self::Refused { .. } => 2,
-            Self::ReadAsk { .. } => 3,
-            Self::ReadAnswer { .. } => 4,
-            Self::TimestampRequest { .. } => 5,
-            Self::Health { .. } => 6,
-            Self::AdminAsk { .. } => 7,
-            Self::AdminAnswer { .. } => 8,
-            Self::Removed => 9,
-            Self::ReadPass { .. } => 10,
-            Self::ReadPassed { .. } => 11,
-            Self::Scrubbed { .. } => 12,
-            Self::Publish { .. } => 13,
-            Self::Subscriptions { .. } => 14,
-            Self::Trying { .. } => 15,
-            Self::Tickets { .. } => 16,
-            Self::UsersAsk { .. } => 17,
-            Self::UsersHave { .. } => 18,
-            Self::Usage { .. } => 24,
-            Self::Ping { .. } => 25,
-            Self::Pong { .. } => 26,
-        }
-    }
-
     /// Appends the bytes that travel.
     pub fn encode(&self, group: GroupId, out: &mut Vec<u8>) {
-        out.push(self.tag());
-        put_varint(out, group.0);
+        let mut head = |tag: u8, numbers: &[u64]| {
+            out.push(tag);
+            put_varint(out, group.0);
+            numbers.iter().for_each(|number| put_varint(out, *number));
+        };
         match self {
-            Self::Forward { term, number, parts } => {
-                put_varint(out, term.0);
-                put_varint(out, *number);
-                out.extend_from_slice(parts);
+            Self::Forward { term, number, .. } => head(1, &[term.0, *number]),
+            Self::Refused { number, why } => head(2, &[*number, why.tag().into()]),
+            Self::ReadAsk { number, lease } => head(3, &[*number, (*lease).into()]),
+            Self::ReadAnswer { number, index, now_ms } => head(4, &[*number, index.0, *now_ms]),
+            Self::TimestampRequest { timestamp_ms } => head(5, &[*timestamp_ms]),
+            &Self::Health { wall_ms, checkpoint, max_memory_bytes, lagging, disk_delay_ms } => {
+                let ((index, digest), lagging) = (checkpoint.unwrap_or_default(), lagging.into());
+                head(6, &[wall_ms, index.0, digest, max_memory_bytes, lagging, disk_delay_ms]);
             }
-            Self::Removed => {}
-            Self::Tickets { message } => message.encode(out),
-            Self::Trying { number } => put_varint(out, *number),
-            Self::UsersAsk { index } | Self::UsersHave { index } => put_varint(out, index.0),
-            Self::ReadPass { number, part } => {
-                put_varint(out, *number);
-                out.extend_from_slice(part);
-            }
-            Self::ReadPassed { number, index, answer } => {
-                put_varint(out, *number);
-                put_varint(out, index.0);
-                out.extend_from_slice(answer);
-            }
-            Self::Ping { sent_ns } | Self::Pong { sent_ns } => put_varint(out, *sent_ns),
-            Self::Usage { applied, bytes, reads } => {
-                put_varint(out, applied.0);
-                put_varint(out, *bytes);
-                put_bytes(out, reads);
-            }
-            Self::Scrubbed { index, hash } => {
-                put_varint(out, index.0);
-                put_varint(out, *hash);
-            }
+            Self::AdminAsk { number, .. } => head(7, &[*number]),
+            Self::AdminAnswer { number, .. } => head(8, &[*number]),
+            Self::Removed => head(9, &[]),
+            Self::ReadPass { number, .. } => head(10, &[*number]),
+            Self::ReadPassed { number, index, .. } => head(11, &[*number, index.0]),
+            Self::Scrubbed { index, hash } => head(12, &[index.0, *hash]),
+            Self::Publish { .. } => head(13, &[]),
+            Self::Subscriptions { is_first, .. } => head(14, &[(*is_first).into()]),
+            Self::Trying { number } => head(15, &[*number]),
+            Self::Tickets { .. } => head(16, &[]),
+            Self::UsersAsk { index } => head(17, &[index.0]),
+            Self::UsersHave { index } => head(18, &[index.0]),
+            Self::Usage { applied, bytes, .. } => head(24, &[applied.0, *bytes]),
+            Self::Ping { sent_ns } => head(25, &[*sent_ns]),
+            Self::Pong { sent_ns } => head(26, &[*sent_ns]),
+        }
+        match self {
+            Self::Forward { parts: rest, .. }
+            | Self::ReadPass { part: rest, .. }
+            | Self::ReadPassed { answer: rest, .. }
+            | Self::Subscriptions { counts: rest, .. } => out.extend_from_slice(rest),
+            Self::AdminAsk { request: bytes, .. }
+            | Self::AdminAnswer { answer: bytes, .. }
+            | Self::Usage { reads: bytes, .. } => put_bytes(out, bytes),
             Self::Publish { message } => {
                 put_topic(out, &message.topic);
                 out.extend_from_slice(&message.payload);
             }
-            Self::Subscriptions { is_first, counts } => {
-                out.push(u8::from(*is_first));
-                out.extend_from_slice(counts);
-            }
-            Self::Refused { number, why } => {
-                put_varint(out, *number);
-                out.push(why.tag());
-            }
-            Self::ReadAsk { number, lease } => {
-                put_varint(out, *number);
-                out.push(u8::from(*lease));
-            }
-            Self::ReadAnswer { number, index, now_ms } => {
-                put_varint(out, *number);
-                put_varint(out, index.0);
-                put_varint(out, *now_ms);
-            }
-            Self::TimestampRequest { timestamp_ms } => put_varint(out, *timestamp_ms),
-            Self::Health { wall_ms, checkpoint, max_memory_bytes, lagging, disk_delay_ms } => {
-                put_varint(out, *wall_ms);
-                let (index, digest) = checkpoint.unwrap_or_default();
-                put_varint(out, index.0);
-                put_varint(out, digest);
-                put_varint(out, *max_memory_bytes);
-                out.push(u8::from(*lagging));
-                put_varint(out, *disk_delay_ms);
-            }
-            Self::AdminAsk { number, request: bytes }
-            | Self::AdminAnswer { number, answer: bytes } => {
-                put_varint(out, *number);
-                put_bytes(out, bytes);
-            }
+            Self::Tickets { message } => message.encode(out),
+            _ => {}
         }
     }
 

@@ -9,14 +9,15 @@ use quorate_engine::EngineError;
 use quorate_env::Lane;
 use quorate_keyspace::{FetchedRecords, Planned, Usage, Victims};
 
-use crate::apply::long_entries::answers::Returned;
-use crate::read::outcome::Answered;
-use crate::read::overtaking::state::WriteSet;
-use crate::scripts::trial::{End, Made};
-use crate::scrub::state::Walk;
+use crate::apply::error::ApplyError;
+use crate::apply::long_entries::Returned;
+use crate::read::deferred::Answered;
+use crate::read::overtaking::WriteSet;
+use crate::scripts::trial::Made;
+use crate::scrub::Walk;
 use crate::snapshots::file::Restored;
-use crate::snapshots::receiving::state::NotTaken;
-use crate::snapshots::sending::state::{ReadPiece, Unreadable};
+use crate::snapshots::receiving::landing::NotTaken;
+use crate::snapshots::source::{ReadPiece, Unreadable};
 
 /// Why an entry's keys are read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -38,30 +39,24 @@ pub(crate) enum Job {
     Checked(Index, Result<(), SnapshotError>),
     /// A piece is on the disk, or was dropped: its payload had this many bytes.
     PieceTaken(usize),
-    Restored(Arrival, Result<Box<Restored>, NotTaken>),
-    ReceiveFailed {
+    /// The transfer of a snapshot has ended.
+    Received {
         from: NodeId,
         transfer: u64,
-        error: NotTaken,
+        restored: Result<(Arrival, Box<Restored>), NotTaken>,
     },
-    Fetched(Fetch, Vec<LogEntry>),
+    /// Old entries for a follower.
+    Fetched(Fetch, Result<Vec<LogEntry>, LogError>),
     EngineWorked,
     /// The read set of the entry at this index.
     KeysRead(Index, FetchedRecords, For),
-    ColdRead {
-        number: u64,
-        now_ms: u64,
-        answered: Result<Box<Answered>, EngineError>,
-    },
+    /// The deferred reads with this number.
+    Read(u64, Result<Answered, EngineError>),
     HousekeepingDue(Result<bool, EngineError>, FetchedRecords),
-    /// The log, read again, is not what was written.
-    LogDamaged(String),
-    /// The segment of the entry at this index is gone.
-    SegmentGone(Fetch, Index),
     /// A trial on the lane has ended.
     Tried {
         number: u64,
-        made: Result<Result<Made, End>, EngineError>,
+        made: Result<Made, ApplyError>,
         fetched: FetchedRecords,
     },
     /// The keys to evict.

@@ -23,8 +23,9 @@ mod jobs;
 mod lanes;
 mod links;
 mod listeners;
+mod local;
 pub mod members;
-mod memory;
+
 pub mod observer;
 mod read;
 mod replica;
@@ -44,15 +45,17 @@ mod write;
 
 pub use apply::error::ApplyError;
 pub use apply::machine::{ClusterState, Machine};
-pub use apply::storage::stop_for_engine;
+
 pub use beginning::fit_log;
 pub use catalog::Catalog;
+pub use effects::Stop;
 pub use jobs::{Jobs, Report};
 pub use lanes::Lanes;
 pub use links::{Payload, Transport};
 pub use listeners::{Inquirer, Listeners};
+pub use local::Local;
 pub use read::follow::Follow;
-pub use replica::{Replica, Start, Stop};
+pub use replica::{Replica, Start};
 pub use session::Pipeline;
 pub use settings::Settings;
 pub use timestamp::Witness;

@@ -112,34 +112,17 @@ fn read_member_without_desired_role(reader: &mut Reader) -> Result<Member, Decod
 impl Note {
     /// The context of a configuration entry.
     pub fn encode(&self) -> Bytes {
-        let mut out = Vec::new();
-        match self {
-            Self::None => out.push(0),
-            Self::Put(node, member) => {
-                out.push(4);
-                put_varint(&mut out, node.0);
-                put_member(&mut out, member);
-            }
-            Self::Gone(node) => {
-                out.push(2);
-                put_varint(&mut out, node.0);
-            }
-            Self::Replace(old, new, member) => {
-                out.push(5);
-                put_varint(&mut out, old.0);
-                put_varint(&mut out, new.0);
-                put_member(&mut out, member);
-            }
-            Self::Succeed(old, new) => {
-                out.push(6);
-                put_varint(&mut out, old.0);
-                put_varint(&mut out, new.0);
-            }
-            Self::Format(format) => {
-                out.push(7);
-                put_varint(&mut out, *format);
-            }
-        }
+        let (tag, numbers, member): (u8, &[u64], _) = match self {
+            Self::None => (0, &[], None),
+            Self::Gone(node) => (2, &[node.0], None),
+            Self::Put(node, member) => (4, &[node.0], Some(member)),
+            Self::Replace(old, new, member) => (5, &[old.0, new.0], Some(member)),
+            Self::Succeed(old, new) => (6, &[old.0, new.0], None),
+            Self::Format(format) => (7, &[*format], None),
+        };
+        let mut out = vec![tag];
+        numbers.iter().for_each(|number| put_varint(&mut out, *number));
+        member.into_iter().for_each(|member| put_member(&mut out, member));
         out.into()
     }
 

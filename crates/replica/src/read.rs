@@ -1,9 +1,206 @@
 //! Reads: when they may be answered, from which state, and on which thread.
+//!
+//! A read waits at the [`barrier`] until its index is applied. Then it runs on the loop, under a
+//! budget. If it exceeds that, or needs a record that is not in memory, it is [`deferred`].
 
 pub(crate) mod barrier;
+pub(crate) mod deferred;
 pub(crate) mod follow;
+pub(crate) mod followers;
 pub(crate) mod forwarded_reads;
-pub(crate) mod long_reads;
 pub(crate) mod outcome;
 pub(crate) mod overtaking;
 pub(crate) mod reads;
+
+use std::time::Duration;
+
+use quorate_api::{Answer, Error};
+use quorate_consensus::planted::{self, Planted};
+use quorate_consensus::{Group, Index};
+use quorate_engine::EngineError;
+use quorate_env::Mono;
+use quorate_keyspace::Read;
+
+use crate::apply::queue::ApplyQueue;
+use crate::availability::rights_changed;
+use crate::effects::Stop;
+use crate::entry::Parts;
+use crate::local::Local;
+use crate::read::outcome::outcome_of;
+use crate::read::reads::{Indexed, ReadBatch, Reads};
+use crate::scripts::Scripts;
+use crate::session::{Retracted, Waiter};
+
+/// One read whose turn has come.
+struct PendingRead<'a> {
+    waiter: Waiter,
+    part: &'a [u8],
+    /// The leader's time at which expiry is judged.
+    now_ms: u64,
+}
+
+impl Reads {
+    /// Executes the reads that need not wait any more; true if there were any.
+    pub(crate) fn serve(
+        &mut self,
+        on: &mut Local,
+        scripts: &mut Scripts,
+        queue: &ApplyQueue,
+    ) -> Result<bool, Stop> {
+        let mut any = false;
+        if let Some((term, batch)) = self.take_leased() {
+            any = true;
+            if term == on.term() && on.may_lead_reads() {
+                if let Some(observer) = &on.observer
+                    && !on.group().is_some_and(Group::is_alone)
+                {
+                    observer.leased(on.node);
+                }
+                let now_ms = on.now_ms();
+                self.execute(on, scripts, batch, now_ms)?;
+            } else {
+                self.gather_leased(batch);
+            }
+        }
+        if let Some(batch) = self.take_immediate() {
+            let now_ms = on.now_ms();
+            self.execute(on, scripts, batch, now_ms)?;
+            any = true;
+        }
+        let applied =
+            if planted::is(Planted::ReadBeforeApplied) { Index(u64::MAX) } else { on.applied() };
+        while let Some(ready) = self.pop_ready(applied, on.keyspace().timestamp_ms()) {
+            self.execute(on, scripts, ready.batch, ready.now_ms)?;
+            any = true;
+        }
+        Ok(self.serve_overtaking(on, scripts, queue)? || any)
+    }
+
+    /// Executes `batch` on the applied state. Expiry is judged at `now_ms`.
+    fn execute(
+        &mut self,
+        on: &mut Local,
+        scripts: &mut Scripts,
+        mut batch: ReadBatch,
+        now_ms: u64,
+    ) -> Result<(), Stop> {
+        let mut parts = Parts::bare(&batch.parts, std::mem::take(&mut self.spans));
+        let (budget, mut scripts_since) = (on.read_budget(), None);
+        for waiter in batch.waiters.drain(..) {
+            let start = parts.position();
+            on.machine.hint(&mut parts);
+            let part = parts.next().map_err(|error| Stop(format!("a read of ours: {error}")))?;
+            let Some(part) = part else { break };
+            let (keyspace, has_scripts) = (on.keyspace(), part.has_scripts());
+            if !keyspace.users().uphold(parts.acl_version()) {
+                self.served += 1;
+                on.answer(waiter, Err(rights_changed()));
+                continue;
+            }
+            let encoded = batch.parts.get(start..parts.position()).unwrap_or_default();
+            let read = PendingRead { waiter, part: encoded, now_ms };
+            if let Some(timestamp_ms) = read.waiter.must_wait() {
+                self.park_read(on, read, timestamp_ms);
+                continue;
+            }
+            if read.waiter.follows_passed(keyspace.applied()) {
+                self.forwarded.push(encoded, read.waiter, batch.since);
+                continue;
+            }
+            let outcome = if has_scripts {
+                let since = *scripts_since.get_or_insert_with(|| on.now());
+                scripts.read(on, (now_ms, since), &budget, (&part, &parts))
+            } else {
+                outcome_of(&part, &budget, |command| {
+                    keyspace.read(&budget, now_ms, command.db, command.spec, parts.args(command))
+                })
+            };
+            match outcome {
+                Ok(outcome) => self.finish(on, read, outcome),
+                Err(EngineError::Deferred(cause)) => {
+                    let scripts =
+                        has_scripts.then(|| scripts.prepare_read(on, parts.acl_version()));
+                    self.deferred.defer(on, read, (cause, batch.since), scripts);
+                }
+                Err(error) => return Err(error.into()),
+            }
+        }
+        self.deferred.start_gathered(on, now_ms);
+        self.spans = parts.into_spans();
+        self.recycle(batch);
+        Ok(())
+    }
+
+    /// Answers a read that has run, unless it has met a key that expired after the last timestamp.
+    /// Such a key is gone for good only when that time is committed: a new leader with a slower
+    /// clock would show it again.
+    #[inline]
+    fn finish(&mut self, on: &mut Local, read: PendingRead<'_>, outcome: Read) {
+        match outcome {
+            Read::Reply(reply) => self.answer_read(on, read, Ok(reply)),
+            Read::NeedsTimestamp(timestamp_ms) => {
+                self.park_read(on, read, timestamp_ms);
+                on.want_timestamp(timestamp_ms);
+            }
+        }
+    }
+
+    #[inline]
+    fn answer_read(&mut self, on: &mut Local, read: PendingRead<'_>, answer: Answer) {
+        self.served += 1;
+        read.waiter.keep_part(read.now_ms, read.part);
+        on.answer(read.waiter, answer);
+    }
+
+    /// Executes a read again when `timestamp_ms` is applied, and then the later ones of its
+    /// session.
+    fn park_read(&mut self, on: &Local, read: PendingRead<'_>, timestamp_ms: u64) {
+        let PendingRead { waiter, part, now_ms } = read;
+        let (later, index, now_ms) =
+            (waiter.park(timestamp_ms), Index(0), now_ms.max(timestamp_ms));
+        let is_same = |last: &&mut Indexed| {
+            (last.index, last.timestamp_ms, last.now_ms) == (index, timestamp_ms, now_ms)
+        };
+        if let Some(last) = self.indexed.back_mut().filter(is_same) {
+            last.batch.push(|| on.now(), waiter, |out| out.extend_from_slice(part));
+        } else {
+            let batch = ReadBatch::of(waiter, part, on.now());
+            self.indexed.push_back(Indexed {
+                index,
+                timestamp_ms,
+                now_ms,
+                batch,
+                is_judged: false,
+            });
+        }
+        for Retracted { waiter, now_ms, part, answer } in later {
+            on.free(Box::new(answer.0));
+            self.park_read(on, PendingRead { waiter, part: &part, now_ms }, timestamp_ms);
+        }
+    }
+
+    /// On each tick: fails overdue reads, and asks again for what may be lost.
+    pub(crate) fn on_tick(&mut self, on: &mut Local) {
+        if let Some(limit) = on.now().0.checked_sub(on.patience()) {
+            for batch in self.take_overdue(Mono(limit)) {
+                on.answer_all(batch.waiters, &on.no_leader());
+            }
+        }
+        self.deferred.on_tick(on);
+        self.forwarded.on_tick(on);
+        self.repeat_question(on);
+        // The leader that was asked for a timestamp may be gone.
+        let wanted = self.indexed.iter().map(|one| one.timestamp_ms).max().unwrap_or(0);
+        if wanted > on.keyspace().timestamp_ms() {
+            on.want_timestamp(wanted);
+        }
+    }
+
+    /// This node has stopped.
+    pub(crate) fn fail_all(&mut self, on: &mut Local, error: &Error) {
+        let waiting = self.take_overdue(Mono(Duration::MAX));
+        for batch in waiting.into_iter().chain(self.deferred.take_all()) {
+            on.answer_all(batch.waiters, error);
+        }
+    }
+}

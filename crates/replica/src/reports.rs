@@ -1,95 +1,102 @@
 //! Passes the results of jobs to the code that waits for them.
 
-use quorate_consensus::log::LogError;
-use quorate_consensus::{Fetch, Index};
+use quorate_consensus::Fetch;
+use quorate_consensus::log::{LogEntry, LogError};
 
-use crate::effects::Effect;
+use crate::effects::{Effect, Stop};
 use crate::jobs::{Job, Report};
-use crate::replica::{Replica, Stop};
+use crate::replica::Replica;
 
 impl Replica {
     /// Takes the result of a job.
     pub fn take_report(&mut self, Report(job): Report) -> Result<(), Stop> {
+        let Self { local: on, writes, durability, scrub, .. } = self;
         match job {
-            Job::Made(mark, result) => self.snapshot_made(&mark, result)?,
-            Job::Piece { transfer, piece } => self.piece_read(transfer, piece),
-            Job::Restored(arrival, restored) => self.restored(&arrival, restored),
-            Job::ReceiveFailed { from, transfer, error } => {
-                self.not_taken(from, transfer, &error);
+            Job::Made(mark, result) => {
+                durability.files().map_or(Ok(()), |files| files.written(on, &mark, result))?;
             }
-            Job::Checked(index, checked) => self.snapshot_checked(index, checked),
+            Job::Checked(index, checked) => {
+                if let Some(files) = durability.files() {
+                    files.checked(on, index, checked);
+                }
+            }
+            Job::Piece { transfer, piece } => {
+                self.sender.piece_read(on, durability, scrub, transfer, piece)
+            }
+            Job::Received { from, transfer, restored } => {
+                self.receiver.received(on, durability, (from, transfer), restored)
+            }
             Job::EngineWorked => self.engine_worked()?,
-            Job::KeysRead(index, fetched, purpose) => self.keys_read(index, fetched, purpose),
-            Job::ColdRead { number, now_ms, answered } => {
-                self.cold_read(number, now_ms, answered)?;
-                self.long_read_ended(number);
+            Job::KeysRead(index, fetched, purpose) => {
+                self.apply_queue.keys_read(on, index, fetched, purpose)
             }
-            Job::HousekeepingDue(due, fetched) => self.told_whether_due(due, fetched)?,
+            Job::Read(number, answered) => self.reads.came_back(on, number, answered?),
+            Job::HousekeepingDue(due, fetched) => {
+                on.machine.keyspace_mut().admit(fetched);
+                self.cleanup.told(on, due?);
+            }
             Job::Tried { number, made, fetched } => {
-                self.machine.keyspace_mut().admit(fetched);
-                if let Some(outcome) = self.with_scripts(|it, on| it.tried(on, number, made)) {
+                on.machine.keyspace_mut().admit(fetched);
+                if let Some(outcome) = self.scripts.tried(on, number, made) {
                     self.end_trial(outcome)?;
                 }
             }
-            Job::Victims(chosen) => self.victims_chosen(chosen)?,
-            Job::UsageGrown(grown, old) => self.usage_grown(*grown, old),
+            Job::Victims(chosen) => self.eviction.victims_chosen(on, chosen?),
+            Job::UsageGrown(grown, old) => self.eviction.usage_grown(on, *grown, old),
             Job::AppliedOnLane(returned) => self.applied_on_lane(*returned)?,
-            Job::WriteSet(set) => self.write_set_known(set)?,
+            Job::WriteSet(set) => self.reads.write_set_known(set?),
             Job::SourcesRead(number, fetched) => {
-                self.with_staging(|staging, on| staging.sources_read(on, number, fetched));
+                self.staging.sources_read(on, writes, number, fetched)
             }
-            Job::Planned(object, plan) => {
-                self.with_staging(|staging, on| staging.planned(on, object, plan))?;
-            }
-            Job::ContentScrubbed(walk, more) => self.content_scrubbed(walk, more),
-            Job::LogScrubbed(read) => self.log_scrubbed(read),
-            Job::PieceTaken(bytes) => self.effects.push(Effect::PieceTaken(bytes)),
-            // Stop: the next start finds the damage too, and fetches the state from the others. A
-            // leader without these entries would block a follower for ever.
-            Job::LogDamaged(what) => return Err(Stop(what)),
-            Job::SegmentGone(fetch, index) => self.segment_gone(fetch, index)?,
-            Job::Fetched(fetch, entries) => {
-                if let Some(group) = &mut self.group {
-                    group.fetched(fetch, &entries);
+            Job::Planned(object, plan) => self.staging.planned(on, writes, object, plan)?,
+            Job::ContentScrubbed(walk, more) => {
+                let is_complete = matches!(more, Ok(false));
+                scrub.content_scrubbed(on, walk, more);
+                if is_complete {
+                    self.compare_content();
                 }
             }
+            Job::LogScrubbed(read) => scrub.log_scrubbed(on, durability, read),
+            Job::PieceTaken(bytes) => on.effects.push(Effect::PieceTaken(bytes)),
+            Job::Fetched(fetch, read) => self.fetched(fetch, read)?,
         }
         Ok(())
     }
 
-    /// A segment was missing when its entries were read. Either the log was cut meanwhile, or it is
-    /// damaged. A leader without these entries would block a follower for ever.
-    fn segment_gone(&mut self, fetch: Fetch, index: Index) -> Result<(), Stop> {
-        if self.log.borrow().first_index(self.id) <= index {
-            return Err(Stop(format!(
+    /// Old entries were read. If they are damaged, this node stops: it would block a follower for
+    /// ever. Its next start finds the damage too, and fetches the state from the others.
+    fn fetched(&mut self, fetch: Fetch, read: Result<Vec<LogEntry>, LogError>) -> Result<(), Stop> {
+        let entries = read.or_else(|error| match error {
+            // The log was cut meanwhile.
+            LogError::Purged { index, .. } if self.log.borrow().first_index(self.id) > index => {
+                Ok(Vec::new())
+            }
+            LogError::Purged { index, .. } => Err(Stop(format!(
                 "the segment of the log that holds entry {index} has vanished; the next start \
                  fetches the state from the other members"
-            )));
-        }
-        if let Some(group) = &mut self.group {
-            group.fetched(fetch, &[]);
+            ))),
+            error if error.is_damage() => Err(Stop(error.to_string())),
+            error => {
+                tracing::error!(%error, "old entries can't be read");
+                Ok(Vec::new())
+            }
+        })?;
+        if let Some(group) = &mut self.local.group {
+            group.fetched(fetch, &entries);
         }
         Ok(())
     }
 
     /// Old entries for followers are read on the lane.
     pub fn start_fetches(&mut self) -> bool {
-        let Some(group) = &mut self.group else { return false };
+        let Some(group) = &mut self.local.group else { return false };
         let fetches = group.take_fetches();
         let any = !fetches.is_empty();
         for fetch in fetches {
             let reader = self.log.borrow().reader(self.id, fetch.low, fetch.high, fetch.bytes_max);
             match reader {
                 Ok(reader) => {
-                    let read = move || match reader.read() {
-                        Ok(entries) => Job::Fetched(fetch, entries),
-                        Err(LogError::Purged { index, .. }) => Job::SegmentGone(fetch, index),
-                        Err(error) if error.is_damage() => Job::LogDamaged(error.to_string()),
-                        Err(error) => {
-                            tracing::error!(%error, "old entries can't be read");
-                            Job::Fetched(fetch, Vec::new())
-                        }
-                    };
+                    let read = move || Job::Fetched(fetch, reader.read());
                     self.jobs.run(&*self.lanes.old_entries, read);
                 }
                 Err(error) => tracing::warn!(%error, "old entries can't be read"),

@@ -12,32 +12,44 @@ mod code;
 mod context;
 mod node;
 mod proposing;
-mod reads;
+pub(crate) mod reads;
 mod running_functions;
-pub(crate) mod state;
+
 pub(crate) mod trial;
 
-use quorate_consensus::Group;
-use quorate_env::Env;
+use std::cell::Cell;
+
+use quorate_api::limits::VALUE_BYTES_MAX;
+use quorate_script::{Interpreter, Limits};
+
+use self::proposing::Trying;
+use crate::scripts::node::Shared;
 
 pub(crate) use self::node::is_read_only;
 pub(crate) use self::proposing::Outcome;
-use crate::apply::machine::Machine;
-use crate::jobs::Jobs;
-use crate::lanes::Lanes;
-use crate::listeners::Listeners;
-use crate::settings::Settings;
 
-/// The other parts that scripts read or change.
-pub(crate) struct Borrowed<'a> {
-    pub(crate) env: &'a Env,
-    pub(crate) settings: &'a Settings,
-    /// The smallest memory limit of all members.
-    pub(crate) memory_limit: u64,
-    pub(crate) group: Option<&'a Group>,
-    pub(crate) listeners: &'a dyn Listeners,
-    pub(crate) jobs: &'a Jobs,
-    pub(crate) lanes: &'a Lanes,
-    /// Scripts leave no writes in it.
-    pub(crate) machine: &'a mut Machine,
+/// The Lua VM of a replica, and the trial that is under way.
+#[derive(Default)]
+pub(crate) struct Scripts {
+    /// The loop's Lua VM, made for its first script.
+    lua: Option<Interpreter>,
+    pub(crate) shared: Shared,
+    trying: Option<Trying>,
+    next_number: u64,
+    /// The time that the last script was told.
+    time_us: Cell<u64>,
+}
+
+/// The limits of a script on a node that has `max_memory_bytes` for its data. Up to three run at a
+/// time, and each must be able to pass the largest value on, which takes a copy of it.
+pub(crate) fn limits(max_memory_bytes: u64) -> Limits {
+    let share = usize::try_from(max_memory_bytes / 8).unwrap_or(usize::MAX);
+    Limits { memory_bytes: share.clamp(3 * VALUE_BYTES_MAX, Limits::default().memory_bytes) }
+}
+
+impl Scripts {
+    /// True while a lane tries an entry out: nothing else may enter the log.
+    pub(crate) fn is_trying(&self) -> bool {
+        self.trying.is_some()
+    }
 }

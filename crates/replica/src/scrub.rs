@@ -5,11 +5,9 @@
 //! state at the same entry, hash all records, and compare. A member that differs stops
 //! ([`crate::divergence`]). Then each reads its own log and snapshot again.
 //!
-//! That entry is the first whose stamp is in a new day. The cluster's id decides when its days
+//! That entry is the first whose timestamp is in a new day. The cluster's id decides when its days
 //! begin, so that clusters on one machine do not scrub together. An idle leader proposes an entry
 //! for it. The work is done in one small step per tick, on a lane with low priority.
-
-pub(crate) mod state;
 
 use std::time::Duration;
 
@@ -17,43 +15,99 @@ use quorate_consensus::Index;
 use quorate_consensus::log::{LogEntry, LogError};
 use quorate_consensus::peers::{ClusterId, LinkKind};
 use quorate_engine::EngineError;
+use quorate_env::Mono;
 use quorate_keyspace::snapshot::Export;
 use xxhash_rust::xxh3::Xxh3Default;
 
+use crate::effects::Stop;
 use crate::frames::Frame;
 use crate::jobs::Job;
-use crate::replica::{Replica, Stop};
-use crate::scrub::state::{Finding, STEP_BYTES, Stage, Walk};
+use crate::local::Local;
+use crate::snapshots::Durability;
 
 /// How long the result is reported, so that slower members can compare.
 const TOLD: Duration = Duration::from_secs(3600);
 
-/// Whether a day of the cluster ends between two stamps. A cluster's first stamp ends none.
+/// Bytes that one step reads, so that a scrub takes a small share of each tick.
+const STEP_BYTES: usize = 1024 * 1024;
+
+/// A walk through the content of a view.
+pub(crate) struct Walk {
+    index: Index,
+    export: Export,
+    hash: Xxh3Default,
+    piece: Vec<u8>,
+}
+
+impl Walk {
+    /// True when more is left.
+    fn step(&mut self) -> Result<bool, EngineError> {
+        self.piece.clear();
+        let more = self.export.next(STEP_BYTES, &mut self.piece)?;
+        self.hash.update(&self.piece);
+        Ok(more)
+    }
+}
+
+/// The stage of a scrub.
+#[derive(Default)]
+enum Stage {
+    #[default]
+    Idle,
+    /// The content; `None` while a step is on its way.
+    Content(Option<Box<Walk>>),
+    /// The log, from `next` to before `end`.
+    Log { next: Index, end: Index, reading: bool },
+}
+
+/// The result of a scrub.
+#[derive(Clone, Copy, Debug)]
+struct Finding {
+    index: Index,
+    hash: u64,
+    at: Mono,
+}
+
+/// All work on scrubs.
+#[derive(Default)]
+pub(crate) struct Scrub {
+    stage: Stage,
+    finding: Option<Finding>,
+    /// Damage that was found. The node stops when the others can do without it.
+    damage: Option<String>,
+    pub(crate) done: u64,
+}
+
+/// Whether a day of the cluster ends between two timestamps. A cluster's first timestamp ends none.
 fn day_ends(every: Duration, cluster: ClusterId, before_ms: u64, after_ms: u64) -> bool {
     let every_ms = u64::try_from(every.as_millis()).unwrap_or(u64::MAX).max(1);
     let day_of = |timestamp_ms: u64| timestamp_ms.saturating_add(cluster.0 % every_ms) / every_ms;
     before_ms != 0 && day_of(before_ms) != day_of(after_ms)
 }
 
-impl Replica {
-    /// Whether an entry with the time `now_ms` would begin a scrub.
-    pub(crate) fn is_scrub_due(&self, now_ms: u64) -> bool {
-        let before_ms = self.machine.keyspace().timestamp_ms();
-        day_ends(self.settings.scrub_every, self.cluster, before_ms, now_ms)
+/// Whether an entry with the time `now_ms` would begin a scrub.
+pub(crate) fn is_scrub_due(on: &Local, now_ms: u64) -> bool {
+    day_ends(on.settings.scrub_every, on.cluster, on.keyspace().timestamp_ms(), now_ms)
+}
+
+impl Scrub {
+    /// The hash over all records, at the index where this node took it last.
+    pub(crate) fn finding(&self) -> Option<(Index, u64)> {
+        self.finding.map(|finding| (finding.index, finding.hash))
     }
 
     /// The entry just applied has advanced the state's time from `before_ms`. If a scrub is still
     /// running, the new day gets none.
-    pub(crate) fn begin_scrub_if_due(&mut self, before_ms: u64) {
-        let keyspace = self.machine.keyspace();
-        let (every, cluster) = (self.settings.scrub_every, self.cluster);
-        if !matches!(self.scrub.stage, Stage::Idle)
+    pub(crate) fn begin_if_due(&mut self, on: &Local, before_ms: u64) {
+        let keyspace = on.keyspace();
+        let (every, cluster) = (on.settings.scrub_every, on.cluster);
+        if !matches!(self.stage, Stage::Idle)
             || !day_ends(every, cluster, before_ms, keyspace.timestamp_ms())
         {
             return;
         }
-        self.scrub.stage = Stage::Content(Some(Box::new(Walk {
-            index: self.machine.applied(),
+        self.stage = Stage::Content(Some(Box::new(Walk {
+            index: on.applied(),
             export: Export::new(keyspace.view()),
             hash: Xxh3Default::new(),
             piece: Vec::with_capacity(STEP_BYTES),
@@ -61,77 +115,85 @@ impl Replica {
     }
 
     /// On each tick: starts the next step, and acts on damage that was found.
-    pub(crate) fn tick_scrub(&mut self) -> Result<(), Stop> {
-        self.step_scrub();
-        match self.scrub.damage.take() {
-            Some(damage) if self.can_be_spared() => Err(Stop(damage)),
+    pub(crate) fn on_tick(&mut self, on: &Local, durability: &mut Durability) -> Result<(), Stop> {
+        self.step(on, durability);
+        match self.damage.take() {
+            Some(damage) if can_be_spared(on) => Err(Stop(damage)),
             damage => {
-                self.scrub.damage = damage;
+                self.damage = damage;
                 Ok(())
             }
         }
     }
 
-    fn step_scrub(&mut self) {
-        match &mut self.scrub.stage {
+    fn step(&mut self, on: &Local, durability: &mut Durability) {
+        match &mut self.stage {
             Stage::Content(walk) => {
                 let Some(mut walk) = walk.take() else { return };
                 let step = move || {
                     let more = walk.step();
                     Job::ContentScrubbed(walk, more)
                 };
-                self.jobs.run(&*self.lanes.scrub, step);
+                on.jobs.run(&*on.lanes.scrub, step);
             }
             Stage::Log { next, end, reading } if !*reading => {
-                let log = self.log.borrow();
-                let low = (*next).max(log.first_index(self.id));
+                let log = on.log.borrow();
+                let low = (*next).max(log.first_index(on.id));
                 let bytes_max = u64::try_from(STEP_BYTES).unwrap_or(u64::MAX);
                 // No durable entries are left to check.
                 let Some(reader) =
-                    (low < *end).then(|| log.reader(self.id, low, *end, bytes_max).ok()).flatten()
+                    (low < *end).then(|| log.reader(on.id, low, *end, bytes_max).ok()).flatten()
                 else {
                     drop(log);
-                    return self.scrub_over();
+                    return self.scrub_over(on, durability);
                 };
                 *reading = true;
                 let read = move || Job::LogScrubbed(reader.read());
-                self.jobs.run(&*self.lanes.scrub, read);
+                on.jobs.run(&*on.lanes.scrub, read);
             }
             Stage::Log { .. } | Stage::Idle => {}
         }
     }
 
-    fn scrub_over(&mut self) {
-        self.scrub.stage = Stage::Idle;
-        self.scrub.done += 1;
-        self.check_own_snapshot();
-        let index = self.scrub.finding.map_or(0, |finding| finding.index.0);
-        tracing::info!(node = self.name, index, "scrubbed");
+    fn scrub_over(&mut self, on: &Local, durability: &mut Durability) {
+        self.stage = Stage::Idle;
+        self.done += 1;
+        durability.check(on);
+        let index = self.finding.map_or(0, |finding| finding.index.0);
+        tracing::info!(node = on.name, index, "scrubbed");
     }
 
     /// A part of the content was read.
-    pub(crate) fn content_scrubbed(&mut self, walk: Box<Walk>, more: Result<bool, EngineError>) {
+    pub(crate) fn content_scrubbed(
+        &mut self,
+        on: &Local,
+        walk: Box<Walk>,
+        more: Result<bool, EngineError>,
+    ) {
         match more {
-            Ok(true) => self.scrub.stage = Stage::Content(Some(walk)),
+            Ok(true) => self.stage = Stage::Content(Some(walk)),
             Ok(false) => {
                 let hash = walk.hash.digest();
-                let finding = Finding { index: walk.index, hash, at: self.now() };
-                self.scrub.finding = Some(finding);
-                self.scrub.stage =
-                    Stage::Log { next: Index(1), end: walk.index.next(), reading: false };
-                self.tell_finding();
-                self.compare_content();
+                let finding = Finding { index: walk.index, hash, at: on.now() };
+                self.finding = Some(finding);
+                self.stage = Stage::Log { next: Index(1), end: walk.index.next(), reading: false };
+                self.tell_finding(on);
             }
             Err(error) => {
-                self.scrub.stage = Stage::Idle;
-                self.found_damage(crate::apply::storage::stop_for_engine(&error).0);
+                self.stage = Stage::Idle;
+                self.found_damage(on, Stop::from(error).0);
             }
         }
     }
 
     /// A part of the log was read.
-    pub(crate) fn log_scrubbed(&mut self, read: Result<Vec<LogEntry>, LogError>) {
-        let Stage::Log { next, reading, .. } = &mut self.scrub.stage else { return };
+    pub(crate) fn log_scrubbed(
+        &mut self,
+        on: &Local,
+        durability: &mut Durability,
+        read: Result<Vec<LogEntry>, LogError>,
+    ) {
+        let Stage::Log { next, reading, .. } = &mut self.stage else { return };
         *reading = false;
         let wrong = match read {
             Ok(entries) => match entries.last() {
@@ -139,63 +201,61 @@ impl Replica {
                     *next = last.index.next();
                     return;
                 }
-                None => return self.scrub_over(),
+                None => return self.scrub_over(on, durability),
             },
             // The segment was cut off meanwhile, which is normal, or it has vanished.
-            Err(LogError::Purged { index, .. })
-                if self.log.borrow().first_index(self.id) > index =>
-            {
+            Err(LogError::Purged { index, .. }) if on.log.borrow().first_index(on.id) > index => {
                 return;
             }
             Err(error) => error,
         };
         if wrong.is_damage() || matches!(wrong, LogError::Purged { .. }) {
-            self.scrub.stage = Stage::Idle;
-            self.found_damage(wrong.to_string());
+            self.stage = Stage::Idle;
+            self.found_damage(on, wrong.to_string());
         } else {
             tracing::warn!(error = %wrong, "the log can't be read again now");
-            self.scrub_over();
+            self.scrub_over(on, durability);
         }
     }
 
     /// A scrub, a backup or a snapshot transfer has found damage. Clients are safe, because their
     /// reads check the bytes too. So this node waits with stopping until the majority can do
     /// without it.
-    pub fn found_damage(&mut self, what: String) {
-        if self.scrub.damage.is_some() {
+    pub(crate) fn found_damage(&mut self, on: &Local, what: String) {
+        if self.damage.is_some() {
             return;
         }
         tracing::error!(
-            node = self.name,
+            node = on.name,
             what,
             "damage was found. This node stops as soon as all other voters can be reached; its \
              next start fetches the state from them. Alone, it goes on: take a backup now \
              (`quorate backup create`)"
         );
-        self.scrub.damage = Some(what);
-    }
-
-    fn can_be_spared(&self) -> bool {
-        let Some(group) = &self.group else { return false };
-        let own = self.node;
-        let voters = group.configuration().voters;
-        let mut others = voters.iter().filter(|voter| **voter != own).peekable();
-        others.peek().is_some() && others.all(|voter| self.is_reachable(*voter))
+        self.damage = Some(what);
     }
 
     /// Tells the others what this node has found, as long as they may need it.
-    pub fn tell_finding(&self) {
-        let Some(Finding { index, hash, at }) = self.scrub.finding else { return };
-        let Some(group) = &self.group else { return };
-        if self.now().since(at) > TOLD {
+    pub(crate) fn tell_finding(&self, on: &Local) {
+        let Some(Finding { index, hash, at }) = self.finding else { return };
+        let Some(group) = &on.group else { return };
+        if on.now().since(at) > TOLD {
             return;
         }
         let frame = Frame::Scrubbed { index, hash };
-        let own = self.node;
+        let own = on.node;
         for node in group.configuration().members().into_iter().filter(|node| *node != own) {
-            self.send_frame(node, LinkKind::Control, &frame);
+            on.send_frame(node, LinkKind::Control, &frame);
         }
     }
+}
+
+fn can_be_spared(on: &Local) -> bool {
+    let Some(group) = &on.group else { return false };
+    let own = on.node;
+    let voters = group.configuration().voters;
+    let mut others = voters.iter().filter(|voter| **voter != own).peekable();
+    others.peek().is_some() && others.all(|voter| on.is_reachable(*voter))
 }
 
 #[cfg(test)]
@@ -209,7 +269,7 @@ mod tests {
     fn a_day_ends_once_for_all_members_and_not_with_the_first_stamp() {
         let ends =
             |cluster, before_ms, after_ms| day_ends(DAY, ClusterId(cluster), before_ms, after_ms);
-        assert!(!ends(0, 0, 20_000 * DAY_MS), "the first stamp");
+        assert!(!ends(0, 0, 20_000 * DAY_MS), "the first timestamp");
         assert!(!ends(0, DAY_MS, 2 * DAY_MS - 1));
         assert!(ends(0, 2 * DAY_MS - 1, 2 * DAY_MS));
         assert!(ends(0, DAY_MS, 9 * DAY_MS), "days without an entry count once");

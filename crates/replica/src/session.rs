@@ -19,6 +19,7 @@ use quorate_api::{Answer, Consistency, Error, Reply};
 pub(crate) use quorate_keyspace::reply_size::bytes_of;
 
 use self::read_order::ReadOrder;
+pub(crate) use self::read_order::Retracted;
 
 /// A command that waits for the session's earlier ones, encoded as a part.
 #[derive(Debug)]
@@ -469,9 +470,8 @@ impl Waiter {
     }
 
     /// Sets the size of the answer, so that it need not be computed on the loop.
-    pub(crate) fn with_weight(mut self, bytes: usize) -> Self {
+    pub(crate) fn set_weight(&mut self, bytes: usize) {
         self.weight = Some(bytes);
-        self
     }
 
     pub(crate) fn kind(&self) -> CommandKind {

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use quorate_api::{Consistency, EvictionPolicy};
 use quorate_consensus::Pace;
-use quorate_engine::{EngineFactory, EngineKind};
+use quorate_engine::EngineFactory;
 
 /// See the module.
 #[derive(Clone, Debug)]
@@ -38,11 +38,6 @@ pub struct Settings {
 }
 
 impl Settings {
-    /// True when the engine keeps its data itself; otherwise snapshots and the log do.
-    pub(crate) fn is_on_disk(&self) -> bool {
-        self.factory.kind() == EngineKind::Disk
-    }
-
     /// Bytes of entries kept after a snapshot, at most: a few large values must not fill the disk.
     pub(crate) fn bytes_kept(&self) -> u64 {
         (self.snapshot_log_bytes / 4).max(1024 * 1024)

@@ -1,13 +1,13 @@
 //! The leader's clock: Unix milliseconds that never go backwards and never jump.
 //!
-//! Expiry is judged by stamps alone. A new leader starts from the highest stamp in its log, or from
-//! its wall clock where that is later; from then on stamps follow *monotonic* time that counts
-//! sleep, up to [`SLEW_PERCENT`] faster or slower to close in on the wall clock. So an operator who
-//! sets the clock ahead by an hour does not expire an hour's worth of keys at once.
+//! Expiry is judged by timestamps alone. A new leader starts from the highest timestamp in its log,
+//! or from its wall clock where that is later; from then on timestamps follow *monotonic* time that
+//! counts sleep, up to [`SLEW_PERCENT`] faster or slower to close in on the wall clock. So an
+//! operator who sets the clock ahead by an hour does not expire an hour's worth of keys at once.
 //!
 //! A virtual machine that was paused looks the same: its clocks stood still, and then the wall
 //! clock jumps ahead. But a clock that was set wrong is usually corrected soon. So a wall clock
-//! that has run steadily for long enough is trusted, and stamps catch up faster
+//! that has run steadily for long enough is trusted, and timestamps catch up faster
 //! ([`TRUSTED_PERCENT`]). It is trusted sooner if a majority of several machines agrees with it.
 //!
 //! The clock can also jump between the election and the first entry of the term. So a new leader
@@ -18,9 +18,9 @@ use std::time::Duration;
 use quorate_consensus::planted::{self, Planted};
 use quorate_env::{Clock, Mono};
 
-/// How much faster or slower than monotonic time stamps may run.
+/// How much faster or slower than monotonic time timestamps may run.
 const SLEW_PERCENT: u64 = 10;
-/// How much faster stamps run towards a trusted wall clock.
+/// How much faster timestamps run towards a trusted wall clock.
 const TRUSTED_PERCENT: u64 = 900;
 /// After a larger jump between two readings, a wall clock must earn trust again.
 const STEADY_MS: u64 = 1_000;
@@ -82,7 +82,7 @@ impl TimestampClock {
         self.near = Some(WallReading { wall_ms, at: now, steady_since, is_trusted });
     }
 
-    /// Starts a leader's term: `highest_ms` is the highest stamp of its log.
+    /// Starts a leader's term: `highest_ms` is the highest timestamp of its log.
     pub(crate) fn lead_from(&mut self, highest_ms: u64, clock: &dyn Clock) {
         self.read_at = clock.boottime();
         let wall_us = clock.wall_ms().saturating_mul(1000);
@@ -123,7 +123,7 @@ impl TimestampClock {
     }
 }
 
-/// The lowest and highest value at `now` of a stamp that was `from_us` at `since`. It may run
+/// The lowest and highest value at `now` of a timestamp that was `from_us` at `since`. It may run
 /// `faster` percent faster than real time.
 fn followed(from_us: u64, since: Mono, now: Mono, faster: u64) -> (u64, u64) {
     let passed_us = u64::try_from(now.since(since).as_micros()).unwrap_or(u64::MAX);
@@ -231,7 +231,7 @@ mod tests {
     }
 
     /// Leads for `minutes` with a wall clock that was set ahead by `ahead_ms` at the beginning, and
-    /// is looked at every second. By how much it is ahead of the stamps then.
+    /// is looked at every second. By how much it is ahead of the timestamps then.
     fn left_after(minutes: u64, ahead_ms: u64, witness: Witness) -> i64 {
         let (hands, mut timestamps) = (Hands::default(), TimestampClock::default());
         set(&hands, 0, 1_000_000);

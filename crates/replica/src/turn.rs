@@ -5,7 +5,7 @@
 
 use quorate_keyspace::{Budget, Spent};
 
-use crate::replica::Replica;
+use crate::local::Local;
 
 /// A turn ends after this much: a few milliseconds of work that nobody expected, or some more of
 /// work that clients have sent.
@@ -15,7 +15,7 @@ const TURN: Spent = Spent { records: 64 * 1024, excess: 8 * 1024 };
 /// a trial, and each may be overdrawn by the copy of one value. Pub/sub has its own, too.
 pub const TURN_MAX: Spent = Spent { records: 2 * 1024 * 1024, excess: 64 * 1024 };
 
-impl Replica {
+impl Local {
     /// The work of this turn so far, and of what connections have handed in before it.
     pub(crate) fn spent_in_turn(&self) -> Spent {
         let mut spent = self.spent_before_swap;
@@ -41,18 +41,5 @@ impl Replica {
     /// The machine is about to be replaced by another, which has counted its own work.
     pub(crate) fn note_spent(&mut self) {
         self.spent_before_swap += self.machine.keyspace_mut().take_spent();
-    }
-
-    /// Ends a turn. True if it was spent, so that work may be left for the next one. The observer
-    /// also hears of the work that the node has done `besides`.
-    pub fn end_turn(&mut self, besides: impl FnOnce() -> Spent) -> bool {
-        let was_spent = self.is_turn_spent();
-        self.note_spent();
-        let mut spent = std::mem::take(&mut self.spent_before_swap);
-        if let Some(observer) = &self.observer {
-            spent += besides();
-            observer.turned(self.node, spent);
-        }
-        was_spent
     }
 }

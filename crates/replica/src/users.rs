@@ -1,8 +1,6 @@
 //! Users on this node: commands name the rights under which they were checked, front-ends hear of
 //! changes, and a change is answered when all members have it (`docs/decisions/0025`).
 
-pub(crate) mod state;
-
 use std::collections::BTreeSet;
 use std::rc::Rc;
 use std::time::Duration;
@@ -10,14 +8,14 @@ use std::time::Duration;
 use quorate_api::Reply;
 use quorate_api::acl::{AclVersion, DEFAULT_USER, Roster};
 use quorate_consensus::peers::LinkKind;
-use quorate_consensus::{GroupRole, Index, NodeId};
+use quorate_consensus::{Index, NodeId};
+use quorate_env::Mono;
 use quorate_keyspace::Keyspace;
 use xxhash_rust::xxh3::xxh3_64;
 
 use crate::frames::Frame;
-use crate::replica::Replica;
+use crate::local::Local;
 use crate::session::{Pipeline, Waiter};
-use crate::users::state::Spreading;
 
 /// How long a change waits for reachable members to confirm that they have applied it.
 const SPREAD_TIME: Duration = Duration::from_secs(5);
@@ -53,28 +51,50 @@ impl Mark {
     }
 }
 
-impl Replica {
-    /// The users as they are applied by now.
-    pub fn roster(&self) -> Rc<Roster> {
-        self.users.roster.follow(self.machine.keyspace().users());
-        Rc::clone(&self.users.roster)
-    }
+/// A change that this node's client has made, and not all members have applied.
+#[derive(Debug)]
+struct Spreading {
+    waiter: Waiter,
+    reply: Reply,
+    index: Index,
+    missing: BTreeSet<NodeId>,
+    until: Mono,
+}
 
+/// Changes of users that are on their way to all members.
+#[derive(Debug, Default)]
+pub(crate) struct UserChanges {
+    /// For this node's front-ends.
+    pub(crate) roster: Rc<Roster>,
+    spreading: Vec<Spreading>,
+    /// Members that want to hear when this node has applied an entry.
+    asked: Vec<(NodeId, Index)>,
+}
+
+impl UserChanges {
     /// Delays the answers to changes of users until all reachable members have applied them.
     /// `None`: the entry has changed no user.
-    pub(crate) fn spread_users(&mut self, index: Index, changes: Option<Vec<(Waiter, Reply)>>) {
+    pub(crate) fn spread(
+        &mut self,
+        on: &mut Local,
+        index: Index,
+        changes: Option<Vec<(Waiter, Reply)>>,
+    ) {
         let Some(changes) = changes else { return };
-        self.hurry_users(index);
+        // The others must hear of the commit at once, because the change waits for them.
+        if on.is_elected() {
+            for node in on.others().collect::<Vec<_>>() {
+                on.links.owe_commit(node, index);
+            }
+        }
         if changes.is_empty() {
             return;
         }
-        let (own, until) = (self.node, self.now() + SPREAD_TIME);
-        let ask = Frame::UsersAsk { index };
-        let members = self.machine.catalog().members().iter().map(|(node, _)| node);
-        let others = members.filter(|node| *node != own && self.is_reachable(*node));
+        let (ask, until) = (Frame::UsersAsk { index }, on.now() + SPREAD_TIME);
+        let others = on.others().filter(|node| on.is_reachable(*node));
         let missing: BTreeSet<_> =
-            others.filter(|node| self.send_frame(*node, LinkKind::Control, &ask)).collect();
-        self.users.spreading.extend(changes.into_iter().map(|(waiter, reply)| Spreading {
+            others.filter(|node| on.send_frame(*node, LinkKind::Control, &ask)).collect();
+        self.spreading.extend(changes.into_iter().map(|(waiter, reply)| Spreading {
             waiter,
             reply,
             index,
@@ -83,63 +103,54 @@ impl Replica {
         }));
     }
 
-    /// Tells the others at once that `index` is committed, because a change waits for them.
-    fn hurry_users(&mut self, index: Index) {
-        if self.group.as_ref().is_some_and(|group| group.role() == GroupRole::Leader) {
-            let own = self.node;
-            let others = self.machine.catalog().members().iter().map(|(node, _)| node);
-            others.filter(|node| *node != own).for_each(|node| self.links.owe_commit(node, index));
-        }
-    }
-
     /// A member wants to hear when this node has applied the entry at `index`.
-    pub(crate) fn users_asked(&mut self, from: NodeId, index: Index) {
-        self.users.asked.push((from, index));
+    pub(crate) fn asked(&mut self, from: NodeId, index: Index) {
+        self.asked.push((from, index));
     }
 
     /// A member has applied it.
-    pub(crate) fn users_had(&mut self, from: NodeId, index: Index) {
-        for change in self.users.spreading.iter_mut().filter(|change| change.index <= index) {
+    pub(crate) fn had(&mut self, from: NodeId, index: Index) {
+        for change in self.spreading.iter_mut().filter(|change| change.index <= index) {
             change.missing.remove(&from);
         }
     }
 
     /// Publishes the applied users to the connections, and then answers those who wait for that.
-    pub fn advance_users(&mut self) -> bool {
-        self.users.roster.follow(self.machine.keyspace().users());
-        if self.users.asked.is_empty() && self.users.spreading.is_empty() {
+    pub(crate) fn advance(&mut self, on: &mut Local) -> bool {
+        self.roster.follow(on.keyspace().users());
+        if self.asked.is_empty() && self.spreading.is_empty() {
             return false;
         }
-        let (applied, now) = (self.machine.applied(), self.now());
+        let (applied, now) = (on.applied(), on.now());
         for (node, index) in
-            self.users.asked.extract_if(.., |(_, index)| *index <= applied).collect::<Vec<_>>()
+            self.asked.extract_if(.., |(_, index)| *index <= applied).collect::<Vec<_>>()
         {
             // The other side also notices if the link is down.
-            self.send_frame(node, LinkKind::Control, &Frame::UsersHave { index });
+            on.send_frame(node, LinkKind::Control, &Frame::UsersHave { index });
         }
         let is_done = |change: &mut Spreading| change.missing.is_empty() || now >= change.until;
-        let done: Vec<_> = self.users.spreading.extract_if(.., is_done).collect();
+        let done: Vec<_> = self.spreading.extract_if(.., is_done).collect();
         let any = !done.is_empty();
         for Spreading { waiter, reply, missing, .. } in done {
             if !missing.is_empty() {
                 tracing::warn!(?missing, "members have not applied a change of users in time");
             }
-            self.answer(waiter, Ok(reply));
+            on.answer(waiter, Ok(reply));
         }
         any
     }
 
     /// This node has stopped. The changes are applied, so their clients get their replies.
-    pub(crate) fn end_users(&mut self) {
-        for Spreading { waiter, reply, .. } in std::mem::take(&mut self.users.spreading) {
-            self.answer(waiter, Ok(reply));
+    pub(crate) fn end(&mut self, on: &mut Local) {
+        for Spreading { waiter, reply, .. } in std::mem::take(&mut self.spreading) {
+            on.answer(waiter, Ok(reply));
         }
     }
 
     /// Nobody waits for a member that can't be reached.
-    pub(crate) fn users_without(&mut self, node: NodeId) {
-        self.users.asked.retain(|(asker, _)| *asker != node);
-        for change in &mut self.users.spreading {
+    pub(crate) fn member_lost(&mut self, node: NodeId) {
+        self.asked.retain(|(asker, _)| *asker != node);
+        for change in &mut self.spreading {
             change.missing.remove(&node);
         }
     }

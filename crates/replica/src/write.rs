@@ -6,8 +6,9 @@ pub(crate) mod cleaning;
 pub(crate) mod eviction;
 pub(crate) mod free_space;
 pub(crate) mod group_commit;
-pub(crate) mod growth;
+
 mod own;
 pub(crate) mod placed;
+mod proposing;
 pub(crate) mod staging;
 pub(crate) mod writes;

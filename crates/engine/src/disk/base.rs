@@ -364,7 +364,7 @@ impl Base {
                 Err(error @ EngineError::Damage(_)) => damaged = Some(error),
                 // This is only an estimate: no flush should fail because a file can't be opened
                 // now.
-                Err(EngineError::Io(_) | EngineError::Cold) => return ControlFlow::Break(()),
+                Err(EngineError::Io(_) | EngineError::Deferred(_)) => return ControlFlow::Break(()),
             }
             if damaged.is_some() { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
         })?;

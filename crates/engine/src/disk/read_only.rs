@@ -9,7 +9,7 @@ use std::sync::Arc;
 use super::base::Base;
 use super::view::DiskView;
 use super::{DiskEngine, is_gone, merge};
-use crate::engine::{Engine, EngineError, Found, Reader, View, Visitor};
+use crate::engine::{Deferral, Engine, EngineError, Found, Reader, View, Visitor};
 use crate::gaps::Known;
 use crate::read_only::CopyState;
 use crate::way::Way;
@@ -54,7 +54,7 @@ impl Overlays {
         visitor: Visitor<'_>,
     ) -> Result<(), EngineError> {
         if !self.is_all {
-            return Err(EngineError::Cold);
+            return Err(Deferral::NotInMemory.into());
         }
         let layers: Vec<_> = self.layers.iter().map(|layer| &**layer as &dyn Reader).collect();
         let found = self.gaps.visit_around(way, range, |from, to, trail| {
@@ -72,7 +72,7 @@ impl Reader for Overlays {
                 return Ok(Some(found).filter(|value| !is_gone(value)));
             }
         }
-        if self.is_all { Ok(None) } else { Err(EngineError::Cold) }
+        if self.is_all { Ok(None) } else { Err(Deferral::NotInMemory.into()) }
     }
 
     fn visit(&self, from: &[u8], to: &[u8], visitor: Visitor<'_>) -> Result<(), EngineError> {

@@ -7,7 +7,7 @@ use super::cache::RecordCache;
 use super::held::HeldRecords;
 use super::marks::{Mark, Marks};
 use super::{is_gone, merge};
-use crate::engine::{EngineError, Found, Reader, Replaced, Visitor};
+use crate::engine::{Deferral, EngineError, Found, Reader, Replaced, Visitor};
 use crate::gaps::Gaps;
 use crate::memory::MemoryEngine;
 use crate::way::Way;
@@ -53,7 +53,7 @@ impl Resident {
         visitor: Visitor<'_>,
     ) -> Result<(), EngineError> {
         if !self.base_is_empty.get() {
-            return Err(EngineError::Cold);
+            return Err(Deferral::NotInMemory.into());
         }
         let layers: Vec<_> = self.layers().map(|layer| layer as &dyn Reader).collect();
         let known = self.gaps.borrow().known();
@@ -73,7 +73,7 @@ impl Resident {
         if let Some(held) = self.held.get(key) {
             return Ok(held.as_ref().map(Found::Lent));
         }
-        if self.base_is_empty.get() { Ok(None) } else { Err(EngineError::Cold) }
+        if self.base_is_empty.get() { Ok(None) } else { Err(Deferral::NotInMemory.into()) }
     }
 
     /// Adds the gaps that the read of `fetched` has found.

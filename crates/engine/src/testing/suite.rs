@@ -352,7 +352,7 @@ pub fn a_twin_stays_as_it_was(open: Open<'_>) {
         assert_same(&*copy.view(), &before, &what);
         for key in before.keys().chain(model.keys()) {
             match copy.resident().get(key) {
-                Err(EngineError::Cold) => {}
+                Err(EngineError::Deferred(_)) => {}
                 found => {
                     let found = found.expect("get").map(Found::into_bytes);
                     assert_eq!(found.as_ref(), before.get(key), "{}: {key:?}", what());

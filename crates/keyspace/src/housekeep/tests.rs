@@ -5,7 +5,7 @@ use quorate_engine::{EngineError, Found, Reader, View};
 
 use super::state::Housekeeping;
 use super::*;
-use crate::frozen::Rehearsal;
+
 use crate::testing::{Play, audit, hex, play, records};
 
 fn housekeep(play: &mut Play, expire_max: usize, clear_max: usize) -> Housekept {
@@ -39,8 +39,8 @@ impl View for Rotten {
 
 #[test]
 fn damage_that_a_rehearsal_meets_is_told_to_who_would_hold_what_it_has_read() {
-    let fetched = Rehearsal::new(Box::new(Rotten), None).housekeep(1, 10, 10);
     let mut play = Play::default();
+    let fetched = play.keyspace.dry_run_on(Box::new(Rotten), None).housekeep(1, 10, 10);
     let told = play.keyspace.hold(fetched);
     assert!(matches!(&told, Err(EngineError::Damage(what)) if what == "rotten"), "{told:?}");
 }

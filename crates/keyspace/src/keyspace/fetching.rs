@@ -5,17 +5,26 @@ use quorate_api::limits::DATABASES;
 use quorate_engine::{EngineError, Fetch, Prefetch};
 
 use super::Keyspace;
-use crate::frozen::{FetchedRecords, Rehearsal};
+use crate::frozen::FetchedRecords;
 use crate::read_set::{self, Access};
 use crate::record::Record;
 use crate::space;
 
 impl Keyspace {
+    /// True if a record may be on the device only. The loop then has to fetch what an entry reads,
+    /// and a value that was read is a copy, which the engine does not keep.
+    pub fn may_be_cold(&self) -> bool {
+        self.engine().background().is_some()
+    }
+
     /// True when `key` can be looked up without waiting for a device.
     pub fn knows(&self, db: u8, key: &[u8]) -> bool {
         db >= DATABASES || {
             let record = space::meta(self.store.databases.get().row(db).physical, key);
-            !matches!(self.engine().resident().get(record.as_slice()), Err(EngineError::Cold))
+            !matches!(
+                self.engine().resident().get(record.as_slice()),
+                Err(EngineError::Deferred(_))
+            )
         }
     }
 
@@ -53,14 +62,6 @@ impl Keyspace {
             db += 1;
             databases.row(db - 1).physical
         })
-    }
-
-    /// A state in which housekeeping can be tried out on another thread.
-    ///
-    /// # Panics
-    /// Within an entry.
-    pub fn rehearsal(&self) -> Rehearsal {
-        Rehearsal::new(self.view(), self.store.eviction.usage.clone())
     }
 
     /// Takes in what a frozen state was asked, and had to read.

@@ -1,6 +1,6 @@
 //! What a keyspace counts: for INFO and the metrics, and for the pace of housekeeping.
 
-use quorate_engine::EngineError;
+use quorate_engine::{Deferral, EngineError};
 
 use super::Keyspace;
 use crate::housekeep;
@@ -91,5 +91,17 @@ impl Keyspace {
     /// The engine failed.
     pub fn housekeeping_due(&self, now_ms: u64) -> Result<bool, EngineError> {
         housekeep::due(&self.store, now_ms)
+    }
+
+    /// The same, for a thread that must not wait for a device.
+    ///
+    /// # Errors
+    /// The engine failed, or only a [dry run](Keyspace::dry_run) on another thread can tell.
+    pub fn try_housekeeping_due(&self, now_ms: u64) -> Result<bool, EngineError> {
+        // It searches indexes, and no cache keeps ranges.
+        if self.may_be_cold() {
+            return Err(Deferral::NotInMemory.into());
+        }
+        self.housekeeping_due(now_ms)
     }
 }

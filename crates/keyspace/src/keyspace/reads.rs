@@ -26,7 +26,7 @@ impl Keyspace {
     /// read; a time before the applied stamp counts as that stamp.
     ///
     /// # Errors
-    /// The engine failed, or is [`EngineError::Cold`], also where `budget` is too small for it:
+    /// The engine failed, or is [`EngineError::Deferred`], also where `budget` is too small for it:
     /// then a [`Keyspace::freeze`] can answer, on a thread that may wait.
     ///
     /// # Panics
@@ -51,7 +51,7 @@ impl Keyspace {
         // Enough for a page of a list, or the fields of an object.
         const RECORDS_MAX: usize = 256;
         let read = self.read_quietly(&Budget::of_one(RECORDS_MAX), db, spec, args);
-        !matches!(read, Err(EngineError::Cold))
+        !matches!(read, Err(EngineError::Deferred(_)))
     }
 
     /// As [`Keyspace::read`] at the applied stamp, and counts as no read.

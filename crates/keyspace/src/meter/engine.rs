@@ -6,10 +6,10 @@ use std::ops::ControlFlow;
 use bytes::{Bytes, BytesMut};
 use quorate_engine::engine::Visitor;
 use quorate_engine::{
-    Background, Engine, EngineError, EngineStats, Found, Patch, Reader, Replaced, View,
+    Background, Deferral, Engine, EngineError, EngineStats, Found, Patch, Reader, Replaced, View,
 };
 
-use super::{Exceeded, Meter, Spent, records_in};
+use super::{Meter, Spent, records_in};
 
 /// The most memory that a record takes besides its bytes, in an engine or in a reply.
 const OVERHEAD_BYTES: usize = 128;
@@ -116,7 +116,7 @@ impl Metered {
         if fits(memory.written.get()) || fits(self.look_at(memory)) {
             return Ok(());
         }
-        Err(self.meter.exceed(Exceeded::Memory))
+        Err(self.meter.exceed(Deferral::OverMemory))
     }
 
     /// Counts a write that the engine has taken.
@@ -141,13 +141,13 @@ impl Metered {
         visitor: Visitor<'_>,
         visit: impl FnOnce(Visitor<'_>) -> Result<(), EngineError>,
     ) -> Result<(), EngineError> {
-        let mut is_ended = false;
+        let mut counted = Ok(());
         visit(&mut |key, value| {
             let bytes = key.len() + value.len();
-            is_ended = self.read(1 + records_in(bytes), bytes).is_err();
-            if is_ended { ControlFlow::Break(()) } else { visitor(key, value) }
+            counted = self.read(1 + records_in(bytes), bytes);
+            if counted.is_err() { ControlFlow::Break(()) } else { visitor(key, value) }
         })?;
-        if is_ended { Err(EngineError::Cold) } else { Ok(()) }
+        counted
     }
 
     /// Where the value of `key`, which is being changed, is in memory, and its length.

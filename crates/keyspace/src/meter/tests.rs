@@ -50,8 +50,8 @@ fn an_entry_that_is_rolled_back_and_applied_again_has_the_effect_of_one_that_was
     let (mut plain, mut limited) = (large(), large());
     let before = records(limited.keyspace.engine(), &[]);
     assert!(limited.keyspace.set_savepoint());
-    assert!(matches!(apply(&mut limited.keyspace, &lines), Err(EngineError::Cold)));
-    assert_eq!(limited.keyspace.exceeded(), Some(Exceeded::Work));
+    assert!(matches!(apply(&mut limited.keyspace, &lines), Err(EngineError::Deferred(_))));
+    assert_eq!(limited.keyspace.exceeded(), Some(Deferral::OverBudget));
     limited.keyspace.roll_back();
     assert!(records(limited.keyspace.engine(), &[]) == before);
     audit(&limited.keyspace);
@@ -89,7 +89,7 @@ fn the_net_growth_of_a_trial_leaves_out_what_it_has_replaced_or_removed() {
         (&["RENAME long LONG", "SET k w"], 0..200),
         (&["LPOP l 100", "SETRANGE new 4999 x"], 0..1),
     ] {
-        play.keyspace.try_out(|trial| {
+        play.keyspace.dry_run_here(|trial| {
             apply(trial, lines).unwrap();
             let growth = trial.net_growth().unwrap();
             assert!(range.contains(&growth), "{lines:?}: {growth}");
@@ -103,8 +103,8 @@ fn a_trial_ends_a_command_for_which_it_has_no_memory() {
     let lines =
         ["COPY l m", "SUNIONSTORE t s", "SETRANGE long 1200000 x", "LPOP l 5000", "SMEMBERS s"];
     for line in lines {
-        for (bytes, exceeded) in [(50_000, Some(Exceeded::Memory)), (5_000_000, None)] {
-            play.keyspace.try_out(|trial| {
+        for (bytes, exceeded) in [(50_000, Some(Deferral::OverMemory)), (5_000_000, None)] {
+            play.keyspace.dry_run_here(|trial| {
                 trial.limit_memory(bytes);
                 assert_eq!(apply(trial, &[line]).is_err(), exceeded.is_some(), "{line}");
                 assert_eq!(trial.exceeded(), exceeded, "{line}");

@@ -4,6 +4,7 @@ use std::collections::VecDeque;
 
 use quorate_api::limits::VALUE_BYTES_MAX;
 use quorate_api::{CommandId as Id, OwnedArgs, command};
+use quorate_engine::Deferral;
 
 use crate::codec::put_slice;
 
@@ -12,15 +13,6 @@ const PIECE_RECORDS: usize = 1024;
 const PIECE_BYTES: usize = 256 * 1024;
 /// A larger result is not staged: its object could be given up before the first piece is sent.
 const PLAN_BYTES_MAX: usize = 512 * 1024 * 1024;
-
-/// Why records can't be staged.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Overflow {
-    /// They take more memory than the node has left.
-    Memory,
-    /// They are too many for a plan, or one is too long for a piece.
-    Plan,
-}
 
 /// See the top of this file.
 pub(super) struct Cutter {
@@ -51,12 +43,12 @@ impl Cutter {
     }
 
     /// Set when the last record was one too many.
-    pub(super) fn overflow(&self) -> Option<Overflow> {
+    pub(super) fn overflow(&self) -> Option<Deferral> {
         let (open, all) = (self.open.0.len(), self.closed_bytes + self.open.0.len());
         if all > self.bytes_max {
-            return Some(Overflow::Memory);
+            return Some(Deferral::OverMemory);
         }
-        (open > VALUE_BYTES_MAX || all > PLAN_BYTES_MAX).then_some(Overflow::Plan)
+        (open > VALUE_BYTES_MAX || all > PLAN_BYTES_MAX).then_some(Deferral::Cancelled)
     }
 
     /// All pieces, in order.

@@ -1,6 +1,6 @@
 //! Turns a command that stores a large collection into the commands that stage it.
 //!
-//! The command itself is executed on a frozen state, and the records that it writes are cut into
+//! The command itself is executed in a dry run, and the records that it writes are cut into
 //! pieces. So nothing here knows how a type lays out its elements.
 
 use std::collections::VecDeque;
@@ -10,11 +10,9 @@ use std::sync::{Arc, Mutex, PoisonError};
 
 use quorate_api::{Args, CommandId as Id, OwnedArgs, Reply, Spec, command};
 use quorate_engine::engine::Visitor;
-use quorate_engine::{
-    Diversion, Engine, EngineError, Fetch, Found, Prefetch, Reader, Scratch, View,
-};
+use quorate_engine::{Deferral, Diversion, EngineError, Fetch, Found, Prefetch, Reader, View};
 
-use super::pieces::{Cutter, Overflow};
+use super::pieces::Cutter;
 use crate::generic::transfer::{COPY_DESTINATION, CopyOptions};
 use crate::keyspace::Keyspace;
 use crate::record::Record;
@@ -29,7 +27,7 @@ const ARGS_MAX: usize = 1024;
 /// in the engine.
 const ELEMENT_BYTES: u64 = 160;
 
-/// What a [`Planner`] has found.
+/// What [`Keyspace::planner`] has found.
 #[derive(Debug)]
 pub enum Planned {
     /// The command can be staged.
@@ -120,62 +118,47 @@ impl Keyspace {
         records.any(|record| record.revision() > revision)
     }
 
-    /// The present state, to make a [`Plan`] on another thread, with at most `bytes_max` of memory.
-    /// `cancelled` ends that early.
+    /// Returns the work that makes a [`Plan`] of a command on the present state, for another
+    /// thread. `object` is from STAGE.BEGIN. The work takes at most `bytes_max` of memory, and
+    /// `cancelled` ends it early.
     ///
     /// # Panics
     /// Within an entry.
-    pub fn planner(&self, bytes_max: u64, cancelled: Arc<AtomicBool>) -> Planner {
-        let bytes_max = usize::try_from(bytes_max).unwrap_or(usize::MAX);
-        Planner { view: Cancellable { view: self.view(), cancelled }, bytes_max }
-    }
-}
-
-/// See [`Keyspace::planner`].
-pub struct Planner {
-    view: Cancellable,
-    bytes_max: usize,
-}
-
-impl std::fmt::Debug for Planner {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        write!(f, "Planner(at {})", self.view.applied())
-    }
-}
-
-impl Planner {
-    /// Plans a command, with the `object` from STAGE.BEGIN.
-    ///
-    /// # Errors
-    /// The engine failed.
-    pub fn plan(
-        self,
+    pub fn planner(
+        &self,
         object: u64,
-        db: u8,
-        spec: &'static Spec,
-        args: Args<'_>,
-    ) -> Result<Planned, EngineError> {
+        (db, spec, args): (u8, &'static Spec, OwnedArgs),
+        bytes_max: u64,
+        cancelled: Arc<AtomicBool>,
+    ) -> impl FnOnce() -> Result<Planned, EngineError> + Send + use<> {
+        let bytes_max = usize::try_from(bytes_max).unwrap_or(usize::MAX);
         // A member of a sorted set takes about twice as much in the pieces.
-        let gathered_bytes_max = if spec.id == Id::Copy { 0 } else { self.bytes_max / 3 };
-        let cutter = Arc::new(Mutex::new(Cutter::new(object, self.bytes_max - gathered_bytes_max)));
-        let mut trial = Scratch::new(Box::new(self.view), &Arc::default());
-        trial.divert(into_pieces(tried_object(&trial), Arc::clone(&cutter)));
-        let planned = Keyspace::open(Box::new(trial)).and_then(|mut keyspace| {
-            keyspace.store.gathered_bytes_max = gathered_bytes_max;
-            plan(&mut keyspace, &cutter, object, (db, spec, args))
-        });
-        let overflow = cutter.lock().unwrap_or_else(PoisonError::into_inner).overflow();
-        match (planned, overflow) {
-            (Err(EngineError::Cold), Some(Overflow::Memory)) => Ok(Planned::Refused(too_large())),
-            (Err(EngineError::Cold), _) => Ok(Planned::AsItIs),
-            (planned, _) => planned,
+        let gathered_bytes_max = if spec.id == Id::Copy { 0 } else { bytes_max / 3 };
+        let cutter = Arc::new(Mutex::new(Cutter::new(object, bytes_max - gathered_bytes_max)));
+        let pieces = into_pieces(tried_object(self), Arc::clone(&cutter));
+        let view = Cancellable { view: self.view(), cancelled };
+        let dry_run = self.dry_run_on(Box::new(view), Some(pieces));
+        move || {
+            let (planned, _) = dry_run.run(|keyspace| {
+                keyspace.store.gathered_bytes_max = gathered_bytes_max;
+                // STAGE.PUBLISH counts as the use of the keys.
+                keyspace.store.eviction.usage = None;
+                plan(keyspace, &cutter, object, (db, spec, args.as_args()))
+            });
+            match planned {
+                Err(EngineError::Deferred(Deferral::OverMemory)) => {
+                    Ok(Planned::Refused(too_large()))
+                }
+                Err(EngineError::Deferred(_)) => Ok(Planned::AsItIs),
+                planned => planned,
+            }
         }
     }
 }
 
 /// The object id that the first command of the next entry gives to a new collection.
-fn tried_object(engine: &dyn Engine) -> u64 {
-    revision(engine.applied() + 1, 0)
+fn tried_object(keyspace: &Keyspace) -> u64 {
+    revision(keyspace.applied() + 1, 0)
 }
 
 /// Hands the elements of `object` to `cutter`, without the part of their keys that names it.
@@ -185,7 +168,7 @@ fn into_pieces(object: u64, cutter: Arc<Mutex<Cutter>>) -> Diversion {
     let take = move |key: &[u8], value: &[u8]| {
         let mut cutter = cutter.lock().unwrap_or_else(PoisonError::into_inner);
         cutter.add(key.get(head..).unwrap_or_default(), value);
-        cutter.overflow().map_or(Ok(()), |_| Err(EngineError::Cold))
+        cutter.overflow().map_or(Ok(()), |cause| Err(cause.into()))
     };
     Diversion { range: all.as_slice().to_vec()..all.end(), take: Box::new(take) }
 }
@@ -216,7 +199,7 @@ fn plan(
     let destination = args.at(destination_at(spec));
     let record = keyspace.store.record(&keyspace.store.place(to_db, destination))?;
     let tried = record.as_ref().and_then(|record| record.brief().object());
-    if tried.is_some_and(|object| object != tried_object(keyspace.engine())) {
+    if tried.is_some_and(|object| object != tried_object(keyspace)) {
         return Ok(Planned::AsItIs);
     }
     let object = object.to_string();
@@ -240,8 +223,8 @@ fn plan(
     Ok(Planned::Plan(Box::new(Plan { pieces, publish, reply })))
 }
 
-/// A view that answers [`EngineError::Cold`] once nobody wants the result. It keeps no ranges for
-/// the engine's cache, because they are read only once.
+/// A view that answers [`Deferral::Cancelled`] once nobody wants the result. It keeps no
+/// ranges for the engine's cache, because they are read only once.
 struct Cancellable {
     view: Box<dyn View>,
     cancelled: Arc<AtomicBool>,
@@ -249,7 +232,11 @@ struct Cancellable {
 
 impl Cancellable {
     fn check(&self) -> Result<(), EngineError> {
-        if self.cancelled.load(Ordering::Relaxed) { Err(EngineError::Cold) } else { Ok(()) }
+        if self.cancelled.load(Ordering::Relaxed) {
+            Err(Deferral::Cancelled.into())
+        } else {
+            Ok(())
+        }
     }
 
     fn visit_with(

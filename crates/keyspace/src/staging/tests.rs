@@ -35,8 +35,8 @@ fn plan_within(play: &mut Play, line: &str, bytes_max: u64) -> Planned {
     let Reply::Int(object) = play.run("STAGE.BEGIN") else { panic!("no object") };
     let args = OwnedArgs::new(words(line));
     let spec = command::lookup(args.as_args().at(0)).unwrap();
-    let planner = play.keyspace.planner(bytes_max, Arc::default());
-    planner.plan(object.cast_unsigned(), 0, spec, args.as_args()).unwrap()
+    play.keyspace.planner(object.cast_unsigned(), (0, spec, args), bytes_max, Arc::default())()
+        .unwrap()
 }
 
 fn send(play: &mut Play, args: &OwnedArgs) -> Reply {
@@ -160,8 +160,8 @@ fn there_is_no_plan_for_errors_for_streams_with_groups_or_after_cancelling() {
         assert!(plan_for(&mut play, line).is_none(), "{line}");
     }
     let (args, copy) = (OwnedArgs::new(["COPY", "z", "to"]), command::spec(Id::Copy));
-    let cancelled = play.keyspace.planner(u64::MAX, Arc::new(true.into()));
-    assert!(matches!(cancelled.plan(1, 0, copy, args.as_args()), Ok(Planned::AsItIs)));
+    let cancelled = play.keyspace.planner(1, (0, copy, args), u64::MAX, Arc::new(true.into()));
+    assert!(matches!(cancelled(), Ok(Planned::AsItIs)));
 }
 
 #[test]

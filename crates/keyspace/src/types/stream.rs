@@ -32,6 +32,7 @@ mod reach;
 mod read;
 mod references;
 mod release;
+pub(crate) mod repeated;
 mod request;
 mod sharing;
 mod trim;

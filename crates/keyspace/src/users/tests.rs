@@ -57,7 +57,7 @@ fn what_a_trial_does_to_users_is_gone_with_it() {
     let mut play = Play::default();
     assert_eq!(put(&mut play, "ann", 0, "0", "on"), Reply::Ok);
     let before = Arc::clone(play.keyspace.users());
-    play.keyspace.try_out(|trial| {
+    play.keyspace.dry_run_here(|trial| {
         Arc::make_mut(&mut trial.store_for_test().users).remove(b"ann");
         assert!(trial.users().is_empty());
     });

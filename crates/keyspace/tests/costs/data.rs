@@ -107,7 +107,7 @@ impl Data {
         self.take_cost();
         // What a trial copies and passes is above the engine that counts.
         let mut above = Cost::default();
-        self.keyspace.try_out(|trial| {
+        self.keyspace.dry_run_here(|trial| {
             run(trial, &lines, |trial| {
                 let stats = trial.engine().stats();
                 above.records = stats.records + stats.passed_records;

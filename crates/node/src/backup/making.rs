@@ -12,7 +12,7 @@ use quorate_api::{Api as _, Backup, Consistency, Error, OwnedCall};
 use quorate_engine::EngineError;
 use quorate_env::tasks::Job;
 use quorate_keyspace::snapshot::Export;
-use quorate_replica::{Replica, stop_for_engine};
+use quorate_replica::{Replica, Stop};
 use tokio::sync::{mpsc, oneshot};
 
 use super::file::{BLOCK_BYTES, Header, Packer};
@@ -233,7 +233,7 @@ async fn hand_over<P: Pieces>(
 fn noted<P: Pieces>(node: &Node, failed: &Failed) -> Error {
     tracing::warn!(%failed, "{} failed", P::NAME);
     if let Failed::State(damage @ EngineError::Damage(_)) = failed {
-        node.driver.borrow_mut().replica.found_damage(stop_for_engine(damage).0);
+        node.driver.borrow_mut().replica.found_damage(Stop::from(damage).0);
     }
     Error::not_applied(failed.to_string())
 }

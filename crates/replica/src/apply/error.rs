@@ -17,3 +17,10 @@ pub enum ApplyError {
     #[error("{0} record: {1}")]
     Record(&'static str, quorate_consensus::codec::DecodeError),
 }
+
+impl ApplyError {
+    /// True if nothing has failed: the work has to start again on another thread.
+    pub(crate) fn is_deferred(&self) -> bool {
+        matches!(self, Self::Engine(EngineError::Deferred(_)))
+    }
+}

@@ -1,95 +1,165 @@
 //! Applies long entries off the loop. One command on a million keys takes seconds. On the loop it
 //! would delay heartbeats and votes, and the leader would lose its lead. So the state machine moves
-//! to a lane with the entry. Meanwhile reads use a twin: the frozen state from before the entry.
+//! to a lane with the entry. Meanwhile reads use a read-only copy: the view from before the entry.
 //! Later entries wait in the [queue](crate::apply::queue).
 //!
 //! An entry is long if it has very many arguments, or if it exceeds its budget on the loop. Then
 //! what it has done there is rolled back (`docs/decisions/0031`).
 //!
-//! If the engine has no twin, the loop applies the entry.
+//! If the engine has no read-only copy, the loop applies the entry.
 
-pub(crate) mod answers;
+use std::collections::{BTreeMap, BTreeSet};
 
-use quorate_consensus::planted::{self, Planted};
-use quorate_consensus::{Body, Committed};
+use quorate_api::limits::{UNREAD_BYTES_FREE, UNREAD_BYTES_MAX};
+use quorate_api::{Error, Reply};
+use quorate_consensus::{Committed, NodeId};
 
-use crate::apply::long_entries::answers::{KeptAnswers, Returned};
-use crate::apply::stop_for_entry;
-use crate::entry::{self, EntryCost};
+use crate::apply::error::ApplyError;
+use crate::apply::machine::{Machine, Owner, Told};
+
 use crate::jobs::Job;
-use crate::replica::{Replica, Stop};
-use crate::write::batch::Proposed;
+use crate::local::Local;
+use crate::session::bytes_of;
+use crate::write::batch::{Proposed, Writes};
 use crate::write::placed::Interposed;
 
-impl Replica {
-    /// Applies the entry whose turn it is, here or on the lane.
-    pub(super) fn apply_next(&mut self, entry: Committed) -> Result<(), Stop> {
-        debug_assert!(
-            !self.effects.are_pausing(),
-            "the node may not know the format of this entry"
-        );
-        let placed = self.placed_in(&entry);
-        let Body::Normal(bytes) = &entry.body else { return self.apply(&entry, &placed) };
-        let cost = placed.iter().map(|(_, reads)| reads.cost).fold(entry::cost(bytes), Ord::max);
-        if entry::is_long(bytes) {
-            return self.apply_on_lane(entry, placed);
+/// Sends the machine to the lane with `entry`, and puts `copy` in its place.
+pub(super) fn apply_on_lane(
+    on: &mut Local,
+    writes: &Writes,
+    copy: Machine,
+    entry: Committed,
+    placed: Vec<Interposed>,
+) {
+    tracing::debug!(index = entry.index.0, "a long entry");
+    on.note_spent();
+    let mut machine = std::mem::replace(&mut on.machine, copy);
+    machine.keyspace_mut().lend_listeners(on.machine.keyspace_mut());
+    let is_ours = |one: &Proposed| (one.index, one.term) == (entry.index, entry.term);
+    let is_proposer = writes.proposed.iter().any(is_ours);
+    let mut kept = KeptAnswers::new(on.node, is_proposer, on.settings.max_memory_bytes);
+    on.jobs.run(&*on.lanes.long_entries, move || {
+        let applied = machine.apply(&entry, &placed, &mut |owner, told| kept.push(owner, told));
+        if applied.is_ok() {
+            // This was no work of the loop.
+            machine.keyspace_mut().take_spent();
         }
-        if cost == EntryCost::Short || planted::is(Planted::NoBudget) {
-            return self.apply(&entry, &placed);
+        Job::AppliedOnLane(Box::new(Returned { machine, entry, answers: kept.answers, applied }))
+    });
+}
+
+/// A longer value is shared with the data, and not copied into a reply.
+const LONG_BYTES: usize = 1024;
+
+/// The machine, and the result of the entry.
+pub(crate) struct Returned {
+    pub(super) machine: Machine,
+    pub(super) entry: Committed,
+    pub(super) answers: Vec<(Owner, Told)>,
+    pub(super) applied: Result<(), ApplyError>,
+}
+
+/// The answers of an entry on the lane. They stay in memory until it ends, so only those are kept
+/// that clients of this node can get.
+struct KeptAnswers {
+    answers: Vec<(Owner, Told)>,
+    node: NodeId,
+    is_proposer: bool,
+    /// The memory of the replies, without their long values.
+    bytes: usize,
+    /// Long values by their addresses, since many replies may share one, and their bytes.
+    values: BTreeSet<usize>,
+    value_bytes: u64,
+    value_bytes_max: u64,
+}
+
+impl KeptAnswers {
+    /// Long values have the node's whole memory: they were a part of the data, or the leader has
+    /// counted them before they came from a disk. A reply that is dropped may be a lost job.
+    fn new(node: NodeId, is_proposer: bool, max_memory_bytes: u64) -> Self {
+        Self {
+            answers: Vec::new(),
+            node,
+            is_proposer,
+            bytes: 0,
+            values: BTreeSet::new(),
+            value_bytes: 0,
+            value_bytes_max: max_memory_bytes.max(UNREAD_BYTES_MAX as u64),
         }
-        // No client may hear of an entry that is rolled back: its answers would come twice.
-        let mut answers = std::mem::take(&mut self.apply_queue.answers);
-        let mut note = |owner, told| answers.push((owner, told));
-        let tried = self.machine.try_parts((&entry, bytes), &placed, &mut note);
-        let Some(open) = tried.map_err(|error| stop_for_entry(&entry, &error))? else {
-            return self.apply_on_lane(entry, placed);
+    }
+
+    fn push(&mut self, owner: Owner, mut told: Told) {
+        let is_ours = match owner {
+            Owner::Proposer => self.is_proposer,
+            Owner::Origin { node, .. } => node == self.node,
+            // The leader must learn from it whether the client still waits.
+            Owner::Ticket(_) => true,
         };
-        self.apply_by(&entry, |machine, out| {
-            answers.drain(..).for_each(|(owner, told)| out(owner, told));
-            machine.finish(&entry, open)
-        })?;
-        self.apply_queue.answers = answers;
-        Ok(())
-    }
-
-    fn apply_on_lane(&mut self, entry: Committed, placed: Vec<Interposed>) -> Result<(), Stop> {
-        let Some(copy) = self.machine.read_only_copy() else { return self.apply(&entry, &placed) };
-        tracing::debug!(index = entry.index.0, "a long entry");
-        self.note_spent();
-        let mut machine = std::mem::replace(&mut self.machine, copy);
-        machine.keyspace_mut().lend_listeners(self.machine.keyspace_mut());
-        self.apply_queue.on_lane = Some(entry.clone());
-        let is_ours = |one: &Proposed| (one.index, one.term) == (entry.index, entry.term);
-        let is_proposer = self.writes.proposed.iter().any(is_ours);
-        let mut kept = KeptAnswers::new(self.node, is_proposer, self.settings.max_memory_bytes);
-        self.jobs.run(&*self.lanes.long_entries, move || {
-            let applied = machine.apply(&entry, &placed, &mut |owner, told| kept.push(owner, told));
-            if applied.is_ok() {
-                // This was no work of the loop.
-                machine.keyspace_mut().take_spent();
+        if let Told::Answer(Ok(reply)) = &mut told {
+            if !is_ours {
+                *reply = Reply::Nil;
+            } else if !self.keeps(reply) {
+                told = Told::Answer(Err(Error::unknown(
+                    "this was executed, but the node has no memory for its reply in addition to \
+                     those of other commands; take less at a time",
+                )));
             }
-            let answers = kept.answers;
-            Job::AppliedOnLane(Box::new(Returned { machine, entry, answers, applied }))
-        });
-        Ok(())
+        }
+        self.answers.push((owner, told));
     }
 
-    /// The machine comes back.
-    pub(crate) fn applied_on_lane(&mut self, returned: Returned) -> Result<(), Stop> {
-        let Returned { mut machine, entry, answers, applied } = returned;
-        if self.apply_queue.on_lane.take_if(|it| it.index == entry.index).is_none() {
-            // Freeing a large state takes long: not on this thread.
-            self.lanes.long_entries.submit(Box::new(move || drop(machine)));
-            return Ok(());
+    /// Counts `reply`, unless it does not fit.
+    fn keeps(&mut self, reply: &Reply) -> bool {
+        let (all, mut long) = (bytes_of(reply), BTreeMap::new());
+        if all <= UNREAD_BYTES_FREE {
+            self.bytes += all;
+            return true;
         }
-        self.note_spent();
-        self.apply_by(&entry, |copy, out| {
-            machine.keyspace_mut().take_counts(copy.keyspace());
-            machine.keyspace_mut().take_listeners_back(copy.keyspace_mut());
-            *copy = machine;
-            answers.into_iter().for_each(|(owner, told)| out(owner, told));
-            applied
-        })?;
-        self.engine_returned()
+        let own = all.saturating_sub(find_long(reply, &mut long));
+        long.retain(|address, _| !self.values.contains(address));
+        let fits = (own <= UNREAD_BYTES_FREE || self.bytes <= UNREAD_BYTES_MAX)
+            && (long.is_empty() || self.value_bytes <= self.value_bytes_max);
+        if fits {
+            self.bytes += own;
+            self.value_bytes += long.values().sum::<usize>() as u64;
+            self.values.extend(long.into_keys());
+        }
+        fits
+    }
+}
+
+/// Puts the length of each long value in `reply` at its address; returns the sum of all, with
+/// repetitions.
+fn find_long(reply: &Reply, found: &mut BTreeMap<usize, usize>) -> usize {
+    match reply {
+        Reply::Bulk(value) if value.len() > LONG_BYTES => {
+            found.insert(value.as_ptr().addr(), value.len());
+            value.len()
+        }
+        Reply::Array(items) | Reply::Set(items) => {
+            items.iter().map(|item| find_long(item, found)).sum()
+        }
+        Reply::Map(pairs) => pairs.iter().map(|(_, value)| find_long(value, found)).sum(),
+        _ => 0,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// How many of these replies to blocked clients are kept on a node with so much memory.
+    fn kept(max_memory_bytes: u64, replies: impl Iterator<Item = Reply>) -> usize {
+        let mut kept = KeptAnswers::new(NodeId(1), false, max_memory_bytes);
+        replies.for_each(|reply| kept.push(Owner::Ticket(1), Told::Answer(Ok(reply))));
+        kept.answers.iter().filter(|(_, told)| matches!(told, Told::Answer(Ok(_)))).count()
+    }
+
+    #[test]
+    fn jobs_that_were_in_the_memory_all_reach_their_clients() {
+        let job = |_| Reply::Array(vec![Reply::Bulk(vec![0; 20 << 20].into())]);
+        assert_eq!(kept(2 << 30, (0..16).map(job)), 16);
+        assert_eq!(kept(64 << 20, (0..16).map(job)), 13);
+        assert_eq!(kept(64 << 20, std::iter::repeat_n(job(0), 150)), 150, "they share one value");
     }
 }

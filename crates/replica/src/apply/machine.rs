@@ -5,19 +5,19 @@ use std::collections::VecDeque;
 
 use bytes::Bytes;
 use quorate_api::command::Flags;
-use quorate_api::{Answer, Reply};
-use quorate_consensus::{Body, Committed, Configuration, Group, GroupRole, Index, NodeId, Term};
+use quorate_api::{Answer, CommandId, Reply};
+use quorate_consensus::{Body, Committed, Configuration, Index, NodeId, Term};
 use quorate_engine::{Background, Engine, EngineError};
 use quorate_keyspace::{Budget, Keyspace, Moment, Read, blocked_on};
 
 use crate::apply::carry;
 use crate::apply::error::ApplyError;
 use crate::apply::queue::bytes_of;
+use crate::availability::rights_changed;
 use crate::catalog::Catalog;
 use crate::entry::{Command, Part, Parts};
 use crate::members::{self, Members, Note};
-use crate::read::outcome::{Outcome, outcome_of};
-use crate::users::state::{changes_users, rights_changed};
+use crate::read::outcome::outcome_of;
 use crate::write::placed::{Interposed, Visit};
 
 /// The owner of a part's answer.
@@ -130,7 +130,8 @@ impl Machine {
         Ok(machine)
     }
 
-    /// The same state for reading, while this one is on a lane; `None` if the engine has no twin.
+    /// The same state for reading, while this one is on a lane; `None` if the engine has no
+    /// read-only copy.
     pub(crate) fn read_only_copy(&self) -> Option<Self> {
         self.keyspace.read_only_copy().map(|keyspace| Self {
             keyspace,
@@ -195,11 +196,6 @@ impl Machine {
             configuration: self.configuration.clone(),
             format: self.catalog.format(),
         }
-    }
-
-    /// True when this node leads `group`, and has applied an entry of its own term.
-    pub(crate) fn is_leading(&self, group: &Group) -> bool {
-        group.role() == GroupRole::Leader && self.applied_term == group.term()
     }
 
     /// The last entry that is applied.
@@ -336,7 +332,7 @@ impl Machine {
         }
         let records_before = self.keyspace.spent().records;
         match self.apply_parts(entry, bytes, placed, answers) {
-            Err(ApplyError::Engine(EngineError::Cold)) => {
+            Err(error) if error.is_deferred() => {
                 self.keyspace.roll_back();
                 Ok(None)
             }
@@ -419,7 +415,7 @@ impl Machine {
                     answers(Owner::Ticket(ticket), Told::Answer(answer));
                     continue;
                 }
-                // Order matters: a user without rights must not get a stored reply either.
+
                 Part::Command(_) | Part::Transaction { .. } | Part::Tried { .. }
                     if !self.keyspace.users().uphold(parts.acl_version()) =>
                 {
@@ -458,6 +454,10 @@ impl Machine {
         name: Option<carry::Name<'_>>,
         bytes: std::ops::Range<usize>,
     ) -> Result<Told, ApplyError> {
+        debug_assert!(
+            self.keyspace.users().uphold(parts.acl_version()),
+            "a user without rights must not get a stored reply either"
+        );
         let apply = |keyspace: &mut Keyspace| carry::apply(keyspace, parts, part);
         let reply = carry::once(&mut self.keyspace, name, apply)?;
         // A stored reply is final.
@@ -487,8 +487,8 @@ impl Machine {
                 self.keyspace.look(command.db, command.spec, args).map(Read::Reply)
             };
             match outcome_of(&part, &Budget::of_an_entry(), look)? {
-                Outcome::Reply(reply) => answers(owner, Told::Answer(Ok(reply))),
-                Outcome::NeedsTimestamp(_) => unreachable!("an entry has its stamp"),
+                Read::Reply(reply) => answers(owner, Told::Answer(Ok(reply))),
+                Read::NeedsTimestamp(_) => unreachable!("an entry has its timestamp"),
             }
         }
         Ok(())
@@ -511,6 +511,12 @@ fn waits(parts: &Parts<'_>, part: &Part, reply: &Reply) -> bool {
         }
         _ => false,
     }
+}
+
+/// True for a command that changes users.
+fn changes_users(part: &Part) -> bool {
+    let Part::Command(command) = part else { return false };
+    matches!(command.spec.id, CommandId::AclPut | CommandId::AclDelete)
 }
 
 /// True for the reply of a command that waits, if it has found nothing.

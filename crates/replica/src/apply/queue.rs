@@ -8,12 +8,20 @@
 //!
 //! For reads, an entry that waits seems to be committed a moment later.
 
-pub(crate) mod state;
+use std::collections::{BTreeMap, VecDeque};
+use std::time::Duration;
 
-use quorate_consensus::{Body, Committed};
+use quorate_consensus::{Body, Committed, Index};
+use quorate_env::Mono;
 
-use self::state::WaitingEntry;
-use crate::replica::{Replica, Stop};
+use crate::apply::machine::{Owner, Told};
+use crate::apply::prefetch::ReadSet;
+use crate::local::Local;
+use crate::write::batch::Writes;
+use crate::write::cleaning::CleanupPace;
+
+/// A flush, and the step of compaction that it may wait for, take seconds on a slow disk.
+const STALLED_AFTER: Duration = Duration::from_secs(10);
 
 /// Above this size the queue takes no new entries: appends are dropped, and proposals wait.
 const BYTES_MAX: usize = 32 * 1024 * 1024;
@@ -23,92 +31,143 @@ const STEP_BYTES: usize = 256 * 1024;
 /// Beyond this they don't wait for their records: at a start, the log may hold many.
 const BYTES_FORCED: usize = 128 * 1024 * 1024;
 
+/// A committed entry that is not applied.
+pub(super) struct WaitingEntry {
+    pub(super) entry: Committed,
+    /// `None` if the engine has all records in memory.
+    pub(super) read_set: Option<ReadSet>,
+}
+
+/// See the module.
+#[derive(Default)]
+pub(crate) struct ApplyQueue {
+    /// The entry that is applied on the lane. It comes before all that wait.
+    pub(super) on_lane: Option<Committed>,
+    pub(super) entries: VecDeque<WaitingEntry>,
+    pub(super) bytes: usize,
+    /// Proposals whose keys are being fetched.
+    pub(super) early: BTreeMap<Index, ReadSet>,
+    /// The group accepts no more entries.
+    crowded: bool,
+    /// Since when the engine has no space, and whether that was logged.
+    no_space_since: Option<Mono>,
+    stall_is_told: bool,
+    /// Reused memory for the answers of an entry that may be rolled back.
+    pub(super) answers: Vec<(Owner, Told)>,
+}
+
+impl ApplyQueue {
+    /// The entries, in order.
+    pub(crate) fn unapplied(&self) -> impl DoubleEndedIterator<Item = &Committed> {
+        self.on_lane.iter().chain(self.entries.iter().map(|waiting| &waiting.entry))
+    }
+
+    /// True while an entry is applied on the lane.
+    pub(crate) fn is_busy(&self) -> bool {
+        self.on_lane.is_some()
+    }
+
+    /// The read set of the first entry that waits.
+    fn next_read_set(&self) -> Option<&ReadSet> {
+        self.entries.front()?.read_set.as_ref()
+    }
+
+    /// True when the entries wait for a long one, a flush or a dry run.
+    pub(crate) fn is_stalled(&self) -> bool {
+        self.is_busy() || self.next_read_set().is_some_and(|next| self.crowded || next.has_run)
+    }
+
+    /// The entries after `index`, in order.
+    pub(crate) fn unapplied_after(&self, index: Index) -> Vec<Committed> {
+        let later = self.unapplied().rev().take_while(|entry| entry.index > index);
+        let mut later: Vec<_> = later.cloned().collect();
+        later.reverse();
+        later
+    }
+
+    /// True when no entry waits. One may be on the lane.
+    pub(super) fn is_empty(&self) -> bool {
+        self.entries.is_empty()
+    }
+
+    /// Adds a committed entry, and returns how many wait now.
+    pub(super) fn push(&mut self, on: &mut Local, writes: &Writes, entry: Committed) -> usize {
+        debug_assert!(
+            self.unapplied().next_back().is_none_or(|last| last.index.next() == entry.index),
+            "committed entries come in order, and once"
+        );
+        let read_set = self.prefetch(on, writes, &entry);
+        self.bytes += bytes_of(&entry);
+        self.entries.push_back(WaitingEntry { entry, read_set });
+        self.entries.len()
+    }
+
+    /// The next entry, unless it has to wait. This step has applied `step_bytes` so far.
+    #[inline]
+    pub(super) fn pop(
+        &mut self,
+        on: &mut Local,
+        writes: &Writes,
+        cleanup: &mut CleanupPace,
+        step_bytes: usize,
+    ) -> Option<Committed> {
+        if self.is_empty() || self.is_busy() || on.effects.are_pausing() {
+            return None;
+        }
+        let is_forced = self.bytes > BYTES_FORCED && self.next_read_set().is_some();
+        let has_time = step_bytes < STEP_BYTES && !on.is_turn_spent();
+        // On a full disk no flush ends, but reads must see committed entries, so the engine takes
+        // them anyway. They are few, because no new ones are accepted.
+        let has_space = || on.machine.has_space() || on.is_engine_full();
+        let is_ready =
+            (has_time || is_forced) && has_space() && self.is_next_known(on, writes, cleanup);
+        let WaitingEntry { entry, .. } = self.entries.pop_front_if(|_| is_ready || is_forced)?;
+        self.bytes -= bytes_of(&entry);
+        Some(entry)
+    }
+
+    /// True after a start while much of the log up to `commit` waits to be applied. Raft must stand
+    /// still then, or it would read the whole log into memory. New entries need no such pause,
+    /// which could cost a leader its lead: a crowded member refuses them. [`BYTES_FORCED`] limits
+    /// entries that only wait for their records.
+    pub(super) fn is_replay_ahead(&self, commit: Index) -> bool {
+        self.bytes > BYTES_MAX
+            && (self.is_busy() || self.next_read_set().is_none())
+            && self.unapplied().next_back().is_some_and(|last| last.index < commit)
+    }
+
+    /// Tells the group whether it may accept more entries.
+    pub(crate) fn judge_crowd(&mut self, on: &mut Local) {
+        let full = !on.machine.has_space();
+        self.no_space_since = full.then(|| self.no_space_since.unwrap_or_else(|| on.now()));
+        let stalled = self.stalled_for(on);
+        if !std::mem::replace(&mut self.stall_is_told, stalled.is_some())
+            && let Some(waited) = stalled
+        {
+            tracing::warn!(
+                seconds = waited.as_secs(),
+                "the engine takes no writes: what it has in memory does not get to the disk"
+            );
+        }
+        let crowded = full || self.bytes > BYTES_MAX;
+        if crowded != std::mem::replace(&mut self.crowded, crowded) {
+            tracing::debug!(crowded, full, "the engine takes no more writes, or does again");
+        }
+        if let Some(group) = &mut on.group {
+            group.set_crowded(crowded);
+        }
+    }
+
+    /// How long the engine has had no space, if that is longer than flushes take.
+    pub(crate) fn stalled_for(&self, on: &Local) -> Option<Duration> {
+        Some(on.now().since(self.no_space_since?)).filter(|waited| *waited >= STALLED_AFTER)
+    }
+}
+
 /// The memory that a waiting entry takes.
 pub(super) fn bytes_of(entry: &Committed) -> usize {
     match &entry.body {
         Body::Normal(bytes) => bytes.len(),
         Body::Empty | Body::Change { .. } => 0,
-    }
-}
-
-impl Replica {
-    /// Applies a committed entry, now or when its turn has come.
-    pub(super) fn take_committed(&mut self, entry: Committed) -> Result<(), Stop> {
-        let (read_set, queue) = (self.prefetch(&entry), &mut self.apply_queue);
-        debug_assert!(
-            queue.unapplied().next_back().is_none_or(|last| last.index.next() == entry.index),
-            "committed entries come in order, and once"
-        );
-        queue.bytes += bytes_of(&entry);
-        queue.entries.push_back(WaitingEntry { entry, read_set });
-        if queue.entries.len() == 1 {
-            self.apply_queued()?;
-        }
-        Ok(())
-    }
-
-    /// Applies one step of the entries that need not wait any more. True if there were any.
-    pub fn apply_queued(&mut self) -> Result<bool, Stop> {
-        if self.apply_queue.entries.is_empty() {
-            return Ok(false);
-        }
-        let (mut any, mut bytes) = (false, 0);
-        while !self.apply_queue.is_busy() && !self.effects.are_pausing() {
-            let queue = &self.apply_queue;
-            let is_forced = queue.bytes > BYTES_FORCED && queue.next_read_set().is_some();
-            let has_time = bytes < STEP_BYTES && !self.is_turn_spent();
-            let is_ready =
-                (has_time || is_forced) && self.takes_committed() && self.is_next_known();
-            let next = self.apply_queue.entries.pop_front_if(|_| is_ready || is_forced);
-            let Some(WaitingEntry { entry, .. }) = next else { break };
-            self.apply_queue.bytes -= bytes_of(&entry);
-            (any, bytes) = (true, bytes + bytes_of(&entry));
-            self.storage.note_configuration(&entry);
-            self.apply_next(entry)?;
-            self.machine.keyspace_mut().release();
-            self.start_engine_work();
-        }
-        self.judge_crowd();
-        Ok(any)
-    }
-
-    /// True after a start while much of the log waits to be applied. Raft must stand still then,
-    /// or it would read the whole log into memory. New entries need no such pause, which could cost
-    /// a leader its lead: a crowded member refuses them. [`BYTES_FORCED`] limits entries that only
-    /// wait for their records.
-    pub(super) fn is_replay_ahead(&self) -> bool {
-        let queue = &self.apply_queue;
-        queue.bytes > BYTES_MAX
-            && (queue.is_busy() || queue.next_read_set().is_none())
-            && queue
-                .unapplied()
-                .next_back()
-                .is_some_and(|last| last.index < self.found_state.0.commit)
-    }
-
-    /// Whether the engine takes committed entries now, or a flush must end first.
-    ///
-    /// On a full disk no flush ends, but reads must see committed entries, so the engine takes them
-    /// anyway. They are few, because no new ones are accepted, and they are in memory already.
-    fn takes_committed(&self) -> bool {
-        self.machine.has_space() || self.machine.keyspace().engine().stats().disk_full
-    }
-
-    /// Tells the group whether it may accept more entries.
-    pub(crate) fn judge_crowd(&mut self) {
-        let full = !self.machine.has_space();
-        if full {
-            let now = self.now();
-            self.storage.note_no_space(now);
-        } else {
-            self.storage.note_space();
-        }
-        let crowded = full || self.apply_queue.bytes > BYTES_MAX;
-        if crowded != std::mem::replace(&mut self.apply_queue.crowded, crowded) {
-            tracing::debug!(crowded, full, "the engine takes no more writes, or does again");
-        }
-        if let Some(group) = &mut self.group {
-            group.set_crowded(crowded);
-        }
     }
 }

@@ -15,7 +15,7 @@ const SEED_LONG: [u8; 2] = *b"LO";
 const SEED_BY_STATE: [u8; 2] = *b"LW";
 const SEED_AT: usize = 9;
 
-/// A command or block with more arguments counts as long.
+/// A command or transaction with more arguments counts as long.
 pub(crate) const LONG_ARGS: usize = 8 * 1024;
 
 /// How long a part or an entry may take to apply.

@@ -1,41 +1,27 @@
-//! XREAD with BLOCK: a read that finds nothing is repeated when its streams change.
+//! A blocking read, such as XREAD with BLOCK: it is repeated when its keys change.
 //!
 //! No other member is involved, because this node sees the changes when it applies them. The first
 //! read has the session's consistency. Repetitions use this node's own state, which is never older
 //! than what the session has seen.
-//!
-//! `$` means the last entry at the time of the call. So the last IDs are read first, and replace
-//! it.
-
-pub(crate) mod state;
 
 use std::rc::Rc;
 use std::task::{Context, Poll, ready};
 
-use bytes::Bytes;
 use quorate_api::acl::AclVersion;
-use quorate_api::{
-    Answer, Args, Call, CommandId, Consistency, ErrorCode, OwnedArgs, OwnedCall, Reply,
-    Transaction, command,
-};
+use quorate_api::{Answer, Call, Consistency, ErrorCode, Reply, Transaction};
+use quorate_env::Mono;
 use quorate_env::clock::Sleep;
-use quorate_keyspace::{DbKey, Patience, blocked_on};
+use quorate_keyspace::{DbKey, RepeatedRead};
 
-use crate::availability::shutting_down;
-use crate::read::follow::state::{Bell, Follower};
+use crate::availability::{rights_changed, shutting_down};
+use crate::read::followers::{Bell, Follower};
 use crate::replica::Replica;
 use crate::session::Pipeline;
-use crate::users::state::rights_changed;
-
-/// The ID that means the last entry.
-const LAST: &[u8] = b"$";
-/// An ID before all entries.
-const BEFORE_ALL: &[u8] = b"0-0";
 
 /// The step that is under way.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Stage {
-    /// Streams are asked for their last entries.
+    /// See [`RepeatedRead::questions`].
     Asking,
     Reading,
     /// There was nothing.
@@ -44,7 +30,7 @@ enum Stage {
 
 /// One such read, which its session holds.
 pub struct Follow {
-    call: OwnedCall,
+    read: RepeatedRead,
     number: u64,
     bell: Rc<Bell>,
     stage: Stage,
@@ -67,47 +53,30 @@ impl std::fmt::Debug for Follow {
 }
 
 impl Follow {
-    /// Takes in a call of XREAD that may wait; `None` for any other one, and for one that is
-    /// refused.
+    /// Takes in a blocking read; `None` for any other call, and for one that is refused.
     pub fn begin(replica: &mut Replica, pipeline: &Pipeline, call: &Call<'_>) -> Option<Self> {
-        if call.spec.id != CommandId::Xread {
+        let read = RepeatedRead::of(call)?;
+        let key = |at| (call.db, call.args.at(at).into());
+        let keys: Vec<DbKey> = call.spec.key_positions(call.args).map(key).collect();
+        if replica.tickets.clients.refusal(call.args.payload_bytes(), keys.len()).is_some() {
             return None;
         }
-        let until = match blocked_on(call.spec, call.args)?.patience {
-            Patience::Forever => None,
-            Patience::For(time) => replica.now().0.checked_add(time).map(quorate_env::Mono),
-        };
-        let keys = call.spec.key_positions(call.args).count();
-        if replica.tickets.clients.refusal(call.args.payload_bytes(), keys).is_some() {
-            return None;
-        }
-        let args = without_patience(call.args);
-        let call = &Call { args: args.as_args(), ..*call };
-        let (ids, ahead) = (ids(call), pipeline.outstanding());
-        let last_of = |(at, key): (usize, usize)| {
-            (call.args.at(at) == LAST).then(|| last_entry(call.db, call.args.at(key)))
-        };
-        let calls: Vec<_> = ids.iter().copied().filter_map(last_of).collect();
+        let until = read.patience.ends(replica.now().0).map(Mono);
+        let (calls, ahead) = (read.questions(), pipeline.outstanding());
         let stage = if calls.is_empty() {
-            replica.submit(pipeline, call);
+            replica.submit(pipeline, &read.call.as_call());
             Stage::Reading
         } else {
             replica.submit_transaction(pipeline, &Transaction { calls, ..Transaction::default() });
             Stage::Asking
         };
-        let keys: Vec<DbKey> =
-            ids.iter().map(|(_, key)| (call.db, call.args.at(*key).into())).collect();
-        let bell = Rc::<Bell>::default();
-        let _load = replica.tickets.clients.put(call.args.payload_bytes(), keys.len());
+        let (bell, clients) = (Rc::<Bell>::default(), &mut replica.tickets.clients);
+        let _load = clients.put(read.call.args.as_args().payload_bytes(), keys.len());
         let follower = Follower { keys, bell: Rc::clone(&bell), _load };
-        let number =
-            replica.tickets.clients.followers.enter(follower, replica.machine.keyspace_mut());
-        let (db, consistency) = (call.db, call.consistency);
-        let call = OwnedCall { spec: call.spec, db, args, consistency, idempotency: None };
+        let number = clients.followers.enter(follower, replica.local.machine.keyspace_mut());
         let alarm = until.map(|until| replica.env.clock.sleep_until(until));
-        let (has_waited, is_over) = (false, false);
-        let acl_version = pipeline.acl_version();
-        Some(Self { call, number, bell, stage, ahead, alarm, has_waited, is_over, acl_version })
+        let (has_waited, is_over, acl_version) = (false, false, pipeline.acl_version());
+        Some(Self { read, number, bell, stage, ahead, alarm, has_waited, is_over, acl_version })
     }
 
     /// The next answer of its session, and whether it is that of this read.
@@ -125,8 +94,11 @@ impl Follow {
         loop {
             match self.stage {
                 Stage::Asking => {
-                    let placed = self.place(ready!(pipeline.poll_answer(cx)));
-                    if let Err(answer) = placed.and_then(|()| self.read(replica, pipeline)) {
+                    let resolved = match ready!(pipeline.poll_answer(cx)) {
+                        Ok(Reply::Array(replies)) => self.read.resolve(replies).map_err(Ok),
+                        answer => Err(answer),
+                    };
+                    if let Err(answer) = resolved.and_then(|()| self.read(replica, pipeline)) {
                         return Poll::Ready((answer, true));
                     }
                 }
@@ -157,7 +129,7 @@ impl Follow {
                         self.bell.waker.replace(Some(cx.waker().clone()));
                         return Poll::Pending;
                     }
-                    self.call.consistency = Consistency::Stale { max_staleness: None };
+                    self.read.call.consistency = Consistency::Stale { max_staleness: None };
                     if let Err(answer) = self.read(replica, pipeline) {
                         return Poll::Ready((answer, true));
                     }
@@ -172,30 +144,11 @@ impl Follow {
         if pipeline.acl_version() != self.acl_version {
             return Err(Err(rights_changed()));
         }
-        // Order matters: a change from now on must cause another read.
+        // A change from now on must cause another read.
+        debug_assert_ne!(self.stage, Stage::Reading, "a running read would miss the change");
         self.bell.has_rung.set(false);
         self.stage = Stage::Reading;
-        replica.submit(pipeline, &self.call.as_call());
-        Ok(())
-    }
-
-    /// Replaces each `$` with the stream's last ID. A reply that has no ID becomes the answer.
-    fn place(&mut self, answer: Answer) -> Result<(), Answer> {
-        let Ok(Reply::Array(replies)) = answer else { return Err(answer) };
-        let mut found = Vec::new();
-        for reply in replies {
-            match last_id(&reply) {
-                Some(id) => found.push(id),
-                None => return Err(Ok(reply)),
-            }
-        }
-        let first_id = ids(&self.call.as_call()).first().map_or(usize::MAX, |(at, _)| *at);
-        let (args, mut found) = (self.call.args.as_args(), found.into_iter());
-        let placed = args.iter_from(0).enumerate().map(|(at, arg)| match arg {
-            LAST if at >= first_id => found.next().unwrap_or_default(),
-            arg => Bytes::copy_from_slice(arg),
-        });
-        self.call.args = OwnedArgs::new(placed.collect::<Vec<_>>());
+        replica.submit(pipeline, &self.read.call.as_call());
         Ok(())
     }
 
@@ -217,70 +170,6 @@ impl Follow {
 
     /// Nobody waits for it any more.
     pub fn end(&self, replica: &mut Replica) {
-        replica.tickets.clients.followers.leave(self.number, replica.machine.keyspace_mut());
-    }
-}
-
-/// The same XREAD without BLOCK. Blocking reads are refused when too many wait, but this one is
-/// counted already and must not be refused.
-fn without_patience(args: Args<'_>) -> OwnedArgs {
-    let (mut kept, mut all) = (Vec::with_capacity(args.len()), args.iter_from(0));
-    while let Some(arg) = all.next() {
-        if arg.eq_ignore_ascii_case(b"BLOCK") {
-            all.next();
-            continue;
-        }
-        kept.push(arg);
-        if arg.eq_ignore_ascii_case(b"STREAMS") {
-            kept.extend(all);
-            break;
-        }
-    }
-    OwnedArgs::new(kept)
-}
-
-/// The positions of the IDs of XREAD, each with the position of its key.
-fn ids(call: &Call<'_>) -> Vec<(usize, usize)> {
-    let keys: Vec<_> = call.spec.key_positions(call.args).collect();
-    keys.iter().map(|key| (key + keys.len(), *key)).collect()
-}
-
-/// Asks for the last entry of a stream.
-fn last_entry(db: u8, key: &[u8]) -> OwnedCall {
-    let spec = command::spec(CommandId::Xrevrange);
-    let args = OwnedArgs::new([spec.name.as_bytes(), key, b"+", b"-", b"COUNT", b"1"]);
-    OwnedCall { spec, db, args, consistency: Consistency::Configured, idempotency: None }
-}
-
-/// The ID in the answer to [`last_entry`].
-fn last_id(reply: &Reply) -> Option<Bytes> {
-    let Reply::Array(entries) = reply else { return None };
-    match entries.first() {
-        None => Some(Bytes::from_static(BEFORE_ALL)),
-        Some(Reply::Array(entry)) => match entry.first() {
-            Some(Reply::Bulk(id)) => Some(id.clone()),
-            _ => None,
-        },
-        Some(_) => None,
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_read_that_has_its_place_among_those_that_wait_is_not_refused_for_want_of_one() {
-        let spec = command::spec(CommandId::Xread);
-        for (words, left) in [
-            ("XREAD BLOCK 5 STREAMS s 0", "XREAD STREAMS s 0"),
-            ("XREAD count 2 block 5 streams block 0", "XREAD count 2 streams block 0"),
-        ] {
-            let args = OwnedArgs::new(words.split(' '));
-            assert!(spec.may_wait(args.as_args()));
-            let args = without_patience(args.as_args());
-            assert!(!spec.may_wait(args.as_args()));
-            assert_eq!(args, OwnedArgs::new(left.split(' ')));
-        }
+        replica.tickets.clients.followers.leave(self.number, replica.local.machine.keyspace_mut());
     }
 }

@@ -7,24 +7,22 @@
 //!
 //! Writes are not forwarded then, because their answers come from applying them *here*.
 
-pub(crate) mod state;
-
+use std::collections::BTreeMap;
 use std::task::{Context, Poll};
 
 use bytes::Bytes;
 use quorate_api::{Answer, Consistency, Error};
 use quorate_consensus::codec::{DecodeError, Reader};
 use quorate_consensus::peers::{FRAME_BYTES_MAX, LinkKind};
-use quorate_consensus::{GroupRole, Index, NodeId};
+use quorate_consensus::{Index, NodeId};
 use quorate_env::Mono;
 use quorate_keyspace::reply_codec;
 
-use crate::entry;
-use crate::failure;
 use crate::frames::Frame;
-use crate::read::forwarded_reads::state::{Sent, Taken};
-use crate::replica::Replica;
-use crate::session::{CommandKind, Pipeline, ReadCost, Turn};
+use crate::local::Local;
+use crate::read::reads::{ReadBatch, Reads};
+use crate::session::{CommandKind, Load, Pipeline, ReadCost, Scale, Turn, Waiter};
+use crate::{entry, failure};
 
 /// The most reads that a member has at the leader at a time. The others wait on the member.
 const PASSED_MAX: usize = 32;
@@ -35,89 +33,197 @@ const QUEUED_BYTES_MAX: usize = 4 * 1024 * 1024;
 /// The largest answer. The rest of a frame is for its header.
 const ANSWER_BYTES_MAX: usize = FRAME_BYTES_MAX - 1024;
 
-impl Replica {
+/// One read on its way to the leader.
+#[derive(Debug)]
+struct Passed {
+    part: Vec<u8>,
+    waiter: Waiter,
+    /// When its client asked.
+    since: Mono,
+    _load: Load,
+}
+
+/// One that is with the leader.
+#[derive(Debug)]
+struct Sent {
+    passed: Passed,
+    leader: NodeId,
+    at: Mono,
+}
+
+/// One that a member has passed to us.
+#[derive(Debug)]
+struct Taken {
+    from: NodeId,
+    number: u64,
+    pipeline: Pipeline,
+}
+
+/// The forwarded reads, as a follower and as a leader.
+#[derive(Debug, Default)]
+pub(crate) struct ForwardedReads {
+    /// By the queue of their session, and their place in it.
+    waiting: BTreeMap<(u64, u64), Passed>,
+    /// The highest number of a queue, and the queue whose turn is next.
+    queues: u64,
+    next_queue: u64,
+    sent: BTreeMap<u64, Sent>,
+    taken: Vec<Taken>,
+    /// Counts the memory of the reads that wait here.
+    scale: Scale,
+    /// It was logged that reads are forwarded.
+    told: bool,
+}
+
+impl ForwardedReads {
+    /// On each tick: sends lost reads again, and fails those that are overdue.
+    pub(super) fn on_tick(&mut self, on: &mut Local) {
+        self.told &= on.lacks_space();
+        let (now, leader) = (on.now(), on.leader());
+        // Long enough for a large answer, short enough for two more attempts.
+        let limit = on.settings.patience / 3;
+        self.take_back(|sent| Some(sent.leader) != leader || now.since(sent.at) > limit);
+        let Some(limit) = now.0.checked_sub(on.patience()) else { return };
+        let error =
+            on.no_space("it has fallen behind the leader, and the leader did not answer for it");
+        let overdue = self.take_overdue(Mono(limit));
+        on.answer_all(overdue, &error);
+    }
+
+    /// Bytes of reads that wait here.
+    pub(crate) fn bytes(&self) -> usize {
+        self.scale.bytes()
+    }
+
+    /// Queues one read.
+    pub(crate) fn push(&mut self, part: &[u8], waiter: Waiter, since: Mono) {
+        waiter.pass_on();
+        let _load = self.scale.put(part.len());
+        self.queue(Passed { part: part.to_vec(), waiter, since, _load });
+    }
+
+    fn queue(&mut self, passed: Passed) {
+        let place = passed.waiter.place_in_queue(self.queues + 1);
+        self.queues = self.queues.max(place.0);
+        self.waiting.insert(place, passed);
+    }
+
+    /// Takes a read whose session waits for no earlier answer. Sessions take turns.
+    fn take_next(&mut self) -> Option<Passed> {
+        let place = self.first_ready(self.next_queue).or_else(|| self.first_ready(0))?;
+        self.next_queue = place.0 + 1;
+        self.waiting.remove(&place)
+    }
+
+    /// Looks at the first read of each queue from `queue` on, because no later one can be ready.
+    fn first_ready(&self, mut queue: u64) -> Option<(u64, u64)> {
+        loop {
+            let (place, first) = self.waiting.range((queue, 0)..).next()?;
+            if first.waiter.is_next() {
+                return Some(*place);
+            }
+            queue = place.0 + 1;
+        }
+    }
+
+    /// Takes all that wait, those of a session in their order.
+    fn take_waiting(&mut self) -> ReadBatch {
+        let mut batch = ReadBatch::default();
+        for Passed { part, waiter, since, _load } in std::mem::take(&mut self.waiting).into_values()
+        {
+            batch.push(|| since, waiter, |out| out.extend_from_slice(&part));
+            batch.since = batch.since.min(since);
+        }
+        batch
+    }
+
+    /// Queues sent reads again that will get no answer.
+    fn take_back(&mut self, lost: impl Fn(&Sent) -> bool) {
+        for (_, sent) in self.sent.extract_if(.., |_, sent| lost(sent)).collect::<Vec<_>>() {
+            self.queue(sent.passed);
+        }
+    }
+
+    fn take_overdue(&mut self, limit: Mono) -> Vec<Waiter> {
+        let sent = self.sent.extract_if(.., |_, sent| sent.passed.since < limit);
+        let waiting = self.waiting.extract_if(.., |_, passed| passed.since < limit);
+        let late = sent.map(|(_, sent)| sent.passed).chain(waiting.map(|(_, passed)| passed));
+        late.map(|passed| passed.waiter).collect()
+    }
+}
+
+impl Reads {
     /// Sends reads that would wait in vain to the leader, and answers those that members have
     /// passed here.
-    pub fn pass_reads(&mut self, cx: &mut Context<'_>) -> bool {
-        self.pass_unreachable();
-        let mut any = self.send_passed();
-        any |= self.answer_taken(cx);
+    pub(crate) fn pass(&mut self, on: &Local, cx: &mut Context<'_>) -> bool {
+        self.pass_unreachable(on);
+        let mut any = self.send_passed(on);
+        any |= self.answer_taken(on, cx);
         any
     }
 
     /// Finds the reads that wait for entries which this node can't store.
-    fn pass_unreachable(&mut self) {
-        if self.reads.indexed.is_empty() || self.is_leading() || !self.lacks_space() {
+    fn pass_unreachable(&mut self, on: &Local) {
+        if self.indexed.is_empty() || on.is_leading() || !on.lacks_space() {
             return;
         }
-        let applied = self.machine.applied();
-        let last = match &self.group {
-            Some(group) if !self.is_engine_full() => group.last().0.max(applied),
+        let applied = on.applied();
+        let last = match &on.group {
+            Some(group) if !on.is_engine_full() => group.last().0.max(applied),
             _ => applied,
         };
-        for batch in self.reads.take_behind(last) {
-            if !std::mem::replace(&mut self.forwarded_reads.told, true) {
-                tracing::warn!(
-                    node = self.name,
-                    "reads are passed to the leader: the disk is full"
-                );
+        for batch in self.take_indexed(|one| one.index > last) {
+            if !std::mem::replace(&mut self.forwarded.told, true) {
+                tracing::warn!(node = on.name, "reads are passed to the leader: the disk is full");
             }
-            if let Err(error) = self.forwarded_reads.put(batch) {
-                tracing::error!(%error, "a read of ours can't be passed on");
+            for (waiter, (part, _)) in batch.waiters.into_iter().zip(entry::requests(&batch.parts))
+            {
+                self.forwarded.push(part, waiter, batch.since);
             }
         }
     }
 
-    fn send_passed(&mut self) -> bool {
-        if !self.forwarded_reads.has_waiting() {
+    fn send_passed(&mut self, on: &Local) -> bool {
+        if self.forwarded.waiting.is_empty() {
             return false;
         }
-        if self.is_leading() || !self.lacks_space() {
-            self.reads.put_back(self.forwarded_reads.take_waiting());
+        if on.is_leading() || !on.lacks_space() {
+            let waiting = self.forwarded.take_waiting();
+            self.put_back(waiting);
             return true;
         }
-        let own = self.node;
-        let Some(leader) = self.leader().filter(|leader| *leader != own) else { return false };
+        let Some(leader) = on.other_leader() else { return false };
         let mut any = false;
-        while self.forwarded_reads.sent.len() < PASSED_MAX
-            && let Some(passed) = self.forwarded_reads.take_next()
+        while self.forwarded.sent.len() < PASSED_MAX
+            && let Some(passed) = self.forwarded.take_next()
         {
-            let number = self.reads.next_question();
+            let number = self.next_question();
             let part = Bytes::copy_from_slice(&passed.part);
-            if !self.send_frame(leader, LinkKind::Bulk, &Frame::ReadPass { number, part }) {
-                self.forwarded_reads.queue(passed);
+            if !on.send_frame(leader, LinkKind::Bulk, &Frame::ReadPass { number, part }) {
+                self.forwarded.queue(passed);
                 return any;
             }
-            let at = self.now();
-            self.forwarded_reads.sent.insert(number, Sent { passed, leader, at });
+            let at = on.now();
+            self.forwarded.sent.insert(number, Sent { passed, leader, at });
             any = true;
         }
         any
     }
 
-    /// On each tick: sends lost reads again, and fails those that are overdue.
-    pub(crate) fn tick_forwarded_reads(&mut self) {
-        self.forwarded_reads.told &= self.lacks_space();
-        let (now, leader) = (self.now(), self.leader());
-        // Long enough for a large answer, short enough for two more attempts.
-        let limit = self.settings.patience / 3;
-        self.forwarded_reads
-            .take_back(|sent| Some(sent.leader) != leader || now.since(sent.at) > limit);
-        let Some(limit) = now.0.checked_sub(self.patience()) else { return };
-        let error =
-            self.no_space("it has fallen behind the leader, and the leader did not answer for it");
-        let overdue = self.forwarded_reads.take_overdue(Mono(limit));
-        self.answer_all(overdue, &error);
-    }
-
-    /// A member without space passes a read to us.
-    pub(crate) fn read_passed(&mut self, from: NodeId, number: u64, part: &[u8]) {
+    /// A member without space passes a read to us. `failure`: why this node takes none now.
+    pub(crate) fn read_passed(
+        &mut self,
+        on: &mut Local,
+        from: NodeId,
+        number: u64,
+        part: &[u8],
+        failure: Option<Error>,
+    ) {
         // This node does not lead. The member sends the read again when it knows the leader.
-        if self.group.as_ref().is_none_or(|group| group.role() != GroupRole::Leader) {
+        if !on.is_elected() {
             return;
         }
-        let of_member =
-            self.forwarded_reads.taken.iter().filter(|taken| taken.from == from).count();
+        let of_member = self.forwarded.taken.iter().filter(|taken| taken.from == from).count();
         let refusal = match entry::check_passed(part) {
             Err(error) => {
                 tracing::warn!(from = from.0, %error, "malformed read from a member");
@@ -126,57 +232,63 @@ impl Replica {
             Ok(()) if of_member >= TAKEN_MAX => {
                 Some(Error::Overloaded { reason: "the leader has too much to do".into() })
             }
-            Ok(()) => self.failure(),
+            Ok(()) => failure,
         };
         if let Some(error) = refusal {
-            self.send_answer(from, number, self.machine.applied(), &Err(error));
+            send_answer(on, from, number, on.applied(), &Err(error));
             return;
         }
         let pipeline = Pipeline::default();
         let kind = CommandKind::Read(Consistency::Linearizable, ReadCost::Wide);
         let Turn::Go(waiter) = pipeline.enter(kind) else { return };
-        self.take_read(Consistency::Linearizable, waiter, |out| out.extend_from_slice(part));
-        self.forwarded_reads.taken.push(Taken { from, number, pipeline });
+        self.take_in(on, Consistency::Linearizable, waiter, |out| out.extend_from_slice(part));
+        self.forwarded.taken.push(Taken { from, number, pipeline });
     }
 
-    fn answer_taken(&mut self, cx: &mut Context<'_>) -> bool {
-        if self.forwarded_reads.taken.is_empty() {
+    fn answer_taken(&mut self, on: &Local, cx: &mut Context<'_>) -> bool {
+        if self.forwarded.taken.is_empty() {
             return false;
         }
         let mut any = false;
-        for taken in std::mem::take(&mut self.forwarded_reads.taken) {
-            if self.links.queued_bytes(taken.from) > QUEUED_BYTES_MAX {
-                self.forwarded_reads.taken.push(taken);
+        for taken in std::mem::take(&mut self.forwarded.taken) {
+            if on.links.queued_bytes(taken.from) > QUEUED_BYTES_MAX {
+                self.forwarded.taken.push(taken);
                 continue;
             }
             match taken.pipeline.poll_answer(cx) {
                 Poll::Ready(answer) => {
                     any = true;
                     let index = Index(taken.pipeline.seen());
-                    self.send_answer(taken.from, taken.number, index, &answer);
+                    send_answer(on, taken.from, taken.number, index, &answer);
                 }
-                Poll::Pending => self.forwarded_reads.taken.push(taken),
+                Poll::Pending => self.forwarded.taken.push(taken),
             }
         }
         any
     }
 
-    fn send_answer(&self, to: NodeId, number: u64, index: Index, answer: &Answer) {
-        let frame = Frame::ReadPassed { number, index, answer: encode_answer(answer) };
-        if !self.send_frame(to, LinkKind::Bulk, &frame) {
-            tracing::debug!(to = to.0, number, "an answer is lost; its member asks again");
-        }
-    }
-
     /// The leader has answered a read that was passed to it.
-    pub(crate) fn passed_answered(&mut self, number: u64, index: Index, answer: Bytes) {
-        let Some(sent) = self.forwarded_reads.sent.remove(&number) else { return };
+    pub(crate) fn passed_answered(
+        &mut self,
+        on: &mut Local,
+        number: u64,
+        index: Index,
+        answer: Bytes,
+    ) {
+        let Some(sent) = self.forwarded.sent.remove(&number) else { return };
         let answer = decode_answer(answer)
             .unwrap_or_else(|_| Err(Error::not_applied("the leader's answer can't be read")));
-        self.reads.served += 1;
+        self.served += 1;
         // The session's later reads must not see an older state than this answer.
         sent.passed.waiter.passed_at(index.0);
-        self.released.extend(sent.passed.waiter.answer(answer, index.0));
+        on.released.extend(sent.passed.waiter.answer(answer, index.0));
+    }
+}
+
+fn send_answer(on: &Local, to: NodeId, number: u64, index: Index, answer: &Answer) {
+    let frame = Frame::ReadPassed { number, index, answer: encode_answer(answer) };
+    if !on.send_frame(to, LinkKind::Bulk, &frame) {
+        tracing::debug!(to = to.0, number, "an answer is lost; its member asks again");
     }
 }
 

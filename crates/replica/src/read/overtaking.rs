@@ -4,33 +4,134 @@
 //! applied state gives the same answer. The keys of the entries are collected on a lane, because
 //! there may be a million.
 
-pub(crate) mod state;
+use std::collections::BTreeSet;
 
-use quorate_consensus::{Committed, Index};
+use quorate_consensus::{Body, Committed, Index};
 use quorate_engine::EngineError;
+use quorate_keyspace::{Frozen, depends_only_on_its_keys, written_keys};
+use xxhash_rust::xxh3::xxh3_64;
 
-use crate::apply::storage::stop_for_engine;
-use crate::entry::Parts;
+use crate::apply::queue::ApplyQueue;
+use crate::effects::Stop;
+use crate::entry::{Part, Parts};
 use crate::jobs::Job;
-use crate::read::overtaking::state::{Overtaking, WriteSet};
-use crate::read::reads::{Indexed, ReadBatch};
-use crate::replica::{Replica, Stop};
-use crate::session::Waiter;
+use crate::local::Local;
+use crate::read::reads::{Indexed, ReadBatch, Reads};
+use crate::scripts::Scripts;
 
-impl Replica {
+/// If more hashes than this have expired fields, no read overtakes housekeeping.
+const HASHES_MAX: usize = 4096;
+
+/// A read with more arguments waits: checking its keys would itself take long.
+const ARGS_MAX: usize = 1024;
+
+/// What the entries after `applied`, up to `through`, may change.
+#[derive(Default)]
+pub(crate) struct WriteSet {
+    applied: Index,
+    through: Index,
+    /// The entry after `through` may change anything.
+    is_closed: bool,
+    /// Hashes of keys, in whichever database. A collision only makes a read wait.
+    keys: BTreeSet<u64>,
+    /// The highest timestamp.
+    timestamp_ms: u64,
+}
+
+impl WriteSet {
+    /// Adds `entries`, which follow `through`. `state` is the state after `applied`.
+    fn extend(&mut self, entries: &[Committed], state: &Frozen) -> Result<(), EngineError> {
+        let mut keys = Vec::new();
+        for entry in entries {
+            self.is_closed = entry.index != self.through.next()
+                || match &entry.body {
+                    Body::Empty => false,
+                    Body::Normal(bytes) => !self.add_entry(bytes, state, &mut keys)?,
+                    Body::Change { .. } => true,
+                };
+            if self.is_closed {
+                break;
+            }
+            self.through = entry.index;
+        }
+        // Building a set at once is several times faster than inserting its keys.
+        if self.keys.is_empty() {
+            self.keys = keys.into_iter().collect();
+        } else {
+            self.keys.extend(keys);
+        }
+        Ok(())
+    }
+
+    /// Adds the keys of an entry to `keys`; false if it may change more than those.
+    fn add_entry(
+        &mut self,
+        bytes: &[u8],
+        state: &Frozen,
+        keys: &mut Vec<u64>,
+    ) -> Result<bool, EngineError> {
+        // Applying a malformed entry will report it.
+        let Ok((timestamp_ms, _, mut parts)) = Parts::of_entry(bytes, Vec::new()) else {
+            return Ok(false);
+        };
+        self.timestamp_ms = self.timestamp_ms.max(timestamp_ms);
+        loop {
+            let Ok(next) = parts.next() else { return Ok(false) };
+            let Some(part) = next else { return Ok(true) };
+            // Reads notice by themselves that a key has expired. But a hash exists until
+            // housekeeping has removed its last field.
+            if let Part::Housekeep { .. } = part {
+                let hashes = state.hashes_with_expired_fields(self.timestamp_ms, HASHES_MAX)?;
+                if hashes.len() == HASHES_MAX {
+                    return Ok(false);
+                }
+                keys.extend(hashes.iter().map(|key| xxh3_64(key)));
+            }
+            let mut add = |key: &[u8]| keys.push(xxh3_64(key));
+            if !part.commands().iter().all(|one| written_keys(one.spec, parts.args(one), &mut add))
+            {
+                return Ok(false);
+            }
+        }
+    }
+
+    /// True if a read has the same answer before and after the entries.
+    fn spares(&self, parts: &Parts<'_>, part: &Part) -> bool {
+        part.commands().iter().all(|command| {
+            let (spec, args) = (command.spec, parts.args(command));
+            depends_only_on_its_keys(spec, args)
+                && args.len() <= ARGS_MAX
+                && spec.key_positions(args).all(|at| !self.keys.contains(&xxh3_64(args.at(at))))
+        })
+    }
+}
+
+/// Where the [`WriteSet`] is.
+#[derive(Default)]
+pub(crate) enum Overtaking {
+    #[default]
+    Nowhere,
+    OnLane,
+    Here(Box<WriteSet>),
+}
+
+impl Reads {
     /// Executes the waiting reads that may overtake; true if there were any.
-    pub(crate) fn serve_overtaking(&mut self) -> Result<bool, Stop> {
-        let applied = self.machine.applied();
+    pub(crate) fn serve_overtaking(
+        &mut self,
+        on: &mut Local,
+        scripts: &mut Scripts,
+        queue: &ApplyQueue,
+    ) -> Result<bool, Stop> {
+        let applied = on.applied();
         let mut set = match std::mem::take(&mut self.overtaking) {
             Overtaking::Here(set) if set.applied == applied => set,
             Overtaking::Here(outdated) => {
-                self.free(outdated);
+                on.free(outdated);
                 return Ok(true);
             }
-            Overtaking::Nowhere
-                if !self.reads.indexed.is_empty() && self.apply_queue.is_stalled() =>
-            {
-                let timestamp_ms = self.machine.keyspace().timestamp_ms();
+            Overtaking::Nowhere if !self.indexed.is_empty() && queue.is_stalled() => {
+                let timestamp_ms = on.keyspace().timestamp_ms();
                 Box::new(WriteSet {
                     applied,
                     through: applied,
@@ -44,26 +145,35 @@ impl Replica {
             }
         };
         let mut any = false;
-        // Order matters: a session's earlier reads are judged before its later ones.
-        let is_next = |one: &&mut Indexed| {
-            one.index > applied && !one.batch.waiters.first().is_none_or(Waiter::is_held_back)
-        };
-        while let Some(next) = self.reads.indexed.iter_mut().find(is_next) {
+        while let Some(at) =
+            self.indexed.iter().position(|one| one.index > applied && !one.is_judged)
+        {
+            debug_assert!(
+                self.indexed
+                    .range(..at)
+                    .filter(|one| one.index > applied)
+                    .all(Indexed::is_held_back),
+                "a session's earlier reads are judged before its later ones"
+            );
+            let Some(next) = self.indexed.get_mut(at) else { break };
             if next.index <= set.through {
-                let spared = take_spared(next, &set)?;
-                self.reads.indexed.retain(|one| !one.batch.waiters.is_empty());
-                any |= !spared.batch.waiters.is_empty();
-                self.execute_reads(spared)?;
+                next.is_judged = true;
+                // A key that has expired by the timestamp of one of the entries must not be shown.
+                let (spared, now_ms) =
+                    (take_spared(next, &set)?, next.now_ms.max(set.timestamp_ms));
+                self.indexed.retain(|one| !one.batch.waiters.is_empty());
+                any |= !spared.waiters.is_empty();
+                self.execute(on, scripts, spared, now_ms)?;
                 continue;
             }
             let entries =
-                if set.is_closed { Vec::new() } else { self.unapplied_after(set.through) };
+                if set.is_closed { Vec::new() } else { queue.unapplied_after(set.through) };
             if entries.is_empty() {
                 break;
             }
-            let state = self.machine.keyspace().freeze();
+            let state = on.keyspace().freeze();
             self.overtaking = Overtaking::OnLane;
-            self.read_elsewhere(move || Job::WriteSet(set.extend(&entries, &state).map(|()| set)));
+            on.read_elsewhere(move || Job::WriteSet(set.extend(&entries, &state).map(|()| set)));
             return Ok(any);
         }
         self.overtaking = Overtaking::Here(set);
@@ -71,26 +181,13 @@ impl Replica {
     }
 
     /// The set comes back from the lane.
-    pub(crate) fn write_set_known(
-        &mut self,
-        set: Result<Box<WriteSet>, EngineError>,
-    ) -> Result<(), Stop> {
-        self.overtaking = Overtaking::Here(set.map_err(|error| stop_for_engine(&error))?);
-        Ok(())
-    }
-
-    /// The committed entries after `index` that wait to be applied, in order.
-    fn unapplied_after(&self, index: Index) -> Vec<Committed> {
-        let all = self.apply_queue.unapplied();
-        let mut later: Vec<_> =
-            all.rev().take_while(|entry| entry.index > index).cloned().collect();
-        later.reverse();
-        later
+    pub(crate) fn write_set_known(&mut self, set: Box<WriteSet>) {
+        self.overtaking = Overtaking::Here(set);
     }
 }
 
 /// Takes the reads out of `waiting` that may overtake the entries of `set`.
-fn take_spared(waiting: &mut Indexed, set: &WriteSet) -> Result<Indexed, Stop> {
+fn take_spared(waiting: &mut Indexed, set: &WriteSet) -> Result<ReadBatch, Stop> {
     let ReadBatch { parts: bytes, waiters, since } = std::mem::take(&mut waiting.batch);
     let (mut parts, mut spared) = (Parts::bare(&bytes, Vec::new()), ReadBatch::default());
     for mut waiter in waiters {
@@ -107,7 +204,5 @@ fn take_spared(waiting: &mut Indexed, set: &WriteSet) -> Result<Indexed, Stop> {
         let part = bytes.get(start..parts.position()).unwrap_or_default();
         batch.push(|| since, waiter, |out| out.extend_from_slice(part));
     }
-    // A key that has expired by the stamp of one of the entries must not be shown.
-    let now_ms = waiting.now_ms.max(set.timestamp_ms);
-    Ok(Indexed { index: waiting.index, timestamp_ms: 0, now_ms, batch: spared })
+    Ok(spared)
 }

@@ -1,4 +1,4 @@
-//! The read barrier: reads wait here until this node may answer them.
+//! The queues in which reads wait until this node may answer them.
 //!
 //! Reads that need no other member run at the end of their turn, so that their lookups overlap and
 //! their answers leave together. The others go: `gathering` -> a round (leader) or a question to
@@ -12,6 +12,9 @@ use quorate_api::limits::PENDING_BYTES_MAX;
 use quorate_consensus::{Index, NodeId, Term};
 use quorate_env::Mono;
 
+use crate::read::deferred::DeferredReads;
+use crate::read::forwarded_reads::ForwardedReads;
+use crate::read::overtaking::Overtaking;
 use crate::session::{Scale, Waiter};
 
 /// Reads, encoded as parts, with those who wait for the answers.
@@ -23,6 +26,16 @@ pub(crate) struct ReadBatch {
 }
 
 impl ReadBatch {
+    /// A batch of one read.
+    pub(super) fn of(waiter: Waiter, part: &[u8], since: Mono) -> Self {
+        Self { parts: part.to_vec(), waiters: vec![waiter], since }
+    }
+
+    /// True when nobody will take an answer.
+    pub(super) fn is_abandoned(&self) -> bool {
+        self.waiters.iter().all(Waiter::is_abandoned)
+    }
+
     /// Adds one read.
     pub(crate) fn push(
         &mut self,
@@ -74,10 +87,18 @@ pub(crate) struct Indexed {
     /// The leader's time at which expiry is judged.
     pub(crate) now_ms: u64,
     pub(crate) batch: ReadBatch,
+    /// Those of its reads that may overtake entries have left.
+    pub(super) is_judged: bool,
+}
+
+impl Indexed {
+    pub(super) fn is_held_back(&self) -> bool {
+        self.batch.waiters.iter().all(Waiter::is_held_back)
+    }
 }
 
 /// All reads that are not answered yet.
-#[derive(Debug, Default)]
+#[derive(Default)]
 pub(crate) struct Reads {
     pub(crate) gathering: ReadBatch,
     /// Executed at the end of this turn. They needed no round when they arrived, and that stays
@@ -95,6 +116,9 @@ pub(crate) struct Reads {
     pub(crate) round: Option<ReadRound>,
     pub(crate) question: Option<Question>,
     pub(crate) indexed: VecDeque<Indexed>,
+    pub(crate) deferred: DeferredReads,
+    pub(super) forwarded: ForwardedReads,
+    pub(super) overtaking: Overtaking,
     /// Numbers begin at the epoch: an answer to the process before a restart is not ours.
     pub(crate) next_question: u64,
     pub(crate) rounds: u64,
@@ -158,8 +182,9 @@ impl Reads {
         self.strict = strict;
     }
 
-    /// True when no more may be taken in, with `elsewhere` bytes of reads under way on lanes.
-    pub(crate) fn is_full(&self, elsewhere: usize) -> bool {
+    /// True when no more may be taken in.
+    pub(crate) fn is_full(&self) -> bool {
+        let elsewhere = self.deferred.bytes() + self.forwarded.bytes();
         let asked = self.round.iter().map(|round| &round.batch);
         let asked = asked.chain(self.question.iter().map(|question| &question.batch));
         let waiting = asked.chain(self.indexed.iter().map(|indexed| &indexed.batch));
@@ -217,31 +242,15 @@ impl Reads {
     }
 
     /// Adds reads whose index is known. Indexes may come out of order; the queue is scanned.
-    pub(crate) fn index(&mut self, indexed: Indexed) {
-        if !indexed.batch.is_empty() {
-            self.indexed.push_back(indexed);
-        }
-    }
-
-    /// Adds a read that waits only for a stamp.
-    pub(crate) fn park(
-        &mut self,
-        timestamp_ms: u64,
-        now_ms: u64,
-        since: Mono,
-        part: &[u8],
-        waiter: Waiter,
-    ) {
-        let index = Index(0);
-        let is_same = |last: &Indexed| {
-            (last.index, last.timestamp_ms, last.now_ms) == (index, timestamp_ms, now_ms)
-        };
-        if !self.indexed.back().is_some_and(is_same) {
-            let batch = ReadBatch::default();
-            self.indexed.push_back(Indexed { index, timestamp_ms, now_ms, batch });
-        }
-        if let Some(last) = self.indexed.back_mut() {
-            last.batch.push(|| since, waiter, |out| out.extend_from_slice(part));
+    pub(crate) fn index(&mut self, index: Index, now_ms: u64, batch: ReadBatch) {
+        if !batch.is_empty() {
+            self.indexed.push_back(Indexed {
+                index,
+                timestamp_ms: 0,
+                now_ms,
+                batch,
+                is_judged: false,
+            });
         }
     }
 
@@ -252,37 +261,21 @@ impl Reads {
         self.indexed.remove(at)
     }
 
-    /// Reads that wait for an entry after `last`.
-    pub(crate) fn take_behind(&mut self, last: Index) -> Vec<ReadBatch> {
-        let behind = |at: &usize| self.indexed.get(*at).is_some_and(|one| one.index > last);
-        let places: Vec<usize> = (0..self.indexed.len()).filter(behind).collect();
-        let taken = places.into_iter().rev().filter_map(|at| self.indexed.remove(at));
-        let mut batches: Vec<_> = taken.map(|one| one.batch).collect();
-        batches.reverse();
-        batches
+    /// Takes the reads of `indexed` for which `fits` holds.
+    pub(super) fn take_indexed(&mut self, fits: impl Fn(&Indexed) -> bool) -> Vec<ReadBatch> {
+        let (taken, kept): (VecDeque<_>, _) = self.indexed.drain(..).partition(fits);
+        self.indexed = kept;
+        taken.into_iter().map(|one| one.batch).collect()
     }
 
     /// Reads that have waited since before `limit`.
     pub(crate) fn take_overdue(&mut self, limit: Mono) -> Vec<ReadBatch> {
-        let mut overdue = Vec::new();
-        if !self.immediate.is_empty() && self.immediate.since < limit {
-            overdue.push(std::mem::take(&mut self.immediate));
-        }
-        if !self.leased.is_empty() && self.leased.since < limit {
-            overdue.push(std::mem::take(&mut self.leased));
-        }
-        if self.has_gathered() && self.gathering.since < limit {
-            overdue.push(self.take());
-        }
-        if self.question.as_ref().is_some_and(|question| question.batch.since < limit) {
-            overdue.extend(self.question.take().map(|question| question.batch));
-        }
-        if let Some(round) = self.round.as_mut().filter(|round| round.batch.since < limit) {
-            overdue.push(std::mem::take(&mut round.batch));
-        }
-        while let Some(at) = self.indexed.iter().position(|one| one.batch.since < limit) {
-            overdue.extend(self.indexed.remove(at).map(|one| one.batch));
-        }
+        let is_late = |batch: &ReadBatch| !batch.is_empty() && batch.since < limit;
+        let mut overdue = self.take_indexed(|one| is_late(&one.batch));
+        overdue.extend(self.question.take_if(|it| is_late(&it.batch)).map(|it| it.batch));
+        let in_round = self.round.iter_mut().map(|round| &mut round.batch);
+        let all = in_round.chain([&mut self.immediate, &mut self.leased, &mut self.gathering]);
+        overdue.extend(all.filter(|batch| is_late(batch)).map(std::mem::take));
         overdue
     }
 }

@@ -2,37 +2,40 @@
 
 use std::collections::BTreeSet;
 use std::rc::Rc;
-use std::task::Waker;
+use std::task::{Context, Waker};
 use std::time::Duration;
 
+use bytes::Bytes;
+use quorate_api::acl::Roster;
 use quorate_consensus::peers::ClusterId;
 use quorate_consensus::{Change, Index, NodeId, ProposeError, Term};
 use quorate_env::Mono;
 
 use super::Replica;
+use crate::effects::Stop;
 use crate::links::Transport;
 use crate::observer::Observer;
 use crate::session::{Owned, Pipeline};
-use crate::tickets::Tickets;
+use crate::snapshots::disk_share::Measured;
 use crate::timestamp::Witness;
 
 impl Replica {
     /// Gives it the connections to the other members.
     pub fn connect(&mut self, transport: Rc<dyn Transport>) {
-        self.links.connect(transport);
+        self.local.links.connect(transport);
     }
 
     /// Reports everything from now on to `observer`, also what its group does.
     pub fn observe(&mut self, observer: Rc<dyn Observer>) {
-        if let Some(group) = &mut self.group {
+        if let Some(group) = &mut self.local.group {
             group.observe(Rc::<dyn Observer>::clone(&observer));
         }
-        self.observer = Some(observer);
+        self.local.observer = Some(observer);
     }
 
     /// The node's loop sleeps, until [`Replica::wake`] is called.
     pub fn sleep(&mut self, waker: Waker) {
-        self.waker = Some(waker);
+        self.local.waker = Some(waker);
     }
 
     /// Proposes a change of members.
@@ -40,7 +43,7 @@ impl Replica {
     /// # Errors
     /// Nothing was appended.
     pub fn change_members(&mut self, change: &Change) -> Result<(Index, Term), ProposeError> {
-        self.group.as_mut().ok_or(ProposeError::NotLeader)?.change(change)
+        self.local.group.as_mut().ok_or(ProposeError::NotLeader)?.change(change)
     }
 
     /// Proposes the empty entry that confirms removals.
@@ -48,8 +51,8 @@ impl Replica {
     /// # Errors
     /// Nothing was appended.
     pub fn confirm_removals(&mut self) -> Result<(Index, Term), ProposeError> {
-        let place = self.group.as_mut().ok_or(ProposeError::NotLeader)?.propose(Vec::new())?;
-        self.leavers.asked_again = false;
+        let place = self.local.group.as_mut().ok_or(ProposeError::NotLeader)?.propose(Vec::new())?;
+        self.local.leavers.asked_again = false;
         Ok(place)
     }
 
@@ -58,60 +61,65 @@ impl Replica {
         self.awaited = index;
     }
 
+    /// Chooses whether `Effect::Changed` has the changes of all keys, or only keyspace events.
+    pub fn record_all_changes(&mut self, records: bool) {
+        self.local.machine.keyspace_mut().listen_to_all(records);
+    }
+
     /// Hands leadership over.
     pub fn transfer(&mut self, to: NodeId) {
-        self.group.iter_mut().for_each(|group| group.transfer(to));
+        self.local.group.iter_mut().for_each(|group| group.transfer(to));
     }
 
     /// Whether this node may ask for votes; at first it may not.
     pub fn set_may_lead(&mut self, may_lead: bool) {
-        self.group.iter_mut().for_each(|group| group.set_may_lead(may_lead));
+        self.local.group.iter_mut().for_each(|group| group.set_may_lead(may_lead));
     }
 
     /// The last entry of another member, as reported in the handshake.
     pub fn reported(&mut self, from: NodeId, last: (Index, Term)) {
-        self.group.iter_mut().for_each(|group| group.reported(from, last));
+        self.local.group.iter_mut().for_each(|group| group.reported(from, last));
     }
 
     /// What gossip says: the smallest memory limit, and the members whose disks are full.
     pub fn set_cluster_limits(&mut self, memory_limit: u64, full_disks: BTreeSet<NodeId>) {
-        (self.memory_limit, self.without_space) = (memory_limit, full_disks);
+        (self.local.memory_limit, self.local.disk_share.full_members) = (memory_limit, full_disks);
     }
 
     /// Changes [`crate::Settings::busy_reply_threshold`], also for the script that runs.
     pub fn set_busy_reply_threshold(&mut self, threshold: Duration) {
-        self.settings.busy_reply_threshold = threshold;
+        self.local.settings.busy_reply_threshold = threshold;
     }
 
-    /// See [`Replica::waits_for`].
+    /// See [`crate::Local::waits_for`].
     pub fn set_waits_for(&mut self, text: String) {
-        self.availability.waits_for = text;
+        self.local.availability.waits_for = text;
     }
 
     /// Refuses all commands with this reason; `None` ends that.
     pub fn close_to_clients(&mut self, reason: Option<String>) {
-        self.availability.closed_to_clients = reason;
+        self.local.availability.closed_to_clients = reason;
     }
 
     /// Another member has refused this node. Clients get `reason` while no leader is known.
     pub fn turned_away(&mut self, reason: String) {
-        self.availability.turned_away = Some((reason, self.now()));
+        self.local.availability.turned_away = Some((reason, self.now()));
     }
 
     /// The node is about to end: blocked clients go to others.
     pub fn begin_to_drain(&mut self) {
-        self.availability.is_draining = true;
-        self.with_tickets(Tickets::send_clients_away);
+        self.local.availability.is_draining = true;
+        self.tickets.send_clients_away(&mut self.local);
     }
 
     /// The client of this pipeline has gone.
     pub fn session_left(&mut self, pipeline: &Pipeline) {
-        self.with_tickets(|tickets, on| tickets.session_left(on, pipeline));
+        self.tickets.session_left(&mut self.local, pipeline);
     }
 
     /// Ends the waits of this pipeline as if they had timed out.
     pub fn cut_short(&mut self, pipeline: &Pipeline) {
-        self.with_tickets(|tickets, on| tickets.cut_short(on, pipeline));
+        self.tickets.cut_short(&mut self.local, pipeline);
     }
 
     /// True if a leader has a ticket of this pipeline, or had one that it may have attempted.
@@ -121,12 +129,12 @@ impl Replica {
 
     /// The bulk link to `node` is up: a leader calls for the tickets of its blocked clients.
     pub fn call_for_tickets(&mut self, node: NodeId) {
-        self.with_tickets(|tickets, on| tickets.call_for_tickets(on, node));
+        self.tickets.call_for_tickets(&mut self.local, node);
     }
 
     /// Continues blocked commands that waited for an index. Call it after the entries of a turn.
     pub fn advance_tickets(&mut self) -> bool {
-        !self.tickets.clients.is_empty() && self.with_tickets(Tickets::advance)
+        !self.tickets.clients.is_empty() && self.tickets.advance(&mut self.local)
     }
 
     /// Ends the script that keeps writes waiting; false: there is none.
@@ -136,38 +144,132 @@ impl Replica {
 
     /// Request numbers begin at `epoch`, which differs for each start.
     pub fn number_from(&mut self, epoch: u64) {
-        (self.epoch, self.reads.next_question) = (epoch, epoch);
+        (self.local.epoch, self.reads.next_question) = (epoch, epoch);
     }
 
     /// The node is member `node` of `cluster` from now on.
     pub fn belong_to(&mut self, cluster: ClusterId, node: NodeId) {
-        (self.cluster, self.node) = (cluster, node);
+        (self.local.cluster, self.local.node) = (cluster, node);
     }
 
     /// For one connection.
     pub fn open_session(&self) -> Pipeline {
-        let owned = if self.settings.is_on_disk() { Owned::All } else { Owned::Remade };
+        let owned = if self.keyspace().may_be_cold() { Owned::All } else { Owned::Remade };
         Pipeline::weighing(self.reads.untaken.clone(), owned)
     }
 
     /// Changes this node's own limit.
     pub fn limit_memory(&mut self, bytes: u64) {
-        self.settings.max_memory_bytes = bytes;
+        self.local.settings.max_memory_bytes = bytes;
     }
 
     /// `witness` says that the wall clock is right, which shows `wall_ms` now.
     pub fn found_near(&mut self, wall_ms: u64, now: Mono, witness: Witness) {
-        self.timestamp.found_near(wall_ms, now, witness);
+        self.local.timestamp.found_near(wall_ms, now, witness);
     }
 
     /// Asks for another entry that confirms removals. A member may have missed the last one because
     /// of a restart, a snapshot or a change of leaders.
     pub fn dispel_doubts(&mut self) {
-        self.leavers.asked_again |= self.members().has_leavers();
+        self.local.dispel_doubts();
     }
 
     /// Ends the scripts that only read; false: there are none.
     pub fn kill_reading_scripts(&self) -> bool {
-        self.scripts.reads.kill()
+        self.reads.deferred.kill_scripts()
+    }
+
+    /// Lets the turn run once more.
+    pub fn wake(&mut self) {
+        self.local.wake();
+    }
+
+    /// A client has taken a large answer.
+    pub fn memory_freed(&mut self) {
+        self.reads.deferred.start_long(&self.local);
+    }
+
+    /// Compares what the data take with the limits.
+    pub fn watch_memory(&mut self) {
+        self.limit.watch(&self.local);
+    }
+
+    /// The node has measured the volume, and gives `share` of it to this replica.
+    pub fn set_share_of_volume(&mut self, share: Measured) {
+        let (engine_bytes, now) = (self.keyspace().engine().stats().disk_bytes, self.now());
+        self.local.disk_share.note(share, engine_bytes, now);
+    }
+
+    /// Divides the volume anew if much was applied since the last time, and says so.
+    pub fn divide_volume_if_grown(&mut self) -> bool {
+        let has_grown = self.disk_share.is_outdated(self.machine.entry_bytes);
+        if has_grown {
+            self.durability.divide_volume(&mut self.local);
+        }
+        has_grown
+    }
+
+    /// Starts a flush, so that the next start has nothing to replay. Returns the index that it
+    /// covers.
+    pub fn flush_before_the_end(&mut self) -> Index {
+        self.local.machine.flush_soon();
+        self.local.start_engine_work();
+        self.applied()
+    }
+
+    /// True when no flush up to `index` is left to wait for.
+    pub fn is_flushed(&self, index: Index) -> bool {
+        self.durability.is_flushed(index) || self.keyspace().engine().stats().disk_full
+    }
+
+    /// A backup has found damage. The node stops when the others can do without it.
+    pub fn found_damage(&mut self, what: String) {
+        self.scrub.found_damage(&self.local, what);
+    }
+
+    /// Tells the others what the last scrub has found, as long as they may need it.
+    pub fn tell_finding(&self) {
+        self.scrub.tell_finding(self);
+    }
+
+    /// The users as they are applied by now.
+    pub fn roster(&self) -> Rc<Roster> {
+        self.users.roster.follow(self.keyspace().users());
+        Rc::clone(&self.users.roster)
+    }
+
+    /// Publishes the applied users to the connections, and then answers those who wait for that.
+    pub fn advance_users(&mut self) -> bool {
+        self.users.advance(&mut self.local)
+    }
+
+    /// Starts a round, or asks the leader, for the reads that have gathered.
+    pub fn ask_for_reads(&mut self) -> bool {
+        self.reads.ask(&mut self.local)
+    }
+
+    /// Executes the reads whose index is applied.
+    pub fn serve_reads(&mut self) -> Result<bool, Stop> {
+        self.reads.serve(&mut self.local, &mut self.scripts, &self.apply_queue)
+    }
+
+    /// Forwards reads that would wait in vain, and answers those that members have forwarded.
+    pub fn pass_reads(&mut self, cx: &mut Context<'_>) -> bool {
+        self.reads.pass(&self.local, cx)
+    }
+
+    /// A piece of the leader's snapshot. True if `Effect::PieceTaken` follows.
+    pub fn snapshot_piece(&mut self, from: NodeId, payload: Bytes) -> bool {
+        self.receiver.take_piece(&self.local, from, payload)
+    }
+
+    /// The receiver of a snapshot has answered.
+    pub fn snapshot_done(&mut self, from: NodeId, payload: Bytes) {
+        self.sender.done(&mut self.local, &mut self.durability, from, payload);
+    }
+
+    /// Reads the next pieces of snapshots for links that have space.
+    pub fn feed_transfers(&mut self) -> bool {
+        self.sender.feed(&self.local)
     }
 }

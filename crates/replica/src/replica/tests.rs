@@ -5,7 +5,7 @@ mod scripts;
 mod world;
 
 use std::sync::Arc;
-use std::task::{Context, Poll};
+use std::task::{Context, Poll, Waker};
 
 use quorate_api::acl::{AclVersion, DEFAULT_USER};
 use quorate_api::{Consistency, Idempotency, OwnedCall, Reply};
@@ -61,7 +61,8 @@ fn entries_that_have_waited_for_a_long_one_or_for_a_restart_are_applied_in_small
     for command in [format!("DEL {}", keys.join(" "))].iter().chain([&set; 12]) {
         world.command(command);
         // The command does not wait for others then.
-        world.replica.timestamp_wanted_ms = world.replica.machine.keyspace().timestamp_ms() + 1;
+        world.replica.local.timestamp_wanted_ms =
+            world.replica.machine.keyspace().timestamp_ms() + 1;
         loop {
             let busy = world.turn();
             let work = world.outside.work.lock().unwrap().pop_back().map(|(_, work)| work);
@@ -107,7 +108,8 @@ fn a_start_does_not_read_the_whole_log_into_memory_while_a_long_entry_is_applied
     let set = format!("SET large {}", "v".repeat(4 << 20));
     for command in [format!("DEL {}", keys.join(" "))].iter().chain([&set; 14]) {
         world.command(command);
-        world.replica.timestamp_wanted_ms = world.replica.machine.keyspace().timestamp_ms() + 1;
+        world.replica.local.timestamp_wanted_ms =
+            world.replica.machine.keyspace().timestamp_ms() + 1;
         world.work_off();
     }
     let (disk, applied) = (Arc::clone(&world.replica.env.disk), world.replica.machine.applied());

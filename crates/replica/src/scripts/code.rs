@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use quorate_api::{Args, CommandId as Id, ErrorCode, Reply, Spec, functions};
-use quorate_engine::EngineError;
+use quorate_engine::{Deferral, EngineError};
 use quorate_keyspace::StoredCode;
 use quorate_keyspace::functions::Function;
 use quorate_script::{Callee, Flags, Halt, Host, Session};
@@ -119,7 +119,7 @@ impl Code<'_> {
         let compiled = &node.shared.libraries;
         let code = || {
             library(function).map_err(|error| match error {
-                EngineError::Cold => Halt::Cold,
+                EngineError::Deferred(_) => Halt::Cold,
                 error => Halt::Engine(error.to_string()),
             })
         };
@@ -130,5 +130,18 @@ impl Code<'_> {
             rest,
             host,
         )
+    }
+}
+
+/// The reply to a script that was stopped, or why it has none.
+pub(crate) fn reply_to(halt: Halt) -> Result<Reply, EngineError> {
+    match halt {
+        Halt::Killed => Ok(Reply::err(
+            "Error running script: Script killed by user with SCRIPT KILL. Nothing was changed.",
+        )),
+        Halt::Exceeded(error) => Ok(Reply::Error(error)),
+        Halt::Engine(text) => Err(std::io::Error::other(text).into()),
+        Halt::TooLong => Err(Deferral::ScriptTooSlow.into()),
+        Halt::Cold => Err(Deferral::NotInMemory.into()),
     }
 }

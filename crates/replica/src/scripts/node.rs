@@ -9,12 +9,11 @@ use bytes::Bytes;
 use quorate_api::channels::Inquiry;
 use quorate_api::status::{REDIS_VERSION, ScriptCalls};
 use quorate_api::{Args, Reply, Spec, command};
-use quorate_consensus::GroupRole;
 use quorate_keyspace::Keyspace;
 use quorate_script::{CompiledLibraries, Flags, Halt, QUESTION_STEPS};
 
 use crate::listeners::{Inquirer, Listeners};
-use crate::scripts::Borrowed;
+use crate::local::Local;
 use crate::scripts::code::{Code, Wanted};
 use crate::scripts::running_functions::RunningFunctions;
 
@@ -72,13 +71,13 @@ pub(crate) fn is_read_only(keyspace: &Keyspace, spec: &Spec, args: Args<'_>) -> 
 
 impl ScriptNode {
     /// The node as it is now.
-    pub(super) fn of(on: &Borrowed<'_>, shared: &Shared) -> Self {
+    pub(super) fn of(on: &Local, shared: &Shared) -> Self {
         Self {
-            is_leader: on.group.is_some_and(|group| group.role() == GroupRole::Leader),
-            used_bytes: on.machine.keyspace().engine().stats().memory_bytes,
+            is_leader: on.is_elected(),
+            used_bytes: on.keyspace().engine().stats().memory_bytes,
             max_bytes: on.memory_limit,
-            policy: on.machine.keyspace().eviction_policy(),
-            ..Self::new(on.listeners, shared.clone())
+            policy: on.keyspace().eviction_policy(),
+            ..Self::new(&*on.listeners, shared.clone())
         }
     }
 

@@ -13,19 +13,16 @@ use std::time::Duration;
 use bytes::Bytes;
 use quorate_consensus::peers::LinkKind;
 use quorate_consensus::{Group, Index, Term};
-use quorate_engine::EngineError;
 use quorate_env::Mono;
 use quorate_script::Interpreter;
 
-use crate::apply::storage::stop_for_engine;
+use crate::apply::error::ApplyError;
 use crate::frames::Frame;
 use crate::jobs::Job;
-use crate::links::Links;
-use crate::replica::Stop;
-use crate::scripts::Borrowed;
+use crate::local::Local;
 use crate::scripts::node::ScriptNode;
-use crate::scripts::state::{Scripts, Trying, limits};
-use crate::scripts::trial::{self, Bounds, End, Made};
+use crate::scripts::trial::{self, Bounds, Made};
+use crate::scripts::{Scripts, limits};
 use crate::write::batch::{Taken, Writes};
 use crate::write::free_space::{self, FreeSpace};
 
@@ -36,7 +33,19 @@ const TELLING_EVERY: Duration = Duration::from_secs(1);
 pub(crate) struct Outcome {
     pub(crate) taken: Taken,
     /// The entry to propose; `None` if the trial must be repeated.
-    pub(crate) made: Result<Option<Made>, Stop>,
+    pub(crate) made: Result<Option<Made>, ApplyError>,
+}
+
+/// A trial on the lane.
+pub(super) struct Trying {
+    number: u64,
+    taken: Taken,
+    /// The end of the log when the trial began.
+    last: (Index, Term),
+    since: Mono,
+    told_at: Mono,
+    killed: Arc<AtomicBool>,
+    is_given_up: Arc<AtomicBool>,
 }
 
 impl Scripts {
@@ -44,23 +53,18 @@ impl Scripts {
     /// `known` to fit, those after the last script are not tried. `None`: it has gone to the lane.
     pub(crate) fn try_entry(
         &mut self,
-        on: &mut Borrowed<'_>,
+        on: &mut Local,
         taken: Taken,
         bytes: Vec<u8>,
         (space, known): (FreeSpace, Option<free_space::Bounds>),
     ) -> Option<Outcome> {
-        let last = on.group.map(Group::last).unwrap_or_default();
-        assert_eq!(
-            last.0,
-            on.machine.applied(),
-            "a trial runs on the state that its entry will find"
-        );
+        let last = on.group().map(Group::last).unwrap_or_default();
+        assert_eq!(last.0, on.applied(), "a trial runs on the state that its entry will find");
         let (bytes, limits) = (Bytes::from(bytes), limits(on.settings.max_memory_bytes));
         let node = ScriptNode::of(on, &self.shared);
-        let Borrowed { env, machine, .. } = on;
+        let (format, Local { env, machine, .. }) = (on.format(), &mut *on);
         let time_us = env.clock.wall_us().max(self.time_us.get());
         self.time_us.set(time_us);
-        let format = machine.catalog().format();
         let lua = self.lua.get_or_insert_with(|| Interpreter::new(limits));
         lua.set_limits(limits);
         let bounds = Bounds {
@@ -75,32 +79,27 @@ impl Scripts {
         };
         let count = taken.scripts();
         let made = trial::make_entry(machine.keyspace_mut(), lua, bytes.clone(), count, &bounds);
-        let made = match made {
-            Ok(made) => Ok(Some(made)),
-            Err(End::Failed(reason)) => Err(Stop(reason)),
-            Err(End::Elsewhere) => {
-                self.try_elsewhere(on, taken, bytes, last, (space, known));
-                return None;
-            }
-        };
-        Some(Outcome { taken, made })
+        if made.as_ref().is_err_and(ApplyError::is_deferred) {
+            self.try_elsewhere(on, taken, bytes, last, (space, known));
+            return None;
+        }
+        Some(Outcome { taken, made: made.map(Some) })
     }
 
     /// Starts the trial again on the lane.
     fn try_elsewhere(
         &mut self,
-        on: &mut Borrowed<'_>,
+        on: &Local,
         taken: Taken,
         bytes: Bytes,
         last: (Index, Term),
         (space, known): (FreeSpace, Option<free_space::Bounds>),
     ) {
-        let (since, count) = (on.env.clock.now(), taken.scripts());
+        let (since, count) = (on.now(), taken.scripts());
         let (killed, is_given_up) = (Arc::<AtomicBool>::default(), Arc::<AtomicBool>::default());
         self.next_number += 1;
         let number = self.next_number;
-        let (rehearsal, format) =
-            (on.machine.keyspace().rehearsal(), on.machine.catalog().format());
+        let (dry_run, format) = (on.keyspace().dry_run(), on.format());
         let (asked, dropped) = (Arc::clone(&killed), Arc::clone(&is_given_up));
         let time_us = self.time_us.get() + 1;
         // Each of them has a time of its own.
@@ -118,34 +117,29 @@ impl Scripts {
                 format,
                 node: &node,
             };
-            let (made, fetched) = rehearsal.try_out(|keyspace| {
+            let (made, fetched) = dry_run.run(|keyspace| {
                 let mut lua = Interpreter::new(limits);
                 trial::make_entry(keyspace, &mut lua, bytes, count, &bounds)
             });
             Job::Tried { number, made, fetched }
         });
-        let told_at = since;
-        let trying = Trying { number, taken, last, since, told_at, killed, is_given_up };
-        self.trying = Some(trying);
+        self.trying =
+            Some(Trying { number, taken, last, since, told_at: since, killed, is_given_up });
     }
 
     /// A trial comes back from the lane; `None` if it was given up. Its entry is of use only if
     /// this node still leads, and the log has not grown.
     pub(crate) fn tried(
         &mut self,
-        on: &Borrowed<'_>,
+        on: &Local,
         number: u64,
-        made: Result<Result<Made, End>, EngineError>,
+        made: Result<Made, ApplyError>,
     ) -> Option<Outcome> {
         let Trying { taken, last, .. } = self.trying.take_if(|trying| trying.number == number)?;
-        let is_current =
-            on.group.is_some_and(|group| on.machine.is_leading(group) && group.last() == last);
-        let made = match made {
-            Ok(Ok(made)) => Ok(is_current.then_some(made)),
-            Ok(Err(End::Elsewhere)) => Ok(None),
-            Ok(Err(End::Failed(reason))) => Err(Stop(reason)),
-            Err(error) => Err(stop_for_engine(&error)),
-        };
+        let is_current = on.is_leading() && on.group().map(Group::last) == Some(last);
+        let is_deferred = made.as_ref().is_err_and(ApplyError::is_deferred);
+        debug_assert!(!is_deferred, "a trial that is deferred on its lane starts again for ever");
+        let made = if is_deferred { Ok(None) } else { made.map(|it| is_current.then_some(it)) };
         Some(Outcome { taken, made })
     }
 
@@ -158,24 +152,16 @@ impl Scripts {
 
     /// Ends the script that keeps writes waiting; false: there is none.
     pub(crate) fn kill(&self) -> bool {
-        self.trying
-            .as_ref()
-            .inspect(|trying| trying.killed.store(true, Ordering::Relaxed))
-            .is_some()
+        self.trying.as_ref().map(|it| it.killed.store(true, Ordering::Relaxed)).is_some()
     }
 
     /// Tells the members whose batches wait for a slow script. Returns how long it has run.
-    pub(crate) fn on_tick(
-        &mut self,
-        now: Mono,
-        writes: &Writes,
-        links: &Links,
-    ) -> Option<Duration> {
-        let trying = self.trying.as_mut()?;
+    pub(crate) fn on_tick(&mut self, on: &Local, writes: &Writes) -> Option<Duration> {
+        let (trying, now) = (self.trying.as_mut()?, on.now());
         if now.since(trying.told_at) >= TELLING_EVERY {
             trying.told_at = now;
             for (node, number) in trying.taken.forwarded().chain(writes.waiting_inbound()) {
-                links.send_frame(node, LinkKind::Control, &Frame::Trying { number });
+                on.send_frame(node, LinkKind::Control, &Frame::Trying { number });
             }
         }
         Some(now.since(trying.since))

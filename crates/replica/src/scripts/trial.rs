@@ -26,15 +26,15 @@ use quorate_api::acl::{AclVersion, Known};
 use quorate_api::limits::{ENTRY_BYTES_MAX, ENTRY_BYTES_TARGET, ENTRY_COMMANDS_MAX};
 use quorate_api::{ErrorCode, Message, Reply};
 use quorate_consensus::planted::{self, Planted};
-use quorate_engine::EngineError;
+use quorate_engine::{Deferral, EngineError};
 use quorate_env::{Clock, Mono};
-use quorate_keyspace::{Exceeded, Keyspace, Moment, reply_codec, reply_size};
+use quorate_keyspace::{Keyspace, Moment, reply_codec, reply_size};
 use quorate_script::{Interpreter, LogLevel, Session};
 
 use self::calls::{Caller, Calls, EntrySpace};
 use crate::apply::carry::{self, Name};
 use crate::apply::error::ApplyError;
-use crate::entry::{self, Command, EntryCost, EntryError, Part, Parts, Work};
+use crate::entry::{self, Command, EntryCost, Part, Parts, Work};
 use crate::scripts::budget::ENTRY_RECORDS;
 use crate::scripts::node::ScriptNode;
 use crate::write::batch::Cut;
@@ -72,18 +72,10 @@ pub(crate) struct Made {
     pub(crate) bounds: free_space::Bounds,
 }
 
-/// Why a trial has made no entry.
-#[derive(Debug)]
-pub(crate) enum End {
-    /// The trial takes long or needs cold records, and must restart on a lane. Or it was given up.
-    Elsewhere,
-    /// The replica must stop.
-    Failed(String),
-}
-
 /// Why one attempt has ended.
 enum Stop {
-    End(End),
+    /// The replica must stop, or the trial is [deferred](ApplyError::is_deferred).
+    Failed(ApplyError),
     /// This part has no place in the entry; this is its reply. The others are tried anew without
     /// it.
     Without(usize, Reply),
@@ -93,27 +85,9 @@ enum Stop {
     Unmarked,
 }
 
-impl From<EngineError> for Stop {
-    fn from(error: EngineError) -> Self {
-        Self::End(match error {
-            EngineError::Cold => End::Elsewhere,
-            error => End::Failed(error.to_string()),
-        })
-    }
-}
-
-impl From<EntryError> for Stop {
-    fn from(error: EntryError) -> Self {
-        Self::End(End::Failed(error.to_string()))
-    }
-}
-
-impl From<ApplyError> for Stop {
-    fn from(error: ApplyError) -> Self {
-        match error {
-            ApplyError::Engine(error) => error.into(),
-            error => Self::End(End::Failed(error.to_string())),
-        }
+impl<E: Into<ApplyError>> From<E> for Stop {
+    fn from(error: E) -> Self {
+        Self::Failed(error.into())
     }
 }
 
@@ -125,10 +99,10 @@ pub(crate) fn make_entry(
     mut input: Bytes,
     scripts: usize,
     bounds: &Bounds<'_>,
-) -> Result<Made, End> {
+) -> Result<Made, ApplyError> {
     let mut refused = BTreeMap::new();
     loop {
-        let attempt = keyspace.try_out(|keyspace| {
+        let attempt = keyspace.dry_run_here(|keyspace| {
             if bounds.loop_since.is_some() && !planted::is(Planted::NoBudget) {
                 keyspace.limit_work();
             }
@@ -162,7 +136,7 @@ pub(crate) fn make_entry(
         bounds.node.end_attempt(attempt.is_ok());
         match attempt {
             Ok(made) => return Ok(made),
-            Err(Stop::End(end)) => return Err(end),
+            Err(Stop::Failed(error)) => return Err(error),
             Err(Stop::Full(_)) => unreachable!("that makes an entry"),
             Err(Stop::Without(nth, reply)) => {
                 refused.insert(nth, reply);
@@ -223,12 +197,14 @@ impl Attempt<'_, '_, '_, '_> {
         self.calls.borrow_mut().keyspace.begin(Moment { index, timestamp_ms, seed });
         let mut start = parts.position();
         self.out.extend_from_slice(input.get(..start).unwrap_or_default());
-        let mut behind = commands_behind(input.get(start..).unwrap_or_default());
+        // The commands after a script need positions, too.
+        let requests = entry::requests(input.get(start..).unwrap_or_default());
+        let mut behind: usize = requests.map(|(_, part)| part.commands().len()).sum();
         let (mut done, mut nth, mut name) = (0, 0, None);
         let (mut attempts, mut writes, mut forwarded) = (0, 0, 0);
         while done < scripts || self.bounds.known.is_none() {
             if self.bounds.is_given_up.load(Ordering::Relaxed) {
-                return Err(Stop::End(End::Elsewhere));
+                return Err(EngineError::from(Deferral::Cancelled).into());
             }
             if parts.read_ahead() {
                 self.calls.borrow().keyspace.expect(parts.upcoming());
@@ -315,8 +291,8 @@ impl Attempt<'_, '_, '_, '_> {
             let keyspace = &mut *self.calls.borrow_mut().keyspace;
             Ok(keyspace.once_after(client, sequence, fingerprint, &reply)?)
         });
-        // Order matters: taken for a cold record, the error would restart the trial for ever.
-        if self.calls.borrow().keyspace.exceeded() == Some(Exceeded::Memory) {
+        // The script may have hidden the cause. No other thread has more memory for this part.
+        if self.calls.borrow().keyspace.exceeded() == Some(Deferral::OverMemory) {
             return Err(self.out_of_memory(nth));
         }
         stored?;
@@ -355,7 +331,7 @@ impl Attempt<'_, '_, '_, '_> {
         let bytes = ENTRY_BYTES_MAX.saturating_sub(SPARE_BYTES + taken);
         self.calls.borrow_mut().begin(EntrySpace { bytes, position });
         let reply = self.execute(parts, part).map_err(|stop| match stop {
-            Halted::Stop(stop) => stop,
+            Halted::Failed(error) => error.into(),
             Halted::Refused(reply) => Stop::Without(nth, reply),
             Halted::Full => self.full(nth),
         })?;
@@ -419,15 +395,6 @@ impl Attempt<'_, '_, '_, '_> {
     }
 }
 
-/// How many commands there are in `parts`: those after a script need positions, too.
-fn commands_behind(parts: &[u8]) -> usize {
-    let (mut parts, mut count) = (Parts::bare(parts, Vec::new()), 0);
-    while let Ok(Some(part)) = parts.next() {
-        count += part.commands().len();
-    }
-    count
-}
-
 /// Appends a part that changes nothing, and has this reply unless applying it finds another.
 fn put_reply(out: &mut Vec<u8>, acl_version: AclVersion, reply: &Reply) {
     let mut encoded = Vec::new();
@@ -439,22 +406,17 @@ fn put_reply(out: &mut Vec<u8>, acl_version: AclVersion, reply: &Reply) {
 
 /// Why a part was not completed.
 enum Halted {
-    Stop(Stop),
+    Failed(EngineError),
     /// It leaves nothing behind, and this is its reply.
     Refused(Reply),
     /// The entry has no space for it.
     Full,
 }
 
-impl<E: Into<Stop>> From<E> for Halted {
-    fn from(error: E) -> Self {
-        Self::Stop(error.into())
+impl From<EngineError> for Halted {
+    fn from(error: EngineError) -> Self {
+        Self::Failed(error)
     }
-}
-
-/// The reply to a script that was killed.
-pub(crate) fn killed() -> Reply {
-    Reply::err("Error running script: Script killed by user with SCRIPT KILL. Nothing was changed.")
 }
 
 fn too_much() -> Reply {

@@ -1,9 +1,9 @@
 //! Keeps the reads of one session in order when one of them is executed a second time.
 //!
-//! A read that meets a key which has just expired waits for a stamp, and then sees a newer state.
-//! The later reads of its session must not show an older one. So they wait with it. If it was on a
-//! lane, some of them are answered already. The client can't have those answers, because answers
-//! leave in order: they are taken back, and the reads are executed again.
+//! A read that meets a key which has just expired waits for a timestamp, and then sees a newer
+//! state. The later reads of its session must not show an older one. So they wait with it. If it
+//! was on a lane, some of them are answered already. The client can't have those answers, because
+//! answers leave in order: they are taken back, and the reads are executed again.
 //!
 //! The same holds for a read that is [passed to the leader](crate::read::forwarded_reads): the
 //! later ones of its session wait until it is answered, and then see a state at least as new.
@@ -24,7 +24,7 @@ struct Answered {
 /// See the module. The keys are the numbers of the reads.
 #[derive(Debug, Default)]
 pub(super) struct ReadOrder {
-    /// The stamp for which each waits.
+    /// The timestamp for which each waits.
     parked: BTreeMap<u64, u64>,
     /// True if an earlier read was parked since this one left: its result is of no use.
     on_lanes: BTreeMap<u64, bool>,
@@ -73,7 +73,7 @@ pub(crate) struct Retracted {
 }
 
 impl Waiter {
-    /// The stamp for which this read must wait because of an earlier one. `None` if it may be
+    /// The timestamp for which this read must wait because of an earlier one. `None` if it may be
     /// executed, or if its result from a lane may be used.
     #[inline]
     pub(crate) fn must_wait(&self) -> Option<u64> {

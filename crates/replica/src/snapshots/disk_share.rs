@@ -7,17 +7,20 @@
 //!
 //! Cutting the log needs a snapshot. If the log took the space for that snapshot, the disk would
 //! stay full whatever was deleted. So the log is cut earlier. If the state leaves too little space
-//! for a log, writes that may grow it are refused: see [`crate::write::growth`].
+//! for a log, writes that may grow it are refused.
 
-pub(crate) mod state;
-
+use std::collections::BTreeSet;
 use std::time::Duration;
 
-use quorate_consensus::Index;
+use quorate_consensus::{Group, Index, NodeId, SnapshotMark};
 use quorate_engine::EngineStats;
+use quorate_env::Mono;
 
-use crate::replica::{Replica, Stop};
-use crate::snapshots::disk_share::state::{Division, Measured};
+use crate::effects::Stop;
+use crate::local::Local;
+
+/// After a failure (a full disk) the next attempt waits.
+pub(super) const RETRY: Duration = Duration::from_secs(5);
 
 /// The pause between two warnings that the disk is too small.
 const TOLD_EVERY: Duration = Duration::from_secs(60);
@@ -29,12 +32,6 @@ const SEGMENTS_MIN: u64 = 6;
 /// The log gets at least this fraction of the state's size. A smaller log would cause a snapshot
 /// every few writes.
 const LOG_PART_MIN: u64 = 8;
-/// On a full disk, a snapshot is worth writing if it frees this fraction of its own size.
-const WORTH_PART: u64 = 16;
-/// Removing the segments that a cut has left takes a few syncs.
-const CUT_WITHIN: Duration = Duration::from_millis(500);
-/// How often a snapshot is written that frees little.
-const FORCED_EVERY: Duration = Duration::from_secs(10);
 /// How long growing writes wait for a disk engine to reclaim dead data, before they are refused.
 const SPARED_WITHIN: Duration = Duration::from_secs(2);
 /// The volume is divided anew after entries of so many bytes. Large values can fill what was kept
@@ -52,7 +49,7 @@ const MERGED_PART: u64 = 2;
 
 /// The space that the state needs, besides the log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-struct State {
+pub(super) struct State {
     /// Bytes that must be written before the log can be cut.
     next: u64,
     /// Measured bytes that stay on the disk until then.
@@ -64,6 +61,18 @@ struct State {
 }
 
 impl State {
+    /// Of a state that is written as snapshots. The newest has `last` bytes.
+    pub(super) fn in_files(stats: &EngineStats, last: u64, log_min: u64) -> Self {
+        let next = snapshot_bytes(stats);
+        Self { next, last, then: next, log_min: log_min.max(next / LOG_PART_MIN) }
+    }
+
+    /// Of a state that its engine flushes.
+    pub(super) fn in_engine(stats: &EngineStats, volume: u64, log_min: u64) -> Self {
+        let next = stats.disk_bytes / MERGED_PART + FLUSHES_BYTES.min(volume / 8);
+        Self { next, last: stats.disk_bytes, then: 0, log_min }
+    }
+
     fn divide(self, volume: u64) -> Division {
         let left = |last: u64| {
             let taken = self.next.saturating_add(last).saturating_add(volume / SPARED_PART);
@@ -75,84 +84,204 @@ impl State {
     }
 }
 
+/// Half the time for which a removed file may still take space. Some file systems free it only with
+/// their next commit.
+const FREED_WITHIN: Duration = Duration::from_secs(20);
+
+/// The space for log and snapshots, as it was found.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Measured {
+    /// Free bytes.
+    pub free: u64,
+    /// Bytes of the log and the snapshots.
+    pub used: u64,
+}
+
+impl Measured {
+    /// The space that is available for log and snapshots.
+    pub fn bytes(self) -> u64 {
+        self.free.saturating_add(self.used)
+    }
+}
+
+/// The most space that was available recently: see [`FREED_WITHIN`].
+#[derive(Clone, Copy, Debug, Default)]
+struct Volume {
+    since: Mono,
+    now: u64,
+    before: u64,
+}
+
+impl Volume {
+    fn note(&mut self, bytes: u64, now: Mono) {
+        if now.since(self.since) > FREED_WITHIN {
+            (self.since, self.before, self.now) = (now, self.now, 0);
+        }
+        self.now = self.now.max(bytes);
+    }
+
+    fn bytes(self) -> u64 {
+        self.now.max(self.before)
+    }
+}
+
+/// How the volume is divided.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Division {
+    /// The space for the log.
+    pub(crate) log_bytes: u64,
+    /// Too little is left for a log.
+    pub(crate) is_short: bool,
+}
+
+/// See the module.
+#[derive(Debug, Default)]
+pub(crate) struct DiskShare {
+    volume: Volume,
+    pub(super) free: Option<u64>,
+    told_at: Option<Mono>,
+    division: Option<Division>,
+    /// The bytes of all applied entries when it was made.
+    divided_at_bytes: u64,
+    /// Since when a disk engine, with its dead data, takes too much space.
+    spares_since: Option<Mono>,
+    is_sparing: bool,
+    /// Since when the log is full, with no cut under way.
+    pub(super) uncut_since: Option<Mono>,
+    pub(super) is_stuck: bool,
+    /// When the log was last cut at any price.
+    pub(super) forced_at: Option<Mono>,
+    /// When the leader's snapshot was last refused because there was no space for it.
+    pub(super) no_space_at: Option<Mono>,
+    /// Members that report a full disk.
+    pub(crate) full_members: BTreeSet<NodeId>,
+}
+
+impl DiskShare {
+    /// As it was found at the start.
+    pub(crate) fn new(measured: Measured, engine_bytes: u64, now: Mono) -> Self {
+        let mut disk_share = Self::default();
+        disk_share.note(measured, engine_bytes, now);
+        disk_share
+    }
+
+    /// `engine_bytes` is the size of the engine's files.
+    pub(crate) fn note(&mut self, measured: Measured, engine_bytes: u64, now: Mono) {
+        self.volume.note(measured.bytes().saturating_add(engine_bytes), now);
+        self.free = Some(measured.free);
+    }
+
+    /// The free bytes at the last measurement.
+    pub(crate) fn free_bytes(&self) -> u64 {
+        self.free.unwrap_or(u64::MAX)
+    }
+
+    /// The space for the log.
+    pub(crate) fn log_bytes(&self) -> u64 {
+        self.division.map_or(u64::MAX, |division| division.log_bytes)
+    }
+
+    /// True when the state leaves too little space for a log, or for the snapshot that cuts it.
+    pub(crate) fn is_short(&self) -> bool {
+        self.is_stuck || (self.takes_too_much() && !self.is_sparing)
+    }
+
+    /// True when the state takes too much space, perhaps because of dead data.
+    pub(crate) fn takes_too_much(&self) -> bool {
+        self.division.is_some_and(|division| division.is_short)
+    }
+
+    /// True when there may be enough space in a moment: writes wait.
+    pub(crate) fn is_sparing(&self) -> bool {
+        self.is_sparing
+    }
+
+    /// True when much was applied since the volume was divided.
+    pub(crate) fn is_outdated(&self, entry_bytes: u64) -> bool {
+        entry_bytes.abs_diff(self.divided_at_bytes) >= DIVIDED_EVERY_BYTES
+    }
+
+    /// True when this node recently had no space for the leader's snapshot. The leader keeps
+    /// retrying.
+    pub(super) fn has_refused_snapshot(&self, now: Mono) -> bool {
+        self.no_space_at.is_some_and(|at| now.since(at) < 2 * RETRY)
+    }
+}
+
 /// An upper bound for the size of a snapshot of this state.
-fn snapshot_bytes(stats: &EngineStats) -> u64 {
+pub(super) fn snapshot_bytes(stats: &EngineStats) -> u64 {
     let records = stats.payload_bytes + RECORD_BYTES * stats.records;
     records + records / SUMS_PART + HEAD_BYTES
 }
 
-impl Replica {
-    /// Divides the volume anew if much was applied since the last time, and says so.
-    pub fn divide_volume_if_grown(&mut self) -> bool {
-        let applied_bytes =
-            self.machine.entry_bytes.abs_diff(self.snapshots.disk_share.divided_at_bytes);
-        let has_grown = applied_bytes >= DIVIDED_EVERY_BYTES;
-        if has_grown {
-            self.divide_volume();
-        }
-        has_grown
-    }
-
-    /// On each tick: divides the volume anew.
-    pub(crate) fn divide_volume(&mut self) {
-        self.snapshots.disk_share.divided_at_bytes = self.machine.entry_bytes;
-        let volume = self.snapshots.disk_share.volume.bytes();
-        let stats = self.machine.keyspace().engine().stats();
-        let log_min = SEGMENTS_MIN * self.log.borrow().least_bytes();
-        let state = if self.settings.is_on_disk() {
-            let merged = stats.disk_bytes / MERGED_PART;
-            let flushes = FLUSHES_BYTES.min(volume / 8);
-            State { next: merged + flushes, last: stats.disk_bytes, then: 0, log_min }
-        } else {
-            let next = snapshot_bytes(&stats);
-            let log_min = log_min.max(next / LOG_PART_MIN);
-            State { next, last: self.snapshots.bytes, then: next, log_min }
-        };
-        let division = state.divide(volume);
-        self.snapshots.disk_share.division = Some(division);
-        if let Some(background) = self.machine.background() {
+/// The space on the disks.
+impl Local {
+    /// Divides the volume anew. `state` gets the engine's figures, the volume and the smallest log.
+    pub(super) fn divide_volume(&mut self, state: impl FnOnce(&EngineStats, u64, u64) -> State) {
+        let (volume, now) = (self.disk_share.volume.bytes(), self.now());
+        let stats = self.keyspace().engine().stats();
+        let division =
+            state(&stats, volume, SEGMENTS_MIN * self.log.borrow().least_bytes()).divide(volume);
+        let share = &mut self.disk_share;
+        (share.division, share.divided_at_bytes) = (Some(division), self.machine.entry_bytes);
+        share.spares_since = self.machine.background().and_then(|background| {
             background.save_space(division.is_short);
-        }
-        let (now, spares) = (self.now(), division.is_short && self.settings.is_on_disk());
-        let disk_share = &mut self.snapshots.disk_share;
-        disk_share.spares_since = spares.then(|| disk_share.spares_since.unwrap_or(now));
-        disk_share.is_sparing =
-            disk_share.spares_since.is_some_and(|since| now.since(since) < SPARED_WITHIN);
-        let (is_short, is_sparing) = (disk_share.is_short(), disk_share.is_sparing);
-        let told_at = &mut disk_share.told_at;
-        if is_short && told_at.is_none_or(|at| now.since(at) > TOLD_EVERY) {
-            *told_at = Some(now);
+            division.is_short.then(|| share.spares_since.unwrap_or(now))
+        });
+        share.is_sparing = share.spares_since.is_some_and(|since| now.since(since) < SPARED_WITHIN);
+        if share.is_short() && share.told_at.is_none_or(|at| now.since(at) > TOLD_EVERY) {
+            share.told_at = Some(now);
             tracing::warn!(
                 state_bytes = stats.payload_bytes,
                 volume_bytes = volume,
                 "the disk is too small for more data: only writes that free space are accepted"
             );
         }
-        if is_sparing {
+        if share.is_sparing {
             self.start_engine_work();
         }
     }
 
-    /// The node has measured the volume, and gives `share` of it to this replica.
-    pub fn set_share_of_volume(&mut self, share: Measured) {
-        let (engine_bytes, now) = (self.machine.keyspace().engine().stats().disk_bytes, self.now());
-        self.snapshots.disk_share.note(share, engine_bytes, now);
-    }
-
     /// The space of its share that the state leaves for the log.
     pub fn log_bytes_max(&self) -> u64 {
-        self.snapshots.disk_share.log_bytes()
+        self.disk_share.log_bytes()
     }
 
-    /// On each tick, after deciding how to cut the log. `will_be_cut` is true if a cut is under
-    /// way.
-    pub(crate) fn note_whether_stuck(&mut self, will_be_cut: bool) {
-        let (now, disk_share) = (self.now(), &mut self.snapshots.disk_share);
-        let is_uncut = !will_be_cut && self.log.borrow().is_limited();
-        disk_share.uncut_since = is_uncut.then(|| disk_share.uncut_since.unwrap_or(now));
-        // A log that was just cut will have space in a moment, so writes wait.
-        disk_share.is_stuck =
-            disk_share.uncut_since.is_some_and(|since| now.since(since) >= CUT_WITHIN);
+    /// True when this node's disk has no space for another entry, neither its clients' nor the
+    /// leader's, or for the state that the leader sends.
+    pub fn lacks_space(&self) -> bool {
+        self.is_engine_full()
+            || self.group().is_some_and(Group::lacks_space)
+            || (!self.is_leading() && self.disk_share.has_refused_snapshot(self.now()))
+    }
+
+    /// True when a leader can propose nothing until space is freed.
+    pub(crate) fn takes_no_entries(&self) -> bool {
+        self.is_engine_full() || self.log.borrow().is_stuck()
+    }
+
+    /// True when the engine can't take more because the disk is full.
+    pub(crate) fn is_engine_full(&self) -> bool {
+        !self.machine.has_space() && self.keyspace().engine().stats().disk_full
+    }
+
+    /// True when the remaining space should be kept for deletions.
+    pub fn is_short_of_space(&self) -> bool {
+        self.disk_share.is_short() || self.group.as_ref().is_some_and(Group::is_short)
+    }
+
+    /// True when this leader or a majority has no space for writes that grow the data.
+    pub(crate) fn is_disk_full(&self) -> bool {
+        self.is_short_of_space() || self.is_majority_without_space()
+    }
+
+    /// True when too many voters have full disks for a proposal to find a majority.
+    fn is_majority_without_space(&self) -> bool {
+        let voters = &self.machine.configuration().voters;
+        let without =
+            |node: &&NodeId| **node != self.node && self.disk_share.full_members.contains(node);
+        let without = voters.iter().filter(without).count();
+        without > 0 && voters.len() - without <= voters.len() / 2
     }
 
     /// If the log is full, or a snapshot needs its space, drops the entries up to `durable` that
@@ -160,7 +289,7 @@ impl Replica {
     pub(crate) fn cut_what_is_kept(&mut self, durable: Index) -> Result<(), Stop> {
         let ends = self.log.borrow().is_disk_full()
             || self.log.borrow().is_limited()
-            || (!self.is_leading() && self.snapshots.lacks_space(self.now()));
+            || (!self.is_leading() && self.disk_share.has_refused_snapshot(self.now()));
         match &mut self.group {
             Some(group) if ends && group.first() <= durable => {
                 group.compact(durable).map_err(|error| Stop(error.to_string()))
@@ -169,37 +298,28 @@ impl Replica {
         }
     }
 
-    /// True when the log, or a transfer, can't continue without the space that a snapshot would
-    /// free.
-    pub(super) fn is_snapshot_due_for_space(&mut self, log_bytes: u64) -> bool {
-        let now = self.now();
-        let next = snapshot_bytes(&self.machine.keyspace().engine().stats());
-        let shrunk = self.snapshots.bytes.saturating_sub(next);
-        let is_worth_it = log_bytes + shrunk > next / WORTH_PART;
-        // The leader's snapshot may fit once the member's log is cut, or once it is made anew
-        // without the data that were deleted.
-        let helps_transfer = self.snapshots.lacks_space(now)
-            || (!self.snapshots.refused.is_empty() && shrunk > next / WORTH_PART);
-        let (log, disk_share) = (self.log.borrow(), &mut self.snapshots.disk_share);
-        if is_worth_it {
-            return log.is_disk_full()
-                || log.is_limited()
-                || disk_share.is_short()
-                || helps_transfer;
-        }
-        // Entries that the leader has appended are waiting, and block all later ones.
-        let waits = disk_share.uncut_since.is_some_and(|since| now.since(since) >= CUT_WITHIN);
-        let due = waits && disk_share.forced_at.is_none_or(|at| now.since(at) >= FORCED_EVERY);
-        if due {
-            disk_share.forced_at = Some(now);
-        }
-        due
+    /// The state is durable up to `index`: cuts the log, except for what lagging members may need.
+    pub(super) fn cut_log(&mut self, index: Index) -> Result<(), Stop> {
+        let bytes_kept = self.settings.bytes_kept().min(self.disk_share.log_bytes() / 8);
+        let Some(group) = &mut self.group else { return Ok(()) };
+        let cut = group.cut_before(index, self.settings.entries_kept, bytes_kept);
+        group.compact(cut).map_err(|error| Stop(error.to_string()))
     }
 
-    /// True when there is no space for a snapshot, as far as is known.
-    pub(super) fn lacks_space_for_snapshot(&self) -> bool {
-        let stats = self.machine.keyspace().engine().stats();
-        self.snapshots.disk_share.free.is_some_and(|free| free < snapshot_bytes(&stats))
+    /// The place of the applied state in the log.
+    pub(super) fn present_mark(&self) -> Option<SnapshotMark> {
+        let (index, configuration) = (self.applied(), self.configuration().clone());
+        Some(SnapshotMark { index, term: self.group()?.term_at(index)?, configuration })
+    }
+
+    /// Tells Raft of a state that can be sent; false if it knows one that is as new.
+    pub(super) fn offer_to_members(&mut self, mark: &SnapshotMark) -> bool {
+        let is_older = |group: &&mut Group| group.snapshot().is_none_or(|it| it.index < mark.index);
+        self.group
+            .as_mut()
+            .filter(is_older)
+            .map(|group| group.snapshot_made(mark.clone()))
+            .is_some()
     }
 }
 

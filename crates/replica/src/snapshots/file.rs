@@ -128,7 +128,7 @@ fn malformed(file: String, error: RestoreError) -> SnapshotError {
             // The caller needs to know whether the disk is full.
             let kind = match &error {
                 EngineError::Io(source) => source.kind(),
-                EngineError::Damage(_) | EngineError::Cold => std::io::ErrorKind::Other,
+                EngineError::Damage(_) | EngineError::Deferred(_) => std::io::ErrorKind::Other,
             };
             SnapshotError::Io { file, source: std::io::Error::new(kind, error) }
         }

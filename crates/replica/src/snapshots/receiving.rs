@@ -1,7 +1,6 @@
-//! A snapshot that arrives, and how it replaces the state.
+//! A snapshot that arrives, until Raft accepts it.
 
 pub(crate) mod landing;
-pub(crate) mod state;
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
@@ -9,20 +8,19 @@ use std::time::Duration;
 use bytes::Bytes;
 use quorate_consensus::peers::{FrameKind, LinkKind};
 use quorate_consensus::planted::{self, Planted};
-use quorate_consensus::snapshot::{Arrival, Piece, Receiver, encode_done};
+use quorate_consensus::snapshot::{Arrival, Piece, Receiver, SnapshotStore, encode_done};
 use quorate_consensus::{Index, NodeId, SnapshotMark};
 use quorate_env::Mono;
+use quorate_keyspace::Keyspace;
 
 use self::landing::{Landing, Site};
 use super::file::Restored;
 use super::planted::overlay;
-use crate::apply::machine::Machine;
-use crate::effects::Effect;
+use crate::effects::Stop;
 use crate::jobs::Job;
-use crate::replica::{Replica, Stop};
-use crate::snapshots::receiving::state::{Answer, NotTaken};
-use crate::tickets::Tickets;
-use crate::write::batch::Lost;
+use crate::local::Local;
+use crate::snapshots::Durability;
+use crate::snapshots::receiving::landing::NotTaken;
 
 /// A transfer without a piece for so long has lost its sender, which gives up earlier.
 const ABANDONED_AFTER: Duration = Duration::from_secs(90);
@@ -32,204 +30,186 @@ fn lock(receiver: &Mutex<Receiver<Landing>>) -> MutexGuard<'_, Receiver<Landing>
     receiver.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-impl Replica {
+/// The last answer to a sender.
+struct Answer {
+    to: NodeId,
+    transfer: u64,
+    arrived: bool,
+    /// It was not sent, or the link went down after it.
+    is_lost: bool,
+    /// The end of our log at the time of the answer.
+    end: Index,
+}
+
+/// See the module.
+pub(crate) struct SnapshotReceiver {
+    site: Arc<Site>,
+    receiver: Arc<Mutex<Receiver<Landing>>>,
+    /// When the last piece came.
+    piece_at: Option<Mono>,
+    /// The received bytes of the incoming snapshot, and its size if known.
+    pub(crate) arriving: Option<(u64, Option<u64>)>,
+    /// The state that was offered to Raft.
+    restored: Option<Box<Restored>>,
+    answer: Option<Answer>,
+    pub(crate) installed: u64,
+}
+
+impl SnapshotReceiver {
+    pub(crate) fn new(on: &Local, store: SnapshotStore) -> Self {
+        let (factory, engine_dir) =
+            (Arc::clone(&on.settings.factory), on.settings.engine_dir.clone());
+        let is_durable = on.keyspace().engine().is_durable();
+        let site = Arc::new(Site { store, factory, engine_dir, is_durable });
+        let (receiver, piece_at, arriving, restored, answer) = Default::default();
+        Self { site, receiver, piece_at, arriving, restored, answer, installed: 0 }
+    }
+
     /// A piece from the leader. True when it is on its way to the disk: [`Job::PieceTaken`]
     /// follows.
-    pub fn snapshot_piece(&mut self, from: NodeId, payload: Bytes) -> bool {
+    pub(crate) fn take_piece(&mut self, on: &Local, from: NodeId, payload: Bytes) -> bool {
         let payload_bytes = payload.len();
         let piece = match Piece::decode(payload) {
-            Ok(piece) if piece.group == self.id => piece,
+            Ok(piece) if piece.group == on.id => piece,
             _ => {
                 tracing::warn!(from = from.0, "malformed piece of a snapshot");
                 return false;
             }
         };
-        if self.group.as_ref().is_none_or(|group| piece.term < group.term()) {
+        if on.group.as_ref().is_none_or(|group| piece.term < group.term()) {
             return false;
         }
         // The sender of a view knows its length only at the end.
         let total_bytes = Some(piece.total_bytes).filter(|total| *total < u64::MAX);
-        self.snapshots.arriving = Some((piece.offset + piece.bytes.len() as u64, total_bytes));
-        let receiver = Arc::clone(&self.snapshots.receiver);
-        self.snapshots.piece_at = Some(self.now());
-        let jobs = self.jobs.clone();
-        let site = Site {
-            store: self.snapshots.store.clone(),
-            factory: Arc::clone(&self.settings.factory),
-            engine_dir: self.settings.engine_dir.clone(),
-        };
-        self.lanes.snapshot_receive.submit(Box::new(move || {
+        self.arriving = Some((piece.offset + piece.bytes.len() as u64, total_bytes));
+        let receiver = Arc::clone(&self.receiver);
+        self.piece_at = Some(on.now());
+        let (jobs, site) = (on.jobs.clone(), Arc::clone(&self.site));
+        on.lanes.snapshot_receive.submit(Box::new(move || {
             let (taken, transfer) =
                 (lock(&receiver).take(from, &piece, || site.open()), piece.transfer);
             drop(piece);
-            // Order matters: there is space for the next snapshot's pieces while this one is
-            // restored.
+            // Told at once, so that the next snapshot has space while this one is restored.
             jobs.tell(Job::PieceTaken(payload_bytes));
-            let job = match taken {
-                Ok(None) => return,
-                Ok(Some((arrival, landing))) => {
-                    let restored = site.finish(landing, arrival.index);
-                    Job::Restored(arrival, restored)
-                }
-                Err(error) => Job::ReceiveFailed { from, transfer, error },
-            };
-            jobs.tell(job);
+            let Some(taken) = taken.transpose() else { return };
+            let restored = taken.and_then(|(arrival, landing)| {
+                site.finish(landing, arrival.index).map(|it| (arrival, it))
+            });
+            jobs.tell(Job::Received { from, transfer, restored });
         }));
         true
     }
 
     /// On each tick: gives back the space of a snapshot whose sender has gone. The next leader may
     /// have the entries, and send no other one.
-    pub(super) fn drop_abandoned_transfer(&mut self, now: Mono) {
-        if self.snapshots.piece_at.take_if(|at| now.since(*at) > ABANDONED_AFTER).is_some() {
-            self.snapshots.arriving = None;
-            let receiver = Arc::clone(&self.snapshots.receiver);
-            self.lanes.snapshot_receive.submit(Box::new(move || lock(&receiver).give_up()));
+    pub(crate) fn on_tick(&mut self, on: &Local) {
+        self.repeat_lost_answer(on);
+        let now = on.now();
+        if self.piece_at.take_if(|at| now.since(*at) > ABANDONED_AFTER).is_some() {
+            self.arriving = None;
+            let receiver = Arc::clone(&self.receiver);
+            on.lanes.snapshot_receive.submit(Box::new(move || lock(&receiver).give_up()));
         }
-    }
-
-    pub(crate) fn answer_transfer(&mut self, to: NodeId, transfer: u64, arrived: bool) {
-        let snapshot = self.snapshots.restored.as_ref().map(|restored| restored.mark.index);
-        let end = self.log_end().max(snapshot.unwrap_or_default());
-        self.snapshots.answer = Some(Answer { to, transfer, arrived, is_lost: true, end });
-        self.repeat_lost_answer();
-    }
-
-    fn log_end(&self) -> Index {
-        self.group.as_ref().map_or(Index(0), |group| group.last().0)
     }
 
     /// Sends the last answer again if it may be lost. Without it the sender sends nothing to this
     /// node until the transfer times out. That timeout is long, because a large state takes long to
     /// restore.
-    pub(super) fn repeat_lost_answer(&mut self) {
-        let Some(answer) = self.snapshots.answer.as_mut().filter(|answer| answer.is_lost) else {
+    fn repeat_lost_answer(&mut self, on: &Local) {
+        let Some(answer) = self.answer.as_mut().filter(|answer| answer.is_lost) else {
             return;
         };
         let (transfer, arrived) = (answer.transfer, answer.arrived);
-        let encode = |out: &mut Vec<u8>| encode_done(out, self.id, transfer, arrived);
+        let encode = |out: &mut Vec<u8>| encode_done(out, on.id, transfer, arrived);
         answer.is_lost =
-            !self.links.send(answer.to, LinkKind::Control, FrameKind::SnapshotDone, &encode);
+            !on.links.send(answer.to, LinkKind::Control, FrameKind::SnapshotDone, &encode);
     }
 
     /// The last answer to `node` may not have arrived.
-    pub(crate) fn doubt_answer(&mut self, node: NodeId) {
-        let end = self.log_end();
+    pub(crate) fn doubt_answer(&mut self, on: &Local, node: NodeId) {
+        let end = log_end(on);
         // A leader that sends later entries has received the answer.
         let open = |answer: &&mut Answer| answer.to == node && answer.end >= end;
-        if let Some(answer) = self.snapshots.answer.as_mut().filter(open) {
+        if let Some(answer) = self.answer.as_mut().filter(open) {
             answer.is_lost = true;
         }
     }
 
-    pub(crate) fn restored(
+    /// A transfer has ended. If the disk is too full for it, this node counts as full.
+    pub(crate) fn received(
         &mut self,
-        arrival: &Arrival,
-        restored: Result<Box<Restored>, NotTaken>,
+        on: &mut Local,
+        durability: &mut Durability,
+        (from, transfer): (NodeId, u64),
+        restored: Result<(Arrival, Box<Restored>), NotTaken>,
     ) {
+        self.arriving = None;
+        let arrived = restored.is_ok();
         match restored {
-            Ok(restored) => {
-                (self.snapshots.arriving, self.snapshots.no_space_at) = (None, None);
-                if !self.settings.is_on_disk() {
-                    self.snapshots.bytes = restored.bytes;
-                }
-                self.offer_restored(arrival, restored);
-                self.answer_transfer(arrival.from, arrival.transfer, true);
+            Ok((arrival, restored)) => {
+                on.disk_share.no_space_at = None;
+                durability.files().into_iter().for_each(|files| files.bytes = restored.bytes);
+                self.offer_restored(on, &arrival, restored);
             }
-            Err(error) => self.not_taken(arrival.from, arrival.transfer, &error),
+            Err(NotTaken { why, no_space: true }) => {
+                on.disk_share.no_space_at = Some(on.now());
+                tracing::warn!(
+                    from = from.0,
+                    error = why,
+                    "a snapshot was not taken: it does not fit on the disk together with this \
+                     node's own state. Delete data, enlarge the volume, or replace this member by \
+                     an empty one"
+                );
+            }
+            Err(NotTaken { why, .. }) => {
+                tracing::warn!(from = from.0, error = why, "a snapshot was not taken")
+            }
         }
-    }
-
-    /// The leader's snapshot can't be taken. If the disk is too full for it, this node counts as
-    /// full.
-    pub(crate) fn not_taken(&mut self, from: NodeId, transfer: u64, error: &NotTaken) {
-        self.snapshots.arriving = None;
-        if error.no_space {
-            self.snapshots.no_space_at = Some(self.now());
-            tracing::warn!(
-                from = from.0,
-                error = error.why,
-                "a snapshot was not taken: it does not fit on the disk together with this node's \
-                 own state. Delete data, enlarge the volume, or replace this member by an empty one"
-            );
-        } else {
-            tracing::warn!(from = from.0, error = error.why, "a snapshot was not taken");
-        }
-        self.answer_transfer(from, transfer, false);
+        let offered = self.restored.as_ref().map(|restored| restored.mark.index);
+        let end = log_end(on).max(offered.unwrap_or_default());
+        self.answer = Some(Answer { to: from, transfer, arrived, is_lost: true, end });
+        self.repeat_lost_answer(on);
     }
 
     /// Offers a state to raft. Its file is the newest there is, whether raft takes the state or not
     /// (our log may have caught up meanwhile): it is committed state.
-    fn offer_restored(&mut self, arrival: &Arrival, restored: Box<Restored>) {
+    fn offer_restored(&mut self, on: &mut Local, arrival: &Arrival, restored: Box<Restored>) {
         let mark = restored.mark.clone();
-        let behind = mark.index <= self.machine.applied();
-        let Some(group) = &mut self.group else { return self.give_up(Some(restored)) };
-        if group.snapshot().is_none_or(|known| known.index < mark.index) {
-            group.snapshot_made(mark.clone());
-        }
-        if behind {
-            return self.give_up(Some(restored));
-        }
-        if !group.offer_snapshot(arrival.from, arrival.term, &mark) {
-            return self.give_up(Some(restored));
-        }
-        let older = self.snapshots.restored.replace(restored);
-        self.give_up(older);
+        on.offer_to_members(&mark);
+        let is_taken = mark.index > on.applied()
+            && on
+                .group
+                .as_mut()
+                .is_some_and(|group| group.offer_snapshot(arrival.from, arrival.term, &mark));
+        give_up(on, if is_taken { self.restored.replace(restored) } else { Some(restored) });
     }
 
-    /// A state that will not be used. (A snapshot file stays: it is the newest there is.)
-    fn give_up(&self, restored: Option<Box<Restored>>) {
-        let Some(mut restored) = restored else { return };
-        restored.keyspace.engine_mut().retire();
-        // Freeing a large state takes long: not on this thread.
-        self.lanes.snapshot_make.submit(Box::new(move || drop(restored)));
-    }
-
-    /// Raft has accepted the snapshot: switches to its state, at once and whole.
-    pub(crate) fn install(&mut self, mark: &SnapshotMark) -> Result<(), Stop> {
-        let offered = self.snapshots.restored.take().filter(|restored| restored.mark == *mark);
-        let Some(restored) = offered else {
-            return Err(Stop(format!(
-                "raft accepted a snapshot at {} that was not offered",
-                mark.index
-            )));
+    /// Raft has accepted the snapshot `mark`: its state.
+    pub(crate) fn take_accepted(
+        &mut self,
+        on: &Local,
+        mark: &SnapshotMark,
+    ) -> Result<Keyspace, Stop> {
+        let Some(restored) = self.restored.take().filter(|restored| restored.mark == *mark) else {
+            let index = mark.index;
+            return Err(Stop(format!("raft accepted a snapshot at {index} that was not offered")));
         };
-        let restored = if planted::is(Planted::SnapshotOverlays)
-            && let Ok(keyspace) = overlay(&restored.keyspace, self.machine.keyspace())
-        {
-            Box::new(Restored { keyspace, ..*restored })
-        } else {
-            restored
-        };
-        let mut machine = Machine::of(restored.keyspace)
-            .map_err(|error| Stop(format!("the snapshot's state can't be used: {error}")))?;
-        (machine.writes, machine.entries) = (self.machine.writes, self.machine.entries);
-        let before = self.machine.cluster_state();
-        let mut old = std::mem::replace(&mut self.machine, machine);
-        self.machine.keyspace_mut().take_listeners(old.keyspace_mut());
-        self.machine.keyspace_mut().take_usage(old.keyspace());
-        old.keyspace_mut().engine_mut().retire();
-        if let Some(observer) = &self.observer {
-            observer.stood(self.node, self.machine.keyspace());
+        self.installed += 1;
+        if planted::is(Planted::SnapshotOverlays) {
+            return Ok(overlay(&restored.keyspace, on.keyspace())?);
         }
-        // Freeing a large state takes long: not on this thread.
-        self.lanes.snapshot_make.submit(Box::new(move || drop(old)));
-        self.snapshots.installed += 1;
-        self.storage_replaced();
-        self.writes_lost_in_snapshot();
-        self.effects.pause_for(Effect::Installed(Box::new((before, mark.clone()))));
-        Ok(())
+        Ok(restored.keyspace)
     }
+}
 
-    /// Fails the writes whose entries the snapshot has skipped: their answers are unknown.
-    fn writes_lost_in_snapshot(&mut self) {
-        let unknown =
-            quorate_api::Error::unknown("this node fell behind and skipped the entry's answer");
-        let sent = self.writes.take_sent(|_| true).into_iter().map(|sent| sent.batch.into());
-        let proposed = self.writes.proposed.drain(..).map(Lost::from);
-        let lost = sent.chain(proposed).collect();
-        self.answer_lost(lost, &unknown);
-        self.with_tickets(Tickets::snapshot_installed);
-        self.spread_changes(Vec::new());
-    }
+fn log_end(on: &Local) -> Index {
+    on.group.as_ref().map_or(Index(0), |group| group.last().0)
+}
+
+/// A state that will not be used. (A snapshot file stays: it is the newest there is.)
+fn give_up(on: &Local, restored: Option<Box<Restored>>) {
+    let Some(mut restored) = restored else { return };
+    restored.keyspace.engine_mut().retire();
+    // Freeing a large state takes long: not on this thread.
+    on.lanes.snapshot_make.submit(Box::new(move || drop(restored)));
 }

@@ -1,21 +1,21 @@
 //! A snapshot on its way to a member.
 
-pub(crate) mod state;
-
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use bytes::Bytes;
 use quorate_consensus::peers::{FrameKind, LinkKind};
-use quorate_consensus::snapshot::{Piece, PieceSource, decode_done};
+use quorate_consensus::snapshot::{Piece, decode_done};
 use quorate_consensus::{NodeId, SnapshotMark};
 use quorate_engine::EngineError;
 use quorate_env::Mono;
 
-use crate::apply::storage::stop_for_engine;
+use crate::effects::Stop;
 use crate::jobs::Job;
-use crate::replica::Replica;
-use crate::snapshots::sending::state::{ReadPiece, Sending, Source, Unreadable, ViewSource};
+use crate::local::Local;
+use crate::scrub::Scrub;
+use crate::snapshots::Durability;
+use crate::snapshots::source::{ReadPiece, Source, Unreadable};
 
 /// Bytes of a snapshot queued on a link at once.
 const QUEUED_BYTES_MAX: usize = 2 * 1024 * 1024;
@@ -24,59 +24,82 @@ const TRANSFER_TIME: Duration = Duration::from_secs(60);
 /// The pause before the next snapshot for a member that has refused one.
 const REFUSED_PAUSE: Duration = Duration::from_secs(1);
 
-impl Replica {
-    /// Transfers that are stuck have failed.
-    pub(super) fn give_up_stuck_transfers(&mut self, now: Mono) {
-        let stuck: Vec<_> = self
-            .snapshots
-            .sending
-            .iter()
-            .filter(|sending| now.since(sending.progressed_at) > TRANSFER_TIME)
-            .map(|sending| sending.to)
-            .collect();
-        for to in stuck {
-            self.snapshot_link_down(to);
-        }
+/// A snapshot on its way to a member.
+struct Sending {
+    to: NodeId,
+    mark: SnapshotMark,
+    transfer: u64,
+    source: Arc<Mutex<Source>>,
+    reading: bool,
+    all_sent: bool,
+    progressed_at: Mono,
+}
+
+/// See the module.
+#[derive(Default)]
+pub(crate) struct SnapshotSender {
+    sending: Vec<Sending>,
+    /// Members that have refused a snapshot, and when to tell Raft.
+    pub(super) refused: Vec<(NodeId, Mono)>,
+    next_transfer: u64,
+}
+
+impl SnapshotSender {
+    /// Leadership is lost: the next leader sends its own.
+    pub(crate) fn stop(&mut self) {
+        self.sending.clear();
+        self.refused.clear();
     }
 
-    /// Reports refusals to Raft after a pause. Raft would send the next snapshot at once, and a
-    /// full disk would still be full.
-    pub(super) fn tell_of_refusals(&mut self, now: Mono) {
+    /// On each tick: gives up transfers that are stuck, and reports refusals to Raft after a pause.
+    /// Raft would send the next snapshot at once, and a full disk would still be full.
+    pub(crate) fn on_tick(&mut self, on: &mut Local) {
+        let now = on.now();
+        while let Some(stuck) =
+            self.sending.iter().find(|it| now.since(it.progressed_at) > TRANSFER_TIME)
+        {
+            self.link_down(on, stuck.to);
+        }
         let due = |(_, at): &mut (NodeId, Mono)| *at <= now;
-        for (node, _) in self.snapshots.refused.extract_if(.., due) {
-            if let Some(group) = &mut self.group {
+        for (node, _) in self.refused.extract_if(.., due) {
+            if let Some(group) = &mut on.group {
                 group.snapshot_sent(node, false);
             }
         }
     }
 
-    /// Raft wants `to` to have the snapshot `mark`.
-    pub(crate) fn send_snapshot(&mut self, to: NodeId, mark: SnapshotMark) {
-        let now = self.now();
-        if self.snapshots.sending.iter().any(|sending| sending.to == to) {
+    /// Raft wants `to` to have the snapshot `mark`. `is_doubted`: this state differs from others.
+    pub(crate) fn send(
+        &mut self,
+        on: &mut Local,
+        durability: &mut Durability,
+        (to, mark): (NodeId, SnapshotMark),
+        is_doubted: bool,
+    ) {
+        let now = on.now();
+        if self.sending.iter().any(|sending| sending.to == to) {
             return;
         }
-        if self.divergence.trouble().is_some() {
-            // Order matters: a state that may be wrong must not spread, or it could outvote the
-            // right one.
-            self.snapshots.refused.push((to, now + REFUSED_PAUSE));
+        if is_doubted {
+            // A state that may be wrong must not spread, or it could outvote the right one.
+            self.refused.push((to, now + REFUSED_PAUSE));
             return;
         }
-        let (source, mark) = match self.snapshot_source(mark) {
+        let (source, mark) = match durability.source(on, mark) {
             Ok(source) => source,
             Err(error) => {
                 tracing::warn!(error, "snapshot can't be sent");
-                if let Some(group) = &mut self.group {
+                if let Some(group) = &mut on.group {
                     group.snapshot_sent(to, false);
                 }
-                self.check_own_snapshot();
+                durability.check(on);
                 return;
             }
         };
-        self.snapshots.next_transfer += 1;
-        let transfer = self.epoch.wrapping_add(self.snapshots.next_transfer);
+        self.next_transfer += 1;
+        let transfer = on.epoch.wrapping_add(self.next_transfer);
         tracing::info!(to = to.0, index = mark.index.0, "sending snapshot");
-        self.snapshots.sending.push(Sending {
+        self.sending.push(Sending {
             to,
             mark,
             transfer,
@@ -87,36 +110,18 @@ impl Replica {
         });
     }
 
-    /// The snapshot of `mark`, or one of a later state: raft is content with either.
-    fn snapshot_source(&self, mark: SnapshotMark) -> Result<(Source, SnapshotMark), String> {
-        if !self.settings.is_on_disk() {
-            let file = PieceSource::open(&self.snapshots.store, mark.index);
-            return Ok((Source::File(file.map_err(|error| error.to_string())?), mark));
-        }
-        let index = self.machine.applied();
-        let term = self.group.as_ref().and_then(|group| group.term_at(index));
-        let Some(term) = term.filter(|_| index >= mark.index) else {
-            return Err(format!("the state is at {index}, the snapshot at {}", mark.index));
-        };
-        let configuration = self.machine.configuration().clone();
-        let mark = SnapshotMark { index, term, configuration };
-        let source = ViewSource::new(self.id, self.machine.keyspace(), &mark);
-        Ok((Source::View(Box::new(source)), mark))
-    }
-
     /// Reads the next pieces for links that have space.
-    pub fn feed_transfers(&mut self) -> bool {
+    pub(crate) fn feed(&mut self, on: &Local) -> bool {
         let mut any = false;
-        for at in 0..self.snapshots.sending.len() {
-            let Some(sending) = self.snapshots.sending.get_mut(at) else { break };
-            let full = self.links.queued_bytes(sending.to) > QUEUED_BYTES_MAX;
+        for sending in &mut self.sending {
+            let full = on.links.queued_bytes(sending.to) > QUEUED_BYTES_MAX;
             if sending.reading || sending.all_sent || full {
                 continue;
             }
             sending.reading = true;
             any = true;
             let (source, transfer) = (Arc::clone(&sending.source), sending.transfer);
-            self.jobs.run(&*self.lanes.old_entries, move || {
+            on.jobs.run(&*on.lanes.old_entries, move || {
                 let piece = source.lock().unwrap_or_else(PoisonError::into_inner).next_piece();
                 Job::Piece { transfer, piece }
             });
@@ -126,12 +131,14 @@ impl Replica {
 
     pub(crate) fn piece_read(
         &mut self,
+        on: &mut Local,
+        durability: &mut Durability,
+        scrub: &mut Scrub,
         transfer: u64,
         piece: Result<Option<ReadPiece>, Unreadable>,
     ) {
-        let (now, term) = (self.now(), self.term());
-        let Some(sending) = self.snapshots.sending.iter_mut().find(|one| one.transfer == transfer)
-        else {
+        let (now, term) = (on.now(), on.term());
+        let Some(sending) = self.sending.iter_mut().find(|one| one.transfer == transfer) else {
             return;
         };
         sending.reading = false;
@@ -145,59 +152,65 @@ impl Replica {
             Ok(Some(ReadPiece { offset, bytes, total_bytes })) => {
                 let index = sending.mark.index;
                 let piece =
-                    Piece { group: self.id, term, index, transfer, offset, total_bytes, bytes };
-                self.links.send(to, LinkKind::Bulk, FrameKind::Snapshot, &|out| piece.encode(out))
+                    Piece { group: on.id, term, index, transfer, offset, total_bytes, bytes };
+                on.links.send(to, LinkKind::Bulk, FrameKind::Snapshot, &|out| piece.encode(out))
             }
             Err(error) => {
                 tracing::warn!(%error, "snapshot can't be read");
                 // Without a pause, the pieces up to here would be sent again and again.
-                self.snapshots.sending.retain(|sending| sending.to != to);
-                self.snapshots.refused.push((to, now + REFUSED_PAUSE));
+                self.sending.retain(|sending| sending.to != to);
+                self.refused.push((to, now + REFUSED_PAUSE));
                 match error {
                     Unreadable::State(damage @ EngineError::Damage(_)) => {
-                        self.found_damage(stop_for_engine(&damage).0);
+                        scrub.found_damage(on, Stop::from(damage).0);
                     }
                     Unreadable::State(_) => {}
-                    Unreadable::File(_) => self.check_own_snapshot(),
+                    Unreadable::File(_) => durability.check(on),
                 }
                 return;
             }
         };
         if !sent {
-            self.snapshot_link_down(to);
+            self.link_down(on, to);
         }
     }
 
     /// A transfer to `node` has failed.
-    pub(crate) fn snapshot_link_down(&mut self, node: NodeId) {
-        let before = self.snapshots.sending.len();
-        self.snapshots.sending.retain(|sending| sending.to != node);
-        if self.snapshots.sending.len() < before
-            && let Some(group) = &mut self.group
+    pub(crate) fn link_down(&mut self, on: &mut Local, node: NodeId) {
+        let before = self.sending.len();
+        self.sending.retain(|sending| sending.to != node);
+        if self.sending.len() < before
+            && let Some(group) = &mut on.group
         {
             group.snapshot_sent(node, false);
             // All of it may have arrived.
-            self.dispel_doubts();
+            on.dispel_doubts();
         }
     }
 
     /// The receiver has answered.
-    pub fn snapshot_done(&mut self, from: NodeId, payload: Bytes) {
+    pub(crate) fn done(
+        &mut self,
+        on: &mut Local,
+        durability: &mut Durability,
+        from: NodeId,
+        payload: Bytes,
+    ) {
         let Ok((group, transfer, arrived)) = decode_done(payload) else { return };
-        if group != self.id {
+        if group != on.id {
             return;
         }
         let ours = |one: &Sending| one.transfer == transfer && one.to == from;
-        if self.snapshots.sending.iter().any(ours) {
-            self.snapshots.sending.retain(|one| !ours(one));
+        if self.sending.iter().any(ours) {
+            self.sending.retain(|one| !ours(one));
             if !arrived {
-                let due = self.now() + REFUSED_PAUSE;
-                self.snapshots.refused.push((from, due));
-                return self.check_own_snapshot();
+                let due = on.now() + REFUSED_PAUSE;
+                self.refused.push((from, due));
+                return durability.check(on);
             }
-            if let Some(group) = &mut self.group {
+            if let Some(group) = &mut on.group {
                 group.snapshot_sent(from, true);
-                self.dispel_doubts();
+                on.dispel_doubts();
             }
         }
     }

@@ -7,7 +7,7 @@ use quorate_api::{Answer, Error, Reply};
 use quorate_consensus::{Index, NodeId};
 use quorate_env::Mono;
 
-use crate::read::follow::state::Followers;
+use crate::read::followers::Followers;
 use crate::session::{Load, Scale, Waiter};
 use crate::tickets::message::TicketEpoch;
 

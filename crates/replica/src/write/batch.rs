@@ -16,11 +16,11 @@ use quorate_env::Mono;
 use quorate_keyspace::Keyspace;
 
 use crate::apply::machine::Owner;
-use crate::entry::{self, Command, EntryCost, Part, Parts, Work};
+use crate::entry::{self, Command, EntryCost, Part, Work};
 use crate::session::{Scale, Waiter};
 use crate::tickets::queue::{ATTEMPTS_MAX, Attempts};
 use crate::write::free_space::Bounds;
-use crate::write::growth::estimate::growth_in;
+use crate::write::group_commit::GroupCommit;
 use crate::write::placed::{Interposed, Placed, Warmed, each_command};
 
 /// Commands of this node's own sessions, encoded, with those who wait for the answers.
@@ -46,75 +46,56 @@ pub(crate) struct Batch {
 }
 
 impl Batch {
+    /// Adds one part of `commands` commands.
+    #[inline]
+    fn push(&mut self, commands: usize, waiter: Waiter, encode: impl FnOnce(&mut Vec<u8>)) {
+        let before = self.parts.len();
+        encode(&mut self.parts);
+        self.work.add(Work::of_parts(self.parts.get(before..).unwrap_or_default()));
+        self.commands += commands;
+        self.waiters.push(waiter);
+    }
+
+    /// Moves the writes for which `leaves` holds into another batch. If `reads_follow`, each read
+    /// goes with the write before it; otherwise reads stay.
+    fn split(&mut self, leaves: impl Fn(usize, &Part) -> bool, reads_follow: bool) -> Self {
+        let Self { parts, waiters, placed, cold_keys, since, place, sent_as, .. } =
+            std::mem::take(self);
+        *self = Self { cold_keys, since, place, sent_as, ..Self::default() };
+        let mut rest = Self { since, place, sent_as, ..Self::default() };
+        let (placed, mut has_left) = (placed.unwrap_or_default(), false);
+        let (mut reads, mut writes) =
+            (placed.cut().into_iter(), entry::requests(&parts).enumerate());
+        for waiter in waiters {
+            if waiter.is_placed() {
+                let half = if has_left && reads_follow { &mut rest } else { &mut *self };
+                let read = reads.next().unwrap_or_default();
+                // The write that would have loaded its keys may be in the other half.
+                lay(&mut half.waiters, &mut half.placed, Side::Behind, waiter, read, true);
+            } else if let Some((nth, (bytes, part))) = writes.next() {
+                has_left = leaves(nth, &part);
+                let half = if has_left { &mut rest } else { &mut *self };
+                half.push(entry::commands_in(bytes), waiter, |out| out.extend_from_slice(bytes));
+            }
+        }
+        rest
+    }
+
     /// Removes the writes that may grow the data, and returns their waiters. Reads stay beside the
     /// remaining writes.
     pub(crate) fn take_growing(&mut self) -> Option<Lost> {
-        let found = growth_in(&self.parts);
-        if !found.iter().any(|(_, grows)| *grows) {
-            return None;
+        match entry::requests(&self.parts).filter(|(_, part)| part.needs_free_space()).count() {
+            0 => None,
+            all if all == self.writes() => Some(std::mem::take(self).into()),
+            _ => Some(self.split(|_, part| part.needs_free_space(), false).into()),
         }
-        if found.iter().all(|(_, grows)| *grows) {
-            self.parts.clear();
-            let (waiters, placed) = (std::mem::take(&mut self.waiters), self.placed.take());
-            return Some(Lost { waiters, placed });
-        }
-        let (parts, waiters) = (std::mem::take(&mut self.parts), std::mem::take(&mut self.waiters));
-        let placed = self.placed.take().unwrap_or_default();
-        let (mut reads, mut found) = (placed.cut().into_iter(), found.into_iter());
-        let (mut start, mut writes, mut growing) = (0, 0, Vec::new());
-        (self.work, self.warmed) = (Work::default(), Warmed::default());
-        for waiter in waiters {
-            if waiter.is_placed() {
-                let read = reads.next().unwrap_or_default();
-                // The write that would have loaded its keys may be gone.
-                Arc::make_mut(self.placed.get_or_insert_default()).push(read, writes, true);
-                self.waiters.push(waiter);
-                continue;
-            }
-            let Some((end, grows)) = found.next() else { break };
-            let part = parts.get(start..end).unwrap_or_default();
-            start = end;
-            if grows {
-                growing.push(waiter);
-            } else {
-                self.work.add(Work::of_parts(part));
-                self.parts.extend_from_slice(part);
-                self.waiters.push(waiter);
-                writes += 1;
-            }
-        }
-        self.commands = entry::commands_in(&self.parts);
-        Some(Lost { waiters: growing, placed: None })
     }
 
     /// Splits off everything after the first `kept` writes; `None` if there is nothing.
     fn split_off(&mut self, kept: usize) -> Option<Self> {
-        let ends: Vec<_> = growth_in(&self.parts).into_iter().map(|(end, _)| end).collect();
-        let end = *ends.get(kept.checked_sub(1)?)?;
-        if kept == ends.len() {
-            return None;
-        }
-        let (parts, since, sent_as) = (self.parts.split_off(end), self.since, self.sent_as);
-        // Order matters: it comes after this one, and before all later ones.
         let place = self.place + kept as u64;
-        let mut rest = Self { parts, place, since, sent_as, ..Self::default() };
-        let (waiters, placed) = (std::mem::take(&mut self.waiters), self.placed.take());
-        let placed = placed.unwrap_or_default();
-        let (mut reads, mut writes) = (placed.cut().into_iter(), 0);
-        for waiter in waiters {
-            writes += usize::from(!waiter.is_placed());
-            let (half, before) = if writes > kept { (&mut rest, kept) } else { (&mut *self, 0) };
-            if waiter.is_placed() {
-                let read = reads.next().unwrap_or_default();
-                // The write that would have loaded its keys may be in the other half.
-                let beside = Arc::make_mut(half.placed.get_or_insert_default());
-                beside.push(read, writes - before, true);
-            }
-            half.waiters.push(waiter);
-        }
-        self.count_anew();
-        rest.count_anew();
-        Some(rest)
+        let has_rest = (1..self.writes()).contains(&kept);
+        has_rest.then(|| Self { place, ..self.split(|nth, _| nth >= kept, true) })
     }
 
     /// Splits off everything after the most scripts that a forwarded batch may have.
@@ -122,25 +103,11 @@ impl Batch {
         if self.work.scripts <= FORWARDED_SCRIPTS_MAX {
             return None;
         }
-        let (mut start, mut scripts) = (0, 0);
-        let is_last = |(end, _): &(usize, bool)| {
-            scripts += Work::of_parts(self.parts.get(start..*end).unwrap_or_default()).scripts;
-            start = *end;
-            scripts >= FORWARDED_SCRIPTS_MAX
-        };
-        let last = growth_in(&self.parts).iter().position(is_last)?;
+        let mut scripts =
+            entry::requests(&self.parts).enumerate().filter(|(_, it)| it.1.is_tried());
+        let (last, _) = scripts.nth(FORWARDED_SCRIPTS_MAX - 1)?;
+        drop(scripts);
         self.split_off(last + 1)
-    }
-
-    /// Computes the work of its writes again.
-    fn count_anew(&mut self) {
-        (self.work, self.warmed) = (Work::default(), Warmed::default());
-        let mut start = 0;
-        for (end, _) in growth_in(&self.parts) {
-            self.work.add(Work::of_parts(self.parts.get(start..end).unwrap_or_default()));
-            start = end;
-        }
-        self.commands = entry::commands_in(&self.parts);
     }
 }
 
@@ -171,9 +138,9 @@ pub(crate) struct Forwarded {
 pub(crate) struct Taken {
     pub(crate) attempts: Attempts,
     /// The batch of this node's own sessions.
-    batch: Batch,
+    pub(super) batch: Batch,
     /// The batches that members have forwarded.
-    inbound: Vec<Forwarded>,
+    pub(super) inbound: Vec<Forwarded>,
 }
 
 impl Taken {
@@ -206,7 +173,7 @@ impl Taken {
         self.inbound.iter().map(|one| (one.from, one.number))
     }
 
-    /// Encodes the entry without stamp and seed. Attempts come first, because they have waited
+    /// Encodes the entry without timestamp and seed. Attempts come first, because they have waited
     /// longest.
     pub(crate) fn encode(&self) -> Vec<u8> {
         let (attempts, parts) = (&self.attempts, &self.batch.parts);
@@ -271,7 +238,7 @@ impl From<Proposed> for Lost {
 }
 
 /// All writes of this node that are not answered yet.
-#[derive(Debug, Default)]
+#[derive(Default)]
 pub(crate) struct Writes {
     /// Not sent anywhere yet; the last one is open.
     open: VecDeque<Batch>,
@@ -291,22 +258,11 @@ pub(crate) struct Writes {
     /// Counts held commands, which share the limit of pending writes.
     pub(crate) held: Scale,
     spare: Vec<Vec<u8>>,
-}
-
-/// An entry ready to be proposed.
-#[derive(Debug, Default)]
-pub(crate) struct Sealed {
-    pub(crate) bytes: Vec<u8>,
-    pub(crate) waiters: Vec<Waiter>,
-    pub(crate) placed: Option<Arc<Placed>>,
-    pub(crate) forwarded: Vec<(NodeId, u64)>,
-    /// Answers that it will give, here and to members.
-    pub(crate) answers: usize,
-    /// The messages that its scripts publish when it is applied.
-    pub(crate) messages: Vec<Message>,
-    pub(crate) bounds: Bounds,
-    /// Its attempts for blocked clients.
-    pub(crate) attempts: Attempts,
+    pub(super) group_commit: GroupCommit,
+    /// When each member last sent a message of Raft.
+    pub(crate) heard_at: BTreeMap<NodeId, Mono>,
+    /// How many writes this node has forwarded.
+    pub(crate) forwarded: u64,
 }
 
 /// Where a placed read is.
@@ -336,10 +292,10 @@ const INBOUND_BYTES_MAX: usize = 6 * 1024 * 1024;
 const BOTH_BYTES_MAX: usize = ENTRY_BYTES_MAX - INBOUND_BYTES_MAX;
 const _: () = assert!(COMMAND_BYTES_MAX + ENTRY_BYTES_TARGET < BOTH_BYTES_MAX);
 
-/// The fewest bytes of a command in a block: its head, a name of three letters and an empty key,
-/// each with its length.
+/// The fewest bytes of a command in a transaction: its head, a name of three letters and an empty
+/// key, each with its length.
 const COMMAND_BYTES_MIN: usize = 9;
-/// The most commands of one batch: it is closed after the block that makes it large.
+/// The most commands of one batch: it is closed after the transaction that makes it large.
 const BATCH_COMMANDS_MAX: usize = ENTRY_BYTES_TARGET / COMMAND_BYTES_MIN + TRANSACTION_COMMANDS_MAX;
 // An entry with more commands than there are positions would stop every replica for good.
 const _: () = assert!(BATCH_COMMANDS_MAX < INBOUND_BYTES_MAX / COMMAND_BYTES_MIN);
@@ -348,7 +304,7 @@ const _: () = assert!(
 );
 
 impl Batch {
-    /// How many writes it has, each block counted as one.
+    /// How many writes it has, each transaction counted as one.
     pub(crate) fn writes(&self) -> usize {
         self.waiters.len() - self.placed.as_ref().map_or(0, |placed| placed.len())
     }
@@ -367,12 +323,11 @@ impl Batch {
     /// True when it has a script, a copy or a very large command: what is most likely to have ended
     /// a leader that has not answered it.
     pub(crate) fn may_harm(&self) -> bool {
-        let mut parts = Parts::bare(&self.parts, Vec::new());
-        let is_unbounded = |part: Part| {
+        let is_unbounded = |(_, part): (_, Part)| {
             let is_wide = |one: &Command| one.spec.flags.has(Flags::TRIED | Flags::COPIES);
             part.commands().iter().any(is_wide) || Work::of(&part, 0).cost == EntryCost::Long
         };
-        std::iter::from_fn(|| parts.next().ok()?).any(is_unbounded)
+        entry::requests(&self.parts).any(is_unbounded)
     }
 
     /// Counts the cold keys of a read, and returns whether any must be fetched.
@@ -468,6 +423,11 @@ impl Writes {
             + self.sent.values().map(|sent| sent.batch.waiters.len()).sum::<usize>()
     }
 
+    /// The most that the entries add which are proposed and not applied.
+    pub(crate) fn proposed_bytes(&self) -> u64 {
+        self.proposed.iter().map(|entry| entry.bounds.growth).fold(0, u64::saturating_add)
+    }
+
     /// True when batches are complete: what comes now goes into a later one.
     pub(crate) fn is_sealed(&self) -> bool {
         self.open.len() > 1
@@ -493,11 +453,7 @@ impl Writes {
         }
         let Some(batch) = self.open.back_mut() else { return };
         let before = batch.parts.len();
-        encode(&mut batch.parts);
-        let part = batch.parts.get(before..).unwrap_or_default();
-        batch.work.add(Work::of_parts(part));
-        batch.commands += commands;
-        batch.waiters.push(waiter);
+        batch.push(commands, waiter, encode);
         self.pending_bytes += batch.parts.len() - before;
     }
 
@@ -525,6 +481,7 @@ impl Writes {
         }
         // Without a batch the waiter is dropped, which answers.
         let Some(batch) = self.open.back_mut() else { return };
+        debug_assert_eq!(batch.sent_as, 0, "a read in a batch that was sent may miss later writes");
         let wants_keys = keyspace.is_some_and(|keyspace| batch.look_for_keys(side, part, keyspace));
         lay(&mut batch.waiters, &mut batch.placed, side, waiter, part, wants_keys);
     }
@@ -581,13 +538,14 @@ impl Writes {
         lost
     }
 
-    /// Removes the forwarded batches that may grow the data, each as a whole. Returns their senders
-    /// and numbers.
-    pub(crate) fn take_growing_inbound(&mut self) -> Vec<(NodeId, u64)> {
-        let grows = |one: &mut Forwarded| growth_in(&one.parts).iter().any(|(_, grows)| *grows);
+    /// Removes the forwarded batches that may grow the data, each as a whole.
+    pub(crate) fn take_growing_inbound(&mut self) -> Vec<Forwarded> {
+        let grows = |one: &mut Forwarded| {
+            entry::requests(&one.parts).any(|(_, part)| part.needs_free_space())
+        };
         let growing: Vec<_> = self.inbound.extract_if(.., grows).collect();
         self.inbound_bytes -= growing.iter().map(|one| one.parts.len()).sum::<usize>();
-        growing.into_iter().map(|one| (one.from, one.number)).collect()
+        growing
     }
 
     /// Puts batch `number`, which was certainly not proposed, back to where it was among the
@@ -599,6 +557,10 @@ impl Writes {
         let later = |other: &Batch| other.place > batch.place;
         let at = self.open.iter().position(later).unwrap_or(self.open.len());
         self.open.insert(at, batch);
+        debug_assert!(
+            self.open.iter().is_sorted_by(|one, next| one.place < next.place),
+            "the rest of a split batch comes after it, and before all later ones"
+        );
     }
 
     /// Notes a batch as sent; it counts as pending until it is answered.
@@ -619,24 +581,18 @@ impl Writes {
         Some(sent)
     }
 
-    /// All sent batches for which `fits` holds.
-    pub(crate) fn take_sent(&mut self, fits: impl Fn(&Sent) -> bool) -> Vec<Sent> {
-        self.take_sent_numbered(fits).into_iter().map(|(_, sent)| sent).collect()
-    }
-
-    /// The same, with their numbers.
-    pub(crate) fn take_sent_numbered(&mut self, fits: impl Fn(&Sent) -> bool) -> Vec<(u64, Sent)> {
-        let numbers: Vec<_> =
-            self.sent.iter().filter(|(_, sent)| fits(sent)).map(|(number, _)| *number).collect();
-        let taken = numbers.into_iter();
-        taken.filter_map(|number| Some((number, self.remove_sent(number)?))).collect()
+    /// All sent batches for which `fits` holds, with their numbers.
+    pub(crate) fn take_sent(&mut self, fits: impl Fn(&Sent) -> bool) -> Vec<(u64, Sent)> {
+        let taken: Vec<_> = self.sent.extract_if(.., |_, sent| fits(sent)).collect();
+        self.pending_bytes -= taken.iter().map(|(_, sent)| sent.batch.parts.len()).sum::<usize>();
+        taken
     }
 
     /// Takes the batches that were sent before `applied` but not applied. The leader keeps their
     /// order, so they were lost, and must not be sent again.
     pub(crate) fn take_overtaken(&mut self, applied: &Batch) -> Vec<Batch> {
         let sent = self.take_sent(|sent| sent.batch.place < applied.place);
-        let mut overtaken: Vec<_> = sent.into_iter().map(|sent| sent.batch).collect();
+        let mut overtaken: Vec<_> = sent.into_iter().map(|(_, sent)| sent.batch).collect();
         while self.open.front().is_some_and(|batch| batch.place < applied.place) {
             overtaken.extend(self.pop());
         }
@@ -732,23 +688,6 @@ impl Writes {
     pub(crate) fn give_back_rest(&mut self, rest: Taken) {
         self.is_their_turn = !rest.inbound.is_empty();
         self.give_back(rest);
-    }
-
-    /// The entry `bytes` of what was taken, ready to be proposed.
-    pub(crate) fn seal(&mut self, taken: Taken, bytes: Vec<u8>) -> Sealed {
-        let Taken { attempts, batch, inbound } = taken;
-        let answers = batch.waiters.len() + inbound.iter().map(|one| one.answers).sum::<usize>();
-        self.recycle(batch.parts);
-        Sealed {
-            bytes,
-            waiters: batch.waiters,
-            placed: batch.placed,
-            forwarded: inbound.into_iter().map(|one| (one.from, one.number)).collect(),
-            answers,
-            messages: Vec::new(),
-            bounds: Bounds::default(),
-            attempts,
-        }
     }
 
     pub(crate) fn recycle(&mut self, mut parts: Vec<u8>) {

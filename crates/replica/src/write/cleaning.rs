@@ -11,8 +11,12 @@ use std::time::Duration;
 
 use quorate_api::limits::ENTRY_BYTES_TARGET;
 use quorate_consensus::Index;
-use quorate_engine::EngineKind;
+use quorate_engine::EngineError;
 use quorate_env::{Clock, Mono};
+
+use crate::jobs::Job;
+use crate::local::Local;
+use crate::scrub::is_scrub_due;
 
 /// Housekeeping takes at most 1/`SHARE` of the time.
 const SHARE: u32 = 4;
@@ -24,6 +28,10 @@ const BEHIND_AFTER: Duration = Duration::from_secs(2);
 const ROUNDS_WINDOW: Duration = Duration::from_millis(30);
 /// Short, because the loop does nothing else while it frees memory.
 const FREEING_WINDOW: Duration = Duration::from_millis(8);
+
+/// The pause between checks for due housekeeping. Each check freezes the overlay, so later writes
+/// must copy.
+const ASKING_EVERY: Duration = Duration::from_secs(1);
 
 /// The longest pause, however much time was spent.
 const DEBT_MAX: Duration = Duration::from_millis(200);
@@ -95,13 +103,17 @@ pub(crate) struct CleanupBatch {
 /// writes.
 #[derive(Debug)]
 pub(crate) struct CleanupPace {
+    /// A round should begin.
+    pub(crate) is_due: bool,
+    /// No lane is asked before this time whether one is due. `None`: one is being asked.
+    ask_at: Option<Mono>,
     allowance: Allowance,
     /// The entry that has one, until it is applied.
     under_way: Option<Index>,
     /// When that entry was proposed.
     proposed_at: Mono,
     /// When a lane began to read its records from the disk.
-    rehearsed_at: Option<Mono>,
+    fetched_since: Option<Mono>,
     /// The last one has left something.
     more: bool,
     /// Since when each has left something.
@@ -121,16 +133,19 @@ pub(crate) struct CleanupPace {
 }
 
 impl CleanupPace {
-    pub(crate) fn new(engine: EngineKind) -> Self {
-        let (times_written_max, short_round) = match engine {
-            EngineKind::Disk => (TIMES_WRITTEN_MAX_ON_DISK, SHORT_ROUND_ON_DISK),
-            EngineKind::Memory => (TIMES_WRITTEN_MAX, SHORT_ROUND),
+    pub(crate) fn new(may_be_cold: bool) -> Self {
+        let (times_written_max, short_round) = if may_be_cold {
+            (TIMES_WRITTEN_MAX_ON_DISK, SHORT_ROUND_ON_DISK)
+        } else {
+            (TIMES_WRITTEN_MAX, SHORT_ROUND)
         };
         Self {
+            is_due: false,
+            ask_at: Some(Mono::default()),
             allowance: Allowance::new(ROUNDS_WINDOW),
             under_way: None,
             proposed_at: Mono::default(),
-            rehearsed_at: None,
+            fetched_since: None,
             owed: 0,
             records_put: 0,
             more: false,
@@ -154,8 +169,43 @@ impl CleanupPace {
     }
 
     /// True when the next one should follow the last one now.
-    pub(crate) fn go_on(&self, clock: &dyn Clock) -> bool {
+    fn go_on(&self, clock: &dyn Clock) -> bool {
         self.more && self.under_way.is_none() && self.allowance.is_left(clock.now())
+    }
+
+    /// True when the next entry should have a round.
+    pub(crate) fn is_wanted(&self, clock: &dyn Clock) -> bool {
+        self.is_due || self.go_on(clock)
+    }
+
+    /// On each tick: a leader finds out whether a round is due. So it is when a scrub needs an
+    /// entry.
+    pub(crate) fn on_tick(&mut self, on: &mut Local) -> Result<(), EngineError> {
+        if self.is_due || self.are_on() || !on.is_leading() {
+            return Ok(());
+        }
+        let (now_ms, now) = (on.now_ms(), on.now());
+        let due = if is_scrub_due(on, now_ms) {
+            Ok(true)
+        } else {
+            on.keyspace().try_housekeeping_due(now_ms)
+        };
+        if !matches!(due, Err(EngineError::Deferred(_))) {
+            self.is_due = due?;
+        } else if self.ask_at.take_if(|at| *at <= now).is_some() {
+            let dry_run = on.keyspace().dry_run();
+            on.read_elsewhere(move || {
+                let (due, fetched) = dry_run.run(|keyspace| keyspace.housekeeping_due(now_ms));
+                Job::HousekeepingDue(due, fetched)
+            });
+        }
+        Ok(())
+    }
+
+    /// The lane has found out.
+    pub(crate) fn told(&mut self, on: &Local, is_due: bool) {
+        self.ask_at = Some(if is_due { on.now() } else { on.now() + ASKING_EVERY });
+        self.is_due |= is_due && on.is_leading();
     }
 
     /// An entry of this many bytes is about to go. True when a round should go with it, even if
@@ -167,9 +217,10 @@ impl CleanupPace {
 
     /// Starts the round for the entry at `index`. `records_put` counts what clients have added.
     pub(crate) fn begin(&mut self, index: Index, now: Mono, records_put: u64) -> CleanupBatch {
+        self.is_due = false;
         // If several rounds are under way, the first one tells whether more is left.
         if self.under_way.is_none() {
-            (self.under_way, self.proposed_at, self.rehearsed_at) = (Some(index), now, None);
+            (self.under_way, self.proposed_at, self.fetched_since) = (Some(index), now, None);
         }
         let added =
             records_put.saturating_sub(std::mem::replace(&mut self.records_put, records_put));
@@ -190,16 +241,16 @@ impl CleanupPace {
 
     /// The entry at `index` waits from `now` on for the records that its round reads. That counts
     /// as the round's time, because later entries and reads wait, too.
-    pub(crate) fn rehearse(&mut self, index: Index, now: Mono) {
+    pub(crate) fn fetch(&mut self, index: Index, now: Mono) {
         if self.are_at(index) {
-            self.rehearsed_at.get_or_insert(now);
+            self.fetched_since.get_or_insert(now);
         }
     }
 
     /// The one under way is applied: it `took` this long until `now`, and there is `more` to do or
     /// not.
     pub(crate) fn end(&mut self, took: Duration, now: Mono, more: bool) {
-        let took = self.rehearsed_at.map_or(took, |at| now.since(at));
+        let took = self.fetched_since.map_or(took, |at| now.since(at));
         self.allowance.spend(took, now);
         self.under_way = None;
         self.more = more;
@@ -233,6 +284,8 @@ impl CleanupPace {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    const ON_DISK: bool = true;
 
     const MS: Duration = Duration::from_millis(1);
 
@@ -275,7 +328,7 @@ mod tests {
             }
         }
         let clock = At(Mono::default() + 1000 * MS);
-        let mut rounds = CleanupPace::new(EngineKind::Disk);
+        let mut rounds = CleanupPace::new(ON_DISK);
         assert!(!rounds.are_on() && !rounds.go_on(&clock));
         let mut sizes = Vec::new();
         for index in 1..=5 {
@@ -312,8 +365,7 @@ mod tests {
 
     #[test]
     fn rounds_that_fall_behind_for_seconds_get_half_of_the_time_until_all_is_done() {
-        let (mut rounds, mut now) =
-            (CleanupPace::new(EngineKind::Memory), Mono::default() + 1000 * MS);
+        let (mut rounds, mut now) = (CleanupPace::new(!ON_DISK), Mono::default() + 1000 * MS);
         let first = spent(&mut rounds, &mut now, 1, 2 * MS);
         assert!((240 * MS..300 * MS).contains(&first), "{first:?}");
         spent(&mut rounds, &mut now, 2, 2 * MS);
@@ -327,7 +379,7 @@ mod tests {
 
     #[test]
     fn more_garbage_is_removed_at_once_while_that_is_quick_or_commits_are_slow() {
-        let mut rounds = CleanupPace::new(EngineKind::Memory);
+        let mut rounds = CleanupPace::new(!ON_DISK);
         let mut times = |(took, commit)| {
             let round = rounds.begin(Index(1), Mono::default(), 0);
             rounds.end(took, Mono::default() + commit + took, true);
@@ -340,9 +392,9 @@ mod tests {
 
     #[test]
     fn the_time_for_reading_a_rounds_records_counts_as_its_own() {
-        let (mut rounds, now) = (CleanupPace::new(EngineKind::Disk), Mono::default() + 1000 * MS);
+        let (mut rounds, now) = (CleanupPace::new(ON_DISK), Mono::default() + 1000 * MS);
         rounds.begin(Index(1), now, 0);
-        rounds.rehearse(Index(1), now + MS);
+        rounds.fetch(Index(1), now + MS);
         rounds.end(MS / 2, now + 20 * MS, true);
         assert!(!rounds.allowance.is_left(now + 40 * MS));
         assert_eq!(rounds.begin(Index(2), now, 0).clear_max, CLEAR_MAX);
@@ -350,7 +402,7 @@ mod tests {
 
     #[test]
     fn a_round_beside_writes_removes_twice_the_records_that_they_add() {
-        let (mut rounds, now) = (CleanupPace::new(EngineKind::Disk), Mono::default());
+        let (mut rounds, now) = (CleanupPace::new(ON_DISK), Mono::default());
         rounds.begin(Index(0), now, 1_000_000);
         rounds.end(10 * MS, now, true);
         let removed = [0, 1024, 2048, 5048, 5048].map(|added| {
@@ -367,8 +419,7 @@ mod tests {
     #[test]
     fn what_waits_does_not_grow_however_much_clients_write() {
         const SET_BYTES: usize = 24;
-        let (mut rounds, mut now) =
-            (CleanupPace::new(EngineKind::Memory), Mono::default() + 1000 * MS);
+        let (mut rounds, mut now) = (CleanupPace::new(!ON_DISK), Mono::default() + 1000 * MS);
         let (mut waiting, mut most) = (0_usize, 0);
         rounds.begin(Index(0), Mono::default(), 0);
         rounds.end(1000 * MS, now, true);

@@ -7,29 +7,23 @@
 //!           └ and evicts down to here
 //! ```
 
-pub(crate) mod state;
-
 use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use quorate_api::{Call, CommandId, Consistency, OwnedArgs, command};
+use quorate_api::{CommandId, OwnedArgs, command};
+use quorate_consensus::Index;
 use quorate_consensus::peers::LinkKind;
-use quorate_consensus::{Index, ProposeError};
-use quorate_engine::EngineError;
+use quorate_env::Mono;
 use quorate_keyspace::{Usage, Victims};
 
-use self::state::{EvictionStep, Size};
-use crate::apply::storage::stop_for_engine;
 use crate::entry;
 use crate::frames::Frame;
 use crate::jobs::Job;
-use crate::replica::{Replica, Stop};
-use crate::scripts::trial::Made;
-use crate::session::Pipeline;
-use crate::users::Mark;
-use crate::write::batch::Taken;
-use crate::write::free_space::reserve;
+use crate::local::{Local, reserve};
+use crate::write::batch::Writes;
+use crate::write::cleaning::CleanupPace;
+use crate::write::own::{own_rights, put_own};
 
 /// A round goes this fraction below the limit, so that not every write needs one.
 const SLACK_SHARE: u64 = 128;
@@ -37,262 +31,254 @@ const SLACK_BYTES_MAX: u64 = 1024 * 1024;
 /// A size that another member has told is believed for so long.
 const SIZE_LIFETIME: Duration = Duration::from_secs(1);
 
+/// How far the leader's round of eviction has come. One is under way at a time.
+#[derive(Debug, Default)]
+enum EvictionStep {
+    #[default]
+    None,
+    /// A lane chooses the keys.
+    Choosing,
+    Chosen(Victims),
+    /// The entry with this index evicts them.
+    Proposed(Index),
+    /// The lane has found no key. It tries again after the next tick.
+    Failed,
+}
+
+/// The size of the data on a member that keeps them in memory.
+#[derive(Clone, Copy, Debug)]
+struct Size {
+    applied: Index,
+    bytes: u64,
+    heard_at: Mono,
+}
+
+/// See the module.
+#[derive(Debug, Default)]
+pub(crate) struct Eviction {
+    step: EvictionStep,
+    /// The size that another member has told last.
+    told: Option<Size>,
+    /// Up to this entry, memory was being freed. A size from before it is too high.
+    freed_until: Index,
+    /// The limit, and the least that was taken of it when an entry went.
+    lowest: Option<(u64, u64)>,
+    /// What is taken of the limit now, if the next entry may grow the data.
+    pub(super) admits_at: Option<u64>,
+    /// Since when writes wait for eviction.
+    behind_since: Option<Mono>,
+    /// Up to when the table of uses knows the time.
+    ticked_at: Option<Mono>,
+    /// A lane makes a larger table of uses.
+    is_growing: bool,
+    /// When this node last proposed its own policy.
+    configured_at: Option<Mono>,
+}
+
 /// The side of the leader.
-impl Replica {
-    /// Called before the leader makes an entry, unless the policy is `noeviction`. `None`: it may
-    /// go on. Otherwise its writes have to wait, and the result tells whether an entry was
-    /// proposed.
-    pub(crate) fn evict_for_batch(&mut self) -> Option<bool> {
-        self.eviction.admits_at = None;
-        if !self.is_leading()
-            || !self.can_free_memory()
+impl Eviction {
+    /// Called before each entry: true if its writes have to wait for eviction. `None` if nothing
+    /// can be evicted. `is_busy`: a long entry is on its lane.
+    pub(super) fn holds_writes(
+        &mut self,
+        on: &Local,
+        writes: &Writes,
+        cleanup: &mut CleanupPace,
+        is_busy: bool,
+    ) -> Option<bool> {
+        self.admits_at = None;
+        if !on.is_leading()
+            || !on.can_free_memory()
             // The policy of a restored backup, or of a flag that was removed, is about to end.
-            || self.machine.keyspace().eviction_to_store(self.settings.eviction_policy).is_some()
-            || self.is_engine_full()
-            || self.log.borrow().is_stuck()
+            || on.keyspace().eviction_to_store(on.settings.eviction_policy).is_some()
+            || on.takes_no_entries()
         {
             return None;
         }
-        let live = self.live_size();
-        live.into_iter().for_each(|live| self.begin_round(live));
+        // A leader that can't tell goes by the members for whose sake there is a limit.
+        let (applied, now) = (on.applied(), on.now());
+        let own =
+            on.keyspace().evictable_bytes().map(|bytes| Size { applied, bytes, heard_at: now });
+        let live = own.or(self.told.filter(|told| now.since(told.heard_at) < SIZE_LIFETIME));
+        if let Some(live) = live {
+            self.begin_round(on, cleanup, live, is_busy);
+        }
         // Until a member has told its size, this node's own is good enough to make writes wait.
-        let bytes = live.map_or_else(|| self.own_live_bytes(), |live| live.bytes);
-        let work = self.writes.next_work();
-        let holds = self.is_behind(bytes) && (work.grows || work.scripts > 0);
-        let cleans = self.housekeep || self.cleanup.go_on(&*self.env.clock);
-        let is_timestamp_wanted = self.timestamp_wanted_ms > self.machine.keyspace().timestamp_ms();
-        // Garbage and reads must not wait behind the writes.
-        let has_entry = matches!(self.eviction.step, EvictionStep::Chosen(_))
-            || (holds && (cleans || is_timestamp_wanted));
-        if !has_entry {
-            return holds.then_some(false);
+        let held = || on.keyspace().engine().stats().held_bytes;
+        let bytes =
+            live.map_or_else(|| on.keyspace().used_bytes().saturating_sub(held()), |it| it.bytes);
+        let work = writes.next_work();
+        Some(self.is_behind(on, writes, bytes) && (work.grows || work.scripts > 0))
+    }
+
+    pub(super) fn has_victims(&self) -> bool {
+        matches!(self.step, EvictionStep::Chosen(_))
+    }
+
+    /// The next entry is about to be proposed.
+    #[inline]
+    pub(crate) fn note_entry(&mut self) {
+        if let (Some(taken), Some((_, lowest))) = (self.admits_at, &mut self.lowest) {
+            *lowest = taken.min(*lowest);
         }
-        let group = self.group.as_mut()?;
-        match group.accepts(0) {
-            Err(ProposeError::Full) => None,
-            // A trial is made for the next index.
-            Ok(()) if !group.is_writing() && !self.scripts.is_trying() => {
-                self.propose_victims(cleans);
-                Some(true)
+    }
+
+    /// This node does not lead any more, or the policy evicts no more.
+    pub(crate) fn give_up(&mut self) {
+        if !matches!(self.step, EvictionStep::Choosing) {
+            self.step = EvictionStep::None;
+        }
+        (self.lowest, self.admits_at, self.behind_since) = (None, None, None);
+    }
+
+    /// The entry at `index`, without clients' writes, and with the victims if there are any.
+    pub(super) fn entry_of_victims(&mut self, on: &Local, index: Index) -> Vec<u8> {
+        let mut bytes = Vec::new();
+        entry::put_header(&mut bytes);
+        if let EvictionStep::Chosen(Victims { seen, keys }) = &self.step {
+            let (spec, seen) = (command::spec(CommandId::Evict), seen.to_string());
+            for of_database in Vec::from_iter(keys).chunk_by(|one, other| one.0 == other.0) {
+                let db = of_database.first().map_or(0, |(db, _)| *db);
+                let keys = of_database.iter().map(|(_, key)| key.as_slice());
+                let args =
+                    OwnedArgs::new([spec.name.as_bytes(), seen.as_bytes()].into_iter().chain(keys));
+                put_own(&mut bytes, (own_rights(on), db), spec.id, args.as_args());
             }
-            _ => Some(false),
+            self.step = EvictionStep::Proposed(index);
         }
-    }
-
-    /// True if keys can be evicted, or the elements of the last ones are still being freed.
-    pub(crate) fn can_free_memory(&self) -> bool {
-        let keyspace = self.machine.keyspace();
-        keyspace.eviction_policy().evicts() && (keyspace.can_evict() || keyspace.has_garbage())
-    }
-
-    /// True when frozen states keep so many old values that this node is beyond its reserve.
-    pub fn holds_too_much(&self) -> bool {
-        let (held, limit) =
-            (self.machine.keyspace().engine().stats().held_bytes, self.settings.max_memory_bytes);
-        !self.settings.is_on_disk()
-            && held > reserve(limit)
-            && self.used_bytes() > limit.saturating_add(reserve(limit))
-    }
-
-    /// The memory that evicting all keys would free.
-    fn own_live_bytes(&self) -> u64 {
-        self.used_bytes().saturating_sub(self.machine.keyspace().engine().stats().held_bytes)
-    }
-
-    /// The size that counts against the limit. Files shrink only long after keys were deleted, so a
-    /// leader with the disk engine goes by the members for whose sake there is a limit.
-    fn live_size(&self) -> Option<Size> {
-        let now = self.now();
-        if self.settings.is_on_disk() {
-            return self.eviction.told.filter(|told| now.since(told.heard_at) < SIZE_LIFETIME);
-        }
-        Some(Size { applied: self.machine.applied(), bytes: self.own_live_bytes(), heard_at: now })
+        bytes
     }
 
     /// Has keys chosen if the data exceed the limit.
-    fn begin_round(&mut self, live: Size) {
-        let applied = self.machine.applied();
-        match self.eviction.step {
+    fn begin_round(&mut self, on: &Local, cleanup: &mut CleanupPace, live: Size, is_busy: bool) {
+        let applied = on.applied();
+        match self.step {
             EvictionStep::Proposed(index) if index <= applied => {
-                (self.eviction.step, self.eviction.freed_until) = (EvictionStep::None, index);
+                (self.step, self.freed_until) = (EvictionStep::None, index);
             }
             EvictionStep::None => {}
             _ => return,
         }
         // The elements of an evicted collection are freed later. Whoever went on meanwhile would
         // evict many times as much as necessary.
-        if self.machine.keyspace().has_garbage() || self.cleanup.have_left_some() {
-            self.eviction.freed_until = applied.next();
-            self.housekeep |= live.bytes > self.memory_limit && !self.cleanup.are_on();
+        if on.keyspace().has_garbage() || cleanup.have_left_some() {
+            self.freed_until = applied.next();
+            cleanup.is_due |= live.bytes > on.memory_limit && !cleanup.are_on();
             return;
         }
-        let freed_until = self.eviction.freed_until.min(applied);
-        self.eviction.freed_until = freed_until;
-        let limit = self.memory_limit;
-        if live.bytes <= limit || live.applied < freed_until || self.apply_queue.is_busy() {
+        let freed_until = self.freed_until.min(applied);
+        self.freed_until = freed_until;
+        let limit = on.memory_limit;
+        if live.bytes <= limit || live.applied < freed_until || is_busy {
             return;
         }
         let bytes = live.bytes - limit + (limit / SLACK_SHARE).min(SLACK_BYTES_MAX);
-        let (frozen, seed) = (self.machine.keyspace().freeze(), self.env.rng.next_u64());
-        self.eviction.step = EvictionStep::Choosing;
-        self.read_elsewhere(move || Job::Victims(frozen.victims(bytes, live.bytes, seed)));
+        let (frozen, seed) = (on.keyspace().freeze(), on.env.rng.next_u64());
+        self.step = EvictionStep::Choosing;
+        on.read_elsewhere(move || Job::Victims(frozen.victims(bytes, live.bytes, seed)));
     }
 
     /// The lane has chosen.
-    pub(crate) fn victims_chosen(
-        &mut self,
-        chosen: Result<Victims, EngineError>,
-    ) -> Result<(), Stop> {
-        let victims = chosen.map_err(|error| stop_for_engine(&error))?;
-        let is_wanted = self.is_leading() && self.machine.keyspace().can_evict();
-        self.eviction.step = if is_wanted && !victims.keys.is_empty() {
+    pub(crate) fn victims_chosen(&mut self, on: &Local, victims: Victims) {
+        let is_wanted = on.is_leading() && on.keyspace().can_evict();
+        self.step = if is_wanted && !victims.keys.is_empty() {
             EvictionStep::Chosen(victims)
         } else {
             EvictionStep::Failed
         };
-        Ok(())
     }
 
     /// True while writes that grow the data should wait for eviction. If that does not get on, they
     /// are refused as without it.
-    fn is_behind(&mut self, live_bytes: u64) -> bool {
-        let (limit, reserve, now) = (self.memory_limit, reserve(self.memory_limit), self.now());
+    fn is_behind(&mut self, on: &Local, writes: &Writes, live_bytes: u64) -> bool {
+        let (limit, reserve, now) = (on.memory_limit, reserve(on.memory_limit), on.now());
         // Evicted values stay in memory while a snapshot is made of an older state.
-        let held = self.machine.keyspace().engine().stats().held_bytes.saturating_sub(reserve);
-        let taken = live_bytes.saturating_add(held).saturating_add(self.proposed_bytes());
-        let eviction = &mut self.eviction;
+        let held = on.keyspace().engine().stats().held_bytes.saturating_sub(reserve);
+        let taken = live_bytes.saturating_add(held).saturating_add(writes.proposed_bytes());
+
         // Far beyond a limit that was lowered, an entry may go whenever there was progress.
-        let lowest = eviction.lowest.filter(|(of, _)| *of == limit).unwrap_or((limit, u64::MAX));
-        eviction.lowest = Some(lowest);
+        let lowest = self.lowest.filter(|(of, _)| *of == limit).unwrap_or((limit, u64::MAX));
+        self.lowest = Some(lowest);
         if taken < limit.saturating_add(reserve / 2).max(lowest.1) {
-            (eviction.admits_at, eviction.behind_since) = (Some(taken), None);
+            (self.admits_at, self.behind_since) = (Some(taken), None);
             return false;
         }
         // Writes wait only while there are some.
-        if !self.writes.has_any() {
-            eviction.behind_since = None;
+        if !writes.has_any() {
+            self.behind_since = None;
             return false;
         }
-        now.since(*eviction.behind_since.get_or_insert(now)) < self.settings.patience / 2
-    }
-
-    /// Proposes an entry without clients' writes, and with the victims if there are any.
-    fn propose_victims(&mut self, cleans: bool) {
-        let Some(group) = &self.group else { return };
-        let (index, mut bytes) = (group.last().0.next(), Vec::new());
-        entry::put_header(&mut bytes);
-        if let EvictionStep::Chosen(Victims { seen, keys }) = &self.eviction.step {
-            let (spec, seen) = (command::spec(CommandId::Evict), seen.to_string());
-            let (acl_version, keys) = (
-                Mark::of(self.machine.keyspace(), &Pipeline::default()).acl_version,
-                Vec::from_iter(keys),
-            );
-            for of_database in keys.chunk_by(|one, other| one.0 == other.0) {
-                let db = of_database.first().map_or(0, |(db, _)| *db);
-                let keys = of_database.iter().map(|(_, key)| key.as_slice());
-                let args =
-                    OwnedArgs::new([spec.name.as_bytes(), seen.as_bytes()].into_iter().chain(keys));
-                let (args, consistency) = (args.as_args(), Consistency::Configured);
-                entry::put_acl_version(&mut bytes, acl_version);
-                entry::put_command(
-                    &mut bytes,
-                    &Call { spec, db, args, consistency, idempotency: None },
-                );
-            }
-            self.eviction.step = EvictionStep::Proposed(index);
-        }
-        let timestamp_ms = self.timestamp.now_ms(&*self.env.clock).max(self.timestamp_wanted_ms);
-        entry::seal(&mut bytes, timestamp_ms, self.env.rng.next_u64());
-        self.timestamp_wanted_ms = 0;
-        self.propose_taken(Taken::default(), Made { entry: bytes, ..Made::default() }, cleans);
-    }
-
-    /// The leader makes the policy of its own settings that of the cluster, unless the last leader
-    /// had the same. So what CONFIG SET has chosen outlasts restarts and elections.
-    fn configure_eviction(&mut self) {
-        let spec = command::spec(CommandId::EvictionSet);
-        let is_pending = |at| self.now().since(at) < self.settings.patience;
-        if let Some(pairs) =
-            self.machine.keyspace().eviction_to_store(self.settings.eviction_policy)
-            && self.is_leading()
-            && self.format() >= spec.format
-            && !self.eviction.configured_at.is_some_and(is_pending)
-        {
-            self.eviction.configured_at = Some(self.now());
-            let args = OwnedArgs::new([spec.name].into_iter().chain(pairs));
-            self.writes.push_own(
-                &*self.env.clock,
-                self.machine.keyspace(),
-                spec.id,
-                args.as_args(),
-            );
-        }
+        now.since(*self.behind_since.get_or_insert(now)) < on.settings.patience / 2
     }
 }
 
 /// The side of every member.
-impl Replica {
+impl Eviction {
     /// On each tick.
-    pub(crate) fn tick_eviction(&mut self) {
-        self.configure_eviction();
-        let evicts = self.machine.keyspace().eviction_policy().evicts();
-        if !evicts || !self.is_leading() {
-            self.eviction.give_up();
+    pub(crate) fn on_tick(&mut self, on: &Local, writes: &mut Writes) {
+        // The leader makes the policy of its own settings that of the cluster, unless the last
+        // leader had the same. So what CONFIG SET has chosen outlasts restarts and elections.
+        if let Some(pairs) = on.keyspace().eviction_to_store(on.settings.eviction_policy) {
+            writes.push_setting(on, &mut self.configured_at, CommandId::EvictionSet, &pairs);
+        }
+        let evicts = on.keyspace().eviction_policy().evicts();
+        if !evicts || !on.is_leading() {
+            self.give_up();
         }
         if !evicts {
-            self.eviction.ticked_at = None;
+            self.ticked_at = None;
             return;
         }
-        if matches!(self.eviction.step, EvictionStep::Failed) {
-            self.eviction.step = EvictionStep::None;
+        if matches!(self.step, EvictionStep::Failed) {
+            self.step = EvictionStep::None;
         }
-        let usage = self.machine.keyspace().usage().cloned();
-        self.tell_usage(usage.as_deref().map(Usage::take_news).unwrap_or_default().into());
-        usage.into_iter().for_each(|usage| self.maintain_usage(usage));
+        let usage = on.keyspace().usage().cloned();
+        tell_usage(on, usage.as_deref().map(Usage::take_news).unwrap_or_default().into());
+        usage.into_iter().for_each(|usage| self.maintain_usage(on, usage));
     }
 
-    fn maintain_usage(&mut self, usage: Arc<Usage>) {
-        let now = self.now();
-        let ticked_at = self.eviction.ticked_at.get_or_insert(now);
+    fn maintain_usage(&mut self, on: &Local, usage: Arc<Usage>) {
+        let now = on.now();
+        let ticked_at = self.ticked_at.get_or_insert(now);
         // The table counts whole milliseconds: the rest is left for the next tick.
         let passed = now.since(*ticked_at);
         let passed =
             passed.saturating_sub(Duration::from_nanos((passed.subsec_nanos() % 1_000_000).into()));
         *ticked_at = *ticked_at + passed;
         usage.advance(passed);
-        let keys = self.machine.keyspace().databases().iter().map(|row| row.keys).sum();
-        if usage.is_too_small_for(keys) && !std::mem::replace(&mut self.eviction.is_growing, true) {
-            self.read_elsewhere(move || Job::UsageGrown(Box::new(usage.grown_for(keys)), usage));
+        let keys = on.keyspace().databases().iter().map(|row| row.keys).sum();
+        if usage.is_too_small_for(keys) && !std::mem::replace(&mut self.is_growing, true) {
+            on.read_elsewhere(move || Job::UsageGrown(Box::new(usage.grown_for(keys)), usage));
         }
     }
 
     /// The lane has made a larger table of `old`.
-    pub(crate) fn usage_grown(&mut self, grown: Usage, old: Arc<Usage>) {
-        self.eviction.is_growing = false;
-        self.machine.keyspace_mut().replace_usage(&old, grown);
-        self.free(Box::new(old));
-    }
-
-    /// Tells all members which keys were read here, because any of them may be the next leader.
-    fn tell_usage(&self, reads: Bytes) {
-        let bytes = if self.settings.is_on_disk() { 0 } else { self.own_live_bytes() };
-        let has_reads = !reads.is_empty();
-        let frame = Frame::Usage { applied: self.machine.applied(), bytes, reads };
-        for (node, _) in self.members().iter().filter(|(node, _)| *node != self.node) {
-            if has_reads || (bytes > 0 && self.leader() == Some(node)) {
-                self.send_frame(node, LinkKind::Bulk, &frame);
-            }
-        }
+    pub(crate) fn usage_grown(&mut self, on: &mut Local, grown: Usage, old: Arc<Usage>) {
+        self.is_growing = false;
+        on.machine.keyspace_mut().replace_usage(&old, grown);
+        on.free(Box::new(old));
     }
 
     /// Another member has answered `reads`, and its data take `bytes` of memory.
-    pub(crate) fn usage_told(&mut self, applied: Index, bytes: u64, reads: &[u8]) {
-        self.machine.keyspace().usage().into_iter().for_each(|usage| usage.hear(reads));
-        let heard_at = self.now();
+    pub(crate) fn usage_told(&mut self, on: &Local, applied: Index, bytes: u64, reads: &[u8]) {
+        on.keyspace().usage().into_iter().for_each(|usage| usage.hear(reads));
+        let heard_at = on.now();
         let is_newer =
             |told: Size| told.applied <= applied || heard_at.since(told.heard_at) >= SIZE_LIFETIME;
-        if bytes > 0 && self.eviction.told.is_none_or(is_newer) {
-            self.eviction.told = Some(Size { applied, bytes, heard_at });
+        if bytes > 0 && self.told.is_none_or(is_newer) {
+            self.told = Some(Size { applied, bytes, heard_at });
+        }
+    }
+}
+
+/// Tells all members which keys were read here, because any of them may be the next leader.
+fn tell_usage(on: &Local, reads: Bytes) {
+    let bytes = on.keyspace().evictable_bytes().unwrap_or(0);
+    let has_reads = !reads.is_empty();
+    let frame = Frame::Usage { applied: on.applied(), bytes, reads };
+    for node in on.others() {
+        if has_reads || (bytes > 0 && on.leader() == Some(node)) {
+            on.send_frame(node, LinkKind::Bulk, &frame);
         }
     }
 }

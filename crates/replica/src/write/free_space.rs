@@ -8,24 +8,19 @@
 //! Below the limit every write may begin. Beyond it only those may that remove something first, as
 //! a worker's script does. No write may end beyond the ceiling.
 
-use quorate_api::command;
-use quorate_api::{CommandId, OwnedArgs};
+use quorate_api::{CommandId, command};
 use quorate_env::Mono;
-use quorate_keyspace::Sizes;
+use quorate_keyspace::{Keyspace, Sizes};
 
 use crate::entry::{EntryCost, Parts, Work};
-use crate::memory;
-use crate::replica::Replica;
+use crate::local::{Local, RESERVE_BYTES_MIN, reserve};
 use crate::tickets::queue::Attempts;
+use crate::write::batch::Writes;
 use crate::write::writes::FULL;
 
 /// The error text for a write that would grow data that are at their limit, as Redis has it.
 pub(crate) const OVER_MEMORY: &str = "command not allowed when used memory > 'maxmemory'.";
 
-/// The reserve is this fraction of the memory limit, and at least so large. A full disk has the
-/// smallest one, because its free space is needed for deletions.
-const RESERVE_SHARE: u64 = 8;
-const RESERVE_BYTES_MIN: u64 = 4 * 1024 * 1024;
 /// A trial may always hold this much, or a full store could not move its largest values.
 const TRIAL_BYTES_MIN: u64 = 2 * quorate_api::limits::VALUE_BYTES_MAX as u64;
 /// Finding the bounds of an entry may take so many records. Beyond that, a trial costs no more.
@@ -45,10 +40,13 @@ pub(crate) struct FreeSpace {
     pub(crate) why: &'static str,
 }
 
-/// Where the reserves begin: at the least that the data have taken since they are beyond a limit.
-/// So workers have one also after the limit was lowered.
+/// How the data stand to their limits.
 #[derive(Debug, Default)]
-pub(crate) struct LowWater {
+pub(crate) struct DataLimit {
+    /// At the last tick, they took more than the memory limit.
+    pub(crate) is_exceeded: bool,
+    /// Where the reserves begin: at the least that the data have taken since they are beyond a
+    /// limit. So workers have one also after the limit was lowered.
     memory: Option<u64>,
     disk: Option<u64>,
     /// When the limit of the system's tables was last proposed.
@@ -59,114 +57,63 @@ fn lowest(low: Option<u64>, bytes: u64) -> u64 {
     low.map_or(bytes, |low| low.min(bytes))
 }
 
-/// How far the data may go beyond `limit`.
-pub(crate) fn reserve(limit: u64) -> u64 {
-    (limit / RESERVE_SHARE).max(RESERVE_BYTES_MIN)
-}
-
-impl LowWater {
-    fn note(&mut self, used: u64, limit: u64, is_disk_full: bool) {
-        // One entry may fill the reserve. That must not open another one behind it.
-        let is_in_reserve = self.memory.is_none() && used <= limit.saturating_add(reserve(limit));
-        self.memory =
-            (used > limit).then(|| if is_in_reserve { limit } else { lowest(self.memory, used) });
-        self.disk = is_disk_full.then(|| lowest(self.disk, used));
-    }
-}
-
-impl Replica {
-    /// On each tick: compares what the data take with the limits.
-    pub fn watch_memory(&mut self) {
-        let (used, is_disk_full) = (self.used_bytes(), self.is_disk_full());
-        self.over_memory = used > self.memory_limit;
-        self.low_water.note(used, self.memory_limit, is_disk_full);
-    }
-
-    /// What the data take of the memory limit.
-    pub(crate) fn used_bytes(&self) -> u64 {
-        memory::used_bytes(self.keyspace(), &self.settings)
-    }
-
-    /// The most that the entries add which are proposed and not applied.
-    pub(crate) fn proposed_bytes(&self) -> u64 {
-        self.writes.proposed.iter().map(|entry| entry.bounds.growth).fold(0, u64::saturating_add)
-    }
-
-    /// See [`FreeSpace`].
-    pub(crate) fn free_space(&mut self) -> FreeSpace {
-        let (limit, used) = (self.memory_limit, self.used_bytes());
-        // Until the next tick, each entry would otherwise find a reserve of its own.
-        self.low_water.note(used, limit, self.is_disk_full());
-        let taken = used.saturating_add(self.proposed_bytes());
-        let ceiling = self.low_water.memory.unwrap_or(0).max(limit).saturating_add(reserve(limit));
-        let mut space = FreeSpace {
-            below_limit: limit.saturating_sub(taken),
-            below_ceiling: ceiling.saturating_sub(taken),
-            memory: memory::spare_bytes(self.keyspace(), &self.settings).max(TRIAL_BYTES_MIN),
-            evictable: 0,
-            why: OVER_MEMORY,
-        };
-        // Eviction takes back what the entry adds, and the next one waits for that if necessary.
-        if self.eviction.admits_at.is_some() && self.can_free_memory() {
-            space.below_limit = space.below_limit.max(reserve(limit) / 2);
-            space.below_ceiling = space.below_ceiling.max(reserve(limit));
-            space.evictable = (limit / 2).min(quorate_api::limits::VALUE_BYTES_MAX as u64);
-        }
-        if let Some(low) = self.low_water.disk {
-            let ceiling = low + RESERVE_BYTES_MIN;
-            space.below_ceiling = space.below_ceiling.min(ceiling.saturating_sub(taken));
-            (space.below_limit, space.evictable, space.why) = (0, 0, FULL);
-        }
-        space
-    }
-
-    /// The bounds of the next entry, without its scripts; `None` if it may not fit into `space`.
-    pub(crate) fn bounds_of_next(&self, attempts: &Attempts, space: &FreeSpace) -> Option<Bounds> {
-        let mut work = self.writes.next_work();
+impl FreeSpace {
+    /// The bounds of the next entry, without its scripts; `None` if it may not fit.
+    pub(crate) fn bounds_of_next(
+        &self,
+        on: &Local,
+        writes: &Writes,
+        attempts: &Attempts,
+    ) -> Option<Bounds> {
+        let mut work = writes.next_work();
         work.add(attempts.work);
-        let parts = &mut std::iter::once(&*attempts.parts).chain(self.writes.next_parts());
-        self.bounds_of((work, parts), space, CommandId::Eval)
+        let parts = &mut std::iter::once(&*attempts.parts).chain(writes.next_parts());
+        self.bounds_of(on, writes, (work, parts), CommandId::Eval)
     }
 
     /// The same for an entry that has only `attempts`.
     pub(crate) fn bounds_of_attempts(
         &self,
+        on: &Local,
+        writes: &Writes,
         attempts: &Attempts,
-        space: &FreeSpace,
     ) -> Option<Bounds> {
         let parts = &mut std::iter::once(&*attempts.parts);
-        self.bounds_of((attempts.work, parts), space, CommandId::AttemptRefused)
+        self.bounds_of(on, writes, (attempts.work, parts), CommandId::AttemptRefused)
     }
 
     /// A refusal of these parts needs the format of the command `refusal`.
     fn bounds_of(
         &self,
-        (work, parts): (Work, &mut dyn Iterator<Item = &[u8]>),
-        space: &FreeSpace,
+        on: &Local,
+        writes: &Writes,
+        (work, batches): (Work, &mut dyn Iterator<Item = &[u8]>),
         refusal: CommandId,
     ) -> Option<Bounds> {
         let growth = if work.grows { work.memory_bytes() } else { 0 };
         let mut bounds = Bounds { growth, renames: work.renames };
         // Older members could not apply the part that refuses a write.
-        if self.format() < command::spec(refusal).format {
+        if on.format() < command::spec(refusal).format {
             return Some(bounds);
         }
         if work.cost != EntryCost::Short {
-            self.add_bounds_by_state(&mut bounds, parts, space)?;
+            bounds.add_by_state(on.keyspace(), writes, batches, self.memory)?;
         }
-        (bounds.growth <= space.below_limit).then_some(bounds)
+        (bounds.growth <= self.below_limit).then_some(bounds)
     }
+}
 
-    fn add_bounds_by_state(
-        &self,
-        bounds: &mut Bounds,
+impl Bounds {
+    /// Adds what depends on the data. `None`: applying may take more than `memory_max`.
+    fn add_by_state(
+        &mut self,
+        keyspace: &Keyspace,
+        writes: &Writes,
         batches: &mut dyn Iterator<Item = &[u8]>,
-        space: &FreeSpace,
+        memory_max: u64,
     ) -> Option<()> {
-        let keyspace = self.machine.keyspace();
-        let proposed = || self.writes.proposed.iter().map(|entry| entry.bounds);
-        let are_renamed = bounds.renames || proposed().any(|bounds| bounds.renames);
-        let added = proposed().map(|bounds| bounds.growth).fold(0, u64::saturating_add);
+        let are_renamed = self.renames || writes.proposed.iter().any(|entry| entry.bounds.renames);
+        let added = writes.proposed_bytes();
         let (records_max, mut memory) = (keyspace.spent().records + BOUNDS_RECORDS_MAX, 0_u64);
         // A disk with few long values can give no more than those.
         let (load_max, mut load) = (keyspace.engine().stats().long_value_bytes, 0_u64);
@@ -175,7 +122,7 @@ impl Replica {
             while let Ok(Some(part)) = parts.next() {
                 for command in part.commands().iter().filter(|_| !part.is_tried()) {
                     let args = parts.args(command);
-                    let grown = Sizes::GrownBy(added.saturating_add(bounds.growth));
+                    let grown = Sizes::GrownBy(added.saturating_add(self.growth));
                     let sizes = if are_renamed { Sizes::Unknown } else { grown };
                     let bound = keyspace.memory_bound(command.db, command.spec, args, sizes);
                     memory = memory.saturating_add(bound);
@@ -183,37 +130,73 @@ impl Replica {
                         let more = keyspace.load_bound(command.db, command.spec, args, sizes);
                         load = load.saturating_add(more).min(load_max);
                     }
-                    if memory.saturating_add(load) > space.memory
+                    if memory.saturating_add(load) > memory_max
                         || keyspace.spent().records > records_max
                     {
                         return None;
                     }
                     if command.spec.may_grow(args) {
-                        bounds.growth = bounds.growth.saturating_add(bound);
+                        self.growth = self.growth.saturating_add(bound);
                     }
                 }
             }
         }
         Some(())
     }
+}
+
+impl DataLimit {
+    /// On each tick: compares what the data take with the limits.
+    pub(crate) fn watch(&mut self, on: &Local) {
+        let used = on.keyspace().used_bytes();
+        self.is_exceeded = used > on.memory_limit;
+        self.note(used, on.memory_limit, on.is_disk_full());
+    }
+
+    fn note(&mut self, used: u64, limit: u64, is_disk_full: bool) {
+        // One entry may fill the reserve. That must not open another one behind it.
+        let is_in_reserve = self.memory.is_none() && used <= limit.saturating_add(reserve(limit));
+        self.memory =
+            (used > limit).then(|| if is_in_reserve { limit } else { lowest(self.memory, used) });
+        self.disk = is_disk_full.then(|| lowest(self.disk, used));
+    }
+
+    /// See [`FreeSpace`]. `evicts`: eviction lets the next entry grow the data.
+    pub(crate) fn free_space(&mut self, on: &Local, writes: &Writes, evicts: bool) -> FreeSpace {
+        let (limit, used) = (on.memory_limit, on.keyspace().used_bytes());
+        // Until the next tick, each entry would otherwise find a reserve of its own.
+        self.note(used, limit, on.is_disk_full());
+        let taken = used.saturating_add(writes.proposed_bytes());
+        let ceiling = self.memory.unwrap_or(0).max(limit).saturating_add(reserve(limit));
+        let mut space = FreeSpace {
+            below_limit: limit.saturating_sub(taken),
+            below_ceiling: ceiling.saturating_sub(taken),
+            memory: on.spare_bytes().max(TRIAL_BYTES_MIN),
+            evictable: 0,
+            why: OVER_MEMORY,
+        };
+        // Eviction takes back what the entry adds, and the next one waits for that if necessary.
+        if evicts && on.can_free_memory() {
+            space.below_limit = space.below_limit.max(reserve(limit) / 2);
+            space.below_ceiling = space.below_ceiling.max(reserve(limit));
+            space.evictable = (limit / 2).min(quorate_api::limits::VALUE_BYTES_MAX as u64);
+        }
+        if let Some(low) = self.disk {
+            let ceiling = low + RESERVE_BYTES_MIN;
+            space.below_ceiling = space.below_ceiling.min(ceiling.saturating_sub(taken));
+            (space.below_limit, space.evictable, space.why) = (0, 0, FULL);
+        }
+        space
+    }
 
     /// On each tick: the leader sizes the system's tables for the memory limit.
-    pub(crate) fn size_tables(&mut self) {
-        let (spec, now) = (command::spec(CommandId::MemoryLimit), self.now());
-        let is_pending = |at| now.since(at) < self.settings.patience;
-        if !self.is_leading()
-            || self.format() < spec.format
-            || self.low_water.tables_at.is_some_and(is_pending)
-        {
-            return;
-        }
-        if let Some(bytes) = self.machine.keyspace().limit_to_store(self.memory_limit) {
-            self.low_water.tables_at = Some(now);
-            self.writes.push_own(
-                &*self.env.clock,
-                self.machine.keyspace(),
-                spec.id,
-                OwnedArgs::new([spec.name, &bytes.to_string()]).as_args(),
+    pub(crate) fn size_tables(&mut self, on: &Local, writes: &mut Writes) {
+        if let Some(bytes) = on.keyspace().limit_to_store(on.memory_limit) {
+            writes.push_setting(
+                on,
+                &mut self.tables_at,
+                CommandId::MemoryLimit,
+                &[&bytes.to_string()],
             );
         }
     }

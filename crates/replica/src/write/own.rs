@@ -1,11 +1,11 @@
 //! Writes that no session has encoded: the steps of staging, and those of the node itself.
 
 use quorate_api::acl::AclVersion;
-use quorate_api::{Args, Call, CommandId, Consistency, command};
-use quorate_env::Clock;
-use quorate_keyspace::Keyspace;
+use quorate_api::{Args, Call, CommandId, Consistency, OwnedArgs, command};
+use quorate_env::Mono;
 
 use crate::entry;
+use crate::local::Local;
 use crate::session::{CommandKind, Pipeline, Turn, Waiter};
 use crate::users::Mark;
 use crate::write::batch::Writes;
@@ -14,36 +14,54 @@ impl Writes {
     /// Queues a write without checking the limits of the node.
     pub(crate) fn push_command(
         &mut self,
-        clock: &dyn Clock,
+        on: &Local,
         waiter: Waiter,
         (acl_version, db): (AclVersion, u8),
         id: CommandId,
         args: Args<'_>,
     ) {
-        let (spec, consistency) = (command::spec(id), Consistency::Configured);
-        self.push(
-            || clock.now(),
-            1,
-            waiter,
-            |out| {
-                entry::put_acl_version(out, acl_version);
-                entry::put_command(out, &Call { spec, db, args, consistency, idempotency: None });
-            },
-        );
+        self.push(|| on.now(), 1, waiter, |out| put_own(out, (acl_version, db), id, args));
     }
 
     /// Queues a write of the node itself, for whose answer nobody waits.
-    pub(crate) fn push_own(
-        &mut self,
-        clock: &dyn Clock,
-        keyspace: &Keyspace,
-        id: CommandId,
-        args: Args<'_>,
-    ) {
-        let session = Pipeline::default();
-        let acl_version = Mark::of(keyspace, &session).acl_version;
-        self.push_command(clock, write_in(&session), (acl_version, 0), id, args);
+    pub(crate) fn push_own(&mut self, on: &Local, id: CommandId, args: &[&str]) {
+        let args = OwnedArgs::new([command::spec(id).name].iter().chain(args));
+        let waiter = write_in(&Pipeline::default());
+        self.push_command(on, waiter, (own_rights(on), 0), id, args.as_args());
     }
+
+    /// A leader makes one of its own settings that of the cluster. `proposed_at` keeps it from
+    /// doing so again while the last write may be on its way.
+    pub(crate) fn push_setting(
+        &mut self,
+        on: &Local,
+        proposed_at: &mut Option<Mono>,
+        id: CommandId,
+        args: &[&str],
+    ) {
+        let is_pending = proposed_at.is_some_and(|at| on.now().since(at) < on.settings.patience);
+        if on.is_leading() && on.format() >= command::spec(id).format && !is_pending {
+            *proposed_at = Some(on.now());
+            self.push_own(on, id, args);
+        }
+    }
+}
+
+/// The rights under which the node itself writes.
+pub(super) fn own_rights(on: &Local) -> AclVersion {
+    Mark::of(on.keyspace(), &Pipeline::default()).acl_version
+}
+
+/// Appends a command as a part.
+pub(super) fn put_own(
+    out: &mut Vec<u8>,
+    (acl_version, db): (AclVersion, u8),
+    id: CommandId,
+    args: Args<'_>,
+) {
+    let (spec, consistency) = (command::spec(id), Consistency::Configured);
+    entry::put_acl_version(out, acl_version);
+    entry::put_command(out, &Call { spec, db, args, consistency, idempotency: None });
 }
 
 /// Numbers a write of a session that never reads.

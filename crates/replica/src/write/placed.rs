@@ -9,8 +9,8 @@
 //!                      | GET k |                   beside it, on this node
 //! ```
 //!
-//! Order matters: a read is placed only in a batch that was not sent yet. Then its call comes
-//! before the proposal and its answer after the commit, as linearizability requires. A sent entry
+//! A read is placed only in a batch that was not sent yet. Then its call comes before the proposal
+//! and its answer after the commit, as linearizability requires. A sent entry
 //! may be committed already, and so may later entries whose writers have been answered
 //! (`docs/decisions/0004`). A batch that is returned and sent again was certainly not applied, so
 //! its reads are as safe as its writes.
@@ -26,7 +26,7 @@ use quorate_keyspace::leaves_keys_known;
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 use crate::apply::machine::Owner;
-use crate::entry::{Command, EntryCost, EntryError, Part, Parts, Work};
+use crate::entry::{self, Command, EntryCost, EntryError, Part, Parts, Work};
 
 /// The position of a read in its batch.
 #[derive(Clone, Copy, Debug)]
@@ -71,14 +71,7 @@ impl Placed {
 
     /// The reads, each as it was encoded.
     pub(crate) fn cut(&self) -> Vec<&[u8]> {
-        let mut parts = Parts::bare(&self.parts, Vec::new());
-        let mut cut = Vec::with_capacity(self.len());
-        let mut start = 0;
-        while let Ok(Some(_)) = parts.next() {
-            cut.extend(self.parts.get(start..parts.position()));
-            start = parts.position();
-        }
-        cut
+        entry::requests(&self.parts).map(|(bytes, _)| bytes).collect()
     }
 
     /// Visits the keys that may have to be read from a device.
@@ -180,19 +173,11 @@ fn hash(db: u8, key: &[u8]) -> u64 {
     xxh3_64_with_seed(key, u64::from(db))
 }
 
-/// Visits the commands of `parts`, those inside of blocks, too.
+/// Visits the commands of `parts`, those inside of transactions, too.
 pub(crate) fn each_command(parts: &[u8], mut visit: impl FnMut(&Command, Args<'_>)) {
     let mut parts = Parts::bare(parts, Vec::new());
     while let Ok(Some(part)) = parts.next() {
-        match &part {
-            Part::Command(command) | Part::Attempt { command, .. } => {
-                visit(command, parts.args(command));
-            }
-            Part::Transaction { commands, .. } | Part::Tried { commands, .. } => {
-                commands.iter().for_each(|command| visit(command, parts.args(command)));
-            }
-            Part::Once { .. } | Part::Origin { .. } | Part::Housekeep { .. } => {}
-        }
+        part.commands().iter().for_each(|command| visit(command, parts.args(command)));
     }
 }
 

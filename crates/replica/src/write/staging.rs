@@ -8,47 +8,71 @@
 //! The client's node sends the steps through a session of its own, like any other client. So they
 //! reach whichever member leads. It stages one command at a time, because a plan is large.
 
-pub(crate) mod state;
-
+use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::task::{Context, Poll};
 
+use quorate_api::acl::AclVersion;
 use quorate_api::command::{self, Flags};
 use quorate_api::{Answer, Args, Call, CommandId, Error, OwnedArgs, Reply, Spec};
-use quorate_consensus::Group;
 use quorate_engine::EngineError;
-use quorate_env::Clock;
+use quorate_env::Mono;
 use quorate_keyspace::{FetchedRecords, Keyspace, Plan, Planned};
 
-use self::state::{Build, Request, Staging, Step};
-use crate::apply::machine::Machine;
-use crate::apply::storage::stop_for_engine;
-use crate::availability::Availability;
+use crate::effects::Stop;
 use crate::entry::{self, Part, Parts};
-use crate::jobs::{Job, Jobs};
-use crate::lanes::Lanes;
-use crate::memory;
-use crate::replica::{PATIENCE_TIMES, Stop};
-use crate::session::{Pipeline, Waiter};
-use crate::settings::Settings;
+use crate::jobs::Job;
+use crate::local::{Local, PATIENCE_TIMES};
+use crate::session::{Load, Pipeline, Waiter};
 use crate::write::batch::Writes;
 use crate::write::own::write_in;
 
 /// How often one step is sent. A change of leaders makes one attempt fail.
 const ATTEMPTS_MAX: u32 = 3;
 
-/// The other parts that staging reads or changes.
-pub(crate) struct Borrowed<'a> {
-    pub(crate) clock: &'a dyn Clock,
-    pub(crate) settings: &'a Settings,
-    pub(crate) group: Option<&'a Group>,
-    pub(crate) availability: &'a Availability,
-    pub(crate) jobs: &'a Jobs,
-    pub(crate) lanes: &'a Lanes,
-    pub(crate) machine: &'a mut Machine,
-    pub(crate) writes: &'a mut Writes,
-    pub(crate) released: &'a mut Vec<Pipeline>,
+/// A client's command.
+struct Request {
+    waiter: Waiter,
+    db: u8,
+    spec: &'static Spec,
+    args: OwnedArgs,
+    acl_version: AclVersion,
+    since: Mono,
+    /// Counts it among the commands that wait on this node.
+    _load: Load,
+}
+
+/// What a build waits for.
+enum Step {
+    Begin,
+    Plan,
+    /// The first of the plan's pieces.
+    Put(Plan),
+    Publish(Plan),
+}
+
+/// The command that is being staged.
+struct Build {
+    request: Request,
+    step: Step,
+    /// The answer to STAGE.BEGIN, which is also its revision.
+    object: Option<u64>,
+    /// Receives the answers to the steps.
+    session: Pipeline,
+    attempts: u32,
+    cancelled: Arc<AtomicBool>,
+}
+
+/// See the top of this file.
+#[derive(Default)]
+pub(crate) struct Staging {
+    /// Commands whose sources are read from the disk to learn their sizes, by number.
+    measuring: BTreeMap<u64, Request>,
+    /// The last of those numbers.
+    measured: u64,
+    waiting: VecDeque<Request>,
+    build: Option<Box<Build>>,
 }
 
 /// True for a write that is staged, or of whose sources only the disk knows the size. A request
@@ -71,19 +95,29 @@ fn stores_much(keyspace: &Keyspace, db: u8, spec: &'static Spec, args: Args<'_>)
 /// The error for a command that is not staged, if its result is too large. Once it is in the log, a
 /// member that is killed for its memory would meet it again at every start.
 pub(crate) fn refusal_unstaged(
-    keyspace: &Keyspace,
-    settings: &Settings,
+    on: &Local,
     db: u8,
     spec: &'static Spec,
     args: Args<'_>,
 ) -> Option<Reply> {
-    stores_much(keyspace, db, spec, args).then_some(())?;
-    keyspace.refusal_unstaged(db, spec, args, memory::spare_bytes(keyspace, settings))
+    stores_much(on.keyspace(), db, spec, args).then_some(())?;
+    on.keyspace().refusal_unstaged(db, spec, args, on.spare_bytes())
 }
 
 impl Staging {
+    /// True when no client waits here.
+    pub(crate) fn is_idle(&self) -> bool {
+        self.build.is_none() && self.waiting.is_empty() && self.measuring.is_empty()
+    }
+
     /// Queues the command in `part`. All earlier commands of its session are answered.
-    pub(crate) fn stage(&mut self, on: &mut Borrowed<'_>, waiter: Waiter, part: &[u8]) {
+    pub(crate) fn stage(
+        &mut self,
+        on: &mut Local,
+        writes: &mut Writes,
+        waiter: Waiter,
+        part: &[u8],
+    ) {
         let mut parts = Parts::bare(part, Vec::new());
         let Ok(Some(Part::Command(command))) = parts.next() else {
             unreachable!("only single commands are staged")
@@ -94,148 +128,160 @@ impl Staging {
             spec: command.spec,
             args: parts.args(&command).into(),
             acl_version: parts.acl_version(),
-            since: on.clock.now(),
-            _load: on.writes.held.put(part.len()),
+            since: on.now(),
+            _load: writes.held.put(part.len()),
         };
-        let Some(fetch) = on.machine.keyspace_mut().fetch_sources(
-            request.db,
-            request.spec,
-            request.args.as_args(),
-        ) else {
-            return self.route(on, request);
+        let (db, spec, args) = (request.db, request.spec, request.args.as_args());
+        let Some(fetch) = on.machine.keyspace_mut().fetch_sources(db, spec, args) else {
+            return self.route(on, writes, request);
         };
         self.measured += 1;
         let number = self.measured;
         self.measuring.insert(number, request);
-        on.jobs.run(on.lanes.reader(), move || Job::SourcesRead(number, fetch.run().into()));
+        on.read_elsewhere(move || Job::SourcesRead(number, fetch.run().into()));
     }
 
     /// The records of a command's sources come back from the lane.
     pub(crate) fn sources_read(
         &mut self,
-        on: &mut Borrowed<'_>,
+        on: &mut Local,
+        writes: &mut Writes,
         number: u64,
         fetched: FetchedRecords,
     ) {
         on.machine.keyspace_mut().admit(fetched);
         if let Some(request) = self.measuring.remove(&number) {
-            self.route(on, request);
+            self.route(on, writes, request);
         }
     }
 
-    fn route(&mut self, on: &mut Borrowed<'_>, request: Request) {
-        if stores_much(on.machine.keyspace(), request.db, request.spec, request.args.as_args()) {
+    fn route(&mut self, on: &mut Local, writes: &mut Writes, request: Request) {
+        if stores_much(on.keyspace(), request.db, request.spec, request.args.as_args()) {
             self.waiting.push_back(request);
         } else {
-            on.push_request(request);
+            request.push(on, writes);
         }
     }
 
     /// Sends the next step, if the last one is answered.
-    pub(crate) fn advance(&mut self, on: &mut Borrowed<'_>, cx: &mut Context<'_>) {
+    pub(crate) fn advance(&mut self, on: &mut Local, writes: &mut Writes, cx: &mut Context<'_>) {
         while self.build.is_some() || !self.waiting.is_empty() {
             if let Some(build) = self.build.take() {
                 let Poll::Ready(answer) = build.session.poll_answer(cx) else {
                     self.build = Some(build);
                     return;
                 };
-                self.step_answered(on, build, answer);
+                self.step_answered(on, writes, build, answer);
             } else if let Some(request) = self.waiting.pop_front() {
                 let (step, session, cancelled) = (Step::Begin, Pipeline::default(), Arc::default());
                 let build = Build { request, step, object: None, session, attempts: 0, cancelled };
-                self.send_step(on, Box::new(build));
+                self.send_step(on, writes, Box::new(build));
             }
             // The commands behind an answered one may go on.
             cx.waker().wake_by_ref();
         }
     }
 
-    fn step_answered(&mut self, on: &mut Borrowed<'_>, mut build: Box<Build>, answer: Answer) {
+    fn step_answered(
+        &mut self,
+        on: &mut Local,
+        writes: &mut Writes,
+        mut build: Box<Build>,
+        answer: Answer,
+    ) {
         match (answer, std::mem::replace(&mut build.step, Step::Plan)) {
             (Ok(Reply::Int(object)), Step::Begin) => self.plan(on, build, object.cast_unsigned()),
             (Ok(Reply::Ok), Step::Put(mut plan)) => {
                 // Freeing a large block makes the allocator merge the millions of small ones that
                 // the plan has left in the same arena.
-                on.lanes.free(Box::new(plan.pieces.pop_front()));
-                self.follow_plan(on, build, plan);
+                on.free(Box::new(plan.pieces.pop_front()));
+                self.follow_plan(on, writes, build, plan);
             }
             (Ok(Reply::Ok), Step::Publish(plan)) => {
-                on.lanes.free(Box::new(plan.pieces));
+                on.free(Box::new(plan.pieces));
                 on.answer(build.request.waiter, Ok(plan.reply));
             }
             (answer, step) => {
                 build.step = step;
                 match answer {
-                    Ok(_) => on.fall_back(*build),
-                    Err(error) => self.step_failed(on, build, error),
+                    Ok(_) => build.fall_back(on, writes),
+                    Err(error) => self.step_failed(on, writes, build, error),
                 }
             }
         }
     }
 
-    fn step_failed(&mut self, on: &mut Borrowed<'_>, build: Box<Build>, error: Error) {
+    fn step_failed(
+        &mut self,
+        on: &mut Local,
+        writes: &mut Writes,
+        build: Box<Build>,
+        error: Error,
+    ) {
         let error = match (error, &build.step) {
             // It must not be repeated: nil would not tell whether the first attempt took effect.
             (unknown @ Error::Unknown { .. }, Step::Publish(_)) => unknown,
-            _ if build.attempts < ATTEMPTS_MAX && on.group.and_then(Group::leader).is_some() => {
-                return self.send_step(on, build);
+            _ if build.attempts < ATTEMPTS_MAX && on.leader().is_some() => {
+                return self.send_step(on, writes, build);
             }
             // No key has changed, whatever becomes of this step.
-            (Error::Unknown { .. }, _) => {
-                on.availability.no_leader(on.group, on.machine.catalog().members(), on.clock.now())
-            }
+            (Error::Unknown { .. }, _) => on.no_leader(),
             (error, _) => error,
         };
-        let request = on.give_up_build(*build);
+        let request = build.give_up(on, writes);
         on.answer(request.waiter, Err(error));
     }
 
     /// Starts the plan. STAGE.BEGIN is applied here, so the state is recent.
-    fn plan(&mut self, on: &mut Borrowed<'_>, mut build: Box<Build>, object: u64) {
+    fn plan(&mut self, on: &Local, mut build: Box<Build>, object: u64) {
         build.object = Some(object);
+        let command = (build.request.db, build.request.spec, build.request.args.clone());
         let cancelled = Arc::clone(&build.cancelled);
-        let planner = on
-            .machine
-            .keyspace()
-            .planner(memory::spare_bytes(on.machine.keyspace(), on.settings), cancelled);
-        let (db, spec, args) = (build.request.db, build.request.spec, build.request.args.clone());
-        on.jobs.run(&*on.lanes.staging, move || {
-            Job::Planned(object, planner.plan(object, db, spec, args.as_args()))
-        });
+        let plan = on.keyspace().planner(object, command, on.spare_bytes(), cancelled);
+        on.jobs.run(&*on.lanes.staging, move || Job::Planned(object, plan()));
         self.build = Some(build);
     }
 
     /// The plan for `object` comes back from the lane.
     pub(crate) fn planned(
         &mut self,
-        on: &mut Borrowed<'_>,
+        on: &mut Local,
+        writes: &mut Writes,
         object: u64,
         plan: Result<Planned, EngineError>,
     ) -> Result<(), Stop> {
-        let plan = plan.map_err(|error| stop_for_engine(&error))?;
-        match (self.build.take_if(|build| build.object == Some(object)), plan) {
-            (Some(build), Planned::Plan(plan)) => self.follow_plan(on, build, *plan),
-            (Some(build), Planned::AsItIs) => on.fall_back(*build),
+        match (self.build.take_if(|build| build.object == Some(object)), plan?) {
+            (Some(build), Planned::Plan(plan)) => self.follow_plan(on, writes, build, *plan),
+            (Some(build), Planned::AsItIs) => build.fall_back(on, writes),
             (Some(build), Planned::StoresNothing) => {
-                let request = on.give_up_build(*build);
-                on.push_unchecked(request);
+                build.give_up(on, writes).push_unchecked(on, writes);
             }
             (Some(build), Planned::Refused(reply)) => {
-                let request = on.give_up_build(*build);
+                let request = build.give_up(on, writes);
                 on.answer(request.waiter, Ok(reply));
             }
-            (None, plan) => on.lanes.free(Box::new(plan)),
+            (None, plan) => on.free(Box::new(plan)),
         }
         Ok(())
     }
 
-    fn follow_plan(&mut self, on: &mut Borrowed<'_>, mut build: Box<Build>, plan: Plan) {
+    fn follow_plan(
+        &mut self,
+        on: &mut Local,
+        writes: &mut Writes,
+        mut build: Box<Build>,
+        plan: Plan,
+    ) {
         build.attempts = 0;
         build.step = if plan.pieces.is_empty() { Step::Publish(plan) } else { Step::Put(plan) };
-        if on.is_outdated(&build) { on.fall_back(*build) } else { self.send_step(on, build) }
+        if build.is_outdated(on) {
+            build.fall_back(on, writes)
+        } else {
+            self.send_step(on, writes, build)
+        }
     }
 
-    fn send_step(&mut self, on: &mut Borrowed<'_>, mut build: Box<Build>) {
+    fn send_step(&mut self, on: &Local, writes: &mut Writes, mut build: Box<Build>) {
         let begin = OwnedArgs::new([command::spec(CommandId::StageBegin).name]);
         let (id, args) = match &build.step {
             Step::Begin => (CommandId::StageBegin, &begin),
@@ -244,37 +290,30 @@ impl Staging {
             Step::Plan => unreachable!("a plan is not sent"),
         };
         let Request { db, acl_version, .. } = build.request;
-        on.writes.push_command(
-            on.clock,
-            write_in(&build.session),
-            (acl_version, db),
-            id,
-            args.as_args(),
-        );
+        writes.push_command(on, write_in(&build.session), (acl_version, db), id, args.as_args());
         build.attempts += 1;
         self.build = Some(build);
     }
 
     /// By the clock: ends a plan that is of no use any more, and the wait of commands behind it.
-    pub(crate) fn on_tick(&mut self, on: &mut Borrowed<'_>) {
-        let is_useless = |build: &Build| matches!(build.step, Step::Plan) && on.is_outdated(build);
+    pub(crate) fn on_tick(&mut self, on: &mut Local, writes: &mut Writes) {
+        let is_useless = |build: &Build| matches!(build.step, Step::Plan) && build.is_outdated(on);
         if self.build.as_deref().is_some_and(is_useless)
             && let Some(build) = self.build.take()
         {
-            on.fall_back(*build);
+            build.fall_back(on, writes);
         }
         // Without a leader, they must not wait for their errors one after the other.
-        let (now, is_leaderless) =
-            (on.clock.now(), on.availability.is_leaderless(on.settings.pace));
+        let (now, is_leaderless) = (on.now(), on.is_leaderless());
         let patience = on.settings.patience.saturating_mul(PATIENCE_TIMES);
         let is_over = |request: &mut Request| is_leaderless || now.since(request.since) > patience;
         while let Some(request) = self.waiting.pop_front_if(is_over) {
-            on.push_request(request);
+            request.push(on, writes);
         }
     }
 
     /// This node has stopped.
-    pub(crate) fn fail_all(&mut self, on: &mut Borrowed<'_>, stopped: &Error, unknown: &Error) {
+    pub(crate) fn fail_all(&mut self, on: &mut Local, stopped: &Error, unknown: &Error) {
         if let Some(build) = self.build.take() {
             build.cancelled.store(true, Ordering::Relaxed);
             let error = if matches!(build.step, Step::Publish(_)) { unknown } else { stopped };
@@ -287,48 +326,40 @@ impl Staging {
     }
 }
 
-impl Borrowed<'_> {
-    fn is_outdated(&self, build: &Build) -> bool {
-        let Request { db, spec, args, .. } = &build.request;
-        let keyspace = self.machine.keyspace();
-        build
-            .object
-            .is_some_and(|since| keyspace.has_newer_source(*db, spec, args.as_args(), since))
-    }
-
-    /// Executes the command as one long entry.
-    fn fall_back(&mut self, build: Build) {
-        assert_eq!(build.session.outstanding(), 0, "no STAGE.PUBLISH can still take effect");
-        let request = self.give_up_build(build);
-        self.push_request(request);
-    }
-
-    fn push_request(&mut self, request: Request) {
-        let Request { db, spec, args, .. } = &request;
-        match refusal_unstaged(self.machine.keyspace(), self.settings, *db, spec, args.as_args()) {
-            Some(refusal) => self.answer(request.waiter, Ok(refusal)),
-            None => self.push_unchecked(request),
+impl Request {
+    /// Executes the command as one long entry, unless its result is too large for that.
+    fn push(self, on: &mut Local, writes: &mut Writes) {
+        match refusal_unstaged(on, self.db, self.spec, self.args.as_args()) {
+            Some(refusal) => on.answer(self.waiter, Ok(refusal)),
+            None => self.push_unchecked(on, writes),
         }
     }
 
-    fn push_unchecked(&mut self, request: Request) {
-        let Request { waiter, db, spec, args, acl_version, .. } = request;
-        self.writes.push_command(self.clock, waiter, (acl_version, db), spec.id, args.as_args());
+    fn push_unchecked(self, on: &Local, writes: &mut Writes) {
+        let Self { waiter, db, spec, args, acl_version, .. } = self;
+        writes.push_command(on, waiter, (acl_version, db), spec.id, args.as_args());
+    }
+}
+
+impl Build {
+    fn is_outdated(&self, on: &Local) -> bool {
+        let Request { db, spec, args, .. } = &self.request;
+        self.object.is_some_and(|at| on.keyspace().has_newer_source(*db, spec, args.as_args(), at))
+    }
+
+    /// Executes the command as it is.
+    fn fall_back(self, on: &mut Local, writes: &mut Writes) {
+        assert_eq!(self.session.outstanding(), 0, "no STAGE.PUBLISH can still take effect");
+        self.give_up(on, writes).push(on, writes);
     }
 
     /// Has the pieces removed. Nobody waits for that: if it fails, housekeeping finds them later.
-    fn give_up_build(&mut self, build: Build) -> Request {
-        build.cancelled.store(true, Ordering::Relaxed);
-        self.lanes.free(Box::new(build.step));
-        if let Some(object) = build.object {
-            let id = CommandId::StageDrop;
-            let args = OwnedArgs::new([command::spec(id).name, &object.to_string()]);
-            self.writes.push_own(self.clock, self.machine.keyspace(), id, args.as_args());
+    fn give_up(self, on: &Local, writes: &mut Writes) -> Request {
+        self.cancelled.store(true, Ordering::Relaxed);
+        on.free(Box::new(self.step));
+        if let Some(object) = self.object {
+            writes.push_own(on, CommandId::StageDrop, &[&object.to_string()]);
         }
-        build.request
-    }
-
-    fn answer(&mut self, waiter: Waiter, answer: Answer) {
-        self.released.extend(waiter.answer(answer, self.machine.applied().0));
+        self.request
     }
 }

@@ -8,8 +8,8 @@ use std::sync::{Arc, Mutex, PoisonError};
 use bytes::Bytes;
 use quorate_engine::engine::Visitor;
 use quorate_engine::{
-    Background, Engine, EngineError, EngineStats, Fetch, Fetched, Found, MemoryEngine, Prefetch,
-    Reader, Replaced, View, Work, WorkKind,
+    Background, Deferral, Engine, EngineError, EngineStats, Fetch, Fetched, Found, MemoryEngine,
+    Prefetch, Reader, Replaced, View, Work, WorkKind,
 };
 
 use super::state::State;
@@ -56,16 +56,22 @@ impl Resident {
 
 impl Reader for Resident {
     fn get(&self, key: &[u8]) -> Result<Option<Found<'_>>, EngineError> {
-        if self.knows(key) { self.content.get(key) } else { Err(EngineError::Cold) }
+        if self.knows(key) { self.content.get(key) } else { Err(Deferral::NotInMemory.into()) }
     }
 
     fn visit(&self, from: &[u8], to: &[u8], visitor: Visitor<'_>) -> Result<(), EngineError> {
-        if self.all_known { self.content.visit(from, to, visitor) } else { Err(EngineError::Cold) }
+        if self.all_known {
+            self.content.visit(from, to, visitor)
+        } else {
+            Err(Deferral::NotInMemory.into())
+        }
     }
 
     fn visit_back(&self, from: &[u8], to: &[u8], visitor: Visitor<'_>) -> Result<(), EngineError> {
         let content = self.all_known.then_some(&self.content);
-        content.map_or(Err(EngineError::Cold), |content| content.visit_back(from, to, visitor))
+        content.map_or(Err(Deferral::NotInMemory.into()), |content| {
+            content.visit_back(from, to, visitor)
+        })
     }
 }
 

@@ -16,10 +16,10 @@ fn what_is_not_in_memory_is_cold_until_it_was_fetched() {
     let resident = |engine: &dyn Engine, key: &[u8]| {
         engine.resident().get(key).map(|found| found.map(Found::into_bytes))
     };
-    assert!(matches!(resident(&*engine, key), Err(EngineError::Cold)));
-    assert!(matches!(resident(&*engine, b"absent"), Err(EngineError::Cold)));
+    assert!(matches!(resident(&*engine, key), Err(EngineError::Deferred(_))));
+    assert!(matches!(resident(&*engine, b"absent"), Err(EngineError::Deferred(_))));
     let visited = engine.resident().visit(b"", b"", &mut |_, _| ControlFlow::Continue(()));
-    assert!(matches!(visited, Err(EngineError::Cold)));
+    assert!(matches!(visited, Err(EngineError::Deferred(_))));
     let keys = [key.clone(), b"absent".to_vec()];
     let fetched =
         engine.background_mut().unwrap().fetch(&needs(&keys)).expect("something to fetch").run();

@@ -428,7 +428,7 @@ impl Run {
     fn assert_resident(&self, engine: &dyn Engine, model: &Model) {
         for key in self.model.keys().chain(model.keys()) {
             match engine.resident().get(key) {
-                Err(EngineError::Cold) => {}
+                Err(EngineError::Deferred(_)) => {}
                 found => {
                     let found = found.expect("get").map(Found::into_bytes);
                     assert_eq!(found.as_ref(), model.get(key), "{}: {key:?}", self.at());

@@ -66,7 +66,7 @@ pub(crate) fn supply(
     });
     // As many as could be looked at: the others are for those who are tried next.
     match counted {
-        Err(EngineError::Cold) if count > 0 => Ok(count),
+        Err(EngineError::Deferred(_)) if count > 0 => Ok(count),
         counted => counted.map(|()| count),
     }
 }

@@ -2,7 +2,6 @@
 
 use quorate_api::Reply;
 
-use super::state::ForwardedReads;
 use super::*;
 
 #[test]

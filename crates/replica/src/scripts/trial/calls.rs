@@ -13,7 +13,7 @@ use quorate_keyspace::scripts::SHA_DIGITS;
 use quorate_keyspace::{Budget, Keyspace, reply_size};
 use quorate_script::{Halt, Host, LogLevel};
 
-use super::{Bounds, Halted, Stop, log};
+use super::{Bounds, Halted, log};
 use crate::apply::carry;
 use crate::entry::{self, Part, Parts};
 use crate::scripts::budget::ScriptBudget;
@@ -153,7 +153,7 @@ impl<'t> Calls<'t> {
         spec: &'static Spec,
         spans: &[Span],
         draw: u64,
-    ) -> Result<Reply, Stop> {
+    ) -> Result<Reply, EngineError> {
         let Some(args) = Args::new(&self.out, spans) else {
             unreachable!("a span outside of what was just written")
         };
@@ -191,7 +191,7 @@ impl<'t> Calls<'t> {
         key: &[u8],
         elements: Vec<Reply>,
         draw: u64,
-    ) -> Result<Reply, Stop> {
+    ) -> Result<Reply, EngineError> {
         let (count, mut spans) = (elements.len(), Vec::new());
         for (id, words) in quorate_keyspace::stored(key, elements) {
             let start = self.out.len();
@@ -253,8 +253,7 @@ impl<'c, 't> Caller<'c, 't> {
 impl Bounds<'_> {
     /// Halts a script that was killed, or whose entry nobody wants any more.
     fn unless_ended(&self) -> Result<(), Halt> {
-        // Order matters: killing only this script would continue with the others, which may be
-        // endless.
+        // Killing only this script would go on with the others, which may be endless.
         if self.is_given_up.load(Ordering::Relaxed) {
             return Err(Halt::TooLong);
         }

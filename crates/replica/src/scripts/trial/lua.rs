@@ -8,8 +8,8 @@ use quorate_keyspace::scripts::{Origin, SEEN_BYTES_MAX};
 use quorate_script::{Halt, sha1_hex};
 
 use super::calls::Caller;
-use super::{Attempt, End, Halted, Stop, killed};
-use crate::scripts::code::{Code, Wanted};
+use super::{Attempt, Halted};
+use crate::scripts::code::{Code, Wanted, reply_to};
 use crate::scripts::context::ScriptContext;
 
 /// Why a command ends early.
@@ -39,12 +39,7 @@ impl From<Halted> for Early {
 
 /// Why Lua was stopped. The caller knows it better, if it has stopped it.
 fn why(halt: Halt, caller: &mut Caller<'_, '_>) -> Halted {
-    caller.why.take().unwrap_or_else(|| match halt {
-        Halt::Killed => Halted::Refused(killed()),
-        Halt::Exceeded(error) => Halted::Refused(Reply::Error(error)),
-        Halt::Engine(text) => Halted::Stop(Stop::End(End::Failed(text))),
-        Halt::TooLong | Halt::Cold => Halted::Stop(Stop::End(End::Elsewhere)),
-    })
+    caller.why.take().unwrap_or_else(|| reply_to(halt).map_or_else(Halted::Failed, Halted::Refused))
 }
 
 impl<'c, 't> Attempt<'_, '_, 'c, 't> {

@@ -10,7 +10,10 @@ use quorate_script::sha1_hex;
 use super::*;
 use crate::apply::machine::{Machine as State, Told};
 use crate::scripts::node::Shared;
-use crate::write::growth::estimate::growth_in;
+
+fn killed() -> Reply {
+    crate::scripts::code::reply_to(quorate_script::Halt::Killed).unwrap()
+}
 
 fn no_script() -> Reply {
     Reply::error(ErrorCode::NoScript, "No matching script. Please use EVAL.")
@@ -50,7 +53,7 @@ struct Play {
 impl Default for Play {
     fn default() -> Self {
         let state = || State::open(Box::new(MemoryEngine::new())).unwrap();
-        let lua = Interpreter::new(crate::scripts::state::limits(u64::MAX));
+        let lua = Interpreter::new(crate::scripts::limits(u64::MAX));
         Self {
             leader: state(),
             follower: state(),
@@ -104,7 +107,7 @@ impl crate::Listeners for Three {
 
 impl Play {
     /// The entry that is made of `parts`.
-    fn make(&mut self, parts: &[u8], killed: &AtomicBool) -> Result<Vec<u8>, End> {
+    fn make(&mut self, parts: &[u8], killed: &AtomicBool) -> Result<Vec<u8>, ApplyError> {
         self.make_on(None, parts, killed)
     }
 
@@ -114,7 +117,7 @@ impl Play {
         clock: Option<&dyn Clock>,
         parts: &[u8],
         killed: &AtomicBool,
-    ) -> Result<Vec<u8>, End> {
+    ) -> Result<Vec<u8>, ApplyError> {
         let mut input = Vec::new();
         entry::put_header(&mut input);
         input.extend_from_slice(parts);
@@ -159,7 +162,9 @@ impl Play {
             let entry = self.make(parts, &AtomicBool::new(false)).unwrap();
             replies.extend(self.apply(entry));
             let Some(Cut::Own(kept)) = self.cut else { return replies };
-            parts = parts.get(growth_in(parts)[kept - 1].0..).unwrap();
+            parts = parts
+                .get(entry::requests(parts).take(kept).map(|it| it.0.len()).sum::<usize>()..)
+                .unwrap();
         }
     }
 
@@ -327,7 +332,7 @@ fn a_script_that_copies_a_large_collection_leaves_the_loop() {
     put(&mut parts, &["EVAL", "return redis.call('COPY', KEYS[1], KEYS[2])", "2", "l", "copy"]);
     let killed = AtomicBool::new(false);
     let on_loop = play.make_on(Some(&Still), &parts, &killed);
-    assert!(matches!(on_loop, Err(End::Elsewhere)), "{on_loop:?}");
+    assert!(on_loop.as_ref().is_err_and(ApplyError::is_deferred), "{on_loop:?}");
     let entry = play.make(&parts, &killed).unwrap();
     assert_eq!(play.apply(entry), [Reply::Int(1)]);
 }
@@ -399,7 +404,7 @@ fn a_large_collection_is_not_sorted_on_the_loop() {
     put(&mut parts, &["SORT", "l", "DESC", "STORE", "to"]);
     let killed = AtomicBool::new(false);
     let on_loop = play.make_on(Some(&Still), &parts, &killed);
-    assert!(matches!(on_loop, Err(End::Elsewhere)), "{on_loop:?}");
+    assert!(on_loop.as_ref().is_err_and(ApplyError::is_deferred), "{on_loop:?}");
     let entry = play.make(&parts, &killed).unwrap();
     assert!(entry::is_long(&entry), "so long a list is not put together on any loop");
     assert_eq!(play.apply(entry), [Reply::Int(9000)]);
@@ -423,7 +428,7 @@ fn a_trial_that_is_given_up_ends_with_all_of_its_scripts() {
     put(&mut parts, &["EVAL", "while true do end", "0"]);
     play.is_given_up = AtomicBool::new(true);
     let made = play.make(&parts, &AtomicBool::new(false));
-    assert!(matches!(made, Err(End::Elsewhere)), "{made:?}");
+    assert!(made.as_ref().is_err_and(ApplyError::is_deferred), "{made:?}");
 }
 
 #[test]

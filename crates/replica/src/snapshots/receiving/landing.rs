@@ -3,16 +3,15 @@
 //! The memory engine needs the file, and reads it back to check what the disk has. The disk engine
 //! takes the pieces at once: a file would need as much space again as the new state.
 
-use std::io::IoSlice;
+use std::io::{self, IoSlice};
 use std::path::PathBuf;
 use std::sync::Arc;
 
 use quorate_consensus::Index;
 use quorate_consensus::snapshot::{Piece, PieceReader, Sink, SnapshotError, SnapshotStore};
-use quorate_engine::{EngineFactory, EngineKind};
+use quorate_engine::{EngineError, EngineFactory};
 use quorate_env::DiskFile;
 
-use super::state::NotTaken;
 use crate::snapshots::file::{Loading, Restored, note_of, read};
 
 /// What a [`Landing`] is made from.
@@ -20,6 +19,8 @@ pub(super) struct Site {
     pub(super) store: SnapshotStore,
     pub(super) factory: Arc<dyn EngineFactory>,
     pub(super) engine_dir: PathBuf,
+    /// The engine makes its state durable by itself.
+    pub(super) is_durable: bool,
 }
 
 /// A snapshot that is arriving.
@@ -45,7 +46,7 @@ impl Drop for Temporary {
 }
 
 impl Temporary {
-    fn write(&self, piece: &Piece) -> std::io::Result<()> {
+    fn write(&self, piece: &Piece) -> io::Result<()> {
         self.file.write_at(&[IoSlice::new(&piece.bytes)], piece.offset)?;
         if piece.is_last() { self.file.sync_all() } else { Ok(()) }
     }
@@ -72,8 +73,8 @@ impl Sink for Landing {
 impl Site {
     /// For a first piece.
     pub(super) fn open(&self) -> Result<Landing, NotTaken> {
-        let Self { store, factory, engine_dir } = self;
-        if factory.kind() == EngineKind::Disk {
+        let Self { store, factory, engine_dir, is_durable } = self;
+        if *is_durable {
             let pieces = store.piece_reader(engine_dir.display().to_string());
             let loading = Loading::new(engine_dir, factory.fresh(engine_dir)?);
             return Ok(Landing::State(Box::new((pieces, loading))));
@@ -107,5 +108,40 @@ impl Site {
                 Ok(restored)
             }
         }
+    }
+}
+
+/// Why a snapshot that a leader sends was not taken.
+#[derive(Debug)]
+pub(crate) struct NotTaken {
+    pub(super) why: String,
+    /// The disk or the user's quota is full.
+    pub(super) no_space: bool,
+}
+
+impl NotTaken {
+    pub(super) fn of(why: String, error: Option<&io::Error>) -> Self {
+        let full = [io::ErrorKind::StorageFull, io::ErrorKind::QuotaExceeded];
+        Self { why, no_space: error.is_some_and(|error| full.contains(&error.kind())) }
+    }
+}
+
+impl From<SnapshotError> for NotTaken {
+    fn from(error: SnapshotError) -> Self {
+        let of_device = match &error {
+            SnapshotError::Io { source, .. } => Some(source),
+            SnapshotError::Version { .. } | SnapshotError::Damage { .. } => None,
+        };
+        Self::of(error.to_string(), of_device)
+    }
+}
+
+impl From<EngineError> for NotTaken {
+    fn from(error: EngineError) -> Self {
+        let of_device = match &error {
+            EngineError::Io(source) => Some(source),
+            EngineError::Damage(_) | EngineError::Deferred(_) => None,
+        };
+        Self::of(error.to_string(), of_device)
     }
 }

@@ -3,6 +3,7 @@
 use quorate_api::{Consistency, OwnedCall, Transaction};
 
 use super::*;
+use crate::entry::Parts;
 use crate::session::{CommandKind, HeldCommand, Pipeline, ReadCost, Turn};
 
 fn push(writes: &mut Writes, bytes: &[u8]) {
@@ -139,7 +140,7 @@ fn a_batch_takes_no_more_scripts_than_the_loop_has_time_for() {
     assert!(writes.next_has_scripts());
 }
 
-/// Parts of a write each, as small as they can be, and a block of them.
+/// Parts of a write each, as small as they can be, and a transaction of them.
 fn smallest(commands: usize, blocks: usize) -> Vec<u8> {
     let call = |name: &str| OwnedCall::new([name, ""]).unwrap();
     let mut parts = Vec::new();

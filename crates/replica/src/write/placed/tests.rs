@@ -12,7 +12,7 @@ fn call(line: &str) -> OwnedCall {
     OwnedCall::new(&line.split(' ').collect::<Vec<_>>()).unwrap()
 }
 
-/// The part of a command, or of a block of several.
+/// The part of a command, or of a transaction of several.
 fn part(lines: &[&str]) -> Vec<u8> {
     let mut out = Vec::new();
     match lines {

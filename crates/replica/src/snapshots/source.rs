@@ -1,12 +1,9 @@
-//! A snapshot that is being sent, and its source.
-
-use std::sync::{Arc, Mutex};
+//! Where the pieces of a snapshot come from.
 
 use bytes::Bytes;
 use quorate_consensus::snapshot::{PIECE_BYTES, PieceSource, SnapshotEncoder, SnapshotError};
-use quorate_consensus::{GroupId, NodeId, SnapshotMark};
+use quorate_consensus::{GroupId, SnapshotMark};
 use quorate_engine::EngineError;
-use quorate_env::Mono;
 use quorate_keyspace::Keyspace;
 use quorate_keyspace::snapshot::Export;
 
@@ -87,15 +84,4 @@ impl ViewSource {
         let total_bytes = if last { self.offset } else { u64::MAX };
         Ok(Some(ReadPiece { offset, bytes, total_bytes }))
     }
-}
-
-/// A snapshot on its way to a member.
-pub(crate) struct Sending {
-    pub(super) to: NodeId,
-    pub(super) mark: SnapshotMark,
-    pub(super) transfer: u64,
-    pub(super) source: Arc<Mutex<Source>>,
-    pub(super) reading: bool,
-    pub(super) all_sent: bool,
-    pub(super) progressed_at: Mono,
 }

@@ -81,13 +81,9 @@ fn what_a_trial_has_changed_makes_the_same_state_when_it_is_applied() {
             let lines: Vec<_> = (0..dice.below(12)).map(|_| line(&mut dice)).collect();
             let (moment, before) = (moment(&play), play.keyspace.digest());
             let (changing, digest) = if dice.below(2) == 0 {
-                play.keyspace.try_out(|keyspace| trial(keyspace, moment, &lines))
+                play.keyspace.dry_run_here(|keyspace| trial(keyspace, moment, &lines))
             } else {
-                play.keyspace
-                    .rehearsal()
-                    .try_out(|keyspace| trial(keyspace, moment, &lines))
-                    .0
-                    .unwrap()
+                play.keyspace.dry_run().run(|keyspace| trial(keyspace, moment, &lines)).0
             };
             assert_eq!(play.keyspace.digest(), before, "a trial leaves no trace");
             play.keyspace.begin(moment);
@@ -110,7 +106,7 @@ fn a_script_that_draws_twice_draws_anew() {
     (0..64).for_each(|n| drop(play.say(&format!("SET k{n} v"))));
     let spec = command::lookup(b"RANDOMKEY").unwrap();
     let args = OwnedArgs::new(["RANDOMKEY"]);
-    let mut drawn = play.keyspace.try_out(|keyspace| {
+    let mut drawn = play.keyspace.dry_run_here(|keyspace| {
         keyspace.begin(Moment { index: 65, timestamp_ms: START_MS, seed: 1 });
         let budget = Budget::of_an_entry();
         let mut draw = |n| {

@@ -1,0 +1,75 @@
+//! How much memory the data take, and how much is free beside them.
+
+use super::Keyspace;
+
+/// A result may always take this fraction of the limit of memory.
+const SPARE_SHARE: u64 = 8;
+/// What the disk engine needs and does not report: for flushes and compactions, and for caches that
+/// are still to fill.
+const UNCOUNTED_BYTES_ON_DISK: u64 = 128 * 1024 * 1024;
+
+/// The system's own records take at least this, and no flush frees them.
+const SYSTEM_BYTES_MIN: u64 = 256;
+
+impl Keyspace {
+    /// Estimates the share of `bytes` that flushed databases take, assuming keys of average size.
+    fn part_of_flushed(&self, bytes: u64) -> u64 {
+        let flushed = self.flushed_keys();
+        if flushed == 0 {
+            return 0;
+        }
+        let all = flushed + self.databases().iter().map(|row| row.keys).sum::<u64>();
+        let bytes = bytes.saturating_sub(SYSTEM_BYTES_MIN);
+        let part = u128::from(bytes) * u128::from(flushed) / u128::from(all);
+        u64::try_from(part).unwrap_or(bytes)
+    }
+
+    /// What the data take of the memory limit, and what of it is about to be freed.
+    fn held_and_waiting(&self) -> (u64, u64) {
+        let stats = self.engine().stats();
+        // A member that keeps everything in memory must be able to apply what one on disk admits.
+        let (held, freed) = if self.may_be_cold() {
+            (stats.payload_bytes, 0)
+        } else {
+            (stats.memory_bytes, stats.waiting_bytes)
+        };
+        (held, freed + self.part_of_flushed(held - freed))
+    }
+
+    /// Bytes that are about to be freed. They do not count against the limit.
+    pub fn waiting_bytes(&self) -> u64 {
+        self.held_and_waiting().1
+    }
+
+    /// What counts against the memory limit.
+    pub fn used_bytes(&self) -> u64 {
+        let (held, waiting) = self.held_and_waiting();
+        held.saturating_sub(waiting)
+    }
+
+    /// The memory that evicting all keys would free. `None` if memory is only a cache: files shrink
+    /// long after keys were deleted.
+    pub fn evictable_bytes(&self) -> Option<u64> {
+        let live = || self.used_bytes().saturating_sub(self.engine().stats().held_bytes);
+        (!self.may_be_cold()).then(live)
+    }
+
+    /// The most data for a node that has `limit` bytes of memory.
+    pub fn data_limit(&self, limit: u64) -> u64 {
+        if self.may_be_cold() { u64::MAX } else { limit }
+    }
+
+    /// How much memory is left below a node's `limit`. The limit leaves free memory above it, so a
+    /// little is always there.
+    pub fn spare_bytes(&self, limit: u64) -> u64 {
+        let spare = if self.may_be_cold() {
+            let stats = self.engine().stats();
+            let used = stats.memory_bytes.saturating_sub(stats.waiting_bytes);
+            // Caches leave gaps all over the heap, into which a large result does not fit.
+            limit.saturating_sub(used + UNCOUNTED_BYTES_ON_DISK) / 2
+        } else {
+            limit.saturating_sub(self.used_bytes())
+        };
+        spare.max(limit / SPARE_SHARE)
+    }
+}

@@ -1,0 +1,419 @@
+//! What all parts of a replica have in common: its identity, its Raft group, the applied state, and
+//! the ways to members, clients, worker threads and the node.
+//!
+//! It knows no part. Its public methods are what the node may read of its replica.
+
+use std::borrow::Cow;
+use std::rc::Rc;
+use std::task::Waker;
+use std::time::Duration;
+
+use quorate_api::Error;
+use quorate_consensus::peers::{ClusterId, LinkKind};
+use quorate_consensus::{Configuration, Group, GroupId, GroupRole, Index, NodeId, SharedLog, Term};
+use quorate_engine::Background;
+use quorate_env::{Env, Mono};
+use quorate_keyspace::{Keyspace, Spent};
+
+use crate::apply::lag::{Cause, Lag};
+use crate::apply::machine::Machine;
+use crate::availability::Availability;
+use crate::effects::Effects;
+use crate::frames::Frame;
+use crate::jobs::{Job, Jobs};
+use crate::lanes::Lanes;
+use crate::links::Links;
+use crate::listeners::Listeners;
+use crate::members::Members;
+use crate::observer::Observer;
+use crate::session::{Pipeline, Waiter};
+use crate::settings::Settings;
+use crate::snapshots::disk_share::DiskShare;
+use crate::timestamp::TimestampClock;
+
+/// The reserve is this fraction of the memory limit, and at least so large. A full disk has the
+/// smallest one, because its free space is needed for deletions.
+const RESERVE_SHARE: u64 = 8;
+pub(crate) const RESERVE_BYTES_MIN: u64 = 4 * 1024 * 1024;
+/// Commands wait this many times longer during long work, which can take many seconds.
+pub(crate) const PATIENCE_TIMES: u32 = 8;
+
+/// And this many times longer while a backlog is worked off: a full one has many long entries.
+const BACKLOG_PATIENCE_TIMES: u32 = 40;
+
+/// How many election timeouts a change of leaders may take: two until a split vote is repeated, and
+/// one for the vote itself.
+const CHANGE_TIMEOUTS: u32 = 3;
+
+/// See the module.
+pub struct Local {
+    /// Its group.
+    pub(crate) id: GroupId,
+    pub(crate) env: Env,
+    /// Set only in the simulator.
+    pub(crate) observer: Option<Rc<dyn Observer>>,
+    pub(crate) settings: Settings,
+    /// This node's number; 0 while it is in no cluster.
+    pub(crate) node: NodeId,
+    /// Its cluster; 0 while it is in none.
+    pub(crate) cluster: ClusterId,
+    /// Its name.
+    pub(crate) name: String,
+    /// A random number, chosen at start. Request numbers begin here, so that none repeats after a
+    /// restart. It also identifies this process in handshakes.
+    pub(crate) epoch: u64,
+    /// The state of removed members.
+    pub(crate) leavers: Leavers,
+    /// The smallest memory limit of all members.
+    pub(crate) memory_limit: u64,
+    pub(crate) disk_share: DiskShare,
+    pub(crate) log: SharedLog,
+    /// `None` while the node waits to be added to a cluster.
+    pub(crate) group: Option<Group>,
+    /// The state.
+    pub(crate) machine: Machine,
+    pub(crate) lag: Lag,
+    /// The work of this turn on machines that have been replaced since.
+    pub(crate) spent_before_swap: Spent,
+    pub(crate) timestamp: TimestampClock,
+    /// A read waits for a timestamp of at least this; 0: none does.
+    pub(crate) timestamp_wanted_ms: u64,
+    pub(crate) availability: Availability,
+    pub(crate) links: Links,
+    /// Sessions whose held commands may go on.
+    pub(crate) released: Vec<Pipeline>,
+    pub(crate) listeners: Rc<dyn Listeners>,
+    pub(crate) jobs: Jobs,
+    pub(crate) lanes: Rc<Lanes>,
+    pub(crate) effects: Effects,
+    /// Wakes the node's loop.
+    pub(crate) waker: Option<Waker>,
+}
+
+/// The state of removed members.
+#[derive(Debug, Default)]
+pub(crate) struct Leavers {
+    /// Removed members may know of commits up to this index.
+    pub(crate) others_know: Index,
+    /// True when a member may have restarted after a removal, and needs another confirming entry.
+    pub(crate) asked_again: bool,
+}
+
+impl std::fmt::Debug for Local {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("Local").field("node", &self.node).finish_non_exhaustive()
+    }
+}
+
+impl Local {
+    /// Its Raft group; `None` while the node waits to be added to a cluster.
+    pub fn group(&self) -> Option<&Group> {
+        self.group.as_ref()
+    }
+
+    /// The applied state.
+    pub fn keyspace(&self) -> &Keyspace {
+        self.machine.keyspace()
+    }
+
+    /// The last entry that is applied.
+    pub fn applied(&self) -> Index {
+        self.machine.applied()
+    }
+
+    /// The voters and learners, as of the applied state.
+    pub fn configuration(&self) -> &Configuration {
+        self.machine.configuration()
+    }
+
+    /// The random number of this start, which identifies the process in handshakes.
+    pub fn epoch(&self) -> u64 {
+        self.epoch
+    }
+
+    /// The smallest memory limit of all members.
+    pub fn memory_limit(&self) -> u64 {
+        self.memory_limit
+    }
+
+    /// Why the node has stopped, when it has.
+    pub fn stopped(&self) -> Option<&str> {
+        self.availability.stopped.as_deref()
+    }
+
+    /// True when the node has stopped or is about to, so that clients should go to others.
+    pub fn is_ending(&self) -> bool {
+        self.availability.is_draining || self.stopped().is_some()
+    }
+
+    /// What this node waits for, as long as it is in no cluster.
+    pub fn waits_for(&self) -> &str {
+        &self.availability.waits_for
+    }
+
+    /// See [`crate::Replica::close_to_clients`].
+    pub fn is_closed_to_clients(&self) -> bool {
+        self.availability.closed_to_clients.is_some()
+    }
+
+    /// See [`crate::Replica::dispel_doubts`].
+    pub fn wants_confirmation(&self) -> bool {
+        self.leavers.asked_again
+    }
+
+    /// True when our control link to `node` is up.
+    pub fn is_reachable(&self, node: NodeId) -> bool {
+        self.links.is_up(node, LinkKind::Control)
+    }
+
+    /// The bytes that wait on the bulk link to `node`.
+    pub fn queued_bytes(&self, node: NodeId) -> usize {
+        self.links.queued_bytes(node)
+    }
+
+    /// True when our bulk link to `node` is up.
+    pub fn has_bulk_link(&self, node: NodeId) -> bool {
+        self.links.is_up(node, LinkKind::Bulk)
+    }
+
+    /// The error for a command that has found no leader in time.
+    pub fn no_leader(&self) -> Error {
+        let reason: Cow<'static, str> = if self.is_waiting() {
+            format!("this node is in no cluster yet: {}", self.waits_for()).into()
+        } else if self.leader().is_some() {
+            "the leader can't be reached from this node, or has no majority".into()
+        } else if let Some(why) = self.availability.refused_by_others(self.group(), self.now()) {
+            why.into()
+        } else {
+            "no leader is known; a majority of the voters may be unreachable".into()
+        };
+        Error::NotApplied { reason, hint: self.leader_addr() }
+    }
+
+    /// The client address of the leader, for hints.
+    fn leader_addr(&self) -> Option<String> {
+        self.members().get(self.leader()?).map(|member| member.client_addr.clone())
+    }
+
+    /// This node's number; 0 while it is in no cluster.
+    pub fn node(&self) -> NodeId {
+        self.node
+    }
+
+    /// The present and former members of the cluster.
+    pub fn members(&self) -> &Members {
+        self.machine.catalog().members()
+    }
+
+    /// The cluster format in force.
+    pub fn format(&self) -> u64 {
+        self.machine.catalog().format()
+    }
+
+    /// The group's election timeout.
+    pub fn election_timeout(&self) -> Duration {
+        self.settings.pace.election_timeout()
+    }
+
+    /// True if this node has won the election. It may not be [leading](Self::is_leading) yet.
+    pub fn is_elected(&self) -> bool {
+        self.group.as_ref().is_some_and(|group| group.role() == GroupRole::Leader)
+    }
+
+    /// The monotonic time.
+    pub fn now(&self) -> Mono {
+        self.env.clock.now()
+    }
+
+    /// As [`Local::now`], including the time that the machine has slept.
+    pub fn boottime(&self) -> Mono {
+        self.env.clock.boottime()
+    }
+
+    /// True when this node leads and has applied an entry of its own term: before that it knows
+    /// neither what is committed nor the highest timestamp.
+    pub fn is_leading(&self) -> bool {
+        self.is_elected() && self.machine.applied_term() == self.term()
+    }
+
+    /// The leader, if it is known.
+    pub fn leader(&self) -> Option<NodeId> {
+        self.group.as_ref().and_then(Group::leader)
+    }
+
+    /// The term.
+    pub fn term(&self) -> Term {
+        self.group.as_ref().map_or(Term(0), Group::term)
+    }
+
+    /// True while this node is in no cluster.
+    pub fn is_waiting(&self) -> bool {
+        self.group.is_none() && self.availability.stopped.is_none()
+    }
+
+    /// This node's limit for the data.
+    pub fn own_memory_limit(&self) -> u64 {
+        self.keyspace().data_limit(self.settings.max_memory_bytes)
+    }
+
+    /// How long the log's writes take.
+    pub fn log_delay(&self) -> Duration {
+        self.log.borrow().delay()
+    }
+
+    /// The error of a follower whose disk is full.
+    pub fn no_space(&self, what: &str) -> Error {
+        let reason = format!(
+            "the disk of this node is full, so {what}; free space on it, or ask another node"
+        );
+        Error::NotApplied { reason: reason.into(), hint: self.leader_addr() }
+    }
+
+    /// Sends a frame of ours; false when the link is down.
+    pub fn send_frame(&self, to: NodeId, link: LinkKind, frame: &Frame) -> bool {
+        self.links.send_frame(to, link, frame)
+    }
+
+    /// Frees a large value on a lane.
+    pub fn free(&self, garbage: Box<dyn Send>) {
+        self.lanes.free(garbage);
+    }
+}
+
+/// For the parts.
+impl Local {
+    /// Lets the turn run once more.
+    pub(crate) fn wake(&mut self) {
+        if let Some(waker) = self.waker.take() {
+            waker.wake();
+        }
+    }
+
+    /// True when no leader has been known for longer than a change of leaders takes.
+    pub(crate) fn is_leaderless(&self) -> bool {
+        let ticks = self.settings.pace.election_ticks.saturating_mul(CHANGE_TIMEOUTS);
+        self.availability.leaderless_ticks >= ticks
+    }
+
+    /// How long an unsent command may wait. During a change of leaders it waits for the next one.
+    /// After a long time without a leader there is probably no majority, so it waits for one
+    /// election only.
+    pub(crate) fn patience(&self) -> Duration {
+        let patience = self.long_patience();
+        if self.is_leaderless() {
+            patience.min(self.settings.pace.election_timeout())
+        } else {
+            patience
+        }
+    }
+
+    /// How long a command that may have taken effect waits. It waits longer during a long entry
+    /// or another [lag](crate::apply::lag), which are known to end.
+    pub(crate) fn long_patience(&self) -> Duration {
+        let times = match self.lag.cause(self.now()) {
+            Some(Cause::Backlog) => BACKLOG_PATIENCE_TIMES,
+            Some(Cause::LongEntry) => PATIENCE_TIMES,
+            None => 1,
+        };
+        self.settings.patience.saturating_mul(times)
+    }
+
+    /// Answers `waiter`, and remembers its session when held commands can go on.
+    pub(crate) fn answer(&mut self, waiter: Waiter, answer: quorate_api::Answer) {
+        let index = self.machine.applied().0;
+        self.released.extend(waiter.answer(answer, index));
+    }
+
+    pub(crate) fn answer_all(&mut self, waiters: Vec<Waiter>, error: &Error) {
+        for waiter in waiters {
+            self.answer(waiter, Err(error.clone()));
+        }
+    }
+
+    /// The leader's time, by which reads decide about expiry.
+    pub(crate) fn now_ms(&mut self) -> u64 {
+        let applied_ms = self.machine.keyspace().timestamp_ms();
+        if self.is_leading() {
+            self.timestamp.now_ms(&*self.env.clock).max(applied_ms)
+        } else {
+            applied_ms
+        }
+    }
+
+    /// Gets a timestamp of at least `timestamp_ms` committed. A follower asks the leader.
+    pub(crate) fn want_timestamp(&mut self, timestamp_ms: u64) {
+        if self.is_leading() {
+            self.timestamp_wanted_ms = self.timestamp_wanted_ms.max(timestamp_ms);
+        } else if let Some(leader) = self.leader() {
+            self.send_frame(leader, LinkKind::Control, &Frame::TimestampRequest { timestamp_ms });
+        }
+    }
+
+    /// Does `job` on a reader's lane.
+    pub(crate) fn read_elsewhere(&self, job: impl FnOnce() -> Job + Send + 'static) {
+        self.jobs.run(self.lanes.reader(), job);
+    }
+
+    /// Starts the engine's due background work.
+    pub(crate) fn start_engine_work(&mut self) {
+        let Some(lanes) = &self.lanes.engine else { return };
+        while let Some(work) = self.machine.background().and_then(Background::take_work) {
+            let jobs = self.jobs.clone();
+            lanes.lane_for(&work).submit(Box::new(move || {
+                work.run();
+                jobs.tell(Job::EngineWorked);
+            }));
+        }
+    }
+
+    /// True if a read waits for a timestamp that is not applied yet.
+    pub(crate) fn is_timestamp_wanted(&self) -> bool {
+        self.timestamp_wanted_ms > self.keyspace().timestamp_ms()
+    }
+
+    /// The leader, if it is known and is another member.
+    pub(crate) fn other_leader(&self) -> Option<NodeId> {
+        self.leader().filter(|leader| *leader != self.node)
+    }
+
+    /// The present members besides this node.
+    pub(crate) fn others(&self) -> impl Iterator<Item = NodeId> {
+        self.members().iter().map(|(node, _)| node).filter(|node| *node != self.node)
+    }
+
+    /// The memory that is left for a large result.
+    pub(crate) fn spare_bytes(&self) -> u64 {
+        self.keyspace().spare_bytes(self.settings.max_memory_bytes)
+    }
+
+    /// Asks for another entry that confirms removals.
+    pub(crate) fn dispel_doubts(&mut self) {
+        self.leavers.asked_again |= self.members().has_leavers();
+    }
+}
+
+/// The limits of memory.
+impl Local {
+    /// True when the data takes more than the member with the least memory may use.
+    pub(crate) fn is_over_memory(&self) -> bool {
+        self.keyspace().used_bytes() > self.memory_limit
+    }
+
+    /// True if keys can be evicted, or the elements of the last ones are still being freed.
+    pub(crate) fn can_free_memory(&self) -> bool {
+        let keyspace = self.keyspace();
+        keyspace.eviction_policy().evicts() && (keyspace.can_evict() || keyspace.has_garbage())
+    }
+
+    /// True when views keep so many old values that this node is beyond its reserve.
+    pub fn holds_too_much(&self) -> bool {
+        let (keyspace, limit) = (self.keyspace(), self.settings.max_memory_bytes);
+        keyspace.engine().stats().held_bytes > reserve(limit)
+            && keyspace.used_bytes() > self.own_memory_limit().saturating_add(reserve(limit))
+    }
+}
+
+/// How far the data may go beyond `limit`.
+pub(crate) fn reserve(limit: u64) -> u64 {
+    (limit / RESERVE_SHARE).max(RESERVE_BYTES_MIN)
+}

@@ -1,0 +1,310 @@
+//! Reads that the loop has deferred. They run again on a lane, on a view of the same state.
+//!
+//! ```text
+//!   a read with scripts  ─► `script-reads`, where it delays only other scripts
+//!   any other read       ─► `reads`, under a larger budget ─► beyond that, `long-reads`
+//! ```
+//!
+//! A long read keeps the view on which it was first tried. So it sees nothing newer than later,
+//! faster reads of its session saw. Its answer is large, so long reads run one at a time, and a
+//! client must take one answer before its next is made.
+
+use std::collections::{BTreeMap, VecDeque};
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Mutex, PoisonError};
+use std::time::Duration;
+
+use quorate_api::limits::OUTPUT_BYTES_MAX;
+use quorate_api::{Args, Error};
+use quorate_engine::{Deferral, EngineError};
+use quorate_env::Mono;
+use quorate_keyspace::{Budget, FetchedRecords, Frozen, Read};
+
+use super::PendingRead;
+use crate::entry::Parts;
+use crate::jobs::Job;
+use crate::local::{Local, PATIENCE_TIMES};
+use crate::read::outcome::outcome_of;
+use crate::read::reads::{ReadBatch, Reads};
+use crate::scripts::reads::{ReadState, ScriptRead};
+use crate::session::{Waiter, bytes_of};
+
+/// Reads that one job answers.
+const READS_MAX: usize = 32;
+/// The most bytes that one job returns, not counting one read and short ones. Its answers stay in
+/// memory until it ends.
+const RETURNED_BYTES_MAX: usize = 16 * 1024 * 1024;
+
+/// A view that several reads use, one after the other.
+type SharedView = Arc<Mutex<Frozen>>;
+
+/// Where reads run.
+enum Route {
+    Short(Deferral),
+    Long,
+    Scripts(Box<ScriptRead>),
+}
+
+/// A read that has come back from a lane.
+struct Done {
+    /// `None` if it was deferred again.
+    outcome: Option<Read>,
+    /// The memory of its answer. It is computed on the lane, because that takes long for large
+    /// answers.
+    weight: usize,
+    /// The offset at which its part ends.
+    end: usize,
+}
+
+/// The result of one job.
+pub(crate) struct Answered {
+    reads: Vec<Done>,
+    /// The view, if a read still needs it.
+    view: Option<SharedView>,
+    fetched: FetchedRecords,
+}
+
+/// The reads of one job.
+struct Running {
+    batch: ReadBatch,
+    now_ms: u64,
+    patience: Duration,
+    /// Stops its scripts, if it has any.
+    killed: Option<Arc<AtomicBool>>,
+}
+
+impl Running {
+    fn kill(&self) -> bool {
+        self.killed.as_ref().inspect(|killed| killed.store(true, Ordering::Relaxed)).is_some()
+    }
+}
+
+/// A long read that waits for its turn.
+struct Queued {
+    batch: ReadBatch,
+    now_ms: u64,
+    view: SharedView,
+}
+
+/// See the module.
+#[derive(Default)]
+pub(crate) struct DeferredReads {
+    /// Reads for the next job, and why the first was deferred.
+    gathered: Option<(Deferral, ReadBatch)>,
+    /// The jobs, by number.
+    running: BTreeMap<u64, Running>,
+    last_number: u64,
+    queued: VecDeque<Queued>,
+    /// The job that is on the lane of long reads.
+    long: Option<u64>,
+    /// How many reads have had to wait for the disk.
+    pub(crate) cold: u64,
+}
+
+impl DeferredReads {
+    /// Takes a read, which has `scripts` or not. [`DeferredReads::start_gathered`] must follow
+    /// before the state changes.
+    pub(super) fn defer(
+        &mut self,
+        on: &Local,
+        PendingRead { waiter, part, now_ms }: PendingRead<'_>,
+        (cause, since): (Deferral, Mono),
+        scripts: Option<ScriptRead>,
+    ) {
+        waiter.leave_for_lane();
+        self.cold += u64::from(cause == Deferral::NotInMemory);
+        if let Some(scripts) = scripts {
+            let batch = ReadBatch::of(waiter, part, since);
+            return self.start(on, Route::Scripts(Box::new(scripts)), batch, now_ms, None);
+        }
+        let (_, batch) = self.gathered.get_or_insert_with(|| (cause, ReadBatch::default()));
+        batch.push(|| since, waiter, |out| out.extend_from_slice(part));
+        if batch.waiters.len() == READS_MAX {
+            self.start_gathered(on, now_ms);
+        }
+    }
+
+    #[inline]
+    pub(super) fn start_gathered(&mut self, on: &Local, now_ms: u64) {
+        if let Some((cause, batch)) = self.gathered.take() {
+            self.start(on, Route::Short(cause), batch, now_ms, None);
+        }
+    }
+
+    /// Starts the next long read whose client has taken its earlier answers, if none is running.
+    pub(crate) fn start_long(&mut self, on: &Local) {
+        let is_ready = |read: &Queued| !read.batch.waiters.iter().any(Waiter::is_behind);
+        while self.long.is_none()
+            && let Some(at) = self.queued.iter().position(is_ready)
+            && let Some(Queued { batch, now_ms, view }) = self.queued.remove(at)
+        {
+            if batch.is_abandoned() {
+                on.free(Box::new(view));
+                continue;
+            }
+            self.start(on, Route::Long, ReadBatch { since: on.now(), ..batch }, now_ms, Some(view));
+            self.long = Some(self.last_number);
+        }
+    }
+
+    /// Starts a job on `view`, or on the present state.
+    fn start(
+        &mut self,
+        on: &Local,
+        mut route: Route,
+        batch: ReadBatch,
+        now_ms: u64,
+        view: Option<SharedView>,
+    ) {
+        let view = view.unwrap_or_else(|| Arc::new(Mutex::new(on.keyspace().freeze())));
+        let mut killed = None;
+        let (lane, budget) = match &mut route {
+            Route::Short(_) => (on.lanes.reader(), Budget::of_a_lane()),
+            Route::Long => (&*on.lanes.long_reads, Budget::of_memory(on.spare_bytes())),
+            Route::Scripts(scripts) => {
+                killed = Some(Arc::clone(scripts.killed.get_or_insert_default()));
+                let bytes = on.spare_bytes().min(OUTPUT_BYTES_MAX as u64);
+                (&*on.lanes.script_reads, Budget::of_memory(bytes))
+            }
+        };
+        // Only a device can be stuck. Other reads are working, however long they take.
+        let is_cold = matches!(route, Route::Short(Deferral::NotInMemory));
+        let patience =
+            on.settings.patience.saturating_mul(if is_cold { 1 } else { PATIENCE_TIMES });
+        self.last_number += 1;
+        let (number, bytes) = (self.last_number, batch.parts.clone());
+        self.running.insert(number, Running { batch, now_ms, patience, killed });
+        on.jobs.run(lane, move || Job::Read(number, answer(view, route, &bytes, now_ms, &budget)));
+    }
+
+    /// On each tick: fails overdue reads, and continues for clients that have taken their answers.
+    pub(super) fn on_tick(&mut self, on: &mut Local) {
+        let now = on.now();
+        let is_late = |_: &u64, job: &mut Running| now.since(job.batch.since) > job.patience;
+        for (_, job) in self.running.extract_if(.., is_late) {
+            job.kill();
+            on.answer_all(job.batch.waiters, &takes_too_long());
+        }
+        // An endless script whose client has gone would block its lane, and keep its view.
+        for job in self.running.values().filter(|job| job.batch.is_abandoned()) {
+            job.kill();
+        }
+        let patience = on.settings.patience.saturating_mul(PATIENCE_TIMES);
+        while let Some(read) = self.queued.pop_front_if(|it| now.since(it.batch.since) > patience) {
+            let reason = "reads of very many elements wait for one another, and this one has \
+                waited for too long";
+            on.free(Box::new(read.view));
+            on.answer_all(read.batch.waiters, &Error::Overloaded { reason: reason.into() });
+        }
+        self.start_long(on);
+    }
+
+    /// Stops all scripts; false if there are none.
+    pub(crate) fn kill_scripts(&self) -> bool {
+        self.running.values().filter(|job| job.kill()).count() > 0
+    }
+
+    /// Takes all reads, when the node stops. The process can't exit while scripts run.
+    pub(super) fn take_all(&mut self) -> impl Iterator<Item = ReadBatch> {
+        self.kill_scripts();
+        let running = std::mem::take(&mut self.running).into_values().map(|job| job.batch);
+        running.chain(self.queued.drain(..).map(|read| read.batch))
+    }
+
+    /// The bytes of all these reads.
+    pub(super) fn bytes(&self) -> usize {
+        let running = self.running.values().map(|job| job.batch.parts.len());
+        running.chain(self.queued.iter().map(|read| read.batch.parts.len())).sum()
+    }
+}
+
+impl Reads {
+    /// The job `number` has ended.
+    pub(crate) fn came_back(&mut self, on: &mut Local, number: u64, answered: Answered) {
+        let Answered { reads, view, fetched } = answered;
+        on.machine.keyspace_mut().admit(fetched);
+        self.deferred.long.take_if(|long| *long == number);
+        // Clients that timed out have their answer already.
+        let Some(Running { batch, now_ms, .. }) = self.deferred.running.remove(&number) else {
+            on.free(Box::new((reads, view)));
+            return self.deferred.start_long(on);
+        };
+        let mut start = 0;
+        for (waiter, Done { outcome, weight, end }) in batch.waiters.into_iter().zip(reads) {
+            let part = batch.parts.get(std::mem::replace(&mut start, end)..end).unwrap_or_default();
+            let mut read = PendingRead { waiter, part, now_ms };
+            match (outcome, &view) {
+                (Some(outcome), _) if let Some(timestamp_ms) = read.waiter.must_wait() => {
+                    on.free(Box::new(outcome));
+                    self.park_read(on, read, timestamp_ms);
+                }
+                (Some(Read::Reply(reply)), _) => {
+                    read.waiter.set_weight(weight);
+                    let answer = match read.waiter.refusal(&reply) {
+                        None => Ok(reply),
+                        Some(refusal) => {
+                            on.free(Box::new(reply));
+                            Err(refusal)
+                        }
+                    };
+                    self.answer_read(on, read, answer);
+                }
+                (Some(outcome), _) => self.finish(on, read, outcome),
+                (None, Some(view)) => {
+                    let batch = ReadBatch::of(read.waiter, part, on.now());
+                    self.deferred.queued.push_back(Queued {
+                        batch,
+                        now_ms,
+                        view: Arc::clone(view),
+                    });
+                }
+                (None, None) => on.answer(read.waiter, Err(takes_too_long())),
+            }
+        }
+        // The last long read must be the only one that has the view.
+        drop(view);
+        self.deferred.start_long(on);
+    }
+}
+
+fn takes_too_long() -> Error {
+    Error::not_applied("this read takes too long; ask for less at a time")
+}
+
+/// On a lane: answers the reads in `bytes`, as far as `budget` allows.
+fn answer(
+    view: SharedView,
+    mut route: Route,
+    bytes: &[u8],
+    now_ms: u64,
+    budget: &Budget,
+) -> Result<Answered, EngineError> {
+    let frozen = view.lock().unwrap_or_else(PoisonError::into_inner);
+    let mut parts = Parts::bare(bytes, Vec::new());
+    let (mut reads, mut returned, few) = (Vec::new(), 0, Budget::of_a_turn());
+    // This node has encoded these bytes itself.
+    while let Ok(Some(part)) = parts.next() {
+        // Short reads need not wait for those that move to another lane.
+        let budget = if returned > RETURNED_BYTES_MAX { &few } else { budget };
+        let read = |db, spec, args: Args<'_>| frozen.read(budget, now_ms, db, spec, args);
+        let outcome = if let Route::Scripts(scripts) = &mut route {
+            let state = ReadState { read: &read, code: frozen.code(), budget, on_loop: None };
+            scripts.run(&mut None, &state, (&part, &parts))
+        } else {
+            outcome_of(&part, budget, |one| read(one.db, one.spec, parts.args(one)))
+        };
+        let (weight, outcome) = match outcome {
+            Err(EngineError::Deferred(_)) => (0, None),
+            Ok(Read::Reply(reply)) => (bytes_of(&reply), Some(Read::Reply(reply))),
+            outcome => (0, Some(outcome?)),
+        };
+        returned += weight;
+        reads.push(Done { outcome, weight, end: parts.position() });
+    }
+    drop(frozen);
+    if matches!(route, Route::Short(_)) && reads.iter().any(|read| read.outcome.is_none()) {
+        return Ok(Answered { reads, view: Some(view), fetched: FetchedRecords::default() });
+    }
+    let last = Arc::into_inner(view).and_then(|view| view.into_inner().ok());
+    Ok(Answered { reads, view: None, fetched: last.map(Frozen::end).unwrap_or_default() })
+}

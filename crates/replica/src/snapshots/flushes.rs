@@ -1,0 +1,100 @@
+//! Flushes, for an engine that makes its state durable by itself.
+
+use super::Replay;
+use std::collections::VecDeque;
+use std::time::Duration;
+
+use quorate_consensus::{Configuration, Index, SnapshotMark};
+use quorate_env::Mono;
+
+use crate::effects::Stop;
+use crate::local::Local;
+use crate::snapshots::disk_share::RETRY;
+
+/// The engine flushes when the log that a start would replay reaches this fraction of
+/// `snapshot_log_bytes`. Flushing earlier makes starts faster, but merging the many small runs
+/// costs much processor time.
+const REPLAYED_SHARE: u64 = 2;
+
+/// A flush for less is not worth its syncs.
+const REPLAYED_BYTES_MIN: u64 = 1024 * 1024;
+
+/// How often the engine looks for space to give back.
+const TIDIED_EVERY: Duration = Duration::from_secs(1);
+
+/// See the module.
+#[derive(Default)]
+pub(crate) struct Flushes {
+    /// The configurations after each change of members, back to the durable index.
+    pub(super) configurations: VecDeque<(Index, Configuration)>,
+    pub(super) durable: Index,
+    /// The applied index at the last request for a flush.
+    checkpoint: Index,
+    /// When a full disk is tried again.
+    retry_at: Mono,
+    /// When the engine was last asked to tidy up.
+    tidied_at: Option<Mono>,
+    pub(super) replay: Replay,
+}
+
+impl Flushes {
+    /// Cuts the log if more of the state has become durable.
+    pub(super) fn engine_worked(&mut self, on: &mut Local) -> Result<(), Stop> {
+        let index = Index(on.keyspace().engine().durable_applied());
+        if index <= self.durable {
+            return Ok(());
+        }
+        self.durable = index;
+        let at = self.configurations.partition_point(|(changed_at, _)| *changed_at <= index);
+        let changed = self.configurations.drain(..at).next_back().map(|(_, it)| it);
+        let Some(group) = on.group() else { return Ok(()) };
+        let configuration = changed.or_else(|| group.snapshot().map(|it| it.configuration.clone()));
+        if let (Some(term), Some(configuration)) = (group.term_at(index), configuration) {
+            on.offer_to_members(&SnapshotMark { index, term, configuration });
+            on.cut_log(index)?;
+            tracing::debug!(index = index.0, "engine flushed");
+        }
+        Ok(())
+    }
+
+    /// On each tick: flushes if the log has grown, offers the present state to a follower that
+    /// needs it, and retries a full disk. `is_busy`: the engine is on a lane.
+    pub(super) fn on_tick(&mut self, on: &mut Local, is_busy: bool) -> Result<(), Stop> {
+        on.cut_what_is_kept(self.durable)?;
+        let (now, full) = (on.now(), on.keyspace().engine().stats().disk_full);
+        let Some(group) = &mut on.group else { return Ok(()) };
+        // Entries that the running flush covers are no reason for another flush.
+        let log_bytes = group.log_bytes_since(self.durable.max(self.checkpoint));
+        let pauses = !is_busy && full && now < self.retry_at;
+        // The follower gets a view, which need not be durable.
+        if group.take_snapshot_wanted()
+            && !pauses
+            && let Some(mark) = on.present_mark()
+        {
+            on.offer_to_members(&mark);
+        }
+        if is_busy || pauses {
+            return Ok(());
+        }
+        let (most, share, applied) = (on.settings.snapshot_log_bytes, &on.disk_share, on.applied());
+        let limit =
+            (most.min(share.log_bytes()) / REPLAYED_SHARE).max(most.min(REPLAYED_BYTES_MIN));
+        // Deleted and overwritten data free their space only after a flush.
+        let is_time = now >= self.retry_at || share.is_sparing();
+        let frees = share.takes_too_much() && is_time && applied > self.checkpoint;
+        if full || log_bytes.max(self.replay.bytes()) > limit || frees {
+            (self.checkpoint, self.replay, self.retry_at) =
+                (applied, Replay::default(), now + RETRY);
+            on.machine.flush_soon();
+            on.start_engine_work();
+        }
+        if self.tidied_at.is_none_or(|at| now.since(at) >= TIDIED_EVERY) {
+            self.tidied_at = Some(now);
+            if let Some(background) = on.machine.background() {
+                background.tidy(on.disk_share.free_bytes());
+            }
+            on.start_engine_work();
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,223 @@
+//! Snapshot files, for an engine that keeps its state only in memory.
+
+use super::Replay;
+use std::time::Duration;
+
+use quorate_consensus::planted::{self, Planted};
+use quorate_consensus::snapshot::{SnapshotError, SnapshotStore};
+use quorate_consensus::{Group, Index, SnapshotMark};
+use quorate_env::Mono;
+
+use super::file::{check, write};
+use super::pace::{Pace, Sizes};
+use crate::effects::Stop;
+use crate::jobs::Job;
+use crate::local::Local;
+use crate::snapshots::disk_share::{RETRY, snapshot_bytes};
+
+/// On a full disk, a snapshot is worth writing if it frees this fraction of its own size.
+const WORTH_PART: u64 = 16;
+
+/// Removing the segments that a cut has left takes a few syncs.
+const CUT_WITHIN: Duration = Duration::from_millis(500);
+
+/// How often a snapshot is written that frees little.
+const FORCED_EVERY: Duration = Duration::from_secs(10);
+
+/// The last attempt to make a snapshot, if it has failed.
+#[derive(Clone, Copy, Debug)]
+struct Failed {
+    at: Mono,
+    state_bytes: u64,
+}
+
+/// See the module.
+pub(crate) struct SnapshotFiles {
+    pub(super) store: SnapshotStore,
+    /// The size of the state that is being written.
+    making: Option<u64>,
+    pace: Pace,
+    failed: Option<Failed>,
+    /// When our own newest file was read again last.
+    checked_at: Option<Mono>,
+    /// Our own file of this index is damaged.
+    damaged: Option<Index>,
+    /// The size of the newest file.
+    pub(crate) bytes: u64,
+    pub(crate) made: u64,
+    pub(super) replay: Replay,
+}
+
+impl SnapshotFiles {
+    /// The newest file in `store` has so many `bytes`.
+    pub(super) fn new(store: SnapshotStore, bytes: u64) -> Self {
+        let (making, pace, failed, checked_at, damaged, made, replay) = Default::default();
+        Self { store, making, pace, failed, checked_at, damaged, bytes, made, replay }
+    }
+
+    /// On each tick: makes a snapshot when the log has grown. `is_refused`: a member has refused
+    /// the last one.
+    pub(super) fn on_tick(&mut self, on: &mut Local, is_refused: bool) -> Result<(), Stop> {
+        let now = on.now();
+        let Some(group) = &mut on.group else { return Ok(()) };
+        let wanted = group.take_snapshot_wanted();
+        let since = group.snapshot().map_or(Index(0), |mark| mark.index);
+        let log_bytes = group.log_bytes_since(since);
+        // While the log is replayed it is always longer than the state, so one snapshot would
+        // follow the other and slow the start down.
+        let is_replayed = on.machine.applied() >= group.committed_at_start();
+        on.cut_what_is_kept(since)?;
+        let stats = on.keyspace().engine().stats();
+        let state_bytes = stats.payload_bytes;
+        let usual_bytes = on.settings.snapshot_log_bytes;
+        // Leave space for entries that are written while a snapshot is made.
+        let has_grown = log_bytes.max(self.replay.bytes()) > usual_bytes.max(state_bytes)
+            || self.pace.is_due(now, Sizes { log_bytes, state_bytes, usual_bytes })
+            || (log_bytes > on.disk_share.log_bytes() / 2 && !on.disk_share.is_short());
+        // A snapshot that does not fit fills the disk while it is tried. (The superuser has
+        // reserved space that is not reported.)
+        let lacks_space = on.disk_share.free.is_some_and(|free| free < snapshot_bytes(&stats));
+        let pause = if lacks_space { 12 * RETRY } else { RETRY };
+        let failed = self.failed;
+        let recently = failed.is_some_and(|failed| now.since(failed.at) < pause);
+        // If the state has shrunk, retry at once: otherwise new writes take the freed space.
+        let may_fit = failed.is_some_and(|failed| state_bytes < failed.state_bytes / 4 * 3);
+        let is_due = wanted
+            || (has_grown && is_replayed)
+            || self.is_due_for_space(on, log_bytes, is_refused);
+        if may_fit || (is_due && !recently) {
+            self.make(on);
+        }
+        self.note_whether_stuck(on);
+        Ok(())
+    }
+
+    /// Freezes the state and writes it to a file, off this thread.
+    pub(crate) fn make(&mut self, on: &mut Local) {
+        let index = on.applied();
+        let Some(group) = &on.group else { return };
+        let index = if planted::is(Planted::SnapshotWithoutIndex) {
+            let oldest = group.snapshot().map_or(Index(0), |mark| mark.index).next();
+            index.min(oldest.max(Index(index.0.saturating_sub(2))))
+        } else {
+            index
+        };
+        let damaged = self.damaged;
+        let newer =
+            group.snapshot().is_none_or(|mark| mark.index < index || damaged == Some(mark.index));
+        let Some(term) = group.term_at(index).filter(|_| newer && self.making.is_none()) else {
+            return;
+        };
+        self.making = Some(on.keyspace().engine().stats().payload_bytes);
+        self.replay = Replay::default();
+        self.pace.begin(on.now());
+        let mark = SnapshotMark { index, term, configuration: on.machine.configuration().clone() };
+        if planted::is(Planted::LogCutTooEarly)
+            && let Some(group) = &mut on.group
+        {
+            group.compact(index).map_err(|error| tracing::error!(%error)).unwrap_or_default();
+        }
+        let view = on.keyspace().view();
+        let store = self.store.clone();
+        on.jobs.run(&*on.lanes.snapshot_make, move || {
+            let result = write(&store, &mark, &*view);
+            Job::Made(mark, result)
+        });
+    }
+
+    pub(crate) fn written(
+        &mut self,
+        on: &mut Local,
+        mark: &SnapshotMark,
+        result: Result<u64, SnapshotError>,
+    ) -> Result<(), Stop> {
+        let state_bytes = self.making.take().unwrap_or_default();
+        self.pace.end(on.now());
+        let bytes = match result {
+            Ok(bytes) => bytes,
+            Err(error) => {
+                // Nothing is lost: the log stays as it is until a snapshot succeeds.
+                tracing::warn!(%error, "snapshot could not be made");
+                self.failed = Some(Failed { at: on.now(), state_bytes });
+                return Ok(());
+            }
+        };
+        (self.bytes, self.failed) = (bytes, None);
+        self.made += 1;
+        self.damaged.take_if(|damaged| *damaged <= mark.index);
+        // One that was installed meanwhile may be newer.
+        if on.offer_to_members(mark) {
+            on.cut_log(mark.index)?;
+        }
+        tracing::info!(index = mark.index.0, bytes, "snapshot made");
+        Ok(())
+    }
+
+    /// Checks our snapshot file on a lane, after a member has refused it or we could not read it.
+    /// Checks are limited in rate, because a member with a full disk refuses every snapshot.
+    pub(crate) fn check(&mut self, on: &Local) {
+        let now = on.now();
+        let Some(index) = on.group().and_then(Group::snapshot).map(|mark| mark.index) else {
+            return;
+        };
+        if self.checked_at.is_some_and(|at| now.since(at) < RETRY) {
+            return;
+        }
+        self.checked_at = Some(now);
+        let store = self.store.clone();
+        let check = move || Job::Checked(index, check(&store, index));
+        on.jobs.run(&*on.lanes.old_entries, check);
+    }
+
+    /// Our file was checked. If it is damaged, a new one is made from the state in memory.
+    pub(crate) fn checked(
+        &mut self,
+        on: &mut Local,
+        index: Index,
+        checked: Result<(), SnapshotError>,
+    ) {
+        if let Err(error) = checked {
+            tracing::error!(%error, "this node's own snapshot can't be sent any more; making \
+                another one");
+            self.damaged = Some(index);
+            self.make(on);
+        }
+    }
+
+    /// True when the log, or a transfer, can't continue without the space that a snapshot would
+    /// free.
+    fn is_due_for_space(&self, on: &mut Local, log_bytes: u64, is_refused: bool) -> bool {
+        let now = on.now();
+        let next = snapshot_bytes(&on.keyspace().engine().stats());
+        let shrunk = self.bytes.saturating_sub(next);
+        let is_worth_it = log_bytes + shrunk > next / WORTH_PART;
+        // The leader's snapshot may fit once the member's log is cut, or once it is made anew
+        // without the data that were deleted.
+        let helps_transfer =
+            on.disk_share.has_refused_snapshot(now) || (is_refused && shrunk > next / WORTH_PART);
+        let (log, disk_share) = (on.log.borrow(), &mut on.disk_share);
+        if is_worth_it {
+            return log.is_disk_full()
+                || log.is_limited()
+                || disk_share.is_short()
+                || helps_transfer;
+        }
+        // Entries that the leader has appended are waiting, and block all later ones.
+        let waits = disk_share.uncut_since.is_some_and(|since| now.since(since) >= CUT_WITHIN);
+        let due = waits && disk_share.forced_at.is_none_or(|at| now.since(at) >= FORCED_EVERY);
+        if due {
+            disk_share.forced_at = Some(now);
+        }
+        due
+    }
+
+    /// On each tick, after deciding whether to make a snapshot.
+    fn note_whether_stuck(&self, on: &mut Local) {
+        let (now, disk_share) = (on.now(), &mut on.disk_share);
+        let is_uncut = self.making.is_none() && on.log.borrow().is_limited();
+        disk_share.uncut_since = is_uncut.then(|| disk_share.uncut_since.unwrap_or(now));
+        // A log that was just cut will have space in a moment, so writes wait.
+        disk_share.is_stuck =
+            disk_share.uncut_since.is_some_and(|since| now.since(since) >= CUT_WITHIN);
+    }
+}

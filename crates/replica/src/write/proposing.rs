@@ -1,0 +1,237 @@
+//! When the leader makes its next entry, and of what: the waiting writes, attempts for blocked
+//! clients, housekeeping, and the keys to evict.
+
+use crate::write::writes::answer_lost;
+use std::task::Context;
+
+use quorate_api::Error;
+use quorate_consensus::ProposeError;
+
+use crate::apply::machine::Owner;
+use crate::effects::Stop;
+use crate::entry;
+use crate::frames::Refusal;
+use crate::local::Local;
+use crate::replica::Replica;
+use crate::scripts::Outcome;
+use crate::scripts::trial::Made;
+use crate::write::batch::{Batch, Lost, Proposed, Taken};
+use crate::write::writes::{FULL, refuse};
+
+impl Replica {
+    /// Proposes or forwards the waiting writes, if possible.
+    pub fn send_writes(&mut self, cx: &mut Context<'_>) -> Result<bool, Stop> {
+        if !self.staging.is_idle() {
+            self.staging.advance(&mut self.local, &mut self.writes, cx);
+        }
+        if self.is_elected() {
+            return self.propose(cx);
+        }
+        Ok(self.writes.has_open() && self.writes.forward(&mut self.local, cx))
+    }
+
+    fn propose(&mut self, cx: &mut Context<'_>) -> Result<bool, Stop> {
+        if self.keyspace().eviction_policy().evicts()
+            && let Some(has_proposed) = self.evict_for_batch()
+        {
+            return Ok(has_proposed);
+        }
+        let wanted = self.is_timestamp_wanted();
+        let has_attempts = self.is_leading() && self.tickets.queue.is_ready(self.local.keyspace());
+        let has_writes = has_attempts || self.writes.has_any();
+        // A round of its own would only delay the clients that were just answered and will write
+        // again.
+        let cleans = self.cleanup.is_wanted(&*self.local.env.clock)
+            && (has_writes || !self.writes.group_commit.expects_anybody(&*self.local.env.clock));
+        if !(has_writes || cleans || wanted) || !self.is_leading() {
+            return Ok(false);
+        }
+        // Before any wait: while an entry waits for space, the others hear at once that there is
+        // none.
+        if self.takes_no_entries() {
+            return Ok(self.writes.refuse_full(&mut self.local));
+        }
+        if self.writes.refuse_growth(&mut self.local) {
+            return Ok(true);
+        }
+        // A read that waits for a timestamp goes on.
+        if self.local.disk_share.is_sparing() && has_writes && !wanted {
+            return Ok(false);
+        }
+        let Some(group) = &self.local.group else { return Ok(false) };
+        // A trial must run on the state that its entry will find, so all earlier entries must be
+        // applied. Attempts for blocked clients go first.
+        let is_applied = group.last().0 == self.applied();
+        let has_trial = if has_attempts {
+            self.tickets.queue.needs_trial
+        } else {
+            self.writes.needs_trial || self.writes.next_has_scripts()
+        };
+        let waits = self.scripts.is_trying() || (has_trial && !is_applied);
+        // Only one entry is written to the local disk at a time. Later writes become the next one.
+        if waits
+            || group.is_writing()
+            || (has_writes && !has_attempts && !wanted && self.writes.gathers_on(&self.local, cx))
+        {
+            return Ok(false);
+        }
+        let Some(group) = &mut self.local.group else { return Ok(false) };
+        match group.accepts(self.writes.next_bytes()) {
+            Ok(()) => {}
+            Err(ProposeError::Full) => return Ok(self.writes.refuse_full(&mut self.local)),
+            Err(ProposeError::Busy | ProposeError::NotLeader | ProposeError::TooLarge) => {
+                return Ok(false);
+            }
+        }
+        self.propose_next(is_applied, cleans)
+    }
+
+    /// Makes the next entry, or its trial. False if that has to wait.
+    fn propose_next(&mut self, is_applied: bool, cleans: bool) -> Result<bool, Stop> {
+        // The log may have found just now that its disk is short. A trial would answer with `OOM`.
+        if self.writes.refuse_growth(&mut self.local) {
+            return Ok(true);
+        }
+        let (on, writes) = (&self.local, &self.writes);
+        let space = self.limit.free_space(on, writes, self.eviction.admits_at.is_some());
+        let attempts = self.tickets.queue.take_ready();
+        let mut bounds = space.bounds_of_next(on, writes, &attempts);
+        let mut has_trial = bounds.is_none() || self.writes.next_has_scripts();
+        // Blocked clients don't wait for the trial of others' writes.
+        let goes_alone = has_trial && !attempts.is_empty();
+        if goes_alone {
+            bounds = space.bounds_of_attempts(on, writes, &attempts);
+            has_trial = bounds.is_none();
+        }
+        let waits = has_trial && (!is_applied || self.is_turn_spent());
+        self.tickets.queue.needs_trial = waits && goes_alone;
+        self.writes.needs_trial = waits && !goes_alone && bounds.is_none();
+        if waits {
+            self.tickets.queue.give_back(&attempts);
+            return Ok(false);
+        }
+        self.eviction.note_entry();
+        let batches = if goes_alone { None } else { self.writes.take_next() };
+        let taken = batches.unwrap_or_default().behind(attempts);
+        let mut entry = taken.encode();
+        self.seal(&mut entry);
+        if has_trial {
+            let tried = self.scripts.try_entry(&mut self.local, taken, entry, (space, bounds));
+            return tried.map_or(Ok(true), |outcome| self.end_trial(outcome));
+        }
+        let made = Made { entry, bounds: bounds.unwrap_or_default(), ..Made::default() };
+        self.propose_taken(taken, made, cleans);
+        Ok(true)
+    }
+
+    /// Proposes what a trial has made, or puts its batches back; false in that case. The entry may
+    /// be larger than what was tried: if the log has no space for it yet, it is tried again later.
+    pub(crate) fn end_trial(&mut self, Outcome { mut taken, made }: Outcome) -> Result<bool, Stop> {
+        let is_accepted = |made: &Made| {
+            self.tickets.queue.still_wants(&taken.attempts)
+                && self.group().is_some_and(|group| group.accepts(made.entry.len()).is_ok())
+        };
+        let made = match made {
+            Ok(Some(made)) if is_accepted(&made) => made,
+            made => {
+                self.give_back(taken);
+                return made.map(|_| false).map_err(|error| Stop(error.to_string()));
+            }
+        };
+        if let Some(cut) = made.cut {
+            let rest = taken.split_off(cut);
+            self.tickets.queue.give_back(&rest.attempts);
+            self.writes.give_back_rest(rest);
+        }
+        self.propose_taken(taken, made, false);
+        Ok(true)
+    }
+
+    /// This node has lost its lead, or stops.
+    pub(crate) fn give_up_trial(&mut self) {
+        if let Some(taken) = self.scripts.give_up() {
+            self.give_back(taken);
+        }
+    }
+
+    /// Puts back what was certainly not proposed.
+    fn give_back(&mut self, taken: Taken) {
+        self.tickets.queue.give_back(&taken.attempts);
+        self.writes.give_back(taken);
+    }
+
+    /// Unless the policy is `noeviction`, this comes before each entry. `None`: the entry may be
+    /// made. Otherwise its writes have to wait, and the result tells whether another entry was
+    /// proposed.
+    fn evict_for_batch(&mut self) -> Option<bool> {
+        let (on, is_busy) = (&self.local, self.apply_queue.is_busy());
+        let holds = self.eviction.holds_writes(on, &self.writes, &mut self.cleanup, is_busy)?;
+        let cleans = self.cleanup.is_wanted(&*on.env.clock);
+        // Garbage and reads must not wait behind the writes.
+        if !(self.eviction.has_victims() || (holds && (cleans || on.is_timestamp_wanted()))) {
+            return holds.then_some(false);
+        }
+        let group = self.local.group.as_mut()?;
+        match group.accepts(0) {
+            Err(ProposeError::Full) => None,
+            // A trial is made for the next index.
+            Ok(()) if !group.is_writing() && !self.scripts.is_trying() => {
+                let next = group.last().0.next();
+                let mut entry = self.eviction.entry_of_victims(&self.local, next);
+                self.seal(&mut entry);
+                self.propose_taken(Taken::default(), Made { entry, ..Made::default() }, cleans);
+                Some(true)
+            }
+            _ => Some(false),
+        }
+    }
+
+    /// Gives an entry its timestamp and its seed.
+    fn seal(&mut self, entry: &mut [u8]) {
+        let Local { timestamp, timestamp_wanted_ms, env, .. } = &mut self.local;
+        let timestamp_ms = timestamp.now_ms(&*env.clock).max(std::mem::take(timestamp_wanted_ms));
+        entry::seal(entry, timestamp_ms, env.rng.next_u64());
+    }
+
+    /// Proposes the sealed entry that was `made` of what was taken.
+    fn propose_taken(&mut self, taken: Taken, made: Made, cleans: bool) {
+        assert!(!self.scripts.is_trying(), "an entry would change what the trial has read");
+        let Made { entry: mut bytes, messages, bounds, .. } = made;
+        let Taken { attempts, batch: Batch { parts, waiters, placed, .. }, inbound } = taken;
+        let Self { local: on, writes, cleanup, .. } = self;
+        let Some(next) = on.group().map(|group| group.last().0.next()) else { return };
+        let since = on.now();
+        if cleanup.go_with(bytes.len()) || cleans {
+            let round = cleanup.begin(next, since, on.keyspace().records_put());
+            entry::put_housekeep(&mut bytes, round.expire_max, round.clear_max);
+        }
+        writes.recycle(parts);
+        let answers = waiters.len() + inbound.iter().map(|one| one.answers).sum::<usize>();
+        if answers > 0 {
+            writes.group_commit.start_over();
+        }
+        let ours = placed.clone().map(|placed| (Owner::Proposer, placed));
+        self.apply_queue.fetch_early(on, next, &bytes, ours.as_slice());
+        let Some(group) = &mut on.group else { return };
+        match group.propose(bytes) {
+            Ok((index, term)) => {
+                let proposed =
+                    Proposed { index, term, waiters, placed, answers, messages, bounds, since };
+                writes.proposed.push_back(proposed);
+            }
+            Err(error) => {
+                cleanup.forget();
+                self.tickets.queue.give_back(&attempts);
+                let (reason, why) = match error {
+                    ProposeError::Full => (FULL.into(), Refusal::Full),
+                    ProposeError::TooLarge => (error.to_string(), Refusal::TooLarge),
+                    ProposeError::Busy | ProposeError::NotLeader => {
+                        (error.to_string(), Refusal::Busy)
+                    }
+                };
+                answer_lost(on, [Lost { waiters, placed }], &Error::not_applied(reason));
+                refuse(on, inbound, why);
+            }
+        }
+    }
+}
