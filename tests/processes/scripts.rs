@@ -117,3 +117,13 @@ fn commands_on_keys_answer_as_redis_does_on_leader_and_follower() {
         }
     }
 }
+
+/// Revisions never start again, so this script needs a fresh cluster.
+#[test]
+fn commands_on_versioned_keys_answer_as_etcd_does_through_a_follower() {
+    let script = include_str!("scripts/versioned.resp");
+    for engine in ENGINES {
+        let cluster = Cluster::with_flags(3, engine);
+        assert_eq!(play(cluster.addr(cluster.followers()[0]), script), script, "{engine:?}");
+    }
+}

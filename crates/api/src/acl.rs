@@ -10,6 +10,7 @@ mod proof;
 mod selector;
 mod user;
 mod users;
+mod versioned;
 
 pub(crate) use denied::full_name;
 pub use denied::{Denied, IN_SCRIPT};

@@ -9,6 +9,8 @@ use std::sync::Arc;
 use bytes::Bytes;
 
 use crate::acl::{Denied, full_name};
+use crate::command::Family;
+use crate::versioned::Footprint;
 use crate::{Answer, Args, CommandId, Error, Reply, Spec};
 
 /// A record names this many targets, and counts the others.
@@ -144,6 +146,12 @@ impl Record {
             CommandId::FunctionFlush => "function|flush".to_owned(),
             _ => full_name(spec, args),
         };
+        if spec.family == Family::Versioned {
+            let ranges = Footprint::of(spec.id, args).ranges;
+            let keys = ranges.iter().filter(|it| it.writes).map(|it| &*it.range.key);
+            let action = String::from_utf8_lossy(args.at(0)).to_ascii_lowercase();
+            return Self::new(Subject::Write, action).on(keys);
+        }
         let keys = spec.key_positions(args).map(|at| args.at(at));
         Self { db: Some(db), ..Self::new(Subject::Write, action) }.on(keys)
     }

@@ -66,6 +66,11 @@ pub struct Export {
     pub is_functions_only: bool,
 }
 
+impl Export {
+    /// The auxiliary field that says how many versioned keys the file lacks, if any.
+    pub const LEFT_OUT: &str = "quorate-versioned-keys-left-out";
+}
+
 /// The answer of a member that can't make backups.
 pub(crate) fn none(_: Consistency) -> Backing {
     Box::pin(std::future::ready(Err(Error::not_applied("this member makes no backups"))))

@@ -8,6 +8,7 @@
 mod check;
 mod client;
 pub mod election;
+mod footprint;
 mod key_range;
 pub mod lock;
 pub mod parse;
@@ -20,6 +21,7 @@ mod tests;
 pub mod watch;
 
 pub use client::{Client, Failure, Notices};
+pub use footprint::{Footprint, UsedRange};
 pub use key_range::KeyRange;
 pub use refusal::Refusal;
 pub use request::{

@@ -2,7 +2,7 @@
 
 use std::io::{self, BufReader, Read, Write};
 
-use quorate_api::backup::Target;
+use quorate_api::backup::{Export, Target};
 use quorate_env::mux::Protocol;
 use quorate_rdb::{Cause, Item, Reader};
 use quorate_resp::Value;
@@ -25,6 +25,8 @@ struct Contents {
     keys: u64,
     libraries: u64,
     bytes: u64,
+    /// How many versioned keys it lacks.
+    left_out: Option<u64>,
 }
 
 /// `quorate export`.
@@ -53,14 +55,16 @@ pub(crate) fn run(flags: Layer, out: &mut dyn Write) -> Result<(), Failure> {
         }
         Err(Failure::other(failures.join("; ")))
     })?;
-    let Some(Contents { version, keys, libraries, bytes }) = written else { return Ok(()) };
+    let Some(Contents { version, keys, libraries, bytes, left_out }) = written else {
+        return Ok(());
+    };
     let loads_in = match version.as_str() {
         "REDIS0010" if target == Target::Redis7 => "Redis 7",
         "REDIS0010" => "Redis since 7.0, and Valkey",
         "REDIS0012" => "Redis since 7.4; for Valkey, export again with --for valkey",
         _ => "Valkey since 9",
     };
-    let facts = [
+    let mut facts = vec![
         ("file", name.into()),
         ("keys", keys.into()),
         ("libraries", libraries.into()),
@@ -68,6 +72,7 @@ pub(crate) fn run(flags: Layer, out: &mut dyn Write) -> Result<(), Failure> {
         ("version", version.into()),
         ("loads_in", loads_in.into()),
     ];
+    facts.extend(left_out.map(|keys| ("left_out", format!("{keys} versioned keys").into())));
     output::show(&facts, output == Output::Json, out)
 }
 
@@ -125,6 +130,11 @@ fn read(input: &mut Passing<'_>) -> Result<Contents, quorate_rdb::Error> {
     while let Some(item) = reader.next_item()? {
         contents.keys += u64::from(matches!(item, Item::Key(_)));
         contents.libraries += u64::from(matches!(item, Item::Library(_)));
+        if let Item::Aux { name, value } = item
+            && name == Export::LEFT_OUT.as_bytes()
+        {
+            contents.left_out = String::from_utf8_lossy(&value).parse().ok();
+        }
     }
     Ok(Contents { bytes: reader.offset(), ..contents })
 }

@@ -57,6 +57,10 @@ impl From<Deferral> for EngineError {
 /// Receives records in order; `Break` ends the visit.
 pub type Visitor<'a> = &'a mut dyn FnMut(&[u8], &Found<'_>) -> ControlFlow<()>;
 
+/// Is told of each step of a count, which is about as much work as visiting a record. An error ends
+/// the count.
+pub type Step<'a> = &'a mut dyn FnMut() -> Result<(), EngineError>;
+
 /// A value that was found: borrowed from an engine that has it in memory, or owned when it had to
 /// be read.
 ///
@@ -234,6 +238,15 @@ pub trait Reader {
         Ok(found)
     }
 
+    /// How many records there are with `from <= key < to` (`to` empty: to the end). An engine may
+    /// count many in one step, and need not read their values.
+    ///
+    /// # Errors
+    /// As [`Reader::visit`], and those of `step`.
+    fn count(&self, from: &[u8], to: &[u8], step: Step<'_>) -> Result<u64, EngineError> {
+        count_visited(step, |visitor| self.visit(from, to, visitor))
+    }
+
     /// The first record at or after `from` and before `to` (`to` empty: to the end).
     ///
     /// # Errors
@@ -254,6 +267,19 @@ pub trait Reader {
         })?;
         Ok(found)
     }
+}
+
+/// Counts what `visit` shows, a record in each step.
+pub(crate) fn count_visited(
+    step: Step<'_>,
+    visit: impl FnOnce(Visitor<'_>) -> Result<(), EngineError>,
+) -> Result<u64, EngineError> {
+    let (mut count, mut stepped) = (0, Ok(()));
+    visit(&mut |_, _| {
+        (count, stepped) = (count + 1, step());
+        if stepped.is_ok() { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
+    })?;
+    stepped.map(|()| count)
 }
 
 /// A frozen state at one applied index. It may be sent to another thread and may live long.
@@ -509,6 +535,10 @@ impl<E: Reader + ?Sized> Reader for Box<E> {
         before: usize,
     ) -> Result<Option<(Vec<u8>, Bytes)>, EngineError> {
         (**self).nth(from, to, before)
+    }
+
+    fn count(&self, from: &[u8], to: &[u8], step: Step<'_>) -> Result<u64, EngineError> {
+        (**self).count(from, to, step)
     }
 }
 

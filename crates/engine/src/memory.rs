@@ -46,7 +46,7 @@ pub(crate) use self::tombstone::is_gone;
 use self::tree::Tree;
 use self::undo::UndoLog;
 use self::value::NewValue;
-use crate::engine::{Engine, EngineError, EngineStats, Found, Reader, View, Visitor};
+use crate::engine::{Engine, EngineError, EngineStats, Found, Reader, Step, View, Visitor};
 use crate::patch::Patch;
 use crate::read_only::ReadOnlyCopy;
 
@@ -169,6 +169,10 @@ impl Reader for MemoryEngine {
         before: usize,
     ) -> Result<Option<(Vec<u8>, Bytes)>, EngineError> {
         Ok(self.tree.nth(from, to, before))
+    }
+
+    fn count(&self, from: &[u8], to: &[u8], step: Step<'_>) -> Result<u64, EngineError> {
+        self.tree.count(from, to, step)
     }
 }
 
@@ -319,6 +323,10 @@ impl Reader for MemoryView {
             visit::back(root, from, (!to.is_empty()).then(|| tree::start(root, to)), visitor);
         }
         Ok(())
+    }
+
+    fn count(&self, from: &[u8], to: &[u8], step: Step<'_>) -> Result<u64, EngineError> {
+        self.root.as_ref().map_or(Ok(0), |root| tree::count(root, from, to, step))
     }
 }
 

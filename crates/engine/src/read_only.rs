@@ -3,7 +3,7 @@
 use bytes::Bytes;
 
 use crate::background::Background;
-use crate::engine::{Engine, EngineError, EngineStats, Found, Reader, View, Visitor};
+use crate::engine::{Engine, EngineError, EngineStats, Found, Reader, Step, View, Visitor};
 use crate::work::Fetched;
 
 /// What differs between the twins of the engines. The methods are those of [`Engine`].
@@ -67,6 +67,10 @@ impl<S: CopyState> Reader for ReadOnlyCopy<S> {
 
     fn visit_back(&self, from: &[u8], to: &[u8], visitor: Visitor<'_>) -> Result<(), EngineError> {
         self.state.visit_back(from, to, visitor)
+    }
+
+    fn count(&self, from: &[u8], to: &[u8], step: Step<'_>) -> Result<u64, EngineError> {
+        self.state.count(from, to, step)
     }
 }
 

@@ -44,6 +44,7 @@ pub fn blocked_on(spec: &Spec, args: Args<'_>) -> Option<BlockedOn> {
     let kind = match spec.family {
         Family::List => AwaitedKind::Elements,
         Family::SortedSet => AwaitedKind::Members,
+        Family::Versioned => return None,
         _ => return stream::awaits(spec, args),
     };
     let last = args.len() - 1;

@@ -14,7 +14,7 @@ use std::ops::ControlFlow;
 
 use quorate_api::limits::OUTPUT_BYTES_MAX;
 use quorate_api::{ErrorCode, Reply};
-use quorate_engine::engine::Visitor;
+use quorate_engine::engine::{Step, Visitor};
 use quorate_engine::{Deferral, EngineError, Found, Reader};
 
 use crate::copies::{Copies, ELEMENT_BYTES};
@@ -242,6 +242,10 @@ impl Reader for Budgeted<'_> {
 
     fn visit_back(&self, from: &[u8], to: &[u8], visitor: Visitor<'_>) -> Result<(), EngineError> {
         self.visit_with(visitor, |visitor| self.reader.visit_back(from, to, visitor))
+    }
+
+    fn count(&self, from: &[u8], to: &[u8], step: Step<'_>) -> Result<u64, EngineError> {
+        self.reader.count(from, to, &mut || self.spend(1).and_then(|()| step()))
     }
 }
 

@@ -9,7 +9,7 @@ use crate::stop::Outcome;
 use crate::types::{bitmap, hash, hyperloglog, list, set, sorted_set, stream, string};
 use crate::{
     backups, blocking, events, eviction, functions, generic, import, kv, scripts, staging, tables,
-    users,
+    users, versioned,
 };
 
 /// Carries out a write.
@@ -76,6 +76,7 @@ pub(crate) fn write(on: &mut Applying<'_>, id: Id, args: Args<'_>) -> Outcome {
             Family::SortedSet => sorted_set::write(on, id, args),
             Family::Geo => sorted_set::geo::write(on, id, args),
             Family::Stream => stream::write(on, id, args),
+            Family::Versioned => versioned::write(on, id, args),
             _ => None,
         }
         .unwrap_or_else(|| Ok(no_such(on.name))),
@@ -121,6 +122,7 @@ pub(crate) fn read(on: &Reading<'_>, id: Id, args: Args<'_>) -> Outcome {
             Family::SortedSet => sorted_set::read(on, id, args),
             Family::Geo => sorted_set::geo::read(on, id, args),
             Family::Stream => stream::read(on, id, args),
+            Family::Versioned => versioned::read(on, id, args),
             _ => None,
         }
         .unwrap_or_else(|| Ok(no_such(on.name))),

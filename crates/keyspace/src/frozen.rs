@@ -2,6 +2,7 @@
 
 use std::cell::Cell;
 use std::ops::ControlFlow;
+use std::sync::Arc;
 
 use quorate_api::{Args, Spec};
 use quorate_engine::{EngineError, Fetched, Reader, View};
@@ -17,6 +18,7 @@ use crate::meter::Meter;
 use crate::reading::{Met, Reading};
 use crate::revision::revision_after;
 use crate::space;
+use crate::versioned::Counts;
 
 /// A state that is read between entries.
 pub(crate) struct StateRead<'a> {
@@ -26,6 +28,7 @@ pub(crate) struct StateRead<'a> {
     pub(crate) copies: &'a Copies,
     pub(crate) databases: &'a Databases,
     pub(crate) usage: Option<&'a Usage>,
+    pub(crate) counts: &'a Counts,
     pub(crate) timestamp_ms: u64,
     pub(crate) applied: u64,
     /// Makes several RANDOMKEY commands in the same millisecond return different keys.
@@ -81,6 +84,7 @@ impl StateRead<'_> {
             name,
             is_replicated: false,
             usage: self.usage,
+            counts: Some(self.counts),
             met: Met::default(),
         })
     }
@@ -94,6 +98,7 @@ pub struct Frozen {
     timestamp_ms: u64,
     draws: Cell<u64>,
     copies: Copies,
+    counts: Arc<Counts>,
     hits: Cell<u64>,
     misses: Cell<u64>,
 }
@@ -124,6 +129,7 @@ impl Frozen {
         view: Box<dyn View>,
         databases: Databases,
         eviction: Eviction,
+        counts: Arc<Counts>,
         timestamp_ms: u64,
         draw: u64,
     ) -> Self {
@@ -136,6 +142,7 @@ impl Frozen {
             timestamp_ms,
             draws,
             copies,
+            counts,
             hits: zero(),
             misses: zero(),
         }
@@ -190,6 +197,7 @@ impl Frozen {
             copies: &self.copies,
             databases: &self.databases,
             usage: self.eviction.usage.as_deref(),
+            counts: &self.counts,
             timestamp_ms: self.timestamp_ms,
             applied: self.view.applied(),
             draw,

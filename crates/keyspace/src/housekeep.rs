@@ -12,7 +12,7 @@ use crate::record::Brief;
 use crate::space::KeyBuf;
 use crate::store::{Store, first_keys};
 use crate::types::hash::expiry;
-use crate::{once, slot, space, staging, system, watch};
+use crate::{once, slot, space, staging, system, versioned, watch};
 
 /// The most idempotency records that one entry removes.
 const ONCE_EVICTED_MAX: usize = 1024;
@@ -28,7 +28,7 @@ pub struct Housekept {
     /// Expired keys and fields of hashes that were removed, and entries of the expiry index without
     /// a key.
     pub expired: usize,
-    /// Records of flushed databases and deleted collections that were removed.
+    /// Records of flushed databases, deleted collections and compacted history that were removed.
     pub cleared: usize,
     /// Idempotency records that were removed.
     pub forgotten: usize,
@@ -212,6 +212,7 @@ pub(crate) fn run(
     let fields = expiry::remove_due(store, clock_ms, revision, expire_max.saturating_sub(expired))?;
     staging::drop_forsaken(store, now_ms)?;
     let cleared = clear(store, clear_max)?;
+    let cleared = cleared + versioned::clean(store, clear_max.saturating_sub(cleared))?;
     let forgotten = once::evict(store, now_ms, ONCE_EVICTED_MAX)?;
     sweep(store, now_ms, revision)?;
     Ok(Housekept { expired: expired + fields, cleared, forgotten, more: due(store, now_ms)? })
@@ -247,6 +248,7 @@ pub(crate) fn due(store: &Store, now_ms: u64) -> Result<bool, EngineError> {
     let memory = store.housekeeping.get();
     let floor_due = now_ms.saturating_sub(memory.checkpoint_ms) >= TOMBSTONE_WINDOW_MS;
     Ok(store.garbage
+        || store.versioned.is_cleaning()
         || memory.sweep.is_some()
         || expiry_due(store, store.databases.get().expiry_clock(now_ms))?
         || once::due(store, now_ms)?

@@ -33,6 +33,7 @@ use crate::housekeep::{self, Housekept};
 use crate::revision::{Moment, revision, revision_after};
 use crate::stop::settle;
 use crate::store::Store;
+use crate::versioned::Counts;
 use crate::watch::{self, WatchRef};
 use crate::{chance, commands, once, system};
 
@@ -56,6 +57,7 @@ pub struct Keyspace {
     pub(crate) store: Store,
     open: Option<Open>,
     copies: Copies,
+    counts: Arc<Counts>,
     hits: Cell<u64>,
     misses: Cell<u64>,
     /// Makes each RANDOMKEY of the same millisecond another one.
@@ -80,6 +82,7 @@ impl Keyspace {
             store,
             open: None,
             copies: Copies::default(),
+            counts: Arc::default(),
             hits: zero(),
             misses: zero(),
             draws: zero(),
@@ -432,6 +435,7 @@ impl Keyspace {
         let engine = self.engine().read_only_copy()?;
         let mut copy = Self::of(self.store.over(engine));
         copy.take_counts(self);
+        copy.counts = Arc::clone(&self.counts);
         // It is asked for them while it stands here, also by those who tell older events.
         copy.store.set_key_events(self.key_events());
         Some(copy)

@@ -44,6 +44,7 @@ mod rdb_file;
 mod read_set;
 mod reading;
 mod record;
+mod repeated;
 pub mod reply_codec;
 pub mod reply_size;
 mod revision;
@@ -60,6 +61,7 @@ mod tables;
 mod testing;
 mod types;
 mod users;
+mod versioned;
 mod watch;
 
 pub use blocking::{AwaitedKind, BlockedOn, awaited_keys, blocked_on};
@@ -83,9 +85,10 @@ pub use read_set::{
     Access, depends_only_on_its_keys, leaves_keys_known, reads_elements, reads_only_named_keys,
     remakes_value, written_keys,
 };
+pub use repeated::RepeatedRead;
 pub use revision::Moment;
 pub use slot::{SLOTS, slot};
 pub use staging::plan::{Plan, Planned};
 pub use system::CLUSTER_FORMAT;
-pub use types::stream::repeated::RepeatedRead;
+pub use versioned::{VERSIONED_KEYS, VersionedFigures};
 pub use watch::WatchRef;

@@ -87,6 +87,7 @@ impl Keyspace {
             }
             _ if spec.is_read() && is_known && self.is_quick(db, spec, args) => 0,
             _ if spec.is_read() => REPLIES_BYTES_MAX,
+            _ if spec.family == Family::Versioned => self.versioned_bound(spec.id, args),
             _ if spec.flags.has(Flags::COPIES) => self.copied(db, spec, args, sizes),
             Cost::ByValues => self.extension(db, spec, args, sizes),
             _ if !spec.flags.has(Flags::RETURNS_VALUES) && self.engine().background().is_none() => {
@@ -114,6 +115,9 @@ impl Keyspace {
     pub fn load_bound(&self, db: u8, spec: &Spec, args: Args<'_>, sizes: Sizes) -> u64 {
         if spec.cost() == Cost::ByArguments || spec.is_read() {
             return 0;
+        }
+        if spec.family == Family::Versioned {
+            return self.versioned_load_bound(spec.id, args);
         }
         let moves = spec.family == Family::List && spec.cost() == Cost::ByElements;
         let elements = if spec.flags.has(Flags::RETURNS_VALUES) || moves {

@@ -29,6 +29,8 @@ pub struct RdbFile {
     timestamp_ms: u64,
     /// What has a deadline up to this time is left out.
     expired_ms: u64,
+    /// How many versioned keys are left out, because the format has no form for them.
+    left_out: u64,
     stage: Stage,
     /// The database of `keys`, and the record with which its next batch begins, if there is one.
     db: u8,
@@ -84,6 +86,7 @@ impl Keyspace {
             databases: self.store.databases.get().clone(),
             timestamp_ms: self.timestamp_ms(),
             expired_ms: self.store.databases.get().expiry_clock(self.timestamp_ms()),
+            left_out: if is_functions_only { 0 } else { self.versioned().keys },
             stage: Stage::Head(target),
             db: if is_functions_only { DATABASES } else { 0 },
             from: (!is_functions_only).then(Vec::new),
@@ -135,6 +138,9 @@ impl RdbFile {
             target == Target::Any && self.db < DATABASES && self.has_fields_that_expire()?;
         let mut writer = Writer::new(if is_for_redis { Target::Redis } else { target });
         writer.aux("ctime", &(self.timestamp_ms / 1000).to_string());
+        if self.left_out > 0 {
+            writer.aux(Export::LEFT_OUT, &self.left_out.to_string());
+        }
         StoredCode(&*self.view).libraries()?.iter().for_each(|code| writer.library(code));
         Ok(writer)
     }

@@ -11,7 +11,7 @@ use quorate_engine::Prefetch;
 use crate::database::Databases;
 use crate::generic::transfer;
 use crate::types::string::set;
-use crate::{space, staging, system, watch};
+use crate::{space, staging, system, versioned, watch};
 
 /// Something that an entry will read.
 #[derive(Clone, Copy, Debug)]
@@ -27,7 +27,7 @@ pub enum Access<'a> {
         /// The index of the argument with the key.
         at: usize,
     },
-    /// The system record that an internal command works on.
+    /// The records of an internal command, or of one on versioned keys.
     Internal {
         /// The command.
         command: Id,
@@ -84,10 +84,11 @@ pub fn leaves_keys_known(command: Id, args: Args<'_>) -> bool {
     }
 }
 
-/// True for a command that may read elements of its keys, which its arguments don't name.
+/// True for a command that may read records which its arguments don't name: elements of its
+/// keys, or ranges of versioned keys.
 pub fn reads_elements(command: Id) -> bool {
-    use Family::{Geo, Hash, List, Set, SortedSet, Stream};
-    matches!(spec(command).family, Geo | Hash | List | Set | SortedSet | Stream)
+    use Family::{Geo, Hash, List, Set, SortedSet, Stream, Versioned};
+    matches!(spec(command).family, Geo | Hash | List | Set | SortedSet | Stream | Versioned)
         && !matches!(command, Id::Lpush | Id::Rpush | Id::Lpushx | Id::Rpushx)
 }
 
@@ -174,6 +175,8 @@ pub(crate) fn needs_of(access: &Access<'_>, databases: &Databases, needs: &mut V
                 read(system::import_key(), false);
             } else if command == Id::BackupRecord {
                 read(system::backups_key(), false);
+            } else if spec(command).family == Family::Versioned {
+                versioned::needs(command, args, &mut |key| read(key, false));
             }
         }
         Access::Read { db, key } if db < DATABASES => {

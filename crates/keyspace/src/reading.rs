@@ -16,6 +16,7 @@ use crate::record::Record;
 use crate::stop::{Outcome, Stop, settle};
 use crate::types::gathered::Gathered;
 use crate::types::{Kind, random};
+use crate::versioned::Counts;
 use crate::{space, system};
 
 /// The context of a read command.
@@ -44,6 +45,8 @@ pub(crate) struct Reading<'a> {
     pub(crate) is_replicated: bool,
     /// How keys are used on this node, if that is known and may be told.
     pub(crate) usage: Option<&'a Usage>,
+    /// The counts of ranges that this node remembers; `None` within an entry.
+    pub(crate) counts: Option<&'a Counts>,
     /// What this read has found so far.
     pub(crate) met: Met,
 }

@@ -1,4 +1,4 @@
-//! The keys of all records: there are six spaces, which differ in their first byte.
+//! The keys of all records: spaces differ in their first byte.
 //!
 //! ```text
 //! 0x01 system   [01][kind u8][...]                                       see `system`
@@ -7,6 +7,7 @@
 //! 0x04 slot     [04][physical db u32][slot u16][hash48][user key]        -> empty
 //! 0x05 expiry   [05][expire ms u64][physical db u32][user key]           -> empty
 //! 0x06 fields   [06][expire ms u64][physical db u32][user key]           -> empty
+//! 0x07 to 0x0c  the versioned keys and their leases                      see `versioned`
 //! ```
 //!
 //! Integers are big endian, so that byte order is number order.
@@ -29,8 +30,21 @@ pub(crate) const EXPIRY: u8 = 0x05;
 /// The hashes with fields that expire, by the time of the first.
 pub(crate) const FIELDS: u8 = 0x06;
 
+/// Versioned keys as they are now.
+pub(crate) const PRESENT: u8 = 0x07;
+/// What revisions have replaced, by key.
+pub(crate) const PAST: u8 = 0x08;
+/// The changes of versioned keys, by revision.
+pub(crate) const CHANGES: u8 = 0x09;
+/// The keys of each lease.
+pub(crate) const LEASE_KEYS: u8 = 0x0a;
+/// Leases by id.
+pub(crate) const LEASES: u8 = 0x0b;
+/// Leases by deadline.
+pub(crate) const DEADLINES: u8 = 0x0c;
+
 /// All spaces. A snapshot with a record of another one is refused.
-pub(crate) const ALL: std::ops::RangeInclusive<u8> = SYSTEM..=FIELDS;
+pub(crate) const ALL: std::ops::RangeInclusive<u8> = SYSTEM..=DEADLINES;
 
 /// Bytes that a [`KeyBuf`] holds without an allocation.
 const INLINE_BYTES: usize = 56;

@@ -28,7 +28,7 @@ use crate::once::OnceTable;
 use crate::record::{Brief, Head, Record};
 use crate::space::{self, KeyBuf, damaged};
 use crate::system::{self, State};
-use crate::{slot, users, watch};
+use crate::{slot, users, versioned, watch};
 
 /// A key and where its record is.
 #[derive(Debug)]
@@ -105,6 +105,8 @@ pub(crate) struct Store {
     pub(crate) eviction: Eviction,
     /// The record of scheduled backups, as it is stored.
     pub(crate) backups: Bytes,
+    /// The counters of the versioned keys, as they are stored: see [`Store::set_versioned`].
+    pub(crate) versioned: versioned::State,
     /// The logical databases.
     pub(crate) databases: Cached<Databases>,
     /// What housekeeping remembers.
@@ -188,6 +190,7 @@ impl Store {
             memory_limit: crate::tables::load(&*engine)?,
             eviction: Eviction::load(&*engine)?,
             backups: crate::backups::load(&*engine)?,
+            versioned: versioned::State::load(&*engine)?,
             databases: cached(&*engine, &databases, fresh, Databases::decode)?,
             housekeeping: cached(&*engine, &housekeeping, fresh, Housekeeping::decode)?,
             once: cached(&*engine, &once, fresh, OnceTable::decode)?,
@@ -222,6 +225,7 @@ impl Store {
             memory_limit: self.memory_limit,
             eviction: self.eviction.clone(),
             backups: self.backups.clone(),
+            versioned: self.versioned,
             databases: self.databases.read_only_copy(),
             housekeeping: self.housekeeping.read_only_copy(),
             once: self.once.read_only_copy(),
@@ -671,6 +675,13 @@ impl Store {
             self.scratch = value;
         }
         put
+    }
+
+    /// Gives a record of any space another key. Its value is neither copied nor hashed.
+    pub(crate) fn rename(&mut self, from: &[u8], to: &[u8]) -> Result<(), EngineError> {
+        self.puts += 1;
+        self.digest.rename(from, to);
+        self.engine.rename(from, to)
     }
 
     /// Deletes a record of any space.

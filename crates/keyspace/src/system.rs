@@ -19,6 +19,7 @@
 //! [01][28]                        which events of keys are told, see `events`
 //! [01][30]                        the import that is under way: step u64, position; see `import`
 //! [01][31]                        scheduled backups: version u64, content; see `backups`
+//! [01][32]                        the counters of the versioned keys; see `versioned`
 //! ```
 
 use quorate_engine::{EngineError, Reader};
@@ -46,6 +47,7 @@ const MEMORY_LIMIT: u8 = 0x29;
 const EVICTION: u8 = 0x2e;
 const IMPORT: u8 = 0x30;
 const BACKUPS: u8 = 0x31;
+const VERSIONED: u8 = 0x32;
 
 /// The layout that this version reads and writes.
 const FORMAT: u8 = 1;
@@ -176,6 +178,11 @@ pub(crate) fn import_key() -> KeyBuf {
 /// Key of the record of scheduled backups.
 pub(crate) fn backups_key() -> KeyBuf {
     kind(BACKUPS)
+}
+
+/// Key of the counters of the versioned keys.
+pub(crate) fn versioned_key() -> KeyBuf {
+    kind(VERSIONED)
 }
 
 /// The name of the node's record with the cluster format. Without it the format is 1.

@@ -145,6 +145,23 @@ fn arguments(spec: &Spec, now_ms: u64, dice: &mut Dice) -> Vec<Vec<u8>> {
     let soon = |dice: &mut Dice| (now_ms + dice.below(20_000)).to_string().into_bytes();
     let span = |dice: &mut Dice, bound| (1 + dice.below(bound)).to_string().into_bytes();
     match spec.name {
+        "VKV.RANGE" => {
+            let options = [word("PREFIX"), word("LIMIT"), dice.text(9), word("REV"), dice.text(50)];
+            [vec![dice.key()], options.to_vec()].concat()
+        }
+        "VKV.PUT" => vec![dice.key(), dice.value(), word("LEASE"), dice.text(3), word("PREVKV")],
+        "VKV.DEL" | "VKV.CHANGES" => vec![dice.key(), word("PREFIX"), word("PREVKV")],
+        "VKV.TXN" => {
+            let compare = [word("IF"), dice.key(), word("VERSION"), word("="), word("0")];
+            let put = [word("THEN"), word("PUT"), dice.key(), dice.value()];
+            [&compare[..], &put, &[word("ELSE"), word("DEL"), dice.key()]].concat()
+        }
+        "VKV.COMPACT" => vec![dice.text(50)],
+        "VKV.LEASE" if dice.below(2) == 0 => {
+            vec![word("GRANT"), word("9"), word("ID"), dice.text(3)]
+        }
+        "VKV.LEASE" => vec![dice.word(&["KEEPALIVE", "REVOKE", "TTL"]), dice.text(3)],
+        "VKV.IMPORT" => vec![word("ABORT")],
         "SET" => {
             let mut args = vec![dice.key(), dice.value()];
             match dice.below(8) {

@@ -165,6 +165,8 @@ struct Passage {
     stream: StreamWriter,
     /// Not written yet.
     piece: Vec<u8>,
+    /// When the restore has begun.
+    now_ms: u64,
 }
 
 impl Passage {
@@ -173,7 +175,7 @@ impl Passage {
             Sifted::System(keyspace) => {
                 let (index, node, member) = begin;
                 let mut machine = Machine::of(*keyspace).map_err(unusable)?;
-                machine.bootstrap_beyond(index, node, member).map_err(unusable)?;
+                machine.bootstrap_beyond(index, node, member, self.now_ms).map_err(unusable)?;
                 self.stream = StreamWriter::begin(index.0, &mut self.piece);
                 machine.keyspace().view().visit(&[], &[], &mut |key, value| {
                     self.stream.record(key, value, &mut self.piece);
@@ -249,7 +251,12 @@ async fn restore_as(
     let member = Member { name, instance: identity.instance, ..Member::default() };
     let mark = SnapshotMark { index, term, configuration: Configuration::of_one(node) };
     let state = NewState::begin(env, dir, &*config.cellar, mark.clone()).map_err(failed)?;
-    let mut passage = Passage { state, stream: StreamWriter::default(), piece: Vec::new() };
+    let mut passage = Passage {
+        state,
+        stream: StreamWriter::default(),
+        piece: Vec::new(),
+        now_ms: env.clock.wall_ms(),
+    };
     let sifted =
         sift(unpacker, progress, &mut |sifted| passage.take(sifted, (index, node, &member)));
     let verified = match sifted {

@@ -170,7 +170,7 @@ pub async fn recover(env: &Env, dir: &Path, tell: Tell<'_>) -> Result<NewCluster
     let workshop = dir.join(WORKSHOP);
     clear(env, &workshop)?;
     let cluster = ClusterId(env.rng.next_u64() | 1);
-    let mark = stored.begin_anew(cluster)?;
+    let mark = stored.begin_anew(cluster, env.clock.wall_ms())?;
     let view = stored.machine.keyspace().view();
     let factory = factory_of(stored.identity.engine);
     let mut written = |bytes| tell(Step::Write { bytes });
@@ -263,11 +263,15 @@ impl StoredState {
     }
 
     /// The state with which the new cluster begins.
-    fn begin_anew(&mut self, cluster: ClusterId) -> Result<SnapshotMark, RecoverError> {
+    fn begin_anew(
+        &mut self,
+        cluster: ClusterId,
+        now_ms: u64,
+    ) -> Result<SnapshotMark, RecoverError> {
         let index = Index(self.last.0.0 + JUMP);
         let term = Term(self.last.1.0.max(self.hard_state.term.0) + 1);
         let note = RecoveredFrom { cluster: self.identity.cluster, last: self.last, into: cluster };
-        let node = self.machine.recover(self.identity.node, index, note.encode());
+        let node = self.machine.recover(self.identity.node, index, note.encode(), now_ms);
         let node = node
             .map_err(unusable)?
             .ok_or_else(|| unusable("this node is no member by its own table"))?;

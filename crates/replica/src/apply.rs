@@ -11,7 +11,7 @@ pub(crate) mod machine;
 pub(crate) mod prefetch;
 pub(crate) mod queue;
 
-use quorate_keyspace::Change;
+use quorate_keyspace::{Change, KeyChange, VERSIONED_KEYS};
 use std::ops::Range;
 use std::task::Context;
 
@@ -20,7 +20,6 @@ use quorate_consensus::planted::{self, Planted};
 use quorate_consensus::{Body, Committed, LogFailed, SnapshotMark};
 use quorate_engine::Background;
 use quorate_env::Mono;
-use quorate_keyspace::KeyChange;
 
 use crate::apply::addressees::Addressees;
 use crate::apply::error::ApplyError;
@@ -307,6 +306,7 @@ impl Replica {
         changes.retain(|change| match change {
             Change::Key { kind: KeyChange::Event(_), .. } => is_news,
             Change::Gap { events } => wants_all || (is_news && *events > 0),
+            Change::Key { key: (db, _), .. } if *db == VERSIONED_KEYS.0 => false,
             _ => wants_all,
         });
         if !changes.is_empty() {

@@ -240,7 +240,7 @@ impl Replica {
         }
         // Asked anew: a FLUSHALL frees memory at once.
         if self.limit.is_exceeded
-            && spec.needs_free_space()
+            && spec.needs_free_space_for(args)
             && self.is_over_memory()
             && !self.can_free_memory()
         {

@@ -77,13 +77,16 @@ impl Diagnostics {
     }
 }
 
-/// The position from which the arguments of a command may have a password; beyond the last if none
-/// can.
+/// The position from which the arguments of a command may have a password or another secret; beyond
+/// the last if none can.
 #[inline]
 pub fn secrets_from(id: CommandId, args: Args<'_>) -> usize {
     let after = |found: Option<usize>| found.map_or(usize::MAX, |at| at + 1);
     match id {
         CommandId::Auth => 1,
+        // The right to read all keys does not include the values of versioned ones.
+        CommandId::VkvTxn | CommandId::VkvImport => 1,
+        CommandId::VkvPut => 2,
         CommandId::Hello => after(args.iter_from(0).position(|word| is(word, "AUTH"))),
         CommandId::Acl if is(args.at(1), "SETUSER") || is(args.at(1), "DRYRUN") => 2,
         // Quorate refuses these settings, but a tool that was written for Redis may send them.

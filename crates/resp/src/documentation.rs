@@ -187,6 +187,28 @@ An owner that was stopped for longer than the 30 seconds does not notice that so
 check, too, for example with a number from `INCR` that only grows.
 ";
 
+/// The text before the commands on versioned keys.
+const VERSIONED: &str = "\
+These commands work on the [versioned keys](GUARANTEES.md#versioned-keys), which are in no database. They work in MULTI, but not in scripts.
+
+```text
+VKV.TXN IF /lock CREATE = 0 THEN PUT /lock me LEASE 7 ELSE RANGE /lock
+```
+
+| in | is |
+|---|---|
+| a reply, a key | a list: key, value, create revision, mod revision, version, lease |
+| a reply, an event | a list: `put` or `delete`, the key, the key before |
+| `TO end` | the first key after the range; a zero byte for no end |
+| `condition` | `key [TO end \\| PREFIX]`, then `MOD`, `CREATE`, `VERSION`, `LEASE` or `VALUE`, then `=`, `!=`, `<` or `>`, then a number or value |
+| `operation` | `RANGE`, `PUT` or `DEL` with the arguments of that command, or `TXN ... END` |
+| `item` | `LEASE id seconds`, or `KEY key value create mod version lease` |
+| `WITHIN` | refuses `REVOKE` and `TTL ... KEYS` if the lease has a key that matches no pattern. A user without `~*` must give its own patterns |
+
+`VKV.CHANGES` looks at a bounded part of the history. Ask again `FROM` its `next_revision`, also when `BLOCK` has ended without events.
+
+";
+
 /// The commands of Redis that are missing, and what their callers are told.
 fn put_missing(page: &mut String) {
     page.push_str("\n## Missing commands\n\n| Redis has | here |\n|---|---|\n");
@@ -210,6 +232,9 @@ pub fn commands_markdown() -> String {
                 first.make_ascii_uppercase();
             }
             page.push_str(&format!("\n## {title}\n\n"));
+            if spec.family == Family::Versioned {
+                page.push_str(VERSIONED);
+            }
             page.push_str(
                 "| Command | What it does | Kind | Cost | Since |\n|---|---|---|---|---|\n",
             );

@@ -1,7 +1,7 @@
 //! One set of rules of a user: commands, and the keys and channels for which they are allowed.
 
 use crate::command::subcommand::{self, Subcommand};
-use crate::command::{Categories, Flags};
+use crate::command::{Categories, Family, Flags};
 use crate::{Args, CommandId, Spec, glob};
 
 use super::allowed::{Allowed, Named, named, place};
@@ -47,9 +47,9 @@ pub enum Wrong {
 
 /// What a command does with a key, or a pattern allows.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-struct Access {
-    reads: bool,
-    writes: bool,
+pub(super) struct Access {
+    pub(super) reads: bool,
+    pub(super) writes: bool,
 }
 
 impl Access {
@@ -83,6 +83,9 @@ pub(super) struct Selector {
     all_channels: bool,
     channels: Vec<Vec<u8>>,
     allowed: Allowed,
+    /// The commands on versioned keys that its rules name, or whose category they name. `+@all`
+    /// was given before these keys existed, so it is not enough.
+    versioned: Allowed,
     /// It began with all commands: it allows those that are still to come, too.
     is_open: bool,
     /// What has changed `allowed` since then, in order: `+get`, `-@write`.
@@ -97,6 +100,7 @@ impl Default for Selector {
             all_channels: false,
             channels: Vec::new(),
             allowed: Allowed::all_or_none(false),
+            versioned: Allowed::all_or_none(false),
             is_open: false,
             rules: Vec::new(),
         }
@@ -143,6 +147,7 @@ impl Selector {
 
     fn begin_with(&mut self, all: bool) {
         (self.allowed, self.is_open) = (Allowed::all_or_none(all), all);
+        self.versioned = Allowed::all_or_none(false);
         self.rules.clear();
     }
 
@@ -181,30 +186,12 @@ impl Selector {
         if name.contains(&b'|') && has_spaces(name) {
             return Err(Wrong::Spaces);
         }
-        if let [b'@', category @ ..] = name {
-            let category = Categories::named(category).ok_or(Wrong::Unknown)?;
-            self.allowed.change_category(category, allow);
-        } else if let Some(what) = named(name) {
-            self.allowed.change(what, allow);
-        } else if let Some(at) = name.iter().rposition(|byte| *byte == b'|').filter(|_| allow) {
-            let (container, first) = name.split_at(at);
-            match (named(container), first) {
-                (None, _) => return Err(Wrong::Unknown),
-                (Some(Named::Subcommand(_)), _) => return Err(Wrong::FirstArgOfSubcommand),
-                (Some(_), [_]) => return Err(Wrong::Syntax),
-                // It has subcommands, and this is none of them.
-                (Some(Named::Command(spec)), _) if subcommand::of(spec.id).next().is_some() => {
-                    return Err(Wrong::Unknown);
-                }
-                (Some(Named::Command(spec)), [_, first @ ..]) => {
-                    self.allowed.allow_with(spec, first);
-                }
-                (Some(Named::Command(_) | Named::Missing), _) => {}
-            }
-        } else {
-            return Err(Wrong::Unknown);
+        change(&mut self.allowed, allow, name)?;
+        let name = name.to_ascii_lowercase();
+        if name == b"@versioned" || name.starts_with(b"vkv.") {
+            change(&mut self.versioned, allow, &name)?;
         }
-        self.note(allow, name.to_ascii_lowercase());
+        self.note(allow, name);
         Ok(())
     }
 
@@ -216,6 +203,31 @@ impl Selector {
         });
         self.rules.push((allow, name));
     }
+}
+
+/// Allows or forbids the command or the category that a rule names.
+fn change(allowed: &mut Allowed, allow: bool, name: &[u8]) -> Result<(), Wrong> {
+    if let [b'@', category @ ..] = name {
+        allowed.change_category(Categories::named(category).ok_or(Wrong::Unknown)?, allow);
+    } else if let Some(what) = named(name) {
+        allowed.change(what, allow);
+    } else if let Some(at) = name.iter().rposition(|byte| *byte == b'|').filter(|_| allow) {
+        let (container, first) = name.split_at(at);
+        match (named(container), first) {
+            (None, _) => return Err(Wrong::Unknown),
+            (Some(Named::Subcommand(_)), _) => return Err(Wrong::FirstArgOfSubcommand),
+            (Some(_), [_]) => return Err(Wrong::Syntax),
+            // It has subcommands, and this is none of them.
+            (Some(Named::Command(spec)), _) if subcommand::of(spec.id).next().is_some() => {
+                return Err(Wrong::Unknown);
+            }
+            (Some(Named::Command(spec)), [_, first @ ..]) => allowed.allow_with(spec, first),
+            (Some(Named::Command(_) | Named::Missing), _) => {}
+        }
+    } else {
+        return Err(Wrong::Unknown);
+    }
+    Ok(())
 }
 
 /// `RW~pattern`, of which one of the letters may be missing.
@@ -311,6 +323,9 @@ impl Selector {
         row: Option<&'static Subcommand>,
         args: Args<'_>,
     ) -> Option<Denied> {
+        if spec.family == Family::Versioned {
+            return self.versioned_denial(spec, args);
+        }
         // Commands such as AUTH need no right. Otherwise a client could not log in as another user.
         // Nor does SENTINEL, which only reads: rules that were written for Redis never name it.
         let is_free = spec.flags.has(Flags::NO_AUTH) || spec.id == CommandId::Sentinel;
@@ -356,6 +371,18 @@ impl Selector {
         self.all_keys || self.keys.iter().any(fits)
     }
 
+    /// True for a command on versioned keys with this first argument. Who may do everything else
+    /// could give itself that right anyway.
+    pub(super) fn allows_versioned(&self, spec: &Spec, first: Option<&[u8]>) -> bool {
+        self.is_unrestricted() || self.versioned.allows(place(spec, None), first)
+    }
+
+    /// The patterns of keys that allow `access`.
+    pub(super) fn patterns(&self, access: Access) -> impl Iterator<Item = &[u8]> {
+        let some = self.keys.iter().filter(move |it| it.access.covers(access));
+        self.all_keys.then_some(b"*".as_slice()).into_iter().chain(some.map(|it| &*it.pattern))
+    }
+
     pub(super) fn names_key(&self, key: &[u8]) -> bool {
         self.has_key(key, Access { reads: false, writes: false })
     }
@@ -383,6 +410,7 @@ impl Selector {
         let has_channel = |channel: &Vec<u8>| self.channels.contains(channel);
         let channels =
             self.all_channels || (!other.all_channels && other.channels.iter().all(has_channel));
-        keys && channels && self.allowed.cover(&other.allowed)
+        let versioned = self.is_unrestricted() || self.versioned.cover(&other.versioned);
+        keys && channels && versioned && self.allowed.cover(&other.allowed)
     }
 }

@@ -357,3 +357,53 @@ fn rules_may_name_subcommands_that_only_redis_has() {
     assert!(User::default().covers(&user), "they allow nothing");
     assert!(user.set(b"+memory|docter").is_err());
 }
+
+#[test]
+fn no_rule_from_before_the_versioned_keys_allows_them_unless_it_allows_everything() {
+    let denied = ["VKV.RANGE k", "VKV.CHANGES k", "VKV.PUT k v", "VKV.LEASE LIST", "VKV.COMPACT 1"];
+    let every_category = command::CATEGORIES.map(|name| format!("+@{name}"))[..21].join(" ");
+    for rules in ["~* +@all", "~* &* +@all -@dangerous", &format!("~* &* {every_category}")] {
+        expect(rules, &[], &denied.map(|line| (line, Denied::Command)));
+        assert!(!user(rules).covers(&user(&format!("{rules} +@versioned"))), "{rules}");
+    }
+    for rules in ["~* &* +@all", "~* +@all -@dangerous +@versioned", "~* +@versioned"] {
+        expect(rules, &denied, &[]);
+        assert_eq!(User::decode(&user(rules).encode()), user(rules));
+    }
+    expect("~* +@versioned -vkv.put", &["VKV.DEL k"], &[("VKV.PUT k v", Denied::Command)]);
+    expect("~* +vkv.lease|ttl", &["VKV.LEASE TTL 1"], &[("VKV.LEASE LIST", Denied::Command)]);
+}
+
+#[test]
+fn a_range_of_versioned_keys_must_lie_within_one_prefix_of_the_user() {
+    let allowed = [
+        "VKV.RANGE a/ PREFIX",
+        "VKV.DEL a/1 TO a0",
+        "VKV.PUT w/1 v",
+        "VKV.RANGE x1y",
+        "VKV.TXN IF r/1 MOD = 1 THEN PUT a/1 v ELSE RANGE r/ PREFIX",
+    ];
+    let denied = [
+        ("VKV.RANGE a PREFIX", Denied::Key(1)),
+        ("VKV.CHANGES a/ TO a1", Denied::Key(1)),
+        ("VKV.RANGE a/ TO \0", Denied::Key(1)),
+        ("VKV.RANGE x1y PREFIX", Denied::Key(1)),
+        ("VKV.PUT w/1 v PREVKV", Denied::Key(1)),
+        ("VKV.TXN IF w/1 VALUE = v", Denied::Key(2)),
+        ("VKV.TXN ELSE TXN ELSE DEL r/1 END", Denied::Key(5)),
+        ("VKV.IMPORT ABORT", Denied::Key(1)),
+    ];
+    expect("+@versioned ~a/* %R~r/* %W~w/* ~x?y*", &allowed, &denied);
+}
+
+#[test]
+fn a_user_with_patterns_may_revoke_a_lease_only_within_them() {
+    use crate::versioned::{LeaseRevoke, Request as _};
+    let rules = "+@versioned ~a/* %R~r/*";
+    let denied = ["VKV.LEASE REVOKE 1", "VKV.LEASE REVOKE 1 WITHIN r/*", "VKV.LEASE TTL 1 KEYS"];
+    expect(rules, &["VKV.LEASE TTL 1 KEYS WITHIN r/*"], &denied.map(|it| (it, Denied::Key(2))));
+    let mut call = LeaseRevoke { id: 1 }.call();
+    user(rules).confine(&mut call);
+    assert_eq!(call.args, spec("VKV.LEASE REVOKE 1 WITHIN a/*").1);
+    assert_eq!(user(rules).check(call.spec, call.args.as_args()), Ok(()));
+}

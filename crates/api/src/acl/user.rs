@@ -210,7 +210,7 @@ impl User {
 
 /// Checks.
 impl User {
-    fn selectors(&self) -> impl Iterator<Item = &Selector> {
+    pub(super) fn selectors(&self) -> impl Iterator<Item = &Selector> {
         std::iter::once(&self.root).chain(&self.others)
     }
 

@@ -4,8 +4,8 @@
 use super::subcommand::{self, Subcommand};
 use super::{Family, Flags, Spec};
 
-/// Their names, without the `@`, in Redis' order.
-pub const CATEGORIES: [&str; 21] = [
+/// Their names, without the `@`, in Redis' order, and then our own.
+pub const CATEGORIES: [&str; 22] = [
     "keyspace",
     "read",
     "write",
@@ -27,6 +27,7 @@ pub const CATEGORIES: [&str; 21] = [
     "connection",
     "transaction",
     "scripting",
+    "versioned",
 ];
 
 /// Some of them.
@@ -42,6 +43,10 @@ impl Categories {
 
     /// Those of a command. Where it does nothing without a subcommand, they are those of a name.
     pub fn of(spec: &Spec) -> Self {
+        // No rule that was written before them may allow these.
+        if spec.family == Family::Versioned {
+            return Self::default().with_family_of(spec);
+        }
         if subcommand::is_container(spec) {
             return Self::that_follow_from(Flags::NONE);
         }

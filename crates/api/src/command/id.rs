@@ -610,6 +610,10 @@ pub enum CommandId {
     VkvImport = 671,
     /// VKV.TICK.
     VkvTick = 672,
+    /// VKV.HISTORY.
+    VkvHistory = 673,
+    /// VKV.IMPORT_END.
+    VkvImportEnd = 674,
 }
 
 /// Above the highest number. Each family has a range: hashes from 256, sorted sets from 288, sets

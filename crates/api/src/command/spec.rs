@@ -3,6 +3,7 @@
 use super::{CommandId, Cost, Format};
 use crate::args::Args;
 use crate::reply::Reply;
+use crate::versioned::parse;
 
 /// Where a command belongs in the documentation and in `COMMAND LIST FILTERBY ACLCAT`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -268,6 +269,12 @@ impl Spec {
         self.flags.has(Flags::DENYOOM) && !self.flags.has(Flags::DRAINS)
     }
 
+    /// The same with these arguments: a lease can be renewed in a full store, but not granted.
+    pub fn needs_free_space_for(&'static self, args: Args<'_>) -> bool {
+        self.needs_free_space()
+            && (self.family != Family::Versioned || self.asked_for(args).needs_free_space())
+    }
+
     /// True for a write that may add to the data, even if a full store allows it.
     pub fn may_grow(&self, args: Args<'_>) -> bool {
         let creates =
@@ -452,12 +459,16 @@ impl Spec {
         self.flags.has(Flags::READ) && !self.flags.has(Flags::TRANSLATED)
     }
 
-    /// True for a call that may wait for what others do: one about streams only where it says
-    /// BLOCK.
+    /// True for a call that may wait for what others do: one about streams or versioned keys
+    /// only where it says BLOCK.
     pub fn may_wait(&self, args: Args<'_>) -> bool {
         let is_block = |at| args.at(at).eq_ignore_ascii_case(b"BLOCK");
         self.flags.has(Flags::BLOCKING)
-            && (self.family != Family::Stream || stream_options(args).any(is_block))
+            && match self.family {
+                Family::Stream => stream_options(args).any(is_block),
+                Family::Versioned => parse::changes(args).is_ok_and(|it| it.block.is_some()),
+                _ => true,
+            }
     }
 
     /// Its reply as RESP3 has it.
@@ -489,7 +500,9 @@ impl Spec {
             CommandId::Georadiusbymember => CommandId::GeoradiusbymemberRo,
             CommandId::Bitfield if !changes_bits(args) => CommandId::BitfieldRo,
             CommandId::Set if args.len() > 4 && names_digest(args) => CommandId::SetDigest,
-            CommandId::VkvTxn | CommandId::VkvLease => super::versioned::asked_for(self.id, args),
+            CommandId::VkvTxn | CommandId::VkvLease | CommandId::VkvImport => {
+                super::versioned::asked_for(self.id, args)
+            }
             _ => return self,
         };
         if self.destination(args).is_none() { super::spec(asked) } else { self }

@@ -7,7 +7,6 @@ use crate::versioned::parse::{self, Lease};
 const fn row(id: Id, name: &'static str, arity: i32) -> Spec {
     Spec::data(id, name, arity, Family::Versioned, Format(3), Cost::ByElements)
         .flags(Flags::NO_SCRIPT)
-        .flags(Flags::INTERNAL)
 }
 
 /// The rows.
@@ -50,15 +49,16 @@ pub(super) const COMMANDS: &[Spec] = &[
         "0.3.0",
         "O(N) where N is the number of keys or leases that it deletes or returns.",
         "Grants, renews, revokes or shows leases.",
-        "<GRANT seconds [ID id] | KEEPALIVE id | REVOKE id | TTL id [KEYS] | LIST>",
+        "<GRANT seconds [ID id] | KEEPALIVE id | REVOKE id | TTL id [KEYS] | LIST> \
+         [WITHIN [pattern [pattern ...]]]",
     ),
-    row(Id::VkvChanges, "VKV.CHANGES", -2).read().doc(
+    row(Id::VkvChanges, "VKV.CHANGES", -2).read().blocking().doc(
         "0.3.0",
         "O(N) where N is the number of changes looked at.",
         "Returns the changes of versioned keys from a revision on, or waits for one.",
         "key [TO end | PREFIX] [FROM revision] [LIMIT limit] [PREVKV] [BLOCK milliseconds]",
     ),
-    row(Id::VkvImport, "VKV.IMPORT", -2).grow().flags(Flags::ADMIN).doc(
+    row(Id::VkvImport, "VKV.IMPORT", -2).grow().doc(
         "0.3.0",
         "O(N) where N is the number of keys added or discarded.",
         "Takes the versioned keys of another cluster, with their revisions.",
@@ -69,21 +69,27 @@ pub(super) const COMMANDS: &[Spec] = &[
     internal(Id::VkvLeaseRo, "VKV.LEASE_RO", -2, "VKV.LEASE TTL and LIST.").read(),
     internal(Id::VkvLeaseKeep, "VKV.LEASE_KEEP", -2, "VKV.LEASE KEEPALIVE and REVOKE.").write(),
     internal(Id::VkvTick, "VKV.TICK", 2, "Advances the lease clock, and ends leases.").write(),
+    internal(Id::VkvHistory, "VKV.HISTORY", 3, "How far to compact for an age and a size.").read(),
+    internal(Id::VkvImportEnd, "VKV.IMPORT_END", -2, "VKV.IMPORT END and ABORT.").write(),
 ];
 
 const fn internal(id: Id, name: &'static str, arity: i32, summary: &'static str) -> Spec {
     row(id, name, arity).flags(Flags::INTERNAL).doc("0.3.0", "O(N)", summary, "")
 }
 
-/// What VKV.TXN or VKV.LEASE is with these arguments: a read, a write that a full store allows, or
-/// the command itself. Words that make no sense are a read, which says what is wrong with them.
+/// What VKV.TXN, VKV.LEASE or VKV.IMPORT is with these arguments: a read, a write that a full store
+/// allows, or the command itself. Words that make no sense are a read, which says what is wrong.
 pub(super) fn asked_for(id: Id, args: Args<'_>) -> Id {
     if id == Id::VkvTxn {
-        return parse::txn_outline(args).map_or(Id::VkvTxnRo, |txn| txn.asked_for());
+        return parse::outline(id, args).map_or(Id::VkvTxnRo, |txn| txn.asked_for());
+    }
+    if id == Id::VkvImport {
+        let is = |name: &str| args.at(1).eq_ignore_ascii_case(name.as_bytes());
+        return if is("END") || is("ABORT") { Id::VkvImportEnd } else { id };
     }
     match parse::lease(args) {
         Ok(Lease::Grant(_)) => Id::VkvLease,
-        Ok(Lease::KeepAlive(_) | Lease::Revoke(_)) => Id::VkvLeaseKeep,
-        Ok(Lease::TimeToLive(_) | Lease::List) | Err(_) => Id::VkvLeaseRo,
+        Ok(Lease::KeepAlive(_) | Lease::Revoke(..)) => Id::VkvLeaseKeep,
+        Ok(Lease::TimeToLive(..) | Lease::List) | Err(_) => Id::VkvLeaseRo,
     }
 }

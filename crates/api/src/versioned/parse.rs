@@ -12,22 +12,25 @@ use super::{
     RangeRequest, Refusal, SortOrder, Txn,
 };
 use crate::limits::{KEY_BYTES_MAX, TXN_DEPTH_MAX, TXN_OPS_TOTAL_MAX};
-use crate::{Args, ErrorCode, ReplyError};
+use crate::{Args, CommandId, ErrorCode, ReplyError};
 
 /// A request, or why the words are none.
 pub type Parsed<T> = Result<T, Refusal>;
 
+/// The patterns after WITHIN. The command is refused if its lease has a key that matches none.
+pub type Within = Option<Vec<Bytes>>;
+
 /// What VKV.LEASE is asked to do.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Lease {
     /// GRANT.
     Grant(LeaseGrant),
     /// REVOKE.
-    Revoke(LeaseRevoke),
+    Revoke(LeaseRevoke, Within),
     /// KEEPALIVE.
     KeepAlive(LeaseKeepAlive),
     /// TTL.
-    TimeToLive(LeaseTimeToLive),
+    TimeToLive(LeaseTimeToLive, Within),
     /// LIST.
     List,
 }
@@ -68,17 +71,21 @@ pub fn txn(args: Args<'_>) -> Parsed<Txn> {
     txn.check().map(|()| txn)
 }
 
-/// VKV.TXN without its values, and unchecked: enough to tell what it reads and writes.
-pub(crate) fn txn_outline(args: Args<'_>) -> Parsed<Txn> {
-    Words { skips_values: true, ..Words::new(args) }.whole(|words| words.txn(1))
-}
-
-/// The keys of a command that begins with a key or a range.
-///
-/// # Errors
-/// See [`range`].
-pub fn leading_keys(args: Args<'_>) -> Parsed<KeyRange> {
-    Words::new(args).keys()
+/// A command that names keys, as a transaction without values, and unchecked. That is enough to
+/// tell what it reads and writes.
+pub(crate) fn outline(id: CommandId, args: Args<'_>) -> Parsed<Txn> {
+    let mut words = Words { skips_values: true, ..Words::new(args) };
+    let op = match id {
+        CommandId::VkvTxn | CommandId::VkvTxnRo | CommandId::VkvTxnDel => {
+            return words.whole(|words| words.txn(1));
+        }
+        CommandId::VkvRange => Op::Range(words.range()?),
+        CommandId::VkvChanges => Op::Range(RangeRequest::new(words.keys()?)),
+        CommandId::VkvPut => Op::Put(words.put()?),
+        CommandId::VkvDel => Op::DeleteRange(words.delete()?),
+        _ => return Ok(Txn::default()),
+    };
+    Ok(Txn { success: vec![op], ..Txn::default() })
 }
 
 /// VKV.COMPACT.
@@ -102,11 +109,12 @@ pub fn lease(args: Args<'_>) -> Parsed<Lease> {
                 id: if words.takes("ID") { words.number()? } else { 0 },
             })
         } else if words.takes("REVOKE") {
-            Lease::Revoke(LeaseRevoke { id: words.number()? })
+            Lease::Revoke(LeaseRevoke { id: words.number()? }, words.within())
         } else if words.takes("KEEPALIVE") {
             Lease::KeepAlive(LeaseKeepAlive { id: words.number()? })
         } else if words.takes("TTL") {
-            Lease::TimeToLive(LeaseTimeToLive { id: words.number()?, keys: words.takes("KEYS") })
+            let request = LeaseTimeToLive { id: words.number()?, keys: words.takes("KEYS") };
+            Lease::TimeToLive(request, words.within())
         } else if words.takes("LIST") {
             Lease::List
         } else {
@@ -332,6 +340,13 @@ impl<'a> Words<'a> {
             self.ops += 1;
         }
         Err(Refusal::TooManyOps)
+    }
+
+    fn within(&mut self) -> Within {
+        self.takes("WITHIN").then(|| {
+            let from = std::mem::replace(&mut self.at, self.args.len());
+            self.args.iter_from(from).map(Bytes::copy_from_slice).collect()
+        })
     }
 
     fn piece(&mut self) -> Parsed<ImportStep> {

@@ -102,7 +102,7 @@ impl fmt::Display for Refusal {
             }
             Self::NotEmpty => {
                 "the versioned keys are in use; an import needs a cluster without such keys and \
-                 leases, whose revision is not above the source's"
+                 leases, whose revision is below the source's"
             }
             Self::Importing => {
                 "an import of versioned keys is under way; wait for its end, or give it up with \

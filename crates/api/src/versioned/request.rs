@@ -248,7 +248,7 @@ pub struct ImportedLease {
 /// A step of an [`Import`]. Each may be sent again if its outcome is unknown.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum ImportStep {
-    /// Needs a key space without keys and leases, whose revision is not above the import's. What an
+    /// Needs a key space without keys and leases, whose revision is below the import's. What an
     /// unfinished import has written is discarded.
     Begin,
     /// Adds a piece.

@@ -191,7 +191,15 @@ request!(LeaseList => LeaseListResponse, "VKV.LEASE", |_, words| CommandId::VkvL
     words.word("LIST"));
 request!(Changes => ChangesResponse, "VKV.CHANGES", |it, words| CommandId::VkvChanges,
     words.changes(it));
-request!(Import => Header, "VKV.IMPORT", |it, words| CommandId::VkvImport, words.import(it));
+request!(Import => Header, "VKV.IMPORT", |it, words| it.step.asked_for(),
+    words.import(it));
+
+impl ImportStep {
+    fn asked_for(&self) -> CommandId {
+        let ends = matches!(self, Self::End | Self::Abort);
+        if ends { CommandId::VkvImportEnd } else { CommandId::VkvImport }
+    }
+}
 
 impl Txn {
     /// Without a put it needs no free space, and without any write it is a read.

@@ -16,12 +16,21 @@ use crate::way::Way;
 pub(super) struct Pin {
     base: Arc<Base>,
     tables: Option<Arc<Tables>>,
+    /// For a key of the tree, whether a range must read its value.
+    needs_value: fn(&[u8]) -> bool,
 }
 
 impl Pin {
     /// Freezes the state of `tables`, which belong to `base`.
     pub(super) fn new(base: Arc<Base>, tables: Option<Arc<Tables>>) -> Self {
-        Self { base, tables }
+        Self { base, tables, needs_value: |_| true }
+    }
+
+    /// The same state, whose ranges have empty values. Only the rest of a long key is still read.
+    pub(super) fn without_values(&self) -> Self {
+        let mut pin = self.clone();
+        pin.needs_value = wire::is_long;
+        pin
     }
 
     /// The value of `key` in that state.
@@ -38,7 +47,7 @@ impl Pin {
         let (low, high) = (wire::tree_from(from), wire::tree_to(to));
         let items = match &self.tables {
             Some(tables) if low < high => self.base.noting(|| {
-                let items = tables.range(low, high);
+                let items = tables.range(low, high, self.needs_value);
                 Ok(if way == Way::Up { Box::new(items) as Items } else { Box::new(items.rev()) })
             })?,
             _ => Box::new(std::iter::empty()) as Items,

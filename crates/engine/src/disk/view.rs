@@ -8,7 +8,7 @@ use bytes::Bytes;
 use super::below::Below;
 use super::pin::Pin;
 use super::{is_gone, merge};
-use crate::engine::{EngineError, Found, Reader, View, Visitor};
+use crate::engine::{EngineError, Found, Reader, Step, View, Visitor, count_visited};
 use crate::gaps::{self, Gap, Known};
 use crate::way::Way;
 use crate::work::{Fetched, FetchedRange};
@@ -80,13 +80,14 @@ impl DiskView {
 
     fn visit_either(
         &self,
+        pin: &Pin,
         way: Way,
         range: (&[u8], &[u8]),
         visitor: Visitor<'_>,
     ) -> Result<(), EngineError> {
         let layers: Vec<_> = self.layers.iter().map(|layer| &**layer as &dyn Reader).collect();
         let found = self.known.visit_around(way, range, |from, to, trail| {
-            let mut below = Below::new(&self.pin, None, way, (from, to));
+            let mut below = Below::new(pin, None, way, (from, to));
             if self.ranges.is_some() {
                 below.remember(FETCHED_BYTES_MAX);
             }
@@ -123,11 +124,17 @@ impl Reader for DiskView {
     }
 
     fn visit(&self, from: &[u8], to: &[u8], visitor: Visitor<'_>) -> Result<(), EngineError> {
-        self.visit_either(Way::Up, (from, to), visitor)
+        self.visit_either(&self.pin, Way::Up, (from, to), visitor)
     }
 
     fn visit_back(&self, from: &[u8], to: &[u8], visitor: Visitor<'_>) -> Result<(), EngineError> {
-        self.visit_either(Way::Back, (from, to), visitor)
+        self.visit_either(&self.pin, Way::Back, (from, to), visitor)
+    }
+
+    fn count(&self, from: &[u8], to: &[u8], step: Step<'_>) -> Result<u64, EngineError> {
+        // Ranges that are remembered are read again later, with their values.
+        let pin = if self.ranges.is_some() { self.pin.clone() } else { self.pin.without_values() };
+        count_visited(step, |visitor| self.visit_either(&pin, Way::Up, (from, to), visitor))
     }
 }
 

@@ -14,7 +14,7 @@ use super::reclaim::Reclaim;
 use super::sizes::LEAF_MAX;
 use super::value::{NewValue, SMALL_BYTES_MAX, Value};
 use super::visit::{self, Ended, Start};
-use crate::engine::{Found, Visitor};
+use crate::engine::{EngineError, Found, Step, Visitor};
 
 /// A persistent B+tree: cloning the root freezes it.
 #[derive(Debug)]
@@ -90,6 +90,11 @@ impl Tree {
         let key = Some(leaf.key(at)).filter(|key| to.is_empty() || key.as_slice() < to)?;
         self.paths.set(hash_of(&key), path);
         Some((key, leaf.value(at).into_bytes()))
+    }
+
+    /// See [`crate::Reader::count`].
+    pub(super) fn count(&self, from: &[u8], to: &[u8], step: Step<'_>) -> Result<u64, EngineError> {
+        count(&self.root, from, to, step)
     }
 
     fn start<'k>(&self, key: &'k [u8]) -> Start<'k> {
@@ -271,6 +276,19 @@ pub(super) fn get<'a>(root: &'a Node, key: &[u8]) -> Option<Found<'a>> {
 /// Where a visit from `key` begins below `root`.
 pub(super) fn start<'k>(root: &Node, key: &'k [u8]) -> Start<'k> {
     (key, search(root, &Probe::new(key)).path)
+}
+
+/// See [`crate::Reader::count`].
+pub(super) fn count(
+    root: &Node,
+    from: &[u8],
+    to: &[u8],
+    step: Step<'_>,
+) -> Result<u64, EngineError> {
+    if !to.is_empty() && to <= from {
+        return Ok(0);
+    }
+    visit::count(root, Some(start(root, from)), (!to.is_empty()).then(|| start(root, to)), step)
 }
 
 /// The leaf to which a key belongs.

@@ -6,7 +6,7 @@ use super::fingerprint::hash_of;
 use super::leaf::Leaf;
 use super::node::Node;
 use super::path::Path;
-use crate::engine::Visitor;
+use crate::engine::{EngineError, Step, Visitor};
 
 /// Keys up to this length are put together on the stack.
 const STACK_KEY_BYTES: usize = 96;
@@ -31,6 +31,28 @@ pub(super) fn back(root: &Node, from: &[u8], to: Option<Start<'_>>, visitor: Vis
 /// and the path of the next one. Leaves in between are only counted.
 pub(super) fn nth(root: &Node, from: Path, mut before: usize) -> Option<(&Leaf, usize, Path)> {
     nth_below(root, from, &mut before)
+}
+
+/// Counts the records from `from` on and before `to`, a leaf in each step. `None` is no bound.
+pub(super) fn count(
+    node: &Node,
+    mut from: Option<Start<'_>>,
+    mut to: Option<Start<'_>>,
+    step: Step<'_>,
+) -> Result<u64, EngineError> {
+    match node {
+        Node::Inner(inner) => {
+            let first = descend(&mut from).unwrap_or(0);
+            let last = descend(&mut to).unwrap_or(inner.len() - 1);
+            let child = |at| count(inner.child(at), from.take(), to.filter(|_| at == last), step);
+            (first..=last).map(child).sum()
+        }
+        Node::Leaf(leaf) => {
+            step()?;
+            let rank = |(key, _)| leaf.cells().rank(key);
+            Ok((to.map_or(leaf.len(), rank) - from.map_or(0, rank)) as u64)
+        }
+    }
 }
 
 /// The place of the child that `start` leads to, which is one level lower afterwards.

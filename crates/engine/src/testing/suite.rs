@@ -35,6 +35,7 @@ pub fn check(open: Open<'_>) {
     a_visit_is_in_byte_order_and_within_its_bounds(open);
     a_visit_ends_where_the_visitor_says(open);
     first_and_last_find_the_nearest_record_within_their_bounds(open);
+    a_count_is_that_of_a_visit_and_ends_with_its_steps(open);
     cloning_an_answer_copies_no_bytes(open);
     a_batch_carries_its_applied_index(open);
     an_applied_index_that_does_not_grow_panics(open);
@@ -174,6 +175,26 @@ pub fn a_visit_ends_where_the_visitor_says(open: Open<'_>) {
         });
         visited.expect("visit");
         assert_eq!(seen, wanted, "{way:?}");
+    }
+}
+
+/// [`Reader::count`] keeps to its bounds, and the error of a step ends it.
+pub fn a_count_is_that_of_a_visit_and_ends_with_its_steps(open: Open<'_>) {
+    let mut engine = open();
+    let key = |number: u64| number.to_be_bytes();
+    for number in (0..12_000).step_by(2) {
+        engine.put_copy(&key(number), b"v").expect("put");
+    }
+    engine.write(1).expect("write");
+    let view = engine.view();
+    for reader in [&*engine as &dyn Reader, &*view] {
+        for (from, to) in [(0, 12_000), (1, 2), (2, 3), (63, 9001), (5000, 5000), (7000, 10)] {
+            let count = reader.count(&key(from), &key(to), &mut || Ok(())).expect("count");
+            assert_eq!(count, to.div_ceil(2).saturating_sub(from.div_ceil(2)), "{from} to {to}");
+        }
+        assert_eq!(reader.count(&key(11_000), b"", &mut || Ok(())).expect("count"), 500);
+        let failed = || EngineError::Damage("enough".to_owned());
+        assert!(reader.count(b"", b"", &mut || Err(failed())).is_err());
     }
 }
 

@@ -1,5 +1,7 @@
 //! Reads: between entries, between the commands of one, and from a frozen state.
 
+use std::sync::Arc;
+
 use quorate_api::{Args, Reply, Spec};
 use quorate_engine::EngineError;
 
@@ -87,6 +89,7 @@ impl Keyspace {
             databases: self.store.databases.get(),
             timestamp_ms: self.timestamp_ms(),
             usage: self.store.eviction.usage.as_deref(),
+            counts: &self.counts,
             applied: self.applied(),
             draw,
         }
@@ -153,6 +156,7 @@ impl Keyspace {
             name: spec.name,
             is_replicated: true,
             usage,
+            counts: None,
             met: Met::default(),
         };
         let read = || reading.settle(commands::read(&reading, spec.id, args));
@@ -169,7 +173,8 @@ impl Keyspace {
         let draw = self.draws.get().wrapping_add(1);
         self.draws.set(draw);
         let databases = self.store.databases.get().clone();
-        Frozen::new(self.view(), databases, self.store.eviction.clone(), self.timestamp_ms(), draw)
+        let (eviction, counts) = (self.store.eviction.clone(), Arc::clone(&self.counts));
+        Frozen::new(self.view(), databases, eviction, counts, self.timestamp_ms(), draw)
     }
 
     fn count(&self, met: &Met, db: u8, spec: &Spec, args: Args<'_>) {

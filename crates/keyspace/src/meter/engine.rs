@@ -4,7 +4,7 @@ use std::cell::Cell;
 use std::ops::ControlFlow;
 
 use bytes::{Bytes, BytesMut};
-use quorate_engine::engine::Visitor;
+use quorate_engine::engine::{Step, Visitor};
 use quorate_engine::{
     Background, Deferral, Engine, EngineError, EngineStats, Found, Patch, Reader, Replaced, View,
 };
@@ -187,6 +187,10 @@ impl Reader for Metered {
 
     fn visit_back(&self, from: &[u8], to: &[u8], visitor: Visitor<'_>) -> Result<(), EngineError> {
         self.visit_with(visitor, |visitor| self.engine.visit_back(from, to, visitor))
+    }
+
+    fn count(&self, from: &[u8], to: &[u8], step: Step<'_>) -> Result<u64, EngineError> {
+        self.engine.count(from, to, &mut || self.meter.spend(1).and_then(|()| step()))
     }
 
     fn nth(

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use quorate_api::KeyEvents;
 use quorate_api::acl::Users;
+use quorate_engine::EngineError;
 
 use super::{Cached, Store};
 use crate::changes::Mark;
@@ -14,6 +15,7 @@ use crate::eviction::Eviction;
 use crate::housekeep::state::Housekeeping;
 use crate::long_hash::LongHashes;
 use crate::once::OnceTable;
+use crate::{system, versioned};
 
 /// A store before an entry.
 pub(super) struct Savepoint {
@@ -29,6 +31,8 @@ pub(super) struct Savepoint {
     /// `memory_limit`, `flushed`, `freed`, `expired` and `puts`.
     numbers: [u64; 5],
     changes: Mark,
+    /// Saved when it is first changed, which most entries never do.
+    versioned: Option<Box<versioned::State>>,
 }
 
 impl Store {
@@ -56,6 +60,7 @@ impl Store {
             puts,
             changes,
             savepoint,
+            versioned: _,
             state: _,
             format: _,
             gathered_bytes_max: _,
@@ -77,9 +82,23 @@ impl Store {
             garbage: *garbage,
             numbers: [*memory_limit, *flushed, *freed, *expired, *puts],
             changes: changes.mark(),
+            versioned: None,
         });
         engine.meter.limit_work();
         true
+    }
+
+    /// Stores the counters of the versioned keys, if they have changed. Reads find them in their
+    /// record, so this can't wait for the end of the entry.
+    pub(crate) fn set_versioned(&mut self, state: versioned::State) -> Result<(), EngineError> {
+        if state == self.versioned {
+            return Ok(());
+        }
+        let before = std::mem::replace(&mut self.versioned, state);
+        if let Some(savepoint) = &mut self.savepoint {
+            savepoint.versioned.get_or_insert_with(|| Box::new(before));
+        }
+        self.put_copy(system::versioned_key().as_slice(), state.encode().as_flattened())
     }
 
     /// Keeps what was done since the savepoint.
@@ -104,6 +123,7 @@ impl Store {
         (self.once, self.users, self.garbage) = (saved.once, saved.users, saved.garbage);
         [self.memory_limit, self.flushed, self.freed, self.expired, self.puts] = saved.numbers;
         self.changes.roll_back(saved.changes);
+        self.versioned = saved.versioned.map_or(self.versioned, |saved| *saved);
         self.long_hashes = LongHashes::default();
     }
 }

@@ -32,7 +32,6 @@ mod reach;
 mod read;
 mod references;
 mod release;
-pub(crate) mod repeated;
 mod request;
 mod sharing;
 mod trim;

@@ -69,6 +69,8 @@ impl Data {
         ];
         // A long member gives each element a record of its own, whose lookups are counted.
         lines.extend((0..size / 100).map(|nth| format!("SADD tiny:{nth} {nth} {nth:01100}")));
+        lines.push("VKV.LEASE GRANT 99 ID 1".to_owned());
+        lines.extend((0..size).map(|nth| format!("VKV.PUT v{nth:05} v LEASE 1")));
         lines.extend((1..=size).map(|nth| format!("XADD x {nth}-0 f v")));
         let groups = ["XGROUP CREATE x read 0", "XGROUP CREATE x unread 0"];
         lines.extend(groups.map(str::to_owned));

@@ -251,8 +251,10 @@ impl Machine {
         node: NodeId,
         index: Index,
         note: Bytes,
+        now_ms: u64,
     ) -> Result<Option<NodeId>, ApplyError> {
         self.keyspace.begin_beyond(Moment { index: index.0, timestamp_ms: 0, seed: 0 });
+        self.keyspace.skip_lost_revisions(now_ms)?;
         let successor = self.catalog.recover(&mut self.keyspace, node)?;
         self.configuration = successor.map_or_else(Configuration::default, Configuration::of_one);
         self.save_configuration()?;
@@ -271,8 +273,10 @@ impl Machine {
         index: Index,
         node: NodeId,
         member: &members::Member,
+        now_ms: u64,
     ) -> Result<(), ApplyError> {
         self.keyspace.begin_beyond(Moment { index: index.0, timestamp_ms: 0, seed: 0 });
+        self.keyspace.skip_lost_revisions(now_ms)?;
         self.catalog.bootstrap(&mut self.keyspace, &[(node, member.clone())])?;
         self.configuration = Configuration::of_one(node);
         self.save_configuration()?;

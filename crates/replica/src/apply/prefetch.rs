@@ -6,7 +6,7 @@
 //! costs a wait.
 
 use crate::apply::carry;
-use quorate_api::command::Flags;
+use quorate_api::command::{Family, Flags};
 use quorate_api::limits::DATABASES;
 use quorate_consensus::{Body, Committed, Index};
 use quorate_engine::Prefetch;
@@ -75,7 +75,7 @@ fn accesses_of(
     while let Ok(Some(part)) = parts.next() {
         for command in part.commands() {
             let args = parts.args(command);
-            if command.spec.flags.has(Flags::INTERNAL) {
+            if command.spec.flags.has(Flags::INTERNAL) || command.spec.family == Family::Versioned {
                 access(Access::Internal { command: command.spec.id, args });
             }
             for at in command.spec.key_positions(args) {
@@ -225,7 +225,7 @@ fn read_set_of(keyspace: &Keyspace, bytes: &[u8], placed: &[Interposed]) -> Read
         None
     } else {
         accesses_of(bytes, placed, &mut |access| {
-            if let Access::Key { command, .. } = access {
+            if let Access::Key { command, .. } | Access::Internal { command, .. } = access {
                 has_elements |= reads_elements(command);
             }
             keyspace.add_needs_of(&access, &mut needs);
@@ -266,7 +266,7 @@ fn fetch_missing(
     }
     if read_set.has_elements
         && let Body::Normal(bytes) = entry.body.clone()
-        && reads_large_collection(on.keyspace(), &bytes)
+        && needs_dry_run(on.keyspace(), &bytes)
     {
         let dry_run = on.keyspace().dry_run();
         on.read_elsewhere(move || {
@@ -286,15 +286,17 @@ fn fetch_missing(
 /// while it is in use.
 const ELEMENTS_MIN: u64 = 8192;
 
-/// True when `entry` reads elements of a very large collection. The records of its keys must be in
-/// memory.
-fn reads_large_collection(keyspace: &Keyspace, entry: &[u8]) -> bool {
+/// True when `entry` reads elements of a very large collection, or searches versioned keys. The
+/// records of its keys must be in memory.
+fn needs_dry_run(keyspace: &Keyspace, entry: &[u8]) -> bool {
     let Ok((_, _, mut parts)) = Parts::of_entry(entry, Vec::new()) else { return false };
     while let Ok(Some(part)) = parts.next() {
         for command in part.commands().iter().filter(|command| reads_elements(command.spec.id)) {
             let args = parts.args(command);
             let is_large = |at| keyspace.element_records(command.db, args.at(at)) >= ELEMENTS_MIN;
-            if command.spec.key_positions(args).any(is_large) {
+            if command.spec.key_positions(args).any(is_large)
+                || keyspace.reads_unnamed_records(command.spec.id, args)
+            {
                 return true;
             }
         }

@@ -11,7 +11,7 @@ use quorate_api::acl::AclVersion;
 use quorate_api::{Answer, Call, Consistency, ErrorCode, Reply, Transaction};
 use quorate_env::Mono;
 use quorate_env::clock::Sleep;
-use quorate_keyspace::{DbKey, RepeatedRead};
+use quorate_keyspace::RepeatedRead;
 
 use crate::availability::{rights_changed, shutting_down};
 use crate::read::followers::{Bell, Follower};
@@ -56,8 +56,7 @@ impl Follow {
     /// Takes in a blocking read; `None` for any other call, and for one that is refused.
     pub fn begin(replica: &mut Replica, pipeline: &Pipeline, call: &Call<'_>) -> Option<Self> {
         let read = RepeatedRead::of(call)?;
-        let key = |at| (call.db, call.args.at(at).into());
-        let keys: Vec<DbKey> = call.spec.key_positions(call.args).map(key).collect();
+        let keys = read.keys();
         if replica.tickets.clients.refusal(call.args.payload_bytes(), keys.len()).is_some() {
             return None;
         }
@@ -103,7 +102,7 @@ impl Follow {
                     }
                 }
                 Stage::Reading => match ready!(pipeline.poll_answer(cx)) {
-                    Ok(Reply::NilArray) => {
+                    Ok(reply) if self.read.goes_on(&reply) => {
                         (self.stage, self.has_waited) = (Stage::Waiting, true);
                         // The connection may need to know that it waits.
                         cx.waker().wake_by_ref();
@@ -123,9 +122,9 @@ impl Follow {
                     let is_late =
                         self.alarm.as_mut().is_some_and(|alarm| alarm.as_mut().poll(cx).is_ready());
                     if self.is_over || is_late {
-                        return Poll::Ready((Ok(Reply::NilArray), true));
+                        return Poll::Ready((Ok(self.read.nothing()), true));
                     }
-                    if !self.bell.has_rung.get() {
+                    if !self.bell.has_rung.get() && !self.read.is_behind() {
                         self.bell.waker.replace(Some(cx.waker().clone()));
                         return Poll::Pending;
                     }

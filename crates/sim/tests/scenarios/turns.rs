@@ -75,6 +75,9 @@ const CALLS: &str = "
     SCAN 0 COUNT 99999; RANDOMKEY; DBSIZE; SWAPDB 8 9; OBJECT ENCODING $z; DUMP $l
     RESTORE $l 0 x; RESTORE-PIECE $l 0 APPEND list x
     SORT $l ALPHA STORE to; SORT_RO $l ALPHA; MEMORY USAGE $h SAMPLES 0
+    VKV.RANGE $v PREFIX LIMIT 1 SORTBY MOD DESC; VKV.PUT $v x; VKV.CHANGES $v PREFIX FROM 2
+    VKV.TXN IF $v PREFIX MOD > 0 THEN PUT t 1 THEN RANGE $v PREFIX KEYSONLY; VKV.COMPACT 2
+    VKV.LEASE TTL 40000 KEYS; VKV.DEL $v PREFIX; VKV.IMPORT ABORT
     IMPORT STATUS
     EVAL LOOP 1 $s; EVAL_RO LOOP 1 $s; EVALSHA 0 0; EVALSHA_RO 0 0; SCRIPT FLUSH
     FUNCTION LOAD REPLACE LIBRARY; FCALL loop 1 $s; FCALL_RO loop 1 $s; FUNCTION LIST WITHCODE
@@ -165,6 +168,9 @@ impl Data {
     /// Makes the key of this `kind` again, if an earlier call has taken much of it.
     fn restore(&mut self, kind: char, size: usize) {
         let key = format!("{kind}{size}");
+        if kind == 'v' {
+            return self.restore_versioned(&key, size);
+        }
         let (length, add, element): (_, _, fn(usize) -> String) = match kind {
             'l' => ("LLEN", "RPUSH", |n| format!(" {n}")),
             's' => ("SCARD", "SADD", |n| format!(" {n}")),
@@ -199,6 +205,22 @@ impl Data {
         assert!(self.send(&checks).iter().all(is_whole), "{key}");
     }
 
+    /// The same for the versioned keys that begin with `prefix`. Their lease is `size`.
+    fn restore_versioned(&mut self, prefix: &str, size: usize) {
+        let check = [words(&format!("VKV.RANGE {prefix}/ PREFIX COUNTONLY"))];
+        let count = Frame::Int(size.try_into().unwrap());
+        let is_whole =
+            |frames: Vec<Frame>| matches!(&frames[0], Frame::Array(all) if all[3] == count);
+        if is_whole(self.send(&check)) {
+            return;
+        }
+        self.send(&[words(&format!("VKV.LEASE GRANT 999999 ID {size}"))]);
+        let put = |n| format!(" THEN PUT {prefix}/{n} v LEASE {size}");
+        let txn = |first| (first..first + 100).map(put).fold("VKV.TXN".to_owned(), |a, b| a + &b);
+        self.send_unheard((0..size).step_by(100).map(|first| words(&txn(first))).collect());
+        assert!(is_whole(self.send(&check)), "{prefix}");
+    }
+
     /// The most excess of a turn while `call` is executed in this `way`.
     fn excess(&mut self, call: &str, way: Way) -> u64 {
         let size = if matches!(way, Way::RepeatedInTransaction | Way::InAPipeline) {
@@ -213,7 +235,8 @@ impl Data {
         if call.starts_with("KEYS") || call.starts_with("SCAN") || call.starts_with("FLUSH") {
             self.restore('k', LARGE);
         }
-        let prefix = if way == Way::BehindARename { "renamed:" } else { "" };
+        // RENAME does not move versioned keys.
+        let prefix = if way == Way::BehindARename && kinds != ['v'] { "renamed:" } else { "" };
         let name = |line: String, kind| {
             line.replace(&format!("${kind}"), &format!("{prefix}{kind}{size}"))
         };

@@ -209,11 +209,13 @@ impl Tables {
     }
 
     /// The newest records of the keys from `low` to `high` (excluded), in key order, from either
-    /// end. `None` stands for a deleted record.
+    /// end. `None` stands for a deleted record. A value is empty unless `needs_value` is true for
+    /// its key.
     pub(in crate::disk) fn range(
         self: &Arc<Self>,
         low: Vec<u8>,
         high: Vec<u8>,
+        needs_value: fn(&[u8]) -> bool,
     ) -> impl DoubleEndedIterator<Item = lsm_tree::Result<(UserKey, Option<UserValue>)>> + Send + use<>
     {
         let (low, high) = (UserKey::from(low), UserKey::from(high));
@@ -229,7 +231,11 @@ impl Tables {
         newest.map(move |item| {
             let item = item?;
             let key = item.key.user_key.clone();
-            let value = (!item.is_tombstone()).then(|| tables.value(item)).transpose()?;
+            let value = match item.is_tombstone() {
+                true => None,
+                false if needs_value(&key) => Some(tables.value(item)?),
+                false => Some(UserValue::empty()),
+            };
             Ok((key, value))
         })
     }

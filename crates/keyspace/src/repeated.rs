@@ -1,13 +1,15 @@
-//! XREAD with BLOCK, as a read that its node repeats until it finds something.
+//! XREAD or VKV.CHANGES with BLOCK, as a read that its node repeats until it finds something.
 //!
-//! `$` means the last entry at the time of the call. So the last IDs are read first, and replace
-//! it.
+//! In XREAD, `$` means the last entry at the time of the call. So the last IDs are read first, and
+//! replace it.
 
 use bytes::Bytes;
 use quorate_api::{Args, Call, CommandId, Consistency, OwnedArgs, OwnedCall, Reply, command};
 
 use crate::blocking::blocked_on;
+use crate::changes::DbKey;
 use crate::patience::Patience;
+use crate::versioned::{AwaitedChanges, VERSIONED_KEYS};
 
 /// The ID that means the last entry.
 const LAST: &[u8] = b"$";
@@ -22,6 +24,8 @@ pub struct RepeatedRead {
     pub call: OwnedCall,
     /// How long it is repeated.
     pub patience: Patience,
+    /// Set if it reads versioned keys instead of streams.
+    changes: Option<AwaitedChanges>,
 }
 
 impl RepeatedRead {
@@ -29,11 +33,40 @@ impl RepeatedRead {
     #[inline]
     pub fn of(call: &Call<'_>) -> Option<Self> {
         let Call { spec, db, args, consistency, .. } = *call;
-        if spec.id != CommandId::Xread {
-            return None;
-        }
-        let (patience, args) = (blocked_on(spec, args)?.patience, without_patience(args));
-        Some(Self { call: OwnedCall { spec, db, args, consistency, idempotency: None }, patience })
+        let changes = AwaitedChanges::of(spec, args);
+        let (patience, args) = match &changes {
+            Some(changes) => (changes.patience, changes.args()),
+            None if spec.id != CommandId::Xread => return None,
+            None => (blocked_on(spec, args)?.patience, without_patience(args)),
+        };
+        let call = OwnedCall { spec, db, args, consistency, idempotency: None };
+        Some(Self { call, patience, changes })
+    }
+
+    /// The keys whose changes call for another read.
+    pub fn keys(&self) -> Vec<DbKey> {
+        let Call { spec, db, args, .. } = self.call.as_call();
+        let keys = spec.key_positions(args).map(|at| (db, args.at(at)));
+        let keys = keys.chain(self.changes.is_some().then_some(VERSIONED_KEYS));
+        keys.map(|(db, key)| (db, key.into())).collect()
+    }
+
+    /// True if `reply` has found nothing. The next read then goes on where this one has ended.
+    pub fn goes_on(&mut self, reply: &Reply) -> bool {
+        let Some(changes) = &mut self.changes else { return matches!(reply, Reply::NilArray) };
+        let goes_on = changes.pass(reply);
+        self.call.args = changes.args();
+        goes_on
+    }
+
+    /// True if the next read need not wait for a change, because the last one has left some.
+    pub fn is_behind(&self) -> bool {
+        self.changes.as_ref().is_some_and(AwaitedChanges::is_behind)
+    }
+
+    /// The answer when its time is over.
+    pub fn nothing(&self) -> Reply {
+        self.changes.as_ref().map_or(Reply::NilArray, AwaitedChanges::nothing)
     }
 
     /// The reads that must come first, as one transaction. Mostly there are none.

@@ -1,0 +1,165 @@
+//! Exact counts of ranges without walking them. Kubernetes needs one with every page of a list.
+//!
+//! The engine counts the present, and the changes since then correct that for an old revision. A
+//! count at a revision never changes, so each node remembers its latest ones.
+
+use std::collections::VecDeque;
+use std::ops::ControlFlow;
+use std::sync::{Mutex, MutexGuard, PoisonError};
+
+use super::layout::{self, Action, Change, Span};
+use super::view::{Order, View, continue_if, visit};
+use crate::stop::Stop;
+
+/// How many counts a node remembers.
+const REMEMBERED_MAX: usize = 256;
+/// Counting is as cheap as remembering for fewer keys.
+const COUNT_MIN: i64 = 256;
+/// Walking a key or a change costs about as much as counting this many keys in memory.
+const WALK_COST: i64 = 16;
+
+#[derive(Clone, Debug)]
+struct Count {
+    span: Span,
+    revision: i64,
+    keys: i64,
+}
+
+/// The latest counts, the newest first. The loop and the lanes share them. They are no part of the
+/// state.
+#[derive(Debug, Default)]
+pub(crate) struct Counts(Mutex<VecDeque<Count>>);
+
+impl Counts {
+    fn all(&self) -> MutexGuard<'_, VecDeque<Count>> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Notes that `span` has so many `keys` at `revision`.
+    pub(super) fn remember(&self, span: Span, revision: i64, keys: i64) {
+        if keys >= COUNT_MIN {
+            let mut all = self.all();
+            all.retain(|known| known.revision != revision || known.span != span);
+            all.truncate(REMEMBERED_MAX - 1);
+            all.push_front(Count { span, revision, keys });
+        }
+    }
+
+    /// Of an earlier page of the same list: the nearest one.
+    fn earlier_page(&self, span: &Span, revision: i64) -> Option<Count> {
+        let fits = |known: &&Count| {
+            known.revision == revision && known.span.to == span.to && known.span.from <= span.from
+        };
+        self.all().iter().filter(fits).max_by_key(|known| &known.span.from).cloned()
+    }
+
+    /// Of the same range, at the nearest revision that is not before `oldest` or after `newest`.
+    fn other_revision(
+        &self,
+        span: &Span,
+        revision: i64,
+        [oldest, newest]: [i64; 2],
+    ) -> Option<Count> {
+        let fits =
+            |known: &&Count| known.span == *span && (oldest..=newest).contains(&known.revision);
+        self.all()
+            .iter()
+            .filter(fits)
+            .min_by_key(|known| known.revision.abs_diff(revision))
+            .cloned()
+    }
+}
+
+impl View<'_> {
+    /// How many keys `span` has at `revision`.
+    pub(super) fn count(&self, span: &Span, revision: i64) -> Result<i64, Stop> {
+        let Some(counts) = self.counts else {
+            // The changes of the command under way are not in the history yet.
+            return if revision == self.state.revision {
+                self.count_present(span)
+            } else {
+                self.count_by_walking(span.clone(), revision, i64::MAX)
+            };
+        };
+        let keys = match self.count_from_remembered(counts, span, revision)? {
+            Some(keys) => keys,
+            None => self.count_anew(span, revision)?,
+        };
+        counts.remember(span.clone(), revision, keys);
+        Ok(keys)
+    }
+
+    fn count_from_remembered(
+        &self,
+        counts: &Counts,
+        span: &Span,
+        revision: i64,
+    ) -> Result<Option<i64>, Stop> {
+        if let Some(page) = counts.earlier_page(span, revision) {
+            let between = Span { from: page.span.from, to: Some(span.from.clone()) };
+            let most = COUNT_MIN.max(page.keys / WALK_COST);
+            let passed = self.count_by_walking(between, revision, most)?;
+            if passed < most {
+                return Ok(Some(page.keys - passed));
+            }
+        }
+        // A lane may read an older state than the one in which a count was taken.
+        let known =
+            counts.other_revision(span, revision, [self.state.compacted, self.state.revision]);
+        let is_near = |known: &Count| (known.revision - revision).abs() <= known.keys / WALK_COST;
+        let Some(known) = known.filter(is_near) else { return Ok(None) };
+        Ok(Some(known.keys + self.growth(span, known.revision, revision)?))
+    }
+
+    fn count_anew(&self, span: &Span, revision: i64) -> Result<i64, Stop> {
+        let present = self.count_present(span)?;
+        let changes = self.state.revision - revision;
+        // A small range is not worth a long history. It may have been large then, however.
+        if present < changes {
+            let walked = self.count_by_walking(span.clone(), revision, changes)?;
+            if walked < changes {
+                return Ok(walked);
+            }
+        }
+        Ok(present + self.growth(span, self.state.revision, revision)?)
+    }
+
+    fn count_present(&self, span: &Span) -> Result<i64, Stop> {
+        if *span.from == [0] && span.to.is_none() {
+            return Ok(self.state.keys);
+        }
+        let [from, to] = span.present();
+        Ok(self.reader.count(from.as_slice(), to.as_slice(), &mut || Ok(()))?.cast_signed())
+    }
+
+    /// Counts no further than `most`.
+    fn count_by_walking(&self, span: Span, revision: i64, most: i64) -> Result<i64, Stop> {
+        let mut keys = 0;
+        self.walk_span(span, revision, Order::Ascending, &mut |_, _| {
+            keys += 1;
+            Ok(continue_if(keys < most))
+        })?;
+        Ok(keys)
+    }
+
+    /// How many more keys `span` has at the revision `to` than at the revision `from`.
+    fn growth(&self, span: &Span, from: i64, to: i64) -> Result<i64, Stop> {
+        let [first, end] = [from.min(to), from.max(to)].map(|it| layout::change(it + 1, 0));
+        let mut growth = 0;
+        visit(
+            self.reader,
+            [first.as_slice(), end.as_slice()],
+            Order::Ascending,
+            &mut |_, record| {
+                let change = Change::decode(record)?;
+                growth += match change.action {
+                    Action::Created if span.contains(change.key) => 1,
+                    Action::Deleted if span.contains(change.key) => -1,
+                    _ => 0,
+                };
+                Ok(ControlFlow::Continue(()))
+            },
+        )?;
+        Ok(if from < to { growth } else { -growth })
+    }
+}

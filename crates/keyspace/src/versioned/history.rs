@@ -1,0 +1,143 @@
+//! The history: its events, its compaction, and the housekeeping after that.
+
+use quorate_api::versioned::{
+    Changes, ChangesResponse, Compact, Event, EventKind, Header, KeyValue, Refusal, Response as _,
+};
+use quorate_api::{Args, Reply};
+use quorate_engine::{EngineError, Found};
+
+use super::layout::{self, Action, Change, Head};
+use super::view::{Order, View, continue_if, visit};
+use super::writer::Writer;
+use crate::number;
+use crate::space::damaged;
+use crate::stop::{Outcome, Stop};
+use crate::store::Store;
+
+/// VKV.CHANGES begins no further revision after looking at so many changes, or keeping so many
+/// bytes. That fits into the budget of a read on the loop.
+const LOOKED_AT_MAX: usize = 512;
+const KEPT_BYTES_MAX: usize = 1024 * 1024;
+/// The changes that one VKV.HISTORY looks at.
+const OLDEST_MAX: usize = 16 * 1024;
+
+/// VKV.CHANGES. It does not wait; the replica does that.
+pub(super) fn changes(view: &View<'_>, request: &Changes) -> Outcome {
+    let revision = view.state.revision;
+    let start = if request.start_revision == 0 { revision + 1 } else { request.start_revision };
+    if start < view.state.compacted {
+        return Err(view.compacted().into());
+    }
+    let limit = usize::try_from(request.limit).ok().filter(|it| *it > 0).unwrap_or(usize::MAX);
+    let (mut events, mut looked_at, mut kept_bytes) = (Vec::new(), 0, 0);
+    let (mut next_revision, mut number) = (start, 0);
+    while next_revision <= revision {
+        // The first revision of a cluster, also of a recovered one, has no changes.
+        let record = view.reader.get(layout::change(next_revision, number).as_slice())?;
+        let change = record.as_deref().map(Change::decode).transpose()?;
+        if let Some(change) = change.filter(|change| request.range.contains(change.key)) {
+            let event = event(view, next_revision, &change, request.prev_kv)?;
+            for kv in std::iter::once(&event.kv).chain(&event.prev_kv) {
+                view.keep_key(kv)?;
+                kept_bytes += kv.key.len() + kv.value.len();
+            }
+            events.push(event);
+        }
+        (looked_at, number) = (looked_at + 1, number + 1);
+        if change.is_none_or(|change| change.is_last) {
+            (next_revision, number) = (next_revision + 1, 0);
+            if looked_at >= LOOKED_AT_MAX || kept_bytes >= KEPT_BYTES_MAX || events.len() >= limit {
+                break;
+            }
+        }
+    }
+    Ok(ChangesResponse { revision, next_revision, events }.into_reply())
+}
+
+fn event(
+    view: &View<'_>,
+    revision: i64,
+    change: &Change<'_>,
+    with_previous: bool,
+) -> Result<Event, EngineError> {
+    let key = change.key;
+    let (kind, kv) = if change.action == Action::Deleted {
+        let head = Head { mod_revision: revision, ..Head::default() };
+        (EventKind::Delete, head.key_value(key, bytes::Bytes::new()))
+    } else if change.record.is_empty() {
+        let record = view.get(key, revision)?.ok_or_else(|| damaged("history of a key"))?;
+        (EventKind::Put, layout::key_value(key, &record)?)
+    } else {
+        (EventKind::Put, layout::key_value(key, &Found::Small(change.record))?)
+    };
+    let has_previous = with_previous && change.action != Action::Created;
+    let prev_kv = if has_previous { replaced(view, key, revision)? } else { None };
+    Ok(Event { kind, kv, prev_kv })
+}
+
+/// `key` before `revision`, which has changed it.
+fn replaced(view: &View<'_>, key: &[u8], revision: i64) -> Result<Option<KeyValue>, EngineError> {
+    let record = view.reader.get(layout::past(key, revision).as_slice())?;
+    let record = record.ok_or_else(|| damaged("history of a key"))?;
+    (!record.is_empty()).then(|| layout::key_value(key, &record)).transpose()
+}
+
+/// VKV.COMPACT. It only sets a number; [`clean`] removes the records.
+pub(super) fn compact(writer: &mut Writer<'_>, Compact { revision }: Compact) -> Outcome {
+    if revision <= writer.state.compacted {
+        return Err(writer.look(|view| view.compacted()).into());
+    }
+    if revision > writer.state.revision {
+        return Err(Refusal::FutureRevision.into());
+    }
+    writer.state.compacted = revision;
+    Ok(Header { revision: writer.state.revision }.into_reply())
+}
+
+/// VKV.HISTORY `timestamp` `bytes`: the revision to compact to, so that all changes before that
+/// time go, and at least so many bytes. It looks at a bounded part, so it may have to be repeated.
+pub(super) fn oldest(view: &View<'_>, args: Args<'_>) -> Outcome {
+    let numbers = number::parse_u64(args.at(1)).zip(number::parse_u64(args.at(2)));
+    let (before_ms, bytes) = numbers.ok_or_else(Reply::not_an_integer)?;
+    let (mut target, mut freed, mut looked_at) = (view.state.compacted.max(0), 0, 0);
+    let [from, to] = [target, view.state.revision].map(|revision| layout::change(revision, 0));
+    visit(view.reader, [from.as_slice(), to.as_slice()], Order::Ascending, &mut |key, record| {
+        let change = Change::decode(record)?;
+        let goes = change.timestamp_ms < before_ms || freed < bytes;
+        if goes {
+            let [revision] = layout::numbers_of_key(key)?;
+            (target, freed, looked_at) = (revision + 1, freed + change.bytes, looked_at + 1);
+        }
+        Ok(continue_if(goes && looked_at < OLDEST_MAX))
+    })?;
+    Ok(Reply::Int(target))
+}
+
+/// Removes up to `budget` records of the compacted history, and returns their number. The changes
+/// of the compacted revision itself stay, because a watch may start there.
+pub(crate) fn clean(store: &mut Store, budget: usize) -> Result<usize, EngineError> {
+    let (mut state, changes_max) = (store.versioned, budget.div_ceil(2));
+    if !state.is_cleaning() || changes_max == 0 {
+        return Ok(0);
+    }
+    let [from, to] = [state.cleaned, state.compacted].map(|revision| layout::change(revision, 0));
+    let mut records = Vec::new();
+    let bounds = [from.as_slice(), to.as_slice()];
+    let visited = visit(store.metered(), bounds, Order::Ascending, &mut |key, record| {
+        let (change, [revision]) = (Change::decode(record)?, layout::numbers_of_key(key)?);
+        records.push((key.to_vec(), layout::past(change.key, revision)));
+        state.cleaned = revision;
+        state.history_bytes -= change.bytes.cast_signed();
+        Ok(continue_if(records.len() < changes_max))
+    });
+    match visited {
+        Err(Stop::Engine(error)) => return Err(error),
+        Ok(false) => state.cleaned = state.compacted,
+        _ => {}
+    }
+    let changes: Vec<&[u8]> = records.iter().map(|(change, _)| change.as_slice()).collect();
+    store.delete_all(&changes)?;
+    records.iter().try_for_each(|(_, past)| store.delete(past.as_slice()))?;
+    store.set_versioned(state)?;
+    Ok(2 * records.len())
+}

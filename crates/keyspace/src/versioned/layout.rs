@@ -1,0 +1,261 @@
+//! The records of versioned keys.
+//!
+//! ```text
+//! [07][key]                          -> create, mod, version, lease (8 bytes each), value
+//! [08][escaped key][revision]        -> the 07 record that this revision replaced; empty: none
+//! [09][revision][number u32]         -> a change, see `Change`
+//! [0a][lease][key]                   -> empty
+//! [0b][lease]                        -> TTL in seconds, deadline
+//! [0c][deadline][lease]              -> empty
+//! ```
+//!
+//! A key at revision R is its first `08` record above R, or else its `07` record. In an escaped
+//! key, `00` is `00 ff`, and `00 01` ends it. So escaped keys sort as keys do, and all records of
+//! one key are neighbours.
+
+use bytes::Bytes;
+use quorate_api::versioned::{KeyRange, KeyValue};
+use quorate_engine::{EngineError, Found};
+
+use crate::codec::{Decoder, put_slice};
+use crate::space::{CHANGES, DEADLINES, KeyBuf, LEASE_KEYS, LEASES, PAST, PRESENT, damaged};
+
+/// The bytes of a `07` record before the value.
+const HEAD_BYTES: usize = 32;
+
+fn key_of(space: u8, parts: &[&[u8]]) -> KeyBuf {
+    let mut key = KeyBuf::new(space);
+    for part in parts {
+        key.push(part);
+    }
+    key
+}
+
+/// The record of `key` as it is now.
+pub(super) fn present(key: &[u8]) -> KeyBuf {
+    key_of(PRESENT, &[key])
+}
+
+/// The prefix of the history of `key`.
+pub(super) fn past_of(key: &[u8]) -> KeyBuf {
+    let mut record = KeyBuf::new(PAST);
+    for part in key.split_inclusive(|byte| *byte == 0) {
+        record.push(part);
+        if part.ends_with(&[0]) {
+            record.push(&[0xff]);
+        }
+    }
+    record.push(&[0, 1]);
+    record
+}
+
+/// The record of what `revision` has replaced at `key`.
+pub(super) fn past(key: &[u8], revision: i64) -> KeyBuf {
+    let mut record = past_of(key);
+    record.push(&revision.to_be_bytes());
+    record
+}
+
+/// The [`past_of`] and the revision in the key of such a record.
+pub(super) fn parts_of_past(record: &[u8]) -> Result<(&[u8], i64), EngineError> {
+    let (prefix, revision) = record.split_last_chunk().ok_or_else(|| damaged("history key"))?;
+    Ok((prefix, i64::from_be_bytes(*revision)))
+}
+
+/// The reverse of [`past_of`].
+pub(super) fn key_of_past(prefix: &[u8]) -> Vec<u8> {
+    let escaped = prefix.get(1..prefix.len().saturating_sub(2)).unwrap_or_default();
+    let (mut key, mut bytes) = (Vec::with_capacity(escaped.len()), escaped.iter());
+    while let Some(byte) = bytes.next() {
+        key.push(*byte);
+        if *byte == 0 {
+            bytes.next();
+        }
+    }
+    key
+}
+
+/// A change of `revision`.
+pub(super) fn change(revision: i64, number: u32) -> KeyBuf {
+    key_of(CHANGES, &[&revision.to_be_bytes(), &number.to_be_bytes()])
+}
+
+/// Says that `key` ends with `lease`. With an empty key, the prefix of all its keys.
+pub(super) fn lease_key(lease: i64, key: &[u8]) -> KeyBuf {
+    key_of(LEASE_KEYS, &[&lease.to_be_bytes(), key])
+}
+
+/// The record of a lease.
+pub(super) fn lease(id: i64) -> KeyBuf {
+    key_of(LEASES, &[&id.to_be_bytes()])
+}
+
+/// The entry of a lease in the order of deadlines.
+pub(super) fn deadline(deadline_ms: i64, id: i64) -> KeyBuf {
+    key_of(DEADLINES, &[&deadline_ms.to_be_bytes(), &id.to_be_bytes()])
+}
+
+/// The first `N` numbers of `bytes`.
+pub(super) fn numbers<const N: usize>(bytes: &[u8]) -> Result<[i64; N], EngineError> {
+    let words = bytes.as_chunks::<8>().0.first_chunk::<N>();
+    Ok(words.ok_or_else(|| damaged("record of versioned keys"))?.map(i64::from_be_bytes))
+}
+
+/// The first `N` numbers after the space in the key of a record.
+pub(super) fn numbers_of_key<const N: usize>(key: &[u8]) -> Result<[i64; N], EngineError> {
+    numbers(key.get(1..).unwrap_or_default())
+}
+
+/// The keys with `from <= key < to`; without `to`, all from there on.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) struct Span {
+    pub(super) from: Bytes,
+    pub(super) to: Option<Bytes>,
+}
+
+impl Span {
+    pub(super) fn of(range: &KeyRange) -> Self {
+        Self { from: range.key.clone(), to: range.end() }
+    }
+
+    pub(super) fn is_empty(&self) -> bool {
+        self.to.as_ref().is_some_and(|to| *to <= self.from)
+    }
+
+    pub(super) fn contains(&self, key: &[u8]) -> bool {
+        *self.from <= *key && self.to.as_ref().is_none_or(|to| *key < **to)
+    }
+
+    /// The bounds of its `07` records.
+    pub(super) fn present(&self) -> [KeyBuf; 2] {
+        [present(&self.from), self.to.as_deref().map_or_else(|| KeyBuf::new(PAST), present)]
+    }
+
+    /// The bounds of its `08` records.
+    pub(super) fn past(&self) -> [KeyBuf; 2] {
+        [past_of(&self.from), self.to.as_deref().map_or_else(|| KeyBuf::new(CHANGES), past_of)]
+    }
+}
+
+/// The lowest key above `key`.
+pub(super) fn after(key: &[u8]) -> Bytes {
+    [key, &[0]].concat().into()
+}
+
+/// The numbers of a key.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(super) struct Head {
+    pub(super) create_revision: i64,
+    pub(super) mod_revision: i64,
+    pub(super) version: i64,
+    pub(super) lease: i64,
+}
+
+impl Head {
+    /// Of a `07` record.
+    pub(super) fn of(record: &Found<'_>) -> Result<Self, EngineError> {
+        let [create_revision, mod_revision, version, lease] = numbers(record.front())?;
+        Ok(Self { create_revision, mod_revision, version, lease })
+    }
+
+    /// The `07` record with this head.
+    pub(super) fn record(&self, value: &[u8]) -> Bytes {
+        let head = [self.create_revision, self.mod_revision, self.version, self.lease];
+        [head.map(i64::to_be_bytes).as_flattened(), value].concat().into()
+    }
+
+    pub(super) fn key_value(&self, key: &[u8], value: Bytes) -> KeyValue {
+        let Self { create_revision, mod_revision, version, lease } = *self;
+        let key = Bytes::copy_from_slice(key);
+        KeyValue { key, value, create_revision, mod_revision, version, lease }
+    }
+}
+
+/// The value in a `07` record.
+pub(super) fn value_of(record: &[u8]) -> &[u8] {
+    record.get(HEAD_BYTES..).unwrap_or_default()
+}
+
+/// `key` with its `07` record. A long value is shared with the engine.
+pub(super) fn key_value(key: &[u8], record: &Found<'_>) -> Result<KeyValue, EngineError> {
+    Ok(Head::of(record)?.key_value(key, record.to_bytes().slice(HEAD_BYTES..)))
+}
+
+/// What a change has done to its key.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Action {
+    Deleted = 0,
+    Updated = 1,
+    Created = 2,
+}
+
+/// A `09` record: `[action u8][is last u8][timestamp u64][bytes u64][key length u32][key][record]`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) struct Change<'a> {
+    pub(super) action: Action,
+    /// It is the last one of its revision. So the newest changes can be looked up one by one, which
+    /// the disk engine answers from memory.
+    pub(super) is_last: bool,
+    pub(super) timestamp_ms: u64,
+    /// What it adds to the size of the history.
+    pub(super) bytes: u64,
+    pub(super) key: &'a [u8],
+    /// The record of a put whose key the same revision deletes again; otherwise empty.
+    pub(super) record: &'a [u8],
+}
+
+impl<'a> Change<'a> {
+    pub(super) fn encode(&self, out: &mut Vec<u8>) {
+        out.extend_from_slice(&[self.action as u8, self.is_last.into()]);
+        out.extend_from_slice([self.timestamp_ms, self.bytes].map(u64::to_be_bytes).as_flattened());
+        put_slice(out, self.key);
+        out.extend_from_slice(self.record);
+    }
+
+    pub(super) fn decode(bytes: &'a [u8]) -> Result<Self, EngineError> {
+        let mut decoder = Decoder::new(bytes);
+        let decoded = (|| {
+            let actions = [Action::Deleted, Action::Updated, Action::Created];
+            Some(Self {
+                action: *actions.get(usize::from(decoder.u8()?))?,
+                is_last: decoder.u8()? != 0,
+                timestamp_ms: decoder.u64()?,
+                bytes: decoder.u64()?,
+                key: decoder.slice()?,
+                record: decoder.rest(),
+            })
+        })();
+        decoded.ok_or_else(|| damaged("change of a versioned key"))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn records_have_their_documented_bytes() {
+        assert_eq!(present(b"k").as_slice(), b"\x07k");
+        assert_eq!(past(b"a\0b", 5).as_slice(), b"\x08a\0\xffb\0\x01\0\0\0\0\0\0\0\x05");
+        assert_eq!(change(5, 1).as_slice(), b"\x09\0\0\0\0\0\0\0\x05\0\0\0\x01");
+        assert_eq!(lease_key(5, b"k").as_slice(), b"\x0a\0\0\0\0\0\0\0\x05k");
+        assert_eq!(lease(-1).as_slice(), b"\x0b\xff\xff\xff\xff\xff\xff\xff\xff");
+        assert_eq!(deadline(4, 5).as_slice(), b"\x0c\0\0\0\0\0\0\0\x04\0\0\0\0\0\0\0\x05");
+        let head = Head { create_revision: 1, mod_revision: 2, version: 3, lease: 4 };
+        let expected = b"\0\0\0\0\0\0\0\x01\0\0\0\0\0\0\0\x02\0\0\0\0\0\0\0\x03\0\0\0\0\0\0\0\x04v";
+        assert_eq!(head.record(b"v"), expected.as_slice());
+        let (action, mut bytes) = (Action::Created, Vec::new());
+        Change { action, is_last: true, timestamp_ms: 6, bytes: 7, key: b"k", record: b"r" }
+            .encode(&mut bytes);
+        assert_eq!(bytes, b"\x02\x01\0\0\0\0\0\0\0\x06\0\0\0\0\0\0\0\x07\0\0\0\x01kr");
+    }
+
+    #[test]
+    fn the_history_of_keys_is_in_their_order() {
+        let keys: [&[u8]; 7] = [b"\0", b"\0\0", b"\0\x01", b"a", b"a\0", b"a\0\xff", b"a\x01"];
+        for pair in keys.windows(2) {
+            assert!(past(pair[0], i64::MAX).as_slice() < past_of(pair[1]).as_slice(), "{pair:?}");
+            assert_eq!(key_of_past(past_of(pair[0]).as_slice()), pair[0]);
+        }
+    }
+}

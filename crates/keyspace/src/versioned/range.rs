@@ -1,0 +1,117 @@
+//! VKV.RANGE: filters, order, limit and count, as etcd combines them.
+
+use bytes::Bytes;
+use quorate_api::versioned::{KeyValue, RangeRequest, RangeResponse, SortOrder, SortTarget};
+
+use super::layout::{self, Head, Span};
+use super::view::{Order, View, continue_if};
+use crate::stop::Stop;
+
+/// Answers `request`.
+pub(super) fn read(view: &View<'_>, request: &RangeRequest) -> Result<RangeResponse, Stop> {
+    read_at(view, request, view.revision(request.revision)?)
+}
+
+/// The same for a `revision` that was checked.
+pub(super) fn read_at(
+    view: &View<'_>,
+    request: &RangeRequest,
+    revision: i64,
+) -> Result<RangeResponse, Stop> {
+    let mut response = RangeResponse { revision: view.state.revision, ..RangeResponse::default() };
+    if request.range.is_empty() {
+        return Ok(response);
+    }
+    if request.count_only && !request.range.is_single() {
+        response.count = view.count(&Span::of(&request.range), revision)?;
+        return Ok(response);
+    }
+    let limit = usize::try_from(request.limit).ok().filter(|it| *it > 0).unwrap_or(usize::MAX);
+    let (mut kvs, count) = collect(view, request, revision, limit)?;
+    sort(&mut kvs, request);
+    response.more = kvs.len() > limit;
+    kvs.truncate(if request.count_only { 0 } else { limit });
+    if request.keys_only {
+        kvs.iter_mut().for_each(|kv| kv.value = Bytes::new());
+    }
+    response.count = count.map_or_else(|| view.count(&Span::of(&request.range), revision), Ok)?;
+    let is_page = response.more && is_in_key_order(request) && !has_filter(request);
+    if let Some((counts, last)) = view.counts.zip(kvs.last()).filter(|_| is_page) {
+        let next = Span { from: layout::after(&last.key), to: request.range.end() };
+        counts.remember(next, revision, response.count - request.limit);
+    }
+    Ok(RangeResponse { kvs, ..response })
+}
+
+/// The keys that can be in the response, and at least one more if there is any. Also the count, if
+/// the whole range was walked.
+fn collect(
+    view: &View<'_>,
+    request: &RangeRequest,
+    revision: i64,
+    limit: usize,
+) -> Result<(Vec<KeyValue>, Option<i64>), Stop> {
+    let by_key = request.sort_target == SortTarget::Key;
+    let order =
+        if by_key && !is_in_key_order(request) { Order::Descending } else { Order::Ascending };
+    // Without an order and a filter, etcd sorts only the first keys.
+    let takes_first = by_key || (request.sort_order == SortOrder::None && !has_filter(request));
+    let needs_values = !request.keys_only || request.sort_target == SortTarget::Value;
+    let (mut kvs, mut count) = (Vec::new(), 0);
+    view.walk(&request.range, revision, order, &mut |key, record| {
+        count += 1;
+        let head = Head::of(record)?;
+        if !passes_filters(request, &head) {
+            return Ok(continue_if(true));
+        }
+        let kv = if needs_values {
+            layout::key_value(key, record)?
+        } else {
+            head.key_value(key, Bytes::new())
+        };
+        // Later keys only replace these, so the memory does not grow with the range.
+        if kvs.len() < limit {
+            view.keep_key(&kv)?;
+        }
+        kvs.push(kv);
+        if kvs.len() / 2 > limit {
+            sort(&mut kvs, request);
+            kvs.truncate(limit + 1);
+        }
+        Ok(continue_if(!takes_first || kvs.len() <= limit))
+    })?;
+    let is_whole = !takes_first || kvs.len() <= limit;
+    Ok((kvs, is_whole.then_some(count)))
+}
+
+fn is_in_key_order(request: &RangeRequest) -> bool {
+    request.sort_target == SortTarget::Key && request.sort_order != SortOrder::Descend
+}
+
+fn has_filter(request: &RangeRequest) -> bool {
+    let RangeRequest { min_mod_revision, max_mod_revision, .. } = *request;
+    [min_mod_revision, max_mod_revision, request.min_create_revision, request.max_create_revision]
+        != [0; 4]
+}
+
+fn passes_filters(request: &RangeRequest, head: &Head) -> bool {
+    let is_within = |revision, min, max| revision >= min && (max == 0 || revision <= max);
+    is_within(head.mod_revision, request.min_mod_revision, request.max_mod_revision)
+        && is_within(head.create_revision, request.min_create_revision, request.max_create_revision)
+}
+
+/// A stable sort. Keys are walked in their order, so they need none.
+fn sort(kvs: &mut [KeyValue], request: &RangeRequest) {
+    let compare: fn(&KeyValue, &KeyValue) -> _ = match request.sort_target {
+        SortTarget::Key => return,
+        SortTarget::Version => |a, b| a.version.cmp(&b.version),
+        SortTarget::Create => |a, b| a.create_revision.cmp(&b.create_revision),
+        SortTarget::Mod => |a, b| a.mod_revision.cmp(&b.mod_revision),
+        SortTarget::Value => |a, b| a.value.cmp(&b.value),
+    };
+    if request.sort_order == SortOrder::Descend {
+        kvs.sort_by(|a, b| compare(b, a));
+    } else {
+        kvs.sort_by(compare);
+    }
+}

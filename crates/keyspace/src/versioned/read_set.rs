@@ -1,0 +1,102 @@
+//! What a command on versioned keys will read, and how much memory it may take, as far as its
+//! arguments tell.
+
+use std::ops::ControlFlow;
+
+use quorate_api::command::{self, Family};
+use quorate_api::limits::VALUE_BYTES_MAX;
+use quorate_api::versioned::parse::{self, Lease};
+use quorate_api::versioned::{Footprint, ImportStep, KeyRange};
+use quorate_api::{Args, CommandId as Id};
+use quorate_engine::Found;
+
+use super::layout::{self, Span};
+use super::lease;
+use crate::keyspace::Keyspace;
+use crate::space::KeyBuf;
+
+/// The memory for a key of a range that is returned or deleted, besides its bytes.
+const KEY_BYTES: usize = 512;
+/// The memory of a larger range is left to a trial.
+const KEYS_MAX: usize = 64;
+
+/// Calls `need` with the records that the arguments name.
+pub(crate) fn needs(id: Id, args: Args<'_>, need: &mut dyn FnMut(KeyBuf)) {
+    match id {
+        Id::VkvLease | Id::VkvLeaseKeep => match parse::lease(args) {
+            Ok(Lease::Grant(grant)) if grant.id != 0 => need(layout::lease(grant.id)),
+            Ok(Lease::KeepAlive(keep_alive)) => need(layout::lease(keep_alive.id)),
+            _ => {}
+        },
+        _ => {
+            let footprint = Footprint::of(id, args);
+            let keys = footprint.ranges.iter().filter(|it| it.range.is_single());
+            keys.for_each(|it| need(layout::present(&it.range.key)));
+            footprint.leases.into_iter().for_each(|id| need(layout::lease(id)));
+        }
+    }
+}
+
+impl Keyspace {
+    /// True for a command on versioned keys that reads records which its arguments don't name. Only
+    /// a dry run can bring those into memory.
+    #[must_use]
+    pub fn reads_unnamed_records(&self, id: Id, args: Args<'_>) -> bool {
+        let state = &self.store.versioned;
+        match id {
+            Id::VkvTick => lease::clock_after(state.clock_ms, args) >= state.first_deadline_ms,
+            Id::VkvLease | Id::VkvLeaseKeep => match parse::lease(args) {
+                Ok(Lease::Grant(grant)) => grant.id == 0,
+                Ok(Lease::KeepAlive(_)) | Err(_) => false,
+                Ok(_) => true,
+            },
+            Id::VkvImport | Id::VkvImportEnd => {
+                parse::import(args).is_ok_and(|import| import.step != ImportStep::End)
+            }
+            Id::VkvPut | Id::VkvCompact => false,
+            Id::VkvDel | Id::VkvTxn | Id::VkvTxnDel => {
+                let footprint = Footprint::of(id, args);
+                footprint.has_history || footprint.ranges.iter().any(|it| !it.range.is_single())
+            }
+            // What is left of the family are reads within an entry.
+            _ => command::spec(id).family == Family::Versioned,
+        }
+    }
+
+    /// See [`Keyspace::memory_bound`]. Leases and imports name no ranges, so they end however full
+    /// the memory is.
+    pub(crate) fn versioned_bound(&self, id: Id, args: Args<'_>) -> u64 {
+        let footprint = Footprint::of(id, args);
+        let bound = |range: &KeyRange| self.bytes_in_memory(range).unwrap_or(u64::MAX);
+        let ranges = footprint.ranges.iter().filter(|it| !it.range.is_single());
+        let kept = footprint.kept_values.iter().map(|key| self.value_bytes(key));
+        let sum = ranges.map(|it| bound(&it.range)).chain(kept).fold(0, u64::saturating_add);
+        if footprint.has_history { u64::MAX } else { sum }
+    }
+
+    /// See [`Keyspace::load_bound`].
+    pub(crate) fn versioned_load_bound(&self, id: Id, args: Args<'_>) -> u64 {
+        let footprint = Footprint::of(id, args);
+        let keys = footprint.ranges.iter().filter(|it| it.range.is_single());
+        keys.map(|it| self.value_bytes(&it.range.key)).sum()
+    }
+
+    /// The most that the value of `key` takes.
+    fn value_bytes(&self, key: &[u8]) -> u64 {
+        let found = self.engine().resident().get(layout::present(key).as_slice());
+        found.map_or(VALUE_BYTES_MAX, |found| found.as_ref().map_or(0, Found::len)) as u64
+    }
+
+    /// The size of a small range; `None` for a large one, and if only a disk can tell.
+    fn bytes_in_memory(&self, range: &KeyRange) -> Option<u64> {
+        let [from, to] = Span::of(range).present();
+        let (mut keys, mut bytes) = (0, 0);
+        let visited =
+            self.engine().resident().visit(from.as_slice(), to.as_slice(), &mut |key, it| {
+                (keys, bytes) = (keys + 1, bytes + KEY_BYTES + 3 * key.len() + it.len());
+                if keys > KEYS_MAX { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
+            });
+        let counted = self.store.meter().spend(keys as u64);
+        (visited.is_ok() && counted.is_ok() && keys <= KEYS_MAX).then_some(bytes as u64)
+    }
+}

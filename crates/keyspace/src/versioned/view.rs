@@ -1,0 +1,252 @@
+//! Reads versioned keys at a revision.
+
+use std::collections::BTreeMap;
+use std::ops::ControlFlow;
+
+use bytes::Bytes;
+use quorate_api::versioned::{KeyRange, KeyValue, Refusal};
+use quorate_engine::{EngineError, Found, Reader};
+
+use super::layout::{self, Span};
+use super::{Counts, State};
+use crate::space::KeyBuf;
+use crate::stop::Stop;
+
+/// The keys that the first and the largest step of a walk through an old revision take.
+const WINDOW_MIN: usize = 16;
+const WINDOW_MAX: usize = 256;
+/// After this many records in the history of one key, a walk jumps over the rest.
+const RUN_MAX: usize = 16;
+/// The memory that a key takes in a reply, besides its own bytes. All members must count alike.
+const KEY_VALUE_BYTES: usize = 320;
+
+/// The order of a walk.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Order {
+    Ascending,
+    Descending,
+}
+
+/// Whether a walk goes on.
+pub(super) type Flow = Result<ControlFlow<()>, Stop>;
+/// Receives keys with their records.
+pub(super) type Visitor<'a> = &'a mut dyn FnMut(&[u8], &Found<'_>) -> Flow;
+
+/// Goes on while `condition` holds.
+pub(super) fn continue_if(condition: bool) -> ControlFlow<()> {
+    if condition { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
+}
+
+/// Visits the records between `bounds`; true if the visitor has ended that.
+pub(super) fn visit(
+    reader: &dyn Reader,
+    [from, to]: [&[u8]; 2],
+    order: Order,
+    visitor: Visitor<'_>,
+) -> Result<bool, Stop> {
+    let mut flow = Ok(ControlFlow::Continue(()));
+    let mut each = |key: &[u8], record: &Found<'_>| {
+        flow = visitor(key, record);
+        continue_if(matches!(flow, Ok(ControlFlow::Continue(()))))
+    };
+    match order {
+        _ if from >= to => {}
+        Order::Ascending => reader.visit(from, to, &mut each)?,
+        Order::Descending => reader.visit_back(from, to, &mut each)?,
+    }
+    flow.map(|flow| flow.is_break())
+}
+
+/// Visits all records that begin with `prefix`, and shows the rest of their keys.
+pub(super) fn visit_prefix(
+    reader: &dyn Reader,
+    prefix: &KeyBuf,
+    visitor: Visitor<'_>,
+) -> Result<(), Stop> {
+    let skipped = prefix.as_slice().len();
+    let mut each =
+        |key: &[u8], record: &Found<'_>| visitor(key.get(skipped..).unwrap_or_default(), record);
+    visit(reader, [prefix.as_slice(), &prefix.end()], Order::Ascending, &mut each).map(drop)
+}
+
+/// Keys with their records at some revision. An empty record says that the key was absent.
+type Window = BTreeMap<Vec<u8>, Bytes>;
+
+/// The versioned keys, for reading.
+pub(super) struct View<'a> {
+    pub(super) reader: &'a dyn Reader,
+    pub(super) state: State,
+    /// `None` within an entry, whose state may never be committed.
+    pub(super) counts: Option<&'a Counts>,
+    /// Counts bytes that are put into the reply, and ends a command that has too many.
+    pub(super) keep: &'a dyn Fn(usize) -> Result<(), Stop>,
+}
+
+impl View<'_> {
+    /// The revision that a request means.
+    pub(super) fn revision(&self, asked: i64) -> Result<i64, Refusal> {
+        let State { revision, compacted, .. } = self.state;
+        match asked {
+            // The present can be read even if its own changes are compacted.
+            _ if asked <= 0 || asked == revision => Ok(revision),
+            _ if asked > revision => Err(Refusal::FutureRevision),
+            _ if asked < compacted => Err(self.compacted()),
+            _ => Ok(asked),
+        }
+    }
+
+    pub(super) fn compacted(&self) -> Refusal {
+        Refusal::Compacted { revision: self.state.compacted.max(0) }
+    }
+
+    /// Counts a key of the reply.
+    pub(super) fn keep_key(&self, kv: &KeyValue) -> Result<(), Stop> {
+        (self.keep)(KEY_VALUE_BYTES + kv.key.len() + kv.value.len())
+    }
+
+    /// The record of `key` at `revision`.
+    pub(super) fn get(&self, key: &[u8], revision: i64) -> Result<Option<Found<'_>>, EngineError> {
+        let present = self.reader.get(layout::present(key).as_slice())?;
+        let changed = present.as_ref().map(layout::Head::of).transpose()?;
+        if revision == self.state.revision || changed.is_some_and(|it| it.mod_revision <= revision)
+        {
+            return Ok(present);
+        }
+        // A key that is changed often was most likely replaced by the next revision, and a lookup
+        // is much cheaper than a search on a disk.
+        let replaced = match self.reader.get(layout::past(key, revision + 1).as_slice())? {
+            None => self.replaced_after(key, revision)?.map(Found::Given),
+            next => next,
+        };
+        Ok(replaced.or(present).filter(|record| !record.is_empty()))
+    }
+
+    /// What the first change of `key` after `revision` has replaced.
+    fn replaced_after(&self, key: &[u8], revision: i64) -> Result<Option<Bytes>, EngineError> {
+        let from = layout::past(key, revision + 1);
+        let found = self.reader.first(from.as_slice(), &layout::past_of(key).end())?;
+        Ok(found.map(|(_, record)| record))
+    }
+
+    /// Visits the keys of `range` as they were at `revision`.
+    pub(super) fn walk(
+        &self,
+        range: &KeyRange,
+        revision: i64,
+        order: Order,
+        visitor: Visitor<'_>,
+    ) -> Result<(), Stop> {
+        if !range.is_single() {
+            return self.walk_span(Span::of(range), revision, order, visitor);
+        }
+        let found = self.get(&range.key, revision)?;
+        found.map_or(Ok(()), |record| visitor(&range.key, &record).map(drop))
+    }
+
+    /// As [`View::walk`]. An old revision is read in windows that end where either the present or
+    /// the history has given enough keys, so a page costs no more than the keys that it passes.
+    pub(super) fn walk_span(
+        &self,
+        mut span: Span,
+        revision: i64,
+        order: Order,
+        visitor: Visitor<'_>,
+    ) -> Result<(), Stop> {
+        if revision == self.state.revision {
+            return self.visit_present(&span, order, visitor).map(drop);
+        }
+        let mut size = WINDOW_MIN;
+        while !span.is_empty() {
+            let (mut window, mut part) = (Window::new(), span.clone());
+            let is_full = self.visit_present(&span, order, &mut |key, record| {
+                window.insert(key.to_vec(), record.to_bytes());
+                Ok(continue_if(window.len() < size))
+            })?;
+            if is_full {
+                end_with_last(&mut part, &window, order);
+            }
+            let mut replaced = self.replaced_in(&part, revision, order, size)?;
+            if replaced.len() >= size {
+                end_with_last(&mut part, &replaced, order);
+            }
+            window.append(&mut replaced);
+            let mut keys = window.iter().filter(|(key, it)| part.contains(key) && !it.is_empty());
+            while let Some((key, record)) =
+                if order == Order::Ascending { keys.next() } else { keys.next_back() }
+            {
+                if visitor(key, &Found::Lent(record))?.is_break() {
+                    return Ok(());
+                }
+            }
+            match (order, part.to) {
+                (Order::Ascending, None) => break,
+                (Order::Ascending, Some(to)) => span.from = to,
+                (Order::Descending, _) => span.to = Some(part.from),
+            }
+            size = WINDOW_MAX.min(2 * size);
+        }
+        Ok(())
+    }
+
+    fn visit_present(&self, span: &Span, order: Order, visitor: Visitor<'_>) -> Result<bool, Stop> {
+        let [from, to] = span.present();
+        visit(self.reader, [from.as_slice(), to.as_slice()], order, &mut |key, record| {
+            visitor(key.get(1..).unwrap_or_default(), record)
+        })
+    }
+
+    /// The first `size` keys of `span` that have changed after `revision`, as they were then.
+    fn replaced_in(
+        &self,
+        span: &Span,
+        revision: i64,
+        order: Order,
+        size: usize,
+    ) -> Result<Window, Stop> {
+        let [mut from, mut to] = span.past().map(|bound| bound.as_slice().to_vec());
+        let mut replaced = Window::new();
+        loop {
+            // The key whose records are being passed, and how many were.
+            let (mut prefix, mut run) = (Vec::new(), 0);
+            visit(self.reader, [&from, &to], order, &mut |record_key, record| {
+                let (of_key, changed) = layout::parts_of_past(record_key)?;
+                if of_key != prefix {
+                    if replaced.len() >= size {
+                        return Ok(ControlFlow::Break(()));
+                    }
+                    of_key.clone_into(&mut prefix);
+                    run = 0;
+                }
+                if changed > revision {
+                    let kept = replaced.entry(layout::key_of_past(of_key));
+                    // The lowest revision counts, which comes last when walking backwards.
+                    if order == Order::Ascending {
+                        kept.or_insert_with(|| record.to_bytes());
+                    } else {
+                        *kept.or_default() = record.to_bytes();
+                    }
+                }
+                run += 1;
+                Ok(continue_if(run < RUN_MAX))
+            })?;
+            if run < RUN_MAX {
+                return Ok(replaced);
+            }
+            let key = layout::key_of_past(&prefix);
+            match order {
+                Order::Ascending => from = layout::past_of(&key).end(),
+                Order::Descending => to = prefix,
+            }
+            replaced.extend(self.replaced_after(&key, revision)?.map(|record| (key, record)));
+        }
+    }
+}
+
+/// Shortens `span`, so that a walk ends with the last key of `window`.
+fn end_with_last(span: &mut Span, window: &Window, order: Order) {
+    match (order, window.first_key_value(), window.last_key_value()) {
+        (Order::Ascending, _, Some((last, _))) => span.to = Some(layout::after(last)),
+        (Order::Descending, Some((first, _)), _) => span.from = first.clone().into(),
+        _ => {}
+    }
+}

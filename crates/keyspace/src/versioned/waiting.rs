@@ -1,0 +1,58 @@
+//! A VKV.CHANGES that waits: the replica repeats it whenever there is a new revision.
+
+use quorate_api::command::Family;
+use quorate_api::versioned::{Changes, ChangesResponse, Request as _, Response as _, parse};
+use quorate_api::{Args, OwnedArgs, Reply, Spec};
+
+use crate::patience::Patience;
+
+/// In the stream of changes, this database and key stand for all versioned keys.
+pub const VERSIONED_KEYS: (u8, &[u8]) = (u8::MAX, b"");
+
+/// How far such a read has come.
+#[derive(Debug)]
+pub(crate) struct AwaitedChanges {
+    /// How long it waits.
+    pub(crate) patience: Patience,
+    request: Changes,
+    revision: i64,
+}
+
+impl AwaitedChanges {
+    /// `None` for any other command, and for one that does not wait.
+    pub(crate) fn of(spec: &Spec, args: Args<'_>) -> Option<Self> {
+        let mut request = (spec.family == Family::Versioned).then(|| parse::changes(args))?.ok()?;
+        let block = request.block.take()?;
+        let patience = if block.is_zero() { Patience::Forever } else { Patience::For(block) };
+        Some(Self { patience, request, revision: 0 })
+    }
+
+    /// The next read, which does not wait.
+    pub(crate) fn args(&self) -> OwnedArgs {
+        self.request.args()
+    }
+
+    /// Goes on after a reply without events; false for any other reply, which is the answer.
+    pub(crate) fn pass(&mut self, reply: &Reply) -> bool {
+        let Reply::Map(fields) = reply else { return false };
+        let is_empty =
+            matches!(fields.last(), Some((_, Reply::Array(events))) if events.is_empty());
+        let Some(response) = is_empty.then(|| ChangesResponse::from_reply(reply.clone())).flatten()
+        else {
+            return false;
+        };
+        (self.revision, self.request.start_revision) = (response.revision, response.next_revision);
+        true
+    }
+
+    /// True if the last read has not looked at all of the history.
+    pub(crate) fn is_behind(&self) -> bool {
+        self.request.start_revision <= self.revision
+    }
+
+    /// The answer when the time is over. It tells the client where to go on.
+    pub(crate) fn nothing(&self) -> Reply {
+        let (revision, next_revision) = (self.revision, self.request.start_revision);
+        ChangesResponse { revision, next_revision, events: Vec::new() }.into_reply()
+    }
+}

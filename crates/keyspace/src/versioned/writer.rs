@@ -1,0 +1,218 @@
+//! Makes revisions: each put and deletion updates the present, the history and the leases' keys.
+
+use std::cell::Cell;
+use std::ops::ControlFlow;
+
+use bytes::Bytes;
+use quorate_api::limits::OUTPUT_BYTES_MAX;
+use quorate_api::versioned::{KeyRange, KeyValue, Put};
+use quorate_engine::{EngineError, Found, Reader as _};
+
+use super::layout::{self, Action, Change, Head};
+use super::view::{Order, View};
+use super::{State, VERSIONED_KEYS};
+use crate::applying::Applying;
+use crate::budget::reply_too_large;
+use crate::changes::KeyChange;
+use crate::stop::Stop;
+use crate::store::Store;
+
+/// What a change adds to the size of the history besides its key, twice, and the replaced record.
+const CHANGE_BYTES: usize = 96;
+
+/// A change whose record is written when its revision ends.
+struct Pending {
+    action: Action,
+    key: Bytes,
+    /// See [`Change::record`].
+    record: Bytes,
+    /// The length of the record that it has moved into the history.
+    replaced_bytes: usize,
+}
+
+/// A key that is about to be deleted.
+pub(super) struct Doomed {
+    key: Bytes,
+    head: Head,
+    record_bytes: usize,
+}
+
+impl Doomed {
+    pub(super) fn new(key: &[u8], record: &Found<'_>) -> Result<Self, EngineError> {
+        let key = Bytes::copy_from_slice(key);
+        Ok(Self { key, head: Head::of(record)?, record_bytes: record.len() })
+    }
+}
+
+/// The context of one write command. Nothing can be taken back, so a command must check everything
+/// before it changes anything.
+pub(super) struct Writer<'a> {
+    pub(super) store: &'a mut Store,
+    /// Its revision is already that of the pending changes.
+    pub(super) state: State,
+    /// A random number, the same on every replica.
+    pub(super) random: u64,
+    timestamp_ms: u64,
+    pending: Vec<Pending>,
+    /// Where the pending changes have deleted keys.
+    deleted: Vec<KeyRange>,
+    reply_bytes: Cell<usize>,
+}
+
+impl<'a> Writer<'a> {
+    pub(super) fn new(on: &'a mut Applying<'_>) -> Self {
+        // Most records that are read don't go into the reply. Those that do are counted in `look`.
+        on.store.metered_mut().begin_reply(false);
+        Self {
+            state: on.store.versioned,
+            random: on.random(),
+            timestamp_ms: on.now_ms,
+            store: on.store,
+            pending: Vec::new(),
+            deleted: Vec::new(),
+            reply_bytes: Cell::new(0),
+        }
+    }
+
+    /// Reads the state with the changes so far.
+    pub(super) fn look<T>(&self, look: impl FnOnce(&View<'_>) -> T) -> T {
+        let keep = |bytes: usize| {
+            self.reply_bytes.update(|kept| kept.saturating_add(bytes));
+            if self.is_reply_too_large() {
+                return Err(reply_too_large().into());
+            }
+            Ok(self.store.metered().keep_reply(bytes)?)
+        };
+        look(&View { reader: self.store.metered(), state: self.state, counts: None, keep: &keep })
+    }
+
+    /// True once the reply has exceeded its limit, which is the same on all members.
+    pub(super) fn is_reply_too_large(&self) -> bool {
+        self.reply_bytes.get() > OUTPUT_BYTES_MAX
+    }
+
+    /// The present record of `key`.
+    pub(super) fn get(&self, key: &[u8]) -> Result<Option<Found<'_>>, EngineError> {
+        self.store.metered().get(layout::present(key).as_slice())
+    }
+
+    /// Executes a put that was checked. Returns the key as it was, if that is asked for.
+    pub(super) fn put(&mut self, put: &Put) -> Result<Option<KeyValue>, EngineError> {
+        let old = self.get(&put.key)?.map(Found::into_bytes);
+        let old_head = old.as_ref().map(|old| Head::of(&Found::Lent(old))).transpose()?;
+        let (revision, before) = (self.begin_change(), old_head.unwrap_or_default());
+        let head = Head {
+            create_revision: old_head.map_or(revision, |old| old.create_revision),
+            mod_revision: revision,
+            version: before.version + 1,
+            lease: if put.ignore_lease { before.lease } else { put.lease },
+        };
+        let kept = old.as_deref().filter(|_| put.ignore_value).map(layout::value_of);
+        let record = head.record(kept.unwrap_or(&put.value));
+        let past = layout::past(&put.key, revision);
+        // If this revision has deleted the key, the history already has what was there before.
+        let may_be_known = self.deleted.iter().any(|range| range.contains(&put.key));
+        if !(may_be_known && self.store.metered().get(past.as_slice())?.is_some()) {
+            self.store.put(past.as_slice(), old.clone().unwrap_or_default())?;
+        }
+        self.store.put(layout::present(&put.key).as_slice(), record)?;
+        self.move_lease(&put.key, before.lease, head.lease)?;
+        self.state.keys += i64::from(old.is_none());
+        self.pending.push(Pending {
+            action: if old.is_some() { Action::Updated } else { Action::Created },
+            key: put.key.clone(),
+            record: Bytes::new(),
+            replaced_bytes: old.as_ref().map_or(0, Bytes::len),
+        });
+        let old = old.filter(|_| put.prev_kv);
+        old.map(|old| layout::key_value(&put.key, &Found::Given(old))).transpose()
+    }
+
+    /// Deletes the keys of `range`, and returns how many there were.
+    pub(super) fn delete_range(&mut self, range: &KeyRange) -> Result<usize, Stop> {
+        let mut doomed = Vec::new();
+        self.look(|view| {
+            view.walk(range, view.state.revision, Order::Ascending, &mut |key, record| {
+                // A trial must end before the list of keys fills the memory.
+                self.store.metered().keep_reply(key.len())?;
+                doomed.push(Doomed::new(key, record)?);
+                Ok(ControlFlow::Continue(()))
+            })
+        })?;
+        let count = doomed.len();
+        if count > 0 {
+            self.deleted.push(range.clone());
+        }
+        doomed.into_iter().try_for_each(|one| self.delete(one))?;
+        Ok(count)
+    }
+
+    /// Deletes one key.
+    pub(super) fn delete(&mut self, doomed: Doomed) -> Result<(), EngineError> {
+        let Doomed { key, head, record_bytes: mut replaced_bytes } = doomed;
+        let (revision, present) = (self.begin_change(), layout::present(&key));
+        if head.mod_revision == revision {
+            // The value of this revision's own put would be nowhere for its event.
+            let record = self.get(&key)?.map(Found::into_bytes).unwrap_or_default();
+            if let Some(put) = self.pending.iter_mut().rfind(|change| change.key == key) {
+                put.record = record;
+            }
+            replaced_bytes = 0;
+            self.store.delete(present.as_slice())?;
+        } else {
+            self.store.rename(present.as_slice(), layout::past(&key, revision).as_slice())?;
+        }
+        self.move_lease(&key, head.lease, 0)?;
+        self.state.keys -= 1;
+        let record = Bytes::new();
+        self.pending.push(Pending { action: Action::Deleted, key, record, replaced_bytes });
+        Ok(())
+    }
+
+    /// Takes `key` from the lease `from`, and gives it to the lease `to`; 0 is none.
+    pub(super) fn move_lease(&mut self, key: &[u8], from: i64, to: i64) -> Result<(), EngineError> {
+        if from != to && from != 0 {
+            self.store.delete(layout::lease_key(from, key).as_slice())?;
+        }
+        if from != to && to != 0 {
+            self.store.put_copy(layout::lease_key(to, key).as_slice(), b"")?;
+        }
+        Ok(())
+    }
+
+    /// The revision of the next change.
+    fn begin_change(&mut self) -> i64 {
+        self.state.revision += i64::from(self.pending.is_empty());
+        self.state.revision
+    }
+
+    /// Ends the revision, if anything has changed. Further changes get the next one.
+    pub(super) fn end_revision(&mut self) -> Result<(), EngineError> {
+        let count = self.pending.len();
+        for (number, pending) in (0..).zip(self.pending.drain(..)) {
+            let Pending { action, key, record, replaced_bytes } = &pending;
+            let change = Change {
+                action: *action,
+                is_last: number as usize + 1 == count,
+                timestamp_ms: self.timestamp_ms,
+                bytes: (CHANGE_BYTES + 2 * key.len() + record.len() + replaced_bytes) as u64,
+                key,
+                record,
+            };
+            self.state.history_bytes += change.bytes.cast_signed();
+            let place = layout::change(self.state.revision, number);
+            self.store.put_with(place.as_slice(), |out| change.encode(out))?;
+        }
+        self.deleted.clear();
+        Ok(())
+    }
+
+    /// Ends the command.
+    pub(super) fn finish(mut self) -> Result<(), EngineError> {
+        self.end_revision()?;
+        if self.state.revision != self.store.versioned.revision {
+            self.store.changes.key(VERSIONED_KEYS.0, VERSIONED_KEYS.1, KeyChange::Written);
+        }
+        self.store.set_versioned(self.state)
+    }
+}

@@ -1,0 +1,132 @@
+//! What the model does not know: imports, recovery, and the neighbours of the versioned keys.
+
+use quorate_api::Reply;
+use quorate_api::versioned::{
+    Changes, EventKind, Import, ImportStep, ImportedLease, KeyRange, KeyValue, LeaseGrant,
+    LeaseTimeToLive, Put, RangeRequest, Refusal, Request as _, Txn,
+};
+
+use crate::node::Node;
+
+fn changes(start_revision: i64) -> Changes {
+    Changes { range: KeyRange::all(), start_revision, prev_kv: true, ..Changes::default() }
+}
+
+fn all(node: &mut Node) -> Result<Vec<KeyValue>, Refusal> {
+    node.run(&RangeRequest::new(KeyRange::all())).map(|response| response.kvs)
+}
+
+#[test]
+fn redis_commands_and_versioned_keys_do_not_see_each_other() {
+    let mut node = Node::in_memory();
+    node.say("VKV.PUT k versioned");
+    assert_eq!([node.say("GET k"), node.say("DBSIZE")], [Reply::Nil, Reply::Int(0)]);
+    node.say("SET k plain");
+    node.say("FLUSHALL");
+    while node.housekeep(1000) {}
+    let read = node.run(&RangeRequest::new(KeyRange::key("k"))).unwrap();
+    assert_eq!((read.revision, &*read.kvs[0].value), (2, b"versioned".as_slice()));
+}
+
+#[test]
+fn a_key_that_one_revision_puts_and_deletes_has_both_events() {
+    let mut node = Node::in_memory();
+    node.say("VKV.PUT k old");
+    node.say("VKV.TXN THEN TXN THEN PUT k brief END THEN TXN THEN DEL k END");
+    let events = node.run(&changes(3)).unwrap().events;
+    let seen =
+        events.iter().map(|it| (it.kind, &*it.kv.value, &*it.prev_kv.as_ref().unwrap().value));
+    let expected: [(_, &[u8], &[u8]); 2] =
+        [(EventKind::Put, b"brief", b"old"), (EventKind::Delete, b"", b"old")];
+    assert_eq!(seen.collect::<Vec<_>>(), expected);
+}
+
+#[test]
+fn a_lease_with_a_key_outside_of_the_given_patterns_is_neither_revoked_nor_shown() {
+    let mut node = Node::in_memory();
+    for line in ["VKV.LEASE GRANT 9 ID 5", "VKV.PUT a/1 v LEASE 5", "VKV.PUT b/1 v LEASE 5"] {
+        node.say(line);
+    }
+    for line in ["REVOKE 5 WITHIN a/*", "REVOKE 5 WITHIN", "TTL 5 KEYS WITHIN b/*"] {
+        let refusal = Txn::parse(node.say(&format!("VKV.LEASE {line}")));
+        assert!(matches!(refusal, Err(Refusal::PermissionDenied(_))), "{line}: {refusal:?}");
+    }
+    assert_eq!(all(&mut node).unwrap().len(), 2);
+    node.say("VKV.LEASE REVOKE 5 WITHIN a/* b/*");
+    assert_eq!(all(&mut node).unwrap(), []);
+}
+
+#[test]
+fn an_import_keeps_revisions_and_shows_nothing_before_its_end() {
+    let mut node = Node::on_disk();
+    let step = |revision, step| Import { revision, step };
+    let kv = |key: &'static str, lease| KeyValue {
+        key: key.into(),
+        value: "v".into(),
+        create_revision: 7,
+        mod_revision: 80,
+        version: 4,
+        lease,
+    };
+    let add = |kvs| ImportStep::Add { leases: vec![ImportedLease { id: 5, ttl: 60 }], kvs };
+    node.run(&step(90, ImportStep::Begin)).unwrap();
+    node.run(&step(90, add(vec![kv("given up", 5)]))).unwrap();
+    node.run(&step(100, ImportStep::Begin)).unwrap();
+    assert_eq!(node.run(&step(90, ImportStep::End)), Err(Refusal::NotImporting));
+    assert_eq!(node.run(&step(100, add(vec![kv("a", 6)]))), Err(Refusal::LeaseNotFound));
+    assert_eq!(all(&mut node), Err(Refusal::Importing));
+    assert_eq!(node.run(&Put::new("a", "v")), Err(Refusal::Importing));
+    let kvs = vec![kv("a", 5), kv("b", 0)];
+    for repeated in [add(kvs.clone()), add(kvs.clone()), ImportStep::End, ImportStep::End] {
+        node.run(&step(100, repeated)).unwrap();
+    }
+    assert_eq!(all(&mut node), Ok(kvs));
+    let figures = node.keyspace.versioned();
+    assert_eq!((figures.revision, figures.keys, figures.leases), (100, 2, 1));
+    assert_eq!(node.run(&LeaseTimeToLive { id: 5, keys: true }).unwrap().keys, ["a"]);
+    assert_eq!(node.run(&step(200, ImportStep::Begin)), Err(Refusal::NotEmpty));
+    assert_eq!(node.run(&changes(100)), Err(Refusal::Compacted { revision: 101 }));
+    node.say("VKV.PUT b new");
+    let event = node.run(&changes(101)).unwrap().events.remove(0);
+    assert_eq!((event.kv.version, event.prev_kv), (5, Some(kv("b", 0))));
+}
+
+#[test]
+fn a_recovered_state_skips_revisions_by_the_time_that_is_lost() {
+    for (lost_seconds, skipped) in [(0, 1 << 30), (86_400, 8_640_000_000)] {
+        let mut node = Node::in_memory();
+        let recover = |node: &mut Node| {
+            let now_ms = node.keyspace.timestamp_ms() + 1000 * lost_seconds;
+            node.entry(|keyspace| keyspace.skip_lost_revisions(now_ms).unwrap());
+        };
+        recover(&mut node);
+        assert_eq!(node.run(&Put::new("k", "v")).unwrap().revision, 2, "unused keys stay so");
+        recover(&mut node);
+        let revision = 2 + skipped;
+        assert_eq!(node.run(&changes(3)), Err(Refusal::Compacted { revision }));
+        assert_eq!(node.run(&Put::new("k", "w")).unwrap().revision, revision + 1);
+        while node.housekeep(1000) {}
+        assert_eq!(
+            (node.run(&changes(revision)).unwrap().events.len(), node.records(8, 10)),
+            (1, 2)
+        );
+    }
+}
+
+#[test]
+fn the_oldest_history_is_found_by_its_age_or_its_size() {
+    let mut node = Node::in_memory();
+    // The revisions 2 to 11 are made at the seconds 2 to 11.
+    (0..10).for_each(|_| drop(node.run(&Put::new("k", vec![0; 10_000]))));
+    for (line, revision) in [("0 0", 0), ("5000 0", 5), ("0 25000", 6), ("9000 25000", 9)] {
+        assert_eq!(node.say(&format!("VKV.HISTORY {line}")), Reply::Int(revision), "{line}");
+    }
+}
+
+#[test]
+fn leases_without_an_id_get_different_ones_that_a_double_can_hold() {
+    let mut node = Node::in_memory();
+    let ids = [(); 2].map(|()| node.run(&LeaseGrant { ttl: 5, id: 0 }).unwrap().id);
+    assert!(ids[0] != ids[1] && ids.iter().all(|id| (1..1 << 53).contains(id)), "{ids:?}");
+    assert_eq!(node.run(&LeaseGrant { ttl: i64::MAX, id: 0 }), Err(Refusal::LeaseTtlTooLarge));
+}
