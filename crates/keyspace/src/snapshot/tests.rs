@@ -126,7 +126,7 @@ fn a_stream_that_was_tampered_with_is_refused() {
     assert!(change(7, b'2').contains("another version"));
     assert!(change(header, 9).contains("an unknown mark"));
     assert!(change(header + 1, 9).contains("beyond the limits"));
-    assert!(change(header + 9, 9).contains("no known space"));
+    assert!(change(header + 9, 0x7f).contains("no known space"));
     assert!(change(15, 9).contains("the state record is of entry"));
     assert!(change(stream.len() - 1, 9).contains("another number of records"));
     assert!(refused(&[stream.as_slice(), b"x"].concat()).contains("bytes behind its end"));
@@ -206,7 +206,7 @@ fn a_sieve_refuses_what_a_restore_refuses() {
         let (sifted, restored) = texts(&stream[..len]);
         assert_eq!(sifted, restored, "cut to {len}");
     }
-    for (at, byte) in [(7, b'2'), (15, 9), (16, 9), (17, 9), (25, 9), (stream.len() - 1, 9)] {
+    for (at, byte) in [(7, b'2'), (15, 9), (16, 9), (17, 9), (25, 0x7f), (stream.len() - 1, 9)] {
         let mut changed = stream.clone();
         changed[at] = byte;
         let (sifted, restored) = texts(&changed);
