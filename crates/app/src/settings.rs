@@ -39,6 +39,8 @@ pub(crate) struct Settings {
 }
 
 const MB: u64 = 1 << 20;
+const UNITS: [(char, u64); 4] = [('s', 1), ('m', 60), ('h', 60 * 60), ('d', 24 * 60 * 60)];
+const HISTORY_BYTES: std::ops::RangeInclusive<u64> = 64 * 1024..=u64::MAX;
 /// Even an empty node needs this much.
 const MAX_MEMORY_BYTES: std::ops::RangeInclusive<u64> = MB..=u64::MAX;
 const SNAPSHOT_LOG_BYTES: std::ops::RangeInclusive<u64> = 1024..=u64::MAX;
@@ -101,6 +103,7 @@ impl Settings {
             ));
         }
         for_clients(layers, &mut server)?;
+        history(layers, &mut server)?;
         let cache_bytes = layers.parse("cache-size", cache_size)?.unwrap_or_default();
         if layers.parse("engine", on_disk)? == Some(true) {
             server.node.keep_on_disk(cache_bytes);
@@ -277,6 +280,26 @@ fn advice_on_levels() -> String {
     )
 }
 
+/// A number with a unit of time.
+///
+/// # Errors
+/// What it must be.
+pub(crate) fn duration(text: &str) -> Result<Duration, String> {
+    let seconds = UNITS.iter().find_map(|(unit, seconds)| {
+        Some(number(text.strip_suffix(*unit)?, 1..=1_000_000).ok()? * seconds)
+    });
+    let advice = "it must be a number and s, m, h or d, as in 30m or 7d";
+    seconds.map(Duration::from_secs).ok_or_else(|| advice.to_owned())
+}
+
+fn history(layers: &Layers, server: &mut ServerConfig) -> Result<(), Failure> {
+    server.node.history_time = layers.require("history-time", duration, "say how long")?;
+    let mut bytes = 0;
+    set(layers, "history-size", HISTORY_BYTES, &mut bytes)?;
+    server.node.history_bytes = (bytes > 0).then_some(bytes);
+    Ok(())
+}
+
 /// Sets `target` to the size in the setting `name`, if that is given.
 ///
 /// # Errors
@@ -397,6 +420,8 @@ mod tests {
         assert_eq!(settings.server.node.consistency, library.node.consistency);
         assert_eq!(settings.server.node.segment_bytes, library.node.segment_bytes);
         assert_eq!(settings.server.node.snapshot_log_bytes, library.node.snapshot_log_bytes);
+        assert_eq!(settings.server.node.history_time, library.node.history_time);
+        assert_eq!(settings.server.node.history_bytes, library.node.history_bytes);
         assert_eq!(settings.server.connections_max, library.connections_max);
         assert_eq!(settings.server.node.entrance, JoinMode::Wait);
     }
@@ -501,6 +526,8 @@ mod tests {
             ("tick-ms", "50"),
             ("max-connections", "12"),
             ("busy-reply-threshold", "70"),
+            ("history-time", "10m"),
+            ("history-size", "3mb"),
         ];
         let server = check(&flags, &[]).unwrap().server;
         assert_eq!(server.node.consistency, Consistency::Lease);
@@ -510,6 +537,8 @@ mod tests {
         assert_eq!(server.node.pace.tick, Duration::from_millis(50));
         assert_eq!(server.connections_max, 12);
         assert_eq!(server.node.busy_reply_threshold, Duration::from_millis(70));
+        assert_eq!(server.node.history_time, Duration::from_secs(600));
+        assert_eq!(server.node.history_bytes, Some(3 << 20));
     }
 
     #[test]

@@ -74,6 +74,22 @@ bugs! {
     SnapshotKeepsCaches,
     /// Clients keep their caches while their node hears of no writes.
     CutOffKeepsCaches,
+    /// A watch "from now" starts at the revision of its node, which may be behind.
+    WatchWithoutBarrier,
+    /// A watcher whose next changes were compacted goes on after them.
+    WatchSkipsCompacted,
+    /// A watcher gets only the first change of a revision.
+    WatchSplitsRevisions,
+    /// A watcher that catches up gets no previous values.
+    PassWithoutPrevKv,
+    /// Requested progress is sent while a watcher is still behind.
+    ProgressBeforeEvents,
+    /// A node that is behind sends progress below the start of a watcher.
+    ProgressBelowStart,
+    /// The lease clock follows the timestamps of entries.
+    LeaseClockByTimestamps,
+    /// A step of the lease clock counts the time of the steps before it again.
+    LeaseClockCountsAgain,
 }
 
 thread_local! {

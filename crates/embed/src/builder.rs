@@ -377,6 +377,21 @@ impl Builder {
         self
     }
 
+    /// The history of versioned keys is compacted when it is older than this. Default: an hour.
+    #[must_use]
+    pub fn history_time(mut self, time: Duration) -> Self {
+        self.config.node.history_time = time;
+        self
+    }
+
+    /// The history is also compacted when it is larger than this. Default: a quarter of the memory
+    /// limit, or 1 GiB if there is none.
+    #[must_use]
+    pub fn history_size(mut self, bytes: u64) -> Self {
+        self.config.node.history_bytes = Some(bytes);
+        self
+    }
+
     /// Changes any other setting. These changes are made last, so they replace those of all other
     /// methods, in whatever order these are called.
     ///

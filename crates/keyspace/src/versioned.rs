@@ -52,6 +52,7 @@ pub(crate) fn write(on: &mut Applying<'_>, id: Id, args: Args<'_>) -> Option<Out
             Lease::KeepAlive(keep_alive) => lease::keep_alive(writer, keep_alive),
             read => writer.look(|view| lease::read(view, &read)),
         },
+        Id::VkvForget => |writer, args| history::forget(writer, parse::compact(args)?),
         Id::VkvTick => lease::tick,
         Id::VkvImport | Id::VkvImportEnd => {
             |writer, args| import::step(writer, parse::import(args)?)

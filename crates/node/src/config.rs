@@ -99,6 +99,11 @@ pub struct Config {
     pub patience: std::time::Duration,
     /// When a script has run for so long, the writes that wait for it are refused. Zero: never.
     pub busy_reply_threshold: std::time::Duration,
+    /// While this node leads, it compacts the history of versioned keys that is older.
+    pub history_time: std::time::Duration,
+    /// Likewise when the history is larger. `None`: a quarter of the cluster's memory limit, or
+    /// 1 GiB if there is none.
+    pub history_bytes: Option<u64>,
     /// The schedule of backups that its status reports on. The node itself makes none by it: that
     /// is done by `quorate serve`.
     pub backups: Option<Schedule>,
@@ -184,6 +189,8 @@ impl Config {
             scrub_every: std::time::Duration::from_secs(24 * 60 * 60),
             patience: std::time::Duration::from_secs(3),
             busy_reply_threshold: std::time::Duration::from_secs(5),
+            history_time: std::time::Duration::from_secs(60 * 60),
+            history_bytes: None,
             backups: None,
         }
     }

@@ -11,8 +11,10 @@ use quorate_consensus::peers::Inbox;
 use quorate_env::Lane;
 use quorate_replica::Replica;
 
+use crate::compaction::Compaction;
 use crate::events::Events;
 use crate::health::Health;
+use crate::lease_clock::LeaseClock;
 use crate::local::LocalNode;
 use crate::mailbox::Mailbox;
 use crate::membership::Membership;
@@ -21,6 +23,7 @@ use crate::registration::Registration;
 use crate::requests::Requests;
 use crate::tracking::Tracking;
 use crate::volume::Volume;
+use crate::watchers::Watchers;
 
 /// See the module.
 pub(crate) struct Driver {
@@ -42,6 +45,9 @@ pub(crate) struct Driver {
     pub(crate) events: Events,
     pub(crate) channels: Hub,
     pub(crate) tracking: Tracking,
+    pub(crate) watchers: Watchers,
+    pub(crate) lease_clock: LeaseClock,
+    pub(crate) compaction: Compaction,
 }
 
 impl Driver {
@@ -57,6 +63,7 @@ impl Driver {
         self.membership.fail_all(&unknown);
         self.requests.fail_all(&unknown);
         self.events.fail_all(&stopped);
+        self.watchers.wake_all();
         if let Some(peers) = &self.membership.addresses.peers {
             peers.keep(&[]);
         }

@@ -42,7 +42,23 @@ pub(crate) fn describe(driver: &Driver, figures: &mut Figures) {
          scheduled one, as Unix time.",
         driver.backed_up_ms.max(scheduled_ms(driver)).map(|ms| ms / 1000),
     );
+    versioned(driver, figures);
     process(local.env.tasks.usage().as_ref(), figures);
+}
+
+fn versioned(Driver { replica, watchers, compaction, .. }: &Driver, figures: &mut Figures) {
+    let state = replica.keyspace().versioned();
+    figures.gauge("versioned_keys", "Versioned keys.", state.keys);
+    figures.gauge("versioned_revision", "Their revision on this node.", state.revision);
+    figures.gauge(
+        "versioned_compacted_revision",
+        "The oldest revision that can be read and watched.",
+        state.compacted,
+    );
+    figures.gauge("versioned_leases", "Leases of versioned keys.", state.leases);
+    figures.gauge("versioned_history_bytes", "Size of their history.", state.history_bytes);
+    compaction.describe(figures);
+    watchers.describe(figures);
 }
 
 /// When the cluster's last good scheduled backup was begun, if this node made it.

@@ -8,15 +8,18 @@
 mod admission;
 pub mod backup;
 mod bootstrap;
+mod compaction;
 pub mod config;
 pub mod directory;
 mod driver;
+mod errand;
 mod events;
 mod figures;
 mod health;
 pub mod identity;
 mod join_status;
 mod joining;
+mod lease_clock;
 mod load;
 mod local;
 mod mailbox;
@@ -36,6 +39,7 @@ pub mod trace;
 mod tracking;
 mod volume;
 mod wait_for_replicas;
+mod watchers;
 
 pub use config::{Config, Entrance, JoinMode};
 pub use identity::IdentityError;

@@ -6,10 +6,11 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use quorate_api::Figures;
-use quorate_api::acl::Roster;
+use quorate_api::acl::{AclVersion, Roster};
 use quorate_api::api::Administering;
 use quorate_api::backup::{Backing, Export};
 use quorate_api::tracking::TrackingFigures;
+use quorate_api::versioned::watch::WatchStream;
 use quorate_api::{
     AdminReply, AdminRequest, Api, Channels, Consistency, Error, Place, Session, Status,
 };
@@ -34,6 +35,7 @@ use crate::pubsub::channels::NodeChannels;
 use crate::session::NodeSession;
 use crate::start_error::StartError;
 use crate::status::status;
+use crate::watchers::stream::NodeStream;
 
 /// One member of a cluster, on one thread. Cheap to clone.
 #[derive(Clone)]
@@ -155,6 +157,7 @@ impl Node {
             let ending = Error::Stopped { reason: "this node is shutting down".into() };
             driver.events.fail_all(&ending);
             driver.replica.begin_to_drain();
+            driver.watchers.wake_all();
             let flushed = driver.replica.flush_before_the_end();
             let deadline = driver.local.now() + HAND_OVER_TIME;
             if !driver.replica.group().is_some_and(Group::is_alone) {
@@ -327,6 +330,14 @@ impl Api for Node {
 
     fn limit_tracking(&self, keys_max: usize) {
         self.driver.borrow_mut().tracking.limit_keys(keys_max);
+    }
+
+    fn revision(&self) -> i64 {
+        self.driver.borrow().replica.keyspace().versioned().revision
+    }
+
+    fn watch(&self, acl_version: AclVersion) -> Result<Box<dyn WatchStream>, Error> {
+        Ok(Box::new(NodeStream::open(&self.driver, acl_version)?))
     }
 
     fn administer(&self, request: AdminRequest) -> Administering {

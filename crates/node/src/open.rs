@@ -20,6 +20,7 @@ use quorate_replica::observer::Observer;
 use quorate_replica::snapshots::{self, Loading, Measured, Restored};
 use quorate_replica::{ApplyError, Lanes, Machine, Replica, Start, fit_log, format};
 
+use crate::compaction::Compaction;
 use crate::config::{Config, ENGINE_DIR, GROUP, factory_of};
 use crate::directory;
 use crate::driver::Driver;
@@ -27,6 +28,7 @@ use crate::events::Events;
 use crate::health::Health;
 use crate::identity::{self, Identity, IdentityError};
 use crate::join_status::{JoinStatus, at_first};
+use crate::lease_clock::LeaseClock;
 use crate::local::LocalNode;
 use crate::mailbox::Mailbox;
 use crate::membership::Membership;
@@ -37,6 +39,7 @@ use crate::start::enter;
 use crate::start_error::StartError;
 use crate::tracking::Tracking;
 use crate::volume::{self, Volume};
+use crate::watchers::Watchers;
 
 /// The log and the state that were found.
 struct DiskContents {
@@ -478,5 +481,8 @@ fn assemble(
         events: Events::new(epoch),
         channels,
         tracking: Tracking::default(),
+        watchers: Watchers::default(),
+        lease_clock: LeaseClock::default(),
+        compaction: Compaction::default(),
     })
 }

@@ -400,7 +400,7 @@ impl Local {
     }
 
     /// True if keys can be evicted, or the elements of the last ones are still being freed.
-    pub(crate) fn can_free_memory(&self) -> bool {
+    pub fn can_free_memory(&self) -> bool {
         let keyspace = self.keyspace();
         keyspace.eviction_policy().evicts() && (keyspace.can_evict() || keyspace.has_garbage())
     }

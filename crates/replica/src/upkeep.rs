@@ -4,6 +4,7 @@ use bytes::Bytes;
 use quorate_consensus::codec::Reader;
 use quorate_consensus::peers::LinkKind;
 use quorate_consensus::{GroupRole, NodeId};
+use quorate_env::Mono;
 
 use crate::apply::lag::Progress;
 use crate::effects::{Effect, Stop};
@@ -75,6 +76,20 @@ impl Replica {
             self.eviction.give_up();
             self.sender.stop();
         }
+    }
+
+    /// When the leader, if one is known, last sent something. A learner knows a leader for ever,
+    /// even one that has died.
+    pub fn leader_heard_at(&self) -> Option<Mono> {
+        if self.is_elected() {
+            return Some(self.now());
+        }
+        self.writes.heard_at.get(&self.leader()?).copied()
+    }
+
+    /// The time by which entries get their timestamps. Only a leader's is current.
+    pub fn timestamp_ms(&mut self) -> u64 {
+        self.local.now_ms()
     }
 
     /// A Raft message from a member.

@@ -614,6 +614,8 @@ pub enum CommandId {
     VkvHistory = 673,
     /// VKV.IMPORT_END.
     VkvImportEnd = 674,
+    /// VKV.FORGET.
+    VkvForget = 675,
 }
 
 /// Above the highest number. Each family has a range: hashes from 256, sorted sets from 288, sets

@@ -69,6 +69,8 @@ pub(super) const COMMANDS: &[Spec] = &[
     internal(Id::VkvLeaseRo, "VKV.LEASE_RO", -2, "VKV.LEASE TTL and LIST.").read(),
     internal(Id::VkvLeaseKeep, "VKV.LEASE_KEEP", -2, "VKV.LEASE KEEPALIVE and REVOKE.").write(),
     internal(Id::VkvTick, "VKV.TICK", 2, "Advances the lease clock, and ends leases.").write(),
+    internal(Id::VkvForget, "VKV.FORGET", 2, "Compacts, also the changes of that revision.")
+        .write(),
     internal(Id::VkvHistory, "VKV.HISTORY", 3, "How far to compact for an age and a size.").read(),
     internal(Id::VkvImportEnd, "VKV.IMPORT_END", -2, "VKV.IMPORT END and ABORT.").write(),
 ];

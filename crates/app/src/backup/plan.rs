@@ -1,25 +1,14 @@
 //! The settings of scheduled backups.
 
-use std::time::Duration;
-
 use quorate_backup::{Plan, Retention};
 
 use super::place::{self, Place};
 use crate::failure::Failure;
 use crate::flags::SERVE;
 use crate::layers::{Layer, Layers};
-use crate::settings;
+use crate::settings::{self, duration};
 
 const KEPT: std::ops::RangeInclusive<u64> = 1..=100_000;
-const UNITS: [(char, u64); 4] = [('s', 1), ('m', 60), ('h', 60 * 60), ('d', 24 * 60 * 60)];
-
-fn duration(text: &str) -> Result<Duration, String> {
-    let seconds = UNITS.iter().find_map(|(unit, seconds)| {
-        Some(settings::number(text.strip_suffix(*unit)?, 1..=1_000_000).ok()? * seconds)
-    });
-    let advice = "it must be a number and s, m, h or d, as in 30m or 7d";
-    seconds.map(Duration::from_secs).ok_or_else(|| advice.to_owned())
-}
 
 /// The plan of a node; `None` if it makes no backups. The destination is not touched: its outage
 /// must not keep the database from starting.
@@ -48,6 +37,8 @@ pub(crate) fn of_node(layers: &Layers) -> Result<Option<Plan>, Failure> {
 
 #[cfg(test)]
 mod tests {
+    use std::time::Duration;
+
     use super::*;
     use crate::layers::Source;
 

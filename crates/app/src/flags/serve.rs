@@ -294,6 +294,20 @@ const DATA: Family = Family {
         ]))
         .default("noeviction"),
         Flag::value(
+            "history-time",
+            "TIME",
+            "The history of versioned keys is compacted when it is older than this: a number and \
+             s, m, h or d. Older revisions can't be read or watched. Give all members the same.",
+        )
+        .default("1h"),
+        Flag::value(
+            "history-size",
+            "SIZE",
+            "The history is also compacted when it is larger than this, and before memory or disk \
+             are full. At least 64kb. Give all members the same. Default: a quarter of \
+             --max-memory, or 1gb if all members have --engine disk.",
+        ),
+        Flag::value(
             "snapshot-log-size",
             "SIZE",
             "The log is cut when it has grown by this much. A snapshot is made before, or with \

@@ -94,6 +94,16 @@ pub(super) fn compact(writer: &mut Writer<'_>, Compact { revision }: Compact) ->
     Ok(Header { revision: writer.state.revision }.into_reply())
 }
 
+/// VKV.FORGET: a compaction that also gives up the changes of `revision`. After one large deletion
+/// in a full store nothing else frees memory, because no put can make a later revision.
+pub(super) fn forget(writer: &mut Writer<'_>, Compact { revision }: Compact) -> Outcome {
+    if revision > writer.state.revision {
+        return Err(Refusal::FutureRevision.into());
+    }
+    writer.state.compacted = writer.state.compacted.max(revision + 1);
+    Ok(Header { revision: writer.state.revision }.into_reply())
+}
+
 /// VKV.HISTORY `timestamp` `bytes`: the revision to compact to, so that all changes before that
 /// time go, and at least so many bytes. It looks at a bounded part, so it may have to be repeated.
 pub(super) fn oldest(view: &View<'_>, args: Args<'_>) -> Outcome {

@@ -53,7 +53,7 @@ impl Keyspace {
             Id::VkvImport | Id::VkvImportEnd => {
                 parse::import(args).is_ok_and(|import| import.step != ImportStep::End)
             }
-            Id::VkvPut | Id::VkvCompact => false,
+            Id::VkvPut | Id::VkvCompact | Id::VkvForget => false,
             Id::VkvDel | Id::VkvTxn | Id::VkvTxnDel => {
                 let footprint = Footprint::of(id, args);
                 footprint.has_history || footprint.ranges.iter().any(|it| !it.range.is_single())

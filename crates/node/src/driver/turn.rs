@@ -63,6 +63,7 @@ impl Driver {
             busy |= self.replica.serve_reads()?;
             busy |= self.replica.pass_reads(cx);
             busy |= self.replica.release_held();
+            busy |= self.watchers.advance(&self.local, &mut self.replica, cx);
             if !busy {
                 break;
             }
@@ -71,7 +72,14 @@ impl Driver {
                 break;
             }
         }
-        if self.replica.end_turn(|| self.channels.spent()) || is_cut_short {
+        self.lease_clock.end_turn(&mut self.replica);
+        is_cut_short |= self.compaction.end_turn(&mut self.replica);
+        is_cut_short |= self.replica.end_turn(|| {
+            let mut spent = self.channels.spent();
+            spent += self.watchers.spent();
+            spent
+        });
+        if self.watchers.end_turn() || is_cut_short {
             self.local.env.tasks.wake_later(cx.waker());
         }
         self.channels.end_turn(&self.local, &self.replica, &self.membership.formats, cx);
@@ -99,6 +107,9 @@ impl Driver {
         self.health.isolation.on_tick(&self.replica, self.local.config.pace);
         self.channels.on_tick(&self.replica);
         self.tracking.on_tick(&mut self.replica);
+        self.watchers.on_tick(&self.local, &mut self.replica);
+        self.lease_clock.on_tick(&mut self.replica);
+        self.compaction.on_tick(&self.local, &mut self.replica, self.volume.free_bytes);
         self.events.on_tick(&self.local);
         self.health.disk.watch_disk(
             &self.local,

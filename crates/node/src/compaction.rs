@@ -1,0 +1,202 @@
+//! The leader compacts the history of the versioned keys when it is too old or too large
+//! (`docs/decisions/0046`). Many clients never compact, and losing history is better than refusing
+//! writes.
+
+use quorate_api::figures::Kind;
+use quorate_api::versioned::{Compact, Request};
+use quorate_api::{Answer, CommandId, Consistency, Figures, OwnedCall, Reply};
+use quorate_env::Mono;
+use quorate_replica::Replica;
+
+use crate::errand::{Errand, call};
+use crate::local::LocalNode;
+
+/// Without a setting, history may take this fraction of the memory limit.
+const MEMORY_SHARE: u64 = 4;
+/// The same in bytes, if there is no memory limit.
+const DEFAULT_BYTES: u64 = 1024 * 1024 * 1024;
+/// History leaves this fraction of the memory limit free, so it goes before a write is refused.
+const SPARE_SHARE: u64 = 16;
+/// History takes at most this fraction of the space that the disk has for it.
+const DISK_SHARE: u64 = 4;
+/// A compaction goes this fraction below the limit, or else every write would need one.
+const SLACK_SHARE: u64 = 8;
+/// The changes of the last revision stay even when space is short, unless they are larger than
+/// this. Clients often start a watch at the revision that they have just read.
+const LAST_REVISION_BYTES: u64 = 64 * 1024;
+/// The age is checked so often in the time for which history is kept.
+const CHECKS: u32 = 60;
+
+/// Why history is given up.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Cause {
+    Time,
+    Size,
+    Space,
+}
+
+const CAUSES: [(Cause, &str); 3] =
+    [(Cause::Time, "time"), (Cause::Size, "size"), (Cause::Space, "space")];
+
+/// A compaction is a read that finds the revision, then a write.
+enum Stage {
+    /// It may go up to this revision.
+    Finding(i64),
+    Compacting,
+}
+
+/// See the module.
+#[derive(Default)]
+pub(crate) struct Compaction {
+    errand: Errand<(Cause, Stage)>,
+    /// The revision at the last tick. Later changes stay: watchers may not have read them yet.
+    settled: i64,
+    check_age_at: Mono,
+    /// Changes with earlier timestamps are being compacted. That may take several compactions.
+    cutoff_ms: Option<u64>,
+    /// By [`Cause`].
+    counts: [u64; CAUSES.len()],
+}
+
+/// What decides how large the history may be, in bytes.
+#[derive(Clone, Copy, Debug)]
+struct Sizes {
+    setting: Option<u64>,
+    history: u64,
+    /// All data, with the history.
+    used: u64,
+    memory_limit: u64,
+    /// Keys are evicted at the limit. A cache is always full, and no write is refused for it.
+    evicts: bool,
+    disk_free: Option<u64>,
+}
+
+impl Sizes {
+    /// How much history memory and disk have space for.
+    fn space(self) -> u64 {
+        let Self { history, used, memory_limit, evicts, disk_free, .. } = self;
+        let others = used.saturating_sub(history);
+        let memory = (memory_limit - memory_limit / SPARE_SHARE).saturating_sub(others);
+        let disk = disk_free.map_or(u64::MAX, |free| free.saturating_add(history) / DISK_SHARE);
+        if evicts { disk } else { memory.min(disk) }
+    }
+
+    /// How many bytes of history must go, and why.
+    fn excess(self) -> Option<(Cause, u64)> {
+        let Self { setting, history, memory_limit, .. } = self;
+        let share =
+            if memory_limit == u64::MAX { DEFAULT_BYTES } else { memory_limit / MEMORY_SHARE };
+        let (size, space) = (setting.unwrap_or(share), self.space());
+        let (cause, limit) = if space < size { (Cause::Space, space) } else { (Cause::Size, size) };
+        (history > limit).then(|| (cause, history - limit + limit / SLACK_SHARE))
+    }
+}
+
+impl Compaction {
+    /// Takes an answer at once, because writes go on meanwhile. True if another turn is needed.
+    #[inline]
+    pub(crate) fn end_turn(&mut self, replica: &mut Replica) -> bool {
+        if self.errand.is_idle() {
+            return false;
+        }
+        let Some((answer, (cause, stage))) = self.errand.take(replica) else { return false };
+        self.go_on(replica, &answer, cause, &stage);
+        !self.errand.is_idle()
+    }
+
+    /// History exists only in a cluster whose format knows these commands, so that needs no check.
+    pub(crate) fn on_tick(&mut self, local: &LocalNode, replica: &mut Replica, free: Option<u64>) {
+        let state = replica.keyspace().versioned();
+        let settled = std::mem::replace(&mut self.settled, state.revision);
+        // The size counts compacted history until it is removed.
+        let is_clear = self.errand.is_idle() && !state.is_cleaning && !state.is_importing;
+        if !is_clear || state.history_bytes == 0 || !replica.is_leading() {
+            return;
+        }
+        let (time, setting) = (local.config.history_time, local.config.history_bytes);
+        let (used, memory_limit) = (replica.keyspace().used_bytes(), replica.memory_limit());
+        let (history, evicts) = (state.history_bytes, replica.can_free_memory());
+        let sizes = Sizes { setting, history, used, memory_limit, evicts, disk_free: free };
+        if local.now() >= self.check_age_at {
+            self.check_age_at = local.now() + time / CHECKS;
+            let time_ms = u64::try_from(time.as_millis()).unwrap_or(u64::MAX);
+            self.cutoff_ms = Some(replica.timestamp_ms().saturating_sub(time_ms));
+        }
+        if settled <= state.compacted {
+            if settled == state.compacted && history > sizes.space().max(LAST_REVISION_BYTES) {
+                let forget = call(CommandId::VkvForget, &[settled.cast_unsigned()]);
+                self.errand.begin(replica, &forget, (Cause::Space, Stage::Compacting));
+            }
+            return;
+        }
+        let (cause, limits) = if let Some((cause, bytes)) = sizes.excess() {
+            (cause, [0, bytes])
+        } else if let Some(cutoff_ms) = self.cutoff_ms {
+            (Cause::Time, [cutoff_ms, 0])
+        } else {
+            return;
+        };
+        let consistency = Consistency::Stale { max_staleness: None };
+        let find = OwnedCall { consistency, ..call(CommandId::VkvHistory, &limits) };
+        self.errand.begin(replica, &find, (cause, Stage::Finding(settled)));
+    }
+
+    /// After a failure, a later tick begins again.
+    fn go_on(&mut self, replica: &mut Replica, answer: &Answer, cause: Cause, stage: &Stage) {
+        match (stage, answer) {
+            (Stage::Finding(settled), Ok(Reply::Int(found))) => {
+                let revision = *found.min(settled);
+                if revision > replica.keyspace().versioned().compacted && replica.is_leading() {
+                    let compact = Compact { revision }.call();
+                    self.errand.begin(replica, &compact, (cause, Stage::Compacting));
+                } else if cause == Cause::Time {
+                    self.cutoff_ms = None;
+                }
+            }
+            (Stage::Compacting, Ok(Reply::Map(_))) => {
+                self.counts.get_mut(cause as usize).into_iter().for_each(|count| *count += 1);
+            }
+            _ => tracing::debug!(?cause, ?answer, "the history was not compacted"),
+        }
+    }
+
+    pub(crate) fn describe(&self, figures: &mut Figures) {
+        figures.begin(
+            "versioned_compactions_total",
+            Kind::Counter,
+            "Compactions that this node has begun as the leader: for history-time, for \
+             history-size, or because memory or disk had too little space.",
+        );
+        for ((_, name), count) in CAUSES.iter().zip(self.counts) {
+            figures.labelled(&[("cause", name)], count);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn history_gives_way_to_its_size_to_the_memory_limit_and_to_the_disk() {
+        let sizes = Sizes {
+            setting: None,
+            history: 800,
+            used: 1000,
+            memory_limit: 3200,
+            evicts: false,
+            disk_free: None,
+        };
+        assert_eq!(sizes.excess(), None);
+        assert_eq!(Sizes { history: 801, ..sizes }.excess(), Some((Cause::Size, 101)));
+        assert_eq!(Sizes { setting: Some(400), ..sizes }.excess(), Some((Cause::Size, 450)));
+        assert_eq!(Sizes { used: 3000, ..sizes }.excess(), None);
+        assert_eq!(Sizes { used: 3400, ..sizes }.excess(), Some((Cause::Space, 450)));
+        assert_eq!(Sizes { used: 3400, evicts: true, ..sizes }.excess(), None);
+        assert_eq!(Sizes { used: 9000, ..sizes }.excess(), Some((Cause::Space, 800)));
+        assert_eq!(Sizes { disk_free: Some(800), ..sizes }.excess(), Some((Cause::Space, 450)));
+        let unlimited = Sizes { memory_limit: u64::MAX, history: DEFAULT_BYTES, ..sizes };
+        assert_eq!(unlimited.excess(), None);
+        assert!(Sizes { history: DEFAULT_BYTES + 1, ..unlimited }.excess().is_some());
+    }
+}

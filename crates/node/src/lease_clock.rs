@@ -1,0 +1,82 @@
+//! The leader advances the lease clock of the versioned keys (`docs/decisions/0046`).
+//!
+//! A step says "advance to T", where T is a reading of the clock that this node has applied, plus
+//! the monotonic time since then. So a step that is late, repeated or from a former leader adds
+//! nothing twice, and the clock rests while there is no leader. It never uses the timestamps of
+//! entries, which follow wall clocks.
+
+use std::time::Duration;
+
+use quorate_api::limits::LEASE_STEP_MS_MAX;
+use quorate_api::{CommandId, OwnedCall, Reply};
+use quorate_consensus::RATE_BOUND_PERCENT;
+use quorate_consensus::planted::{self, Planted};
+use quorate_env::Mono;
+use quorate_replica::Replica;
+
+use crate::errand::{Errand, call};
+
+/// Each lease gets one step on top of its TTL, because the first step after a grant may count time
+/// from before it.
+const STEP: Duration = Duration::from_millis(LEASE_STEP_MS_MAX.cast_unsigned());
+
+/// See the module.
+#[derive(Default)]
+pub(crate) struct LeaseClock {
+    /// The applied clock, and when this node first saw it as the leader.
+    seen: Option<(u64, Mono)>,
+    step: Errand<()>,
+    /// The last step has ended leases. One step ends only so many, so more may be due.
+    may_have_more: bool,
+}
+
+impl LeaseClock {
+    /// Takes the answer to a step at once. If the next tick did, the clock would lose that time.
+    #[inline]
+    pub(crate) fn end_turn(&mut self, replica: &mut Replica) {
+        // After a failure the next tick tries again.
+        if !self.step.is_idle()
+            && let Some((answer, ())) = self.step.take(replica)
+        {
+            self.may_have_more = matches!(answer, Ok(Reply::Int(1..)));
+            self.look(replica);
+        }
+    }
+
+    fn look(&mut self, replica: &mut Replica) {
+        let state = replica.keyspace().versioned();
+        if state.leases == 0 || !replica.is_leading() {
+            self.seen = None;
+        } else if self.seen.is_none_or(|(clock_ms, _)| clock_ms != state.lease_clock_ms) {
+            let old = self.seen.filter(|_| planted::is(Planted::LeaseClockCountsAgain));
+            self.seen = Some((state.lease_clock_ms, old.map_or_else(|| now(replica), |old| old.1)));
+        }
+    }
+
+    /// Leases exist only in a cluster whose format knows the step, so that needs no check.
+    pub(crate) fn on_tick(&mut self, replica: &mut Replica) {
+        self.look(replica);
+        let Some((clock_ms, seen_at)) = self.seen.filter(|_| self.step.is_idle()) else { return };
+        let passed = now(replica).since(seen_at);
+        if passed >= STEP {
+            self.step.begin(replica, &step(clock_ms, passed), ());
+        } else if self.may_have_more {
+            self.step.begin(replica, &step(clock_ms, Duration::ZERO), ());
+        }
+    }
+}
+
+fn now(replica: &mut Replica) -> Mono {
+    if planted::is(Planted::LeaseClockByTimestamps) {
+        return Mono(Duration::from_millis(replica.timestamp_ms()));
+    }
+    replica.now()
+}
+
+/// The step from `clock_ms`. It counts less than has `passed`, because a holder's clock may be
+/// slower than this node's.
+fn step(clock_ms: u64, passed: Duration) -> OwnedCall {
+    let sure = (passed * 100 / (100 + RATE_BOUND_PERCENT)).min(STEP);
+    let to_ms = clock_ms + u64::try_from(sure.as_millis()).expect("it is at most a step");
+    call(CommandId::VkvTick, &[to_ms])
+}

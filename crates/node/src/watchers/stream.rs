@@ -1,0 +1,112 @@
+//! A stream of watchers, as a front-end holds it.
+
+use std::cell::RefCell;
+use std::rc::Rc;
+use std::task::{Context, Poll};
+
+use quorate_api::Error;
+use quorate_api::acl::AclVersion;
+use quorate_api::limits::WATCHERS_MAX;
+use quorate_api::versioned::watch::{Notice, WatchId, WatchRefusal, WatchRequest, WatchStream};
+
+use super::table::{Polled, StreamId};
+use crate::driver::Driver;
+
+/// See the module.
+pub(crate) struct NodeStream {
+    driver: Rc<RefCell<Driver>>,
+    id: StreamId,
+    acl_version: AclVersion,
+    /// The last outage that it has told of.
+    outage: Option<u64>,
+    end: Option<Error>,
+}
+
+impl NodeStream {
+    pub(crate) fn open(
+        driver: &Rc<RefCell<Driver>>,
+        acl_version: AclVersion,
+    ) -> Result<Self, Error> {
+        let Driver { replica, watchers, .. } = &mut *driver.borrow_mut();
+        if replica.is_loading() {
+            return Err(Error::loading());
+        }
+        if replica.is_waiting() {
+            return Err(replica.no_leader());
+        }
+        if watchers.table.streams() >= WATCHERS_MAX {
+            return Err(Error::Overloaded { reason: WatchRefusal::TooMany.to_string().into() });
+        }
+        let id = watchers.table.open();
+        Ok(Self { driver: Rc::clone(driver), id, acl_version, outage: None, end: None })
+    }
+
+    /// Why it must end now. The check comes before each notice, and the events are from the same
+    /// state as the users, so nobody gets a change that came after the loss of the right.
+    fn reason_to_end(&self) -> Option<Error> {
+        let replica = &self.driver.borrow().replica;
+        if replica.is_ending() {
+            let reason = replica.stopped().unwrap_or("this node is shutting down").to_owned();
+            return Some(Error::Stopped { reason: reason.into() });
+        }
+        let text = "the user's rights have changed; log in and watch again";
+        (!replica.keyspace().users().uphold(self.acl_version)).then(|| Error::not_applied(text))
+    }
+}
+
+impl WatchStream for NodeStream {
+    fn create(
+        &mut self,
+        id: Option<WatchId>,
+        request: WatchRequest,
+    ) -> Result<WatchId, WatchRefusal> {
+        let Driver { replica, watchers, .. } = &mut *self.driver.borrow_mut();
+        watchers.observe(replica);
+        // The loop begins the read barrier.
+        replica.wake();
+        watchers.table.create((self.id, id), &request, replica.now())
+    }
+
+    fn cancel(&mut self, id: WatchId) -> bool {
+        self.driver.borrow_mut().watchers.table.cancel((self.id, id))
+    }
+
+    fn request_progress(&mut self) {
+        let Driver { replica, watchers, .. } = &mut *self.driver.borrow_mut();
+        watchers.observe(replica);
+        watchers.table.request_progress(self.id);
+    }
+
+    fn poll_next(&mut self, cx: &mut Context<'_>) -> Poll<Notice> {
+        self.end = self.end.take().or_else(|| self.reason_to_end());
+        if let Some(end) = &self.end {
+            return Poll::Ready(Notice::Ended(end.clone()));
+        }
+        let Driver { local, replica, watchers, .. } = &mut *self.driver.borrow_mut();
+        let behind = watchers.table.watchers_behind();
+        let polled = watchers.table.poll(self.id, cx.waker());
+        if watchers.table.watchers_behind() > behind {
+            replica.wake();
+        }
+        match (polled, watchers.outage.current()) {
+            (Polled::Notice(notice), _) => return Poll::Ready(notice),
+            (Polled::Later, _) => local.env.tasks.wake_later(cx.waker()),
+            (Polled::Nothing, outage) if outage > self.outage => {
+                self.outage = outage;
+                return Poll::Ready(Notice::NoLeader);
+            }
+            (Polled::Nothing, _) => {}
+        }
+        Poll::Pending
+    }
+}
+
+impl Drop for NodeStream {
+    fn drop(&mut self) {
+        // The driver is borrowed here only during a panic.
+        if let Ok(mut driver) = self.driver.try_borrow_mut() {
+            driver.watchers.table.close(self.id);
+            driver.replica.wake();
+        }
+    }
+}
