@@ -10,6 +10,7 @@ use std::time::Duration;
 use crate::check::live::Healing;
 use crate::check::violation::Violation;
 use crate::cluster::{Boot, Sizes};
+use crate::engines::Engines;
 use crate::fault::Profile;
 use crate::fault::kind::Tally;
 use crate::member;
@@ -117,6 +118,13 @@ impl Campaign {
                     "beyond" => {
                         let leases = Leases::Distrusted;
                         Setup { lease: true, leases, sessions: 9, ..usual }
+                    }
+                    // As with leases of the leader, clocks keep within the limit on their rates.
+                    "versioned" => {
+                        let sizes =
+                            Sizes { snapshot_log_bytes: 8 * 1024, entries_kept: 8, ..usual.sizes };
+                        let engines = Engines::Mixed { odd: seed.is_multiple_of(2) };
+                        Setup { versioned: true, lease: true, sessions: 1, sizes, engines, ..usual }
                     }
                     "members" => Setup { spares: 2, ..usual },
                     // A single node has no other node to fetch its state from.

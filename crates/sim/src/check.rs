@@ -30,6 +30,7 @@ pub mod replies;
 #[cfg(test)]
 mod tests;
 pub mod turns;
+pub mod versioned;
 pub(crate) mod violation;
 pub mod votes;
 pub mod whole;

@@ -8,6 +8,7 @@
 pub mod connection;
 pub mod operator;
 pub mod probe;
+pub mod versioned;
 pub mod web;
 pub mod workload;
 

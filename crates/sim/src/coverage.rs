@@ -50,6 +50,13 @@ const BRANCHES: &[&str] = &[
     "HTTP unknown",
     "a named write was answered twice",
     "a named write was sent again",
+    "a watcher heard of no leader",
+    "a watcher resumed on a node that was behind",
+    "a watcher was below the compaction",
+    "a list had several pages",
+    "a lease ran out",
+    "a lock was held",
+    "a lock was left to run out",
 ];
 
 /// More of them, which 200 seeds reach only a few times. A change to the seeds may hide them from

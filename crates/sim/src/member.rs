@@ -35,6 +35,8 @@ pub fn boot() -> Rc<Boot> {
 /// Everything that a node stores is read again and compared once in this time. In the simulator,
 /// that stands for a day.
 const SCRUB_EVERY: Duration = Duration::from_secs(5);
+/// This stands for an hour: nodes that are down for long miss changes that are compacted.
+const HISTORY_TIME: Duration = Duration::from_secs(10);
 
 /// The same with another environment (`look`) or other settings (`adjust`). `started` is called for
 /// each node that starts.
@@ -61,6 +63,7 @@ fn config(spec: &NodeSpec) -> Config {
     config.snapshot_log_bytes = spec.sizes.snapshot_log_bytes;
     config.entries_kept = spec.sizes.entries_kept;
     config.scrub_every = SCRUB_EVERY;
+    config.history_time = HISTORY_TIME;
     if spec.engine == EngineKind::Disk {
         config.cellar = Arc::new(WaitingFactory::new(Arc::clone(&spec.env.disk)));
     }
@@ -101,6 +104,9 @@ async fn live(spec: NodeSpec, config: Config, started: Rc<Started>) {
         Err(error) => return tracing::error!(%error, "no port"),
     };
     env.tasks.spawn(Box::pin(take_orders(env.clone(), operators, server.api())));
+    if let Some(clients) = spec.watch.versioned.get() {
+        clients.start(&env, &server.api());
+    }
     let stop = server.run(std::future::pending()).await;
     tracing::error!(?stop, "stopped");
 }

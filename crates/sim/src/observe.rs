@@ -1,6 +1,6 @@
 //! Observation: members report what they do, and the checks look at it at once.
 
-use std::cell::{Cell, RefCell};
+use std::cell::{Cell, OnceCell, RefCell};
 use std::fmt;
 use std::ops::ControlFlow;
 use std::rc::Rc;
@@ -16,6 +16,7 @@ use crate::check::election::Elections;
 use crate::check::log_matching::Logs;
 use crate::check::machine::{Machines, State};
 use crate::check::violation::Violation;
+use crate::client::versioned::Versioned;
 use crate::world::HostId;
 use crate::world::rng::fold;
 
@@ -44,6 +45,8 @@ pub struct Watch {
     leased: Cell<u64>,
     most_excess: Cell<u64>,
     hashing: Cell<Hashing>,
+    /// If this is set, each node that starts runs these clients.
+    pub versioned: OnceCell<Rc<Versioned>>,
 }
 
 /// The connection between one process and the checks. Checks know nodes, but faults know hosts.

@@ -9,10 +9,12 @@ use std::time::Duration;
 
 use crate::check::judgement::Judgement;
 use crate::check::live::Healing;
+use crate::check::versioned::{self, Clocks};
 use crate::check::violation::Violation;
 use crate::check::{judge, lifetime, live, panics, quiet, removed, votes, whole};
 use crate::client::operator::{Office, Request, Verdict, Vote, operator};
 use crate::client::probe::{Progress, Roll, probe};
+use crate::client::versioned::Versioned;
 use crate::client::workload::session;
 use crate::client::{Clients, Trust, web};
 use crate::cluster::{Boot, Cluster, Sizes};
@@ -40,6 +42,7 @@ const LOOK: Duration = Duration::from_millis(100);
 
 /// The settings of a run.
 #[derive(Clone)]
+#[expect(clippy::struct_excessive_bools, reason = "they are independent switches")]
 pub struct Setup {
     /// How many nodes.
     pub nodes: u64,
@@ -55,6 +58,8 @@ pub struct Setup {
     pub stale: bool,
     /// Some sessions use HTTP.
     pub web: bool,
+    /// Each node also runs clients of the versioned keys.
+    pub versioned: bool,
     /// How many bytes are added to each value. A torn write then loses more of them.
     pub padding: usize,
     /// Limits at which nodes start new log segments, cut their logs and make snapshots.
@@ -114,6 +119,7 @@ impl Setup {
             leases: Leases::Judged,
             stale: false,
             web: false,
+            versioned: false,
             padding: 0,
             sizes: Sizes::default(),
             engines: Engines::Memory,
@@ -144,6 +150,7 @@ impl Setup {
             lease,
             stale: chance.one_in(3),
             web: true,
+            versioned: Chance::new(seed, "versioned").one_in(3),
             padding: *chance.pick(&[0, 0, 0, 0, 800]).unwrap_or(&0),
             sizes,
             engines,
@@ -170,7 +177,7 @@ impl fmt::Debug for Setup {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(
             f,
-            "{} nodes and {} spares, {} sessions{}{}, {:?}, {:?}",
+            "{} nodes and {} spares, {} sessions{}{}{}, {:?}, {:?}",
             self.nodes,
             self.spares,
             self.sessions,
@@ -180,6 +187,7 @@ impl fmt::Debug for Setup {
                 (true, Leases::Distrusted) => ", leases beyond their bound",
             },
             if self.stale { ", stale reads" } else { "" },
+            if self.versioned { ", versioned keys" } else { "" },
             self.sizes,
             self.engines
         )
@@ -240,6 +248,11 @@ pub fn run_plan(seed: u64, setup: &Setup, plan: &Plan, recording: Recording) -> 
     run.violations.extend(run.cluster.watch().violations());
     let leased = run.cluster.watch().leased();
     run.effects.gather(run.world, &run.cluster.hosts());
+    if let Some(clients) = run.cluster.watch().versioned.get() {
+        let drifts = !setup.lease && run.effects.tally.count(FaultKind::ClockDrift) > 0;
+        let clocks = if drifts { Clocks::Unbounded } else { Clocks::Bounded };
+        run.violations.extend(versioned::check(&clients.record.borrow(), clocks));
+    }
     let (violations, tally, clients) = (run.violations, run.effects.tally, run.clients);
     let (mut healing, peace) = (run.healing, run.peace);
     drop(logs);
@@ -303,6 +316,10 @@ impl<'a> Run<'a> {
         let mut clients = Clients::new(world.clock(), cluster.addresses());
         clients.names = plan.rests() < NAMES_LAST;
         clients.padding = "x".repeat(setup.padding).into();
+        if setup.versioned {
+            let versioned = || Versioned::new(world.clock(), Rc::clone(&clients.stopping));
+            cluster.watch().versioned.get_or_init(versioned);
+        }
         let client_hosts =
             (1..=setup.sessions).map(|number| world.add_host(&format!("c{number}"))).collect();
         let steps = plan.steps();

@@ -47,14 +47,24 @@ const ELSEWHERE: &[Planted] = &[
 /// In `beyond`, clocks are worse than leases allow. Even there, all reads without a lease must be
 /// right.
 const PROFILES: &[&str] =
-    &["lease", "answers", "handover", "members", "power", "cut", "doubt", "beyond"];
+    &["lease", "answers", "handover", "members", "power", "cut", "doubt", "beyond", "versioned"];
 
 /// The promises that clients notice.
 const CLIENTS: &[&str] = &["linearizable", "durable", "honest", "once", "monotonic"];
 
 const fn place(bug: Planted) -> Place {
     let everywhere = Place { profile: None, seeds: 150, properties: CLIENTS };
+    let versioned = Place { profile: Some("versioned"), seeds: 60, properties: &["watch"] };
     match bug {
+        Planted::WatchSplitsRevisions => versioned,
+        Planted::WatchSkipsCompacted => Place { properties: &["watch", "progress"], ..versioned },
+        Planted::WatchWithoutBarrier => Place { properties: &["revisions"], ..versioned },
+        Planted::PassWithoutPrevKv => Place { properties: &["previous value"], ..versioned },
+        Planted::ProgressBeforeEvents | Planted::ProgressBelowStart => {
+            Place { properties: &["progress"], ..versioned }
+        }
+        Planted::LeaseClockByTimestamps => Place { properties: &["lease"], ..versioned },
+        Planted::LeaseClockCountsAgain => Place { properties: &["lock"], ..versioned },
         Planted::LeaseByTicks => Place { profile: Some("lease"), seeds: 300, ..everywhere },
         Planted::LeaseFromReceiveTimes => Place { profile: Some("answers"), ..everywhere },
         Planted::LeaseKeptDuringTransfer => {
@@ -153,6 +163,15 @@ fn pass_without_a_bug(seeds: u64) {
 #[test]
 fn planted_bugs_that_many_seeds_find_are_found() {
     find(Planted::ALL.iter().copied().filter(|bug| !RARE.contains(bug)), false);
+}
+
+/// Lists have no code of their own in the node, so a bug of the replica must do.
+#[test]
+fn a_list_that_is_not_one_state_is_found() {
+    let place = Place { profile: Some("versioned"), seeds: 60, properties: &["list"] };
+    let mut found = None;
+    search(Some(Planted::SnapshotOverlays), place, false, |outcome, _| found = Some(outcome.seed));
+    println!("list: seed {}", found.expect("not found"));
 }
 
 #[test]

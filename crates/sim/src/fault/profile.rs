@@ -114,6 +114,14 @@ impl Profile {
         }
     }
 
+    /// Faults for watchers and the lease clock: nodes that fall behind, and wall clocks that jump.
+    pub fn versioned() -> Self {
+        let mut profile = Self::lease();
+        let (kill, jump) = (FaultKind::Kill, FaultKind::ClockJump);
+        profile.kinds.extend([kill, jump, jump, FaultKind::ClockDrift, FaultKind::SlowDisk]);
+        Self { lasting: Duration::from_millis(100)..Duration::from_secs(6), ..profile }
+    }
+
     /// Clocks that stand still while leases are used, which breaks every lease. This is the
     /// control, in which stale reads must be found.
     pub fn beyond() -> Self {
@@ -233,6 +241,7 @@ impl Profile {
             "power" => Self::power(),
             "cut" => Self::cut(),
             "doubt" => Self::doubt(),
+            "versioned" => Self::versioned(),
             "all" => Self::all(),
             _ => return None,
         })

@@ -40,3 +40,4 @@ mod staging;
 mod succession;
 mod turns;
 mod users;
+mod versioned;

@@ -125,6 +125,10 @@ impl Sim {
         self.cluster.hosts()[usize::try_from(number - 1).unwrap()]
     }
 
+    pub(crate) fn node(&self, number: u64) -> Node {
+        self.nodes.borrow()[&number].clone()
+    }
+
     pub(crate) fn status(&self, number: u64) -> Status {
         self.nodes.borrow()[&number].status()
     }

@@ -1,0 +1,188 @@
+//! Versioned keys: what their clients have heard, and whether it fits one history.
+//!
+//! | property | promise |
+//! | --- | --- |
+//! | `revisions` | a revision that anybody has seen is never above a later linearizable answer's |
+//! | `watch` | a watcher gets each change once, in order, in whole revisions |
+//! | `progress` | no event follows progress beyond it, and progress never goes back |
+//! | `previous value` | an event carries what its key held before |
+//! | `list` | the pages of a list are the state at its revision, with exact counts |
+//! | `lease` | no lease ends before its TTL has passed in true time since its last renewal was sent |
+//! | `lock` | a lock has one holder at a time, and later holders have higher tokens |
+
+mod truth;
+
+use std::collections::BTreeMap;
+use std::ops::RangeInclusive;
+
+use quorate_api::versioned::{Event, KeyRange, KeyValue};
+
+use self::truth::Truth;
+use super::violation::Violation;
+use crate::world::SimTime;
+
+/// How many violations of one property are reported; the others follow from them.
+const TOLD_MAX: usize = 2;
+
+/// A watcher was told that these are all changes of its range in these revisions.
+#[derive(Clone, Debug)]
+pub struct Delivery {
+    /// The watcher's keys.
+    pub range: KeyRange,
+    /// The revisions.
+    pub revisions: RangeInclusive<i64>,
+    /// None if it was told of progress.
+    pub events: Vec<Event>,
+    /// It has asked for previous values.
+    pub prev_kv: bool,
+}
+
+/// All pages of a list.
+#[derive(Clone, Debug)]
+pub struct List {
+    /// Which keys.
+    pub range: KeyRange,
+    /// The revision of its first page, at which the others were read.
+    pub revision: i64,
+    /// Each page's count of the rest of the range, and its keys.
+    pub pages: Vec<(i64, Vec<KeyValue>)>,
+}
+
+/// What is known of a lease, in true time.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Lease {
+    /// The TTL after the last acknowledged grant or renewal was sent.
+    pub promised_until: Option<SimTime>,
+    /// When somebody first saw that it had ended.
+    pub gone_at: Option<SimTime>,
+    /// Its holder has tried to revoke it.
+    pub is_revoked: bool,
+}
+
+/// A client has held the lock.
+#[derive(Clone, Copy, Debug)]
+pub struct Hold {
+    /// The fencing token.
+    pub token: i64,
+    /// Its lease. The hold ends when the promise for that does, at the latest.
+    pub lease: i64,
+    /// When it was told.
+    pub from: SimTime,
+    /// When it began to give the lock up, if it did.
+    pub until: Option<SimTime>,
+}
+
+/// All that the clients of versioned keys have heard.
+#[derive(Clone, Debug, Default)]
+pub struct Record {
+    /// The highest revision that anybody has seen.
+    pub highest: i64,
+    /// The events of each acknowledged write, made from its request and its response.
+    pub writes: Vec<Vec<Event>>,
+    /// What watchers were told.
+    pub deliveries: Vec<Delivery>,
+    /// The lists that were read to their ends.
+    pub lists: Vec<List>,
+    /// The leases, by their ids.
+    pub leases: BTreeMap<i64, Lease>,
+    /// In the order in which they began.
+    pub holds: Vec<Hold>,
+    /// What the clients have noticed themselves.
+    pub violations: Vec<Violation>,
+}
+
+/// Whether all clocks kept within the limit on their rates.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Clocks {
+    /// They did.
+    Bounded,
+    /// Some may have been faster, so leases may end early.
+    Unbounded,
+}
+
+/// Judges a run.
+pub fn check(record: &Record, clocks: Clocks) -> Vec<Violation> {
+    let (truth, mut all) = Truth::of(record);
+    all.extend(record.violations.iter().cloned());
+    all.extend(record.deliveries.iter().filter_map(|it| delivery(&truth, it)));
+    all.extend(record.lists.iter().filter_map(|it| list(&truth, it)));
+    if clocks == Clocks::Bounded {
+        all.extend(record.leases.iter().filter_map(|(id, it)| lease(*id, it)));
+        all.extend(lock(record));
+    }
+    let mut counts = BTreeMap::<_, usize>::new();
+    all.retain(|violation| {
+        let count = counts.entry(violation.property).or_default();
+        *count += 1;
+        *count <= TOLD_MAX
+    });
+    all
+}
+
+fn delivery(truth: &Truth<'_>, delivery: &Delivery) -> Option<Violation> {
+    let Delivery { range, revisions, events, prev_kv } = delivery;
+    let within = truth.events(revisions.clone()).filter(|event| range.contains(&event.kv.key));
+    let wanted: Vec<_> = within.map(|event| (event.kind, &event.kv)).collect();
+    let mut got: Vec<_> = events.iter().map(|event| (event.kind, &event.kv)).collect();
+    let is_in_order = got.is_sorted_by_key(|(_, kv)| kv.mod_revision);
+    // Within a revision the order is that of the transaction, which may not be known.
+    got.sort_by_key(|(_, kv)| (kv.mod_revision, &kv.key));
+    // Only a change makes a revision.
+    let has_hole = *range == KeyRange::all()
+        && revisions.clone().any(|revision| revision > 1 && truth.is_empty(revision));
+    if got != wanted || !is_in_order || has_hole {
+        let property = if events.is_empty() { "progress" } else { "watch" };
+        let evidence =
+            format!("{range:?} in {revisions:?}: told {events:?}, but it was {wanted:?}");
+        return Some(Violation::new(property, evidence));
+    }
+    events.iter().find_map(|event| {
+        let before = truth.value_at(&event.kv.key, event.kv.mod_revision - 1)?.filter(|_| *prev_kv);
+        (event.prev_kv.as_ref() != before)
+            .then(|| Violation::new("previous value", format!("{event:?}, but it was {before:?}")))
+    })
+}
+
+fn list(truth: &Truth<'_>, List { range, revision, pages }: &List) -> Option<Violation> {
+    let wrong = |why| Some(Violation::new("list", format!("{range:?} at {revision}: {why}")));
+    let listed: Vec<&KeyValue> = pages.iter().flat_map(|(_, page)| page).collect();
+    let mut left = listed.len();
+    for (count, page) in pages {
+        if usize::try_from(*count) != Ok(left) {
+            return wrong(format!("a page counts {count} keys, but {left} were listed"));
+        }
+        left -= page.len();
+    }
+    if !listed.is_sorted_by(|a, b| a.key < b.key) {
+        return wrong(format!("the keys are not in order: {listed:?}"));
+    }
+    let keys = truth.keys().filter(|key| range.contains(key));
+    keys.chain(listed.iter().map(|kv| &kv.key)).find_map(|key| {
+        let (got, wanted) =
+            (listed.iter().find(|kv| kv.key == key), truth.value_at(key, *revision)?);
+        if got.copied() == wanted { None } else { wrong(format!("{got:?}, but it was {wanted:?}")) }
+    })
+}
+
+fn lease(id: i64, lease: &Lease) -> Option<Violation> {
+    let (until, gone_at) = (lease.promised_until?, lease.gone_at?);
+    let evidence = format!("lease {id} was promised until {until}, and was gone at {gone_at}");
+    (gone_at < until && !lease.is_revoked).then(|| Violation::new("lease", evidence))
+}
+
+fn lock(record: &Record) -> Option<Violation> {
+    let mut holds = record.holds.iter().filter_map(|hold| {
+        let promised = record.leases.get(&hold.lease)?.promised_until?;
+        let until = hold.until.map_or(promised, |until| until.min(promised));
+        // A client that is told after its lease may have ended knows that it holds nothing.
+        (hold.from < until).then_some((hold, until))
+    });
+    let mut last = holds.next()?;
+    for next in holds {
+        if next.0.from < last.1 || next.0.token <= last.0.token {
+            return Some(Violation::new("lock", format!("{last:?} and then {next:?}")));
+        }
+        last = next;
+    }
+    None
+}

@@ -1,0 +1,147 @@
+//! Watchers that move between nodes, and resume as etcd's Go client does.
+
+use std::collections::BTreeMap;
+use std::future::poll_fn;
+use std::rc::Rc;
+
+use quorate_api::acl::AclVersion;
+use quorate_api::versioned::watch::{Notice, WatchId, WatchRequest, WatchStream};
+use quorate_api::versioned::{Event, EventKind, KeyRange};
+
+use super::{Client, Versioned};
+use crate::check::versioned::Delivery;
+use crate::client::within;
+
+/// The watchers of one stream. Each starts at the revision that it needs next.
+#[derive(Debug, Default)]
+pub(super) struct Cursors(BTreeMap<WatchId, WatchRequest>);
+
+impl Cursors {
+    pub(super) fn first() -> Vec<Self> {
+        let (all, prefix) = (KeyRange::all, |prefix: &'static str| KeyRange::prefix(prefix));
+        let between = KeyRange { key: "a2".into(), range_end: "c1".into() };
+        let streams = [
+            vec![all()],
+            vec![prefix("a"), KeyRange::key("b1"), between],
+            vec![all(), prefix("c"), prefix("nothing")],
+            vec![prefix("b"), prefix("lease/")],
+        ];
+        let watcher = |(id, range): (WatchId, KeyRange)| {
+            (
+                id,
+                WatchRequest {
+                    prev_kv: id != 1,
+                    progress_notify: true,
+                    ..WatchRequest::new(range)
+                },
+            )
+        };
+        streams.into_iter().map(|ranges| Self((0..).zip(ranges).map(watcher).collect())).collect()
+    }
+}
+
+/// Watchers that a node has taken over. They are free again when its process ends.
+struct Taken {
+    cursors: Cursors,
+    shared: Rc<Versioned>,
+    /// The highest revision that was known when they were created.
+    before: i64,
+}
+
+impl Drop for Taken {
+    fn drop(&mut self) {
+        self.shared.free.borrow_mut().insert(0, std::mem::take(&mut self.cursors));
+    }
+}
+
+impl Client {
+    pub(super) async fn follow(self) {
+        while self.goes_on_after(10..400).await {
+            let Ok(mut stream) = self.api.watch(AclVersion::TRUSTED) else { continue };
+            let Some(cursors) = self.shared.free.borrow_mut().pop() else { continue };
+            let mut taken =
+                Taken { cursors, shared: Rc::clone(&self.shared), before: self.highest() };
+            for (id, request) in &mut taken.cursors.0 {
+                match self.below(8) {
+                    0 => request.start_revision = None,
+                    1 => {
+                        request.start_revision =
+                            Some((taken.before - self.below(200).cast_signed()).max(1))
+                    }
+                    _ => {}
+                }
+                stream.create(Some(*id), request.clone()).expect("a right request");
+            }
+            let time = self.millis(100..7000);
+            within(&self.env, time, self.listen(&mut *stream, &mut taken)).await;
+        }
+    }
+
+    async fn listen(&self, stream: &mut dyn WatchStream, taken: &mut Taken) {
+        loop {
+            match self.below(200) {
+                // So long that the node keeps no page for it.
+                0 | 1 => drop(self.goes_on_after(2000..3500).await),
+                2..20 => drop(self.goes_on_after(0..100).await),
+                20..70 => stream.request_progress(),
+                _ => {}
+            }
+            match poll_fn(|cx| stream.poll_next(cx)).await {
+                Notice::NoLeader => self.shared.now.count("a watcher heard of no leader"),
+                Notice::Ended(_) => return,
+                Notice::Cancelled { reason, .. } => return self.shared.now.tell(&reason),
+                Notice::Compacted { id, compact_revision } => {
+                    let Some(request) = taken.cursors.0.get_mut(&id) else { return };
+                    if request.start_revision.is_none_or(|next| next >= compact_revision) {
+                        self.violation("watch", format!("{request:?} ends for {compact_revision}"));
+                    }
+                    self.shared.now.count("a watcher was below the compaction");
+                    request.start_revision = Some(compact_revision);
+                    stream.create(Some(id), request.clone()).expect("it has ended");
+                }
+                notice => self.hear(taken, notice),
+            }
+        }
+    }
+
+    fn hear(&self, taken: &mut Taken, notice: Notice) {
+        let (id, revision, events) = match notice {
+            Notice::Created { id, revision } => {
+                match taken.cursors.0.get_mut(&id).map(|request| &mut request.start_revision) {
+                    Some(start @ None) => {
+                        self.saw(revision, taken.before);
+                        *start = Some(revision + 1);
+                    }
+                    Some(Some(next)) if *next > revision + 1 => {
+                        self.shared.now.count("a watcher resumed on a node that was behind");
+                    }
+                    _ => {}
+                }
+                return;
+            }
+            Notice::Events { id, revision, events } => (Some(id), revision, events),
+            Notice::Progress { id, revision } => (id, revision, Vec::new()),
+            other => unreachable!("{other:?} is handled by the caller"),
+        };
+        let events: Vec<Event> = events.iter().map(|event| Event::clone(event)).collect();
+        self.saw(revision, 0);
+        for event in events.iter().filter(|event| event.kind == EventKind::Delete) {
+            self.key_is_gone(&event.kv.key);
+        }
+        let about =
+            taken.cursors.0.iter_mut().filter(|(other, _)| id.is_none_or(|id| id == **other));
+        for (_, request) in about {
+            let next = request.start_revision.replace(revision + 1).unwrap_or(i64::MAX);
+            if revision < next - 1 {
+                let property = if events.is_empty() { "progress" } else { "watch" };
+                self.violation(
+                    property,
+                    format!("{:?}: {revision} after {}", request.range, next - 1),
+                );
+            }
+            let (range, events, prev_kv) = (request.range.clone(), events.clone(), request.prev_kv);
+            let delivery = Delivery { range, revisions: next..=revision, events, prev_kv };
+            self.record(|record| record.deliveries.push(delivery));
+        }
+    }
+}
