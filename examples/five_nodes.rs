@@ -53,10 +53,10 @@ async fn five_nodes() -> Outcome {
     assert_eq!(voters, 5);
     println!("{} nodes agree", nodes.len());
 
-    // The founder leaves, and its work is done by the others.
+    // The first node leaves, and its work is done by the others.
     nodes.remove(0).shutdown().await?;
-    newcomer.set("founder", "gone").await?;
-    agree(&nodes, "founder", Some("gone")).await
+    newcomer.set("first", "gone").await?;
+    agree(&nodes, "first", Some("gone")).await
 }
 
 /// Every node answers the same, at once.

@@ -23,7 +23,7 @@ Measures Quorate beside redis-server and etcd. See bench/README.md.
   import            quorate import beside redis-server loading a file; import --help says how";
 
 #[derive(Debug)]
-pub(crate) enum Wish {
+pub(crate) enum Action {
     Help,
     Run(Flags),
 }
@@ -64,7 +64,7 @@ impl Flags {
     }
 }
 
-pub(crate) fn parse(mut args: impl Iterator<Item = String>) -> Result<Wish, Fault> {
+pub(crate) fn parse(mut args: impl Iterator<Item = String>) -> Result<Action, Fault> {
     let mut flags = Flags {
         quick: false,
         check: false,
@@ -86,7 +86,7 @@ pub(crate) fn parse(mut args: impl Iterator<Item = String>) -> Result<Wish, Faul
     while let Some(arg) = args.next() {
         let mut value = || args.next().ok_or_else(|| Fault::new(format!("{arg} needs a value")));
         match arg.as_str() {
-            "--help" | "-h" => return Ok(Wish::Help),
+            "--help" | "-h" => return Ok(Action::Help),
             "--quick" => flags.quick = true,
             "--check" => flags.check = true,
             "--only" => only(&mut flags, &value()?)?,
@@ -100,7 +100,7 @@ pub(crate) fn parse(mut args: impl Iterator<Item = String>) -> Result<Wish, Faul
             _ => return Err(Fault::new(format!("unknown argument {arg}\n\n{HELP}"))),
         }
     }
-    Ok(Wish::Run(flags))
+    Ok(Action::Run(flags))
 }
 
 fn only(flags: &mut Flags, list: &str) -> Result<(), Fault> {
@@ -134,15 +134,15 @@ fn positive<T: FromStr + PartialOrd + From<u8>>(flag: &str, text: &str) -> Resul
 mod tests {
     use super::*;
 
-    fn of(line: &str) -> Result<Wish, Fault> {
+    fn of(line: &str) -> Result<Action, Fault> {
         parse(line.split_whitespace().map(str::to_owned))
     }
 
     #[test]
     fn quick_runs_once_unless_told_otherwise() {
-        let Ok(Wish::Run(quick)) = of("--quick") else { panic!("refused") };
+        let Ok(Action::Run(quick)) = of("--quick") else { panic!("refused") };
         assert_eq!(quick.runs(), 1);
-        let Ok(Wish::Run(quick)) = of("--quick --runs 5 --only get,etcd") else {
+        let Ok(Action::Run(quick)) = of("--quick --runs 5 --only get,etcd") else {
             panic!("refused")
         };
         assert_eq!((quick.runs(), quick.set, quick.get), (5, false, true));

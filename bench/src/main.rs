@@ -29,7 +29,7 @@ mod tools;
 use std::process::ExitCode;
 
 use fault::Fault;
-use flags::{Flags, Wish};
+use flags::{Action, Flags};
 
 fn main() -> ExitCode {
     let measured = match std::env::args().nth(1).as_deref() {
@@ -48,11 +48,11 @@ fn main() -> ExitCode {
         };
     }
     let outcome = match flags::parse(std::env::args().skip(1)) {
-        Ok(Wish::Help) => {
+        Ok(Action::Help) => {
             println!("{}", flags::HELP);
             return ExitCode::SUCCESS;
         }
-        Ok(Wish::Run(flags)) => run(&flags),
+        Ok(Action::Run(flags)) => run(&flags),
         Err(fault) => Err(fault),
     };
     match outcome {

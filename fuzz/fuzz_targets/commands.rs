@@ -56,7 +56,7 @@ const SMALL: DiskOptions = DiskOptions { cache_bytes: 4096, flush_bytes: 1024 };
 /// A new one in `dir`, to be found there again.
 fn on_disk(factory: &DiskFactory, dir: &Path) -> Box<dyn Engine> {
     let mut fresh = factory.fresh(dir).expect("a new one");
-    fresh.seal(b"").expect("there is room");
+    fresh.seal(b"").expect("there is space");
     // Its work is done by the caller: a finding must be repeatable.
     Box::new(Attended::inline(fresh))
 }

@@ -52,13 +52,13 @@ fuzz_target!(|input: (Vec<u8>, Vec<(u16, Vec<u8>)>)| {
     let keyspace = keyspace();
     let configuration = Configuration { voters: vec![NodeId(1)], ..Configuration::default() };
     let mark = SnapshotMark { index: Index(39), term: Term(1), configuration };
-    let mut writer = store.writer(&mark).expect("room");
+    let mut writer = store.writer(&mark).expect("space");
     export(&*keyspace.view(), &mut |piece| {
-        writer.write(piece).expect("room");
+        writer.write(piece).expect("space");
         std::ops::ControlFlow::Continue(())
     })
     .expect("exported");
-    writer.finish().expect("room");
+    writer.finish().expect("space");
     let path = store.path(mark.index);
     let mut content = fs::read(&path).expect("a file");
     for (at, bytes) in edits {

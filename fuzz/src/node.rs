@@ -1,5 +1,5 @@
-//! A real node, alone, on a simulated machine: it founds its cluster, hears what a client says, and
-//! answers.
+//! A real node, alone, on a simulated machine: it bootstraps its cluster, hears what a client says,
+//! and answers.
 
 use std::cell::{Cell, RefCell};
 use std::rc::Rc;

@@ -19,7 +19,7 @@ fn wait_for_three_voters(addr: &str) {
     });
 }
 
-/// Three nodes, the first of which has founded the cluster.
+/// Three nodes, the first of which has bootstrapped the cluster.
 fn three(dir: &Path) -> [Node; 3] {
     let first = Node::start_as("n1", &dir.join("n1"), &["--bootstrap"]);
     let join = first.addr.clone();
@@ -72,7 +72,7 @@ fn a_health_check_by_the_binary_tells_a_node_that_lives_from_one_that_is_ready()
     let waits = health(&["--ready"]);
     assert_eq!((waits.code, waits.err.contains("no cluster")), (Some(1), true), "{waits:?}");
     let first_node = Node::start_as("n1", &dir.path().join("n1"), &["--bootstrap"]);
-    until("the founder is ready", || {
+    until("the first node is ready", || {
         let ended = run(&["health", "--ready", "--addr", &first_node.addr]);
         (ended.code == Some(0)).then_some(())
     });

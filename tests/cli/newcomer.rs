@@ -19,7 +19,7 @@ fn start(dir: &Path, args: &[&str]) -> Node {
 }
 
 #[test]
-fn serve_alone_founds_a_node_and_the_next_one_resumes_it() {
+fn serve_alone_bootstraps_a_node_and_the_next_one_resumes_it() {
     let dir = tempfile::tempdir().unwrap();
     let mut node = start(dir.path(), &[]);
     assert_eq!(node.ask("SET k v"), "+OK");
@@ -34,7 +34,7 @@ fn serve_alone_founds_a_node_and_the_next_one_resumes_it() {
 }
 
 #[test]
-fn a_node_that_was_meant_to_join_never_founds_a_cluster() {
+fn a_node_that_was_meant_to_join_never_bootstraps_a_cluster() {
     let dir = tempfile::tempdir().unwrap();
     // Nobody is there to join. Somebody tries again, and leaves out what did not help.
     let mut node = start(dir.path(), &["--id", "n4", "--join", "127.0.0.1:1"]);

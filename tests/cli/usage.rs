@@ -109,7 +109,7 @@ fn the_version_is_told_with_its_commit_and_is_not_that_of_a_release() {
 #[test]
 fn a_demo_on_a_taken_port_says_so() {
     let dir = tempfile::tempdir().unwrap();
-    // A port with room for those of the other nodes.
+    // A port that leaves free ones after it for the other nodes.
     let taken = (0..)
         .map(|_| TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).unwrap())
         .find(|listener| listener.local_addr().unwrap().port() < 65_000)

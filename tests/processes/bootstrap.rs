@@ -1,4 +1,4 @@
-//! Nodes that found a cluster together, find each other by name, and move.
+//! Nodes that bootstrap a cluster together, find each other by name, and move.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -43,7 +43,7 @@ fn ids(cluster: &Cluster) -> BTreeSet<String> {
 }
 
 #[test]
-fn three_nodes_found_one_cluster_in_any_order_one_late_one_killed_on_the_way() {
+fn three_nodes_bootstrap_one_cluster_in_any_order_one_late_one_killed_on_the_way() {
     let mut cluster = expecting(3);
     let mut random = Random::new(cluster.seed());
     let mut order = [0, 1, 2];
@@ -90,7 +90,7 @@ fn three_nodes_found_one_cluster_in_any_order_one_late_one_killed_on_the_way() {
 }
 
 #[test]
-fn founders_that_are_ready_know_where_each_other_is() {
+fn initial_members_that_are_ready_know_where_each_other_is() {
     let mut cluster = expecting(3);
     (0..3).for_each(|node| cluster.restart(node));
     for node in 0..3 {

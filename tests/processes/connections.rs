@@ -82,7 +82,7 @@ fn connections_that_nobody_closes(nodes: usize, engine: &[&str]) {
     drop(leaked);
     for (node, addr) in addrs.iter().enumerate() {
         assert!(cluster.ended(node).is_none());
-        until("there is room again", LONG, || match http::get(addr, "/v1/kv/k0") {
+        until("there is space again", LONG, || match http::get(addr, "/v1/kv/k0") {
             Ok(answer) if answer.status == 200 => Ok(()),
             other => Err(format!("{:?}", other.map(|answer| answer.status))),
         });

@@ -185,7 +185,7 @@ fn alter_snapshot(data_dir: &Path) {
     while let Some(chunk) = reader.next_chunk().unwrap() {
         state.extend_from_slice(&chunk);
     }
-    // After the header, which has the index too, comes the state's own record: index, stamp,
+    // After the header, which has the index too, comes the state's own record: index, timestamp,
     // digest.
     const HEADER_BYTES: usize = 16;
     let (index, rest) = (mark.index.0.to_be_bytes(), &mut state[HEADER_BYTES..]);

@@ -108,7 +108,7 @@ fn a_directory_of_another_node_or_program_is_refused_and_left_alone() {
 }
 
 #[test]
-fn a_flag_to_found_a_cluster_founds_no_second_one_at_a_restart() {
+fn a_flag_to_bootstrap_a_cluster_bootstraps_no_second_one_at_a_restart() {
     let mut cluster = Cluster::of(3);
     let name = cluster.status(0).unwrap().text("/cluster");
     cluster.tell(0, &["SET", "k", "v"]);
@@ -120,7 +120,7 @@ fn a_flag_to_found_a_cluster_founds_no_second_one_at_a_restart() {
         assert_eq!(cluster.status(node).unwrap().text("/cluster"), name);
         assert_eq!(cluster.ask::<String>(node, &["GET", "k"]), "v");
     }
-    // A late node that is told to found one does, and stays apart.
+    // A late node that is told to bootstrap one does, and stays apart.
     let apart = cluster.add(JoinMode::Bootstrap);
     cluster.wait_for_log(apart, "bootstrapped a cluster");
     assert_eq!(cluster.ask::<Option<String>>(apart, &["GET", "k"]), None);

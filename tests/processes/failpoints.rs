@@ -1,7 +1,7 @@
 //! kill -9 at every failpoint: each disk operation that changes something, before it, after it, and
-//! in the middle of a write; while a node is founded, serves, starts again, joins, catches up and
-//! gives up what is damaged; on the disk engine also between the steps of a flush, a compaction, a
-//! seal and a removal.
+//! in the middle of a write; while a node is bootstrapped, serves, starts again, joins, catches up
+//! and gives up what is damaged; on the disk engine also between the steps of a flush, a
+//! compaction, a seal and a removal.
 //!
 //! A scenario is run once in which nobody dies, and every arrival is written down. Then the node
 //! dies at each of these points and is started again. [`points`] lists all that there are: one that

@@ -1,5 +1,5 @@
-//! A disk without room: a file system of its own for one node, filled to the last byte and freed
-//! again.
+//! A disk without free space: a file system of its own for one node, filled to the last byte and
+//! freed again.
 //!
 //! Needs mount namespaces (`unshare --map-root-user --mount`); nothing is left behind, whatever
 //! happens.
@@ -19,7 +19,7 @@ use crate::patience::{LONG, measured, say, until};
 use crate::sessions::Sessions;
 use crate::tool;
 
-/// Two segments of the log, and room for two more and a snapshot.
+/// Two segments of the log, and space for two more and a snapshot.
 const DISK_BYTES: u64 = 320 << 20;
 /// Keys that are written over and over; the state stays small.
 const KEYS: usize = 4;
@@ -36,7 +36,7 @@ pub(crate) fn can_mount() -> bool {
     tool::is_there(&["unshare", "--map-root-user", "--mount", "sh", "-c", probe])
 }
 
-/// Takes all the room that is left, and whatever is given back, until it is dropped: a disk engine
+/// Takes all the space that is left, and whatever is given back, until it is dropped: a disk engine
 /// removes files.
 struct Filler {
     path: PathBuf,
@@ -111,7 +111,7 @@ fn write_until(
 ) -> Vec<Outcome<String>> {
     let mut link = Link::new(cluster.addr(through));
     let mut failed = Vec::new();
-    // How many fit is up to the log, which is cut meanwhile, and to who takes the room first.
+    // How many fit is up to the log, which is cut meanwhile, and to who takes the space first.
     let deadline = Instant::now() + LONG;
     let mut step = 0;
     while Instant::now() < deadline {
@@ -132,7 +132,7 @@ fn write_until(
 fn free(cluster: &Cluster, filler: Filler) -> Instant {
     drop(filler);
     let freed = Instant::now();
-    until("the node notices the room", LONG, || {
+    until("the node notices the free space", LONG, || {
         if is_read_only(cluster, 0) { Err("it is still read-only".to_owned()) } else { Ok(()) }
     });
     freed
@@ -174,14 +174,14 @@ fn refuses_serves_and_resumes(flags: &[&str]) {
     assert!(ready.status == 200 && ready.text().contains("full"), "{}", ready.text());
 
     let freed = free(&cluster, filler);
-    cluster.tell(0, &["SET", "after", "room again"]);
-    measured("after room was made writes went on in", &freed.elapsed());
-    assert_eq!(cluster.ask::<String>(0, &["GET", "after"]), "room again");
+    cluster.tell(0, &["SET", "after", "space again"]);
+    measured("after space was freed writes went on in", &freed.elapsed());
+    assert_eq!(cluster.ask::<String>(0, &["GET", "after"]), "space again");
     sessions.prove(&cluster);
 }
 
 #[test]
-fn a_leader_without_disk_space_hands_over_to_who_has_room() {
+fn a_leader_without_disk_space_hands_over_to_a_member_that_has_some() {
     if can_mount() {
         ENGINES.iter().for_each(|flags| hands_over(flags));
     }
@@ -193,33 +193,35 @@ fn hands_over(flags: &[&str]) {
     let filler = fill_the_leader(&cluster);
     let value = "v".repeat(VALUE_BYTES / 64);
     until("another one leads", LONG, || {
-        // A log that is cut makes room for a few more writes: it leads on as long as it takes them.
+        // A log that is cut makes space for a few more writes: it leads on as long as it takes
+        // them.
         let (outcome, _) = cluster.try_once(0, &["SET", "more", &value]);
         if cluster.leader() == 0 { Err(brief(&outcome)) } else { Ok(()) }
     });
     for node in [1, 2] {
-        cluster.tell(node, &["SET", &format!("meanwhile{node}"), "others have room"]);
+        cluster.tell(node, &["SET", &format!("meanwhile{node}"), "others have space"]);
         assert_eq!(cluster.ask::<String>(node, &["GET", "before"]), "it was full");
     }
     refuses_what_it_can_not_see_through(&cluster, 0);
 
     let freed = free(&cluster, filler);
     for node in 0..3 {
-        cluster.tell(node, &["SET", &format!("after{node}"), "room again"]);
+        cluster.tell(node, &["SET", &format!("after{node}"), "space again"]);
     }
-    measured("after room was made it took writes again in", &freed.elapsed());
+    measured("after space was freed it took writes again in", &freed.elapsed());
     for node in 0..3 {
-        assert_eq!(cluster.ask::<String>(node, &["GET", "meanwhile1"]), "others have room");
-        assert_eq!(cluster.ask::<String>(node, &["GET", "after2"]), "room again");
+        assert_eq!(cluster.ask::<String>(node, &["GET", "meanwhile1"]), "others have space");
+        assert_eq!(cluster.ask::<String>(node, &["GET", "after2"]), "space again");
     }
     cluster.wait_until_equal();
     sessions.prove(&cluster);
 }
 
-/// A follower without room says so at once, and does nothing of which it could not see the outcome.
+/// A follower without space says so at once, and does nothing of which it could not see the
+/// outcome.
 #[track_caller]
 fn refuses_what_it_can_not_see_through(cluster: &Cluster, node: usize) {
-    // A log that is cut makes room for a few more writes, which are taken.
+    // A log that is cut makes space for a few more writes, which are taken.
     let (value, mut step) = ("v".repeat(VALUE_BYTES / 64), 0);
     until("it refuses writes", LONG, || {
         step += 1;
@@ -282,7 +284,7 @@ fn passes_to_the_leader_what_it_can_not_know(cluster: &Cluster, node: usize) {
 }
 
 #[test]
-fn a_follower_without_disk_space_stops_nobody_and_catches_up_when_there_is_room() {
+fn a_follower_without_disk_space_stops_nobody_and_catches_up_when_there_is_some() {
     if can_mount() {
         ENGINES.iter().for_each(|flags| stops_nobody_and_catches_up(flags));
     }
@@ -304,7 +306,7 @@ fn stops_nobody_and_catches_up(flags: &[&str]) {
         stands_at = at;
         is_read_only(&cluster, 0) && writes > 4
     });
-    assert!(failed.is_empty(), "the majority has room: {failed:?}");
+    assert!(failed.is_empty(), "the majority has space: {failed:?}");
     for step in 0..20 {
         let (outcome, _) = cluster.try_once(1, &["SET", &format!("k{step}"), "v"]);
         assert!(matches!(outcome, Outcome::Done(_)), "{outcome:?}");
@@ -316,12 +318,12 @@ fn stops_nobody_and_catches_up(flags: &[&str]) {
     let freed = free(&cluster, filler);
     assert_eq!(cluster.ask::<String>(0, &["GET", "k19"]), "v");
     cluster.wait_until_equal();
-    measured("after room was made the follower had caught up in", &freed.elapsed());
+    measured("after space was freed the follower had caught up in", &freed.elapsed());
     sessions.prove(&cluster);
 }
 
 #[test]
-fn a_volume_of_four_times_the_data_never_fills_and_a_full_one_mends_when_data_go() {
+fn a_volume_of_four_times_the_data_never_fills_and_a_full_one_recovers_when_data_go() {
     if can_mount() {
         for flags in ENGINES {
             for nodes in [1, 3] {
@@ -362,7 +364,7 @@ fn fills_and_recovers(nodes: usize, flags: &[&str]) {
         other => Err(brief(&other)),
     });
     measured("after the data had gone writes went on in", &emptied.elapsed());
-    // A member that has fallen behind needs room for the new state beside all that it has.
+    // A member that has fallen behind needs space for the new state beside all that it has.
     cluster.wait_until_equal();
     for step in 0..SMALL_KEYS {
         cluster.tell(0, &["SET", &format!("k{step}"), &value]);

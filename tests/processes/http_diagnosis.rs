@@ -71,8 +71,8 @@ fn the_log_is_readable_in_pages_and_shows_no_password() {
         (0..2).for_each(|_| cluster.tell(0, &["SET", "large", &large]));
         let mut commands = vec![json!(["SET", binary, "€".repeat(100)]), json!(vec!["DEL"; 20])];
         commands.extend(vec![json!(["INCR", "n"]); 18]);
-        let block = json!({"db": 3, "transaction": true, "commands": commands});
-        assert_eq!(crate::http_commands::post(addr, "", &block).status, 200);
+        let multi = json!({"db": 3, "transaction": true, "commands": commands});
+        assert_eq!(crate::http_commands::post(addr, "", &multi).status, 200);
 
         let (mut page, mut pages, mut entries) = (get(addr, "/v1/log"), 0, Vec::new());
         let last = page["last"].as_u64().unwrap();
@@ -85,14 +85,14 @@ fn the_log_is_readable_in_pages_and_shows_no_password() {
         let indexes = Vec::from_iter(entries.iter().map(|it| it["index"].as_u64().unwrap()));
         let first = page["first"].as_u64().unwrap();
         assert!(indexes[0] <= last && indexes.iter().copied().eq((first..=indexes[0]).rev()));
-        let block = entries.iter().find(|it| it["more"] == 4).unwrap();
+        let multi = entries.iter().find(|it| it["more"] == 4).unwrap();
         let value = format!("{}... (300 bytes)", "€".repeat(42));
         assert_eq!(
-            block["commands"][0],
+            multi["commands"][0],
             json!({"db": 3, "args": ["SET", binary, value], "cut": true})
         );
-        assert_eq!(block["commands"][1]["args"][16], "... (4 more arguments)");
-        assert!(block["at_ms"].is_u64() && block["kind"] == "command");
+        assert_eq!(multi["commands"][1]["args"][16], "... (4 more arguments)");
+        assert!(multi["at_ms"].is_u64() && multi["kind"] == "command");
         let all = json!(entries).to_string();
         assert!(all.contains(r#"["ACL.PUT","ann","... (3 more arguments)"]"#), "{all}");
         assert!(all.contains("n2 has a vote"), "{all}");

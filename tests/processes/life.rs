@@ -181,7 +181,7 @@ fn live(engine: &[&str], time: Duration) {
         used if used <= REST_MAX => Ok(()),
         used => Err(format!("{used} bytes")),
     });
-    // The volume has room for another life.
+    // The volume has space for another life.
     for n in 0..2 * BLOBS {
         let mut command = redis::cmd("SET");
         command

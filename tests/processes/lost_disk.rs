@@ -9,7 +9,7 @@ use crate::patience::{LONG, until};
 use crate::quorate::{done, refused, run};
 use crate::writer::Load;
 
-/// Three founders, which all have `flags`.
+/// Three initial members, which all have `flags`.
 fn bootstrapped(flags: &[&str]) -> Cluster {
     let mut cluster = Cluster::empty(flags);
     for _ in 0..3 {
@@ -167,7 +167,7 @@ fn without_a_majority_nobody_is_replaced_and_the_last_member_says_who_answers() 
 }
 
 #[test]
-fn a_founder_that_has_lost_its_disk_and_founds_again_reports_its_old_cluster() {
+fn a_first_node_that_has_lost_its_disk_and_bootstraps_again_reports_its_old_cluster() {
     let mut cluster = Cluster::empty(&[]);
     let first_node = cluster.plan(&["--bootstrap"]);
     cluster.restart(first_node);

@@ -89,17 +89,17 @@ fn scripts_see_subscribers_and_info_and_their_calls_are_counted() {
 }
 
 #[test]
-fn the_messages_of_a_block_and_of_its_scripts_arrive_in_order() {
+fn the_messages_of_a_transaction_and_of_its_scripts_arrive_in_order() {
     let cluster = Cluster::of(3);
     let node = cluster.followers()[0];
     let mut listener = connect(cluster.addr(node)).unwrap();
     listener.send_packed_command(&command(&["SUBSCRIBE", "c"]).get_packed_command()).unwrap();
     listener.recv_response().unwrap();
-    let mut block = redis::pipe();
-    block.atomic().add_command(command(&["PUBLISH", "c", "1"]));
-    block.add_command(command(&["EVAL", "redis.call('publish', 'c', '2')", "0"]));
-    block.add_command(command(&["PUBLISH", "c", "3"]));
-    let replies: Vec<Value> = block.query(&mut connect(cluster.addr(node)).unwrap()).unwrap();
+    let mut multi = redis::pipe();
+    multi.atomic().add_command(command(&["PUBLISH", "c", "1"]));
+    multi.add_command(command(&["EVAL", "redis.call('publish', 'c', '2')", "0"]));
+    multi.add_command(command(&["PUBLISH", "c", "3"]));
+    let replies: Vec<Value> = multi.query(&mut connect(cluster.addr(node)).unwrap()).unwrap();
     assert!(matches!(replies[..], [Value::Int(_), Value::Nil, Value::Int(_)]), "{replies:?}");
     let heard = [(); 3].map(|()| {
         redis::from_redis_value::<(String, String, String)>(listener.recv_response().unwrap())
@@ -122,9 +122,9 @@ fn a_pause_of_writes_holds_only_scripts_that_may_write() {
     let sha: String = cluster.ask(0, &["SCRIPT", "LOAD", reading]);
     assert_eq!(cluster.ask::<u64>(0, &["EVAL", reading, "0"]), 0);
     assert_eq!(cluster.ask::<u64>(0, &["EVALSHA", &sha, "0"]), 0);
-    let mut block = redis::pipe();
-    block.atomic().add_command(command(&["EVALSHA", &sha, "0"]));
-    assert_eq!(block.query::<(u64,)>(&mut connect(cluster.addr(0)).unwrap()).unwrap(), (0,));
+    let mut multi = redis::pipe();
+    multi.atomic().add_command(command(&["EVALSHA", &sha, "0"]));
+    assert_eq!(multi.query::<(u64,)>(&mut connect(cluster.addr(0)).unwrap()).unwrap(), (0,));
 }
 
 #[test]

@@ -93,7 +93,7 @@ fn certificates_between_members_are_introduced_node_by_node_and_then_required() 
         let alive = status.names().iter().filter(|name| status.is_alive(name)).count();
         if alive == 3 { Ok(()) } else { Err(format!("{alive} members are alive")) }
     });
-    // These know the secret, but have no certificate, or one of another authority.
+    // These know the secret, but have no certificate, or one of another CA.
     let (certificate, key) = (file("intruder.pem"), file("intruder.key"));
     for (flags, why) in [
         (&[][..], "it requires a certificate"),

@@ -21,7 +21,7 @@ fn small_node(flags: &[&str]) -> (Cluster, Connection) {
 }
 
 /// Sends all `lines` at once, and returns the error codes of their replies, or of what has
-/// discarded a block.
+/// discarded a transaction.
 fn errors(connection: &mut Connection, lines: &[String]) -> Vec<String> {
     let pack = |line: &String| command(&Vec::from_iter(line.split(' '))).get_packed_command();
     connection.send_packed_command(&Vec::from_iter(lines.iter().flat_map(pack))).unwrap();
@@ -40,7 +40,7 @@ fn each(line: &str, count: usize) -> Vec<String> {
     (0..count).map(|n| line.replace('#', &n.to_string())).collect()
 }
 
-fn block(lines: Vec<String>) -> Vec<String> {
+fn multi(lines: Vec<String>) -> Vec<String> {
     [vec!["MULTI".to_owned()], lines, vec!["EXEC".to_owned()]].concat()
 }
 
@@ -54,15 +54,15 @@ fn requests_that_make_gigabytes_are_refused_and_the_node_starts_again() {
         let (mut cluster, mut client) = small_node(flags);
         cluster.tell(0, &["SETRANGE", "from", "19999999", "x"]);
         for lines in [
-            block(each("COPY from k#", 50)),
-            block(each("SETBIT k# 250000000 1", 40)),
-            block([each("GETRANGE from 0 9000000", 200), each("DEL from", 1)].concat()),
+            multi(each("COPY from k#", 50)),
+            multi(each("SETBIT k# 250000000 1", 40)),
+            multi([each("GETRANGE from 0 9000000", 200), each("DEL from", 1)].concat()),
             vec![script.to_owned()],
         ] {
             assert_eq!(errors(&mut client, &lines), ["OOM"], "{}", lines[lines.len() / 2]);
             assert_eq!(cluster.ask::<u64>(0, &["DBSIZE"]), 1, "nothing is half done");
         }
-        // A disk has room for all of them, but not in one entry.
+        // A disk has space for all of them, but not in one entry.
         let refused = errors(&mut client, &each("SETBIT k# 250000000 1", 40));
         assert!(refused.iter().all(|code| code == "OOM" || code == "OVERLOADED"), "{refused:?}");
         cluster.restart_after_kill(0);
@@ -83,7 +83,7 @@ fn writes_that_would_bring_gigabytes_from_a_disk_are_divided_or_refused() {
     }
     let length = cluster.ask::<u64>(0, &["LLEN", "list"]);
     assert_eq!(errors(&mut client, &each("LREM list 0 none", 1)), [""; 0]);
-    assert_eq!(errors(&mut client, &block(each("EXPIRE k# 9999", 36))), ["OOM"]);
+    assert_eq!(errors(&mut client, &multi(each("EXPIRE k# 9999", 36))), ["OOM"]);
     assert_eq!(errors(&mut client, &each("LPOP list 36", 1)), ["OOM"]);
     let mut blocked = connect(cluster.addr(0)).unwrap();
     blocked.set_read_timeout(Some(Duration::from_secs(300))).unwrap();
@@ -138,17 +138,17 @@ fn compressed_string(bytes: usize) -> Vec<u8> {
 }
 
 #[test]
-fn a_block_of_compressed_values_is_refused_before_they_are_all_unpacked() {
+fn a_transaction_of_compressed_values_is_refused_before_they_are_all_unpacked() {
     if !tool::is_there(&["prlimit", "--version"]) {
         return;
     }
     let (cluster, mut client) = small_node(&[]);
     let payload = compressed_string(30_000_000);
-    let mut block = redis::pipe();
+    let mut multi = redis::pipe();
     for n in 0..60 {
-        block.cmd("RESTORE").arg(n).arg(0).arg(&payload);
+        multi.cmd("RESTORE").arg(n).arg(0).arg(&payload);
     }
-    client.send_packed_command(&block.atomic().get_packed_pipeline()).unwrap();
+    client.send_packed_command(&multi.atomic().get_packed_pipeline()).unwrap();
     let replies = Vec::from_iter((0..62).map(|_| client.recv_response().unwrap()));
     let exec = format!("{:?}", replies[61]);
     assert!(exec.contains("exceeds maximum allowed size"), "{exec}");

@@ -1,7 +1,7 @@
 //! Commands by chance, to Quorate and to a real Redis and Valkey: the replies must be the same.
 //! Where these two differ, Redis is the reference. The keyspace events must be those of Redis, too.
 //!
-//! One by one and in blocks (MULTI), on either engine. Five seconds long;
+//! One by one and in transactions (MULTI), on either engine. Five seconds long;
 //! `QUORATE_DIFFERENTIAL_SECONDS=600` makes a soak of it. What may differ is in [`same`], each
 //! with its reason. Not asked: what chance or the engine decides (RANDOMKEY, SCAN's cursors), and
 //! SELECT with a number that is no 32-bit one, which Quorate refuses in the words for any other
@@ -546,7 +546,7 @@ fn leveled(words: Vec<Vec<u8>>) -> Vec<Vec<Vec<u8>>> {
     [words].into_iter().chain(append).collect()
 }
 
-/// What is asked next: a block of commands, or commands one by one.
+/// What is asked next: a transaction of commands, or commands one by one.
 fn drawn(random: &mut Random, commands: &[&str]) -> Vec<Vec<Vec<Vec<u8>>>> {
     if random.below(12) > 0 {
         return leveled(command(random, commands)).into_iter().map(|one| vec![one]).collect();
@@ -554,8 +554,8 @@ fn drawn(random: &mut Random, commands: &[&str]) -> Vec<Vec<Vec<Vec<u8>>>> {
     vec![(0..2 + random.below(4)).flat_map(|_| leveled(command(random, commands))).collect()]
 }
 
-/// What `commands` are answered: one by itself, or all of a block; first that they are queued, or
-/// why not.
+/// What `commands` are answered: one by itself, or all of a transaction; first that they are
+/// queued, or why not.
 fn ask(client: &mut Client, commands: &[Vec<Vec<u8>>]) -> Vec<Reply> {
     if let [one] = commands {
         return vec![client.ask(one)];
@@ -602,8 +602,8 @@ fn play(seed: u64, (commands, test): (&[&str], &str), ours: &str, server: &Serve
             |it: &String| it.contains("expired ") || (may_fail && it.contains(":setbit "));
         heard_one.retain(|event| !differs(event));
         heard_two.retain(|event| !differs(event));
-        // A block with SORT is tried like a script: its writes that change nothing are not logged,
-        // and so have no events.
+        // A transaction with SORT is tried like a script: its writes that change nothing are not
+        // logged, and so have no events.
         let is_tried = commands.len() > 1 && commands.iter().any(|words| words[0] == b"SORT");
         let mut of_theirs = heard_two.iter();
         let hears_same = heard_one == heard_two

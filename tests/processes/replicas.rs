@@ -26,9 +26,9 @@ fn every_node_counts_all_members_that_have_a_write() {
         let mut connection = connect(&cluster, node);
         // Without a limit of time: who never counted the other follower waited for good.
         assert_eq!(wait(&mut connection, 2, Duration::ZERO), 2, "node {node}");
-        let in_block: (u64,) =
+        let in_transaction: (u64,) =
             redis::pipe().atomic().cmd("WAIT").arg(2).arg(0).query(&mut connection).unwrap();
-        assert_eq!(in_block, (2,), "node {node}, in a block");
+        assert_eq!(in_transaction, (2,), "node {node}, in a transaction");
     }
     cluster.kill(&[gone]);
     for node in cluster.running() {

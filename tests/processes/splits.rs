@@ -10,12 +10,12 @@ use crate::quorate::{done, run};
 
 const OTHER_CLUSTER: &str = "a peer is in another cluster";
 
-/// Three stopped nodes, each of which has founded a cluster and stored its name there.
+/// Three stopped nodes, each of which has bootstrapped a cluster and stored its name there.
 fn bootstrapped_apart() -> Cluster {
     let mut cluster = Cluster::empty(&[]);
     for _ in 0..3 {
         let node = cluster.add(JoinMode::Bootstrap);
-        cluster.tell(node, &["SET", "founder", &cluster.recipe(node).name]);
+        cluster.tell(node, &["SET", "first", &cluster.recipe(node).name]);
         cluster.kill(&[node]);
         cluster.recipe_mut(node).flags.retain(|flag| flag != "--bootstrap");
     }
@@ -70,7 +70,7 @@ fn names_the_cluster_of(cluster: &Cluster, node: usize, other: usize) -> Option<
 }
 
 #[test]
-fn nodes_that_have_founded_alone_and_then_expect_each_other_serve_nobody_until_they_are_one() {
+fn nodes_that_have_bootstrapped_alone_and_then_expect_each_other_serve_nobody_until_they_are_one() {
     let mut cluster = bootstrapped_apart();
     expect_each_other(&mut cluster);
     for node in 0..3 {
@@ -83,7 +83,7 @@ fn nodes_that_have_founded_alone_and_then_expect_each_other_serve_nobody_until_t
     }
     start_empty(&mut cluster, &[1, 2]);
     cluster.wait_for_voters(3);
-    assert_eq!(cluster.ask::<String>(2, &["GET", "founder"]), "n1");
+    assert_eq!(cluster.ask::<String>(2, &["GET", "first"]), "n1");
     until("the split is forgotten", LONG, || {
         let others = cluster.status(0)?.text("/other_clusters");
         if others.is_empty() { Ok(()) } else { Err(others) }

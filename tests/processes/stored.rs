@@ -84,7 +84,7 @@ fn removed_nodes_stay_away(case: &Case, cluster: &mut Cluster) {
     }
 }
 
-/// Name, vote and wish of all members, by name.
+/// Name, vote and desired role of all members, by name.
 fn members(cluster: &Cluster) -> Value {
     let said = http::get(cluster.addr(0), "/v1/cluster/members").unwrap().json();
     let members = said["members"].as_array().unwrap().iter();

@@ -14,7 +14,7 @@ use crate::writer::Load;
 const LONG_TTL_S: u64 = 3600;
 /// By so much may the clocks of members disagree among whom a leader is elected.
 const BOUND_MS: u64 = 5_000;
-/// Stamps run faster or slower than time by so much.
+/// Timestamps run faster or slower than time by so much.
 const SLEW_PERCENT: u64 = 10;
 const HOURS: i64 = 3_600_000;
 
@@ -169,7 +169,7 @@ impl Clocks {
         self.cluster.tell(through, &["SET", "brief", "v", "PX", &TTL_MS.to_string()]);
         let took = self.wait_until_gone("brief");
         measured("a key with 1,500 ms was gone after", &took);
-        // Unless leadership changed in between, no earlier than stamps may run.
+        // Unless leadership changed in between, no earlier than timestamps may run.
         let limit = Duration::from_millis(TTL_MS * 2 + BOUND_MS);
         assert!(took < limit, "it lived for {took:?}");
     }

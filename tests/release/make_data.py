@@ -225,7 +225,7 @@ def one_killed(binary, out, engine):
 
 
 def later(binary, out, engine):
-    """A node whose clock was far ahead. Stamps never go back, so what it remembers for a quarter of an hour (named
+    """A node whose clock was far ahead. Timestamps never go back, so what it remembers for a quarter of an hour (named
     requests, keys that live for an hour) is still remembered whenever the directory is opened."""
     case = Case(out, f"later-{engine}")
     code, library, _ = run("faketime", "-f", "+0", "sh", "-c", "printf %s $LD_PRELOAD")

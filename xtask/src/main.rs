@@ -40,7 +40,7 @@ cargo xtask <command>
   ci [--only STEP,...] [--fail-fast]   every check, as in CI; writes nothing into the checkout
   ci --quick                           format, arrows, tidy, lints and unit tests: before each commit
   ci --tested CODE SECONDS OUTPUT      for .ci/run: counts a `cargo test` that is over as the step `test`
-  fix                                  what can be mended by machine: clippy --fix, fmt, generated docs
+  fix                                  what a program can correct: clippy --fix, fmt, generated docs
   arrows                               prints who may import whom, and checks it
   tidy                                 rules about files, words and links
   sim [--seed N | --seeds A..B | ...]  the simulator: a whole cluster from one seed; see `sim --help`

@@ -1,4 +1,4 @@
-//! Quorate: one node that founds a cluster, and others that join it.
+//! Quorate: one node that bootstraps a cluster, and others that join it.
 
 use std::path::Path;
 
@@ -30,7 +30,7 @@ pub(super) fn start_with_secret(
     start(tools, dir, count, &["--cluster-secret-file", &secret.display().to_string()])
 }
 
-/// The authority of the certificate that nodes with TLS have.
+/// The CA of the certificate that nodes with TLS have.
 pub(crate) const CA: &str =
     concat!(env!("CARGO_MANIFEST_DIR"), "/../crates/tls/tests/data/authority.pem");
 

@@ -35,7 +35,7 @@ pub trait Api {
     fn topology(&self) -> crate::Topology {
         crate::Topology::of(&self.status())
     }
-    /// True while the data are being read back after a start: every submission would fail with
+    /// True while the data is being read back after a start: every submission would fail with
     /// [`Error::loading`].
     fn is_loading(&self) -> bool {
         false
@@ -112,8 +112,8 @@ pub trait Session {
     /// Hands in a command flagged READ or WRITE in the table. Never blocks; a full queue is
     /// answered with [`Error::Overloaded`].
     fn submit(&mut self, call: Call<'_>);
-    /// Hands in a MULTI/EXEC block. The answer is `Reply::Array`, or `Reply::NilArray` when a
-    /// watched key has changed.
+    /// Hands in a transaction (MULTI/EXEC). The answer is `Reply::Array`, or `Reply::NilArray` when
+    /// a watched key has changed.
     fn transact(&mut self, transaction: Transaction);
     /// The next answer; `Pending` (and the waker kept) while there is none yet, also when nothing
     /// was submitted.

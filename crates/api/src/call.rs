@@ -121,8 +121,8 @@ pub struct Transaction {
     /// The keys that must not have changed.
     pub watches: Vec<Watch>,
     /// The queued commands; `consistency` and `idempotency` of each are ignored. A SELECT inside of
-    /// the block has already been resolved into `db`.
+    /// the transaction has already been resolved into `db`.
     pub calls: Vec<OwnedCall>,
-    /// For the reply of the whole block.
+    /// For the reply of the whole transaction.
     pub idempotency: Option<Idempotency>,
 }

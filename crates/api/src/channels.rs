@@ -276,7 +276,7 @@ pub trait Channels {
     fn topics(&self, kind: TopicKind, pattern: Option<&[u8]>) -> Vec<Bytes>;
     /// How many there are on this node.
     fn counts(&self) -> TopicCounts;
-    /// The events of keys that are told to subscribers.
+    /// The keyspace notifications that are published.
     fn key_events(&self) -> KeyEvents;
 }
 
@@ -285,7 +285,7 @@ pub trait Subscriber {
     /// Subscribes to all of `topics`, or to none. One that it has already is no error.
     ///
     /// # Errors
-    /// [`Error::Overloaded`] when the node has no room for more subscriptions.
+    /// [`Error::Overloaded`] when the node has no memory for more subscriptions.
     fn subscribe(&mut self, topics: &[Topic]) -> Result<(), Error>;
     /// Hears no more of `topics`, not even what waits.
     fn unsubscribe(&mut self, topics: &[Topic]);

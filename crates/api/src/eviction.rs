@@ -1,5 +1,5 @@
-//! Which keys are deleted when the data exceed the memory limit: Redis' `maxmemory-policy`, and the
-//! settings that tune it.
+//! Which keys are deleted when the data exceeds the memory limit: Redis' `maxmemory-policy`, and
+//! the settings that tune it.
 
 use std::ops::RangeInclusive;
 

@@ -21,7 +21,7 @@ pub enum Request {
     Call(OwnedCall, oneshot::Sender<Answer>),
     /// The same for somebody who has these rights.
     CallUnder(AclVersion, OwnedCall, oneshot::Sender<Answer>),
-    /// Execute a block.
+    /// Execute a transaction.
     Transact(Transaction, oneshot::Sender<Answer>),
     /// Report the status.
     Status(oneshot::Sender<Status>),
@@ -97,7 +97,7 @@ impl Handle {
         receiver.await.unwrap_or(Err(LOST))
     }
 
-    /// Executes a block.
+    /// Executes a transaction.
     ///
     /// # Errors
     /// As [`Error`] says.

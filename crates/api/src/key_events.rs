@@ -1,4 +1,4 @@
-//! Which events of keys are told to subscribers: Redis' `notify-keyspace-events`.
+//! Keyspace notifications: which events are published, as in Redis' `notify-keyspace-events`.
 
 use std::fmt;
 

@@ -18,7 +18,7 @@ pub const COMMAND_BYTES_MAX: usize = 40 * 1024 * 1024;
 pub const REFUSED_BYTES_MAX: usize = 512 * 1024 * 1024;
 /// An inline command's line (as Redis).
 pub const INLINE_BYTES_MAX: usize = 64 * 1024;
-/// Commands of one MULTI/EXEC block.
+/// Commands of one transaction (MULTI/EXEC).
 pub const TRANSACTION_COMMANDS_MAX: usize = 64 * 1024;
 /// Commands of one log entry: positions must fit beside the index in a revision.
 pub const ENTRY_COMMANDS_MAX: usize = 1 << 20;
@@ -37,7 +37,7 @@ pub const OUTPUT_BYTES_PAUSE: usize = 1024 * 1024;
 /// Bytes of one reply, with what is unsent before it; a larger one is refused.
 pub const OUTPUT_BYTES_MAX: usize = 256 * 1024 * 1024;
 /// Bytes of replies which the clients of a node have not read, all together; beyond it: Overloaded.
-/// As many as one reply of the largest size has, since a machine's memory must have room for this
+/// As many as one reply of the largest size has, since a machine's memory must hold this
 /// beside the data.
 pub const UNREAD_BYTES_MAX: usize = OUTPUT_BYTES_MAX;
 /// As long as clients leave no more than this unread, all together, nobody has to wait for any of

@@ -209,7 +209,7 @@ mod tests {
         for text in ["ERR syntax error", "WRONGTYPE it is a list", "MINE is new", "Alone", "ERR"] {
             assert_eq!(ReplyError::from_spelled(text.to_owned()).spelled(), text);
         }
-        let known = ReplyError::from_spelled("OOM no room".to_owned());
-        assert_eq!(known, ReplyError { code: ErrorCode::Oom, message: "no room".into() });
+        let known = ReplyError::from_spelled("OOM no memory".to_owned());
+        assert_eq!(known, ReplyError { code: ErrorCode::Oom, message: "no memory".into() });
     }
 }

@@ -185,15 +185,15 @@ pub struct Status {
     pub snapshots_made: u64,
     /// Snapshots received since start.
     pub snapshots_installed: u64,
-    /// Times that all data were read again since start.
+    /// Times that all data was read again since start.
     pub scrubs: u64,
-    /// The index at which the data were last compared with those of the other members.
+    /// The index at which the data was last compared with those of the other members.
     pub scrub_index: u64,
     /// For a snapshot that is being received: the bytes so far, and the total if known.
     pub snapshot_arriving: Option<(u64, Option<u64>)>,
     /// The digest of all changes up to `applied`.
     pub digest: u64,
-    /// The last stamp applied, Unix milliseconds.
+    /// The last timestamp applied, Unix milliseconds.
     pub stamp_ms: u64,
     /// All members.
     pub members: Vec<MemberStatus>,

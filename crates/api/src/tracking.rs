@@ -174,7 +174,7 @@ pub trait Tracker {
     /// From now on the connection hears of all keys with one of its prefixes, and of no others.
     ///
     /// # Errors
-    /// [`Error::Overloaded`] when the node has no room for them. None was added then.
+    /// [`Error::Overloaded`] when the node has no memory for them. None was added then.
     fn add_prefixes(&mut self, prefixes: &[Bytes]) -> Result<(), Error>;
     /// Chooses whether the connection hears of its own writes. At first it does.
     fn hear_own_writes(&mut self, hears: bool);

@@ -77,7 +77,7 @@ mod tests {
     use crate::flags::SERVE;
 
     #[test]
-    fn what_a_flag_mends_names_it() {
+    fn what_a_flag_fixes_names_it() {
         let dir = || "d".to_owned();
         let (found, asked) = ("n1".to_owned(), "n2".to_owned());
         let source = || io::Error::other("x");

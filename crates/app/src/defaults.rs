@@ -11,7 +11,7 @@ use crate::layers::{Layer, Layers, Source};
 use crate::{memory, path, size};
 
 /// If one of these is given, there may be other nodes, or the data directory was chosen on purpose.
-/// Founding a cluster could then be a mistake, so the user must ask for it.
+/// Bootstrapping a cluster could then be a mistake, so the user must ask for it.
 const NOT_ALONE: [&str; 11] = [
     "data-dir",
     "bootstrap",
@@ -91,7 +91,7 @@ mod tests {
     }
 
     #[test]
-    fn only_a_node_that_can_have_no_others_founds_a_cluster_unasked() {
+    fn only_a_node_that_can_have_no_others_bootstraps_a_cluster_unasked() {
         assert!(bootstraps(&[], &[]));
         assert!(bootstraps(&[("id", "n1"), ("listen", "127.0.0.1:1"), ("engine", "disk")], &[]));
         assert!(!bootstraps(&[], &["QUORATE_JION".to_owned()]));

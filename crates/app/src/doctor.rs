@@ -229,6 +229,7 @@ fn disk(dir: &Path) -> Vec<Finding> {
     let mut findings = vec![measured];
     if let Ok(stat) = rustix::fs::statvfs(dir) {
         let free = stat.f_bavail.saturating_mul(stat.f_frsize);
+        // Programs may match the name of a finding, and this one is released.
         findings.push(rules::free_space(&format!("room in {}", dir.display()), free));
     }
     findings

@@ -79,9 +79,10 @@ pub(crate) fn run(flags: Layer, out: &mut dyn Write) -> Result<(), Failure> {
 /// A connection on which the file is about to arrive.
 fn ask(node: &Endpoint, target: Target, consistency: &str) -> Outcome<Connection> {
     let mut connection = node.connect()?;
-    let wishes = ["capa", "eof", "rdb-only", "1", "for", target.name(), "consistency", consistency];
+    let options =
+        ["capa", "eof", "rdb-only", "1", "for", target.name(), "consistency", consistency];
     let refusal = |why: String| Err(Halt::Failed(why).within(&node.addr));
-    match connection.call(&[&["REPLCONF"][..], &wishes].concat())? {
+    match connection.call(&[&["REPLCONF"][..], &options].concat())? {
         Value::Error(why) if why.contains("unknown command") => {
             return refusal("its version can't export: upgrade this node first".to_owned());
         }

@@ -1,4 +1,4 @@
-//! Logs go to standard error. A panic ends the process, unless damaged data have caused it.
+//! Logs go to standard error. A panic ends the process, unless damaged data has caused it.
 
 use std::backtrace::Backtrace;
 use std::io::IsTerminal as _;

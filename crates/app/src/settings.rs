@@ -53,7 +53,7 @@ const _: () = assert!(quorate_api::limits::ENTRY_BYTES_MAX as u64 + 8 * MB <= 64
 const TICK_MS: std::ops::RangeInclusive<u64> = 5..=1000;
 const BUSY_MS: std::ops::RangeInclusive<u64> = 0..=i64::MAX.unsigned_abs();
 const CONNECTIONS: std::ops::RangeInclusive<u64> = 1..=1_000_000;
-/// Every founder is a voter.
+/// Every initial member is a voter.
 const EXPECTED: std::ops::RangeInclusive<u64> = 1..=quorate_api::limits::VOTERS_MAX as u64;
 
 impl Settings {
@@ -161,8 +161,8 @@ pub(crate) fn addrs(layers: &Layers, name: &str) -> Result<Vec<String>, Failure>
     addrs.collect::<Result<_, _>>().map_err(|advice| given.refused(&advice))
 }
 
-/// Founding and joining exclude each other, so they are taken from the same source: a `--join` on
-/// the command line replaces a `bootstrap = true` in the file.
+/// Bootstrapping and joining exclude each other, so they are taken from the same source: a `--join`
+/// on the command line replaces a `bootstrap = true` in the file.
 fn entrance(layers: &Layers) -> Result<JoinMode, Failure> {
     let [bootstrap, expect, join] = layers.get_together(["bootstrap", "bootstrap-expect", "join"]);
     let bootstraps = bootstrap.map(|given| given.parse(truth)).transpose()?.unwrap_or_default();
@@ -542,7 +542,7 @@ mod tests {
     }
 
     #[test]
-    fn a_node_founds_or_joins() {
+    fn a_node_bootstraps_or_joins() {
         let entrance = |flags: &[(&'static str, &str)], file: &[(&'static str, &str)]| {
             check(flags, file).map(|settings| settings.server.node.entrance)
         };

@@ -108,7 +108,7 @@ function Controls({ now, act }) {
       </button>
       <button aria-pressed=${!now.is_slow} onClick=${() => act("speed/real")}>Real time</button>
     </div>
-    <button disabled=${!now.has_room} onClick=${() => act("nodes")}>Add a node</button>
+    <button disabled=${!now.has_space} onClick=${() => act("nodes")}>Add a node</button>
   </div>`;
 }
 

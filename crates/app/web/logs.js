@@ -85,7 +85,7 @@ export function Logs({ now, act }) {
       <${Actions} now=${now} node=${node} act=${act} />
     </li>`;
   });
-  // Long numbers have no room above every column.
+  // Long numbers have no space above every column.
   const every = Math.max(...indexes) < 100 ? 1 : STEP;
   return html`<section class="card logs ${now.is_slow ? "slow" : ""}" aria-label="Logs">
     <header>

@@ -40,7 +40,7 @@
  * @property {boolean} is_slow
  * @property {number} slowdown
  * @property {number} link_delay_ms
- * @property {boolean} has_room
+ * @property {boolean} has_space
  * @property {number} voters
  * @property {Node[]} nodes
  * @property {Record<Count | "lost_before", number>} writes

@@ -59,7 +59,7 @@ bugs! {
     DoubtIgnored,
     /// A node that loses leadership tells its clients that nothing was applied.
     LostLeadIsNotApplied,
-    /// The stamps of a new leader are ahead of its clock.
+    /// The timestamps of a new leader are ahead of its clock.
     TimestampsAhead,
     /// A client that waited too long is told that nothing was applied.
     TimeoutIsNotApplied,

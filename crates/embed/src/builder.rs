@@ -284,8 +284,8 @@ impl Builder {
         self
     }
 
-    /// Founds a cluster, unless the node is already a member of one. This is the default for a node
-    /// without a port and without a network, because nobody could add it to another cluster.
+    /// Bootstraps a cluster, unless the node is already a member of one. This is the default for a
+    /// node without a port and without a network, because nobody could add it to another cluster.
     #[must_use]
     pub fn bootstrap(mut self) -> Self {
         self.config.node.entrance = JoinMode::Bootstrap;

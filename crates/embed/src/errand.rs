@@ -1,9 +1,9 @@
 //! Requests that handles on other threads send to a node, and how they are repeated until they are
 //! done.
 //!
-//! A write with a name may be repeated even if its outcome is unknown: the idempotency table
-//! returns the earlier answer. Without a name, a write is repeated only if it was certainly not
-//! applied.
+//! A write with an idempotency key may be repeated even if its outcome is unknown: the idempotency
+//! table returns the earlier answer. Without a name, a write is repeated only if it was certainly
+//! not applied.
 
 use std::future::poll_fn;
 use std::pin::pin;
@@ -29,7 +29,7 @@ const PAUSE_MAX: Duration = Duration::from_millis(100);
 /// How often a condition is checked.
 const LOOK_PAUSE: Duration = Duration::from_millis(3);
 
-/// A command or a block.
+/// A command or a transaction.
 #[derive(Debug)]
 pub(crate) enum Work {
     Call(OwnedCall),
@@ -41,7 +41,7 @@ impl Work {
         let writes = |call: &OwnedCall| call.spec.asked_for(call.args.as_args()).is_write();
         match self {
             Self::Call(call) => writes(call),
-            Self::Transact(block) => !block.watches.is_empty() || block.calls.iter().any(writes),
+            Self::Transact(multi) => !multi.watches.is_empty() || multi.calls.iter().any(writes),
         }
     }
 
@@ -50,7 +50,7 @@ impl Work {
         !self.is_write()
             || match self {
                 Self::Call(call) => call.idempotency.is_some(),
-                Self::Transact(block) => block.idempotency.is_some(),
+                Self::Transact(multi) => multi.idempotency.is_some(),
             }
     }
 }
@@ -281,7 +281,7 @@ async fn attempt(env: &Env, api: &dyn Api, work: &Work, deadline: Mono) -> Optio
     let mut session = api.open();
     match work {
         Work::Call(call) => session.submit(call.as_call()),
-        Work::Transact(block) => session.transact(block.clone()),
+        Work::Transact(multi) => session.transact(multi.clone()),
     }
     let mut timer = env.clock.sleep_until(deadline);
     poll_fn(|cx| match session.poll_answer(cx) {

@@ -300,9 +300,10 @@ impl Store {
         swap(&self.call(OwnedArgs::new(parts)).await?)
     }
 
-    /// Does the write if the key has the value `wanted`. All of it is in one block, which does not
-    /// depend on the present data. If it read the value first and then sent a request with the
-    /// result, a repeated call could send a different request, and its name would no longer match.
+    /// Does the write if the key has the value `wanted`. All of it is in one transaction, which
+    /// does not depend on the present data. If it read the value first and then sent a request with
+    /// the result, a repeated call could send a different request, and its name would no longer
+    /// match.
     async fn put_over(&self, put: &Put, wanted: &[u8], ttl: Option<u64>) -> Result<Swap, Error> {
         if put.value.len() + wanted.len() > COMMAND_BYTES_MAX {
             let text = "the new and the expected value are too large together: expect a revision";
@@ -313,8 +314,8 @@ impl Store {
         if let Some(ms) = &ttl {
             set.extend([b"PX", ms.as_bytes()]);
         }
-        let block = Transaction::new().command(set).command([b"REVISIONS".as_slice(), &put.key]);
-        let replies = self.transaction(block).await?.unwrap_or_default();
+        let multi = Transaction::new().command(set).command([b"REVISIONS".as_slice(), &put.key]);
+        let replies = self.transaction(multi).await?.unwrap_or_default();
         let (set, current) = match replies.as_slice() {
             [Reply::Error(error), _] => return Err(Error::Rejected(error.clone())),
             [set, Reply::Array(revisions)] => match revisions.first() {

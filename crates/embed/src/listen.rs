@@ -60,7 +60,7 @@ pub(crate) struct Fronts {
     /// The number of open HTTP connections, those of gRPC included.
     pub(crate) http_open: Rc<Cell<usize>>,
     pub(crate) keep_alive: KeepAlive,
-    pub(crate) room: Rc<Capacity>,
+    pub(crate) capacity: Rc<Capacity>,
     pub(crate) pacer: Rc<Pacer>,
     pub(crate) audit: Audit,
 }
@@ -98,7 +98,7 @@ pub(crate) async fn accept(
                 env.tasks.spawn(Box::pin(connection));
             }
             Err(error) => {
-                if let Some(times) = fronts.room.not_accepted.due(env.clock.now()) {
+                if let Some(times) = fronts.capacity.not_accepted.due(env.clock.now()) {
                     tracing::warn!(
                         %error, addr = listen.addr, times,
                         "a connection could not be accepted"
@@ -112,14 +112,14 @@ pub(crate) async fn accept(
 
 async fn serve(env: Env, listen: Listen, stream: Box<dyn Stream>, fronts: Fronts) {
     let pacer = Rc::clone(&fronts.pacer);
-    let Some(place) = fronts.room.take(env.clock.now()) else {
+    let Some(place) = fronts.capacity.take(env.clock.now()) else {
         // In an allocation of its own: few connections need it, and otherwise each would have
         // memory for it.
         return Box::pin(turn_away(env, listen, stream, fronts)).await;
     };
     let opened = {
         let opening = pin!(within(&env, FIRST_BYTES_TIME, open(&listen, stream, &fronts.audit)));
-        fronts.room.unopened.keep(place, env.clock.now(), pacer.pace(opening)).await
+        fronts.capacity.unopened.keep(place, env.clock.now(), pacer.pace(opening)).await
     };
     let Some((Some(Some(client)), _place)) = opened else { return };
     if client.protocol == Protocol::Peer {
@@ -200,22 +200,22 @@ async fn node_within<'a>(env: &Env, member: &'a Member, time: Duration) -> Optio
 /// Handles a connection when there are too many: members are accepted, health checks are answered,
 /// and all others get an error.
 async fn turn_away(env: Env, listen: Listen, stream: Box<dyn Stream>, fronts: Fronts) {
-    let room = &fronts.room;
-    if let Some(times) = room.refused.due(env.clock.now()) {
+    let capacity = &fronts.capacity;
+    if let Some(times) = capacity.refused.due(env.clock.now()) {
         tracing::warn!(
             times,
             "connections are refused: {} are open, and the limit on open files allows no more",
-            room.all.taken()
+            capacity.all.taken()
         );
     }
     let speaking = within(&env, CROWDED_TIME, first_bytes(&listen, stream));
     let Some(Detected { protocol, is_http2, stream }) =
-        room.silent.keep(speaking).await.flatten().flatten()
+        capacity.silent.keep(speaking).await.flatten().flatten()
     else {
         return;
     };
     if protocol == Protocol::Peer {
-        if let Some(_place) = room.members.take() {
+        if let Some(_place) = capacity.members.take() {
             serve_peer(&env, &fronts.member, stream).await;
         }
         return;
@@ -228,7 +228,7 @@ async fn turn_away(env: Env, listen: Listen, stream: Box<dyn Stream>, fronts: Fr
         Box::pin(quorate_resp::turn_away(fronts.resp, stream))
     };
     // After its answer, a client may keep the connection open for a while.
-    room.told.keep(within(&env, GOODBYE_TIME, told)).await;
+    capacity.told.keep(within(&env, GOODBYE_TIME, told)).await;
 }
 
 /// Waits for the first bytes of a connection. `None` if it was closed, or uses a protocol that this

@@ -202,7 +202,8 @@ async fn live(server: &Server, mut orders: watch::Receiver<Order>, ending: &Endi
     end
 }
 
-/// A founder has its role when it leads. A node that was a member before has it at once.
+/// A node that bootstraps has its role when it leads. A node that was a member before has it at
+/// once.
 fn is_in(status: &Status) -> bool {
     match status.role {
         _ if status.loading => false,

@@ -208,17 +208,17 @@ mod tests {
 
     #[test]
     fn a_connection_that_stays_silent_loses_its_place_when_it_is_needed() {
-        let room = Capacity::new(&quorate_env::real::env(), 0);
-        room.all.most.set(1);
+        let capacity = Capacity::new(&quorate_env::real::env(), 0);
+        capacity.all.most.set(1);
         let (start, mut cx) =
             (Mono::default(), std::task::Context::from_waker(std::task::Waker::noop()));
-        let place = room.take(start).unwrap();
-        let mut silent = pin!(room.unopened.keep(place, start, std::future::pending::<()>()));
+        let place = capacity.take(start).unwrap();
+        let mut silent = pin!(capacity.unopened.keep(place, start, std::future::pending::<()>()));
         assert!(silent.as_mut().poll(&mut cx).is_pending());
-        assert!(room.take(start + CROWDED_TIME / 2).is_none());
-        let _place = room.take(start + CROWDED_TIME).unwrap();
+        assert!(capacity.take(start + CROWDED_TIME / 2).is_none());
+        let _place = capacity.take(start + CROWDED_TIME).unwrap();
         assert!(matches!(silent.poll(&mut cx), Poll::Ready(None)));
-        assert!(room.take(start + 9 * CROWDED_TIME).is_none());
+        assert!(capacity.take(start + 9 * CROWDED_TIME).is_none());
     }
 
     #[test]

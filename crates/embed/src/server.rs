@@ -266,14 +266,14 @@ impl Server {
         find_addrs(&mut node, &bound);
         node.secret = encrypting(env, node.secret)?;
         http_hosts.extend([node.client_addr.clone(), node.peer_addr.clone()]);
-        let (room, clients) = room(env, &node, connections_max);
+        let (capacity, clients) = capacity_for(env, &node, connections_max);
         let (member, keep_alive) = (Member::new(&node), KeepAlive::default());
         let api: Rc<dyn Api> = Rc::new(member.clone());
-        let (handle, capacity) = (handle_for(env, &api), Rc::clone(&room));
+        let (handle, for_clients) = (handle_for(env, &api), Rc::clone(&capacity));
         let options = quorate_resp::Options {
             password: password.clone(),
             connections_max: clients,
-            raise_file_limit: Some(Rc::new(move |clients| capacity.make_for(clients, true))),
+            raise_file_limit: Some(Rc::new(move |clients| for_clients.make_for(clients, true))),
             settings: settings(&node, &member, &keep_alive),
             audit: audit.clone(),
             certificates: Some(certificates(env, &node)),
@@ -301,7 +301,7 @@ impl Server {
             http: Arc::new(quorate_http::Server::new(handle.clone(), options)),
             http_open: Rc::default(),
             keep_alive,
-            room,
+            capacity,
             pacer: Pacer::new(Arc::clone(&env.tasks)),
             audit: audit.clone(),
         };
@@ -490,17 +490,17 @@ fn certificates(env: &Env, node: &Config) -> Certificates {
 
 /// The limits on this process's connections, besides the files of `config`'s engine, and how many
 /// of them Redis clients may use: `wanted`, if there are enough.
-fn room(env: &Env, config: &Config, wanted: usize) -> (Rc<Capacity>, usize) {
+fn capacity_for(env: &Env, config: &Config, wanted: usize) -> (Rc<Capacity>, usize) {
     let files = env.net.files_max(0);
-    let room = Capacity::new(env, files.map_or(0, |files| config.cellar.claim_files(files)));
-    let clients = room.make_for(wanted, false);
+    let capacity = Capacity::new(env, files.map_or(0, |files| config.cellar.claim_files(files)));
+    let clients = capacity.make_for(wanted, false);
     if clients < wanted {
         tracing::warn!(
             "the limit on open files is enough for {clients} connections of clients, not {wanted}: \
              raise it (ulimit -n, or LimitNOFILE= of a service), or ask for fewer"
         );
     }
-    (room, clients)
+    (capacity, clients)
 }
 
 /// The settings that CONFIG GET shows for this node only.

@@ -116,7 +116,7 @@ impl Cluster {
         Ok(())
     }
 
-    /// Ends a node at once, like `kill -9`. Its data stay for [`Cluster::restart`].
+    /// Ends a node at once, like `kill -9`. Its data stays for [`Cluster::restart`].
     ///
     /// # Panics
     /// There is no such node.

@@ -174,8 +174,8 @@ impl Store {
             let text = format!("{} is not about keys: not in a transaction", call.spec.name);
             return Err(Error::invalid(text));
         }
-        let block = quorate_api::Transaction { watches, calls, idempotency: self.name()? };
-        match self.execute(Work::Transact(block)).await? {
+        let multi = quorate_api::Transaction { watches, calls, idempotency: self.name()? };
+        match self.execute(Work::Transact(multi)).await? {
             Reply::Array(replies) => Ok(Some(replies)),
             Reply::NilArray => Ok(None),
             other => Err(odd(&other)),

@@ -117,8 +117,8 @@ pub struct DiskEngine {
     note: Vec<u8>,
     failed: Option<EngineError>,
     waited_reads: Cell<u64>,
-    /// The engine is on another thread and a twin answers for it, so its waits for the device delay
-    /// nobody.
+    /// The engine is on another thread and a read-only copy answers for it, so its waits for the
+    /// device delay nobody.
     is_away: Cell<bool>,
     /// Counts the views: each of them holds a clone.
     views: Arc<()>,

@@ -422,7 +422,7 @@ pub trait Engine: Reader + Send {
         keys.iter().try_for_each(|key| self.delete(key))
     }
     /// Lets the next batch be rolled back, until [`Engine::release_savepoint`]. False for an engine
-    /// that can't; entries whose work depends on the data are then applied on a lane. Called
+    /// that can't; entries whose work depends on the data is then applied on a lane. Called
     /// between batches.
     fn set_savepoint(&mut self) -> bool {
         false
@@ -450,8 +450,8 @@ pub trait Engine: Reader + Send {
     /// Takes a frozen view, O(1).
     fn view(&self) -> Box<dyn View>;
     /// The same state for reading and for more views, while the engine itself is on another thread
-    /// to apply a long batch; O(1). `None` for an engine that does not support it. The twin only
-    /// answers reads: it has no work to do, and ignores records that it is given. Call
+    /// to apply a long batch; O(1). `None` for an engine that does not support it. The read-only
+    /// copy only answers reads: it has no work to do, and ignores records that it is given. Call
     /// [`Background::settle`] when the engine is back.
     ///
     /// Must: never show anything of that batch.

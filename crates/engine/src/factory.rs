@@ -54,7 +54,7 @@ pub trait EngineFactory: fmt::Debug + Send + Sync {
     /// this kind don't survive a restart. Everything else in `dir` is removed.
     ///
     /// # Errors
-    /// The device failed, or its data are damaged.
+    /// The device failed, or its data is damaged.
     fn open(&self, dir: &Path) -> Result<Option<Box<dyn Engine>>, EngineError>;
 
     /// Starts to open `dir` in the background, where that takes long. The caller must then call

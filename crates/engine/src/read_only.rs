@@ -6,7 +6,7 @@ use crate::background::Background;
 use crate::engine::{Engine, EngineError, EngineStats, Found, Reader, Step, View, Visitor};
 use crate::work::Fetched;
 
-/// What differs between the twins of the engines. The methods are those of [`Engine`].
+/// What differs between the read-only copies of the engines. The methods are those of [`Engine`].
 pub(crate) trait CopyState: Reader + Send {
     fn view(&self) -> Box<dyn View>;
     fn resident(&self) -> &dyn Reader;
@@ -76,19 +76,19 @@ impl<S: CopyState> Reader for ReadOnlyCopy<S> {
 
 impl<S: CopyState> Engine for ReadOnlyCopy<S> {
     fn put(&mut self, _: &[u8], _: Bytes) -> Result<(), EngineError> {
-        panic!("a write to a twin")
+        panic!("a write to a read-only copy")
     }
 
     fn delete(&mut self, _: &[u8]) -> Result<(), EngineError> {
-        panic!("a write to a twin")
+        panic!("a write to a read-only copy")
     }
 
     fn write(&mut self, _: u64) -> Result<(), EngineError> {
-        panic!("a write to a twin")
+        panic!("a write to a read-only copy")
     }
 
     fn reset(&mut self) {
-        panic!("a reset of a twin")
+        panic!("a reset of a read-only copy")
     }
 
     fn applied(&self) -> u64 {

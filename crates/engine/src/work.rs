@@ -135,7 +135,7 @@ pub struct Fetched {
     pub(crate) ranges: Vec<FetchedRange>,
     /// Ranges without records.
     pub(crate) gaps: Option<crate::gaps::FoundGaps>,
-    /// The device failed, or its data are damaged.
+    /// The device failed, or its data is damaged.
     pub(crate) failed: Option<EngineError>,
 }
 

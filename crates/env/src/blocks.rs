@@ -27,15 +27,15 @@ impl Blocks {
         Self { len: blocks * BLOCK_BYTES, ..Self::new(blocks) }
     }
 
-    /// Adds as many of `bytes` as there is room for, and returns their number.
+    /// Adds as many of `bytes` as there is space for, and returns their number.
     pub fn push(&mut self, bytes: &[u8]) -> usize {
         let end = self.end();
         let from = self.start + self.len;
         let taken = bytes.len().min(end - from);
-        if let (Some(room), Some(bytes)) =
+        if let (Some(target), Some(bytes)) =
             (self.memory.get_mut(from..from + taken), bytes.get(..taken))
         {
-            room.copy_from_slice(bytes);
+            target.copy_from_slice(bytes);
         }
         self.len += taken;
         taken

@@ -163,7 +163,7 @@ pub trait Disk: Send + Sync {
     /// # Errors
     /// Any error of the device.
     fn free_bytes(&self, dir: &Path) -> io::Result<u64>;
-    /// True when `dir` is in memory: even synced data are lost when the power fails.
+    /// True when `dir` is in memory: even synced data is lost when the power fails.
     fn is_in_memory(&self, _dir: &Path) -> bool {
         false
     }

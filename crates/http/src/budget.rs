@@ -30,7 +30,7 @@ impl Budget {
     }
 
     /// Reserves memory for `bytes`. It is free again when the last clone is dropped, which is when
-    /// the connection has sent them. `None` when there is no room.
+    /// the connection has sent them. `None` when there is no memory.
     pub(crate) fn hold(&self, bytes: Bytes) -> Option<Bytes> {
         let mut reserved = self.reserve();
         reserved

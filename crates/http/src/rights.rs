@@ -1,4 +1,4 @@
-//! What a request stands for: the commands, with their keys, that its user must be allowed.
+//! The commands and keys that a request is equivalent to. Its user must be allowed to run them.
 //!
 //! Whatever a handler wants of the node goes through the [`Client`](crate::client::Client), which
 //! asks here. So no route can be forgotten, and there is no second model of rights.

@@ -24,7 +24,7 @@ pub(crate) struct Applying<'a> {
     pub(crate) db: u8,
     /// The command's revision, given to every record it writes.
     pub(crate) revision: u64,
-    /// The entry's stamp.
+    /// The entry's timestamp.
     pub(crate) now_ms: u64,
     /// The command's name, for error texts.
     pub(crate) name: &'static str,
@@ -55,7 +55,7 @@ impl Applying<'_> {
         self.store.databases.get().expiry_clock(self.now_ms)
     }
 
-    /// Room for the members of a result.
+    /// Space for the members of a result.
     pub(crate) fn gather(&self) -> Gathered {
         Gathered::within(self.store.gathered_bytes_max)
     }

@@ -1,4 +1,5 @@
-//! The record by which members agree on who makes the next scheduled backup, and remember the last.
+//! The record of scheduled backups. Members use it to agree on which of them makes the next one,
+//! and to remember the last one.
 //!
 //! Its content is [`quorate_api::backup::History`], and is not looked at here.
 
@@ -22,7 +23,7 @@ fn parts(stored: &[u8]) -> (u64, &[u8]) {
 }
 
 /// BACKUP.RECORD version not-before content: replaces the record if it has that version and the
-/// entry is not older. Answers whether it did, and the entry's stamp.
+/// entry is not older. Answers whether it did, and the entry's timestamp.
 pub(crate) fn record(on: &mut Applying<'_>, args: Args<'_>) -> Outcome {
     let number = |at| number::parse_u64(args.at(at)).ok_or_else(Reply::not_an_integer);
     let (version, not_before_ms, content) = (number(1)?, number(2)?, args.at(3));

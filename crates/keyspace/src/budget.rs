@@ -1,4 +1,5 @@
-//! How much reads may look at, so that one of a million elements holds nobody up.
+//! Limits the records that a read may visit, so that a read of a million elements does not delay
+//! other clients.
 //!
 //! What a read has to look at is known only when it is under way: it depends on the data, and not
 //! on the arguments. So whoever executes reads where others wait gives them a budget. One that

@@ -8,7 +8,7 @@
 //!
 //! The stream is no part of the state. It holds only what somebody on this node listens to, so a
 //! write costs one branch while nobody does. A listener never misses a change silently: what has no
-//! room, or was not recorded, appears as a [`Change::Gap`].
+//! space, or was not recorded, appears as a [`Change::Gap`].
 
 use std::collections::BTreeMap;
 
@@ -109,7 +109,7 @@ pub(crate) struct Changes {
     heard: BTreeMap<u8, BTreeMap<Box<[u8]>, usize>>,
     items: Vec<Change>,
     key_bytes: usize,
-    /// Set once an item had no room: the number of events since then.
+    /// Set once an item had no space: the number of events since then.
     lost: Option<usize>,
 }
 

@@ -1,4 +1,4 @@
-//! The scripts and functions of a state, for whoever runs them.
+//! Looks up the stored scripts and functions, for the code that runs them.
 
 use bytes::Bytes;
 use quorate_engine::{EngineError, Reader};

@@ -44,7 +44,7 @@ pub(crate) struct Eviction {
     /// The policy that the last leader was started with. CONFIG SET lasts until a leader has
     /// another one.
     configured: EvictionPolicy,
-    /// `None` unless the policy needs it. Trials, twins and frozen states share it.
+    /// `None` unless the policy needs it. Trials, read-only copies and frozen states share it.
     pub(crate) usage: Option<Arc<Usage>>,
     /// Keys that were evicted since the process started.
     pub(crate) evicted: u64,

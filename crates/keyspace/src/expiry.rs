@@ -1,6 +1,6 @@
 //! Turns the time arguments of SET, GETEX and EXPIRE into Unix milliseconds.
 //!
-//! Relative times are added to the entry's stamp, so that only absolute times are stored.
+//! Relative times are added to the entry's timestamp, so that only absolute times are stored.
 
 use quorate_api::Reply;
 
@@ -19,7 +19,7 @@ pub(crate) enum Unit {
 /// The time to which the argument is added.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Origin {
-    /// The entry's stamp.
+    /// The entry's timestamp.
     Timestamp,
     /// 1 January 1970.
     Epoch,
@@ -99,7 +99,7 @@ mod tests {
     }
 
     #[test]
-    fn relative_times_count_from_the_stamp() {
+    fn relative_times_count_from_the_timestamp() {
         let ten = time("10", Unit::Seconds, Origin::Timestamp);
         assert_eq!(ten.positive(NOW, "SET").unwrap(), NOW + 10_000);
         let ten = time("10", Unit::Milliseconds, Origin::Timestamp);

@@ -36,7 +36,7 @@ impl<'a> Hint<'a> {
 
     /// The place for one more key. If there is none left, the hint is given first.
     #[inline]
-    #[expect(clippy::indexing_slicing, reason = "`give` makes room")]
+    #[expect(clippy::indexing_slicing, reason = "`give` makes space")]
     pub(crate) fn next_key(&mut self) -> &mut KeyBuf {
         if self.len == EXPECTED_MAX {
             self.give();

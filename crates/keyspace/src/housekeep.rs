@@ -32,7 +32,7 @@ pub struct Housekept {
     pub cleared: usize,
     /// Idempotency records that were removed.
     pub forgotten: usize,
-    /// Another round would find more to remove at the same stamp.
+    /// Another round would find more to remove at the same timestamp.
     pub more: bool,
 }
 

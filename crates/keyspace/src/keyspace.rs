@@ -89,7 +89,7 @@ impl Keyspace {
         }
     }
 
-    /// Starts the entry of `moment`. Its stamp counts only as far as it is above the last one.
+    /// Starts the entry of `moment`. Its timestamp counts only as far as it is above the last one.
     ///
     /// # Panics
     /// When it is not the entry after the last one applied, or when that one is unfinished: going
@@ -301,8 +301,8 @@ impl Keyspace {
         Ok(true)
     }
 
-    /// Applies a MULTI/EXEC block: an array of replies, or `NilArray` when a watched key has
-    /// changed.
+    /// Applies a transaction (MULTI/EXEC): an array of replies, or `NilArray` when a watched key
+    /// has changed.
     ///
     /// # Errors
     /// The engine failed: the replica must stop.
@@ -358,9 +358,9 @@ impl Keyspace {
         once::after(&mut self.store, &key, fingerprint, timestamp_ms, reply)
     }
 
-    /// Removes up to `expire_max` keys whose time has come at the entry's stamp, up to `clear_max`
-    /// records of flushed databases and deleted collections, and what the idempotency table and the
-    /// tombstones need no more.
+    /// Removes up to `expire_max` keys whose time has come at the entry's timestamp, up to
+    /// `clear_max` records of flushed databases and deleted collections, and what the idempotency
+    /// table and the tombstones need no more.
     ///
     /// # Errors
     /// The engine failed: the replica must stop.
@@ -431,7 +431,7 @@ impl Keyspace {
     /// # Panics
     /// Within an entry.
     pub fn read_only_copy(&self) -> Option<Self> {
-        assert!(self.open.is_none(), "a twin never shows half an entry");
+        assert!(self.open.is_none(), "a read-only copy never shows half an entry");
         let engine = self.engine().read_only_copy()?;
         let mut copy = Self::of(self.store.over(engine));
         copy.take_counts(self);
@@ -452,7 +452,7 @@ impl Keyspace {
         self.store.state().applied
     }
 
-    /// The stamp of the last finished entry, Unix milliseconds.
+    /// The timestamp of the last finished entry, Unix milliseconds.
     pub fn timestamp_ms(&self) -> u64 {
         self.store.state().timestamp_ms
     }

@@ -58,8 +58,8 @@ impl Decimal {
     pub(crate) fn new(number: i64) -> Self {
         let Self { mut bytes, mut start } = Self::unsigned(number.unsigned_abs());
         if let Some(sign) = start.checked_sub(1).filter(|_| number < 0) {
-            if let Some(room) = bytes.get_mut(sign) {
-                *room = b'-';
+            if let Some(target) = bytes.get_mut(sign) {
+                *target = b'-';
             }
             start = sign;
         }
@@ -70,8 +70,8 @@ impl Decimal {
     pub(crate) fn unsigned(mut rest: u64) -> Self {
         let mut bytes = [b'0'; DECIMAL_BYTES_MAX];
         let mut start = DECIMAL_BYTES_MAX;
-        for (at, room) in bytes.iter_mut().enumerate().rev() {
-            *room = b'0' + u8::try_from(rest % 10).unwrap_or_default();
+        for (at, target) in bytes.iter_mut().enumerate().rev() {
+            *target = b'0' + u8::try_from(rest % 10).unwrap_or_default();
             rest /= 10;
             start = at;
             if rest == 0 {

@@ -16,7 +16,7 @@ use crate::space::{KeyBuf, damaged};
 use crate::store::Store;
 use crate::{system, tables};
 
-/// How long a request is remembered, measured by the stamps of entries.
+/// How long a request is remembered, measured by the timestamps of entries.
 pub const ONCE_WINDOW_MS: u64 = 15 * 60 * 1000;
 /// How many requests are remembered. Beyond this, the oldest one is removed early.
 pub const ONCE_RECORDS_MAX: u64 = 1 << 20;

@@ -31,7 +31,7 @@ pub(crate) struct Reading<'a> {
     pub(crate) databases: &'a Databases,
     /// The database the command runs in.
     pub(crate) db: u8,
-    /// The last stamp that was applied. Keys that had expired by then are gone for good.
+    /// The last timestamp that was applied. Keys that had expired by then are gone for good.
     pub(crate) timestamp_ms: u64,
     /// The time of the read, not before `timestamp_ms`.
     pub(crate) now_ms: u64,
@@ -58,7 +58,7 @@ pub(crate) struct Met {
     pub(crate) hits: Cell<u64>,
     /// How many keys did not exist.
     pub(crate) misses: Cell<u64>,
-    /// The latest expiry between the applied stamp and the time of the read; 0: none.
+    /// The latest expiry between the applied timestamp and the time of the read; 0: none.
     pub(crate) crossed_ms: Cell<u64>,
 }
 
@@ -66,8 +66,8 @@ impl<'a> Reading<'a> {
     /// A random number; always the same for one command.
     pub(crate) fn random(&self) -> u64 {
         let mut bytes = [0; 16];
-        for (room, word) in bytes.chunks_exact_mut(8).zip(self.chance) {
-            room.copy_from_slice(&word.to_le_bytes());
+        for (target, word) in bytes.chunks_exact_mut(8).zip(self.chance) {
+            target.copy_from_slice(&word.to_le_bytes());
         }
         xxh3_64(&bytes)
     }
@@ -103,7 +103,8 @@ impl<'a> Reading<'a> {
     }
 
     /// True when the read may answer in a way that came with this cluster format. The reply to a
-    /// named request is stored in the state, so within an entry all versions must answer alike.
+    /// request with an idempotency key is stored in the state, so within an entry all versions must
+    /// answer alike.
     pub(crate) fn may_answer_as_in(&self, format: u64) -> Result<bool, EngineError> {
         Ok(!self.is_replicated || system::cluster_format(self.reader)? >= format)
     }
@@ -151,8 +152,8 @@ impl<'a> Reading<'a> {
         }
     }
 
-    /// False when `record` has expired. If it has expired only since the last applied stamp, this
-    /// is noted in [`Met::crossed_ms`], and the reply must not be used.
+    /// False when `record` has expired. If it has expired only since the last applied timestamp,
+    /// this is noted in [`Met::crossed_ms`], and the reply must not be used.
     pub(crate) fn visible(&self, record: &Record<'_>) -> bool {
         record.expire_ms().is_none_or(|expire_ms| !self.has_passed(expire_ms))
     }

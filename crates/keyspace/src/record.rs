@@ -4,7 +4,7 @@
 //! [type u8][flags u8][revision u64][expire ms u64, only if flagged][fields expire ms u64, only if flagged][payload]
 //! ```
 //!
-//! A long string without an expiry may have zeros in its place, see [`Head::keeps_room`].
+//! A long string without an expiry may have zeros in its place, see [`Head::keeps_expiry_space`].
 //!
 //! The payload of a string is its value. The payload of a small collection has all its elements.
 //! That of a large one, which has a flag, contains the object id (u64) of the elements, which have
@@ -29,7 +29,7 @@ const SPREAD: u8 = 1 << 3;
 /// Flag: the time at which the first field of a hash expires follows.
 const FIELDS_EXPIRE: u8 = 1 << 4;
 /// Flag: there is no expiry, and zeros are in its place.
-const ROOM: u8 = 1 << 5;
+const EXPIRY_SPACE: u8 = 1 << 5;
 /// The position of the encoding among the flags.
 const ENCODING_SHIFT: u32 = 1;
 const ENCODING_MASK: u8 = 0b11;
@@ -66,7 +66,7 @@ pub(crate) struct Head {
     /// When it expires, in Unix milliseconds.
     pub(crate) expire_ms: Option<u64>,
     /// Without an expiry, its place stays. So a long string need not move to get or lose one.
-    pub(crate) keeps_room: bool,
+    pub(crate) keeps_expiry_space: bool,
     /// Whether its elements are records of their own.
     pub(crate) is_spread: bool,
     /// When the first field of a hash expires, if any field does.
@@ -81,7 +81,7 @@ impl Head {
             encoding: Encoding::Auto,
             revision,
             expire_ms: None,
-            keeps_room: false,
+            keeps_expiry_space: false,
             is_spread: false,
             fields_expire_ms: None,
         }
@@ -89,12 +89,15 @@ impl Head {
 
     /// True when it has a place for an expiry, used or not.
     pub(crate) fn has_space(&self) -> bool {
-        self.keeps_room || self.expire_ms.is_some()
+        self.keeps_expiry_space || self.expire_ms.is_some()
     }
 
     /// The numbers that follow the revision.
     fn times(&self) -> impl Iterator<Item = u64> {
-        self.expire_ms.or(self.keeps_room.then_some(0)).into_iter().chain(self.fields_expire_ms)
+        self.expire_ms
+            .or(self.keeps_expiry_space.then_some(0))
+            .into_iter()
+            .chain(self.fields_expire_ms)
     }
 
     /// Starts a record whose payload will have `payload_bytes`. This is the only allocation of a
@@ -108,8 +111,8 @@ impl Head {
 
     /// Appends the head.
     pub(crate) fn put(&self, bytes: &mut Vec<u8>) {
-        let room = if self.keeps_room { ROOM } else { 0 };
-        let expires = if self.expire_ms.is_some() { EXPIRES } else { room };
+        let space = if self.keeps_expiry_space { EXPIRY_SPACE } else { 0 };
+        let expires = if self.expire_ms.is_some() { EXPIRES } else { space };
         bytes.push(self.kind as u8);
         let spread = if self.is_spread { SPREAD } else { 0 };
         let fields = if self.fields_expire_ms.is_some() { FIELDS_EXPIRE } else { 0 };
@@ -130,19 +133,28 @@ impl Head {
             2 => Encoding::Raw,
             _ => return None,
         };
-        let known = EXPIRES | ROOM | SPREAD | FIELDS_EXPIRE | (ENCODING_MASK << ENCODING_SHIFT);
+        let known =
+            EXPIRES | EXPIRY_SPACE | SPREAD | FIELDS_EXPIRE | (ENCODING_MASK << ENCODING_SHIFT);
         let is_spread = flags & SPREAD != 0;
         let fields_expire = flags & FIELDS_EXPIRE != 0;
         (flags & !known == 0 && !(is_spread && kind == Kind::String)).then_some(())?;
         (!fields_expire || (is_spread && kind == Kind::Hash)).then_some(())?;
         let revision = decoder.u64()?;
         let expire_ms = if flags & EXPIRES == 0 { None } else { Some(decoder.u64()?) };
-        let keeps_room = flags & ROOM != 0;
-        if keeps_room {
+        let keeps_expiry_space = flags & EXPIRY_SPACE != 0;
+        if keeps_expiry_space {
             (kind == Kind::String && expire_ms.is_none() && decoder.u64()? == 0).then_some(())?;
         }
         let fields_expire_ms = if fields_expire { Some(decoder.u64()?) } else { None };
-        Some(Self { kind, encoding, revision, expire_ms, keeps_room, is_spread, fields_expire_ms })
+        Some(Self {
+            kind,
+            encoding,
+            revision,
+            expire_ms,
+            keeps_expiry_space,
+            is_spread,
+            fields_expire_ms,
+        })
     }
 }
 
@@ -364,11 +376,11 @@ mod tests {
         assert_eq!(plain.as_ref(), b"\x01\x00\0\0\0\0\0\0\x01\x02hi");
         let expiring = Record::new(head(Some(0x0304), Encoding::Raw), b"hi").into_bytes();
         assert_eq!(expiring.as_ref(), b"\x01\x05\0\0\0\0\0\0\x01\x02\0\0\0\0\0\0\x03\x04hi");
-        let roomy = Head { keeps_room: true, ..head(None, Encoding::Auto) };
-        let bytes = Record::new(roomy, b"hi").into_bytes();
+        let spacious = Head { keeps_expiry_space: true, ..head(None, Encoding::Auto) };
+        let bytes = Record::new(spacious, b"hi").into_bytes();
         assert_eq!(bytes.as_ref(), b"\x01\x20\0\0\0\0\0\0\x01\x02\0\0\0\0\0\0\0\0hi");
         let record = Record::decode(Found::Lent(&bytes)).unwrap();
-        assert_eq!((*record.head(), record.payload()), (roomy, &b"hi"[..]));
+        assert_eq!((*record.head(), record.payload()), (spacious, &b"hi"[..]));
         let text = Record::new(head(None, Encoding::Text), b"").into_bytes();
         assert_eq!(text.as_ref(), b"\x01\x02\0\0\0\0\0\0\x01\x02");
     }

@@ -19,7 +19,7 @@ const _: () = assert!(ENTRY_COMMANDS_MAX == 1 << POSITION_BITS);
 pub struct Moment {
     /// Its index in the log.
     pub index: u64,
-    /// The leader's stamp for it, in Unix milliseconds.
+    /// The leader's timestamp for it, in Unix milliseconds.
     pub timestamp_ms: u64,
     /// The random seed. Commands that need random numbers compute them from it.
     pub seed: u64,

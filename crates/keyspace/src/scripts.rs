@@ -77,7 +77,7 @@ struct Shelf {
 }
 
 impl Shelf {
-    /// True when it has no room for `more` scripts of so many `bytes`.
+    /// True when it has no space for `more` scripts of so many `bytes`.
     fn overflows(&self, origin: Origin, memory_limit: u64, (more, bytes): (u64, u64)) -> bool {
         let (records, bytes) = (self.records + more, self.bytes + bytes);
         let (records_max, bytes_max) = origin.bounds();
@@ -186,7 +186,7 @@ fn append(
     store.put(system::script_order_key(origin as u8, number).as_slice(), order.into())
 }
 
-/// Removes scripts until `shelf` has room for `more`.
+/// Removes scripts until `shelf` has space for `more`.
 fn make_space(
     store: &mut Store,
     (shelf, origin): (&mut Shelf, Origin),

@@ -28,7 +28,7 @@ mod tests {
     }
 
     #[test]
-    fn a_position_leaves_room_for_the_cursor_behind_it() {
+    fn a_position_leaves_space_for_the_cursor_behind_it() {
         assert!(position(b"x") < u64::from(SLOTS) << HASH_BITS);
         assert!((u64::from(SLOTS) << HASH_BITS) < i64::MAX.cast_unsigned());
     }

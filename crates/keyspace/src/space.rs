@@ -77,7 +77,7 @@ impl KeyBuf {
     pub(crate) fn push(&mut self, bytes: &[u8]) -> &mut Self {
         let end = self.len + bytes.len();
         match self.inline.get_mut(self.len..end) {
-            Some(room) => room.copy_from_slice(bytes),
+            Some(target) => target.copy_from_slice(bytes),
             None => self.spill(bytes),
         }
         self.len = end;

@@ -275,7 +275,7 @@ impl Store {
         Ok(())
     }
 
-    /// The events of keys that are told.
+    /// The keyspace notifications that are published.
     pub(crate) fn key_events(&self) -> KeyEvents {
         self.key_events
     }

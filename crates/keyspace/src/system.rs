@@ -2,21 +2,21 @@
 //! digest.
 //!
 //! ```text
-//! [01][01]                        state: format, applied index, stamp, digest
+//! [01][01]                        state: format, applied index, timestamp, digest
 //! [01][02]                        databases, see `database`
 //! [01][03]                        housekeeping: tombstone floor, checkpoint, sweep
 //! [01][04]                        idempotency table: count, bytes, next number
 //! [01][10][db u8][bucket u16]     -> tombstone: revision u64
 //! [01][11][physical db u32]       -> empty; a flushed database with records left
 //! [01][12][object id u64]         -> empty; a deleted collection with elements left
-//! [01][13][len u8][client][sequence u64]  -> fingerprint, stamp, number, reply; see `once`
-//! [01][14][number u64]            -> stamp u64, then the key of the [13] record
-//! [01][15][object id u64]         -> pieces u64, stamp u64; see `staging`
+//! [01][13][len u8][client][sequence u64]  -> fingerprint, timestamp, number, reply; see `once`
+//! [01][14][number u64]            -> timestamp u64, then the key of the [13] record
+//! [01][15][object id u64]         -> pieces u64, timestamp u64; see `staging`
 //! [01][20][name]                  -> the node's own
 //! [01][21]...                     scripts, see `scripts`
 //! [01][22][name]                  -> a user, see `users`
 //! [01][23]...                     libraries of functions, see `functions`
-//! [01][28]                        which events of keys are told, see `events`
+//! [01][28]                        which notifications are published, see `events`
 //! [01][30]                        the import that is under way: step u64, position; see `import`
 //! [01][31]                        scheduled backups: version u64, content; see `backups`
 //! [01][32]                        the counters of the versioned keys; see `versioned`
@@ -203,7 +203,7 @@ pub(crate) fn node_key(name: &[u8]) -> KeyBuf {
     key
 }
 
-/// Key of the events of keys that are told.
+/// Key of the setting for keyspace notifications.
 pub(crate) fn key_events_key() -> KeyBuf {
     kind(KEY_EVENTS)
 }
@@ -254,14 +254,14 @@ pub(crate) fn user_key(name: &[u8]) -> KeyBuf {
 pub(crate) struct State {
     /// Index of the last entry applied.
     pub(crate) applied: u64,
-    /// Its stamp.
+    /// Its timestamp.
     pub(crate) timestamp_ms: u64,
     /// The digest after it.
     pub(crate) digest: u64,
 }
 
 impl State {
-    /// The bytes of the record: format, applied, stamp, digest.
+    /// The bytes of the record: format, applied, timestamp, digest.
     pub(crate) fn encode(&self) -> Vec<u8> {
         let mut bytes = Vec::with_capacity(25);
         bytes.push(FORMAT);

@@ -75,7 +75,7 @@ impl Play {
     }
 
     /// Executes a command line as a client would see it. A write is applied. A read is answered, if
-    /// necessary after an entry with a later stamp. Inside of an entry it must give the same
+    /// necessary after an entry with a later timestamp. Inside of an entry it must give the same
     /// answer.
     pub(crate) fn run(&mut self, line: &str) -> Reply {
         let words = words(line);

@@ -1,5 +1,5 @@
-//! Users, as records of the system space (`docs/decisions/0025`). What their rules mean is no
-//! affair of the state: it keeps the text, and who has changed it when.
+//! Users, as records of the system space (`docs/decisions/0025`). The keyspace does not interpret
+//! their rules: it stores the text, and the revisions that created and changed it.
 //!
 //! ```text
 //! [01][22][name] -> born u64, ACL version u64, changed u64, rules

@@ -10,9 +10,9 @@ use quorate_engine::testing::Attended;
 use quorate_engine::{DiskFactory, DiskOptions, EngineFactory};
 use quorate_keyspace::{Budget, Keyspace, Moment, ONCE_WINDOW_MS};
 
-/// So small that all data are written to the disk.
+/// So small that all data is written to the disk.
 const SMALL: DiskOptions = DiskOptions { cache_bytes: 64 * 1024, flush_bytes: 64 * 1024 };
-/// So large that data are written to the disk only on request.
+/// So large that data is written to the disk only on request.
 const LARGE: DiskOptions = DiskOptions { cache_bytes: 64 * 1024, flush_bytes: 64 * 1024 * 1024 };
 const KEYS: u64 = 4_000;
 const EXPIRE_MAX: usize = 80;

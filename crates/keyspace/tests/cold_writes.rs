@@ -1,5 +1,5 @@
 //! Writes never wait for the disk. Some do not read what they replace, and need no data from the
-//! disk. For the others, the data are read ahead.
+//! disk. For the others, the data is read ahead.
 
 #![allow(
     clippy::unwrap_used,

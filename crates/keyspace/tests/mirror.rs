@@ -391,7 +391,7 @@ fn of_places(name: &str, dice: &mut Dice) -> Vec<Vec<u8>> {
     [key, behind].concat()
 }
 
-/// The same for commands on streams, whose IDs are stamps of entries.
+/// The same for commands on streams, whose IDs are timestamps of entries.
 fn of_stream(name: &str, dice: &mut Dice) -> Vec<Vec<u8>> {
     let key = |dice: &mut Dice| vec![dice.collection("x")];
     let words =

@@ -1,4 +1,4 @@
-//! Founding a cluster together: N nodes that were started with the same command, in any order,
+//! Bootstrapping a cluster together: N nodes that were started with the same command, in any order,
 //! become one cluster and never two.
 //!
 //! There is no coordinator. Each node probes the others until it sees N nodes without a cluster,
@@ -22,8 +22,8 @@
 //! know whether it has started. Then they wait and say so. None holds data yet, so an operator
 //! empties their directories and starts again. See `docs/decisions/0011-bootstrapping-together.md`.
 //!
-//! All founders have the same first state, byte for byte. It has no addresses, because those may
-//! still change. The first leader enters them, as it does when a member moves.
+//! All initial members have the same first state, byte for byte. It has no addresses, because those
+//! may still change. The first leader enters them, as it does when a member moves.
 
 use std::time::Duration;
 
@@ -50,7 +50,7 @@ struct InitialMember {
     peer_addr: String,
 }
 
-/// The future cluster: its founders, sorted by name and numbered from 1.
+/// The future cluster: its initial members, sorted by name and numbered from 1.
 #[derive(Clone, Debug, PartialEq, Eq)]
 struct Plan {
     initial_members: Vec<InitialMember>,
@@ -100,7 +100,7 @@ impl Plan {
         (lowest..=highest.max(lowest)).rev().map(|format| Self::of(infos, format))
     }
 
-    /// The cluster's id: a hash of the plan, so all founders compute the same one.
+    /// The cluster's id: a hash of the plan, so all initial members compute the same one.
     fn cluster(&self) -> ClusterId {
         let mut bytes = b"quorate founding 1".to_vec();
         bytes.extend_from_slice(&self.format.to_le_bytes());
@@ -116,7 +116,7 @@ impl Plan {
         (1..).map(NodeId).zip(&self.initial_members)
     }
 
-    /// The same for all founders: without addresses.
+    /// The same for all initial members: without addresses.
     fn members(&self) -> Vec<(NodeId, Member)> {
         let row = |initial_member: &InitialMember| Member {
             name: initial_member.name.clone(),

@@ -26,12 +26,13 @@ pub enum JoinMode {
     /// Waits until a member adds it.
     #[default]
     Wait,
-    /// Founds a cluster of one.
+    /// Bootstraps a cluster of one.
     Bootstrap,
     /// Asks these addresses, in turn, until one has added it.
     Join(Vec<String>),
-    /// Founds a cluster of this many nodes, itself included, with others that are started the same
-    /// way. It looks for them at the seeds. If they have a cluster already, it asks to be added.
+    /// Bootstraps a cluster of this many nodes, itself included, with others that are started the
+    /// same way. It looks for them at the seeds. If they have a cluster already, it asks to be
+    /// added.
     Expect(usize),
 }
 
@@ -54,8 +55,8 @@ pub struct Config {
     pub client_addr: String,
     /// How it joins a cluster.
     pub entrance: JoinMode,
-    /// More addresses at which it looks for members and founders. A name may resolve to several
-    /// nodes.
+    /// More addresses at which it looks for members and initial members. A name may resolve to
+    /// several nodes.
     pub seeds: Vec<String>,
     /// When it is added, it stays a learner: it serves reads and never votes.
     pub learner: bool,
@@ -93,7 +94,7 @@ pub struct Config {
     pub entries_kept: u64,
     /// A log segment's size.
     pub segment_bytes: u64,
-    /// How often all data are read again and compared; the same on every member.
+    /// How often all data is read again and compared; the same on every member.
     pub scrub_every: std::time::Duration,
     /// How long a command waits for a leader before it is refused.
     pub patience: std::time::Duration,

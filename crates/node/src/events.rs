@@ -209,7 +209,7 @@ fn differences(
             None => {
                 tell(EventKind::MemberAdded, member, added(name, addr, member.desired_role, after));
             }
-            // A founder has no address in the first table. Getting one is not a move.
+            // An initial member has no address in the first table. Getting one is not a move.
             Some(old) if !old.peer_addr.is_empty() => {
                 if let Some(text) = moved(old, member) {
                     tell(EventKind::MemberMoved, member, text);
@@ -310,7 +310,7 @@ mod tests {
     }
 
     #[test]
-    fn a_founder_whose_first_address_becomes_known_has_not_moved() {
+    fn an_initial_member_whose_first_address_becomes_known_has_not_moved() {
         let initial_member = |name: &str| Member { peer_addr: String::new(), ..member(name) };
         let bootstrapped = state(&[(1, initial_member("a")), (2, initial_member("b"))], &[1, 2]);
         let known = state(&[(1, initial_member("a")), (2, member("b"))], &[1, 2]);

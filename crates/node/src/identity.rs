@@ -44,7 +44,7 @@ pub struct Identity {
     pub lost_node: NodeId,
     /// The last known addresses of the other members. The node asks there after damage.
     pub peers: Vec<String>,
-    /// The cluster that it has pledged to found, for good; 0: none.
+    /// The cluster that it has pledged to bootstrap, for good; 0: none.
     pub pledge: ClusterId,
     /// The engine that its data is kept in.
     pub engine: EngineKind,

@@ -55,7 +55,7 @@ impl LocalNode {
         }
     }
 
-    /// The number of founders that this node expects, itself included; 0 if it is not founding.
+    /// How many initial members this node expects, itself included; 0 if it is not bootstrapping.
     pub(crate) fn expected(&self) -> u64 {
         match self.config.entrance {
             // A node that has lost its log is a member already.

@@ -57,7 +57,7 @@ const HAND_OVER_TIME: Duration = Duration::from_secs(5);
 const WAIT_PAUSE: Duration = Duration::from_millis(2);
 
 impl Node {
-    /// Opens the data directory, and blocks until the data are read. The caller must then poll
+    /// Opens the data directory, and blocks until the data is read. The caller must then poll
     /// [`Node::run`].
     ///
     /// # Errors
@@ -115,7 +115,7 @@ impl Node {
             let expected = self.driver.borrow().local.expected();
             match usize::try_from(expected) {
                 Ok(nodes @ 1..) => {
-                    env.tasks.spawn(Box::pin(bootstrap_together(self.clone(), nodes)))
+                    env.tasks.spawn(Box::pin(bootstrap_together(self.clone(), nodes)));
                 }
                 Ok(0) | Err(_) => env.tasks.spawn(Box::pin(join(self.clone()))),
             }

@@ -184,7 +184,7 @@ pub(crate) fn build(
     Ok(driver)
 }
 
-/// Whether an error means that stored data are damaged.
+/// Whether an error means that stored data is damaged.
 enum Damaged {
     Yes(String),
     Not(StartError),
@@ -358,7 +358,7 @@ fn move_aside(env: &Env, dir: &Path, identity: &Identity) -> Result<(), StartErr
     Ok(())
 }
 
-/// A node without a number has no state. This clears what a crash has left during a founding, or
+/// A node without a number has no state. This clears what a crash has left during a bootstrap, or
 /// while damaged files were moved aside.
 ///
 /// # Errors

@@ -79,7 +79,7 @@ mod tests {
     }
 
     #[test]
-    fn only_what_somebody_has_to_mend_is_a_refusal_for_good() {
+    fn only_what_somebody_has_to_fix_is_a_refusal_for_good() {
         assert!(is_final("a member is called \"n2\" already; give the new node another id"));
         assert!(is_final(REMOVED));
         let stopped = Error::Stopped { reason: "x".into() };

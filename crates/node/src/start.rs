@@ -1,4 +1,4 @@
-//! How a node becomes a running member: by its identity, or by founding a cluster.
+//! How a node becomes a running member: by its identity, or by bootstrapping a cluster.
 
 use quorate_consensus::NodeId;
 use quorate_consensus::peers::ClusterId;
@@ -11,7 +11,7 @@ use crate::local::LocalNode;
 use crate::membership::addresses::AddressBook;
 use crate::start_error::StartError;
 
-/// Starts as the member in the identity, or founds a cluster of one if the join mode says so.
+/// Starts as the member in the identity, or bootstraps a cluster of one if the join mode says so.
 pub(crate) fn enter(
     local: &mut LocalNode,
     replica: &mut Replica,
@@ -45,7 +45,7 @@ pub(crate) fn enter(
     Ok(())
 }
 
-/// Begins as member `node` of a new cluster of these founders.
+/// Begins as member `node` of a new cluster of these initial members.
 pub(crate) fn bootstrap_cluster(
     local: &mut LocalNode,
     replica: &mut Replica,

@@ -129,7 +129,7 @@ impl Tracking {
         if self.is_behind {
             return client.queue.push(keys.iter().copied().map(Bytes::copy_from_slice).collect());
         }
-        // A read makes room for itself. The ticks do the rest, if the limit was lowered.
+        // A read makes space for itself. The ticks do the rest, if the limit was lowered.
         let before = self.table.size();
         keys.iter().for_each(|key| self.table.add(key, id, |id| self.clients.contains_key(&id)));
         while self.table.is_over_limit(before) {

@@ -1,6 +1,5 @@
-//! What a stopped node's directory holds, for an operator's eyes: read with the code that a start
-//! uses, through an overlay, so that what a start would mend is mended in memory and nothing is
-//! written.
+//! Describes the directory of a stopped node for an operator. It uses the same code as a start, but
+//! through an overlay, so repairs happen in memory and nothing is written.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;

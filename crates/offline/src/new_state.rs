@@ -1,6 +1,6 @@
-//! A state that is written where a start will find it, by nobody's node yet: of a cluster that is
-//! restored from a backup or recovered from a disk. A file where the engine keeps nothing itself, a
-//! sealed state where it does.
+//! Writes the first state of a cluster that is restored from a backup or recovered from a disk,
+//! where a start will find it. The memory engine gets a snapshot file, and the disk engine a sealed
+//! state.
 
 use std::path::Path;
 use std::sync::Arc;

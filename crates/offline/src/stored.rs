@@ -1,6 +1,5 @@
-//! What a stopped node's directory holds, read with the code that a start uses and without a
-//! change: through an overlay, and a disk engine's state through links, so that what a start would
-//! mend is mended elsewhere.
+//! Reads the directory of a stopped node without changing it. It uses the same code as a start, so
+//! repairs go to an overlay, and a disk engine's state is opened through links.
 
 use std::ops::ControlFlow;
 use std::path::{Path, PathBuf};

@@ -52,7 +52,7 @@ impl AuditedSession {
     }
 }
 
-/// The outcome of the command at position `at` of a block.
+/// The outcome of the command at position `at` of a transaction.
 fn outcome_in_transaction(answer: &Answer, at: usize) -> Outcome {
     match answer {
         Ok(Reply::Array(replies)) => replies.get(at).map_or(Outcome::Unknown, Outcome::of_reply),

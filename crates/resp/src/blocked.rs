@@ -48,7 +48,7 @@ pub(crate) enum Blocked {
     Answers,
     /// The worker translates a large command.
     Translating(Translating),
-    /// It translates commands of the block for which EXEC has come.
+    /// It translates commands of the transaction for which EXEC has come.
     TranslatingMulti(Job<Multi>),
     /// It has too many jobs to take one of these.
     Worker(Queueing),
@@ -183,7 +183,7 @@ impl Session {
 
     /// Answers a transaction with a WAIT, now that the replicas are counted.
     fn finish_transaction(&mut self, counted: &Answer) {
-        // Order matters: a DEBUG SLEEP in the block blocks the connection anew.
+        // Order matters: a DEBUG SLEEP in the transaction blocks the connection anew.
         let Blocked::Multi { answer, splice, muted, .. } =
             std::mem::replace(&mut self.blocked, Blocked::No)
         else {

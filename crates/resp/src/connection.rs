@@ -2,7 +2,7 @@
 //!
 //! A turn executes what has arrived, takes the node's answers, and ends with one write. Work per
 //! turn is bounded. Some clients write a whole pipeline before they read. Their commands are
-//! executed while there is room for the replies, and refused after that. No task is ever started
+//! executed while there is memory for the replies, and refused after that. No task is ever started
 //! here.
 
 use std::io;

@@ -1,5 +1,5 @@
-//! What operators look at to find out who is slow and who sends what. All of it is about the Redis
-//! clients of this node, and has a limit.
+//! Diagnostics for operators: which commands are slow, and which client sends what. They cover the
+//! Redis clients of this node, and their size is limited.
 
 pub(crate) mod hot_keys;
 pub(crate) mod monitors;

@@ -110,10 +110,10 @@ pub(crate) fn unknown_command(args: quorate_api::Args<'_>) -> Vec<u8> {
     }
     let mut rest = Vec::new();
     for argument in args.iter_from(1) {
-        let Some(room) = SHOWN_BYTES_MAX.checked_sub(rest.len()).filter(|room| *room > 0) else {
+        let Some(space) = SHOWN_BYTES_MAX.checked_sub(rest.len()).filter(|space| *space > 0) else {
             break;
         };
-        rest.extend_from_slice(&[b"'", shown(argument, room), b"' "].concat());
+        rest.extend_from_slice(&[b"'", shown(argument, space), b"' "].concat());
     }
     let name = shown(args.at(0), SHOWN_BYTES_MAX);
     if let Some(why) = missing::why(name) {

@@ -9,7 +9,7 @@ use quorate_api::{CommandId, ErrorCode, Figures, Histogram, ReplyError, Spec};
 use crate::family;
 use crate::server::Server;
 
-/// A command that waits as long as its client wishes would hide the latency of its family.
+/// A command that blocks until its client's timeout would hide the latency of its family.
 fn family_of(spec: &Spec) -> String {
     let waits =
         spec.flags.has(Flags::BLOCKING) || matches!(spec.id, CommandId::Wait | CommandId::Waitaof);

@@ -73,15 +73,15 @@ impl Input {
         self.hold()
     }
 
-    /// Makes room for bytes that can't be consumed yet; false if there are `bytes_max` already, or
-    /// the server has no memory for more.
+    /// Reserves memory for bytes that can't be consumed yet; false if there are `bytes_max`
+    /// already, or the server has no memory for more.
     pub(crate) fn reserve_ahead(&mut self, bytes_max: usize) -> bool {
         let unread = self.unread().len();
         let needed = if self.free_bytes() < FREE_BYTES_MIN { bytes_max } else { 0 };
         if unread < bytes_max && self.reserve(needed).is_ok() {
             return true;
         }
-        // The commands that are there must not be refused for room that they don't need.
+        // The commands that are there must not be refused for memory that they don't need.
         self.bytes.shrink_to_fit();
         let _less = self.hold();
         false
@@ -94,7 +94,7 @@ impl Input {
         if self.account.hold(held) { Ok(()) } else { Err(Overloaded) }
     }
 
-    /// Reads what the socket has, up to the room there is. `Ready(Ok(0))`: the client has closed.
+    /// Reads what the socket has, up to the space there is. `Ready(Ok(0))`: the client has closed.
     pub(crate) fn poll_read(
         &mut self,
         cx: &mut Context<'_>,

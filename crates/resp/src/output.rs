@@ -172,7 +172,8 @@ impl Output {
         work
     }
 
-    /// Makes room for a large reply at once: growing step by step would take up to twice as much.
+    /// Reserves memory for a large reply at once: growing step by step would take up to twice as
+    /// much.
     pub(crate) fn reserve(&mut self, bytes: usize) {
         // Earlier replies would be copied whenever the buffer grows.
         if bytes >= PIECE_BYTES && !self.last.is_empty() {

@@ -73,7 +73,7 @@ pub(crate) enum Awaited {
     User { of: Counted, request: Box<SetUser>, muted: bool },
     /// It answers ACL DELUSER, or a CONFIG SET for all nodes.
     Change { of: Counted, record: OpenRecord, muted: bool },
-    /// It is a block's answer, into which local replies are spliced.
+    /// It is a transaction's answer, into which local replies are spliced.
     Multi { splice: Splice, due: Due, muted: bool },
 }
 
@@ -187,7 +187,7 @@ impl Replies {
         self.is_deaf = is_deaf;
     }
 
-    /// True when commands are refused: there is no room for replies, and the client will not read
+    /// True when commands are refused: there is no memory for replies, and the client will not read
     /// before it has written everything.
     #[inline]
     pub(crate) fn is_refusing(&self) -> bool {
@@ -382,7 +382,8 @@ impl Replies {
         self.weigh();
     }
 
-    /// Makes room for a large reply at once: growing step by step would take up to twice as much.
+    /// Reserves memory for a large reply at once: growing step by step would take up to twice as
+    /// much.
     pub(crate) fn reserve(&mut self, bytes: usize) {
         self.output.reserve(bytes);
     }

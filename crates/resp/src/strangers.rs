@@ -45,7 +45,7 @@ mod tests {
     use crate::registry::Registry;
 
     #[test]
-    fn the_oldest_stranger_makes_room_for_the_next_one() {
+    fn the_oldest_stranger_makes_space_for_the_next_one() {
         let (registry, strangers) = (Registry::default(), Strangers::default());
         let enter = || {
             let profile = registry.enter(String::new(), String::new(), Mono(Duration::ZERO));

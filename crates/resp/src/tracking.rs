@@ -49,14 +49,14 @@ pub(crate) struct Options {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Caching {
     Unsaid,
-    /// It applies to the next command or block.
+    /// It applies to the next command or transaction.
     Said,
     /// That command was executed. A large one is submitted later, so it lasts until the next one.
     Used,
 }
 
-/// What the connection has executed last. The CLIENT commands of a block run after the node has
-/// answered all its other commands.
+/// What the connection has executed last. The CLIENT commands of a transaction run after the node
+/// has answered all its other commands.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Executed {
     Command,
@@ -137,13 +137,14 @@ impl Session {
         self.tracking.as_mut().filter(|it| it.wants_read())?.enter([(spec, args)].into_iter())
     }
 
-    /// The same for the block, before EXEC.
+    /// The same for the transaction, before EXEC.
     pub(crate) fn track_transaction(&mut self) -> Option<TrackedRead> {
         let multi = self.multi.as_ref()?;
         let reads = multi.commands().any(|(spec, args)| is_cacheable(spec, args));
         self.executed = if reads { Executed::MultiWithReads } else { Executed::Multi };
         let tracking = self.tracking.as_mut().filter(|_| !multi.aborted)?;
-        // A CLIENT CACHING in the block is executed too late to choose, so all reads are tracked.
+        // A CLIENT CACHING in the transaction is executed too late to choose, so all reads are
+        // tracked.
         let chooses =
             |spec: &Spec, args: Args<'_>| spec.id == CommandId::Client && is(args.at(1), "CACHING");
         (tracking.wants_read() || multi.has(chooses)).then(|| tracking.enter(multi.commands()))?
@@ -210,7 +211,8 @@ impl Session {
         let (queue, Options { mode, redirect, .. }) =
             (Rc::clone(&tracking.queue), tracking.options);
         queue.wake(waker);
-        // Order matters: the node has answered this block, but its reply is not in the output yet.
+        // Order matters: the node has answered this transaction, but its reply is not in the output
+        // yet.
         if matches!(self.blocked, Blocked::Multi { .. }) {
             return;
         }

@@ -1,5 +1,5 @@
-//! MULTI/EXEC on the side of the connection: what is queued, what goes to the node as one block,
-//! and where local replies are spliced into its answer.
+//! MULTI/EXEC on the side of the connection: what is queued, what goes to the node as one
+//! transaction, and where local replies are spliced into its answer.
 
 use quorate_api::limits::{CHANNEL_BYTES_MAX, COMMAND_BYTES_MAX, TRANSACTION_COMMANDS_MAX};
 use quorate_api::{Answer, Args, CommandId, Consistency, Error, OwnedArgs, OwnedCall, Reply, Spec};
@@ -20,13 +20,13 @@ pub(crate) struct Queued {
     translation: Option<Box<Result<Translation, Reply>>>,
 }
 
-/// The block between MULTI and EXEC.
+/// The transaction between MULTI and EXEC.
 #[derive(Debug, Default)]
 pub(crate) struct Multi {
     queued: Vec<Queued>,
     bytes: usize,
     untranslated_bytes: usize,
-    /// Its translations have more bytes than a block may have.
+    /// Its translations have more bytes than a transaction may have.
     is_too_large: bool,
     /// A command could not be queued: EXEC will refuse.
     pub(crate) aborted: bool,
@@ -64,7 +64,7 @@ impl Multi {
         self.bytes
     }
 
-    /// Queues a command; refused when the block grows too large.
+    /// Queues a command; refused when the transaction grows too large.
     pub(crate) fn queue(
         &mut self,
         spec: &'static Spec,
@@ -117,9 +117,10 @@ impl Multi {
         self.is_too_large
     }
 
-    /// Splits the [translated](Block::translate) block into commands for the node and commands for
-    /// the connection. `db` is the database at EXEC; a SELECT in the block changes it for later
-    /// commands. `denial` returns the error for a command that is no longer allowed.
+    /// Splits the [translated](Multi::translate) transaction into commands for the node and
+    /// commands for the connection. `db` is the database at EXEC; a SELECT in the transaction
+    /// changes it for later commands. `denial` returns the error for a command that is no longer
+    /// allowed.
     pub(crate) fn split(
         self,
         mut db: u8,
@@ -165,7 +166,7 @@ impl Multi {
 }
 
 /// A PUBLISH as a script. The leader publishes the messages of scripts, and only it can keep those
-/// of a block with scripts in order.
+/// of a transaction with scripts in order.
 fn publishing_script(spec: &Spec, args: Args<'_>) -> Option<OwnedArgs> {
     const EVAL: [&[u8]; 3] = [b"EVAL", b"return redis.call(ARGV[1], ARGV[2], ARGV[3])", b"0"];
     let is_message = matches!(spec.id, CommandId::Publish | CommandId::Spublish);
@@ -173,7 +174,7 @@ fn publishing_script(spec: &Spec, args: Args<'_>) -> Option<OwnedArgs> {
         .then(|| OwnedArgs::new(EVAL.into_iter().chain(args.iter_from(0))))
 }
 
-/// A command of a block that is being executed.
+/// A command of a transaction that is being executed.
 #[derive(Debug)]
 struct Part {
     of: Counted,
@@ -198,7 +199,7 @@ impl By {
     }
 }
 
-/// For each command of a block, who answers it.
+/// For each command of a transaction, who answers it.
 #[derive(Debug)]
 pub(crate) struct Splice {
     parts: Vec<Part>,
@@ -227,7 +228,8 @@ impl Splice {
         self.parts.iter_mut().filter_map(take).collect()
     }
 
-    /// True when the block has a WAIT, which counts the replicas after the block has taken effect.
+    /// True when the transaction has a WAIT, which counts the replicas after the transaction has
+    /// taken effect.
     pub(crate) fn counts_replicas(&self) -> bool {
         let is_wait = |by: &By| matches!(by, By::Connection(spec, _) if matches!(spec.id, CommandId::Wait | CommandId::Waitaof));
         self.parts.iter().any(|part| is_wait(&part.by))
@@ -238,8 +240,8 @@ impl Splice {
         self.parts.iter().map(|part| part.of)
     }
 
-    /// Puts local replies between those of the node. `local` is called only when the block took
-    /// effect, in the order of the commands, with the position of each.
+    /// Puts local replies between those of the node. `local` is called only when the transaction
+    /// took effect, in the order of the commands, with the position of each.
     pub(crate) fn splice(
         &self,
         answer: Answer,

@@ -43,7 +43,7 @@ impl Unread {
         self.bytes.get() > UNREAD_BYTES_EASY
     }
 
-    /// True when there is not even room for errors.
+    /// True when there is not even memory for errors.
     pub(crate) fn is_full(&self) -> bool {
         self.bytes.get() >= UNREAD_BYTES_MAX
     }
@@ -56,7 +56,7 @@ impl Unread {
 }
 
 impl Server {
-    /// True if there is room for a reply of this size. If not, stalled clients are closed.
+    /// True if there is memory for a reply of this size. If not, stalled clients are closed.
     pub(crate) fn has_memory_to_answer(&self, bytes: usize) -> bool {
         let fits =
             bytes <= UNREAD_BYTES_FREE || self.unread.bytes.get() + bytes <= UNREAD_BYTES_MAX;
@@ -89,7 +89,7 @@ impl Server {
     }
 }
 
-/// The error when there is no room for a reply.
+/// The error when there is no memory for a reply.
 pub(crate) fn overloaded() -> Error {
     let reason = "replies that clients have not read fill the memory which this node has for them";
     Error::Overloaded { reason: reason.into() }

@@ -82,9 +82,9 @@ fn a_member_that_reads_its_data_back_says_so_until_it_has_them() {
     assert_eq!(world.send(link, b"SELECT 1\r\nCLIENT SETNAME c\r\n"), b"+OK\r\n+OK\r\n");
     let info = world.send(link, b"INFO persistence\r\n");
     assert!(String::from_utf8(info).unwrap().contains("\r\nloading:1\r\n"));
-    let block = world.send(link, b"MULTI\r\nSET k v\r\nEXEC\r\n");
+    let multi = world.send(link, b"MULTI\r\nSET k v\r\nEXEC\r\n");
     let expected = [b"+OK\r\n", loading, b"-EXECABORT "].concat();
-    assert!(block.starts_with(&expected), "{}", block.escape_ascii());
+    assert!(multi.starts_with(&expected), "{}", multi.escape_ascii());
     assert_eq!(world.fake.submitted.get(), 0);
     world.fake.is_loading.set(false);
     assert_eq!(world.send(link, b"PING\r\nSET k v\r\nGET k\r\n"), b"+PONG\r\n+OK\r\n$1\r\nv\r\n");
@@ -218,7 +218,7 @@ fn no_more_commands_are_submitted_than_the_pipeline_holds() {
 }
 
 #[test]
-fn a_command_that_reads_or_writes_as_its_arguments_say_makes_as_much_room_as_it_took() {
+fn a_command_that_reads_or_writes_as_its_arguments_say_frees_as_much_memory_as_it_took() {
     let (mut world, link) = world();
     let (read, write) = (b"SORT l\r\n".as_slice(), b"SORT l STORE x\r\n".as_slice());
     for pipeline in [&[read, write][..], &[write, read, read]] {
@@ -282,7 +282,7 @@ fn a_pipeline_that_is_written_whole_before_it_is_read_is_answered() {
 }
 
 #[test]
-fn a_pipeline_whose_replies_have_no_room_is_told_so_command_by_command() {
+fn a_pipeline_whose_replies_have_no_memory_is_told_so_command_by_command() {
     const TIMES: usize = 60_000;
     let (mut world, link) = world();
     world.fake.put(b"k", Bytes::from(vec![b'v'; 5_000]));
@@ -371,7 +371,7 @@ fn half_sent_commands_of_all_connections_together_are_bounded() {
             link
         })
         .collect();
-    // Whoever had no room hears of it when the command is whole, and can go on.
+    // Whoever had no memory hears of it when the command is whole, and can go on.
     let mut answers = links.iter().map(|link| world.send(*link, &rest)).collect::<Vec<_>>();
     answers.sort();
     answers.dedup();
@@ -475,7 +475,7 @@ fn what_all_clients_together_have_not_read_is_bounded() {
         assert_eq!(world.send(link, b"PING\r\n"), b"+PONG\r\n");
     }
     assert_eq!(answered, UNREAD_BYTES_MAX / whole);
-    // Now that they have read, there is room again.
+    // Now that they have read, there is space again.
     for link in refused {
         assert_eq!(world.send(link, &get).len(), whole);
     }
@@ -483,7 +483,7 @@ fn what_all_clients_together_have_not_read_is_bounded() {
 }
 
 #[test]
-fn where_there_is_no_room_connections_with_unread_replies_are_not_read_from() {
+fn where_there_is_no_memory_connections_with_unread_replies_are_not_read_from() {
     let (mut world, get) = world_with_a_big_value(UNREAD_BYTES_MAX / BIG);
     let hog = world.connect();
     world.push(hog, &get);
@@ -505,7 +505,7 @@ fn where_there_is_no_room_connections_with_unread_replies_are_not_read_from() {
 }
 
 #[test]
-fn a_write_that_has_happened_is_told_however_little_room_there_is() {
+fn a_write_that_has_happened_is_told_however_little_memory_there_is() {
     let (mut world, get) = world_with_a_big_value(UNREAD_BYTES_MAX / BIG);
     for key in [b"a", b"b", b"c"] {
         world.fake.put(key, Bytes::from(vec![b'v'; BIG]));
@@ -515,7 +515,7 @@ fn a_write_that_has_happened_is_told_however_little_room_there_is() {
     world.push(hog, &get);
     world.push(early, b"GETDEL a\r\n");
     world.release(usize::MAX);
-    // Its write was under way when the room was given to another.
+    // Its write was under way when the memory was given to another.
     assert_eq!(world.receive(early).len(), b"$1000000\r\n".len() + BIG + 2);
     // One that would come now is refused before it happens, so that refusing it is the truth.
     for command in [
@@ -542,7 +542,7 @@ fn a_write_that_has_happened_is_told_however_little_room_there_is() {
 }
 
 #[test]
-fn a_client_that_takes_nothing_makes_room_for_those_that_read() {
+fn a_client_that_takes_nothing_frees_memory_for_those_that_read() {
     let (mut world, get) = world_with_a_big_value(UNREAD_BYTES_MAX / BIG);
     let (slow, reader) = (world.connect(), world.connect());
     world.push(slow, &get);
@@ -553,7 +553,7 @@ fn a_client_that_takes_nothing_makes_room_for_those_that_read() {
     world.advance_ms(2_000);
     assert!(world.send(reader, b"GET big\r\n").starts_with(OVERLOADED));
     assert!(!world.is_closed(slow));
-    // While nobody else needs the room, it may take as long as it likes.
+    // While nobody else needs the memory, it may take as long as it likes.
     world.advance_ms(UNREAD_STALL_MS_MAX);
     assert!(!world.is_closed(slow));
     assert!(world.send(reader, b"GET big\r\n").starts_with(OVERLOADED));
@@ -621,8 +621,8 @@ fn large_dumps_restores_and_lists_are_left_to_the_worker_and_keep_their_order() 
     let (link, value) = (world.connect(), vec![b'x'; 100_000]);
     world.send(link, &encode(&[b"SET", b"k", &value]));
     let dump = world.send(link, b"DUMP k\r\n");
-    let block = world.send(link, b"MULTI\r\nPING\r\nGET none\r\nDUMP k\r\nEXEC\r\n");
-    assert!(block.ends_with(&[b"*3\r\n+PONG\r\n$-1\r\n", &dump[..]].concat()));
+    let multi = world.send(link, b"MULTI\r\nPING\r\nGET none\r\nDUMP k\r\nEXEC\r\n");
+    assert!(multi.ends_with(&[b"*3\r\n+PONG\r\n$-1\r\n", &dump[..]].concat()));
     assert_eq!(world.jobs, 2);
     let payload = &dump[b"$100016\r\n".len()..dump.len() - 2];
     let restores =
@@ -639,15 +639,15 @@ fn large_dumps_restores_and_lists_are_left_to_the_worker_and_keep_their_order() 
 }
 
 #[test]
-fn payloads_that_may_unpack_to_much_are_left_to_the_worker_also_in_a_block_or_a_pipeline() {
+fn payloads_that_may_unpack_to_much_are_left_to_the_worker_also_in_a_transaction_or_a_pipeline() {
     let (mut world, link) = world();
     let payload = |bytes| quorate_rdb::dump(&[quorate_rdb::Piece::String(vec![b'x'; bytes])]);
     let [restore, long] =
         [1000, 4000].map(|bytes| encode(&[b"RESTORE", b"to", b"0", &payload(bytes), b"REPLACE"]));
     assert_eq!((world.send(link, &restore), world.jobs), (b"+OK\r\n".to_vec(), 0));
     assert_eq!((world.send(link, &restore.repeat(3)), world.jobs), (b"+OK\r\n".repeat(3), 1));
-    let block = [b"MULTI\r\n", &restore.repeat(3)[..], b"EXEC\r\nPING\r\n"].concat();
-    assert!(world.send(link, &block).ends_with(b"*3\r\n+OK\r\n+OK\r\n+OK\r\n+PONG\r\n"));
+    let multi = [b"MULTI\r\n", &restore.repeat(3)[..], b"EXEC\r\nPING\r\n"].concat();
+    assert!(world.send(link, &multi).ends_with(b"*3\r\n+OK\r\n+OK\r\n+OK\r\n+PONG\r\n"));
     assert_eq!(world.jobs, 2);
 
     // More clients than the worker takes jobs, all in the same turn of the loop.

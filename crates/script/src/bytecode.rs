@@ -1,5 +1,5 @@
-//! Reads what Lua 5.1's compiler has made of a library, to tell whether its functions can change
-//! anything that a later call would see.
+//! Reads the Lua 5.1 bytecode of a library, to tell whether its functions can change anything that
+//! a later call would see.
 //!
 //! Globals are locked, so a function reaches lasting values only through the local variables of the
 //! library's top level. It changes them by assigning to one, or by writing into a table that one

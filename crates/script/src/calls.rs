@@ -14,7 +14,7 @@ use crate::host::{Host, LogLevel};
 use crate::meter::{COPIED_BYTES_PER_STEP, End, Request, VALUE_STEPS, unlimited};
 use crate::run::Run;
 
-/// Room for the arguments of several calls: one allocation instead of one for each argument.
+/// Space for the arguments of several calls: one allocation instead of one for each argument.
 const BUFFER_BYTES: usize = 512;
 /// The longest text of a number.
 const NUMBER_BYTES_MAX: usize = 32;

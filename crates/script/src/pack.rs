@@ -268,7 +268,7 @@ fn unpack(lua: &Lua, run: &Run, args: &[Value]) -> mlua::Result<Variadic<Value>>
     Ok(values.into())
 }
 
-/// Values that one call returns: Lua's stack has room for 8000.
+/// Values that one call returns: Lua's stack holds 8000.
 pub(crate) const RESULTS_MAX: usize = 7000;
 
 /// Reads a little endian integer. Only the low 8 bytes count.

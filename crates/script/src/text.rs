@@ -15,7 +15,7 @@ use crate::run::Run;
 
 /// The meter's steps for a step of the matcher.
 const MATCHER_STEPS: usize = 5;
-/// The values that Lua's stack has room for.
+/// The values that Lua's stack holds.
 const RESULTS_MAX: usize = 7997;
 
 /// Adds the functions to `string` and `table`, and the helpers from which `sandbox.lua` builds

@@ -264,7 +264,7 @@ fn depth_is_an_error() {
 #[test]
 fn thousands_of_arguments_reach_the_host() {
     let mut machine = Interpreter::new(Limits::default());
-    // The scripts that are kept take no room from the arguments.
+    // The scripts that are kept take no memory from the arguments.
     for number in 0..500 {
         machine.check(format!("return {number}").as_bytes()).unwrap();
     }

@@ -34,7 +34,7 @@ pub enum Trust {
     Quorum,
     /// With the leader's lease.
     Lease,
-    /// From its node, however old the data are.
+    /// From its node, however old the data is.
     Nobody,
 }
 

@@ -19,7 +19,7 @@ pub const PORT: u16 = 7000;
 /// The port at which every node accepts an operator's orders.
 pub const OPERATOR_PORT: u16 = 7001;
 
-/// A node that the cluster is founded with.
+/// A node that the cluster is bootstrapped with.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Member {
     /// Counted from 1.
@@ -83,7 +83,7 @@ pub struct NodeSpec {
 /// How a node comes into the cluster.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum JoinMode {
-    /// It founds the cluster.
+    /// It bootstraps the cluster.
     Bootstraps,
     /// It asks the others to be added.
     Joins,

@@ -220,7 +220,7 @@ pub struct Asker {
     pub lease: bool,
 }
 
-/// One command, or the commands of one MULTI/EXEC block.
+/// One command, or the commands of one transaction (MULTI/EXEC).
 #[derive(Clone, Debug)]
 pub struct Operation {
     /// The session that sent it.

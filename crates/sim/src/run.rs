@@ -98,7 +98,7 @@ pub enum Leases {
     Distrusted,
 }
 
-/// Whether synced data are durable.
+/// Whether synced data is durable.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Disks {
     /// They are.

@@ -20,7 +20,7 @@ pub enum Defect {
     LazySync,
     /// Some writes are answered with "not applied", but are applied.
     LyingRefusal,
-    /// Two writes in a block are applied one after the other, not together.
+    /// Two writes in a transaction are applied one after the other, not together.
     TornBlocks,
     /// After a restart it accepts no connections.
     StaysDown,

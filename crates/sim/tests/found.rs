@@ -40,12 +40,12 @@ fn flipped_bit_in_the_format_of_a_snapshot_is_damage() {
             let store =
                 SnapshotStore::open(env.disk.clone(), dir, GroupId(1)).expect("a new directory");
             let mark = SnapshotMark { index: Index(50), term: Term(3), configuration: voters(3) };
-            let mut writer = store.writer(&mark).expect("there is room");
-            writer.write(b"state").expect("there is room");
-            writer.finish().expect("there is room");
+            let mut writer = store.writer(&mark).expect("there is space");
+            writer.write(b"state").expect("there is space");
+            writer.finish().expect("there is space");
             let file =
                 env.disk.open(&store.path(mark.index), OpenMode::Write).expect("it is there");
-            file.write_at(&[IoSlice::new(&[5])], 8).expect("there is room");
+            file.write_at(&[IoSlice::new(&[5])], 8).expect("there is space");
             let read = store.reader(&store.path(mark.index));
             assert!(matches!(read, Err(SnapshotError::Damage { .. })));
         })
@@ -154,7 +154,7 @@ impl Three {
         self.groups.get_mut(at).expect("one of three")
     }
 
-    /// The messages of `node`, once all its data are on its disk.
+    /// The messages of `node`, once all its data is on its disk.
     async fn hear(&mut self, node: u64) -> Vec<Outgoing> {
         let (env, group, mut said) = (self.env.clone(), self.group(node), Vec::new());
         let mut out = Output::default();

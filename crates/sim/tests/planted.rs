@@ -87,7 +87,7 @@ const fn place(bug: Planted) -> Place {
         }
         // The log was cut before a snapshot had its entries. So the node thinks that its disk is
         // damaged, although only the power has failed. For a single node, or when all nodes have
-        // done this, acknowledged data are lost.
+        // done this, acknowledged data is lost.
         Planted::LogCutTooEarly => {
             Place { profile: Some("cut"), seeds: 150, properties: &["whole"] }
         }

@@ -11,7 +11,7 @@ use rustls::pki_types::ServerName;
 use rustls::{ClientConfig, ClientConnection, Connection, RootCertStore};
 
 use crate::error::TlsError;
-use crate::files::{authorities, provider, trusting};
+use crate::files::{provider, read_trust, trusting};
 use crate::pair::Pair;
 use crate::pem::read;
 use crate::reasons::{NO_TLS, explain, failed};
@@ -19,7 +19,7 @@ use crate::stream::TlsStream;
 use crate::verifier::Server;
 use crate::wire::Wire;
 
-/// Connects to servers with a certificate from a trusted authority.
+/// Connects to servers with a certificate from a trusted CA.
 #[derive(Clone, Debug)]
 pub struct Connector {
     config: Arc<ClientConfig>,
@@ -30,7 +30,7 @@ pub struct Connector {
 }
 
 impl Connector {
-    /// Trusts the authorities in `ca`, or those of this machine if there is no `ca`. Sends the
+    /// Trusts the CAs in `ca`, or those of this machine if there is no `ca`. Sends the
     /// certificate of `pair` to servers that ask for one.
     ///
     /// # Errors
@@ -38,7 +38,7 @@ impl Connector {
     pub fn new(ca: Option<&Path>, pair: Option<&Pair>) -> Result<Self, TlsError> {
         let provider = provider();
         let trust = match ca {
-            Some(path) => authorities(path, &read(path)?)?,
+            Some(path) => read_trust(path, &read(path)?)?,
             None => trusting(of_this_machine()?),
         };
         let algorithms = provider.signature_verification_algorithms;
@@ -129,7 +129,7 @@ fn server_name(name: &str) -> io::Result<ServerName<'static>> {
 
 fn of_this_machine() -> Result<RootCertStore, TlsError> {
     let mut roots = RootCertStore::empty();
-    // A machine's list often has some authorities in a form that is no longer valid. They are
+    // A machine's list often has some CAs in a form that is no longer valid. They are
     // ignored.
     roots.add_parsable_certificates(rustls_native_certs::load_native_certs().certs);
     if roots.is_empty() { Err(TlsError::NoAuthorities) } else { Ok(roots) }

@@ -46,7 +46,7 @@ pub enum TlsError {
         /// The reason.
         reason: String,
     },
-    /// This machine has no list of authorities.
+    /// This machine has no list of CAs.
     #[error("no CA certificates were found on this machine; name a file with those to trust")]
     NoAuthorities,
 }

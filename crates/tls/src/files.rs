@@ -24,7 +24,7 @@ use crate::{names, pem, verifier};
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Clients {
-    /// The authorities that sign their certificates.
+    /// The CAs that sign their certificates.
     pub authorities: PathBuf,
     /// Whether clients without a certificate are accepted, too.
     pub optional: bool,
@@ -35,7 +35,7 @@ pub struct Clients {
 }
 
 impl Clients {
-    /// Clients need a certificate from one of the authorities in this file.
+    /// Clients need a certificate from one of the CAs in this file.
     pub fn new(authorities: impl Into<PathBuf>) -> Self {
         Self { authorities: authorities.into(), optional: false, revoked: None, user: None }
     }
@@ -92,7 +92,7 @@ impl Files {
             None => WebPkiClientVerifier::no_client_auth(),
             Some(clients) => {
                 let text = next();
-                let trust = authorities(&clients.authorities, text)?;
+                let trust = read_trust(&clients.authorities, text)?;
                 let mut verifier = verifier::Client::new(&provider, trust.clone())?;
                 if let Some(path) = &clients.revoked {
                     verifier.revoked = Revoked::read(path, next(), &trust)?;
@@ -140,8 +140,8 @@ pub(crate) fn certificate(path: &Path, text: &[u8]) -> Result<Option<Certificate
     Ok(ends.map(|expires_s| Certificate { file: path.display().to_string(), expires_s, names }))
 }
 
-/// The authorities in a file.
-pub(crate) fn authorities(path: &Path, text: &[u8]) -> Result<Trust, TlsError> {
+/// The CAs in a file.
+pub(crate) fn read_trust(path: &Path, text: &[u8]) -> Result<Trust, TlsError> {
     let mut roots = RootCertStore::empty();
     for (certificate, nth) in certificates(path, text)?.into_iter().zip(1..) {
         roots.add(certificate).map_err(|_| {
@@ -151,7 +151,7 @@ pub(crate) fn authorities(path: &Path, text: &[u8]) -> Result<Trust, TlsError> {
     Ok(trusting(roots))
 }
 
-/// Trusts these authorities.
+/// Trusts these CAs.
 pub(crate) fn trusting(roots: RootCertStore) -> Trust {
     Trust { roots: Arc::new(roots), algorithms: provider().signature_verification_algorithms.all }
 }

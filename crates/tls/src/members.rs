@@ -1,6 +1,6 @@
 //! TLS between members. It does not authenticate them: they prove the cluster's secret over the
 //! binding of the TLS connection. So any key is accepted, and nobody needs certificates. An
-//! operator with a certificate authority can also require its certificates.
+//! operator with a certificate authority (CA) can also require its certificates.
 
 use std::io;
 use std::path::PathBuf;
@@ -22,7 +22,7 @@ use rustls::version::TLS13;
 use rustls::{ClientConfig, ServerConfig};
 
 use crate::error::TlsError;
-use crate::files::{authorities, certificate, provider};
+use crate::files::{certificate, provider, read_trust};
 use crate::handshake::{Finished, Handshakes, Shared, Turn, locked, shake, shared};
 use crate::pair::Pair;
 use crate::reasons::{explain, failed};
@@ -41,7 +41,7 @@ const NAME: &str = "member";
 pub struct MemberFiles {
     /// Its certificate, for connections that it opens and accepts.
     pub pair: Pair,
-    /// Other members must show a certificate that one of these authorities has signed. With `None`
+    /// Other members must show a certificate that one of these CAs has signed. With `None`
     /// they need none. So all members can get certificates before the first one requires them.
     pub authorities: Option<PathBuf>,
 }
@@ -194,7 +194,7 @@ fn with_certificate(files: &MemberFiles, contents: &Contents) -> Result<Roles, T
     let (pem, key) = (next(), next());
     let own = Arc::new(files.pair.load(pem, key, &provider)?);
     let required = match &files.authorities {
-        Some(path) => Some(authorities(path, next())?),
+        Some(path) => Some(read_trust(path, next())?),
         None => None,
     };
     let certificates = certificate(&files.pair.certificate, pem)?.into_iter().collect();

@@ -16,7 +16,7 @@ use crate::x509::Fields;
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Pair {
-    /// The certificate, followed by the intermediate ones up to the authority.
+    /// The certificate, followed by the intermediate ones up to the CA.
     pub certificate: PathBuf,
     /// Its private key.
     pub key: PathBuf,

@@ -1,4 +1,4 @@
-//! Reads PEM files, and says what is wrong with a file that is none.
+//! Reads PEM files, and explains what is wrong with a file that is not valid PEM.
 
 use std::path::Path;
 

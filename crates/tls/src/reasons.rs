@@ -8,7 +8,7 @@ use quorate_env::calendar;
 use rustls::pki_types::UnixTime;
 use rustls::{AlertDescription, CertificateError, Error, OtherError, PeerIncompatible};
 
-/// No trusted authority has signed the certificate of the other side.
+/// No trusted CA has signed the certificate of the other side.
 pub const UNKNOWN_AUTHORITY: &str = "its certificate is not signed by a trusted CA";
 /// The certificate of the server has other names than the expected one.
 pub const OTHER_NAME: &str = "its certificate is not for the name";

@@ -1,5 +1,5 @@
 //! Revocation lists. A certificate is revoked if any of them names it. `rustls` would ask only the
-//! first list of each authority, and reads none of version 1, which openssl makes by default.
+//! first list of each CA, and reads none of version 1, which openssl makes by default.
 //!
 //! ```text
 //! list   [02 version] 30 algorithm, 30 issuer, time, [time], [30 entries], [a0 extensions]
@@ -25,16 +25,16 @@ const EXTENSIONS: u8 = 0xa0;
 /// What the lists say.
 #[derive(Debug, Default)]
 pub(crate) struct Revoked {
-    /// The serial numbers of revoked certificates, by the name of their authority.
+    /// The serial numbers of revoked certificates, by the name of their CA.
     serials: BTreeMap<Vec<u8>, BTreeSet<Vec<u8>>>,
-    /// The names and keys of trusted authorities that are revoked themselves.
-    authorities: BTreeSet<(Vec<u8>, Vec<u8>)>,
+    /// The names and keys of trusted CAs that are revoked themselves.
+    revoked_cas: BTreeSet<(Vec<u8>, Vec<u8>)>,
     algorithms: Algorithms<'static>,
 }
 
 impl Revoked {
-    /// Reads all lists in the file. Those of an authority in `trust` must have its signature.
-    /// Those of intermediate authorities can't be checked here, and count because the operator has
+    /// Reads all lists in the file. Those of a CA in `trust` must have its signature.
+    /// Those of intermediate CAs can't be checked here, and count because the operator has
     /// given them.
     pub(crate) fn read(path: &Path, text: &[u8], trust: &Trust) -> Result<Self, TlsError> {
         let mut revoked = Self::default();
@@ -49,7 +49,7 @@ impl Revoked {
         Ok(revoked)
     }
 
-    /// Notes which of the `trusted` authorities are revoked. Their file often has intermediate
+    /// Notes which of the `trusted` CAs are revoked. Their file often has intermediate
     /// ones, and a client need not show those.
     pub(crate) fn distrust(&mut self, trusted: &[CertificateDer<'_>], trust: &Trust) {
         self.algorithms = trust.algorithms;
@@ -58,14 +58,14 @@ impl Revoked {
         let mut left: Vec<_> = all.filter(|it| it.subject != it.issuer).collect();
         while let Some(at) = left.iter().position(|it| self.has(it)) {
             let Fields { subject, key, .. } = left.swap_remove(at);
-            self.authorities.insert((subject.to_vec(), key.to_vec()));
+            self.revoked_cas.insert((subject.to_vec(), key.to_vec()));
         }
     }
 
-    /// True if a list names the certificate, or a revoked authority has signed it. The name of that
-    /// authority is not enough: its successor may have the same.
+    /// True if a list names the certificate, or a revoked CA has signed it. The name of that
+    /// CA is not enough: its successor may have the same.
     fn has(&self, fields: &Fields<'_>) -> bool {
-        let namesakes = self.authorities.iter().filter(|(name, _)| name == fields.issuer);
+        let namesakes = self.revoked_cas.iter().filter(|(name, _)| name == fields.issuer);
         self.serials.get(fields.issuer).is_some_and(|serials| serials.contains(fields.serial))
             || fields.signed.verify(namesakes.map(|(_, key)| key), self.algorithms).is_ok()
     }

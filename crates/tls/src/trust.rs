@@ -1,9 +1,9 @@
-//! Decides whether a trusted authority has signed a certificate.
+//! Decides whether a trusted CA has signed a certificate.
 //!
 //! `rustls` follows the rules of the public web, and refuses two kinds of certificates that openssl
 //! makes by default and that Redis and its clients accept: those of version 1, and those that are
-//! marked as an authority, as self-signed ones are. These are checked here. They must be signed by
-//! a trusted authority itself, so there is no chain to build. All others are left to `rustls`.
+//! marked as a CA, as self-signed ones are. These are checked here. They must be signed by
+//! a trusted CA itself, so there is no chain to build. All others are left to `rustls`.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -40,7 +40,7 @@ impl Side {
     }
 }
 
-/// Authorities that are trusted.
+/// CAs that are trusted.
 #[derive(Clone, Debug)]
 pub(crate) struct Trust {
     pub(crate) roots: Arc<RootCertStore>,
@@ -97,7 +97,7 @@ impl Trust {
         check_purpose(&fields, side)
     }
 
-    /// Checks that one of the authorities has signed the certificate itself, and that neither of
+    /// Checks that one of the CAs has signed the certificate itself, and that neither of
     /// the two is limited to certain names: only `rustls` checks such limits.
     pub(crate) fn check_signed_directly(&self, fields: &Fields<'_>) -> Result<(), Error> {
         let issuers = || self.roots.roots.iter().filter(|root| *root.subject == *fields.issuer);

@@ -47,7 +47,7 @@ impl UserField {
     }
 }
 
-/// `None` unless there is exactly one: of several, the authority may have checked another one.
+/// `None` unless there is exactly one: of several, the CA may have checked another one.
 pub(crate) fn common_name(mut subject: &[u8]) -> Option<&str> {
     let mut found = None;
     while !subject.is_empty() {

@@ -52,7 +52,7 @@ impl<'a> Signed<'a> {
         Some(Self { body: element(message, SEQUENCE)?.0, message, algorithm, signature })
     }
 
-    /// Checks that the owner of one of `keys` has signed it. Several authorities may have the same
+    /// Checks that the owner of one of `keys` has signed it. Several CAs may have the same
     /// name. Without a key, the issuer is unknown.
     pub(crate) fn verify(
         &self,

@@ -42,7 +42,7 @@ fn clients(optional: bool) -> Clients {
     clients
 }
 
-/// A client that trusts the authority, and sends the certificate with this name.
+/// A client that trusts the CA, and sends the certificate with this name.
 fn client(shows: Option<&str>) -> Connector {
     Connector::new(Some(&data("authority.pem")), shows.map(pair).as_ref()).unwrap()
 }
@@ -115,7 +115,7 @@ fn what_is_said_arrives_whole_in_both_directions() {
 }
 
 #[test]
-fn a_server_is_trusted_for_its_authority_its_time_and_its_name() {
+fn a_server_is_trusted_for_its_ca_its_time_and_its_name() {
     assert_eq!(meet(files(&["server"]), client(None)).unwrap(), b"hello");
     for (wrong, why) in [
         ("expired", "its certificate expired on 2001-02-01 00:00:00 UTC"),

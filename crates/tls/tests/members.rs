@@ -18,11 +18,11 @@ fn data(name: &str) -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/data").join(name)
 }
 
-/// A member with the certificate of this name. It may require certificates of an authority.
-fn with_files(env: &Env, name: &str, authority: Option<&str>) -> Members {
+/// A member with the certificate of this name. It may require certificates of a CA.
+fn with_files(env: &Env, name: &str, ca: Option<&str>) -> Members {
     let pair = Pair::new(data(&format!("{name}.pem")), data(&format!("{name}.key")));
     let mut files = MemberFiles::new(pair);
-    files.authorities = authority.map(data);
+    files.authorities = ca.map(data);
     Members::with_files(env, files).unwrap().0
 }
 

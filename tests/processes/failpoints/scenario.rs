@@ -23,7 +23,7 @@ pub(super) enum Scenario {
     Bootstrap,
     /// A directory to which somebody was about to give an identity.
     Leftovers,
-    /// A founding that was interrupted.
+    /// A bootstrap that was interrupted.
     HalfBootstrapped,
     /// A start after kill -9.
     Restart,

@@ -104,7 +104,7 @@ impl Case {
         self.facts["requests"].as_array().unwrap()
     }
 
-    /// Each member's name, whether it has a vote, and what it wishes to be.
+    /// Each member's name, whether it has a vote, and its desired role.
     pub(super) fn members(&self) -> &Value {
         &self.facts["members"]
     }

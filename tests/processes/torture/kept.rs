@@ -8,7 +8,7 @@ const KEYS: usize = 20;
 const TTL_MS: u64 = 7_200_000;
 /// By so much may the clocks of members disagree among whom a leader is elected.
 const CLOCK_BOUND_MS: u64 = 5_000;
-/// Stamps run faster than time by so much at most.
+/// Timestamps run faster than time by so much at most.
 const SLEW_PERCENT: u64 = 10;
 
 /// The keys, and when they were set.

@@ -1,5 +1,5 @@
-//! What a client has shown to log in. It is kept because a node that was behind must check it
-//! again.
+//! The credentials with which a client has logged in. They are kept because a node that was behind
+//! must check them again.
 
 use std::sync::Arc;
 

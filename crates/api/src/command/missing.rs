@@ -1,5 +1,5 @@
-//! Commands of Redis that Quorate does not have, and what their callers are told besides `unknown
-//! command`.
+//! Commands of Redis that Quorate does not have, and the advice that their callers get with
+//! `unknown command`.
 
 /// A reason, and the commands that it is about.
 pub const MISSING: &[(&str, &[&str])] = &[

@@ -1,5 +1,5 @@
-//! Scripts and functions. The leader finds out what they write. The log never contains commands
-//! with the flag "tried".
+//! Scripts and functions. The leader runs them to learn what they write, so the log never contains
+//! a command with the flag "tried".
 
 use super::{CommandId as Id, Cost, Family, Flags, Format, Spec};
 

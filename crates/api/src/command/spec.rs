@@ -111,12 +111,12 @@ impl Flags {
 
     /// Its cost is [`Cost::ByElements`].
     pub const WALKS: Self = Self(1 << 26);
-    /// Where it finds nothing it may wait for others, as long as its client wishes.
+    /// If it finds nothing, it may block until the timeout that its client has given.
     pub const BLOCKING: Self = Self(1 << 27);
     /// Looks at keys whose names it makes of what it finds. As with a script, the leader finds out
     /// what it writes.
     pub const SEEKS: Self = Self(1 << 28);
-    /// Stores what it reads from other keys, so its arguments don't tell how much the data grow.
+    /// Stores what it reads from other keys, so its arguments don't tell how much the data grows.
     pub const COPIES: Self = Self(1 << 29);
     /// Gives values other keys, so what was known of a key's size before it is not true after it.
     pub const RENAMES: Self = Self(1 << 30);

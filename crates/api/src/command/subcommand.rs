@@ -1,5 +1,4 @@
-//! The rows of subcommands, beside the command table: arity for the check, rights, texts for
-//! COMMAND DOCS.
+//! The table of subcommands: their arity, their rights, and their texts for COMMAND DOCS.
 
 use super::{CommandId as Id, Flags, Keys, Spec};
 
@@ -119,7 +118,7 @@ pub static SUBCOMMANDS: &[Subcommand] = &[
     row(Id::Function, "STATS", 2, "7.0.0", "", "Returns the function that runs on this node, and how many there are.").flags(Flags::NO_SCRIPT).flags(Flags::ALLOW_BUSY).tips(&["nondeterministic_output", "request_policy:all_shards", "response_policy:special"]),
     row(Id::Hotkeys, "HELP", 2, "8.6.0", "", "Returns helpful text about the subcommands.").flags(Flags::ANYTIME),
     row(Id::Hotkeys, "TOP", -2, "0.3.0", "[count]", "Returns the keys that were used most often in the last 30 to 60 seconds, with estimates of how often.").flags(Flags::ADMIN).flags(Flags::ANYTIME).flags(Flags::NO_SCRIPT).tips(&["nondeterministic_output", "request_policy:all_nodes", "response_policy:special"]),
-    row(Id::Import, "END", 2, "0.3.0", "", "Forgets the import that is under way, so that keys expire again. Its data stay.").flags(Flags::ADMIN).flags(Flags::WRITE).flags(Flags::NO_SCRIPT),
+    row(Id::Import, "END", 2, "0.3.0", "", "Forgets the import that is under way, so that keys expire again. Its data stays.").flags(Flags::ADMIN).flags(Flags::WRITE).flags(Flags::NO_SCRIPT),
     row(Id::Import, "HELP", 2, "0.3.0", "", "Returns helpful text about the subcommands.").flags(Flags::ANYTIME),
     row(Id::Import, "STATUS", 2, "0.3.0", "", "Returns the last step of the import that is under way, its position, and whether expiry is held back.").flags(Flags::ADMIN).flags(Flags::NO_SCRIPT),
     row(Id::Import, "STEP", -5, "0.3.0", "previous step position [HOLD]", "Stores how far an import has come. A transaction with it runs only if the last step is the previous one.").flags(Flags::ADMIN).flags(Flags::WRITE).flags(Flags::NO_SCRIPT),

@@ -281,7 +281,7 @@ impl Drill {
         Ok(())
     }
 
-    /// True while the cluster has room for another node.
+    /// True while the cluster can take another node.
     pub(super) fn has_space(&self) -> bool {
         let is_own = |member: &&Member| self.nodes.iter().any(|node| node.id == member.id);
         let others = self.members().iter().filter(|member| !is_own(member));

@@ -118,7 +118,7 @@ fn state(drill: &Drill, seen: u64) -> Value {
         "is_slow": drill.is_slow(),
         "slowdown": SLOWDOWN,
         "link_delay_ms": LINK_DELAY.as_millis(),
-        "has_room": drill.has_space(),
+        "has_space": drill.has_space(),
         "voters": members.iter().filter(|member| member.is_voter).count(),
         "nodes": own.chain(others).collect::<Vec<_>>(),
         "writes": drill.ledger.counts,

@@ -74,7 +74,7 @@ impl Plan {
         let any = 1..=u64::from(u16::MAX);
         let drill_port = layers.parse("drill-port", |text| settings::number(text, any.clone()))?;
         let drill_port = drill_port.and_then(|port| u16::try_from(port).ok());
-        let dir = layers.require("dir", path::resolve, "say where its data go")?;
+        let dir = layers.require("dir", path::resolve, "say where its data goes")?;
         let dir = PathBuf::from(dir);
         let Before { port: before, nodes: found, removed } = look(&dir)?;
         let has = found.len();
@@ -130,7 +130,7 @@ impl Plan {
         format!("{}:{}", Ipv4Addr::LOCALHOST, self.port(number))
     }
 
-    /// The flags for a new node. The first one founds the cluster, unless there are nodes of an
+    /// The flags for a new node. The first one bootstraps the cluster, unless there are nodes of an
     /// older cluster: a second cluster beside it would be useless.
     pub(super) fn entrance(&self, number: usize) -> Vec<String> {
         if number == 1 && (self.found.is_empty() || self.found.contains(&1)) {
@@ -249,7 +249,7 @@ mod tests {
     }
 
     #[test]
-    fn a_new_demo_is_founded_by_its_first_node() {
+    fn a_new_demo_is_bootstrapped_by_its_first_node() {
         let dir = tempfile::tempdir().unwrap();
         let plan = Plan::of(&layers(&dir.path().join("demo"), &[("port", "7000")])).unwrap();
         assert!(!plan.resumes());
@@ -278,7 +278,7 @@ mod tests {
     }
 
     #[test]
-    fn a_lost_first_node_founds_no_second_cluster() {
+    fn a_lost_first_node_bootstraps_no_second_cluster() {
         let dir = tempfile::tempdir().unwrap();
         Plan::of(&layers(dir.path(), &[])).unwrap().prepare().unwrap();
         std::fs::create_dir(dir.path().join("n2")).unwrap();

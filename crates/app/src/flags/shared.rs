@@ -39,7 +39,7 @@ pub(super) const USER: Flag = Flag::value(
 pub(super) const PASSWORD: Flag = Flag::file("password-file", "The file with the nodes' password.");
 /// Whether to use TLS. If the environment has a node's own settings, these work as well.
 pub(super) const TLS: Flag = Flag::switch("tls", "The node takes TLS.");
-/// The authorities to trust.
+/// The CAs to trust.
 pub(super) const TLS_CA: Flag = Flag::file(
     "tls-ca",
     "The CA certificates that the node's certificate is checked with; implies --tls. Default: \

@@ -1,5 +1,5 @@
-//! What must hold for any bytes that are read as an append-only file or a manifest, for `fuzz/`
-//! and for a test.
+//! Properties that must hold for any bytes read as an append-only file or a manifest. `fuzz/` and a
+//! test check them.
 
 use std::io::BufReader;
 

@@ -1,4 +1,5 @@
-//! The course of an import: survey, copy, cut-over, comparison. And what is left to do if it fails.
+//! The stages of an import: survey, copy, cut-over and comparison. If it fails, the operator is
+//! told what is left to do.
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -35,7 +36,7 @@ pub(super) fn now_ms() -> u64 {
     quorate::env::real::env().clock.wall_ms()
 }
 
-/// A step from which no other process counts. It leaves room above it in a signed integer.
+/// A step from which no other process counts. Higher steps still fit into a signed integer.
 fn random_step() -> u64 {
     (quorate::env::real::env().rng.next_u64() >> 2) + 1
 }

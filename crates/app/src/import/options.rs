@@ -16,7 +16,7 @@ use crate::{path, secret, tls, tool};
 
 const REDIS_PORT: u16 = 6379;
 
-/// Where the data are.
+/// Where the data is.
 pub(super) enum Place {
     Files(PathBuf),
     Server(Endpoint),

@@ -1,5 +1,5 @@
-//! What a server has sent and the cluster lacks, on disk. A server drops a replica that reads
-//! slowly, so the link never waits for the cluster.
+//! A queue on disk for the data that the source has sent and the cluster has not stored yet. Redis
+//! drops a replica that reads slowly, so the link never waits for the cluster.
 //!
 //! ```text
 //! quorate-import-<run>/<shard>/lock

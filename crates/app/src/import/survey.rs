@@ -1,4 +1,4 @@
-//! What a source has, and what of it can't be taken: found before anything is written.
+//! Lists the data of a source and finds what can't be imported, before anything is written.
 
 use std::collections::BTreeMap;
 

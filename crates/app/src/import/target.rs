@@ -1,5 +1,5 @@
-//! The cluster that is imported into: a connection to any node that serves, and what it knows of
-//! the import.
+//! The cluster that receives an import: a connection to any node that serves, and the import's
+//! progress as stored there.
 
 use std::collections::{BTreeMap, VecDeque};
 

@@ -82,7 +82,7 @@ impl Endpoint {
         Err(Halt::Failed(text).within(&self.addr))
     }
 
-    /// Adds the flag that mends a failure of TLS.
+    /// Adds the flag that fixes a failure of TLS.
     fn advised(&self, text: String) -> String {
         let advised = advice::on_tls(text.clone());
         let advice = advised.get(text.len()..).unwrap_or_default();

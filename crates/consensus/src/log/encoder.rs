@@ -1,4 +1,4 @@
-//! Encoder: the bytes of one write, as a list of parts in order. Entry data are not copied.
+//! Encoder: the bytes of one write, as a list of parts in order. Entry data is not copied.
 
 use std::io::IoSlice;
 

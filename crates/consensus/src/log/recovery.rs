@@ -367,8 +367,8 @@ impl Recovery<'_> {
             let rounded = bytes.next_multiple_of(ROUND_BYTES);
             u32::try_from(rounded).map_err(|_| LogError::Config("too large".into()))
         };
-        let roomy = size(need + self.config.segment_bytes / FIRST_PART)?;
-        if let Some(segment) = self.files.create(roomy)? {
+        let larger = size(need + self.config.segment_bytes / FIRST_PART)?;
+        if let Some(segment) = self.files.create(larger)? {
             return Ok(Some(segment));
         }
         // The unused spare takes more space than is needed.
@@ -376,7 +376,7 @@ impl Recovery<'_> {
         let empty: Vec<u64> = self.walks.iter().filter(empty).map(|walk| walk.segment).collect();
         let names = self.files.segments().to_vec();
         self.files.replace(names.into_iter().filter(|name| !empty.contains(&name.id)).collect())?;
-        for bytes in [roomy, size(need)?] {
+        for bytes in [larger, size(need)?] {
             if let Some(segment) = self.files.create(bytes)? {
                 return Ok(Some(segment));
             }

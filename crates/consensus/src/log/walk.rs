@@ -1,5 +1,5 @@
-//! Walk: reads one segment record by record, and looks for traces of more behind the first place
-//! without a valid record.
+//! Reads one segment record by record. After the first invalid record it looks for traces of later
+//! ones.
 
 use super::record::{ALIGN, HEADER_BYTES, Header, Place, Position, RecordKind};
 use super::state::State;
@@ -35,7 +35,7 @@ pub(super) struct Walk {
 /// What is behind the valid records of a segment.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct Remainder {
-    /// The header at that place, if it is valid. Then its data are not.
+    /// The header at that place, if it is valid. Then its data is not.
     pub(super) broken: Option<Header>,
     /// Valid headers further on.
     pub(super) behind: Vec<Header>,
@@ -155,7 +155,7 @@ fn is_torn_entry(bytes: &[u8], place: Place, header: &Header) -> bool {
     last && header.kind == RecordKind::Entry
 }
 
-/// The record of `header`, if its data are complete, too.
+/// The record of `header`, if its data is complete, too.
 fn whole(bytes: &[u8], offset: u32, header: Header) -> Option<Located> {
     let data = bytes.get((offset + HEADER_BYTES) as usize..)?;
     let data = data.get(..header.data_bytes as usize)?;

@@ -1,6 +1,6 @@
 //! The id that keeps the members of different clusters apart.
 
-/// A cluster's id: random, chosen when the cluster is founded, never changed.
+/// A cluster's id: random, chosen when the cluster is bootstrapped, never changed.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct ClusterId(pub u64);
 

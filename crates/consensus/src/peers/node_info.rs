@@ -36,7 +36,7 @@ pub struct NodeInfo {
     pub learner: bool,
     /// The member that it should replace when it is added; 0: none.
     pub replaces: NodeId,
-    /// How many nodes, itself included, will found a cluster together; 0: it is not founding one.
+    /// How many nodes, itself included, will bootstrap a cluster together; 0: it is not doing so.
     pub expect: u64,
     /// The cluster that it has promised for good to found with others; 0: none yet.
     pub pledge: ClusterId,

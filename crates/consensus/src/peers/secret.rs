@@ -126,7 +126,7 @@ mod tests {
     }
 
     #[test]
-    fn a_byte_order_mark_makes_a_twin_and_no_other_secret() {
+    fn a_byte_order_mark_makes_another_spelling_and_no_other_secret() {
         let (plain, marked) = (Secret::new(b"s3cret"), Secret::new(b"\xef\xbb\xbfs3cret\r\n"));
         assert_eq!(
             (plain.other_spelling().bytes, marked.other_spelling().bytes),

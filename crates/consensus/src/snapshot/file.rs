@@ -260,8 +260,8 @@ impl SnapshotEncoder {
     pub fn push(&mut self, mut bytes: &[u8], out: &mut Vec<u8>) {
         self.bytes += bytes.len() as u64;
         while !bytes.is_empty() {
-            let room = CHUNK_BYTES - self.chunk.len();
-            let (now, later) = bytes.split_at(room.min(bytes.len()));
+            let space = CHUNK_BYTES - self.chunk.len();
+            let (now, later) = bytes.split_at(space.min(bytes.len()));
             self.chunk.extend_from_slice(now);
             bytes = later;
             if self.chunk.len() == CHUNK_BYTES {

@@ -8,7 +8,7 @@ use crate::log::{LogBatch, LogEntry};
 
 const ENTRY_BYTES: usize = 1000;
 const LAST: u64 = 60;
-const ROOM: usize = 10 * ENTRY_BYTES;
+const LIMIT_BYTES: usize = 10 * ENTRY_BYTES;
 
 fn batch(indexes: std::ops::RangeInclusive<u64>, change_at: u64) -> LogBatch {
     let entry = |index| {
@@ -33,7 +33,7 @@ fn tail(change_at: u64) -> Tail {
     }
     let log = Rc::new(RefCell::new(log));
     let mut tail = Tail::new(GROUP, log, HardState::default(), Configuration::default());
-    tail.bytes_max = ROOM;
+    tail.bytes_max = LIMIT_BYTES;
     tail
 }
 
@@ -45,7 +45,7 @@ fn indexes(entries: &[Entry]) -> Vec<u64> {
 fn a_restart_keeps_no_more_in_memory_than_it_may() {
     let mut tail = tail(0);
     tail.load(Index(0)).unwrap();
-    assert_eq!(tail.bytes, ROOM);
+    assert_eq!(tail.bytes, LIMIT_BYTES);
     assert_eq!((tail.front(), tail.last()), (LAST - 9, LAST));
 }
 

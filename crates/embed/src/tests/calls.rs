@@ -138,7 +138,7 @@ fn a_transaction_is_done_as_a_whole_or_not_at_all() {
         let node = alone().await;
         let store = node.store();
         let revision = store.set("a", "1").await.unwrap();
-        let block = Transaction::new()
+        let multi = Transaction::new()
             .require("a", revision)
             .require_absent("b")
             .set("b", "x")
@@ -146,15 +146,15 @@ fn a_transaction_is_done_as_a_whole_or_not_at_all() {
             .delete("missing")
             .command(["GET", "b"])
             .expire("b", Duration::from_secs(100));
-        let replies = store.transaction(block.clone()).await.unwrap().unwrap();
+        let replies = store.transaction(multi.clone()).await.unwrap().unwrap();
         let [set, sum, deleted, got, expiring] = replies.as_slice() else { panic!("{replies:?}") };
         assert_eq!((set, sum, deleted), (&Reply::Ok, &Reply::Int(2), &Reply::Int(0)));
         assert_eq!((got, expiring), (&Reply::bulk(b"x"), &Reply::Int(1)));
-        assert_eq!(store.transaction(block).await.unwrap(), None);
+        assert_eq!(store.transaction(multi).await.unwrap(), None);
         assert_eq!(store.get("a").await.unwrap().unwrap(), "2");
         // A command that fails does not undo the others, as in Redis.
-        let block = Transaction::new().set("b", "y").increment("b", 1);
-        let replies = store.transaction(block).await.unwrap().unwrap();
+        let multi = Transaction::new().set("b", "y").increment("b", 1);
+        let replies = store.transaction(multi).await.unwrap().unwrap();
         assert!(matches!(replies.as_slice(), [Reply::Ok, Reply::Error(_)]), "{replies:?}");
         assert_eq!(store.get("b").await.unwrap().unwrap(), "y");
         let reads = Transaction::new().command(["GET", "a"]).command(["GET", "none"]);
@@ -170,11 +170,11 @@ fn a_watched_key_that_came_and_went_aborts() {
         let store = node.store();
         store.set("there", "v").await.unwrap();
         let watched = store.watch(["there", "absent"]).await.unwrap();
-        let block = || Transaction::new().require_unchanged(&watched).increment("n", 1);
-        assert!(store.transaction(block()).await.unwrap().is_some());
+        let multi = || Transaction::new().require_unchanged(&watched).increment("n", 1);
+        assert!(store.transaction(multi()).await.unwrap().is_some());
         store.set("absent", "v").await.unwrap();
         store.delete("absent").await.unwrap();
-        assert_eq!(store.transaction(block()).await.unwrap(), None);
+        assert_eq!(store.transaction(multi()).await.unwrap(), None);
         assert_eq!(store.get("n").await.unwrap().unwrap(), "1");
     });
 }
@@ -193,9 +193,9 @@ fn databases_and_consistencies_are_chosen_per_handle() {
             assert_eq!(read.unwrap(), "three", "{consistency:?}");
         }
         let watched = other.watch(["k"]).await.unwrap();
-        let block = Transaction::new().require_unchanged(&watched).delete("k");
-        assert!(store.transaction(block.clone()).await.is_err(), "watched elsewhere");
-        assert!(other.transaction(block).await.unwrap().is_some());
+        let multi = Transaction::new().require_unchanged(&watched).delete("k");
+        assert!(store.transaction(multi.clone()).await.is_err(), "watched elsewhere");
+        assert!(other.transaction(multi).await.unwrap().is_some());
     });
 }
 

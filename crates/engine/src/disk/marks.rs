@@ -1,7 +1,8 @@
-//! What a write must know about the record that it replaces or removes: that nothing belongs to it,
-//! such as an expiry ("plain", see [`crate::Engine::mark_plain`]), or that there is no record. A
-//! mark takes ten bytes per key, where the record would take hundreds. So far more keys fit than
-//! into the cache of records, and a write of any of them need not read the tree.
+//! Marks: all that a write must know about the record that it replaces or removes. A mark says that
+//! there is no record, or that the record is "plain": nothing else belongs to it, such as an expiry
+//! ([`crate::Engine::mark_plain`]). It takes ten bytes, where the record would take hundreds. So
+//! far more keys fit than into the cache of records, and a write to any of them need not read the
+//! tree.
 //!
 //! A key is known by 80 bits of a keyed hash, compared with those of the twelve keys of its bucket.
 //! So a key without a mark is taken for another one with a chance of 1 in 10^23 per write. Nobody

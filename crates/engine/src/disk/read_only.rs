@@ -1,8 +1,8 @@
 //! The state of a disk engine, for reading, while the engine itself is on another thread.
 //!
-//! The twin is a second owner of the overlays' trees, and it pins the tree on the disk. The caches
-//! stay with the engine, so a record that is in no overlay is cold here. When the engine's own work
-//! ends meanwhile, its results are taken in once the engine is back.
+//! The read-only copy is a second owner of the overlays' trees, and it pins the tree on the disk.
+//! The caches stay with the engine, so a record that is in no overlay is cold here. When the
+//! engine's own work ends meanwhile, its results are taken in once the engine is back.
 
 use std::sync::Arc;
 
@@ -32,7 +32,7 @@ struct Overlays {
 }
 
 impl DiskCopy {
-    /// `None` if an overlay can't have a twin.
+    /// `None` if an overlay can't have a read-only copy.
     pub(super) fn of(engine: &DiskEngine) -> Option<Self> {
         let layers =
             engine.resident.layers().map(Engine::read_only_copy).collect::<Option<Vec<_>>>()?;

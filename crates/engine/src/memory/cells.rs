@@ -151,7 +151,7 @@ impl Cells {
         Region::of(self.bytes.as_slice())
     }
 
-    /// Inserts a cell at `at`. There must be room for one more.
+    /// Inserts a cell at `at`. There must be space for one more.
     pub(super) fn insert(&mut self, at: usize, key: &[u8], value: &[u8]) {
         let len = self.len();
         if len == 0 {
@@ -216,7 +216,7 @@ impl Cells {
         upper
     }
 
-    /// Takes over the cells of the right neighbour. There must be room for them.
+    /// Takes over the cells of the right neighbour. There must be space for them.
     pub(super) fn append(&mut self, mut right: Self) {
         if self.len == 0 {
             *self = right;
@@ -235,7 +235,7 @@ impl Cells {
         Self { bytes, ..*self }
     }
 
-    /// Makes room for `bytes` in all.
+    /// Makes space for `bytes` in all.
     #[inline]
     fn reserve(&mut self, bytes: usize) {
         if bytes > self.bytes.capacity() {
@@ -275,7 +275,7 @@ impl Cells {
             }
             Ordering::Less => {
                 self.bytes.drain(end..old_end);
-                // Not at each removal, since the next insertion may need the room.
+                // Not at each removal, since the next insertion may need the space.
                 if self.bytes.capacity() > 2 * capacity_for(total) {
                     self.bytes.shrink_to(capacity_for(total));
                 }
@@ -343,7 +343,7 @@ impl Cells {
     }
 }
 
-/// Room for `bytes` and some more.
+/// Space for `bytes` and some more.
 fn capacity_for(bytes: usize) -> usize {
     (bytes + bytes / 16).next_multiple_of(GROWTH_BYTES)
 }

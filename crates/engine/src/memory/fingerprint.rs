@@ -44,7 +44,7 @@ impl Fingerprints {
         }
     }
 
-    /// Makes room at `at` in a leaf of `len` keys (before the insertion) and fills it.
+    /// Makes space at `at` in a leaf of `len` keys (before the insertion) and fills it.
     pub(super) fn insert(&mut self, at: usize, len: usize, print: u8) {
         self.0.copy_within(at..len, at + 1);
         self.set(at, print);

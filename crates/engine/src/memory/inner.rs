@@ -20,7 +20,7 @@ pub(super) const INNER_BYTES: u64 = (size_of::<Node>()
     as u64
     + 4 * ALLOCATION_BYTES;
 
-const _: () = assert!(INNER_MIN >= 2, "a child that must be mended needs a neighbour");
+const _: () = assert!(INNER_MIN >= 2, "a child that must be rebalanced needs a neighbour");
 const _: () = assert!(2 * INNER_MIN <= INNER_MERGED_MAX && INNER_MERGED_MAX < INNER_MAX);
 
 /// Children in key order.
@@ -138,7 +138,7 @@ impl Inner {
         self.children.pop()
     }
 
-    /// Adds the upper part of child `at`, which was split. If there is no room, this node is split
+    /// Adds the upper part of child `at`, which was split. If there is no space, this node is split
     /// too and its upper part is returned.
     pub(super) fn insert(&mut self, at: usize, split: Split) -> Option<Split> {
         if self.len() < INNER_MAX {

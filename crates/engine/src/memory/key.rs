@@ -189,8 +189,8 @@ pub(super) fn head(key: &[u8], at: usize) -> u64 {
 pub(super) fn pad(bytes: &[u8]) -> [u8; INLINE_BYTES_MAX] {
     let mut padded = [0; INLINE_BYTES_MAX];
     let head = bytes.get(..INLINE_BYTES_MAX).unwrap_or(bytes);
-    if let Some(room) = padded.get_mut(..head.len()) {
-        room.copy_from_slice(head);
+    if let Some(target) = padded.get_mut(..head.len()) {
+        target.copy_from_slice(head);
     }
     padded
 }

@@ -1,6 +1,6 @@
 //! Asks the processor for cache lines, without waiting for them.
 //!
-//! A processor has room for a few dozen misses, and may drop prefetches beyond that. So long runs
+//! A processor can track a few dozen misses, and may drop prefetches beyond that. So long runs
 //! of lines wait in a [`Queue`], and are asked for one by one while the tree does other work.
 
 use std::cell::Cell;

@@ -373,7 +373,7 @@ fn a_copy_is_written_over_a_value_of_its_length_unless_somebody_holds_that() {
 }
 
 #[test]
-fn a_twin_and_its_views_show_the_state_from_before_a_batch_that_another_thread_writes() {
+fn a_read_only_copy_and_its_views_show_the_state_from_before_a_batch_that_another_thread_writes() {
     let mut engine = MemoryEngine::new();
     engine.put(b"k", Bytes::from_static(b"old")).unwrap();
     engine.write(1).unwrap();

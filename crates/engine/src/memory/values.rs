@@ -4,7 +4,7 @@
 use super::sizes::LEAF_MAX;
 use super::value::Value;
 
-/// Values for which an array makes room at a time. With few sizes, the allocator can reuse for one
+/// Values for which an array makes space at a time. With few sizes, the allocator can reuse for one
 /// leaf what another one has freed.
 const GROWTH: usize = 8;
 
@@ -62,7 +62,7 @@ impl Values {
     pub(super) fn take(&mut self, at: usize) -> Option<Value> {
         let value = self.has(at).then(|| self.array.remove(self.before(at)))?;
         self.places &= !(1 << at);
-        // Not at each removal, since the next insertion may need the room.
+        // Not at each removal, since the next insertion may need the space.
         if self.array.capacity() > self.array.len() + 2 * GROWTH {
             self.array.shrink_to(capacity_for(self.array.len()));
         }

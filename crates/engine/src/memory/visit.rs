@@ -139,8 +139,8 @@ fn show(
 ) -> ControlFlow<Ended> {
     let prefix = leaf.cells().prefix();
     let (mut short, mut long) = ([0; STACK_KEY_BYTES], Vec::new());
-    if let Some(room) = short.get_mut(..prefix.len()) {
-        room.copy_from_slice(prefix);
+    if let Some(target) = short.get_mut(..prefix.len()) {
+        target.copy_from_slice(prefix);
     }
     for at in places {
         let suffix = leaf.cells().suffix(at);

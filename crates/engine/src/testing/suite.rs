@@ -44,7 +44,7 @@ pub fn check(open: Open<'_>) {
     a_view_can_be_read_and_dropped_on_another_thread(open);
     views_live_long_and_end_in_any_order(open);
     a_view_outlives_its_engine(open);
-    a_twin_stays_as_it_was(open);
+    a_read_only_copy_stays_as_it_was(open);
     a_batch_that_is_rolled_back_leaves_no_trace(open);
     a_reset_empties_the_engine_but_not_its_views(open);
     maintaining_comes_to_an_end(open);
@@ -346,9 +346,9 @@ pub fn a_view_outlives_its_engine(open: Open<'_>) {
     assert_same(view.as_ref(), &model, &|| "without its engine".into());
 }
 
-/// While the engine applies batches, its twin and the twin's views show the state before them. What
-/// the twin knows without a device is right, too.
-pub fn a_twin_stays_as_it_was(open: Open<'_>) {
+/// While the engine applies batches, its read-only copy and that copy's views show the state before
+/// them. What the copy knows without a device is right, too.
+pub fn a_read_only_copy_stays_as_it_was(open: Open<'_>) {
     let mut engine = open();
     let mut model = Model::new();
     let mut dice = Dice::new(7);
@@ -368,7 +368,7 @@ pub fn a_twin_stays_as_it_was(open: Open<'_>) {
         engine.write(applied).expect("write");
         let Some(copy) = copy else { return };
         assert_eq!((copy.applied(), copy.view().applied()), (applied - 1, applied - 1));
-        let what = || format!("the twin of {}", applied - 1);
+        let what = || format!("the read-only copy of {}", applied - 1);
         assert_same(&copy, &before, &what);
         assert_same(&*copy.view(), &before, &what);
         for key in before.keys().chain(model.keys()) {

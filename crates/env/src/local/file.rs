@@ -34,8 +34,8 @@ fn parts(offset: u64, len: usize) -> impl Iterator<Item = (u64, usize, usize)> {
     let (mut at, mut left) = (offset, len);
     std::iter::from_fn(move || {
         let within = usize::try_from(at % PAGE_BYTES).unwrap_or_default();
-        let room = usize::try_from(PAGE_BYTES).unwrap_or_default() - within;
-        let take = left.min(room);
+        let space = usize::try_from(PAGE_BYTES).unwrap_or_default() - within;
+        let take = left.min(space);
         let part = (at / PAGE_BYTES, within, take);
         at += take as u64;
         left -= take;
@@ -66,8 +66,8 @@ impl Content {
             let (now, later) = rest.split_at(take);
             let empty = || vec![0; usize::try_from(PAGE_BYTES).unwrap_or_default()].into();
             let page = self.pages.entry(page).or_insert_with(empty);
-            if let Some(room) = page.get_mut(within..within + take) {
-                room.copy_from_slice(now);
+            if let Some(target) = page.get_mut(within..within + take) {
+                target.copy_from_slice(now);
             }
             rest = later;
         }

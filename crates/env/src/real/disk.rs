@@ -234,7 +234,7 @@ fn reserve(file: &File, len: u64) -> Result<(), Errno> {
     }
 }
 
-/// A used-up quota is treated as a full disk: there may be space again later, and written data are
+/// A used-up quota is treated as a full disk: there may be space again later, and written data is
 /// intact.
 fn failed(error: Errno) -> io::Error {
     match error {
@@ -276,7 +276,7 @@ fn parent(path: &Path) -> PathBuf {
     parent.unwrap_or(Path::new(".")).to_owned()
 }
 
-/// The data are not encrypted, so only their owner may read them.
+/// The data is not encrypted, so only its owner may read it.
 const FILE_MODE: u32 = 0o600;
 const DIRECTORY_MODE: u32 = 0o700;
 

@@ -1,7 +1,7 @@
 //! The answer of `/v1/commands`, in pieces that count in the memory for answers.
 //!
-//! A reply for which there is no room is replaced by an error. The request is not refused, because
-//! its commands have been executed.
+//! A reply for which there is no memory is replaced by an error. The request is not refused,
+//! because its commands have been executed.
 
 use std::collections::VecDeque;
 use std::convert::Infallible;
@@ -28,7 +28,7 @@ pub(super) struct Output<'a> {
     last: Vec<u8>,
     /// Where the current reply begins: in which piece, and where in it.
     reply_at: Option<(usize, usize)>,
-    /// There is no room for the current reply.
+    /// There is no memory for the current reply.
     is_refused: bool,
 }
 

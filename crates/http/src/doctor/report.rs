@@ -89,7 +89,7 @@ pub struct Report {
     pub clients: (u64, u64),
     /// Write commands that it has applied and reads that it has served, since its start.
     pub commands: (u64, u64),
-    /// Bytes of memory that its data take, and how many are allowed.
+    /// Bytes of memory that its data takes, and how many are allowed.
     pub memory: (u64, u64),
     /// The files of its certificates, and when each expires: Unix seconds.
     pub certificates: Vec<(String, i64)>,

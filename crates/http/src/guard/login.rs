@@ -1,5 +1,5 @@
-//! Who asks: HTTP Basic with a user and its password, or Bearer with a password alone, by which the
-//! user is found. Without either, the client's certificate may name the user.
+//! Identifies the user of a request: by HTTP Basic, or by a Bearer token that is the user's
+//! password. Without either, the client's certificate may name the user.
 
 use std::sync::Arc;
 

@@ -10,12 +10,13 @@ use super::world::{Answer, World};
 use crate::Options;
 
 /// The memory for answers.
-const ROOM: usize = 300_000;
+const LIMIT_BYTES: usize = 300_000;
 
 /// The answer to `body`, if its connection gets `replies` and is closed.
 fn answer(body: &Value, replies: &str) -> Answer {
     let (pipes, mut opened) = mpsc::channel(1);
-    let options = Options { pipes: Some(pipes), pending_bytes_max: ROOM, ..Options::new("") };
+    let options =
+        Options { pipes: Some(pipes), pending_bytes_max: LIMIT_BYTES, ..Options::new("") };
     let (body, mut bytes) = (body.to_string(), Vec::new());
     let head = "POST /v1/commands HTTP/1.1\r\nHost: localhost\r\nConnection: close";
     let request = format!("{head}\r\nContent-Length: {}\r\n\r\n{body}", body.len());
@@ -32,15 +33,16 @@ fn is_unknown(reply: &Value) -> bool {
 }
 
 #[test]
-fn a_reply_without_room_is_replaced_and_leaves_room_for_the_next() {
+fn a_reply_without_memory_is_replaced_and_leaves_memory_for_the_next() {
     let string = |length| format!("${length}\r\n{}\r\n", "v".repeat(length));
     let list = format!("*400\r\n{}", string(1000).repeat(400));
-    let replies = [":1\r\n", &string(ROOM + 1), &list, &string(ROOM / 3), ":2\r\n"].concat();
+    let replies =
+        [":1\r\n", &string(LIMIT_BYTES + 1), &list, &string(LIMIT_BYTES / 3), ":2\r\n"].concat();
     let found = answer(&json!({"commands": vec![["PING"]; 5]}), &replies).json()["replies"].take();
     assert!(is_unknown(&found[1]) && is_unknown(&found[2]));
     assert_eq!(
         [&found[0], &found[3], &found[4]],
-        [&json!(1), &json!("v".repeat(ROOM / 3)), &json!(2)]
+        [&json!(1), &json!("v".repeat(LIMIT_BYTES / 3)), &json!(2)]
     );
 }
 
@@ -53,12 +55,12 @@ fn a_connection_that_ends_leaves_the_unanswered_commands_unknown() {
     };
     assert!(*first == 1 && is_unknown(cut) && is_unknown(missing), "{found}");
 
-    let block = json!({"transaction": true, "commands": [["PING"]]});
-    assert_eq!(answer(&block, "+OK\r\n+QUEUED\r\n").problem(503, "unknown")["outcome"], "unknown");
+    let multi = json!({"transaction": true, "commands": [["PING"]]});
+    assert_eq!(answer(&multi, "+OK\r\n+QUEUED\r\n").problem(503, "unknown")["outcome"], "unknown");
     assert!(is_unknown(
-        &answer(&block, "+OK\r\n+QUEUED\r\n-UNKNOWN it may\r\n").json()["replies"][0]
+        &answer(&multi, "+OK\r\n+QUEUED\r\n-UNKNOWN it may\r\n").json()["replies"][0]
     ));
     // Nothing is sent before MULTI has succeeded.
-    answer(&block, "").problem(503, "not-applied");
-    answer(&block, "-NOPERM no\r\n").problem(403, "forbidden");
+    answer(&multi, "").problem(503, "not-applied");
+    answer(&multi, "-NOPERM no\r\n").problem(403, "forbidden");
 }

@@ -131,9 +131,9 @@ fn a_ttl_becomes_milliseconds_and_the_expiry_a_header() {
 #[test]
 fn a_read_says_how_consistent_it_must_be() {
     let mut world = World::with(Node::new().with(b"k", b"v"), Options::new(""));
-    let wishes = ["lease", "linearizable", "stale&max_staleness=2s"];
-    let wishes = wishes.map(|wish| format!("?consistency={wish}"));
-    for query in wishes.iter().map(String::as_str).chain([""]) {
+    let levels = ["lease", "linearizable", "stale&max_staleness=2s"];
+    let levels = levels.map(|level| format!("?consistency={level}"));
+    for query in levels.iter().map(String::as_str).chain([""]) {
         assert_eq!(world.get(&format!("GET /v1/kv/k{query}")).status, 200, "{query}");
     }
     let stale = Consistency::Stale { max_staleness: Some(Duration::from_secs(2)) };

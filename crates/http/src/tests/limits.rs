@@ -147,7 +147,7 @@ fn without_a_place_only_health_is_told() {
     answer.problem(503, "overloaded");
     assert_eq!(answer.header("retry-after"), Some("1"));
     assert!(world.node.calls.is_empty());
-    // A refused connection is closed after one answer, to make room for others.
+    // A refused connection is closed after one answer, to make space for others.
     let twice = b"GET /livez HTTP/1.1\r\nHost: 10.0.0.1\r\n\r\n".repeat(2);
     let answers = Answer::all(&world.raw(&twice), false);
     assert_eq!((answers.len(), answers[0].exact()), (1, (200, "ok\n")));

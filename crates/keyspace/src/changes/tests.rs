@@ -44,7 +44,7 @@ fn a_change_has_the_revision_of_its_command() {
 }
 
 #[test]
-fn what_has_no_room_becomes_a_gap_at_the_end() {
+fn what_has_no_space_becomes_a_gap_at_the_end() {
     let mut play = Play::default();
     play.run("KEY.EVENTS E$");
     play.keyspace.listen_to_all(true);
@@ -63,7 +63,8 @@ fn an_entry_on_a_lane_leaves_a_gap_only_if_the_first_listener_came_meanwhile() {
         if listens_before {
             play.keyspace.listen(0, b"other");
         }
-        let mut copy = play.keyspace.read_only_copy().expect("the memory engine has twins");
+        let mut copy =
+            play.keyspace.read_only_copy().expect("the memory engine has read-only copies");
         play.keyspace.lend_listeners(&mut copy);
         copy.listen(0, b"k");
         play.run("SET k v");

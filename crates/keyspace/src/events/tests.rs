@@ -55,7 +55,7 @@ fn what_a_long_entry_does_is_told_when_its_state_comes_back() {
     let mut play = heard();
     play.say("SET k v");
     assert_eq!(play.events(), "new k, set k");
-    let mut copy = play.keyspace.read_only_copy().expect("the memory engine has twins");
+    let mut copy = play.keyspace.read_only_copy().expect("the memory engine has read-only copies");
     play.keyspace.lend_listeners(&mut copy);
     assert_eq!(copy.key_events(), play.keyspace.key_events());
     play.say("DEL k");

@@ -156,7 +156,7 @@ fn a_key_stays_that_was_written_after_it_was_chosen_or_that_the_policy_no_longer
 }
 
 #[test]
-fn a_key_that_came_and_was_evicted_aborts_the_block_that_watched_its_absence() {
+fn a_key_that_came_and_was_evicted_aborts_the_transaction_that_watched_its_absence() {
     for limit in [1 << 20, TOMBSTONES_FROM_BYTES] {
         let mut play = under("allkeys-random");
         play.say(&format!("MEMORY.LIMIT {limit}"));

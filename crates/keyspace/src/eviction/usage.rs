@@ -1,5 +1,5 @@
-//! When keys were last used, and how often. Reads must not change records, so this is a table
-//! beside them, which each node keeps in memory.
+//! When keys were last used, and how often. Reads must not change records, so each node keeps this
+//! in a separate table in memory.
 //!
 //! ```text
 //! LRU   hash of the key u32 | time of the last use, in steps of 16 ms u32
@@ -265,7 +265,7 @@ impl Usage {
         self.cells.len() < CELLS_MAX && keys > self.cells.len() as u64 * 5 / 8
     }
 
-    /// The same table with room for `keys`. That takes long: not for the loop.
+    /// The same table with space for `keys`. That takes long: not for the loop.
     #[must_use]
     pub fn grown_for(&self, keys: u64) -> Self {
         let cells = usize::try_from(keys.saturating_mul(8) / 5).unwrap_or(CELLS_MAX);

@@ -35,7 +35,7 @@ pub(crate) fn list(on: &Reading<'_>, args: Args<'_>) -> Outcome {
         separator: args.at(2),
         pattern: (pattern != b"*").then(|| Pattern::new(pattern)),
         kind: Some(args.at(4)).filter(|kind| *kind != b"*"),
-        room: limit,
+        space: limit,
         name_bytes: 0,
         records: 0,
         keys: Vec::new(),
@@ -63,7 +63,7 @@ struct Page<'a> {
     /// The name of the only type that is listed.
     kind: Option<&'a [u8]>,
     /// How many more keys and prefixes it takes.
-    room: usize,
+    space: usize,
     name_bytes: usize,
     records: usize,
     keys: Vec<Key>,
@@ -141,7 +141,7 @@ impl Page<'_> {
             return Ok(None);
         }
         self.on.budgeted.keep(name.len())?;
-        self.room = self.room.saturating_sub(1);
+        self.space = self.space.saturating_sub(1);
         self.name_bytes += name.len();
         if prefix.is_some() {
             self.prefixes.push(Reply::bulk(name));
@@ -152,7 +152,7 @@ impl Page<'_> {
     }
 
     fn is_full(&self) -> bool {
-        self.room == 0 || self.records >= RECORDS_MAX || self.name_bytes >= NAME_BYTES_MAX
+        self.space == 0 || self.records >= RECORDS_MAX || self.name_bytes >= NAME_BYTES_MAX
     }
 
     /// True if the next page would skip `key`: the last key was left out, but it ends with the

@@ -156,8 +156,8 @@ pub(crate) fn scan(on: &Reading<'_>, args: Args<'_>) -> Outcome {
         let (keys, next) = page(on, from, options.count, LEFT_OUT_BITS)?;
         (keys, if next == 0 { 0 } else { next >> FINE_BITS | SHORT_MARK })
     } else if on.is_replicated {
-        // The reply to a named request is stored in the state. So all replicas must give the same
-        // reply, including those of the version with the other kind of cursors.
+        // The reply to a request with an idempotency key is stored in the state. So all replicas
+        // must give the same reply, including those of the version with the other kind of cursors.
         page(on, cursor, options.count, 0)?
     } else {
         page(on, undo_double(cursor), options.count, FINE_BITS)?

@@ -8,7 +8,7 @@ pub(crate) struct Housekeeping {
     /// Tombstones below this revision may be gone. So a watch of an absent key from before it
     /// aborts.
     pub(crate) floor: u64,
-    /// The next floor, and the stamp at which it was taken.
+    /// The next floor, and the timestamp at which it was taken.
     pub(super) checkpoint: u64,
     pub(super) checkpoint_ms: u64,
     /// Where the removal of tombstones continues; `None` when all below the floor are gone.

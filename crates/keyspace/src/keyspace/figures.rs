@@ -85,7 +85,7 @@ impl Keyspace {
         self.store.puts
     }
 
-    /// True when an entry stamped `now_ms` that housekeeps would find anything to do.
+    /// True when housekeeping in an entry with the timestamp `now_ms` would have work.
     ///
     /// # Errors
     /// The engine failed.

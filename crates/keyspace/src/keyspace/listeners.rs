@@ -33,7 +33,7 @@ impl Keyspace {
         self.store.changes.take()
     }
 
-    /// The events of keys that are told to subscribers.
+    /// The keyspace notifications that are published.
     pub fn key_events(&self) -> KeyEvents {
         self.store.key_events()
     }

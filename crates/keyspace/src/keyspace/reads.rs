@@ -18,14 +18,14 @@ use crate::revision::{Moment, revision, revision_after};
 pub enum Read {
     /// The reply.
     Reply(Reply),
-    /// A key was met whose expiry lies between the applied stamp and the time of the read. An entry
-    /// with a stamp not below this must be applied first; then ask again.
+    /// A key was met whose expiry lies between the applied timestamp and the time of the read. An
+    /// entry with a timestamp not below this must be applied first; then ask again.
     NeedsTimestamp(u64),
 }
 
 impl Keyspace {
     /// Answers a read command from the state after the last entry. `now_ms` is the time of the
-    /// read; a time before the applied stamp counts as that stamp.
+    /// read; a time before the applied timestamp counts as that timestamp.
     ///
     /// # Errors
     /// The engine failed, or is [`EngineError::Deferred`], also where `budget` is too small for it:
@@ -56,7 +56,7 @@ impl Keyspace {
         !matches!(read, Err(EngineError::Deferred(_)))
     }
 
-    /// As [`Keyspace::read`] at the applied stamp, and counts as no read.
+    /// As [`Keyspace::read`] at the applied timestamp, and counts as no read.
     pub(crate) fn read_quietly(
         &self,
         budget: &Budget,

@@ -1,4 +1,4 @@
-//! The keyspace's interface: entries, reads, stamps and transactions; and a random model.
+//! The keyspace's interface: entries, reads, timestamps and transactions; and a random model.
 
 use std::ops::ControlFlow;
 
@@ -74,7 +74,7 @@ fn a_read_within_an_entry_is_a_defect() {
 }
 
 #[test]
-fn a_stamp_never_goes_backwards() {
+fn a_timestamp_never_goes_backwards() {
     let mut play = Play::default();
     play.run("SET k v PX 100");
     play.now_ms -= 50_000;
@@ -85,7 +85,7 @@ fn a_stamp_never_goes_backwards() {
 }
 
 #[test]
-fn a_read_that_crosses_an_expiry_asks_for_its_stamp() {
+fn a_read_that_crosses_an_expiry_asks_for_its_timestamp() {
     let mut play = Play::default();
     play.run("SET a v PX 100");
     play.run("SET b v PX 200");
@@ -126,7 +126,7 @@ fn a_read_that_crosses_an_expiry_asks_for_its_stamp() {
 }
 
 #[test]
-fn a_clock_behind_the_stamp_shows_nothing_again() {
+fn a_clock_behind_the_timestamp_shows_nothing_again() {
     let mut play = Play::default();
     play.run("SET a v PX 100");
     play.now_ms += 100;

@@ -13,7 +13,7 @@ use crate::types::Kind;
 /// A shorter string is as well written anew.
 const LONG_BYTES: usize = 16 * 1024;
 /// From this cluster format on, the digest covers a change instead of the whole changed string, and
-/// a long string keeps room for an expiry.
+/// a long string keeps space for an expiry.
 const PATCH_FORMAT: u64 = 3;
 
 impl Record<'_> {
@@ -26,7 +26,7 @@ impl Record<'_> {
 impl Store {
     /// `head`, as it must be for a new string of `bytes`.
     pub(crate) fn head_for(&self, head: Head, bytes: usize) -> Head {
-        Head { keeps_room: bytes >= LONG_BYTES && self.format >= PATCH_FORMAT, ..head }
+        Head { keeps_expiry_space: bytes >= LONG_BYTES && self.format >= PATCH_FORMAT, ..head }
     }
 
     /// True when `old` can get `head` without being written anew.
@@ -78,7 +78,7 @@ impl Store {
         patches: &[Patch<'_>],
     ) -> Result<(), EngineError> {
         let (key, mut front) = (place.meta.as_slice(), Vec::new());
-        Head { keeps_room: before.has_space(), ..head }.put(&mut front);
+        Head { keeps_expiry_space: before.has_space(), ..head }.put(&mut front);
         let mut all = vec![Patch { offset: 0, bytes: &front }];
         all.extend(patches.iter().map(|it| Patch { offset: front.len() + it.offset, ..*it }));
         if self.format >= PATCH_FORMAT {

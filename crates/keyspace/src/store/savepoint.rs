@@ -1,4 +1,4 @@
-//! Takes back the entry under way: its records, and all that the store keeps beside them.
+//! Rolls back the entry that is being applied: its records, and the store's other state.
 
 use std::sync::Arc;
 

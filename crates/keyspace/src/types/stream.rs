@@ -2,7 +2,7 @@
 //! that share them.
 //!
 //! A small stream without groups is stored in the record of its key. Otherwise each entry has a
-//! record of its own. The stream's other data are in the record of its key, so a stream without
+//! record of its own. The stream's other data is in the record of its key, so a stream without
 //! entries still exists.
 //!
 //! ```text

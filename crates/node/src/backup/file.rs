@@ -7,7 +7,7 @@
 //! ```
 //!
 //! Numbers outside of the header are little endian. The header is varints: kind, cluster, group,
-//! index, term, stamp, base index, creation time. Together the blocks hold the stream of
+//! index, term, timestamp, base index, creation time. Together the blocks hold the stream of
 //! [`quorate_keyspace::snapshot`]. Only the creation time depends on the node: after the header,
 //! two backups of one index are the same bytes. (Format 1 has no creation time.)
 //!

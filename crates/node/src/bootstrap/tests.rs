@@ -71,7 +71,7 @@ fn all_who_see_the_same_nodes_make_the_same_plan() {
 }
 
 #[test]
-fn founders_of_several_versions_begin_with_the_newest_format_that_all_of_them_know() {
+fn initial_members_of_several_versions_begin_with_the_newest_format_that_all_of_them_know() {
     let knows =
         |number, highest| NodeInfo { formats: Formats { lowest: 1, highest }, ..info(number) };
     let pledge = |own: &NodeInfo, others: &[NodeInfo]| match decide(own, &seen(others), 3) {
@@ -158,7 +158,7 @@ impl World {
                 world.nodes[node] = (instance, cluster, cluster);
                 world.started.insert(cluster);
             }
-            // Joining founds nothing: it is up to the cluster there.
+            // Joining bootstraps nothing: it is up to the cluster there.
             Step::Wait(_) | Step::Join(_) => return None,
         }
         Some(world)
@@ -180,7 +180,7 @@ fn explore(losses: usize) -> BTreeSet<World> {
 }
 
 #[test]
-fn in_every_order_of_events_one_cluster_at_most_is_founded() {
+fn in_every_order_of_events_one_cluster_at_most_is_bootstrapped() {
     let worlds = explore(1);
     assert!(worlds.iter().any(|world| world.started.len() == 1));
     assert!(worlds.iter().all(|world| world.started.len() <= 1));

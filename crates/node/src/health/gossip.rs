@@ -1,7 +1,7 @@
 //! Health gossip (not Raft's heartbeat): once a second each member sends its wall clock, disk delay
 //! and state digest to all others. The reports decide who is fit to lead.
 //!
-//! A node whose wall clock is far from the majority's must not lead, because its stamps would
+//! A node whose wall clock is far from the majority's must not lead, because its timestamps would
 //! expire keys for good. So a node asks for votes only when it knows that its clock is near those
 //! of a majority. [`quorate_replica::divergence`] compares the digests.
 

@@ -1,19 +1,19 @@
 //! Splits: nodes that were meant to be one cluster, and are several.
 //!
-//! A data directory that has founded a cluster stays in it, whatever the settings say later. If
-//! that has happened on several machines, each would grant the same lock. So a member reports other
-//! clusters at its seeds. And it serves no client while it is the only member, and
+//! A data directory that has bootstrapped a cluster stays in it, whatever the settings say later.
+//! If that has happened on several machines, each would grant the same lock. So a member reports
+//! other clusters at its seeds. And it serves no client while it is the only member, and
 //!
-//! - it expects more founders, and has never had another member. It need not meet the others for
-//!   this: they may be cut off.
+//! - it expects more initial members, and has never had another member. It need not meet the others
+//!   for this: they may be cut off.
 //! - or it has met another cluster at a seed, or has not looked there yet.
 //!
 //! A member that was left alone by removals or by a recovery serves, because its operator has
 //! decided so. It still adds nodes that ask, which is how a restored cluster gets its members.
 //!
-//! A founder that has lost its disk founds again, and has no seeds. But the members of its old
-//! cluster call it, and it reports them. It serves all the same: a cluster with an outdated address
-//! must not be able to close a node that has nothing to do with it.
+//! A first node that has lost its disk bootstraps again, and has no seeds. But the members of its
+//! old cluster call it, and it reports them. It serves all the same: a cluster with an outdated
+//! address must not be able to close a node that has nothing to do with it.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -38,7 +38,7 @@ const WAY_OUT: &str = "Keep the nodes of one cluster. Stop all others, empty the
 /// Why the only member of a cluster serves no client.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Cause {
-    /// It was told to expect this many founders.
+    /// It was told to expect this many initial members.
     Expects(usize),
     OtherCluster,
     NotLookedYet,

@@ -35,8 +35,8 @@ pub(crate) struct AddressBook {
     found: BTreeMap<NodeId, (String, String)>,
     /// Members that have just left, and when.
     pub(super) departing: Vec<((NodeId, u64, String), Mono)>,
-    /// The client and peer addresses of founders, by instance, until the leader has put them into
-    /// the table.
+    /// The client and peer addresses of initial members, by instance, until the leader has put them
+    /// into the table.
     initial_members: BTreeMap<u64, (String, String)>,
     /// Forgets the subscriptions of members whose links are dropped.
     channels: Hub,
@@ -49,7 +49,7 @@ impl AddressBook {
         Self { channels, ..Self::default() }
     }
 
-    /// Remembers where the nodes are that may become founders.
+    /// Remembers where the nodes are that may become initial members.
     pub(crate) fn note_initial_members(&mut self, initial_members: &[&NodeInfo]) {
         if self.initial_members.len() >= MEMBERS_MAX {
             // A node that loses its disk again and again comes with a new instance each time.
@@ -103,8 +103,8 @@ impl AddressBook {
         replica.members().get(node).map(|member| self.place(node, member))
     }
 
-    /// The client and peer addresses of a member. If the table has none for a founder yet, those
-    /// that the founder gave.
+    /// The client and peer addresses of a member. If the table has none for an initial member yet,
+    /// those that the initial member gave.
     pub(crate) fn addrs(
         &self,
         local: &LocalNode,
@@ -161,7 +161,8 @@ impl AddressBook {
     pub(crate) fn link_members(&mut self, replica: &Replica) {
         let (members, configuration) = (replica.members(), replica.configuration());
         let is_gone = |node| members.has_left(node) && !configuration.is_voter(node);
-        // A founder has no address in the table at first, so keep the one from its handshake.
+        // An initial member has no address in the table at first, so keep the one from its
+        // handshake.
         for (node, (_, addr)) in &self.unlisted {
             if members.get(*node).is_some_and(|member| member.peer_addr.is_empty()) {
                 let at = (String::new(), addr.clone());
@@ -176,7 +177,7 @@ impl AddressBook {
         let met = self.unlisted.iter();
         others.extend(met.map(|(node, (instance, addr))| (*node, *instance, addr.clone())));
         others.extend(self.departing.iter().map(|(member, _)| member.clone()));
-        // Founders' addresses are not known until they are found.
+        // The addresses of initial members are not known until they are discovered.
         others.retain(|(_, _, addr)| !addr.is_empty());
         self.channels.keep(|node| others.iter().any(|(other, ..)| *other == node));
         if let Some(peers) = &self.peers {

@@ -109,7 +109,8 @@ impl Membership {
         let name = &member.name;
         let its_address = self.addresses.peer_addr(replica, old).unwrap_or_default();
         let is_at_its_address = its_address == info.peer_addr;
-        // A founder that was lost before its address was in the log has none to compare with.
+        // An initial member that was lost before its address was in the log has none to compare
+        // with.
         let may_be_it = is_at_its_address || its_address.is_empty();
         let is_wanted = info.replaces == old || (info.replaces == OF_ITS_NAME && may_be_it);
         if !is_wanted || info.cluster.0 != 0 {

@@ -1,5 +1,5 @@
-//! Tells the subscribers of this node what happens to keys. Every member applies the same entries,
-//! so each member tells its own subscribers.
+//! Publishes keyspace notifications. Every member applies the same entries, so each member notifies
+//! only its own subscribers.
 
 use bytes::Bytes;
 use quorate_api::{KeyEvents, Message, Topic, TopicKind};

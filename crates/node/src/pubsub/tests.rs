@@ -226,7 +226,7 @@ fn news_for_which_a_link_had_no_space_are_told_again() {
     };
     assert_eq!(tell(false), [(3, false)]);
     hub.repeat_news(|_| false);
-    assert_eq!(tell(true), [], "there is still no room");
+    assert_eq!(tell(true), [], "there is still no space");
     hub.repeat_news(|_| true);
     assert!(bell.0.load(Ordering::SeqCst) > 0);
     assert_eq!(tell(true), [(2, true)]);
@@ -330,7 +330,7 @@ fn a_message_is_compared_only_with_the_patterns_that_begin_as_its_channel() {
     one.subscribe(&all).unwrap();
     hub.hear(NodeId(2), true, &all.into_iter().map(|topic| (topic, 2)).collect::<Counts>());
     for team in 0..100 {
-        let told = hub.post(message(&format!("chat#/team{team}#room"), "hello"));
+        let told = hub.post(message(&format!("chat#/team{team}#talk"), "hello"));
         assert!(matches!(told, Told::Now(Ok(Reply::Int(3)))), "{team}: {told:?}");
     }
     assert_eq!(heard(&mut one).len(), 100);

@@ -85,6 +85,6 @@ impl Session {
         if lines.is_empty() {
             lines.push("Nothing is wrong with the memory of this node.".to_owned());
         }
-        format!("The data take {}.\n{}\n", human(used), lines.join("\n"))
+        format!("The data takes {}.\n{}\n", human(used), lines.join("\n"))
     }
 }

@@ -21,7 +21,7 @@ use crate::subscribing::Direction;
 use crate::transaction::Splice;
 use crate::words::{is, shown};
 
-/// The replies of a block that the channels still owe, with their positions.
+/// The replies of a transaction that the channels still owe, with their positions.
 pub(crate) type Missing = Vec<(usize, Telling)>;
 
 /// The size of a confirmation without the name.
@@ -36,7 +36,7 @@ fn kind(id: Id) -> TopicKind {
     }
 }
 
-/// A failure as one of the replies of a block.
+/// A failure as one of the replies of a transaction.
 pub(super) fn within_transaction(answer: Answer) -> Reply {
     answer.unwrap_or_else(|failure| {
         let (word, text) = error::failure(&failure);
@@ -104,7 +104,7 @@ impl Session {
         if !self.replies.all_answered() {
             return Flow::Later;
         }
-        // Order matters: waiting messages come before the confirmation, if the output has room.
+        // Order matters: waiting messages come before the confirmation, if the output has space.
         self.move_messages();
         self.begin_subscribing(spec, kind(spec.id), args, Direction::Unsubscribe);
         Flow::Done
@@ -198,8 +198,8 @@ impl Session {
         }
     }
 
-    /// Puts the replies of a block's local commands between those of the node. `local` executes
-    /// those that are not about channels.
+    /// Puts the replies of a transaction's local commands between those of the node. `local`
+    /// executes those that are not about channels.
     pub(crate) fn splice(
         &mut self,
         splice: &Splice,
@@ -228,7 +228,7 @@ impl Session {
     }
 
     /// Sends the answer to EXEC when it has the `missing` replies. No reply is queued after it: a
-    /// block with local commands is the last command until it is answered.
+    /// transaction with local commands is the last command until it is answered.
     pub(crate) fn await_transaction(&mut self, exec: Counted, answer: Answer, missing: Missing) {
         let completed = async move {
             let Ok(Reply::Array(mut replies)) = answer else { return answer };

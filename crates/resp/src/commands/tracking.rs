@@ -162,7 +162,7 @@ impl Session {
         tracking.tracker.hear_own_writes(!no_loop);
         tracking.prefixes.extend(prefixes);
         tracking.options = options;
-        // The node has answered the reads of this block before they could be tracked.
+        // The node has answered the reads of this transaction before they could be tracked.
         if self.executed == Executed::MultiWithReads {
             tracking.queue.push(Invalidation::All);
         }
@@ -198,7 +198,7 @@ impl Session {
                 "CLIENT CACHING {word} is only valid when tracking is enabled in {name} mode."
             )));
         }
-        // Within a block, it has applied to that block's reads already.
+        // Within a transaction, it has applied to that transaction's reads already.
         if self.executed == Executed::Command {
             tracking.caching = Caching::Said;
         }

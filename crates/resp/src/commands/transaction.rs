@@ -101,7 +101,7 @@ impl Session {
         }
         self.node.transact(transaction);
         if !splice.is_remote() {
-            // The block may change the connection (SELECT), but only if it takes effect.
+            // The transaction may change the connection (SELECT), but only if it takes effect.
             self.blocked = Blocked::Answers;
         }
         self.replies.await_other(Awaited::Multi { splice, due, muted });
@@ -115,7 +115,7 @@ impl Session {
         self.reply(Reply::Ok);
     }
 
-    /// Forgets the block and the watched keys.
+    /// Forgets the transaction and the watched keys.
     pub(crate) fn end_transaction(&mut self) -> Option<Multi> {
         let multi = self.multi.take();
         self.watches = Watches::default();
@@ -171,7 +171,8 @@ impl Session {
         Reply::Ok
     }
 
-    /// Accounts for what the block and the watches hold; false when all connections hold too much.
+    /// Accounts for what the transaction and the watches hold; false when all connections hold too
+    /// much.
     fn hold(&mut self) -> bool {
         let multi = self.multi.as_ref().map_or(0, Multi::bytes);
         self.account.hold(multi + self.watches.bytes())
@@ -183,14 +184,14 @@ fn too_much_held() -> Error {
     Error::Overloaded { reason: "too many bytes of unfinished transactions on this node".into() }
 }
 
-/// Whether a block is answered like a read or like a write.
+/// Whether a transaction is answered like a read or like a write.
 fn due(transaction: &Transaction) -> Due {
     let writes = |call: &OwnedCall| call.spec.asked_for(call.args.as_args()).is_write();
     let writes = transaction.calls.iter().any(writes);
     if writes { Due::Write } else { Due::Read }
 }
 
-/// True for a block whose answer may be large.
+/// True for a transaction whose answer may be large.
 fn returns_something(transaction: &Transaction) -> bool {
     transaction.calls.iter().any(|call| returns_values(call.spec, call.args.as_args()))
 }

@@ -15,7 +15,7 @@ pub enum Refusal {
     },
     /// All arguments together are too large.
     Command,
-    /// There is no room for it at the moment.
+    /// There is no memory for it at the moment.
     NoMemory,
 }
 

@@ -82,16 +82,16 @@ fn line(wall_us: u64, client: &Profile, id: CommandId, args: Args<'_>) -> Vec<u8
     let mut line = format!("+{seconds}.{us:06} [{db} {}]", client.addr).into_bytes();
     let secrets_from = secrets_from(id, args);
     for (at, word) in args.iter_from(0).enumerate() {
-        let room = LINE_BYTES_MAX.saturating_sub(line.len());
+        let space = LINE_BYTES_MAX.saturating_sub(line.len());
         line.extend(b" \"");
-        if room == 0 {
+        if space == 0 {
             line.extend(format!("... ({} more arguments)\"", args.len() - at).bytes());
             break;
         }
         let word = if at < secrets_from { word } else { REDACTED };
-        word.iter().take(room).for_each(|byte| put_escaped(&mut line, *byte));
-        if word.len() > room {
-            line.extend(format!("... ({} more bytes)", word.len() - room).bytes());
+        word.iter().take(space).for_each(|byte| put_escaped(&mut line, *byte));
+        if word.len() > space {
+            line.extend(format!("... ({} more bytes)", word.len() - space).bytes());
         }
         line.push(b'"');
     }

@@ -19,7 +19,7 @@ pub(crate) const ARGUMENTS_MAX: usize = 32;
 const ARGUMENT_BYTES_MAX: usize = 128;
 /// Further into a pipeline, only the names of commands are kept.
 const BYTES_MAX: usize = 32 * 1024;
-/// An idle connection keeps room for so many bytes, and for as many commands as fit into them.
+/// An idle connection keeps memory for so many bytes, and for as many commands as fit into them.
 const IDLE_BYTES_MAX: usize = 512;
 
 #[derive(Debug)]

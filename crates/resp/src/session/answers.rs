@@ -180,7 +180,7 @@ impl Session {
         }
     }
 
-    /// Converts the replies of a block to the connection's protocol.
+    /// Converts the replies of a transaction to the connection's protocol.
     fn shaped(&self, splice: &Splice, answer: Answer) -> Answer {
         match answer {
             Ok(Reply::Array(replies)) if self.replies.protocol == Protocol::Resp3 => {
@@ -191,8 +191,8 @@ impl Session {
         }
     }
 
-    /// Executes the local commands of a block that the node has answered, and sends the answer to
-    /// EXEC, unless it is muted.
+    /// Executes the local commands of a transaction that the node has answered, and sends the
+    /// answer to EXEC, unless it is muted.
     pub(crate) fn deliver_transaction(
         &mut self,
         splice: &Splice,
@@ -254,7 +254,7 @@ impl Session {
         self.replies.put(&answer);
     }
 
-    /// The error that replaces a large reply if there is no room for it.
+    /// The error that replaces a large reply if there is no memory for it.
     fn no_memory(&mut self, bytes: usize, due: Due) -> Option<Answer> {
         if self.replies.unsent_bytes() + bytes > OUTPUT_BYTES_MAX {
             let text = format!("the reply would have more than {OUTPUT_BYTES_MAX} bytes");

@@ -16,7 +16,7 @@ impl Session {
         Some(of)
     }
 
-    /// Counts EXEC, and the commands of its block if it took effect. Returns the former.
+    /// Counts EXEC, and the commands of its transaction if it took effect. Returns the former.
     pub(crate) fn count_transaction(&mut self, splice: &Splice, answer: &Answer) -> Counted {
         let exec = Counted::command(command::spec(Id::Exec));
         let mut commands = 0;

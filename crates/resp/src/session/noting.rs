@@ -31,7 +31,7 @@ impl Session {
         }
     }
 
-    /// A command was taken: it is executed, or queued in a block.
+    /// A command was taken: it is executed, or queued in a transaction.
     #[inline]
     pub(super) fn note_command(&self, spec: &'static Spec, args: Args<'_>) {
         let diagnostics = &self.server.diagnostics;

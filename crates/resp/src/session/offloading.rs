@@ -67,7 +67,7 @@ impl Session {
         };
         let (answer, bytes) = ready!(job.poll(cx));
         self.preparing = None;
-        // The connection's own replies may still be added to those of a block.
+        // The connection's own replies may still be added to those of a transaction.
         let may_grow = matches!(self.replies.next_other(), Some(Awaited::Multi { splice, .. }) if !splice.is_remote());
         self.measured_bytes = (!may_grow).then_some(bytes);
         Poll::Ready(answer)
@@ -147,7 +147,7 @@ impl Session {
         Flow::Done
     }
 
-    /// True if EXEC must wait until the worker has translated commands of its block.
+    /// True if EXEC must wait until the worker has translated commands of its transaction.
     pub(super) fn translates_transaction_elsewhere(&mut self) -> bool {
         if self.may_translate(self.multi.as_ref().map_or(0, Multi::untranslated_bytes)) {
             return false;

@@ -74,7 +74,7 @@ impl Session {
     }
 
     fn context(&self) -> &'static str {
-        // During EXEC the block is already gone.
+        // During EXEC the transaction is already gone.
         let is_exec = self.profile.command.get().is_some_and(|spec| spec.id == CommandId::Exec);
         if self.multi.is_some() || is_exec { "multi" } else { "toplevel" }
     }

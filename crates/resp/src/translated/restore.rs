@@ -1,5 +1,5 @@
-//! RESTORE: one write of what DUMP returned, here, in Redis or in Valkey. It has plain elements, so
-//! that the log does not depend on the formats of dumps.
+//! RESTORE: turns a payload of DUMP from Quorate, Redis or Valkey into one write. That write has
+//! plain elements, so the log does not depend on the formats of dumps.
 
 use quorate_api::limits::{ARGS_MAX, COMMAND_BYTES_MAX, KEY_BYTES_MAX, VALUE_BYTES_MAX};
 use quorate_api::{Args, CommandId, ErrorCode, OwnedArgs, Reply, command, stream_fields};

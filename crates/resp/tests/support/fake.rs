@@ -156,7 +156,7 @@ impl Fake {
             }
         }
         if transaction.calls.iter().any(|call| call.args.as_args().at(1) == b"fail:oom") {
-            return Ok(Reply::error(ErrorCode::Oom, "no room"));
+            return Ok(Reply::error(ErrorCode::Oom, "no memory"));
         }
         let mut replies = Vec::new();
         for call in &transaction.calls {

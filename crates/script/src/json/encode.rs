@@ -29,7 +29,7 @@ struct Text<'a> {
 }
 
 impl Text<'_> {
-    /// Makes room for `bytes`, and a token after them.
+    /// Makes space for `bytes`, and a token after them.
     fn reserve(&mut self, bytes: usize) -> mlua::Result<()> {
         self.run.meter.reserve(self.lua, &mut self.out, bytes + TOKEN_BYTES_MAX)
     }

@@ -1,10 +1,10 @@
 //! Times to live when no clock was wrong: a key exists until its time is over, and no longer.
 //!
-//! When clocks jump, drift or stand still, stamps can be wrong by as much as the clocks disagree.
-//! When no clock did, the leader's stamp is the true time, whichever node leads. So if a key was
-//! set between two moments, it expires between these two moments plus its time to live, exact to
-//! the millisecond. ("Time to live" in `docs/GUARANTEES.md`; the difference between clocks
-//! mentioned there is zero here.)
+//! When clocks jump, drift or stand still, timestamps can be wrong by as much as the clocks
+//! disagree. When no clock did, the leader's timestamp is the true time, whichever node leads. So
+//! if a key was set between two moments, it expires between these two moments plus its time to
+//! live, exact to the millisecond. ("Time to live" in `docs/GUARANTEES.md`; the difference between
+//! clocks mentioned there is zero here.)
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -14,7 +14,7 @@ use crate::fault::FaultKind;
 use crate::fault::kind::Tally;
 use crate::history::{Command, History, Key, Operation, Outcome, Reply};
 
-/// Stamps are whole milliseconds, and so are the times computed from them.
+/// Timestamps are whole milliseconds, and so are the times computed from them.
 const ROUNDING: Duration = Duration::from_millis(2);
 
 /// The operations on a key with a time to live.

@@ -229,11 +229,11 @@ fn unexpected_reply_is_found() {
 
 #[test]
 fn transactions_are_judged_as_one() {
-    let block = |value: &str| ["x", "y"].map(|key| Command::Set(key.into(), value.into())).to_vec();
+    let multi = |value: &str| ["x", "y"].map(|key| Command::Set(key.into(), value.into())).to_vec();
     let mut history = History::default();
-    let write = history.call(SimTime(1), asker(0), block("a"));
+    let write = history.call(SimTime(1), asker(0), multi("a"));
     history.finish(SimTime(2), write, Outcome::Done(vec![Reply::Ok, Reply::Ok]));
-    let write = history.call(SimTime(3), asker(0), block("b"));
+    let write = history.call(SimTime(3), asker(0), multi("b"));
     let read =
         history.call(SimTime(4), asker(1), ["x", "y"].map(|key| Command::Get(key.into())).to_vec());
     let (a, b) = (Reply::Value("a".into()), Reply::Value("b".into()));
@@ -246,8 +246,8 @@ fn transactions_are_judged_as_one() {
 
 #[test]
 fn two_writers_that_each_guard_what_the_other_writes_are_found() {
-    // Two blocks watch the same two keys, and each writes one of them. They can't both have been
-    // committed.
+    // Two transactions watch the same two keys, and each writes one of them. They can't both have
+    // been committed.
     let guarded = |write: &str, value: &str, guard: &str| {
         let (key, expected, value) = (write.into(), format!("{write}0").into(), value.into());
         vec![Command::SetIfEq { key, expected, value }, Command::Get(guard.into())]
@@ -266,8 +266,8 @@ fn two_writers_that_each_guard_what_the_other_writes_are_found() {
 }
 
 #[test]
-fn blocks_of_anything_are_judged_as_one() {
-    let block = |replies: [Reply; 4]| {
+fn transactions_of_anything_are_judged_as_one() {
+    let multi = |replies: [Reply; 4]| {
         let mut history = history(&["0 1 2 SET x a -> OK"]);
         let commands = vec![
             Command::Incr("n".into()),
@@ -280,9 +280,9 @@ fn blocks_of_anything_are_judged_as_one() {
         linearizable::check(&history).violations.len()
     };
     let int = Reply::Int;
-    assert_eq!(block([int(1), int(1), Reply::Nil, int(2)]), 0);
-    assert_eq!(block([int(1), int(1), Reply::Value("a".into()), int(2)]), 1, "not deleted");
-    assert_eq!(block([int(1), int(1), Reply::Nil, int(1)]), 1, "counted once");
+    assert_eq!(multi([int(1), int(1), Reply::Nil, int(2)]), 0);
+    assert_eq!(multi([int(1), int(1), Reply::Value("a".into()), int(2)]), 1, "not deleted");
+    assert_eq!(multi([int(1), int(1), Reply::Nil, int(1)]), 1, "counted once");
 }
 
 /// Sessions at a correct server: each operation takes effect at one moment between call and return.

@@ -18,13 +18,13 @@ pub(super) const CONNECT_LIMIT: Duration = Duration::from_millis(800);
 /// that it does not know.
 pub(super) const REPLY_LIMIT: Duration = Duration::from_millis(3_500);
 
-/// Names under which the outcomes of blocks are counted. A test proves nothing if no block is ever
-/// committed, or none is ever aborted.
-const COMMITTED: &str = "a block under WATCH was committed";
-const ABORTED: &str = "a block under WATCH was aborted";
-const BLOCK: &str = "a block was committed";
+/// Names under which the outcomes of transactions are counted. A test proves nothing if no
+/// transaction is ever committed, or none is ever aborted.
+const COMMITTED: &str = "a transaction under WATCH was committed";
+const ABORTED: &str = "a transaction under WATCH was aborted";
+const TRANSACTION: &str = "a transaction was committed";
 
-/// A block under WATCH.
+/// A transaction under WATCH.
 #[derive(Clone, Debug)]
 pub struct Watched {
     /// The key that it writes if nobody else has changed it.
@@ -129,8 +129,9 @@ impl Connection {
         (outcomes, None)
     }
 
-    /// Watches keys, reads them, and sets one of them in a block if nobody has changed any of them.
-    /// Returns what is known about the write; `None` when the connection can't be used any more.
+    /// Watches keys, reads them, and sets one of them in a transaction if nobody has changed any of
+    /// them. Returns what is known about the write; `None` when the connection can't be used any
+    /// more.
     pub async fn watch_and_set(
         &mut self,
         env: &Env,
@@ -172,8 +173,8 @@ impl Connection {
             self.frames(replies).await.map(|mut frames| frames.pop())
         };
         let outcome = match within(env, REPLY_LIMIT, asked).await {
-            // The block may also abort when the value is the same as before, because it may have
-            // changed in between.
+            // The transaction may also abort when the value is the same as before, because it may
+            // have changed in between.
             Some(Ok(Some(Frame::Nil))) => {
                 clients.now.count(ABORTED);
                 Outcome::NotApplied("aborted".into())
@@ -203,7 +204,7 @@ impl Connection {
             let outcome = outcome(&commands, self.replies(commands.len()).await?);
             self.under_way.pop_front();
             if commands.len() > 1 && matches!(outcome, Outcome::Done(_)) {
-                clients.now.count(BLOCK);
+                clients.now.count(TRANSACTION);
             }
             clients.finish(id, outcome.clone());
             outcomes.push((id, outcome));
@@ -211,7 +212,7 @@ impl Connection {
         Ok(())
     }
 
-    /// One reply, or for a block: one for MULTI, one for each command, one for EXEC.
+    /// One reply, or for a transaction: one for MULTI, one for each command, one for EXEC.
     async fn replies(&mut self, commands: usize) -> io::Result<Vec<Frame>> {
         self.frames(if commands == 1 { 1 } else { commands + 2 }).await
     }
@@ -240,7 +241,8 @@ impl Connection {
     }
 }
 
-/// Inside a block under WATCH, a key that it does not write must have the same value as `before`.
+/// Inside a transaction under WATCH, a key that it does not write must have the same value as
+/// `before`.
 fn unchanged(mut replies: Vec<Reply>, before: Option<Reply>) -> Vec<Reply> {
     if let (Some(before), Some(now)) = (before, replies.get_mut(1))
         && before != *now

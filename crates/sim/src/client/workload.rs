@@ -22,7 +22,7 @@ const ROUND: Duration = Duration::from_secs(4);
 /// The most operations in one pipeline.
 const PIPELINE_MAX: u64 = 4;
 
-/// The most commands in one block.
+/// The most commands in one transaction.
 const BLOCK_MAX: u64 = 4;
 
 /// The most bursts in one mixed pipeline, and the pauses between them. Some are shorter than an
@@ -178,7 +178,7 @@ impl Session {
             25 => Command::Get(counter),
             26 => return self.pair(|session, key| Command::Set(key, session.value())),
             27 => return self.pair(|_, key| Command::Get(key)),
-            _ => return self.block(),
+            _ => return self.multi(),
         }]
     }
 
@@ -216,8 +216,8 @@ impl Session {
         Watched { write, value: self.value(), guard }
     }
 
-    /// A block of random commands, on the same keys as [`Self::pair`] and a counter.
-    fn block(&mut self) -> Vec<Command> {
+    /// A transaction of random commands, on the same keys as [`Self::pair`] and a counter.
+    fn multi(&mut self) -> Vec<Command> {
         let one = self.key("p", 1);
         let (two, count): (Key, Key) = (format!("{one}b").into(), format!("{one}n").into());
         let length = 2 + self.env.rng.below(BLOCK_MAX - 1);
@@ -233,7 +233,7 @@ impl Session {
         (0..length).map(&mut draw).collect()
     }
 
-    /// A block on two keys.
+    /// A transaction on two keys.
     fn pair(&mut self, make: impl Fn(&mut Self, Key) -> Command) -> Vec<Command> {
         let one = self.key("p", 1);
         let two = format!("{one}b").into();

@@ -80,7 +80,7 @@ kinds! {
     FailSync,
     /// A write fails, and a part of it may have been written.
     FailWrite,
-    /// A read fails, but the data are intact.
+    /// A read fails, but the data is intact.
     FailRead,
     /// A bit changes on a disk. Only a minority of the disks is affected.
     FlipBit,

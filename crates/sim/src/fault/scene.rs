@@ -6,7 +6,7 @@ use crate::world::HostId;
 /// the world.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Scene {
-    /// The nodes that the cluster is founded with.
+    /// The nodes that the cluster is bootstrapped with.
     pub nodes: Vec<HostId>,
     /// Spare nodes, which may be added to it.
     pub spares: Vec<HostId>,

@@ -12,7 +12,7 @@ use super::store::{Log, Store, Words, is_read, words};
 use crate::cluster::NodeSpec;
 use crate::resp::{Frame, Reader, encode};
 
-/// The commands of a block, or a single one; and the channel for the replies.
+/// The commands of a transaction, or a single one; and the channel for the replies.
 type Request = (Vec<Words>, oneshot::Sender<Vec<Frame>>);
 
 pub(super) async fn serve(spec: NodeSpec, defect: Defect) {
@@ -73,7 +73,7 @@ impl Writer {
         frames
     }
 
-    /// Writes and syncs on another thread; true when the data are durable (or the disk says so).
+    /// Writes and syncs on another thread; true when the data is durable (or the disk says so).
     async fn persist(&self, commands: &[Words]) -> bool {
         let (sender, receiver) = oneshot::channel();
         let (log, commands) = (Arc::clone(&self.log), commands.to_vec());
@@ -90,7 +90,7 @@ impl Writer {
 /// One connection: requests in, replies out, in order.
 async fn talk(mut stream: Box<dyn Stream>, writer: &mpsc::Sender<Request>) -> Option<()> {
     let mut reader = Reader::default();
-    let mut block: Option<Vec<Words>> = None;
+    let mut multi: Option<Vec<Words>> = None;
     let mut buffer = [0; 1024];
     loop {
         let len = stream.read(&mut buffer).await.ok().filter(|len| *len > 0)?;
@@ -98,12 +98,12 @@ async fn talk(mut stream: Box<dyn Stream>, writer: &mpsc::Sender<Request>) -> Op
         let mut replies = Vec::new();
         while let Some(frame) = reader.next_frame().ok()? {
             let words = words(frame)?;
-            let reply = match (words.first()?.as_str(), &mut block) {
+            let reply = match (words.first()?.as_str(), &mut multi) {
                 ("MULTI", _) => {
-                    block = Some(Vec::new());
+                    multi = Some(Vec::new());
                     Frame::Simple("OK".to_owned())
                 }
-                ("EXEC", _) => match ask(writer, block.take()?).await?.as_slice() {
+                ("EXEC", _) => match ask(writer, multi.take()?).await?.as_slice() {
                     [error @ Frame::Error(_)] => error.clone(),
                     frames => Frame::Array(frames.to_vec()),
                 },

@@ -17,7 +17,7 @@ impl fmt::Display for HostId {
 /// How a process ends.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Kill {
-    /// As with `kill -9`: the kernel lives on, so written data stay, and the other sides see that
+    /// As with `kill -9`: the kernel lives on, so written data stays, and the other sides see that
     /// their connections are reset.
     Process,
     /// The power fails: the seed decides which unsynced data survive, and the other sides are not

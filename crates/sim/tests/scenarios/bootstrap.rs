@@ -1,5 +1,5 @@
-//! Nodes found a cluster together while they are killed, lose power and can't reach each other. The
-//! result must be one cluster, never two.
+//! Nodes bootstrap a cluster together while they are killed, lose power and can't reach each other.
+//! The result must be one cluster, never two.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -98,17 +98,17 @@ fn run(seed: u64, nodes: u64) {
 }
 
 #[test]
-fn three_nodes_found_one_cluster_whatever_happens_to_them() {
+fn three_nodes_bootstrap_one_cluster_whatever_happens_to_them() {
     (0..30).for_each(|seed| run(seed, 3));
 }
 
 #[test]
-fn five_nodes_found_one_cluster_whatever_happens_to_them() {
+fn five_nodes_bootstrap_one_cluster_whatever_happens_to_them() {
     (100..110).for_each(|seed| run(seed, 5));
 }
 
 #[test]
-fn a_founder_that_loses_its_disk_before_its_address_is_in_the_log_takes_its_place_again() {
+fn an_initial_member_that_loses_its_disk_before_its_address_is_in_the_log_takes_its_place_again() {
     let adjust = |spec: &NodeSpec, config: &mut Config| {
         config.entrance = JoinMode::Expect(3);
         config.seeds = spec.members.iter().map(|member| member.addr.clone()).collect();

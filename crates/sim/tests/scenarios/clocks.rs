@@ -59,6 +59,6 @@ fn keys_expire_by_the_time_that_passed_in_sleep() {
     assert_eq!(sim.ask(2, &["GET", "session"]).0, Frame::Nil);
     let Frame::Int(ttl) = sim.ask(2, &["TTL", "later"]).0 else { panic!("no number") };
     assert!((7_100..=7_200).contains(&ttl), "{ttl} s of ten hours are left after eight");
-    // A stamp may be late by a part of a millisecond.
+    // A timestamp may be late by a part of a millisecond.
     assert!((0..=1).contains(&sim.status(sim.leader().unwrap()).clock_ahead_ms));
 }

@@ -12,7 +12,7 @@ use crate::sim::{LONG, Sim, ok};
 /// Seed 522: a leader with damaged old entries went on leading, and a member that needed them asked
 /// for ever.
 #[test]
-fn a_leader_that_finds_its_old_entries_damaged_makes_room_for_another() {
+fn a_leader_that_finds_its_old_entries_damaged_is_replaced_by_another() {
     is_replaced_by_another(|disk, path| {
         let flipped = (0..100).filter_map(|_| disk.flip_bit(path)).count();
         assert!(flipped > 0, "{}", path.display());
@@ -21,7 +21,7 @@ fn a_leader_that_finds_its_old_entries_damaged_makes_room_for_another() {
 
 /// Seed 200821: the same with a missing segment.
 #[test]
-fn a_leader_whose_old_entries_have_vanished_makes_room_for_another() {
+fn a_leader_whose_old_entries_have_vanished_is_replaced_by_another() {
     is_replaced_by_another(|disk, path| {
         disk.vanish(path);
     });

@@ -1,5 +1,5 @@
 //! States that differ: a node with a wrong state recovers, and if nobody can tell which state is
-//! right, no data are given up.
+//! right, no data is given up.
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -51,7 +51,7 @@ fn a_leader_whose_engine_takes_no_more_answers_reads() {
 /// The member needs a snapshot, but has no space for one. It behaves as if it had no space for
 /// another entry.
 #[test]
-fn a_member_without_room_for_a_snapshot_passes_reads_on_and_refuses_writes_and_backups() {
+fn a_member_without_space_for_a_snapshot_passes_reads_on_and_refuses_writes_and_backups() {
     for seed in 1..4 {
         let (mut sim, leader, away) = with_member_without_space(seed);
         let (answer, took) = sim.ask(away, &["GET", "last"]);
@@ -69,7 +69,7 @@ fn a_member_without_room_for_a_snapshot_passes_reads_on_and_refuses_writes_and_b
     }
 }
 
-/// A cluster with its leader, and a member that is far behind and has no room for a snapshot.
+/// A cluster with its leader, and a member that is far behind and has no space for a snapshot.
 fn with_member_without_space(seed: u64) -> (Sim, u64, u64) {
     let mut sim = Sim::with(
         seed,
@@ -96,7 +96,7 @@ fn with_member_without_space(seed: u64) -> (Sim, u64, u64) {
     // The log already has the space that it needs.
     sim.world.disk(sim.host(away)).fill(20_000);
     others.iter().for_each(|other| sim.heal_both_ways(*other, away));
-    sim.until("it knows that it has no room", |sim| sim.status(away).read_only.is_some());
+    sim.until("it knows that it has no space", |sim| sim.status(away).read_only.is_some());
     (sim, leader, away)
 }
 

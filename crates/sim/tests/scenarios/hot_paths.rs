@@ -21,12 +21,12 @@ fn counted(work: &mut dyn FnMut()) {
 
 #[test]
 fn frequent_commands_are_answered() {
-    let roomy = |_: &_, config: &mut quorate_node::Config| {
+    let spacious = |_: &_, config: &mut quorate_node::Config| {
         // No snapshot, scrub or new segment may fall into a count.
         (config.segment_bytes, config.snapshot_log_bytes) = (16 << 20, 64 << 20);
         config.scrub_every = Duration::from_secs(3600);
     };
-    let mut sim = Sim::with(1, 3, |_| (), roomy, |_| ());
+    let mut sim = Sim::with(1, 3, |_| (), spacious, |_| ());
     sim.cluster.watch().set_hashing(Hashing::Never);
     sim.run_for(Duration::from_secs(2));
     let (leader, value) = (sim.leader().unwrap(), "v".repeat(100));

@@ -72,8 +72,8 @@ fn a_script_that_has_taken_a_job_in_a_full_store_puts_it_elsewhere_and_a_produce
             let moved = sim.ask(number, &["LMOVE", "waiting", "working", "RIGHT", "LEFT"]).0;
             assert!(matches!(moved, Frame::Bulk(_)), "{moved:?}");
             assert!(is_oom(&sim.ask(number, &["EVAL", add, "0"]).0));
-            let block = [&["MULTI"][..], &["EVAL", add, "0"], &["RPOP", "waiting"], &["EXEC"]];
-            assert!(is_oom(&sim.ask_all(number, &block)[3].0));
+            let multi = [&["MULTI"][..], &["EVAL", add, "0"], &["RPOP", "waiting"], &["EXEC"]];
+            assert!(is_oom(&sim.ask_all(number, &multi)[3].0));
         }
         let left =
             send(&mut sim, 1, ["LLEN waiting", "LLEN working", "EXISTS id"].map(String::from));
@@ -130,14 +130,14 @@ fn short_commands_that_make_much_data_are_refused_as_a_sum() {
 }
 
 #[test]
-fn a_block_that_makes_too_much_data_is_refused_as_a_whole() {
+fn a_transaction_that_makes_too_much_data_is_refused_as_a_whole() {
     for (engine, number) in ENGINES.into_iter().flat_map(|engine| [(engine, 1), (engine, 2)]) {
         let (mut sim, _) = limited(engine);
         sim.ask(1, &["SETRANGE", "from", "999999", "x"]);
         for lines in [&["COPY from k#"][..], &["RENAME from k#", "SETRANGE from 999999 x"]] {
             let each = |n: u32| lines.iter().map(move |line| line.replace('#', &n.to_string()));
-            let block = ["MULTI".to_owned()].into_iter().chain((0..30).flat_map(each));
-            let replies = send(&mut sim, number, block.chain(["EXEC", "DBSIZE"].map(String::from)));
+            let multi = ["MULTI".to_owned()].into_iter().chain((0..30).flat_map(each));
+            let replies = send(&mut sim, number, multi.chain(["EXEC", "DBSIZE"].map(String::from)));
             let [.., executed, keys] = replies.as_slice() else { unreachable!() };
             assert!(is_oom(executed) && *keys == Frame::Int(1), "{executed:?} {keys:?}");
         }

@@ -75,7 +75,7 @@ fn harm(sim: &Sim, number: u64) {
 }
 
 #[test]
-fn damage_in_a_log_that_nobody_reads_is_found_and_mended_while_there_is_time() {
+fn damage_in_a_log_that_nobody_reads_is_found_and_repaired_while_there_is_time() {
     let (mut sim, _) = sim();
     let leader = sim.leader().unwrap();
     let (damaged, other) = (leader % 3 + 1, (leader + 1) % 3 + 1);

@@ -242,7 +242,7 @@ impl Data {
         };
         let line = kinds.iter().fold(call.to_owned(), name);
         let (one, write) = (words(&line), words("SET t 1"));
-        let block = |inner: Vec<Words>| [vec![words("MULTI")], inner, vec![words("EXEC")]].concat();
+        let multi = |inner: Vec<Words>| [vec![words("MULTI")], inner, vec![words("EXEC")]].concat();
         let rename = |pattern: &str| {
             Vec::from_iter(
                 kinds.iter().map(|it| words(&pattern.replace('#', &format!("{it}{size}")))),
@@ -251,14 +251,14 @@ impl Data {
         let script = |text: &str| vec!["EVAL".to_owned(), text.to_owned(), "0".to_owned()];
         let commands = match way {
             Way::Alone => vec![one],
-            Way::InTransaction => block(vec![write, one]),
+            Way::InTransaction => multi(vec![write, one]),
             Way::InAScript => vec![[script("redis.call(unpack(ARGV)) return 1"), one].concat()],
             Way::BehindARename => {
                 let (away, back) = (rename("RENAME # renamed:#"), rename("RENAME renamed:# #"));
-                block([vec![write], away, vec![one], back].concat())
+                multi([vec![write], away, vec![one], back].concat())
             }
-            Way::BeforeAScript => [block(vec![write, one]), vec![script("return 1")]].concat(),
-            Way::RepeatedInTransaction => block(vec![vec![write, one]; REPEATED].concat()),
+            Way::BeforeAScript => [multi(vec![write, one]), vec![script("return 1")]].concat(),
+            Way::RepeatedInTransaction => multi(vec![vec![write, one]; REPEATED].concat()),
             Way::InAPipeline => vec![vec![write, one]; REPEATED].concat(),
         };
         self.0.cluster.watch().take_most_excess();

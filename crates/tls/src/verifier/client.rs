@@ -25,11 +25,11 @@ pub(crate) struct Client {
 }
 
 impl Client {
-    /// Requires a certificate that an authority in `trust` has signed.
+    /// Requires a certificate that a CA in `trust` has signed.
     pub(crate) fn new(provider: &Arc<CryptoProvider>, trust: Trust) -> Result<Self, TlsError> {
         let roots = Arc::clone(&trust.roots);
         let usual = WebPkiClientVerifier::builder_with_provider(roots, Arc::clone(provider));
-        // Without revocation lists, this fails only if there is no authority.
+        // Without revocation lists, this fails only if there is no CA.
         let usual = usual.build().map_err(|_| TlsError::NoAuthorities)?;
         let algorithms = provider.signature_verification_algorithms;
         Ok(Self { usual, trust, algorithms, revoked: Revoked::default(), is_optional: false })
@@ -90,7 +90,7 @@ mod tests {
     use rustls::{ClientConfig, ClientConnection, Connection, ServerConnection};
 
     use super::*;
-    use crate::files::{Clients, Files, authorities, provider};
+    use crate::files::{Clients, Files, provider, read_trust};
     use crate::pair::Pair;
     use crate::pem::read;
     use crate::watched::Contents;
@@ -129,7 +129,7 @@ mod tests {
     #[test]
     fn a_certificate_of_version_1_is_useless_without_its_key() {
         let ca = data("authority.pem");
-        let roots = authorities(&ca, &read(&ca).unwrap()).unwrap().roots;
+        let roots = read_trust(&ca, &read(&ca).unwrap()).unwrap().roots;
         let wrong = Err(rustls::CertificateError::BadSignature.into());
         for version in [&TLS12, &TLS13] {
             for (owner, expected) in [("version-1", &Ok(())), ("intruder", &wrong)] {

@@ -13,7 +13,7 @@ use crate::trust::{Chain, Trust, check_tls13_signature};
 enum Shows {
     /// Any key.
     Key,
-    /// Any certificate, or one that these authorities have signed. Its names are ignored, because
+    /// Any certificate, or one that these CAs have signed. Its names are ignored, because
     /// members may move to other addresses.
     Certificate(Option<Trust>),
 }

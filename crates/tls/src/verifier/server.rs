@@ -25,7 +25,7 @@ pub(crate) struct Server {
 
 impl Server {
     fn has_name(&self, certificate: &CertificateDer<'_>, name: &ServerName<'_>) -> bool {
-        // The name constraints of authorities do not cover common names. So such a name counts only
+        // The name constraints of CAs do not cover common names. So such a name counts only
         // where there can be none.
         let is_common = |fields: Fields<'_>| {
             names::common(&fields).is_some_and(|common| is_named(common, &name.to_str()))

@@ -4,16 +4,16 @@ use quorate_tls::UserField;
 
 use crate::*;
 
-fn trusting(authority: &str, shows: Option<&str>) -> Connector {
-    Connector::new(Some(&data(&format!("{authority}.pem"))), shows.map(pair).as_ref()).unwrap()
+fn trusting(ca: &str, shows: Option<&str>) -> Connector {
+    Connector::new(Some(&data(&format!("{ca}.pem"))), shows.map(pair).as_ref()).unwrap()
 }
 
 fn said(outcome: io::Result<Vec<u8>>) -> String {
     outcome.map_or_else(|error| error.to_string(), |_| "accepted".to_owned())
 }
 
-fn requiring(authority: &str, revoked: Option<&Path>) -> Files {
-    let mut clients = Clients::new(data(&format!("{authority}.pem")));
+fn requiring(ca: &str, revoked: Option<&Path>) -> Files {
+    let mut clients = Clients::new(data(&format!("{ca}.pem")));
     clients.revoked = revoked.map(Path::to_owned);
     let mut files = files(&["server"]);
     files.clients = Some(clients);
@@ -34,7 +34,7 @@ fn refusal(files: Files) -> String {
 
 #[test]
 fn a_server_may_have_a_self_signed_certificate_or_one_of_version_1() {
-    for (shown, authority, expected) in [
+    for (shown, ca, expected) in [
         ("self-signed", "self-signed", "accepted"),
         ("marked", "plain", "accepted"),
         ("version-1", "plain", "accepted"),
@@ -42,11 +42,11 @@ fn a_server_may_have_a_self_signed_certificate_or_one_of_version_1() {
         ("namesake", "self-signed", "has a wrong signature"),
         ("version-1-expired", "plain", "expired on 2020-02-01"),
         ("version-1-limited", "limited", "name constraints"),
-        // Its common name fits, but an intermediate authority has signed it.
+        // Its common name fits, but an intermediate CA has signed it.
         ("below", "plain", "no host name in subjectAltName"),
     ] {
-        let said = said(meet(files(&[shown]), trusting(authority, None)));
-        assert!(said.contains(expected), "{shown} of {authority}: {said}");
+        let said = said(meet(files(&[shown]), trusting(ca, None)));
+        assert!(said.contains(expected), "{shown} of {ca}: {said}");
     }
 }
 
@@ -65,7 +65,7 @@ fn a_common_name_counts_only_without_alternative_names() {
 
 #[test]
 fn a_client_may_have_a_self_signed_certificate_or_one_of_version_1() {
-    for (shown, authority, expected) in [
+    for (shown, ca, expected) in [
         (Some("self-signed"), "self-signed", "accepted"),
         (Some("version-1"), "plain", "accepted"),
         (Some("below"), "plain", "accepted"),
@@ -76,8 +76,8 @@ fn a_client_may_have_a_self_signed_certificate_or_one_of_version_1() {
         (Some("marked"), "plain", "that is for another purpose"),
         (None, "plain", "it requires a certificate"),
     ] {
-        let said = said(meet(requiring(authority, None), client(shown)));
-        assert!(said.contains(expected), "{shown:?} of {authority}: {said}");
+        let said = said(meet(requiring(ca, None), client(shown)));
+        assert!(said.contains(expected), "{shown:?} of {ca}: {said}");
     }
 }
 
@@ -101,7 +101,7 @@ fn a_certificate_of_version_1_names_its_user() {
 }
 
 #[test]
-fn a_certificate_is_revoked_if_any_list_names_it_or_its_authority() {
+fn a_certificate_is_revoked_if_any_list_names_it_or_its_ca() {
     let dir = tempfile::tempdir().unwrap();
     for (lists, revoked) in [
         (&["old.crl"][..], &[][..]),
@@ -120,7 +120,7 @@ fn a_certificate_is_revoked_if_any_list_names_it_or_its_authority() {
 }
 
 #[test]
-fn a_revoked_authority_lets_nobody_in_although_it_is_among_the_trusted_ones() {
+fn a_revoked_ca_lets_nobody_in_although_it_is_among_the_trusted_ones() {
     let dir = tempfile::tempdir().unwrap();
     let chain = std::fs::read_to_string(data("below.pem")).unwrap();
     let (own, middle) = chain.split_at(chain.rfind("-----BEGIN").unwrap());
@@ -138,7 +138,7 @@ fn a_revoked_authority_lets_nobody_in_although_it_is_among_the_trusted_ones() {
 }
 
 #[test]
-fn a_list_that_its_authority_has_not_signed_is_refused_by_name() {
+fn a_list_that_its_ca_has_not_signed_is_refused_by_name() {
     let said = refusal(requiring("self-signed", Some(&data("namesake.crl"))));
     assert!(said.contains("namesake.crl") && said.contains("but not its signature"), "{said}");
 }

@@ -71,7 +71,7 @@ impl WriteQueue {
         let (count, bytes) = others.fold((0, 0), |(count, bytes), (_, segment)| {
             (count + 1, bytes + u64::from(segment.name.bytes))
         });
-        // If the log's data are also kept elsewhere, everything that will be written into these
+        // If the log's data is also kept elsewhere, everything that will be written into these
         // segments takes the same space once more.
         let unwritten = size + self.active_space();
         // One segment besides the one in use is always allowed. Without it the log could neither

@@ -67,7 +67,7 @@ fn service_resumes_when_there_is_space_again() {
 }
 
 #[test]
-fn a_purge_makes_room_on_a_full_disk() {
+fn a_purge_makes_space_on_a_full_disk() {
     let (_, mut log, last) = full_world();
     let mut space = false;
     for _ in 0..3 {

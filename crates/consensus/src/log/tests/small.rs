@@ -44,7 +44,7 @@ fn a_log_that_is_to_stay_small_waits_to_be_cut_and_goes_on_right_behind_that() {
     let (mut log, _) = world.open().unwrap();
     log.keep_within(60_000);
     let last = fill(&mut log);
-    assert!(log.is_limited() && !log.stats().disk_full, "the disk has room");
+    assert!(log.is_limited() && !log.stats().disk_full, "the disk has space");
     assert!(log.stats().bytes <= 60_000 && log.stats().segments > 4, "{:?}", log.stats());
     assert_eq!(log.usual_bytes(), 4096);
 

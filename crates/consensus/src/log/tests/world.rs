@@ -157,7 +157,7 @@ pub(super) fn drain(log: &mut Log) -> Vec<Done> {
     done
 }
 
-/// An entry whose data are computed from index, term and size.
+/// An entry whose data is computed from index, term and size.
 pub(super) fn entry(index: u64, term: u64, bytes: usize) -> LogEntry {
     let seed = u8::try_from((index * 31 + term * 7) % 251).unwrap() + 1;
     let data = vec![seed; bytes].into();

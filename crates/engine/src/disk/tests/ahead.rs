@@ -121,7 +121,7 @@ fn what_is_held_is_known_until_it_is_released_whatever_the_cache_lets_go_of() {
     engine.background_mut().unwrap().release();
     assert!(
         engine.background_mut().unwrap().fetch(&needs(&keys)).is_some(),
-        "the cache has no room for all"
+        "the cache has no space for all"
     );
     assert_eq!(engine.stats().waited_reads, 0);
 }

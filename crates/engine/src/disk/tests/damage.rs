@@ -1,4 +1,4 @@
-//! Damaged data are found and noted, and are not taken for a failing device.
+//! Damaged data is found and noted, and is not taken for a failing device.
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 

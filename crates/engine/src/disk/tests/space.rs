@@ -144,7 +144,7 @@ fn there_is_space_again_however_small_the_records_are() {
             engine.write(applied).unwrap();
             assert!(
                 engine.background().unwrap().has_space(),
-                "nobody makes room for entry {applied}"
+                "nobody makes space for entry {applied}"
             );
         }
     }

@@ -20,7 +20,7 @@ const SEEDS: std::ops::Range<u64> = 0..12;
 const OPERATIONS: usize = 6_000;
 /// How many views of a random run may live at the same time.
 const VIEWS_MAX: usize = 6;
-/// How many twins may live at the same time. A node has only one, but a twin's views live on.
+/// How many read-only copies may live at the same time. A node has only one, but its views live on.
 const COPIES_MAX: usize = 2;
 
 /// The seeds to run.
@@ -160,7 +160,7 @@ struct Run {
 }
 
 /// Random operations have the same effect on an engine as on a `BTreeMap`, and no effect on its
-/// views and twins.
+/// views and read-only copies.
 ///
 /// A failure names its seed; `QUORATE_ENGINE_SEED=<seed> cargo test -p quorate-engine` repeats it.
 pub fn random_operations_equal_the_model(open: Open<'_>, seed: u64) {

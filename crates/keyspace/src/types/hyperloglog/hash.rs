@@ -1,4 +1,4 @@
-//! Which register an element belongs to, and what it has to say there.
+//! Hashes an element to a register, and to the value that it offers to that register.
 
 use super::sketch::{HASH_BITS, REGISTERS};
 

@@ -1,4 +1,4 @@
-//! The form of a sketch, which is Redis'.
+//! The encoding of a sketch, which is the same as in Redis.
 //!
 //! ```text
 //! "HYLL" [encoding u8] [0 0 0] [count u64, little-endian] [registers]
@@ -60,8 +60,8 @@ fn set(dense: &mut [u8], index: usize, number: u8) {
     let (byte, bit) = start(index);
     let mask = (0x3f_u16 << bit).to_le_bytes();
     let new = (u16::from(number) << bit).to_le_bytes();
-    for ((room, mask), new) in dense.iter_mut().skip(byte).zip(mask).zip(new) {
-        *room = (*room & !mask) | new;
+    for ((target, mask), new) in dense.iter_mut().skip(byte).zip(mask).zip(new) {
+        *target = (*target & !mask) | new;
     }
 }
 
@@ -90,7 +90,7 @@ impl<'a> Sketch<'a> {
         [head(if self.is_dense { DENSE } else { SPARSE }).as_slice(), self.registers].concat()
     }
 
-    /// True for the form that has room for every register.
+    /// True for the form that has space for every register.
     pub(super) fn is_dense(&self) -> bool {
         self.is_dense
     }
@@ -203,7 +203,7 @@ impl Runs {
         }
     }
 
-    /// The sketch; `None` where this form has no room for it.
+    /// The sketch; `None` where this form has no space for it.
     fn finish(mut self) -> Option<Vec<u8>> {
         self.end_run();
         (self.fits && self.bytes.len() <= SPARSE_BYTES_MAX).then_some(self.bytes)

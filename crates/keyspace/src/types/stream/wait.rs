@@ -1,4 +1,4 @@
-//! What those need know who keep clients that wait for entries.
+//! What the replica must know about a stream to serve the clients that are blocked on it.
 
 use std::ops::ControlFlow;
 

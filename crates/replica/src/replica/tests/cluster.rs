@@ -16,10 +16,12 @@ use crate::{Payload, Transport};
 /// Nodes compare their digests once in so many ticks: about once a second.
 const GOSSIP_TICKS: u64 = 33;
 
+/// A frame on its way: sender, receiver, kind and payload.
+type Sent = (NodeId, NodeId, FrameKind, Vec<u8>);
+
 #[derive(Default)]
 struct Network {
-    /// Frames on their way: sender, receiver, kind and payload.
-    frames: RefCell<VecDeque<(NodeId, NodeId, FrameKind, Vec<u8>)>>,
+    frames: RefCell<VecDeque<Sent>>,
     /// The node whose links are known to be down.
     disconnected: Cell<Option<NodeId>>,
 }

@@ -44,14 +44,14 @@ fn setups(count: u64, options: &[(&str, &str)]) -> Vec<Setup> {
         for option in options {
             match *option {
                 ("policy", "allkeys-lru") => {
-                    settings.eviction_policy = EvictionPolicy::AllKeys(EvictionOrder::Lru)
+                    settings.eviction_policy = EvictionPolicy::AllKeys(EvictionOrder::Lru);
                 }
                 ("snapshot_log_bytes", bytes) => {
-                    settings.snapshot_log_bytes = bytes.parse().unwrap()
+                    settings.snapshot_log_bytes = bytes.parse().unwrap();
                 }
                 ("entries_kept", entries) => settings.entries_kept = entries.parse().unwrap(),
                 ("scrub_every_s", s) => {
-                    settings.scrub_every = Duration::from_secs(s.parse().unwrap())
+                    settings.scrub_every = Duration::from_secs(s.parse().unwrap());
                 }
                 ("misapplies" | "rots", node) if position(node) != at => {}
                 // This node writes a record differently, so its digest differs from then on.

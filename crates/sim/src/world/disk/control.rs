@@ -83,7 +83,7 @@ impl<'a> DiskControl<'a> {
         self.with(|device| device.failing_writes = count);
     }
 
-    /// Makes the next `count` reads fail; the data are intact.
+    /// Makes the next `count` reads fail; the data is intact.
     pub fn fail_reads(self, count: u32) {
         self.note(format_args!("{count} reads are to fail"));
         self.with(|device| device.failing_reads = count);
@@ -122,13 +122,13 @@ impl<'a> DiskControl<'a> {
 
     /// Leaves `bytes` of free space, or less if there already was less.
     pub fn fill(self, bytes: u64) {
-        self.note(format_args!("{bytes} bytes of room left"));
+        self.note(format_args!("{bytes} bytes of space left"));
         self.with(|device| device.full.begin((bytes, device.used().saturating_add(bytes))));
     }
 
     /// Ends the effect of one call of [`DiskControl::fill`] with the same `bytes`.
     pub fn free_space(self, bytes: u64) {
-        self.note(format_args!("room again, where {bytes} bytes were left"));
+        self.note(format_args!("space again, where {bytes} bytes were left"));
         self.with(|device| {
             let full = device.full.iter().find(|(left, _)| *left == bytes);
             full.into_iter().for_each(|full| device.full.end(full));
