@@ -17,6 +17,7 @@ mod ratchet;
 mod titles;
 mod tree;
 mod whitespace;
+mod words;
 
 use crate::outcome::{Outcome, Verdict};
 use finding::Finding;
@@ -38,6 +39,7 @@ const RULES: &[Rule] = &[
     columns::check,
     outside::check,
     flags::check,
+    words::check,
     commands::check,
 ];
 
