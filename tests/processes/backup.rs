@@ -79,6 +79,7 @@ fn a_backup_becomes_a_new_cluster(flags: &[&str]) {
         old.tell(n % 3, &["SET", &format!("k{n}"), &"v".repeat(n * 1000)]);
     }
     old.tell(0, &["SET", "brief", "v", "EX", "1000"]);
+    old.tell(0, &["VKV.PUT", "versioned", "v"]);
     let stop = AtomicBool::new(false);
     let (before, created, after) = std::thread::scope(|scope| {
         let load = scope.spawn(|| {
@@ -129,6 +130,7 @@ fn a_backup_becomes_a_new_cluster(flags: &[&str]) {
     assert_eq!(new.ask::<i64>(2, &["EXISTS", "later"]), 0);
     new.tell(2, &["SET", "later", "2"]);
     assert!(revision(&new, "later") > late, "nobody can take one write for the other");
+    crate::recovery::assert_versioned_key_is_kept_and_revisions_are_skipped(&new);
 }
 
 /// What a backup holds after its header, which says when it was made.

@@ -218,3 +218,32 @@ fn the_loop_reads_no_elements_of_very_large_collections_from_the_disk() {
     assert_eq!(cluster.ask::<String>(0, &["LPOP", "list"]), "1");
     assert_eq!(waited(&cluster), before);
 }
+
+#[test]
+fn the_loop_reads_no_versioned_keys_from_the_disk() {
+    let mut cluster = Cluster::with_flags(1, ON_DISK);
+    let revision = |cluster: &Cluster, line: &str| {
+        let words: Vec<_> = line.split(' ').collect();
+        cluster.ask::<Vec<redis::Value>>(0, &words).swap_remove(1)
+    };
+    revision(&cluster, "VKV.LEASE GRANT 9999 ID 1");
+    let puts = (0..100).map(|n| format!(" THEN PUT k{n:02} v LEASE {}", n / 90));
+    revision(&cluster, &puts.fold("VKV.TXN".to_owned(), |txn, put| txn + &put));
+    assert!(cluster.terminate(0).success());
+    cluster.restart(0);
+    cluster.wait_until_ready();
+    let waited = |cluster: &Cluster| metric(cluster, 0, "quorate_engine_waited_reads_total");
+    let before = waited(&cluster);
+    let lines = [
+        "VKV.LEASE KEEPALIVE 1",
+        "VKV.PUT k01 v PREVKV",
+        "VKV.TXN IF k02 VERSION = 1 THEN DEL k03",
+        "VKV.TXN THEN PUT k04 v THEN RANGE k1 PREFIX",
+        "VKV.DEL k2 PREFIX",
+        "VKV.LEASE REVOKE 1",
+    ];
+    for (line, expected) in lines.into_iter().zip(2..) {
+        assert_eq!(revision(&cluster, line), redis::Value::Int(expected), "{line}");
+        assert_eq!(waited(&cluster), before, "{line}");
+    }
+}

@@ -35,6 +35,13 @@ fn revision(addr: &str, key: &str) -> u64 {
     answer.header("etag").unwrap().trim_matches('"').parse().unwrap()
 }
 
+/// For a new cluster whose old one had the key `versioned`.
+pub(crate) fn assert_versioned_key_is_kept_and_revisions_are_skipped(cluster: &Cluster) {
+    let (_, revision, _, deleted, _, _): (String, i64, String, i64, String, Vec<String>) =
+        cluster.ask(0, &["VKV.DEL", "versioned"]);
+    assert!(deleted == 1 && revision > 1 << 30, "{deleted} deleted at {revision}");
+}
+
 /// Three nodes with these flags, of which only the first one's directory is left.
 pub(crate) fn survivor(flags: &[&str]) -> (Cluster, String) {
     let mut cluster = Cluster::with_flags(3, flags);
@@ -45,6 +52,7 @@ pub(crate) fn survivor(flags: &[&str]) -> (Cluster, String) {
         cluster.tell(at % 3, &["SET", &format!("k{at}"), &at.to_string()]);
     }
     cluster.tell(0, &["SET", "leased", "v", "EX", "10000"]);
+    cluster.tell(0, &["VKV.PUT", "versioned", "v"]);
     cluster.wait_until_equal();
     let old = cluster.status(0).unwrap().text("/cluster");
     cluster.kill(&[0, 1, 2]);
@@ -126,6 +134,7 @@ fn a_survivor_becomes_a_cluster(flags: &[&str]) {
         assert_eq!(cluster.ask::<String>(0, &["GET", &format!("k{at}")]), at.to_string());
     }
     assert!(cluster.ask::<i64>(0, &["TTL", "leased"]) > 9_000);
+    assert_versioned_key_is_kept_and_revisions_are_skipped(&cluster);
     // Whoever holds a revision from before can tell: what is written now is far above it.
     let addr = cluster.addr(0).to_owned();
     let kept = revision(&addr, "k1");

@@ -139,12 +139,10 @@ fn is_of_keys(spec: &Spec) -> bool {
     (spec.is_write() || spec.is_read()) && !is_tried
 }
 
-/// Arguments for `spec` behind its name, mostly right ones.
-fn arguments(spec: &Spec, now_ms: u64, dice: &mut Dice) -> Vec<Vec<u8>> {
+/// As [`arguments`], for a command on versioned keys.
+fn versioned_arguments(name: &str, dice: &mut Dice) -> Vec<Vec<u8>> {
     let word = |text: &str| text.as_bytes().to_vec();
-    let soon = |dice: &mut Dice| (now_ms + dice.below(20_000)).to_string().into_bytes();
-    let span = |dice: &mut Dice, bound| (1 + dice.below(bound)).to_string().into_bytes();
-    match spec.name {
+    match name {
         "VKV.RANGE" => {
             let options = [word("PREFIX"), word("LIMIT"), dice.text(9), word("REV"), dice.text(50)];
             [vec![dice.key()], options.to_vec()].concat()
@@ -162,6 +160,16 @@ fn arguments(spec: &Spec, now_ms: u64, dice: &mut Dice) -> Vec<Vec<u8>> {
         }
         "VKV.LEASE" => vec![dice.word(&["KEEPALIVE", "REVOKE", "TTL"]), dice.text(3)],
         "VKV.IMPORT" => vec![word("ABORT")],
+        other => panic!("{other} is new: say here what its arguments are"),
+    }
+}
+
+/// Arguments for `spec` behind its name, mostly right ones.
+fn arguments(spec: &Spec, now_ms: u64, dice: &mut Dice) -> Vec<Vec<u8>> {
+    let word = |text: &str| text.as_bytes().to_vec();
+    let soon = |dice: &mut Dice| (now_ms + dice.below(20_000)).to_string().into_bytes();
+    let span = |dice: &mut Dice, bound| (1 + dice.below(bound)).to_string().into_bytes();
+    match spec.name {
         "SET" => {
             let mut args = vec![dice.key(), dice.value()];
             match dice.below(8) {
@@ -531,7 +539,10 @@ fn of_sorted_sets(name: &str, dice: &mut Dice) -> Vec<Vec<u8>> {
 
 fn call(spec: &Spec, now_ms: u64, dice: &mut Dice) -> OwnedArgs {
     let mut words = vec![spec.name.as_bytes().to_vec()];
-    words.extend(arguments(spec, now_ms, dice));
+    words.extend(match spec.family {
+        command::Family::Versioned => versioned_arguments(spec.name, dice),
+        _ => arguments(spec, now_ms, dice),
+    });
     OwnedArgs::new(words)
 }
 

@@ -6,8 +6,9 @@ use super::layout::numbers;
 use crate::keyspace::Keyspace;
 use crate::system;
 
-/// A recovered cluster skips at least this many revisions, and that many for each second since the
-/// timestamp of its state. No cluster makes revisions faster.
+/// A recovered cluster skips this many revisions, and that many more for each second since the
+/// timestamp of its state. No cluster makes revisions faster, so a later restore of the same backup
+/// also begins above an earlier one.
 const SKIPPED_MIN: i64 = 1 << 30;
 const SKIPPED_PER_SECOND: i64 = 100_000;
 
@@ -137,7 +138,7 @@ impl Keyspace {
             return Ok(());
         }
         let seconds = (now_ms.saturating_sub(self.timestamp_ms()) / 1000).cast_signed();
-        let revision = state.revision + seconds.saturating_mul(SKIPPED_PER_SECOND).max(SKIPPED_MIN);
+        let revision = state.revision + SKIPPED_MIN + seconds * SKIPPED_PER_SECOND;
         // An unfinished import sets the counter when it ends.
         let revision = if state.is_importing { state.revision } else { revision };
         self.store.set_versioned(State { revision, compacted: revision, ..state })

@@ -4,7 +4,9 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use quorate_api::{CommandId, OwnedCall, Reply};
 use quorate_engine::MemoryEngine;
-use quorate_keyspace::{Budget, CLUSTER_FORMAT, Change, DbKey, KeyChange, Keyspace, Moment, Read};
+use quorate_keyspace::{
+    Budget, CLUSTER_FORMAT, Change, DbKey, KeyChange, Keyspace, Moment, Read, VERSIONED_KEYS,
+};
 
 use super::{Dice, SEED, any_command, apply, call, number_of, timestamp_of};
 
@@ -47,6 +49,13 @@ fn state(keyspace: &Keyspace) -> BTreeMap<DbKey, [Reply; 2]> {
     all
 }
 
+/// The changes since the last call, without those of versioned keys.
+fn changes_in_databases(keyspace: &mut Keyspace) -> Vec<Change> {
+    let mut changes = keyspace.take_changes();
+    changes.retain(|change| change.record().is_none_or(|(db, _)| *db != VERSIONED_KEYS.0));
+    changes
+}
+
 #[test]
 fn a_copy_that_follows_the_changes_of_a_random_run_has_the_same_state() {
     let (seed, mut keyspace) = (seed(), listened_to());
@@ -54,7 +63,7 @@ fn a_copy_that_follows_the_changes_of_a_random_run_has_the_same_state() {
     let mut copy = BTreeMap::<DbKey, Option<[Reply; 2]>>::new();
     for index in 1..=600 {
         apply(&mut keyspace, seed, index);
-        for change in keyspace.take_changes() {
+        for change in changes_in_databases(&mut keyspace) {
             match change {
                 Change::Key { kind: KeyChange::Event(_), .. } => {}
                 Change::Key { key, kind: KeyChange::Removed | KeyChange::Expired, .. } => {
@@ -102,7 +111,7 @@ fn every_write_of_a_key_names_an_event_for_it() {
             keyspace.apply(0, spec, call(spec, timestamp_of(index), &mut dice).as_args()).unwrap();
         }
         keyspace.finish().unwrap();
-        let changes = keyspace.take_changes();
+        let changes = changes_in_databases(&mut keyspace);
         let named = changes.iter().filter_map(|change| match change {
             Change::Key { key, kind: KeyChange::Event(_), .. } => Some(key),
             _ => None,

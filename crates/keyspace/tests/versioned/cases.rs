@@ -93,7 +93,7 @@ fn an_import_keeps_revisions_and_shows_nothing_before_its_end() {
 
 #[test]
 fn a_recovered_state_skips_revisions_by_the_time_that_is_lost() {
-    for (lost_seconds, skipped) in [(0, 1 << 30), (86_400, 8_640_000_000)] {
+    for (lost_seconds, skipped) in [(0, 1 << 30), (86_400, (1 << 30) + 8_640_000_000)] {
         let mut node = Node::in_memory();
         let recover = |node: &mut Node| {
             let now_ms = node.keyspace.timestamp_ms() + 1000 * lost_seconds;

@@ -41,3 +41,4 @@ mod succession;
 mod turns;
 mod users;
 mod versioned;
+mod versioned_bounds;
