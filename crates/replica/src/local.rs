@@ -358,11 +358,10 @@ impl Local {
     pub(crate) fn start_engine_work(&mut self) {
         let Some(lanes) = &self.lanes.engine else { return };
         while let Some(work) = self.machine.background().and_then(Background::take_work) {
-            let jobs = self.jobs.clone();
-            lanes.lane_for(&work).submit(Box::new(move || {
+            self.jobs.run(lanes.lane_for(&work), move || {
                 work.run();
-                jobs.tell(Job::EngineWorked);
-            }));
+                Job::EngineWorked
+            });
         }
     }
 

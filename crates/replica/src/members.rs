@@ -128,25 +128,20 @@ impl Note {
 
     /// Reads what [`Note::encode`] wrote.
     pub fn decode(bytes: Bytes) -> Result<Self, DecodeError> {
-        let mut reader = Reader::new(bytes);
+        let reader = &mut Reader::new(bytes);
+        let node = |reader: &mut Reader| reader.varint().map(NodeId);
         let note = match reader.u8()? {
             0 => Self::None,
-            1 => {
-                Self::Put(NodeId(reader.varint()?), read_member_without_desired_role(&mut reader)?)
-            }
-            2 => Self::Gone(NodeId(reader.varint()?)),
+            1 => Self::Put(node(reader)?, read_member_without_desired_role(reader)?),
+            2 => Self::Gone(node(reader)?),
             3 => Self::Replace(
-                NodeId(reader.varint()?),
-                NodeId(reader.varint()?),
-                read_member_without_desired_role(&mut reader)?,
+                node(reader)?,
+                node(reader)?,
+                read_member_without_desired_role(reader)?,
             ),
-            4 => Self::Put(NodeId(reader.varint()?), read_member(&mut reader)?),
-            5 => Self::Replace(
-                NodeId(reader.varint()?),
-                NodeId(reader.varint()?),
-                read_member(&mut reader)?,
-            ),
-            6 => Self::Succeed(NodeId(reader.varint()?), NodeId(reader.varint()?)),
+            4 => Self::Put(node(reader)?, read_member(reader)?),
+            5 => Self::Replace(node(reader)?, node(reader)?, read_member(reader)?),
+            6 => Self::Succeed(node(reader)?, node(reader)?),
             7 => Self::Format(reader.varint()?),
             other => return Err(DecodeError::Tag(other.into())),
         };

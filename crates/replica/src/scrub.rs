@@ -117,13 +117,13 @@ impl Scrub {
     /// On each tick: starts the next step, and acts on damage that was found.
     pub(crate) fn on_tick(&mut self, on: &Local, durability: &mut Durability) -> Result<(), Stop> {
         self.step(on, durability);
-        match self.damage.take() {
-            Some(damage) if can_be_spared(on) => Err(Stop(damage)),
-            damage => {
-                self.damage = damage;
-                Ok(())
-            }
-        }
+        let can_be_spared = |_: &mut String| {
+            let mut voters =
+                on.group().map(|group| group.configuration().voters).unwrap_or_default();
+            voters.retain(|voter| *voter != on.node);
+            !voters.is_empty() && voters.iter().all(|voter| on.is_reachable(*voter))
+        };
+        self.damage.take_if(can_be_spared).map_or(Ok(()), |damage| Err(Stop(damage)))
     }
 
     fn step(&mut self, on: &Local, durability: &mut Durability) {
@@ -248,14 +248,6 @@ impl Scrub {
             on.send_frame(node, LinkKind::Control, &frame);
         }
     }
-}
-
-fn can_be_spared(on: &Local) -> bool {
-    let Some(group) = &on.group else { return false };
-    let own = on.node;
-    let voters = group.configuration().voters;
-    let mut others = voters.iter().filter(|voter| **voter != own).peekable();
-    others.peek().is_some() && others.all(|voter| on.is_reachable(*voter))
 }
 
 #[cfg(test)]

@@ -76,20 +76,22 @@ impl Reads {
         let behind = waiter.seen() > on.applied().0 || waiter.follows_detour();
         let goes_on = on.availability.stopped.is_none() && !behind;
         let leased = consistency == Consistency::Lease && goes_on && on.is_current();
-        let may_now =
-            if leased { Ok(false) } else { on.may_read_now(consistency).map(|may| may && !behind) };
-        let term = on.term();
         let now = || on.now();
-        match may_now {
-            Ok(_) if leased => self.push_leased(now, term, waiter, encode),
-            Ok(true) => self.immediate.push(now, waiter, encode),
-            Ok(false) => {
+        if leased && (self.leased.is_empty() || self.leased_in == on.term()) {
+            self.leased_in = on.term();
+            return self.leased.push(now, waiter, encode);
+        }
+        match on.may_read_now(consistency) {
+            Ok(true) if !behind && !leased => self.immediate.push(now, waiter, encode),
+            Ok(_) => {
                 let is_alone = on.group().is_some_and(Group::is_alone);
                 if is_alone || matches!(consistency, Consistency::Lease | Consistency::Stale { .. })
                 {
                     waiter.take_detour();
                 }
-                self.push(now, consistency, waiter, encode);
+                self.strict = consistency != Consistency::Lease
+                    || (self.strict && !self.gathering.is_empty());
+                self.gathering.push(now, waiter, encode);
             }
             Err(error) => on.answer(waiter, Err(error)),
         }
@@ -100,7 +102,7 @@ impl Reads {
         if !on.is_elected() {
             return self.ask_leader(on);
         }
-        let waiting = self.has_gathered() || !self.askers.is_empty();
+        let waiting = !self.gathering.is_empty() || !self.askers.is_empty();
         if self.round.is_some() || !waiting {
             return false;
         }
@@ -149,14 +151,14 @@ impl Reads {
     }
 
     fn ask_leader(&mut self, on: &Local) -> bool {
-        if self.question.is_some() || !self.has_gathered() {
+        if self.question.is_some() || self.gathering.is_empty() {
             return false;
         }
         let Some(leader) = on.other_leader() else {
             return false;
         };
         let number = self.next_question();
-        let lease = self.lease_will_do();
+        let lease = !self.strict;
         if !on.send_frame(leader, LinkKind::Control, &Frame::ReadAsk { number, lease }) {
             return false;
         }

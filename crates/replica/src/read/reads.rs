@@ -7,7 +7,6 @@
 
 use std::collections::VecDeque;
 
-use quorate_api::Consistency;
 use quorate_api::limits::PENDING_BYTES_MAX;
 use quorate_consensus::{Index, NodeId, Term};
 use quorate_env::Mono;
@@ -50,7 +49,7 @@ impl ReadBatch {
         self.waiters.push(waiter);
     }
 
-    fn is_empty(&self) -> bool {
+    pub(super) fn is_empty(&self) -> bool {
         self.waiters.is_empty()
     }
 }
@@ -109,9 +108,9 @@ pub(crate) struct Reads {
     /// serves all.
     pub(crate) leased: ReadBatch,
     /// The term in which those of `leased` came in.
-    leased_in: Term,
+    pub(super) leased_in: Term,
     /// True while one of `gathering` insists on more than a lease.
-    strict: bool,
+    pub(super) strict: bool,
     pub(crate) askers: Vec<Asker>,
     pub(crate) round: Option<ReadRound>,
     pub(crate) question: Option<Question>,
@@ -131,40 +130,6 @@ pub(crate) struct Reads {
 }
 
 impl Reads {
-    /// Adds one read.
-    pub(crate) fn push(
-        &mut self,
-        now: impl FnOnce() -> Mono,
-        consistency: Consistency,
-        waiter: Waiter,
-        encode: impl FnOnce(&mut Vec<u8>),
-    ) {
-        if self.gathering.is_empty() {
-            self.strict = false;
-        }
-        self.strict |= consistency != Consistency::Lease;
-        self.gathering.push(now, waiter, encode);
-    }
-
-    /// Adds one read for which the lease of `term` will do.
-    pub(crate) fn push_leased(
-        &mut self,
-        now: impl FnOnce() -> Mono,
-        term: Term,
-        waiter: Waiter,
-        encode: impl FnOnce(&mut Vec<u8>),
-    ) {
-        if self.leased.is_empty() {
-            self.leased_in = term;
-        }
-        if self.leased_in == term {
-            self.leased.push(now, waiter, encode);
-        } else {
-            waiter.take_detour();
-            self.push(now, Consistency::Lease, waiter, encode);
-        }
-    }
-
     /// Takes the reads that accept a lease, with the term that the lease must have.
     pub(crate) fn take_leased(&mut self) -> Option<(Term, ReadBatch)> {
         if self.leased.is_empty() {
@@ -177,7 +142,7 @@ impl Reads {
     /// Adds reads that found no valid lease, and need a round.
     pub(crate) fn gather_leased(&mut self, batch: ReadBatch) {
         batch.waiters.iter().for_each(Waiter::take_detour);
-        let strict = self.has_gathered() && self.strict;
+        let strict = !self.gathering.is_empty() && self.strict;
         self.put_back(batch);
         self.strict = strict;
     }
@@ -190,15 +155,6 @@ impl Reads {
         let waiting = asked.chain(self.indexed.iter().map(|indexed| &indexed.batch));
         let all = waiting.chain([&self.gathering, &self.immediate, &self.leased]);
         all.map(|batch| batch.parts.len()).sum::<usize>() + elsewhere > PENDING_BYTES_MAX
-    }
-
-    pub(crate) fn has_gathered(&self) -> bool {
-        !self.gathering.is_empty()
-    }
-
-    /// True when a lease is enough for all that have gathered.
-    pub(crate) fn lease_will_do(&self) -> bool {
-        !self.strict
     }
 
     /// Everything gathered so far.

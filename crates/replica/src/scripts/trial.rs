@@ -332,6 +332,7 @@ impl Attempt<'_, '_, '_, '_> {
         self.calls.borrow_mut().begin(EntrySpace { bytes, position });
         let reply = self.execute(parts, part).map_err(|stop| match stop {
             Halted::Failed(error) => error.into(),
+            Halted::Answered(_) => unreachable!("its command takes the reply"),
             Halted::Refused(reply) => Stop::Without(nth, reply),
             Halted::Full => self.full(nth),
         })?;
@@ -369,13 +370,7 @@ impl Attempt<'_, '_, '_, '_> {
                     });
                 reply_size::transaction_reply(replies)
             }
-            Part::Once { .. }
-            | Part::Origin { .. }
-            | Part::Housekeep { .. }
-            | Part::Tried { .. }
-            | Part::Attempt { .. } => {
-                unreachable!("a part without a script")
-            }
+            _ => unreachable!("a part without a script"),
         }
     }
 
@@ -407,6 +402,8 @@ fn put_reply(out: &mut Vec<u8>, acl_version: AclVersion, reply: &Reply) {
 /// Why a part was not completed.
 enum Halted {
     Failed(EngineError),
+    /// A command with Lua has ended early with this reply, and the part goes on.
+    Answered(Reply),
     /// It leaves nothing behind, and this is its reply.
     Refused(Reply),
     /// The entry has no space for it.

@@ -58,45 +58,27 @@ fn lowest(low: Option<u64>, bytes: u64) -> u64 {
 }
 
 impl FreeSpace {
-    /// The bounds of the next entry, without its scripts; `None` if it may not fit.
-    pub(crate) fn bounds_of_next(
+    /// The bounds of the next entry, without its scripts; `None` if it may not fit. It has
+    /// `attempts`, and the next writes unless the attempts go `alone`.
+    pub(crate) fn bounds(
         &self,
         on: &Local,
         writes: &Writes,
         attempts: &Attempts,
+        alone: bool,
     ) -> Option<Bounds> {
-        let mut work = writes.next_work();
+        let mut work = if alone { Work::default() } else { writes.next_work() };
         work.add(attempts.work);
-        let parts = &mut std::iter::once(&*attempts.parts).chain(writes.next_parts());
-        self.bounds_of(on, writes, (work, parts), CommandId::Eval)
-    }
-
-    /// The same for an entry that has only `attempts`.
-    pub(crate) fn bounds_of_attempts(
-        &self,
-        on: &Local,
-        writes: &Writes,
-        attempts: &Attempts,
-    ) -> Option<Bounds> {
-        let parts = &mut std::iter::once(&*attempts.parts);
-        self.bounds_of(on, writes, (attempts.work, parts), CommandId::AttemptRefused)
-    }
-
-    /// A refusal of these parts needs the format of the command `refusal`.
-    fn bounds_of(
-        &self,
-        on: &Local,
-        writes: &Writes,
-        (work, batches): (Work, &mut dyn Iterator<Item = &[u8]>),
-        refusal: CommandId,
-    ) -> Option<Bounds> {
         let growth = if work.grows { work.memory_bytes() } else { 0 };
         let mut bounds = Bounds { growth, renames: work.renames };
         // Older members could not apply the part that refuses a write.
+        let refusal = if alone { CommandId::AttemptRefused } else { CommandId::Eval };
         if on.format() < command::spec(refusal).format {
             return Some(bounds);
         }
         if work.cost != EntryCost::Short {
+            let batches = writes.next_parts().filter(|_| !alone);
+            let batches = &mut std::iter::once(&*attempts.parts).chain(batches);
             bounds.add_by_state(on.keyspace(), writes, batches, self.memory)?;
         }
         (bounds.growth <= self.below_limit).then_some(bounds)

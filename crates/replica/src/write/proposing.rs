@@ -95,12 +95,12 @@ impl Replica {
         let (on, writes) = (&self.local, &self.writes);
         let space = self.limit.free_space(on, writes, self.eviction.admits_at.is_some());
         let attempts = self.tickets.queue.take_ready();
-        let mut bounds = space.bounds_of_next(on, writes, &attempts);
+        let mut bounds = space.bounds(on, writes, &attempts, false);
         let mut has_trial = bounds.is_none() || self.writes.next_has_scripts();
         // Blocked clients don't wait for the trial of others' writes.
         let goes_alone = has_trial && !attempts.is_empty();
         if goes_alone {
-            bounds = space.bounds_of_attempts(on, writes, &attempts);
+            bounds = space.bounds(on, writes, &attempts, true);
             has_trial = bounds.is_none();
         }
         let waits = has_trial && (!is_applied || self.is_turn_spent());

@@ -12,28 +12,15 @@ use super::{Attempt, Halted};
 use crate::scripts::code::{Code, Wanted, reply_to};
 use crate::scripts::context::ScriptContext;
 
-/// Why a command ends early.
-enum Early {
-    /// This is its reply, and the part goes on.
-    Reply(Reply),
-    Halted(Halted),
-}
-
-impl From<Reply> for Early {
+impl From<Reply> for Halted {
     fn from(reply: Reply) -> Self {
-        Self::Reply(reply)
+        Self::Answered(reply)
     }
 }
 
-impl From<ReplyError> for Early {
+impl From<ReplyError> for Halted {
     fn from(error: ReplyError) -> Self {
-        Self::Reply(Reply::Error(error))
-    }
-}
-
-impl From<Halted> for Early {
-    fn from(halted: Halted) -> Self {
-        Self::Halted(halted)
+        Self::Answered(Reply::Error(error))
     }
 }
 
@@ -59,8 +46,8 @@ impl<'c, 't> Attempt<'_, '_, 'c, 't> {
             _ => unreachable!("{} has no Lua", spec.name),
         };
         match outcome {
-            Ok(reply) | Err(Early::Reply(reply)) => Ok(reply),
-            Err(Early::Halted(halted)) => Err(halted),
+            Ok(reply) | Err(Halted::Answered(reply)) => Ok(reply),
+            halted => halted,
         }
     }
 
@@ -86,7 +73,7 @@ impl<'c, 't> Attempt<'_, '_, 'c, 't> {
         spec: &Spec,
         wanted: Wanted<'_>,
         args: Args<'_>,
-    ) -> Result<Reply, Early> {
+    ) -> Result<Reply, Halted> {
         let code = self.find(db, spec, wanted)?;
         let invocation = code.invocation(args)?;
         let mut around = self.surroundings(db, spec);
@@ -96,11 +83,11 @@ impl<'c, 't> Attempt<'_, '_, 'c, 't> {
         let (calls, host) = (self.calls, (self.bounds.node, self.caller(around)));
         let library = |function: &_| calls.borrow().keyspace.code().library_of(function);
         let (ran, mut caller) = code.run(self.lua, invocation.on_lane(on_lane_us), library, host);
-        Ok(ran.map_err(|halt| why(halt, &mut caller))?)
+        ran.map_err(|halt| why(halt, &mut caller))
     }
 
     /// As [`Wanted::find`]. A script counts as used, and one that is new is kept.
-    fn find<'a>(&mut self, db: u8, spec: &Spec, wanted: Wanted<'a>) -> Result<Code<'a>, Early> {
+    fn find<'a>(&mut self, db: u8, spec: &Spec, wanted: Wanted<'a>) -> Result<Code<'a>, Halted> {
         match wanted {
             Wanted::Sha(sha) => {
                 return Ok(Code::stored(self.calls.borrow_mut().use_script(db, sha)?)?);
@@ -110,7 +97,7 @@ impl<'c, 't> Attempt<'_, '_, 'c, 't> {
             }
             Wanted::Text(_) | Wanted::Function(_) => {}
         }
-        Ok(wanted.find(self.calls.borrow().keyspace.code()).map_err(Halted::from)??)
+        Ok(wanted.find(self.calls.borrow().keyspace.code())??)
     }
 
     /// Keeps a script if it compiles. The reply is its SHA1.
@@ -120,7 +107,7 @@ impl<'c, 't> Attempt<'_, '_, 'c, 't> {
         spec: &Spec,
         body: &[u8],
         origin: Origin,
-    ) -> Result<Reply, Early> {
+    ) -> Result<Reply, Halted> {
         let sha = sha1_hex(body);
         if origin == Origin::Load || self.calls.borrow_mut().use_script(db, &sha)?.is_none() {
             let caller = self.caller(self.surroundings(db, spec));
@@ -138,7 +125,7 @@ impl<'c, 't> Attempt<'_, '_, 'c, 't> {
 
     /// FUNCTION.LOAD and FUNCTION.RESTORE: `policy [code ...]`. The entry gets each library with
     /// the functions that it has registered here.
-    fn add_libraries(&mut self, db: u8, spec: &Spec, args: Args<'_>) -> Result<Reply, Early> {
+    fn add_libraries(&mut self, db: u8, spec: &Spec, args: Args<'_>) -> Result<Reply, Halted> {
         let policy = Policy::from_word(args.at(1)).ok_or_else(Reply::syntax)?;
         // They share one budget.
         let mut caller = self.caller(self.surroundings(db, spec));
@@ -156,7 +143,7 @@ impl<'c, 't> Attempt<'_, '_, 'c, 't> {
         let calls = &mut *self.calls.borrow_mut();
         let loaded = libraries.first().filter(|_| spec.id == CommandId::FunctionLoad);
         if let Some(Library { name, .. }) = loaded.filter(|_| policy == Policy::Append)
-            && calls.keyspace.code().has_library(name).map_err(Halted::from)?
+            && calls.keyspace.code().has_library(name)?
         {
             return Ok(Reply::err(format!("Library '{}' already exists", name.escape_ascii())));
         }
