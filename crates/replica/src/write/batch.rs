@@ -261,6 +261,9 @@ pub(crate) struct Writes {
     pub(super) group_commit: GroupCommit,
     /// When each member last sent a message of Raft.
     pub(crate) heard_at: BTreeMap<NodeId, Mono>,
+    /// The leader of this term has said since the last tick that it leads no more. Sending to it at
+    /// once would repeat that at the speed of the network, until the new term is known.
+    pub(super) deposed_in: Option<Term>,
     /// How many writes this node has forwarded.
     pub(crate) forwarded: u64,
 }

@@ -125,7 +125,7 @@ impl Writes {
         let term = on.term();
         // Batches that were sent to an earlier leader may come back, and must go first. A
         // refusal, or the new leader's first entry, decides that.
-        if self.any_sent(|sent| sent.term != term) {
+        if self.any_sent(|sent| sent.term != term) || self.deposed_in == Some(term) {
             return false;
         }
         if self.gathers_on(on, cx) {
@@ -184,7 +184,10 @@ impl Writes {
     pub(crate) fn refused(&mut self, on: &mut Local, number: u64, why: Refusal) {
         let Some(mut sent) = self.remove_sent(number) else { return };
         let error = match why {
-            Refusal::NotLeader => return self.put_back(sent.batch, number),
+            Refusal::NotLeader => {
+                self.deposed_in = Some(sent.term);
+                return self.put_back(sent.batch, number);
+            }
             Refusal::Full => {
                 // The leader refuses a batch as a whole. Its deletions are worth sending again.
                 let full = Error::not_applied(FULL);
@@ -247,8 +250,9 @@ impl Writes {
         refuse(on, self.take_inbound(), Refusal::NotLeader);
     }
 
-    /// Fails the writes that have waited too long.
+    /// On each tick: fails the writes that have waited too long.
     pub(crate) fn expire(&mut self, on: &mut Local, is_trying: bool) {
+        self.deposed_in = None;
         let now = on.now();
         let brief = on.patience();
         let mut lost = Vec::new();
