@@ -29,7 +29,7 @@ pub fn fit_log(log: &mut Log, group: GroupId, mark: &SnapshotMark) -> Result<(),
 }
 
 impl Replica {
-    /// Makes and saves the first state of a new cluster. It is the same on all founders.
+    /// Makes and saves the first state of a new cluster. It is the same on all initial members.
     ///
     /// # Errors
     /// The state can't be made or saved.

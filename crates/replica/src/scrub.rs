@@ -258,7 +258,7 @@ mod tests {
     const DAY_MS: u64 = 86_400_000;
 
     #[test]
-    fn a_day_ends_once_for_all_members_and_not_with_the_first_stamp() {
+    fn a_day_ends_once_for_all_members_and_not_with_the_first_timestamp() {
         let ends =
             |cluster, before_ms, after_ms| day_ends(DAY, ClusterId(cluster), before_ms, after_ms);
         assert!(!ends(0, 0, 20_000 * DAY_MS), "the first timestamp");

@@ -166,7 +166,7 @@ mod tests {
     }
 
     #[test]
-    fn a_new_leader_never_stamps_below_its_log() {
+    fn a_new_leader_gives_no_timestamp_below_its_log() {
         let (hands, mut timestamps) = (Hands::default(), TimestampClock::default());
         set(&hands, 0, 5_000);
         timestamps.lead_from(9_000, &hands);
@@ -185,7 +185,7 @@ mod tests {
     }
 
     #[test]
-    fn a_wall_clock_that_jumps_back_never_turns_stamps_back() {
+    fn a_wall_clock_that_jumps_back_never_turns_timestamps_back() {
         let (hands, mut timestamps) = (Hands::default(), TimestampClock::default());
         set(&hands, 0, 10_000);
         timestamps.lead_from(0, &hands);
@@ -256,7 +256,7 @@ mod tests {
     }
 
     #[test]
-    fn stamps_find_back_when_the_machine_was_paused_with_its_clocks() {
+    fn timestamps_find_back_when_the_machine_was_paused_with_its_clocks() {
         assert_eq!(left_after(70, 8 * HOUR_MS, Witness::Majority), 0);
         assert_eq!(left_after(120, 8 * HOUR_MS, Witness::Nobody), 0);
         let left = left_after(120, 8 * HOUR_MS, Witness::Contradiction);

@@ -30,11 +30,6 @@ const EXEMPT: &[&str] = &[
     // What releases have stored, and programs that were written against them.
     "tests/data/",
     "tests/library/v0_",
-    // Six lines in these files are not reworded yet.
-    "crates/replica/src/apply/machine.rs",
-    "crates/replica/src/beginning.rs",
-    "crates/replica/src/scrub.rs",
-    "crates/replica/src/timestamp.rs",
     // This list.
     "xtask/src/tidy/words.rs",
 ];

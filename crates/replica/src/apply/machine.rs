@@ -224,8 +224,8 @@ impl Machine {
         self.checkpoints.get(found).map(|(_, digest)| *digest)
     }
 
-    /// The first entry of a new cluster: its founders, all of them voters. Not a log entry; it
-    /// becomes the first snapshot. The same for each of them.
+    /// The first entry of a new cluster: its initial members, all of them voters. Not a log entry;
+    /// it becomes the first snapshot. The same for each of them.
     pub fn bootstrap(
         &mut self,
         initial_members: &[(NodeId, members::Member)],
