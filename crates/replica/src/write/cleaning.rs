@@ -185,7 +185,8 @@ impl CleanupPace {
             return Ok(());
         }
         let (now_ms, now) = (on.now_ms(), on.now());
-        let due = if is_scrub_due(on, now_ms) {
+        // After a compaction, the disk engine must not wait until a lane is asked again.
+        let due = if on.keyspace().versioned().is_cleaning || is_scrub_due(on, now_ms) {
             Ok(true)
         } else {
             on.keyspace().try_housekeeping_due(now_ms)
