@@ -4,6 +4,7 @@
 //! Each run of these tests searches for the bugs that many seeds find; `cargo xtask planted`
 //! searches for all. `PLANTED=ReplyBeforeFsync cargo xtask planted` searches for only one of them,
 //! and reports every seed that finds it. With `SEED=7` it also prints the trace of that seed.
+//! Several names with commas are each searched for until the first seed.
 #![allow(clippy::print_stdout, reason = "what was found is what the tests tell")]
 
 use std::collections::BTreeMap;
@@ -185,8 +186,14 @@ fn every_planted_bug_is_found() {
     let Ok(name) = std::env::var("PLANTED") else {
         return find(Planted::ALL.iter().copied(), false);
     };
-    let bug = Planted::ALL.iter().copied().find(|bug| format!("{bug:?}") == name);
-    let bug = bug.unwrap_or_else(|| panic!("{name} is none of {:?}", Planted::ALL));
+    let named = |name: &str| {
+        let bug = Planted::ALL.iter().copied().find(|bug| format!("{bug:?}") == name);
+        bug.unwrap_or_else(|| panic!("{name} is none of {:?}", Planted::ALL))
+    };
+    if name.contains(',') {
+        return find(name.split(',').map(named), false);
+    }
+    let bug = named(&name);
     let Ok(seed) = std::env::var("SEED") else { return find([bug], true) };
     let profile = place(bug).profile.map(str::to_owned);
     let campaign = Campaign { planted: Some(bug), profile, ..Campaign::default() };

@@ -177,7 +177,6 @@ fn a_watcher_misses_nothing_when_its_node_installs_a_snapshot() {
             sim.run(leader, &Compact { revision: 600 });
         }
         sim.run_for(2 * SECOND);
-        let _logs = sim.world.capture_logs();
         sim.world.wire().heal_all();
         assert_eq!(consumer.next(&mut sim), Notice::NoLeader);
         if compacts {
@@ -187,7 +186,7 @@ fn a_watcher_misses_nothing_when_its_node_installs_a_snapshot() {
         let events = consumer.events(&mut sim, 700);
         assert!(events.iter().map(|event| event.kv.mod_revision).eq(2..702));
         assert!(events.is_sorted_by(|a, b| Some(&a.kv) == b.prev_kv.as_ref()));
-        assert!(sim.world.take_branches().keys().any(|it| it.starts_with("snapshot installed")));
+        assert!(sim.status(follower).snapshots_installed > 0);
     }
 }
 
