@@ -175,25 +175,36 @@ test("a scene that the user contradicts says so, and can begin again", async (t)
     const button = scenes.getByRole("button", { name: /^(Kill|Cut off) n\d$/ });
     const id = (await button.innerText()).slice(-2);
     await button.click();
-    await scenes.getByText(/^2 of/).waitFor();
+    // A step that is already true when it begins is passed at once.
+    await scenes.getByText(/^[2-9] of/).waitFor();
     return id;
   };
   /** @param {string} why */
   const stops = (why) => scenes.getByText(`The scene can't go on: ${why}.`).waitFor();
+  /** Waits out the election that a fault may still cause, which would tell another story. */
+  const settle = async () => {
+    await click(page, "Real time");
+    await verdict(page);
+    await until("one node leads and two follow", async () => {
+      const roles = await page.locator("[data-node] .badge").allInnerTexts();
+      return roles.sort().join() === "follower,follower,leader";
+    });
+    await verdict(page);
+  };
 
   await next(/A partition/);
   const cut = await first();
   await click(page, `Heal ${cut}`);
   await stops(`${cut} was healed too early`);
   await next(/Leave/);
+  await settle();
 
   await next(/An election/);
   const killed = await first();
   await click(page, `Restart ${killed}`);
   await stops(`${killed} was restarted too early`);
   await next(/Leave/);
-  await click(page, "Real time");
-  await verdict(page);
+  await settle();
 
   await next(/A node catches up/);
   const behind = await first();
@@ -201,8 +212,8 @@ test("a scene that the user contradicts says so, and can begin again", async (t)
   await stops("too few of the other nodes are left for a majority");
   await next(/Begin again/);
   await has(page, behind, "follower");
+  await settle();
   await scenes.getByText(/^1 of/).waitFor();
-  await click(page, "Real time");
   await run(["member", "remove", behind]);
   await scenes.getByText(/can't go on: (the number of voters|n\d was removed)/).waitFor();
   await scenes.getByRole("button", { name: "Begin again" }).waitFor();

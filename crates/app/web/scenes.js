@@ -85,7 +85,6 @@ const SCENES = [
         text: (play) =>
           `${leading(play)}. Its heartbeats refill the ring around each follower: that is the election timer.`,
         fault: RUNNING,
-        unless: leaderChanged,
         action: ["Kill", "kill"],
         until: ({ node }) => node?.process === "down",
       },
@@ -133,7 +132,6 @@ const SCENES = [
         text: (play) =>
           `${leading(play)}. It acknowledges a write when ${majority(play.now)} of ${play.now.voters} nodes have it on disk.`,
         fault: RUNNING,
-        unless: leaderChanged,
         action: ["Cut off", "cut-off"],
         until: ({ node }) => node?.is_cut_off,
       },
@@ -174,7 +172,6 @@ const SCENES = [
       {
         text: ({ id }) => `${id} is a follower. The others are a majority without it.`,
         fault: RUNNING,
-        unless: leaderChanged,
         action: ["Kill", "kill"],
         until: ({ node }) => node?.process === "down",
       },
@@ -294,6 +291,11 @@ function advance(scene, before, now) {
       const hasEnded = step.until?.(play);
       // A step's own action changes its node, which is no surprise.
       const why = !(hasEnded && step.action) && surprise(step, play, atStart);
+      // Timers that an earlier fault has run down can still cause an election. Until the user has
+      // done anything, the scene then begins anew with the next leader.
+      const isFirst = step === scene.steps[0];
+      if (isFirst && !why && !hasEnded && leaderChanged(play))
+        return advance(scene, undefined, now);
       if (why || !hasEnded) return { ...progress, stopped: why || step.unless?.(play) || false };
     }
     progress.atStep = now;
