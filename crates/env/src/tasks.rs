@@ -34,8 +34,8 @@ pub trait Tasks: Send + Sync {
     fn wake_later(&self, waker: &Waker) {
         waker.wake_by_ref();
     }
-    /// Allows the calling thread to sleep for `time`, once, before it next waits for its sockets.
-    /// What arrives meanwhile then costs one wake-up. Nothing may depend on whether it sleeps.
+    /// Does nothing. It stays for the programs that implement it.
+    #[deprecated = "a node never calls it"]
     fn nap(&self, time: Duration) {
         let _ = time;
     }

@@ -12,7 +12,7 @@ use crate::chance::Chance;
 use crate::hint::{EXPECTED_MAX, Hint};
 use crate::keyspace::Keyspace;
 use crate::types::dictionary::Spread;
-use crate::types::{random, sorted_set, stream};
+use crate::types::{random, sorted_set};
 use crate::{slot, space};
 
 /// A command with its database.
@@ -39,7 +39,6 @@ impl Keyspace {
     fn expect_all(&self, commands: &[Upcoming<'_>]) {
         let (databases, mut hint) = (self.store.databases.get(), Hint::new(self.engine()));
         let (mut last, mut first_with_element, mut first_popped) = (None, None, None);
-        let mut has_groups = false;
         for &(db, spec, args) in commands {
             if matches!(spec.family, Family::Hash | Family::List | Family::Set | Family::SortedSet)
                 || spec.id == Id::Xadd
@@ -54,7 +53,6 @@ impl Keyspace {
                     first_popped = first_popped.or(last);
                 }
             }
-            has_groups |= uses_group(spec.id);
             for at in spec.key_positions(args).take(EXPECTED_MAX) {
                 hint.next_key().set_meta(databases.row(db).physical, args.at(at));
             }
@@ -77,28 +75,6 @@ impl Keyspace {
         if first_popped.is_some_and(|(db, key)| self.large(db, key).is_some()) {
             self.expect_pops(commands);
         }
-        if has_groups {
-            self.expect_groups(commands, &mut hint);
-        }
-    }
-
-    fn expect_groups(&self, commands: &[Upcoming<'_>], hint: &mut Hint<'_>) {
-        let (mut last, mut objects) = (None, [None; EXPECTED_MAX]);
-        let of_groups = commands.iter().filter(|(_, spec, _)| uses_group(spec.id));
-        for (&(db, spec, args), object) in of_groups.zip(&mut objects) {
-            let Some(key) = spec.key_positions(args).next().map(|at| args.at(at)) else { continue };
-            if last.replace((db, key)) != last {
-                *object = self.record_in_memory(db, key).and_then(|record| record.brief().object());
-            }
-        }
-        // The places of one stream are mostly in one leaf. Only those of different streams have
-        // cache misses that can overlap, so those go side by side.
-        for tag in stream::HINTED_TAGS {
-            for object in objects.iter().flatten() {
-                *hint.next_key() = space::sub(*object, &[tag]);
-            }
-        }
-        hint.give();
     }
 
     fn expect_pops(&self, commands: &[Upcoming<'_>]) {
@@ -154,10 +130,6 @@ impl Keyspace {
         (record.elements_in_records() >= ELEMENTS_MIN)
             .then(|| Spread::decode(record.payload()).ok())?
     }
-}
-
-fn uses_group(id: Id) -> bool {
-    matches!(id, Id::Xreadgroup | Id::Xack)
 }
 
 fn pops_one(id: Id, args: Args<'_>) -> bool {

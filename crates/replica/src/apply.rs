@@ -329,7 +329,7 @@ impl Replica {
         }
         if let Some((answers, since)) = answered.filter(|(answers, _)| *answers > 0) {
             self.timings.commit.add(now.since(since), 1);
-            self.writes.expect_more(&self.local, answers, since, now);
+            self.writes.expect_more(answers, since, now);
         }
     }
 

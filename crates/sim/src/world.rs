@@ -425,11 +425,6 @@ impl World {
                 due.into_iter().for_each(std::task::Waker::wake);
             }
             Event::Job(lane) => self.run_job(&lane),
-            Event::Nap(host, time) => {
-                if self.machines.get(&host).is_some_and(|machine| machine.paused.is_none()) {
-                    self.pause(host, time, Pause::Process);
-                }
-            }
             Event::Resume(host) => {
                 let paused = self.machines.get(&host).and_then(|machine| machine.paused);
                 if paused.is_some_and(|(until, _)| until <= self.now()) {

@@ -1,12 +1,10 @@
 //! The machine's threads, and tokio's tasks.
 
-use std::cell::Cell;
 use std::future::Future as _;
 use std::pin::pin;
 use std::sync::mpsc::{Sender, channel};
 use std::task::{Context, Waker};
 use std::thread::{self, JoinHandle, ScopedJoinHandle};
-use std::time::Duration;
 
 use super::usage;
 use crate::tasks::{Job, Lane, Task, Tasks};
@@ -16,15 +14,9 @@ use crate::usage::Usage;
 /// processor.
 const BACKGROUND_NICE: i32 = 10;
 
-thread_local! {
-    /// See [`Tasks::nap`].
-    static NAP: Cell<Option<Duration>> = const { Cell::new(None) };
-}
-
-/// A runtime for the calling thread, with sockets, timers and naps.
+/// A runtime for the calling thread, with sockets and timers.
 pub(super) fn runtime() -> std::io::Result<tokio::runtime::Runtime> {
-    let nap = || NAP.take().into_iter().for_each(thread::sleep);
-    tokio::runtime::Builder::new_current_thread().enable_all().on_thread_park(nap).build()
+    tokio::runtime::Builder::new_current_thread().enable_all().build()
 }
 
 #[derive(Debug)]
@@ -75,10 +67,6 @@ impl Tasks for RealTasks {
         // After one poll, the runtime will wake us once it has checked its sockets and timers.
         let yielding = pin!(tokio::task::yield_now()).poll(&mut Context::from_waker(waker));
         debug_assert!(yielding.is_pending());
-    }
-
-    fn nap(&self, time: Duration) {
-        NAP.set(Some(time));
     }
 
     fn lane(&self, name: &str) -> Box<dyn Lane> {

@@ -41,7 +41,7 @@ mod wait;
 use quorate_api::{Args, CommandId as Id};
 
 pub(crate) use self::cursor::Cursor;
-pub(crate) use self::group::{HINTED_TAGS, has_had_groups, records_beside};
+pub(crate) use self::group::{has_had_groups, records_beside};
 pub(crate) use self::wait::{awaits, first_delivery_ms, supply};
 use crate::applying::Applying;
 use crate::reading::Reading;

@@ -10,9 +10,6 @@
 //! one waits for most of its clients to return, at most as long as an entry takes. Then all go
 //! together. Each wait in vain doubles the number of entries that go without waiting.
 //!
-//! While many are still to come back, the loop naps instead of waking up for each of them. It does
-//! not while clients read, because a read would wait for nothing.
-//!
 //! If commits take long (a distant majority), a write waits at most [`GATHER_TIME`] for others.
 
 use std::task::Context;
@@ -28,13 +25,6 @@ const STRAGGLERS: usize = 8;
 /// The most entries that go without waiting, if answered clients never return.
 const UNAWAITED_MAX: u32 = 255;
 
-/// How long the loop naps: the time in which several clients come back.
-const NAP_TIME: Duration = Duration::from_micros(50);
-/// With fewer commands to come, a nap might last beyond the last of them.
-const NAP_MISSING_MIN: usize = 8;
-/// For how long after a read there are no naps.
-const WAKEFUL_TIME: Duration = Duration::from_millis(100);
-
 /// Whether the next entry still gathers.
 #[derive(Default)]
 pub(crate) struct GroupCommit {
@@ -45,9 +35,6 @@ pub(crate) struct GroupCommit {
     unawaited: u32,
     /// The value of `unawaited` after the next wait in vain.
     unawaited_next: u32,
-    /// Keys that were read so far, and until when that forbids naps.
-    reads: u64,
-    wakeful_until: Mono,
 }
 
 /// Answered clients that may write again.
@@ -99,21 +86,6 @@ impl GroupCommit {
             self.unawaited = self.unawaited_next;
         }
         !self.is_over
-    }
-
-    /// Notes how many keys were read since the start.
-    pub(crate) fn note_reads(&mut self, reads: u64, now: Mono) {
-        if std::mem::replace(&mut self.reads, reads) != reads {
-            self.wakeful_until = now + WAKEFUL_TIME;
-        }
-    }
-
-    /// For how long the loop may leave its sockets alone, with so many commands `gathered`.
-    pub(crate) fn nap(&self, gathered: usize, now: Mono) -> Option<Duration> {
-        let Returning { expected, until, .. } = self.returning.as_ref()?;
-        let missing_min = NAP_MISSING_MIN.max(expected / STRAGGLERS);
-        (gathered + missing_min <= *expected && (self.wakeful_until..*until).contains(&now))
-            .then_some(NAP_TIME)
     }
 
     /// True while those who were answered may come back.
@@ -175,18 +147,6 @@ mod tests {
     fn a_write_with_nothing_before_it_goes_at_once() {
         let mut cx = Context::from_waker(Waker::noop());
         assert!(!GroupCommit::default().goes_on(1, 0, &Due, &mut cx));
-    }
-
-    #[test]
-    fn the_loop_naps_only_while_many_are_expected_and_nobody_reads() {
-        let (mut group_commit, now) = (GroupCommit::default(), Mono::default());
-        assert_eq!(group_commit.nap(1, now), None, "nobody was answered");
-        group_commit.answered(48, TOOK, now);
-        assert_eq!(group_commit.nap(1, now), Some(NAP_TIME));
-        assert_eq!(group_commit.nap(40, now), None, "the last ones are about to come");
-        assert_eq!(group_commit.nap(1, now + TOOK), None, "they stay away");
-        group_commit.note_reads(1, now);
-        assert_eq!(group_commit.nap(1, now), None);
     }
 
     #[test]

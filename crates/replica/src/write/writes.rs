@@ -33,12 +33,7 @@ impl Writes {
     pub(super) fn gathers_on(&mut self, on: &Local, cx: &mut Context<'_>) -> bool {
         let (gathered, on_their_way) = (self.gathered(), self.on_their_way());
         let clock = &*on.env.clock;
-        let goes_on =
-            !self.is_sealed() && self.group_commit.goes_on(gathered, on_their_way, clock, cx);
-        if goes_on && let Some(time) = self.group_commit.nap(gathered, clock.now()) {
-            on.env.tasks.nap(time);
-        }
-        goes_on
+        !self.is_sealed() && self.group_commit.goes_on(gathered, on_their_way, clock, cx)
     }
 
     /// Nothing can be written: say so at once instead of letting clients wait. Reads go on.
@@ -99,10 +94,8 @@ impl Writes {
 
     /// Tells the group commit how many clients were answered, and how long they waited. They may
     /// write again.
-    pub(crate) fn expect_more(&mut self, on: &Local, answers: usize, since: Mono, now: Mono) {
-        let (expected, counters) = (self.gathered() + answers, on.keyspace().counters());
-        self.group_commit.note_reads(counters.hits + counters.misses, now);
-        self.group_commit.answered(expected, now.since(since), now);
+    pub(crate) fn expect_more(&mut self, answers: usize, since: Mono, now: Mono) {
+        self.group_commit.answered(self.gathered() + answers, now.since(since), now);
     }
 
     pub(super) fn forward(&mut self, on: &mut Local, cx: &mut Context<'_>) -> bool {

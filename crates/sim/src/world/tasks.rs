@@ -56,10 +56,6 @@ impl Tasks for SimTasks {
         SPAWNED.with_borrow_mut(|spawned| spawned.push(Spawned { world, life, task }));
     }
 
-    fn nap(&self, time: Duration) {
-        self.shared.schedule(Duration::ZERO, Event::Nap(self.life.host, time));
-    }
-
     fn lane(&self, name: &str) -> Box<dyn Lane> {
         let queue = LaneQueue {
             name: name.to_owned(),

@@ -14,8 +14,6 @@ pub(crate) enum Event {
     Timers(HostId),
     /// A lane's next job is due.
     Job(Arc<LaneQueue>),
-    /// The host takes a nap of this length.
-    Nap(HostId, std::time::Duration),
     /// The host's pause has ended, unless a later one has begun.
     Resume(HostId),
     /// Something in the network.

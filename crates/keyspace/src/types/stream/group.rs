@@ -346,7 +346,3 @@ pub(crate) fn records_beside(
 pub(crate) fn has_had_groups(reader: &dyn Reader, object: u64) -> Result<bool, EngineError> {
     Ok(reader.get(Groups::next_key(object).as_slice())?.is_some())
 }
-
-/// The places before a stream's groups, before its entries, and after its pending entries. Hints
-/// about them reach all records of a short stream.
-pub(crate) const HINTED_TAGS: [u8; 3] = [GROUPS, 0, u8::MAX];
