@@ -119,6 +119,8 @@ pub const TXN_DEPTH_MAX: usize = 12;
 pub const LEASE_SECONDS_MIN: i64 = 2;
 /// The longest TTL of a lease, in seconds (as etcd).
 pub const LEASE_SECONDS_MAX: i64 = 9_000_000_000;
+/// The keys and values of a lease that are deleted in one revision.
+pub const LEASE_END_BYTES_MAX: usize = 64 * 1024 * 1024;
 /// The longest step of the lease clock, in milliseconds.
 pub const LEASE_STEP_MS_MAX: i64 = 500;
 /// Nesting of RESP aggregates in replies that the client decodes.

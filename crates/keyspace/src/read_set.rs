@@ -120,7 +120,8 @@ pub fn written_keys(spec: &Spec, args: Args<'_>, mut visit: impl FnMut(&[u8])) -
         spec.id,
         Id::ScriptKeep | Id::ScriptUsed | Id::StageBegin | Id::StagePut | Id::StageDrop
     );
-    if !spec.is_write() || is_unseen {
+    // No read of versioned keys depends only on its keys, and no other read sees them.
+    if !spec.is_write() || is_unseen || spec.family == Family::Versioned {
         return true;
     }
     let mut any = false;

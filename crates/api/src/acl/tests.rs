@@ -392,7 +392,10 @@ fn a_range_of_versioned_keys_must_lie_within_one_prefix_of_the_user() {
         ("VKV.TXN IF w/1 VALUE = v", Denied::Key(2)),
         ("VKV.TXN ELSE TXN ELSE DEL r/1 END", Denied::Key(5)),
         ("VKV.IMPORT ABORT", Denied::Key(1)),
+        ("VKV.COMPACT 5", Denied::Key(1)),
     ];
+    let of_a_reader = ["VKV.LEASE GRANT 9", "VKV.LEASE KEEPALIVE 1", "VKV.LEASE REVOKE 1 WITHIN"];
+    expect("+@versioned %R~*", &["VKV.LEASE TTL 1"], &of_a_reader.map(|it| (it, Denied::Key(2))));
     expect("+@versioned ~a/* %R~r/* %W~w/* ~x?y*", &allowed, &denied);
 }
 

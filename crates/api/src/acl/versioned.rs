@@ -30,6 +30,10 @@ fn keys_of_lease(args: Args<'_>) -> Option<(Access, Within)> {
     }
 }
 
+fn changes_lease(args: Args<'_>) -> bool {
+    matches!(parse::lease(args), Ok(Lease::Grant(_) | Lease::KeepAlive(_) | Lease::Revoke(..)))
+}
+
 impl Selector {
     /// As [`Selector::denial`].
     pub(super) fn versioned_denial(&self, spec: &'static Spec, args: Args<'_>) -> Option<Denied> {
@@ -38,8 +42,12 @@ impl Selector {
             return Some(Denied::Command);
         }
         let has_all = |access| self.patterns(access).any(|pattern| pattern == b"*");
+        let writes_nothing =
+            || self.patterns(Access { reads: false, writes: true }).next().is_none();
         let is_allowed = match spec.id {
-            Id::VkvImport => has_all(Access { reads: false, writes: true }),
+            Id::VkvLease if changes_lease(args) && writes_nothing() => false,
+            // A compaction takes the history of all keys.
+            Id::VkvImport | Id::VkvCompact => has_all(Access { reads: false, writes: true }),
             Id::VkvLease => keys_of_lease(args).is_none_or(|(access, within)| {
                 let is_own = |given: &bytes::Bytes| self.patterns(access).any(|own| own == given);
                 has_all(access) || within.is_some_and(|within| within.iter().all(is_own))

@@ -70,7 +70,7 @@ fn add(writer: &mut Writer<'_>, leases: &[ImportedLease], kvs: &[KeyValue]) -> R
     }
     for ImportedLease { id, ttl } in leases {
         let old = lease::find(writer.store.metered(), *id)?;
-        lease::start(writer, *id, lease::granted(*ttl)?, old)?;
+        lease::start(writer.store, &mut writer.state, (*id, lease::granted(*ttl)?), old)?;
     }
     for kv in kvs {
         let KeyValue { create_revision, mod_revision, version, lease, .. } = *kv;

@@ -4,25 +4,37 @@
 use std::ops::ControlFlow;
 
 use bytes::Bytes;
-use quorate_api::limits::{LEASE_SECONDS_MAX, LEASE_SECONDS_MIN, LEASE_STEP_MS_MAX};
+use quorate_api::glob::Pattern;
+use quorate_api::limits::{
+    LEASE_END_BYTES_MAX, LEASE_SECONDS_MAX, LEASE_SECONDS_MIN, LEASE_STEP_MS_MAX,
+};
 use quorate_api::versioned::parse::Lease as Request;
 use quorate_api::versioned::{
     Header, LeaseGrant, LeaseKeepAlive, LeaseListResponse, LeaseResponse, LeaseRevoke,
     LeaseTimeToLive, LeaseTimeToLiveResponse, Refusal, Response as _,
 };
-use quorate_api::{Args, Reply, glob};
+use quorate_api::{Args, Reply};
 use quorate_engine::{EngineError, Reader};
 
-use super::layout;
 use super::view::{Order, View, continue_if, visit, visit_prefix};
 use super::writer::{Doomed, Writer};
+use super::{State, layout};
 use crate::copies::ELEMENT_BYTES;
 use crate::number;
 use crate::space::{DEADLINES, KeyBuf, LEASES, damaged};
 use crate::stop::{Outcome, Stop};
+use crate::store::Store;
 
 /// The most leases that one step of the clock ends. The others end with the next steps.
 const ENDED_MAX: usize = 1024;
+/// Nor does a step begin with another lease once it has deleted this much.
+const ENDED_BYTES_MAX: usize = LEASE_END_BYTES_MAX / 4;
+/// What deleting a key counts as, besides its name and its record.
+const KEY_BYTES: usize = 512;
+/// The most work for matching the keys of a lease with the patterns of WITHIN.
+const MATCH_STEPS_MAX: usize = 1 << 23;
+/// The TTL of a lease that has ended, but has more keys than one step deletes. Nobody can renew it.
+const ENDING: i64 = 0;
 /// Ids that the cluster chooses stay below this, so that JavaScript and Lua hold them exactly.
 const CHOSEN_ID_END: u64 = 1 << 53;
 
@@ -33,10 +45,25 @@ pub(super) struct Lease {
     deadline_ms: i64,
 }
 
+/// The lease, unless it has ended.
 pub(super) fn find(reader: &dyn Reader, id: i64) -> Result<Option<Lease>, EngineError> {
+    Ok(record(reader, id)?.filter(|lease| lease.ttl != ENDING))
+}
+
+fn record(reader: &dyn Reader, id: i64) -> Result<Option<Lease>, EngineError> {
     let record = reader.get(layout::lease(id).as_slice())?;
-    let numbers = record.map(|record| layout::numbers(&record)).transpose()?;
-    Ok(numbers.map(|[ttl, deadline_ms]| Lease { ttl, deadline_ms }))
+    record.map(|record| Lease::decode(&record)).transpose()
+}
+
+impl Lease {
+    fn decode(record: &[u8]) -> Result<Self, EngineError> {
+        layout::numbers(record).map(|[ttl, deadline_ms]| Self { ttl, deadline_ms })
+    }
+
+    fn save(self, store: &mut Store, id: i64) -> Result<(), EngineError> {
+        let record = [self.ttl, self.deadline_ms].map(i64::to_be_bytes);
+        store.put_copy(layout::lease(id).as_slice(), record.as_flattened())
+    }
 }
 
 /// The TTL that a lease gets if it asks for `seconds`.
@@ -50,20 +77,35 @@ pub(super) fn granted(seconds: i64) -> Result<i64, Refusal> {
 /// Starts the time of a lease, in place of `old`. The next step of the clock may cover time before
 /// this moment, so it gets one step more.
 pub(super) fn start(
-    writer: &mut Writer<'_>,
-    id: i64,
-    ttl: i64,
+    store: &mut Store,
+    state: &mut State,
+    (id, ttl): (i64, i64),
     old: Option<Lease>,
 ) -> Result<(), EngineError> {
-    let deadline_ms = writer.state.clock_ms + ttl * 1000 + LEASE_STEP_MS_MAX;
+    let deadline_ms = state.clock_ms + ttl * 1000 + LEASE_STEP_MS_MAX;
     match old {
-        Some(old) => writer.store.delete(layout::deadline(old.deadline_ms, id).as_slice())?,
-        None => writer.state.leases += 1,
+        Some(old) => store.delete(layout::deadline(old.deadline_ms, id).as_slice())?,
+        None => state.leases += 1,
     }
-    writer.state.first_deadline_ms = writer.state.first_deadline_ms.min(deadline_ms);
-    writer.store.put_copy(layout::deadline(deadline_ms, id).as_slice(), b"")?;
-    let record = [ttl, deadline_ms].map(i64::to_be_bytes);
-    writer.store.put_copy(layout::lease(id).as_slice(), record.as_flattened())
+    state.first_deadline_ms = state.first_deadline_ms.min(deadline_ms);
+    store.put_copy(layout::deadline(deadline_ms, id).as_slice(), b"")?;
+    Lease { ttl, deadline_ms }.save(store, id)
+}
+
+/// Gives every lease its whole TTL again.
+pub(super) fn renew_all(store: &mut Store, state: &mut State) -> Result<(), EngineError> {
+    let (mut records, space) = (Vec::new(), KeyBuf::new(LEASES));
+    store.metered().visit(space.as_slice(), &space.end(), &mut |key, record| {
+        records.push((key.to_vec(), Lease::decode(&record)));
+        ControlFlow::Continue(())
+    })?;
+    for (key, lease) in records {
+        let ([id], lease) = (layout::numbers_of_key(&key)?, lease?);
+        if lease.ttl != ENDING {
+            start(store, state, (id, lease.ttl), Some(lease))?;
+        }
+    }
+    Ok(())
 }
 
 /// VKV.LEASE GRANT.
@@ -71,13 +113,13 @@ pub(super) fn grant(writer: &mut Writer<'_>, grant: LeaseGrant) -> Outcome {
     let ttl = granted(grant.ttl)?;
     let chosen = (writer.random % CHOSEN_ID_END).cast_signed().max(1);
     let mut id = if grant.id == 0 { chosen } else { grant.id };
-    while find(writer.store.metered(), id)?.is_some() {
+    while record(writer.store.metered(), id)?.is_some() {
         if grant.id != 0 {
             return Err(Refusal::LeaseExists.into());
         }
         id += 1;
     }
-    start(writer, id, ttl, None)?;
+    start(writer.store, &mut writer.state, (id, ttl), None)?;
     Ok(LeaseResponse { revision: writer.state.revision, id, ttl }.into_reply())
 }
 
@@ -88,7 +130,7 @@ pub(super) fn keep_alive(
 ) -> Outcome {
     let found = find(writer.store.metered(), id)?;
     if let Some(lease) = found {
-        start(writer, id, lease.ttl, found)?;
+        start(writer.store, &mut writer.state, (id, lease.ttl), found)?;
     }
     let ttl = found.map_or(0, |lease| lease.ttl);
     Ok(LeaseResponse { revision: writer.state.revision, id, ttl }.into_reply())
@@ -101,7 +143,12 @@ pub(super) fn revoke(
     within: Option<&[Bytes]>,
 ) -> Outcome {
     let lease = find(writer.store.metered(), id)?.ok_or(Refusal::LeaseNotFound)?;
-    end(writer, id, lease.deadline_ms, within)?;
+    let (keys, bytes) = first_keys(writer, id, within)?;
+    if bytes > LEASE_END_BYTES_MAX {
+        let why = "this lease has too much data to be revoked at once";
+        return Err(Reply::err(format!("{why}; delete its keys first, or let it end")).into());
+    }
+    end(writer, (id, lease.deadline_ms), keys)?;
     Ok(Header { revision: writer.state.revision }.into_reply())
 }
 
@@ -110,38 +157,69 @@ fn visit_keys(
     reader: &dyn Reader,
     id: i64,
     within: Option<&[Bytes]>,
-    visitor: &mut dyn FnMut(&[u8]) -> Result<(), Stop>,
+    visitor: &mut dyn FnMut(&[u8]) -> Result<ControlFlow<()>, Stop>,
 ) -> Result<(), Stop> {
+    let patterns = within.map(|all| Vec::from_iter(all.iter().map(|it| Pattern::new(it))));
+    let mut steps = 0;
+    let denied = |text: &str| Stop::from(Refusal::PermissionDenied(text.to_owned()));
     visit_prefix(reader, &layout::lease_key(id, b""), &mut |key, _| {
-        if within.is_some_and(|all| !all.iter().any(|it| glob::matches(it, key))) {
-            let text = "No permissions to access a key of this lease".to_owned();
-            return Err(Refusal::PermissionDenied(text).into());
+        let Some(patterns) = &patterns else { return visitor(key) };
+        for pattern in patterns {
+            steps = pattern.cost(key).max(1).saturating_add(steps);
+            if steps > MATCH_STEPS_MAX {
+                return Err(denied(
+                    "Too many keys and patterns to check; use a user with all keys",
+                ));
+            }
+            if pattern.matches(key) {
+                return visitor(key);
+            }
         }
-        visitor(key).map(ControlFlow::Continue)
+        Err(denied("No permissions to access a key of this lease"))
     })
 }
 
-/// Removes a lease, and deletes its keys in one revision.
+/// The keys of a lease and their size, up to the one that exceeds [`LEASE_END_BYTES_MAX`]. The disk
+/// engine holds all that an entry deletes in memory, and a lease can be larger than that.
+fn first_keys(
+    writer: &Writer<'_>,
+    id: i64,
+    within: Option<&[Bytes]>,
+) -> Result<(Vec<Doomed>, usize), Stop> {
+    let (mut names, mut bytes) = (Vec::new(), 0);
+    visit_keys(writer.store.metered(), id, within, &mut |key| {
+        names.push(key.to_vec());
+        bytes += KEY_BYTES + key.len();
+        Ok(continue_if(bytes <= LEASE_END_BYTES_MAX))
+    })?;
+    let (mut keys, mut bytes) = (Vec::new(), 0);
+    for name in names {
+        let record = writer.get(&name)?.ok_or_else(|| damaged("key of a lease"))?;
+        keys.push(Doomed::new(&name, &record)?);
+        bytes += KEY_BYTES + name.len() + record.len();
+        if bytes > LEASE_END_BYTES_MAX {
+            break;
+        }
+    }
+    Ok((keys, bytes))
+}
+
+/// Deletes `keys` in one revision.
+fn delete(writer: &mut Writer<'_>, keys: Vec<Doomed>) -> Result<(), EngineError> {
+    keys.into_iter().try_for_each(|key| writer.delete(key))?;
+    writer.end_revision()
+}
+
+/// Removes a lease with all its `keys`.
 fn end(
     writer: &mut Writer<'_>,
-    id: i64,
-    deadline_ms: i64,
-    within: Option<&[Bytes]>,
-) -> Result<(), Stop> {
-    let mut keys = Vec::new();
-    visit_keys(writer.store.metered(), id, within, &mut |key| {
-        keys.push(key.to_vec());
-        Ok(())
-    })?;
-    for key in keys {
-        let record = writer.get(&key)?.ok_or_else(|| damaged("key of a lease"))?;
-        let doomed = Doomed::new(&key, &record)?;
-        writer.delete(doomed)?;
-    }
+    (id, deadline_ms): (i64, i64),
+    keys: Vec<Doomed>,
+) -> Result<(), EngineError> {
     writer.store.delete(layout::lease(id).as_slice())?;
     writer.store.delete(layout::deadline(deadline_ms, id).as_slice())?;
     writer.state.leases -= 1;
-    Ok(writer.end_revision()?)
+    delete(writer, keys)
 }
 
 /// The clock after VKV.TICK. A step names the time to go to, so one that a former leader has
@@ -172,8 +250,21 @@ pub(super) fn tick(writer: &mut Writer<'_>, args: Args<'_>) -> Outcome {
         Ok(continue_if(ends))
     })?;
     writer.state.first_deadline_ms = next_ms;
-    let leases = writer.state.leases;
-    due.into_iter().try_for_each(|(id, deadline_ms)| end(writer, id, deadline_ms, None))?;
+    let (leases, mut deleted_bytes) = (writer.state.leases, 0);
+    for (id, deadline_ms) in due {
+        if deleted_bytes < ENDED_BYTES_MAX {
+            let (keys, bytes) = first_keys(writer, id, None)?;
+            deleted_bytes += bytes;
+            if bytes <= LEASE_END_BYTES_MAX {
+                end(writer, (id, deadline_ms), keys)?;
+                continue;
+            }
+            Lease { ttl: ENDING, deadline_ms }.save(writer.store, id)?;
+            delete(writer, keys)?;
+        }
+        writer.state.first_deadline_ms = deadline_ms;
+        break;
+    }
     Ok(Reply::Int(leases - writer.state.leases))
 }
 
@@ -189,15 +280,14 @@ pub(super) fn read(view: &View<'_>, request: &Request) -> Outcome {
 fn time_to_live(view: &View<'_>, request: LeaseTimeToLive, within: Option<&[Bytes]>) -> Outcome {
     let (revision, id) = (view.state.revision, request.id);
     let mut response = LeaseTimeToLiveResponse { revision, id, ttl: -1, ..Default::default() };
-    if let Some(lease) = find(view.reader, id)? {
-        // Some time has passed since the last step, so a fresh lease has less than its whole TTL.
-        let left_ms = lease.deadline_ms - LEASE_STEP_MS_MAX - view.state.clock_ms - 1;
-        (response.ttl, response.granted_ttl) = (left_ms.max(0) / 1000, lease.ttl);
-    }
+    let Some(lease) = find(view.reader, id)? else { return Ok(response.into_reply()) };
+    // Some time has passed since the last step, so a fresh lease has less than its whole TTL.
+    let left_ms = lease.deadline_ms - LEASE_STEP_MS_MAX - view.state.clock_ms - 1;
+    (response.ttl, response.granted_ttl) = (left_ms.max(0) / 1000, lease.ttl);
     if request.keys {
         visit_keys(view.reader, id, within, &mut |key| {
             response.keys.push(Bytes::copy_from_slice(key));
-            (view.keep)(ELEMENT_BYTES + key.len())
+            (view.keep)(ELEMENT_BYTES + key.len()).map(ControlFlow::Continue)
         })?;
     }
     Ok(response.into_reply())
@@ -205,8 +295,10 @@ fn time_to_live(view: &View<'_>, request: LeaseTimeToLive, within: Option<&[Byte
 
 fn list(view: &View<'_>) -> Outcome {
     let mut leases = Vec::new();
-    visit_prefix(view.reader, &KeyBuf::new(LEASES), &mut |id, _| {
-        leases.extend(layout::numbers::<1>(id)?);
+    visit_prefix(view.reader, &KeyBuf::new(LEASES), &mut |id, record| {
+        if Lease::decode(record)?.ttl != ENDING {
+            leases.extend(layout::numbers::<1>(id)?);
+        }
         (view.keep)(ELEMENT_BYTES).map(ControlFlow::Continue)
     })?;
     Ok(LeaseListResponse { revision: view.state.revision, leases }.into_reply())

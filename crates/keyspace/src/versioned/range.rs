@@ -4,7 +4,7 @@ use bytes::Bytes;
 use quorate_api::versioned::{KeyValue, RangeRequest, RangeResponse, SortOrder, SortTarget};
 
 use super::layout::{self, Head, Span};
-use super::view::{Order, View, continue_if};
+use super::view::{Order, View, continue_if, size_of_key};
 use crate::stop::Stop;
 
 /// Answers `request`.
@@ -58,6 +58,7 @@ fn collect(
     let takes_first = by_key || (request.sort_order == SortOrder::None && !has_filter(request));
     let needs_values = !request.keys_only || request.sort_target == SortTarget::Value;
     let (mut kvs, mut count) = (Vec::new(), 0);
+    let (mut held_bytes, mut counted_bytes) = (0, 0);
     view.walk(&request.range, revision, order, &mut |key, record| {
         count += 1;
         let head = Head::of(record)?;
@@ -69,14 +70,17 @@ fn collect(
         } else {
             head.key_value(key, Bytes::new())
         };
-        // Later keys only replace these, so the memory does not grow with the range.
-        if kvs.len() < limit {
-            view.keep_key(&kv)?;
+        // Later keys replace earlier ones, and may be larger. The most that is held at once counts.
+        if kvs.len() < limit || !takes_first {
+            held_bytes += size_of_key(&kv);
+            (view.keep)(held_bytes.saturating_sub(counted_bytes))?;
+            counted_bytes = counted_bytes.max(held_bytes);
         }
         kvs.push(kv);
         if kvs.len() / 2 > limit {
             sort(&mut kvs, request);
             kvs.truncate(limit + 1);
+            held_bytes = kvs.iter().map(size_of_key).sum();
         }
         Ok(continue_if(!takes_first || kvs.len() <= limit))
     })?;

@@ -3,6 +3,7 @@
 use quorate_engine::{EngineError, Reader};
 
 use super::layout::numbers;
+use super::lease;
 use crate::keyspace::Keyspace;
 use crate::system;
 
@@ -130,13 +131,17 @@ impl Keyspace {
     /// skips all revisions that the other one may have given, and compacts. Otherwise caches would
     /// trust revisions that were lost. Unused versioned keys stay so, and can still be imported.
     ///
+    /// Leases start again: their last renewals may be lost, and their holders must find this
+    /// cluster first.
+    ///
     /// # Errors
     /// The engine failed.
     pub fn skip_lost_revisions(&mut self, now_ms: u64) -> Result<(), EngineError> {
-        let state = self.store.versioned;
+        let mut state = self.store.versioned;
         if state == State::UNUSED {
             return Ok(());
         }
+        lease::renew_all(&mut self.store, &mut state)?;
         let seconds = (now_ms.saturating_sub(self.timestamp_ms()) / 1000).cast_signed();
         let revision = state.revision + SKIPPED_MIN + seconds * SKIPPED_PER_SECOND;
         // An unfinished import sets the counter when it ends.

@@ -101,7 +101,7 @@ impl View<'_> {
 
     /// Counts a key of the reply.
     pub(super) fn keep_key(&self, kv: &KeyValue) -> Result<(), Stop> {
-        (self.keep)(KEY_VALUE_BYTES + kv.key.len() + kv.value.len())
+        (self.keep)(size_of_key(kv))
     }
 
     /// The record of `key` at `revision`.
@@ -249,4 +249,9 @@ fn end_with_last(span: &mut Span, window: &Window, order: Order) {
         (Order::Descending, Some((first, _)), _) => span.from = first.clone().into(),
         _ => {}
     }
+}
+
+/// The memory that a key takes in a reply.
+pub(super) fn size_of_key(kv: &KeyValue) -> usize {
+    KEY_VALUE_BYTES + kv.key.len() + kv.value.len()
 }

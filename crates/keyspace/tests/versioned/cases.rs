@@ -3,10 +3,11 @@
 use quorate_api::Reply;
 use quorate_api::versioned::{
     Changes, EventKind, Import, ImportStep, ImportedLease, KeyRange, KeyValue, LeaseGrant,
-    LeaseTimeToLive, Put, RangeRequest, Refusal, Request as _, Txn,
+    LeaseKeepAlive, LeaseTimeToLive, Put, RangeRequest, Refusal, Request as _, Txn,
 };
+use quorate_keyspace::{depends_only_on_its_keys, written_keys};
 
-use crate::node::Node;
+use crate::node::{Node, call};
 
 fn changes(start_revision: i64) -> Changes {
     Changes { range: KeyRange::all(), start_revision, prev_kv: true, ..Changes::default() }
@@ -129,4 +130,79 @@ fn leases_without_an_id_get_different_ones_that_a_double_can_hold() {
     let ids = [(); 2].map(|()| node.run(&LeaseGrant { ttl: 5, id: 0 }).unwrap().id);
     assert!(ids[0] != ids[1] && ids.iter().all(|id| (1..1 << 53).contains(id)), "{ids:?}");
     assert_eq!(node.run(&LeaseGrant { ttl: i64::MAX, id: 0 }), Err(Refusal::LeaseTtlTooLarge));
+}
+
+/// Grants the lease `id` for two seconds, with `count` keys of `mebibytes` each.
+fn lease_with(node: &mut Node, id: i64, count: usize, mebibytes: usize) {
+    node.run(&LeaseGrant { id, ttl: 2 }).unwrap();
+    let value = bytes::Bytes::from(vec![0; mebibytes << 20]);
+    for number in 0..count {
+        let key = format!("{id}/{number}").into();
+        node.run(&Put { key, value: value.clone(), lease: id, ..Put::default() }).unwrap();
+    }
+}
+
+#[test]
+fn a_step_of_the_clock_deletes_a_bounded_amount_and_an_ended_lease_is_never_renewed() {
+    for mut node in [Node::in_memory(), Node::on_disk()] {
+        lease_with(&mut node, 1, 5, 20);
+        lease_with(&mut node, 2, 1, 0);
+        node.flush();
+        let refusal = Txn::parse(node.say("VKV.LEASE REVOKE 1")).unwrap_err().to_string();
+        assert!(refusal.contains("delete its keys first"), "{refusal}");
+        for step in 1..=5 {
+            assert_eq!(node.tick(500 * step), Reply::Int(0));
+        }
+        assert_eq!(node.keyspace.versioned().keys, 2, "four keys exceed the limit");
+        assert_eq!(node.run(&LeaseKeepAlive { id: 1 }).unwrap().ttl, 0);
+        assert_eq!(Put::parse(node.say("VKV.PUT k v LEASE 1")), Err(Refusal::LeaseNotFound));
+        assert_eq!(node.run(&LeaseGrant { id: 1, ttl: 2 }), Err(Refusal::LeaseExists));
+        assert_eq!([node.tick(3000), node.tick(3500)], [Reply::Int(1), Reply::Int(1)]);
+        assert_eq!((node.keyspace.versioned().keys, node.keyspace.versioned().leases), (0, 0));
+    }
+}
+
+#[test]
+fn a_recovery_starts_every_lease_again() {
+    for mut node in [Node::in_memory(), Node::on_disk()] {
+        lease_with(&mut node, 1, 1, 0);
+        (1..=4).for_each(|step| drop(node.tick(500 * step)));
+        node.flush();
+        node.entry(|keyspace| keyspace.skip_lost_revisions(0).unwrap());
+        let ended = (5..=9).position(|step| node.tick(500 * step) == Reply::Int(1));
+        assert_eq!(ended, Some(4));
+    }
+}
+
+#[test]
+fn the_patterns_of_a_revocation_may_cost_only_so_much() {
+    let mut node = Node::in_memory();
+    lease_with(&mut node, 1, 2000, 0);
+    let costly = format!("VKV.LEASE REVOKE 1 WITHIN {}1/*", "*x ".repeat(10_000));
+    let refusal = Txn::parse(node.say(&costly));
+    assert!(matches!(refusal, Err(Refusal::PermissionDenied(_))), "{refusal:?}");
+    node.say("VKV.LEASE REVOKE 1 WITHIN *x 1/*");
+    assert_eq!(all(&mut node).unwrap(), []);
+}
+
+#[test]
+fn a_sorted_range_counts_the_large_keys_that_replace_its_first_ones() {
+    let mut node = Node::in_memory();
+    lease_with(&mut node, 1, 15, 0);
+    lease_with(&mut node, 2, 15, 20);
+    let reply = node.say("VKV.TXN THEN PUT k v THEN RANGE 1 TO 3 LIMIT 15 SORTBY MOD DESC");
+    let refusal = Txn::parse(reply).map(drop).unwrap_err().to_string();
+    assert!(refusal.contains("the reply is too large"), "{refusal}");
+}
+
+#[test]
+fn other_reads_may_overtake_a_write_of_versioned_keys_and_reads_of_them_overtake_nothing() {
+    for line in ["VKV.PUT k v", "VKV.LEASE KEEPALIVE 1"] {
+        let call = call(line);
+        assert!(written_keys(call.spec, call.args.as_args(), |key| panic!("{key:?}")), "{line}");
+    }
+    for line in ["VKV.RANGE k", "VKV.TXN THEN RANGE k", "VKV.CHANGES k", "VKV.LEASE TTL 1"] {
+        let call = call(line);
+        assert!(!depends_only_on_its_keys(call.spec, call.args.as_args()), "{line}");
+    }
 }
