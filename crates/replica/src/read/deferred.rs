@@ -117,7 +117,11 @@ impl DeferredReads {
             let batch = ReadBatch::of(waiter, part, since);
             return self.start(on, Route::Scripts(Box::new(scripts)), batch, now_ms, None);
         }
-        let (_, batch) = self.gathered.get_or_insert_with(|| (cause, ReadBatch::default()));
+        let (of_batch, batch) = self.gathered.get_or_insert_with(|| (cause, ReadBatch::default()));
+        // One read that waits for a stuck device holds up the whole job.
+        if cause == Deferral::NotInMemory {
+            *of_batch = cause;
+        }
         batch.push(|| since, waiter, |out| out.extend_from_slice(part));
         if batch.waiters.len() == READS_MAX {
             self.start_gathered(on, now_ms);
@@ -208,7 +212,8 @@ impl DeferredReads {
     pub(super) fn take_all(&mut self) -> impl Iterator<Item = ReadBatch> {
         self.kill_scripts();
         let running = std::mem::take(&mut self.running).into_values().map(|job| job.batch);
-        running.chain(self.queued.drain(..).map(|read| read.batch))
+        let gathered = self.gathered.take().map(|(_, batch)| batch);
+        running.chain(gathered).chain(self.queued.drain(..).map(|read| read.batch))
     }
 
     /// The bytes of all these reads.
