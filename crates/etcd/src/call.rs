@@ -152,6 +152,13 @@ impl Call {
         wire.send(self.peer.hold(self.format.encode(message)))
     }
 
+    /// Limits a command on all keys of a lease to the caller's keys.
+    pub(crate) fn confine(&self, command: &mut OwnedCall) {
+        if let Some(Caller::Known(known, _)) = &self.caller {
+            known.user.confine(command);
+        }
+    }
+
     /// Checks that the caller may run `command`. Returns the rights that it has now.
     pub(crate) fn check(&self, command: Option<&OwnedCall>) -> Result<AclVersion, Status> {
         let users = self.server.api.roster().users();

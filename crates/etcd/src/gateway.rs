@@ -167,6 +167,8 @@ impl Exchange<'_> {
         if self.respond.borrow().is_some() {
             self.begin(http, line, Format::Json);
         } else {
+            // A wait for space that nobody polls any more would keep this line behind it.
+            drop(self.space.take());
             drop(self.chunks.send(line).await);
         }
     }

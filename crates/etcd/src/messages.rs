@@ -158,3 +158,5 @@ messages! {
         1 header: Option<ResponseHeader>,
     }
 }
+
+impl Copy for ResponseHeader {}

@@ -126,7 +126,7 @@ impl Server {
         let (now, mut last) = (self.env.clock.now(), self.header.borrow_mut());
         last.take_if(|(at, header)| now.since(*at) > HEADER_AGE_MAX || header.cluster_id == 0);
         let (_, header) = last.get_or_insert_with(|| (now, header_of(&self.api.status())));
-        ResponseHeader { revision, ..header.clone() }
+        ResponseHeader { revision, ..*header }
     }
 
     /// The revision that this node has applied.
@@ -161,7 +161,7 @@ impl Server {
         {
             return;
         }
-        pending().await
+        pending::<()>().await;
     }
 }
 

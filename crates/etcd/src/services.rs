@@ -62,8 +62,9 @@ async fn answer<R: Request + 'static, M: Message>(
     consistency: Consistency,
     respond: fn(R::Response, ResponseHeader) -> M,
 ) -> Result<(), Status> {
-    let command = OwnedCall { consistency, ..request.call() };
+    let mut command = OwnedCall { consistency, ..request.call() };
     drop(request);
+    call.confine(&mut command);
     let reply = call.execute(&command).await?;
     let (header, format) = (call.server.header(0), call.format);
     let is_large = left_after(&reply, LARGE_BYTES).is_none();

@@ -45,9 +45,9 @@ pub(super) async fn compact(call: &Call, wire: &dyn Wire) -> Result<(), Status> 
     answer((call, wire), versioned::Compact { revision }, Consistency::Linearizable, done).await
 }
 
+#[expect(clippy::needless_pass_by_value, reason = "`answer` needs this signature")]
 pub(super) fn done(response: versioned::Header, header: ResponseHeader) -> Done {
-    let versioned::Header { revision } = response;
-    Done { header: at(header, revision) }
+    Done { header: at(header, response.revision) }
 }
 
 fn range_of(request: RangeRequest) -> Result<versioned::RangeRequest, Status> {

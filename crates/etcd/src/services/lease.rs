@@ -81,6 +81,7 @@ pub(super) async fn list(call: &Call, wire: &dyn Wire) -> Result<(), Status> {
     .await
 }
 
+#[expect(clippy::needless_pass_by_value, reason = "`answer` needs this signature")]
 fn lease_response(response: versioned::LeaseResponse, header: ResponseHeader) -> LeaseResponse {
     let versioned::LeaseResponse { revision, id, ttl } = response;
     LeaseResponse { header: at(header, revision), id, ttl }

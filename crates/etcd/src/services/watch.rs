@@ -57,7 +57,7 @@ pub(super) async fn serve(call: &Call, wire: &dyn Wire) -> Result<(), Status> {
 
 /// Ends a stream so that etcd's clients go on with another one. "No leader" ends their watches for
 /// good.
-fn resumable(why: impl ToString) -> Status {
+fn resumable(why: impl std::fmt::Display) -> Status {
     Status::new(Code::Unavailable, why.to_string())
 }
 
