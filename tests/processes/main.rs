@@ -27,6 +27,7 @@ mod damage;
 mod data_commands;
 mod directory;
 mod engine;
+mod etcd;
 mod expiry;
 mod export;
 mod failing_sync;

@@ -23,7 +23,7 @@ use crate::{audit, tool};
 
 const LIMIT: Duration = Duration::from_secs(30);
 
-fn file(name: &str) -> String {
+pub(crate) fn file(name: &str) -> String {
     let data = Path::new(env!("CARGO_MANIFEST_DIR")).join("crates/tls/tests/data");
     data.join(name).display().to_string()
 }

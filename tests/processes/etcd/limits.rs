@@ -1,0 +1,119 @@
+//! Requests beyond the limits get a clear refusal, and their connection goes on.
+
+use bytes::Bytes;
+use quorate_api::limits::{ETCD_CONNECTION_CALLS_MAX, TXN_DEPTH_MAX, VALUE_BYTES_MAX};
+use quorate_etcd::messages::{Done, RequestOp, TxnRequest, TxnResponse};
+use quorate_etcd::{Client, Code, Method, Status};
+
+use super::{Watch, assert_refused, connect, get, put, put_op, run, watcher};
+use crate::cluster::{Cluster, JoinMode};
+
+/// Sends `bytes`, and leaves the call open.
+async fn send(client: &Client, method: Method, bytes: Bytes) -> Result<Option<Done>, Status> {
+    let (mut sender, mut receiver) = client.open(method).await?;
+    sender.send_bytes(bytes)?;
+    receiver.next().await
+}
+
+fn framed(message: &[u8]) -> Bytes {
+    [&[0][..], &u32::try_from(message.len()).unwrap().to_be_bytes(), message].concat().into()
+}
+
+#[test]
+fn the_largest_value_passes_and_a_larger_message_is_refused_by_its_first_bytes() {
+    let cluster = Cluster::of(1);
+    run(async {
+        let client = connect(cluster.addr(0)).await;
+        let largest = Bytes::from(vec![7; VALUE_BYTES_MAX]);
+        put(&client, "large", largest.clone()).await.unwrap();
+        assert!(get(&client, "large").await.unwrap() == Some(largest));
+        assert_refused(put(&client, "k", vec![7; VALUE_BYTES_MAX + 1]).await, &Status::TOO_LARGE);
+        assert_refused(put(&client, &"k".repeat(100_000), "v").await, &Status::TOO_LARGE);
+        for (method, prefix) in [(Method::Put, b"\0\xff\0\0\0"), (Method::Watch, b"\0\0\x10\0\0")] {
+            assert_refused(send(&client, method, prefix[..].into()).await, &Status::TOO_LARGE);
+        }
+        let garbage = send(&client, Method::Put, framed(b"\x0a\x7f")).await.unwrap_err();
+        assert_eq!(garbage.code, Code::InvalidArgument);
+        put(&client, "k", "v").await.unwrap();
+    });
+}
+
+/// A transaction with one in its first branch, and so on, as protobuf.
+fn nested(levels: usize) -> Vec<u8> {
+    // Written from its end, because each length depends on all that follows it.
+    let mut reversed = Vec::new();
+    for tag in [0x22, 0x12].into_iter().cycle().take(2 * (levels - 1)) {
+        let length = reversed.len();
+        let digit = |at: usize| u8::try_from(length >> (7 * at) & 0x7f).unwrap();
+        reversed.extend([digit(3), digit(2) | 0x80, digit(1) | 0x80, digit(0) | 0x80, tag]);
+    }
+    reversed.into_iter().rev().collect()
+}
+
+#[test]
+fn transactions_that_are_too_deep_or_too_wide_are_refused() {
+    let cluster = Cluster::of(1);
+    run(async {
+        let client = connect(cluster.addr(0)).await;
+        send(&client, Method::Txn, framed(&nested(TXN_DEPTH_MAX))).await.unwrap();
+        let wide = b"\x12\0".repeat(10_000_000);
+        for txn in [nested(TXN_DEPTH_MAX + 1), nested(100_000), wide] {
+            let refused = send(&client, Method::Txn, framed(&txn)).await;
+            assert_refused(refused, &Status::TOO_MANY_OPERATIONS);
+        }
+        let puts = |count| {
+            let success: Vec<RequestOp> =
+                (0..count).map(|n| put_op(&format!("{n}"), "v")).collect();
+            TxnRequest { success, ..TxnRequest::default() }
+        };
+        client.call::<TxnResponse>(Method::Txn, &puts(128)).await.unwrap();
+        let refused = client.call::<TxnResponse>(Method::Txn, &puts(129)).await;
+        assert_refused(refused, &Status::TOO_MANY_OPERATIONS);
+    });
+}
+
+#[test]
+fn a_flood_of_streams_is_refused_at_once_and_costs_other_connections_nothing() {
+    let cluster = Cluster::of(1);
+    run(async {
+        let (flooder, other) = (connect(cluster.addr(0)).await, connect(cluster.addr(0)).await);
+        let mut open = Vec::new();
+        for _ in 0..ETCD_CONNECTION_CALLS_MAX {
+            open.push(Watch::open(&flooder).await);
+        }
+        for _ in 0..100 {
+            assert_refused(put(&flooder, "k", "v").await, &Status::TOO_MANY_REQUESTS);
+        }
+        let mut watch = Watch::of(&other, watcher("k")).await;
+        let revision = put(&other, "k/1", "v").await.unwrap();
+        assert_eq!(watch.revisions_until(revision).await, [revision]);
+        // Cancelled calls give their places back.
+        drop(open);
+        while let Err(status) = put(&flooder, "k", "v").await {
+            assert!(status.is(&Status::TOO_MANY_REQUESTS), "{status}");
+        }
+    });
+}
+
+#[test]
+fn a_node_with_too_many_connections_says_so_in_grpc() {
+    let mut cluster = Cluster::empty(&[]);
+    cluster.add_as(JoinMode::Bootstrap, |recipe| {
+        recipe.wrapper =
+            ["sh", "-c", "ulimit -n 256 && exec \"$@\"", "sh"].map(String::from).into();
+    });
+    cluster.wait_until_ready();
+    run(async {
+        let mut served = Vec::new();
+        let refused = loop {
+            let client = connect(cluster.addr(0)).await;
+            match get(&client, "k").await {
+                Ok(_) => served.push(client),
+                Err(status) => break status,
+            }
+        };
+        assert!(refused.is(&Status::TOO_MANY_REQUESTS), "{refused}");
+        assert!(refused.reason.unwrap().contains("as many connections as it can take"));
+        put(&served[0], "k", "v").await.unwrap();
+    });
+}
