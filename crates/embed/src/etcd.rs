@@ -28,7 +28,10 @@ pub(crate) fn server(
     let options = Options {
         password: http.password.clone(),
         is_unlocked: node.unlock,
-        token_keys: node.secret.keys_for("quorate etcd token 1"),
+        token_keys: match node.secret.is_empty() {
+            true => Vec::new(),
+            false => node.secret.keys_for("quorate etcd token 1"),
+        },
         consistency: node.consistency,
         http_port,
         audit: http.audit.clone(),

@@ -274,7 +274,7 @@ pub(crate) fn unread() -> Status {
 fn identify(server: &Server, peer: &Peer, token: Option<&[u8]>) -> Result<Caller, Status> {
     let (users, logins) = (server.api.roster().users(), &server.logins);
     if let Some(token) = token.filter(|token| !token.is_empty() && !logins.are_off(&users)) {
-        let caller = logins.user_of(&users, token, server.env.clock.wall_ms());
+        let caller = server.tokens().user_of(&users, token, server.env.clock.wall_ms());
         return caller.ok_or(Status::INVALID_TOKEN);
     }
     if let Ok(known) = users.certified(&peer.origin.certified_names) {

@@ -4,6 +4,7 @@
 //! Its pings are answered however often they come.
 
 mod cork;
+mod inbound;
 mod stream;
 
 use std::cell::Cell;

@@ -2,11 +2,16 @@
 //!
 //! A token is its end, a MAC and a name. The MAC covers these and the hash of the password, and its
 //! key comes from the cluster's secret. So every node can check a token, none stores one, and it
-//! ends when its password is removed.
+//! ends when its password is removed. Without a secret, the hash alone would be enough to make a
+//! token, so the only member of a cluster then has a random key.
+
+use std::cell::{Cell, OnceCell};
+use std::sync::Arc;
 
 use base64::prelude::{BASE64_URL_SAFE_NO_PAD, Engine as _};
 use hmac::{Hmac, Mac as _};
 use quorate_api::acl::{AclVersion, Caller, DEFAULT_USER, Proof, Users, digest};
+use quorate_env::Rng;
 use sha2::Sha256;
 
 use crate::server::Options;
@@ -20,8 +25,12 @@ pub(crate) struct Logins {
     /// The hash of the password of `default`, as long as that user has no record.
     password: Option<String>,
     is_unlocked: bool,
-    /// Never empty.
+    /// Those of the cluster's secret; none if there is no secret.
     keys: Vec<Vec<u8>>,
+    own_key: OnceCell<Vec<u8>>,
+    rng: Arc<dyn Rng>,
+    /// True while there is no other member that must accept this node's tokens.
+    pub(crate) is_alone: Cell<bool>,
 }
 
 /// One way in for a user: the hash of a password, or none if it needs none.
@@ -31,12 +40,25 @@ struct Way<'a> {
 }
 
 impl Logins {
-    pub(crate) fn new(options: &Options) -> Self {
-        let keys = options.token_keys.clone();
+    pub(crate) fn new(options: &Options, rng: Arc<dyn Rng>) -> Self {
         Self {
             password: options.password.as_ref().map(|password| digest(password.as_bytes())),
             is_unlocked: options.is_unlocked,
-            keys: if keys.is_empty() { vec![Vec::new()] } else { keys },
+            keys: options.token_keys.clone(),
+            own_key: OnceCell::new(),
+            rng,
+            is_alone: Cell::new(true),
+        }
+    }
+
+    /// The keys that are accepted; the first one signs. Never empty.
+    fn keys(&self) -> &[Vec<u8>] {
+        const PUBLIC: &[Vec<u8>] = &[Vec::new()];
+        let random = || [(); 4].map(|()| self.rng.next_u64().to_be_bytes()).concat();
+        match self.keys.as_slice() {
+            [] if self.is_alone.get() => std::slice::from_ref(self.own_key.get_or_init(random)),
+            [] => PUBLIC,
+            keys => keys,
         }
     }
 
@@ -72,7 +94,7 @@ impl Logins {
         let mut ways = self.ways(users, name).into_iter();
         let way = ways.find(|way| way.digest.is_none_or(|digest| digest == given))?;
         let end = now_ms.saturating_add(TOKEN_MS).to_be_bytes();
-        let mac = mac(self.keys.first()?, end, &way).finalize().into_bytes();
+        let mac = mac(self.keys().first()?, end, &way).finalize().into_bytes();
         Some(BASE64_URL_SAFE_NO_PAD.encode([&end, &*mac, name].concat()))
     }
 
@@ -83,7 +105,7 @@ impl Logins {
         let (end, rest) = token.split_first_chunk()?;
         let (given, name) = rest.split_at_checked(MAC_BYTES)?;
         let fits = |way: &Way<'_>| {
-            self.keys.iter().any(|key| mac(key, *end, way).verify_slice(given).is_ok())
+            self.keys().iter().any(|key| mac(key, *end, way).verify_slice(given).is_ok())
         };
         let way = self.ways(users, name).into_iter().find(fits)?;
         (now_ms < u64::from_be_bytes(*end)).then_some(way.caller)
@@ -127,7 +149,8 @@ mod tests {
 
     fn logins(keys: &[&str]) -> Logins {
         let token_keys = keys.iter().map(|key| key.as_bytes().to_vec()).collect();
-        Logins::new(&Options { password: Some("file".into()), token_keys, ..Options::default() })
+        let options = Options { password: Some("file".into()), token_keys, ..Options::default() };
+        Logins::new(&options, quorate_env::real::env().rng)
     }
 
     fn ann(rules: &str, born: u64) -> Users {
@@ -151,6 +174,17 @@ mod tests {
         for changed in [ann("on >one", 7), ann("off >two", 7), ann("on >two", 8), Users::default()]
         {
             assert_eq!(user(&["key"], &changed, 0), None);
+        }
+    }
+
+    #[test]
+    fn without_a_secret_nobody_else_can_make_a_token_for_the_only_member() {
+        let (member, other, users) = (logins(&[]), logins(&[]), Users::default());
+        for is_alone in [true, false] {
+            member.is_alone.set(is_alone);
+            other.is_alone.set(false);
+            let token = other.token(&users, ("root", "file"), 0).unwrap();
+            assert_eq!(member.user_of(&users, token.as_bytes(), 0).is_none(), is_alone);
         }
     }
 

@@ -33,6 +33,7 @@ pub struct Options {
     /// With that password the `default` user has all rights, whatever its record says.
     pub is_unlocked: bool,
     /// Keys for tokens, which all members share. The first one signs, and all are accepted.
+    /// There are none if the cluster has no secret.
     pub token_keys: Vec<Vec<u8>>,
     /// The node's default for reads. Only `Lease` counts: etcd's clients rely on linearizable
     /// reads.
@@ -86,8 +87,8 @@ impl Server {
     pub fn new(api: Rc<dyn Api>, env: Env, options: Options) -> Rc<Self> {
         Rc::new(Self {
             api,
+            logins: Logins::new(&options, Arc::clone(&env.rng)),
             env,
-            logins: Logins::new(&options),
             audit: options.audit,
             http_port: options.http_port,
             linearizable: match options.consistency {
@@ -125,8 +126,19 @@ impl Server {
     pub(crate) fn header(&self, revision: i64) -> ResponseHeader {
         let (now, mut last) = (self.env.clock.now(), self.header.borrow_mut());
         last.take_if(|(at, header)| now.since(*at) > HEADER_AGE_MAX || header.cluster_id == 0);
-        let (_, header) = last.get_or_insert_with(|| (now, header_of(&self.api.status())));
+        let (_, header) = last.get_or_insert_with(|| {
+            let status = self.api.status();
+            self.logins.is_alone.set(status.members.len() <= 1);
+            (now, header_of(&status))
+        });
         ResponseHeader { revision, ..*header }
+    }
+
+    /// The logins, for work on a token. Its key may depend on the number of members, which is as
+    /// recent as a header.
+    pub(crate) fn tokens(&self) -> &Logins {
+        self.header(0);
+        &self.logins
     }
 
     /// The revision that this node has applied.

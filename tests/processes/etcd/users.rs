@@ -1,5 +1,6 @@
 //! Our users with etcd's clients: tokens, certificates, rights and the audit log.
 
+use std::io::Write as _;
 use std::path::Path;
 
 use quorate::tls::{Connector, Pair};
@@ -21,7 +22,10 @@ const ANN: [&str; 7] = ["ACL", "SETUSER", "ann", "on", ">pw", "~app/*", "+@versi
 
 #[test]
 fn a_token_of_one_node_gives_the_rights_of_its_user_on_another() {
-    let cluster = Cluster::of(3);
+    let mut secret = tempfile::NamedTempFile::new().unwrap();
+    secret.write_all(b"a secret that is long enough for a cluster").unwrap();
+    let cluster =
+        Cluster::with_flags(3, &["--cluster-secret-file", secret.path().to_str().unwrap()]);
     cluster.tell(0, &ANN);
     cluster.tell(0, &["ACL", "SETUSER", "reader", "on", ">pw", "~*", "+@read", "+@write"]);
     run(async {
@@ -62,6 +66,20 @@ fn a_token_of_one_node_gives_the_rights_of_its_user_on_another() {
         assert_refused(get(&ann, "app/1").await, &Status::PERMISSION_DENIED);
         cluster.tell(0, &["ACL", "SETUSER", "ann", "resetpass", ">new"]);
         assert_refused(get(&ann, "app/1").await, &Status::INVALID_TOKEN);
+    });
+}
+
+#[test]
+fn a_watch_shows_nothing_more_once_its_user_is_off() {
+    let cluster = Cluster::of(1);
+    cluster.tell(0, &ANN);
+    run(async {
+        let (writer, mut ann) = (connect(cluster.addr(0)).await, connect(cluster.addr(0)).await);
+        ann.log_in("ann", "pw").await.unwrap();
+        let mut watch = Watch::of(&ann, watcher("app")).await;
+        cluster.tell(0, &["ACL", "SETUSER", "ann", "off"]);
+        put(&writer, "app/1", "hush").await.unwrap();
+        assert_eq!(watch.next().await.unwrap_err().code, Code::Unavailable);
     });
 }
 

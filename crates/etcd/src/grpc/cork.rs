@@ -12,6 +12,8 @@ use bytes::{Buf as _, BytesMut};
 use quorate_env::Stream;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
+use super::inbound::Inbound;
+
 /// More than this is sent at once.
 const GATHERED_BYTES_MAX: usize = 64 * 1024;
 
@@ -22,6 +24,7 @@ pub(super) struct Cork(Rc<RefCell<State>>);
 
 struct State {
     stream: Box<dyn Stream>,
+    inbound: Inbound,
     gathered: BytesMut,
     /// Something was written since the stream was last flushed.
     is_unflushed: bool,
@@ -31,6 +34,7 @@ impl Cork {
     pub(super) fn new(stream: Box<dyn Stream>) -> Self {
         Self(Rc::new(RefCell::new(State {
             stream,
+            inbound: Inbound::new(),
             gathered: BytesMut::new(),
             is_unflushed: false,
         })))
@@ -53,7 +57,7 @@ impl Cork {
     }
 
     fn poll_send(&self, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
-        let State { stream, gathered, is_unflushed } = &mut *self.0.borrow_mut();
+        let State { stream, gathered, is_unflushed, .. } = &mut *self.0.borrow_mut();
         while !gathered.is_empty() {
             match ready!(Pin::new(&mut *stream).poll_write(cx, gathered))? {
                 0 => return Poll::Ready(Err(io::ErrorKind::WriteZero.into())),
@@ -76,7 +80,8 @@ impl AsyncRead for Cork {
         cx: &mut Context<'_>,
         buffer: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
-        Pin::new(&mut self.0.borrow_mut().stream).poll_read(cx, buffer)
+        let State { stream, inbound, .. } = &mut *self.0.borrow_mut();
+        inbound.poll_read(cx, stream, buffer)
     }
 }
 

@@ -16,7 +16,7 @@ pub(super) async fn authenticate(call: &Call, wire: &dyn Wire) -> Result<(), Sta
         return Err(Status::NO_LOGIN_NEEDED);
     }
     let now_ms = server.env.clock.wall_ms();
-    let Some(token) = server.logins.token(&users, (&name, &password), now_ms) else {
+    let Some(token) = server.tokens().token(&users, (&name, &password), now_ms) else {
         server.audit.note(Outcome::Failed, || {
             let actor = call.peer.actor(users.existing_name(name.as_bytes()));
             Record::new(Subject::Login, "password").by(actor)

@@ -106,6 +106,7 @@ pub(super) async fn observe(call: &Call, wire: &dyn Wire) -> Result<(), Status> 
         let seen = observer.next().await?;
         if let Some(leader) = seen.leader {
             poll_fn(|cx| wire.poll_ready(cx)).await?;
+            call.check(None)?;
             let header = Some(call.server.header(seen.revision));
             call.send(wire, &LeaderResponse { header, kv: Some(leader.into()) })?;
         }

@@ -40,6 +40,8 @@ pub(super) async fn serve(call: &Call, wire: &dyn Wire) -> Result<(), Status> {
     };
     loop {
         let (id, revision, events) = poll_fn(|cx| watchers.poll_events(cx)).await?;
+        // The node ends a stream whose rights change, but knows nothing about passwords.
+        call.check(None).map_err(resumable)?;
         let response = watchers.response(id, revision);
         let is_large = events.iter().map(|event| weight(event)).sum::<usize>() > LARGE_BYTES;
         let bytes_max = if watchers.fragmented.contains(&id) { FRAGMENT_BYTES } else { usize::MAX };
