@@ -20,7 +20,7 @@ mod spell;
 mod tests;
 pub mod watch;
 
-pub use client::{Client, Failure, Notices};
+pub use client::{Client, Failure, Notices, first};
 pub use footprint::{Footprint, UsedRange};
 pub use key_range::KeyRange;
 pub use refusal::Refusal;

@@ -1,6 +1,7 @@
 //! What locks and elections need of a front-end, and how they repeat their requests.
 
-use std::pin::Pin;
+use std::future::poll_fn;
+use std::pin::{Pin, pin};
 use std::task::{Context, Poll};
 use std::time::Duration;
 
@@ -60,6 +61,16 @@ pub enum Failure {
     /// The request was refused.
     #[error(transparent)]
     Refused(#[from] Refusal),
+}
+
+/// The result of the future that ends first; that of `a` if both have.
+pub async fn first<T>(a: impl Future<Output = T>, b: impl Future<Output = T>) -> T {
+    let (mut a, mut b) = (pin!(a), pin!(b));
+    poll_fn(|cx| match a.as_mut().poll(cx) {
+        Poll::Pending => b.as_mut().poll(cx),
+        ready @ Poll::Ready(_) => ready,
+    })
+    .await
 }
 
 /// Executes `request`, and repeats it after a failure that may pass. A write gets a name, so it

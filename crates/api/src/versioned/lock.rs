@@ -5,14 +5,14 @@
 //! these locks exclude those of `etcdctl lock` and of etcd's client libraries.
 
 use std::future::{pending, poll_fn};
-use std::pin::{Pin, pin};
+use std::pin::Pin;
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
 use bytes::Bytes;
 use tokio::sync::oneshot;
 
-use super::client::{ATTEMPTS, run};
+use super::client::{ATTEMPTS, first, run};
 use super::watch::{Notice, WatchRequest};
 use super::{
     Client, Compare, CompareOp, CompareTarget, DeleteRange, Failure, KeyRange, KeyValue, Notices,
@@ -147,13 +147,23 @@ async fn contend<C: Client>(client: C, claim: Claim, mut asker: oneshot::Sender<
         first(async { Some(waiting.await) }, gone).await
     };
     let withdrawal = place.withdrawal();
-    match result {
-        Some(Ok(Outcome::Lost)) => return drop(asker.send((Ok(Outcome::Lost), receipt))),
+    let result = match result {
         // The key goes before the answer, which says that the caller has no claim.
-        Some(Ok(Outcome::TimedOut)) => match run(&client, &withdrawal, ATTEMPTS).await {
-            Ok(_) => return drop(asker.send((Ok(Outcome::TimedOut), receipt))),
-            Err(failure) => drop(asker.send((Err(failure), receipt))),
-        },
+        Some(Ok(Outcome::TimedOut)) => {
+            Some(run(&client, &withdrawal, ATTEMPTS).await.map(
+                |done| match done.responses.first() {
+                    // It has become the oldest just now, and was kept.
+                    Some(OpResponse::Txn(it)) if it.succeeded => place.held_at(done.revision),
+                    _ => Outcome::TimedOut,
+                },
+            ))
+        }
+        result => result,
+    };
+    match result {
+        Some(Ok(end @ (Outcome::Lost | Outcome::TimedOut))) => {
+            return drop(asker.send((Ok(end), receipt)));
+        }
         Some(result) => {
             let is_held = result.is_ok();
             if asker.send((result, receipt)).is_ok() && is_held && received.await.is_ok() {
@@ -164,16 +174,6 @@ async fn contend<C: Client>(client: C, claim: Claim, mut asker: oneshot::Sender<
     }
     // Nobody is left to be told of a failure.
     drop(run(&client, &withdrawal, WITHDRAW_ATTEMPTS).await);
-}
-
-/// The result of the future that ends first.
-async fn first<T>(a: impl Future<Output = T>, b: impl Future<Output = T>) -> T {
-    let (mut a, mut b) = (pin!(a), pin!(b));
-    poll_fn(|cx| match a.as_mut().poll(cx) {
-        Poll::Pending => b.as_mut().poll(cx),
-        ready @ Poll::Ready(_) => ready,
-    })
-    .await
 }
 
 /// A claim's key among the contenders.
