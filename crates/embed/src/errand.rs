@@ -15,11 +15,13 @@ use quorate_api::channels::Told;
 use quorate_api::{
     AdminReply, AdminRequest, Answer, Api, OwnedCall, Reply, Status, Topic, Transaction,
 };
+use quorate_env::tasks::Task;
 use quorate_env::{Env, Mono};
 use tokio::sync::{mpsc, oneshot};
 
 use crate::channels::{Message, relay, subscribe};
 use crate::error::Error;
+use crate::versioned::local::Local;
 
 /// How many requests may wait for the node's thread; further callers wait.
 const QUEUE_MAX: usize = 1024;
@@ -72,6 +74,8 @@ pub(crate) enum Request {
     /// Answers with the first status that meets the condition, or with the last one at the end of
     /// the time.
     Await(Condition, Duration, oneshot::Sender<Result<Status, Status>>),
+    /// Starts a task.
+    Run(Box<dyn FnOnce(Local) -> Task + Send>),
     /// Answers with the number of subscribers.
     Publish(quorate_api::Message, oneshot::Sender<Result<usize, Error>>),
     /// First answers, then sends everything that is published to these topics.
@@ -90,15 +94,16 @@ pub(crate) fn channel() -> (Requests, mpsc::Receiver<Request>) {
 ///
 /// `refused_within` is how long the node keeps a command that it can't send on.
 pub(crate) async fn serve(
-    env: Env,
+    local: Local,
     api: Rc<dyn Api>,
     refused_within: Duration,
     mut requests: mpsc::Receiver<Request>,
 ) {
     while let Some(request) = requests.recv().await {
-        let (env, api) = (env.clone(), Rc::clone(&api));
+        let (env, api) = (local.env.clone(), Rc::clone(&api));
         let tasks = std::sync::Arc::clone(&env.tasks);
         tasks.spawn(match request {
+            Request::Run(task) => task(local.clone()),
             Request::Publish(message, answer) => {
                 let tell = |told: Answer| {
                     let count = told.map(|reply| match reply {
@@ -147,7 +152,7 @@ pub(crate) async fn serve(
 }
 
 /// The result of `doing`. `None` when the caller has gone first and needs no further attempt.
-async fn unless_gone<T, A>(
+pub(crate) async fn unless_gone<T, A>(
     asker: &mut oneshot::Sender<A>,
     doing: impl Future<Output = T>,
 ) -> Option<T> {

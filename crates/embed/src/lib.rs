@@ -71,6 +71,7 @@ pub mod testkit;
 #[cfg(test)]
 mod tests;
 mod transaction;
+pub mod versioned;
 mod warnings;
 
 pub use audit::AuditLog;

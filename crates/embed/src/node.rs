@@ -22,6 +22,7 @@ use crate::guard::Words;
 use crate::plan::Plan;
 use crate::server::{End, Server};
 use crate::store::Store;
+use crate::versioned::local::Local;
 
 /// Orders to a node's thread.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -89,7 +90,8 @@ impl Node {
                     return None;
                 }
             };
-            let serving = errand::serve(env.clone(), server.api(), patience, asked);
+            let local = Local { env: env.clone(), handle: server.handle() };
+            let serving = errand::serve(local, server.api(), patience, asked);
             env.tasks.spawn(Box::pin(serving));
             drop(up.send(Ok(server.addrs().to_vec())));
             live(&server, ordered, &ending).await

@@ -117,6 +117,10 @@ impl Store {
         self.with(|options| options.key = Some(key))
     }
 
+    pub(crate) fn without_idempotency_key(&self) -> Self {
+        self.with(|options| options.key = None)
+    }
+
     fn with(&self, change: impl FnOnce(&mut Options)) -> Self {
         let mut clone = self.clone();
         change(&mut clone.options);
@@ -158,7 +162,12 @@ impl Store {
 
     /// Executes a command that certainly exists.
     pub(crate) async fn call(&self, args: OwnedArgs) -> Result<Reply, Error> {
-        let call = self.owned(args)?;
+        self.send(self.owned(args)?).await
+    }
+
+    /// Executes a call with this handle's consistency, and gives it a name if it is a write.
+    pub(crate) async fn send(&self, call: OwnedCall) -> Result<Reply, Error> {
+        let call = OwnedCall { consistency: self.options.consistency, ..call };
         // One with a name is answered at once, with what it finds.
         let waits = self.options.key.is_none() && call.spec.may_wait(call.args.as_args());
         let idempotency = if call.spec.is_write() && !waits { self.name()? } else { None };

@@ -8,6 +8,7 @@ mod errors;
 mod life;
 mod members;
 mod once;
+mod versioned;
 
 use std::time::Duration;
 

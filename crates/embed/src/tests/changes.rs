@@ -12,6 +12,7 @@ use tokio::sync::oneshot;
 use super::LONG;
 use crate::Error;
 use crate::errand::{self, Change, Request};
+use crate::versioned::local::Local;
 
 type Said = Result<AdminReply, quorate_api::Error>;
 
@@ -50,7 +51,8 @@ fn told(
         let (requests, asked) = errand::channel();
         let env = quorate_env::real::env();
         let tasks = std::sync::Arc::clone(&env.tasks);
-        tasks.spawn(Box::pin(errand::serve(env, node, Duration::ZERO, asked)));
+        let local = Local { env, handle: quorate_api::handle::channel().0 };
+        tasks.spawn(Box::pin(errand::serve(local, node, Duration::ZERO, asked)));
         let change = Change {
             request: AdminRequest::Promote { member: "n2".to_owned() },
             until: Box::new(|_| true),

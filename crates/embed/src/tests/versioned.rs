@@ -1,0 +1,194 @@
+//! Versioned keys, leases, watches, locks and elections.
+
+use std::pin::{Pin, pin};
+use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
+use std::time::Duration;
+
+use quorate_api::versioned::{first, lock};
+
+use super::{LONG, alone, run};
+use crate::ErrorKind;
+use crate::testkit::Cluster;
+use crate::versioned::{
+    Compact, DeleteRange, Event, EventKind, KeyRange, LeaseList, LeaseRevoke, Lock, Put,
+    RangeRequest, Refusal, Versioned, Watch, WatchRequest,
+};
+
+/// Leases that no test waits for.
+const TTL: Duration = Duration::from_secs(600);
+
+async fn contenders(keys: &Versioned) -> Watch {
+    keys.watch(WatchRequest::new(lock::contenders(b"l"))).await.unwrap()
+}
+
+async fn one(watch: &mut Watch) -> Event {
+    let mut events = watch.next().await.unwrap().events;
+    assert_eq!(events.len(), 1, "{events:?}");
+    events.remove(0)
+}
+
+/// Polls `waiter` until its key is written.
+async fn queued(
+    waiter: Pin<&mut impl Future<Output = Result<Lock, crate::Error>>>,
+    watch: &mut Watch,
+) -> Event {
+    first(async { panic!("it did not wait: {:?}", waiter.await) }, one(watch)).await
+}
+
+#[test]
+fn history_is_read_until_it_is_compacted() {
+    run(async {
+        let node = alone().await;
+        let keys = node.versioned();
+        let (old, new) = (keys.put("a", "1").await.unwrap(), keys.put("a", "2").await.unwrap());
+        let at = |revision| RangeRequest { revision, ..RangeRequest::new(KeyRange::key("a")) };
+        assert_eq!(keys.execute(&at(old)).await.unwrap().kvs[0].value, "1");
+        keys.execute(&Compact { revision: new }).await.unwrap();
+        let compacted = Some(Refusal::Compacted { revision: new });
+        assert_eq!(keys.execute(&at(old)).await.unwrap_err().refusal(), compacted);
+        let request = WatchRequest::new(KeyRange::all()).starting_at(old);
+        let mut watch = keys.watch(request).await.unwrap();
+        for _ in 0..2 {
+            assert_eq!(watch.next().await.unwrap_err().refusal(), compacted);
+        }
+        assert_eq!(node.store().get("a").await.unwrap(), None);
+        assert_eq!((keys.delete("a").await, keys.delete("a").await), (Ok(true), Ok(false)));
+    });
+}
+
+#[test]
+fn a_named_write_takes_effect_once_and_a_named_handle_can_lock() {
+    run(async {
+        let node = alone().await;
+        let keys = node.store().idempotency_key("once").versioned();
+        assert_eq!(keys.put("a", "1").await.unwrap(), keys.put("a", "1").await.unwrap());
+        assert_eq!(keys.get("a").await.unwrap().unwrap().version, 1);
+        assert!(keys.lock("l", TTL).await.unwrap().release().await.unwrap());
+    });
+}
+
+#[test]
+fn a_lease_outlives_one_that_is_not_renewed_and_ends_when_it_is_dropped() {
+    run(async {
+        let node = alone().await;
+        let keys = node.versioned();
+        let mut watch = contenders(&keys).await;
+        let lease = keys.lease(Duration::from_secs(5)).await.unwrap();
+        let other = keys.execute(&crate::versioned::LeaseGrant { ttl: 7, id: 0 }).await.unwrap();
+        lease.put("l/kept", "").await.unwrap();
+        one(&mut watch).await;
+        keys.execute(&Put { lease: other.id, ..Put::new("l/left", "") }).await.unwrap();
+        one(&mut watch).await;
+        assert_eq!(one(&mut watch).await.kv.key, "l/left");
+        assert!(lease.is_alive());
+        drop(lease);
+        assert_eq!(one(&mut watch).await.kv.key, "l/kept");
+    });
+}
+
+#[test]
+fn a_holder_without_a_majority_is_told_before_another_gets_the_lock() {
+    run(async {
+        let cluster = Cluster::start(3).await.unwrap();
+        let keys = |name| cluster.store(name).timeout(LONG).versioned();
+        let cut_off = keys("n3").lock("l", Duration::from_secs(3)).await.unwrap();
+        cluster.partition(&["n3"]);
+        let next = keys("n1").lock("l", TTL).await.unwrap();
+        assert!(!cut_off.lease().is_alive() && next.token() > cut_off.token());
+        cut_off.lost().await;
+    });
+}
+
+#[test]
+fn waiters_come_in_order_and_those_that_are_dropped_or_revoked_are_passed_over() {
+    run(async {
+        let node = alone().await;
+        let keys = node.versioned();
+        let holder = keys.lock("l", TTL).await.unwrap();
+        let mut watch = contenders(&keys).await;
+        let mut dropped = Box::pin(keys.lock("l", TTL));
+        let (mut revoked, mut last) = (pin!(keys.lock("l", TTL)), pin!(keys.lock("l", TTL)));
+        let dropped_key = queued(dropped.as_mut(), &mut watch).await.kv.key;
+        let id = queued(revoked.as_mut(), &mut watch).await.kv.lease;
+        let token = queued(last.as_mut(), &mut watch).await.kv.create_revision;
+
+        drop(dropped);
+        let gone = one(&mut watch).await;
+        assert_eq!((gone.kind, gone.kv.key), (EventKind::Delete, dropped_key));
+        keys.execute(&LeaseRevoke { id }).await.unwrap();
+        assert_eq!(revoked.await.unwrap_err().refusal(), Some(Refusal::LeaseNotFound));
+        assert!(holder.release().await.unwrap());
+        let last = last.await.unwrap();
+        assert_eq!(last.token(), token);
+
+        let range = KeyRange::key(last.key().clone());
+        keys.execute(&DeleteRange { range, prev_kv: false }).await.unwrap();
+        let revision = keys.put("later", "").await.unwrap();
+        keys.execute(&Compact { revision }).await.unwrap();
+        last.lost().await;
+        assert!(!last.proclaim("late").await.unwrap() && !last.release().await.unwrap());
+    });
+}
+
+#[test]
+fn a_claim_that_times_out_leaves_no_key() {
+    run(async {
+        let node = alone().await;
+        let keys = node.versioned();
+        let holder = keys.lock("l", TTL).await.unwrap();
+        assert!(keys.try_lock("l", TTL, Duration::from_millis(20)).await.unwrap().is_none());
+        assert_eq!(keys.list("l/").await.unwrap().count, 1);
+        assert_eq!(&keys.leader("l").await.unwrap().unwrap().key, holder.key());
+        assert!(keys.execute(&LeaseList).await.unwrap().leases.contains(&holder.lease().id()));
+        node.shutdown().await.unwrap();
+        holder.lost().await;
+        assert_eq!(keys.lock("l", TTL).await.unwrap_err().kind(), ErrorKind::Stopped);
+    });
+}
+
+#[test]
+fn a_slow_observer_sees_every_leader() {
+    run(async {
+        let node = alone().await;
+        let keys = node.versioned();
+        let mut observer = keys.observe("l").await.unwrap();
+        assert_eq!(observer.next().await.unwrap().leader, None);
+        for name in ["ann", "bob"] {
+            let leader = keys.campaign("l", name, TTL).await.unwrap();
+            assert!(keys.try_lock("l", TTL, Duration::ZERO).await.unwrap().is_none());
+            assert!(leader.proclaim(name.to_uppercase()).await.unwrap());
+            assert!(leader.release().await.unwrap());
+        }
+        for expected in [Some("ann"), Some("ANN"), None, Some("bob"), Some("BOB"), None] {
+            let leader = observer.next().await.unwrap().leader;
+            assert_eq!(leader.map(|it| it.value), expected.map(Into::into));
+        }
+    });
+}
+
+#[test]
+fn a_lock_has_one_holder_and_growing_tokens_while_the_leader_dies() {
+    let mut cluster = run(Cluster::start(3)).unwrap();
+    assert_eq!(run(cluster.leader()).unwrap(), "n1");
+    let (is_held, highest) = (AtomicBool::new(false), AtomicI64::new(0));
+    let contend = async |keys: Versioned| {
+        for _ in 0..10 {
+            let lock = keys.lock("l", TTL).await.unwrap();
+            assert!(!is_held.swap(true, Ordering::SeqCst));
+            assert!(highest.swap(lock.token(), Ordering::SeqCst) < lock.token());
+            keys.put("work", "").await.unwrap();
+            is_held.store(false, Ordering::SeqCst);
+            assert!(lock.release().await.unwrap());
+        }
+    };
+    let keys = ["n2", "n3", "n2", "n3"].map(|name| cluster.store(name).timeout(LONG).versioned());
+    let mut watch = run(keys[0].watch(WatchRequest::new(KeyRange::key("work")))).unwrap();
+    std::thread::scope(|scope| {
+        for keys in &keys {
+            scope.spawn(|| run(contend(keys.clone())));
+        }
+        run(watch.next()).unwrap();
+        cluster.kill("n1");
+    });
+    assert_eq!(run(keys[0].get("work")).unwrap().unwrap().version, 40);
+}

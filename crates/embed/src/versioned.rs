@@ -1,0 +1,180 @@
+//! The versioned keys, which etcd's clients see too: ranges at a revision, transactions, watches,
+//! leases, locks and elections.
+//!
+//! ```
+//! # quorate::blocking::run(async {
+//! use quorate::versioned::{KeyRange, WatchRequest};
+//!
+//! let node = quorate::Builder::new("n1").start().await?;
+//! let keys = node.versioned();
+//! keys.put("config/colour", "red").await?;
+//!
+//! // A list, and every change after it.
+//! let list = keys.list("config/").await?;
+//! let request = WatchRequest::new(KeyRange::prefix("config/")).starting_at(list.revision + 1);
+//! let mut watch = keys.watch(request).await?;
+//! keys.put("config/colour", "blue").await?;
+//! assert_eq!(watch.next().await?.events[0].kv.value, "blue");
+//! # Ok::<(), Box<dyn std::error::Error>>(()) }).unwrap();
+//! ```
+
+mod lease;
+pub(crate) mod local;
+mod lock;
+mod watch;
+
+use std::time::Duration;
+
+use bytes::Bytes;
+use quorate_api::versioned::Failure;
+pub use quorate_api::versioned::election::Observed;
+pub use quorate_api::versioned::watch::WatchRequest;
+pub use quorate_api::versioned::{
+    Compact, Compare, CompareOp, CompareTarget, DeleteRange, DeleteRangeResponse, Event, EventKind,
+    Header, KeyRange, KeyValue, LeaseGrant, LeaseKeepAlive, LeaseList, LeaseListResponse,
+    LeaseResponse, LeaseRevoke, LeaseTimeToLive, LeaseTimeToLiveResponse, Op, OpResponse, Put,
+    PutResponse, RangeRequest, RangeResponse, Refusal, Request, SortOrder, SortTarget, Txn,
+    TxnResponse,
+};
+use quorate_api::{ErrorCode, Reply, ReplyError};
+
+pub use self::lease::Lease;
+use self::local::Local;
+pub use self::lock::{Lock, Observer};
+pub use self::watch::{Batch, Watch};
+use crate::errand;
+use crate::{Error, Node, Store};
+
+/// A handle on the versioned keys, for any thread; cheap to clone.
+///
+/// It has the options of the [`Store`] that it was made from, and the same promises: a write takes
+/// effect exactly once. [`Error::refusal`] tells why a request was rejected.
+#[derive(Clone, Debug)]
+pub struct Versioned {
+    store: Store,
+}
+
+impl Store {
+    /// The versioned keys, with this handle's options. They are in no database.
+    pub fn versioned(&self) -> Versioned {
+        Versioned { store: self.database(0) }
+    }
+}
+
+impl Node {
+    /// The versioned keys.
+    pub fn versioned(&self) -> Versioned {
+        self.store().versioned()
+    }
+}
+
+fn owned(bytes: impl AsRef<[u8]>) -> Bytes {
+    Bytes::copy_from_slice(bytes.as_ref())
+}
+
+impl Versioned {
+    /// Executes any request: a [`RangeRequest`], a [`Put`], a [`Txn`], a [`Compact`] and so on.
+    ///
+    /// ```
+    /// # quorate::blocking::run(async {
+    /// # let node = quorate::Builder::new("n1").start().await?;
+    /// # let keys = node.versioned();
+    /// use quorate::versioned::{Compare, CompareOp, CompareTarget, KeyRange, Op, Put, Txn};
+    ///
+    /// let (range, target) = (KeyRange::key("owner"), CompareTarget::Version(0));
+    /// let create = Txn {
+    ///     compare: vec![Compare { range, target, op: CompareOp::Equal }],
+    ///     success: vec![Op::Put(Put::new("owner", "ann"))],
+    ///     failure: Vec::new(),
+    /// };
+    /// assert!(keys.execute(&create).await?.succeeded);
+    /// assert!(!keys.execute(&create).await?.succeeded);
+    /// # Ok::<(), Box<dyn std::error::Error>>(()) }).unwrap();
+    /// ```
+    ///
+    /// # Errors
+    /// [`Error`].
+    pub async fn execute<R: Request>(&self, request: &R) -> Result<R::Response, Error> {
+        Ok(R::parse(self.store.send(request.call()).await?)?)
+    }
+
+    /// A key with its value and revisions.
+    ///
+    /// # Errors
+    /// [`Error`].
+    pub async fn get(&self, key: impl AsRef<[u8]>) -> Result<Option<KeyValue>, Error> {
+        Ok(self.execute(&RangeRequest::new(KeyRange::key(owned(key)))).await?.kvs.pop())
+    }
+
+    /// All keys that begin with `prefix`, in byte order, and the revision of that state. For pages,
+    /// execute a [`RangeRequest`].
+    ///
+    /// # Errors
+    /// [`Error`].
+    pub async fn list(&self, prefix: impl AsRef<[u8]>) -> Result<RangeResponse, Error> {
+        self.execute(&RangeRequest::new(KeyRange::prefix(owned(prefix)))).await
+    }
+
+    /// Writes a key without a lease. Returns the revision of the write.
+    ///
+    /// # Errors
+    /// [`Error`].
+    pub async fn put(&self, key: impl AsRef<[u8]>, value: impl AsRef<[u8]>) -> Result<i64, Error> {
+        Ok(self.execute(&Put::new(owned(key), owned(value))).await?.revision)
+    }
+
+    /// Deletes a key; false if there was none.
+    ///
+    /// # Errors
+    /// [`Error`].
+    pub async fn delete(&self, key: impl AsRef<[u8]>) -> Result<bool, Error> {
+        let request = DeleteRange { range: KeyRange::key(owned(key)), prev_kv: false };
+        Ok(self.execute(&request).await?.deleted > 0)
+    }
+
+    /// Runs `work` on the node's thread. It is dropped if the caller stops waiting.
+    async fn on_node<T: Send + 'static, F: Future<Output = Result<T, Error>> + 'static>(
+        &self,
+        work: impl FnOnce(Local, Duration) -> F + Send + 'static,
+    ) -> Result<T, Error> {
+        let timeout = self.store.patience();
+        let request = |mut answer| {
+            errand::Request::Run(Box::new(move |local| {
+                Box::pin(async move {
+                    let result = errand::unless_gone(&mut answer, work(local, timeout)).await;
+                    drop(result.map(|result| answer.send(result)));
+                })
+            }))
+        };
+        self.store.ask(request).await?
+    }
+}
+
+impl Error {
+    /// Why a request about versioned keys was rejected; `None` for other kinds of errors.
+    pub fn refusal(&self) -> Option<Refusal> {
+        match self {
+            Self::Rejected(error) => Some(error.clone().into()),
+            _ => None,
+        }
+    }
+}
+
+impl From<Refusal> for Error {
+    fn from(refusal: Refusal) -> Self {
+        let message = refusal.to_string().into();
+        match Reply::from(refusal) {
+            Reply::Error(error) => Self::Rejected(error),
+            _ => Self::Rejected(ReplyError { code: ErrorCode::Err, message }),
+        }
+    }
+}
+
+impl From<Failure> for Error {
+    fn from(failure: Failure) -> Self {
+        match failure {
+            Failure::Node(error) => error.into(),
+            Failure::Refused(refusal) => refusal.into(),
+        }
+    }
+}

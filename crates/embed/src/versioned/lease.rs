@@ -1,0 +1,159 @@
+//! A lease that a task on the node's thread keeps alive.
+
+use std::fmt;
+use std::sync::Arc;
+use std::time::Duration;
+
+use quorate_api::limits::LEASE_SECONDS_MAX;
+use quorate_api::versioned::{Client as _, first};
+use quorate_env::{Clock, Mono};
+use tokio::sync::watch;
+
+use super::{LeaseGrant, LeaseKeepAlive, LeaseRevoke, Local, Put, Refusal, Request, Versioned};
+use crate::{Error, Store};
+
+/// The pause after a renewal that has failed.
+const RETRY: Duration = Duration::from_millis(100);
+/// Timers stand still while the machine sleeps, and a lease does not. So the clock is read this
+/// often.
+const LOOK: Duration = Duration::from_millis(250);
+
+/// A lease that renews itself: see [`Versioned::lease`]. Dropping the last clone revokes it.
+#[derive(Clone)]
+pub struct Lease {
+    keys: Versioned,
+    id: i64,
+    clock: Arc<dyn Clock>,
+    /// Until when it certainly exists. The channel is closed when it may have ended.
+    until: watch::Receiver<Mono>,
+}
+
+impl fmt::Debug for Lease {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Lease").field("id", &self.id).finish_non_exhaustive()
+    }
+}
+
+impl Versioned {
+    /// Grants a lease, and renews it three times per `ttl`, which is rounded up to whole seconds.
+    /// If this program or its node dies, the lease's keys are deleted after that time.
+    ///
+    /// ```
+    /// # quorate::blocking::run(async {
+    /// # let node = quorate::Builder::new("n1").start().await?;
+    /// # let keys = node.versioned();
+    /// let lease = keys.lease(std::time::Duration::from_secs(10)).await?;
+    /// lease.put("workers/7", "10.0.0.7:80").await?;
+    /// assert!(lease.is_alive());
+    /// lease.revoke().await?;
+    /// assert_eq!(keys.get("workers/7").await?, None);
+    /// # Ok::<(), Box<dyn std::error::Error>>(()) }).unwrap();
+    /// ```
+    ///
+    /// # Errors
+    /// [`Error`].
+    pub async fn lease(&self, ttl: Duration) -> Result<Lease, Error> {
+        let seconds = ttl.as_secs().saturating_add(u64::from(ttl.subsec_nanos() > 0));
+        let ttl = i64::try_from(seconds).unwrap_or(LEASE_SECONDS_MAX + 1);
+        // An idempotency key names one write, and a lease makes many.
+        let keys = self.store.without_idempotency_key().versioned();
+        self.on_node(move |local, _| async move {
+            let clock = Arc::clone(&local.env.clock);
+            let sent = clock.boottime();
+            let granted = keys.execute(&LeaseGrant { ttl, id: 0 }).await?;
+            let (id, ttl) = (granted.id, Duration::from_secs(granted.ttl.unsigned_abs()));
+            let (sender, until) = watch::channel(sent + ttl);
+            let keeper = Keeper { local: local.clone(), store: keys.store.clone(), id, ttl };
+            local.spawn(Box::pin(keeper.run(sender)));
+            Ok(Lease { keys, id, clock, until })
+        })
+        .await
+    }
+}
+
+impl Lease {
+    /// Its id, for [`Put::lease`].
+    pub fn id(&self) -> i64 {
+        self.id
+    }
+
+    /// True while the lease can't have expired: less than its TTL has passed since a renewal was
+    /// sent that the cluster confirmed. A revocation by others is noticed at the next renewal.
+    pub fn is_alive(&self) -> bool {
+        self.until.has_changed().is_ok() && self.clock.boottime() < *self.until.borrow()
+    }
+
+    /// Resolves when the lease has ended or may have, also if the node has no majority. It is not
+    /// renewed after that.
+    pub async fn lost(&self) {
+        let mut until = self.until.clone();
+        while until.changed().await.is_ok() {}
+    }
+
+    /// Writes a key that is deleted when the lease ends. Returns the revision of the write.
+    ///
+    /// # Errors
+    /// [`Error`].
+    pub async fn put(&self, key: impl AsRef<[u8]>, value: impl AsRef<[u8]>) -> Result<i64, Error> {
+        let put = Put { lease: self.id, ..Put::new(super::owned(key), super::owned(value)) };
+        Ok(self.keys.execute(&put).await?.revision)
+    }
+
+    /// Ends the lease and deletes its keys. It is no error if it has ended already.
+    ///
+    /// # Errors
+    /// [`Error`].
+    pub async fn revoke(self) -> Result<(), Error> {
+        match self.keys.execute(&LeaseRevoke { id: self.id }).await {
+            Err(error) if error.refusal() != Some(Refusal::LeaseNotFound) => Err(error),
+            Ok(_) | Err(_) => Ok(()),
+        }
+    }
+
+    pub(super) fn keys(&self) -> &Versioned {
+        &self.keys
+    }
+}
+
+struct Keeper {
+    local: Local,
+    store: Store,
+    id: i64,
+    ttl: Duration,
+}
+
+impl Keeper {
+    /// Renews the lease until it may have ended or nobody holds it, and then revokes it.
+    async fn run(self, until: watch::Sender<Mono>) {
+        let expiry = async {
+            while let Some(left) = self.left(&until) {
+                self.local.sleep(left.min(LOOK)).await;
+            }
+        };
+        first(first(until.closed(), expiry), self.renew(&until)).await;
+        drop(until);
+        // If this fails, the lease expires by itself.
+        drop(self.store.versioned().execute(&LeaseRevoke { id: self.id }).await);
+    }
+
+    fn left(&self, until: &watch::Sender<Mono>) -> Option<Duration> {
+        Some(until.borrow().since(self.local.env.clock.boottime())).filter(|it| !it.is_zero())
+    }
+
+    /// Returns when the lease does not exist, or a renewal is confirmed too late.
+    async fn renew(&self, until: &watch::Sender<Mono>) {
+        let call = LeaseKeepAlive { id: self.id }.call();
+        loop {
+            let used = self.ttl.saturating_sub(self.left(until).unwrap_or_default());
+            self.local.sleep((self.ttl / 3).saturating_sub(used).max(RETRY)).await;
+            // Order matters: the cluster counts from a moment after the request was sent.
+            let sent = self.local.env.clock.boottime();
+            match self.local.call(call.clone()).await.map(LeaseKeepAlive::parse) {
+                Ok(Ok(renewed)) if renewed.ttl <= 0 || self.left(until).is_none() => return,
+                Ok(Ok(_)) => drop(until.send_replace(sent + self.ttl)),
+                // It is tried again for as long as the lease lasts.
+                Ok(Err(_)) | Err(_) => {}
+            }
+        }
+    }
+}

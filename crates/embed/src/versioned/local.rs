@@ -1,0 +1,41 @@
+//! The node, as the tasks of leases, locks and watches see it from its own thread.
+
+use std::time::Duration;
+
+use quorate_api::acl::AclVersion;
+use quorate_api::versioned::watch::{WatchRequest, Watcher};
+use quorate_api::versioned::{Client, Failure};
+use quorate_api::{Answer, Handle, OwnedCall};
+use quorate_env::Env;
+use quorate_env::tasks::Task;
+
+/// The program that embeds a node has all rights.
+#[derive(Clone)]
+pub(crate) struct Local {
+    pub(crate) env: Env,
+    pub(crate) handle: Handle,
+}
+
+impl Client for Local {
+    type Watcher = Watcher;
+
+    async fn call(&self, call: OwnedCall) -> Answer {
+        self.handle.call(call).await
+    }
+
+    async fn watch(&self, request: WatchRequest) -> Result<Watcher, Failure> {
+        Ok(self.handle.watch(AclVersion::TRUSTED, request).await?)
+    }
+
+    async fn sleep(&self, duration: Duration) {
+        self.env.clock.sleep(duration).await;
+    }
+
+    fn spawn(&self, task: Task) {
+        self.env.tasks.spawn(task);
+    }
+
+    fn random(&self) -> u64 {
+        self.env.rng.next_u64()
+    }
+}
