@@ -42,6 +42,7 @@ mod http;
 mod http_commands;
 mod http_diagnosis;
 mod http_keys;
+mod http_versioned;
 mod idempotency;
 mod image;
 mod import;

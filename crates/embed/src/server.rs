@@ -444,6 +444,7 @@ fn http_options(env: &Env, node: &Config, audit: &Audit) -> quorate_http::Option
         audit: audit.clone(),
         certificates: Some(certificates(env, node)),
         clock: Some(Arc::clone(&env.clock)),
+        env: Some(env.clone()),
         ..quorate_http::Options::new(node.version)
     }
 }

@@ -10,12 +10,14 @@ use axum::http::request::Parts;
 use bytes::Bytes;
 use quorate_api::acl::{AclVersion, Caller, Known, Users};
 use quorate_api::audit::{Actor, Audit, OpenRecord, Outcome, Record, Subject};
+use quorate_api::versioned::watch::{WatchRequest, Watcher};
+use quorate_api::versioned::{Changes, Request};
 use quorate_api::{
-    AdminReply, AdminRequest, Backup, CommandId, Consistency, Error, Handle, Idempotency,
+    AdminReply, AdminRequest, Answer, Backup, CommandId, Consistency, Error, Handle, Idempotency,
     OwnedCall, Reply, Status,
 };
-use quorate_env::Clock;
 use quorate_env::net::Certificate;
+use quorate_env::{Clock, Env};
 use tokio::io::DuplexStream;
 use tokio::sync::{mpsc, watch};
 
@@ -41,9 +43,12 @@ pub(crate) struct Client {
     /// The samples of the last minutes.
     pub(crate) history: watch::Sender<Samples>,
     pub(crate) clock: Option<Arc<dyn Clock>>,
+    pub(crate) env: Option<Env>,
     certificates: Option<Certificates>,
     bodies: Budget,
     answers: Budget,
+    /// For the events of watches, so that slow watchers take no memory from other answers.
+    pub(crate) events: Budget,
     pub(crate) audit: Audit,
     /// The node's default for reads.
     consistency: Consistency,
@@ -120,9 +125,11 @@ impl Client {
             stats: Arc::default(),
             history: watch::Sender::default(),
             clock: options.clock.clone(),
+            env: options.env.clone(),
             certificates: options.certificates.clone(),
             bodies: Budget::new(options.pending_bytes_max),
             answers: Budget::new(options.pending_bytes_max),
+            events: Budget::new(options.pending_bytes_max),
             audit: options.audit.clone(),
             consistency: options.consistency,
             has_password: options.password.is_some(),
@@ -278,7 +285,53 @@ impl Client {
         self.call(OwnedCall { idempotency, ..call }).await
     }
 
+    /// Executes a request about versioned keys.
+    pub(crate) async fn versioned<R: Request>(
+        &self,
+        request: &R,
+        consistency: Consistency,
+        idempotency: Option<Idempotency>,
+    ) -> Result<R::Response, Problem> {
+        let mut call = OwnedCall { consistency, ..request.call() };
+        if call.spec.is_write() {
+            call.idempotency =
+                idempotency.map(|key| idempotency::of_user(key, &self.caller.name()));
+        }
+        self.check(|known| {
+            known.user.confine(&mut call);
+            Ok(())
+        })?;
+        Ok(R::parse(self.execute(call).await??)?)
+    }
+
+    /// Checks that the caller's login is still valid.
+    pub(crate) fn is_logged_in(&self) -> bool {
+        self.check(|_| Ok(())).is_ok()
+    }
+
+    /// Checks the right to execute `request`.
+    pub(crate) fn may_execute(&self, request: &impl Request) -> Result<(), Problem> {
+        let args = request.args();
+        self.check(|known| rights::check(known, request.command(), args.as_args())).map(drop)
+    }
+
+    /// Creates a watcher of versioned keys. The node ends it when the caller's rights change.
+    pub(crate) async fn watch(&self, request: WatchRequest) -> Result<Watcher, Problem> {
+        let args = Changes { range: request.range.clone(), ..Changes::default() }.args();
+        let check = |known: &Known| rights::check(known, CommandId::VkvChanges, args.as_args());
+        let acl_version = self.confirm(true, check).await?;
+        Ok(self.handle.watch(acl_version, request).await?)
+    }
+
     async fn call(&self, call: OwnedCall) -> Result<Reply, Problem> {
+        match self.execute(call).await?? {
+            Reply::Error(error) => Err(error.into()),
+            reply => Ok(reply),
+        }
+    }
+
+    /// The node's answer to a call, or the problem for which the call was not sent.
+    pub(crate) async fn execute(&self, call: OwnedCall) -> Result<Answer, Problem> {
         let check = |known: &Known| {
             rights::check_db(known, call.db)?;
             rights::check(known, call.spec.id, call.args.as_args())
@@ -299,10 +352,7 @@ impl Client {
             self.stats.key_durations().add(clock.now().since(began), 1);
         }
         record.end(Outcome::of(&answer));
-        match answer? {
-            Reply::Error(error) => Err(error.into()),
-            reply => Ok(reply),
-        }
+        Ok(answer)
     }
 
     /// A backup.

@@ -8,6 +8,7 @@ use std::borrow::Cow;
 use axum::body::Body;
 use axum::http::{HeaderName, HeaderValue, StatusCode, header};
 use axum::response::{IntoResponse, Response};
+use quorate_api::versioned::{Failure, Refusal};
 use quorate_api::{Error, ErrorCode, ReplyError};
 use serde::Serialize;
 
@@ -21,10 +22,13 @@ pub(crate) enum ProblemKind {
     NoSuchPath,
     KeyNotFound,
     EntryNotFound,
+    LeaseNotFound,
     MethodNotAllowed,
     WrongType,
     NotText,
     Refused,
+    Locked,
+    Compacted,
     PreconditionFailed,
     TooLarge,
     KeyTooLong,
@@ -54,12 +58,15 @@ impl ProblemKind {
             Self::NoSuchPath => (S::NOT_FOUND, "no-such-path", "There is nothing at this path"),
             Self::KeyNotFound => (S::NOT_FOUND, "key-not-found", "The key does not exist"),
             Self::EntryNotFound => (S::NOT_FOUND, "entry-not-found", "The log has no such entry"),
+            Self::LeaseNotFound => (S::NOT_FOUND, "lease-not-found", "The lease does not exist"),
             Self::MethodNotAllowed => {
                 (S::METHOD_NOT_ALLOWED, "method-not-allowed", "The path has no such method")
             }
             Self::WrongType => (S::CONFLICT, "wrong-type", "The key holds another type"),
             Self::NotText => (S::CONFLICT, "not-text", "The value is not text"),
             Self::Refused => (S::CONFLICT, "refused", "The cluster refuses this change"),
+            Self::Locked => (S::CONFLICT, "locked", "The lock was not acquired"),
+            Self::Compacted => (S::GONE, "compacted", "The revision is no longer kept"),
             Self::PreconditionFailed => {
                 (S::PRECONDITION_FAILED, "precondition-failed", "The key has another revision")
             }
@@ -118,6 +125,8 @@ struct Content {
     revision: Option<u64>,
     checks: Vec<Check>,
     header: Option<(HeaderName, HeaderValue)>,
+    /// The node's failure, if the problem was made from one.
+    cause: Option<Error>,
 }
 
 /// One condition of readiness.
@@ -141,7 +150,7 @@ impl Problem {
     pub(crate) fn new(kind: ProblemKind, detail: impl Into<Cow<'static, str>>) -> Self {
         let detail = detail.into();
         let (hint, revision, checks, header) = (None, None, Vec::new(), None);
-        Self(Box::new(Content { kind, detail, hint, revision, checks, header }))
+        Self(Box::new(Content { kind, detail, hint, revision, checks, header, cause: None }))
     }
 
     /// A request that can't be understood.
@@ -182,7 +191,7 @@ impl Problem {
 
 impl From<Error> for Problem {
     fn from(error: Error) -> Self {
-        match error {
+        let mut problem = match error.clone() {
             Error::NotApplied { reason, hint } => {
                 let detail =
                     format!("Nothing was changed: {reason}. It is safe to send the request again.");
@@ -207,7 +216,52 @@ impl From<Error> for Problem {
                     "Nothing was changed: {reason}. Ask another node; this one needs a restart."
                 ),
             ),
+        };
+        problem.0.cause = Some(error);
+        problem
+    }
+}
+
+impl From<Refusal> for Problem {
+    fn from(refusal: Refusal) -> Self {
+        let kind = match refusal {
+            Refusal::Other(error) => return error.into(),
+            Refusal::UnexpectedReply => return Self::unexpected_reply(),
+            Refusal::PermissionDenied(text) => return Self::new(ProblemKind::Forbidden, text),
+            Refusal::NoSpace(text) => {
+                return ReplyError { code: ErrorCode::Oom, message: text.into() }.into();
+            }
+            Refusal::Compacted { revision } => {
+                let detail = format!(
+                    "The history before revision {revision} is compacted. Read the present keys, \
+                     and go on from their revision."
+                );
+                let problem = Self::new(ProblemKind::Compacted, detail);
+                return problem.with_revision(revision.unsigned_abs());
+            }
+            Refusal::KeyNotFound => ProblemKind::KeyNotFound,
+            Refusal::LeaseNotFound => ProblemKind::LeaseNotFound,
+            Refusal::LeaseExists | Refusal::Importing => ProblemKind::Refused,
+            _ => ProblemKind::BadRequest,
+        };
+        Self::new(kind, format!("Nothing was changed: {refusal}."))
+    }
+}
+
+impl From<Failure> for Problem {
+    fn from(failure: Failure) -> Self {
+        match failure {
+            Failure::Node(error) => error.into(),
+            Failure::Refused(refusal) => refusal.into(),
         }
+    }
+}
+
+/// For the problem for which a call was not sent: the node has failed, or a right is missing.
+impl From<Problem> for Failure {
+    fn from(problem: Problem) -> Self {
+        let Content { cause, detail, .. } = *problem.0;
+        cause.map_or_else(|| Refusal::PermissionDenied(detail.into_owned()).into(), Self::Node)
     }
 }
 
@@ -276,7 +330,7 @@ const RETRY_AFTER_SECONDS: HeaderValue = HeaderValue::from_static("1");
 
 impl IntoResponse for Problem {
     fn into_response(self) -> Response {
-        let Content { kind, detail, hint, revision, checks, header: extra } = *self.0;
+        let Content { kind, detail, hint, revision, checks, header: extra, .. } = *self.0;
         let (status, name, title) = kind.row();
         let members = Members {
             kind: format!("/docs/HTTP.md#{name}"),
@@ -310,7 +364,10 @@ impl IntoResponse for Problem {
 mod tests {
     use super::*;
 
-    const ALL: [ProblemKind; 24] = [
+    const ALL: [ProblemKind; 27] = [
+        ProblemKind::LeaseNotFound,
+        ProblemKind::Locked,
+        ProblemKind::Compacted,
         ProblemKind::BadRequest,
         ProblemKind::Unauthorized,
         ProblemKind::Forbidden,

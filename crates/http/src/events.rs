@@ -28,11 +28,11 @@ pub(crate) fn routes() -> Router<Arc<Client>> {
 }
 
 /// The header that browsers and other readers send when they connect again.
-const LAST_EVENT_ID: HeaderName = HeaderName::from_static("last-event-id");
+pub(crate) const LAST_EVENT_ID: HeaderName = HeaderName::from_static("last-event-id");
 /// A comment, which only shows that the connection still works.
-const COMMENT: &[u8] = b": still here\n\n";
+pub(crate) const COMMENT: &[u8] = b": still here\n\n";
 /// Tells a reader how long to wait before it connects again.
-const RETRY: &[u8] = b"retry: 1000\n\n";
+pub(crate) const RETRY: &[u8] = b"retry: 1000\n\n";
 
 async fn events(Through(client): Through, request: Request) -> Result<Response, Problem> {
     let (head, _) = request.into_parts();

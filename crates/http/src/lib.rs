@@ -44,6 +44,7 @@ mod rights;
 mod server;
 mod status;
 mod v1;
+mod versioned;
 
 #[cfg(test)]
 mod tests;

@@ -8,8 +8,8 @@ use quorate_api::Consistency;
 use quorate_api::acl::Users;
 use quorate_api::audit::Audit;
 use quorate_api::limits;
-use quorate_env::Clock;
 use quorate_env::net::Certificate;
+use quorate_env::{Clock, Env};
 use tokio::sync::{mpsc, watch};
 
 use crate::mount::Mount;
@@ -47,6 +47,9 @@ pub struct Options {
     pub mount: Option<Mount>,
     /// Without a clock there are no time limits.
     pub clock: Option<Arc<dyn Clock>>,
+    /// Runs the tasks of watches and locks, on the thread of their connection. Without it they are
+    /// refused.
+    pub env: Option<Env>,
     /// A request's head must arrive within this time. It is checked at intervals of this length, so
     /// the real limit can be up to twice as long.
     pub head_time_max: Duration,
@@ -84,6 +87,7 @@ impl Options {
             pipes: None,
             mount: None,
             clock: None,
+            env: None,
             head_time_max: HEAD_TIME_MAX,
             stuck_time_max: STUCK_TIME_MAX,
             unused_time_max: UNUSED_TIME_MAX,

@@ -1,5 +1,4 @@
 //! The other end of a connection.
-#![allow(dead_code, reason = "the routes with open-ended answers follow")]
 
 use std::pin::Pin;
 use std::sync::Arc;

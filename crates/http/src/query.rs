@@ -167,6 +167,18 @@ impl Parameters {
         })
     }
 
+    /// Whether a switch is on.
+    ///
+    /// # Errors
+    /// It is neither `true` nor `false`.
+    pub(crate) fn is_on(&self, name: &str) -> Result<bool, Problem> {
+        match self.bytes(name) {
+            None | Some(b"false") => Ok(false),
+            Some(b"true") => Ok(true),
+            Some(_) => Err(Problem::bad(format!("{name} must be true or false."))),
+        }
+    }
+
     /// What `consistency` and `max_staleness` ask for.
     ///
     /// # Errors

@@ -23,7 +23,7 @@ use crate::options::Options;
 use crate::peer::Peer;
 use crate::{
     backup, cluster, commands, dashboard, doctor, events, health, history, index, keys, log,
-    metrics, v1,
+    metrics, v1, versioned,
 };
 
 /// Answers HTTP requests for one node; shared by all of its connections.
@@ -148,7 +148,8 @@ impl Server {
                 // Health checks need no rights.
                 let is_limited = !health::is_asked(head.uri.path());
                 head.extensions.insert(Client::opened_for(&self.client, peer, caller, is_limited));
-                if head.uri.path() == commands::PATH {
+                let path = head.uri.path();
+                if path == commands::PATH || path.starts_with(versioned::PREFIX) {
                     head.extensions.insert(Arc::clone(peer));
                 }
                 if let Some(probe) = probe {
@@ -192,6 +193,7 @@ fn routes() -> Router<Arc<Client>> {
         .merge(v1::routes())
         .merge(commands::routes())
         .merge(keys::routes())
+        .merge(versioned::routes())
         .merge(backup::routes())
         .merge(cluster::routes())
         .merge(events::routes())

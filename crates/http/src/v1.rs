@@ -88,7 +88,7 @@ async fn delete(Through(client): Through, request: Request) -> Result<Response, 
     }
 }
 
-fn absent() -> Problem {
+pub(crate) fn absent() -> Problem {
     Problem::new(
         ProblemKind::KeyNotFound,
         "The key does not exist, or not any more. PUT creates it.",
@@ -97,7 +97,7 @@ fn absent() -> Problem {
 
 /// A value is stored as it is sent. So an encoded body is refused, because a reader would have to
 /// decode it.
-fn check_representation(headers: &HeaderMap) -> Result<(), Problem> {
+pub(crate) fn check_representation(headers: &HeaderMap) -> Result<(), Problem> {
     if headers.contains_key(header::CONTENT_RANGE) {
         return Err(Problem::bad("A value can't be written in parts. PUT it whole."));
     }

@@ -63,6 +63,9 @@ fn body(path: &str, method: &str) -> &'static str {
         "/v1/cluster/transfer" => r#"{"to":"n1"}"#,
         // Redis connections check the rights of commands; see the tests of processes.
         "/v1/commands" => r#"{"commands":[],"transaction":true}"#,
+        "/v1/versioned/txn" => r#"{"then":[{"put":{"key":"a","value":"b"}}]}"#,
+        "/v1/versioned/compact" => r#"{"revision":1}"#,
+        "/v1/versioned/leases" => r#"{"ttl":10}"#,
         "/key" => r#"{"a":"b"}"#,
         "/join" => r#"{"addr":"a:1","id":"n2"}"#,
         "/leave" => r#"{"addr":"a:1"}"#,
@@ -83,8 +86,11 @@ fn whoever_may_do_nothing_may_use_no_route_and_changes_nothing() {
             if methods.get(method).is_none() || FREE.contains(&path.as_str()) {
                 continue;
             }
-            let real = path.replace("{index}", "1").replace("{", "").replace("}", "");
+            let real =
+                path.replace("{index}", "1").replace("{id}", "1").replace("{", "").replace("}", "");
             let real = if real == "/v1/key" { real + "?key=a" } else { real };
+            let is_claim = path.contains("/locks/") && method != "get";
+            let real = if is_claim { real + "?lease=1" } else { real };
             let line = format!("{} {real}", method.to_uppercase());
             let mut world = world("");
             let answer = world.send(&line, &[ANN], body(path, method).as_bytes());

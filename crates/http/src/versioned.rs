@@ -1,0 +1,66 @@
+//! `/v1/versioned`: the versioned keys, with transactions, leases, locks and watches. Each route
+//! translates to a request of [`quorate_api::versioned`].
+
+mod keys;
+mod leases;
+mod locks;
+mod shapes;
+mod txn;
+mod watch;
+
+use std::sync::Arc;
+
+use axum::Router;
+use axum::http::request::Parts;
+use axum::response::Response;
+use axum::routing::{get, post};
+use quorate_api::versioned::Request;
+use quorate_api::{Consistency, Error};
+use quorate_env::Env;
+use serde_json::Value;
+
+use crate::client::Client;
+use crate::error::Problem;
+use crate::peer::{OpenEnded, Peer};
+use crate::{answer, idempotency};
+
+/// The beginning of all its paths.
+pub(crate) const PREFIX: &str = "/v1/versioned/";
+
+/// Its routes.
+pub(crate) fn routes() -> Router<Arc<Client>> {
+    Router::new()
+        .route("/v1/versioned/keys", get(keys::list))
+        .route("/v1/versioned/keys/{*key}", get(keys::read).put(keys::put).delete(keys::delete))
+        .route("/v1/versioned/txn", post(txn::run))
+        .route("/v1/versioned/compact", post(txn::compact))
+        .route("/v1/versioned/leases", get(leases::list).post(leases::grant))
+        .route("/v1/versioned/leases/{id}", get(leases::describe).delete(leases::revoke))
+        .route("/v1/versioned/leases/{id}/keep-alive", post(leases::keep_alive))
+        .route(
+            "/v1/versioned/locks/{*name}",
+            get(locks::describe).post(locks::acquire).delete(locks::release),
+        )
+        .route("/v1/versioned/watch", get(watch::watch))
+}
+
+/// Executes a write under the `Idempotency-Key` in `head`.
+async fn write<R: Request>(
+    client: &Client,
+    head: &Parts,
+    request: &R,
+) -> Result<R::Response, Problem> {
+    client.versioned(request, Consistency::Linearizable, idempotency::of(&head.headers)?).await
+}
+
+/// The short answer to a write. It is not refused for lack of memory, because the write is done.
+fn written(value: &Value) -> Response {
+    answer::content("application/json", value.to_string())
+}
+
+/// What an answer needs that may take any time.
+fn open_ended(client: &Client, head: &Parts) -> Result<(Env, OpenEnded), Problem> {
+    let missing = || Error::not_applied("this server runs no watches or locks");
+    let peer = head.extensions.get::<Arc<Peer>>().ok_or_else(Problem::unexpected_reply)?;
+    Ok((client.env.clone().ok_or_else(missing)?, peer.open_ended()))
+}

@@ -1,0 +1,91 @@
+//! Leases.
+
+use axum::extract::Request;
+use axum::http::{StatusCode, Uri};
+use axum::response::Response;
+use quorate_api::Consistency;
+use quorate_api::versioned::{
+    LeaseGrant, LeaseKeepAlive, LeaseList, LeaseResponse, LeaseRevoke, LeaseTimeToLive, Refusal,
+};
+use serde::Deserialize;
+use serde_json::json;
+
+use super::shapes::Number;
+use super::{write, written};
+use crate::binary::Binary;
+use crate::client::Through;
+use crate::error::Problem;
+use crate::query::{self, Parameters};
+use crate::{answer, json};
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct Grant {
+    ttl: Number,
+    id: Option<Number>,
+}
+
+/// The id in `/v1/versioned/leases/<id>`.
+fn id(uri: &Uri) -> Result<i64, Problem> {
+    let id = uri.path().split('/').nth(4).and_then(|id| id.parse().ok());
+    id.ok_or_else(|| Problem::bad("The id of a lease is a decimal number, as its grant shows it."))
+}
+
+fn renewed(lease: &LeaseResponse) -> Response {
+    written(&json!({ "id": Number(lease.id), "ttl": lease.ttl }))
+}
+
+pub(super) async fn grant(Through(client): Through, request: Request) -> Result<Response, Problem> {
+    let (head, body) = request.into_parts();
+    query::none(&head.uri)?;
+    let expected = r#"{"ttl":30}, in seconds"#;
+    let Grant { ttl, id } = json::read(&client, body, json::ADMIN_BYTES_MAX, expected).await?;
+    if ttl.0 <= 0 {
+        return Err(Problem::bad("The ttl of a lease is a number of seconds above zero."));
+    }
+    let grant = LeaseGrant { ttl: ttl.0, id: id.unwrap_or_default().0 };
+    let mut response = renewed(&write(&client, &head, &grant).await?);
+    *response.status_mut() = StatusCode::CREATED;
+    Ok(response)
+}
+
+pub(super) async fn keep_alive(Through(client): Through, uri: Uri) -> Result<Response, Problem> {
+    query::none(&uri)?;
+    // Without an Idempotency-Key: a remembered answer would promise time that the lease has not.
+    let request = LeaseKeepAlive { id: id(&uri)? };
+    let lease = client.versioned(&request, Consistency::Linearizable, None).await?;
+    if lease.ttl <= 0 {
+        return Err(Refusal::LeaseNotFound.into());
+    }
+    Ok(renewed(&lease))
+}
+
+pub(super) async fn revoke(
+    Through(client): Through,
+    request: Request,
+) -> Result<Response, Problem> {
+    let (head, _) = request.into_parts();
+    query::none(&head.uri)?;
+    write(&client, &head, &LeaseRevoke { id: id(&head.uri)? }).await?;
+    Ok(answer::empty(StatusCode::NO_CONTENT))
+}
+
+pub(super) async fn describe(Through(client): Through, uri: Uri) -> Result<Response, Problem> {
+    let given = Parameters::of(&uri, &["keys", "consistency", "max_staleness"])?;
+    let request = LeaseTimeToLive { id: id(&uri)?, keys: given.is_on("keys")? };
+    let lease = client.versioned(&request, given.consistency()?, None).await?;
+    if lease.ttl < 0 {
+        return Err(Refusal::LeaseNotFound.into());
+    }
+    let keys = request.keys.then(|| Vec::from_iter(lease.keys.into_iter().map(Binary)));
+    let (id, ttl, remaining) = (Number(lease.id), lease.granted_ttl, lease.ttl);
+    answer::json(&client, &json!({ "id": id, "ttl": ttl, "remaining": remaining, "keys": keys }))
+}
+
+pub(super) async fn list(Through(client): Through, uri: Uri) -> Result<Response, Problem> {
+    let found = client.versioned(&LeaseList, query::consistency(&uri)?, None).await?;
+    answer::json(
+        &client,
+        &json!({ "leases": Vec::from_iter(found.leases.into_iter().map(Number)) }),
+    )
+}

@@ -1,0 +1,126 @@
+//! Locks. This node runs the recipe for its client, with that client's rights.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use axum::extract::Request;
+use axum::http::{StatusCode, Uri};
+use axum::response::Response;
+use bytes::Bytes;
+use quorate_api::versioned::lock::{self, Claim, Outcome};
+use quorate_api::versioned::watch::{WatchRequest, Watcher};
+use quorate_api::versioned::{self, Changes, DeleteRange, Failure, KeyRange};
+use quorate_api::{Answer, OwnedCall, limits};
+use quorate_env::Env;
+use quorate_env::tasks::Task;
+use serde_json::json;
+
+use super::shapes::{Key, Number};
+use super::{open_ended, write, written};
+use crate::binary::Binary;
+use crate::client::{Client, Through};
+use crate::error::{Problem, ProblemKind};
+use crate::query::{self, Parameters};
+use crate::{answer, body, duration, path};
+
+const PREFIX: &str = "/v1/versioned/locks/";
+
+#[derive(Clone)]
+struct Contender {
+    client: Arc<Client>,
+    env: Env,
+}
+
+impl versioned::Client for Contender {
+    type Watcher = Watcher;
+
+    async fn call(&self, call: OwnedCall) -> Answer {
+        self.client.execute(call).await.unwrap_or_else(|problem| match problem.into() {
+            Failure::Node(error) => Err(error),
+            Failure::Refused(refusal) => Ok(refusal.into()),
+        })
+    }
+
+    async fn watch(&self, request: WatchRequest) -> Result<Watcher, Failure> {
+        Ok(self.client.watch(request).await?)
+    }
+
+    async fn sleep(&self, duration: Duration) {
+        self.env.clock.sleep(duration).await;
+    }
+
+    fn spawn(&self, task: Task) {
+        self.env.tasks.spawn(task);
+    }
+
+    fn random(&self) -> u64 {
+        self.env.rng.next_u64()
+    }
+}
+
+fn lease(given: &Parameters) -> Result<i64, Problem> {
+    given
+        .number("lease", i64::MIN..=i64::MAX)?
+        .ok_or_else(|| Problem::bad("A lock needs ?lease=. POST /v1/versioned/leases grants one."))
+}
+
+pub(super) async fn acquire(
+    Through(client): Through,
+    request: Request,
+) -> Result<Response, Problem> {
+    let (head, body) = request.into_parts();
+    let name = Bytes::from(path::rest(&head.uri, PREFIX)?);
+    let given = Parameters::of(&head.uri, &["lease", "wait"])?;
+    let lease = lease(&given)?;
+    let wait = match given.bytes("wait").map(String::from_utf8_lossy).as_deref() {
+        None => None,
+        Some("0" | "0s" | "0ms") => Some(Duration::ZERO),
+        Some(text) => Some(Duration::from_millis(duration::milliseconds("wait", text)?)),
+    };
+    // Otherwise a missing right would show only when the lock is taken.
+    client.may_execute(&Changes { range: lock::contenders(&name), ..Changes::default() })?;
+    let held = body::read(&client, body, limits::VALUE_BYTES_MAX).await?;
+    let (env, _open_ended) = open_ended(&client, &head)?;
+    let claim = Claim { name, lease, value: held.bytes.clone(), wait };
+    let detail = match lock::acquire(&Contender { client, env }, claim).await? {
+        Outcome::Held(it) => {
+            let (token, revision) = (Number(it.token), Number(it.revision));
+            return Ok(written(
+                &json!({"key": Binary(it.key), "token": token, "revision": revision}),
+            ));
+        }
+        Outcome::TimedOut => "Somebody else holds the lock. Ask again, with a longer wait.",
+        Outcome::Lost => {
+            "The request lost its place while it waited: its lease has ended, or its key was \
+             deleted. Ask again, with a lease that is kept alive."
+        }
+    };
+    Err(Problem::new(ProblemKind::Locked, detail))
+}
+
+pub(super) async fn release(
+    Through(client): Through,
+    request: Request,
+) -> Result<Response, Problem> {
+    let (head, _) = request.into_parts();
+    let given = Parameters::of(&head.uri, &["lease", "token"])?;
+    let key = lock::key(&path::rest(&head.uri, PREFIX)?, lease(&given)?);
+    let existed = match given.number("token", 1..=i64::MAX)? {
+        Some(token) => write(&client, &head, &lock::release(&key, token)).await?.succeeded,
+        None => {
+            let delete = DeleteRange { range: KeyRange::key(key), prev_kv: false };
+            write(&client, &head, &delete).await?.deleted > 0
+        }
+    };
+    let detail = "There is no such claim on the lock: it was released or lost before.";
+    let done = existed.then(|| answer::empty(StatusCode::NO_CONTENT));
+    done.ok_or_else(|| Problem::new(ProblemKind::KeyNotFound, detail))
+}
+
+pub(super) async fn describe(Through(client): Through, uri: Uri) -> Result<Response, Problem> {
+    let request = lock::holder(&path::rest(&uri, PREFIX)?);
+    let mut found = client.versioned(&request, query::consistency(&uri)?, None).await?;
+    let (holder, waiting) = (found.kvs.pop().map(Key::from), (found.count - 1).max(0));
+    let revision = Number(found.revision);
+    answer::json(&client, &json!({ "revision": revision, "holder": holder, "waiting": waiting }))
+}

@@ -1,0 +1,96 @@
+//! The JSON that several routes share.
+
+use std::fmt;
+
+use quorate_api::versioned::{KeyRange, KeyValue};
+use serde::de::{Error, Unexpected, Visitor};
+use serde::{Deserialize, Deserializer, Serialize, Serializer};
+
+use crate::binary::Binary;
+use crate::error::Problem;
+
+/// A revision or the id of a lease. It is written as a string, because JavaScript's numbers are
+/// exact only up to 2^53. A request may also give it as an integer.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct Number(pub(super) i64);
+
+impl Serialize for Number {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        serializer.collect_str(&self.0)
+    }
+}
+
+impl<'de> Deserialize<'de> for Number {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        deserializer.deserialize_any(Self::default())
+    }
+}
+
+impl Visitor<'_> for Number {
+    type Value = Self;
+
+    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("an integer of 64 bits, with or without quotes")
+    }
+
+    fn visit_str<E: Error>(self, text: &str) -> Result<Self, E> {
+        text.parse().map(Self).map_err(|_| E::invalid_value(Unexpected::Other("text"), &self))
+    }
+
+    fn visit_i64<E: Error>(self, number: i64) -> Result<Self, E> {
+        Ok(Self(number))
+    }
+
+    fn visit_u64<E: Error>(self, number: u64) -> Result<Self, E> {
+        let too_large = |_| E::invalid_value(Unexpected::Unsigned(number), &self);
+        i64::try_from(number).map(Self).map_err(too_large)
+    }
+}
+
+/// A key in an answer.
+#[derive(Serialize)]
+pub(super) struct Key {
+    key: Binary,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    value: Option<Binary>,
+    create_revision: Number,
+    mod_revision: Number,
+    version: i64,
+    lease: Option<Number>,
+}
+
+impl From<KeyValue> for Key {
+    fn from(kv: KeyValue) -> Self {
+        Self {
+            key: Binary(kv.key),
+            value: Some(Binary(kv.value)),
+            create_revision: Number(kv.create_revision),
+            mod_revision: Number(kv.mod_revision),
+            version: kv.version,
+            lease: (kv.lease != 0).then_some(Number(kv.lease)),
+        }
+    }
+}
+
+/// The keys of a range. Values that were not asked for are left out, so that they don't look empty.
+pub(super) fn keys(kvs: Vec<KeyValue>, keys_only: bool) -> Vec<Key> {
+    let key = |kv| {
+        let key = Key::from(kv);
+        Key { value: key.value.filter(|_| !keys_only), ..key }
+    };
+    kvs.into_iter().map(key).collect()
+}
+
+/// The keys that a request names: `key`, `key` with `range_end`, or `prefix`.
+pub(super) fn range(
+    key: Option<Binary>,
+    range_end: Option<Binary>,
+    prefix: Option<Binary>,
+) -> Result<KeyRange, Problem> {
+    match (key, range_end, prefix) {
+        (Some(key), None, None) => Ok(KeyRange::key(key.0)),
+        (Some(key), Some(end), None) => Ok(KeyRange { key: key.0, range_end: end.0 }),
+        (None, None, Some(prefix)) => Ok(KeyRange::prefix(prefix.0)),
+        _ => Err(Problem::bad("Name the keys with key, with key and range_end, or with prefix.")),
+    }
+}

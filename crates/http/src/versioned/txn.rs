@@ -1,0 +1,238 @@
+//! Transactions, and compaction.
+
+use axum::extract::Request;
+use axum::response::Response;
+use quorate_api::limits::{self, TXN_OPS_TOTAL_MAX};
+use quorate_api::versioned::{
+    Compact, Compare, CompareOp, CompareTarget, DeleteRange, Op, OpResponse, Put, RangeRequest,
+    Refusal, Txn, TxnResponse,
+};
+use serde::{Deserialize, Serialize};
+use serde_json::json;
+
+use super::shapes::{self, Key, Number};
+use super::{write, written};
+use crate::binary::Binary;
+use crate::client::Through;
+use crate::error::{Problem, ProblemKind};
+use crate::{answer, body, json, query};
+
+const EXPECTED: &str =
+    r#"{"if":[{"key":"a","version":0}],"then":[{"put":{"key":"a","value":"1"}}]}"#;
+/// Objects and lists in a body. The largest transaction has fewer.
+const CONTAINERS_MAX: usize = 8 * TXN_OPS_TOTAL_MAX;
+
+#[derive(Default, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+struct Transaction {
+    #[serde(rename = "if")]
+    conditions: Vec<Condition>,
+    then: Vec<Operation>,
+    #[serde(rename = "else")]
+    otherwise: Vec<Operation>,
+}
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct Condition {
+    key: Option<Binary>,
+    range_end: Option<Binary>,
+    prefix: Option<Binary>,
+    op: Option<String>,
+    value: Option<Binary>,
+    version: Option<Number>,
+    create_revision: Option<Number>,
+    mod_revision: Option<Number>,
+    lease: Option<Number>,
+}
+
+#[derive(Deserialize)]
+#[serde(rename_all = "lowercase", deny_unknown_fields)]
+enum Operation {
+    Get {
+        key: Option<Binary>,
+        range_end: Option<Binary>,
+        prefix: Option<Binary>,
+        limit: Option<u32>,
+        revision: Option<Number>,
+        #[serde(default)]
+        keys_only: bool,
+    },
+    Put {
+        key: Binary,
+        value: Binary,
+        lease: Option<Number>,
+        #[serde(default)]
+        previous: bool,
+    },
+    Delete {
+        key: Option<Binary>,
+        range_end: Option<Binary>,
+        prefix: Option<Binary>,
+        #[serde(default)]
+        previous: bool,
+    },
+    Txn(Transaction),
+}
+
+impl Transaction {
+    fn checked(self) -> Result<Txn, Problem> {
+        let ops = |ops: Vec<Operation>| -> Result<Vec<Op>, Problem> {
+            ops.into_iter().map(Operation::checked).collect()
+        };
+        let compare: Result<_, _> = self.conditions.into_iter().map(Condition::checked).collect();
+        Ok(Txn { compare: compare?, success: ops(self.then)?, failure: ops(self.otherwise)? })
+    }
+}
+
+impl Condition {
+    fn checked(self) -> Result<Compare, Problem> {
+        let op = match self.op.as_deref() {
+            None | Some("=") => CompareOp::Equal,
+            Some("!=") => CompareOp::NotEqual,
+            Some("<") => CompareOp::Less,
+            Some(">") => CompareOp::Greater,
+            Some(_) => return Err(Problem::bad("The op of a condition is =, !=, < or >.")),
+        };
+        let targets = [
+            self.value.map(|value| CompareTarget::Value(value.0)),
+            self.version.map(|it| CompareTarget::Version(it.0)),
+            self.create_revision.map(|it| CompareTarget::Create(it.0)),
+            self.mod_revision.map(|it| CompareTarget::Mod(it.0)),
+            self.lease.map(|it| CompareTarget::Lease(it.0)),
+        ];
+        let mut targets = targets.into_iter().flatten();
+        let (Some(target), None) = (targets.next(), targets.next()) else {
+            return Err(Problem::bad(
+                "A condition has exactly one of value, version, create_revision, mod_revision and \
+                 lease.",
+            ));
+        };
+        Ok(Compare { range: shapes::range(self.key, self.range_end, self.prefix)?, target, op })
+    }
+}
+
+impl Operation {
+    fn checked(self) -> Result<Op, Problem> {
+        Ok(match self {
+            Self::Get { key, range_end, prefix, limit, revision, keys_only } => {
+                Op::Range(RangeRequest {
+                    limit: limit.unwrap_or(0).into(),
+                    revision: revision.unwrap_or_default().0,
+                    keys_only,
+                    ..RangeRequest::new(shapes::range(key, range_end, prefix)?)
+                })
+            }
+            Self::Put { key, value, lease, previous } => {
+                let lease = lease.unwrap_or_default().0;
+                Op::Put(Put { lease, prev_kv: previous, ..Put::new(key.0, value.0) })
+            }
+            Self::Delete { key, range_end, prefix, previous } => {
+                let range = shapes::range(key, range_end, prefix)?;
+                Op::DeleteRange(DeleteRange { range, prev_kv: previous })
+            }
+            Self::Txn(nested) => Op::Txn(nested.checked()?),
+        })
+    }
+}
+
+#[derive(Serialize)]
+struct Outcome {
+    /// A nested transaction has none.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    revision: Option<Number>,
+    succeeded: bool,
+    results: Vec<OpResult>,
+}
+
+#[derive(Serialize)]
+#[serde(rename_all = "lowercase")]
+enum OpResult {
+    Get { count: i64, keys: Vec<Key>, more: bool },
+    Put { previous: Option<Key> },
+    Delete { deleted: i64, previous: Vec<Key> },
+    Txn(Outcome),
+}
+
+impl Outcome {
+    fn of(txn: &Txn, response: TxnResponse) -> Option<Self> {
+        let ops = if response.succeeded { &txn.success } else { &txn.failure };
+        let result = |pair| match pair {
+            (&Op::Range(RangeRequest { keys_only, .. }), OpResponse::Range(it)) => {
+                let keys = shapes::keys(it.kvs, keys_only);
+                Some(OpResult::Get { count: it.count, keys, more: it.more })
+            }
+            (_, OpResponse::Put(it)) => Some(OpResult::Put { previous: it.prev_kv.map(Key::from) }),
+            (_, OpResponse::DeleteRange(it)) => {
+                let previous = shapes::keys(it.prev_kvs, false);
+                Some(OpResult::Delete { deleted: it.deleted, previous })
+            }
+            (Op::Txn(nested), OpResponse::Txn(it)) => Self::of(nested, it).map(OpResult::Txn),
+            _ => None,
+        };
+        let results = ops.iter().zip(response.responses).map(result).collect::<Option<_>>()?;
+        let revision = (response.revision > 0).then_some(Number(response.revision));
+        Some(Self { revision, succeeded: response.succeeded, results })
+    }
+}
+
+/// The objects and lists in `json`. They are counted first, because a body of the allowed size
+/// could have so many that they need gigabytes of memory.
+fn containers(json: &[u8]) -> usize {
+    let (mut count, mut in_string, mut bytes) = (0, false, json.iter());
+    while let Some(byte) = bytes.next() {
+        match byte {
+            b'\\' => drop(bytes.next()),
+            b'"' => in_string = !in_string,
+            b'{' | b'[' if !in_string => count += 1,
+            _ => {}
+        }
+    }
+    count
+}
+
+pub(super) async fn run(Through(client): Through, request: Request) -> Result<Response, Problem> {
+    let (head, body) = request.into_parts();
+    query::none(&head.uri)?;
+    let held = body::read(&client, body, limits::COMMAND_BYTES_MAX).await?;
+    if containers(&held.bytes) > CONTAINERS_MAX {
+        return Err(Refusal::TooManyOps.into());
+    }
+    let txn = json::parse::<Transaction>(&held, EXPECTED)?.checked()?;
+    let response = write(&client, &head, &txn).await?;
+    let outcome = Outcome::of(&txn, response).ok_or_else(Problem::unexpected_reply)?;
+    answer::json(&client, &outcome).map_err(|problem| {
+        let detail = "The transaction has run, but too many answers wait for slow clients to send \
+                      its results. Read the keys, or repeat it with the same Idempotency-Key.";
+        if txn.is_read_only() { problem } else { Problem::new(ProblemKind::Unknown, detail) }
+    })
+}
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct Compaction {
+    revision: Number,
+}
+
+pub(super) async fn compact(
+    Through(client): Through,
+    request: Request,
+) -> Result<Response, Problem> {
+    let (head, body) = request.into_parts();
+    query::none(&head.uri)?;
+    let expected = r#"{"revision":"42"}"#;
+    let Compaction { revision } =
+        json::read(&client, body, json::ADMIN_BYTES_MAX, expected).await?;
+    let done = write(&client, &head, &Compact { revision: revision.0 }).await?;
+    Ok(written(&json!({ "revision": Number(done.revision) })))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn brackets_in_values_are_not_counted() {
+        assert_eq!(containers(br#"{"a":["{\"[\\",{}]}"#), 3);
+    }
+}

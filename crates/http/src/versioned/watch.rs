@@ -1,0 +1,202 @@
+//! A watch as server-sent events: one event for each revision, which is its id. So a reader can go
+//! on at any node.
+
+use std::convert::Infallible;
+use std::pin::Pin;
+use std::sync::Arc;
+use std::task::{Context, Poll};
+use std::time::Duration;
+
+use axum::body::{Body, HttpBody};
+use axum::extract::Request;
+use axum::http::request::Parts;
+use axum::http::{HeaderName, HeaderValue, header};
+use axum::response::Response;
+use bytes::Bytes;
+use hyper::body::Frame;
+use quorate_api::versioned::watch::{Notice, WatchRequest, Watcher};
+use quorate_api::versioned::{Changes, Event, EventKind, KeyRange, first};
+use quorate_api::{Consistency, Error, limits};
+use quorate_env::Env;
+use serde::Serialize;
+use serde_json::json;
+use tokio::sync::mpsc;
+
+use super::open_ended;
+use super::shapes::{self, Key, Number};
+use crate::answer;
+use crate::binary::Binary;
+use crate::client::{Client, Through};
+use crate::error::Problem;
+use crate::events::{COMMENT, LAST_EVENT_ID, RETRY};
+use crate::query::Parameters;
+
+/// A comment is sent after so much silence. It is longer than the node's pause between two
+/// notices of progress, which serve as well.
+const SILENCE_MAX: Duration = Duration::from_secs(6);
+const NO_LEADER: &str = "this node has no leader, so other nodes may know of later changes";
+const NO_MEMORY: &str = "too many events wait for slow readers, or the next revision is too large";
+/// Keeps nginx from holding events back.
+const BUFFERING: HeaderName = HeaderName::from_static("x-accel-buffering");
+
+fn requested(head: &Parts) -> Result<WatchRequest, Problem> {
+    let given = Parameters::of(&head.uri, &["key", "range_end", "prefix", "from", "previous"])?;
+    let bytes = |name| given.bytes(name).map(|it| Binary(Bytes::copy_from_slice(it)));
+    let range = match (bytes("key"), bytes("range_end"), bytes("prefix")) {
+        (None, None, None) => KeyRange::all(),
+        (key, range_end, prefix) => shapes::range(key, range_end, prefix)?,
+    };
+    if range.is_empty() || !(1..=limits::KEY_BYTES_MAX).contains(&range.key.len()) {
+        return Err(Problem::bad("No key can be in this range. Send a key, and an end above it."));
+    }
+    // A browser connects again with the same URL, so the header counts more.
+    let start_revision = match head.headers.get(LAST_EVENT_ID) {
+        None => given.number("from", 1..=i64::MAX)?,
+        Some(id) => {
+            let id = id.to_str().ok().and_then(|id| id.parse::<i64>().ok());
+            let next = id.filter(|id| *id >= 0).and_then(|id| id.checked_add(1));
+            Some(next.ok_or_else(|| {
+                Problem::bad("Last-Event-ID is no revision. Send the last id that you received.")
+            })?)
+        }
+    };
+    let prev_kv = given.is_on("previous")?;
+    Ok(WatchRequest { start_revision, prev_kv, progress_notify: true, ..WatchRequest::new(range) })
+}
+
+pub(super) async fn watch(Through(client): Through, request: Request) -> Result<Response, Problem> {
+    let (head, _) = request.into_parts();
+    let request = requested(&head)?;
+    let start = request.start_revision;
+    if let Some(start_revision) = start {
+        // Only a status code keeps a browser from asking for a compacted revision again and again.
+        let range = request.range.clone();
+        let probe = Changes { range, start_revision, limit: 1, ..Changes::default() };
+        client.versioned(&probe, Consistency::Linearizable, None).await?;
+    }
+    let mut watcher = client.watch(request).await?;
+    let (env, open_ended) = open_ended(&client, &head)?;
+    let seen = match watcher.next().await {
+        Notice::Created { revision, .. } => start.map_or(revision, |start| start - 1),
+        Notice::Ended(error) => return Err(error.into()),
+        _ => return Err(Error::not_applied(NO_LEADER).into()),
+    };
+    let (sender, chunks) = mpsc::channel(1);
+    let opening = [RETRY, &progress(seen)].concat().into();
+    Arc::clone(&env.tasks).spawn(Box::pin(async move {
+        first(sender.closed(), relay(&client, &env, watcher, opening, &sender)).await;
+    }));
+    let body = open_ended.during(Body::new(Chunks(chunks)));
+    let mut response = answer::content("text/event-stream", body);
+    response.headers_mut().insert(header::CACHE_CONTROL, HeaderValue::from_static("no-store"));
+    response.headers_mut().insert(BUFFERING, HeaderValue::from_static("no"));
+    Ok(response)
+}
+
+/// Takes a notice only when the reader has taken the one before, so a slow reader falls behind in
+/// the history.
+async fn relay(
+    client: &Client,
+    env: &Env,
+    mut watcher: Watcher,
+    opening: Bytes,
+    sender: &mpsc::Sender<Bytes>,
+) {
+    let Ok(()) = sender.send(opening).await else { return };
+    while let Ok(permit) = sender.reserve().await {
+        let silence = async {
+            env.clock.sleep(SILENCE_MAX).await;
+            None
+        };
+        let ended = |reason: &str| event("ended", None, &json!({ "reason": reason }));
+        let chunk = match first(async { Some(watcher.next().await) }, silence).await {
+            // The node ends a watcher whose rights change, but knows nothing of passwords.
+            _ if !client.is_logged_in() => Err(ended("the login is no longer valid")),
+            None | Some(Notice::Created { .. }) => Ok(Bytes::from_static(COMMENT)),
+            Some(Notice::Progress { revision, .. }) => Ok(progress(revision).into()),
+            Some(Notice::Events { events, .. }) => {
+                client.events.hold(changes(&events).into()).ok_or_else(|| ended(NO_MEMORY))
+            }
+            Some(Notice::Compacted { compact_revision, .. }) => {
+                Err(event("compacted", None, &json!({ "revision": Number(compact_revision) })))
+            }
+            Some(Notice::Cancelled { reason, .. }) => Err(ended(&reason)),
+            Some(Notice::NoLeader) => Err(ended(NO_LEADER)),
+            Some(Notice::Ended(error)) => Err(ended(&error.to_string())),
+        };
+        match chunk {
+            Ok(chunk) => permit.send(chunk),
+            Err(last) => return permit.send(last.into()),
+        }
+    }
+}
+
+#[derive(Serialize)]
+struct Revision {
+    revision: Number,
+    events: Vec<Change>,
+}
+
+#[derive(Serialize)]
+#[serde(tag = "type", rename_all = "lowercase")]
+enum Change {
+    Put {
+        #[serde(flatten)]
+        key: Key,
+        #[serde(skip_serializing_if = "Option::is_none")]
+        previous: Option<Key>,
+    },
+    Delete {
+        key: Binary,
+        #[serde(skip_serializing_if = "Option::is_none")]
+        previous: Option<Key>,
+    },
+}
+
+impl Change {
+    fn of(event: &Event) -> Self {
+        let previous = event.prev_kv.clone().map(Key::from);
+        match event.kind {
+            EventKind::Put => Self::Put { key: event.kv.clone().into(), previous },
+            EventKind::Delete => Self::Delete { key: Binary(event.kv.key.clone()), previous },
+        }
+    }
+}
+
+fn changes(events: &[Arc<Event>]) -> Vec<u8> {
+    let mut out = Vec::new();
+    for events in events.chunk_by(|a, b| a.kv.mod_revision == b.kv.mod_revision) {
+        let revision = events.first().map_or(0, |event| event.kv.mod_revision);
+        let events = events.iter().map(|event| Change::of(event)).collect();
+        let data = Revision { revision: Number(revision), events };
+        out.append(&mut event("change", Some(revision), &data));
+    }
+    out
+}
+
+fn progress(revision: i64) -> Vec<u8> {
+    event("progress", Some(revision), &json!({ "revision": Number(revision) }))
+}
+
+fn event(name: &str, id: Option<i64>, data: &impl Serialize) -> Vec<u8> {
+    let id = id.map(|id| format!("id: {id}\n")).unwrap_or_default();
+    let mut out = format!("{id}event: {name}\ndata: ").into_bytes();
+    // JSON in this form has no line breaks, so no key or value can end the event.
+    serde_json::to_writer(&mut out, data).expect("strings and numbers can be written");
+    out.extend_from_slice(b"\n\n");
+    out
+}
+
+struct Chunks(mpsc::Receiver<Bytes>);
+
+impl HttpBody for Chunks {
+    type Data = Bytes;
+    type Error = Infallible;
+
+    fn poll_frame(
+        mut self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+    ) -> Poll<Option<Result<Frame<Bytes>, Infallible>>> {
+        self.0.poll_recv(cx).map(|chunk| chunk.map(|chunk| Ok(Frame::data(chunk))))
+    }
+}
