@@ -35,7 +35,16 @@ test("without a password there is no page", async (t) => {
 
 test("a user without rights is told so in every view, and sees no data", async (t) => {
   const page = await openAs(t, "nobody");
-  for (const view of ["Cluster", "Plots", "Keys", "Queues", "Clients", "Slow log", "Raft log"]) {
+  for (const view of [
+    "Cluster",
+    "Plots",
+    "Keys",
+    "Versioned keys",
+    "Queues",
+    "Clients",
+    "Slow log",
+    "Raft log",
+  ]) {
     await page.getByRole("link", { name: view, exact: true }).click();
     await page.getByRole("heading", { name: view, exact: true }).waitFor();
     await sees(page.getByRole("main"), "Not allowed.");

@@ -75,6 +75,7 @@ const FILES: &[(&str, &str)] = files![
     "vendor/preact.mjs",
     "vendor/uPlot.iife.min.js",
     "vendor/uPlot.min.css",
+    "versioned.js",
     "view.js",
 ];
 

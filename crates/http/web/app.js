@@ -14,6 +14,7 @@ import { Plots } from "./plots.js";
 import { Poll } from "./poll.js";
 import { Queues } from "./queues.js";
 import { SlowLog } from "./slowlog.js";
+import { Versioned } from "./versioned.js";
 import { html, render } from "./view.js";
 
 /** @import {NodeStatus} from "./api.js" */
@@ -25,6 +26,7 @@ const VIEWS = /** @type {const} */ ([
   ["cluster", "Cluster", Cluster],
   ["plots", "Plots", Plots],
   ["keys", "Keys", Keys],
+  ["versioned", "Versioned keys", Versioned],
   ["queues", "Queues", Queues],
   ["console", "Console", Console],
   ["clients", "Clients", Clients],
