@@ -1,5 +1,6 @@
 //! `quorate import`, from real servers and their files.
 
+mod etcd;
 mod files;
 mod running;
 pub(crate) mod servers;

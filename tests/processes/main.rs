@@ -96,5 +96,6 @@ mod translation;
 mod upgrade;
 mod users;
 mod wall_clock;
+mod watch_and_lock;
 mod wire;
 mod writer;

@@ -48,7 +48,7 @@ const CRATES: &[Row] = &[
     row(
         "app",
         "quorate-app",
-        &["env", "api", "rdb", "node", "offline", "resp", "http", "backup", "embed"],
+        &["env", "api", "rdb", "node", "offline", "resp", "http", "etcd", "backup", "embed"],
     ),
     row("sim", "quorate-sim", &["env", "engine", "api", "keyspace", "consensus", "node", "embed"]),
     // The package that people install and depend on. Its tests run real processes, with the clients

@@ -7,7 +7,7 @@ use clap::builder::PossibleValuesParser;
 use clap::error::{ContextKind, ContextValue, ErrorKind};
 use clap::{Arg, ArgAction, ArgMatches, Command, ValueHint};
 
-use crate::flags::table::{CommandTable, Flag, Offer, ValueKind};
+use crate::flags::table::{CommandTable, Flag, Offer, REST_SEPARATOR, ValueKind};
 use crate::flags::{COMMANDS, GROUPS, foreign};
 use crate::layers::{Layer, Source, truth};
 
@@ -106,6 +106,7 @@ fn arg(table: &CommandTable, flag: &'static Flag) -> Arg {
     let arg = arg.help(format!("{}{default}", summary(flag.help)));
     let arg = if flag.kind == ValueKind::Word { arg } else { arg.long(flag.name) };
     match flag.kind {
+        ValueKind::Word if flag.is_rest => arg.required(true).last(true).num_args(1..),
         ValueKind::Word => {
             arg.required(flag.default.is_empty() && !flag.is_optional).allow_negative_numbers(true)
         }
@@ -207,7 +208,7 @@ fn layer(table: &CommandTable, matches: &ArgMatches) -> Layer {
     for flag in table.flags() {
         if let Some(values) = matches.get_many::<String>(flag.name) {
             let values: Vec<&str> = values.map(String::as_str).collect();
-            layer.put(flag.name, values.join(","));
+            layer.put(flag.name, values.join(if flag.is_rest { REST_SEPARATOR } else { "," }));
         }
     }
     layer

@@ -1,10 +1,10 @@
 //! `quorate get`, `set` and `del`: one key, without another program.
 
 pub(crate) mod keys;
-mod nodes;
+pub(crate) mod nodes;
 mod prompt;
 pub(crate) mod shell;
-mod shown;
+pub(crate) mod shown;
 
 use std::io::{self, IsTerminal as _, Read as _, Write};
 

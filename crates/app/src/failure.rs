@@ -9,6 +9,8 @@ pub(crate) enum Failure {
     Usage(String),
     /// The command could not do it: exit code 1.
     Other(String),
+    /// This exit code, with a message if there is one to report.
+    Code(u8, Option<String>),
     /// The command has already reported the reason: exit code 1.
     Told,
     /// The settings do not fit the files that they name, and the node has reported that: exit code
@@ -37,6 +39,7 @@ impl fmt::Display for Failure {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Usage(text) | Self::Other(text) => f.write_str(text),
+            Self::Code(_, text) => f.write_str(text.as_deref().unwrap_or_default()),
             Self::Told | Self::Settings | Self::Removed | Self::OutputClosed => Ok(()),
         }
     }

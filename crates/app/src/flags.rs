@@ -21,6 +21,7 @@ mod shared;
 mod shell;
 mod status;
 pub(crate) mod table;
+mod versioned;
 
 use self::table::CommandTable;
 
@@ -36,6 +37,10 @@ pub(crate) const DEL: &CommandTable = &data::DEL;
 pub(crate) const KEYS: &CommandTable = &data::KEYS;
 /// Sends commands.
 pub(crate) const SHELL: &CommandTable = &data::SHELL;
+/// Prints changes of versioned keys.
+pub(crate) const WATCH: &CommandTable = &versioned::WATCH;
+/// Runs a command under a lock.
+pub(crate) const LOCK: &CommandTable = &versioned::LOCK;
 /// Shows a cluster.
 pub(crate) const STATUS: &CommandTable = &status::TABLE;
 /// Asks a node whether it is healthy.
@@ -76,6 +81,8 @@ pub(crate) const COMMANDS: &[&CommandTable] = &[
     DEL,
     KEYS,
     SHELL,
+    WATCH,
+    LOCK,
     STATUS,
     &member::LIST,
     &member::ADD,

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use quorate_env::Env;
+use quorate_env::{Env, Stream};
 use serde_json::Value;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 
@@ -110,26 +110,48 @@ impl Server {
         line: &str,
         body: &Value,
     ) -> Result<Answer, String> {
-        let text = |error: std::io::Error| error.to_string();
+        let stream = self.send(env, &format!("{line} HTTP/1.1"), body).await?;
+        let mut bytes = Vec::new();
+        let mut limited = stream.take(ANSWER_BYTES_MAX as u64);
+        limited.read_to_end(&mut bytes).await.map_err(|error| error.to_string())?;
+        read(&bytes)
+    }
+
+    /// Sends a request whose first line is `line`. Returns the connection, for the answer.
+    ///
+    /// # Errors
+    /// The node can't be reached; the text gives the reason.
+    pub(crate) async fn send(
+        &self,
+        env: &Env,
+        line: &str,
+        body: &Value,
+    ) -> Result<Box<dyn Stream>, String> {
         let stream = env.net.connect(&self.addr).await;
         let mut stream = stream.map_err(|error| advice::unreachable(&error))?;
         let body = if body.is_null() { String::new() } else { body.to_string() };
-        let mut request =
-            format!("{line} HTTP/1.1\r\nHost: {}\r\nConnection: close\r\n", self.addr);
+        let mut request = format!("{line}\r\nHost: {}\r\nConnection: close\r\n", self.addr);
         if let Some(login) = &self.login {
             request.push_str(&login.header());
         }
         request.push_str(&format!("Content-Length: {}\r\n\r\n{body}", body.len()));
-        stream.write_all(request.as_bytes()).await.map_err(text)?;
-        let mut bytes = Vec::new();
-        let mut limited = stream.take(ANSWER_BYTES_MAX as u64);
-        limited.read_to_end(&mut bytes).await.map_err(text)?;
-        parse(&bytes).ok_or_else(|| {
-            "this is no answer over HTTP; give the address at which the node listens for HTTP \
-             clients"
-                .to_owned()
-        })
+        stream.write_all(request.as_bytes()).await.map_err(|error| error.to_string())?;
+        Ok(stream)
     }
+}
+
+/// The answer in `bytes`.
+///
+/// # Errors
+/// They are none; the text says what to do.
+pub(crate) fn read(bytes: &[u8]) -> Result<Answer, String> {
+    if bytes.is_empty() {
+        return Err("it has closed the connection without an answer over HTTP".to_owned());
+    }
+    parse(bytes).ok_or_else(|| {
+        "this is no answer over HTTP; give the address at which the node listens for HTTP clients"
+            .to_owned()
+    })
 }
 
 /// Reads an answer, whose body has a given length or ends with the connection.

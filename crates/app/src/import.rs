@@ -1,4 +1,5 @@
 //! `quorate import`: copies the data of Redis or Valkey into a cluster, as a client of both.
+//! [`etcd`] is a way of its own.
 //!
 //! ```text
 //!  files    RDB file, AOF directory ----+              +--> survey    what is there, what is unfit
@@ -17,6 +18,7 @@ mod board;
 mod commands;
 mod compare;
 mod dumps;
+mod etcd;
 mod events;
 mod files;
 pub(crate) mod fuzzing;
@@ -46,7 +48,7 @@ use std::time::Duration;
 use quorate_env::mux::Protocol;
 
 use self::board::{Board, Display};
-use self::options::Options;
+use self::options::{Options, Place};
 use crate::failure::Failure;
 use crate::flags::IMPORT;
 use crate::layers::Layer;
@@ -65,6 +67,9 @@ pub(crate) fn run(flags: Layer, out: &mut dyn Write) -> Result<(), Failure> {
     let options = Arc::new(Options::of(&layers)?);
     let cannot = |error| Failure::other(format!("can't listen for signals: {error}"));
     let stop = stop::on_signals(false, None).map_err(cannot)?;
+    if let (Place::Server(endpoint), true) = (&options.source, options.is_etcd) {
+        return etcd::run(&layers, &options, endpoint, &stop, out);
+    }
     let (ends, ended) = mpsc::channel();
     let board = Arc::new(Board::new(ends.clone()));
     if options.follows {

@@ -52,6 +52,7 @@ mod table;
 mod tls;
 mod tool;
 mod variables;
+mod versioned;
 mod watch;
 
 use std::io::Write as _;
@@ -98,6 +99,8 @@ pub fn run(version: &'static str) -> ExitCode {
         "del" => data::del(invocation.flags, &mut out),
         "keys" => data::keys::run(invocation.flags, &mut out),
         "shell" => data::shell::run(invocation.flags, &mut out),
+        "watch" => versioned::watch::run(invocation.flags, &mut out),
+        "lock" => versioned::lock::run(invocation.flags),
         "status" => status::run(invocation.flags, &mut out),
         "health" => health::run(invocation.flags, &mut out),
         "doctor" => doctor::run(invocation.flags, &mut out),
@@ -123,16 +126,22 @@ pub fn run(version: &'static str) -> ExitCode {
         // If the output is closed, nobody needs this. Standard error gets the message, too.
         drop(out.fail(&failure.to_string()));
     }
+    exit_code(table, outcome)
+}
+
+/// Reports a failure, unless the command has done so.
+fn exit_code(table: &flags::table::CommandTable, outcome: Result<(), Failure>) -> ExitCode {
     match outcome {
         Ok(()) | Err(Failure::OutputClosed) => ExitCode::SUCCESS,
         Err(Failure::Usage(text)) => told(&cli::wrong_usage(table, &text)),
         Err(Failure::Told) => ExitCode::FAILURE,
         Err(Failure::Settings) => ExitCode::from(USAGE_CODE),
         Err(Failure::Removed) => ExitCode::from(REMOVED_CODE),
-        Err(Failure::Other(text)) => {
+        Err(Failure::Other(text)) => exit_code(table, Err(Failure::Code(1, Some(text)))),
+        Err(Failure::Code(code, text)) => {
             // If standard error is closed, there is no other place for the message.
-            drop(writeln!(std::io::stderr(), "error: {text}"));
-            ExitCode::FAILURE
+            drop(text.map(|text| writeln!(std::io::stderr(), "error: {text}")));
+            ExitCode::from(code)
         }
     }
 }

@@ -2,6 +2,7 @@
 //! notice a misspelt one.
 
 use crate::flags::{COMMANDS, SERVE};
+use crate::versioned::lock::VARIABLES;
 
 /// The ones of this process. Each comes with the variable that was probably meant, if there is one.
 pub(crate) fn strange() -> Vec<String> {
@@ -23,6 +24,7 @@ fn strange_among(names: impl Iterator<Item = String>) -> Vec<String> {
             && !name.starts_with("QUORATE_SERVICE_")
             && !name.starts_with("QUORATE_PORT")
             && !name.starts_with("QUORATE_TEST_")
+            && !VARIABLES.contains(&name.as_str())
             && !known.contains(name)
     };
     let mut strange: Vec<String> = names.filter(is_strange).collect();

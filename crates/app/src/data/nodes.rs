@@ -13,7 +13,7 @@ use crate::redis::halt::{Halt, Outcome};
 use crate::{tls, tool};
 
 /// See the top of this file.
-pub(super) struct Nodes {
+pub(crate) struct Nodes {
     pub(super) way_in: Endpoint,
     /// The first is the one in use.
     addrs: VecDeque<String>,
@@ -22,7 +22,7 @@ pub(super) struct Nodes {
 }
 
 /// The failure for an error, or for a reply that the command does not have.
-pub(super) fn unexpected(reply: &Value) -> Failure {
+pub(crate) fn unexpected(reply: &Value) -> Failure {
     match reply {
         Value::Error(why) => Failure::other(super::shown::text(why.as_bytes())),
         other => Failure::other(format!("the node gave an unexpected reply: {other:?}")),
@@ -30,7 +30,7 @@ pub(super) fn unexpected(reply: &Value) -> Failure {
 }
 
 impl Nodes {
-    pub(super) fn of(layers: &Layers) -> Result<Self, Failure> {
+    pub(crate) fn of(layers: &Layers) -> Result<Self, Failure> {
         let db = layers.parse("db", |text| {
             let known = text.parse().ok().filter(|db| *db < DATABASES);
             known.ok_or_else(|| format!("it must be a number below {DATABASES}"))
@@ -84,7 +84,8 @@ impl Nodes {
         Ok(self.connection.as_mut().expect("a node has answered"))
     }
 
-    pub(super) fn read(&mut self, words: &[&[u8]]) -> Result<Value, Failure> {
+    /// Also for a write that may be repeated.
+    pub(crate) fn read(&mut self, words: &[&[u8]]) -> Result<Value, Failure> {
         self.on_any(|connection| connection.call(words))
     }
 

@@ -34,14 +34,14 @@ fn quoted(bytes: &[u8]) -> String {
 }
 
 /// The same, but a simple word has no quotes.
-pub(super) fn plain(bytes: &[u8]) -> String {
+pub(crate) fn plain(bytes: &[u8]) -> String {
     let is_simple = |letter| is_harmless(letter) && !" \"'".contains(letter);
     let word = str::from_utf8(bytes).ok().filter(|it| !it.is_empty() && it.chars().all(is_simple));
     word.map_or_else(|| quoted(bytes), str::to_owned)
 }
 
 /// A text, with its lines.
-pub(super) fn text(bytes: &[u8]) -> String {
+pub(crate) fn text(bytes: &[u8]) -> String {
     escaped(bytes, |letter| is_harmless(letter) || "\n\t".contains(letter))
 }
 

@@ -8,7 +8,8 @@ const OPTIONS: &[Flag] = &[
         "source",
         "SOURCE",
         "An RDB file, an AOF directory, or redis://[USER[:PASSWORD]@]HOST[:PORT]. rediss:// is \
-         with TLS. Any node of a Redis Cluster stands for all of it.",
+         with TLS. Any node of a Redis Cluster stands for all of it. etcd:// and etcds:// name a \
+         member of etcd in the same way.",
     )
     .offer(Offer::File),
     Flag::switch("check", "Says what would not fit or can't be taken, and writes nothing.")
@@ -85,11 +86,13 @@ const CLUSTER: &[Flag] = &[
 
 pub(super) const TABLE: CommandTable = CommandTable {
     name: "import",
-    about: "Copies the data of Redis or Valkey into a cluster, from a file or a running server",
+    about: "Copies the data of Redis, Valkey or etcd into a cluster",
     after: "It copies all databases, with deadlines, stream groups and functions, and ends by \
         comparing both sides. The cluster must be empty. After a break, the same command goes on \
         where it was. The cut-over pauses the source's writes, copies the rest and compares; then \
-        point the application at the cluster. Exit code 0 when everything has arrived, 1 when not.",
+        point the application at the cluster. Exit code 0 when everything has arrived, 1 when not. \
+        From etcd it copies one revision into the versioned keys, with all revisions of keys and \
+        with leases; after a break it begins again.",
     env_prefix: "QUORATE_",
     families: &[
         Family { heading: "Options", flags: OPTIONS },

@@ -28,6 +28,9 @@ pub(crate) enum Offer {
     Directory,
 }
 
+/// Stands between the words of a [`Flag::rest`]. No argument of a process can contain it.
+pub(crate) const REST_SEPARATOR: &str = "\0";
+
 /// One flag.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Flag {
@@ -43,6 +46,8 @@ pub(crate) struct Flag {
     pub(crate) default: &'static str,
     /// True for a word without a default that may be left out.
     pub(crate) is_optional: bool,
+    /// True for all the words after `--`.
+    pub(crate) is_rest: bool,
     /// True when it may be given only on the command line.
     pub(crate) on_command_line_only: bool,
     /// What it does, and what the user must know about it.
@@ -64,6 +69,7 @@ impl Flag {
             offer,
             default: "",
             is_optional: false,
+            is_rest: false,
             on_command_line_only: false,
             help,
         }
@@ -83,6 +89,11 @@ impl Flag {
 
     pub(super) const fn word(name: &'static str, value: &'static str, help: &'static str) -> Self {
         Self::new(ValueKind::Word, name, value, help).on_command_line_only()
+    }
+
+    /// All the words after `--`.
+    pub(super) const fn rest(name: &'static str, value: &'static str, help: &'static str) -> Self {
+        Self { is_rest: true, ..Self::word(name, value, help) }
     }
 
     /// A value that is the name of a file.

@@ -15,6 +15,7 @@ use crate::redis::connection::Endpoint;
 use crate::{path, secret, tls, tool};
 
 const REDIS_PORT: u16 = 6379;
+const ETCD_PORT: u16 = 2379;
 
 /// Where the data is.
 pub(super) enum Place {
@@ -26,6 +27,7 @@ pub(super) enum Place {
 #[expect(clippy::struct_excessive_bools, reason = "they are the switches of the command line")]
 pub(super) struct Options {
     pub(super) source: Place,
+    pub(super) is_etcd: bool,
     pub(super) cluster: Endpoint,
     pub(super) addrs: Vec<String>,
     pub(super) checks: bool,
@@ -54,6 +56,7 @@ impl Options {
         let (net, login) = (tls::env(layers)?.net, Login::of(layers)?);
         let options = Self {
             source: source(layers, text("source"))?,
+            is_etcd: text("source").split_once("://").is_some_and(|(scheme, _)| is_etcd(scheme)),
             cluster: Endpoint { addr: String::new(), net, login, flags: "--" },
             addrs: tool::addrs(layers)?,
             checks: layers.is_on("check")?,
@@ -71,6 +74,13 @@ impl Options {
             psync: text("source-psync").to_owned(),
             output: output::chosen(layers)?,
         };
+        let is_partial = options.merges || !options.skip.patterns.is_empty();
+        if options.is_etcd && (options.follows || options.scans || is_partial) {
+            return Err(Failure::usage(
+                "etcd is copied whole, at one revision: leave out --follow, --cut-over, --scan, \
+                 --merge and --skip",
+            ));
+        }
         if matches!(options.source, Place::Files(_)) && (options.follows || options.scans) {
             return Err(Failure::usage(
                 "--follow, --cut-over and --scan are for a running server: give redis://HOST:PORT",
@@ -83,6 +93,10 @@ impl Options {
         }
         Ok(options)
     }
+}
+
+fn is_etcd(scheme: &str) -> bool {
+    ["etcd", "etcds"].iter().any(|known| scheme.trim().eq_ignore_ascii_case(known))
 }
 
 /// No error repeats `text` of a server, because it may have a password.
@@ -100,7 +114,8 @@ fn source(layers: &Layers, text: &str) -> Result<Place, Failure> {
             ));
         }
         (user, Some(password)) => {
-            Some(Login { user: user.unwrap_or_else(|| "default".to_owned()), password })
+            let usual = if is_etcd(scheme) { "root" } else { "default" };
+            Some(Login { user: user.unwrap_or_else(|| usual.to_owned()), password })
         }
     };
     let (mut net, addr) = (quorate::env::real::env().net, url.address.to_string());
@@ -113,11 +128,16 @@ fn source(layers: &Layers, text: &str) -> Result<Place, Failure> {
     let (ca, name) = (file("source-tls-ca")?, layers.get("source-tls-name"));
     if url.has_tls {
         let connector = Connector::new(ca.as_deref(), pair.as_ref());
-        let connector = connector.map_err(|error| Failure::usage(error.to_string()))?;
+        let mut connector = connector.map_err(|error| Failure::usage(error.to_string()))?;
+        if is_etcd(scheme) {
+            connector = connector.asking_for(quorate_etcd::ALPN);
+        }
         let name = name.map_or(url.address.host.as_str(), |given| given.text);
         net = Arc::new(Secured::new(net, connector.named_at(&addr, name)));
     } else if ca.is_some() || pair.is_some() || name.is_some() {
-        return Err(Failure::usage("the flags --source-tls-* need a SOURCE with rediss://"));
+        return Err(Failure::usage(
+            "the flags --source-tls-* need a SOURCE with rediss:// or etcds://",
+        ));
     }
     Ok(Place::Server(Endpoint { addr, net, login, flags: "--source-" }))
 }
@@ -133,9 +153,14 @@ struct Url {
 impl Url {
     fn parse(scheme: &str, rest: &str) -> Result<Self, String> {
         let has_tls = match scheme.trim().to_ascii_lowercase().as_str() {
-            "redis" | "valkey" => false,
-            "rediss" | "valkeys" => true,
-            _ => return Err("a server's address begins with redis:// or rediss://".to_owned()),
+            "redis" | "valkey" | "etcd" => false,
+            "rediss" | "valkeys" | "etcds" => true,
+            _ => {
+                return Err(
+                    "a server's address begins with redis://, rediss://, etcd:// or etcds://"
+                        .to_owned(),
+                );
+            }
         };
         let (login, place) = rest.trim().rsplit_once('@').unwrap_or(("", rest.trim()));
         let (place, more) = place.split_at(place.find(['/', '?', '#']).unwrap_or(place.len()));
@@ -145,7 +170,8 @@ impl Url {
         let (host, port) = address::split(place)?;
         let (user, password) = login.split_once(':').unwrap_or((login, ""));
         let part = |text: &str| (!text.is_empty()).then(|| unescaped(text)).transpose();
-        let address = Address { host, port: port.unwrap_or(REDIS_PORT) };
+        let port = port.unwrap_or(if is_etcd(scheme) { ETCD_PORT } else { REDIS_PORT });
+        let address = Address { host, port };
         Ok(Self { has_tls, user: part(user)?, password: part(password)?, address })
     }
 }
@@ -183,7 +209,8 @@ mod tests {
             ("valkeys://app:a/b:c@d@h:1", r#"true Some("app") Some("a/b:c@d") h:1"#),
             ("redis://h:1/2", "all databases are copied: leave out what follows the port"),
             ("redis://:100%@h", "write a % in a user or a password as %25"),
-            ("http://h", "a server's address begins with redis:// or rediss://"),
+            ("http://h", "a server's address begins with redis://, rediss://, etcd:// or etcds://"),
+            ("etcds://root@h", r#"true Some("root") None h:2379"#),
         ] {
             assert_eq!(parsed(text), expected);
         }
