@@ -86,8 +86,6 @@ bugs! {
     ProgressBeforeEvents,
     /// A node that is behind sends progress below the start of a watcher.
     ProgressBelowStart,
-    /// The lease clock follows the timestamps of entries.
-    LeaseClockByTimestamps,
     /// A step of the lease clock counts the time of the steps before it again.
     LeaseClockCountsAgain,
 }

@@ -43,13 +43,14 @@ impl LeaseClock {
         }
     }
 
-    fn look(&mut self, replica: &mut Replica) {
+    fn look(&mut self, replica: &Replica) {
         let state = replica.keyspace().versioned();
         if state.leases == 0 || !replica.is_leading() {
             self.seen = None;
         } else if self.seen.is_none_or(|(clock_ms, _)| clock_ms != state.lease_clock_ms) {
             let old = self.seen.filter(|_| planted::is(Planted::LeaseClockCountsAgain));
-            self.seen = Some((state.lease_clock_ms, old.map_or_else(|| now(replica), |old| old.1)));
+            self.seen =
+                Some((state.lease_clock_ms, old.map_or_else(|| replica.now(), |old| old.1)));
         }
     }
 
@@ -57,20 +58,13 @@ impl LeaseClock {
     pub(crate) fn on_tick(&mut self, replica: &mut Replica) {
         self.look(replica);
         let Some((clock_ms, seen_at)) = self.seen.filter(|_| self.step.is_idle()) else { return };
-        let passed = now(replica).since(seen_at);
+        let passed = replica.now().since(seen_at);
         if passed >= STEP {
             self.step.begin(replica, &step(clock_ms, passed), ());
         } else if self.may_have_more {
             self.step.begin(replica, &step(clock_ms, Duration::ZERO), ());
         }
     }
-}
-
-fn now(replica: &mut Replica) -> Mono {
-    if planted::is(Planted::LeaseClockByTimestamps) {
-        return Mono(Duration::from_millis(replica.timestamp_ms()));
-    }
-    replica.now()
 }
 
 /// The step from `clock_ms`. It counts less than has `passed`, because a holder's clock may be

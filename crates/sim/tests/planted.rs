@@ -64,7 +64,6 @@ const fn place(bug: Planted) -> Place {
         Planted::ProgressBeforeEvents | Planted::ProgressBelowStart => {
             Place { properties: &["progress"], ..versioned }
         }
-        Planted::LeaseClockByTimestamps => Place { properties: &["lease"], ..versioned },
         Planted::LeaseClockCountsAgain => Place { properties: &["lock"], ..versioned },
         Planted::LeaseByTicks => Place { profile: Some("lease"), seeds: 300, ..everywhere },
         Planted::LeaseFromReceiveTimes => Place { profile: Some("answers"), ..everywhere },
@@ -166,13 +165,17 @@ fn planted_bugs_that_many_seeds_find_are_found() {
     find(Planted::ALL.iter().copied().filter(|bug| !RARE.contains(bug)), false);
 }
 
-/// Lists have no code of their own in the node, so a bug of the replica must do.
+/// These two promises have no bugs of their own.
 #[test]
-fn a_list_that_is_not_one_state_is_found() {
-    let place = Place { profile: Some("versioned"), seeds: 60, properties: &["list"] };
-    let mut found = None;
-    search(Some(Planted::SnapshotOverlays), place, false, |outcome, _| found = Some(outcome.seed));
-    println!("list: seed {}", found.expect("not found"));
+fn a_list_that_is_not_one_state_and_a_lease_that_ends_early_are_found() {
+    for (bug, properties) in
+        [(Planted::SnapshotOverlays, &["list"]), (Planted::LeaseClockCountsAgain, &["lease"])]
+    {
+        let (place, mut found) =
+            (Place { profile: Some("versioned"), seeds: 60, properties }, None);
+        search(Some(bug), place, false, |outcome, _| found = Some(outcome.seed));
+        println!("{properties:?}: seed {}", found.expect("not found"));
+    }
 }
 
 #[test]
