@@ -17,9 +17,9 @@ mod table;
 use std::sync::{Arc, Weak};
 use std::task::{Context, Waker};
 
-use quorate_api::Figures;
 use quorate_api::acl::Users;
 use quorate_api::versioned::{KeyRange, RangeRequest, Refusal, Request};
+use quorate_api::{CommandId, Figures, command};
 use quorate_keyspace::Spent;
 use quorate_replica::Replica;
 
@@ -27,8 +27,14 @@ use self::interval::Interval;
 use self::outage::Outage;
 use self::reader::{Reader, Refused};
 use self::table::{Barrier, Revisions, STEPS_MAX, Table};
-use crate::errand::Errand;
+use crate::errand::{Errand, call};
 use crate::local::LocalNode;
+
+/// What the read for a barrier finds out.
+enum Asked {
+    Format,
+    Revision,
+}
 
 /// See the module.
 #[derive(Default)]
@@ -40,7 +46,7 @@ pub(crate) struct Watchers {
     passes: Reader,
     /// Streams take a page between two turns. More passes in one turn would push it out unread.
     has_passed: bool,
-    barrier: Errand<Barrier>,
+    barrier: Errand<(Barrier, Asked)>,
     /// A barrier whose read has failed. The next tick repeats it.
     failed: Option<Barrier>,
     outage: Outage,
@@ -118,21 +124,31 @@ impl Watchers {
                 Err(it) => self.table.fail_pass(&it.interval, it.from, it.why.to_string()),
             }
         }
-        if let Some((answer, barrier)) = self.barrier.take(replica) {
-            match answer.map(RangeRequest::parse) {
-                Ok(Ok(range)) => self.table.pass_barrier(&barrier, Ok(range.revision)),
-                Ok(Err(why)) => self.table.pass_barrier(&barrier, Err(why.to_string())),
-                // Without a leader, the streams hear of the outage.
-                Err(_) => self.failed = Some(barrier),
+        match self.barrier.take(replica) {
+            None => {}
+            // Without a leader, the streams hear of the outage.
+            Some((Err(_), (barrier, _))) => self.failed = Some(barrier),
+            Some((Ok(_), (barrier, Asked::Format))) => self.ask_for_revision(replica, barrier),
+            Some((Ok(reply), (barrier, Asked::Revision))) => {
+                let revision = RangeRequest::parse(reply).map(|range| range.revision);
+                self.table.pass_barrier(&barrier, revision.map_err(|why| why.to_string()));
             }
         }
     }
 
-    /// Any linearizable read of versioned keys tells the revision.
     fn ask_for_barrier(&mut self, replica: &mut Replica, barrier: Barrier) {
+        if command::spec(CommandId::VkvRange).format <= replica.format() {
+            return self.ask_for_revision(replica, barrier);
+        }
+        // The read would be refused, but a new member may only be behind the cluster's format.
+        self.barrier.begin(replica, &call(CommandId::Dbsize, &[]), (barrier, Asked::Format));
+    }
+
+    /// Any linearizable read of versioned keys tells the revision.
+    fn ask_for_revision(&mut self, replica: &mut Replica, barrier: Barrier) {
         let (range, count_only) = (KeyRange::key(&b"\0"[..]), true);
         let read = RangeRequest { range, count_only, ..RangeRequest::default() };
-        self.barrier.begin(replica, &read.call(), barrier);
+        self.barrier.begin(replica, &read.call(), (barrier, Asked::Revision));
     }
 
     /// The work of this turn.
