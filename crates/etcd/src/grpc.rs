@@ -38,7 +38,8 @@ const SMALL_FRAMES_BYTES_MAX: usize = 32 * STREAM_WINDOW_BYTES as usize;
 /// A stream gets no further response while this much of it is unsent.
 const UNSENT_BYTES_MAX: usize = 64 * 1024;
 /// Calls that are cancelled before we have seen them. More of them at once end the connection.
-const EARLY_CANCELS_MAX: usize = 1024;
+/// After a pause of this node, the deadlines of all calls of a client may have passed.
+const EARLY_CANCELS_MAX: usize = 4 * ETCD_CONNECTION_CALLS_MAX;
 /// Calls that begin in one turn.
 const TURN_CALLS_MAX: usize = 256;
 /// How long a connection waits for a node that is loading its data.
@@ -167,9 +168,10 @@ async fn serve_calls(
 /// loses no call that is on its way.
 async fn overdue(server: &Server, peer: &Peer, is_unwelcome: &Cell<bool>) {
     loop {
-        let (had_space, progress) = (peer.has_space(0), peer.progress());
+        let (missed, taken) = (peer.missed_bytes(), peer.taken_bytes());
         server.env.clock.sleep(Duration::from_millis(UNREAD_STALL_MS_MAX)).await;
-        let is_stalled = !had_space && !peer.has_space(0) && peer.progress() == progress;
+        // Reading a little is not enough: a client may renew its leases while its watches stall.
+        let is_stalled = peer.missed_bytes() > 0 && peer.taken_bytes().wrapping_sub(taken) < missed;
         let is_stranger = !peer.has_logged_in.get()
             && server.logins.anybody(&server.api.roster().users()).is_none()
             && server.api.roster().users().certified(&peer.origin.certified_names).is_err();

@@ -12,6 +12,9 @@ use quorate_env::Stream;
 
 use crate::server::Server;
 
+/// With more unread events, the watchers of a connection wait.
+const CONNECTION_EVENT_BYTES_MAX: usize = UNREAD_BYTES_MAX / 8;
+
 /// What is known about a client before its first call.
 #[derive(Clone, Debug, Default)]
 pub struct Origin {
@@ -42,7 +45,9 @@ pub(crate) struct Peer {
     pub(crate) confirmed: RefCell<Option<(Bytes, Proof)>>,
     /// Its calls under way.
     pub(crate) calls: Cell<usize>,
-    unread: Arc<Unread>,
+    responses: Arc<Unread>,
+    /// They are counted apart, so that slow watchers can't get anybody's calls refused.
+    events: Arc<Unread>,
 }
 
 /// The gateway's responses are dropped by the HTTP server, which may use any thread.
@@ -55,13 +60,13 @@ struct Unread {
 
 impl Peer {
     pub(crate) fn new(server: &Server, origin: Origin) -> Self {
-        let of_all = Arc::clone(&server.unread_bytes);
         Self {
             origin,
             has_logged_in: Cell::new(false),
             confirmed: RefCell::default(),
             calls: Cell::new(0),
-            unread: Arc::new(Unread { bytes: 0.into(), taken: 0.into(), of_all }),
+            responses: Unread::new(&server.unread_bytes),
+            events: Unread::new(&server.unread_event_bytes),
         }
     }
 
@@ -70,24 +75,60 @@ impl Peer {
         Actor { protocol: "etcd", addr: self.origin.addr.clone(), user }
     }
 
-    /// True if a response of this size may be queued. When all clients together leave too much
-    /// unread, only those that keep up get more, and nothing large.
+    /// True if a response of this size may be queued.
     pub(crate) fn has_space(&self, bytes: usize) -> bool {
-        self.unread.of_all.load(Relaxed) <= UNREAD_BYTES_MAX
-            || self.unread.bytes.load(Relaxed) <= UNREAD_BYTES_FREE && bytes <= OUTPUT_BYTES_PAUSE
+        self.responses.has_space(bytes)
     }
 
-    /// A number that changes whenever the client reads.
-    pub(crate) fn progress(&self) -> usize {
-        self.unread.taken.load(Relaxed)
+    /// The same for events. A client that does not read them has to wait long before the others.
+    pub(crate) fn has_space_for_events(&self, bytes: usize) -> bool {
+        self.events.bytes.load(Relaxed) <= CONNECTION_EVENT_BYTES_MAX
+            && self.events.has_space(bytes)
+    }
+
+    /// Its unread bytes, as far as other clients lack that memory.
+    pub(crate) fn missed_bytes(&self) -> usize {
+        let full = [&self.responses, &self.events].into_iter().filter(|it| !it.has_space(0));
+        full.map(|it| it.bytes.load(Relaxed)).sum()
+    }
+
+    /// How many bytes the client has read.
+    pub(crate) fn taken_bytes(&self) -> usize {
+        self.responses.taken.load(Relaxed).wrapping_add(self.events.taken.load(Relaxed))
     }
 
     /// Counts `bytes` as unread until they are dropped.
     pub(crate) fn hold(&self, bytes: Bytes) -> Held {
-        let counted = bytes.len();
-        self.unread.bytes.fetch_add(counted, Relaxed);
-        self.unread.of_all.fetch_add(counted, Relaxed);
-        Held { bytes, counted, unread: Arc::clone(&self.unread) }
+        self.responses.hold(bytes.len(), bytes)
+    }
+
+    /// The same for events.
+    pub(crate) fn hold_events(&self, bytes: Bytes) -> Held {
+        self.events.hold(bytes.len(), bytes)
+    }
+
+    /// Counts events while they are being encoded.
+    pub(crate) fn reserve_for_events(&self, bytes: usize) -> Held {
+        self.events.hold(bytes, Bytes::new())
+    }
+}
+
+impl Unread {
+    fn new(of_all: &Arc<AtomicUsize>) -> Arc<Self> {
+        Arc::new(Self { bytes: 0.into(), taken: 0.into(), of_all: Arc::clone(of_all) })
+    }
+
+    /// When all clients together leave too much unread, only those that keep up get more, and
+    /// nothing large.
+    fn has_space(&self, bytes: usize) -> bool {
+        self.of_all.load(Relaxed) <= UNREAD_BYTES_MAX
+            || self.bytes.load(Relaxed) <= UNREAD_BYTES_FREE && bytes <= OUTPUT_BYTES_PAUSE
+    }
+
+    fn hold(self: &Arc<Self>, counted: usize, bytes: Bytes) -> Held {
+        self.bytes.fetch_add(counted, Relaxed);
+        self.of_all.fetch_add(counted, Relaxed);
+        Held { bytes, counted, unread: Arc::clone(self) }
     }
 }
 

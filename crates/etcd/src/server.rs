@@ -68,6 +68,8 @@ pub struct Server {
     pub(crate) request_bytes: Cell<usize>,
     /// Bytes of responses that clients have not read.
     pub(crate) unread_bytes: Arc<AtomicUsize>,
+    /// The same for events.
+    pub(crate) unread_event_bytes: Arc<AtomicUsize>,
     pub(crate) stats: Stats,
     shutdown: Option<watch::Receiver<bool>>,
     idle_sessions: RefCell<Vec<Box<dyn Session>>>,
@@ -98,6 +100,7 @@ impl Server {
             calls: Cell::new(0),
             request_bytes: Cell::new(0),
             unread_bytes: Arc::default(),
+            unread_event_bytes: Arc::default(),
             stats: Stats::default(),
             shutdown: options.shutdown,
             idle_sessions: RefCell::default(),

@@ -117,3 +117,22 @@ fn a_node_with_too_many_connections_says_so_in_grpc() {
         put(&served[0], "k", "v").await.unwrap();
     });
 }
+
+#[test]
+fn a_connection_outlasts_a_pause_in_which_all_its_calls_are_cancelled() {
+    let mut cluster = Cluster::of(1);
+    run(async {
+        let client = connect(cluster.addr(0)).await;
+        let mut watch = Watch::of(&client, watcher("k")).await;
+        cluster.pause(0);
+        for _ in 1..ETCD_CONNECTION_CALLS_MAX {
+            let call = client.open(Method::Range).await.unwrap();
+            // The connection sends the call meanwhile.
+            tokio::task::yield_now().await;
+            drop(call);
+        }
+        cluster.resume(0);
+        let revision = put(&client, "k/1", "v").await.unwrap();
+        assert_eq!(watch.revisions_until(revision).await, [revision]);
+    });
+}

@@ -6,7 +6,7 @@ use quorate_etcd::messages::{
 };
 use quorate_etcd::{Code, Method, Status};
 
-use super::{Watch, assert_refused, bytes, connect, put, run, watcher};
+use super::{Watch, assert_refused, bytes, connect, get, put, run, watcher};
 use crate::cluster::Cluster;
 
 #[test]
@@ -97,6 +97,28 @@ fn a_watcher_that_does_not_read_holds_up_nobody_on_its_connection_and_misses_not
             written.push(revision);
         }
         assert_eq!(slow.revisions_until(written[199]).await, written);
+    });
+}
+
+#[test]
+fn watchers_that_leave_more_unread_than_a_node_keeps_cost_other_clients_nothing() {
+    let cluster = Cluster::of(1);
+    run(async {
+        let (slow, other) = (connect(cluster.addr(0)).await, connect(cluster.addr(0)).await);
+        let mut stalled = Vec::new();
+        for _ in 0..40 {
+            stalled.push(Watch::of(&slow, watcher("a")).await);
+        }
+        let mut fast = Watch::of(&other, watcher("a")).await;
+        for _ in 0..3 {
+            let revision = put(&other, "a/1", vec![7; 8 << 20]).await.unwrap();
+            assert_eq!(fast.revisions_until(revision).await, [revision]);
+            assert_eq!(get(&other, "a/1").await.unwrap().unwrap().len(), 8 << 20);
+        }
+        // The others give their memory back when they are cancelled.
+        let mut last = stalled.pop().unwrap();
+        drop(stalled);
+        assert_eq!(last.revisions_until(4).await, [2, 3, 4]);
     });
 }
 

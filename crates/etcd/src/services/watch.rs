@@ -7,6 +7,7 @@ use std::collections::BTreeSet;
 use std::future::poll_fn;
 use std::sync::Arc;
 use std::task::{Context, Poll, ready};
+use std::time::Duration;
 
 use bytes::Bytes;
 use prost::Message as _;
@@ -15,6 +16,7 @@ use quorate_api::versioned::{self, Changes, EventKind, KeyRange, Request as _};
 
 use crate::call::{Call, LARGE_BYTES};
 use crate::messages::{Event, EventType, Filter, WatchCreateRequest, WatchRequest, WatchResponse};
+use crate::peer;
 use crate::status::{Code, Status};
 use crate::wire::{Format, Wire};
 
@@ -22,6 +24,8 @@ use crate::wire::{Format, Wire};
 const NO_WATCHER: WatchId = -1;
 /// A watcher that takes fragments gets no larger ones, unless a single event is.
 const FRAGMENT_BYTES: usize = 1536 * 1024;
+/// The first and the longest pause of a stream that waits for memory.
+const MEMORY_PAUSES: (Duration, Duration) = (Duration::from_millis(2), Duration::from_secs(1));
 /// Requests and notices of one stream in one turn.
 const TURN_STEPS_MAX: usize = 128;
 
@@ -40,21 +44,32 @@ pub(super) async fn serve(call: &Call, wire: &dyn Wire) -> Result<(), Status> {
     };
     loop {
         let (id, revision, events) = poll_fn(|cx| watchers.poll_events(cx)).await?;
+        let weight = events.iter().map(|event| weight(event)).sum();
+        let reserved = reserve(call, weight).await;
         // The node ends a stream whose rights change, but knows nothing about passwords.
         call.check(None).map_err(resumable)?;
         let response = watchers.response(id, revision);
-        let is_large = events.iter().map(|event| weight(event)).sum::<usize>() > LARGE_BYTES;
         let bytes_max = if watchers.fragmented.contains(&id) { FRAGMENT_BYTES } else { usize::MAX };
         let format = call.format;
         let encode = move || fragments(format, &response, &events, bytes_max);
-        for bytes in call.server.work(is_large, encode).await {
+        let encoded = call.server.work(weight > LARGE_BYTES, encode).await;
+        let held: Vec<_> = encoded.into_iter().map(|bytes| call.peer.hold_events(bytes)).collect();
+        drop(reserved);
+        for response in held {
             poll_fn(|cx| wire.poll_ready(cx)).await?;
-            if !call.peer.has_space(0) {
-                return Err(resumable("this client has left too many responses unread"));
-            }
-            wire.send(call.peer.hold(bytes))?;
+            wire.send(response)?;
         }
     }
+}
+
+/// Waits until there is memory for so many bytes of events.
+async fn reserve(call: &Call, bytes: usize) -> peer::Held {
+    let mut pause = MEMORY_PAUSES.0;
+    while !call.peer.has_space_for_events(bytes) {
+        call.server.env.clock.sleep(pause).await;
+        pause = MEMORY_PAUSES.1.min(2 * pause);
+    }
+    call.peer.reserve_for_events(bytes)
 }
 
 /// Ends a stream so that etcd's clients go on with another one. "No leader" ends their watches for
