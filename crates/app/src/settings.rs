@@ -85,23 +85,7 @@ impl Settings {
         server.node.client_addr = addresses.client_addr;
         server.node.peer_addr = addresses.peer_addr;
         server.node.secret = secrets(layers, cluster_secret)?;
-        server.node.entrance = entrance(layers)?;
-        server.node.seeds = addrs(layers, "peers")?;
-        server.node.learner = layers.is_on("learner")?;
-        server.node.replace_lost = layers.is_on("replace-lost")?;
-        if server.node.replace_lost && matches!(server.node.entrance, JoinMode::Bootstrap) {
-            return Err(Failure::usage(
-                "--replace-lost does not go with --bootstrap: after the loss of its disk, the node \
-                 would bootstrap a second cluster. Give it --join with the other members instead",
-            ));
-        }
-        if server.node.seeds.is_empty()
-            && let JoinMode::Expect(2..) = server.node.entrance
-        {
-            return Err(Failure::usage(
-                "--bootstrap-expect needs --peers: say where the other nodes are looked for",
-            ));
-        }
+        joining(layers, &mut server)?;
         for_clients(layers, &mut server)?;
         history(layers, &mut server)?;
         let cache_bytes = layers.parse("cache-size", cache_size)?.unwrap_or_default();
@@ -134,6 +118,28 @@ impl Settings {
         let stop_on_eof = layers.is_on("stop-on-eof")?;
         Ok(Self { server, tls, members, audit, backups, logging, stop_on_eof })
     }
+}
+
+/// Takes the settings that say how this node gets into its cluster.
+fn joining(layers: &Layers, server: &mut ServerConfig) -> Result<(), Failure> {
+    server.node.entrance = entrance(layers)?;
+    server.node.seeds = addrs(layers, "peers")?;
+    server.node.learner = layers.is_on("learner")?;
+    server.node.replace_lost = layers.is_on("replace-lost")?;
+    if server.node.replace_lost && matches!(server.node.entrance, JoinMode::Bootstrap) {
+        return Err(Failure::usage(
+            "--replace-lost does not go with --bootstrap: after the loss of its disk, the node \
+             would bootstrap a second cluster. Give it --join with the other members instead",
+        ));
+    }
+    if server.node.seeds.is_empty()
+        && let JoinMode::Expect(2..) = server.node.entrance
+    {
+        return Err(Failure::usage(
+            "--bootstrap-expect needs --peers: say where the other nodes are looked for",
+        ));
+    }
+    Ok(())
 }
 
 /// Takes the settings that say how clients are served.

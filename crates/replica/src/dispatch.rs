@@ -58,7 +58,7 @@ impl Replica {
         let mark = Mark::of(self.keyspace(), pipeline);
         let name = call.idempotency.filter(|_| kind.is_write());
         self.take_in(pipeline, kind, 1, |out| {
-            encode(out, &mark, name, |out| entry::put_command(out, call))
+            encode(out, &mark, name, |out| entry::put_command(out, call));
         });
     }
 
@@ -298,7 +298,7 @@ impl Replica {
                 self.staging.stage(on, &mut self.writes, waiter, &part);
             }
             CommandKind::Read(consistency, _) => {
-                self.reads.take_in(on, consistency, waiter, encode)
+                self.reads.take_in(on, consistency, waiter, encode);
             }
         }
     }

@@ -21,14 +21,14 @@ impl Replica {
                 }
             }
             Job::Piece { transfer, piece } => {
-                self.sender.piece_read(on, durability, scrub, transfer, piece)
+                self.sender.piece_read(on, durability, scrub, transfer, piece);
             }
             Job::Received { from, transfer, restored } => {
-                self.receiver.received(on, durability, (from, transfer), restored)
+                self.receiver.received(on, durability, (from, transfer), restored);
             }
             Job::EngineWorked => self.engine_worked()?,
             Job::KeysRead(index, fetched, purpose) => {
-                self.apply_queue.keys_read(on, index, fetched, purpose)
+                self.apply_queue.keys_read(on, index, fetched, purpose);
             }
             Job::Read(number, answered) => self.reads.came_back(on, number, answered?),
             Job::HousekeepingDue(due, fetched) => {
@@ -46,7 +46,7 @@ impl Replica {
             Job::AppliedOnLane(returned) => self.applied_on_lane(*returned)?,
             Job::WriteSet(set) => self.reads.write_set_known(set?),
             Job::SourcesRead(number, fetched) => {
-                self.staging.sources_read(on, writes, number, fetched)
+                self.staging.sources_read(on, writes, number, fetched);
             }
             Job::Planned(object, plan) => self.staging.planned(on, writes, object, plan)?,
             Job::ContentScrubbed(walk, more) => {

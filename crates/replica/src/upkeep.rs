@@ -150,7 +150,7 @@ impl Replica {
             Frame::UsersAsk { index } => self.users.asked(from, index),
             Frame::UsersHave { index } => self.users.had(from, index),
             Frame::Usage { applied, bytes, reads } => {
-                self.eviction.usage_told(on, applied, bytes, &reads)
+                self.eviction.usage_told(on, applied, bytes, &reads);
             }
             Frame::Health { .. }
             | Frame::Ping { .. }

@@ -52,7 +52,7 @@ pub(super) fn find(reader: &dyn Reader, id: i64) -> Result<Option<Lease>, Engine
 
 fn record(reader: &dyn Reader, id: i64) -> Result<Option<Lease>, EngineError> {
     let record = reader.get(layout::lease(id).as_slice())?;
-    record.map(|record| Lease::decode(&record)).transpose()
+    record.map(|record| Lease::decode(record)).transpose()
 }
 
 impl Lease {
@@ -96,7 +96,7 @@ pub(super) fn start(
 pub(super) fn renew_all(store: &mut Store, state: &mut State) -> Result<(), EngineError> {
     let (mut records, space) = (Vec::new(), KeyBuf::new(LEASES));
     store.metered().visit(space.as_slice(), &space.end(), &mut |key, record| {
-        records.push((key.to_vec(), Lease::decode(&record)));
+        records.push((key.to_vec(), Lease::decode(record)));
         ControlFlow::Continue(())
     })?;
     for (key, lease) in records {
@@ -157,7 +157,7 @@ fn visit_keys(
     reader: &dyn Reader,
     id: i64,
     within: Option<&[Bytes]>,
-    visitor: &mut dyn FnMut(&[u8]) -> Result<ControlFlow<()>, Stop>,
+    mut visitor: impl FnMut(&[u8]) -> Result<ControlFlow<()>, Stop>,
 ) -> Result<(), Stop> {
     let patterns = within.map(|all| Vec::from_iter(all.iter().map(|it| Pattern::new(it))));
     let mut steps = 0;
@@ -187,7 +187,7 @@ fn first_keys(
     within: Option<&[Bytes]>,
 ) -> Result<(Vec<Doomed>, usize), Stop> {
     let (mut names, mut bytes) = (Vec::new(), 0);
-    visit_keys(writer.store.metered(), id, within, &mut |key| {
+    visit_keys(writer.store.metered(), id, within, |key| {
         names.push(key.to_vec());
         bytes += KEY_BYTES + key.len();
         Ok(continue_if(bytes <= LEASE_END_BYTES_MAX))
@@ -285,7 +285,7 @@ fn time_to_live(view: &View<'_>, request: LeaseTimeToLive, within: Option<&[Byte
     let left_ms = lease.deadline_ms - LEASE_STEP_MS_MAX - view.state.clock_ms - 1;
     (response.ttl, response.granted_ttl) = (left_ms.max(0) / 1000, lease.ttl);
     if request.keys {
-        visit_keys(view.reader, id, within, &mut |key| {
+        visit_keys(view.reader, id, within, |key| {
             response.keys.push(Bytes::copy_from_slice(key));
             (view.keep)(ELEMENT_BYTES + key.len()).map(ControlFlow::Continue)
         })?;

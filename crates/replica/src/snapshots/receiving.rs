@@ -162,7 +162,7 @@ impl SnapshotReceiver {
                 );
             }
             Err(NotTaken { why, .. }) => {
-                tracing::warn!(from = from.0, error = why, "a snapshot was not taken")
+                tracing::warn!(from = from.0, error = why, "a snapshot was not taken");
             }
         }
         let offered = self.restored.as_ref().map(|restored| restored.mark.index);

@@ -275,9 +275,9 @@ impl Staging {
         build.attempts = 0;
         build.step = if plan.pieces.is_empty() { Step::Publish(plan) } else { Step::Put(plan) };
         if build.is_outdated(on) {
-            build.fall_back(on, writes)
+            build.fall_back(on, writes);
         } else {
-            self.send_step(on, writes, build)
+            self.send_step(on, writes, build);
         }
     }
 

@@ -66,7 +66,7 @@ impl Client {
                     0 => request.start_revision = None,
                     1 => {
                         request.start_revision =
-                            Some((taken.before - self.below(200).cast_signed()).max(1))
+                            Some((taken.before - self.below(200).cast_signed()).max(1));
                     }
                     _ => {}
                 }
