@@ -52,7 +52,7 @@ pub(super) fn find(reader: &dyn Reader, id: i64) -> Result<Option<Lease>, Engine
 
 fn record(reader: &dyn Reader, id: i64) -> Result<Option<Lease>, EngineError> {
     let record = reader.get(layout::lease(id).as_slice())?;
-    record.map(|record| Lease::decode(record)).transpose()
+    record.map(|record| Lease::decode(&record)).transpose()
 }
 
 impl Lease {
