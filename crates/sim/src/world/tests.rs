@@ -123,6 +123,19 @@ fn fast_clock_ticks_faster_also_for_timers_already_set() {
 }
 
 #[test]
+fn a_clock_that_is_set_while_its_machine_sleeps_counts_the_sleep_once() {
+    let (mut world, host) = world(6);
+    let ticks = ticker(&mut world, host);
+    world.run_for(ms(15));
+    world.pause(host, ms(1000), Pause::Sleep);
+    world.run_for(ms(500));
+    world.set_clock_right(host);
+    world.run_for(ms(520));
+    let passed_ms = ticks.borrow()[1].1 - ticks.borrow()[0].1;
+    assert!((1000..1020).contains(&passed_ms), "{passed_ms}");
+}
+
+#[test]
 fn wall_clock_jumps_and_monotonic_does_not() {
     let (mut world, host) = world(6);
     let ticks = ticker(&mut world, host);

@@ -41,7 +41,9 @@ impl HostClock {
     /// Sets the clock to the right time, as a good NTP server would; jumps that still have an
     /// effect stay.
     pub(super) fn set_wall(&mut self, now: SimTime) {
-        let behind = i128::from(now.0) - i128::from(self.elapsed + self.slept);
+        // A sleep that is under way is added when it ends.
+        let sleeping = self.asleep_since.map_or(0, |since| now.0.saturating_sub(since.0));
+        let behind = i128::from(now.0) - i128::from(self.elapsed + self.slept + sleeping);
         let jumps: i64 = self.jumps.iter().sum();
         self.wall_offset_ms = i64::try_from(behind / MILLION).unwrap_or(0) + jumps;
     }
