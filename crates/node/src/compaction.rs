@@ -2,6 +2,8 @@
 //! (`docs/decisions/0046`). Many clients never compact, and losing history is better than refusing
 //! writes.
 
+use std::time::Duration;
+
 use quorate_api::figures::Kind;
 use quorate_api::versioned::{Compact, Request};
 use quorate_api::{Answer, CommandId, Consistency, Figures, OwnedCall, Reply};
@@ -17,6 +19,15 @@ const MEMORY_SHARE: u64 = 4;
 const DEFAULT_BYTES: u64 = 1024 * 1024 * 1024;
 /// History leaves this fraction of the memory limit free, so it goes before a write is refused.
 const SPARE_SHARE: u64 = 16;
+/// Of a small limit it leaves so much, or as much as its own share: writes go on while history is
+/// removed, and they are no slower there.
+const SPARE_BYTES_MIN: u64 = 16 * 1024 * 1024;
+/// Other data may be nearer to the limit than that. History then keeps this fraction of the limit,
+/// or half of what is free, because without any no watch and no paged list outlasts a write.
+const FLOOR_SHARE: u64 = 64;
+/// Changes stay at least so long if only the setting for the size is against them. A watcher on a
+/// follower needs that time for a large revision.
+const GRACE: Duration = Duration::from_secs(2);
 /// History takes at most this fraction of the space that the disk has for it.
 const DISK_SHARE: u64 = 4;
 /// A compaction goes this fraction below the limit, or else every write would need one.
@@ -51,6 +62,9 @@ pub(crate) struct Compaction {
     errand: Errand<(Cause, Stage)>,
     /// The revision at the last tick. Later changes stay: watchers may not have read them yet.
     settled: i64,
+    /// A revision that is older than [`GRACE`]; and the next one, with the time at which it will be.
+    aged: i64,
+    aging: (i64, Mono),
     check_age_at: Mono,
     /// Changes with earlier timestamps are being compacted. That may take several compactions.
     cutoff_ms: Option<u64>,
@@ -76,7 +90,9 @@ impl Sizes {
     fn space(self) -> u64 {
         let Self { history, used, memory_limit, evicts, disk_free, .. } = self;
         let others = used.saturating_sub(history);
-        let memory = (memory_limit - memory_limit / SPARE_SHARE).saturating_sub(others);
+        let free = memory_limit.saturating_sub(others);
+        let spare = SPARE_BYTES_MIN.clamp(memory_limit / SPARE_SHARE, memory_limit / MEMORY_SHARE);
+        let memory = free.saturating_sub(spare).max((memory_limit / FLOOR_SHARE).min(free / 2));
         let disk = disk_free.map_or(u64::MAX, |free| free.saturating_add(history) / DISK_SHARE);
         if evicts { disk } else { memory.min(disk) }
     }
@@ -87,7 +103,8 @@ impl Sizes {
         let share =
             if memory_limit == u64::MAX { DEFAULT_BYTES } else { memory_limit / MEMORY_SHARE };
         let (size, space) = (setting.unwrap_or(share), self.space());
-        let (cause, limit) = if space < size { (Cause::Space, space) } else { (Cause::Size, size) };
+        let (cause, limit) =
+            (if history > space { Cause::Space } else { Cause::Size }, size.min(space));
         (history > limit).then(|| (cause, history - limit + limit / SLACK_SHARE))
     }
 }
@@ -108,6 +125,9 @@ impl Compaction {
     pub(crate) fn on_tick(&mut self, local: &LocalNode, replica: &mut Replica, free: Option<u64>) {
         let state = replica.keyspace().versioned();
         let settled = std::mem::replace(&mut self.settled, state.revision);
+        if local.now() >= self.aging.1 {
+            (self.aged, self.aging) = (self.aging.0, (state.revision, local.now() + GRACE));
+        }
         // The size counts compacted history until it is removed.
         let is_clear = self.errand.is_idle() && !state.is_cleaning && !state.is_importing;
         if !is_clear || state.history_bytes == 0 || !replica.is_leading() {
@@ -129,16 +149,19 @@ impl Compaction {
             }
             return;
         }
-        let (cause, limits) = if let Some((cause, bytes)) = sizes.excess() {
-            (cause, [0, bytes])
-        } else if let Some(cutoff_ms) = self.cutoff_ms {
-            (Cause::Time, [cutoff_ms, 0])
-        } else {
-            return;
+        let (cause, limits, newest) = match (sizes.excess(), self.cutoff_ms) {
+            // In a cache, history that waited would have keys evicted.
+            (Some((Cause::Size, bytes)), _) if !evicts => (Cause::Size, [0, bytes], self.aged),
+            (Some((cause, bytes)), _) => (cause, [0, bytes], settled),
+            (None, Some(cutoff_ms)) => (Cause::Time, [cutoff_ms, 0], settled),
+            (None, None) => return,
         };
+        if newest <= state.compacted {
+            return;
+        }
         let consistency = Consistency::Stale { max_staleness: None };
         let find = OwnedCall { consistency, ..call(CommandId::VkvHistory, &limits) };
-        self.errand.begin(replica, &find, (cause, Stage::Finding(settled)));
+        self.errand.begin(replica, &find, (cause, Stage::Finding(newest)));
     }
 
     /// After a failure, a later tick begins again.
@@ -190,8 +213,10 @@ mod tests {
         assert_eq!(sizes.excess(), None);
         assert_eq!(Sizes { history: 801, ..sizes }.excess(), Some((Cause::Size, 101)));
         assert_eq!(Sizes { setting: Some(400), ..sizes }.excess(), Some((Cause::Size, 450)));
-        assert_eq!(Sizes { used: 3000, ..sizes }.excess(), None);
-        assert_eq!(Sizes { used: 3400, ..sizes }.excess(), Some((Cause::Space, 450)));
+        assert_eq!(Sizes { used: 2400, ..sizes }.excess(), None);
+        assert_eq!(Sizes { used: 2800, ..sizes }.excess(), Some((Cause::Space, 450)));
+        assert_eq!(Sizes { used: 3000, history: 50, ..sizes }.excess(), None);
+        assert_eq!(Sizes { used: 3190, history: 50, ..sizes }.excess(), Some((Cause::Space, 23)));
         assert_eq!(Sizes { used: 3400, evicts: true, ..sizes }.excess(), None);
         assert_eq!(Sizes { used: 9000, ..sizes }.excess(), Some((Cause::Space, 800)));
         assert_eq!(Sizes { disk_free: Some(800), ..sizes }.excess(), Some((Cause::Space, 450)));

@@ -55,11 +55,12 @@ impl LeaseClock {
     }
 
     /// Leases exist only in a cluster whose format knows the step, so that needs no check.
-    pub(crate) fn on_tick(&mut self, replica: &mut Replica) {
+    pub(crate) fn on_tick(&mut self, replica: &mut Replica, tick: Duration) {
         self.look(replica);
         let Some((clock_ms, seen_at)) = self.seen.filter(|_| self.step.is_idle()) else { return };
         let passed = replica.now().since(seen_at);
-        if passed >= STEP {
+        // A step counts only so much, so one that waited for the next tick would lose time.
+        if sure(passed + tick) > STEP {
             self.step.begin(replica, &step(clock_ms, passed), ());
         } else if self.may_have_more {
             self.step.begin(replica, &step(clock_ms, Duration::ZERO), ());
@@ -67,10 +68,13 @@ impl LeaseClock {
     }
 }
 
-/// The step from `clock_ms`. It counts less than has `passed`, because a holder's clock may be
-/// slower than this node's.
+/// Less than has `passed` here, because a holder's clock may be slower than this node's.
+fn sure(passed: Duration) -> Duration {
+    passed * 100 / (100 + RATE_BOUND_PERCENT)
+}
+
+/// The step from `clock_ms`.
 fn step(clock_ms: u64, passed: Duration) -> OwnedCall {
-    let sure = (passed * 100 / (100 + RATE_BOUND_PERCENT)).min(STEP);
-    let to_ms = clock_ms + u64::try_from(sure.as_millis()).expect("it is at most a step");
-    call(CommandId::VkvTick, &[to_ms])
+    let ms = u64::try_from(sure(passed).min(STEP).as_millis()).expect("it is at most a step");
+    call(CommandId::VkvTick, &[clock_ms + ms])
 }

@@ -108,7 +108,7 @@ impl Driver {
         self.channels.on_tick(&self.replica);
         self.tracking.on_tick(&mut self.replica);
         self.watchers.on_tick(&self.local, &mut self.replica);
-        self.lease_clock.on_tick(&mut self.replica);
+        self.lease_clock.on_tick(&mut self.replica, self.local.config.pace.tick);
         self.compaction.on_tick(&self.local, &mut self.replica, self.volume.free_bytes);
         self.events.on_tick(&self.local);
         self.health.disk.watch_disk(

@@ -345,12 +345,38 @@ fn history_gives_way_before_a_write_is_refused() {
             sim.run(1, &Put::new(format!("k{}", at % present), value.clone()));
             consumer.events(&mut sim, 1);
             sim.run_for(Duration::from_millis(5));
-            let bytes = sim.figure(1, "history_bytes");
-            assert!(bytes < LIMIT / 3, "{engine:?}, {present} keys, put {at}: {bytes}");
         }
-        assert!(sim.figure(1, "history_bytes") > LIMIT / 16, "{engine:?}: some history stays");
+        sim.run_for(5 * SECOND);
+        let bytes = sim.figure(1, "history_bytes");
+        assert!((LIMIT / 128..=LIMIT / 4).contains(&bytes), "{engine:?}, {present} keys: {bytes}");
         assert!(sim.compactions(1).contains(&cause.to_owned()), "{:?}", sim.compactions(1));
     }
+}
+
+#[test]
+fn a_revision_above_the_size_of_the_history_stays_until_a_late_follower_has_sent_it() {
+    let mut sim = cluster(3, EngineKind::Memory, |config| config.history_bytes = Some(1024));
+    let (leader, follower) = (sim.leader().unwrap(), sim.a_follower());
+    sim.run(leader, &puts(0..100));
+    let mut consumer = Consumer::of_all(&mut sim, follower);
+    sim.world.pause(sim.host(follower), Duration::from_millis(250), Pause::Process);
+    sim.run(leader, &DeleteRange { range: KeyRange::all(), prev_kv: false });
+    let revision = sim.run(leader, &Put::new("k", "v")).revision;
+    consumer.events(&mut sim, 101);
+    sim.run_for(5 * SECOND);
+    assert_eq!(sim.figure(leader, "compacted_revision"), revision.cast_unsigned());
+}
+
+#[test]
+fn a_lease_is_no_later_with_long_ticks() {
+    let mut sim = cluster(1, EngineKind::Memory, |it| it.pace.tick = Duration::from_millis(250));
+    let mut consumer = Consumer::of_all(&mut sim, 1);
+    let sent = sim.world.now();
+    let lease = sim.run(1, &LeaseGrant { ttl: 20, id: 0 }).id;
+    sim.run(1, &Put { lease, ..Put::new("k", "v") });
+    consumer.events(&mut sim, 2);
+    let life = sim.world.now() - sent;
+    assert!((22 * SECOND..24 * SECOND).contains(&life), "{life:?}");
 }
 
 #[test]
