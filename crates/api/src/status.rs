@@ -230,6 +230,8 @@ pub struct Status {
     pub eviction: crate::EvictionSettings,
     /// No key expires, because an import has not ended.
     pub holds_expiry: bool,
+    /// Versioned keys are refused, because an import from etcd has not ended.
+    pub imports_versioned: bool,
     /// For each logical database with keys: its number, the number of keys, and the number of keys
     /// with an expiry.
     pub databases: Vec<(u8, u64, u64)>,

@@ -121,6 +121,7 @@ impl Replica {
         status.evicted_keys = counters.evicted;
         status.eviction = keyspace.eviction_settings();
         status.holds_expiry = keyspace.holds_expiry();
+        status.imports_versioned = keyspace.versioned().is_importing;
         status.lazily_freed = counters.freed;
         // If the record is not in memory, the figure is not worth waiting for the disk.
         status.scripts = keyspace.code().script_count().unwrap_or_default();

@@ -61,6 +61,8 @@ pub struct Report {
     pub other_clusters: String,
     /// No key expires, because an import has not ended.
     pub holds_expiry: bool,
+    /// Versioned keys are refused, because an import from etcd has not ended.
+    pub imports_versioned: bool,
     /// Its scheduled backups. Of their history, INFO has only names and the reason of a failure.
     pub backup: Option<BackupStatus>,
     /// On a leader: how much its wall clock is ahead of the time by which keys expire.
@@ -121,6 +123,7 @@ impl Report {
             trouble: text(&status.trouble),
             other_clusters: text(&status.other_clusters),
             holds_expiry: status.holds_expiry,
+            imports_versioned: status.imports_versioned,
             backup: status.backup.clone(),
             clock_ahead_ms: status.clock_ahead_ms,
             commit: status.commit,
@@ -161,6 +164,7 @@ impl Report {
                 "trouble" => value.clone_into(&mut report.trouble),
                 "other_clusters" => value.clone_into(&mut report.other_clusters),
                 "expiry_held" => report.holds_expiry = value == "1",
+                "versioned_importing" => report.imports_versioned = value == "1",
                 "clock_ahead_ms" => report.clock_ahead_ms = value.parse().ok()?,
                 "commit_index" => report.commit = value.parse().ok()?,
                 "applied_index" => report.applied = value.parse().ok()?,

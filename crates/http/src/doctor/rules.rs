@@ -20,6 +20,12 @@ pub fn of_cluster(from: &Report, answered: &[&Report], known: &[Clock<'_>]) -> V
                       backup, send IMPORT END";
         findings.push(Finding::new("import", State::Advice, found, advice));
     }
+    if answered.iter().any(|report| report.imports_versioned) {
+        let found = "versioned keys are refused, because an import from etcd has not ended";
+        let advice = "wait for `quorate import`; if it was killed, run it again, or send \
+                      VKV.IMPORT ABORT";
+        findings.push(Finding::new("import from etcd", State::Wrong, found, advice));
+    }
     findings.extend(super::backups::finding(answered));
     findings
 }

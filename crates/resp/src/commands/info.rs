@@ -405,6 +405,9 @@ fn raft(facts: &Facts<'_>, lines: &mut Lines) {
     lines.put("trouble", one_line(status.trouble.as_deref().unwrap_or_default()));
     lines.put("other_clusters", one_line(status.other_clusters.as_deref().unwrap_or_default()));
     lines.put("expiry_held", u8::from(status.holds_expiry));
+    if status.imports_versioned {
+        lines.put("versioned_importing", 1);
+    }
     status.backup.iter().for_each(|backup| backups(lines, backup));
     lines.put("clock_ahead_ms", status.clock_ahead_ms);
     lines.put("waits_for", one_line(status.waits_for.as_deref().unwrap_or_default()));
