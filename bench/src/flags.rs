@@ -20,7 +20,8 @@ Measures Quorate beside redis-server and etcd. See bench/README.md.
   --check           exit with 1 when a target is missed
 
   engines           the memory engine and the disk engine instead; engines --help says how
-  import            quorate import beside redis-server loading a file; import --help says how";
+  import            quorate import beside redis-server loading a file; import --help says how
+  versioned         three nodes beside three of etcd, over gRPC; versioned --help says how";
 
 #[derive(Debug)]
 pub(crate) enum Action {

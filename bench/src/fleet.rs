@@ -1,6 +1,6 @@
 //! The servers of one kind that belong together ("fleet"), and all fleets of a run.
 
-mod etcd;
+pub(crate) mod etcd;
 pub(crate) mod quorate;
 mod redis;
 

@@ -25,6 +25,7 @@ mod stalls;
 mod table;
 mod target;
 mod tools;
+mod versioned;
 
 use std::process::ExitCode;
 
@@ -36,6 +37,7 @@ fn main() -> ExitCode {
         Some("engines") => Some(engines::run(std::env::args().skip(2))),
         Some("import") => Some(import::run(std::env::args().skip(2))),
         Some("stalls") => Some(stalls::run(std::env::args().skip(2))),
+        Some("versioned") => Some(versioned::run(std::env::args().skip(2))),
         _ => None,
     };
     if let Some(measured) = measured {

@@ -117,3 +117,18 @@ fn an_import_is_measured_beside_redis_loading_the_same_file() {
     assert!(output.status.success(), "{said}\n{}", String::from_utf8_lossy(&output.stderr));
     assert!(said.contains("| import into 3, --compare all"), "{said}");
 }
+
+#[test]
+fn versioned_keys_are_measured_beside_etcd() {
+    if !is_there("etcd") {
+        eprintln!("skipped: there is no etcd");
+        return;
+    }
+    let quorate = quorate().display().to_string();
+    let small = ["versioned", "--keys", "600", "--requests", "400", "--runs", "1"];
+    let output = bench(&[&small[..], &["--quorate", &quorate]].concat());
+    let said = String::from_utf8_lossy(&output.stdout);
+    assert!(output.status.success(), "{said}\n{}", String::from_utf8_lossy(&output.stderr));
+    assert_eq!(said.matches("CPU us").count(), 4, "{said}");
+    assert_eq!(said.matches("p99 until the event").count(), 2, "{said}");
+}

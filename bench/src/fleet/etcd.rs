@@ -17,7 +17,7 @@ const TXN_OPERATIONS_MAX: u16 = 128;
 /// The default of 2 GB is soon full of old revisions.
 const QUOTA_BYTES: &str = "8589934592";
 
-pub(super) fn start(dir: &Path, count: usize) -> Result<Vec<Node>, Fault> {
+pub(crate) fn start(dir: &Path, count: usize) -> Result<Vec<Node>, Fault> {
     let clients: [u16; 3] = free_ports()?;
     let peers: [u16; 3] = free_ports()?;
     let url = |port: u16| format!("http://127.0.0.1:{port}");
@@ -56,7 +56,7 @@ fn is_healthy(port: u16) -> bool {
     http::get(port, "/health").is_ok_and(|(_, body)| json::text(&body, "health") == Some("true"))
 }
 
-pub(super) fn is_leader(port: u16) -> bool {
+pub(crate) fn is_leader(port: u16) -> bool {
     let Ok((_, body)) = http::post(port, "/v3/maintenance/status", "{}") else { return false };
     let leader = json::text(&body, "leader");
     leader.is_some() && leader == json::text(&body, "member_id")
