@@ -42,6 +42,8 @@ pub(crate) enum Work {
     XreadgroupSmall,
     /// Runs a rate limiter's script.
     Limit,
+    /// Adds a job to a queue, and waits until a worker has completed it.
+    Jobs,
     HttpPut,
     HttpGet,
 }
@@ -95,6 +97,7 @@ impl Work {
             Self::XaddSmall => "XADD, small",
             Self::XreadgroupSmall => "XREADGROUP, small",
             Self::Limit => "EVALSHA, limiter",
+            Self::Jobs => "jobs of BullMQ",
             Self::HttpPut => "HTTP put",
             Self::HttpGet => "HTTP get",
         }
@@ -129,6 +132,7 @@ impl fmt::Display for Contender {
         f.write_str(self.kind.name())?;
         match (self.kind.nodes(), self.ask) {
             (1, _) => Ok(()),
+            _ if self.kind.dialect().is_none() => Ok(()),
             (_, Ask::Leader) => f.write_str(", leader"),
             (_, Ask::Follower) => f.write_str(", follower"),
         }
@@ -150,9 +154,15 @@ impl Case {
             && (self.connections, self.pipeline) == (other.connections, other.pipeline)
     }
 
+    /// True for the cases of `--only peers`.
+    pub(crate) fn is_beside_peers(&self) -> bool {
+        self.contenders.contains(&Contender::leader(Kind::Valkey3))
+    }
+
     /// The contender whose CPU time per operation counts as 1.0 for `contender`.
     pub(crate) fn baseline(&self, contender: Contender) -> Contender {
         Contender::leader(match (self.work, contender.kind.nodes()) {
+            _ if self.is_beside_peers() => Kind::Valkey3,
             (Work::Get, _) => Kind::RedisNone,
             (Work::GetTls | Work::GetOpenssl, 1) => Kind::Quorate1,
             (Work::GetTls | Work::GetOpenssl, _) => Kind::Quorate3,
@@ -193,6 +203,17 @@ const TYPES: &[Contender] = &[
     Contender::leader(Kind::Quorate3),
 ];
 
+/// What users would run instead, and Quorate in one zone and in three.
+const PEERS: &[Contender] = &[
+    Contender::leader(Kind::RedisAlways),
+    Contender::leader(Kind::Valkey1),
+    Contender::leader(Kind::Redis3),
+    Contender::leader(Kind::Valkey3),
+    Contender::leader(Kind::Quorate3),
+    Contender::leader(Kind::Quorate3Apart),
+    Contender::new(Kind::Quorate3Apart, Ask::Follower),
+];
+
 const TLS: &[Contender] = &[
     Contender::leader(Kind::Quorate1),
     Contender::leader(Kind::Quorate1Tls),
@@ -209,6 +230,8 @@ const HTTP: &[Contender] = &[
 
 /// Numbers of connections and lengths of pipelines.
 const RESP_CELLS: &[(usize, usize)] = &[(1, 1), (50, 1), (200, 1), (1, 16), (50, 16), (200, 16)];
+const PEER_CELLS: &[(usize, usize)] = &[(1, 1), (50, 1), (50, 16)];
+const JOB_CELLS: &[(usize, usize)] = &[(1, 1), (20, 1)];
 const HTTP_CELLS: &[(usize, usize)] = &[(1, 1), (50, 1), (200, 1)];
 
 pub(crate) const TYPE_WORK: &[Work] = &[Work::Hset, Work::Zadd, Work::Zincrby, Work::Limit];
@@ -258,6 +281,14 @@ pub(crate) fn plan(flags: &Flags) -> Vec<Case> {
         for work in MORE_WORK {
             add(*work, TYPES, TYPE_CELLS, if flags.cases.is_empty() { &[] } else { TYPE_CELLS });
         }
+    }
+    if flags.peers {
+        for work in [Work::Set, Work::Get, Work::Limit] {
+            add(work, PEERS, PEER_CELLS, PEER_CELLS);
+        }
+    }
+    if flags.jobs {
+        add(Work::Jobs, PEERS, JOB_CELLS, JOB_CELLS);
     }
     if flags.tls {
         add(Work::GetTls, TLS, TYPE_CELLS, TYPE_CELLS);

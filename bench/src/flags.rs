@@ -6,10 +6,10 @@ use std::str::FromStr;
 use crate::fault::Fault;
 
 pub(crate) const HELP: &str = "\
-Measures Quorate beside redis-server and etcd. See bench/README.md.
+Measures Quorate beside Redis, Valkey and etcd. See bench/README.md.
 
   --quick           about a minute: only the cases that have targets, one short run of each
-  --only LIST       of set,get,types,tls,http,etcd,memory (default: all but memory; http is Quorate alone, etcd is both)
+  --only LIST       of set,get,types,tls,http,etcd (the default; http is Quorate alone, etcd is both) and memory,peers,jobs
   --cases LIST      only cases whose name contains one of these, and only three nodes beside their baseline
   --before PATH     an older binary, whose three nodes take turns with the others
   --requests N      per run (default: as many as take 3 s, with --quick 1 s)
@@ -45,6 +45,10 @@ pub(crate) struct Flags {
     pub(crate) etcd: bool,
     /// Measures bytes per key and per element.
     pub(crate) memory: bool,
+    /// Measures Redis and Valkey with replicas, and members that are apart.
+    pub(crate) peers: bool,
+    /// The same with a job queue.
+    pub(crate) jobs: bool,
     /// Parts of the names of the only cases to run.
     pub(crate) cases: Vec<String>,
     pub(crate) before: Option<PathBuf>,
@@ -76,6 +80,8 @@ pub(crate) fn parse(mut args: impl Iterator<Item = String>) -> Result<Action, Fa
         http: true,
         etcd: true,
         memory: false,
+        peers: false,
+        jobs: false,
         cases: Vec::new(),
         before: None,
         requests: None,
@@ -115,10 +121,12 @@ fn only(flags: &mut Flags, list: &str) -> Result<(), Fault> {
             "tls" => flags.tls = true,
             "http" => flags.http = true,
             "memory" => flags.memory = true,
+            "peers" => flags.peers = true,
+            "jobs" => flags.jobs = true,
             "etcd" => flags.etcd = true,
             _ => {
                 return Err(Fault::new(format!(
-                    "--only {word}: of set, get, types, tls, http, etcd, memory"
+                    "--only {word}: of set, get, types, tls, http, etcd, memory, peers, jobs"
                 )));
             }
         }

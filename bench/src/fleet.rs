@@ -3,6 +3,7 @@
 pub(crate) mod etcd;
 pub(crate) mod quorate;
 mod redis;
+mod relay;
 
 use std::path::Path;
 use std::thread;
@@ -22,11 +23,17 @@ const POLL: Duration = Duration::from_millis(50);
 pub(crate) enum Kind {
     RedisNone,
     RedisAlways,
+    /// A primary and two replicas, all with `appendfsync always`.
+    Redis3,
+    Valkey1,
+    Valkey3,
     Quorate1,
     Quorate3,
     Quorate3Lease,
     /// Its members share a secret, and encrypt their connections.
     Quorate3Secret,
+    /// Its members reach each other through a [`relay`].
+    Quorate3Apart,
     /// Its clients speak TLS.
     Quorate1Tls,
     Quorate3Tls,
@@ -48,6 +55,10 @@ impl Kind {
         match self {
             Self::RedisNone => "redis, no persistence",
             Self::RedisAlways => "redis, appendfsync always",
+            Self::Redis3 => "redis, 2 replicas",
+            Self::Valkey1 => "valkey, appendfsync always",
+            Self::Valkey3 => "valkey, 2 replicas",
+            Self::Quorate3Apart => "quorate, 3 nodes, 2 ms apart",
             Self::Quorate1 => "quorate, 1 node",
             Self::Quorate3 => "quorate, 3 nodes",
             Self::Quorate3Lease => "quorate, 3 nodes, lease",
@@ -64,10 +75,14 @@ impl Kind {
         match self {
             Self::RedisNone
             | Self::RedisAlways
+            | Self::Valkey1
             | Self::Quorate1
             | Self::Quorate1Tls
             | Self::Etcd1 => 1,
-            Self::Quorate3
+            Self::Redis3
+            | Self::Valkey3
+            | Self::Quorate3
+            | Self::Quorate3Apart
             | Self::Quorate3Lease
             | Self::Quorate3Secret
             | Self::Quorate3Tls
@@ -90,8 +105,11 @@ impl Kind {
 
     pub(crate) fn dialect(self) -> Option<Dialect> {
         match self {
-            Self::RedisNone | Self::RedisAlways => None,
+            Self::RedisNone | Self::RedisAlways | Self::Redis3 | Self::Valkey1 | Self::Valkey3 => {
+                None
+            }
             Self::Quorate1
+            | Self::Quorate3Apart
             | Self::Quorate3
             | Self::Quorate3Lease
             | Self::Quorate3Secret
@@ -135,8 +153,14 @@ pub(crate) struct Fleet {
 impl Fleet {
     pub(crate) fn start(kind: Kind, tools: &Tools, dir: &Path, keys: u64) -> Result<Self, Fault> {
         let nodes = match kind {
-            Kind::RedisNone => redis::start(dir, redis::Persistence::None),
-            Kind::RedisAlways => redis::start(dir, redis::Persistence::AppendFsyncAlways),
+            Kind::RedisNone => redis::start("redis-server", dir, 1, redis::NO_PERSISTENCE),
+            Kind::RedisAlways | Kind::Redis3 => {
+                redis::start("redis-server", dir, kind.nodes(), redis::APPENDFSYNC_ALWAYS)
+            }
+            Kind::Valkey1 | Kind::Valkey3 => {
+                redis::start("valkey-server", dir, kind.nodes(), redis::APPENDFSYNC_ALWAYS)
+            }
+            Kind::Quorate3Apart => quorate::start_apart(tools, dir, kind.nodes()),
             Kind::Quorate1 | Kind::Quorate3 => quorate::start(tools, dir, kind.nodes(), &[]),
             Kind::Quorate3Lease => {
                 quorate::start(tools, dir, kind.nodes(), &["--read-mode", "lease"])

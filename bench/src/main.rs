@@ -1,4 +1,4 @@
-//! Compares Quorate with redis-server and etcd, in one run on one machine. See `bench/README.md`.
+//! Compares Quorate with Redis, Valkey and etcd, in one run on one machine. See `bench/README.md`.
 
 mod case;
 mod child;
@@ -11,6 +11,7 @@ mod get_load;
 mod http;
 mod http_load;
 mod import;
+mod jobs;
 mod json;
 mod large;
 mod memory;

@@ -10,6 +10,7 @@ use crate::flags::Flags;
 use crate::fleet::{Fleet, Stable};
 use crate::get_load;
 use crate::http_load;
+use crate::jobs;
 use crate::large;
 use crate::meter;
 use crate::redis_benchmark::{self, Load, Seen};
@@ -201,6 +202,7 @@ fn drive(load: Load, fleet: &Fleet) -> Result<Seen, Fault> {
         (Work::HttpPut | Work::HttpGet, Some(dialect)) => http_load::run(load, dialect),
         (Work::HttpPut | Work::HttpGet, None) => Err(Fault::new("speaks no HTTP")),
         (Work::GetTls, _) => get_load::run(load),
+        (Work::Jobs, _) => jobs::run(load),
         _ => redis_benchmark::run(load),
     }
 }

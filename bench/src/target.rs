@@ -1,4 +1,4 @@
-//! What Quorate is to reach: CPU of all three nodes per operation, against one redis-server in the
+//! What Quorate is to reach: CPU of all three nodes per operation, against the baseline in the
 //! same run.
 
 use crate::case::{Ask, Contender, MORE_WORK, TYPE_WORK, Work};
@@ -13,10 +13,16 @@ struct Target {
     connections: usize,
     pipeline: usize,
     ratio_max: f64,
+    is_beside_peers: bool,
 }
 
 const fn target(work: Work, kind: Kind, cell: (usize, usize), ratio_max: f64) -> Target {
-    Target { work, kind, connections: cell.0, pipeline: cell.1, ratio_max }
+    Target { work, kind, connections: cell.0, pipeline: cell.1, ratio_max, is_beside_peers: false }
+}
+
+/// Against Valkey with two replicas.
+const fn beside_peers(work: Work, cell: (usize, usize), ratio_max: f64) -> Target {
+    Target { is_beside_peers: true, ..target(work, Kind::Quorate3, cell, ratio_max) }
 }
 
 const TARGETS: &[Target] = &[
@@ -29,6 +35,9 @@ const TARGETS: &[Target] = &[
     target(Work::Get, Kind::Quorate3Lease, (50, 16), 0.8),
     target(Work::GetTls, Kind::Quorate3Tls, (50, 1), 1.25),
     target(Work::GetTls, Kind::Quorate3Tls, (50, 16), 1.4),
+    beside_peers(Work::Set, (1, 1), 0.9),
+    beside_peers(Work::Limit, (50, 1), 1.0),
+    beside_peers(Work::Limit, (50, 16), 1.0),
 ];
 
 /// A write to a million elements, against the same to small collections.
@@ -62,8 +71,8 @@ pub(crate) fn judge(outcomes: &[Outcome]) -> Vec<Verdict> {
     for target in targets() {
         let same = |outcome: &&Outcome| {
             let case = &outcome.case;
-            (case.work, case.connections, case.pipeline)
-                == (target.work, target.connections, target.pipeline)
+            (case.work, case.connections, case.pipeline, case.is_beside_peers())
+                == (target.work, target.connections, target.pipeline, target.is_beside_peers)
         };
         let Some(outcome) = outcomes.iter().find(same) else { continue };
         let contender = Contender { kind: target.kind, ask: Ask::Leader };

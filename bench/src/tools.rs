@@ -1,7 +1,7 @@
 //! The programs that a run needs. They are searched before anything starts.
 
 use std::path::{Path, PathBuf};
-use std::process::{Command, Stdio};
+use std::process::Command;
 
 use crate::case::Case;
 use crate::fault::{Context, Fault};
@@ -17,9 +17,13 @@ pub(crate) struct Tools {
 }
 
 pub(crate) fn find(flags: &Flags, cases: &[Case]) -> Result<Tools, Fault> {
-    if flags.set || flags.get || flags.types || flags.tls || flags.memory {
+    let has_peers = flags.peers || flags.jobs;
+    if flags.set || flags.get || flags.types || flags.tls || flags.memory || has_peers {
         present("redis-server", "redis-server")?;
         present("redis-benchmark", "redis-tools")?;
+    }
+    if has_peers {
+        present("valkey-server", "valkey-server")?;
     }
     let needs_etcd = cases.iter().flat_map(|case| &case.contenders).any(|it| it.kind.is_etcd());
     if needs_etcd {
@@ -42,13 +46,16 @@ pub(crate) fn find(flags: &Flags, cases: &[Case]) -> Result<Tools, Fault> {
     Ok(Tools { quorate, before: before.transpose()?, read_mode })
 }
 
+/// Prints its version, because the `PATH` decides which one is measured.
 fn present(program: &str, package: &str) -> Result<(), Fault> {
-    let mut tried = Command::new(program);
-    tried.arg("--version").stdout(Stdio::null()).stderr(Stdio::null());
-    match tried.status() {
-        Ok(_) => Ok(()),
+    match Command::new(program).arg("--version").output() {
+        Ok(said) => {
+            let version = String::from_utf8_lossy(&said.stdout);
+            eprintln!("{}", version.lines().next().unwrap_or(program));
+            Ok(())
+        }
         Err(error) => Err(Fault::new(format!(
-            "{program} is needed and does not start ({error}): on Debian, apt-get install {package}"
+            "{program} is needed and does not start ({error}): install the package {package}"
         ))),
     }
 }

@@ -69,6 +69,23 @@ fn tiny_run_measures_every_contender() {
 }
 
 #[test]
+fn replicas_and_members_that_are_apart_are_measured() {
+    if !is_there("redis-server") || !is_there("valkey-server") {
+        eprintln!("skipped: there is no redis-server or no valkey-server");
+        return;
+    }
+    let quorate = quorate().display().to_string();
+    let small = ["--only", "peers", "--quick", "--requests", "800", "--keys", "200"];
+    let output = bench(&[&small[..], &["--quorate", &quorate]].concat());
+    let (table, said) = (String::from_utf8_lossy(&output.stdout), output.stderr.escape_ascii());
+    assert!(output.status.success() && !table.contains("no numbers"), "{table}\n{said}");
+    let is_apart = |line: &&str| line.starts_with("| SET 1x1") && line.contains("apart, leader");
+    let row = table.lines().find(is_apart).expect("a row");
+    let p50_ms: f64 = row.split('|').nth(4).unwrap().trim().parse().unwrap();
+    assert!(p50_ms >= 2.0, "the relay delays nothing: {row}");
+}
+
+#[test]
 fn unknown_flags_and_missing_binaries_are_refused_by_name() {
     let refused = bench(&["--fast"]);
     assert!(!refused.status.success());

@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use super::{Node, wait_until};
+use super::{Node, relay, wait_until};
 use crate::child::{Server, free_ports};
 use crate::fault::{Context, Fault};
 use crate::http;
@@ -40,6 +40,13 @@ pub(super) fn start_with_tls(tools: &Tools, dir: &Path, count: usize) -> Result<
     start(tools, dir, count, &["--tls", "allow", "--tls-cert", &cert, "--tls-key", &key])
 }
 
+/// Starts nodes whose messages to each other are delayed.
+pub(super) fn start_apart(tools: &Tools, dir: &Path, count: usize) -> Result<Vec<Node>, Fault> {
+    start_each(&tools.quorate, dir, count, |port| {
+        Ok(vec!["--peer-advertise".to_owned(), format!("127.0.0.1:{}", relay::start(port)?)])
+    })
+}
+
 /// Starts nodes with these flags, besides their names, addresses and directories.
 pub(crate) fn start_with(
     quorate: &Path,
@@ -47,13 +54,23 @@ pub(crate) fn start_with(
     count: usize,
     flags: &[String],
 ) -> Result<Vec<Node>, Fault> {
+    start_each(quorate, dir, count, |_| Ok(flags.to_vec()))
+}
+
+/// The same with flags that depend on a node's port.
+fn start_each(
+    quorate: &Path,
+    dir: &Path,
+    count: usize,
+    flags: impl Fn(u16) -> Result<Vec<String>, Fault>,
+) -> Result<Vec<Node>, Fault> {
     let ports: [u16; 3] = free_ports()?;
     let mut nodes: Vec<Node> = Vec::new();
     for (number, &port) in ports.iter().enumerate().take(count) {
         let id = format!("n{}", number + 1);
         let home = dir.join(&id);
         std::fs::create_dir(&home).context("create a data directory")?;
-        let mut all = flags.to_vec();
+        let mut all = flags(port)?;
         match number {
             0 => all.push("--bootstrap".to_owned()),
             _ => all.extend(["--join".to_owned(), format!("127.0.0.1:{}", ports[0])]),

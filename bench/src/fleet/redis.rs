@@ -1,52 +1,51 @@
-//! redis-server, one process.
+//! redis-server or valkey-server: one process, or a primary with replicas.
 
-use std::io::{Read, Write};
-use std::net::TcpStream;
 use std::path::Path;
 
 use super::{Node, wait_until};
 use crate::child::{Server, free_ports};
-use crate::fault::Fault;
+use crate::fault::{Context, Fault};
+use crate::resp::Connection;
 
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Persistence {
-    None,
-    AppendFsyncAlways,
-}
+pub(super) const NO_PERSISTENCE: &str = "--appendonly no";
+/// Rewriting the file would cost a fork at unpredictable times. Without it, Redis is as fast as
+/// possible.
+pub(super) const APPENDFSYNC_ALWAYS: &str =
+    "--appendonly yes --appendfsync always --auto-aof-rewrite-percentage 0";
 
-pub(super) fn start(dir: &Path, persistence: Persistence) -> Result<Vec<Node>, Fault> {
-    let [port] = free_ports()?;
-    let mut command: Vec<String> =
-        ["redis-server", "--bind", "127.0.0.1", "--save", ""].map(str::to_owned).to_vec();
-    command.extend(["--port".to_owned(), port.to_string()]);
-    command.extend(["--dir".to_owned(), dir.display().to_string()]);
-    match persistence {
-        Persistence::None => command.extend(["--appendonly", "no"].map(str::to_owned)),
-        // Rewriting the file would cost a fork at unpredictable times. Without it, Redis is as fast
-        // as possible.
-        Persistence::AppendFsyncAlways => command.extend(
-            [
-                ["--appendonly", "yes"],
-                ["--appendfsync", "always"],
-                ["--auto-aof-rewrite-percentage", "0"],
-            ]
-            .concat()
-            .into_iter()
-            .map(str::to_owned),
-        ),
+/// The first node is the primary. It waits for none of the others, as is usual.
+pub(super) fn start(
+    program: &str,
+    dir: &Path,
+    count: usize,
+    persistence: &str,
+) -> Result<Vec<Node>, Fault> {
+    let ports: [u16; 3] = free_ports()?;
+    let mut nodes = Vec::new();
+    for &port in ports.iter().take(count) {
+        let home = dir.join(port.to_string());
+        std::fs::create_dir(&home).context("create a data directory")?;
+        let primary = (!nodes.is_empty()).then(|| format!("--replicaof 127.0.0.1 {}", ports[0]));
+        let flags = format!(
+            "--bind 127.0.0.1 --port {port} --repl-diskless-sync-delay 0 {persistence} {}",
+            primary.unwrap_or_default()
+        );
+        let words = [program, "--save", ""].into_iter().chain(flags.split_whitespace());
+        let command: Vec<_> = words.map(str::to_owned).collect();
+        let mut node = Node { server: Server::start(&command, &home)?, port };
+        wait_until(&mut node, program, |port| ask(port, &["PING"]).is_ok())?;
+        nodes.push(node);
     }
-    let mut node = Node { server: Server::start(&command, dir)?, port };
-    wait_until(&mut node, "redis-server", answers_ping)?;
-    Ok(vec![node])
+    // Replicas that had not caught up would cost nothing.
+    if let [primary, _, ..] = nodes.as_mut_slice() {
+        let replicas = (count - 1).to_string();
+        let commands = ["SET replicas 1", &format!("WAIT {replicas} 100")];
+        let all_have = |port| ask(port, &commands).is_ok_and(|count| count == replicas);
+        wait_until(primary, "the replicas", all_have)?;
+    }
+    Ok(nodes)
 }
 
-fn answers_ping(port: u16) -> bool {
-    let pong = || -> std::io::Result<[u8; 5]> {
-        let mut stream = TcpStream::connect(("127.0.0.1", port))?;
-        stream.write_all(b"PING\r\n")?;
-        let mut reply = [0; 5];
-        stream.read_exact(&mut reply)?;
-        Ok(reply)
-    };
-    pong().is_ok_and(|reply| reply == *b"+PONG")
+fn ask(port: u16, commands: &[&str]) -> Result<String, Fault> {
+    Connection::open(port)?.ask(&Vec::from_iter(commands.iter().map(|&it| it.to_owned())))
 }

@@ -1,0 +1,56 @@
+//! A port that passes connections on to another one, late in both directions, as a network between
+//! zones does.
+
+use std::io::{self, Read, Write};
+use std::net::{Shutdown, TcpListener, TcpStream};
+use std::sync::mpsc;
+use std::thread;
+use std::time::{Duration, Instant};
+
+use crate::fault::{Context, Fault};
+
+/// In each direction.
+const DELAY: Duration = Duration::from_millis(1);
+/// Pieces that may be on their way. Beyond that, the sender waits.
+const PIECES_MAX: usize = 1024;
+
+/// Returns the port that leads to `port`. It is open until this process ends.
+pub(super) fn start(port: u16) -> Result<u16, Fault> {
+    let listener = TcpListener::bind("127.0.0.1:0").context("bind a relay")?;
+    let own = listener.local_addr().context("read a relay's port")?.port();
+    thread::spawn(move || {
+        for from in listener.incoming().flatten() {
+            // A member that finds its connection closed dials again.
+            drop(connect(from, port));
+        }
+    });
+    Ok(own)
+}
+
+fn connect(from: TcpStream, port: u16) -> io::Result<()> {
+    let to = TcpStream::connect(("127.0.0.1", port))?;
+    pass(from.try_clone()?, to.try_clone()?)?;
+    pass(to, from)
+}
+
+/// One thread reads and another writes, so that a piece does not wait for the delay of earlier ones.
+fn pass(mut from: TcpStream, mut to: TcpStream) -> io::Result<()> {
+    to.set_nodelay(true)?;
+    let (sender, pieces) = mpsc::sync_channel(PIECES_MAX);
+    thread::spawn(move || {
+        let mut buffer = vec![0; 64 * 1024];
+        while let Ok(length @ 1..) = from.read(&mut buffer) {
+            if sender.send((Instant::now() + DELAY, buffer[..length].to_vec())).is_err() {
+                break;
+            }
+        }
+    });
+    thread::spawn(move || {
+        for (due, piece) in pieces {
+            thread::sleep(due.saturating_duration_since(Instant::now()));
+            to.write_all(&piece)?;
+        }
+        to.shutdown(Shutdown::Write)
+    });
+    Ok(())
+}
