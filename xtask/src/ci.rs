@@ -125,6 +125,8 @@ const CLIPPY: [&str; 2] = [
     "cargo clippy --workspace --all-targets -- -D warnings",
     "cargo clippy --workspace --test processes -- -D warnings",
 ];
+/// The other clients take minutes, and programs that few machines have: `cargo xtask etcd`.
+const ETCD_CLIENTS: &str = "tests/etcd/run --only etcdctl,random_requests";
 /// What the tests of real processes have run.
 const BINARY: &str = "target/debug/quorate";
 
@@ -182,6 +184,7 @@ fn steps() -> Result<Vec<Step>, Box<dyn Error>> {
             wants("curl --version", "no curl: apt install curl", released("check_surface")),
         ),
         ("browser", Work::Commands(vec![build_binary(), CommandLine::new("tests/browser/run")])),
+        ("etcd", Work::Commands(vec![build_binary(), CommandLine::new(ETCD_CLIENTS)])),
         ("deb", command("packaging/deb/test")),
         ("container", command("packaging/container/test")),
         ("helm", command("packaging/helm/test")),

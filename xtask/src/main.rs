@@ -52,14 +52,15 @@ cargo xtask <command>
           [--new BINARY]                 builds the binaries that are not given
   release [--old ...] [--new ...]      `upgrade`, and a build of every published crate: before a release
   packages [--minutes M] [--only A,B]  job queues such as Celery and BullMQ, while leaders are killed; needs Node.js
+  etcd [--only A,B] [--engine E]       etcdctl, Kubernetes, Patroni, Traefik and Python's clients, while nodes are killed
   life [--minutes M]                   what applications do all day, on a small volume, on both engines
   fuzz [--seconds S] [TARGET ...]      every fuzz target (or these) under libFuzzer; needs cargo-fuzz
   instructions [--record]              counts the instructions of the hot paths, and compares them with the baseline
   chart                                draws the chart of docs/PERFORMANCE.md from its table
   deny                                 licences, advisories, sources and bans of the dependencies
 
-steps of ci: fmt, arrows, tidy, python, shell, clippy, fuzz, deny, doc, package, test,
-             xtask, processes, stored, surface, deb, container, sim-tests, sim, instructions";
+steps of ci: fmt, arrows, tidy, python, shell, javascript, clippy, fuzz, deny, doc, package, test, xtask,
+             processes, stored, surface, browser, etcd, deb, container, helm, sim-tests, sim, instructions";
 
 fn main() -> ExitCode {
     let arguments: Vec<String> = env::args().skip(1).collect();
@@ -92,6 +93,7 @@ fn run(arguments: &[&str]) -> Outcome {
         ["release", options @ ..] => release::run(options),
         ["torture", options @ ..] => soak::TORTURE.run(options),
         ["packages", options @ ..] => packages::run(options),
+        ["etcd", options @ ..] => packages::etcd(options),
         ["life", options @ ..] => soak::LIFE.run(options),
         [] | ["help" | "--help" | "-h"] => {
             println!("{USAGE}");

@@ -1,17 +1,27 @@
-//! Runs job queues of other projects on three nodes, while leaders are killed:
-//! `tests/processes/packages/jobs/trial.py` with the binary of this checkout.
+//! Runs programs of other projects on three nodes of this checkout, while leaders are killed.
 
 use crate::command::CommandLine;
 use crate::outcome::{Outcome, Verdict};
 use crate::release::{BUILD, BUILT};
 
+/// Job queues, which speak the Redis protocol.
 pub(crate) fn run(options: &[&str]) -> Outcome {
     let trial = ["python3", "-B", "tests/processes/packages/jobs/trial.py", BUILT];
-    for line in [CommandLine::new(BUILD), CommandLine::of(&[&trial, options].concat())] {
-        println!("$ {line}");
-        if line.run()? == Verdict::Failed {
-            return Ok(Verdict::Failed);
-        }
+    build_and_run(&CommandLine::of(&[&trial, options].concat()))
+}
+
+/// The clients of etcd.
+pub(crate) fn etcd(options: &[&str]) -> Outcome {
+    let line = CommandLine::of(&[&["tests/etcd/run"], options].concat());
+    build_and_run(&line.variable("QUORATE_TEST_BINARY", BUILT))
+}
+
+fn build_and_run(trial: &CommandLine) -> Outcome {
+    let build = CommandLine::new(BUILD);
+    println!("$ {build}");
+    if build.run()? == Verdict::Failed {
+        return Ok(Verdict::Failed);
     }
-    Ok(Verdict::Passed)
+    println!("$ {trial}");
+    trial.run()
 }
