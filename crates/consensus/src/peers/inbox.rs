@@ -3,7 +3,7 @@
 //! delays only the connection that brings them.
 
 use std::cell::RefCell;
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 use std::rc::Rc;
 use std::task::{Context, Poll, Waker};
 
@@ -51,6 +51,17 @@ struct State {
     snapshot_bytes: usize,
     reader: Option<Waker>,
     writers: Vec<Waker>,
+    /// For each link that reaches us: the run of its node, and the number of its newest connection.
+    newest: BTreeMap<(NodeId, LinkKind), (u64, u64)>,
+    connections: u64,
+}
+
+/// One of the connections that a node has opened for a link.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Source {
+    link: (NodeId, LinkKind),
+    run: u64,
+    number: u64,
 }
 
 /// A queue between the connections and their owner, on one thread.
@@ -78,6 +89,22 @@ impl Inbox {
         if let Some(waker) = state.reader.take() {
             waker.wake();
         }
+    }
+
+    /// `from`, in this run of its process, has opened a new connection for `link`.
+    pub(super) fn connect(&self, from: NodeId, run: u64, link: LinkKind) -> Source {
+        let mut state = self.0.borrow_mut();
+        state.connections += 1;
+        let source = Source { link: (from, link), run, number: state.connections };
+        state.newest.insert(source.link, (run, source.number));
+        source
+    }
+
+    /// True if its node has given it up for a newer one. What still arrives on it would come after
+    /// frames that were sent later.
+    pub(super) fn is_replaced(&self, source: Source) -> bool {
+        let newest = self.0.borrow().newest.get(&source.link).copied();
+        newest.is_some_and(|(run, number)| run == source.run && number > source.number)
     }
 
     /// Ready when more may be read.

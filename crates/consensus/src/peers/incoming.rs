@@ -19,7 +19,7 @@ use super::node_info::NodeInfo;
 use super::nonce::Nonce;
 use super::secret::{ACCEPTOR, DIALLER};
 use super::{
-    Admission, Event, FrameKind, Hello, Inbox, Purpose, Secret, Welcome, encrypted, frame,
+    Admission, Event, FrameKind, Hello, Inbox, LinkKind, Purpose, Secret, Welcome, encrypted, frame,
 };
 
 /// How much is read at once.
@@ -144,6 +144,8 @@ async fn read_frames(
     stream: Box<dyn Stream>,
 ) -> io::Result<()> {
     let from = hello.info.node;
+    let link = if hello.purpose == Purpose::Bulk { LinkKind::Bulk } else { LinkKind::Control };
+    let source = inbox.connect(from, hello.info.run, link);
     let buffer = BytesMut::with_capacity(READ_BYTES);
     let unsent = Vec::new();
     let (freight, frame_bytes) = (Freight::Messages, 0);
@@ -167,6 +169,9 @@ async fn read_frames(
         }
         if !admission.listens_to(&hello.info) {
             return Err(io::Error::other("this node is no longer accepted"));
+        }
+        if inbox.is_replaced(source) {
+            return Err(io::Error::other("the node has opened a newer connection"));
         }
     }
 }

@@ -211,3 +211,43 @@ fn a_node_that_requires_certificates_refuses_members_that_cannot_encrypt() {
     }
     assert!(meet(wants(), wants(), None).unwrap().is_encrypted);
 }
+
+#[test]
+fn a_frame_that_arrives_on_a_replaced_connection_does_not_follow_those_of_the_new_one() {
+    Executor::new().unwrap().run(async {
+        let (env, network, inbox) = (env(), Network::new(), Inbox::default());
+        let mut listener = network.host("acceptor").listen("acceptor:1").unwrap();
+        let (near, theirs) = (in_network(&env, network.host("acceptor")), inbox.clone());
+        env.tasks.spawn(Box::pin(async move {
+            while let Ok(stream) = poll_fn(|cx| listener.poll_accept(cx)).await {
+                let (env, inbox, beat) = (near.clone(), theirs.clone(), Duration::from_secs(9));
+                near.tasks.spawn(Box::pin(async move {
+                    accept(&env, &plain(), &Open, &inbox, beat, stream).await;
+                }));
+            }
+        }));
+        let far = in_network(&env, network.host("dialler"));
+        let open = async || {
+            let hello = Hello::to_anyone(Open.info(), Purpose::Bulk);
+            dial(&far, &plain(), "acceptor:1", hello).await.unwrap().stream
+        };
+        let send = async |stream: &mut Box<dyn Stream>, payload: u8| {
+            let mut bytes = Vec::new();
+            assert!(frame::put(&mut bytes, FrameKind::Node, |out| out.push(payload)));
+            stream.write_all(&bytes).await.unwrap();
+        };
+        let next = async || {
+            poll_fn(|cx| inbox.poll_ready(cx)).await;
+            let Some(Event::Frame { payload, .. }) = inbox.pop() else { panic!("no frame") };
+            payload[0]
+        };
+        let (mut old, mut new) = (open().await, open().await);
+        send(&mut new, 2).await;
+        assert_eq!(next().await, 2);
+        send(&mut old, 1).await;
+        // The acceptor closes it.
+        drop(old.read_to_end(&mut Vec::new()).await);
+        send(&mut new, 3).await;
+        assert_eq!(next().await, 3);
+    });
+}
