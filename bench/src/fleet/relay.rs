@@ -33,7 +33,7 @@ fn connect(from: TcpStream, port: u16) -> io::Result<()> {
     pass(to, from)
 }
 
-/// One thread reads and another writes, so that a piece does not wait for the delay of earlier ones.
+/// One thread reads and another writes, so that no piece waits for the delay of earlier ones.
 fn pass(mut from: TcpStream, mut to: TcpStream) -> io::Result<()> {
     to.set_nodelay(true)?;
     let (sender, pieces) = mpsc::sync_channel(PIECES_MAX);

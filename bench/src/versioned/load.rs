@@ -45,8 +45,8 @@ impl Load {
         }
     }
 
-    /// Calls the node at `port`, and watches at `watch_port`. Returns the times from each put to its
-    /// event.
+    /// Calls the node at `port`, and watches at `watch_port`. Returns the times from each put to
+    /// its event.
     pub(super) async fn run(
         self,
         (port, watch_port): (u16, u16),

@@ -62,7 +62,7 @@ pub(crate) struct Compaction {
     errand: Errand<(Cause, Stage)>,
     /// The revision at the last tick. Later changes stay: watchers may not have read them yet.
     settled: i64,
-    /// A revision that is older than [`GRACE`]; and the next one, with the time at which it will be.
+    /// A revision that is older than [`GRACE`]; and the next one, with the time when it will be.
     aged: i64,
     aging: (i64, Mono),
     check_age_at: Mono,
