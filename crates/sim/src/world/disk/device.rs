@@ -41,6 +41,8 @@ pub(crate) struct Device {
     /// How many of the next reads will fail.
     pub(crate) failing_reads: u32,
     pub(crate) stray: Option<Stray>,
+    /// The last write to a file of the log, if it went to a wrong place: its bytes and offset.
+    last_stray: Option<(InodeId, Vec<u8>, u64)>,
     pub(crate) slow: Overlap<u32>,
     pub(crate) struck: Struck,
     /// Syncs do nothing but report success.
@@ -110,6 +112,7 @@ impl Device {
             failing_writes: 0,
             failing_reads: 0,
             stray: None,
+            last_stray: None,
             slow: Overlap::default(),
             struck: Struck::default(),
             lies: false,
@@ -157,6 +160,7 @@ impl Device {
     }
 
     pub(crate) fn write(&mut self, inode: InodeId, bytes: &[u8], offset: u64) -> io::Result<()> {
+        self.last_stray.take_if(|last| last.0 == inode);
         if self.failing_writes > 0 {
             self.failing_writes -= 1;
             self.struck.writes += 1;
@@ -214,6 +218,9 @@ impl Device {
         if let Some(stray) = &mut self.stray {
             *self.struck.strays.entry(stray.dir.clone()).or_default() += 1;
             stray.count -= 1;
+            if stray.dir.ends_with("log") {
+                self.last_stray = Some((inode, bytes.to_vec(), offset));
+            }
         }
         self.stray.take_if(|stray| stray.count == 0);
         true
@@ -274,6 +281,7 @@ impl Device {
 
     /// Restores the state from when `copied` was made.
     pub(crate) fn restore(&mut self, copied: Copied) {
+        self.last_stray = None;
         self.names = copied.names;
         self.inodes = copied.inodes;
         self.locks.clear();
@@ -281,6 +289,7 @@ impl Device {
 
     /// Replaces the disk by an empty one, without telling the node.
     pub(crate) fn wipe(&mut self) {
+        self.last_stray = None;
         self.names = Names::default();
         self.inodes.clear();
         self.locks.clear();
@@ -293,6 +302,15 @@ impl Device {
         let mut writes = 0;
         for inode in self.inodes.values_mut() {
             writes += inode.lose_power(&mut self.chance, fate);
+        }
+        // A log that lacks its last write as a whole looks as if that had never happened. No node
+        // can survive this, so the write is in its right place, too.
+        if let Some((inode, bytes, offset)) = self.last_stray.take()
+            && let Some(file) = self.inodes.get_mut(&inode)
+            && offset + bytes.len() as u64 <= file.cached.len
+        {
+            file.write(&bytes, offset);
+            file.sync(self.operations);
         }
         let named: BTreeSet<InodeId> = self.names.files().map(|(_, inode)| inode).collect();
         self.inodes.retain(|inode, _| named.contains(inode));
