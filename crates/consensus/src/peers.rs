@@ -5,7 +5,7 @@
 //! *bulk* link for large ones (appends, snapshots), so that a large entry never delays a heartbeat.
 //! The other end answers only with beats, so that both notice when the other has disappeared.
 //! Messages may be lost when a link breaks, and those on one link may overtake those on the other.
-//! Raft can handle both. On one link they keep their order, also across its connections.
+//! Raft can handle both. On one link they keep their order until the sender restarts.
 
 mod beat;
 mod cluster_id;
