@@ -11,7 +11,12 @@ from cluster import ETCD_PORTS, Cluster, Missing, Refused, b64, lines, send
 
 Json = dict[str, Any]
 
-KEYS = [f"{folder}/{name}" for folder in "abc" for name in ["", "1", "1\0", "2", "3"]]
+FOLDERS = "ab"
+KEYS = [f"{folder}/{name}" for folder in FOLDERS for name in ["", "1", "1\0", "2", "3"]]
+LAST_KEY = "z"
+# Keys with equal revisions are in no defined order. etcd's sort keeps the order of their names, as ours does, only up to this many.
+STABLY_SORTED_MAX = 12
+assert len([*KEYS, LAST_KEY]) <= STABLY_SORTED_MAX
 LEASES = [1, 2, 3, 1 << 62]
 ROUND = 100
 
@@ -31,13 +36,12 @@ class Requests:
         return b64(self.random.choice(KEYS))
 
     def keys(self) -> Json:
-        folder = self.random.choice("abc")
+        folder = self.random.choice(FOLDERS)
         return self.random.choice([
             {"key": self.key()}, {"key": self.key()}, {"key": b64(f"{folder}/"), "range_end": b64(f"{folder}0")},
             {"key": self.key(), "range_end": self.key()}, {"key": self.key(), "range_end": b64("\0")}])
 
     def range(self) -> Json:
-        # Keys with equal versions, values or revisions are in no defined order, so the few here have that of an insertion sort.
         order = {"sort_order": self.random.choice(["NONE", "ASCEND", "DESCEND"]), "sort_target": self.random.choice(["KEY", "CREATE", "MOD"])}
         bounds = {f"{end}_{field}_revision": self.past() for end in ("min", "max") for field in ("mod", "create")}
         return (self.keys() | self.some(0.3, limit=self.random.randint(1, 4), revision=self.past(), **order)
@@ -124,7 +128,7 @@ def run(ours: Cluster) -> str:
 
     for number in range(rounds):
         refused += sum("code" in both(*requests.next()) for _ in range(ROUND))
-        last = both("kv/put", {"key": b64("z"), "value": b64("the end of a round")})["header"]["revision"]
+        last = both("kv/put", {"key": b64(LAST_KEY), "value": b64("the end of a round")})["header"]["revision"]
         # etcd has no previous values for the compacted revision itself, so the watch begins after it.
         watch = {"key": requests.key(), "range_end": b64("\0"), "start_revision": compacted + 1} | requests.some(0.5, prev_kv=True)
         found, expected = (events(port, watch, last) for port in (requests.random.choice(ours.ports), theirs.ports[0]))
