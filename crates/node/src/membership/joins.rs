@@ -84,11 +84,11 @@ impl Membership {
             );
             return give(asker, refused(text));
         }
-        let desired_role =
-            match check_space(replica, info).and_then(|()| desired_role_of(replica, info)) {
-                Ok(desired_role) => desired_role,
-                Err(why) => return give(asker, refused(why)),
-            };
+        let has_space = self.check_space(local, replica, info);
+        let desired_role = match has_space.and_then(|()| desired_role_of(replica, info)) {
+            Ok(desired_role) => desired_role,
+            Err(why) => return give(asker, refused(why)),
+        };
         let node = members.next_node();
         let context = Note::Put(node, member_of(info, desired_role)).encode();
         self.propose_change(
@@ -96,6 +96,31 @@ impl Membership {
             &Change { steps: vec![MemberChange::AddLearner(node)], context },
             asker,
         );
+    }
+
+    /// Checks that the new node's address is free, or will be, and that another member fits in.
+    fn check_space(
+        &self,
+        local: &LocalNode,
+        replica: &Replica,
+        info: &NodeInfo,
+    ) -> Result<(), String> {
+        let (members, addr) = (replica.members(), &info.peer_addr);
+        let mut staying = members.iter().filter(|(node, _)| *node != info.replaces);
+        // The table has no address for an initial member until a leader has written it.
+        let is_there = |(node, member): &(NodeId, &Member)| {
+            self.addresses.addrs(local, replica, *node, member).1 == *addr
+        };
+        if let Some((_, Member { name, .. })) = staying.find(is_there) {
+            return Err(format!(
+                "member {name:?} has the address {addr}; give the new node its own, or let it take \
+                 that member's place: quorate member replace {name}"
+            ));
+        }
+        if members.len() >= MEMBERS_MAX {
+            return Err(format!("a cluster has at most {MEMBERS_MAX} members"));
+        }
+        Ok(())
     }
 
     /// Checks that the node which `info` describes may take the place of the member of its name,
@@ -215,22 +240,6 @@ fn check_origin(local: &LocalNode, replica: &Replica, info: &NodeInfo) -> Result
         ));
     }
     check_format(replica, info)
-}
-
-/// Checks that the new node's address is free, or will be, and that another member fits in.
-fn check_space(replica: &Replica, info: &NodeInfo) -> Result<(), String> {
-    let (members, addr) = (replica.members(), &info.peer_addr);
-    let mut staying = members.iter().filter(|(node, _)| *node != info.replaces);
-    if let Some((_, Member { name, .. })) = staying.find(|(_, member)| member.peer_addr == *addr) {
-        return Err(format!(
-            "member {name:?} has the address {addr}; give the new node its own, or let it take \
-             that member's place: quorate member replace {name}"
-        ));
-    }
-    if members.len() >= MEMBERS_MAX {
-        return Err(format!("a cluster has at most {MEMBERS_MAX} members"));
-    }
-    Ok(())
 }
 
 /// Why an operator can't add this node as a learner: it is a voter already, or about to be one. The
