@@ -10,6 +10,7 @@
 //! - Committed entries come out once, in order, after the local disk has them.
 
 mod advance;
+mod commits;
 mod compaction;
 mod guard;
 mod members;
@@ -243,6 +244,8 @@ pub struct Group {
     spare: Vec<NodeId>,
     guard: guard::Guard,
     commit_at_start: Index,
+    /// The highest commit index that a leader has told, with its term: see [`commits`].
+    learned_commit: (Term, Index),
     seed: u64,
     attempts: u64,
     timeout_for: (u64, u64),
@@ -326,6 +329,7 @@ impl Group {
             spare: Vec::new(),
             guard: guard::Guard::new(doubt, start.since + start.pace.election_timeout()),
             commit_at_start,
+            learned_commit: Default::default(),
             seed: start.seed,
             attempts: 0,
             timeout_for: (u64::MAX, 0),

@@ -88,6 +88,12 @@ bugs! {
     ProgressBelowStart,
     /// A step of the lease clock counts the time of the steps before it again.
     LeaseClockCountsAgain,
+    /// A leader answers any member's read request at once, even if the two are no quorum.
+    AnyAskerConfirms,
+    /// The answer to a read request also serves the requests that were sent after it.
+    AnswerServesLaterReads,
+    /// A follower commits up to the index that it is told, whatever its log has there.
+    CommitWithoutTerm,
 }
 
 thread_local! {

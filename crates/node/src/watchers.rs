@@ -171,6 +171,8 @@ impl Watchers {
         if self.table.streams() == 0 {
             // What was read for the last stream must not stay in memory.
             self.take_answers(local, replica, &mut Context::from_waker(Waker::noop()));
+        } else {
+            replica.ask_for_commits();
         }
         self.table.on_tick(local.now());
         if !self.table.pages.garbage.is_empty() {

@@ -59,9 +59,10 @@ impl Replica {
         );
     }
 
-    /// Members that wait for an entry hear of its commit as soon as they have it.
+    /// Members that wait for an entry hear of its commit at once.
     pub fn announce_commit(&mut self) -> bool {
-        self.local.links.announce_commit(self.local.group.as_mut())
+        let format = self.format();
+        self.local.links.announce_commit(self.local.group.as_mut(), format)
     }
 
     /// Advances Raft by one step, and applies entries until the node has to act. False if there was

@@ -18,10 +18,15 @@ pub enum Frame {
     Forward { term: Term, number: u64, parts: Bytes },
     /// A forwarded batch was certainly not proposed.
     Refused { number: u64, why: Refusal },
-    /// Which index must a read wait for? `lease`: the lease will do.
-    ReadAsk { number: u64, lease: bool },
-    /// The answer, with the leader's time.
-    ReadAnswer { number: u64, index: Index, now_ms: u64 },
+    /// Which index must a read wait for? `lease`: the lease will do. The sender has voted in no
+    /// term after `term`; 0: it does not say.
+    ReadAsk { number: u64, lease: bool, term: Term },
+    /// The answer, with the leader's time. It is a [`Frame::Committed`], too, unless `term` is 0.
+    ReadAnswer { number: u64, index: Index, now_ms: u64, term: Term },
+    /// The leader of `term` has committed up to `index`.
+    Committed { index: Index, term: Term },
+    /// Clients of the sender wait for changes: tell it each commit for a while.
+    Watching,
     /// A read has met a key that expires by `timestamp_ms`: commit that time.
     TimestampRequest { timestamp_ms: u64 },
     /// Once a second to everybody: the wall clock, and the digest at a checkpoint.
@@ -114,8 +119,10 @@ impl Frame {
         match self {
             Self::Forward { term, number, .. } => head(1, &[term.0, *number]),
             Self::Refused { number, why } => head(2, &[*number, why.tag().into()]),
-            Self::ReadAsk { number, lease } => head(3, &[*number, (*lease).into()]),
-            Self::ReadAnswer { number, index, now_ms } => head(4, &[*number, index.0, *now_ms]),
+            Self::ReadAsk { number, lease, term } => head(3, &[*number, (*lease).into(), term.0]),
+            Self::ReadAnswer { number, index, now_ms, term } => {
+                head(4, &[*number, index.0, *now_ms, term.0]);
+            }
             Self::TimestampRequest { timestamp_ms } => head(5, &[*timestamp_ms]),
             &Self::Health { wall_ms, checkpoint, max_memory_bytes, lagging, disk_delay_ms } => {
                 let ((index, digest), lagging) = (checkpoint.unwrap_or_default(), lagging.into());
@@ -136,6 +143,8 @@ impl Frame {
             Self::Usage { applied, bytes, .. } => head(24, &[applied.0, *bytes]),
             Self::Ping { sent_ns } => head(25, &[*sent_ns]),
             Self::Pong { sent_ns } => head(26, &[*sent_ns]),
+            Self::Committed { index, term } => head(27, &[index.0, term.0]),
+            Self::Watching => head(28, &[]),
         }
         match self {
             Self::Forward { parts: rest, .. }
@@ -166,11 +175,16 @@ impl Frame {
                 parts: reader.rest(),
             },
             2 => Self::Refused { number: reader.varint()?, why: Refusal::from_tag(reader.u8()?)? },
-            3 => Self::ReadAsk { number: reader.varint()?, lease: reader.bool()? },
+            3 => Self::ReadAsk {
+                number: reader.varint()?,
+                lease: reader.bool()?,
+                term: read_last_term(&mut reader)?,
+            },
             4 => Self::ReadAnswer {
                 number: reader.varint()?,
                 index: Index(reader.varint()?),
                 now_ms: reader.varint()?,
+                term: read_last_term(&mut reader)?,
             },
             5 => Self::TimestampRequest { timestamp_ms: reader.varint()? },
             6 => {
@@ -205,6 +219,8 @@ impl Frame {
             18 => Self::UsersHave { index: Index(reader.varint()?) },
             25 => Self::Ping { sent_ns: reader.varint()? },
             26 => Self::Pong { sent_ns: reader.varint()? },
+            27 => Self::Committed { index: Index(reader.varint()?), term: Term(reader.varint()?) },
+            28 => Self::Watching,
             24 => Self::Usage {
                 applied: Index(reader.varint()?),
                 bytes: reader.varint()?,
@@ -214,6 +230,11 @@ impl Frame {
         };
         Ok((group, frame))
     }
+}
+
+/// A term at the end of a frame, which earlier versions do not send.
+fn read_last_term(reader: &mut Reader) -> Result<Term, DecodeError> {
+    Ok(Term(if reader.left() == 0 { 0 } else { reader.varint()? }))
 }
 
 fn kind_tag(kind: TopicKind) -> u8 {

@@ -1,6 +1,7 @@
 //! What a replica sends to the other members, and when. The node makes and keeps the connections.
 
-use std::collections::BTreeMap;
+mod commits;
+
 use std::rc::Rc;
 use std::task::Context;
 
@@ -9,8 +10,12 @@ use quorate_consensus::peers::{FrameKind, LinkKind, Peers};
 use quorate_consensus::{Group, GroupId, GroupRole, Index, NodeId, Outgoing};
 use quorate_env::{Clock, Mono};
 
+use self::commits::Commits;
 use crate::frames::Frame;
 use crate::write::bundles::Bundles;
+
+/// The cluster format from which all members know [`Frame::Committed`] and [`Frame::Watching`].
+pub(crate) const COMMITTED_FORMAT: u64 = 3;
 
 /// The connections to the other members.
 pub trait Transport {
@@ -47,13 +52,12 @@ pub(crate) struct Links {
     group: GroupId,
     transport: Option<Rc<dyn Transport>>,
     bundles: Bundles<Outgoing>,
-    /// Members that wait for a commit index, and may have lacked its entry when it was last sent.
-    owed: BTreeMap<NodeId, Index>,
+    pub(crate) commits: Commits,
 }
 
 impl Links {
     pub(crate) fn new(group: GroupId) -> Self {
-        Self { group, transport: None, bundles: Bundles::new(), owed: BTreeMap::new() }
+        Self { group, transport: None, bundles: Bundles::new(), commits: Commits::default() }
     }
 
     pub(crate) fn connect(&mut self, transport: Rc<dyn Transport>) {
@@ -151,27 +155,34 @@ impl Links {
 
     /// `node` waits for the entry at `index`, and must hear of its commit at once.
     pub(crate) fn owe_commit(&mut self, node: NodeId, index: Index) {
-        self.owed.insert(node, index);
+        self.commits.owe(node, index);
     }
 
-    /// Announces the commit index if a member has got the entry that it waits for; true if so.
-    pub(crate) fn announce_commit(&mut self, group: Option<&mut Group>) -> bool {
-        if self.owed.is_empty() {
+    /// Tells the commit index to the members that wait for it. True if Raft has messages then.
+    pub(crate) fn announce_commit(&mut self, group: Option<&mut Group>, format: u64) -> bool {
+        if self.commits.is_empty() {
             return false;
         }
         let Some(group) = group.filter(|group| group.role() == GroupRole::Leader) else {
-            self.owed.clear();
+            self.commits.clear();
             return false;
         };
-        let (progress, before) = (group.progress(), self.owed.len());
-        self.owed.retain(|node, index| {
-            let member = progress.iter().find(|progress| progress.node == *node);
-            member.is_some_and(|member| member.matched < *index)
+        let (index, term) = (group.commit(), group.term());
+        if format >= COMMITTED_FORMAT {
+            for node in self.commits.take_due(|_| index) {
+                self.send_frame(node, LinkKind::Control, &Frame::Committed { index, term });
+            }
+            return false;
+        }
+        // A heartbeat tells each member no more than it has acknowledged.
+        let progress = group.progress();
+        let due = self.commits.take_due(|node| {
+            let member = progress.iter().find(|member| member.node == node);
+            member.map_or(index, |member| member.matched.min(index))
         });
-        let is_due = self.owed.len() < before;
-        if is_due {
+        if !due.is_empty() {
             group.announce_commit();
         }
-        is_due
+        !due.is_empty()
     }
 }

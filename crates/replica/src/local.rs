@@ -22,7 +22,7 @@ use crate::effects::Effects;
 use crate::frames::Frame;
 use crate::jobs::{Job, Jobs};
 use crate::lanes::Lanes;
-use crate::links::Links;
+use crate::links::{COMMITTED_FORMAT, Links};
 use crate::listeners::Listeners;
 use crate::members::Members;
 use crate::observer::Observer;
@@ -346,6 +346,15 @@ impl Local {
             self.timestamp_wanted_ms = self.timestamp_wanted_ms.max(timestamp_ms);
         } else if let Some(leader) = self.leader() {
             self.send_frame(leader, LinkKind::Control, &Frame::TimestampRequest { timestamp_ms });
+        }
+    }
+
+    /// See [`crate::Replica::ask_for_commits`].
+    pub(crate) fn ask_for_commits(&mut self) {
+        if let Some(leader) = self.other_leader().filter(|_| self.format() >= COMMITTED_FORMAT)
+            && self.links.commits.asks_again(leader, self.env.clock.now())
+        {
+            self.send_frame(leader, LinkKind::Control, &Frame::Watching);
         }
     }
 

@@ -11,6 +11,7 @@ pub(crate) mod forwarded_reads;
 pub(crate) mod outcome;
 pub(crate) mod overtaking;
 pub(crate) mod reads;
+mod window;
 
 use std::time::Duration;
 

@@ -9,6 +9,7 @@ use quorate_env::Mono;
 use crate::apply::lag::Progress;
 use crate::effects::{Effect, Stop};
 use crate::frames::Frame;
+use crate::read::reads::Asker;
 use crate::replica::Replica;
 
 impl Replica {
@@ -32,6 +33,10 @@ impl Replica {
             self.tickets.queue.check_idle(on.keyspace(), now_ms);
         }
         self.tickets.on_tick(on);
+        on.links.commits.on_tick(on.env.clock.now());
+        if !self.tickets.clients.followers.is_empty() {
+            on.ask_for_commits();
+        }
         self.limit.watch(on);
         self.limit.size_tables(on, writes);
         self.eviction.on_tick(on, writes);
@@ -62,7 +67,7 @@ impl Replica {
             "role"
         );
         self.local.effects.pause_for(Effect::RoleChanged);
-        self.reads.drop_round();
+        self.reads.drop_rounds();
         self.reads.repeat_question(&self.local);
         if role != GroupRole::Leader {
             // The forwarded batches of a trial go back to their members with the others.
@@ -132,10 +137,17 @@ impl Replica {
                 writes.forwarded_to_us(on, from, term, number, parts);
             }
             Frame::Refused { number, why } => writes.refused(on, number, why),
-            Frame::ReadAsk { number, lease } => reads.read_asked(on, from, number, lease),
-            Frame::ReadAnswer { number, index, now_ms } => {
-                reads.read_answered(from, number, index, now_ms);
+            Frame::ReadAsk { number, lease, term } => {
+                reads.read_asked(on, Asker { node: from, number }, lease, term);
             }
+            Frame::ReadAnswer { number, index, now_ms, term } => {
+                on.group.iter_mut().for_each(|group| group.learn_commit(index, term));
+                reads.read_answered(on, (from, number), index, now_ms);
+            }
+            Frame::Committed { index, term } => {
+                on.group.iter_mut().for_each(|group| group.learn_commit(index, term));
+            }
+            Frame::Watching => on.links.commits.add_watching(from, on.env.clock.now()),
             Frame::ReadPass { number, part } => {
                 let failure = self.failure();
                 self.reads.read_passed(&mut self.local, from, number, &part, failure);

@@ -31,6 +31,7 @@ impl Group {
     pub fn advance(&mut self, out: &mut Output) -> Result<bool, LogFailed> {
         self.settle_doubt()?;
         self.lead_alone()?;
+        self.follow_commit();
         self.prepare_committed()?;
         if !self.raw.has_ready() {
             return Ok(false);
@@ -377,12 +378,5 @@ impl Group {
         voters.extend(self.raw.store().voters_to_come(applied));
         voters.retain(|node| *node != self.node);
         Some(voters)
-    }
-
-    /// Tells the followers the commit index now, not with the next entry or heartbeat, because one
-    /// of them waits for it.
-    pub fn announce_commit(&mut self) {
-        self.ask_all_again();
-        self.raw.ping();
     }
 }

@@ -4,7 +4,7 @@
 use quorate_api::{Consistency, Error};
 use quorate_consensus::peers::LinkKind;
 use quorate_consensus::planted::{self, Planted};
-use quorate_consensus::{Configuration, Group, Index, NodeId};
+use quorate_consensus::{Configuration, Group, Index, NodeId, Term};
 
 use crate::frames::Frame;
 use crate::local::Local;
@@ -103,7 +103,7 @@ impl Reads {
             return self.ask_leader(on);
         }
         let waiting = !self.gathering.is_empty() || !self.askers.is_empty();
-        if self.round.is_some() || !waiting {
+        if !waiting || !self.window.is_open(self.confirming.len()) {
             return false;
         }
         self.start_round(on)
@@ -112,7 +112,7 @@ impl Reads {
     fn start_round(&mut self, on: &mut Local) -> bool {
         if planted::is(Planted::ReadWithoutQuorum) {
             let (askers, batch) = (std::mem::take(&mut self.askers), self.take());
-            self.round = Some(ReadRound { number: 0, batch, askers });
+            self.confirming.push_back(ReadRound { number: 0, batch, askers, started_at: on.now() });
             self.round_over(on, 0, on.applied());
             return true;
         }
@@ -135,79 +135,103 @@ impl Reads {
         }
         let batch = self.take();
         self.rounds += 1;
-        self.round = Some(ReadRound { number, batch, askers });
+        self.confirming.push_back(ReadRound { number, batch, askers, started_at: on.now() });
         true
     }
 
-    /// A quorum has confirmed round `number`.
+    /// A quorum has confirmed round `number`. Rounds end in the order in which they began.
     pub(crate) fn round_over(&mut self, on: &mut Local, number: u64, index: Index) {
-        let Some(round) = self.round.take_if(|round| round.number == number) else { return };
+        let Some(at) = self.confirming.iter().position(|round| round.number == number) else {
+            return;
+        };
+        let Some(round) = self.confirming.remove(at) else { return };
+        self.window.note(on.now().since(round.started_at));
         let now_ms = on.now_ms();
         for asker in round.askers {
-            let answer = Frame::ReadAnswer { number: asker.number, index, now_ms };
-            on.send_frame(asker.node, LinkKind::Control, &answer);
+            answer(on, asker, index, now_ms);
         }
         self.index(index, now_ms, round.batch);
     }
 
     fn ask_leader(&mut self, on: &Local) -> bool {
-        if self.question.is_some() || self.gathering.is_empty() {
+        if self.gathering.is_empty() || !self.window.is_open(self.questions.len()) {
             return false;
         }
-        let Some(leader) = on.other_leader() else {
+        let (Some(leader), Some(group)) = (on.other_leader(), on.group()) else {
             return false;
         };
-        let number = self.next_question();
-        let lease = !self.strict;
-        if !on.send_frame(leader, LinkKind::Control, &Frame::ReadAsk { number, lease }) {
+        let (number, is_strict) = (self.next_question(), self.strict);
+        // Its answer may serve the earlier questions, too.
+        let lease = !is_strict && !self.questions.iter().any(|question| question.is_strict);
+        let ask = Frame::ReadAsk { number, lease, term: group.vouched_term() };
+        if !on.send_frame(leader, LinkKind::Control, &ask) {
             return false;
         }
-        let asked_at = on.now();
-        let batch = self.take();
-        self.question = Some(Question { number, batch, asked_at, leader });
+        let (asked_at, batch) = (on.now(), self.take());
+        self.questions.push_back(Question { number, batch, asked_at, leader, is_strict });
         true
     }
 
-    /// A member asks for an index.
-    pub(crate) fn read_asked(&mut self, on: &mut Local, node: NodeId, number: u64, lease: bool) {
-        if lease && on.may_read_now(Consistency::Lease) == Ok(true) {
-            let (index, now_ms) = (on.applied(), on.now_ms());
-            on.send_frame(node, LinkKind::Control, &Frame::ReadAnswer { number, index, now_ms });
-            on.links.owe_commit(node, index);
-            return;
-        }
+    /// A member asks for an index, and vouches for `term`.
+    pub(crate) fn read_asked(&mut self, on: &mut Local, asker: Asker, lease: bool, term: Term) {
         // This node does not lead. The member asks again when it knows the leader.
-        if on.is_elected() {
-            self.askers.retain(|asker| asker.node != node);
-            self.askers.push(Asker { node, number });
+        let Some(group) = on.group().filter(|_| on.is_elected()) else { return };
+        let index = if on.is_leading() && group.is_confirmed_by(asker.node, term) {
+            group.commit()
+        } else if lease && on.may_read_now(Consistency::Lease) == Ok(true) {
+            on.applied()
+        } else {
+            self.askers.retain(|other| other.node != asker.node);
+            return self.askers.push(asker);
+        };
+        let now_ms = on.now_ms();
+        answer(on, asker, index, now_ms);
+        // An earlier version does not learn of the commit from the answer.
+        if term == Term(0) {
+            on.links.owe_commit(asker.node, index);
         }
     }
 
-    /// The leader has answered.
-    pub(crate) fn read_answered(&mut self, from: NodeId, number: u64, index: Index, now_ms: u64) {
-        let ours = |question: &mut Question| question.number == number && question.leader == from;
-        if let Some(question) = self.question.take_if(ours) {
+    /// The leader has answered. That serves the earlier questions, too: their reads had begun when
+    /// this one was sent. A leader that needs a round answers only the latest question of a member.
+    pub(crate) fn read_answered(&mut self, on: &Local, (from, number): (NodeId, u64), index: Index, now_ms: u64) {
+        let is_it = |it: &Question| it.number == number && it.leader == from;
+        let Some(at) = self.questions.iter().position(is_it) else { return };
+        let is_all = planted::is(Planted::AnswerServesLaterReads);
+        for nth in 0..if is_all { self.questions.len() } else { at + 1 } {
+            let Some(question) = self.questions.pop_front() else { break };
+            if nth == at {
+                self.window.note(on.now().since(question.asked_at));
+            }
             self.index(index, now_ms, question.batch);
         }
     }
 
-    /// A question that was lost is asked again.
+    /// If a question was lost, it is asked again. So are the later ones, which must not overtake
+    /// it.
     pub(crate) fn repeat_question(&mut self, on: &Local) {
         let (now, leader) = (on.now(), on.leader());
         let limit = on.settings.pace.election_timeout();
-        let lost = self.question.take_if(|question| {
-            Some(question.leader) != leader || now.since(question.asked_at) > limit
-        });
-        if let Some(question) = lost {
-            self.put_back(question.batch);
+        let is_lost = |it: &Question| Some(it.leader) != leader || now.since(it.asked_at) > limit;
+        if self.questions.iter().any(is_lost) {
+            while let Some(question) = self.questions.pop_back() {
+                self.put_back(question.batch);
+            }
         }
     }
 
     /// Rounds die with leadership.
-    pub(crate) fn drop_round(&mut self) {
+    pub(crate) fn drop_rounds(&mut self) {
         self.askers.clear();
-        if let Some(round) = self.round.take() {
+        while let Some(round) = self.confirming.pop_back() {
             self.put_back(round.batch);
         }
     }
+}
+
+/// Tells `asker` its read index, which this node has committed.
+fn answer(on: &Local, Asker { node, number }: Asker, index: Index, now_ms: u64) {
+    // A leader may step down before it takes the result of its last round.
+    let term = if on.is_elected() { on.term() } else { Term(0) };
+    on.send_frame(node, LinkKind::Control, &Frame::ReadAnswer { number, index, now_ms, term });
 }

@@ -42,6 +42,10 @@ pub(crate) struct Followers {
 }
 
 impl Followers {
+    pub(crate) fn is_empty(&self) -> bool {
+        self.all.is_empty()
+    }
+
     pub(super) fn enter(&mut self, follower: Follower, keyspace: &mut Keyspace) -> u64 {
         self.last_number += 1;
         for place in &follower.keys {

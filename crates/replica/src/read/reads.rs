@@ -2,8 +2,9 @@
 //!
 //! Reads that need no other member run at the end of their turn, so that their lookups overlap and
 //! their answers leave together. The others go: `gathering` -> a round (leader) or a question to
-//! the leader (follower) -> `indexed`, with the index that must be applied -> executed. One round
-//! or question is under way at a time, and serves all reads that were waiting when it started.
+//! the leader (follower) -> `indexed`, with the index that must be applied -> executed. A round or
+//! question serves all reads that were waiting when it started. The [`Window`] says how many may be
+//! under way.
 
 use std::collections::VecDeque;
 
@@ -14,6 +15,7 @@ use quorate_env::Mono;
 use crate::read::deferred::DeferredReads;
 use crate::read::forwarded_reads::ForwardedReads;
 use crate::read::overtaking::Overtaking;
+use crate::read::window::Window;
 use crate::session::{Scale, Waiter};
 
 /// Reads, encoded as parts, with those who wait for the answers.
@@ -67,6 +69,7 @@ pub(crate) struct ReadRound {
     pub(crate) number: u64,
     pub(crate) batch: ReadBatch,
     pub(crate) askers: Vec<Asker>,
+    pub(crate) started_at: Mono,
 }
 
 /// A question under way, at a follower.
@@ -76,6 +79,8 @@ pub(crate) struct Question {
     pub(crate) batch: ReadBatch,
     pub(crate) asked_at: Mono,
     pub(crate) leader: NodeId,
+    /// One of its reads insists on more than a lease.
+    pub(crate) is_strict: bool,
 }
 
 /// Reads whose read index is known.
@@ -112,8 +117,10 @@ pub(crate) struct Reads {
     /// True while one of `gathering` insists on more than a lease.
     pub(super) strict: bool,
     pub(crate) askers: Vec<Asker>,
-    pub(crate) round: Option<ReadRound>,
-    pub(crate) question: Option<Question>,
+    /// Those that are under way, the oldest first.
+    pub(crate) confirming: VecDeque<ReadRound>,
+    pub(crate) questions: VecDeque<Question>,
+    pub(super) window: Window,
     pub(crate) indexed: VecDeque<Indexed>,
     pub(crate) deferred: DeferredReads,
     pub(super) forwarded: ForwardedReads,
@@ -150,8 +157,8 @@ impl Reads {
     /// True when no more may be taken in.
     pub(crate) fn is_full(&self) -> bool {
         let elsewhere = self.deferred.bytes() + self.forwarded.bytes();
-        let asked = self.round.iter().map(|round| &round.batch);
-        let asked = asked.chain(self.question.iter().map(|question| &question.batch));
+        let asked = self.confirming.iter().map(|round| &round.batch);
+        let asked = asked.chain(self.questions.iter().map(|question| &question.batch));
         let waiting = asked.chain(self.indexed.iter().map(|indexed| &indexed.batch));
         let all = waiting.chain([&self.gathering, &self.immediate, &self.leased]);
         all.map(|batch| batch.parts.len()).sum::<usize>() + elsewhere > PENDING_BYTES_MAX
@@ -228,8 +235,10 @@ impl Reads {
     pub(crate) fn take_overdue(&mut self, limit: Mono) -> Vec<ReadBatch> {
         let is_late = |batch: &ReadBatch| !batch.is_empty() && batch.since < limit;
         let mut overdue = self.take_indexed(|one| is_late(&one.batch));
-        overdue.extend(self.question.take_if(|it| is_late(&it.batch)).map(|it| it.batch));
-        let in_round = self.round.iter_mut().map(|round| &mut round.batch);
+        while let Some(question) = self.questions.pop_front_if(|it| is_late(&it.batch)) {
+            overdue.push(question.batch);
+        }
+        let in_round = self.confirming.iter_mut().map(|round| &mut round.batch);
         let all = in_round.chain([&mut self.immediate, &mut self.leased, &mut self.gathering]);
         overdue.extend(all.filter(|batch| is_late(batch)).map(std::mem::take));
         overdue

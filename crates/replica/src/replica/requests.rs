@@ -66,6 +66,12 @@ impl Replica {
         self.local.machine.keyspace_mut().listen_to_all(records);
     }
 
+    /// Clients here wait for changes, so the leader should tell each commit at once. To be called
+    /// on each tick while they do.
+    pub fn ask_for_commits(&mut self) {
+        self.local.ask_for_commits();
+    }
+
     /// Hands leadership over.
     pub fn transfer(&mut self, to: NodeId) {
         self.local.group.iter_mut().for_each(|group| group.transfer(to));

@@ -1,0 +1,38 @@
+//! The commit index, for followers whose clients wait for it.
+//!
+//! Raft sends it with the next append or heartbeat, and only as far as the follower has
+//! acknowledged. A leader may also say it at once, together with its term. An entry of that term is
+//! the same in every log, and so are all before it. So a follower commits up to such an entry as
+//! soon as it has one, in whichever order the news and the entries arrive.
+
+use raft::StateRole;
+
+use super::Group;
+use crate::planted::{self, Planted};
+use crate::{Index, Term};
+
+impl Group {
+    /// The leader of `term` has committed its log up to `index`.
+    pub fn learn_commit(&mut self, index: Index, term: Term) {
+        self.learned_commit = self.learned_commit.max((term, index));
+    }
+
+    /// Commits what was [learned](Group::learn_commit), as far as the log has it.
+    pub(super) fn follow_commit(&mut self) {
+        let ((term, index), raft) = (self.learned_commit, &mut self.raw.raft);
+        if index.0 <= raft.raft_log.committed || raft.state != StateRole::Follower || term.0 == 0 {
+            return;
+        }
+        let reached = index.0.min(raft.raft_log.last_index());
+        if planted::is(Planted::CommitWithoutTerm) {
+            return raft.raft_log.commit_to(reached);
+        }
+        raft.raft_log.maybe_commit(reached, term.0);
+    }
+
+    /// Sends heartbeats now, which have the commit index.
+    pub fn announce_commit(&mut self) {
+        self.ask_all_again();
+        self.raw.ping();
+    }
+}

@@ -1,0 +1,69 @@
+//! The followers that must hear of a commit at once. Others hear of it with the next append or
+//! heartbeat, which saves a message for each entry.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use quorate_consensus::{Index, NodeId};
+use quorate_env::Mono;
+
+/// For how long a member is told each commit after it has asked for that. It asks again after half
+/// of this time.
+const WATCHING_TIME: Duration = Duration::from_secs(1);
+
+/// See the module.
+#[derive(Debug, Default)]
+pub(crate) struct Commits {
+    /// Members with a client that waits for the entry at this index.
+    owed: BTreeMap<NodeId, Index>,
+    /// Members with clients that wait for any change: since when, and the last commit told.
+    watching: BTreeMap<NodeId, (Mono, Index)>,
+    /// Which leader this node has last asked for all commits, and when.
+    asked: Option<(NodeId, Mono)>,
+}
+
+impl Commits {
+    pub(super) fn is_empty(&self) -> bool {
+        self.owed.is_empty() && self.watching.is_empty()
+    }
+
+    pub(super) fn clear(&mut self) {
+        self.owed.clear();
+        self.watching.clear();
+    }
+
+    pub(super) fn owe(&mut self, node: NodeId, index: Index) {
+        self.owed.insert(node, index);
+    }
+
+    /// `node` has asked for all commits.
+    pub(crate) fn add_watching(&mut self, node: NodeId, now: Mono) {
+        self.watching.entry(node).or_default().0 = now;
+    }
+
+    pub(crate) fn on_tick(&mut self, now: Mono) {
+        self.watching.retain(|_, (since, _)| now.since(*since) < WATCHING_TIME);
+    }
+
+    /// True if it is time to ask `leader` for all commits.
+    pub(crate) fn asks_again(&mut self, leader: NodeId, now: Mono) -> bool {
+        let holds = |(asked, at): (NodeId, Mono)| asked == leader && now.since(at) < WATCHING_TIME / 2;
+        let is_due = !self.asked.is_some_and(holds);
+        if is_due {
+            self.asked = Some((leader, now));
+        }
+        is_due
+    }
+
+    /// The members that must be told now. `reach` is how far each could commit after that.
+    pub(super) fn take_due(&mut self, reach: impl Fn(NodeId) -> Index) -> Vec<NodeId> {
+        let owed = self.owed.extract_if(.., |node, index| *index <= reach(*node));
+        let mut due: Vec<_> = owed.map(|(node, _)| node).collect();
+        for (node, (_, told)) in &mut self.watching {
+            if std::mem::replace(told, reach(*node)) < *told && !due.contains(node) {
+                due.push(*node);
+            }
+        }
+        due
+    }
+}

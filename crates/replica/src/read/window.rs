@@ -1,0 +1,64 @@
+//! How many read rounds, or requests to the leader, may be under way at once.
+//!
+//! A read that comes during a round needs one that starts later. If it waits for the end of the
+//! first, it takes two round trips. But a round costs the same for one read as for a thousand. So
+//! rounds overlap only as far as the round trip is long, and near members have one at a time.
+
+use std::time::Duration;
+
+/// One more round may be under way for each such part of the round trip.
+const SPACING: Duration = Duration::from_micros(300);
+const ROUNDS_MAX: usize = 16;
+/// The estimate of the round trip rises by at most this fraction with each round. It is the
+/// shortest of the recent ones, because a busy node makes rounds slow, and more of them would not
+/// help.
+const RISE_SHARE: u32 = 16;
+
+/// See the module.
+#[derive(Debug, Default)]
+pub(crate) struct Window {
+    round_trip: Option<Duration>,
+}
+
+impl Window {
+    /// A round has taken this long.
+    pub(crate) fn note(&mut self, took: Duration) {
+        let risen = |known: Duration| known + known / RISE_SHARE + Duration::from_micros(1);
+        self.round_trip = Some(self.round_trip.map_or(took, |known| took.min(risen(known))));
+    }
+
+    /// True if another round may start beside those that are `under_way`.
+    pub(crate) fn is_open(&self, under_way: usize) -> bool {
+        let spaced = |count: u32| SPACING * (count + 1) <= self.round_trip.unwrap_or_default();
+        under_way == 0 || (under_way < ROUNDS_MAX && u32::try_from(under_way).is_ok_and(spaced))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn size(window: &Window) -> usize {
+        (0..).take_while(|under_way| window.is_open(*under_way)).count()
+    }
+
+    #[test]
+    fn rounds_overlap_only_between_distant_members_and_within_a_limit() {
+        for (micros, expected) in [(80, 1), (599, 1), (2_000, 6), (200_000, ROUNDS_MAX)] {
+            let mut window = Window::default();
+            assert_eq!(size(&window), 1);
+            window.note(Duration::from_micros(micros));
+            assert_eq!(size(&window), expected, "{micros} us");
+        }
+    }
+
+    #[test]
+    fn a_few_slow_rounds_change_nothing_and_a_longer_way_is_learned() {
+        let mut window = Window::default();
+        window.note(Duration::from_micros(100));
+        (0..10).for_each(|_| window.note(Duration::from_millis(20)));
+        assert_eq!(size(&window), 1);
+        (0..100).for_each(|_| window.note(Duration::from_millis(20)));
+        assert_eq!(size(&window), ROUNDS_MAX);
+    }
+}
