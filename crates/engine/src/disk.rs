@@ -267,7 +267,11 @@ impl DiskEngine {
     /// Freezes the present state.
     fn freeze_all(&self) -> DiskView {
         assert!(!self.in_batch, "a view in the middle of a batch would show half of it");
-        let layers = self.resident.layers().map(MemoryEngine::view).collect();
+        self.freeze_as_it_is()
+    }
+
+    fn freeze_as_it_is(&self) -> DiskView {
+        let layers = self.resident.layers().filter_map(MemoryEngine::view_within_batch).collect();
         let (at, known) = ((self.applied, self.epoch), self.resident.gaps.borrow().known());
         DiskView::new(layers, self.base.pin(), at, known, Arc::clone(&self.views))
     }
@@ -428,6 +432,10 @@ impl Engine for DiskEngine {
 
     fn view(&self) -> Box<dyn View> {
         Box::new(self.freeze_all())
+    }
+
+    fn view_within_batch(&self) -> Option<Box<dyn View>> {
+        Some(Box::new(self.freeze_as_it_is()))
     }
 
     fn read_only_copy(&self) -> Option<Box<dyn Engine>> {

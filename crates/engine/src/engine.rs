@@ -346,7 +346,7 @@ pub struct EngineStats {
 /// what an earlier command of the same entry wrote); [`Engine::write`] ends the batch.
 ///
 /// Must: after a crash, show a whole number of batches, and the applied index of the last of them;
-/// never show a view a half batch (a view is taken only between batches; the engine asserts it).
+/// never show a half batch in [`Engine::view`] (it is taken between batches; the engine asserts it).
 pub trait Engine: Reader + Send {
     /// Sets `key` to `value` in the open batch.
     ///
@@ -449,6 +449,11 @@ pub trait Engine: Reader + Send {
     fn durable_applied(&self) -> u64;
     /// Takes a frozen view, O(1).
     fn view(&self) -> Box<dyn View>;
+    /// The same with the changes of the open batch so far, for a read that has its place there. The
+    /// batch must not be rolled back while the view is in use. `None` for an engine that can't.
+    fn view_within_batch(&self) -> Option<Box<dyn View>> {
+        None
+    }
     /// The same state for reading and for more views, while the engine itself is on another thread
     /// to apply a long batch; O(1). `None` for an engine that does not support it. The read-only
     /// copy only answers reads: it has no work to do, and ignores records that it is given. Call
@@ -605,6 +610,10 @@ impl<E: Engine + ?Sized> Engine for Box<E> {
 
     fn view(&self) -> Box<dyn View> {
         (**self).view()
+    }
+
+    fn view_within_batch(&self) -> Option<Box<dyn View>> {
+        (**self).view_within_batch()
     }
 
     fn read_only_copy(&self) -> Option<Box<dyn Engine>> {

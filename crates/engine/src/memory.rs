@@ -96,6 +96,10 @@ impl MemoryEngine {
 
     fn freeze(&self) -> MemoryView {
         assert!(!self.in_batch, "a view in the middle of a batch would show half of it");
+        self.freeze_as_it_is()
+    }
+
+    fn freeze_as_it_is(&self) -> MemoryView {
         MemoryView {
             root: Some(SharedNode::clone(self.tree.root())),
             applied: self.applied,
@@ -259,6 +263,10 @@ impl Engine for MemoryEngine {
 
     fn view(&self) -> Box<dyn View> {
         Box::new(self.freeze())
+    }
+
+    fn view_within_batch(&self) -> Option<Box<dyn View>> {
+        Some(Box::new(self.freeze_as_it_is()))
     }
 
     fn read_only_copy(&self) -> Option<Box<dyn Engine>> {

@@ -16,7 +16,6 @@ use crate::eviction::{Eviction, Usage};
 use crate::keyspace::{Read, refusal};
 use crate::meter::Meter;
 use crate::reading::{Met, Reading};
-use crate::revision::revision_after;
 use crate::space;
 use crate::versioned::Counts;
 
@@ -30,7 +29,8 @@ pub(crate) struct StateRead<'a> {
     pub(crate) usage: Option<&'a Usage>,
     pub(crate) counts: &'a Counts,
     pub(crate) timestamp_ms: u64,
-    pub(crate) applied: u64,
+    /// The revision of the state.
+    pub(crate) seen: u64,
     /// Makes several RANDOMKEY commands in the same millisecond return different keys.
     pub(crate) draw: u64,
 }
@@ -79,8 +79,8 @@ impl StateRead<'_> {
             db,
             timestamp_ms: self.timestamp_ms,
             now_ms: now_ms.max(self.timestamp_ms),
-            seen: revision_after(self.applied),
-            chance: [now_ms, self.applied << 32 ^ self.draw],
+            seen: self.seen,
+            chance: [now_ms, self.seen.rotate_left(32) ^ self.draw],
             name,
             is_replicated: false,
             usage: self.usage,
@@ -90,12 +90,14 @@ impl StateRead<'_> {
     }
 }
 
-/// The state after one entry, for reads on another thread.
+/// The state after one entry or within it, for reads on another thread.
 pub struct Frozen {
     view: Box<dyn View>,
     databases: Databases,
     eviction: Eviction,
     timestamp_ms: u64,
+    /// The revision of the state.
+    seen: u64,
     draws: Cell<u64>,
     copies: Copies,
     counts: Arc<Counts>,
@@ -130,7 +132,7 @@ impl Frozen {
         databases: Databases,
         eviction: Eviction,
         counts: Arc<Counts>,
-        timestamp_ms: u64,
+        (timestamp_ms, seen): (u64, u64),
         draw: u64,
     ) -> Self {
         let zero = || Cell::new(0);
@@ -140,6 +142,7 @@ impl Frozen {
             databases,
             eviction,
             timestamp_ms,
+            seen,
             draws,
             copies,
             counts,
@@ -166,6 +169,11 @@ impl Frozen {
             self.hits.set(self.hits.get() + met.hits.get());
             self.misses.set(self.misses.get() + met.misses.get());
         })
+    }
+
+    /// The timestamp of its entry.
+    pub fn timestamp_ms(&self) -> u64 {
+        self.timestamp_ms
     }
 
     /// Its scripts and functions.
@@ -199,7 +207,7 @@ impl Frozen {
             usage: self.eviction.usage.as_deref(),
             counts: &self.counts,
             timestamp_ms: self.timestamp_ms,
-            applied: self.view.applied(),
+            seen: self.seen,
             draw,
         }
     }

@@ -242,7 +242,7 @@ impl Replica {
         let mut addressees = Addressees::new(own, writes, entry);
         let index = entry.index.0;
         let (mut attempted, mut waiting) = (Vec::new(), Vec::new());
-        let (mut changes, mut authors) = (None, Vec::new());
+        let (mut changes, mut authors, mut views) = (None, Vec::new(), Vec::new());
         let applied = by(machine, &mut |owner, told| {
             if let Told::Wrote(revisions) = told {
                 let author = addressees.peek(writes, owner).and_then(Waiter::signature);
@@ -263,6 +263,7 @@ impl Replica {
                 (_, Told::Waits { ticket, part }) => {
                     waiting.extend(waiter.map(|waiter| (waiter, ticket, part)));
                 }
+                (_, Told::View(view)) => views.extend(waiter.map(|waiter| (waiter, view))),
                 (_, Told::Wrote(_)) => unreachable!("it is no answer"),
             }
             match owner {
@@ -276,6 +277,9 @@ impl Replica {
             }
         });
         applied.map_err(|error| stop_for_entry(entry, &error))?;
+        for (waiter, view) in views {
+            self.reads.deferred.start_placed(&self.local, waiter, *view);
+        }
         self.durability.entry_applied(entry, self.local.machine.last_records);
         addressees.messages.into_iter().for_each(|it| self.local.effects.push(Effect::Publish(it)));
         self.writes.refuse_overtaken(&mut self.local, addressees.overtaken);

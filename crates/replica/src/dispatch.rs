@@ -1,7 +1,7 @@
 //! Routes the commands of a session: into a batch, to the read barrier, or into the queue of their
 //! session.
 
-use quorate_api::command::{Cost, FORMAT_NEWEST};
+use quorate_api::command::{Cost, Flags, FORMAT_NEWEST};
 use quorate_api::limits::{
     ARGS_MAX, COMMAND_BYTES_MAX, DATABASES, KEY_BYTES_MAX, PIPELINE_COMMANDS_MAX,
     TRANSACTION_COMMANDS_MAX, UNREAD_BYTES_MAX, VALUE_BYTES_MAX, WATCHES_MAX,
@@ -22,8 +22,8 @@ use crate::write::batch::Side;
 use crate::write::free_space::OVER_MEMORY;
 use crate::write::staging;
 
-/// The most arguments of a read that is placed between writes. Its keys may have to be fetched
-/// first.
+/// The most arguments of a read that is answered in the middle of an entry, if its keys may have to
+/// be fetched first.
 const PLACED_ARGS_MAX: usize = 32;
 
 /// The largest answer that is placed between writes which rebuild its value. Each such answer keeps
@@ -41,7 +41,7 @@ impl Replica {
             if is_staged { CommandKind::Staged } else { CommandKind::Write }
         } else {
             let read_cost = match self.read_cost(call.spec, call.args, call.args.len()) {
-                ReadCost::Keys if pipeline.is_remaking() && self.is_large(call) => ReadCost::Wide,
+                ReadCost::Keys if pipeline.is_remaking() && self.is_large(call) => ReadCost::Alone,
                 ReadCost::Keys
                     if pipeline.is_writing()
                         && self.may_read_many(call.db, call.spec, call.args) =>
@@ -50,6 +50,7 @@ impl Replica {
                 }
                 read_cost => read_cost,
             };
+            let read_cost = self.with_view(pipeline, read_cost);
             CommandKind::Read(self.consistency(pipeline, call.consistency), read_cost)
         };
         if remakes_value(call.spec.id) {
@@ -70,12 +71,14 @@ impl Replica {
         let kind = if reads {
             let args = calls.iter().map(|call| call.args.as_args().len()).sum();
             let is_writing = pipeline.is_writing();
-            let is_wide = |call: &OwnedCall| {
+            let read_cost = calls.iter().fold(ReadCost::Keys, |so_far, call| {
                 let of_call = call.args.as_args();
-                self.read_cost(call.spec, of_call, args) == ReadCost::Wide
-                    || (is_writing && self.may_read_many(call.db, call.spec, of_call))
-            };
-            let read_cost = if calls.iter().any(is_wide) { ReadCost::Wide } else { ReadCost::Keys };
+                match so_far.max(self.read_cost(call.spec, of_call, args)) {
+                    ReadCost::Keys if is_writing && self.may_read_many(call.db, call.spec, of_call) => ReadCost::Wide,
+                    read_cost => read_cost,
+                }
+            });
+            let read_cost = self.with_view(pipeline, read_cost);
             CommandKind::Read(self.consistency(pipeline, Consistency::Configured), read_cost)
         } else {
             CommandKind::Write
@@ -109,7 +112,7 @@ impl Replica {
                 pipeline.hold(HeldCommand { number, kind, part, load });
                 if !kind.is_write() {
                     self.go_on(pipeline);
-                } else if let Some((reads, write)) = pipeline.release_with_reads() {
+                } else if let Some((reads, write)) = pipeline.release_with_reads(&self.reads.views) {
                     self.execute(write);
                     reads.into_iter().for_each(|read| self.place_read(Side::Before, read));
                 }
@@ -121,13 +124,26 @@ impl Replica {
     /// How much a read with `count` arguments (for a transaction: in total) looks at. Named keys
     /// can be prefetched with the entry; a scan can't, and takes long.
     fn read_cost(&self, spec: &Spec, args: Args<'_>, count: usize) -> ReadCost {
-        let is_short = count <= PLACED_ARGS_MAX
-            || (count <= entry::LONG_ARGS && !self.keyspace().may_be_cold());
+        if count > entry::LONG_ARGS || spec.flags.has(Flags::TRIED) {
+            return ReadCost::Alone;
+        }
+        let is_short = count <= PLACED_ARGS_MAX || !self.keyspace().may_be_cold();
         if is_short && reads_only_named_keys(spec, args) { ReadCost::Keys } else { ReadCost::Wide }
     }
 
-    /// True for a read of many elements of a collection. Between writes it would make their entry
-    /// long; alone it can go to a lane by itself.
+    /// A wide read is not placed if its view may keep another version of a large value, or if views
+    /// keep too much already.
+    fn with_view(&self, pipeline: &Pipeline, read_cost: ReadCost) -> ReadCost {
+        let is_placed = read_cost == ReadCost::Wide && pipeline.is_writing();
+        if is_placed && (pipeline.is_remaking() || self.holds_too_much()) {
+            ReadCost::Alone
+        } else {
+            read_cost
+        }
+    }
+
+    /// True for a read of many elements of a collection. Answered in the middle of an entry, it
+    /// would make that long.
     fn may_read_many(&self, db: u8, spec: &'static Spec, args: Args<'_>) -> bool {
         spec.cost() == Cost::ByElements
             && (self.is_turn_spent() || !self.keyspace().is_quick(db, spec, args))
@@ -150,7 +166,7 @@ impl Replica {
     /// Continues the held commands of a session as far as possible; true if any has continued.
     pub(crate) fn go_on(&mut self, pipeline: &Pipeline) -> bool {
         let mut any = false;
-        while let Some(released) = pipeline.release(self.writes.takes_reads()) {
+        while let Some(released) = pipeline.release(self.writes.takes_reads(), &self.reads.views) {
             any = true;
             self.execute_held(released);
         }

@@ -328,6 +328,11 @@ impl<'a> Parts<'a> {
         self.given
     }
 
+    /// The bytes from `start` to the end of the last part that was returned.
+    pub(crate) fn since(&self, start: usize) -> &'a [u8] {
+        self.bytes.get(start..self.given).unwrap_or_default()
+    }
+
     /// The rights under which the current part was checked.
     pub(crate) fn acl_version(&self) -> AclVersion {
         self.acl_version

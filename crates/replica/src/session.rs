@@ -37,6 +37,20 @@ pub(crate) type Released = (Waiter, Vec<u8>);
 /// The most held reads that go along with the next write. Each new write checks all of them.
 const TAKEN_ALONG_MAX: usize = 256;
 
+/// The most wide reads of a node that are placed and not answered. The view of each keeps what the
+/// writes after it replace. Further ones wait for the writes before them.
+const VIEWS_MAX: usize = 256;
+
+/// Counts the wide reads of a node that are placed.
+#[derive(Debug, Default)]
+pub(crate) struct Views(Scale);
+
+impl Views {
+    fn has_space_for(&self, count: usize) -> bool {
+        self.0.bytes() + count <= VIEWS_MAX
+    }
+}
+
 /// Bytes that the sessions of a node hold.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Scale(Rc<Cell<usize>>);
@@ -86,12 +100,14 @@ pub(crate) enum CommandKind {
 }
 
 /// How much a read looks at.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum ReadCost {
-    /// Some keys, by their names: it may be placed between writes.
+    /// Some keys, by their names. Between writes it is answered while their entry is applied.
     Keys,
-    /// More than that, or so much that its answers must not pile up.
+    /// More than that. Between writes it takes a view, and is answered on a lane.
     Wide,
+    /// It runs scripts, or its answers must not pile up: it is never placed.
+    Alone,
 }
 
 impl CommandKind {
@@ -99,8 +115,12 @@ impl CommandKind {
         matches!(self, Self::Write | Self::Staged)
     }
 
+    pub(crate) fn is_wide(self) -> bool {
+        matches!(self, Self::Read(_, ReadCost::Wide))
+    }
+
     fn is_placeable(self) -> bool {
-        matches!(self, Self::Read(_, ReadCost::Keys))
+        matches!(self, Self::Read(_, ReadCost::Keys | ReadCost::Wide))
     }
 }
 
@@ -138,6 +158,8 @@ struct State {
     is_staging: bool,
     /// Unfinished reads that were placed between them.
     placed: usize,
+    /// The wide ones among them, as [`Views`] counts them.
+    views: Vec<Load>,
     /// Unfinished reads that go by themselves.
     reads: usize,
     /// Those of them that may not overtake entries, see [`crate::read::overtaking`].
@@ -226,13 +248,14 @@ impl Pipeline {
 
     /// The next held command whose turn has come. `takes_reads`: reads may be placed after the last
     /// write.
-    pub(crate) fn release(&self, takes_reads: bool) -> Option<Released> {
+    pub(crate) fn release(&self, takes_reads: bool, views: &Views) -> Option<Released> {
         let mut state = self.0.borrow_mut();
         let next = state.held.front()?;
         let (kind, number) = (next.kind, next.number);
-        let is_placed = kind.is_placeable() && takes_reads && state.writes > 0 && !state.is_staging;
+        let fits = kind.is_placeable() && views.has_space_for(kind.is_wide().into());
+        let is_placed = fits && takes_reads && state.writes > 0 && !state.is_staging;
         if is_placed {
-            state.placed += 1;
+            state.place(kind, views);
         } else if !state.begin(kind, number) {
             return None;
         }
@@ -243,11 +266,12 @@ impl Pipeline {
 
     /// Releases a write that was just held, with the reads before it, if none of these reads waits
     /// for a write that was already sent.
-    pub(crate) fn release_with_reads(&self) -> Option<(Vec<Released>, Released)> {
+    pub(crate) fn release_with_reads(&self, views: &Views) -> Option<(Vec<Released>, Released)> {
         let mut state = self.0.borrow_mut();
         let count = state.held.len().checked_sub(1).filter(|count| *count <= TAKEN_ALONG_MAX)?;
         let fits = state.reads == 0
             && state.held.iter().take(count).all(|held| held.kind.is_placeable())
+            && views.has_space_for(state.held.iter().filter(|held| held.kind.is_wide()).count())
             && !state.is_staging
             && state.held.back()?.kind == CommandKind::Write;
         if !fits {
@@ -255,8 +279,8 @@ impl Pipeline {
         }
         let write = state.held.pop_back()?;
         state.begin(write.kind, write.number);
-        state.placed += count;
         let held = std::mem::take(&mut state.held);
+        held.iter().for_each(|held| state.place(held.kind, views));
         drop(state);
         let place = |held: HeldCommand| {
             (Waiter::new(self, held.number, held.kind, Some(held.load)), held.part)
@@ -360,7 +384,7 @@ impl Pipeline {
                 state.last_effect = state.last_effect.max(number + 1);
             }
         } else if waiter.is_placed() {
-            state.placed -= 1;
+            state.unplace(kind);
         } else {
             state.reads -= 1;
             state.held_back -= usize::from(waiter.is_held_back);
@@ -427,6 +451,17 @@ impl State {
             self.reads += 1;
         }
         true
+    }
+
+    /// Counts a read as placed.
+    fn place(&mut self, kind: CommandKind, views: &Views) {
+        self.placed += 1;
+        self.views.extend(kind.is_wide().then(|| views.0.put(1)));
+    }
+
+    fn unplace(&mut self, kind: CommandKind) {
+        self.placed -= 1;
+        self.views.truncate(self.views.len() - usize::from(kind.is_wide()));
     }
 
     /// True when nothing that was begun is unfinished.
@@ -587,7 +622,7 @@ impl Waiter {
         }
         let Some(load) = self.load.take() else { return Err(self) };
         self.answered = true;
-        state.placed -= 1;
+        state.unplace(self.kind);
         let at = state.held.partition_point(|held| held.number < self.number);
         let (number, kind) = (self.number, self.kind);
         state.held.insert(at, HeldCommand { number, kind, part, load });

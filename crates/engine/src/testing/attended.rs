@@ -182,6 +182,10 @@ impl<E: Engine> Engine for Attended<E> {
         self.engine.view()
     }
 
+    fn view_within_batch(&self) -> Option<Box<dyn View>> {
+        self.engine.view_within_batch()
+    }
+
     fn read_only_copy(&self) -> Option<Box<dyn Engine>> {
         self.engine.read_only_copy()
     }

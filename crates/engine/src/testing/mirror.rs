@@ -240,6 +240,12 @@ impl<A: Engine, B: Engine> Engine for MirrorEngine<A, B> {
         Box::new(MirrorView { first: self.both.first.view(), second: self.both.second.view() })
     }
 
+    fn view_within_batch(&self) -> Option<Box<dyn View>> {
+        let Both { first, second, .. } = &self.both;
+        let (first, second) = (first.view_within_batch()?, second.view_within_batch()?);
+        Some(Box::new(MirrorView { first, second }))
+    }
+
     fn read_only_copy(&self) -> Option<Box<dyn Engine>> {
         let both = Both {
             first: self.both.first.read_only_copy()?,

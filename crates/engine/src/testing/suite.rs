@@ -40,6 +40,7 @@ pub fn check(open: Open<'_>) {
     a_batch_carries_its_applied_index(open);
     an_applied_index_that_does_not_grow_panics(open);
     a_view_within_a_batch_panics(open);
+    a_view_of_an_open_batch_has_its_changes_so_far(open);
     a_view_stays_frozen(open);
     a_view_can_be_read_and_dropped_on_another_thread(open);
     views_live_long_and_end_in_any_order(open);
@@ -261,6 +262,24 @@ pub fn a_view_within_a_batch_panics(open: Open<'_>) {
     drop(engine.view());
     engine.delete(b"k").expect("delete");
     assert!(catch_unwind(AssertUnwindSafe(|| drop(engine.view()))).is_err(), "and after a delete");
+}
+
+/// See [`Engine::view_within_batch`].
+pub fn a_view_of_an_open_batch_has_its_changes_so_far(open: Open<'_>) {
+    let (mut engine, mut model) = hundred(open);
+    let mut views = Vec::new();
+    for key in model.clone().into_keys().step_by(9) {
+        let added = [&key[..], b"+"].concat();
+        engine.delete(&key).expect("delete");
+        put(&mut engine, &added, b"new");
+        model.remove(&key);
+        model.insert(added, Bytes::from_static(b"new"));
+        views.extend(engine.view_within_batch().map(|view| (view, model.clone())));
+    }
+    engine.write(2).expect("write");
+    for (nth, (view, model)) in views.iter().enumerate() {
+        assert_same(view.as_ref(), model, &|| format!("view {nth} of one batch"));
+    }
 }
 
 /// A view never shows a later write.

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use quorate_api::{Args, Reply, Spec};
-use quorate_engine::EngineError;
+use quorate_engine::{EngineError, View};
 
 use super::{Keyspace, Open, refusal};
 use crate::budget::{Budget, Budgeted};
@@ -90,7 +90,7 @@ impl Keyspace {
             timestamp_ms: self.timestamp_ms(),
             usage: self.store.eviction.usage.as_deref(),
             counts: &self.counts,
-            applied: self.applied(),
+            seen: revision_after(self.applied()),
             draw,
         }
     }
@@ -119,15 +119,20 @@ impl Keyspace {
         args: Args<'_>,
         draw: u64,
     ) -> Result<Reply, EngineError> {
-        let Open { moment, position } = self.entry();
+        let seen = self.revision_within();
         if let Some(refusal) = refusal(db, spec, args) {
             return Ok(refusal);
         }
-        let seen = match position.checked_sub(1) {
+        self.read_within(budget, db, spec, args, [seen, draw], self.store.eviction.usage.as_deref())
+    }
+
+    /// The revision of the state within the entry under way.
+    fn revision_within(&self) -> u64 {
+        let Open { moment, position } = self.entry();
+        match position.checked_sub(1) {
             Some(last) => revision(moment.index, last),
             None => revision_after(moment.index - 1),
-        };
-        self.read_within(budget, db, spec, args, [seen, draw], self.store.eviction.usage.as_deref())
+        }
     }
 
     /// Answers a read from the state within the entry under way, which is that of the revision
@@ -170,11 +175,25 @@ impl Keyspace {
     /// # Panics
     /// Within an entry.
     pub fn freeze(&self) -> Frozen {
+        self.freeze_on(self.view(), (self.timestamp_ms(), revision_after(self.applied())))
+    }
+
+    /// The state that [`Keyspace::look`] sees now, frozen; `None` if the engine has no view of it.
+    /// It is of no use if the entry is rolled back.
+    ///
+    /// # Panics
+    /// Outside of an entry.
+    pub fn freeze_within(&self) -> Option<Frozen> {
+        let moment = (self.entry().moment.timestamp_ms, self.revision_within());
+        Some(self.freeze_on(self.engine().view_within_batch()?, moment))
+    }
+
+    fn freeze_on(&self, view: Box<dyn View>, timestamp_and_revision: (u64, u64)) -> Frozen {
         let draw = self.draws.get().wrapping_add(1);
         self.draws.set(draw);
         let databases = self.store.databases.get().clone();
         let (eviction, counts) = (self.store.eviction.clone(), Arc::clone(&self.counts));
-        Frozen::new(self.view(), databases, eviction, counts, self.timestamp_ms(), draw)
+        Frozen::new(view, databases, eviction, counts, timestamp_and_revision, draw)
     }
 
     fn count(&self, met: &Met, db: u8, spec: &Spec, args: Args<'_>) {

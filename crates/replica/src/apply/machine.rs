@@ -18,7 +18,7 @@ use crate::catalog::Catalog;
 use crate::entry::{Command, Part, Parts};
 use crate::members::{self, Members, Note};
 use crate::read::outcome::outcome_of;
-use crate::write::placed::{Interposed, Visit};
+use crate::write::placed::{Interposed, PlacedView, Visit};
 
 /// The owner of a part's answer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -32,7 +32,7 @@ pub(crate) enum Owner {
 }
 
 /// The result of a part, for its owner.
-#[derive(Debug, PartialEq)]
+#[derive(Debug)]
 pub(crate) enum Told {
     Answer(Answer),
     /// The command has found nothing, and its client waits under `ticket`. `part` is its place in
@@ -41,6 +41,8 @@ pub(crate) enum Told {
         ticket: u64,
         part: std::ops::Range<usize>,
     },
+    /// No answer yet: a wide read has got the state at its place.
+    View(Box<PlacedView>),
     /// The reply to a change of users. It is sent when the other members have applied the entry,
     /// too.
     Everywhere(Reply),
@@ -484,6 +486,10 @@ impl Machine {
         while let Some(part) = reads.next()? {
             if !self.keyspace.users().uphold(reads.acl_version()) {
                 answers(owner, Told::Answer(Err(rights_changed())));
+                continue;
+            }
+            if let Some(view) = reads.view(&self.keyspace) {
+                answers(owner, Told::View(view));
                 continue;
             }
             let look = |command: &Command| {

@@ -28,6 +28,7 @@ use crate::read::outcome::outcome_of;
 use crate::read::reads::{ReadBatch, Reads};
 use crate::scripts::reads::{ReadState, ScriptRead};
 use crate::session::{Waiter, bytes_of};
+use crate::write::placed::PlacedView;
 
 /// Reads that one job answers.
 const READS_MAX: usize = 32;
@@ -126,6 +127,16 @@ impl DeferredReads {
         if batch.waiters.len() == READS_MAX {
             self.start_gathered(on, now_ms);
         }
+    }
+
+    /// Answers a wide read that was placed between writes, from the view of its place.
+    pub(crate) fn start_placed(&mut self, on: &Local, waiter: Waiter, placed: PlacedView) {
+        let PlacedView { view, part } = placed;
+        // No key expires after the timestamp of the view, so the read never waits for a later one.
+        let now_ms = view.timestamp_ms();
+        let batch = ReadBatch { parts: part, waiters: vec![waiter], since: on.now() };
+        let view = Some(Arc::new(Mutex::new(view)));
+        self.start(on, Route::Short(Deferral::OverBudget), batch, now_ms, view);
     }
 
     #[inline]

@@ -6,6 +6,7 @@ use std::task::Waker;
 
 const READ: CommandKind = CommandKind::Read(Consistency::Linearizable, ReadCost::Keys);
 const WIDE: CommandKind = CommandKind::Read(Consistency::Linearizable, ReadCost::Wide);
+const ALONE: CommandKind = CommandKind::Read(Consistency::Linearizable, ReadCost::Alone);
 
 fn answers(pipeline: &Pipeline) -> Vec<Reply> {
     let mut cx = Context::from_waker(Waker::noop());
@@ -74,7 +75,7 @@ fn what_is_held_weighs_until_it_is_released_or_its_session_ends() {
     }
     assert_eq!(scale.bytes(), 30);
     let pipeline = write.answer(Ok(Reply::Ok), 1).unwrap();
-    let released = pipeline.release(false).unwrap();
+    let released = pipeline.release(false, &Views::default()).unwrap();
     assert_eq!(scale.bytes(), 20);
     drop((pipeline, released));
     assert_eq!(scale.bytes(), 0);
@@ -155,13 +156,13 @@ fn a_read_waits_for_the_writes_before_it_and_holds_what_is_behind_it() {
     let write = go(&pipeline, CommandKind::Write);
     hold(&pipeline, READ);
     hold(&pipeline, CommandKind::Write);
-    assert!(pipeline.release(false).is_none());
+    assert!(pipeline.release(false, &Views::default()).is_none());
     let pipeline = write.answer(Ok(Reply::Ok), 1).unwrap();
-    let (read, _) = pipeline.release(false).unwrap();
+    let (read, _) = pipeline.release(false, &Views::default()).unwrap();
     assert_eq!(read.kind(), READ);
-    assert!(pipeline.release(false).is_none(), "the write behind it waits for the read");
+    assert!(pipeline.release(false, &Views::default()).is_none(), "the write behind it waits for the read");
     let pipeline = read.answer(Ok(Reply::Nil), 1).unwrap();
-    let (write, _) = pipeline.release(false).unwrap();
+    let (write, _) = pipeline.release(false, &Views::default()).unwrap();
     assert!(write.kind().is_write());
     assert!(write.answer(Ok(Reply::Ok), 2).is_none());
     assert_eq!(answers(&pipeline), [Reply::Ok, Reply::Nil, Reply::Ok]);
@@ -170,7 +171,22 @@ fn a_read_waits_for_the_writes_before_it_and_holds_what_is_behind_it() {
 /// Holds a read and places it at once, as a batch that is open makes possible.
 fn place(pipeline: &Pipeline) -> Waiter {
     hold(pipeline, READ);
-    pipeline.release(true).unwrap().0
+    pipeline.release(true, &Views::default()).unwrap().0
+}
+
+#[test]
+fn all_sessions_of_a_node_together_place_a_limited_number_of_wide_reads() {
+    let (views, [one, other]) = (Views::default(), <[Pipeline; 2]>::default());
+    let place_wide = |pipeline: &Pipeline| {
+        hold(pipeline, WIDE);
+        pipeline.release(true, &views).map(|(waiter, _)| waiter)
+    };
+    let _writes = [&one, &other].map(|pipeline| go(pipeline, CommandKind::Write));
+    let mut placed: Vec<_> = (0..VIEWS_MAX).map(|_| place_wide(&one).unwrap()).collect();
+    assert!(placed.iter().all(Waiter::is_placed));
+    assert!(place_wide(&other).is_none());
+    placed.pop().unwrap().answer(Ok(Reply::Nil), 1);
+    assert!(other.release(true, &views).unwrap().0.is_placed(), "an answered one makes space");
 }
 
 #[test]
@@ -180,16 +196,16 @@ fn a_read_behind_a_write_that_has_not_left_is_placed_and_holds_nobody() {
     let read = place(&pipeline);
     let second = go(&pipeline, CommandKind::Write);
     assert!(read.is_placed() && !first.is_placed());
-    hold(&pipeline, WIDE);
-    assert!(pipeline.release(true).is_none(), "this one looks at more than its keys");
+    hold(&pipeline, ALONE);
+    assert!(pipeline.release(true, &Views::default()).is_none(), "this one runs a script");
     hold(&pipeline, READ);
-    assert!(pipeline.release(true).is_none(), "nobody goes before what is held");
+    assert!(pipeline.release(true, &Views::default()).is_none(), "nobody goes before what is held");
     for (waiter, reply) in [(first, Reply::Ok), (read, Reply::Nil)] {
         assert!(waiter.answer(Ok(reply), 1).is_none());
     }
     let pipeline = second.answer(Ok(Reply::Ok), 1).unwrap();
     assert_eq!(answers(&pipeline), [Reply::Ok, Reply::Nil, Reply::Ok]);
-    let released = [pipeline.release(true).unwrap().0, pipeline.release(true).unwrap().0];
+    let released = [pipeline.release(true, &Views::default()).unwrap().0, pipeline.release(true, &Views::default()).unwrap().0];
     assert!(
         released.iter().all(|read| !read.is_placed()),
         "with nothing to go with, each goes by itself"
@@ -201,19 +217,19 @@ fn a_write_takes_along_the_reads_that_wait_for_what_has_left() {
     let pipeline = Pipeline::default();
     let gone = go(&pipeline, CommandKind::Write);
     for kind in [READ, READ, CommandKind::Write] {
-        assert!(pipeline.release_with_reads().is_none());
+        assert!(pipeline.release_with_reads(&Views::default()).is_none());
         hold(&pipeline, kind);
     }
-    let (reads, write) = pipeline.release_with_reads().unwrap();
+    let (reads, write) = pipeline.release_with_reads(&Views::default()).unwrap();
     assert_eq!(reads.iter().map(|(_, part)| part[0]).collect::<Vec<_>>(), [1, 2]);
     assert!(reads.iter().all(|(read, _)| read.is_placed()) && write.0.kind().is_write());
     // Nothing is held any more.
     drop((reads, write, gone, go(&pipeline, CommandKind::Write)));
     let writes: Vec<_> = (0..2).map(|_| go(&pipeline, CommandKind::Write)).collect();
-    for kind in [READ, WIDE, CommandKind::Write] {
+    for kind in [READ, ALONE, CommandKind::Write] {
         hold(&pipeline, kind);
     }
-    assert!(pipeline.release_with_reads().is_none(), "one of them can't be placed");
+    assert!(pipeline.release_with_reads(&Views::default()).is_none(), "one of them can't be placed");
     drop(writes);
 }
 
@@ -222,8 +238,8 @@ fn a_write_does_not_go_before_a_read_that_goes_by_itself() {
     let pipeline = Pipeline::default();
     let read = go(&pipeline, READ);
     hold(&pipeline, CommandKind::Write);
-    assert!(pipeline.release_with_reads().is_none());
-    assert!(pipeline.release(true).is_none());
+    assert!(pipeline.release_with_reads(&Views::default()).is_none());
+    assert!(pipeline.release(true, &Views::default()).is_none());
     drop(read);
 }
 
@@ -233,11 +249,11 @@ fn a_placed_read_weighs_until_it_is_answered() {
     let write = go(&pipeline, CommandKind::Write);
     let Turn::Hold(number) = pipeline.enter(READ) else { panic!("not held") };
     pipeline.hold(HeldCommand { number, kind: READ, part: vec![0; 10], load: scale.put(10) });
-    let (read, _) = pipeline.release(true).unwrap();
+    let (read, _) = pipeline.release(true, &Views::default()).unwrap();
     assert_eq!(scale.bytes(), 10);
     let pipeline = read.hold_again(vec![0; 10]).unwrap();
     assert_eq!(scale.bytes(), 10, "held again");
-    let (read, _) = pipeline.release(true).unwrap();
+    let (read, _) = pipeline.release(true, &Views::default()).unwrap();
     drop(read.answer(Ok(Reply::Nil), 1));
     assert_eq!(scale.bytes(), 0);
     drop(write);
@@ -292,14 +308,14 @@ fn lost_reads_go_again_in_their_order_and_before_what_was_held_behind_them() {
     let pipeline = Pipeline::default();
     let write = go(&pipeline, CommandKind::Write);
     let reads: Vec<_> = (0..3).map(|_| place(&pipeline)).collect();
-    for kind in [WIDE, CommandKind::Write] {
+    for kind in [ALONE, CommandKind::Write] {
         hold(&pipeline, kind);
     }
     drop(write.answer(Err(Error::not_applied("full")), 0));
     for (read, number) in reads.into_iter().zip([1_u8, 2, 3]).rev() {
         assert!(read.hold_again(vec![number]).is_ok());
     }
-    let released: Vec<_> = std::iter::from_fn(|| pipeline.release(true)).collect();
+    let released: Vec<_> = std::iter::from_fn(|| pipeline.release(true, &Views::default())).collect();
     assert_eq!(released.iter().map(|(_, part)| part[0]).collect::<Vec<_>>(), [1, 2, 3, 4]);
 }
 

@@ -21,7 +21,7 @@ use crate::session::{Scale, Waiter};
 use crate::tickets::queue::{ATTEMPTS_MAX, Attempts};
 use crate::write::free_space::Bounds;
 use crate::write::group_commit::GroupCommit;
-use crate::write::placed::{Interposed, Placed, Warmed, each_command};
+use crate::write::placed::{Interposed, Needs, Placed, Warmed, each_command};
 
 /// Commands of this node's own sessions, encoded, with those who wait for the answers.
 #[derive(Debug, Default)]
@@ -485,6 +485,7 @@ impl Writes {
         // Without a batch the waiter is dropped, which answers.
         let Some(batch) = self.open.back_mut() else { return };
         debug_assert_eq!(batch.sent_as, 0, "a read in a batch that was sent may miss later writes");
+        let keyspace = keyspace.filter(|_| !waiter.kind().is_wide());
         let wants_keys = keyspace.is_some_and(|keyspace| batch.look_for_keys(side, part, keyspace));
         lay(&mut batch.waiters, &mut batch.placed, side, waiter, part, wants_keys);
     }
@@ -712,7 +713,12 @@ fn lay(
 ) {
     let placed = Arc::make_mut(placed.get_or_insert_default());
     let before = usize::from(side == Side::Before);
-    placed.push(part, waiters.len() - placed.len() - before, wants_keys);
+    let needs = match wants_keys {
+        _ if waiter.kind().is_wide() => Needs::View,
+        true => Needs::Keys,
+        false => Needs::Nothing,
+    };
+    placed.push(part, waiters.len() - placed.len() - before, needs);
     waiters.insert(waiters.len() - before, waiter);
 }
 

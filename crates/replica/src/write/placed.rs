@@ -2,7 +2,8 @@
 //!
 //! The pipeline `SET k 1`, `GET k`, `SET k 2` becomes a batch of two writes, and a read that is
 //! placed after the first. Only the writes are sent and logged. The session's node answers the read
-//! when it applies the entry, from the state at that place.
+//! when it applies the entry, from the state at that place. A wide read, such as SCAN, only takes a
+//! view of that state, and is answered on a lane.
 //!
 //! ```text
 //!   batch   | SET k 1 |         | SET k 2 |        the entry, on every node
@@ -22,7 +23,7 @@ use std::sync::Arc;
 
 use quorate_api::Args;
 use quorate_api::acl::AclVersion;
-use quorate_keyspace::leaves_keys_known;
+use quorate_keyspace::{Frozen, Keyspace, leaves_keys_known};
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 use crate::apply::machine::Owner;
@@ -33,9 +34,30 @@ use crate::entry::{self, Command, EntryCost, EntryError, Part, Parts, Work};
 struct Place {
     /// This many writes of the batch come before it.
     writes: usize,
-    /// Some of its keys are still cold after those writes.
-    wants_keys: bool,
+    needs: Needs,
 }
+
+/// What a placed read needs when its entry is applied.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Needs {
+    Nothing,
+    /// Some of its keys are still cold after the writes before it.
+    Keys,
+    /// It is wide, and a lane answers it.
+    View,
+}
+
+/// The state at the place of a wide read.
+#[derive(Debug)]
+pub(crate) struct PlacedView {
+    pub(crate) view: Frozen,
+    /// The read.
+    pub(crate) part: Vec<u8>,
+}
+
+/// An entry takes no more views once the engine has grown by this much since the first. Writes that
+/// change a few bytes of a large value copy all of it if a view has it.
+const VIEWED_BYTES_MAX: u64 = 64 * 1024 * 1024;
 
 /// The reads that are between the writes of one batch, in order.
 #[derive(Clone, Debug, Default)]
@@ -49,11 +71,11 @@ pub(crate) struct Placed {
 
 impl Placed {
     /// Adds a read after `writes` writes, and after the reads that are there.
-    pub(crate) fn push(&mut self, part: &[u8], writes: usize, wants_keys: bool) {
+    pub(crate) fn push(&mut self, part: &[u8], writes: usize, needs: Needs) {
         self.parts.extend_from_slice(part);
         let work = Work::of_parts(part);
         (self.cost, self.args) = (self.cost.max(work.cost), self.args + work.args);
-        self.places.push(Place { writes, wants_keys });
+        self.places.push(Place { writes, needs });
     }
 
     pub(crate) fn len(&self) -> usize {
@@ -77,7 +99,7 @@ impl Placed {
     /// Visits the keys that may have to be read from a device.
     pub(crate) fn wanted_keys(&self, visit: &mut dyn FnMut(u8, &[u8])) {
         for (place, part) in self.places.iter().zip(self.cut()) {
-            if place.wants_keys {
+            if place.needs == Needs::Keys {
                 each_command(part, |command, args| {
                     for at in command.spec.key_positions(args) {
                         visit(command.db, args.at(at));
@@ -96,6 +118,10 @@ pub(crate) struct Visit<'a> {
     all: &'a [Interposed],
     /// Those of the batch whose parts are being applied.
     current: Option<(Peekable<Iter<'a, Place>>, Parts<'a>)>,
+    /// The last read, if it needs a view.
+    wide: Option<&'a [u8]>,
+    /// The engine's memory when the first view was taken.
+    memory_bytes: Option<u64>,
     /// Writes of it that are applied.
     writes: usize,
 }
@@ -103,7 +129,7 @@ pub(crate) struct Visit<'a> {
 impl<'a> Visit<'a> {
     /// At the beginning of an entry.
     pub(crate) fn new(all: &'a [Interposed]) -> Self {
-        let mut visit = Self { all, current: None, writes: 0 };
+        let mut visit = Self { all, current: None, wide: None, memory_bytes: None, writes: 0 };
         visit.enter(Owner::Proposer);
         visit
     }
@@ -126,10 +152,23 @@ impl<'a> Visit<'a> {
     /// call.
     pub(crate) fn next(&mut self) -> Result<Option<Part>, EntryError> {
         let Some((places, parts)) = &mut self.current else { return Ok(None) };
-        match places.next_if(|place| place.writes <= self.writes) {
-            Some(_) => parts.next(),
-            None => Ok(None),
+        let Some(place) = places.next_if(|place| place.writes <= self.writes) else {
+            return Ok(None);
+        };
+        let start = parts.position();
+        let part = parts.next()?;
+        self.wide = (place.needs == Needs::View).then(|| parts.since(start));
+        Ok(part)
+    }
+
+    /// A view of `keyspace` for that read, if it needs one and can have one.
+    pub(crate) fn view(&mut self, keyspace: &Keyspace) -> Option<Box<PlacedView>> {
+        let part = self.wide?;
+        let memory_bytes = keyspace.engine().stats().memory_bytes;
+        if memory_bytes > *self.memory_bytes.get_or_insert(memory_bytes) + VIEWED_BYTES_MAX {
+            return None;
         }
+        Some(Box::new(PlacedView { view: keyspace.freeze_within()?, part: part.to_vec() }))
     }
 
     /// The rights under which that read was checked.

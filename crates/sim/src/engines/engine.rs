@@ -175,6 +175,10 @@ impl Engine for WaitingEngine {
         self.resident.content.view()
     }
 
+    fn view_within_batch(&self) -> Option<Box<dyn View>> {
+        self.resident.content.view_within_batch()
+    }
+
     fn read_only_copy(&self) -> Option<Box<dyn Engine>> {
         let Resident { content, known, plain, all_known } = &self.resident;
         let (content, known, plain) = (content.read_only_copy()?, known.clone(), plain.clone());

@@ -79,6 +79,7 @@ fn reply(told: Told) -> Reply {
         Told::Answer(answer) => answer.unwrap(),
         Told::Waits { .. } => panic!("nobody waits"),
         Told::Everywhere(_) => panic!("nobody changes users"),
+        Told::View(_) => panic!("no read is placed"),
         Told::Wrote(_) => panic!("nobody listens to changes"),
     }
 }

@@ -4,7 +4,7 @@ use quorate_api::{Consistency, OwnedCall, Transaction};
 
 use super::*;
 use crate::entry::Parts;
-use crate::session::{CommandKind, HeldCommand, Pipeline, ReadCost, Turn};
+use crate::session::{CommandKind, HeldCommand, Pipeline, ReadCost, Turn, Views};
 
 fn push(writes: &mut Writes, bytes: &[u8]) {
     let Turn::Go(waiter) = Pipeline::default().enter(CommandKind::Write) else { panic!("held") };
@@ -204,7 +204,7 @@ fn push_pair(writes: &mut Writes, write: &[&str], read: &str) {
     let mut part = Vec::new();
     entry::put_command(&mut part, &OwnedCall::new(["GET", read]).unwrap().as_call());
     pipeline.hold(HeldCommand { kind, number, part, load: Scale::default().put(1) });
-    let (waiter, part) = pipeline.release(writes.takes_reads()).unwrap();
+    let (waiter, part) = pipeline.release(writes.takes_reads(), &Views::default()).unwrap();
     writes.place(Side::Behind, waiter, &part, None);
 }
 

@@ -4,6 +4,8 @@ use quorate_api::{Answer, OwnedCall, Reply, Transaction};
 use quorate_consensus::{Body, Committed, Index, NodeId, Term};
 use quorate_engine::MemoryEngine;
 
+use quorate_keyspace::{Budget, Read};
+
 use super::*;
 use crate::apply::machine::{Machine, Told};
 use crate::entry;
@@ -27,8 +29,12 @@ fn part(lines: &[&str]) -> Vec<u8> {
 }
 
 fn between(reads: &[(usize, &[&str])]) -> Arc<Placed> {
+    between_with(reads, Needs::Keys)
+}
+
+fn between_with(reads: &[(usize, &[&str])], needs: Needs) -> Arc<Placed> {
     let mut placed = Placed::default();
-    reads.iter().for_each(|(writes, lines)| placed.push(&part(lines), *writes, true));
+    reads.iter().for_each(|(writes, lines)| placed.push(&part(lines), *writes, needs));
     Arc::new(placed)
 }
 
@@ -74,6 +80,33 @@ fn each_read_is_answered_at_its_place_among_the_answers_of_its_batch() {
     let block = Reply::Array(vec![bulk("3"), int(-1)]);
     assert_eq!(of(origin), [int(1), int(3), block, int(2), bulk("3!")]);
     assert_eq!(answers.len(), 11, "batch 8 is in another entry");
+}
+
+#[test]
+fn the_view_of_a_wide_read_shows_what_the_read_would_have_seen_at_its_place() {
+    let reads: Vec<(usize, &[&str])> = (0..3)
+        .flat_map(|writes| [(writes, &["GET k"][..]), (writes, &["DBSIZE"]), (writes, &["KEYS *"]), (writes, &["REVISIONS k"])])
+        .collect();
+    let (_, in_place) = apply(&[(Owner::Proposer, between(&reads))]);
+    let (mut machine, mut all_told) = (Machine::open(Box::new(MemoryEngine::new())).unwrap(), Vec::new());
+    let placed = [(Owner::Proposer, between_with(&reads, Needs::View))];
+    machine.apply(&entry(), &placed, &mut |owner, told| all_told.push((owner, told))).unwrap();
+    assert_eq!(machine.keyspace().engine().stats().views, 12);
+    let answer = |told| {
+        let placed = match told {
+            Told::Answer(answer) => return answer,
+            Told::View(placed) => placed,
+            other => panic!("{other:?}"),
+        };
+        let mut read = None;
+        each_command(&placed.part, |one, args| {
+            read = placed.view.read(&Budget::of_a_lane(), 0, one.db, one.spec, args).ok();
+        });
+        let Some(Read::Reply(reply)) = read else { panic!("{read:?}") };
+        Ok(reply)
+    };
+    let from_views: Vec<_> = all_told.into_iter().map(|(owner, told)| (owner, answer(told))).collect();
+    assert_eq!(from_views, in_place);
 }
 
 #[test]
