@@ -66,6 +66,55 @@ pub fn awaited_keys(spec: &Spec, args: Args<'_>) -> impl Iterator<Item = usize> 
     spec.key_positions(args).take(most)
 }
 
+/// What a command adds to one of its keys, if it succeeds.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Push {
+    /// The position of the key.
+    pub at: usize,
+    /// How many elements, at most.
+    pub count: u64,
+    family: Family,
+}
+
+impl Push {
+    /// True if these are the elements that a command waits for.
+    pub fn supplies(&self, kind: &AwaitedKind) -> bool {
+        self.family
+            == match kind {
+                AwaitedKind::Elements => Family::List,
+                AwaitedKind::Members => Family::SortedSet,
+                AwaitedKind::Entries(_) | AwaitedKind::EntriesOrIdle(..) => Family::Stream,
+            }
+    }
+}
+
+/// True for the commands that have a [`push_of`].
+#[inline]
+pub fn may_push(command: Id) -> bool {
+    let moves = matches!(command, Id::Lmove | Id::Blmove | Id::Rpoplpush | Id::Brpoplpush);
+    moves || matches!(command, Id::Lpush | Id::Rpush | Id::Zadd | Id::Zincrby | Id::Xadd)
+}
+
+/// The elements that a command brings for blocked clients, as far as its arguments tell. With
+/// others, such as RENAME, only applying them tells.
+pub fn push_of(spec: &Spec, args: Args<'_>) -> Option<Push> {
+    if !may_push(spec.id) || !spec.arity_fits(args.len()) {
+        return None;
+    }
+    let (at, count) = match spec.id {
+        Id::Lpush | Id::Rpush => (1, args.len() - 2),
+        Id::Zadd => {
+            let is_option = |arg: &&[u8]| {
+                ["NX", "XX", "GT", "LT", "CH", "INCR"].iter().any(|it| arg.eq_ignore_ascii_case(it.as_bytes()))
+            };
+            (1, args.iter_from(2).skip_while(is_option).count() / 2)
+        }
+        Id::Zincrby | Id::Xadd => (1, 1),
+        _ => (2, 1),
+    };
+    Some(Push { at, count: count as u64, family: spec.family })
+}
+
 /// ATTEMPT.REFUSED text: the leader has put it in the place of a command that waits, and that needs
 /// more memory than is free.
 pub(crate) fn refusal(args: Args<'_>) -> Reply {
@@ -76,6 +125,36 @@ impl Keyspace {
     /// False in a cluster format that has no blocking commands.
     pub fn has_blocking_commands(&self) -> bool {
         command::spec(Id::Blpop).format <= self.format()
+    }
+
+    /// True if a command that waits has got this `reply` only because one of its keys has another
+    /// type, while none has an element for it. Then it goes on waiting, as in Redis.
+    ///
+    /// # Errors
+    /// As [`Keyspace::look`].
+    ///
+    /// # Panics
+    /// Outside of an entry.
+    pub fn is_wrong_type_without_supply(
+        &self,
+        reply: &Reply,
+        (db, spec, args): (u8, &Spec, Args<'_>),
+    ) -> Result<bool, EngineError> {
+        if !matches!(reply, Reply::Error(error) if error.code == ErrorCode::WrongType) {
+            return Ok(false);
+        }
+        let counts = match spec.family {
+            Family::List => command::spec(Id::Llen),
+            Family::SortedSet => command::spec(Id::Zcard),
+            _ => return Ok(false),
+        };
+        for at in awaited_keys(spec, args) {
+            let asks = OwnedArgs::new([counts.name.as_bytes(), args.at(at)]);
+            if matches!(self.look(db, counts, asks.as_args())?, Reply::Int(1..)) {
+                return Ok(false);
+            }
+        }
+        Ok(true)
     }
 
     /// When the pending entry of `group` that has been idle for longest was delivered.

@@ -53,6 +53,11 @@ pub(crate) enum Job {
     /// The deferred reads with this number.
     Read(u64, Result<Answered, EngineError>),
     HousekeepingDue(Result<bool, EngineError>, FetchedRecords),
+    /// The keys of a trial that has yet to run.
+    FetchedForTrial {
+        number: u64,
+        fetched: FetchedRecords,
+    },
     /// A trial on the lane has ended.
     Tried {
         number: u64,

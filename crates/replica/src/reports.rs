@@ -35,6 +35,12 @@ impl Replica {
                 on.machine.keyspace_mut().admit(fetched);
                 self.cleanup.told(on, due?);
             }
+            Job::FetchedForTrial { number, fetched } => {
+                on.machine.keyspace_mut().admit(fetched);
+                if let Some(outcome) = self.scripts.fetched(on, number) {
+                    self.end_trial(outcome)?;
+                }
+            }
             Job::Tried { number, made, fetched } => {
                 on.machine.keyspace_mut().admit(fetched);
                 if let Some(outcome) = self.scripts.tried(on, number, made) {

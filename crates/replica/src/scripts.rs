@@ -26,7 +26,7 @@ use self::proposing::Trying;
 use crate::scripts::node::Shared;
 
 pub(crate) use self::node::is_read_only;
-pub(crate) use self::proposing::Outcome;
+pub(crate) use self::proposing::{Input, Outcome};
 
 /// The Lua VM of a replica, and the trial that is under way.
 #[derive(Default)]

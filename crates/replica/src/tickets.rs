@@ -4,7 +4,7 @@
 //!   the node of the client                             the leader
 //!   BLPOP, sent like any write   ----------------->    its entry: finds nothing; the revision is its *ticket*
 //!   keeps the client, hands the ticket in  ------->    keeps the command
-//!                                                      a key of it is touched: an entry with another *attempt*
+//!                                                      a key of it gets an element: another *attempt*
 //!   applies that entry, and answers
 //! ```
 //!
@@ -13,6 +13,7 @@
 //! to itself. A node hands tickets in when it has seen all earlier attempts ([`Tickets::called`]).
 //! It releases a client when no attempt can follow ([`Tickets::forgotten`]).
 
+pub(crate) mod carried;
 pub(crate) mod clients;
 pub(crate) mod message;
 pub(crate) mod queue;

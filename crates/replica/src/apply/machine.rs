@@ -18,6 +18,7 @@ use crate::catalog::Catalog;
 use crate::entry::{Command, Part, Parts};
 use crate::members::{self, Members, Note};
 use crate::read::outcome::outcome_of;
+use crate::tickets::carried::CARRIED_FORMAT;
 use crate::write::placed::{Interposed, PlacedView, Visit};
 
 /// The owner of a part's answer.
@@ -384,8 +385,8 @@ impl Machine {
         let (timestamp_ms, seed, mut parts) = Parts::of_entry(bytes, spans)?;
         self.begin(entry, timestamp_ms, seed);
         let mut reads = Visit::new(placed);
-        self.look(&mut reads, Owner::Proposer, answers)?;
-        let mut owner = Owner::Proposer;
+        // The owner of the next part, and that of the reads which are due before it.
+        let (mut owner, mut reader) = (Owner::Proposer, Owner::Proposer);
         let mut owned = 0;
         let (mut name, mut housekeep) = (None, None);
         let tells_revisions = self.keyspace.listens_to_all();
@@ -393,12 +394,15 @@ impl Machine {
             self.hint(&mut parts);
             let start = parts.position();
             let Some(part) = parts.next()? else { break };
+            // As in Redis, a blocked client is served before the next command of the pusher.
+            if !placed.is_empty() && !matches!(part, Part::Attempt { .. }) {
+                self.look(&mut reads, reader, answers)?;
+            }
             match part {
                 Part::Origin { node, forward, parts } => {
                     owner = Owner::Origin { node, forward };
-                    owned = parts;
+                    (owned, reader) = (parts, owner);
                     reads.enter(owner);
-                    self.look(&mut reads, owner, answers)?;
                     continue;
                 }
                 Part::Once { client, sequence, fingerprint } => {
@@ -414,7 +418,7 @@ impl Machine {
                 }
                 Part::Attempt { ticket, command } => {
                     let answer = if self.keyspace.users().uphold(parts.acl_version()) {
-                        Ok(carry::command(&mut self.keyspace, &parts, &command)?)
+                        Ok(self.attempt(&parts, &command)?)
                     } else {
                         Err(rights_changed())
                     };
@@ -439,7 +443,6 @@ impl Machine {
                 }
             }
             reads.pass();
-            self.look(&mut reads, owner, answers)?;
             if owner != Owner::Proposer {
                 owned -= 1;
                 if owned == 0 {
@@ -447,9 +450,19 @@ impl Machine {
                 }
             }
         }
+        self.look(&mut reads, reader, answers)?;
         self.spans = parts.into_spans();
         self.writes += self.keyspace.position();
         Ok(housekeep)
+    }
+
+    /// Applies the command of a blocked client again.
+    fn attempt(&mut self, parts: &Parts<'_>, command: &Command) -> Result<Reply, EngineError> {
+        let reply = carry::command(&mut self.keyspace, parts, command)?;
+        let call = (command.db, command.spec, parts.args(command));
+        let waits_on = self.catalog.format() >= CARRIED_FORMAT
+            && self.keyspace.is_wrong_type_without_supply(&reply, call)?;
+        Ok(if waits_on { Reply::NilArray } else { reply })
     }
 
     /// Applies a client's part, which has these `bytes` of its entry.

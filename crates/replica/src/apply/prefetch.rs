@@ -9,7 +9,7 @@ use crate::apply::carry;
 use quorate_api::command::{Family, Flags};
 use quorate_api::limits::DATABASES;
 use quorate_consensus::{Body, Committed, Index};
-use quorate_engine::Prefetch;
+use quorate_engine::{Fetch, Prefetch};
 use quorate_keyspace::{Access, FetchedRecords, Keyspace, Moment, reads_elements};
 
 use crate::apply::error::ApplyError;
@@ -214,6 +214,13 @@ impl ApplyQueue {
             Err(_) => read_set.unreadable = true,
         }
     }
+}
+
+/// The reads from the device for the keys that the entry `bytes` names, if any are needed.
+pub(crate) fn fetch_named(on: &mut Local, bytes: &[u8]) -> Option<Fetch> {
+    on.keyspace().may_be_cold().then_some(())?;
+    let needs = read_set_of(on.keyspace(), bytes, &[]).needs;
+    on.machine.keyspace_mut().fetch(&needs)
 }
 
 /// The read set of the entry `bytes`, as the databases lie now.

@@ -2,6 +2,7 @@
 
 use quorate_api::Spec;
 use quorate_api::command::{Cost, Flags, by_id};
+use quorate_keyspace::may_push;
 
 use super::{COMMAND, Part, Parts, behind_acl_version};
 
@@ -42,6 +43,8 @@ pub(crate) struct Work {
     pub(crate) grows: bool,
     /// A command may give values other keys.
     pub(crate) renames: bool,
+    /// A command may bring elements for blocked clients.
+    pub(crate) pushes: bool,
 }
 
 impl Work {
@@ -72,6 +75,7 @@ impl Work {
             args,
             grows: spec.flags.has(Flags::DENYOOM | Flags::DRAINS),
             renames: spec.flags.has(Flags::RENAMES | Flags::TRIED),
+            pushes: spec.flags.has(Flags::TRIED) || may_push(spec.id),
             ..Self::default()
         }
     }
@@ -93,6 +97,7 @@ impl Work {
         self.bytes += more.bytes;
         self.grows |= more.grows;
         self.renames |= more.renames;
+        self.pushes |= more.pushes;
     }
 
     /// True when no more parts should be added: the loop applies an entry without a pause, and each

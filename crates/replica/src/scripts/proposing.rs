@@ -17,12 +17,14 @@ use quorate_env::Mono;
 use quorate_script::Interpreter;
 
 use crate::apply::error::ApplyError;
+use crate::apply::prefetch::fetch_named;
 use crate::frames::Frame;
 use crate::jobs::Job;
 use crate::local::Local;
 use crate::scripts::node::ScriptNode;
 use crate::scripts::trial::{self, Bounds, Made};
 use crate::scripts::{Scripts, limits};
+use crate::tickets::carried::Candidates;
 use crate::write::batch::{Taken, Writes};
 use crate::write::free_space::{self, FreeSpace};
 
@@ -36,10 +38,23 @@ pub(crate) struct Outcome {
     pub(crate) made: Result<Option<Made>, ApplyError>,
 }
 
-/// A trial on the lane.
+/// What a trial makes an entry of.
+pub(crate) struct Input {
+    /// The sealed entry of what was taken.
+    pub(crate) bytes: Bytes,
+    pub(crate) space: FreeSpace,
+    /// The bounds of its parts without scripts, if they fit. Then those after the last script are
+    /// not tried.
+    pub(crate) known: Option<free_space::Bounds>,
+    pub(crate) candidates: Candidates,
+}
+
+/// A trial on the lane, or one whose keys are being fetched.
 pub(super) struct Trying {
     number: u64,
     taken: Taken,
+    /// The input, while its keys are being fetched.
+    waiting: Option<Input>,
     /// The end of the log when the trial began.
     last: (Index, Term),
     since: Mono,
@@ -48,19 +63,40 @@ pub(super) struct Trying {
     is_given_up: Arc<AtomicBool>,
 }
 
+impl Trying {
+    /// Its result is of use only if this node still leads, and the log has not grown.
+    fn is_current(&self, on: &Local) -> bool {
+        on.is_leading() && on.group().map(Group::last) == Some(self.last)
+    }
+}
+
 impl Scripts {
-    /// Makes an entry of the sealed `bytes` of what was taken. If its parts without scripts are
-    /// `known` to fit, those after the last script are not tried. `None`: it has gone to the lane.
-    pub(crate) fn try_entry(
-        &mut self,
-        on: &mut Local,
-        taken: Taken,
-        bytes: Vec<u8>,
-        (space, known): (FreeSpace, Option<free_space::Bounds>),
-    ) -> Option<Outcome> {
+    /// Makes an entry of what was taken. `None`: that goes on later.
+    pub(crate) fn try_entry(&mut self, on: &mut Local, taken: Taken, input: Input) -> Option<Outcome> {
+        // The first cold key would end the trial here, and all its scripts would run again.
+        let Some(fetch) = fetch_named(on, &input.bytes) else {
+            return self.try_here(on, taken, input);
+        };
+        let number = self.begin(on, taken, Some(input)).number;
+        on.read_elsewhere(move || Job::FetchedForTrial { number, fetched: fetch.run().into() });
+        None
+    }
+
+    /// The keys of trial `number` were fetched. `None`: it goes on later, or was given up.
+    pub(crate) fn fetched(&mut self, on: &mut Local, number: u64) -> Option<Outcome> {
+        let trying = self.trying.take_if(|trying| trying.number == number)?;
+        let is_current = trying.is_current(on);
+        match trying.waiting.filter(|_| is_current) {
+            Some(input) => self.try_here(on, trying.taken, input),
+            None => Some(Outcome { taken: trying.taken, made: Ok(None) }),
+        }
+    }
+
+    /// Runs the trial on the loop. `None`: it has gone to the lane.
+    fn try_here(&mut self, on: &mut Local, taken: Taken, input: Input) -> Option<Outcome> {
         let last = on.group().map(Group::last).unwrap_or_default();
         assert_eq!(last.0, on.applied(), "a trial runs on the state that its entry will find");
-        let (bytes, limits) = (Bytes::from(bytes), limits(on.settings.max_memory_bytes));
+        let limits = limits(on.settings.max_memory_bytes);
         let node = ScriptNode::of(on, &self.shared);
         let (format, Local { env, machine, .. }) = (on.format(), &mut *on);
         let time_us = env.clock.wall_us().max(self.time_us.get());
@@ -72,41 +108,43 @@ impl Scripts {
             killed: &AtomicBool::new(false),
             is_given_up: &AtomicBool::new(false),
             time_us: &self.time_us,
-            space,
-            known,
+            space: input.space,
+            known: input.known,
+            candidates: &input.candidates,
             format,
             node: &node,
         };
-        let count = taken.scripts();
-        let made = trial::make_entry(machine.keyspace_mut(), lua, bytes.clone(), count, &bounds);
+        let (bytes, count) = (input.bytes.clone(), taken.scripts());
+        let made = trial::make_entry(machine.keyspace_mut(), lua, bytes, count, &bounds);
         if made.as_ref().is_err_and(ApplyError::is_deferred) {
-            self.try_elsewhere(on, taken, bytes, last, (space, known));
+            self.try_elsewhere(on, taken, input);
             return None;
         }
         Some(Outcome { taken, made: made.map(Some) })
     }
 
-    /// Starts the trial again on the lane.
-    fn try_elsewhere(
-        &mut self,
-        on: &Local,
-        taken: Taken,
-        bytes: Bytes,
-        last: (Index, Term),
-        (space, known): (FreeSpace, Option<free_space::Bounds>),
-    ) {
-        let (since, count) = (on.now(), taken.scripts());
-        let (killed, is_given_up) = (Arc::<AtomicBool>::default(), Arc::<AtomicBool>::default());
+    /// Nothing else may enter the log from now on.
+    fn begin(&mut self, on: &Local, taken: Taken, waiting: Option<Input>) -> &Trying {
         self.next_number += 1;
-        let number = self.next_number;
+        let (number, since) = (self.next_number, on.now());
+        let last = on.group().map(Group::last).unwrap_or_default();
+        let (killed, is_given_up) = Default::default();
+        self.trying.insert(Trying { number, taken, waiting, last, since, told_at: since, killed, is_given_up })
+    }
+
+    /// Starts the trial again on the lane.
+    fn try_elsewhere(&mut self, on: &Local, taken: Taken, input: Input) {
+        let count = taken.scripts();
+        let Trying { number, killed, is_given_up, .. } = self.begin(on, taken, None);
+        let (number, asked, dropped) = (*number, Arc::clone(killed), Arc::clone(is_given_up));
         let (dry_run, format) = (on.keyspace().dry_run(), on.format());
-        let (asked, dropped) = (Arc::clone(&killed), Arc::clone(&is_given_up));
         let time_us = self.time_us.get() + 1;
         // Each of them has a time of its own.
         self.time_us.set(time_us + count as u64);
         let (node, limits) =
             (ScriptNode::of(on, &self.shared), limits(on.settings.max_memory_bytes));
         on.jobs.run(&*on.lanes.scripts, move || {
+            let Input { bytes, space, known, candidates } = input;
             let bounds = Bounds {
                 loop_since: None,
                 killed: &asked,
@@ -114,6 +152,7 @@ impl Scripts {
                 time_us: &Cell::new(time_us),
                 space,
                 known,
+                candidates: &candidates,
                 format,
                 node: &node,
             };
@@ -123,24 +162,21 @@ impl Scripts {
             });
             Job::Tried { number, made, fetched }
         });
-        self.trying =
-            Some(Trying { number, taken, last, since, told_at: since, killed, is_given_up });
     }
 
-    /// A trial comes back from the lane; `None` if it was given up. Its entry is of use only if
-    /// this node still leads, and the log has not grown.
+    /// A trial comes back from the lane; `None` if it was given up.
     pub(crate) fn tried(
         &mut self,
         on: &Local,
         number: u64,
         made: Result<Made, ApplyError>,
     ) -> Option<Outcome> {
-        let Trying { taken, last, .. } = self.trying.take_if(|trying| trying.number == number)?;
-        let is_current = on.is_leading() && on.group().map(Group::last) == Some(last);
+        let trying = self.trying.take_if(|trying| trying.number == number)?;
+        let is_current = trying.is_current(on);
         let is_deferred = made.as_ref().is_err_and(ApplyError::is_deferred);
         debug_assert!(!is_deferred, "a trial that is deferred on its lane starts again for ever");
         let made = if is_deferred { Ok(None) } else { made.map(|it| is_current.then_some(it)) };
-        Some(Outcome { taken, made })
+        Some(Outcome { taken: trying.taken, made })
     }
 
     /// Ends the trial on the lane, and returns its batches unchanged.
@@ -152,7 +188,8 @@ impl Scripts {
 
     /// Ends the script that keeps writes waiting; false: there is none.
     pub(crate) fn kill(&self) -> bool {
-        self.trying.as_ref().map(|it| it.killed.store(true, Ordering::Relaxed)).is_some()
+        let running = self.trying.as_ref().filter(|it| it.waiting.is_none());
+        running.map(|it| it.killed.store(true, Ordering::Relaxed)).is_some()
     }
 
     /// Tells the members whose batches wait for a slow script. Returns how long it has run.
@@ -164,6 +201,6 @@ impl Scripts {
                 on.send_frame(node, LinkKind::Control, &Frame::Trying { number });
             }
         }
-        Some(now.since(trying.since))
+        trying.waiting.is_none().then(|| now.since(trying.since))
     }
 }

@@ -37,6 +37,7 @@ use crate::apply::error::ApplyError;
 use crate::entry::{self, Command, EntryCost, Part, Parts, Work};
 use crate::scripts::budget::ENTRY_RECORDS;
 use crate::scripts::node::ScriptNode;
+use crate::tickets::carried::{Candidates, Carrier};
 use crate::write::batch::Cut;
 use crate::write::free_space::{self, FreeSpace};
 
@@ -57,6 +58,8 @@ pub(crate) struct Bounds<'a> {
     pub(crate) space: FreeSpace,
     /// The bounds of the parts without scripts, if they fit. Otherwise all parts are tried.
     pub(crate) known: Option<free_space::Bounds>,
+    /// The blocked clients that its pushes may serve.
+    pub(crate) candidates: &'a Candidates,
     pub(crate) format: u64,
     pub(crate) node: &'a ScriptNode,
 }
@@ -70,6 +73,8 @@ pub(crate) struct Made {
     /// Everything after the cut did not fit, and goes into the next entry.
     pub(crate) cut: Option<Cut>,
     pub(crate) bounds: free_space::Bounds,
+    /// The candidates whose attempts it has.
+    pub(crate) carried: Vec<u64>,
 }
 
 /// Why one attempt has ended.
@@ -111,7 +116,8 @@ pub(crate) fn make_entry(
             let ran = lua.session(|lua| {
                 let (input, refused, calls, out) = (&input, &refused, &calls, &mut out);
                 let (ending, user, reply, growth) = (None, None, Vec::new(), 0);
-                Attempt { lua, bounds, input, refused, calls, out, reply, ending, user, growth }
+                let carrier = Carrier::new(bounds.candidates);
+                Attempt { lua, bounds, input, refused, calls, out, carrier, reply, ending, user, growth }
                     .run(scripts)
             });
             let Calls { keyspace, mut messages, .. } = calls.into_inner();
@@ -127,6 +133,7 @@ pub(crate) fn make_entry(
                 Err(stop) => return Err(stop),
             };
             Ok(Made {
+                carried: bounds.candidates.carried_by(&out),
                 entry: out,
                 messages,
                 cut,
@@ -160,7 +167,7 @@ struct Ending {
 
 /// A client's part.
 struct Request<'a> {
-    /// Its place among those of the entry.
+    /// Identifies it in each go at the entry.
     nth: usize,
     name: Option<Name<'a>>,
     /// The bytes of its name, and its own.
@@ -179,6 +186,7 @@ struct Attempt<'a, 's, 'c, 't> {
     calls: &'c RefCell<Calls<'t>>,
     /// The entry so far.
     out: &'a mut Vec<u8>,
+    carrier: Carrier<'c>,
     /// Reused memory for an encoded reply.
     reply: Vec<u8>,
     /// The last place where the entry may end.
@@ -200,6 +208,7 @@ impl Attempt<'_, '_, '_, '_> {
         // The commands after a script need positions, too.
         let requests = entry::requests(input.get(start..).unwrap_or_default());
         let mut behind: usize = requests.map(|(_, part)| part.commands().len()).sum();
+        behind += self.bounds.candidates.len();
         let (mut done, mut nth, mut name) = (0, 0, None);
         let (mut attempts, mut writes, mut forwarded) = (0, 0, 0);
         while done < scripts || self.bounds.known.is_none() {
@@ -233,8 +242,8 @@ impl Attempt<'_, '_, '_, '_> {
                 Part::Command(_) | Part::Transaction { .. } | Part::Attempt { .. } => {
                     let (name, encoded) =
                         (name.take(), [start..name_end, name_end..end].map(bytes));
-                    self.take_part(&Request { nth, name, encoded, behind }, (&parts, &part))?;
-                    (done, nth) = (done + usize::from(part.is_tried()), nth + 1);
+                    self.take_part_and_attempts(Request { nth, name, encoded, behind }, (&parts, &part))?;
+                    (done, nth) = (done + usize::from(part.is_tried()), nth + 1 + self.bounds.candidates.len());
                 }
                 Part::Housekeep { .. } | Part::Tried { .. } => {
                     unreachable!("clients send no such part")
@@ -242,8 +251,28 @@ impl Attempt<'_, '_, '_, '_> {
             }
             start = end;
         }
-        self.out.extend_from_slice(input.get(start..).unwrap_or_default());
+        self.carrier.copy(input.get(start..).unwrap_or_default(), self.out);
         Ok(())
+    }
+
+    /// Takes a part, and the attempts of the clients that it serves. They get the next numbers.
+    fn take_part_and_attempts(
+        &mut self,
+        mut request: Request<'_>,
+        part: (&Parts<'_>, &Part),
+    ) -> Result<(), Stop> {
+        let mut begins = self.out.len();
+        self.take_part(&request, part)?;
+        loop {
+            // Of a script, only this shows what it has pushed.
+            self.carrier.note(self.out.get(begins..).unwrap_or_default());
+            let Some(attempt) = self.carrier.next_attempt() else { return Ok(()) };
+            let mut parts = Parts::bare(attempt, Vec::new());
+            let part = parts.next()?.ok_or_else(|| parts.wrong("an empty attempt"))?;
+            begins = self.out.len();
+            request.nth += 1;
+            self.take_part(&Request { name: None, encoded: [&[], attempt], ..request }, (&parts, &part))?;
+        }
     }
 
     /// Runs a client's part, and puts it into the entry: as it is, as what its scripts have done,
@@ -325,7 +354,7 @@ impl Attempt<'_, '_, '_, '_> {
         &Request { nth, behind, .. }: &Request<'_>,
         (parts, part): (&Parts<'_>, &Part),
     ) -> Result<Reply, Stop> {
-        let rest = self.input.len() - parts.position();
+        let rest = self.input.len() - parts.position() + self.bounds.candidates.work.bytes;
         let position = ENTRY_COMMANDS_MAX.saturating_sub(behind) as u64;
         let taken = rest + self.out.len() + self.calls.borrow().published_bytes;
         let bytes = ENTRY_BYTES_MAX.saturating_sub(SPARE_BYTES + taken);

@@ -32,7 +32,7 @@ struct Ticket {
 }
 
 /// A key at which commands wait, and the type that they wait for.
-type Place = (DbKey, AwaitedKind);
+pub(super) type Place = (DbKey, AwaitedKind);
 
 /// The attempts that go into the next entry.
 #[derive(Debug, Default)]
@@ -48,6 +48,10 @@ impl Attempts {
         self.tickets.is_empty()
     }
 
+    pub(crate) fn len(&self) -> usize {
+        self.tickets.len()
+    }
+
     /// Splits off the tickets after the first `kept`, once their entry is encoded.
     pub(crate) fn split_off(&mut self, kept: usize) -> Self {
         Self { tickets: self.tickets.split_off(kept), ..Self::default() }
@@ -59,7 +63,7 @@ impl Attempts {
 pub(crate) struct Queue {
     tickets: BTreeMap<u64, Ticket>,
     /// The tickets at each key, oldest first.
-    places: BTreeMap<Place, BTreeSet<u64>>,
+    pub(super) places: BTreeMap<Place, BTreeSet<u64>>,
     /// Keys that may have new elements.
     stirred: BTreeSet<Place>,
     /// The places at which commands wait for idle entries, and when to look at them next.
@@ -68,6 +72,9 @@ pub(crate) struct Queue {
     ready: BTreeSet<u64>,
     /// They wait for a trial, because they may not fit into the free space.
     pub(crate) needs_trial: bool,
+    /// A client has left during the last trial that had its attempt. The next one carries none, or
+    /// a long script might start again for ever.
+    pub(crate) carries_none: bool,
     /// The last call that each node has heard.
     epochs: BTreeMap<NodeId, TicketEpoch>,
     last_epoch: u64,
@@ -256,6 +263,37 @@ impl Queue {
             attempts.tickets.push(ticket);
         }
         attempts
+    }
+
+    /// The tickets at `place` that are younger than `after` and have no attempt under way, the
+    /// oldest first: each with its command, and how much that takes at most.
+    pub(super) fn free_at(
+        &self,
+        place: &Place,
+        after: Option<u64>,
+    ) -> impl Iterator<Item = (u64, &[u8], u64)> + use<'_> {
+        let first = after.map_or(0, |after| after + 1);
+        let waiting = self.places.get(place).into_iter().flat_map(move |all| all.range(first..));
+        waiting.filter_map(|number| {
+            let ticket = self.tickets.get(number).filter(|ticket| !ticket.is_attempted)?;
+            Some((*number, &*ticket.part, ticket.most))
+        })
+    }
+
+    /// Adds the tickets that their entry has `carried` to its `attempts`. False if one of their
+    /// clients was given up since they were chosen: its node was told that no attempt follows.
+    pub(crate) fn carry(&mut self, carried: &[u64], attempts: &mut Attempts) -> bool {
+        let is_free = |ticket| self.tickets.get(ticket).is_some_and(|it| !it.is_attempted);
+        self.carries_none = !carried.iter().all(is_free);
+        if self.carries_none {
+            return false;
+        }
+        for ticket in carried {
+            self.tickets.entry(*ticket).and_modify(|it| it.is_attempted = true);
+            self.ready.remove(ticket);
+        }
+        attempts.tickets.extend(carried);
+        true
     }
 
     /// False if one of their clients was given up since they were taken. Its node was then told

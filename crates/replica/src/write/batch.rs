@@ -114,7 +114,7 @@ impl Batch {
 /// The point at which an entry that got too large is cut.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Cut {
-    /// After this many attempts for blocked clients. An entry that is tried has nothing besides.
+    /// After this many attempts for blocked clients. An entry that is tried has no writes besides.
     Attempts(usize),
     /// After this many writes of this node's own sessions.
     Own(usize),
@@ -174,8 +174,8 @@ impl Taken {
     }
 
     /// Encodes the entry without timestamp and seed. Attempts come first, because they have waited
-    /// longest.
-    pub(crate) fn encode(&self) -> Vec<u8> {
+    /// longest. More of them will be `carried`, at this cost.
+    pub(crate) fn encode(&self, carried: EntryCost) -> Vec<u8> {
         let (attempts, parts) = (&self.attempts, &self.batch.parts);
         let inbound: usize = self.inbound.iter().map(|one| one.parts.len() + 32).sum();
         let mut bytes = Vec::with_capacity(
@@ -188,7 +188,7 @@ impl Taken {
             entry::put_origin(&mut bytes, one.from, one.number, one.answers);
             bytes.extend_from_slice(&one.parts);
         }
-        let inbound = self.inbound.iter().map(|one| one.work.cost).max().unwrap_or_default();
+        let inbound = self.inbound.iter().map(|one| one.work.cost).fold(carried, Ord::max);
         entry::mark(&mut bytes, self.batch.work.cost.max(inbound).max(attempts.work.cost));
         bytes
     }

@@ -14,6 +14,7 @@ use quorate_keyspace::{Keyspace, Sizes};
 
 use crate::entry::{EntryCost, Parts, Work};
 use crate::local::{Local, RESERVE_BYTES_MIN, reserve};
+use crate::tickets::carried::Candidates;
 use crate::tickets::queue::Attempts;
 use crate::write::batch::Writes;
 use crate::write::writes::FULL;
@@ -59,16 +60,20 @@ fn lowest(low: Option<u64>, bytes: u64) -> u64 {
 
 impl FreeSpace {
     /// The bounds of the next entry, without its scripts; `None` if it may not fit. It has
-    /// `attempts`, and the next writes unless the attempts go `alone`.
+    /// `attempts`, and the next writes with the `candidates` for them. Without these, the attempts
+    /// go alone.
     pub(crate) fn bounds(
         &self,
         on: &Local,
         writes: &Writes,
         attempts: &Attempts,
-        alone: bool,
+        candidates: Option<&Candidates>,
     ) -> Option<Bounds> {
-        let mut work = if alone { Work::default() } else { writes.next_work() };
-        work.add(attempts.work);
+        let (mut work, alone) = (attempts.work, candidates.is_none());
+        if let Some(candidates) = candidates {
+            work.add(writes.next_work());
+            work.add(candidates.work);
+        }
         let growth = if work.grows { work.memory_bytes() } else { 0 };
         let mut bounds = Bounds { growth, renames: work.renames };
         // Older members could not apply the part that refuses a write.
@@ -78,7 +83,8 @@ impl FreeSpace {
         }
         if work.cost != EntryCost::Short {
             let batches = writes.next_parts().filter(|_| !alone);
-            let batches = &mut std::iter::once(&*attempts.parts).chain(batches);
+            let carried = candidates.into_iter().flat_map(Candidates::attempts);
+            let batches = &mut std::iter::once(&*attempts.parts).chain(batches).chain(carried);
             bounds.add_by_state(on.keyspace(), writes, batches, self.memory)?;
         }
         (bounds.growth <= self.below_limit).then_some(bounds)

@@ -13,8 +13,9 @@ use crate::entry;
 use crate::frames::Refusal;
 use crate::local::Local;
 use crate::replica::Replica;
-use crate::scripts::Outcome;
 use crate::scripts::trial::Made;
+use crate::scripts::{Input, Outcome};
+use crate::tickets::carried::{CARRIED_FORMAT, Candidates};
 use crate::write::batch::{Batch, Lost, Proposed, Taken};
 use crate::write::writes::{FULL, refuse};
 
@@ -95,12 +96,16 @@ impl Replica {
         let (on, writes) = (&self.local, &self.writes);
         let space = self.limit.free_space(on, writes, self.eviction.admits_at.is_some());
         let attempts = self.tickets.queue.take_ready();
-        let mut bounds = space.bounds(on, writes, &attempts, false);
+        let mut candidates = Candidates::default();
+        if on.format() >= CARRIED_FORMAT && !self.tickets.queue.carries_none {
+            candidates = self.tickets.queue.candidates(&attempts, writes);
+        }
+        let mut bounds = space.bounds(on, writes, &attempts, Some(&candidates));
         let mut has_trial = bounds.is_none() || self.writes.next_has_scripts();
         // Blocked clients don't wait for the trial of others' writes.
         let goes_alone = has_trial && !attempts.is_empty();
         if goes_alone {
-            bounds = space.bounds(on, writes, &attempts, true);
+            (bounds, candidates) = (space.bounds(on, writes, &attempts, None), Candidates::default());
             has_trial = bounds.is_none();
         }
         let waits = has_trial && (!is_applied || self.is_turn_spent());
@@ -112,13 +117,17 @@ impl Replica {
         }
         self.eviction.note_entry();
         let batches = if goes_alone { None } else { self.writes.take_next() };
-        let taken = batches.unwrap_or_default().behind(attempts);
-        let mut entry = taken.encode();
+        let mut taken = batches.unwrap_or_default().behind(attempts);
+        let mut entry = taken.encode(candidates.work.cost);
         self.seal(&mut entry);
         if has_trial {
-            let tried = self.scripts.try_entry(&mut self.local, taken, entry, (space, bounds));
+            let input = Input { bytes: entry.into(), space, known: bounds, candidates };
+            let tried = self.scripts.try_entry(&mut self.local, taken, input);
             return tried.map_or(Ok(true), |outcome| self.end_trial(outcome));
         }
+        let entry = candidates.put_into(entry);
+        let is_carried = self.tickets.queue.carry(&candidates.carried_by(&entry), &mut taken.attempts);
+        assert!(is_carried, "no client has left since the candidates were chosen");
         let made = Made { entry, bounds: bounds.unwrap_or_default(), ..Made::default() };
         self.propose_taken(taken, made, cleans);
         Ok(true)
@@ -127,9 +136,11 @@ impl Replica {
     /// Proposes what a trial has made, or puts its batches back; false in that case. The entry may
     /// be larger than what was tried: if the log has no space for it yet, it is tried again later.
     pub(crate) fn end_trial(&mut self, Outcome { mut taken, made }: Outcome) -> Result<bool, Stop> {
-        let is_accepted = |made: &Made| {
-            self.tickets.queue.still_wants(&taken.attempts)
-                && self.group().is_some_and(|group| group.accepts(made.entry.len()).is_ok())
+        let (queue, group) = (&mut self.tickets.queue, self.local.group());
+        let mut is_accepted = |made: &Made| {
+            queue.still_wants(&taken.attempts)
+                && group.is_some_and(|group| group.accepts(made.entry.len()).is_ok())
+                && queue.carry(&made.carried, &mut taken.attempts)
         };
         let made = match made {
             Ok(Some(made)) if is_accepted(&made) => made,

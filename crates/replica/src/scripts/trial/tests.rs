@@ -131,6 +131,7 @@ impl Play {
             time_us: &Cell::new(self.timestamp_ms * 1000),
             space: self.space,
             known: self.known,
+            candidates: &Candidates::default(),
             format: 2,
             node: &ScriptNode::new(&Three, Shared::default()),
         };

@@ -162,7 +162,7 @@ fn an_entry_never_has_more_commands_than_positions_however_small_they_are() {
     for number in 1..=8 {
         assert!(writes.take_in(Forwarded { parts: parts.clone(), ..forwarded(number) }));
     }
-    let entry = writes.take_next().unwrap().encode();
+    let entry = writes.take_next().unwrap().encode(EntryCost::Short);
     let (_, _, mut all) = Parts::of_entry(&entry, Vec::new()).unwrap();
     let mut commands = 0;
     while let Some(part) = all.next().unwrap() {
@@ -181,7 +181,7 @@ fn a_large_batch_of_a_member_is_not_kept_waiting_by_this_nodes_own_writes() {
             push(&mut writes, &vec![0; own]);
             let bytes = writes.next_bytes();
             let taken = writes.take_next().unwrap();
-            assert_eq!(taken.encode().len() / 1000, bytes / 1000);
+            assert_eq!(taken.encode(EntryCost::Short).len() / 1000, bytes / 1000);
             assert!(bytes <= ENTRY_BYTES_MAX);
             if taken.forwarded().count() > 0 {
                 assert_eq!(entry, entries);
