@@ -4,6 +4,41 @@
 use crate::engine::EngineError;
 use crate::work::{Fetch, Fetched, Prefetch, Work};
 
+/// Which keys are mostly read together: those of one `space`, which is their first byte, that agree
+/// in the number in their next eight bytes, big endian. New ranges should get rising numbers.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Grouping {
+    /// The first byte, which is below 255.
+    pub space: u8,
+}
+
+impl Grouping {
+    /// The number of the range that `key` is in.
+    #[inline]
+    pub(crate) fn number_of(self, key: &[u8]) -> Option<u64> {
+        let (_, rest) = key.split_first().filter(|(space, _)| **space == self.space)?;
+        rest.first_chunk().copied().map(u64::from_be_bytes)
+    }
+
+    /// The first key of range `number`, and the first one after it.
+    pub(crate) fn range(self, number: u64) -> (Vec<u8>, Vec<u8>) {
+        let from = [&[self.space][..], &number.to_be_bytes()].concat();
+        let mut to = from.clone();
+        while to.pop_if(|last| *last == u8::MAX).is_some() {}
+        to.last_mut().into_iter().for_each(|last| *last += 1);
+        (from, to)
+    }
+
+    /// True if all keys from `from` to `to` (excluded; empty: to the end) are in the range of `from`.
+    pub(crate) fn is_one_range(self, from: &[u8], to: &[u8]) -> bool {
+        let Some(number) = self.number_of(from).filter(|_| !to.is_empty()) else { return false };
+        if self.number_of(to) == Some(number) {
+            return true;
+        }
+        to <= self.range(number).1.as_slice()
+    }
+}
+
 /// The background work of an engine; see [`crate::Engine::background`]. The defaults are those of
 /// an engine that has nothing to do.
 pub trait Background {
@@ -12,6 +47,20 @@ pub trait Background {
     /// without the device.
     fn fetch(&mut self, _needs: &[Prefetch]) -> Option<Fetch> {
         None
+    }
+
+    /// Lets the engine keep the ranges of `grouping` that are in use in memory, each as a whole.
+    /// Called before the first batch; it may wait for the device.
+    ///
+    /// # Errors
+    /// Damage, or a failed device.
+    fn group_keys(&mut self, _grouping: Grouping) -> Result<(), EngineError> {
+        Ok(())
+    }
+
+    /// True if the whole range of `key` is in memory: see [`Background::group_keys`].
+    fn has_range_of(&self, _key: &[u8]) -> bool {
+        false
     }
 
     /// Takes in records that another thread has read, unless they may be out of date by now.

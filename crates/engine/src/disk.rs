@@ -2,6 +2,7 @@
 //!
 //! ```text
 //!                    cache      records read or written lately, by key
+//!                    ranges     collections that are in use, each as a whole
 //!                    marks      of far more keys, that there is none, or one with which nothing goes
 //!   puts, deletes ─► recent     an ordered map of what is not durable yet (a memory engine)
 //!                    flushing   the one before it, frozen, on its way to the disk
@@ -35,6 +36,7 @@ mod internals;
 mod marks;
 mod merge;
 mod pin;
+mod ranges;
 mod read_only;
 mod resident;
 #[cfg(test)]
@@ -57,12 +59,13 @@ use self::cache::RecordCache;
 pub use self::factory::{DiskFactory, DiskOptions};
 use self::held::HeldRecords;
 use self::marks::Marks;
+use self::ranges::RangeCache;
 use self::read_only::DiskCopy;
 use self::resident::Resident;
 use self::upkeep::{Busy, Clock, DiskSpace, Report, Wanted, changes_in};
 use self::view::DiskView;
 use self::wire::Meta;
-use crate::background::Background;
+use crate::background::{Background, Grouping};
 use crate::engine::{Engine, EngineError, EngineStats, Found, Reader, Replaced, View, Visitor};
 use crate::memory::{MemoryEngine, Reclaim, is_gone};
 use crate::patch::Patch;
@@ -141,6 +144,7 @@ impl DiskEngine {
         Self {
             resident: Resident {
                 cache: RecordCache::new(options.record_cache_bytes()),
+                ranges: RangeCache::new(options.range_cache_bytes()),
                 marks: Marks::new(options.marks_bytes()),
                 recent: MemoryEngine::new(),
                 flushing: None,
@@ -193,6 +197,7 @@ impl DiskEngine {
         self.base = Arc::new(base);
         // Results of work for the old base no longer matter.
         (self.busy, self.outcomes) = (Busy::default(), mpsc::channel());
+        self.resident.ranges.end_load(Vec::new());
         (self.wanted, self.space) = (Wanted::default(), DiskSpace::default());
         self.resident.base_is_empty.set(true);
         self.figures = self.base.figures();
@@ -246,6 +251,10 @@ impl DiskEngine {
         range: (&[u8], &[u8]),
         visitor: Visitor<'_>,
     ) -> Result<(), EngineError> {
+        if let Some(whole) = self.resident.ranges.of_keys(range) {
+            whole.visit(way, range, visitor);
+            return Ok(());
+        }
         let layers: Vec<_> = self.resident.layers().map(|layer| layer as &dyn Reader).collect();
         let pin = self.base.pin();
         let mut has_read = false;
@@ -258,6 +267,7 @@ impl DiskEngine {
             visited
         });
         if has_read {
+            self.resident.ranges.miss(range.0);
             self.note_wait();
         }
         self.resident.gaps.borrow_mut().learn(visited?);
@@ -293,6 +303,7 @@ impl DiskEngine {
         // Order matters: the cache must not own the value too, or it could not be changed in place.
         // The overlay finds it as well.
         self.resident.cache.forget(key);
+        self.resident.ranges.forget(key);
         self.resident.marks.change(key);
         Ok(&mut self.resident.recent)
     }
@@ -332,6 +343,7 @@ impl Engine for DiskEngine {
         self.in_batch = true;
         self.resident.gaps.get_mut().put(key);
         self.resident.cache.put(key, value.len(), || value.clone());
+        self.resident.ranges.change(key, || Some(value.clone()));
         self.resident.marks.change(key);
         self.resident.recent.put(key, value)
     }
@@ -341,6 +353,7 @@ impl Engine for DiskEngine {
         self.in_batch = true;
         self.resident.gaps.get_mut().put(key);
         self.resident.cache.put(key, value.len(), || Bytes::copy_from_slice(value));
+        self.resident.ranges.change(key, || Some(Bytes::copy_from_slice(value)));
         self.resident.marks.change(key);
         self.resident.recent.put_copy(key, value)
     }
@@ -370,6 +383,7 @@ impl Engine for DiskEngine {
     fn delete(&mut self, key: &[u8]) -> Result<(), EngineError> {
         self.in_batch = true;
         self.resident.cache.forget(key);
+        self.resident.ranges.change(key, || None);
         self.resident.marks.change(key);
         if self.resident.base_is_empty.get() && self.resident.flushing.is_none() {
             return self.resident.recent.delete(key);
@@ -378,7 +392,9 @@ impl Engine for DiskEngine {
         // and every visit would have to pass them.
         if self.is_only_recent(key)? {
             // The next write of the key must not wait for the device to learn that it is absent.
-            self.resident.cache.admit(key.into(), None);
+            if self.resident.ranges.of_key(key).is_none() {
+                self.resident.cache.admit(key.into(), None);
+            }
             // Nothing in the overlay will hide its mark, and the cache may forget it at any time.
             self.resident.marks.turn_absent(key);
             return self.resident.recent.delete(key);
@@ -397,9 +413,10 @@ impl Engine for DiskEngine {
 
     /// A batch changes no records but those of the overlay. All else forgets the keys.
     fn roll_back(&mut self) {
-        let Resident { recent, cache, marks, gaps, .. } = &mut self.resident;
+        let Resident { recent, cache, ranges, marks, gaps, .. } = &mut self.resident;
         recent.roll_back_telling(|key| {
             cache.forget(key);
+            ranges.forget(key);
             marks.change(key);
             gaps.get_mut().put(key);
         });
@@ -459,6 +476,7 @@ impl Engine for DiskEngine {
         }
         self.resident.held.clear();
         self.resident.cache.clear();
+        self.resident.ranges.begin(self.resident.ranges.grouping(), None);
         self.resident.marks.clear();
         self.resident.gaps.get_mut().clear();
         (self.applied, self.durable) = (0, 0);
@@ -490,6 +508,7 @@ impl Engine for DiskEngine {
             memory_bytes: layers
                 + garbage
                 + self.resident.cache.bytes()
+                + self.resident.ranges.bytes()
                 + self.resident.marks.bytes()
                 + self.base.cached_bytes(),
             waiting_bytes: if views == 0 { garbage } else { 0 },
@@ -583,8 +602,18 @@ impl Background for DiskEngine {
         }))
     }
 
+    fn group_keys(&mut self, grouping: Grouping) -> Result<(), EngineError> {
+        let last = self.freeze_all().last(&[grouping.space], &[grouping.space + 1])?;
+        self.resident.ranges.begin(Some(grouping), last.as_ref().map(|(key, _)| key.as_slice()));
+        Ok(())
+    }
+
+    fn has_range_of(&self, key: &[u8]) -> bool {
+        self.resident.ranges.of_key(key).is_some()
+    }
+
     fn admit(&mut self, mut fetched: Fetched) {
-        self.resident.admit_gaps(&mut fetched);
+        self.resident.learn_from(&mut fetched);
         // Invariant of the cache: writes since the read are in the overlay, unless a flush has
         // ended meanwhile.
         if fetched.epoch != self.epoch {
@@ -604,7 +633,7 @@ impl Background for DiskEngine {
     }
 
     fn hold(&mut self, mut fetched: Fetched) -> bool {
-        self.resident.admit_gaps(&mut fetched);
+        self.resident.learn_from(&mut fetched);
         let valid = fetched.epoch == self.epoch;
         if valid {
             self.resident.held.take(fetched);

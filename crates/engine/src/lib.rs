@@ -21,7 +21,7 @@ pub mod testing;
 mod way;
 pub mod work;
 
-pub use background::Background;
+pub use background::{Background, Grouping};
 pub use disk::{DiskFactory, DiskOptions};
 pub use engine::{Deferral, Engine, EngineError, EngineStats, Found, Reader, Replaced, View};
 pub use factory::{EngineFactory, EngineKind, MemoryFactory};

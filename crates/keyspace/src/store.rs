@@ -12,7 +12,7 @@ use bytes::Bytes;
 use quorate_api::KeyEvents;
 use quorate_api::acl::Users;
 use quorate_api::key_events::Class;
-use quorate_engine::{Engine, EngineError, Reader, Replaced};
+use quorate_engine::{Engine, EngineError, Grouping, Reader, Replaced};
 
 use crate::changes::{Change, Changes, KeyChange};
 use crate::copies::COPY_BYTES_MAX;
@@ -169,7 +169,10 @@ fn cached<T: Default>(
 
 impl Store {
     /// Loads the system records; an engine without any starts a fresh keyspace.
-    pub(crate) fn open(engine: Box<dyn Engine>) -> Result<Self, EngineError> {
+    pub(crate) fn open(mut engine: Box<dyn Engine>) -> Result<Self, EngineError> {
+        if let Some(background) = engine.background_mut() {
+            background.group_keys(Grouping { space: space::SUB })?;
+        }
         let stored = engine.get(system::state_key().as_slice())?;
         let fresh = stored.is_none();
         let state = stored.map_or(Ok(State::default()), |bytes| State::decode(&bytes))?;

@@ -61,9 +61,14 @@ impl DiskOptions {
         (4 * self.flush_bytes).max(HELD_BYTES_MIN)
     }
 
-    /// The records' share of the cache: half of it.
+    /// The share of single records: five sixteenths of the cache.
     pub(super) fn record_cache_bytes(self) -> u64 {
-        self.cache_bytes / 2
+        self.cache_bytes / 2 - self.range_cache_bytes()
+    }
+
+    /// The share of whole ranges: three sixteenths.
+    pub(super) fn range_cache_bytes(self) -> u64 {
+        self.cache_bytes / 16 * 3
     }
 
     /// The share of the marks of keys: a quarter.
@@ -79,7 +84,8 @@ impl DiskOptions {
 
     /// The blocks get the rest: the system's page cache helps them out.
     fn block_cache_bytes(self) -> u64 {
-        self.cache_bytes - self.record_cache_bytes() - self.marks_bytes() - self.filter_bytes()
+        let records = self.record_cache_bytes() + self.range_cache_bytes();
+        self.cache_bytes - records - self.marks_bytes() - self.filter_bytes()
     }
 }
 

@@ -1,4 +1,4 @@
-//! What a disk engine knows without the device: the cache, the marks of keys, and the overlays with
+//! What a disk engine knows without the device: the caches, the marks of keys, and the overlays with
 //! records that are not durable yet.
 
 use std::cell::{Cell, RefCell};
@@ -6,6 +6,7 @@ use std::cell::{Cell, RefCell};
 use super::cache::RecordCache;
 use super::held::HeldRecords;
 use super::marks::{Mark, Marks};
+use super::ranges::RangeCache;
 use super::{is_gone, merge};
 use crate::engine::{Deferral, EngineError, Found, Reader, Replaced, Visitor};
 use crate::gaps::Gaps;
@@ -16,6 +17,7 @@ use crate::work::{Fetched, Prefetch};
 /// What is known without the device.
 pub(super) struct Resident {
     pub(super) cache: RecordCache,
+    pub(super) ranges: RangeCache,
     pub(super) marks: Marks,
     pub(super) recent: MemoryEngine,
     pub(super) flushing: Option<MemoryEngine>,
@@ -27,6 +29,9 @@ pub(super) struct Resident {
 
 impl Reader for Resident {
     fn get(&self, key: &[u8]) -> Result<Option<Found<'_>>, EngineError> {
+        if let Some(range) = self.ranges.of_key(key) {
+            return Ok(range.get(key));
+        }
         if let Some(known) = self.cache.get(key) {
             return Ok(known.as_ref().map(Found::Lent));
         }
@@ -52,7 +57,12 @@ impl Resident {
         range: (&[u8], &[u8]),
         visitor: Visitor<'_>,
     ) -> Result<(), EngineError> {
+        if let Some(whole) = self.ranges.of_keys(range) {
+            whole.visit(way, range, visitor);
+            return Ok(());
+        }
         if !self.base_is_empty.get() {
+            self.ranges.miss(range.0);
             return Err(Deferral::NotInMemory.into());
         }
         let layers: Vec<_> = self.layers().map(|layer| layer as &dyn Reader).collect();
@@ -73,11 +83,17 @@ impl Resident {
         if let Some(held) = self.held.get(key) {
             return Ok(held.as_ref().map(Found::Lent));
         }
-        if self.base_is_empty.get() { Ok(None) } else { Err(Deferral::NotInMemory.into()) }
+        if self.base_is_empty.get() {
+            return Ok(None);
+        }
+        self.ranges.miss(key);
+        Err(Deferral::NotInMemory.into())
     }
 
-    /// Adds the gaps that the read of `fetched` has found.
-    pub(super) fn admit_gaps(&mut self, fetched: &mut Fetched) {
+    /// Learns from the read of `fetched`: the gaps that it has found, and the ranges that it needed.
+    pub(super) fn learn_from(&mut self, fetched: &mut Fetched) {
+        fetched.records.iter().for_each(|(key, _)| self.ranges.miss(key));
+        fetched.ranges.iter().for_each(|range| self.ranges.miss(&range.from));
         if let Some(gaps) = fetched.gaps.take() {
             self.gaps.get_mut().admit(gaps);
         }
@@ -97,6 +113,9 @@ impl Resident {
 
     /// What a write must know about the record of `key` that it replaces or removes.
     pub(super) fn replaced(&self, key: &[u8]) -> Result<Replaced<'_>, EngineError> {
+        if let Some(range) = self.ranges.of_key(key) {
+            return Ok(range.get(key).into());
+        }
         if let Some(known) = self.cache.get(key) {
             return Ok(known.as_ref().map(Found::Lent).into());
         }
@@ -123,6 +142,7 @@ impl Resident {
     /// True when memory knows the record of `key`, or that there is none.
     pub(super) fn knows(&self, key: &[u8]) -> bool {
         self.base_is_empty.get()
+            || self.ranges.of_key(key).is_some()
             || self.cache.knows(key)
             || self.held.get(key).is_some()
             || self.layers().any(|layer| matches!(layer.get(key), Ok(Some(_))))

@@ -8,6 +8,7 @@ mod crash;
 mod damage;
 mod gaps;
 mod marks;
+mod ranges;
 mod space;
 mod states;
 mod upkeep;

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use super::DiskEngine;
 use super::base::{Changes, Compacted, Compaction, Figures, RUNS_BEHIND};
 use super::errors::is_full;
+use super::ranges::Loaded;
 use super::waste::Pace;
 use super::wire::Meta;
 use crate::engine::{Engine, EngineError};
@@ -18,10 +19,11 @@ pub(super) enum Outcome {
     Compacted(Result<Compacted, EngineError>),
     /// Whether the tree could be opened again now.
     Reopened(Result<bool, EngineError>),
+    Loaded(Result<Loaded, EngineError>),
 }
 
-/// The result, and the size of the tree after it.
-pub(super) type Report = (Outcome, Figures);
+/// The result, and the size of the tree after work that may have changed it.
+pub(super) type Report = (Outcome, Option<Figures>);
 
 /// Work that is under way on other threads.
 #[derive(Debug, Default)]
@@ -108,7 +110,7 @@ impl DiskEngine {
             let figures = base.figures();
             drop((changes, base));
             // If the engine was dropped, nobody needs the result.
-            drop(done.send((Outcome::Flushed(flushed.map(|()| true)), figures)));
+            drop(done.send((Outcome::Flushed(flushed.map(|()| true)), Some(figures))));
         }))
     }
 
@@ -130,7 +132,7 @@ impl DiskEngine {
             let compacted = base.compact(&step);
             let figures = base.figures();
             drop((step, base));
-            drop(done.send((Outcome::Compacted(compacted), figures)));
+            drop(done.send((Outcome::Compacted(compacted), Some(figures))));
         });
         work.is_urgent = self.wanted.is_urgent;
         work
@@ -170,7 +172,7 @@ impl DiskEngine {
             let reopened = base.reopen();
             let figures = base.figures();
             drop(base);
-            drop(done.send((Outcome::Reopened(reopened), figures)));
+            drop(done.send((Outcome::Reopened(reopened), Some(figures))));
         })
     }
 
@@ -185,6 +187,20 @@ impl DiskEngine {
         let at = self.garbage.iter().position(Reclaim::is_alone)?;
         let garbage = self.garbage.swap_remove(at);
         Some(Work::new(WorkKind::Flush, move || garbage.finish()))
+    }
+
+    /// Frees or loads ranges of the cache.
+    fn range_work(&mut self) -> Option<Work> {
+        if let Some(dropped) = self.resident.ranges.take_dropped() {
+            return Some(Work::new(WorkKind::Flush, move || drop(dropped)));
+        }
+        let load = (!self.in_batch).then(|| self.resident.ranges.begin_load())??;
+        let (state, done) = (self.freeze_all(), self.outcomes.0.clone());
+        Some(Work::new(WorkKind::Flush, move || {
+            let loaded = load.run(&state);
+            drop(state);
+            drop(done.send((Outcome::Loaded(loaded), None)));
+        }))
     }
 
     pub(super) fn flushed(&mut self) {
@@ -226,7 +242,7 @@ impl DiskEngine {
             self.wanted.reopening = Reopening::No;
             return Some(self.reopen_work());
         }
-        if let Some(work) = self.leave_work() {
+        if let Some(work) = self.leave_work().or_else(|| self.range_work()) {
             return Some(work);
         }
         if self.space.waits {
@@ -253,9 +269,12 @@ impl DiskEngine {
     /// See [`crate::Background::settle`].
     pub(super) fn take_reports(&mut self) -> Result<(), EngineError> {
         while let Ok((outcome, figures)) = self.outcomes.1.try_recv() {
-            self.figures = figures;
-            self.wanted.is_urgent |= figures.runs >= RUNS_BEHIND;
+            if let Some(figures) = figures {
+                self.figures = figures;
+                self.wanted.is_urgent |= figures.runs >= RUNS_BEHIND;
+            }
             match outcome {
+                Outcome::Loaded(loaded) => self.resident.ranges.end_load(loaded?),
                 Outcome::Flushed(result) => {
                     self.busy.flush = false;
                     if self.judge(result)? {

@@ -28,6 +28,13 @@ impl Keyspace {
         }
     }
 
+    /// True when all elements of the collection at `key` are in memory.
+    pub fn knows_elements(&self, db: u8, key: &[u8]) -> bool {
+        let object = self.record_in_memory(db, key).and_then(|record| record.brief().object());
+        let known = object.zip(self.engine().background());
+        known.is_some_and(|(object, it)| it.has_range_of(space::sub(object, b"").as_slice()))
+    }
+
     /// The record of `key`, if it is in memory.
     pub(crate) fn record_in_memory(&self, db: u8, key: &[u8]) -> Option<Record<'_>> {
         if db >= DATABASES {

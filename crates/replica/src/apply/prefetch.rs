@@ -293,15 +293,18 @@ fn fetch_missing(
 /// while it is in use.
 const ELEMENTS_MIN: u64 = 8192;
 
-/// True when `entry` reads elements of a very large collection, or searches versioned keys. The
-/// records of its keys must be in memory.
+/// True when `entry` reads elements of a very large collection that is not in memory, or searches
+/// versioned keys. The records of its keys must be in memory.
 fn needs_dry_run(keyspace: &Keyspace, entry: &[u8]) -> bool {
     let Ok((_, _, mut parts)) = Parts::of_entry(entry, Vec::new()) else { return false };
     while let Ok(Some(part)) = parts.next() {
         for command in part.commands().iter().filter(|command| reads_elements(command.spec.id)) {
             let args = parts.args(command);
-            let is_large = |at| keyspace.element_records(command.db, args.at(at)) >= ELEMENTS_MIN;
-            if command.spec.key_positions(args).any(is_large)
+            let is_large_and_cold = |at| {
+                keyspace.element_records(command.db, args.at(at)) >= ELEMENTS_MIN
+                    && !keyspace.knows_elements(command.db, args.at(at))
+            };
+            if command.spec.key_positions(args).any(is_large_and_cold)
                 || keyspace.reads_unnamed_records(command.spec.id, args)
             {
                 return true;

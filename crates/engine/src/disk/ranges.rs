@@ -1,0 +1,315 @@
+//! Ranges that are in memory as a whole, so that a visit of them needs neither the device nor a
+//! merge of layers. The owner says which keys belong together ([`Grouping`]): the elements of a
+//! collection.
+//!
+//! A range gets here in two ways. A new one is here from its first record on. An older one is
+//! loaded on another thread once its misses have cost about as much as loading it does.
+//!
+//! Invariant: a range that is here has exactly the present records. Every put and delete passes
+//! here, and those during a load are kept until it has ended.
+
+use std::cell::{Cell, RefCell};
+use std::collections::BTreeMap;
+use std::ops::{Bound, ControlFlow};
+
+use bytes::Bytes;
+
+use crate::background::Grouping;
+use crate::engine::{EngineError, Found, Reader, Visitor};
+use crate::way::Way;
+
+/// Memory that a record takes besides its bytes: its slot, and two allocations.
+const RECORD_BYTES: u64 = 128;
+/// The same for a range. It is counted high, which limits the work of choosing those to drop.
+const RANGE_BYTES: u64 = 2048;
+/// A range may take at most one part in this many of the cache.
+const SHARE: u64 = 4;
+/// A full cache drops this fraction of its bytes at once.
+const DROPPED_SHARE: u64 = 8;
+/// A value this short is copied: it may be a slice of a block of the tree, and would keep the whole
+/// block alive.
+const COPIED_BYTES: usize = 4096;
+/// A range is first loaded after this many misses. If it turns out to be too large for those, it
+/// needs this many times more.
+const MISSES_MIN: u64 = 4;
+/// One miss costs about as much as loading so many bytes.
+const BYTES_PER_MISS: u64 = 16 * 1024;
+/// Misses are counted for at most this many ranges. Then the counts start again.
+const MISSED_MAX: usize = 4096;
+/// The most ranges of one load.
+const LOADED_MAX: usize = 64;
+
+/// The records of one range.
+#[derive(Debug, Default)]
+pub(super) struct Range {
+    records: BTreeMap<Box<[u8]>, Bytes>,
+    bytes: u64,
+    /// When it was last read; 0: never.
+    read_at: Cell<u64>,
+}
+
+fn weight(key: &[u8], value: &[u8]) -> u64 {
+    (key.len() + value.len()) as u64 + RECORD_BYTES
+}
+
+impl Range {
+    /// Sets or removes a record.
+    fn change(&mut self, key: &[u8], value: Option<Bytes>) {
+        self.bytes += value.as_ref().map_or(0, |value| weight(key, value));
+        let old = match value {
+            Some(value) => self.records.insert(key.into(), value),
+            None => self.records.remove(key),
+        };
+        self.bytes -= old.map_or(0, |old| weight(key, &old));
+    }
+
+    pub(super) fn get(&self, key: &[u8]) -> Option<Found<'_>> {
+        self.records.get(key).map(Found::Lent)
+    }
+
+    /// Visits `from..to`, which is within this range.
+    pub(super) fn visit(&self, way: Way, (from, to): (&[u8], &[u8]), visitor: Visitor<'_>) {
+        let bounds = (Bound::Included(from), Bound::Excluded(to.max(from)));
+        let mut records = self.records.range::<[u8], _>(bounds);
+        while let Some((key, value)) = if way == Way::Up { records.next() } else { records.next_back() }
+            && visitor(key, &Found::Lent(value)).is_continue()
+        {}
+    }
+}
+
+#[derive(Debug)]
+struct Missed {
+    count: u64,
+    /// The count at which it is loaded.
+    due: u64,
+}
+
+/// The ranges that another thread is to read, each with the most bytes that it may have.
+#[derive(Debug)]
+pub(super) struct Load {
+    grouping: Grouping,
+    wanted: Vec<(u64, u64)>,
+}
+
+/// The ranges of a [`Load`] that were small enough.
+pub(super) type Loaded = Vec<(u64, Range)>;
+
+impl Load {
+    /// Reads the ranges from `state`, which is that at the start of the load.
+    pub(super) fn run(&self, state: &dyn Reader) -> Result<Loaded, EngineError> {
+        let mut loaded = Vec::new();
+        for &(number, bytes_max) in &self.wanted {
+            let (mut range, (from, to)) = (Range::default(), self.grouping.range(number));
+            state.visit(&from, &to, &mut |key, value| {
+                let is_short = value.len() < COPIED_BYTES;
+                let value = if is_short { Bytes::copy_from_slice(value) } else { value.to_bytes() };
+                range.change(key, Some(value));
+                if range.bytes > bytes_max { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
+            })?;
+            loaded.extend((range.bytes <= bytes_max).then_some((number, range)));
+        }
+        Ok(loaded)
+    }
+}
+
+/// The changes of a range since its load began, in order.
+type Changes = Vec<(Box<[u8]>, Option<Bytes>)>;
+
+/// See the module. Ranges are known by their [numbers](Grouping).
+#[derive(Debug, Default)]
+pub(super) struct RangeCache {
+    grouping: Option<Grouping>,
+    bytes_max: u64,
+    ranges: BTreeMap<u64, Range>,
+    bytes: u64,
+    /// No range after this one has a record.
+    last: Option<u64>,
+    reads: Cell<u64>,
+    missed: RefCell<BTreeMap<u64, Missed>>,
+    /// The ranges to load next.
+    due: RefCell<Vec<(u64, u64)>>,
+    /// The load under way. A range that leaves it is not taken in.
+    loading: Option<BTreeMap<u64, Changes>>,
+    loading_bytes: u64,
+    /// What another thread is to free.
+    dropped: Vec<Range>,
+}
+
+impl RangeCache {
+    /// A cache of `bytes_max` bytes. It stays empty until [`RangeCache::begin`].
+    pub(super) fn new(bytes_max: u64) -> Self {
+        Self { bytes_max, ..Self::default() }
+    }
+
+    /// Starts anew on a state whose `last` key of the grouping's space is this.
+    pub(super) fn begin(&mut self, grouping: Option<Grouping>, last: Option<&[u8]>) {
+        let mut dropped = std::mem::take(&mut self.dropped);
+        dropped.extend(std::mem::take(&mut self.ranges).into_values());
+        let loading = self.loading.as_ref().map(|_| BTreeMap::new());
+        // A key that is too short for a number says nothing about the ranges before it.
+        let last = last.zip(grouping).map(|(key, it)| it.number_of(key).unwrap_or(u64::MAX));
+        *self = Self { grouping, last, loading, dropped, ..Self::new(self.bytes_max) };
+    }
+
+    pub(super) fn grouping(&self) -> Option<Grouping> {
+        self.grouping
+    }
+
+    /// How many bytes it holds.
+    pub(super) fn bytes(&self) -> u64 {
+        self.bytes + self.loading_bytes
+    }
+
+    #[inline]
+    fn number_of(&self, key: &[u8]) -> Option<u64> {
+        self.grouping?.number_of(key)
+    }
+
+    /// The range of `key`, for a read, if it is here.
+    #[inline]
+    pub(super) fn of_key(&self, key: &[u8]) -> Option<&Range> {
+        let range = self.ranges.get(&self.number_of(key)?)?;
+        self.reads.set(self.reads.get() + 1);
+        range.read_at.set(self.reads.get());
+        Some(range)
+    }
+
+    /// The range that has all keys from `from` to `to`, if it is here.
+    pub(super) fn of_keys(&self, (from, to): (&[u8], &[u8])) -> Option<&Range> {
+        self.grouping?.is_one_range(from, to).then(|| self.of_key(from))?
+    }
+
+    /// The device was needed for `key`, or for a visit from there on.
+    pub(super) fn miss(&self, key: &[u8]) {
+        let Some(number) = self.number_of(key).filter(|it| !self.ranges.contains_key(it)) else {
+            return;
+        };
+        let (mut all, mut due) = (self.missed.borrow_mut(), self.due.borrow_mut());
+        if all.len() >= MISSED_MAX {
+            all.clear();
+        }
+        let missed = all.entry(number).or_insert(Missed { count: 0, due: MISSES_MIN });
+        missed.count += 1;
+        let is_loading = self.loading.as_ref().is_some_and(|it| it.contains_key(&number));
+        if missed.count >= missed.due && due.len() < LOADED_MAX && !is_loading {
+            let (bytes, most) = (missed.count.saturating_mul(BYTES_PER_MISS), self.bytes_max / SHARE);
+            missed.due = if bytes < most { missed.count * MISSES_MIN } else { u64::MAX };
+            due.retain(|(other, _)| *other != number);
+            due.push((number, bytes.min(most)));
+        }
+    }
+
+    /// `key` gets what `value` returns, or is removed.
+    #[inline]
+    pub(super) fn change(&mut self, key: &[u8], value: impl FnOnce() -> Option<Bytes>) {
+        if let Some(number) = self.number_of(key) {
+            self.change_in(number, key, value);
+        }
+    }
+
+    fn change_in(&mut self, number: u64, key: &[u8], value: impl FnOnce() -> Option<Bytes>) {
+        if self.last < Some(number) {
+            self.last = Some(number);
+            self.insert(number, Range::default());
+        }
+        if let Some(range) = self.ranges.get_mut(&number) {
+            let before = range.bytes;
+            range.change(key, value());
+            self.bytes = self.bytes - before + range.bytes;
+            if range.bytes > self.bytes_max / SHARE {
+                self.drop_range(number);
+            }
+            self.make_space();
+        } else if let Some(loading) = &mut self.loading
+            && let Some(changes) = loading.get_mut(&number)
+        {
+            let value = value();
+            self.loading_bytes += weight(key, value.as_deref().unwrap_or_default());
+            changes.push((key.into(), value));
+            // They would be applied in one step of the owner's thread.
+            if self.loading_bytes > self.bytes_max / SHARE / SHARE {
+                std::mem::take(loading).into_keys().for_each(|it| drop(self.missed.get_mut().remove(&it)));
+                self.loading_bytes = 0;
+            }
+        }
+    }
+
+    /// `key` changes in a way that is not told: its range must go.
+    pub(super) fn forget(&mut self, key: &[u8]) {
+        if let Some(number) = self.number_of(key) {
+            self.last = self.last.max(Some(number));
+            self.drop_range(number);
+            self.loading.iter_mut().for_each(|loading| drop(loading.remove(&number)));
+        }
+    }
+
+    fn insert(&mut self, number: u64, range: Range) {
+        self.bytes += range.bytes + RANGE_BYTES;
+        self.missed.get_mut().remove(&number);
+        self.ranges.insert(number, range);
+    }
+
+    fn drop_range(&mut self, number: u64) {
+        if let Some(range) = self.ranges.remove(&number) {
+            self.bytes -= range.bytes + RANGE_BYTES;
+            self.dropped.extend((!range.records.is_empty()).then_some(range));
+        }
+    }
+
+    /// Drops the empty ranges first, and then those that were not read for longest. So new ranges
+    /// that nobody reads drive out none that is in use.
+    fn make_space(&mut self) {
+        if self.bytes <= self.bytes_max {
+            return;
+        }
+        let rank = |range: &Range| (!range.records.is_empty(), range.read_at.get());
+        let mut all: Vec<_> = self.ranges.iter().map(|(number, it)| (rank(it), *number)).collect();
+        all.sort_unstable();
+        for (_, number) in all {
+            if self.bytes <= self.bytes_max - self.bytes_max / DROPPED_SHARE {
+                break;
+            }
+            self.drop_range(number);
+        }
+    }
+
+    /// Ranges that are no longer here. Freeing them takes long.
+    pub(super) fn take_dropped(&mut self) -> Option<Vec<Range>> {
+        (!self.dropped.is_empty()).then(|| std::mem::take(&mut self.dropped))
+    }
+
+    /// The next load, on the present state. [`RangeCache::end_load`] must follow.
+    pub(super) fn begin_load(&mut self) -> Option<Load> {
+        let (grouping, due) = (self.grouping?, self.due.get_mut());
+        due.retain(|(number, _)| !self.ranges.contains_key(number));
+        if due.is_empty() || self.loading.is_some() {
+            return None;
+        }
+        let mut bytes = 0;
+        let fits = due.iter().take_while(|(_, most)| {
+            bytes += most;
+            bytes <= self.bytes_max / SHARE
+        });
+        let count = fits.count();
+        let wanted: Vec<_> = due.drain(..count).collect();
+        self.loading = Some(wanted.iter().map(|(number, _)| (*number, Vec::new())).collect());
+        Some(Load { grouping, wanted })
+    }
+
+    /// Takes in what was loaded, with the changes since.
+    pub(super) fn end_load(&mut self, loaded: Loaded) {
+        let mut loading = self.loading.take().unwrap_or_default();
+        self.loading_bytes = 0;
+        for (number, mut range) in loaded {
+            match loading.remove(&number).filter(|_| !self.ranges.contains_key(&number)) {
+                Some(changes) => {
+                    changes.into_iter().for_each(|(key, value)| range.change(&key, value));
+                    range.read_at.set(self.reads.get() + 1);
+                    self.insert(number, range);
+                }
+                None => self.dropped.push(range),
+            }
+        }
+        self.make_space();
+    }
+}

@@ -1,0 +1,133 @@
+//! Ranges that are in use are in memory as a whole, and show what the other layers show.
+
+use super::*;
+use crate::work::Work;
+
+const GROUPING: Grouping = Grouping { space: 3 };
+const OPTIONS: DiskOptions = DiskOptions { cache_bytes: 2 * 1024 * 1024, ..SMALL };
+
+fn key(number: u64, element: u64) -> Vec<u8> {
+    [GROUPING.range(number).0, element.to_be_bytes().to_vec()].concat()
+}
+
+fn grouped(mut engine: Box<dyn Engine>) -> Box<dyn Engine> {
+    engine.background_mut().unwrap().group_keys(GROUPING).unwrap();
+    engine
+}
+
+fn work(engine: &mut dyn Engine) {
+    while let Some(work) = engine.background_mut().unwrap().take_work() {
+        work.run();
+        engine.background_mut().unwrap().settle().unwrap();
+    }
+}
+
+fn add(engine: &mut dyn Engine, number: u64, elements: std::ops::Range<u64>) {
+    elements.for_each(|element| engine.put_copy(&key(number, element), b"value").unwrap());
+    engine.write(engine.applied() + 1).unwrap();
+    work(engine);
+}
+
+/// The size of a range, if that is known without the device.
+fn resident_size(engine: &dyn Engine, number: u64) -> Option<u64> {
+    let (from, to) = GROUPING.range(number);
+    engine.resident().count(&from, &to, &mut || Ok(())).ok()
+}
+
+/// An engine with ranges of these sizes, from number 1 on, which are only on the disk.
+fn restarted(dir: &Path, sizes: &[u64]) -> Box<dyn Engine> {
+    let mut engine = fresh(dir, OPTIONS);
+    (1..).zip(sizes).for_each(|(number, size)| add(&mut *engine, number, 0..*size));
+    engine.seal(b"").unwrap();
+    drop(engine);
+    grouped(DiskFactory::new(OPTIONS).open(dir).unwrap().unwrap())
+}
+
+#[test]
+fn a_new_range_is_never_cold_and_an_old_one_is_not_taken_for_new() {
+    let dir = tempfile::tempdir().unwrap();
+    let mut engine = restarted(dir.path(), &[10, 10]);
+    add(&mut *engine, 2, 10..20);
+    add(&mut *engine, 3, 0..20);
+    engine.seal(b"").unwrap();
+    assert_eq!([2, 3].map(|number| resident_size(&*engine, number)), [None, Some(20)]);
+    assert!(engine.resident().get(&key(3, 99)).unwrap().is_none());
+}
+
+#[test]
+fn a_range_is_loaded_after_as_many_misses_as_its_size_is_worth_unless_it_is_too_large() {
+    let dir = tempfile::tempdir().unwrap();
+    let mut engine = restarted(dir.path(), &[10, 600, 1000]);
+    let misses = [1, 2, 3].map(|number| {
+        (0..200).find(|_| {
+            work(&mut *engine);
+            resident_size(&*engine, number).is_some()
+        })
+    });
+    assert_eq!(misses, [Some(4), Some(16), None]);
+}
+
+#[test]
+fn ranges_that_nobody_reads_drive_out_none_that_is_in_use_and_stay_within_the_cache() {
+    let dir = tempfile::tempdir().unwrap();
+    let mut engine = restarted(dir.path(), &[1]);
+    add(&mut *engine, 2, 0..100);
+    assert_eq!(resident_size(&*engine, 2), Some(100));
+    (3..300).for_each(|number| add(&mut *engine, number, 0..100));
+    let background = engine.background().unwrap();
+    let kept: Vec<_> = (2..300).filter(|it| background.has_range_of(&key(*it, 0))).collect();
+    assert_eq!((kept.first(), kept.last()), (Some(&2), Some(&299)));
+    assert!(kept.len() as u64 * 100 * 128 < OPTIONS.range_cache_bytes(), "{kept:?}");
+}
+
+#[test]
+fn random_changes_during_loads_flushes_and_rollbacks_leave_ranges_equal_to_the_other_layers() {
+    let dir = tempfile::tempdir().unwrap();
+    let mut engine = restarted(dir.path(), &[200; 24]);
+    let (mut late, mut served) = (Vec::<Work>::new(), 0);
+    for step in 0..3000_u64 {
+        let roll = |what: u64, below: u64| {
+            xxhash_rust::xxh3::xxh3_64_with_seed(&step.to_le_bytes(), what) % below
+        };
+        // The numbers include 255, whose end is shorter than the keys of a range.
+        let number = [1 + roll(0, 24), 250 + roll(0, 1 + step / 300)][usize::from(roll(1, 3) == 0)];
+        assert!(engine.set_savepoint());
+        for change in 10..10 + roll(2, 8) {
+            let key = key(number, roll(change, 300));
+            match roll(change + 10, 200) {
+                0 => engine.edit(&key, &mut |value| value.extend_from_slice(b"+")).unwrap(),
+                1..80 => engine.delete(&key).unwrap(),
+                _ => engine.put(&key, step.to_string().into()).unwrap(),
+            }
+        }
+        if roll(3, 50) == 0 {
+            engine.roll_back();
+        } else {
+            engine.release_savepoint();
+            engine.write(engine.applied() + 1).unwrap();
+        }
+        if roll(4, 200) == 0 {
+            engine.background_mut().unwrap().checkpoint();
+        }
+        if roll(5, 4) == 0 {
+            late.drain(..).for_each(Work::run);
+            engine.background_mut().unwrap().settle().unwrap();
+        }
+        late.extend(std::iter::from_fn(|| engine.background_mut().unwrap().take_work()));
+        served += u64::from(engine.background().unwrap().has_range_of(&key(number, 0)));
+        let (whole, view) = (GROUPING.range(number), engine.view());
+        let part = (key(number, roll(6, 300)), key(number + roll(8, 20) / 19, roll(7, 300)));
+        for ((from, to), way) in [(whole, Way::Up), (part, Way::Back)] {
+            let [found, expected] = [&*engine as &dyn Reader, &*view].map(|reader| {
+                let mut all = Vec::new();
+                let visited = way.visit(reader, (&from, &to), &mut |key, value| {
+                    all.push((key.to_vec(), value.to_bytes()));
+                    ControlFlow::Continue(())
+                });
+                (visited.map(|()| all).unwrap(), reader.get(&from).unwrap().map(Found::into_bytes))
+            });
+            assert_eq!(found, expected, "step {step}");
+        }
+    }
+    assert!((500..2900).contains(&served), "both ways must be used: {served}");
+}
