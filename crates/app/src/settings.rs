@@ -53,6 +53,7 @@ const _: () = assert!(quorate_api::limits::ENTRY_BYTES_MAX as u64 + 8 * MB <= 64
 const TICK_MS: std::ops::RangeInclusive<u64> = 5..=1000;
 const BUSY_MS: std::ops::RangeInclusive<u64> = 0..=i64::MAX.unsigned_abs();
 const CONNECTIONS: std::ops::RangeInclusive<u64> = 1..=1_000_000;
+const IO_THREADS: std::ops::RangeInclusive<u64> = 0..=64;
 /// Every initial member is a voter.
 const EXPECTED: std::ops::RangeInclusive<u64> = 1..=quorate_api::limits::VOTERS_MAX as u64;
 
@@ -149,6 +150,9 @@ fn for_clients(layers: &Layers, server: &mut ServerConfig) -> Result<(), Failure
     }
     if let Some(most) = layers.parse("max-connections", |text| number(text, CONNECTIONS))? {
         server.connections_max = usize::try_from(most).unwrap_or(usize::MAX);
+    }
+    if let Some(threads) = layers.parse("io-threads", |text| number(text, IO_THREADS))? {
+        server.node.io_threads = usize::try_from(threads).unwrap_or(usize::MAX);
     }
     server.node.cluster_mode = layers.is_on("cluster-mode")?;
     if let Some(name) = layers.parse("master-name", id)? {
@@ -456,6 +460,7 @@ mod tests {
             ("segment-size", "2gb", "from 64mb to 1gb"),
             ("tick-ms", "1", "from 5 to 1000"),
             ("max-connections", "0", "from 1 to 1000000"),
+            ("io-threads", "65", "from 0 to 64"),
             ("log-level", "=loud=", "error, warn"),
             ("log-level", "warning", "error, warn"),
             ("log-level", "", "error, warn"),
@@ -531,6 +536,7 @@ mod tests {
             ("segment-size", "128mb"),
             ("tick-ms", "50"),
             ("max-connections", "12"),
+            ("io-threads", "3"),
             ("busy-reply-threshold", "70"),
             ("history-time", "10m"),
             ("history-size", "3mb"),
@@ -541,7 +547,7 @@ mod tests {
         assert_eq!(server.node.snapshot_log_bytes, 7 << 10);
         assert_eq!(server.node.segment_bytes, 128 << 20);
         assert_eq!(server.node.pace.tick, Duration::from_millis(50));
-        assert_eq!(server.connections_max, 12);
+        assert_eq!((server.connections_max, server.node.io_threads), (12, 3));
         assert_eq!(server.node.busy_reply_threshold, Duration::from_millis(70));
         assert_eq!(server.node.history_time, Duration::from_secs(600));
         assert_eq!(server.node.history_bytes, Some(3 << 20));

@@ -11,6 +11,7 @@ use std::time::Duration;
 
 use quorate_api::Api as _;
 use quorate_api::audit::{Actor, Audit, Outcome, Record, Subject};
+use quorate_env::io_threads::IoThreads;
 use quorate_env::mux::{Detected, Protocol, detect};
 use quorate_env::tasks::Task;
 use quorate_env::{Env, Listener, Stream};
@@ -62,6 +63,7 @@ pub(crate) struct Fronts {
     pub(crate) keep_alive: KeepAlive,
     pub(crate) capacity: Rc<Capacity>,
     pub(crate) pacer: Rc<Pacer>,
+    pub(crate) io_threads: Rc<IoThreads>,
     pub(crate) audit: Audit,
 }
 
@@ -132,7 +134,7 @@ async fn serve_client(env: Env, client: Detected, fronts: Fronts) {
     let Detected { protocol, is_http2, stream } = client;
     node_within(&env, &fronts.member, START_TIME).await;
     if protocol == Protocol::Resp {
-        return quorate_resp::serve(fronts.resp, stream).await;
+        return quorate_resp::serve(fronts.resp, fronts.io_threads.take(stream)).await;
     }
     if fronts.member.is_loading() && !is_http2 {
         let refusing = quorate_http::turn_away(fronts.http, stream, Refusal::Loading);

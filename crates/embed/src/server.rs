@@ -13,6 +13,7 @@ use std::time::Duration;
 use quorate_api::acl::Users;
 use quorate_api::audit::{Audit, Outcome, Record, Subject};
 use quorate_api::{Api, Handle, handle};
+use quorate_env::io_threads::IoThreads;
 use quorate_env::mux::Protocol;
 use quorate_env::tasks::Task;
 use quorate_env::{Env, Listener};
@@ -303,6 +304,7 @@ impl Server {
             keep_alive,
             capacity,
             pacer: Pacer::new(Arc::clone(&env.tasks)),
+            io_threads: IoThreads::start(&env.tasks, node.io_threads).map_err(StartError::Io)?.into(),
             audit: audit.clone(),
         };
         member.count_in(&fronts);

@@ -12,6 +12,7 @@ pub mod clock;
 pub mod complaint;
 pub mod disk;
 mod expiry;
+pub mod io_threads;
 pub mod local;
 pub mod mux;
 pub mod net;

@@ -243,4 +243,8 @@ impl Stream for Replayed {
     fn is_encrypted(&self) -> bool {
         self.stream.is_encrypted()
     }
+
+    fn move_to_this_thread(&mut self) -> io::Result<()> {
+        self.stream.move_to_this_thread()
+    }
 }

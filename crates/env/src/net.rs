@@ -40,6 +40,14 @@ pub trait Stream: AsyncRead + AsyncWrite + Unpin + Send {
     fn is_encrypted(&self) -> bool {
         false
     }
+    /// From now on the calling thread's executor watches the connection, instead of that of the
+    /// thread which has opened it.
+    ///
+    /// # Errors
+    /// The system refuses this. The connection works as before.
+    fn move_to_this_thread(&mut self) -> io::Result<()> {
+        Ok(())
+    }
 }
 
 impl Stream for Box<dyn Stream> {
@@ -60,6 +68,9 @@ impl Stream for Box<dyn Stream> {
     }
     fn is_encrypted(&self) -> bool {
         (**self).is_encrypted()
+    }
+    fn move_to_this_thread(&mut self) -> io::Result<()> {
+        (**self).move_to_this_thread()
     }
 }
 

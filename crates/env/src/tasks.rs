@@ -1,6 +1,7 @@
 //! Tasks: futures on the calling thread, and lanes (worker threads) for work that blocks.
 
 use std::future::Future;
+use std::io;
 use std::pin::Pin;
 use std::task::Waker;
 use std::time::Duration;
@@ -28,6 +29,16 @@ pub trait Lane: Send {
 pub trait Tasks: Send + Sync {
     /// Runs `task` on the calling thread, beside the caller.
     fn spawn(&self, task: Task);
+    /// Runs the task that `main` makes on a new thread called `name`, which ends with it, as do the
+    /// tasks that it spawns. An environment without threads runs it on the calling one.
+    ///
+    /// # Errors
+    /// The system can't start a thread.
+    fn spawn_thread(&self, name: &str, main: Box<dyn FnOnce() -> Task + Send>) -> io::Result<()> {
+        let _ = name;
+        self.spawn(main());
+        Ok(())
+    }
     /// Wakes a task that has more to do but has used up its turn. All other ready tasks go first,
     /// also those for which something arrives meanwhile. A task that wakes itself with its own
     /// waker may be polled dozens of times before the runtime checks its sockets again.

@@ -108,6 +108,8 @@ pub struct Config {
     /// The schedule of backups that its status reports on. The node itself makes none by it: that
     /// is done by `quorate serve`.
     pub backups: Option<Schedule>,
+    /// Threads for the sockets and the TLS of Redis clients. With 0, the node's own thread does that.
+    pub io_threads: usize,
 }
 
 /// The cache of an engine that an offline tool opens.
@@ -193,6 +195,7 @@ impl Config {
             history_time: std::time::Duration::from_secs(60 * 60),
             history_bytes: None,
             backups: None,
+            io_threads: 0,
         }
     }
 }

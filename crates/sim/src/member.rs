@@ -64,6 +64,8 @@ fn config(spec: &NodeSpec) -> Config {
     config.entries_kept = spec.sizes.entries_kept;
     config.scrub_every = SCRUB_EVERY;
     config.history_time = HISTORY_TIME;
+    // So every cluster has clients with the queues of an I/O thread, and others without.
+    config.io_threads = usize::from(spec.number == 2);
     if spec.engine == EngineKind::Disk {
         config.cellar = Arc::new(WaitingFactory::new(Arc::clone(&spec.env.disk)));
     }

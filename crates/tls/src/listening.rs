@@ -289,6 +289,13 @@ impl Stream for Opening {
         matches!(self, Self::Done(stream) if stream.is_encrypted())
     }
 
+    fn move_to_this_thread(&mut self) -> io::Result<()> {
+        match self {
+            Self::New { stream, .. } | Self::Done(stream) => stream.move_to_this_thread(),
+            Self::Begun { .. } => Err(io::Error::other("its handshake is under way")),
+        }
+    }
+
     /// Called only once, right after a connection was accepted.
     fn keep_alive(&self, idle: Option<Duration>) -> io::Result<()> {
         match self {

@@ -165,6 +165,10 @@ impl Stream for TlsStream {
         &self.certified_names
     }
 
+    fn move_to_this_thread(&mut self) -> io::Result<()> {
+        self.wire.stream.move_to_this_thread()
+    }
+
     fn is_encrypted(&self) -> bool {
         true
     }

@@ -388,6 +388,14 @@ const BEHAVIOUR: Family = Family {
         )
         .default("10000"),
         Flag::value(
+            "io-threads",
+            "NUMBER",
+            "Threads that read and write the sockets of Redis clients, and do their TLS, from 0 \
+             to 64. They relieve the thread that executes commands, and take more CPU in total: \
+             use them if that thread is busy and other cores are free.",
+        )
+        .default("0"),
+        Flag::value(
             "busy-reply-threshold",
             "MS",
             "When a script or a function has run for so many milliseconds on this node as the \

@@ -1,6 +1,7 @@
 //! The machine's sockets: TCP with `TCP_NODELAY`.
 
 use std::io;
+use std::os::fd::AsFd as _;
 use std::pin::Pin;
 use std::task::{Context, Poll};
 use std::time::Duration;
@@ -139,6 +140,12 @@ impl Stream for RealStream {
             sockopt::set_tcp_keepcnt(&self.0, KEEP_ALIVE_QUESTIONS)?;
         }
         Ok(sockopt::set_socket_keepalive(&self.0, idle.is_some())?)
+    }
+
+    /// A second descriptor of the socket replaces the first, so that a failure loses nothing.
+    fn move_to_this_thread(&mut self) -> io::Result<()> {
+        self.0 = TcpStream::from_std(self.0.as_fd().try_clone_to_owned()?.into())?;
+        Ok(())
     }
 }
 

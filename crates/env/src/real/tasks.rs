@@ -63,6 +63,10 @@ impl Tasks for RealTasks {
         drop(tokio::task::spawn_local(task));
     }
 
+    fn spawn_thread(&self, name: &str, main: Box<dyn FnOnce() -> Task + Send>) -> std::io::Result<()> {
+        super::shard(name, main).map(drop)
+    }
+
     fn wake_later(&self, waker: &Waker) {
         // After one poll, the runtime will wake us once it has checked its sockets and timers.
         let yielding = pin!(tokio::task::yield_now()).poll(&mut Context::from_waker(waker));

@@ -1,0 +1,128 @@
+//! The I/O thread's side of a connection: moves bytes between the socket and the queues.
+
+use std::io;
+use std::mem::MaybeUninit;
+use std::pin::Pin;
+use std::sync::Arc;
+use std::task::{Context, Poll, ready};
+
+use tokio::io::{AsyncRead as _, AsyncWrite as _, ReadBuf};
+
+use super::queues::{Closing, QUEUED_BYTES_MAX, Queues, clear, register};
+use super::wakers::Wakers;
+use crate::net::Stream;
+
+/// Input that is thrown away before the socket is closed, in full queues. Closing with unread bytes
+/// resets the connection, and the reset may overtake the last reply.
+const DISCARDED_MAX: usize = 32;
+
+/// See the module.
+pub(super) struct Pump {
+    stream: Box<dyn Stream>,
+    queues: Arc<Queues>,
+    to_loop: Arc<Wakers>,
+    /// The output that is being written, and how much of it the socket has.
+    output: Vec<u8>,
+    sent: usize,
+    is_shut_down: bool,
+}
+
+impl Pump {
+    pub(super) fn new(stream: Box<dyn Stream>, queues: Arc<Queues>, to_loop: Arc<Wakers>) -> Self {
+        Self { stream, queues, to_loop, output: Vec::new(), sent: 0, is_shut_down: false }
+    }
+
+    /// To be called on the I/O thread, first.
+    pub(super) fn arrive(&mut self) {
+        if let Err(error) = self.stream.move_to_this_thread() {
+            tracing::debug!(%error, "the loop goes on watching a socket of an I/O thread");
+        }
+    }
+
+    /// Ready when the protocol has dropped its side. Output that the socket does not take then is
+    /// lost, as is that of a protocol which gives up on a socket of its own.
+    pub(super) fn poll(&mut self, cx: &mut Context<'_>) -> Poll<()> {
+        let closing = {
+            let mut state = self.queues.state();
+            register(&mut state.pump, cx.waker());
+            state.closing
+        };
+        if let Poll::Ready(Err(error)) = self.poll_write(cx, closing) {
+            self.fail(error.kind());
+        }
+        let buffer = &mut [MaybeUninit::uninit(); QUEUED_BYTES_MAX];
+        if closing != Closing::Dropped {
+            self.read(cx, buffer);
+            return Poll::Pending;
+        }
+        for _ in 0..DISCARDED_MAX {
+            let mut buf = ReadBuf::uninit(buffer);
+            let read = Pin::new(&mut self.stream).poll_read(cx, &mut buf);
+            if read.is_pending() || buf.filled().is_empty() {
+                break;
+            }
+        }
+        Poll::Ready(())
+    }
+
+    fn poll_write(&mut self, cx: &mut Context<'_>, closing: Closing) -> Poll<io::Result<()>> {
+        loop {
+            while let Some(rest) = self.output.get(self.sent..).filter(|rest| !rest.is_empty()) {
+                match ready!(Pin::new(&mut self.stream).poll_write(cx, rest))? {
+                    0 => return Poll::Ready(Err(io::ErrorKind::WriteZero.into())),
+                    count => self.sent += count,
+                }
+            }
+            if self.sent > 0 {
+                ready!(Pin::new(&mut self.stream).poll_flush(cx))?;
+                clear(&mut self.output);
+                self.sent = 0;
+            }
+            let mut state = self.queues.state();
+            std::mem::swap(&mut state.output, &mut self.output);
+            state.is_writing = !self.output.is_empty();
+            self.to_loop.wake(state.writer.take());
+            if !state.is_writing {
+                break;
+            }
+        }
+        if closing != Closing::Open && !self.is_shut_down {
+            ready!(Pin::new(&mut self.stream).poll_shutdown(cx))?;
+            self.is_shut_down = true;
+        }
+        Poll::Ready(Ok(()))
+    }
+
+    /// Reads until the socket has no more, or the queue is full.
+    fn read(&mut self, cx: &mut Context<'_>, buffer: &mut [MaybeUninit<u8>]) {
+        let mut state = self.queues.state();
+        while state.input_end.is_none() && state.input.len() < QUEUED_BYTES_MAX {
+            let mut buf = ReadBuf::uninit(buffer.get_mut(state.input.len()..).unwrap_or_default());
+            drop(state);
+            let Poll::Ready(read) = Pin::new(&mut self.stream).poll_read(cx, &mut buf) else { return };
+            state = self.queues.state();
+            state.input.extend_from_slice(buf.filled());
+            if read.is_err() || buf.filled().is_empty() {
+                state.input_end = Some(read.map_err(|error| error.kind()));
+            }
+            self.to_loop.wake(state.reader.take());
+        }
+    }
+
+    /// Nothing can be written any more. The protocol learns it whatever it waits for.
+    fn fail(&mut self, error: io::ErrorKind) {
+        (self.output, self.sent, self.is_shut_down) = (Vec::new(), 0, true);
+        let mut state = self.queues.state();
+        state.output = Vec::new();
+        state.output_error.get_or_insert(error);
+        state.input_end.get_or_insert(Err(error));
+        self.to_loop.wake(state.reader.take());
+        self.to_loop.wake(state.writer.take());
+    }
+}
+
+impl Drop for Pump {
+    fn drop(&mut self) {
+        self.fail(io::ErrorKind::BrokenPipe);
+    }
+}
