@@ -6,7 +6,6 @@ use std::path::Path;
 use quorate::tls::{MemberFiles, Renewal, Tls};
 use quorate::{AuditLog, End, Env, IdentityError, ServeError, Server, StartError};
 use quorate_backup::Plan;
-use quorate_env::real::Executor;
 
 use crate::failure::Failure;
 use crate::flags::SERVE;
@@ -69,8 +68,6 @@ pub(crate) fn run_in(
     for warning in layers.warnings().iter().chain(&readable) {
         tracing::warn!("{warning}");
     }
-    let executor = Executor::new();
-    let executor = executor.map_err(|error| told(&format!("can't start the runtime: {error}")))?;
     let renewal = Renewal::default();
     if let Some(tls) = &mut tls {
         tls.renewal = renewal.clone();
@@ -82,7 +79,8 @@ pub(crate) fn run_in(
     });
     let stop = stop::on_signals(stop_on_eof, Some(reload));
     let stop = stop.map_err(|error| told(&format!("can't listen for signals: {error}")))?;
-    executor.run(serve(server, (tls, members), audit, backups, stop, harness))
+    let served = quorate_env::real::run(serve(server, (tls, members), audit, backups, stop, harness));
+    served.map_err(|error| told(&format!("can't start the runtime: {error}")))?
 }
 
 /// SIGHUP: reads the settings again and changes the log level. Wrong settings change nothing.

@@ -14,13 +14,13 @@ mod usage;
 
 use std::sync::Arc;
 
-pub use executor::Executor;
+pub use executor::{Executor, run};
 pub use shard::{Shard, shard};
 
 use crate::Env;
 
-/// The real environment. Its tasks, timers and sockets need a tokio `current_thread` runtime with a
-/// `LocalSet` around the calls.
+/// The real environment. Its tasks, timers and sockets need [`run`] around the calls, or a tokio
+/// `current_thread` runtime with a `LocalSet`.
 pub fn env() -> Env {
     Env {
         clock: Arc::new(clock::RealClock),

@@ -1,5 +1,6 @@
 //! The machine's disk.
 
+use std::cell::Cell;
 use std::fs::{self, DirBuilder, File, OpenOptions, TryLockError};
 use std::io::{self, IoSlice};
 use std::ops::Range;
@@ -18,7 +19,12 @@ use crate::disk::{DirLock, Disk, DiskFile, OpenMode};
 pub(super) struct RealDisk;
 
 #[derive(Debug)]
-pub(super) struct RealFile(pub(super) File);
+pub(super) struct RealFile {
+    file: File,
+    /// Whether the file bypasses the page cache. It stays so until the other kind of access comes,
+    /// because each switch takes two system calls.
+    is_direct: Cell<bool>,
+}
 
 /// The lock ends when the file is closed, by us or by the kernel.
 #[derive(Debug)]
@@ -40,10 +46,11 @@ const IN_MEMORY: [u64; 2] = [0x0102_1994, 0x8584_58f6];
 
 impl DiskFile for RealFile {
     fn read_at(&self, buf: &mut [u8], offset: u64) -> io::Result<usize> {
+        self.set_direct(false)?;
         let mut done = 0;
         // The kernel may return less than was asked for, even before the end.
         while let Some(rest) = buf.get_mut(done..).filter(|rest| !rest.is_empty()) {
-            match self.0.read_at(rest, offset + done as u64) {
+            match self.file.read_at(rest, offset + done as u64) {
                 Ok(0) => break,
                 Ok(n) => done += n,
                 Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
@@ -54,23 +61,8 @@ impl DiskFile for RealFile {
     }
 
     fn write_at(&self, parts: &[IoSlice<'_>], offset: u64) -> io::Result<()> {
-        let mut owned: Vec<IoSlice<'_>> =
-            parts.iter().copied().filter(|part| !part.is_empty()).collect();
-        let (mut left, mut at) = (owned.as_mut_slice(), offset);
-        while !left.is_empty() {
-            // The kernel accepts at most 1024 parts (IOV_MAX) per call.
-            let now = left.get(..left.len().min(1024)).unwrap_or_default();
-            match rustix::io::pwritev(&self.0, now, at) {
-                Ok(0) => return Err(io::ErrorKind::WriteZero.into()),
-                Ok(n) => {
-                    IoSlice::advance_slices(&mut left, n);
-                    at += n as u64;
-                }
-                Err(Errno::INTR) => {}
-                Err(error) => return Err(failed(error)),
-            }
-        }
-        Ok(())
+        self.set_direct(false)?;
+        self.write_all(parts, offset)
     }
 
     fn write_blocks(&self, blocks: &Blocks, offset: u64) -> io::Result<()> {
@@ -89,9 +81,9 @@ impl DiskFile for RealFile {
             return Ok(());
         }
         if old == 0 {
-            write_in_place(&self.0);
+            write_in_place(&self.file);
         }
-        let reserved = reserve(&self.0, len);
+        let reserved = reserve(&self.file, len);
         match reserved {
             // Reserved blocks are marked as unwritten. The first write to each changes metadata,
             // and the following sync then commits the file system's journal. Filled with zeros
@@ -101,7 +93,7 @@ impl DiskFile for RealFile {
             Err(error) => {
                 // Some file systems keep the part that did fit.
                 if self.len()? != old {
-                    self.0.set_len(old)?;
+                    self.file.set_len(old)?;
                 }
                 Err(failed(error))
             }
@@ -109,13 +101,13 @@ impl DiskFile for RealFile {
     }
 
     fn begin_allocation(&self, len: u64) -> io::Result<()> {
-        write_in_place(&self.0);
-        match reserve(&self.0, len) {
+        write_in_place(&self.file);
+        match reserve(&self.file, len) {
             Ok(()) => Ok(()),
             // The zeros will take the space.
-            Err(Errno::OPNOTSUPP | Errno::NOSYS) => self.0.set_len(len),
+            Err(Errno::OPNOTSUPP | Errno::NOSYS) => self.file.set_len(len),
             Err(error) => {
-                self.0.set_len(0)?;
+                self.file.set_len(0)?;
                 Err(failed(error))
             }
         }
@@ -128,39 +120,63 @@ impl DiskFile for RealFile {
     /// Reserved blocks that were never written stay with this file when it is copied.
     fn reserve(&self, len: u64) -> io::Result<()> {
         let old = self.len()?;
-        match reserve(&self.0, len) {
+        match reserve(&self.file, len) {
             Ok(()) => Ok(()),
             Err(Errno::OPNOTSUPP | Errno::NOSYS) => self.fill(old, len),
             Err(error) => {
-                self.0.set_len(old)?;
+                self.file.set_len(old)?;
                 Err(failed(error))
             }
         }
     }
 
     fn set_len(&self, len: u64) -> io::Result<()> {
-        self.0.set_len(len)
+        self.file.set_len(len)
     }
 
     fn len(&self) -> io::Result<u64> {
-        Ok(self.0.metadata()?.len())
+        Ok(self.file.metadata()?.len())
     }
 
     fn forget_copies(&self) {
         // Only a hint: readers get the written data in any case.
-        rustix::fs::fadvise(&self.0, 0, None, Advice::DontNeed).unwrap_or_default();
+        rustix::fs::fadvise(&self.file, 0, None, Advice::DontNeed).unwrap_or_default();
     }
 
     fn sync_data(&self) -> io::Result<()> {
-        self.0.sync_data()
+        self.file.sync_data()
     }
 
     fn sync_all(&self) -> io::Result<()> {
-        self.0.sync_all()
+        self.file.sync_all()
     }
 }
 
 impl RealFile {
+    pub(super) fn new(file: File) -> Self {
+        Self { file, is_direct: Cell::new(false) }
+    }
+
+    fn write_all(&self, parts: &[IoSlice<'_>], offset: u64) -> io::Result<()> {
+        let mut owned: Vec<IoSlice<'_>> =
+            parts.iter().copied().filter(|part| !part.is_empty()).collect();
+        let (mut left, mut at) = (owned.as_mut_slice(), offset);
+        while !left.is_empty() {
+            // The kernel accepts at most 1024 parts (IOV_MAX) per call.
+            let now = left.get(..left.len().min(1024)).unwrap_or_default();
+            match rustix::io::pwritev(&self.file, now, at) {
+                Ok(0) => return Err(io::ErrorKind::WriteZero.into()),
+                Ok(n) => {
+                    IoSlice::advance_slices(&mut left, n);
+                    at += n as u64;
+                }
+                Err(Errno::INTR) => {}
+                Err(error) => return Err(failed(error)),
+            }
+        }
+        Ok(())
+    }
+
     /// Writes zeros into reserved blocks without the page cache, if the file system allows it.
     /// Copying them through the cache would cost a busy node much processor time.
     fn fill_past_the_cache(&self, old: u64, len: u64) -> io::Result<()> {
@@ -176,7 +192,7 @@ impl RealFile {
                 let filled = filled.and_then(|()| self.fill(old, start));
                 let filled = filled.and_then(|()| self.fill(end, len));
                 if filled.is_err() {
-                    self.0.set_len(old)?;
+                    self.file.set_len(old)?;
                 }
                 filled
             }
@@ -186,15 +202,17 @@ impl RealFile {
     /// Writes without the page cache; `InvalidInput` if that is not possible.
     fn write_directly(&self, blocks: &Blocks, offset: u64) -> io::Result<()> {
         self.set_direct(true)?;
-        let written = self.write_at(&[IoSlice::new(blocks.filled())], offset);
-        // All other writes use the cache.
-        self.set_direct(false).and(written)
+        self.write_all(&[IoSlice::new(blocks.filled())], offset)
     }
 
     fn set_direct(&self, direct: bool) -> io::Result<()> {
-        let flags = rustix::fs::fcntl_getfl(&self.0)?;
-        let flags = if direct { flags | OFlags::DIRECT } else { flags - OFlags::DIRECT };
-        Ok(rustix::fs::fcntl_setfl(&self.0, flags)?)
+        if self.is_direct.get() != direct {
+            let flags = rustix::fs::fcntl_getfl(&self.file)?;
+            let flags = if direct { flags | OFlags::DIRECT } else { flags - OFlags::DIRECT };
+            rustix::fs::fcntl_setfl(&self.file, flags)?;
+            self.is_direct.set(direct);
+        }
+        Ok(())
     }
 
     /// Writes zeros from offset `start` to `end`.
@@ -216,7 +234,7 @@ impl RealFile {
             let step = usize::try_from(len - at).unwrap_or(usize::MAX).min(ZEROS.len());
             let zeros = ZEROS.get(..step).unwrap_or(ZEROS);
             if let Err(error) = self.write_at(&[IoSlice::new(zeros)], at) {
-                self.0.set_len(old)?;
+                self.file.set_len(old)?;
                 return Err(error);
             }
             at += step as u64;
@@ -293,7 +311,7 @@ impl Disk for RealDisk {
                 options.write(true).create_new(true).mode(FILE_MODE);
             }
         }
-        Ok(Box::new(RealFile(removal::keep_whole(options.open(path)?, path)?)))
+        Ok(Box::new(RealFile::new(removal::keep_whole(options.open(path)?, path)?)))
     }
 
     fn create_dir_all(&self, dir: &Path) -> io::Result<()> {

@@ -3,8 +3,29 @@
 use std::future::Future;
 use std::io;
 
-use tokio::runtime::Runtime;
+use tokio::runtime::{Builder, LocalOptions, LocalRuntime, Runtime};
 use tokio::task::LocalSet;
+
+/// Runs `work` to its end on the calling thread, together with the tasks that it spawns. These are
+/// then dropped. It is cheaper than an [`Executor`], which makes two more system calls whenever a
+/// socket wakes a task.
+///
+/// # Errors
+/// The system can't provide a runtime.
+pub fn run<F: Future>(work: F) -> io::Result<F::Output> {
+    Ok(run_on(local_runtime()?, work))
+}
+
+pub(super) fn local_runtime() -> io::Result<LocalRuntime> {
+    Builder::new_current_thread().enable_all().build_local(LocalOptions::default())
+}
+
+pub(super) fn run_on<F: Future>(runtime: LocalRuntime, work: F) -> F::Output {
+    let output = runtime.block_on(work);
+    // Drops the tasks, and does not wait for name lookups.
+    runtime.shutdown_background();
+    output
+}
 
 /// An executor on the calling thread, with everything that [`super::env`] needs. Dropping it waits
 /// for nothing: a name lookup may take half a minute, and would delay the end of the process.
@@ -20,7 +41,7 @@ impl Executor {
     /// # Errors
     /// The system can't provide it.
     pub fn new() -> io::Result<Self> {
-        let runtime = super::tasks::runtime()?;
+        let runtime = Builder::new_current_thread().enable_all().build()?;
         Ok(Self { runtime: Some(runtime) })
     }
 

@@ -2,10 +2,12 @@
 
 use std::future::Future;
 use std::io;
+use std::sync::mpsc;
 use std::thread::{Builder, JoinHandle};
 
 use tokio::sync::oneshot;
-use tokio::task::LocalSet;
+
+use super::executor::{local_runtime, run_on};
 
 /// A thread that runs a future to its end, together with the tasks that it spawns.
 #[derive(Debug)]
@@ -25,19 +27,21 @@ pub fn shard<F>(
 where
     F: Future<Output: Send + 'static>,
 {
-    let runtime = super::tasks::runtime()?;
-    let (sender, output) = oneshot::channel();
+    let ((sender, output), (failure, start)) = (oneshot::channel(), mpsc::channel());
     let work = move || {
-        let tasks = LocalSet::new();
-        let output = tasks.block_on(&runtime, async { main().await });
-        // Order matters: files, locks and connections are closed with the tasks. Only then has
-        // everything ended.
-        drop(tasks);
-        // Does not wait for name lookups.
-        runtime.shutdown_background();
+        let runtime = match local_runtime() {
+            Ok(runtime) => runtime,
+            Err(error) => return drop(failure.send(error)),
+        };
+        drop(failure);
+        // Files, locks and connections are closed with the tasks, before anybody hears of the end.
+        let output = run_on(runtime, async { main().await });
         drop(sender.send(output));
     };
     let thread = Builder::new().name(name.to_owned()).spawn(work)?;
+    if let Ok(error) = start.recv() {
+        return Err(error);
+    }
     Ok(Shard { thread: Some(thread), output })
 }
 

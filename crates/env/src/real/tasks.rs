@@ -14,11 +14,6 @@ use crate::usage::Usage;
 /// processor.
 const BACKGROUND_NICE: i32 = 10;
 
-/// A runtime for the calling thread, with sockets and timers.
-pub(super) fn runtime() -> std::io::Result<tokio::runtime::Runtime> {
-    tokio::runtime::Builder::new_current_thread().enable_all().build()
-}
-
 #[derive(Debug)]
 pub(super) struct RealTasks;
 

@@ -45,7 +45,7 @@ fn a_file_without_reserved_blocks_is_filled_with_zeros() {
     let path = dir.path().join("file");
     let file =
         std::fs::File::options().read(true).write(true).create_new(true).open(&path).unwrap();
-    let file = super::disk::RealFile(file);
+    let file = super::disk::RealFile::new(file);
     file.fill(0, 200_001).unwrap();
     assert_eq!(std::fs::read(&path).unwrap(), vec![0; 200_001]);
 }
