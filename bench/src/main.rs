@@ -14,6 +14,7 @@ mod import;
 mod jobs;
 mod json;
 mod large;
+mod life;
 mod memory;
 mod meter;
 mod place;
@@ -25,6 +26,7 @@ mod sample;
 mod stalls;
 mod table;
 mod target;
+mod threads;
 mod tools;
 mod versioned;
 
@@ -37,6 +39,8 @@ fn main() -> ExitCode {
     let measured = match std::env::args().nth(1).as_deref() {
         Some("engines") => Some(engines::run(std::env::args().skip(2))),
         Some("import") => Some(import::run(std::env::args().skip(2))),
+        Some("life") => Some(life::run(std::env::args().skip(2))),
+        Some("threads") => Some(threads::run(std::env::args().skip(2))),
         Some("stalls") => Some(stalls::run(std::env::args().skip(2))),
         Some("versioned") => Some(versioned::run(std::env::args().skip(2))),
         _ => None,

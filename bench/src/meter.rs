@@ -35,6 +35,12 @@ pub(crate) fn read(pid: u32) -> Result<Reading, Fault> {
 }
 
 impl Reading {
+    /// The CPU time of the first thread of process `pid` since `earlier`.
+    pub(crate) fn of_main_thread_since(&self, earlier: &Self, pid: u32) -> Duration {
+        let time = |it: &Self| it.threads.get(&pid.to_string()).copied().unwrap_or_default();
+        time(self).saturating_sub(time(earlier))
+    }
+
     /// The CPU time since `earlier`. It is the sum over the threads. But the value in ticks is used
     /// when the kernel has no times for threads, or when threads have ended and so much time is
     /// missing that ticks are more exact.

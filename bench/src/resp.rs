@@ -18,7 +18,8 @@ pub(crate) fn key(number: u64) -> String {
     format!("key:{number:012}")
 }
 
-/// A connection for commands without spaces in their arguments, and replies of one line.
+/// A connection for commands without spaces in their arguments, and replies without line breaks
+/// in their strings.
 pub(crate) struct Connection(BufReader<TcpStream>);
 
 impl Connection {
@@ -42,13 +43,24 @@ impl Connection {
         self.0.get_mut().write_all(text.as_bytes()).context("send commands")?;
         let mut last = String::new();
         for _ in commands {
-            last = self.line()?;
-            if last.starts_with('-') {
-                return Err(Fault::new(last));
-            }
-            last = if last.starts_with('$') { self.line()? } else { last.split_off(1) };
+            last = self.reply()?;
         }
         Ok(last)
+    }
+
+    /// The text of the next reply; of an array, that of its last element.
+    fn reply(&mut self) -> Result<String, Fault> {
+        let line = self.line()?;
+        match line.split_at_checked(1).unwrap_or_default() {
+            ("-", _) => Err(Fault::new(line)),
+            ("$" | "*", "-1") => Ok(String::new()),
+            ("$", _) => self.line(),
+            ("*", count) => {
+                let count: u64 = count.parse().context("read the length of an array")?;
+                (0..count).try_fold(String::new(), |_, _| self.reply())
+            }
+            (_, text) => Ok(text.to_owned()),
+        }
     }
 
     fn line(&mut self) -> Result<String, Fault> {

@@ -149,3 +149,25 @@ fn versioned_keys_are_measured_beside_etcd() {
     assert_eq!(said.matches("CPU us").count(), 4, "{said}");
     assert_eq!(said.matches("p99 until the event").count(), 2, "{said}");
 }
+
+#[test]
+fn both_engines_are_measured_under_a_steady_mix() {
+    let quorate = quorate().display().to_string();
+    let output = bench(&["life", "--seconds", "1", "--rows", "2", "--quorate", &quorate]);
+    let said = String::from_utf8_lossy(&output.stdout);
+    assert!(output.status.success(), "{said}\n{}", String::from_utf8_lossy(&output.stderr));
+    assert!(said.contains("\n| 2 | ") && said.contains("median"), "{said}");
+}
+
+#[test]
+fn nodes_are_measured_with_and_without_an_io_thread() {
+    if !is_there("redis-benchmark") {
+        eprintln!("skipped: there is no redis-benchmark");
+        return;
+    }
+    let quorate = quorate().display().to_string();
+    let output = bench(&["threads", "--requests", "500", "--runs", "1", "--quorate", &quorate]);
+    let said = String::from_utf8_lossy(&output.stdout);
+    assert!(output.status.success(), "{said}\n{}", String::from_utf8_lossy(&output.stderr));
+    assert!(said.contains("| CPU us of the leader's loop | "), "{said}");
+}
