@@ -47,6 +47,7 @@ mod idempotency;
 mod image;
 mod import;
 mod inspect;
+mod io_threads;
 mod joining;
 mod leaving;
 mod life;

@@ -79,7 +79,8 @@ pub(crate) fn run_in(
     });
     let stop = stop::on_signals(stop_on_eof, Some(reload));
     let stop = stop.map_err(|error| told(&format!("can't listen for signals: {error}")))?;
-    let served = quorate_env::real::run(serve(server, (tls, members), audit, backups, stop, harness));
+    let served =
+        quorate_env::real::run(serve(server, (tls, members), audit, backups, stop, harness));
     served.map_err(|error| told(&format!("can't start the runtime: {error}")))?
 }
 

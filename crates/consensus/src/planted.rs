@@ -94,6 +94,10 @@ bugs! {
     AnswerServesLaterReads,
     /// A follower commits up to the index that it is told, whatever its log has there.
     CommitWithoutTerm,
+    /// A wide read between writes gets the state after their entry.
+    ViewTakenLate,
+    /// An attempt in the entry of its push does not count as under way.
+    CarriedTwice,
 }
 
 thread_local! {

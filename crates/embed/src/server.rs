@@ -304,7 +304,9 @@ impl Server {
             keep_alive,
             capacity,
             pacer: Pacer::new(Arc::clone(&env.tasks)),
-            io_threads: IoThreads::start(&env.tasks, node.io_threads).map_err(StartError::Io)?.into(),
+            io_threads: IoThreads::start(&env.tasks, node.io_threads)
+                .map_err(StartError::Io)?
+                .into(),
             audit: audit.clone(),
         };
         member.count_in(&fronts);

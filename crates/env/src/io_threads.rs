@@ -72,7 +72,8 @@ impl IoThread {
     fn start(tasks: &Arc<dyn Tasks>, name: &str) -> io::Result<Self> {
         let (pumps, mut coming) = mpsc::unbounded_channel::<Pump>();
         let (to_thread, to_loop) = <(Arc<Wakers>, Arc<Wakers>)>::default();
-        let (spawner, sent, received) = (Arc::clone(tasks), Arc::clone(&to_loop), Arc::clone(&to_thread));
+        let (spawner, sent, received) =
+            (Arc::clone(tasks), Arc::clone(&to_loop), Arc::clone(&to_thread));
         let main = move || -> crate::tasks::Task {
             Box::pin(async move {
                 Wakers::serve(&*spawner, sent, received);

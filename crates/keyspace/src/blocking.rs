@@ -105,7 +105,9 @@ pub fn push_of(spec: &Spec, args: Args<'_>) -> Option<Push> {
         Id::Lpush | Id::Rpush => (1, args.len() - 2),
         Id::Zadd => {
             let is_option = |arg: &&[u8]| {
-                ["NX", "XX", "GT", "LT", "CH", "INCR"].iter().any(|it| arg.eq_ignore_ascii_case(it.as_bytes()))
+                ["NX", "XX", "GT", "LT", "CH", "INCR"]
+                    .iter()
+                    .any(|it| arg.eq_ignore_ascii_case(it.as_bytes()))
             };
             (1, args.iter_from(2).skip_while(is_option).count() / 2)
         }

@@ -1,7 +1,7 @@
 //! Routes the commands of a session: into a batch, to the read barrier, or into the queue of their
 //! session.
 
-use quorate_api::command::{Cost, Flags, FORMAT_NEWEST};
+use quorate_api::command::{Cost, FORMAT_NEWEST, Flags};
 use quorate_api::limits::{
     ARGS_MAX, COMMAND_BYTES_MAX, DATABASES, KEY_BYTES_MAX, PIPELINE_COMMANDS_MAX,
     TRANSACTION_COMMANDS_MAX, UNREAD_BYTES_MAX, VALUE_BYTES_MAX, WATCHES_MAX,
@@ -74,7 +74,11 @@ impl Replica {
             let read_cost = calls.iter().fold(ReadCost::Keys, |so_far, call| {
                 let of_call = call.args.as_args();
                 match so_far.max(self.read_cost(call.spec, of_call, args)) {
-                    ReadCost::Keys if is_writing && self.may_read_many(call.db, call.spec, of_call) => ReadCost::Wide,
+                    ReadCost::Keys
+                        if is_writing && self.may_read_many(call.db, call.spec, of_call) =>
+                    {
+                        ReadCost::Wide
+                    }
                     read_cost => read_cost,
                 }
             });
@@ -112,7 +116,8 @@ impl Replica {
                 pipeline.hold(HeldCommand { number, kind, part, load });
                 if !kind.is_write() {
                     self.go_on(pipeline);
-                } else if let Some((reads, write)) = pipeline.release_with_reads(&self.reads.views) {
+                } else if let Some((reads, write)) = pipeline.release_with_reads(&self.reads.views)
+                {
                     self.execute(write);
                     reads.into_iter().for_each(|read| self.place_read(Side::Before, read));
                 }

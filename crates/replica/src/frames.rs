@@ -274,8 +274,10 @@ mod tests {
             Frame::Refused { number: 300, why: Refusal::Busy },
             Frame::Refused { number: 301, why: Refusal::Script },
             Frame::Trying { number: 300 },
-            Frame::ReadAsk { number: 1, lease: true },
-            Frame::ReadAnswer { number: 1, index: Index(5), now_ms: 77 },
+            Frame::ReadAsk { number: 1, lease: true, term: Term(4) },
+            Frame::ReadAnswer { number: 1, index: Index(5), now_ms: 77, term: Term(4) },
+            Frame::Committed { index: Index(9), term: Term(4) },
+            Frame::Watching,
             Frame::TimestampRequest { timestamp_ms: 1 << 40 },
             Frame::Removed,
             Frame::Tickets { message: TicketMessage::Ask },
@@ -319,6 +321,15 @@ mod tests {
             frame.encode(GroupId(1), &mut out);
             assert_eq!(Frame::decode(out.into()), Ok((GroupId(1), frame)));
         }
+    }
+
+    #[test]
+    fn read_frames_of_an_earlier_version_vouch_for_no_term() {
+        let decoded = [&b"\x03\x01\x07\x01"[..], b"\x04\x01\x07\x05\x4d"]
+            .map(|bytes| Frame::decode(bytes.into()).unwrap().1);
+        let (number, term) = (7, Term(0));
+        let answer = Frame::ReadAnswer { number, index: Index(5), now_ms: 77, term };
+        assert_eq!(decoded, [Frame::ReadAsk { number, lease: true, term }, answer]);
     }
 
     #[test]

@@ -61,7 +61,7 @@ pub(crate) enum Job {
     /// A trial on the lane has ended.
     Tried {
         number: u64,
-        made: Result<Made, ApplyError>,
+        made: Box<Result<Made, ApplyError>>,
         fetched: FetchedRecords,
     },
     /// The keys to evict.

@@ -43,7 +43,7 @@ impl Replica {
             }
             Job::Tried { number, made, fetched } => {
                 on.machine.keyspace_mut().admit(fetched);
-                if let Some(outcome) = self.scripts.tried(on, number, made) {
+                if let Some(outcome) = self.scripts.tried(on, number, *made) {
                     self.end_trial(outcome)?;
                 }
             }

@@ -43,6 +43,11 @@ const ELSEWHERE: &[Planted] = &[
     Planted::NoBudget,
     Planted::SnapshotKeepsCaches,
     Planted::CutOffKeepsCaches,
+    Planted::AnyAskerConfirms,
+    Planted::AnswerServesLaterReads,
+    Planted::CommitWithoutTerm,
+    Planted::ViewTakenLate,
+    Planted::CarriedTwice,
 ];
 
 /// In `beyond`, clocks are worse than leases allow. Even there, all reads without a lease must be

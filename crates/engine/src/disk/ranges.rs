@@ -71,7 +71,8 @@ impl Range {
     pub(super) fn visit(&self, way: Way, (from, to): (&[u8], &[u8]), visitor: Visitor<'_>) {
         let bounds = (Bound::Included(from), Bound::Excluded(to.max(from)));
         let mut records = self.records.range::<[u8], _>(bounds);
-        while let Some((key, value)) = if way == Way::Up { records.next() } else { records.next_back() }
+        while let Some((key, value)) =
+            if way == Way::Up { records.next() } else { records.next_back() }
             && visitor(key, &Found::Lent(value)).is_continue()
         {}
     }
@@ -104,7 +105,11 @@ impl Load {
                 let is_short = value.len() < COPIED_BYTES;
                 let value = if is_short { Bytes::copy_from_slice(value) } else { value.to_bytes() };
                 range.change(key, Some(value));
-                if range.bytes > bytes_max { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
+                if range.bytes > bytes_max {
+                    ControlFlow::Break(())
+                } else {
+                    ControlFlow::Continue(())
+                }
             })?;
             loaded.extend((range.bytes <= bytes_max).then_some((number, range)));
         }
@@ -192,7 +197,8 @@ impl RangeCache {
         missed.count += 1;
         let is_loading = self.loading.as_ref().is_some_and(|it| it.contains_key(&number));
         if missed.count >= missed.due && due.len() < LOADED_MAX && !is_loading {
-            let (bytes, most) = (missed.count.saturating_mul(BYTES_PER_MISS), self.bytes_max / SHARE);
+            let (bytes, most) =
+                (missed.count.saturating_mul(BYTES_PER_MISS), self.bytes_max / SHARE);
             missed.due = if bytes < most { missed.count * MISSES_MIN } else { u64::MAX };
             due.retain(|(other, _)| *other != number);
             due.push((number, bytes.min(most)));
@@ -228,7 +234,8 @@ impl RangeCache {
             changes.push((key.into(), value));
             // They would be applied in one step of the owner's thread.
             if self.loading_bytes > self.bytes_max / SHARE / SHARE {
-                std::mem::take(loading).into_keys().for_each(|it| drop(self.missed.get_mut().remove(&it)));
+                self.missed.get_mut().retain(|number, _| !loading.contains_key(number));
+                loading.clear();
                 self.loading_bytes = 0;
             }
         }

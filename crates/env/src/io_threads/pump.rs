@@ -99,7 +99,9 @@ impl Pump {
         while state.input_end.is_none() && state.input.len() < QUEUED_BYTES_MAX {
             let mut buf = ReadBuf::uninit(buffer.get_mut(state.input.len()..).unwrap_or_default());
             drop(state);
-            let Poll::Ready(read) = Pin::new(&mut self.stream).poll_read(cx, &mut buf) else { return };
+            let Poll::Ready(read) = Pin::new(&mut self.stream).poll_read(cx, &mut buf) else {
+                return;
+            };
             state = self.queues.state();
             state.input.extend_from_slice(buf.filled());
             if read.is_err() || buf.filled().is_empty() {

@@ -35,7 +35,11 @@ impl QueuedStream {
 }
 
 impl AsyncRead for QueuedStream {
-    fn poll_read(self: Pin<&mut Self>, cx: &mut Context<'_>, buf: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
+    fn poll_read(
+        self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        buf: &mut ReadBuf<'_>,
+    ) -> Poll<io::Result<()>> {
         let mut state = self.queues.state();
         if state.input.is_empty() {
             let Some(end) = state.input_end else {
@@ -56,7 +60,11 @@ impl AsyncRead for QueuedStream {
 }
 
 impl AsyncWrite for QueuedStream {
-    fn poll_write(self: Pin<&mut Self>, cx: &mut Context<'_>, buf: &[u8]) -> Poll<io::Result<usize>> {
+    fn poll_write(
+        self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        buf: &[u8],
+    ) -> Poll<io::Result<usize>> {
         let mut state = self.queues.state();
         let is_closed = state.closing != Closing::Open;
         if let Some(error) = state.output_error.or(is_closed.then_some(io::ErrorKind::BrokenPipe)) {

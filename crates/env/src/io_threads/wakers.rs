@@ -53,7 +53,8 @@ impl Wakers {
     /// Ends both tasks. Later wakers are woken one by one.
     pub(super) fn close(&self) {
         let closed = State { is_closed: true, ..State::default() };
-        let State { gathered, sender, receiver, .. } = std::mem::replace(&mut *self.state(), closed);
+        let State { gathered, sender, receiver, .. } =
+            std::mem::replace(&mut *self.state(), closed);
         gathered.into_iter().chain(sender).chain(receiver).for_each(Waker::wake);
     }
 

@@ -58,7 +58,11 @@ impl Tasks for RealTasks {
         drop(tokio::task::spawn_local(task));
     }
 
-    fn spawn_thread(&self, name: &str, main: Box<dyn FnOnce() -> Task + Send>) -> std::io::Result<()> {
+    fn spawn_thread(
+        &self,
+        name: &str,
+        main: Box<dyn FnOnce() -> Task + Send>,
+    ) -> std::io::Result<()> {
         super::shard(name, main).map(drop)
     }
 

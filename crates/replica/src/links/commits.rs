@@ -47,7 +47,8 @@ impl Commits {
 
     /// True if it is time to ask `leader` for all commits.
     pub(crate) fn asks_again(&mut self, leader: NodeId, now: Mono) -> bool {
-        let holds = |(asked, at): (NodeId, Mono)| asked == leader && now.since(at) < WATCHING_TIME / 2;
+        let holds =
+            |(asked, at): (NodeId, Mono)| asked == leader && now.since(at) < WATCHING_TIME / 2;
         let is_due = !self.asked.is_some_and(holds);
         if is_due {
             self.asked = Some((leader, now));

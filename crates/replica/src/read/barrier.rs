@@ -194,7 +194,13 @@ impl Reads {
 
     /// The leader has answered. That serves the earlier questions, too: their reads had begun when
     /// this one was sent. A leader that needs a round answers only the latest question of a member.
-    pub(crate) fn read_answered(&mut self, on: &Local, (from, number): (NodeId, u64), index: Index, now_ms: u64) {
+    pub(crate) fn read_answered(
+        &mut self,
+        on: &Local,
+        (from, number): (NodeId, u64),
+        index: Index,
+        now_ms: u64,
+    ) {
         let is_it = |it: &Question| it.number == number && it.leader == from;
         let Some(at) = self.questions.iter().position(is_it) else { return };
         let is_all = planted::is(Planted::AnswerServesLaterReads);

@@ -16,6 +16,7 @@ use std::time::Duration;
 
 use quorate_api::limits::OUTPUT_BYTES_MAX;
 use quorate_api::{Args, Error};
+use quorate_consensus::planted::{self, Planted};
 use quorate_engine::{Deferral, EngineError};
 use quorate_env::Mono;
 use quorate_keyspace::{Budget, FetchedRecords, Frozen, Read};
@@ -131,7 +132,10 @@ impl DeferredReads {
 
     /// Answers a wide read that was placed between writes, from the view of its place.
     pub(crate) fn start_placed(&mut self, on: &Local, waiter: Waiter, placed: PlacedView) {
-        let PlacedView { view, part } = placed;
+        let PlacedView { mut view, part } = placed;
+        if planted::is(Planted::ViewTakenLate) {
+            view = on.keyspace().freeze();
+        }
         // No key expires after the timestamp of the view, so the read never waits for a later one.
         let now_ms = view.timestamp_ms();
         let batch = ReadBatch { parts: part, waiters: vec![waiter], since: on.now() };

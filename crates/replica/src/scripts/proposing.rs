@@ -72,7 +72,12 @@ impl Trying {
 
 impl Scripts {
     /// Makes an entry of what was taken. `None`: that goes on later.
-    pub(crate) fn try_entry(&mut self, on: &mut Local, taken: Taken, input: Input) -> Option<Outcome> {
+    pub(crate) fn try_entry(
+        &mut self,
+        on: &mut Local,
+        taken: Taken,
+        input: Input,
+    ) -> Option<Outcome> {
         // The first cold key would end the trial here, and all its scripts would run again.
         let Some(fetch) = fetch_named(on, &input.bytes) else {
             return self.try_here(on, taken, input);
@@ -129,7 +134,16 @@ impl Scripts {
         let (number, since) = (self.next_number, on.now());
         let last = on.group().map(Group::last).unwrap_or_default();
         let (killed, is_given_up) = Default::default();
-        self.trying.insert(Trying { number, taken, waiting, last, since, told_at: since, killed, is_given_up })
+        self.trying.insert(Trying {
+            number,
+            taken,
+            waiting,
+            last,
+            since,
+            told_at: since,
+            killed,
+            is_given_up,
+        })
     }
 
     /// Starts the trial again on the lane.
@@ -160,7 +174,7 @@ impl Scripts {
                 let mut lua = Interpreter::new(limits);
                 trial::make_entry(keyspace, &mut lua, bytes, count, &bounds)
             });
-            Job::Tried { number, made, fetched }
+            Job::Tried { number, made: Box::new(made), fetched }
         });
     }
 

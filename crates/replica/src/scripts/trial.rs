@@ -117,8 +117,20 @@ pub(crate) fn make_entry(
                 let (input, refused, calls, out) = (&input, &refused, &calls, &mut out);
                 let (ending, user, reply, growth) = (None, None, Vec::new(), 0);
                 let carrier = Carrier::new(bounds.candidates);
-                Attempt { lua, bounds, input, refused, calls, out, carrier, reply, ending, user, growth }
-                    .run(scripts)
+                Attempt {
+                    lua,
+                    bounds,
+                    input,
+                    refused,
+                    calls,
+                    out,
+                    carrier,
+                    reply,
+                    ending,
+                    user,
+                    growth,
+                }
+                .run(scripts)
             });
             let Calls { keyspace, mut messages, .. } = calls.into_inner();
             let untried = bounds.known.map_or(0, |known| known.growth);
@@ -242,8 +254,14 @@ impl Attempt<'_, '_, '_, '_> {
                 Part::Command(_) | Part::Transaction { .. } | Part::Attempt { .. } => {
                     let (name, encoded) =
                         (name.take(), [start..name_end, name_end..end].map(bytes));
-                    self.take_part_and_attempts(Request { nth, name, encoded, behind }, (&parts, &part))?;
-                    (done, nth) = (done + usize::from(part.is_tried()), nth + 1 + self.bounds.candidates.len());
+                    self.take_part_and_attempts(
+                        Request { nth, name, encoded, behind },
+                        (&parts, &part),
+                    )?;
+                    (done, nth) = (
+                        done + usize::from(part.is_tried()),
+                        nth + 1 + self.bounds.candidates.len(),
+                    );
                 }
                 Part::Housekeep { .. } | Part::Tried { .. } => {
                     unreachable!("clients send no such part")
@@ -271,7 +289,10 @@ impl Attempt<'_, '_, '_, '_> {
             let part = parts.next()?.ok_or_else(|| parts.wrong("an empty attempt"))?;
             begins = self.out.len();
             request.nth += 1;
-            self.take_part(&Request { name: None, encoded: [&[], attempt], ..request }, (&parts, &part))?;
+            self.take_part(
+                &Request { name: None, encoded: [&[], attempt], ..request },
+                (&parts, &part),
+            )?;
         }
     }
 

@@ -160,7 +160,10 @@ fn a_read_waits_for_the_writes_before_it_and_holds_what_is_behind_it() {
     let pipeline = write.answer(Ok(Reply::Ok), 1).unwrap();
     let (read, _) = pipeline.release(false, &Views::default()).unwrap();
     assert_eq!(read.kind(), READ);
-    assert!(pipeline.release(false, &Views::default()).is_none(), "the write behind it waits for the read");
+    assert!(
+        pipeline.release(false, &Views::default()).is_none(),
+        "the write behind it waits for the read"
+    );
     let pipeline = read.answer(Ok(Reply::Nil), 1).unwrap();
     let (write, _) = pipeline.release(false, &Views::default()).unwrap();
     assert!(write.kind().is_write());
@@ -205,7 +208,10 @@ fn a_read_behind_a_write_that_has_not_left_is_placed_and_holds_nobody() {
     }
     let pipeline = second.answer(Ok(Reply::Ok), 1).unwrap();
     assert_eq!(answers(&pipeline), [Reply::Ok, Reply::Nil, Reply::Ok]);
-    let released = [pipeline.release(true, &Views::default()).unwrap().0, pipeline.release(true, &Views::default()).unwrap().0];
+    let released = [
+        pipeline.release(true, &Views::default()).unwrap().0,
+        pipeline.release(true, &Views::default()).unwrap().0,
+    ];
     assert!(
         released.iter().all(|read| !read.is_placed()),
         "with nothing to go with, each goes by itself"
@@ -229,7 +235,10 @@ fn a_write_takes_along_the_reads_that_wait_for_what_has_left() {
     for kind in [READ, ALONE, CommandKind::Write] {
         hold(&pipeline, kind);
     }
-    assert!(pipeline.release_with_reads(&Views::default()).is_none(), "one of them can't be placed");
+    assert!(
+        pipeline.release_with_reads(&Views::default()).is_none(),
+        "one of them can't be placed"
+    );
     drop(writes);
 }
 
@@ -315,7 +324,8 @@ fn lost_reads_go_again_in_their_order_and_before_what_was_held_behind_them() {
     for (read, number) in reads.into_iter().zip([1_u8, 2, 3]).rev() {
         assert!(read.hold_again(vec![number]).is_ok());
     }
-    let released: Vec<_> = std::iter::from_fn(|| pipeline.release(true, &Views::default())).collect();
+    let released: Vec<_> =
+        std::iter::from_fn(|| pipeline.release(true, &Views::default())).collect();
     assert_eq!(released.iter().map(|(_, part)| part[0]).collect::<Vec<_>>(), [1, 2, 3, 4]);
 }
 

@@ -48,11 +48,11 @@ pub(crate) struct Candidates {
 }
 
 /// The places of `all` at `key` that `push` supplies. `None`: a script, which may push anything.
-fn places_at<'a, T>(
-    all: &'a BTreeMap<Place, T>,
+fn places_at<T>(
+    all: &BTreeMap<Place, T>,
     key: DbKey,
     push: Option<Push>,
-) -> impl Iterator<Item = (&'a Place, &'a T)> {
+) -> impl Iterator<Item = (&Place, &T)> {
     let from_key = all.range((key.clone(), AwaitedKind::Elements)..);
     let at_key = from_key.take_while(move |(place, _)| place.0 == key);
     at_key.filter(move |(place, _)| push.is_none_or(|push| push.supplies(&place.1)))
@@ -135,10 +135,11 @@ impl Candidates {
     /// Those whose attempts are in `entry`.
     pub(crate) fn carried_by(&self, entry: &[u8]) -> Vec<u64> {
         let parts = entry.get(entry::HEADER_BYTES..).filter(|_| !self.is_empty());
-        let carried = entry::requests(parts.unwrap_or_default()).filter_map(|(_, part)| match part {
-            Part::Attempt { ticket, .. } if self.tickets.contains_key(&ticket) => Some(ticket),
-            _ => None,
-        });
+        let carried =
+            entry::requests(parts.unwrap_or_default()).filter_map(|(_, part)| match part {
+                Part::Attempt { ticket, .. } if self.tickets.contains_key(&ticket) => Some(ticket),
+                _ => None,
+            });
         carried.collect()
     }
 
@@ -184,7 +185,9 @@ impl<'a> Carrier<'a> {
                 let (passed, mut left) = (passed.entry(place).or_default(), push.count);
                 while let Some(ticket) = tickets.get(*passed).filter(|_| left > 0) {
                     *passed += 1;
-                    if let Some(next) = candidates.tickets.get(ticket).filter(|_| chosen.insert(*ticket)) {
+                    if let Some(next) =
+                        candidates.tickets.get(ticket).filter(|_| chosen.insert(*ticket))
+                    {
                         due.push_back(&next.attempt);
                         left = left.saturating_sub(next.most);
                     }

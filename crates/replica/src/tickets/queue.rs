@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use quorate_api::limits::ENTRY_BYTES_TARGET;
+use quorate_consensus::planted::{self, Planted};
 use quorate_consensus::{NodeId, Term};
 use quorate_keyspace::{AwaitedKind, BlockedOn, Change, DbKey, Keyspace, awaited_keys, blocked_on};
 
@@ -288,7 +289,7 @@ impl Queue {
         if self.carries_none {
             return false;
         }
-        for ticket in carried {
+        for ticket in carried.iter().filter(|_| !planted::is(Planted::CarriedTwice)) {
             self.tickets.entry(*ticket).and_modify(|it| it.is_attempted = true);
             self.ready.remove(ticket);
         }

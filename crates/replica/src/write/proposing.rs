@@ -105,7 +105,8 @@ impl Replica {
         // Blocked clients don't wait for the trial of others' writes.
         let goes_alone = has_trial && !attempts.is_empty();
         if goes_alone {
-            (bounds, candidates) = (space.bounds(on, writes, &attempts, None), Candidates::default());
+            (bounds, candidates) =
+                (space.bounds(on, writes, &attempts, None), Candidates::default());
             has_trial = bounds.is_none();
         }
         let waits = has_trial && (!is_applied || self.is_turn_spent());
@@ -126,7 +127,8 @@ impl Replica {
             return tried.map_or(Ok(true), |outcome| self.end_trial(outcome));
         }
         let entry = candidates.put_into(entry);
-        let is_carried = self.tickets.queue.carry(&candidates.carried_by(&entry), &mut taken.attempts);
+        let is_carried =
+            self.tickets.queue.carry(&candidates.carried_by(&entry), &mut taken.attempts);
         assert!(is_carried, "no client has left since the candidates were chosen");
         let made = Made { entry, bounds: bounds.unwrap_or_default(), ..Made::default() };
         self.propose_taken(taken, made, cleans);

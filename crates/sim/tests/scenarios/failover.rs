@@ -119,15 +119,11 @@ fn a_leader_that_is_cut_off_keeps_a_client_for_which_its_last_entry_pops() {
     let mut sim = Sim::new(5, 3);
     let leader = sim.leader().unwrap();
     let worker = Client::of(&mut sim, leader, &[&["BLPOP", "q", "0"]]);
-    let before = sim.status(leader).applied;
-    sim.begin(leader, &[&["RPUSH", "q", "job"]]);
-    while sim.status(leader).applied == before {
-        sim.run_for(Duration::from_micros(20));
-    }
-    // The others get the entry with the attempt, but the leader never hears that.
+    // The others get the entry with the push and the attempt, but the leader never hears that.
     for other in [leader % 3 + 1, (leader + 1) % 3 + 1] {
         sim.world.wire().cut(sim.host(other), sim.host(leader));
     }
+    sim.begin(leader, &[&["RPUSH", "q", "job"]]);
     sim.run_for(Duration::from_millis(100));
     cut_off(&sim, leader);
     sim.run_for(2 * LET_GO);

@@ -31,6 +31,7 @@ mod pipelines;
 mod queues;
 mod removal;
 mod rotting;
+mod round_trips;
 mod scripts;
 mod scrub;
 mod sim;

@@ -211,7 +211,7 @@ fn left_of_two(seed: u64, fault: Fault) -> Frame {
     assert_eq!(sim.ask(leader, &["RPUSH", "q", "first", "second"]).0, Frame::Int(2));
     sim.until("it has popped one", |sim| {
         let next = sim.status((leader + 1) % 3 + 1);
-        next.applied == sim.status(leader).applied && next.applied > sim.status(behind).applied + 1
+        next.applied == sim.status(leader).applied && next.applied > sim.status(behind).applied
     });
     if fault == Fault::Killed {
         sim.stop(leader, Kill::Process);
@@ -326,7 +326,7 @@ fn nothing_is_popped_for_a_client_that_has_gone() {
 }
 
 #[test]
-fn a_push_reaches_a_waiting_client_within_two_commits_wherever_both_are() {
+fn a_push_reaches_a_waiting_client_with_its_own_commit_wherever_both_are() {
     let mut sim = Sim::new(5, 3);
     let leader = sim.leader().unwrap();
     for (waits_at, pushes_at) in (1..=3).flat_map(|one| (1..=3).map(move |two| (one, two))) {
@@ -337,6 +337,6 @@ fn a_push_reaches_a_waiting_client_within_two_commits_wherever_both_are() {
         let popped = Frame::Array(vec![Frame::Bulk("q".into()), Frame::Bulk("job".into())]);
         assert_eq!(sim.answers(waiting).remove(0).0, popped);
         let commits = sim.status(leader).applied - before;
-        assert!(commits <= 2, "{commits} commits, from node {pushes_at} to node {waits_at}");
+        assert_eq!(commits, 1, "from node {pushes_at} to node {waits_at}");
     }
 }

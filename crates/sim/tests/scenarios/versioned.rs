@@ -260,6 +260,14 @@ fn a_stream_ends_with_its_rights_and_with_its_node() {
 fn life_of_a_lease(ttl: i64, disturb: impl FnOnce(&mut Sim, u64)) -> Duration {
     let mut sim = cluster(3, EngineKind::Memory, |_| ());
     let (leader, follower) = (sim.leader().unwrap(), sim.a_follower());
+    // The clock loses the time that each step takes to commit, so no message may be late by chance.
+    for one in 1..=3 {
+        sim.world.wire().set_distance(
+            sim.host(one),
+            sim.host(one % 3 + 1),
+            Duration::from_millis(1),
+        );
+    }
     let mut consumer = Consumer::of_all(&mut sim, follower);
     // The clock already runs for another lease.
     sim.run(follower, &LeaseGrant { ttl: 999, id: 0 });

@@ -85,10 +85,18 @@ fn each_read_is_answered_at_its_place_among_the_answers_of_its_batch() {
 #[test]
 fn the_view_of_a_wide_read_shows_what_the_read_would_have_seen_at_its_place() {
     let reads: Vec<(usize, &[&str])> = (0..3)
-        .flat_map(|writes| [(writes, &["GET k"][..]), (writes, &["DBSIZE"]), (writes, &["KEYS *"]), (writes, &["REVISIONS k"])])
+        .flat_map(|writes| {
+            [
+                (writes, &["GET k"][..]),
+                (writes, &["DBSIZE"]),
+                (writes, &["KEYS *"]),
+                (writes, &["REVISIONS k"]),
+            ]
+        })
         .collect();
     let (_, in_place) = apply(&[(Owner::Proposer, between(&reads))]);
-    let (mut machine, mut all_told) = (Machine::open(Box::new(MemoryEngine::new())).unwrap(), Vec::new());
+    let (mut machine, mut all_told) =
+        (Machine::open(Box::new(MemoryEngine::new())).unwrap(), Vec::new());
     let placed = [(Owner::Proposer, between_with(&reads, Needs::View))];
     machine.apply(&entry(), &placed, &mut |owner, told| all_told.push((owner, told))).unwrap();
     assert_eq!(machine.keyspace().engine().stats().views, 12);
@@ -105,7 +113,8 @@ fn the_view_of_a_wide_read_shows_what_the_read_would_have_seen_at_its_place() {
         let Some(Read::Reply(reply)) = read else { panic!("{read:?}") };
         Ok(reply)
     };
-    let from_views: Vec<_> = all_told.into_iter().map(|(owner, told)| (owner, answer(told))).collect();
+    let from_views: Vec<_> =
+        all_told.into_iter().map(|(owner, told)| (owner, answer(told))).collect();
     assert_eq!(from_views, in_place);
 }
 

@@ -66,6 +66,15 @@ impl<'a> WireControl<'a> {
         });
     }
 
+    /// Makes every message between two hosts take exactly `distance`, for counting round trips.
+    pub fn set_distance(self, one: HostId, two: HostId, distance: std::time::Duration) {
+        self.shared.turn(|wire, turn| {
+            turn.tell(one, format!("{distance:?} away from {two}"));
+            wire.links.set_distance(one, two, distance);
+            wire.links.set_distance(two, one, distance);
+        });
+    }
+
     /// Ends the effect of one call of [`WireControl::slow`] with the same `factor`.
     pub fn hasten(self, from: HostId, to: HostId, factor: u32) {
         self.shared.turn(|wire, turn| {

@@ -12,6 +12,8 @@ const LATE_ONE_IN: u64 = 300;
 
 struct Pace {
     base_us: u64,
+    /// If set, every message takes exactly this long.
+    distance: Option<Duration>,
     slow: Overlap<u32>,
 }
 
@@ -34,18 +36,25 @@ impl Links {
         let chance = &mut self.chance;
         self.paces.entry((from, to)).or_insert_with(|| {
             let base_us = if from == to { 10 } else { chance.within(60..800) };
-            Pace { base_us, slow: Overlap::default() }
+            Pace { distance: None, base_us, slow: Overlap::default() }
         })
     }
 
     pub(crate) fn latency(&mut self, from: HostId, to: HostId) -> Duration {
         let pace = self.pace(from, to);
+        if let Some(distance) = pace.distance {
+            return distance;
+        }
         let (base_us, factor) = (pace.base_us, pace.slow.factor());
         let mut us = base_us + self.chance.below(base_us);
         if from != to && self.chance.one_in(LATE_ONE_IN) {
             us += self.chance.within(1_000..200_000);
         }
         Duration::from_micros(us) * factor
+    }
+
+    pub(crate) fn set_distance(&mut self, from: HostId, to: HostId, distance: Duration) {
+        self.pace(from, to).distance = Some(distance);
     }
 
     pub(crate) fn slow(&mut self, from: HostId, to: HostId, factor: u32) {

@@ -1,0 +1,338 @@
+//! How many round trips between members a client waits for, and that no shortcut gives a wrong
+//! answer. Members are far apart here, so everything else takes little time beside that.
+
+use std::cell::RefCell;
+use std::rc::Rc;
+use std::time::Duration;
+
+use quorate_engine::EngineKind;
+use quorate_env::tasks::Task;
+use quorate_sim::resp::Frame;
+
+use crate::long::ENGINES;
+use crate::queues::Connection;
+use crate::sim::{Answer, Sim, is_not_applied, ok};
+
+const ROUND_TRIP: Duration = Duration::from_millis(40);
+/// What disks and the client's own way may add, in round trips.
+const SLACK: f64 = 0.3;
+
+/// Three distant members: the leader, and a follower.
+fn apart(engine: EngineKind) -> (Sim, [u64; 2]) {
+    let mut sim = Sim::with(1, 3, move |spec| spec.engine = engine, |_, _| (), |_| ());
+    for one in 1..=3 {
+        sim.world.wire().set_distance(sim.host(one), sim.host(one % 3 + 1), ROUND_TRIP / 2);
+    }
+    // The cluster format is raised meanwhile.
+    sim.run_for(Duration::from_secs(2));
+    let leader = sim.leader().unwrap();
+    (sim, [leader, leader % 3 + 1])
+}
+
+/// The median of five times, in round trips. A client's own connection is slow now and then.
+fn round_trips(mut once: impl FnMut() -> Duration) -> f64 {
+    let mut times = [(); 5].map(|()| once());
+    times.sort_unstable();
+    times[2].div_duration_f64(ROUND_TRIP)
+}
+
+fn bulk(text: &str) -> Frame {
+    Frame::Bulk(text.to_owned())
+}
+
+fn ask_lines(sim: &mut Sim, node: u64, lines: &[String]) -> Vec<Answer> {
+    let words: Vec<Vec<&str>> = lines.iter().map(|line| line.split(' ').collect()).collect();
+    sim.ask_all(node, &words.iter().map(Vec::as_slice).collect::<Vec<_>>())
+}
+
+#[test]
+fn a_linearizable_read_takes_one_on_every_node_also_right_after_a_write_elsewhere() {
+    let (mut sim, [leader, _]) = apart(EngineKind::Memory);
+    for node in 1..=3 {
+        let count = round_trips(|| {
+            let (Frame::Int(value), _) = sim.ask(leader, &["INCR", "k"]) else { panic!() };
+            let (read, took) = sim.ask(node, &["GET", "k"]);
+            assert_eq!(read, bulk(&value.to_string()));
+            took
+        });
+        assert!(count < 1.0 + SLACK, "{count} on node {node}");
+    }
+}
+
+#[test]
+fn among_twenty_readers_a_read_takes_at_most_one_and_a_half() {
+    let (mut sim, [leader, follower]) = apart(EngineKind::Memory);
+    sim.write_on(leader, "written");
+    for node in [leader, follower] {
+        let times = Rc::<RefCell<Vec<Duration>>>::default();
+        for _ in 0..20 {
+            let addr = sim.cluster.addresses()[usize::try_from(node - 1).unwrap()].clone();
+            let (host, times) = (sim.world.add_host("a reader"), Rc::clone(&times));
+            sim.world.wire().set_distance(host, sim.host(node), Duration::from_micros(100));
+            sim.world.start(host, move |env| -> Task {
+                Box::pin(async move {
+                    let mut connection = Connection::open(&env, &addr).await;
+                    for _ in 0..20 {
+                        // Without pauses, all readers would fall into step with one round.
+                        env.clock.sleep(Duration::from_micros(env.rng.below(20_000))).await;
+                        let began = env.clock.now();
+                        assert_eq!(connection.ask(&["GET", "k"]).await, Some(Frame::Nil));
+                        times.borrow_mut().push(env.clock.now().since(began));
+                    }
+                    std::future::pending::<()>().await;
+                })
+            });
+        }
+        sim.until("all have read", |_| times.borrow().len() == 400);
+        let mean = (times.take().into_iter().sum::<Duration>() / 400).div_duration_f64(ROUND_TRIP);
+        assert!(mean < 1.0 + SLACK, "{mean} on node {node}");
+    }
+}
+
+/// Sends 50 pairs of a write and a wide read of each kind. Returns the most round trips, and how
+/// many reads have not seen exactly the writes before them.
+fn pairs(sim: &mut Sim, node: u64) -> (f64, usize) {
+    let length = |frame: &Frame| match frame {
+        Frame::Array(items) => match &items[..] {
+            [_, Frame::Array(scanned)] => scanned.len(),
+            _ => items.len(),
+        },
+        other => panic!("{other:?}"),
+    };
+    let (mut most, mut wrong) = (0.0_f64, 0);
+    for (write, read, each, before) in [
+        ("HSET h f# v", "HGETALL h", 2, 1000),
+        ("ZINCRBY z 1 m#", "ZREVRANGE z 0 -1", 1, 1000),
+        ("SET k# v", "SCAN 0 COUNT 10000", 1, 0),
+    ] {
+        let write = |number: usize| write.replace('#', &number.to_string());
+        let filling = ["FLUSHALL".to_owned()].into_iter().chain((0..before).map(write));
+        ask_lines(sim, node, &filling.collect::<Vec<_>>());
+        let lines: Vec<_> = (before..before + 50).flat_map(|it| [write(it), read.into()]).collect();
+        let answers = ask_lines(sim, node, &lines);
+        let reads = (before + 1..).zip(answers.iter().skip(1).step_by(2));
+        wrong += reads.filter(|(count, (reply, _))| length(reply) != count * each).count();
+        most = most.max(answers[99].1.div_duration_f64(ROUND_TRIP));
+    }
+    (most, wrong)
+}
+
+#[test]
+fn fifty_pairs_of_a_write_and_a_wide_read_take_fewer_than_ten() {
+    for engine in ENGINES {
+        let (mut sim, nodes) = apart(engine);
+        for node in nodes {
+            let (count, wrong) = pairs(&mut sim, node);
+            assert!(count < 10.0 && wrong == 0, "{engine:?}, node {node}: {count}, {wrong} wrong");
+        }
+    }
+}
+
+/// The reply of a client that `waits` at node `at`, the time from the start of `lines` at the same
+/// node until then, and their replies.
+fn serve(sim: &mut Sim, at: u64, waits: &str, lines: &[&str]) -> (Answer, Vec<Frame>) {
+    const PAUSE: Duration = Duration::from_millis(700);
+    let waiting = sim.begin(at, &[&waits.split(' ').collect::<Vec<_>>()]);
+    sim.run_for(PAUSE);
+    let lines: Vec<_> = lines.iter().map(ToString::to_string).collect();
+    let replies = ask_lines(sim, at, &lines).into_iter().map(|(reply, _)| reply).collect();
+    let (reply, took) = sim.answers(waiting).remove(0);
+    ((reply, took.saturating_sub(PAUSE)), replies)
+}
+
+#[test]
+fn a_waiting_client_is_answered_with_the_commit_of_the_push_and_before_a_later_pop() {
+    let (push, pop) = (
+        "EVAL return(redis.call('RPUSH',KEYS[1],'a')) 1 q",
+        "EVAL return(redis.call('LPOP',KEYS[1])) 1 q",
+    );
+    for engine in ENGINES {
+        let (mut sim, [leader, follower]) = apart(engine);
+        for (node, of_a_write) in [(leader, 1.0), (follower, 2.0)] {
+            for lines in [
+                ["RPUSH q a", "LPOP q"],
+                ["RPUSH q a", "LINDEX q 0"],
+                ["RPUSH q a", pop],
+                [push, "LPOP q"],
+                [push, pop],
+            ] {
+                let count = round_trips(|| {
+                    let ((popped, took), replies) = serve(&mut sim, node, "BRPOP q 5", &lines);
+                    assert_eq!(popped, Frame::Array(vec![bulk("q"), bulk("a")]), "{lines:?}");
+                    assert_eq!(replies, [Frame::Int(1), Frame::Nil], "{lines:?}");
+                    took
+                });
+                assert!(count < of_a_write + SLACK, "{engine:?}, node {node}, {lines:?}: {count}");
+            }
+        }
+    }
+}
+
+#[test]
+fn sorted_sets_streams_and_the_destination_of_a_move_serve_their_waiting_clients_first() {
+    let (mut sim, [_, follower]) = apart(EngineKind::Memory);
+    let ((popped, _), replies) =
+        serve(&mut sim, follower, "BZPOPMIN z 5", &["ZADD z NX 1 a", "ZCARD z"]);
+    assert_eq!(popped, Frame::Array(["z", "a", "1"].map(bulk).into()));
+    assert_eq!(replies, [1, 0].map(Frame::Int));
+    assert_eq!(sim.ask(follower, &["XGROUP", "CREATE", "s", "g", "0", "MKSTREAM"]).0, ok());
+    let lines = ["XADD s 1-1 f v", "XREADGROUP GROUP g late STREAMS s >"];
+    let ((read, _), replies) =
+        serve(&mut sim, follower, "XREADGROUP GROUP g c BLOCK 5000 STREAMS s >", &lines);
+    assert!(matches!(read, Frame::Array(_)) && replies[1] == Frame::Nil, "{read:?}, {replies:?}");
+    let moving = sim.begin(follower, &[&["BLMOVE", "q", "next", "LEFT", "LEFT", "5"]]);
+    let ((popped, _), replies) =
+        serve(&mut sim, follower, "BLPOP next 5", &["RPUSH q a", "LPOP next"]);
+    assert_eq!((popped, &replies[1]), (Frame::Array(vec![bulk("next"), bulk("a")]), &Frame::Nil));
+    assert_eq!(sim.answers(moving)[0].0, bulk("a"));
+}
+
+#[test]
+fn a_push_that_fails_or_is_taken_back_leaves_the_client_waiting() {
+    let (mut sim, [_, follower]) = apart(EngineKind::Memory);
+    for lines in [
+        &["SET q v", "RPUSH q a"][..],
+        &["DEL q", "MULTI", "RPUSH q a", "DEL q", "SET q v", "EXEC"],
+    ] {
+        sim.ask(follower, &["DEL", "q"]);
+        assert_eq!(serve(&mut sim, follower, "BRPOP q 2", lines).0.0, Frame::Nil, "{lines:?}");
+    }
+}
+
+/// The elements that are left of two, which are pushed for one client in entries of their own.
+fn left_of_two_pushes() -> Frame {
+    let (mut sim, [leader, follower]) = apart(EngineKind::Memory);
+    let waiting = sim.begin(follower, &[&["BLPOP", "q", "0"]]);
+    sim.run_for(Duration::from_millis(700));
+    let pushes =
+        sim.begin_in_parts(leader, &[&["RPUSH", "q", "a"], &["RPUSH", "q", "b"]], ROUND_TRIP / 3);
+    sim.answers(pushes);
+    assert_eq!(sim.answers(waiting)[0].0, Frame::Array(vec![bulk("q"), bulk("a")]));
+    sim.ask(leader, &["LLEN", "q"]).0
+}
+
+#[test]
+fn a_client_whose_attempt_is_under_way_gets_no_second_one() {
+    assert_eq!(left_of_two_pushes(), Frame::Int(1));
+}
+
+#[test]
+fn a_follower_whose_client_waits_for_changes_hears_of_each_commit_at_once() {
+    let (mut sim, [leader, follower]) = apart(EngineKind::Memory);
+    for pause in (0..6).map(|nth| Duration::from_millis(1500 + nth * 17)) {
+        let count = round_trips(|| {
+            let waiting = sim.begin(follower, &[&["XREAD", "BLOCK", "0", "STREAMS", "s", "$"]]);
+            sim.run_for(pause);
+            sim.ask(leader, &["XADD", "s", "*", "f", "v"]);
+            sim.answers(waiting)[0].1.saturating_sub(pause)
+        });
+        assert!(count < 1.5 + SLACK, "{count}");
+    }
+}
+
+/// Reads `k` at a follower that is cut off together with the old leader, after the other three have
+/// written `new`.
+fn read_in_a_minority_of_five() -> Frame {
+    let mut sim = Sim::new(1, 5);
+    let leader = sim.leader().unwrap();
+    let [follower, others @ ..] = [0, 1, 2, 3].map(|nth| (leader + nth) % 5 + 1);
+    assert_eq!(sim.ask(follower, &["SET", "k", "old"]).0, ok());
+    for slow in [leader, follower] {
+        // So the old leader does not step down before the read.
+        sim.world.set_clock_rate(sim.host(slow), -950_000);
+        others.iter().for_each(|other| sim.cut_both_ways(slow, *other));
+    }
+    sim.run_for(Duration::from_secs(2));
+    assert_eq!(sim.ask(others[0], &["SET", "k", "new"]).0, ok());
+    let read = sim.begin(follower, &[&["GET", "k"]]);
+    sim.run_for(Duration::from_millis(500));
+    [leader, follower].iter().for_each(|slow| sim.world.set_clock_right(sim.host(*slow)));
+    sim.world.wire().heal_all();
+    sim.answers(read).remove(0).0
+}
+
+#[test]
+fn a_leader_and_a_follower_that_are_no_quorum_answer_no_read() {
+    let read = read_in_a_minority_of_five();
+    assert!(read == bulk("new") || is_not_applied(&read), "{read:?}");
+}
+
+/// Reads `k` at a distant follower after `new` was acknowledged, while the answer for an earlier
+/// read is on its way there.
+fn read_behind_another(seed: u64) -> Frame {
+    let mut sim = Sim::new(seed, 3);
+    let leader = sim.leader().unwrap();
+    let far = leader % 3 + 1;
+    assert_eq!(sim.ask(leader, &["SET", "k", "old"]).0, ok());
+    sim.world.wire().set_distance(sim.host(leader), sim.host(far), Duration::from_millis(100));
+    // Requests overlap once the follower has learned how long they take.
+    for _ in 0..60 {
+        sim.ask(far, &["GET", "k"]);
+    }
+    let _earlier = sim.begin(far, &[&["GET", "k"]]);
+    sim.run_for(Duration::from_millis(120));
+    assert_eq!(sim.ask(leader, &["SET", "k", "new"]).0, ok());
+    sim.ask(far, &["GET", "k"]).0
+}
+
+#[test]
+fn an_answer_serves_no_read_that_began_after_its_request() {
+    (1..5).for_each(|seed| assert_eq!(read_behind_another(seed), bulk("new"), "seed {seed}"));
+}
+
+/// The reply to a write that a cut-off leader has appended. When it is back, its reads ask the new
+/// leader, whose commit index is beyond that entry.
+fn write_of_a_deposed_leader(seed: u64) -> Frame {
+    let mut sim = Sim::new(seed, 3);
+    let leader = sim.leader().unwrap();
+    let others = [leader % 3 + 1, (leader + 1) % 3 + 1];
+    others.iter().for_each(|other| sim.cut_both_ways(leader, *other));
+    let lost = sim.begin(leader, &[&["SET", "k", "lost"]]);
+    sim.until("another leads", |sim| sim.leader().is_some_and(|new| new != leader));
+    assert_eq!(sim.ask(others[0], &["SET", "k", "new"]).0, ok());
+    sim.world.wire().heal_all();
+    for _ in 0..100 {
+        drop(sim.begin(leader, &[&["GET", "k"]]));
+        sim.run_for(Duration::from_millis(5));
+    }
+    sim.answers(lost).remove(0).0
+}
+
+#[test]
+fn the_commit_index_of_a_new_leader_commits_no_entry_of_the_old_one() {
+    for seed in 1..9 {
+        let reply = write_of_a_deposed_leader(seed);
+        assert!(is_not_applied(&reply), "seed {seed}: {reply:?}");
+    }
+}
+
+#[cfg(feature = "planted-bugs")]
+#[test]
+fn a_wrong_shortcut_of_each_kind_is_found() {
+    use quorate_consensus::planted::{Planted, plant};
+
+    let late_view = || {
+        let (mut sim, [leader, _]) = apart(EngineKind::Memory);
+        pairs(&mut sim, leader).1 > 0
+    };
+    // raft-rs panics when the new leader replaces an entry that counts as committed.
+    let is_committed = |seed| {
+        std::panic::catch_unwind(|| write_of_a_deposed_leader(seed)).map_or(true, |it| it == ok())
+    };
+    let checks: [(Planted, &dyn Fn() -> bool); 5] = [
+        (Planted::AnyAskerConfirms, &|| read_in_a_minority_of_five() == bulk("old")),
+        (Planted::AnswerServesLaterReads, &|| {
+            (1..5).any(|seed| read_behind_another(seed) == bulk("old"))
+        }),
+        (Planted::CommitWithoutTerm, &|| (1..9).any(is_committed)),
+        (Planted::ViewTakenLate, &late_view),
+        (Planted::CarriedTwice, &|| left_of_two_pushes() == Frame::Int(0)),
+    ];
+    let missed = checks.iter().filter(|(bug, is_found)| {
+        plant(Some(*bug));
+        !is_found()
+    });
+    let missed: Vec<_> = missed.map(|(bug, _)| bug).collect();
+    plant(None);
+    assert!(missed.is_empty(), "not found: {missed:?}");
+}
