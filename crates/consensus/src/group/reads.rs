@@ -57,7 +57,7 @@ impl Asking {
         self.only = Some((number, chosen));
     }
 
-    /// `node` has answered a round that still waits.
+    /// `node` has answered a round that still waits, or has voted for this node.
     fn answered(&mut self, node: NodeId) {
         if self.prompt.front() != Some(&node) {
             self.prompt.retain(|other| *other != node);
@@ -191,6 +191,10 @@ impl Group {
 
     /// Notes which members answer rounds quickly.
     pub(super) fn note_answer(&mut self, message: &Message) {
+        // Otherwise a new leader's first round might ask only the leader that has died.
+        if message.get_msg_type() == MessageType::MsgRequestVoteResponse && !message.reject {
+            return self.asking.answered(NodeId(message.from));
+        }
         if message.get_msg_type() != MessageType::MsgHeartbeatResponse {
             return;
         }
