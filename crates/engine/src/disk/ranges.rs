@@ -129,6 +129,8 @@ pub(super) struct RangeCache {
     bytes: u64,
     /// No range after this one has a record.
     last: Option<u64>,
+    /// Stands for each of those.
+    empty: Range,
     reads: Cell<u64>,
     missed: RefCell<BTreeMap<u64, Missed>>,
     /// The ranges to load next.
@@ -173,7 +175,12 @@ impl RangeCache {
     /// The range of `key`, for a read, if it is here.
     #[inline]
     pub(super) fn of_key(&self, key: &[u8]) -> Option<&Range> {
-        let range = self.ranges.get(&self.number_of(key)?)?;
+        let number = self.number_of(key)?;
+        // A trial reads a new range that only its own layer has.
+        if self.last < Some(number) {
+            return Some(&self.empty);
+        }
+        let range = self.ranges.get(&number)?;
         self.reads.set(self.reads.get() + 1);
         range.read_at.set(self.reads.get());
         Some(range)
@@ -186,7 +193,10 @@ impl RangeCache {
 
     /// The device was needed for `key`, or for a visit from there on.
     pub(super) fn miss(&self, key: &[u8]) {
-        let Some(number) = self.number_of(key).filter(|it| !self.ranges.contains_key(it)) else {
+        let Some(number) = self
+            .number_of(key)
+            .filter(|it| self.last >= Some(*it) && !self.ranges.contains_key(it))
+        else {
             return;
         };
         let (mut all, mut due) = (self.missed.borrow_mut(), self.due.borrow_mut());

@@ -52,6 +52,7 @@ fn a_new_range_is_never_cold_and_an_old_one_is_not_taken_for_new() {
     engine.seal(b"").unwrap();
     assert_eq!([2, 3].map(|number| resident_size(&*engine, number)), [None, Some(20)]);
     assert!(engine.resident().get(&key(3, 99)).unwrap().is_none());
+    assert_eq!(resident_size(&*engine, 4), Some(0), "it has yet to begin");
 }
 
 #[test]
