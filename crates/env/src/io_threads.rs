@@ -79,7 +79,8 @@ impl IoThread {
                 Wakers::serve(&*spawner, sent, received);
                 while let Some(mut pump) = coming.recv().await {
                     pump.arrive();
-                    spawner.spawn(Box::pin(poll_fn(move |cx| pump.poll(cx))));
+                    let tasks = Arc::clone(&spawner);
+                    spawner.spawn(Box::pin(poll_fn(move |cx| pump.poll(cx, &*tasks))));
                 }
             })
         };

@@ -11,6 +11,7 @@ use tokio::io::{AsyncRead as _, AsyncWrite as _, ReadBuf};
 use super::queues::{Closing, QUEUED_BYTES_MAX, Queues, clear, register};
 use super::wakers::Wakers;
 use crate::net::Stream;
+use crate::tasks::Tasks;
 
 /// Input that is thrown away before the socket is closed, in full queues. Closing with unread bytes
 /// resets the connection, and the reset may overtake the last reply.
@@ -25,11 +26,21 @@ pub(super) struct Pump {
     output: Vec<u8>,
     sent: usize,
     is_shut_down: bool,
+    /// It has asked the executor once more whether the socket takes the last output.
+    has_waited: bool,
 }
 
 impl Pump {
     pub(super) fn new(stream: Box<dyn Stream>, queues: Arc<Queues>, to_loop: Arc<Wakers>) -> Self {
-        Self { stream, queues, to_loop, output: Vec::new(), sent: 0, is_shut_down: false }
+        Self {
+            stream,
+            queues,
+            to_loop,
+            output: Vec::new(),
+            sent: 0,
+            is_shut_down: false,
+            has_waited: false,
+        }
     }
 
     /// To be called on the I/O thread, first.
@@ -41,14 +52,21 @@ impl Pump {
 
     /// Ready when the protocol has dropped its side. Output that the socket does not take then is
     /// lost, as is that of a protocol which gives up on a socket of its own.
-    pub(super) fn poll(&mut self, cx: &mut Context<'_>) -> Poll<()> {
+    pub(super) fn poll(&mut self, cx: &mut Context<'_>, tasks: &dyn Tasks) -> Poll<()> {
         let closing = {
             let mut state = self.queues.state();
             register(&mut state.pump, cx.waker());
             state.closing
         };
-        if let Poll::Ready(Err(error)) = self.poll_write(cx, closing) {
-            self.fail(error.kind());
+        match self.poll_write(cx, closing) {
+            Poll::Ready(Err(error)) => self.fail(error.kind()),
+            // A socket that has just come to this thread is not known to be writable yet.
+            Poll::Pending if closing == Closing::Dropped && !self.has_waited => {
+                self.has_waited = true;
+                tasks.wake_later(cx.waker());
+                return Poll::Pending;
+            }
+            Poll::Ready(Ok(())) | Poll::Pending => {}
         }
         let buffer = &mut [MaybeUninit::uninit(); QUEUED_BYTES_MAX];
         if closing != Closing::Dropped {
