@@ -512,7 +512,11 @@ impl Engine for DiskEngine {
                 + self.resident.marks.bytes()
                 + self.base.cached_bytes(),
             waiting_bytes: if views == 0 { garbage } else { 0 },
-            held_bytes: if views == 0 { 0 } else { garbage },
+            held_bytes: if views == 0 {
+                0
+            } else {
+                garbage + recent.iter().map(|layer| layer.held_bytes).sum::<u64>()
+            },
             views,
             reclaimable: self.resident.recent.stats().reclaimable
                 + self.garbage.iter().map(Reclaim::waiting).sum::<u64>(),

@@ -109,6 +109,9 @@ pub fn push_of(spec: &Spec, args: Args<'_>) -> Option<Push> {
                     .iter()
                     .any(|it| arg.eq_ignore_ascii_case(it.as_bytes()))
             };
+            if args.iter_from(2).take_while(is_option).any(|it| it.eq_ignore_ascii_case(b"XX")) {
+                return None;
+            }
             (1, args.iter_from(2).skip_while(is_option).count() / 2)
         }
         Id::Zincrby | Id::Xadd => (1, 1),

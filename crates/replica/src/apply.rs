@@ -24,12 +24,12 @@ use quorate_env::Mono;
 use crate::apply::addressees::Addressees;
 use crate::apply::error::ApplyError;
 use crate::apply::long_entries::{Returned, apply_on_lane};
-use crate::apply::machine::{Answers, ClusterState, Machine, Owner, Told};
+use crate::apply::machine::{Answers, ClusterState, HELD_BYTES_MAX, Machine, Owner, Told};
 use crate::apply::queue::{ApplyQueue, bytes_of};
 use crate::effects::{self, Changed, Effect, Stop};
 use crate::entry;
 use crate::entry::EntryCost;
-use crate::local::Local;
+use crate::local::{Local, reserve};
 use crate::observer::Applied;
 use crate::replica::Replica;
 use crate::session::Waiter;
@@ -157,6 +157,8 @@ impl Replica {
             "the node may not know this entry's format"
         );
         let placed = self.writes.placed_in(self.local.node, entry.index, entry.term);
+        self.local.machine.held_bytes_max =
+            (reserve(self.settings.max_memory_bytes) / 2).min(HELD_BYTES_MAX);
         let mut is_long = false;
         if let Body::Normal(bytes) = &entry.body {
             let cost =

@@ -53,7 +53,7 @@ impl Replica {
             let read_cost = self.with_view(pipeline, read_cost);
             CommandKind::Read(self.consistency(pipeline, call.consistency), read_cost)
         };
-        if remakes_value(call.spec.id) {
+        if makes_values(call.spec) {
             pipeline.remakes();
         }
         let mark = Mark::of(self.keyspace(), pipeline);
@@ -90,7 +90,7 @@ impl Replica {
         if let Some(refusal) = self.transaction_refusal(transaction) {
             return pipeline.refuse(refusal);
         }
-        if calls.iter().any(|call| remakes_value(call.spec.id)) {
+        if calls.iter().any(|call| makes_values(call.spec)) {
             pipeline.remakes();
         }
         let mark = Mark::of(self.keyspace(), pipeline);
@@ -323,6 +323,11 @@ impl Replica {
             }
         }
     }
+}
+
+/// True for a write that may make a large value from a few bytes of arguments.
+fn makes_values(spec: &Spec) -> bool {
+    remakes_value(spec.id) || spec.flags.has(Flags::COPIES)
 }
 
 fn encode(

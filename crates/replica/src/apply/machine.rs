@@ -95,7 +95,12 @@ pub struct Machine {
     pub(crate) last_records: u64,
     /// The last round of housekeeping has left something.
     pub(crate) more_to_clean: bool,
+    /// How much views may keep when a placed read takes another. It changes no state.
+    pub(crate) held_bytes_max: u64,
 }
+
+/// The most that [`Machine::held_bytes_max`] is, whatever the limit of memory.
+pub(crate) const HELD_BYTES_MAX: u64 = 64 * 1024 * 1024;
 
 impl Machine {
     /// The state in `engine`.
@@ -123,6 +128,7 @@ impl Machine {
             entry_bytes: 0,
             last_records: 0,
             more_to_clean: false,
+            held_bytes_max: HELD_BYTES_MAX,
         };
 
         if let Some(bytes) = machine.keyspace.system_get(members::CONFIGURATION)? {
@@ -148,6 +154,7 @@ impl Machine {
             entry_bytes: self.entry_bytes,
             last_records: self.last_records,
             more_to_clean: self.more_to_clean,
+            held_bytes_max: self.held_bytes_max,
         })
     }
 
@@ -501,7 +508,7 @@ impl Machine {
                 answers(owner, Told::Answer(Err(rights_changed())));
                 continue;
             }
-            if let Some(view) = reads.view(&self.keyspace) {
+            if let Some(view) = reads.view(&self.keyspace, self.held_bytes_max) {
                 answers(owner, Told::View(view));
                 continue;
             }

@@ -55,10 +55,6 @@ pub(crate) struct PlacedView {
     pub(crate) part: Vec<u8>,
 }
 
-/// An entry takes no more views once the engine has grown by this much since the first. Writes that
-/// change a few bytes of a large value copy all of it if a view has it.
-const VIEWED_BYTES_MAX: u64 = 64 * 1024 * 1024;
-
 /// The reads that are between the writes of one batch, in order.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Placed {
@@ -120,8 +116,6 @@ pub(crate) struct Visit<'a> {
     current: Option<(Peekable<Iter<'a, Place>>, Parts<'a>)>,
     /// The last read, if it needs a view.
     wide: Option<&'a [u8]>,
-    /// The engine's memory when the first view was taken.
-    memory_bytes: Option<u64>,
     /// Writes of it that are applied.
     writes: usize,
 }
@@ -129,7 +123,7 @@ pub(crate) struct Visit<'a> {
 impl<'a> Visit<'a> {
     /// At the beginning of an entry.
     pub(crate) fn new(all: &'a [Interposed]) -> Self {
-        let mut visit = Self { all, current: None, wide: None, memory_bytes: None, writes: 0 };
+        let mut visit = Self { all, current: None, wide: None, writes: 0 };
         visit.enter(Owner::Proposer);
         visit
     }
@@ -161,13 +155,10 @@ impl<'a> Visit<'a> {
         Ok(part)
     }
 
-    /// A view of `keyspace` for that read, if it needs one and can have one.
-    pub(crate) fn view(&mut self, keyspace: &Keyspace) -> Option<Box<PlacedView>> {
-        let part = self.wide?;
-        let memory_bytes = keyspace.engine().stats().memory_bytes;
-        if memory_bytes > *self.memory_bytes.get_or_insert(memory_bytes) + VIEWED_BYTES_MAX {
-            return None;
-        }
+    /// A view of `keyspace` for that read, if it needs one and can have one. It gets none while
+    /// views keep more than `held_bytes_max`: each may keep another version of a large value.
+    pub(crate) fn view(&self, keyspace: &Keyspace, held_bytes_max: u64) -> Option<Box<PlacedView>> {
+        let part = self.wide.filter(|_| keyspace.engine().stats().held_bytes <= held_bytes_max)?;
         Some(Box::new(PlacedView { view: keyspace.freeze_within()?, part: part.to_vec() }))
     }
 

@@ -128,6 +128,19 @@ fn fifty_pairs_of_a_write_and_a_wide_read_take_fewer_than_ten() {
     }
 }
 
+#[test]
+fn views_do_not_fill_a_small_memory_with_the_values_that_a_pipeline_replaces() {
+    let copy = "EVAL return(redis.call('BITOP','NOT','copy','large')) 0";
+    for write in ["BITOP NOT copy large", copy] {
+        let mut sim =
+            Sim::with(1, 3, |_| (), |_, config| config.max_memory_bytes = 16 << 20, |_| ());
+        sim.ask(1, &["SETRANGE", "large", "1000000", "v"]);
+        let lines: Vec<_> = (0..60).flat_map(|_| [write, "KEYS *"].map(str::to_owned)).collect();
+        let answers = ask_lines(&mut sim, 1, &lines);
+        assert!(!answers.iter().any(|it| matches!(it.0, Frame::Error(_))), "{write}: {answers:?}");
+    }
+}
+
 /// The reply of a client that `waits` at node `at`, the time from the start of `lines` at the same
 /// node until then, and their replies.
 fn serve(sim: &mut Sim, at: u64, waits: &str, lines: &[&str]) -> (Answer, Vec<Frame>) {
