@@ -29,7 +29,7 @@ impl Grouping {
         (from, to)
     }
 
-    /// True if all keys from `from` to `to` (excluded; empty: to the end) are in the range of `from`.
+    /// True if all keys from `from` to `to` (excluded; empty: to the end) are in one range.
     pub(crate) fn is_one_range(self, from: &[u8], to: &[u8]) -> bool {
         let Some(number) = self.number_of(from).filter(|_| !to.is_empty()) else { return false };
         if self.number_of(to) == Some(number) {

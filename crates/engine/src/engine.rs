@@ -346,7 +346,7 @@ pub struct EngineStats {
 /// what an earlier command of the same entry wrote); [`Engine::write`] ends the batch.
 ///
 /// Must: after a crash, show a whole number of batches, and the applied index of the last of them;
-/// never show a half batch in [`Engine::view`] (it is taken between batches; the engine asserts it).
+/// never show a half batch in [`Engine::view`] (taken between batches; the engine asserts it).
 pub trait Engine: Reader + Send {
     /// Sets `key` to `value` in the open batch.
     ///

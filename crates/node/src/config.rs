@@ -108,7 +108,7 @@ pub struct Config {
     /// The schedule of backups that its status reports on. The node itself makes none by it: that
     /// is done by `quorate serve`.
     pub backups: Option<Schedule>,
-    /// Threads for the sockets and the TLS of Redis clients. With 0, the node's own thread does that.
+    /// Threads for the sockets and the TLS of Redis clients. With 0, the node's thread does that.
     pub io_threads: usize,
 }
 

@@ -1,5 +1,5 @@
-//! What a disk engine knows without the device: the caches, the marks of keys, and the overlays with
-//! records that are not durable yet.
+//! What a disk engine knows without the device: the caches, the marks of keys, and the overlays
+//! with records that are not durable yet.
 
 use std::cell::{Cell, RefCell};
 
@@ -90,7 +90,7 @@ impl Resident {
         Err(Deferral::NotInMemory.into())
     }
 
-    /// Learns from the read of `fetched`: the gaps that it has found, and the ranges that it needed.
+    /// Learns from the read of `fetched`: the gaps that it found, and the ranges that it needed.
     pub(super) fn learn_from(&mut self, fetched: &mut Fetched) {
         fetched.records.iter().for_each(|(key, _)| self.ranges.miss(key));
         fetched.ranges.iter().for_each(|range| self.ranges.miss(&range.from));

@@ -50,12 +50,13 @@ struct Housekeep {
 }
 
 impl Housekeep {
-    /// Fetches the records that this round reads, for the entry at `index`.
-    fn fetch(self, on: &Local, index: Index, purpose: For) {
+    /// Fetches the records that this round reads, for the entry at `index`, whose turn it is. An
+    /// earlier dry run would find other records, and save this one nothing.
+    fn fetch(self, on: &Local, index: Index) {
         let (dry_run, Self { timestamp_ms, expire_max, clear_max }) =
             (on.keyspace().dry_run(), self);
         on.read_elsewhere(move || {
-            Job::KeysRead(index, dry_run.housekeep(timestamp_ms, expire_max, clear_max), purpose)
+            Job::KeysRead(index, dry_run.housekeep(timestamp_ms, expire_max, clear_max), For::Now)
         });
     }
 }
@@ -155,13 +156,6 @@ impl ApplyQueue {
         read_set.fetching = fetches.len();
         for fetch in fetches {
             on.read_elsewhere(move || Job::KeysRead(index, fetch.run().into(), For::Later));
-        }
-        // If other entries wait, this one has its dry run when its turn comes. Otherwise each
-        // waiting entry would scan the records that earlier ones remove.
-        if let Some(housekeep) = read_set.housekeep.filter(|_| self.entries.is_empty()) {
-            // Garbage is read by range, which no cache would keep until the entry's turn.
-            Housekeep { clear_max: 0, ..housekeep }.fetch(on, index, For::Later);
-            read_set.fetching += 1;
         }
         read_set
     }
@@ -285,7 +279,7 @@ fn fetch_missing(
     }
     let Some(housekeep) = read_set.housekeep else { return true };
     cleanup.fetch(index, on.now());
-    housekeep.fetch(on, index, For::Now);
+    housekeep.fetch(on, index);
     false
 }
 
