@@ -6,11 +6,12 @@ use quorate_api::{Args, CommandId as Id, ErrorCode, OwnedArgs, Reply, Spec, comm
 use quorate_engine::EngineError;
 
 use crate::budget::Budget;
+use crate::frozen::StateRead;
 use crate::keyspace::{Keyspace, Read};
 use crate::number;
 use crate::patience::Patience;
 use crate::reading::Reading;
-use crate::types::stream;
+use crate::types::{sorted_set, stream};
 
 /// What a blocked command waits for.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -120,6 +121,19 @@ pub fn push_of(spec: &Spec, args: Args<'_>) -> Option<Push> {
     Some(Push { at, count: count as u64, family: spec.family })
 }
 
+/// True if a [push](push_of) leaves all its elements in a key that had none, unless that has
+/// another type. A move may find its source empty, and other commands may be refused for their
+/// arguments.
+pub fn is_sure_push(spec: &Spec, args: Args<'_>) -> bool {
+    match spec.id {
+        _ if !spec.arity_fits(args.len()) => false,
+        Id::Lpush | Id::Rpush => true,
+        Id::Zadd | Id::Zincrby => sorted_set::adds_one(spec.id, args),
+        Id::Xadd => stream::adds_one(args),
+        _ => false,
+    }
+}
+
 /// ATTEMPT.REFUSED text: the leader has put it in the place of a command that waits, and that needs
 /// more memory than is free.
 pub(crate) fn refusal(args: Args<'_>) -> Reply {
@@ -186,24 +200,33 @@ impl Keyspace {
     /// # Panics
     /// Within an entry.
     pub fn supply(&self, db: u8, key: &[u8], kind: &AwaitedKind, most: u64) -> u64 {
-        let budget = Budget::least();
-        let counts = match kind {
-            AwaitedKind::Elements => command::spec(Id::Llen),
-            AwaitedKind::Members => command::spec(Id::Zcard),
-            AwaitedKind::Entries(group) | AwaitedKind::EntriesOrIdle(group, _) => {
-                let supply = |on: &Reading<'_>| stream::supply(on, key, group, most);
-                return self.look_quietly(&budget, db, supply).unwrap_or(1);
-            }
-        };
-        let args = OwnedArgs::new([counts.name.as_bytes(), key]);
-        match self.read_quietly(&budget, db, counts, args.as_args()) {
-            Ok(Read::Reply(Reply::Int(count))) => {
-                u64::try_from(count).unwrap_or_default().min(most)
-            }
-            // Of another type, or about to expire.
-            Ok(_) => 0,
-            Err(_) => 1,
+        supply(&self.state(&Budget::least()), (db, key), kind, most)
+    }
+
+    /// False if a command that waits for this `kind` at `key` would certainly find nothing there.
+    ///
+    /// # Panics
+    /// Outside of an entry.
+    pub fn has_supply_within(&self, db: u8, key: &[u8], kind: &AwaitedKind) -> bool {
+        supply(&self.state_within(&Budget::least()), (db, key), kind, 1) > 0
+    }
+}
+
+fn supply(state: &StateRead<'_>, (db, key): (u8, &[u8]), kind: &AwaitedKind, most: u64) -> u64 {
+    let counts = match kind {
+        AwaitedKind::Elements => command::spec(Id::Llen),
+        AwaitedKind::Members => command::spec(Id::Zcard),
+        AwaitedKind::Entries(group) | AwaitedKind::EntriesOrIdle(group, _) => {
+            let supply = |on: &Reading<'_>| stream::supply(on, key, group, most);
+            return state.look(state.timestamp_ms, db, "", supply).unwrap_or(1);
         }
+    };
+    let args = OwnedArgs::new([counts.name.as_bytes(), key]);
+    match state.read(state.timestamp_ms, db, counts, args.as_args(), |_| ()) {
+        Ok(Read::Reply(Reply::Int(count))) => u64::try_from(count).unwrap_or_default().min(most),
+        // Of another type, or about to expire.
+        Ok(_) => 0,
+        Err(_) => 1,
     }
 }
 

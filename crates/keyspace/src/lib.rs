@@ -64,7 +64,9 @@ mod users;
 mod versioned;
 mod watch;
 
-pub use blocking::{AwaitedKind, BlockedOn, Push, awaited_keys, blocked_on, may_push, push_of};
+pub use blocking::{
+    AwaitedKind, BlockedOn, Push, awaited_keys, blocked_on, is_sure_push, may_push, push_of,
+};
 pub use budget::{Budget, reply_too_large};
 pub use changes::{Change, DbKey, KeyChange};
 pub use code::StoredCode;

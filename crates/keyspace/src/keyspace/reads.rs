@@ -77,8 +77,18 @@ impl Keyspace {
         self.state(budget).look(self.timestamp_ms(), db, "", look)
     }
 
-    fn state<'a>(&'a self, budget: &'a Budget) -> StateRead<'a> {
+    pub(crate) fn state<'a>(&'a self, budget: &'a Budget) -> StateRead<'a> {
         assert!(self.open.is_none(), "reads come between entries");
+        self.applied_state(budget)
+    }
+
+    /// The state within the entry under way, for a look that no client gets to see.
+    pub(crate) fn state_within<'a>(&'a self, budget: &'a Budget) -> StateRead<'a> {
+        let (timestamp_ms, seen) = (self.entry().moment.timestamp_ms, self.revision_within());
+        StateRead { reader: self.engine(), timestamp_ms, seen, ..self.applied_state(budget) }
+    }
+
+    fn applied_state<'a>(&'a self, budget: &'a Budget) -> StateRead<'a> {
         let draw = self.draws.get().wrapping_add(1);
         self.draws.set(draw);
         StateRead {

@@ -17,7 +17,7 @@ mod slice;
 use quorate_api::{Args, CommandId as Id};
 use quorate_engine::Reader;
 
-pub(crate) use self::change::restore;
+pub(crate) use self::change::{adds_one, restore};
 use self::order::Direction;
 pub(crate) use self::order::records_beside;
 pub(crate) use self::read::{content, members_in_order};

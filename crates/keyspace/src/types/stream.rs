@@ -40,6 +40,7 @@ mod wait;
 
 use quorate_api::{Args, CommandId as Id};
 
+pub(crate) use self::change::adds_one;
 pub(crate) use self::cursor::Cursor;
 pub(crate) use self::group::{has_had_groups, records_beside};
 pub(crate) use self::wait::{awaits, first_delivery_ms, supply};

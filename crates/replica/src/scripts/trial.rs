@@ -38,6 +38,7 @@ use crate::entry::{self, Command, EntryCost, Part, Parts, Work};
 use crate::scripts::budget::ENTRY_RECORDS;
 use crate::scripts::node::ScriptNode;
 use crate::tickets::carried::{Candidates, Carrier};
+use crate::tickets::queue::Place;
 use crate::write::batch::Cut;
 use crate::write::free_space::{self, FreeSpace};
 
@@ -284,7 +285,10 @@ impl Attempt<'_, '_, '_, '_> {
         loop {
             // Of a script, only this shows what it has pushed.
             self.carrier.note(self.out.get(begins..).unwrap_or_default());
-            let Some(attempt) = self.carrier.next_attempt() else { return Ok(()) };
+            let has_supply = |((db, key), kind): &Place| {
+                self.calls.borrow().keyspace.has_supply_within(*db, key, kind)
+            };
+            let Some(attempt) = self.carrier.next_attempt(has_supply) else { return Ok(()) };
             let mut parts = Parts::bare(attempt, Vec::new());
             let part = parts.next()?.ok_or_else(|| parts.wrong("an empty attempt"))?;
             begins = self.out.len();

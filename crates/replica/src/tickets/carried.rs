@@ -6,18 +6,21 @@
 //! ```
 //!
 //! So a blocked client is answered with the commit of the push, and no later command takes its
-//! element. An attempt is always safe: one that finds nothing leaves its client waiting.
+//! element. An attempt is always safe: one that finds nothing leaves its client waiting. But until
+//! that is known, the next push would serve a younger client. So where an attempt may find nothing,
+//! the entry has a trial, which shows what is there.
 //!
 //! The leader first copies the [`Candidates`] out of its queue, because a trial may put the entry
 //! together on a lane, and more than once. The tickets count as attempted when it is proposed.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
+use quorate_api::command::Flags;
 use quorate_api::limits::ENTRY_BYTES_MAX;
-use quorate_keyspace::{AwaitedKind, DbKey, Push, push_of};
+use quorate_keyspace::{AwaitedKind, DbKey, Push, is_sure_push, push_of};
 
 use super::queue::{ATTEMPTS_MAX, Attempts, Place, Queue};
-use crate::entry::{self, Part, Work};
+use crate::entry::{self, Part, Parts, Work};
 use crate::write::batch::Writes;
 use crate::write::placed::each_command;
 
@@ -45,6 +48,16 @@ pub(crate) struct Candidates {
     places: BTreeMap<Place, Vec<u64>>,
     /// The work of all their attempts.
     pub(crate) work: Work,
+    /// Only a trial can tell which of them the entry should attempt.
+    pub(crate) needs_trial: bool,
+}
+
+/// Elements that the next entry may bring to a place.
+struct Supplied<'a> {
+    place: &'a Place,
+    count: u64,
+    /// They will be there right after their push.
+    is_sure: bool,
 }
 
 /// The places of `all` at `key` that `push` supplies. `None`: a script, which may push anything.
@@ -72,9 +85,11 @@ impl Queue {
         }
         let mut supplied = VecDeque::new();
         for parts in std::iter::once(&*attempts.parts).chain(writes.next_parts()) {
-            self.add_supplied(parts, &mut supplied);
+            self.add_supplied(parts, false, &mut supplied);
         }
-        while let Some((place, mut left)) = supplied.pop_front() {
+        while let Some(Supplied { place, count: mut left, is_sure }) = supplied.pop_front() {
+            found.needs_trial |=
+                !is_sure && found.places.get(place).is_some_and(|it| !it.is_empty());
             let listed = found.places.entry(place.clone()).or_default();
             for (ticket, part, most) in self.free_at(place, listed.last().copied()) {
                 let is_full = found.tickets.len() + attempts.len() >= ATTEMPTS_MAX
@@ -85,6 +100,8 @@ impl Queue {
                 if left == 0 {
                     break;
                 }
+                found.needs_trial |=
+                    !is_sure || (listed.is_empty() && self.may_miss_before(place, ticket));
                 listed.push(ticket);
                 // A client that waits at several keys takes only one of their elements.
                 if found.tickets.contains_key(&ticket) {
@@ -93,7 +110,7 @@ impl Queue {
                 let mut attempt = Vec::new();
                 entry::put_attempt(&mut attempt, ticket, part);
                 found.work.add(Work::of_parts(&attempt));
-                self.add_supplied(part, &mut supplied);
+                self.add_supplied(part, true, &mut supplied);
                 found.tickets.insert(ticket, Candidate { attempt, most });
                 left = left.saturating_sub(most);
             }
@@ -101,20 +118,51 @@ impl Queue {
         found
     }
 
-    /// Adds the places that `parts` may supply, each with the number of elements.
-    fn add_supplied<'a>(&'a self, parts: &[u8], supplied: &mut VecDeque<(&'a Place, u64)>) {
-        each_command(parts, |command, args| {
-            let mut add = |at, push: Option<Push>| {
-                let count = push.map_or(SCRIPT_ELEMENTS, |push| push.count);
-                let places = places_at(&self.places, (command.db, args.at(at).into()), push);
-                supplied.extend(places.map(|(place, _)| (place, count)));
-            };
-            if command.is_script() {
-                command.spec.key_positions(args).for_each(|at| add(at, None));
-            } else if let Some(push) = push_of(command.spec, args) {
-                add(push.at, Some(push));
+    /// Adds what `parts` may supply. With `is_carried` they are an attempt behind a push.
+    fn add_supplied<'a>(
+        &'a self,
+        parts: &[u8],
+        is_carried: bool,
+        supplied: &mut VecDeque<Supplied<'a>>,
+    ) {
+        let (mut parts, mut is_named) = (Parts::bare(parts, Vec::new()), false);
+        while let Ok(Some(part)) = parts.next() {
+            // A write with a name may have been applied before.
+            let mut may_fail = std::mem::replace(&mut is_named, matches!(part, Part::Once { .. }))
+                || matches!(&part, Part::Transaction { watches, .. } if !watches.is_empty());
+            let first = supplied.len();
+            for command in part.commands() {
+                let (spec, args, push) =
+                    (command.spec, parts.args(command), push_of(command.spec, parts.args(command)));
+                let places =
+                    |at, push| places_at(&self.places, (command.db, args.at(at).into()), push);
+                let mut add = |at, push: Option<Push>, is_sure| {
+                    let count = push.map_or(SCRIPT_ELEMENTS, |push| push.count);
+                    supplied.extend(places(at, push).map(|(place, _)| Supplied {
+                        place,
+                        count,
+                        is_sure,
+                    }));
+                };
+                if command.is_script() {
+                    // It has a trial anyway.
+                    spec.key_positions(args).for_each(|at| add(at, None, true));
+                } else if let Some(push) = push {
+                    add(push.at, Some(push), is_carried || is_sure_push(spec, args));
+                }
+                // A transaction may take back what it has pushed.
+                if supplied.len() > first
+                    && !is_carried
+                    && spec.flags.has(Flags::WRITE)
+                    && !is_sure_push(spec, args)
+                {
+                    let mut keys = spec.key_positions(args).peekable();
+                    may_fail |=
+                        keys.peek().is_none() || keys.any(|at| places(at, None).next().is_some());
+                }
             }
-        });
+            supplied.range_mut(first..).for_each(|it| it.is_sure &= !may_fail);
+        }
     }
 }
 
@@ -163,7 +211,8 @@ pub(crate) struct Carrier<'a> {
     chosen: BTreeSet<u64>,
     /// How many tickets of each place were passed.
     passed: BTreeMap<&'a Place, usize>,
-    due: VecDeque<&'a [u8]>,
+    /// The places that were pushed to, with their tickets and the elements that are left.
+    due: VecDeque<(&'a Place, &'a [u64], u64)>,
 }
 
 impl<'a> Carrier<'a> {
@@ -174,31 +223,37 @@ impl<'a> Carrier<'a> {
 
     /// `part` has gone into the entry.
     pub(crate) fn note(&mut self, part: &[u8]) {
-        let Self { candidates, chosen, passed, due } = self;
+        let Self { candidates, chosen, due, .. } = self;
         if chosen.len() == candidates.len() {
             return;
         }
         each_command(part, |command, args| {
             let Some(push) = push_of(command.spec, args) else { return };
-            let key = (command.db, args.at(push.at).into());
-            for (place, tickets) in places_at(&candidates.places, key, Some(push)) {
-                let (passed, mut left) = (passed.entry(place).or_default(), push.count);
-                while let Some(ticket) = tickets.get(*passed).filter(|_| left > 0) {
-                    *passed += 1;
-                    if let Some(next) =
-                        candidates.tickets.get(ticket).filter(|_| chosen.insert(*ticket))
-                    {
-                        due.push_back(&next.attempt);
-                        left = left.saturating_sub(next.most);
-                    }
-                }
-            }
+            let places =
+                places_at(&candidates.places, (command.db, args.at(push.at).into()), Some(push));
+            due.extend(places.map(|(place, tickets)| (place, &**tickets, push.count)));
         });
     }
 
-    /// The attempt that must come next. The caller notes it in turn, because BLMOVE pushes, too.
-    pub(crate) fn next_attempt(&mut self) -> Option<&'a [u8]> {
-        self.due.pop_front()
+    /// The attempt that must come next, at a place that `has_supply`. The caller notes it in turn,
+    /// because BLMOVE pushes, too.
+    pub(crate) fn next_attempt(&mut self, has_supply: impl Fn(&Place) -> bool) -> Option<&'a [u8]> {
+        loop {
+            let (place, tickets, left) = self.due.front_mut()?;
+            let passed = self.passed.entry(place).or_default();
+            let Some(ticket) = tickets.get(*passed).filter(|_| *left > 0 && has_supply(place))
+            else {
+                self.due.pop_front();
+                continue;
+            };
+            *passed += 1;
+            if let Some(next) =
+                self.candidates.tickets.get(ticket).filter(|_| self.chosen.insert(*ticket))
+            {
+                *left = left.saturating_sub(next.most);
+                return Some(&next.attempt);
+            }
+        }
     }
 
     /// Appends `parts`, which are not tried, with their attempts.
@@ -212,7 +267,7 @@ impl<'a> Carrier<'a> {
             while let Some(part) = next {
                 out.extend_from_slice(part);
                 self.note(part);
-                next = self.next_attempt();
+                next = self.next_attempt(|_| true);
             }
         }
         out.extend_from_slice(parts.get(copied..).unwrap_or_default());

@@ -30,10 +30,12 @@ struct Ticket {
     most: u64,
     /// There is an attempt whose outcome is not known.
     is_attempted: bool,
+    /// That attempt is not behind a push, so an entry before it may have taken its element.
+    may_miss: bool,
 }
 
 /// A key at which commands wait, and the type that they wait for.
-pub(super) type Place = (DbKey, AwaitedKind);
+pub(crate) type Place = (DbKey, AwaitedKind);
 
 /// The attempts that go into the next entry.
 #[derive(Debug, Default)]
@@ -144,7 +146,8 @@ impl Queue {
             // Something may have come since it looked.
             self.stirred.insert(place.clone());
         }
-        let ticket_of = Ticket { node, part: part.to_vec(), keys, most, is_attempted: false };
+        let ticket_of =
+            Ticket { node, part: part.to_vec(), keys, most, is_attempted: false, may_miss: false };
         self.tickets.insert(ticket, ticket_of);
         Ok(())
     }
@@ -258,7 +261,7 @@ impl Queue {
             && let Some(ticket) = self.ready.pop_first()
         {
             let Some(of_ticket) = self.tickets.get_mut(&ticket) else { continue };
-            of_ticket.is_attempted = true;
+            (of_ticket.is_attempted, of_ticket.may_miss) = (true, true);
             entry::put_attempt(&mut attempts.parts, ticket, &of_ticket.part);
             attempts.work.add(Work::of_parts(&of_ticket.part));
             attempts.tickets.push(ticket);
@@ -281,6 +284,13 @@ impl Queue {
         })
     }
 
+    /// True if an attempt for a ticket at `place` before `ticket` is under way, and may find
+    /// nothing.
+    pub(super) fn may_miss_before(&self, place: &Place, ticket: u64) -> bool {
+        let older = self.places.get(place).into_iter().flat_map(|all| all.range(..ticket));
+        older.filter_map(|it| self.tickets.get(it)).any(|it| it.is_attempted && it.may_miss)
+    }
+
     /// Adds the tickets that their entry has `carried` to its `attempts`. False if one of their
     /// clients was given up since they were chosen: its node was told that no attempt follows.
     pub(crate) fn carry(&mut self, carried: &[u64], attempts: &mut Attempts) -> bool {
@@ -290,7 +300,9 @@ impl Queue {
             return false;
         }
         for ticket in carried.iter().filter(|_| !planted::is(Planted::CarriedTwice)) {
-            self.tickets.entry(*ticket).and_modify(|it| it.is_attempted = true);
+            self.tickets
+                .entry(*ticket)
+                .and_modify(|it| (it.is_attempted, it.may_miss) = (true, false));
             self.ready.remove(ticket);
         }
         attempts.tickets.extend(carried);

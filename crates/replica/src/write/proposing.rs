@@ -100,7 +100,8 @@ impl Replica {
         if on.format() >= CARRIED_FORMAT && !self.tickets.queue.carries_none {
             candidates = self.tickets.queue.candidates(&attempts, writes);
         }
-        let mut bounds = space.bounds(on, writes, &attempts, Some(&candidates));
+        let bounds = space.bounds(on, writes, &attempts, Some(&candidates));
+        let mut bounds = bounds.filter(|_| !candidates.needs_trial);
         let mut has_trial = bounds.is_none() || self.writes.next_has_scripts();
         // Blocked clients don't wait for the trial of others' writes.
         let goes_alone = has_trial && !attempts.is_empty();

@@ -212,6 +212,52 @@ fn a_push_that_fails_or_is_taken_back_leaves_the_client_waiting() {
     }
 }
 
+/// The replies of an older and a younger client that both send `waits`, when `lines` come with a
+/// `pause` after each.
+fn older_and_younger(sim: &mut Sim, waits: &str, lines: &[&str], pause: Duration) -> [Frame; 2] {
+    let leader = sim.leader().unwrap();
+    let waiting = [(); 2].map(|()| {
+        let waiting = sim.begin(leader, &[&waits.split(' ').collect::<Vec<_>>()]);
+        sim.run_for(Duration::from_millis(300));
+        waiting
+    });
+    let words: Vec<Vec<_>> = lines.iter().map(|line| line.split(' ').collect()).collect();
+    let commands: Vec<_> = words.iter().map(Vec::as_slice).collect();
+    let sent = if pause.is_zero() {
+        sim.begin(leader, &commands)
+    } else {
+        sim.begin_in_parts(leader, &commands, pause)
+    };
+    sim.answers(sent);
+    waiting.map(|waiting| sim.answers(waiting).remove(0).0)
+}
+
+#[test]
+fn the_client_that_has_waited_longest_is_served_first_after_a_push_that_has_left_nothing() {
+    let taken_back = "EVAL redis.call('RPUSH',KEYS[1],'x');redis.call('DEL',KEYS[1]) 1 q";
+    let (list, stream) = ("BLPOP q 2", "XREADGROUP GROUP g c BLOCK 2000 STREAMS s >");
+    for engine in ENGINES {
+        let (mut sim, [leader, _]) = apart(engine);
+        assert_eq!(sim.ask(leader, &["XGROUP", "CREATE", "s", "g", "0", "MKSTREAM"]).0, ok());
+        for (waits, lines) in [
+            (list, &["RPOPLPUSH empty q", "RPUSH q a", "LPOP q"][..]),
+            (list, &["MULTI", "RPUSH q x", "DEL q", "EXEC", "RPUSH q a"]),
+            (list, &["WATCH k", "INCR k", "MULTI", "RPUSH q x", "EXEC", "RPUSH q a"]),
+            (list, &[taken_back, "RPUSH q a"]),
+            (list, &["RPUSH other x", "RENAME other q", "LPOP q", "PING", "RPUSH q a"]),
+            ("BZPOPMIN z 2", &["ZADD z wrong x", "ZADD z 1 a"]),
+            (stream, &["XADD s 0-0 f x", "XADD s * f a"]),
+            (stream, &["XADD s MAXLEN 0 * f x", "XADD s * f a"]),
+        ] {
+            for pause in [Duration::ZERO, ROUND_TRIP / 3] {
+                let [older, younger] = older_and_younger(&mut sim, waits, lines, pause);
+                let is_in_order = matches!((&older, &younger), (Frame::Array(_), Frame::Nil));
+                assert!(is_in_order, "{engine:?}, {lines:?}, {pause:?}: {older:?}, {younger:?}");
+            }
+        }
+    }
+}
+
 /// The elements that are left of two, which are pushed for one client in entries of their own.
 fn left_of_two_pushes() -> Frame {
     let (mut sim, [leader, follower]) = apart(EngineKind::Memory);

@@ -141,6 +141,13 @@ pub(super) fn zadd(on: &mut Applying<'_>, id: Id, args: Args<'_>) -> Outcome {
     })
 }
 
+/// True if this ZADD or ZINCRBY is valid, and adds exactly one member to an empty set.
+pub(crate) fn adds_one(id: Id, args: Args<'_>) -> bool {
+    Adding::parse(args, id == Id::Zincrby).is_ok_and(|(options, at)| {
+        !options.only_old && at + 2 == args.len() && score::parse(args.at(at)).is_some()
+    })
+}
+
 /// ZREM key member [member ...].
 pub(super) fn zrem(on: &mut Applying<'_>, args: Args<'_>) -> Outcome {
     let mut set = Members::open(on, args.at(1))?;

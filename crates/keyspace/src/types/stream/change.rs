@@ -52,6 +52,17 @@ impl Wanted {
     }
 }
 
+/// True if this XADD is valid, chooses its ID itself, and does not trim its own entry.
+pub(crate) fn adds_one(args: Args<'_>) -> bool {
+    let (mut trim, mut at) = (Trim::default(), 2);
+    while args.get(at).is_some_and(|word| word != b"*") {
+        let Ok(Some(behind)) = trim.take_option(args, at) else { return false };
+        at = behind;
+    }
+    let fields = args.len().saturating_sub(at + 1);
+    fields > 0 && fields.is_multiple_of(2) && trim.check(false).is_ok() && trim.keeps_newest()
+}
+
 /// XADD key [NOMKSTREAM] [MAXLEN | MINID [= | ~] threshold [LIMIT count]] * | id field value [field
 /// value ...].
 pub(super) fn xadd(on: &mut Applying<'_>, args: Args<'_>) -> Outcome {

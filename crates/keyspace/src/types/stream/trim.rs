@@ -59,6 +59,11 @@ impl Trim {
         Ok(trim)
     }
 
+    /// True if the newest entry stays, whatever its ID.
+    pub(super) fn keeps_newest(&self) -> bool {
+        matches!(self.bound, None | Some(Bound::Length(1..)))
+    }
+
     /// The most entries that it may look at.
     pub(super) fn reach(&self) -> u64 {
         let passes_some = self.bound.is_some() && self.references == Some(References::Respect);
