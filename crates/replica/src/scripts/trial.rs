@@ -285,7 +285,7 @@ impl Attempt<'_, '_, '_, '_> {
         loop {
             // Of a script, only this shows what it has pushed.
             self.carrier.note(self.out.get(begins..).unwrap_or_default());
-            let has_supply = |((db, key), kind): &Place| {
+            let has_supply = |((db, key), kind): &Place, _| {
                 self.calls.borrow().keyspace.has_supply_within(*db, key, kind)
             };
             let Some(attempt) = self.carrier.next_attempt(has_supply) else { return Ok(()) };

@@ -29,8 +29,9 @@ use crate::write::placed::each_command;
 pub(crate) const CARRIED_FORMAT: u64 = 3;
 /// The most bytes of these attempts in one entry. Further clients are served by the next one.
 const BYTES_MAX: usize = 256 * 1024;
-/// A script is expected to add at most this many elements to a key that it names.
-const SCRIPT_ELEMENTS: u64 = 16;
+/// A trial can serve this many elements of a key beyond those that the arguments tell of: a script
+/// may push any number, and a client may take its element from another key.
+const SPARE_ELEMENTS: u64 = 16;
 
 #[derive(Debug)]
 struct Candidate {
@@ -85,17 +86,33 @@ impl Queue {
         }
         let mut supplied = VecDeque::new();
         for parts in std::iter::once(&*attempts.parts).chain(writes.next_parts()) {
-            self.add_supplied(parts, false, &mut supplied);
+            self.add_supplied(parts, &mut supplied);
         }
+        self.list(supplied, attempts, &mut found);
+        if found.needs_trial {
+            let places = found.places.keys().filter_map(|place| self.places.get_key_value(place));
+            let spare =
+                places.map(|(place, _)| Supplied { place, count: SPARE_ELEMENTS, is_sure: false });
+            self.list(spare.collect(), attempts, &mut found);
+        }
+        found
+    }
+
+    /// Adds the tickets for the `supplied` elements to those that were `found`.
+    fn list<'a>(
+        &'a self,
+        mut supplied: VecDeque<Supplied<'a>>,
+        attempts: &Attempts,
+        found: &mut Candidates,
+    ) {
         while let Some(Supplied { place, count: mut left, is_sure }) = supplied.pop_front() {
-            found.needs_trial |=
-                !is_sure && found.places.get(place).is_some_and(|it| !it.is_empty());
             let listed = found.places.entry(place.clone()).or_default();
+            found.needs_trial |= !is_sure && !listed.is_empty();
             for (ticket, part, most) in self.free_at(place, listed.last().copied()) {
                 let is_full = found.tickets.len() + attempts.len() >= ATTEMPTS_MAX
                     || found.work.bytes + part.len() > BYTES_MAX;
                 if is_full {
-                    return found;
+                    return;
                 }
                 if left == 0 {
                     break;
@@ -110,58 +127,56 @@ impl Queue {
                 let mut attempt = Vec::new();
                 entry::put_attempt(&mut attempt, ticket, part);
                 found.work.add(Work::of_parts(&attempt));
-                self.add_supplied(part, true, &mut supplied);
+                self.add_supplied(part, &mut supplied);
                 found.tickets.insert(ticket, Candidate { attempt, most });
                 left = left.saturating_sub(most);
             }
         }
-        found
     }
 
-    /// Adds what `parts` may supply. With `is_carried` they are an attempt behind a push.
-    fn add_supplied<'a>(
-        &'a self,
-        parts: &[u8],
-        is_carried: bool,
-        supplied: &mut VecDeque<Supplied<'a>>,
-    ) {
+    /// Adds what `parts` may supply.
+    fn add_supplied<'a>(&'a self, parts: &[u8], supplied: &mut VecDeque<Supplied<'a>>) {
         let (mut parts, mut is_named) = (Parts::bare(parts, Vec::new()), false);
         while let Ok(Some(part)) = parts.next() {
             // A write with a name may have been applied before.
-            let mut may_fail = std::mem::replace(&mut is_named, matches!(part, Part::Once { .. }))
-                || matches!(&part, Part::Transaction { watches, .. } if !watches.is_empty());
+            let mut is_in_doubt =
+                std::mem::replace(&mut is_named, matches!(part, Part::Once { .. }))
+                    || matches!(&part, Part::Transaction { watches, .. } if !watches.is_empty());
             let first = supplied.len();
             for command in part.commands() {
-                let (spec, args, push) =
-                    (command.spec, parts.args(command), push_of(command.spec, parts.args(command)));
-                let places =
-                    |at, push| places_at(&self.places, (command.db, args.at(at).into()), push);
-                let mut add = |at, push: Option<Push>, is_sure| {
-                    let count = push.map_or(SCRIPT_ELEMENTS, |push| push.count);
-                    supplied.extend(places(at, push).map(|(place, _)| Supplied {
-                        place,
-                        count,
-                        is_sure,
-                    }));
+                let (spec, args) = (command.spec, parts.args(command));
+                let places = |at, push| {
+                    let key = (command.db, args.at(at).into());
+                    places_at(&self.places, key, push).map(|(place, _)| place)
                 };
-                if command.is_script() {
-                    // It has a trial anyway.
-                    spec.key_positions(args).for_each(|at| add(at, None, true));
-                } else if let Some(push) = push {
-                    add(push.at, Some(push), is_carried || is_sure_push(spec, args));
-                }
-                // A transaction may take back what it has pushed.
-                if supplied.len() > first
-                    && !is_carried
-                    && spec.flags.has(Flags::WRITE)
-                    && !is_sure_push(spec, args)
-                {
+                // The attempts follow the whole transaction, which may take an element back, or
+                // push one more that the first client takes as well.
+                if supplied.len() > first && spec.flags.has(Flags::WRITE) {
                     let mut keys = spec.key_positions(args).peekable();
-                    may_fail |=
+                    is_in_doubt |=
                         keys.peek().is_none() || keys.any(|at| places(at, None).next().is_some());
                 }
+                if command.is_script() {
+                    // It has a trial anyway.
+                    let named = spec.key_positions(args).flat_map(|at| places(at, None));
+                    supplied.extend(named.map(|place| Supplied {
+                        place,
+                        count: SPARE_ELEMENTS,
+                        is_sure: true,
+                    }));
+                } else if let Some(push) = push_of(spec, args) {
+                    supplied.extend(places(push.at, Some(push)).map(|place| {
+                        // Those who wait for idle entries share the new ones with another place.
+                        let is_shared = matches!(place.1, AwaitedKind::EntriesOrIdle(..));
+                        Supplied {
+                            place,
+                            count: push.count,
+                            is_sure: !is_shared && is_sure_push(spec, args),
+                        }
+                    }));
+                }
             }
-            supplied.range_mut(first..).for_each(|it| it.is_sure &= !may_fail);
+            supplied.range_mut(first..).for_each(|it| it.is_sure &= !is_in_doubt);
         }
     }
 }
@@ -211,8 +226,8 @@ pub(crate) struct Carrier<'a> {
     chosen: BTreeSet<u64>,
     /// How many tickets of each place were passed.
     passed: BTreeMap<&'a Place, usize>,
-    /// The places that were pushed to, with their tickets and the elements that are left.
-    due: VecDeque<(&'a Place, &'a [u64], u64)>,
+    /// The next ticket of each place that was pushed to, with the elements that should be left.
+    due: BTreeMap<(u64, &'a Place), u64>,
 }
 
 impl<'a> Carrier<'a> {
@@ -223,34 +238,41 @@ impl<'a> Carrier<'a> {
 
     /// `part` has gone into the entry.
     pub(crate) fn note(&mut self, part: &[u8]) {
-        let Self { candidates, chosen, due, .. } = self;
-        if chosen.len() == candidates.len() {
+        let candidates = self.candidates;
+        if self.chosen.len() == candidates.len() {
             return;
         }
         each_command(part, |command, args| {
             let Some(push) = push_of(command.spec, args) else { return };
-            let places =
-                places_at(&candidates.places, (command.db, args.at(push.at).into()), Some(push));
-            due.extend(places.map(|(place, tickets)| (place, &**tickets, push.count)));
+            let key = (command.db, args.at(push.at).into());
+            for (place, _) in places_at(&candidates.places, key, Some(push)) {
+                self.add_due(place, push.count);
+            }
         });
     }
 
-    /// The attempt that must come next, at a place that `has_supply`. The caller notes it in turn,
-    /// because BLMOVE pushes, too.
-    pub(crate) fn next_attempt(&mut self, has_supply: impl Fn(&Place) -> bool) -> Option<&'a [u8]> {
+    fn add_due(&mut self, place: &'a Place, elements: u64) {
+        let passed = self.passed.get(place).copied().unwrap_or(0);
+        if let Some(ticket) = self.candidates.places.get(place).and_then(|all| all.get(passed)) {
+            *self.due.entry((*ticket, place)).or_default() += elements;
+        }
+    }
+
+    /// The attempt that must come next: that of the oldest ticket whose place `has_supply`, given
+    /// the elements that should be left. The caller notes it in turn, because BLMOVE pushes, too.
+    pub(crate) fn next_attempt(
+        &mut self,
+        has_supply: impl Fn(&Place, u64) -> bool,
+    ) -> Option<&'a [u8]> {
         loop {
-            let (place, tickets, left) = self.due.front_mut()?;
-            let passed = self.passed.entry(place).or_default();
-            let Some(ticket) = tickets.get(*passed).filter(|_| *left > 0 && has_supply(place))
-            else {
-                self.due.pop_front();
+            let ((ticket, place), left) = self.due.pop_first()?;
+            if !has_supply(place, left) {
                 continue;
-            };
-            *passed += 1;
-            if let Some(next) =
-                self.candidates.tickets.get(ticket).filter(|_| self.chosen.insert(*ticket))
-            {
-                *left = left.saturating_sub(next.most);
+            }
+            *self.passed.entry(place).or_default() += 1;
+            let next = self.candidates.tickets.get(&ticket).filter(|_| self.chosen.insert(ticket));
+            self.add_due(place, left.saturating_sub(next.map_or(0, |next| next.most)));
+            if let Some(next) = next {
                 return Some(&next.attempt);
             }
         }
@@ -267,7 +289,7 @@ impl<'a> Carrier<'a> {
             while let Some(part) = next {
                 out.extend_from_slice(part);
                 self.note(part);
-                next = self.next_attempt(|_| true);
+                next = self.next_attempt(|_, left| left > 0);
             }
         }
         out.extend_from_slice(parts.get(copied..).unwrap_or_default());

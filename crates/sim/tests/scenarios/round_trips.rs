@@ -212,11 +212,16 @@ fn a_push_that_fails_or_is_taken_back_leaves_the_client_waiting() {
     }
 }
 
-/// The replies of an older and a younger client that both send `waits`, when `lines` come with a
-/// `pause` after each.
-fn older_and_younger(sim: &mut Sim, waits: &str, lines: &[&str], pause: Duration) -> [Frame; 2] {
+/// Which of the clients that send `waits`, one after the other, get an element when `lines` come
+/// with a `pause` after each.
+fn served<const N: usize>(
+    sim: &mut Sim,
+    waits: [&str; N],
+    lines: &[&str],
+    pause: Duration,
+) -> [bool; N] {
     let leader = sim.leader().unwrap();
-    let waiting = [(); 2].map(|()| {
+    let waiting = waits.map(|waits| {
         let waiting = sim.begin(leader, &[&waits.split(' ').collect::<Vec<_>>()]);
         sim.run_for(Duration::from_millis(300));
         waiting
@@ -229,7 +234,7 @@ fn older_and_younger(sim: &mut Sim, waits: &str, lines: &[&str], pause: Duration
         sim.begin_in_parts(leader, &commands, pause)
     };
     sim.answers(sent);
-    waiting.map(|waiting| sim.answers(waiting).remove(0).0)
+    waiting.map(|waiting| matches!(sim.answers(waiting)[0].0, Frame::Array(_) | Frame::Bulk(_)))
 }
 
 #[test]
@@ -250,11 +255,32 @@ fn the_client_that_has_waited_longest_is_served_first_after_a_push_that_has_left
             (stream, &["XADD s MAXLEN 0 * f x", "XADD s * f a"]),
         ] {
             for pause in [Duration::ZERO, ROUND_TRIP / 3] {
-                let [older, younger] = older_and_younger(&mut sim, waits, lines, pause);
-                let is_in_order = matches!((&older, &younger), (Frame::Array(_), Frame::Nil));
-                assert!(is_in_order, "{engine:?}, {lines:?}, {pause:?}: {older:?}, {younger:?}");
+                let served = served(&mut sim, [waits; 2], lines, pause);
+                assert_eq!(served, [true, false], "{engine:?}, {lines:?}, {pause:?}");
             }
         }
+    }
+}
+
+#[test]
+fn clients_are_served_by_age_when_one_takes_several_elements_or_those_of_another_key() {
+    let (many, both) = ("BLMPOP 2 1 q LEFT COUNT 5", "BLPOP hi lo 2");
+    let reads = "XREADGROUP GROUP g c BLOCK 2000 STREAMS s >";
+    let claims = "XREADGROUP GROUP g c BLOCK 2000 CLAIM 600000 STREAMS s >";
+    let script = "EVAL redis.call('RPUSH',KEYS[1],'l');redis.call('RPUSH',KEYS[2],'h') 2 lo hi";
+    let (mut sim, [leader, _]) = apart(EngineKind::Memory);
+    assert_eq!(sim.ask(leader, &["XGROUP", "CREATE", "s", "g", "0", "MKSTREAM"]).0, ok());
+    for (waits, lines) in [
+        ([many; 3], &["MULTI", "RPUSH q a", "RPUSH q b", "EXEC", "RPUSH q c"][..]),
+        ([reads; 3], &["MULTI", "XADD s * f a", "XADD s * f b", "EXEC", "XADD s * f c"]),
+        (["BZPOPMIN z 2"; 3], &["MULTI", "ZADD z 1 m", "ZADD z 2 m", "EXEC", "ZADD z 3 n"]),
+        ([claims, reads, reads], &["XADD s * f a", "XADD s * f b"]),
+        ([claims, claims, reads], &["XADD s * f a", "XADD s * f b"]),
+        ([both, "BLPOP lo 2", both], &["MULTI", "RPUSH lo l", "RPUSH hi h", "EXEC", "LPOP lo"]),
+        ([both, "BLPOP lo 2", both], &[script, "LPOP lo"]),
+    ] {
+        let served = served(&mut sim, waits, lines, Duration::ZERO);
+        assert_eq!(served, [true, true, false], "{waits:?}, {lines:?}");
     }
 }
 
