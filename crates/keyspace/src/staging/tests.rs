@@ -98,6 +98,23 @@ fn a_staged_command_leaves_what_the_command_itself_leaves() {
 }
 
 #[test]
+fn a_sorted_set_with_several_levels_of_fences_is_staged() {
+    const MEMBERS: i64 = 24_000;
+    let mut play = Play::in_format(3);
+    let members = Vec::from_iter((0..MEMBERS).map(|n| format!("{n} m{n}")));
+    play.run(&format!("ZADD z {}", members.join(" ")));
+    for line in ["ZUNIONSTORE to 1 z", "ZRANGESTORE to z 0 -1"] {
+        let plan = stage(&mut play, line);
+        assert_eq!(send(&mut play, &plan.publish), Reply::Ok, "{line}");
+        for rank in (0..MEMBERS).step_by(999) {
+            assert_eq!(play.run(&format!("ZRANK to m{rank}")), Reply::Int(rank), "{line}");
+        }
+    }
+    clean(&mut play);
+    audit(&play.keyspace);
+}
+
+#[test]
 fn a_result_is_refused_if_it_takes_too_much_memory_however_large_its_sources_are() {
     let mut play = filled(2500);
     for (line, fits) in [

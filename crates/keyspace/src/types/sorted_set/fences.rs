@@ -88,7 +88,12 @@ fn divide_above(on: &mut Applying<'_>, set: &mut Spread, place: &[u8]) -> Result
                 },
             )?;
         }
-        let parts = divided(&order, level - 1, [&from, &to])?;
+        let mut stretches = Stretches::default();
+        order.fences(level - 1, [&from, &to], Direction::Up, &mut |fence, count| {
+            stretches.add(fence, count);
+            ControlFlow::Continue(())
+        })?;
+        let parts = stretches.finish();
         if parts.is_empty() {
             break;
         }
@@ -100,37 +105,46 @@ fn divide_above(on: &mut Applying<'_>, set: &mut Spread, place: &[u8]) -> Result
     Ok(())
 }
 
-/// The stretches into which the fences of `level` between two places are gathered, if they are too
-/// many: the place of each, and its members.
-fn divided(
-    order: &Order<'_>,
-    level: u8,
-    between: [&[u8]; 2],
-) -> Result<Vec<(Vec<u8>, u64)>, EngineError> {
+/// Gathers neighbouring fences into stretches of the level above.
+#[derive(Default)]
+struct Stretches {
+    /// The place of each, and its members.
+    parts: Vec<(Vec<u8>, u64)>,
+    fences: u32,
+}
+
+impl Stretches {
     const HALF: u32 = FENCES_MAX / 2;
-    let (mut parts, mut fences) = (Vec::<(Vec<u8>, u64)>::new(), 0);
-    order.fences(level, between, Direction::Up, &mut |fence, count| {
-        match parts.last_mut() {
-            Some((_, sum)) if fences % HALF != 0 => *sum += count,
-            _ => parts.push((fence.to_vec(), count)),
+
+    fn add(&mut self, fence: &[u8], count: u64) {
+        match self.parts.last_mut() {
+            Some((_, sum)) if !self.fences.is_multiple_of(Self::HALF) => *sum += count,
+            _ => self.parts.push((fence.to_vec(), count)),
         }
-        fences += 1;
-        ControlFlow::Continue(())
-    })?;
-    if fences <= FENCES_MAX {
-        return Ok(Vec::new());
+        self.fences += 1;
     }
-    // A short rest stays with the stretch before it.
-    if let Some((_, rest)) = parts.pop_if(|_| fences % HALF != 0)
-        && let Some((_, sum)) = parts.last_mut()
-    {
-        *sum += rest;
+
+    /// Empty unless the fences are too many.
+    fn finish(self) -> Vec<(Vec<u8>, u64)> {
+        let Self { mut parts, fences } = self;
+        if fences <= FENCES_MAX {
+            return Vec::new();
+        }
+        // A short rest stays with the stretch before it.
+        if let Some((_, rest)) = parts.pop_if(|_| !fences.is_multiple_of(Self::HALF))
+            && let Some((_, sum)) = parts.last_mut()
+        {
+            *sum += rest;
+        }
+        parts
     }
-    Ok(parts)
 }
 
 /// Adds the members of a set without an order yet, sorted by score. The fences of level 0 are the
 /// same as if the members had been added one by one.
+///
+/// It must read nothing that it has written: a [plan](crate::staging) can't, and would leave the
+/// command to one long entry.
 pub(super) fn fill(
     on: &mut Applying<'_>,
     set: &mut Spread,
@@ -142,17 +156,27 @@ pub(super) fn fill(
     if set.count <= STRETCH_MAX {
         return Ok(());
     }
+    let mut above = Stretches::default();
     for (before, (member, score)) in members.iter().enumerate().step_by(CUT_LEN) {
         let fence = if before == 0 { START.to_vec() } else { place(score, member) };
         let left = (members.len() - before) as u64;
         let is_last = left <= STRETCH_MAX;
-        set_fence(on, set, (0, &fence), if is_last { left } else { CUT_LEN as u64 })?;
+        let count = if is_last { left } else { CUT_LEN as u64 };
+        set_fence(on, set, (0, &fence), count)?;
+        above.add(&fence, count);
         set.fences += 1;
         if is_last {
             break;
         }
     }
-    divide_above(on, set, START)
+    while above.fences > FENCES_MAX && on.store.format() >= LEVELS_FORMAT {
+        set.top_level += 1;
+        for (fence, count) in std::mem::take(&mut above).finish() {
+            set_fence(on, set, (set.top_level, &fence), count)?;
+            above.add(&fence, count);
+        }
+    }
+    Ok(())
 }
 
 /// Divides the stretch after `fence`, which has this many members, into two.
