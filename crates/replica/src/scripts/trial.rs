@@ -130,6 +130,7 @@ pub(crate) fn make_entry(
                     ending,
                     user,
                     growth,
+                    push_bytes: 0,
                 }
                 .run(scripts)
             });
@@ -208,6 +209,9 @@ struct Attempt<'a, 's, 'c, 't> {
     user: Option<Arc<Known>>,
     /// About how many bytes the parts so far have added to the data.
     growth: u64,
+    /// While attempts follow their push: what the push was allowed for its own size. It may have
+    /// taken the data beyond the ceiling, and its clients must not be refused for that.
+    push_bytes: u64,
 }
 
 impl Attempt<'_, '_, '_, '_> {
@@ -278,10 +282,11 @@ impl Attempt<'_, '_, '_, '_> {
     fn take_part_and_attempts(
         &mut self,
         mut request: Request<'_>,
-        part: (&Parts<'_>, &Part),
+        (parts, push): (&Parts<'_>, &Part),
     ) -> Result<(), Stop> {
-        let mut begins = self.out.len();
-        self.take_part(&request, part)?;
+        let (mut begins, was_full) = (self.out.len(), self.is_full());
+        self.push_bytes = 0;
+        self.take_part(&request, (parts, push))?;
         loop {
             // Of a script, only this shows what it has pushed.
             self.carrier.note(self.out.get(begins..).unwrap_or_default());
@@ -289,6 +294,9 @@ impl Attempt<'_, '_, '_, '_> {
                 self.calls.borrow().keyspace.has_supply_within(*db, key, kind)
             };
             let Some(attempt) = self.carrier.next_attempt(has_supply) else { return Ok(()) };
+            if !was_full {
+                self.push_bytes = Work::of(push, request.encoded[1].len()).memory_bytes();
+            }
             let mut parts = Parts::bare(attempt, Vec::new());
             let part = parts.next()?.ok_or_else(|| parts.wrong("an empty attempt"))?;
             begins = self.out.len();

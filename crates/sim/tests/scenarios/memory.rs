@@ -191,6 +191,34 @@ fn blocked_readers_of_groups_stay_within_the_ceiling_when_they_are_woken() {
 }
 
 #[test]
+fn a_push_that_ends_beyond_the_ceiling_serves_its_blocked_clients_before_a_later_pop() {
+    let large = "v".repeat(8 << 20);
+    let padded =
+        |push: &str| ["MULTI", push, &format!("SET pad {large}"), "EXEC"].map(String::from);
+    let (moves, reads) =
+        ("BLMOVE q d RIGHT LEFT 0", "XREADGROUP GROUP g c BLOCK 0 COUNT 1 STREAMS s >");
+    for (waits, pushes, pop) in [
+        (moves, vec![format!("RPUSH q {large} job")], "LREM q 1 job"),
+        (moves, padded("RPUSH q job").to_vec(), "LREM q 1 job"),
+        (reads, padded("XADD s * f job").to_vec(), "XREADGROUP GROUP g late STREAMS s >"),
+    ] {
+        for engine in ENGINES {
+            let (mut sim, [leader, follower]) = limited(engine);
+            assert_eq!(sim.ask(leader, &["XGROUP", "CREATE", "s", "g", "$", "MKSTREAM"]).0, ok());
+            assert_eq!(sim.ask(leader, &["SET", "filler", &large[..5 << 20]]).0, ok());
+            let waiting = sim.begin(follower, &[&Vec::from_iter(waits.split(' '))]);
+            sim.run_for(Duration::from_secs(1));
+            let replies = send(&mut sim, leader, pushes.iter().cloned().chain([pop.to_owned()]));
+            let [.., pushed, popped] = &replies[..] else { panic!("{replies:?}") };
+            assert!(!matches!(pushed, Frame::Error(_)), "{engine:?}, {waits}: {pushed:?}");
+            let got = &sim.answers(waiting)[0].0;
+            assert!(format!("{got:?}").contains(&format!("{:?}", bulk("job"))), "{waits}: {got:?}");
+            assert!(matches!(popped, Frame::Nil | Frame::Int(0)), "{engine:?}, {pop}: {popped:?}");
+        }
+    }
+}
+
+#[test]
 fn nothing_is_taken_for_a_client_that_gives_up_while_its_attempt_is_tried() {
     let adjust = |_: &_, config: &mut Config| config.max_memory_bytes = LIMIT;
     let mut sim = Sim::with(1, 3, crate::scripts::slow_trials, adjust, |_| ());

@@ -34,7 +34,7 @@ impl Attempt<'_, '_, '_, '_> {
     fn growth_max(&self, work: Work) -> u64 {
         // As in Redis, a write that begins below the limit is not refused for its own size.
         let own = if self.is_full() { 0 } else { work.memory_bytes() };
-        self.bounds.space.below_ceiling.saturating_add(own + self.evictable())
+        self.bounds.space.below_ceiling.saturating_add(own + self.push_bytes + self.evictable())
     }
 
     /// The reply to part `nth` if it must not run. Otherwise sets the limit under which it runs.
@@ -55,7 +55,7 @@ impl Attempt<'_, '_, '_, '_> {
             return Err(Stop::Full(ending));
         }
         let keyspace = &mut *self.calls.borrow_mut().keyspace;
-        let memory_max = space.memory.saturating_add(work.memory_bytes());
+        let memory_max = space.memory.saturating_add(work.memory_bytes() + self.push_bytes);
         let extension = match part {
             Part::Command(one) if one.spec.cost() == Cost::ByValues => {
                 keyspace.extension(one.db, one.spec, parts.args(one), Sizes::GrownBy(0))
