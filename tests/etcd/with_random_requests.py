@@ -5,6 +5,7 @@ QUORATE_TEST_SEED repeats a run, and QUORATE_TEST_REQUESTS makes it longer."""
 import json
 import os
 import random
+from collections.abc import Iterator
 from typing import Any
 
 from cluster import ETCD_PORTS, Cluster, Missing, Refused, b64, lines, send
@@ -19,6 +20,21 @@ STABLY_SORTED_MAX = 12
 assert len([*KEYS, LAST_KEY]) <= STABLY_SORTED_MAX
 LEASES = [1, 2, 3, 1 << 62]
 ROUND = 100
+
+
+def operations(txn: Json, kind: str) -> Iterator[Json]:
+    """Those of both branches, and of nested transactions."""
+    for operation in txn["success"] + txn["failure"]:
+        if kind in operation:
+            yield operation[kind]
+        elif "request_txn" in operation:
+            yield from operations(operation["request_txn"], kind)
+
+
+def may_crash_etcd(txn: Json) -> bool:
+    """etcd does not notice every overlap of a deletion with a put, and panics if that put is to keep the deleted key's value or lease."""
+    keeps = any("ignore_value" in put or "ignore_lease" in put for put in operations(txn, "request_put"))
+    return keeps and any(operations(txn, "request_delete_range"))
 
 
 class Requests:
@@ -68,7 +84,8 @@ class Requests:
             name, make = self.random.choice(kinds + [("request_txn", lambda: self.txn(depth + 1))] * (depth < 2))
             return {name: make()}
         branches = {name: [operation() for _ in range(self.random.randrange(4))] for name in ("success", "failure")}
-        return {"compare": [self.compare() for _ in range(self.random.randrange(3))], **branches}
+        txn = {"compare": [self.compare() for _ in range(self.random.randrange(3))], **branches}
+        return self.txn(depth) if may_crash_etcd(txn) else txn
 
     def next(self) -> tuple[str, Json]:
         lease = {"ID": self.random.choice(LEASES)}
