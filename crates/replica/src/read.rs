@@ -121,7 +121,7 @@ impl Reads {
                 Err(EngineError::Deferred(cause)) => {
                     let scripts =
                         has_scripts.then(|| scripts.prepare_read(on, parts.acl_version()));
-                    self.deferred.defer(on, read, (cause, batch.since), scripts);
+                    self.deferred.defer(on, read, cause, scripts);
                 }
                 Err(error) => return Err(error.into()),
             }

@@ -18,7 +18,6 @@ use quorate_api::limits::OUTPUT_BYTES_MAX;
 use quorate_api::{Args, Error};
 use quorate_consensus::planted::{self, Planted};
 use quorate_engine::{Deferral, EngineError};
-use quorate_env::Mono;
 use quorate_keyspace::{Budget, FetchedRecords, Frozen, Read};
 
 use super::PendingRead;
@@ -110,9 +109,11 @@ impl DeferredReads {
         &mut self,
         on: &Local,
         PendingRead { waiter, part, now_ms }: PendingRead<'_>,
-        (cause, since): (Deferral, Mono),
+        cause: Deferral,
         scripts: Option<ScriptRead>,
     ) {
+        // Its patience begins anew: a wait for a long entry may have used up all of it.
+        let since = on.now();
         waiter.leave_for_lane();
         self.cold += u64::from(cause == Deferral::NotInMemory);
         if let Some(scripts) = scripts {

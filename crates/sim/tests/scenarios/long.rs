@@ -27,7 +27,7 @@ impl Tasks for SlowLanes {
         self.0.spawn(task);
     }
     fn lane(&self, name: &str) -> Box<dyn Lane> {
-        if self.1.contains(&name) { self.0.lane(name) } else { self.0.0.tasks.lane(name) }
+        if self.1.contains(&name) { self.0.slow_lane(name) } else { self.0.0.tasks.lane(name) }
     }
 }
 
@@ -36,11 +36,14 @@ impl Tasks for SlowTasks {
         self.0.tasks.spawn(task);
     }
     fn lane(&self, name: &str) -> Box<dyn Lane> {
-        let lane = self.0.tasks.lane(name);
-        if !name.starts_with("long-") && !["reads", "staging"].contains(&name) {
-            return lane;
-        }
-        Box::new(SlowLane(Arc::new(Mutex::new(lane)), self.0.clone(), self.1))
+        let is_long = name.starts_with("long-") || ["reads", "staging"].contains(&name);
+        if is_long { self.slow_lane(name) } else { self.0.tasks.lane(name) }
+    }
+}
+
+impl SlowTasks {
+    fn slow_lane(&self, name: &str) -> Box<dyn Lane> {
+        Box::new(SlowLane(Arc::new(Mutex::new(self.0.tasks.lane(name))), self.0.clone(), self.1))
     }
 }
 
@@ -136,6 +139,32 @@ fn long_write(engine: EngineKind) {
     });
     assert_eq!((sim.leader(), sim.status(leader).term), (Some(leader), term));
     assert_eq!(sim.status(follower).databases[0].1, 5000);
+}
+
+#[test]
+fn a_cold_read_that_has_waited_for_a_long_write_still_gets_its_time_for_the_disk() {
+    const READERS: &[&str] = &["engine-read-1", "engine-read-2", "engine-read-3", "engine-read-4"];
+    let look = |spec: &mut NodeSpec| {
+        spec.engine = EngineKind::Disk;
+        spec.env.tasks = Arc::new(SlowLanes(SlowTasks(spec.env.clone(), TAKES), &["long-entries"]));
+        spec.env.tasks = Arc::new(SlowLanes(SlowTasks(spec.env.clone(), SOON), READERS));
+    };
+    let mut sim = Sim::with(1, 3, look, |_, _| (), |_| ());
+    let leader = sim.leader().unwrap();
+    let follower = leader % 3 + 1;
+    assert_eq!(sim.ask(leader, &["SET", "far", "cold"]).0, ok());
+    for _ in 0..50 {
+        assert_eq!(sim.ask(leader, &["SET", "k1", "old"]).0, ok());
+    }
+    sim.until("it has flushed", |sim| sim.status(follower).engine_flushes > 0);
+    let many = many();
+    let long = sim.begin(leader, &[&Vec::from_iter(many.iter().map(String::as_str))]);
+    sim.run_for(SOON * 2);
+    let (answer, took) = sim.ask(follower, &["MGET", "k4999", "far"]);
+    assert_eq!(answer, Frame::Array(vec![bulk("new"), bulk("cold")]));
+    assert!(took > TAKES - SOON * 2, "it has not waited: {took:?}");
+    assert_eq!(sim.status(follower).cold_reads, 1);
+    assert_eq!(sim.answers(long)[0].0, ok());
 }
 
 /// Nobody has seen any effect of the write yet, so a read may be answered as if it had come before
