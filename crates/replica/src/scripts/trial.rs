@@ -85,6 +85,9 @@ enum Stop {
     /// This part has no place in the entry; this is its reply. The others are tried anew without
     /// it.
     Without(usize, Reply),
+    /// A blocked client's attempt does not fit behind its push. The entry carries only so many; the
+    /// others get entries of their own, where the earlier ones are not held against them.
+    Carries(usize),
     /// The entry has become large, or has no space for this part: it ends there.
     Full(Ending),
     /// Applying the entry will take long, and its seed does not say so.
@@ -106,7 +109,7 @@ pub(crate) fn make_entry(
     scripts: usize,
     bounds: &Bounds<'_>,
 ) -> Result<Made, ApplyError> {
-    let mut refused = BTreeMap::new();
+    let (mut refused, mut carried_max) = (BTreeMap::new(), bounds.candidates.len());
     loop {
         let attempt = keyspace.dry_run_here(|keyspace| {
             if bounds.loop_since.is_some() && !planted::is(Planted::NoBudget) {
@@ -117,7 +120,7 @@ pub(crate) fn make_entry(
             let ran = lua.session(|lua| {
                 let (input, refused, calls, out) = (&input, &refused, &calls, &mut out);
                 let (ending, user, reply, growth) = (None, None, Vec::new(), 0);
-                let carrier = Carrier::new(bounds.candidates);
+                let carrier = Carrier::new(bounds.candidates, carried_max);
                 Attempt {
                     lua,
                     bounds,
@@ -162,6 +165,7 @@ pub(crate) fn make_entry(
             Err(Stop::Without(nth, reply)) => {
                 refused.insert(nth, reply);
             }
+            Err(Stop::Carries(count)) => carried_max = count,
             Err(Stop::Unmarked) => {
                 let mut marked = input.to_vec();
                 entry::mark(&mut marked, EntryCost::Long);
@@ -260,13 +264,10 @@ impl Attempt<'_, '_, '_, '_> {
                     let (name, encoded) =
                         (name.take(), [start..name_end, name_end..end].map(bytes));
                     self.take_part_and_attempts(
-                        Request { nth, name, encoded, behind },
+                        &Request { nth, name, encoded, behind },
                         (&parts, &part),
                     )?;
-                    (done, nth) = (
-                        done + usize::from(part.is_tried()),
-                        nth + 1 + self.bounds.candidates.len(),
-                    );
+                    (done, nth) = (done + usize::from(part.is_tried()), nth + 1);
                 }
                 Part::Housekeep { .. } | Part::Tried { .. } => {
                     unreachable!("clients send no such part")
@@ -278,15 +279,15 @@ impl Attempt<'_, '_, '_, '_> {
         Ok(())
     }
 
-    /// Takes a part, and the attempts of the clients that it serves. They get the next numbers.
+    /// Takes a part, and the attempts of the clients that it serves.
     fn take_part_and_attempts(
         &mut self,
-        mut request: Request<'_>,
+        request: &Request<'_>,
         (parts, push): (&Parts<'_>, &Part),
     ) -> Result<(), Stop> {
         let (mut begins, was_full) = (self.out.len(), self.is_full());
         self.push_bytes = 0;
-        self.take_part(&request, (parts, push))?;
+        self.take_part(request, (parts, push))?;
         loop {
             // Of a script, only this shows what it has pushed.
             self.carrier.note(self.out.get(begins..).unwrap_or_default());
@@ -300,11 +301,11 @@ impl Attempt<'_, '_, '_, '_> {
             let mut parts = Parts::bare(attempt, Vec::new());
             let part = parts.next()?.ok_or_else(|| parts.wrong("an empty attempt"))?;
             begins = self.out.len();
-            request.nth += 1;
-            self.take_part(
-                &Request { name: None, encoded: [&[], attempt], ..request },
-                (&parts, &part),
-            )?;
+            let request = Request { name: None, encoded: [&[], attempt], ..*request };
+            self.take_part(&request, (&parts, &part)).map_err(|stop| match stop {
+                Stop::Without(..) => Stop::Carries(self.carrier.count() - 1),
+                stop => stop,
+            })?;
         }
     }
 

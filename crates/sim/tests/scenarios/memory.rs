@@ -219,6 +219,50 @@ fn a_push_that_ends_beyond_the_ceiling_serves_its_blocked_clients_before_a_later
 }
 
 #[test]
+fn blocked_clients_that_do_not_fit_behind_their_push_are_served_by_later_entries() {
+    const CLIENTS: usize = 100;
+    let large = "v".repeat(900_000);
+    let reads = |n| format!("XREADGROUP GROUP g{n} c BLOCK 0 STREAMS s >");
+    let moves = |n| format!("BLMOVE q{n} q{} LEFT RIGHT 0", n + 1);
+    let cases: [(&dyn Fn(usize) -> String, _); 2] = [(&reads, "XADD s * f"), (&moves, "RPUSH q0")];
+    for (waits, push) in cases {
+        for engine in ENGINES {
+            let (mut sim, nodes) = limited(engine);
+            send(&mut sim, 1, (0..CLIENTS).map(|n| format!("XGROUP CREATE s g{n} $ MKSTREAM")));
+            // Near the limit, the push has a trial.
+            send(&mut sim, 1, [format!("SETRANGE filler {} x", LIMIT - (3 << 19))]);
+            let waiting = Vec::from_iter(
+                (0..CLIENTS)
+                    .map(|n| sim.begin(nodes[n % 2], &[&Vec::from_iter(waits(n).split(' '))])),
+            );
+            sim.run_for(Duration::from_secs(1));
+            let pushed = send(&mut sim, 1, [format!("{push} {large}")]).remove(0);
+            assert!(!matches!(pushed, Frame::Error(_)), "{engine:?}, {push}: {pushed:?}");
+            for (n, asked) in waiting.into_iter().enumerate() {
+                let got = sim.answers(asked).remove(0).0;
+                let is_served = matches!(got, Frame::Array(_) | Frame::Bulk(_));
+                assert!(is_served, "{engine:?}, {}: {got:?}", waits(n));
+            }
+        }
+    }
+}
+
+#[test]
+fn a_write_that_fits_is_not_refused_because_later_ones_of_its_batch_are() {
+    for engine in ENGINES {
+        let (mut sim, [leader, follower]) = limited(engine);
+        send(&mut sim, leader, ["SET small v", "SETRANGE large 7000000 v"].map(String::from));
+        let copies = ["small"].into_iter().chain(["large"; 6]);
+        let copies = copies
+            .flat_map(|key| ["MULTI".into(), format!("COPY {key} to REPLACE"), "EXEC".into()]);
+        let replies =
+            Vec::from_iter(send(&mut sim, follower, copies).into_iter().skip(2).step_by(3));
+        assert_eq!(replies[0], Frame::Array(vec![Frame::Int(1)]), "{engine:?}");
+        assert!(replies[1..].iter().all(is_oom), "{engine:?}: {replies:?}");
+    }
+}
+
+#[test]
 fn nothing_is_taken_for_a_client_that_gives_up_while_its_attempt_is_tried() {
     let adjust = |_: &_, config: &mut Config| config.max_memory_bytes = LIMIT;
     let mut sim = Sim::with(1, 3, crate::scripts::slow_trials, adjust, |_| ());

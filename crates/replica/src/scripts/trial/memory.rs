@@ -8,8 +8,8 @@ use quorate_keyspace::Sizes;
 use super::{Attempt, Stop};
 use crate::entry::{Part, Parts, Work};
 
-/// Each part that is refused after it has run makes the trial start again. After so many, the parts
-/// that may take much memory are refused without running.
+/// Each part that is refused after it has run makes the trial start again. After so many, the later
+/// parts that may take much memory are refused without running.
 const REFUSALS_MAX: usize = 4;
 
 /// The reply to a part that takes more memory than is free.
@@ -69,7 +69,7 @@ impl Attempt<'_, '_, '_, '_> {
         let refusal = if self.is_full() && commands.iter().any(|one| one.spec.needs_free_space()) {
             Reply::error(ErrorCode::Oom, space.why)
         } else if (extension > 0 && self.growth + extension > self.growth_max(work).min(memory_max))
-            || (may_be_large && self.refused.len() >= REFUSALS_MAX)
+            || (may_be_large && self.refused.range(..nth).count() >= REFUSALS_MAX)
         {
             too_large()
         } else {
