@@ -85,9 +85,9 @@ enum Stop {
     /// This part has no place in the entry; this is its reply. The others are tried anew without
     /// it.
     Without(usize, Reply),
-    /// A blocked client's attempt does not fit behind its push. The entry carries only so many; the
-    /// others get entries of their own, where the earlier ones are not held against them.
-    Carries(usize),
+    /// The entry does not fit into the memory with the attempts behind its pushes, and can't end
+    /// earlier. It is tried without them, and they get entries of their own.
+    Crowded,
     /// The entry has become large, or has no space for this part: it ends there.
     Full(Ending),
     /// Applying the entry will take long, and its seed does not say so.
@@ -109,7 +109,7 @@ pub(crate) fn make_entry(
     scripts: usize,
     bounds: &Bounds<'_>,
 ) -> Result<Made, ApplyError> {
-    let (mut refused, mut carried_max) = (BTreeMap::new(), bounds.candidates.len());
+    let (mut refused, mut carries, nobody) = (BTreeMap::new(), true, Candidates::default());
     loop {
         let attempt = keyspace.dry_run_here(|keyspace| {
             if bounds.loop_since.is_some() && !planted::is(Planted::NoBudget) {
@@ -120,7 +120,7 @@ pub(crate) fn make_entry(
             let ran = lua.session(|lua| {
                 let (input, refused, calls, out) = (&input, &refused, &calls, &mut out);
                 let (ending, user, reply, growth) = (None, None, Vec::new(), 0);
-                let carrier = Carrier::new(bounds.candidates, carried_max);
+                let carrier = Carrier::new(if carries { bounds.candidates } else { &nobody });
                 Attempt {
                     lua,
                     bounds,
@@ -164,8 +164,10 @@ pub(crate) fn make_entry(
             Err(Stop::Full(_)) => unreachable!("that makes an entry"),
             Err(Stop::Without(nth, reply)) => {
                 refused.insert(nth, reply);
+                // Without this part they may fit.
+                carries = true;
             }
-            Err(Stop::Carries(count)) => carried_max = count,
+            Err(Stop::Crowded) => carries = false,
             Err(Stop::Unmarked) => {
                 let mut marked = input.to_vec();
                 entry::mark(&mut marked, EntryCost::Long);
@@ -302,10 +304,7 @@ impl Attempt<'_, '_, '_, '_> {
             let part = parts.next()?.ok_or_else(|| parts.wrong("an empty attempt"))?;
             begins = self.out.len();
             let request = Request { name: None, encoded: [&[], attempt], ..*request };
-            self.take_part(&request, (&parts, &part)).map_err(|stop| match stop {
-                Stop::Without(..) => Stop::Carries(self.carrier.count() - 1),
-                stop => stop,
-            })?;
+            self.take_part(&request, (&parts, &part))?;
         }
     }
 

@@ -214,7 +214,7 @@ impl Candidates {
         let (header, parts) = entry.split_at(entry::HEADER_BYTES);
         let mut out = Vec::with_capacity(entry.capacity() + self.work.bytes);
         out.extend_from_slice(header);
-        Carrier::new(self, self.len()).copy(parts, &mut out);
+        Carrier::new(self).copy(parts, &mut out);
         out
     }
 }
@@ -224,7 +224,6 @@ impl Candidates {
 pub(crate) struct Carrier<'a> {
     candidates: &'a Candidates,
     chosen: BTreeSet<u64>,
-    chosen_max: usize,
     /// How many tickets of each place were passed.
     passed: BTreeMap<&'a Place, usize>,
     /// The next ticket of each place that was pushed to, with the elements that should be left.
@@ -232,20 +231,19 @@ pub(crate) struct Carrier<'a> {
 }
 
 impl<'a> Carrier<'a> {
-    pub(crate) fn new(candidates: &'a Candidates, chosen_max: usize) -> Self {
+    pub(crate) fn new(candidates: &'a Candidates) -> Self {
         let (chosen, passed, due) = Default::default();
-        Self { candidates, chosen, chosen_max, passed, due }
+        Self { candidates, chosen, passed, due }
     }
 
-    /// How many attempts it has chosen.
-    pub(crate) fn count(&self) -> usize {
-        self.chosen.len()
+    pub(crate) fn has_chosen(&self) -> bool {
+        !self.chosen.is_empty()
     }
 
     /// `part` has gone into the entry.
     pub(crate) fn note(&mut self, part: &[u8]) {
         let candidates = self.candidates;
-        if self.count() == self.chosen_max {
+        if self.chosen.len() == candidates.len() {
             return;
         }
         each_command(part, |command, args| {
@@ -270,7 +268,7 @@ impl<'a> Carrier<'a> {
         &mut self,
         has_supply: impl Fn(&Place, u64) -> bool,
     ) -> Option<&'a [u8]> {
-        while self.count() < self.chosen_max {
+        loop {
             let ((ticket, place), left) = self.due.pop_first()?;
             if !has_supply(place, left) {
                 continue;
@@ -282,13 +280,12 @@ impl<'a> Carrier<'a> {
                 return Some(&next.attempt);
             }
         }
-        None
     }
 
     /// Appends `parts`, which are not tried, with their attempts.
     pub(crate) fn copy(&mut self, parts: &[u8], out: &mut Vec<u8>) {
         let (mut requests, mut copied) = (entry::requests(parts), 0);
-        while self.count() < self.chosen_max
+        while self.chosen.len() < self.candidates.len()
             && let Some((part, _)) = requests.next()
         {
             copied += part.len();

@@ -75,6 +75,9 @@ pub(crate) struct Queue {
     ready: BTreeSet<u64>,
     /// They wait for a trial, because they may not fit into the free space.
     pub(crate) needs_trial: bool,
+    /// Only some of them have fitted into the last entry. Waiting writes get the next one, or the
+    /// deletions that would free memory would wait behind one trial for each refused client.
+    pub(crate) gives_way: bool,
     /// A client has left during the last trial that had its attempt. The next one carries none, or
     /// a long script might start again for ever.
     pub(crate) carries_none: bool,

@@ -1,7 +1,6 @@
 //! When the leader makes its next entry, and of what: the waiting writes, attempts for blocked
 //! clients, housekeeping, and the keys to evict.
 
-use crate::write::writes::answer_lost;
 use std::task::Context;
 
 use quorate_api::Error;
@@ -16,8 +15,9 @@ use crate::replica::Replica;
 use crate::scripts::trial::Made;
 use crate::scripts::{Input, Outcome};
 use crate::tickets::carried::{CARRIED_FORMAT, Candidates};
+use crate::tickets::queue::Attempts;
 use crate::write::batch::{Batch, Lost, Proposed, Taken};
-use crate::write::writes::{FULL, refuse};
+use crate::write::writes::{FULL, answer_lost, refuse};
 
 impl Replica {
     /// Proposes or forwards the waiting writes, if possible.
@@ -38,7 +38,10 @@ impl Replica {
             return Ok(has_proposed);
         }
         let wanted = self.is_timestamp_wanted();
-        let has_attempts = self.is_leading() && self.tickets.queue.is_ready(self.local.keyspace());
+        self.tickets.queue.gives_way = self.tickets.queue.gives_way && self.writes.has_any();
+        let has_attempts = self.is_leading()
+            && self.tickets.queue.is_ready(self.local.keyspace())
+            && !self.tickets.queue.gives_way;
         let has_writes = has_attempts || self.writes.has_any();
         // A round of its own would only delay the clients that were just answered and will write
         // again.
@@ -95,7 +98,8 @@ impl Replica {
         }
         let (on, writes) = (&self.local, &self.writes);
         let space = self.limit.free_space(on, writes, self.eviction.admits_at.is_some());
-        let attempts = self.tickets.queue.take_ready();
+        let queue = &mut self.tickets.queue;
+        let attempts = if queue.gives_way { Attempts::default() } else { queue.take_ready() };
         let mut candidates = Candidates::default();
         if on.format() >= CARRIED_FORMAT && !self.tickets.queue.carries_none {
             candidates = self.tickets.queue.candidates(&attempts, writes);
@@ -117,6 +121,7 @@ impl Replica {
             self.tickets.queue.give_back(&attempts);
             return Ok(false);
         }
+        self.tickets.queue.gives_way = false;
         self.eviction.note_entry();
         let batches = if goes_alone { None } else { self.writes.take_next() };
         let mut taken = batches.unwrap_or_default().behind(attempts);
@@ -154,6 +159,7 @@ impl Replica {
         };
         if let Some(cut) = made.cut {
             let rest = taken.split_off(cut);
+            self.tickets.queue.gives_way = !rest.attempts.is_empty();
             self.tickets.queue.give_back(&rest.attempts);
             self.writes.give_back_rest(rest);
         }

@@ -247,6 +247,59 @@ fn blocked_clients_that_do_not_fit_behind_their_push_are_served_by_later_entries
     }
 }
 
+/// The leader can't end its entry within a forwarded batch.
+#[test]
+fn a_forwarded_write_is_not_refused_for_the_clients_that_its_batch_has_woken() {
+    for (engine, clients) in ENGINES.into_iter().flat_map(|it| [(it, 8), (it, 100)]) {
+        let (mut sim, [leader, follower]) = limited(engine);
+        let moves = |n| format!("BLMOVE q{n} q{} LEFT RIGHT 0", n + 1);
+        let waiting = Vec::from_iter(
+            (0..clients).map(|n| sim.begin(leader, &[&Vec::from_iter(moves(n).split(' '))])),
+        );
+        sim.run_for(Duration::from_secs(1));
+        let push = format!("RPUSH q0 {}", "v".repeat(990_000));
+        let sets = (0..20).map(|n| format!("SET k{n} v"));
+        let replies = send(&mut sim, follower, [push].into_iter().chain(sets));
+        assert_eq!(replies[1..], vec![ok(); 20], "{engine:?}, {clients}");
+        assert!(waiting.into_iter().all(|it| matches!(sim.answers(it)[0].0, Frame::Bulk(_))));
+    }
+}
+
+#[test]
+fn a_blocked_client_is_not_refused_because_writes_before_its_push_were() {
+    for engine in ENGINES {
+        let (mut sim, [leader, follower]) = limited(engine);
+        send(&mut sim, leader, ["SETRANGE large 7000000 v".to_owned()]);
+        let waiting = sim.begin(leader, &[&["BLMOVE", "q", "d", "LEFT", "RIGHT", "0"]]);
+        sim.run_for(Duration::from_secs(1));
+        let copies = [["MULTI", "COPY large to", "EXEC"]; 6].into_iter().flatten();
+        let replies = send(&mut sim, follower, copies.chain(["RPUSH q job"]).map(String::from));
+        assert!(is_oom(&replies[17]), "{engine:?}: {replies:?}");
+        assert_eq!(sim.answers(waiting)[0].0, bulk("job"), "{engine:?}");
+    }
+}
+
+#[test]
+fn writes_go_on_while_many_blocked_clients_are_refused() {
+    const CLIENTS: usize = 60;
+    let (mut sim, [leader, _]) = limited(EngineKind::Memory);
+    send(&mut sim, leader, (1..=5000).map(|n| format!("XADD s {n}-0 f v")));
+    send(&mut sim, leader, (0..CLIENTS).map(|n| format!("XGROUP CREATE s g{n} $")));
+    let reads = |n| format!("XREADGROUP GROUP g{n} c BLOCK 0 STREAMS s >");
+    let waiting = Vec::from_iter(
+        (0..CLIENTS).map(|n| sim.begin(leader, &[&Vec::from_iter(reads(n).split(' '))])),
+    );
+    sim.run_for(Duration::from_secs(1));
+    fill(&mut sim);
+    let rewinds = (0..CLIENTS).map(|n| format!("XGROUP SETID s g{n} 0"));
+    send(&mut sim, leader, rewinds.chain(["XDEL s 1-0".to_owned()]));
+    assert_eq!(sim.ask(leader, &["DEL", "filler0"]).0, Frame::Int(1));
+    let deleted_at = sim.status(leader).applied;
+    let refused = waiting.into_iter().map(|it| sim.answers(it).remove(0).0).filter(is_oom).count();
+    let later = sim.status(leader).applied - deleted_at;
+    assert!(later > refused as u64 / 2 && refused > CLIENTS / 2, "{later} entries, {refused}");
+}
+
 #[test]
 fn a_write_that_fits_is_not_refused_because_later_ones_of_its_batch_are() {
     for engine in ENGINES {

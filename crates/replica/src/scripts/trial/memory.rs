@@ -50,9 +50,12 @@ impl Attempt<'_, '_, '_, '_> {
         let (space, commands) = (&self.bounds.space, part.commands());
         // The parts before it may have replaced more than they have added, or eviction may make
         // space: the next entry will see.
-        let ending = self.ending.filter(|_| self.growth > 0 && space.below_limit > 0);
-        if let Some(ending) = ending.filter(|_| work.scripts > 0 && self.is_full()) {
-            return Err(Stop::Full(ending));
+        let shortened = || self.shortened().filter(|_| self.growth > 0 && space.below_limit > 0);
+        if work.scripts > 0
+            && self.is_full()
+            && let Some(stop) = shortened()
+        {
+            return Err(stop);
         }
         let keyspace = &mut *self.calls.borrow_mut().keyspace;
         let memory_max = space.memory.saturating_add(work.memory_bytes() + self.push_bytes);
@@ -62,7 +65,9 @@ impl Attempt<'_, '_, '_, '_> {
             }
             _ => 0,
         };
+        // Attempts cause no series of refusals: the entry ends before them, or does without them.
         let may_be_large = work.scripts == 0
+            && !matches!(part, Part::Attempt { .. })
             && commands.iter().any(|one| {
                 one.spec.flags.has(Flags::DENYOOM) && one.spec.cost() != Cost::ByArguments
             });
@@ -76,7 +81,12 @@ impl Attempt<'_, '_, '_, '_> {
             keyspace.limit_memory(memory_max);
             return Ok(None);
         };
-        ending.map_or(Ok(Some(refusal)), |ending| Err(Stop::Full(ending)))
+        shortened().map_or(Ok(Some(refusal)), Err)
+    }
+
+    /// How the entry can become smaller, so that no part is refused for what others take.
+    fn shortened(&self) -> Option<Stop> {
+        self.ending.map(Stop::Full).or_else(|| self.carrier.has_chosen().then_some(Stop::Crowded))
     }
 
     /// Part `nth` has run. `grows`: one of its commands may grow the data.
@@ -99,6 +109,6 @@ impl Attempt<'_, '_, '_, '_> {
     pub(super) fn out_of_memory(&self, nth: usize) -> Stop {
         let why = self.bounds.space.why;
         let reply = if self.is_full() { Reply::error(ErrorCode::Oom, why) } else { too_large() };
-        self.ending.map_or(Stop::Without(nth, reply), Stop::Full)
+        self.shortened().unwrap_or(Stop::Without(nth, reply))
     }
 }
