@@ -266,6 +266,20 @@ fn a_forwarded_write_is_not_refused_for_the_clients_that_its_batch_has_woken() {
 }
 
 #[test]
+fn a_forwarded_batch_that_fills_the_store_serves_a_blocked_client_before_its_later_pop() {
+    for engine in ENGINES {
+        let (mut sim, [leader, follower]) = limited(engine);
+        send(&mut sim, leader, [format!("SETRANGE filler {} x", LIMIT - 500_000)]);
+        let waiting = sim.begin(leader, &[&["BLPOP", "q", "0"]]);
+        sim.run_for(Duration::from_secs(1));
+        let lines = ["RPUSH q job", "SETRANGE more 1000000 x", "SET k v", "LPOP q"];
+        let replies = send(&mut sim, follower, lines.map(String::from));
+        assert!(is_oom(&replies[2]) && replies[3] == Frame::Nil, "{engine:?}: {replies:?}");
+        assert_eq!(sim.answers(waiting)[0].0, Frame::Array(vec![bulk("q"), bulk("job")]));
+    }
+}
+
+#[test]
 fn a_blocked_client_is_not_refused_because_writes_before_its_push_were() {
     for engine in ENGINES {
         let (mut sim, [leader, follower]) = limited(engine);

@@ -50,12 +50,9 @@ impl Attempt<'_, '_, '_, '_> {
         let (space, commands) = (&self.bounds.space, part.commands());
         // The parts before it may have replaced more than they have added, or eviction may make
         // space: the next entry will see.
-        let shortened = || self.shortened().filter(|_| self.growth > 0 && space.below_limit > 0);
-        if work.scripts > 0
-            && self.is_full()
-            && let Some(stop) = shortened()
-        {
-            return Err(stop);
+        let ending = self.ending.filter(|_| self.growth > 0 && space.below_limit > 0);
+        if let Some(ending) = ending.filter(|_| work.scripts > 0 && self.is_full()) {
+            return Err(Stop::Full(ending));
         }
         let keyspace = &mut *self.calls.borrow_mut().keyspace;
         let memory_max = space.memory.saturating_add(work.memory_bytes() + self.push_bytes);
@@ -65,7 +62,7 @@ impl Attempt<'_, '_, '_, '_> {
             }
             _ => 0,
         };
-        // Attempts cause no series of refusals: the entry ends before them, or does without them.
+        // An attempt always runs. If it does not fit, it is left to a later entry.
         let may_be_large = work.scripts == 0
             && !matches!(part, Part::Attempt { .. })
             && commands.iter().any(|one| {
@@ -74,19 +71,14 @@ impl Attempt<'_, '_, '_, '_> {
         let refusal = if self.is_full() && commands.iter().any(|one| one.spec.needs_free_space()) {
             Reply::error(ErrorCode::Oom, space.why)
         } else if (extension > 0 && self.growth + extension > self.growth_max(work).min(memory_max))
-            || (may_be_large && self.refused.range(..nth).count() >= REFUSALS_MAX)
+            || (may_be_large && self.refused.range(..nth).nth(REFUSALS_MAX - 1).is_some())
         {
             too_large()
         } else {
             keyspace.limit_memory(memory_max);
             return Ok(None);
         };
-        shortened().map_or(Ok(Some(refusal)), Err)
-    }
-
-    /// How the entry can become smaller, so that no part is refused for what others take.
-    fn shortened(&self) -> Option<Stop> {
-        self.ending.map(Stop::Full).or_else(|| self.carrier.has_chosen().then_some(Stop::Crowded))
+        ending.map_or(Ok(Some(refusal)), |ending| Err(Stop::Full(ending)))
     }
 
     /// Part `nth` has run. `grows`: one of its commands may grow the data.
@@ -109,6 +101,10 @@ impl Attempt<'_, '_, '_, '_> {
     pub(super) fn out_of_memory(&self, nth: usize) -> Stop {
         let why = self.bounds.space.why;
         let reply = if self.is_full() { Reply::error(ErrorCode::Oom, why) } else { too_large() };
-        self.shortened().unwrap_or(Stop::Without(nth, reply))
+        match self.ending {
+            Some(ending) => Stop::Full(ending),
+            None if self.carrier.has_chosen() => Stop::Crowded,
+            None => Stop::Without(nth, reply),
+        }
     }
 }
