@@ -8,7 +8,7 @@ use quorate_sim::observe::Hashing;
 use quorate_sim::resp::Frame;
 
 use crate::long::{ENGINES, bulk};
-use crate::sim::{Sim, ok};
+use crate::sim::{Asked, Sim, ok};
 
 pub(crate) const LIMIT: u64 = 8 << 20;
 /// What scripts may add beyond the limit.
@@ -44,6 +44,14 @@ pub(crate) fn send(
     let commands = Vec::from_iter(lines.iter().map(|line| Vec::from_iter(line.split(' '))));
     let answers = sim.ask_all(number, &Vec::from_iter(commands.iter().map(Vec::as_slice)));
     answers.into_iter().map(|(frame, _)| frame).collect()
+}
+
+/// One client for each line, at `nodes` in turn. Returns when the leader has their tickets.
+fn block(sim: &mut Sim, nodes: &[u64], lines: impl Iterator<Item = String>) -> Vec<Asked> {
+    let begin = |(line, at): (String, &u64)| sim.begin(*at, &[&Vec::from_iter(line.split(' '))]);
+    let waiting = lines.zip(nodes.iter().cycle()).map(begin).collect();
+    sim.run_for(Duration::from_secs(1));
+    waiting
 }
 
 fn fill(sim: &mut Sim) {
@@ -231,11 +239,7 @@ fn blocked_clients_that_do_not_fit_behind_their_push_are_served_by_later_entries
             send(&mut sim, 1, (0..CLIENTS).map(|n| format!("XGROUP CREATE s g{n} $ MKSTREAM")));
             // Near the limit, the push has a trial.
             send(&mut sim, 1, [format!("SETRANGE filler {} x", LIMIT - (3 << 19))]);
-            let waiting = Vec::from_iter(
-                (0..CLIENTS)
-                    .map(|n| sim.begin(nodes[n % 2], &[&Vec::from_iter(waits(n).split(' '))])),
-            );
-            sim.run_for(Duration::from_secs(1));
+            let waiting = block(&mut sim, &nodes, (0..CLIENTS).map(waits));
             let pushed = send(&mut sim, 1, [format!("{push} {large}")]).remove(0);
             assert!(!matches!(pushed, Frame::Error(_)), "{engine:?}, {push}: {pushed:?}");
             for (n, asked) in waiting.into_iter().enumerate() {
@@ -253,10 +257,7 @@ fn a_forwarded_write_is_not_refused_for_the_clients_that_its_batch_has_woken() {
     for (engine, clients) in ENGINES.into_iter().flat_map(|it| [(it, 8), (it, 100)]) {
         let (mut sim, [leader, follower]) = limited(engine);
         let moves = |n| format!("BLMOVE q{n} q{} LEFT RIGHT 0", n + 1);
-        let waiting = Vec::from_iter(
-            (0..clients).map(|n| sim.begin(leader, &[&Vec::from_iter(moves(n).split(' '))])),
-        );
-        sim.run_for(Duration::from_secs(1));
+        let waiting = block(&mut sim, &[leader], (0..clients).map(moves));
         let push = format!("RPUSH q0 {}", "v".repeat(990_000));
         let sets = (0..20).map(|n| format!("SET k{n} v"));
         let replies = send(&mut sim, follower, [push].into_iter().chain(sets));
@@ -300,10 +301,7 @@ fn writes_go_on_while_many_blocked_clients_are_refused() {
     send(&mut sim, leader, (1..=5000).map(|n| format!("XADD s {n}-0 f v")));
     send(&mut sim, leader, (0..CLIENTS).map(|n| format!("XGROUP CREATE s g{n} $")));
     let reads = |n| format!("XREADGROUP GROUP g{n} c BLOCK 0 STREAMS s >");
-    let waiting = Vec::from_iter(
-        (0..CLIENTS).map(|n| sim.begin(leader, &[&Vec::from_iter(reads(n).split(' '))])),
-    );
-    sim.run_for(Duration::from_secs(1));
+    let waiting = block(&mut sim, &[leader], (0..CLIENTS).map(reads));
     fill(&mut sim);
     let rewinds = (0..CLIENTS).map(|n| format!("XGROUP SETID s g{n} 0"));
     send(&mut sim, leader, rewinds.chain(["XDEL s 1-0".to_owned()]));
