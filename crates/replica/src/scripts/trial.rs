@@ -85,9 +85,9 @@ enum Stop {
     /// This part has no place in the entry; this is its reply. The others are tried anew without
     /// it.
     Without(usize, Reply),
-    /// The entry does not fit into the memory with the attempts behind its pushes, and can't end
-    /// earlier. It is tried without them, and they get entries of their own.
-    Crowded,
+    /// This part does not fit into the memory with the attempts so far, and the entry can't end
+    /// before it. The entry is tried without attempts, which get entries of their own.
+    Crowded(usize),
     /// The entry has become large, or has no space for this part: it ends there.
     Full(Ending),
     /// Applying the entry will take long, and its seed does not say so.
@@ -109,7 +109,7 @@ pub(crate) fn make_entry(
     scripts: usize,
     bounds: &Bounds<'_>,
 ) -> Result<Made, ApplyError> {
-    let (mut refused, mut carries, nobody) = (BTreeMap::new(), true, Candidates::default());
+    let (mut refused, mut crowded, nobody) = (BTreeMap::new(), None, Candidates::default());
     loop {
         let attempt = keyspace.dry_run_here(|keyspace| {
             if bounds.loop_since.is_some() && !planted::is(Planted::NoBudget) {
@@ -120,12 +120,13 @@ pub(crate) fn make_entry(
             let ran = lua.session(|lua| {
                 let (input, refused, calls, out) = (&input, &refused, &calls, &mut out);
                 let (ending, user, reply, growth) = (None, None, Vec::new(), 0);
-                let carrier = Carrier::new(if carries { bounds.candidates } else { &nobody });
+                let carrier = Carrier::new(crowded.map_or(bounds.candidates, |_| &nobody));
                 Attempt {
                     lua,
                     bounds,
                     input,
                     refused,
+                    crowded,
                     calls,
                     out,
                     carrier,
@@ -164,10 +165,10 @@ pub(crate) fn make_entry(
             Err(Stop::Full(_)) => unreachable!("that makes an entry"),
             Err(Stop::Without(nth, reply)) => {
                 refused.insert(nth, reply);
-                // Without this part they may fit.
-                carries = true;
+                // Without this part the attempts may fit.
+                crowded = None;
             }
-            Err(Stop::Crowded) => carries = false,
+            Err(Stop::Crowded(nth)) => crowded = Some(nth),
             Err(Stop::Unmarked) => {
                 let mut marked = input.to_vec();
                 entry::mark(&mut marked, EntryCost::Long);
@@ -202,6 +203,8 @@ struct Attempt<'a, 's, 'c, 't> {
     bounds: &'c Bounds<'c>,
     input: &'a Bytes,
     refused: &'a BTreeMap<usize, Reply>,
+    /// The part for which this go does without attempts.
+    crowded: Option<usize>,
     /// Shared with the script that is running: no borrow may last while one runs.
     calls: &'c RefCell<Calls<'t>>,
     /// The entry so far.

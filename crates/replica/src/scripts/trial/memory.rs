@@ -78,7 +78,12 @@ impl Attempt<'_, '_, '_, '_> {
             keyspace.limit_memory(memory_max);
             return Ok(None);
         };
-        ending.map_or(Ok(Some(refusal)), |ending| Err(Stop::Full(ending)))
+        match ending {
+            Some(ending) => Err(Stop::Full(ending)),
+            // Leaving out the attempts has not helped it, so they go back in.
+            None if self.crowded == Some(nth) => Err(Stop::Without(nth, refusal)),
+            None => Ok(Some(refusal)),
+        }
     }
 
     /// Part `nth` has run. `grows`: one of its commands may grow the data.
@@ -103,7 +108,7 @@ impl Attempt<'_, '_, '_, '_> {
         let reply = if self.is_full() { Reply::error(ErrorCode::Oom, why) } else { too_large() };
         match self.ending {
             Some(ending) => Stop::Full(ending),
-            None if self.carrier.has_chosen() => Stop::Crowded,
+            None if self.carrier.has_chosen() => Stop::Crowded(nth),
             None => Stop::Without(nth, reply),
         }
     }
