@@ -401,6 +401,11 @@ impl Attempt<'_, '_, '_, '_> {
             Halted::Refused(reply) => Stop::Without(nth, reply),
             Halted::Full => self.full(nth),
         })?;
+        // Leaving out the attempts has not helped the script, so they go back in.
+        let is_oom = matches!(&reply, Reply::Error(error) if error.code == ErrorCode::Oom);
+        if is_oom && self.crowded == Some(nth) && self.is_held_back() {
+            return Err(Stop::Without(nth, reply));
+        }
         let calls = &*self.calls.borrow();
         self.reply.clear();
         if !reply_codec::encode(&reply, &mut self.reply, bytes.saturating_sub(calls.out.len())) {

@@ -283,16 +283,18 @@ fn a_forwarded_batch_that_fills_the_store_serves_a_blocked_client_before_its_lat
 /// The copy runs only behind the attempt, which empties the store that the push has filled.
 #[test]
 fn a_write_that_is_refused_either_way_lets_no_later_pop_overtake_a_blocked_client() {
-    let (mut sim, [leader, follower]) = limited(EngineKind::Memory);
-    send(&mut sim, leader, [format!("SETRANGE large {} x", LIMIT - 300_000)]);
-    let waiting = sim.begin(leader, &[&["BLPOP", "q", "0"]]);
-    sim.run_for(Duration::from_secs(1));
-    let job = "v".repeat(600_000);
-    let lines = [&format!("RPUSH q {job}"), "COPY large to", "LPOP q"];
-    let replies = send(&mut sim, follower, lines.map(String::from));
-    assert!(is_oom(&replies[1]), "{:?}", replies[1]);
-    assert!(replies[2] == Frame::Nil, "the pop has got the element");
-    assert!(sim.answers(waiting)[0].0 == Frame::Array(vec![bulk("q"), bulk(&job)]));
+    for write in ["COPY large to", "EVAL return(redis.call('copy','large','to')) 0"] {
+        let (mut sim, [leader, follower]) = limited(EngineKind::Memory);
+        send(&mut sim, leader, [format!("SETRANGE large {} x", LIMIT - 300_000)]);
+        let waiting = sim.begin(leader, &[&["BLPOP", "q", "0"]]);
+        sim.run_for(Duration::from_secs(1));
+        let job = "v".repeat(600_000);
+        let lines = [&format!("RPUSH q {job}"), write, "LPOP q"];
+        let replies = send(&mut sim, follower, lines.map(String::from));
+        assert!(is_oom(&replies[1]), "{:?}", replies[1]);
+        assert!(replies[2] == Frame::Nil, "{write}: the pop has got the element");
+        assert!(sim.answers(waiting)[0].0 == Frame::Array(vec![bulk("q"), bulk(&job)]));
+    }
 }
 
 #[test]
