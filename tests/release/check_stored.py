@@ -21,6 +21,9 @@ from kit import HERE, Dead, Failed, Node, ReplyError, Resp, home, http_, run
 ENGINES = ("memory", "disk")
 FAR_MS = 4_000_000_000_000
 SCRIPT = "return redis.call('HGET', KEYS[1], ARGV[1])"
+LIBRARY = "#!lua name=kept\nredis.register_function('field', function(keys, args) return redis.call('HGET', keys[1], args[1]) end)"
+# The archives are older than the default, by which their history would be compacted.
+KEEP_HISTORY = ["--history-time", "36500d"]
 # `stopped` and `killed` have every type, small and large; `stopped` also has a backup. `commands` is a log of every
 # command, of which only the digest is compared.
 CASES = [(engine, kind) for engine in ENGINES for kind in ("stopped", "killed", "commands")]
@@ -65,6 +68,14 @@ def fill(node: Node) -> None:
         ("COPY", "list:large", "deleted"), ("DEL", "deleted"), ("EVAL", "return redis.call('LPUSH', 'by script', 'x')", 0)])
     for _ in range(5):
         link.must("SPOP", "set:large", 10)
+    send(link, [
+        ("FUNCTION", "LOAD", LIBRARY), ("CONFIG", "SET", "maxmemory-policy", "volatile-lfu"),
+        ("ACL", "SETUSER", "patroni", "on", ">sesame", "~/service/*", "+@versioned"),
+        ("VKV.LEASE", "GRANT", 8_000_000_000, "ID", 7), ("VKV.LEASE", "GRANT", 8_000_000_000, "ID", 8),
+        *[("VKV.PUT", f"/registry/{n % 700:04}", f"value {n}" * (n % 40 + 1)) for n in range(3000)],
+        ("VKV.PUT", "/service/leader", "first", "LEASE", 7), ("VKV.PUT", "/service/gone", "x", "LEASE", 8), ("VKV.LEASE", "REVOKE", 8),
+        ("VKV.PUT", b"/bytes \x00\xff", bytes(range(256)) * 4000), ("VKV.DEL", "/registry/06", "PREFIX"),
+        ("VKV.TXN", "IF", "/lock", "CREATE", "=", 0, "THEN", "PUT", "/lock", "me", "LEASE", 7, "THEN", "DEL", "/registry/0001")])
 
 
 def changes(name: str) -> Iterator[Command]:
@@ -128,19 +139,35 @@ def content(link: Resp, key: bytes, kind: str) -> object:
     return link.must(*words[kind])
 
 
+def hashed(value: object) -> str:
+    return hashlib.sha256(repr(value).encode()).hexdigest()[:24]
+
+
 def read(node: Node) -> dict[str, Any]:
     found: dict[str, Any] = {}
     for db in (0, 5):
         link = node.resp(db)
         for key in link.must("KEYS", "*"):
             kind = link.must("TYPE", key)
-            digest = hashlib.sha256(repr(content(link, key, kind)).encode()).hexdigest()[:24]
-            found[f"{db} {key!r}"] = [kind, digest, link.must("PEXPIRETIME", key)]
+            found[f"{db} {key!r}"] = [kind, hashed(content(link, key, kind)), link.must("PEXPIRETIME", key)]
     link = node.resp()
     found["script"] = repr(link("EVALSHA", hashlib.sha1(SCRIPT.encode()).hexdigest(), 1, "hash:small", "field 3"))
     found["events"] = sorted(link.must("CONFIG", "GET", "notify-keyspace-events")[1].decode())
     asked = [("AUTH", "reader", "sesame"), ("HLEN", "hash:small"), ("LRANGE", "list:small", 0, 0), ("DEL", "hash:small"), ("GET", "bits")]
     found["user"] = [repr(link(*words))[:7] for words in asked]
+    return found
+
+
+def read_format_3(node: Node) -> dict[str, Any]:
+    link = node.resp()
+    keys = next(part for part in link.must("VKV.RANGE", "/", "PREFIX") if isinstance(part, list))
+    found: dict[str, Any] = {"versioned keys": [len(keys), hashed(keys)]}
+    found["leases"] = repr([part for part in link.must("VKV.LEASE", "LIST") if isinstance(part, list)])
+    found["function"] = repr(link("FCALL", "field", 1, "hash:small", "field 3"))
+    found["policy"] = repr(link("CONFIG", "GET", "maxmemory-policy"))
+    found["history"] = [hashed(link("VKV.RANGE", "/", "PREFIX", "REV", revision)) for revision in (2, 1500, 3003, 3005)]
+    asked = [("AUTH", "patroni", "sesame"), ("VKV.RANGE", "/service/leader"), ("VKV.RANGE", "/lock")]
+    found["user of versioned keys"] = ["NOPERM" in repr(link(*words)) for words in asked]
     return found
 
 
@@ -181,7 +208,7 @@ def make(binary: str, data: str) -> None:
                 send_every_command(node)
             else:
                 fill(node)
-                manifest[name] = read(node)
+                manifest[name] = read(node) | read_format_3(node)
             if kind == "stopped":
                 with open(os.path.join(folder, "backup"), "wb") as backup:
                     backup.write(http_("GET", node.port, "/v1/backup").body)
@@ -211,9 +238,12 @@ def check_case(binary: str, data: str, engine: str, kind: str) -> Iterator[str]:
         node = nodes[f"restored into {other}, "] = Node(binary, "r1", os.path.join(folder, "r1"), "--engine", other)
         output_of(binary, "backup", "restore", os.path.join(folder, "backup"), "--id", "r1", "--data-dir", node.dir, "--engine", other)
     for where, node in nodes.items():
-        node.start().ready()
+        node.start(*KEEP_HISTORY).ready()
         if kind != "commands":
-            yield from differences(where, load(data, "manifest.json")[name], read(node))
+            wanted = load(data, "manifest.json")[name]
+            found = read(node) | (read_format_3(node) if "history" in wanted else {})
+            # A restore compacts the history.
+            yield from differences(where, wanted, found | {"history": wanted.get("history")} if where else found)
         node.kill()
 
 

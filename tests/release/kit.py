@@ -7,6 +7,7 @@ import http.client
 import json
 import os
 import random
+import select
 import shutil
 import signal
 import socket
@@ -15,10 +16,12 @@ import sys
 import tempfile
 import time
 import urllib.parse
+from collections.abc import Callable
 
 HERE = os.path.dirname(os.path.abspath(__file__))
 FIRST, LAST = map(int, os.environ.get("RELEASED_PORTS", "25000-25999").split("-"))
 PATIENCE = float(os.environ.get("RELEASED_PATIENCE", "60"))
+ALONE = ["--bootstrap", "--max-memory", "1gb"]
 LIVING: list[subprocess.Popen[bytes]] = []
 USED: set[int] = set()
 
@@ -319,3 +322,19 @@ def run(*command, limit=120, **options):
     done = subprocess.run(command, capture_output=True, timeout=limit,
                           stdin=options.pop("stdin", subprocess.DEVNULL), **options)
     return done.returncode, done.stdout, done.stderr
+
+
+def first_bytes(command: list[str], is_enough: Callable[[bytes], bool]) -> bytes:
+    """What a command that may never end prints, until that is enough."""
+    with subprocess.Popen(command, stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, bufsize=0) as process:
+        assert process.stdout
+        text, end = b"", time.time() + PATIENCE
+        try:
+            while not is_enough(text):
+                is_readable = select.select([process.stdout], [], [], max(0, end - time.time()))[0]
+                if not is_readable or not (piece := process.stdout.read(1 << 16)):
+                    raise Failed(f"{' '.join(command)} has printed only {text!r}")
+                text += piece
+        finally:
+            process.kill()
+    return text
