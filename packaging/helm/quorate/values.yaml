@@ -7,6 +7,9 @@ imagePullSecrets: []
 # 3 or 5. Before you go from 5 to 3, run `quorate member remove` for the last two pods.
 replicas: 3
 
+# RollingUpdate: an upgrade replaces the pods one by one. OnDelete: a pod gets the new values when you delete it.
+updateStrategy: RollingUpdate
+
 # Whether the first three pods bootstrap a cluster when all three have empty volumes.
 bootstrap: true
 

@@ -57,11 +57,11 @@ class Release:
         # The names that the manual asks for.
         certify(api.work / "tls", f"DNS:{SERVICE},DNS:*.{HEADLESS}")
 
-    def upgrade(self, refusal: str = "", **values: Any) -> str:
+    def upgrade(self, *flags: str, refusal: str = "", **values: Any) -> str:
         self.values |= values
         file = self.api.work / "values.json"
         file.write_text(json.dumps(self.values))
-        return self.api.helm("upgrade", "--install", "kv", CHART, "--values", str(file), refusal=refusal)
+        return self.api.helm("upgrade", "--install", "kv", CHART, "--values", str(file), *flags, refusal=refusal)
 
     def until(self, what: str, condition: Callable[[], T | None]) -> T:
         """Any request may fail during an election, which a busy machine can cause at any time."""
@@ -185,6 +185,31 @@ def lost_volume(release: Release) -> None:
     assert leader["node"] not in [member["node"] for member in release.view()["members"]], "the empty node has the old one's vote"
 
 
+def upgrade_while_a_pod_is_down(release: Release) -> None:
+    """an upgrade is refused while it would take a second pod, and can be given to the one that is down"""
+    kubelet, others = release.kubelet, release.uids()[1:]
+    kubelet.held = {POD[0]}
+    kubelet.kill(POD[0])
+    release.upgrade()
+    release.upgrade(podAnnotations={"new": "value"}, refusal=f"while {POD[0]} is not ready")
+    release.upgrade("--server-side=false", updateStrategy="OnDelete")
+    release.upgrade(updateStrategy="RollingUpdate", refusal=f"while {POD[0]} is not ready")
+
+    def is_new() -> bool:
+        if release.api.has(f"{PODS}/{POD[0]}"):
+            if "new" in release.api.call("GET", f"{PODS}/{POD[0]}")["metadata"].get("annotations", {}):
+                return True
+            release.api.call("DELETE", f"{PODS}/{POD[0]}", {"gracePeriodSeconds": 0})
+        return False
+
+    release.until("the pod that is down has the new value", is_new)
+    kubelet.held = set()
+    release.until("it is ready", lambda: POD[0] in kubelet.pods and kubelet.pods[POD[0]].reported)
+    assert release.uids()[1:] == others, "a pod of the majority was replaced"
+    release.upgrade()
+    release.expect_whole(3)
+
+
 def eviction(release: Release) -> None:
     """a drain gets one pod at a time"""
     def evict(name: str) -> bool:
@@ -215,6 +240,7 @@ def scaling_down(release: Release) -> None:
     for name, command in re.findall(r"exec (\S+) -- (quorate member remove .*)", release.api.helm("get", "notes", "kv")):
         is_gone = lambda: command.split()[-1] not in [member["id"] for member in release.view()["members"]]
         release.until(command, lambda: kubelet.pods[name].execute(*command.split()).returncode == 0 or is_gone())
+    release.until("their pods are not ready", lambda: not any(kubelet.pods[name].reported for name in POD[3:]))
     release.upgrade(replicas=3)
     release.expect_whole(3)
     kubelet.may_end = set()
@@ -270,6 +296,8 @@ def three_empty_pods(release: Release) -> None:
     release.expect_no_service()
     kubelet.held = set()
     release.expect_whole(5)
+    release.upgrade(replicas=3, refusal=f"{POD[3]} is still a member")
+    release.values["replicas"] = 5
 
 
 def reinstallation(release: Release) -> None:
@@ -329,7 +357,7 @@ def five_at_once(release: Release) -> None:
 
 
 # Each scene begins where the one before it has ended.
-SCENES = [bootstrap, restart, lost_volume, rolling_upgrade, three_empty_pods]
+SCENES = [bootstrap, restart, lost_volume, upgrade_while_a_pod_is_down, rolling_upgrade, three_empty_pods]
 if os.environ.get("QUORATE_TEST_ALL"):
     SCENES += [scaling_down, eviction, scaling_up, reinstallation, lost_majority, restore, lost_secret, five_at_once]
 

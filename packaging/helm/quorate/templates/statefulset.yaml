@@ -1,22 +1,8 @@
+{{- define "quorate.pods" -}}
 {{- $name := include "quorate.name" . -}}
 {{- $tls := .Values.tls.existingSecret -}}
 {{- $backup := .Values.backup | default dict -}}
-{{- $scheme := ternary "HTTP" "HTTPS" (empty $tls) -}}
-apiVersion: apps/v1
-kind: StatefulSet
-metadata:
-  name: {{ $name }}
-  namespace: {{ .Release.Namespace | quote }}
-  labels:
-    {{- include "quorate.labels" . | nindent 4 }}
-spec:
-  replicas: {{ .Values.replicas }}
-  serviceName: {{ $name }}-headless
-  # With OrderedReady, the second pod would wait until the first is ready, which waits for a majority.
-  podManagementPolicy: Parallel
-  selector:
-    matchLabels:
-      {{- include "quorate.selector" . | nindent 6 }}
+{{- $scheme := ternary "HTTP" "HTTPS" (empty $tls) }}
   template:
     metadata:
       labels:
@@ -198,6 +184,38 @@ spec:
               - { key: ca.crt, path: ca.crt }
               {{- end }}
         {{- end }}
+{{- end -}}
+
+{{- $name := include "quorate.name" . -}}
+{{- $checksum := include "quorate.pods" . | sha256sum -}}
+{{- include "quorate.keepMajority" (list . $checksum) -}}
+apiVersion: apps/v1
+kind: StatefulSet
+metadata:
+  name: {{ $name }}
+  namespace: {{ .Release.Namespace | quote }}
+  labels:
+    {{- include "quorate.labels" . | nindent 4 }}
+  annotations:
+    # By it the next upgrade knows whether it would replace the pods.
+    checksum/pods: {{ $checksum }}
+spec:
+  replicas: {{ .Values.replicas }}
+  serviceName: {{ $name }}-headless
+  # With OrderedReady, the second pod would wait until the first is ready, which waits for a majority.
+  podManagementPolicy: Parallel
+  updateStrategy:
+    {{- if eq (.Values.updateStrategy | default "") "OnDelete" }}
+    type: OnDelete
+    rollingUpdate: null
+    {{- else }}
+    type: RollingUpdate
+    rollingUpdate: { partition: 0 }
+    {{- end }}
+  selector:
+    matchLabels:
+      {{- include "quorate.selector" . | nindent 6 }}
+  {{- include "quorate.pods" . }}
   volumeClaimTemplates:
     - apiVersion: v1
       kind: PersistentVolumeClaim

@@ -1,0 +1,46 @@
+{{/*
+Fails if this upgrade would stop a pod that the majority needs. Takes the chart's context and the checksum of the new pods.
+
+The StatefulSet's controller replaces pods from the highest number down. It waits for those above the one that it deletes,
+but not for those below, and it never asks the disruption budget.
+*/}}
+{{- define "quorate.keepMajority" -}}
+{{- $chart := first . -}}
+{{- $name := include "quorate.name" $chart -}}
+{{- $old := lookup "apps/v1" "StatefulSet" $chart.Release.Namespace $name -}}
+{{- if $old -}}
+{{- $count := int $old.spec.replicas -}}
+{{- $isNew := or (ne (dig "metadata" "annotations" "checksum/pods" "" $old) (last .)) (eq $old.spec.updateStrategy.type "OnDelete") -}}
+{{- $replaces := and $isNew (ne ($chart.Values.updateStrategy | default "") "OnDelete") -}}
+{{- if or $replaces (lt (int $chart.Values.replicas) $count) -}}
+
+{{- $ready := 0 -}}
+{{- $down := list -}}
+{{- $ignored := list -}}
+{{- range $ordinal := until $count -}}
+  {{- $podName := printf "%s-%d" $name $ordinal -}}
+  {{- $pod := lookup "v1" "Pod" $chart.Release.Namespace $podName -}}
+  {{- $isReady := false -}}
+  {{- range dig "status" "conditions" list $pod -}}
+    {{- if and (eq .type "Ready") (eq .status "True") (not $pod.metadata.deletionTimestamp) }}{{ $isReady = true }}{{ end -}}
+  {{- end -}}
+  {{- if not $isReady -}}
+    {{- $down = append $down $podName -}}
+  {{- else if ge $ordinal (int $chart.Values.replicas) -}}
+    {{- fail (printf "%s is still a member, and would count for the majority when its pod is gone. Run `quorate member remove` for it first, and wait until the pod is no longer ready" $podName) -}}
+  {{- else -}}
+    {{- $ready = add1 $ready -}}
+    {{- $ignored = $down -}}
+  {{- end -}}
+{{- end -}}
+
+{{- /* Members that are removed no longer count. Without a majority there is none to lose, and new values may be the way out. */ -}}
+{{- $count = min $count $chart.Values.replicas -}}
+{{- $majority := add (div $count 2) 1 -}}
+{{- if and $replaces (ge $ready $majority) (lt (sub $count (add1 (len $ignored))) $majority) -}}
+{{- fail (printf "the upgrade would stop another pod while %s is not ready, and the rest would be no majority. Wait until it is ready. If it needs the new values to start, upgrade with updateStrategy=OnDelete (with Helm 4 also --server-side=false), delete that pod, and then set updateStrategy=RollingUpdate again" (join " and " $ignored)) -}}
+{{- end -}}
+
+{{- end -}}
+{{- end -}}
+{{- end -}}
