@@ -1,9 +1,13 @@
 //! A node that was away for so long that the others' logs no longer reach back to it.
 
+mod slow_link;
+
 use std::time::{Duration, Instant};
 
-use crate::cluster::Cluster;
+use self::slow_link::SlowLink;
+use crate::cluster::{Cluster, JoinMode};
 use crate::patience::{measured, say, until};
+use crate::quorate;
 use crate::writer::Load;
 
 /// The log keeps 1,024 entries behind a snapshot; one by one they take a while.
@@ -64,5 +68,57 @@ fn a_log_of_large_values_is_cut_by_bytes() {
         let status = cluster.status(0)?;
         let (first, last) = (status.number("/log/first"), status.number("/log/last"));
         if last - first < VALUES / 2 { Ok(()) } else { Err(format!("{first} to {last}")) }
+    });
+}
+
+/// The writes follow the link, so it is twice as fast however busy the machine is. While the
+/// snapshot travels, five times as much is written as the log keeps otherwise.
+#[test]
+fn a_new_member_joins_on_disk_with_one_snapshot_over_a_link_twice_as_fast_as_the_writes() {
+    const VALUE_BYTES: u64 = 128 * 1024;
+    let mut cluster = Cluster::with_flags(1, &["--engine", "disk", "--snapshot-log-size", "1mb"]);
+    let value = "v".repeat(usize::try_from(VALUE_BYTES).unwrap());
+    (0..80).for_each(|key| cluster.tell(0, &["SET", &format!("key{key}"), &value]));
+    let seed = cluster.addr(0).to_owned();
+    let new = cluster.plan(&["--join", &seed]);
+    let link = SlowLink::to(cluster.addr(new), 4 << 20);
+    cluster.recipe_mut(new).set(&["--peer-advertise", &link.addr]);
+    cluster.restart(new);
+    let mut written = 0;
+    until("the new member votes, and has all", LIMIT, || {
+        while written < link.carried_bytes() / VALUE_BYTES / 2 {
+            cluster.tell(0, &["SET", &format!("key{}", written % 80), &value]);
+            written += 1;
+        }
+        let status = cluster.status(0)?;
+        let has_all = status.member("n2").is_some_and(|it| it["voter"] == true && it["lag"] == 0);
+        if has_all { Ok(()) } else { Err(format!("{status:?}")) }
+    });
+    cluster.wait_until_equal();
+    assert_eq!(cluster.status(new).unwrap().number("/snapshot/installed"), 1);
+    assert!(written >= 40, "{written} writes");
+}
+
+#[test]
+fn status_and_doctor_say_on_every_node_that_a_member_has_too_little_memory_for_the_data() {
+    let mut cluster = Cluster::with_flags(2, &["--engine", "memory"]);
+    let value = "v".repeat(1 << 20);
+    (0..42).for_each(|key| cluster.tell(0, &["SET", &format!("key{key}"), &value]));
+    let small = cluster.add_with_flags(JoinMode::Join, &["--max-memory", "1mb"]);
+    for (node, command) in (0..3).flat_map(|node| [(node, "status"), (node, "doctor")]) {
+        until(&format!("{command} at node {node} says why"), LIMIT, || {
+            let ended = quorate::run(&[command, "--addr", cluster.addr(node)]);
+            let out = Vec::from_iter(ended.out.split_whitespace()).join(" ");
+            let says = out.contains("n3 does not catch up") && out.contains("member's max-memory");
+            let fails = command == "status" || ended.code == Some(1);
+            if says && fails { Ok(()) } else { Err(format!("{ended:?}")) }
+        });
+    }
+    cluster.recipe_mut(small).set(&["--max-memory", "200mb"]);
+    cluster.restart_after_kill(small);
+    cluster.wait_for_voters(3);
+    until("nobody complains any more", LIMIT, || {
+        let status = quorate::json(&["status", "--addr", cluster.addr(small)]);
+        if status["not_catching_up"].is_null() { Ok(()) } else { Err(status.to_string()) }
     });
 }

@@ -147,6 +147,8 @@ pub struct Status {
     pub trouble: Option<String>,
     /// The nodes at its seeds that are in other clusters, with their addresses and clusters.
     pub other_clusters: Option<String>,
+    /// The members that can't catch up, why not, and what to do. The leader tells this to all.
+    pub not_catching_up: Option<String>,
     /// On the leader: by how many milliseconds its wall clock is ahead of the time by which keys
     /// expire; negative if it is behind.
     pub clock_ahead_ms: i64,
@@ -183,6 +185,8 @@ pub struct Status {
     pub snapshot_bytes: u64,
     /// Snapshots made since start.
     pub snapshots_made: u64,
+    /// Snapshots that it has begun to send since start.
+    pub snapshots_sent: u64,
     /// Snapshots received since start.
     pub snapshots_installed: u64,
     /// Times that all data was read again since start.

@@ -12,6 +12,7 @@
 mod advance;
 mod commits;
 mod compaction;
+mod followers;
 mod guard;
 mod members;
 mod reads;
@@ -209,6 +210,11 @@ impl Outgoing {
         self.message.entries.iter().map(|entry| entry.data.len()).sum()
     }
 
+    /// The index of its first entry.
+    pub fn first_entry(&self) -> Option<Index> {
+        self.message.entries.first().map(|entry| Index(entry.index))
+    }
+
     /// Appends its bytes. This makes the only copy of the entries for this member.
     pub fn encode(&self, out: &mut Vec<u8>) {
         message::encode(&self.message, out);
@@ -263,6 +269,7 @@ pub struct Group {
     led_ticks: u32,
     /// The members that answered in the election timeout before this one.
     answered: Vec<NodeId>,
+    followers: followers::Followers,
     observer: Option<Rc<dyn GroupObserver>>,
 }
 
@@ -341,6 +348,7 @@ impl Group {
             starved: Cell::new(false),
             led_ticks: 0,
             answered: Vec::new(),
+            followers: followers::Followers::default(),
             observer: None,
         };
         group.redraw_timeout();
@@ -413,6 +421,7 @@ impl Group {
             self.attempts += 1;
         }
         self.keep_answered(answered);
+        self.tick_followers();
         let leads = self.role() == GroupRole::Leader;
         self.led_ticks = if leads { self.led_ticks.saturating_add(1) } else { 0 };
         self.redraw_timeout();

@@ -247,8 +247,9 @@ impl Tail {
         &self.configuration
     }
 
-    pub(crate) fn take_fetches(&self) -> Vec<Fetch> {
-        self.fetches.take()
+    /// The fetches whose first index `is_due`.
+    pub(crate) fn take_fetches(&self, is_due: impl Fn(u64) -> bool) -> Vec<Fetch> {
+        self.fetches.borrow_mut().extract_if(.., |fetch| is_due(fetch.low)).collect()
     }
 
     /// The fetch from `low` has ended. Keeps its entries for the next attempt of raft, which

@@ -16,6 +16,7 @@ impl Replica {
             role: self.role(),
             loading: self.is_loading(),
             stopped: self.availability.stopped.clone(),
+            not_catching_up: self.catching_up.findings(self.now()),
             leader: self.leader().map_or(0, |leader| leader.0),
             forwarded: self.writes.forwarded,
             read_rounds: self.reads.rounds,
@@ -133,6 +134,7 @@ impl Replica {
         if let Durability::Files(files) = &self.durability {
             (status.snapshot_bytes, status.snapshots_made) = (files.bytes, files.made);
         }
+        status.snapshots_sent = self.sender.begun;
         status.snapshots_installed = self.receiver.installed;
         status.scrubs = self.scrub.done;
         status.scrub_index = self.scrub.finding().map_or(0, |(index, _)| index.0);

@@ -69,6 +69,10 @@ pub enum Frame {
     Ping { sent_ns: u64 },
     /// The answer, with the same time.
     Pong { sent_ns: u64 },
+    /// The receiver of a snapshot is at work on it. With a `refusal`: why it will not take it.
+    Transfer { transfer: u64, refusal: String },
+    /// From the leader: which members don't catch up, and why. Empty when all do again.
+    Behind { text: String },
 }
 
 /// Why a forwarded batch was not proposed.
@@ -145,6 +149,8 @@ impl Frame {
             Self::Pong { sent_ns } => head(26, &[*sent_ns]),
             Self::Committed { index, term } => head(27, &[index.0, term.0]),
             Self::Watching => head(28, &[]),
+            Self::Transfer { transfer, .. } => head(40, &[*transfer]),
+            Self::Behind { .. } => head(41, &[]),
         }
         match self {
             Self::Forward { parts: rest, .. }
@@ -159,6 +165,9 @@ impl Frame {
                 out.extend_from_slice(&message.payload);
             }
             Self::Tickets { message } => message.encode(out),
+            Self::Transfer { refusal: text, .. } | Self::Behind { text } => {
+                put_bytes(out, text.as_bytes());
+            }
             _ => {}
         }
     }
@@ -226,6 +235,8 @@ impl Frame {
                 bytes: reader.varint()?,
                 reads: reader.bytes()?,
             },
+            40 => Self::Transfer { transfer: reader.varint()?, refusal: reader.text()? },
+            41 => Self::Behind { text: reader.text()? },
             other => return Err(DecodeError::Tag(other.into())),
         };
         Ok((group, frame))
@@ -278,6 +289,8 @@ mod tests {
             Frame::ReadAnswer { number: 1, index: Index(5), now_ms: 77, term: Term(4) },
             Frame::Committed { index: Index(9), term: Term(4) },
             Frame::Watching,
+            Frame::Transfer { transfer: 1 << 60, refusal: "no space".to_owned() },
+            Frame::Behind { text: String::new() },
             Frame::TimestampRequest { timestamp_ms: 1 << 40 },
             Frame::Removed,
             Frame::Tickets { message: TicketMessage::Ask },

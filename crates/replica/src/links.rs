@@ -2,6 +2,7 @@
 
 mod commits;
 
+use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::task::Context;
 
@@ -16,6 +17,11 @@ use crate::write::bundles::Bundles;
 
 /// The cluster format from which all members know [`Frame::Committed`] and [`Frame::Watching`].
 pub(crate) const COMMITTED_FORMAT: u64 = 3;
+
+/// While more than this waits on a link, no pieces of snapshots or old entries are read for it.
+const QUEUED_BYTES_MAX: usize = 2 * 1024 * 1024;
+/// An append is large from this size on.
+const LARGE_BYTES: usize = 16 * 1024;
 
 /// The connections to the other members.
 pub trait Transport {
@@ -52,12 +58,15 @@ pub(crate) struct Links {
     group: GroupId,
     transport: Option<Rc<dyn Transport>>,
     bundles: Bundles<Outgoing>,
+    /// The first entry of the last large append, for each member that has had one lately.
+    last_large: BTreeMap<NodeId, Option<Index>>,
     pub(crate) commits: Commits,
 }
 
 impl Links {
     pub(crate) fn new(group: GroupId) -> Self {
-        Self { group, transport: None, bundles: Bundles::new(), commits: Commits::default() }
+        let (last_large, commits) = Default::default();
+        Self { group, transport: None, bundles: Bundles::new(), last_large, commits }
     }
 
     pub(crate) fn connect(&mut self, transport: Rc<dyn Transport>) {
@@ -71,6 +80,11 @@ impl Links {
     /// The bytes that wait on the bulk link.
     pub(crate) fn queued_bytes(&self, to: NodeId) -> usize {
         self.transport.as_ref().map_or(0, |it| it.queued_bytes(to, LinkKind::Bulk))
+    }
+
+    /// True while the bulk link has enough to send.
+    pub(crate) fn is_busy(&self, to: NodeId) -> bool {
+        self.queued_bytes(to) > QUEUED_BYTES_MAX
     }
 
     /// See [`Transport::send`].
@@ -102,13 +116,25 @@ impl Links {
         let mut due = Vec::new();
         for message in messages.drain(..) {
             if message.bulk {
-                let waiting_bytes = message.may_wait.then(|| message.entry_bytes());
+                let bytes = message.entry_bytes();
+                if bytes >= LARGE_BYTES && self.is_repeated_too_soon(&message) {
+                    continue;
+                }
+                let waiting_bytes = message.may_wait.then_some(bytes);
                 self.bundles.add(message.to, message, waiting_bytes, clock.now(), &mut due);
             } else {
                 due.push(message);
             }
         }
         self.send_now(due, group);
+    }
+
+    /// Until a member has answered its first append, Raft repeats that one after each heartbeat. On
+    /// a slow link the copies would take far longer than the entries that the member lacks.
+    #[cold]
+    fn is_repeated_too_soon(&mut self, append: &Outgoing) -> bool {
+        let first = append.first_entry();
+        self.last_large.insert(append.to, first) == Some(first) && self.queued_bytes(append.to) > 0
     }
 
     /// Sends the bundles whose time has come.
@@ -133,6 +159,7 @@ impl Links {
     /// The bulk link to `node` is down.
     pub(crate) fn lose(&mut self, node: NodeId, now: Mono, group: &mut Option<Group>) {
         let mut due = Vec::new();
+        self.last_large.remove(&node);
         self.bundles.lose(node, now, &mut due);
         self.send_now(due, group);
     }

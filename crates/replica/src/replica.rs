@@ -39,6 +39,7 @@ use crate::scripts::Scripts;
 use crate::scrub::Scrub;
 use crate::settings::Settings;
 use crate::snapshots::Durability;
+use crate::snapshots::catching_up::CatchingUp;
 use crate::snapshots::disk_share::{DiskShare, Measured};
 use crate::snapshots::receiving::SnapshotReceiver;
 use crate::snapshots::sending::SnapshotSender;
@@ -68,6 +69,7 @@ pub struct Replica {
     pub(crate) durability: Durability,
     pub(crate) sender: SnapshotSender,
     pub(crate) receiver: SnapshotReceiver,
+    pub(crate) catching_up: CatchingUp,
     pub(crate) scrub: Scrub,
     pub(crate) users: UserChanges,
     pub(crate) divergence: Divergence,
@@ -191,6 +193,7 @@ impl Replica {
             durability,
             sender: SnapshotSender::default(),
             receiver: SnapshotReceiver::new(&local, start.store),
+            catching_up: CatchingUp::default(),
             scrub: Scrub::default(),
             users: UserChanges::default(),
             divergence: Divergence::new(start.verdict),

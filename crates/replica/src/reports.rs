@@ -96,7 +96,7 @@ impl Replica {
     /// Old entries for followers are read on the lane.
     pub fn start_fetches(&mut self) -> bool {
         let Some(group) = &mut self.local.group else { return false };
-        let fetches = group.take_fetches();
+        let fetches = group.take_fetches(|node| self.local.links.is_busy(node));
         let any = !fetches.is_empty();
         for fetch in fetches {
             let reader = self.log.borrow().reader(self.id, fetch.low, fetch.high, fetch.bytes_max);
@@ -105,7 +105,12 @@ impl Replica {
                     let read = move || Job::Fetched(fetch, reader.read());
                     self.jobs.run(&*self.lanes.old_entries, read);
                 }
-                Err(error) => tracing::warn!(%error, "old entries can't be read"),
+                Err(error) => {
+                    tracing::debug!(%error, "old entries are gone, or are not durable yet");
+                    if let Some(group) = &mut self.local.group {
+                        group.fetched(fetch, &[]);
+                    }
+                }
             }
         }
         any

@@ -2,6 +2,7 @@
 //!
 //! All disk work runs on lanes. The loop only switches to a state that was read and checked before.
 
+pub(crate) mod catching_up;
 pub(crate) mod disk_share;
 pub(crate) mod file;
 mod flushes;
@@ -28,6 +29,17 @@ use crate::snapshots::sending::SnapshotSender;
 
 pub use self::disk_share::Measured;
 pub use self::file::{Loading, Restored, note_of, place_of, read, read_telling};
+
+/// The cluster format from which members leave out frames that they don't know without a warning.
+const REPORTS_FORMAT: u64 = 3;
+
+/// A size for operators, rounded down.
+fn show_bytes(bytes: u64) -> String {
+    match bytes >> 20 {
+        0..10 => format!("{} KiB", bytes >> 10),
+        mebibytes => format!("{mebibytes} MiB"),
+    }
+}
 
 /// The work of the entries since the last snapshot or flush, in records. A start would do it again.
 #[derive(Default)]
@@ -62,6 +74,11 @@ impl Durability {
     /// The snapshot files, if there are any.
     pub(crate) fn files(&mut self) -> Option<&mut SnapshotFiles> {
         if let Self::Files(files) = self { Some(files) } else { None }
+    }
+
+    /// Why the last snapshot file could not be made.
+    fn failure(&self) -> Option<&str> {
+        if let Self::Files(files) = self { files.failure() } else { None }
     }
 
     /// Saves the first state of a new cluster, and waits for the disk.

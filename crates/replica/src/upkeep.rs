@@ -48,6 +48,7 @@ impl Replica {
         let on = &mut self.local;
         self.sender.on_tick(on);
         self.receiver.on_tick(on);
+        self.catching_up.on_tick(on, &mut self.sender, &self.durability);
         self.durability.on_tick(on, &self.sender, &self.apply_queue)?;
         self.apply_queue.judge_crowd(on);
         self.scrub.on_tick(on, &mut self.durability)?;
@@ -164,6 +165,10 @@ impl Replica {
             Frame::Usage { applied, bytes, reads } => {
                 self.eviction.usage_told(on, applied, bytes, &reads);
             }
+            Frame::Transfer { transfer, refusal } => {
+                self.sender.reported(on, from, transfer, refusal);
+            }
+            Frame::Behind { text } => self.catching_up.heard(on, from, text),
             Frame::Health { .. }
             | Frame::Ping { .. }
             | Frame::Pong { .. }

@@ -136,7 +136,8 @@ pub(super) fn leave_behind(cluster: &Cluster) {
         let outcome = link.call::<String>(&["SET", "behind", &step.to_string()]);
         assert!(matches!(outcome, Outcome::Done(_)), "{outcome:?}");
     }
-    until("logs are cut", LONG, || {
+    // A leader keeps its log for a minute if the member was still catching up when it was killed.
+    until("logs are cut", 4 * LONG, || {
         for &node in &running {
             drop(link.call::<String>(&["SET", "behind", "more"]));
             let first = cluster.status(node)?.number("/log/first");

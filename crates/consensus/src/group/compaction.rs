@@ -109,9 +109,15 @@ impl Group {
         taken.as_ref().is_some_and(|taken| taken.get_metadata().index == mark.index.0)
     }
 
-    /// Old entries that followers wait for.
-    pub fn take_fetches(&mut self) -> Vec<Fetch> {
-        let fetches = self.raw.store().take_fetches();
+    /// Old entries that followers wait for, except those for followers whose link `is_busy`.
+    /// raft-rs sends another append for each answered heartbeat, however full its window is. On a
+    /// slow link these would pile up until some are dropped, and then all would be sent again.
+    pub fn take_fetches(&mut self, is_busy: impl Fn(NodeId) -> bool) -> Vec<Fetch> {
+        let fetches = self.raw.store().take_fetches(|low| {
+            let mut waiting =
+                self.raw.raft.prs().iter().filter(|(_, it)| it.next_idx == low).peekable();
+            waiting.peek().is_none() || waiting.any(|(node, _)| !is_busy(NodeId(*node)))
+        });
         let ours = fetches.into_iter().map(|fetch| Fetch {
             low: Index(fetch.low),
             high: Index(fetch.high),

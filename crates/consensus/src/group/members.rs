@@ -15,6 +15,9 @@ pub struct Progress {
     pub node: NodeId,
     /// The last entry that it has acknowledged as durable.
     pub matched: Index,
+    /// It needs the entries after this one: as far as is known, and once it has the snapshot that
+    /// is on its way.
+    pub needs_after: Index,
     /// It answered within this election timeout or the one before.
     pub active: bool,
     /// It is receiving a snapshot.
@@ -67,6 +70,11 @@ impl Group {
         let progress = self.raw.raft.prs().iter().map(|(id, progress)| Progress {
             node: NodeId(*id),
             matched: Index(progress.matched),
+            needs_after: Index(match progress.state {
+                ProgressState::Replicate => progress.matched,
+                ProgressState::Probe => progress.next_idx.saturating_sub(1),
+                ProgressState::Snapshot => progress.pending_snapshot,
+            }),
             active: *id == own.0 || progress.recent_active || self.answered.contains(&NodeId(*id)),
             snapshot: progress.state == ProgressState::Snapshot,
         });
@@ -97,6 +105,14 @@ impl Group {
         let now = self.answering();
         if self.role() != GroupRole::Leader || before.iter().any(|node| !now.contains(node)) {
             self.answered = before;
+        }
+    }
+
+    /// `to` gets the state at `index`, which may be later than the one that was asked for.
+    pub fn snapshot_begun(&mut self, to: NodeId, index: Index) {
+        let progress = self.raw.raft.mut_prs().get_mut(to.0);
+        if let Some(progress) = progress.filter(|it| it.state == ProgressState::Snapshot) {
+            progress.pending_snapshot = index.0;
         }
     }
 

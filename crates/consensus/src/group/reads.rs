@@ -189,7 +189,7 @@ impl Group {
         out.reads.push((number, Index(index)));
     }
 
-    /// Notes which members answer rounds quickly.
+    /// Notes which members answer heartbeats, and which answer rounds quickly.
     pub(super) fn note_answer(&mut self, message: &Message) {
         // Otherwise a new leader's first round might ask only the leader that has died.
         if message.get_msg_type() == MessageType::MsgRequestVoteResponse && !message.reject {
@@ -198,6 +198,7 @@ impl Group {
         if message.get_msg_type() != MessageType::MsgHeartbeatResponse {
             return;
         }
+        self.followers.heartbeat_answered(NodeId(message.from));
         let number = <[u8; 8]>::try_from(&message.context[..]).map(u64::from_be_bytes);
         let waits = |round: &ReadRound| number.is_ok_and(|number| round.number <= number);
         if self.rounds.front().is_some_and(waits) {

@@ -256,3 +256,22 @@ fn the_log_is_not_cut_beyond_what_was_handed_out() {
     group.compact(Index(1)).unwrap();
     assert_eq!(group.first(), Index(2));
 }
+
+#[test]
+fn old_entries_are_read_only_for_a_follower_whose_link_has_space() {
+    let group = &mut started(1, Duration::ZERO);
+    replay(group);
+    let raft = &mut group.raw.raft;
+    raft.become_candidate();
+    raft.become_leader();
+    let needs_the_first = |group: &mut Group, node: u64| {
+        group.raw.raft.mut_prs().get_mut(node).unwrap().next_idx = 1;
+        group.raw.raft.send_append(node);
+    };
+    needs_the_first(group, 2);
+    assert!(group.take_fetches(|node| node == NodeId(2)).is_empty());
+    // One read serves all who wait for the same entries.
+    needs_the_first(group, 3);
+    assert!(group.take_fetches(|_| true).is_empty());
+    assert_eq!(group.take_fetches(|node| node == NodeId(2)).len(), 1);
+}

@@ -9,6 +9,9 @@ use super::segment::{SegmentName, Segments};
 use super::state::{Doubt, State};
 use crate::id::{Index, Term};
 
+/// The memory for this many entries is never given back.
+const SLOTS_KEPT: usize = 1 << 20;
+
 /// One entry. Segment zero means that it was submitted but has no position yet.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Slot {
@@ -187,6 +190,10 @@ impl GroupIndex {
             };
             self.first = self.first.next();
             sink.segments.release(slot.segment, sink.batch);
+        }
+        // A log that was kept for a member may have been far longer than usual.
+        if self.slots.capacity() > SLOTS_KEPT.max(8 * self.slots.len()) {
+            self.slots.shrink_to(SLOTS_KEPT.max(2 * self.slots.len()));
         }
     }
 

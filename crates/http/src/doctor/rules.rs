@@ -14,6 +14,7 @@ pub type Clock<'a> = (&'a str, (i64, u64));
 /// The findings about the members that have `answered`, together.
 pub fn of_cluster(from: &Report, answered: &[&Report], known: &[Clock<'_>]) -> Vec<Finding> {
     let mut findings = vec![who_reaches_whom(answered), clocks(known), versions(from, answered)];
+    findings.extend(super::catching_up::finding(answered));
     if answered.iter().any(|report| report.holds_expiry) {
         let found = "no key expires, because an import has not ended";
         let advice = "finish `quorate import`; or, if it was given up or this data is from a \

@@ -45,6 +45,12 @@ impl Restore {
         self.stream.feed(piece, &mut |record| filling.put(record))
     }
 
+    /// The memory that the state takes so far.
+    pub fn memory_bytes(&self) -> u64 {
+        let stats = self.filling.engine.stats();
+        stats.memory_bytes.saturating_sub(stats.waiting_bytes)
+    }
+
     /// Ends the restore. Opening the keyspace checks that the system records are there and are of
     /// the index that the snapshot says.
     ///

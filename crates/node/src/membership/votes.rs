@@ -9,9 +9,6 @@ use quorate_replica::members::{DesiredRole, Member, Note};
 
 use crate::health::gossip::Gossip;
 
-/// A learner this near to the leader's last entry has caught up.
-const CAUGHT_UP_ENTRIES: u64 = 256;
-
 pub(crate) fn check_majority_without(
     replica: &Replica,
     node: NodeId,
@@ -56,14 +53,7 @@ fn missing_for_majority(replica: &Replica, configuration: &Configuration) -> Vec
 
 pub(crate) fn has_caught_up(replica: &Replica, node: NodeId) -> bool {
     let Some(group) = replica.group() else { return false };
-    let last = group.last().0.0;
-    group.progress().into_iter().any(|progress| {
-        progress.node == node
-            && progress.active
-            && !progress.snapshot
-            && progress.matched.0 > 0
-            && last.saturating_sub(progress.matched.0) < CAUGHT_UP_ENTRIES
-    })
+    group.progress().iter().any(|progress| progress.node == node && group.has_caught_up(progress))
 }
 
 /// The change that promotes a learner which has caught up.

@@ -153,6 +153,10 @@ pub(crate) struct DiskShare {
     pub(super) forced_at: Option<Mono>,
     /// When the leader's snapshot was last refused because there was no space for it.
     pub(super) no_space_at: Option<Mono>,
+    /// Members need the log after this entry: see [`super::catching_up`].
+    pub(super) kept_after: Option<Index>,
+    /// The last cut has left more than usual for them.
+    is_cut_short: bool,
     /// Members that report a full disk.
     pub(crate) full_members: BTreeSet<NodeId>,
 }
@@ -284,8 +288,8 @@ impl Local {
         without > 0 && voters.len() - without <= voters.len() / 2
     }
 
-    /// If the log is full, or a snapshot needs its space, drops the entries up to `durable` that
-    /// are kept only for lagging members.
+    /// Drops the entries up to `durable` that were kept for members and are no longer needed. If
+    /// the log is full, or a snapshot needs its space, it drops them all.
     pub(crate) fn cut_what_is_kept(&mut self, durable: Index) -> Result<(), Stop> {
         let ends = self.log.borrow().is_disk_full()
             || self.log.borrow().is_limited()
@@ -294,6 +298,7 @@ impl Local {
             Some(group) if ends && group.first() <= durable => {
                 group.compact(durable).map_err(|error| Stop(error.to_string()))
             }
+            _ if self.disk_share.is_cut_short => self.cut_log(durable),
             _ => Ok(()),
         }
     }
@@ -302,7 +307,14 @@ impl Local {
     pub(super) fn cut_log(&mut self, index: Index) -> Result<(), Stop> {
         let bytes_kept = self.settings.bytes_kept().min(self.disk_share.log_bytes() / 8);
         let Some(group) = &mut self.group else { return Ok(()) };
-        let cut = group.cut_before(index, self.settings.entries_kept, bytes_kept);
+        let usual = group.cut_before(index, self.settings.entries_kept, bytes_kept);
+        let cut = self.disk_share.kept_after.map_or(usual, |kept| kept.min(usual));
+        self.disk_share.is_cut_short = cut < usual;
+        // Each cut costs a sync, and only whole segments are removed.
+        let freed = group.log_bytes_since(Index(0)).saturating_sub(group.log_bytes_since(cut));
+        if cut < usual && freed < self.log.borrow().usual_bytes() {
+            return Ok(());
+        }
         group.compact(cut).map_err(|error| Stop(error.to_string()))
     }
 

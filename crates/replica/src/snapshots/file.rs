@@ -106,6 +106,11 @@ impl Loading {
         self.restore.feed(chunk).map_err(|error| malformed(self.file.clone(), error))
     }
 
+    /// The memory that the state takes so far.
+    pub(super) fn memory_bytes(&self) -> u64 {
+        self.restore.memory_bytes()
+    }
+
     /// All chunks of `reader` were fed.
     ///
     /// # Errors

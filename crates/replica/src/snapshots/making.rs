@@ -25,9 +25,10 @@ const CUT_WITHIN: Duration = Duration::from_millis(500);
 const FORCED_EVERY: Duration = Duration::from_secs(10);
 
 /// The last attempt to make a snapshot, if it has failed.
-#[derive(Clone, Copy, Debug)]
+#[derive(Debug)]
 struct Failed {
     at: Mono,
+    why: String,
     state_bytes: u64,
 }
 
@@ -55,6 +56,11 @@ impl SnapshotFiles {
         Self { store, making, pace, failed, checked_at, damaged, bytes, made, replay }
     }
 
+    /// Why the last one could not be made.
+    pub(super) fn failure(&self) -> Option<&str> {
+        self.failed.as_ref().map(|failed| failed.why.as_str())
+    }
+
     /// On each tick: makes a snapshot when the log has grown. `is_refused`: a member has refused
     /// the last one.
     pub(super) fn on_tick(&mut self, on: &mut Local, is_refused: bool) -> Result<(), Stop> {
@@ -78,7 +84,7 @@ impl SnapshotFiles {
         // reserved space that is not reported.)
         let lacks_space = on.disk_share.free.is_some_and(|free| free < snapshot_bytes(&stats));
         let pause = if lacks_space { 12 * RETRY } else { RETRY };
-        let failed = self.failed;
+        let failed = self.failed.as_ref();
         let recently = failed.is_some_and(|failed| now.since(failed.at) < pause);
         // If the state has shrunk, retry at once: otherwise new writes take the freed space.
         let may_fit = failed.is_some_and(|failed| state_bytes < failed.state_bytes / 4 * 3);
@@ -138,7 +144,7 @@ impl SnapshotFiles {
             Err(error) => {
                 // Nothing is lost: the log stays as it is until a snapshot succeeds.
                 tracing::warn!(%error, "snapshot could not be made");
-                self.failed = Some(Failed { at: on.now(), state_bytes });
+                self.failed = Some(Failed { at: on.now(), why: error.to_string(), state_bytes });
                 return Ok(());
             }
         };

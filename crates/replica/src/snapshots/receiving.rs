@@ -6,6 +6,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use bytes::Bytes;
+use quorate_api::limits::VALUE_BYTES_MAX;
 use quorate_consensus::peers::{FrameKind, LinkKind};
 use quorate_consensus::planted::{self, Planted};
 use quorate_consensus::snapshot::{Arrival, Piece, Receiver, SnapshotStore, encode_done};
@@ -17,13 +18,19 @@ use self::landing::{Landing, Site};
 use super::file::Restored;
 use super::planted::overlay;
 use crate::effects::Stop;
+use crate::frames::Frame;
 use crate::jobs::Job;
-use crate::local::Local;
-use crate::snapshots::Durability;
+use crate::local::{Local, reserve};
 use crate::snapshots::receiving::landing::NotTaken;
+use crate::snapshots::{Durability, REPORTS_FORMAT};
 
 /// A transfer without a piece for so long has lost its sender, which gives up earlier.
 const ABANDONED_AFTER: Duration = Duration::from_secs(90);
+/// The sender hears this often that a long transfer is still worked on.
+const REPORTED_EVERY: Duration = Duration::from_secs(10);
+
+const NO_SPACE: &str = "it does not fit on the disk together with this node's own state. Delete \
+    data, enlarge the volume, or replace this member by an empty one";
 
 fn lock(receiver: &Mutex<Receiver<Landing>>) -> MutexGuard<'_, Receiver<Landing>> {
     // A lane runs one job at a time; a panic in one stops the process.
@@ -41,12 +48,20 @@ struct Answer {
     end: Index,
 }
 
+/// The transfer of the last piece.
+struct Incoming {
+    from: NodeId,
+    transfer: u64,
+    /// When a piece last came, or was worked on.
+    active_at: Mono,
+    reported_at: Mono,
+}
+
 /// See the module.
 pub(crate) struct SnapshotReceiver {
     site: Arc<Site>,
     receiver: Arc<Mutex<Receiver<Landing>>>,
-    /// When the last piece came.
-    piece_at: Option<Mono>,
+    incoming: Option<Incoming>,
     /// The received bytes of the incoming snapshot, and its size if known.
     pub(crate) arriving: Option<(u64, Option<u64>)>,
     /// The state that was offered to Raft.
@@ -61,8 +76,8 @@ impl SnapshotReceiver {
             (Arc::clone(&on.settings.factory), on.settings.engine_dir.clone());
         let is_durable = on.keyspace().engine().is_durable();
         let site = Arc::new(Site { store, factory, engine_dir, is_durable });
-        let (receiver, piece_at, arriving, restored, answer) = Default::default();
-        Self { site, receiver, piece_at, arriving, restored, answer, installed: 0 }
+        let (receiver, incoming, arriving, restored, answer) = Default::default();
+        Self { site, receiver, incoming, arriving, restored, answer, installed: 0 }
     }
 
     /// A piece from the leader. True when it is on its way to the disk: [`Job::PieceTaken`]
@@ -83,38 +98,51 @@ impl SnapshotReceiver {
         let total_bytes = Some(piece.total_bytes).filter(|total| *total < u64::MAX);
         self.arriving = Some((piece.offset + piece.bytes.len() as u64, total_bytes));
         let receiver = Arc::clone(&self.receiver);
-        self.piece_at = Some(on.now());
-        let (jobs, site) = (on.jobs.clone(), Arc::clone(&self.site));
+        let (now, transfer) = (on.now(), piece.transfer);
+        let before = self.incoming.take().filter(|it| (it.from, it.transfer) == (from, transfer));
+        let reported_at = before.map_or(now, |it| it.reported_at);
+        self.incoming = Some(Incoming { from, transfer, active_at: now, reported_at });
+        let (jobs, site, memory_max) = (on.jobs.clone(), Arc::clone(&self.site), memory_max(on));
         on.lanes.snapshot_receive.submit(Box::new(move || {
-            let (taken, transfer) =
-                (lock(&receiver).take(from, &piece, || site.open()), piece.transfer);
+            let taken = lock(&receiver).take(from, &piece, || site.open());
             drop(piece);
             // Told at once, so that the next snapshot has space while this one is restored.
             jobs.tell(Job::PieceTaken(payload_bytes));
             let Some(taken) = taken.transpose() else { return };
             let restored = taken.and_then(|(arrival, landing)| {
-                site.finish(landing, arrival.index).map(|it| (arrival, it))
+                site.finish(landing, arrival.index, memory_max).map(|it| (arrival, it))
             });
             jobs.tell(Job::Received { from, transfer, restored });
         }));
         true
     }
 
-    /// On each tick: gives back the space of a snapshot whose sender has gone. The next leader may
-    /// have the entries, and send no other one.
+    /// On each tick: tells the sender that the work goes on, because a large state takes long to
+    /// restore. Gives back the space of a snapshot whose sender has gone: the next leader may have
+    /// the entries, and send no other one.
     pub(crate) fn on_tick(&mut self, on: &Local) {
         self.repeat_lost_answer(on);
         let now = on.now();
-        if self.piece_at.take_if(|at| now.since(*at) > ABANDONED_AFTER).is_some() {
-            self.arriving = None;
+        let Some(incoming) = &mut self.incoming else { return };
+        // Each job on the lane has the receiver. While they are slow, no further piece is let in.
+        if Arc::strong_count(&self.receiver) > 1 {
+            incoming.active_at = now;
+        }
+        if incoming.active_at > incoming.reported_at
+            && now.since(incoming.reported_at) >= REPORTED_EVERY
+        {
+            incoming.reported_at = now;
+            report(on, (incoming.from, incoming.transfer), String::new());
+        }
+        if now.since(incoming.active_at) > ABANDONED_AFTER {
+            (self.incoming, self.arriving) = (None, None);
             let receiver = Arc::clone(&self.receiver);
             on.lanes.snapshot_receive.submit(Box::new(move || lock(&receiver).give_up()));
         }
     }
 
     /// Sends the last answer again if it may be lost. Without it the sender sends nothing to this
-    /// node until the transfer times out. That timeout is long, because a large state takes long to
-    /// restore.
+    /// node until the transfer times out.
     fn repeat_lost_answer(&mut self, on: &Local) {
         let Some(answer) = self.answer.as_mut().filter(|answer| answer.is_lost) else {
             return;
@@ -153,16 +181,12 @@ impl SnapshotReceiver {
             }
             Err(NotTaken { why, no_space: true }) => {
                 on.disk_share.no_space_at = Some(on.now());
-                tracing::warn!(
-                    from = from.0,
-                    error = why,
-                    "a snapshot was not taken: it does not fit on the disk together with this \
-                     node's own state. Delete data, enlarge the volume, or replace this member by \
-                     an empty one"
-                );
+                tracing::warn!(from = from.0, error = why, "a snapshot was not taken: {NO_SPACE}");
+                report(on, (from, transfer), NO_SPACE.replace("this node's", "the member's"));
             }
             Err(NotTaken { why, .. }) => {
                 tracing::warn!(from = from.0, error = why, "a snapshot was not taken");
+                report(on, (from, transfer), why);
             }
         }
         let offered = self.restored.as_ref().map(|restored| restored.mark.index);
@@ -200,6 +224,20 @@ impl SnapshotReceiver {
         }
         Ok(restored.keyspace)
     }
+}
+
+/// Sends a [`Frame::Transfer`]. A new member does not know the cluster's format yet.
+fn report(on: &Local, (to, transfer): (NodeId, u64), refusal: String) {
+    if on.members().is_empty() || on.format() >= REPORTS_FORMAT {
+        on.send_frame(to, LinkKind::Control, &Frame::Transfer { transfer, refusal });
+    }
+}
+
+/// The most memory that a received state may take: as much as writes can make of this node's own.
+/// Beyond it the process would probably be killed, again and again, and nobody would learn why.
+fn memory_max(on: &Local) -> u64 {
+    let limit = on.own_memory_limit().max(on.keyspace().used_bytes());
+    limit.saturating_add(reserve(limit)).saturating_add(VALUE_BYTES_MAX as u64)
 }
 
 fn log_end(on: &Local) -> Index {

@@ -1,5 +1,6 @@
 //! A snapshot on its way to a member.
 
+use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
@@ -14,12 +15,11 @@ use crate::effects::Stop;
 use crate::jobs::Job;
 use crate::local::Local;
 use crate::scrub::Scrub;
-use crate::snapshots::Durability;
 use crate::snapshots::source::{ReadPiece, Source, Unreadable};
+use crate::snapshots::{Durability, show_bytes};
 
-/// Bytes of a snapshot queued on a link at once.
-const QUEUED_BYTES_MAX: usize = 2 * 1024 * 1024;
-/// A transfer without progress for longer has failed.
+/// A transfer has failed if no piece is sent for so long, and the receiver does not say that it is
+/// at work.
 const TRANSFER_TIME: Duration = Duration::from_secs(60);
 /// The pause before the next snapshot for a member that has refused one.
 const REFUSED_PAUSE: Duration = Duration::from_secs(1);
@@ -32,7 +32,17 @@ struct Sending {
     source: Arc<Mutex<Source>>,
     reading: bool,
     all_sent: bool,
+    sent_bytes: u64,
     progressed_at: Mono,
+    /// Why the receiver is about to refuse it.
+    refusal: Option<String>,
+}
+
+/// What has gone wrong since a member last got a snapshot or had caught up.
+#[derive(Default)]
+pub(super) struct Failure {
+    /// `None` after one broken link, which needs no operator.
+    pub(super) why: Option<String>,
 }
 
 /// See the module.
@@ -41,7 +51,9 @@ pub(crate) struct SnapshotSender {
     sending: Vec<Sending>,
     /// Members that have refused a snapshot, and when to tell Raft.
     pub(super) refused: Vec<(NodeId, Mono)>,
-    next_transfer: u64,
+    pub(super) failures: BTreeMap<NodeId, Failure>,
+    /// Transfers since the start.
+    pub(crate) begun: u64,
 }
 
 impl SnapshotSender {
@@ -49,6 +61,28 @@ impl SnapshotSender {
     pub(crate) fn stop(&mut self) {
         self.sending.clear();
         self.refused.clear();
+        self.failures.clear();
+    }
+
+    pub(super) fn is_sending_to(&self, node: NodeId) -> bool {
+        self.sending.iter().any(|sending| sending.to == node)
+    }
+
+    /// The bytes that were sent to `node`, while more are to follow.
+    pub(super) fn sent_bytes(&self, node: NodeId) -> Option<u64> {
+        let sending = self.sending.iter().find(|it| it.to == node && !it.all_sent)?;
+        Some(sending.sent_bytes)
+    }
+
+    /// Ends the transfer to `to`, if there is one. The next one begins after a pause.
+    pub(super) fn give_up(&mut self, on: &Local, to: NodeId, why: String) {
+        if self.is_sending_to(to) {
+            tracing::warn!(to = to.0, why, "a snapshot is given up");
+        }
+        self.sending.retain(|sending| sending.to != to);
+        self.refused.retain(|(node, _)| *node != to);
+        self.refused.push((to, on.now() + REFUSED_PAUSE));
+        self.failures.insert(to, Failure { why: Some(why) });
     }
 
     /// On each tick: gives up transfers that are stuck, and reports refusals to Raft after a pause.
@@ -77,13 +111,14 @@ impl SnapshotSender {
         is_doubted: bool,
     ) {
         let now = on.now();
-        if self.sending.iter().any(|sending| sending.to == to) {
+        if self.is_sending_to(to) {
             return;
         }
         if is_doubted {
             // A state that may be wrong must not spread, or it could outvote the right one.
-            self.refused.push((to, now + REFUSED_PAUSE));
-            return;
+            let why = "the leader sends no snapshot, because its own state differs from another \
+                member's. Look at the leader's log";
+            return self.give_up(on, to, why.to_owned());
         }
         let (source, mark) = match durability.source(on, mark) {
             Ok(source) => source,
@@ -96,9 +131,15 @@ impl SnapshotSender {
                 return;
             }
         };
-        self.next_transfer += 1;
-        let transfer = on.epoch.wrapping_add(self.next_transfer);
+        self.begun += 1;
+        let transfer = on.epoch.wrapping_add(self.begun);
         tracing::info!(to = to.0, index = mark.index.0, "sending snapshot");
+        // An earlier refusal would end this transfer for Raft.
+        self.refused.retain(|(node, _)| *node != to);
+        on.group.iter_mut().for_each(|group| group.snapshot_begun(to, mark.index));
+        // The log may be cut before the next tick.
+        let kept_after = on.disk_share.kept_after.get_or_insert(mark.index);
+        *kept_after = mark.index.min(*kept_after);
         self.sending.push(Sending {
             to,
             mark,
@@ -106,7 +147,9 @@ impl SnapshotSender {
             source: Arc::new(Mutex::new(source)),
             reading: false,
             all_sent: false,
+            sent_bytes: 0,
             progressed_at: now,
+            refusal: None,
         });
     }
 
@@ -114,8 +157,7 @@ impl SnapshotSender {
     pub(crate) fn feed(&mut self, on: &Local) -> bool {
         let mut any = false;
         for sending in &mut self.sending {
-            let full = on.links.queued_bytes(sending.to) > QUEUED_BYTES_MAX;
-            if sending.reading || sending.all_sent || full {
+            if sending.reading || sending.all_sent || on.links.is_busy(sending.to) {
                 continue;
             }
             sending.reading = true;
@@ -151,15 +193,16 @@ impl SnapshotSender {
             }
             Ok(Some(ReadPiece { offset, bytes, total_bytes })) => {
                 let index = sending.mark.index;
+                sending.sent_bytes += bytes.len() as u64;
                 let piece =
                     Piece { group: on.id, term, index, transfer, offset, total_bytes, bytes };
                 on.links.send(to, LinkKind::Bulk, FrameKind::Snapshot, &|out| piece.encode(out))
             }
             Err(error) => {
-                tracing::warn!(%error, "snapshot can't be read");
                 // Without a pause, the pieces up to here would be sent again and again.
-                self.sending.retain(|sending| sending.to != to);
-                self.refused.push((to, now + REFUSED_PAUSE));
+                let why =
+                    format!("the leader's snapshot can't be read ({error}). Look at its disk");
+                self.give_up(on, to, why);
                 match error {
                     Unreadable::State(damage @ EngineError::Damage(_)) => {
                         scrub.found_damage(on, Stop::from(damage).0);
@@ -177,14 +220,28 @@ impl SnapshotSender {
 
     /// A transfer to `node` has failed.
     pub(crate) fn link_down(&mut self, on: &mut Local, node: NodeId) {
-        let before = self.sending.len();
-        self.sending.retain(|sending| sending.to != node);
-        if self.sending.len() < before
-            && let Some(group) = &mut on.group
-        {
+        let Some(broken) = self.sending.extract_if(.., |it| it.to == node).next() else { return };
+        let again = |failure: &mut Failure| {
+            failure.why = Some(format!(
+                "its snapshot has broken off again, after {}. Look at the link, and whether it \
+                 restarts for lack of memory",
+                show_bytes(broken.sent_bytes)
+            ));
+        };
+        self.failures.entry(node).and_modify(again).or_default();
+        if let Some(group) = &mut on.group {
             group.snapshot_sent(node, false);
             // All of it may have arrived.
             on.dispel_doubts();
+        }
+    }
+
+    /// The receiver is at work on `transfer`, or is about to answer with this `refusal`.
+    pub(crate) fn reported(&mut self, on: &Local, from: NodeId, transfer: u64, refusal: String) {
+        let ours = self.sending.iter_mut().find(|it| it.transfer == transfer && it.to == from);
+        if let Some(sending) = ours {
+            sending.progressed_at = on.now();
+            sending.refusal = Some(refusal).filter(|text| !text.is_empty());
         }
     }
 
@@ -200,18 +257,17 @@ impl SnapshotSender {
         if group != on.id {
             return;
         }
-        let ours = |one: &Sending| one.transfer == transfer && one.to == from;
-        if self.sending.iter().any(ours) {
-            self.sending.retain(|one| !ours(one));
-            if !arrived {
-                let due = on.now() + REFUSED_PAUSE;
-                self.refused.push((from, due));
-                return durability.check(on);
-            }
-            if let Some(group) = &mut on.group {
-                group.snapshot_sent(from, true);
-                on.dispel_doubts();
-            }
+        let ours = |one: &mut Sending| one.transfer == transfer && one.to == from;
+        let Some(ended) = self.sending.extract_if(.., ours).next() else { return };
+        if !arrived {
+            let why = ended.refusal.unwrap_or_else(|| "its log says why".to_owned());
+            self.give_up(on, from, format!("it has not taken its last snapshot: {why}"));
+            return durability.check(on);
+        }
+        self.failures.remove(&from);
+        if let Some(group) = &mut on.group {
+            group.snapshot_sent(from, true);
+            on.dispel_doubts();
         }
     }
 }

@@ -408,6 +408,7 @@ fn raft(facts: &Facts<'_>, lines: &mut Lines) {
     if status.imports_versioned {
         lines.put("versioned_importing", 1);
     }
+    status.not_catching_up.iter().for_each(|why| lines.put("not_catching_up", one_line(why)));
     status.backup.iter().for_each(|backup| backups(lines, backup));
     lines.put("clock_ahead_ms", status.clock_ahead_ms);
     lines.put("waits_for", one_line(status.waits_for.as_deref().unwrap_or_default()));

@@ -388,10 +388,15 @@ fn snapshot_in_the_midst(engine: EngineKind) {
     let many = many();
     let many: Vec<&str> = many.iter().map(String::as_str).collect();
     assert_eq!(sim.ask(leader, &many).0, ok());
+    // For a member that answers, the leader would keep its log.
+    sim.run_for(Duration::from_millis(200));
+    sim.cut_both_ways(leader, 3);
+    sim.run_for(Duration::from_secs(2));
     let value = "v".repeat(1 << 20);
     for _ in 0..48 {
         assert_eq!(sim.ask(leader, &["SET", "large", &value]).0, ok());
     }
+    sim.heal_both_ways(leader, 3);
     sim.until("a snapshot has come", |sim| sim.status(3).snapshots_installed > installed);
     assert_eq!(sim.ask(leader, &["SET", "k1", "newer"]).0, ok());
     sim.until("it follows", |sim| sim.status(3).digest == sim.status(leader).digest);

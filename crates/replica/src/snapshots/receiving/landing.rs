@@ -4,7 +4,7 @@
 //! takes the pieces at once: a file would need as much space again as the new state.
 
 use std::io::{self, IoSlice};
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use quorate_consensus::Index;
@@ -12,7 +12,8 @@ use quorate_consensus::snapshot::{Piece, PieceReader, Sink, SnapshotError, Snaps
 use quorate_engine::{EngineError, EngineFactory};
 use quorate_env::DiskFile;
 
-use crate::snapshots::file::{Loading, Restored, note_of, read};
+use crate::snapshots::file::{Loading, Restored, note_of};
+use crate::snapshots::show_bytes;
 
 /// What a [`Landing`] is made from.
 pub(super) struct Site {
@@ -84,17 +85,39 @@ impl Site {
         Ok(Landing::File(Temporary { store: store.clone(), path, file, is_published: false }))
     }
 
+    /// Reads a file into memory.
+    fn load(&self, path: &Path, memory_max: u64) -> Result<Restored, NotTaken> {
+        let mut loading = Loading::new(path, self.factory.fresh(&self.engine_dir)?);
+        let mut reader = self.store.reader(path)?;
+        while let Some(chunk) = reader.next_chunk()? {
+            loading.feed(&chunk)?;
+            if loading.memory_bytes() > memory_max {
+                let why = format!(
+                    "the data take more than {} of memory, far beyond the member's max-memory. \
+                     Raise that, delete data, or replace this member by one with the disk engine",
+                    show_bytes(memory_max)
+                );
+                return Err(NotTaken::of(why, None));
+            }
+        }
+        Ok(loading.finish(&reader)?)
+    }
+
     /// After the last piece: checks that this is the state at `index`, and makes it durable, as a
-    /// file with its name or as a sealed state.
-    pub(super) fn finish(&self, landing: Landing, index: Index) -> Result<Box<Restored>, NotTaken> {
+    /// file with its name or as a sealed state. One in memory may take `memory_max` bytes.
+    pub(super) fn finish(
+        &self,
+        landing: Landing,
+        index: Index,
+        memory_max: u64,
+    ) -> Result<Box<Restored>, NotTaken> {
         let announced = |restored: Restored| {
             let other = || NotTaken::of("not the snapshot that was announced".to_owned(), None);
             (restored.mark.index == index).then(|| Box::new(restored)).ok_or_else(other)
         };
         match landing {
             Landing::File(mut temporary) => {
-                let engine = self.factory.fresh(&self.engine_dir)?;
-                let restored = announced(read(&self.store, &temporary.path, engine)?)?;
+                let restored = announced(self.load(&temporary.path, memory_max)?)?;
                 self.store.publish(&temporary.path, index)?;
                 temporary.is_published = true;
                 self.store.prune()?;

@@ -143,7 +143,9 @@ impl Wire {
             let (len, print) = (bytes.len(), fold(0, bytes));
             turn.tell(this.host, format!("send {id}#{sent} {to} {len} {print:016x} {names}"));
         }
-        let at = (turn.now + latency).max(inbox.last_at);
+        let bytes = if let Packet::Data(bytes) = &packet { bytes.len() } else { 0 };
+        let busy_for = self.links.busy_for(this.host, other.host, bytes);
+        let at = (turn.now + latency).max(inbox.last_at.max(turn.now) + busy_for);
         inbox.last_at = at;
         if inbox.under_way.is_empty() && !inbox.stalled {
             turn.later(at - turn.now, WireEvent::Deliver(id, from.other()));

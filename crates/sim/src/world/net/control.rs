@@ -75,6 +75,14 @@ impl<'a> WireControl<'a> {
         });
     }
 
+    /// Lets each connection carry `rate` bytes a second from `from` to `to`; `None`: any number.
+    pub fn set_rate(self, from: HostId, to: HostId, rate: Option<u64>) {
+        self.shared.turn(|wire, turn| {
+            turn.tell(from, format!("{rate:?} bytes a second to {to}"));
+            wire.links.set_rate(from, to, rate);
+        });
+    }
+
     /// Ends the effect of one call of [`WireControl::slow`] with the same `factor`.
     pub fn hasten(self, from: HostId, to: HostId, factor: u32) {
         self.shared.turn(|wire, turn| {

@@ -14,6 +14,8 @@ struct Pace {
     base_us: u64,
     /// If set, every message takes exactly this long.
     distance: Option<Duration>,
+    /// If set, each connection carries this many bytes a second.
+    rate: Option<u64>,
     slow: Overlap<u32>,
 }
 
@@ -36,7 +38,7 @@ impl Links {
         let chance = &mut self.chance;
         self.paces.entry((from, to)).or_insert_with(|| {
             let base_us = if from == to { 10 } else { chance.within(60..800) };
-            Pace { distance: None, base_us, slow: Overlap::default() }
+            Pace { distance: None, rate: None, base_us, slow: Overlap::default() }
         })
     }
 
@@ -55,6 +57,16 @@ impl Links {
 
     pub(crate) fn set_distance(&mut self, from: HostId, to: HostId, distance: Duration) {
         self.pace(from, to).distance = Some(distance);
+    }
+
+    pub(crate) fn set_rate(&mut self, from: HostId, to: HostId, rate: Option<u64>) {
+        self.pace(from, to).rate = rate;
+    }
+
+    /// How long `bytes` keep a connection busy.
+    pub(crate) fn busy_for(&mut self, from: HostId, to: HostId, bytes: usize) -> Duration {
+        let rate = self.pace(from, to).rate;
+        rate.map_or(Duration::ZERO, |rate| Duration::from_micros(bytes as u64 * 1_000_000 / rate))
     }
 
     pub(crate) fn slow(&mut self, from: HostId, to: HostId, factor: u32) {

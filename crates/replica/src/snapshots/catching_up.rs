@@ -1,0 +1,283 @@
+//! The leader keeps its log for members that are behind, and says why one can't catch up
+//! (`docs/decisions/0051`).
+//!
+//! ```text
+//!   log   | ... cut | kept for a member ............ | needed for a restart ...... |
+//!                   ^ its snapshot, then its last entry   ^ the durable state
+//! ```
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use quorate_consensus::peers::LinkKind;
+use quorate_consensus::{Group, Index, NodeId, Progress};
+use quorate_env::Mono;
+
+use super::sending::SnapshotSender;
+use super::{Durability, REPORTS_FORMAT, show_bytes};
+use crate::frames::Frame;
+use crate::local::{Local, reserve};
+
+/// The log is no longer kept for a member that has taken nothing for so long. A restart or a short
+/// cut takes less.
+const STALLED_AFTER: Duration = Duration::from_secs(60);
+/// The kept log may take so many quarters of the log's share of the volume. With more, writes would
+/// have to wait for a cut.
+const KEPT_QUARTERS: u64 = 3;
+/// The log's index has about this much memory for each entry.
+const INDEX_BYTES: u64 = 64;
+/// A member's speed is compared with the writes over at least this time.
+const COMPARED_OVER: Duration = Duration::from_secs(10);
+/// It is too slow when it has lost this much more than it had. Less may be on the way.
+const LOST_BYTES_MIN: u64 = 4 * 1024 * 1024;
+/// The leader repeats its findings this often, and the others believe them for so long.
+const TOLD_EVERY: Duration = Duration::from_secs(1);
+const BELIEVED_FOR: Duration = Duration::from_secs(5);
+
+/// How far a member was at one moment.
+#[derive(Clone, Copy, Debug)]
+struct Sample {
+    at: Mono,
+    /// The end of the leader's log.
+    last: Index,
+    lacked_bytes: u64,
+    /// The bytes of its snapshot that were sent, if more were to follow.
+    sent_bytes: Option<u64>,
+}
+
+/// Another member, as the leader sees it.
+#[derive(Debug, Default)]
+struct Member {
+    needs_after: Index,
+    /// When it last took something, or lacked nothing.
+    moved_at: Mono,
+    /// It has begun to catch up, so the log is also kept while it is silent.
+    is_catching_up: bool,
+    /// The log should be kept for it, if there is space.
+    is_awaited: bool,
+    since: Option<Sample>,
+    /// Why it does not gain on the leader.
+    too_slow: Option<String>,
+}
+
+/// See the module.
+#[derive(Debug, Default)]
+pub(crate) struct CatchingUp {
+    members: BTreeMap<NodeId, Member>,
+    /// The leader's findings, and when they were sent or received.
+    findings: Option<(String, Mono)>,
+    /// The members in the last findings. Only a change of these is logged.
+    named: Vec<NodeId>,
+}
+
+impl CatchingUp {
+    /// The members that can't catch up, and why.
+    pub(crate) fn findings(&self, now: Mono) -> Option<String> {
+        let (text, at) = self.findings.as_ref()?;
+        (now.since(*at) < BELIEVED_FOR).then(|| text.clone())
+    }
+
+    /// `from` has sent its findings; an empty text takes them back.
+    pub(crate) fn heard(&mut self, on: &Local, from: NodeId, text: String) {
+        if on.leader() == Some(from) {
+            self.findings = Some((text, on.now())).filter(|(text, _)| !text.is_empty());
+        }
+    }
+
+    /// On each tick: decides how much of the log is kept.
+    pub(crate) fn on_tick(
+        &mut self,
+        on: &mut Local,
+        sender: &mut SnapshotSender,
+        durability: &Durability,
+    ) {
+        let mut all = on.group().map(Group::progress).unwrap_or_default();
+        all.retain(|progress| progress.node != on.node);
+        self.members.retain(|node, _| all.iter().any(|progress| progress.node == *node));
+        sender.failures.retain(|node, _| self.members.contains_key(node));
+        let mut reasons = Vec::new();
+        for progress in &all {
+            let Some(group) = on.group() else { return };
+            let (node, now) = (progress.node, on.now());
+            let new =
+                || Member { needs_after: progress.needs_after, moved_at: now, ..Member::default() };
+            let member = self.members.entry(node).or_insert_with(new);
+            member.note_lost_log(on, group, progress, sender);
+            member.follow(on, group, progress, sender);
+            reasons.extend(member.reason(on, node, sender, durability).map(|why| (node, why)));
+        }
+        let awaited = self.members.values().filter(|member| member.is_awaited);
+        let kept = awaited.map(|member| member.needs_after).filter(|index| can_keep(on, *index));
+        on.disk_share.kept_after = kept.min();
+        if on.is_elected() {
+            self.tell(on, &reasons);
+        }
+    }
+
+    /// Tells all members, because an operator may ask any of them.
+    fn tell(&mut self, on: &Local, reasons: &[(NodeId, String)]) {
+        let (now, named) = (on.now(), Vec::from_iter(reasons.iter().map(|(node, _)| *node)));
+        let is_due = self.findings.as_ref().is_some_and(|(_, at)| now.since(*at) >= TOLD_EVERY);
+        if named == self.named && !is_due {
+            return;
+        }
+        let sentence = |(node, why): &(NodeId, String)| match on.members().get(*node) {
+            Some(member) => format!("{} does not catch up: {why}", member.name),
+            None => format!("node {node} does not catch up: {why}"),
+        };
+        for reason in reasons.iter().filter(|(node, _)| !self.named.contains(node)) {
+            tracing::warn!("{}", sentence(reason));
+        }
+        let text = Vec::from_iter(reasons.iter().map(sentence)).join(". ");
+        if on.format() >= REPORTS_FORMAT {
+            let frame = Frame::Behind { text: text.clone() };
+            for node in on.others() {
+                on.send_frame(node, LinkKind::Control, &frame);
+            }
+        }
+        (self.findings, self.named) = ((!named.is_empty()).then_some((text, now)), named);
+    }
+}
+
+impl Member {
+    /// Notices that entries were cut which it was about to get. A snapshot that they should have
+    /// followed is of no use any more.
+    fn note_lost_log(
+        &self,
+        on: &Local,
+        group: &Group,
+        progress: &Progress,
+        sender: &mut SnapshotSender,
+    ) {
+        let is_cut = !group.reaches_back_to(progress.needs_after);
+        let was_cut = self.is_awaited && !group.reaches_back_to(self.needs_after);
+        if is_cut && sender.is_sending_to(progress.node) {
+            sender.give_up(on, progress.node, no_space(on));
+        } else if was_cut && (is_cut || progress.snapshot) {
+            sender.failures.entry(progress.node).or_default().why = Some(no_space(on));
+        }
+    }
+
+    fn follow(
+        &mut self,
+        on: &Local,
+        group: &Group,
+        progress: &Progress,
+        sender: &mut SnapshotSender,
+    ) {
+        let Progress { node, needs_after, active, .. } = *progress;
+        let (now, is_in_log) = (on.now(), group.reaches_back_to(needs_after));
+        let has_moved = needs_after > self.needs_after || sender.is_sending_to(node);
+        let has_caught_up = group.has_caught_up(progress);
+        self.needs_after = needs_after;
+        let is_stalled = now.since(self.moved_at) >= STALLED_AFTER;
+        self.is_catching_up = !has_caught_up && (has_moved || (self.is_catching_up && !is_stalled));
+        // The time for a member that was away begins when it is back.
+        let is_there = active && on.is_reachable(node);
+        let is_away = !is_there && !self.is_catching_up;
+        if has_moved || is_away || progress.matched == group.last().0 {
+            self.moved_at = now;
+        }
+        self.is_awaited = is_in_log && !is_away && now.since(self.moved_at) < STALLED_AFTER;
+        if has_caught_up {
+            sender.failures.remove(&node);
+        }
+        if has_caught_up || !on.is_reachable(node) {
+            (self.since, self.too_slow) = (None, None);
+        } else if is_in_log {
+            let (last, lacked_bytes) = (group.last().0, group.log_bytes_since(needs_after));
+            let sample =
+                Sample { at: now, last, lacked_bytes, sent_bytes: sender.sent_bytes(node) };
+            // It can take no log while it installs its snapshot, however fast it is.
+            let installs = progress.snapshot && sample.sent_bytes.is_none();
+            self.compare_speed(group, Some(sample).filter(|_| !installs));
+        } else {
+            self.since = None;
+        }
+    }
+
+    /// Compares what it has taken since an earlier sample with what was written.
+    fn compare_speed(&mut self, group: &Group, sample: Option<Sample>) {
+        let pair = self.since.zip(sample);
+        let is_alike = |(then, now): &(Sample, Sample)| {
+            then.sent_bytes.is_some() == now.sent_bytes.is_some()
+                && then.sent_bytes <= now.sent_bytes
+        };
+        let Some((then, now)) = pair.filter(is_alike) else {
+            self.since = sample;
+            return;
+        };
+        let time = now.at.since(then.at);
+        if time < COMPARED_OVER {
+            return;
+        }
+        let written = group.log_bytes_since(then.last);
+        let sent = now.sent_bytes.unwrap_or(0) - then.sent_bytes.unwrap_or(0);
+        let taken = (then.lacked_bytes + written + sent).saturating_sub(now.lacked_bytes);
+        // One that has all that was there then is little behind.
+        if taken >= written || self.needs_after >= then.last {
+            (self.since, self.too_slow) = (sample, None);
+        } else if written - taken >= LOST_BYTES_MIN {
+            let [taken, written] = [taken, written].map(|it| show_bytes(it / time.as_secs()));
+            let why = format!(
+                "it takes {taken} a second, but {written} are written. Give it a faster link or \
+                 disk, or write less"
+            );
+            (self.since, self.too_slow) = (sample, Some(why));
+        }
+    }
+
+    /// Why it does not catch up.
+    fn reason(
+        &self,
+        on: &Local,
+        node: NodeId,
+        sender: &SnapshotSender,
+        durability: &Durability,
+    ) -> Option<String> {
+        let is_there = on.is_reachable(node);
+        let lacks_snapshot = is_there && !on.group()?.reaches_back_to(self.needs_after);
+        let unmade = durability.failure().filter(|_| lacks_snapshot).map(|error| {
+            format!("the leader can't make a snapshot for it ({error}). Look at the leader's disk")
+        });
+        let stalled = (is_there && on.now().since(self.moved_at) >= STALLED_AFTER).then(|| {
+            if on.disk_share.full_members.contains(&node) {
+                "its disk is full. Free space on it".to_owned()
+            } else {
+                "it has taken nothing for a minute. Look at its disk and its log".to_owned()
+            }
+        });
+        let failed = sender.failures.get(&node).and_then(|failure| failure.why.clone());
+        let stalled = stalled.filter(|_| !lacks_snapshot);
+        let all = [unmade, stalled.or_else(|| self.too_slow.clone()), failed];
+        all.into_iter().flatten().reduce(|all, next| format!("{all}. Also, {next}"))
+    }
+}
+
+/// The most bytes of log that are kept for a member, and the most entries.
+fn kept_max(on: &Local) -> (u64, u64) {
+    let entries = reserve(on.settings.max_memory_bytes) / INDEX_BYTES;
+    (on.disk_share.log_bytes() / 4 * KEPT_QUARTERS, entries)
+}
+
+/// True when there is space for the log after `index`.
+fn can_keep(on: &Local, index: Index) -> bool {
+    let (bytes_max, entries_max) = kept_max(on);
+    on.group().is_some_and(|group| {
+        group.log_bytes_since(index) <= bytes_max
+            && group.last().0.0.saturating_sub(index.0) <= entries_max
+    })
+}
+
+fn no_space(on: &Local) -> String {
+    let (bytes_max, entries_max) = kept_max(on);
+    let is_limited = on.settings.max_memory_bytes < u64::MAX;
+    let memory = is_limited.then(|| format!(", and its memory for {entries_max} entries"));
+    format!(
+        "the leader could not keep the log that was written meanwhile, and begins again with a \
+         snapshot: its disk has space for {}{}. Give the leader more space, make the link faster, \
+         or write less",
+        show_bytes(bytes_max),
+        memory.unwrap_or_default()
+    )
+}
