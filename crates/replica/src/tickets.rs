@@ -28,7 +28,7 @@ use quorate_api::{Answer, Error, Reply};
 use quorate_consensus::codec::{DecodeError, Reader, put_bytes, put_varint};
 use quorate_consensus::peers::LinkKind;
 use quorate_consensus::planted::{self, Planted};
-use quorate_consensus::{Body, Committed, Index, NodeId};
+use quorate_consensus::{Body, Committed, Index, NodeId, Progress};
 use quorate_env::Mono;
 use quorate_keyspace::{awaited_keys, blocked_on};
 
@@ -206,7 +206,8 @@ impl Tickets {
         for ticket in self.clients.take_overdue(now) {
             self.end_wait(on, ticket, End::TimeOut);
         }
-        for ticket in self.clients.unconfirmed(now, VERDICT_TIME) {
+        let patience = on.settings.pace.outlasting_election(VERDICT_TIME);
+        for ticket in self.clients.unconfirmed(now, patience) {
             let unknown =
                 "no leader has said in time whether something was removed for this client";
             self.settle_wait(on, ticket, Err(Error::unknown(unknown)));
@@ -370,6 +371,20 @@ impl Tickets {
             self.clients.take_back(ticket);
         }
         self.queue.clear(on.machine.keyspace_mut());
+    }
+
+    /// On each tick: nothing is removed for the clients of a member that is silent, or that needs a
+    /// snapshot, which would hide the outcome from it. They keep their age.
+    pub(crate) fn pass_over_silent(&mut self, on: &Local) {
+        let group = on.group().filter(|_| !self.queue.places.is_empty());
+        let silent = group.into_iter().flat_map(|group| {
+            let is_away = |it: &Progress| {
+                group.is_silent(it.node) || it.snapshot || !group.reaches_back_to(it.needs_after)
+            };
+            let others = group.progress().into_iter().filter(|it| it.node != on.node);
+            others.filter(is_away).map(|it| it.node)
+        });
+        self.queue.pass_over(silent.collect());
     }
 
     /// A member can't be reached, or has died: nothing is removed for its clients until it has

@@ -81,6 +81,8 @@ pub(crate) struct Queue {
     /// A client has left during the last trial that had its attempt. The next one carries none, or
     /// a long script might start again for ever.
     pub(crate) carries_none: bool,
+    /// The nodes whose tickets are passed over. None of these is ready.
+    silent: Vec<NodeId>,
     /// The last call that each node has heard.
     epochs: BTreeMap<NodeId, TicketEpoch>,
     last_epoch: u64,
@@ -113,6 +115,22 @@ impl Queue {
         for ticket in of_node.map(|(ticket, _)| *ticket).collect::<Vec<_>>() {
             self.leave(ticket, keyspace);
         }
+    }
+
+    /// No further attempt is made for the tickets of the `silent` nodes, but again for all others.
+    pub(super) fn pass_over(&mut self, silent: Vec<NodeId>) {
+        if silent == self.silent {
+            return;
+        }
+        let is_heard = |it: &Ticket| !silent.contains(&it.node);
+        self.ready.retain(|ticket| self.tickets.get(ticket).is_some_and(is_heard));
+        self.stirred.extend(self.places.keys().cloned());
+        self.silent = silent;
+    }
+
+    /// The ticket with this number, unless it is passed over.
+    fn heard(&self, ticket: u64) -> Option<&Ticket> {
+        self.tickets.get(&ticket).filter(|it| !self.silent.contains(&it.node))
     }
 
     /// This node leads no more.
@@ -218,10 +236,11 @@ impl Queue {
                 Err(_) => now_ms + IDLE_ATTEMPT_MS,
             };
             if !idle_at.is_ok_and(|idle_at| idle_at > now_ms) {
-                let oldest = self.places.get(place).and_then(BTreeSet::first);
-                let is_free =
-                    |ticket: &&u64| self.tickets.get(ticket).is_some_and(|it| !it.is_attempted);
-                self.ready.extend(oldest.filter(is_free));
+                let waiting = self.places.get(place).into_iter().flatten();
+                let oldest = waiting
+                    .filter_map(|number| Some((number, self.tickets.get(number)?)))
+                    .find(|(_, it)| !self.silent.contains(&it.node));
+                self.ready.extend(oldest.filter(|(_, it)| !it.is_attempted).map(|(at, _)| *at));
             }
         }
     }
@@ -249,6 +268,9 @@ impl Queue {
                 return;
             }
             let Some(of_ticket) = self.tickets.get(ticket) else { continue };
+            if !of_ticket.is_attempted && self.silent.contains(&of_ticket.node) {
+                continue;
+            }
             left = left.saturating_sub(of_ticket.most);
             if !of_ticket.is_attempted {
                 self.ready.insert(*ticket);
@@ -282,7 +304,7 @@ impl Queue {
         let first = after.map_or(0, |after| after + 1);
         let waiting = self.places.get(place).into_iter().flat_map(move |all| all.range(first..));
         waiting.filter_map(|number| {
-            let ticket = self.tickets.get(number).filter(|ticket| !ticket.is_attempted)?;
+            let ticket = self.heard(*number).filter(|ticket| !ticket.is_attempted)?;
             Some((*number, &*ticket.part, ticket.most))
         })
     }
@@ -295,9 +317,10 @@ impl Queue {
     }
 
     /// Adds the tickets that their entry has `carried` to its `attempts`. False if one of their
-    /// clients was given up since they were chosen: its node was told that no attempt follows.
+    /// clients was given up since they were chosen (its node was told that no attempt follows), or
+    /// is passed over.
     pub(crate) fn carry(&mut self, carried: &[u64], attempts: &mut Attempts) -> bool {
-        let is_free = |ticket| self.tickets.get(ticket).is_some_and(|it| !it.is_attempted);
+        let is_free = |ticket: &u64| self.heard(*ticket).is_some_and(|it| !it.is_attempted);
         self.carries_none = !carried.iter().all(is_free);
         if self.carries_none {
             return false;
@@ -312,10 +335,10 @@ impl Queue {
         true
     }
 
-    /// False if one of their clients was given up since they were taken. Its node was then told
-    /// that no attempt follows.
+    /// False if one of their clients was given up since they were taken (its node was then told
+    /// that no attempt follows), or is passed over.
     pub(crate) fn still_wants(&self, attempts: &Attempts) -> bool {
-        attempts.tickets.iter().all(|ticket| self.is_attempted(*ticket))
+        attempts.tickets.iter().all(|ticket| self.heard(*ticket).is_some_and(|it| it.is_attempted))
     }
 
     /// They were certainly not proposed.
@@ -323,7 +346,11 @@ impl Queue {
         for ticket in &attempts.tickets {
             if let Some(of_ticket) = self.tickets.get_mut(ticket) {
                 of_ticket.is_attempted = false;
-                self.ready.insert(*ticket);
+                if self.silent.contains(&of_ticket.node) {
+                    self.stirred.extend(of_ticket.keys.iter().cloned());
+                } else {
+                    self.ready.insert(*ticket);
+                }
             }
         }
     }

@@ -10,7 +10,7 @@ use quorate_env::{Env, Stream};
 use quorate_sim::check::Violation;
 use quorate_sim::check::queue::{Pushed, Queues, check};
 use quorate_sim::resp::{Frame, Reader, encode_request};
-use quorate_sim::world::Kill;
+use quorate_sim::world::{Kill, Pause};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
 use crate::sim::{Sim, is_not_applied, ok};
@@ -339,4 +339,52 @@ fn a_push_reaches_a_waiting_client_with_its_own_commit_wherever_both_are() {
         let commits = sim.status(leader).applied - before;
         assert_eq!(commits, 1, "from node {pushes_at} to node {waits_at}");
     }
+}
+
+/// The link is given up only after five election timeouts.
+#[test]
+fn a_client_whose_node_is_silent_is_passed_over_and_keeps_its_age() {
+    // In the last case it hears nothing, but its requests for votes arrive.
+    for (hears, is_heard) in [(false, false), (true, false), (false, true)] {
+        let mut sim = Sim::new(6, 3);
+        let leader = sim.leader().unwrap();
+        let (near, far) = (sim.host(leader), sim.host(leader % 3 + 1));
+        let [oldest, second, third, youngest] =
+            [leader % 3 + 1, leader, leader, leader].map(|at| {
+                let waiting = sim.begin(at, &[&["BLPOP", "q", "0"]]);
+                sim.run_for(Duration::from_millis(300));
+                waiting
+            });
+        for (passes, from, to) in [(hears, near, far), (is_heard, far, near)] {
+            if !passes {
+                sim.world.wire().cut(from, to);
+            }
+        }
+        sim.run_for(Duration::from_millis(400));
+        let job =
+            |name: &str| Frame::Array(vec![Frame::Bulk("q".into()), Frame::Bulk(name.into())]);
+        assert_eq!(sim.ask(leader, &["RPUSH", "q", "pushed"]).0, Frame::Int(1));
+        assert_eq!(sim.answers(second).remove(0).0, job("pushed"));
+        // These attempts are not in the entry of the write.
+        sim.ask_all(leader, &[&["RPUSH", "other", "renamed"], &["RENAME", "other", "q"]]);
+        assert_eq!(sim.answers(third).remove(0).0, job("renamed"));
+        sim.world.wire().heal_all();
+        sim.run_for(Duration::from_secs(3));
+        assert_eq!(sim.ask(leader, &["RPUSH", "q", "a", "b"]).0, Frame::Int(2));
+        assert_eq!([oldest, youngest].map(|it| sim.answers(it).remove(0).0), [job("a"), job("b")]);
+    }
+}
+
+#[test]
+fn a_job_waits_in_its_list_until_the_only_worker_is_heard_again() {
+    let mut sim = Sim::new(7, 3);
+    let leader = sim.leader().unwrap();
+    let waiting = sim.begin(leader % 3 + 1, &[&["BLPOP", "q", "0"]]);
+    sim.run_for(Duration::from_millis(300));
+    sim.world.pause(sim.host(leader % 3 + 1), Duration::from_secs(1), Pause::Process);
+    sim.run_for(Duration::from_millis(400));
+    let pushed = sim.ask_all(leader, &[&["RPUSH", "q", "job"], &["LLEN", "q"]]);
+    assert_eq!(pushed[1].0, Frame::Int(1));
+    let job = Frame::Array(vec![Frame::Bulk("q".into()), Frame::Bulk("job".into())]);
+    assert_eq!(sim.answers(waiting).remove(0).0, job);
 }
