@@ -38,7 +38,7 @@ use crate::{GroupId, Index, NodeId, Term, message};
 
 pub use advance::LogFailed;
 pub use compaction::Fetch;
-pub use guard::Doubted;
+pub use guard::{Doubted, HeldBack};
 pub use members::Progress;
 
 /// The timing of a group. The same on every member.
@@ -64,6 +64,12 @@ impl Pace {
     /// The shortest time after which a member looks for a new leader.
     pub fn election_timeout(&self) -> Duration {
         self.tick * self.election_ticks
+    }
+
+    /// A time limit that outlasts a change of leaders: `usual`, or more if ticks are long. That
+    /// takes two election timeouts until a split vote is repeated, and one for the vote itself.
+    pub fn outlasting_election(&self, usual: Duration) -> Duration {
+        usual.max(self.election_timeout() * 3)
     }
 }
 

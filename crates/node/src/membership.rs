@@ -25,7 +25,7 @@ use crate::membership::departure::Departure;
 use crate::membership::formats::MemberFormats;
 use crate::membership::processes::Processes;
 use crate::membership::votes::promotion;
-use crate::outcome::{Outcome, PATIENCE, UNCONFIRMED, give};
+use crate::outcome::{Outcome, UNCONFIRMED, give, patience};
 use crate::pubsub::Hub;
 use crate::registration::{LINGER, Registration};
 
@@ -232,7 +232,7 @@ impl Membership {
         }
         let (late, waiting): (Vec<_>, Vec<_>) = std::mem::take(&mut self.pending)
             .into_iter()
-            .partition(|pending| now.since(pending.since) > PATIENCE);
+            .partition(|pending| now.since(pending.since) > patience(local.config.pace));
         self.pending = waiting;
         for pending in late {
             give(pending.asker, Err(Error::unknown("no majority confirmed the change in time")));

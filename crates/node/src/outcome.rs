@@ -3,13 +3,27 @@
 use std::time::Duration;
 
 use quorate_api::{AdminReply, Error};
+use quorate_consensus::Pace;
 use tokio::sync::oneshot;
 
 /// The outcome of an administrative request.
 pub(crate) type Outcome = Result<AdminReply, Error>;
 
 /// Administrative requests take an entry through the log, or wait for an election.
-pub(crate) const PATIENCE: Duration = Duration::from_secs(15);
+const PATIENCE: Duration = Duration::from_secs(15);
+/// How long a handover is tried.
+const HANDOVER_TIME: Duration = Duration::from_secs(5);
+
+/// How long a handover is tried with these ticks. A caller that is told that it has failed must not
+/// see it happen afterwards, and Raft goes on with an attempt for an election timeout.
+pub(crate) fn handover_time(pace: Pace) -> Duration {
+    pace.outlasting_election(HANDOVER_TIME)
+}
+
+/// How long a request may take with these ticks. It may wait for a handover first.
+pub(crate) fn patience(pace: Pace) -> Duration {
+    PATIENCE.max(handover_time(pace) + HANDOVER_TIME)
+}
 
 /// The answer if the remaining members may not durably know of a removal.
 pub(crate) const UNCONFIRMED: &str = "the member was removed, but another node took the lead \

@@ -6,7 +6,6 @@ mod transfers;
 mod voters;
 
 use std::collections::BTreeMap;
-use std::time::Duration;
 
 use bytes::Bytes;
 use quorate_api::{AdminReply, AdminRequest, Error};
@@ -21,14 +20,11 @@ use crate::config::GROUP;
 use crate::health::Health;
 use crate::local::LocalNode;
 use crate::membership::Membership;
-use crate::outcome::{Outcome, PATIENCE, UNCONFIRMED, give, refused};
+use crate::outcome::{Outcome, UNCONFIRMED, give, handover_time, patience, refused};
 use crate::requests::codec::{decode_outcome, encode_outcome, encode_request};
 use crate::requests::transfers::Transfers;
 use crate::requests::voters::{Action, demote, leave, promote};
 use crate::status::status;
-
-/// How long a successor is looked for.
-const SUCCESSOR_TIME: Duration = Duration::from_secs(5);
 
 /// A request that costs the leader its vote.
 #[derive(Debug)]
@@ -224,7 +220,7 @@ impl Requests {
         self.settle_for_successor(local, replica, membership, health);
         self.settle_early(local, replica, membership, health);
         let now = replica.now();
-        let late = |asked: &ForwardedRequest| now.since(asked.since) > PATIENCE;
+        let late = |asked: &ForwardedRequest| now.since(asked.since) > patience(local.config.pace);
         let overdue: Vec<_> =
             self.asked.iter().filter(|(_, asked)| late(asked)).map(|(number, _)| *number).collect();
         for number in overdue {
@@ -258,7 +254,7 @@ impl Requests {
                 );
                 continue;
             }
-            if now.since(deferred.since) > SUCCESSOR_TIME {
+            if now.since(deferred.since) > handover_time(local.config.pace) {
                 let why = match deferred.tried_at {
                     None => "no other voter is reachable and caught up to take the lead",
                     Some(_) => "nobody else took the lead; look at the other members and retry",
@@ -290,7 +286,7 @@ impl Requests {
         for (request, asker, since) in std::mem::take(&mut self.early) {
             if leading {
                 self.carry_out_admin(local, replica, membership, health, request, asker);
-            } else if elected && now.since(since) <= SUCCESSOR_TIME {
+            } else if elected && now.since(since) <= handover_time(local.config.pace) {
                 self.early.push((request, asker, since));
             } else {
                 let error = replica.no_leader();

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use quorate_api::Error;
-use quorate_consensus::{Group, GroupRole};
+use quorate_consensus::{Group, GroupRole, HeldBack, NodeId};
 use quorate_env::Mono;
 
 /// How long a refusal counts as recent. A refused node dials again well within this time.
@@ -26,6 +26,8 @@ pub(crate) struct Availability {
     pub(crate) led_at: Mono,
     /// Ticks since then. As in Raft, time during which the process was paused does not count.
     pub(crate) leaderless_ticks: u32,
+    /// Why this node asks for no votes, although it reaches a majority.
+    held_back: Option<HeldBack>,
 }
 
 impl Availability {
@@ -33,7 +35,14 @@ impl Availability {
         Self { waits_for, led_at: now, ..Self::default() }
     }
 
-    pub(crate) fn on_tick(&mut self, group: &Group, now: Mono) {
+    pub(crate) fn on_tick(&mut self, group: &Group, is_linked: impl Fn(NodeId) -> bool, now: Mono) {
+        // Without a majority, that is the cause: no clocks and logs can be compared.
+        let held_back = group.held_back().filter(|_| group.configuration().has_quorum(&is_linked));
+        if std::mem::replace(&mut self.held_back, held_back) != held_back
+            && let Some(cause) = held_back
+        {
+            tracing::warn!("{}", explain(cause));
+        }
         if group.role() == GroupRole::Leader || group.leader().is_some() {
             (self.led_at, self.leaderless_ticks) = (now, 0);
         } else {
@@ -41,10 +50,27 @@ impl Availability {
         }
     }
 
-    /// Why a member has recently refused this node, if no leader is known.
+    /// If no leader is known: why a member has recently refused this node, or why it asks for no
+    /// votes.
     pub(crate) fn refused_by_others(&self, group: Option<&Group>, now: Mono) -> Option<String> {
-        let (why, at) = self.turned_away.as_ref()?;
-        (group.and_then(Group::leader).is_none() && now.since(*at) < LATELY).then(|| why.clone())
+        if group.and_then(Group::leader).is_some() {
+            return None;
+        }
+        let refusal = self.turned_away.as_ref().filter(|(_, at)| now.since(*at) < LATELY);
+        refusal.map(|(why, _)| why.as_str()).or(self.held_back.map(explain)).map(str::to_owned)
+    }
+}
+
+fn explain(cause: HeldBack) -> &'static str {
+    match cause {
+        HeldBack::InDoubt => {
+            "no leader is known, and this node asks for no votes: it may have lost the end of its \
+             log. Start all other voters"
+        }
+        HeldBack::MayNotLead => {
+            "no leader is known, and this node asks for no votes: no majority of the voters has \
+             reported a wall clock near its own. Correct the clocks, or start the missing voters"
+        }
     }
 }
 

@@ -19,7 +19,7 @@ use quorate_api::{Args, Error, Spec};
 use quorate_consensus::log::HardState;
 use quorate_consensus::peers::ClusterId;
 use quorate_consensus::snapshot::SnapshotStore;
-use quorate_consensus::{Doubted, GroupId, Index, NodeId, Output, SharedLog, SnapshotMark};
+use quorate_consensus::{Doubted, GroupId, Index, NodeId, Output, Pace, SharedLog, SnapshotMark};
 use quorate_env::Env;
 use quorate_keyspace::Spent;
 
@@ -215,6 +215,11 @@ impl Replica {
     /// The function that has run longest on this node's lanes.
     pub fn running_function(&self) -> Option<Running> {
         self.scripts.shared.running.oldest(self.local.env.clock.wall_us())
+    }
+
+    /// The group's timing.
+    pub fn pace(&self) -> Pace {
+        self.settings.pace
     }
 
     /// True when no client waits for a write or is blocked.

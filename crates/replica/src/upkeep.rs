@@ -18,7 +18,8 @@ impl Replica {
         let Self { local: on, writes, apply_queue: queue, .. } = self;
         if let Some(group) = &mut on.group {
             group.tick();
-            on.availability.on_tick(group, on.env.clock.now());
+            let is_linked = |node| node == on.node || on.links.is_up(node, LinkKind::Control);
+            on.availability.on_tick(group, is_linked, on.env.clock.now());
         }
         let waiting = queue.unapplied().next_back().map(|entry| entry.index);
         let progress = Progress { applied: on.applied(), waiting, is_busy: queue.is_busy() };

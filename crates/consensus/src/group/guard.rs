@@ -30,6 +30,15 @@ pub struct Doubted {
     pub term: Term,
 }
 
+/// Why a member asks for no votes.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum HeldBack {
+    /// Its log was cut in doubt.
+    InDoubt,
+    /// Its owner has not allowed it: see [`super::Group::set_may_lead`].
+    MayNotLead,
+}
+
 #[derive(Debug)]
 pub(super) struct Guard {
     doubt: Option<Doubted>,
@@ -85,7 +94,12 @@ impl Guard {
 
     /// True when this member may ask for votes.
     pub(super) fn may_ask(&self) -> bool {
-        self.may_lead && self.doubt.is_none()
+        self.held_back().is_none()
+    }
+
+    pub(super) fn held_back(&self) -> Option<HeldBack> {
+        let in_doubt = self.doubt.map(|_| HeldBack::InDoubt);
+        in_doubt.or((!self.may_lead).then_some(HeldBack::MayNotLead))
     }
 
     /// Notes the last entry that `from` has reported in the handshake.

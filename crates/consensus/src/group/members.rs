@@ -2,7 +2,7 @@
 
 use raft::ProgressState;
 
-use super::{Group, GroupRole, ProposeError};
+use super::{Group, GroupRole, HeldBack, ProposeError};
 use crate::configuration::{Change, Configuration};
 use crate::message::kind;
 use crate::observer::Moment;
@@ -137,6 +137,11 @@ impl Group {
     /// node's wall clock is known to be near that of the majority.
     pub fn set_may_lead(&mut self, may_lead: bool) {
         self.guard.may_lead = may_lead;
+    }
+
+    /// Why this member asks for no votes, although its election timeout has passed.
+    pub fn held_back(&self) -> Option<HeldBack> {
+        self.guard.held_back().filter(|_| self.role() == GroupRole::Candidate)
     }
 
     /// True while the log was cut in doubt and this limits the node's votes.

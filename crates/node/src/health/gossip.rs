@@ -176,9 +176,12 @@ impl Gossip {
             disk_delay_ms: u64::try_from(disk_delay(replica).as_millis()).unwrap_or(u64::MAX),
         };
         let members = configuration.members();
-        self.heard.retain(|node, _| members.contains(node));
+        // A node that is new or behind does not know all members. But these can't ask for votes
+        // without its clock, and it learns of them only from a leader.
+        let unlisted = self.heard.extract_if(.., |node, _| !members.contains(node));
+        let unlisted: Vec<_> = unlisted.map(|(node, _)| node).collect();
         self.update_replica(replica);
-        for node in members.into_iter().filter(|node| *node != replica.node()) {
+        for node in members.into_iter().chain(unlisted).filter(|node| *node != replica.node()) {
             replica.send_frame(node, LinkKind::Control, &report);
         }
         if self.clocks == Clocks::Far && leads {

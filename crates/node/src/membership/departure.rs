@@ -13,7 +13,7 @@ use quorate_replica::Replica;
 use super::{Awaits, PendingChange};
 use crate::local::LocalNode;
 use crate::membership::Membership;
-use crate::outcome::{PATIENCE, UNCONFIRMED, give};
+use crate::outcome::{UNCONFIRMED, give, patience};
 use crate::registration::Registration;
 
 /// The last change that took a vote away.
@@ -69,7 +69,7 @@ impl Membership {
         let departure = &mut self.departure;
         let (lost, mut askers): (Vec<_>, Vec<_>) = std::mem::take(&mut departure.askers)
             .into_iter()
-            .partition(|it| it.term != term || now.since(it.since) > PATIENCE);
+            .partition(|it| it.term != term || now.since(it.since) > patience(replica.pace()));
         for asker in lost {
             give(asker.asker, Err(Error::unknown(UNCONFIRMED)));
         }

@@ -1,7 +1,5 @@
 //! Leadership transfers that an operator has asked for.
 
-use std::time::Duration;
-
 use quorate_api::{AdminReply, Error};
 use quorate_consensus::{NodeId, Term};
 use quorate_env::Mono;
@@ -9,7 +7,7 @@ use quorate_replica::Replica;
 use tokio::sync::oneshot;
 
 use crate::health::gossip::Gossip;
-use crate::outcome::{Outcome, give, refused};
+use crate::outcome::{Outcome, give, handover_time, refused};
 
 /// A caller waits for another leader.
 #[derive(Debug)]
@@ -22,9 +20,6 @@ struct Transfer {
     /// Raft gives an attempt up after an election timeout.
     tried_at: Option<Mono>,
 }
-
-/// How long a transfer that was asked for is tried.
-const TRANSFER_TIME: Duration = Duration::from_secs(5);
 
 /// The transfers under way.
 #[derive(Debug, Default)]
@@ -84,7 +79,7 @@ impl Transfers {
                 give(waits.asker, Ok(AdminReply::Done));
                 continue;
             }
-            if now.since(waits.since) > TRANSFER_TIME {
+            if now.since(waits.since) > handover_time(replica.pace()) {
                 let why = gossip.why_it_does_not_lead(replica, waits.to);
                 let text = format!("the transfer did not happen{why}; the old leader goes on");
                 give(waits.asker, Err(Error::not_applied(text)));

@@ -9,8 +9,6 @@ use quorate_replica::Replica;
 
 /// etcd's Go client ends a watch for good when it hears "no leader", so an election must not count.
 const SILENCE_MAX: Duration = Duration::from_secs(3);
-/// With long ticks, an election takes longer than that.
-const ELECTION_TIMEOUTS_MAX: u32 = 3;
 
 /// See the module.
 #[derive(Default)]
@@ -39,8 +37,7 @@ impl Outage {
         } else {
             self.silence += pace.tick;
         }
-        let is_on =
-            self.silence >= SILENCE_MAX.max(pace.election_timeout() * ELECTION_TIMEOUTS_MAX);
+        let is_on = self.silence >= pace.outlasting_election(SILENCE_MAX);
         let begins = !std::mem::replace(&mut self.is_on, is_on) && is_on;
         self.count += u64::from(begins);
         begins

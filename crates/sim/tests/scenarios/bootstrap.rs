@@ -2,12 +2,13 @@
 //! The result must be one cluster, never two.
 
 use std::collections::BTreeSet;
+use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 
-use quorate_api::Status;
+use quorate_api::{AdminReply, AdminRequest, Api, Status};
 use quorate_node::{Config, JoinMode};
 use quorate_sim::cluster::NodeSpec;
-use quorate_sim::world::Kill;
+use quorate_sim::world::{Kill, Pause};
 
 use crate::sim::{Sim, ok};
 
@@ -131,4 +132,46 @@ fn an_initial_member_that_loses_its_disk_before_its_address_is_in_the_log_takes_
             sim.statuses().iter().any(|status| status.node == 4 && voters(status) == 3)
         });
     }
+}
+
+/// If one node starts the cluster and its handshake adds both others, these have no members yet.
+/// The first node needs their clocks long after that handshake.
+#[test]
+fn three_nodes_elect_a_leader_with_the_longest_tick_whoever_starts_the_cluster() {
+    let adjust = |spec: &NodeSpec, config: &mut Config| {
+        config.entrance = JoinMode::Expect(3);
+        config.seeds = spec.members.iter().map(|member| member.addr.clone()).collect();
+        config.pace.tick = Duration::from_secs(1);
+    };
+    let mut with_two_added = 0;
+    for seed in 0..12 {
+        let mut sim = Sim::unstarted(seed, 3, |_| (), adjust, |_| ());
+        for number in 1..=3 {
+            sim.start(number);
+            sim.run_for(Duration::from_millis(70));
+        }
+        sim.run_for(Duration::from_secs(5));
+        let added = sim.statuses().into_iter().filter(|it| it.node != 0 && it.members.is_empty());
+        with_two_added += u32::from(added.count() == 2);
+        sim.run_for(Duration::from_secs(70));
+        assert_eq!(sim.ask(3, &["SET", "k", "v"]).0, ok(), "seed {seed}");
+    }
+    assert!(with_two_added > 0, "no seed has the case that this test is for");
+}
+
+/// The successor stands still for less than an election timeout, which is twelve seconds.
+#[test]
+fn a_transfer_with_the_longest_tick_is_tried_for_longer_than_an_election_timeout() {
+    let longest = |_: &NodeSpec, config: &mut Config| config.pace.tick = Duration::from_secs(1);
+    let mut sim = Sim::unstarted(1, 3, |_| (), longest, |_| ());
+    (1..=3).for_each(|number| sim.start(number));
+    sim.run_for(Duration::from_secs(40));
+    sim.world.pause(sim.host(2), Duration::from_secs(8), Pause::Process);
+    assert_eq!(sim.ask(1, &["SET", "k", "v"]).0, ok());
+    let mut asked = sim.node(1).administer(AdminRequest::Transfer { to: Some("n2".to_owned()) });
+    let mut cx = Context::from_waker(Waker::noop());
+    assert!(asked.as_mut().poll(&mut cx).is_pending());
+    sim.run_for(Duration::from_secs(35));
+    assert_eq!(sim.leader(), Some(2));
+    assert_eq!(asked.as_mut().poll(&mut cx), Poll::Ready(Ok(AdminReply::Done)));
 }
