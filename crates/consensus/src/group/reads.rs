@@ -93,12 +93,6 @@ impl Group {
         self.role() == GroupRole::Leader && votes && self.raw.raft.commit_to_current_term()
     }
 
-    /// The term that a read request of this member vouches for: it has voted in no later one. 0 in
-    /// doubt, because the write that it may have lost could be such a vote.
-    pub fn vouched_term(&self) -> Term {
-        if self.is_in_doubt() { Term(0) } else { self.term() }
-    }
-
     /// True if the commit index is the read index for a request in which `asker` has vouched for
     /// `term`, without a round. The request was sent after its reads began. So if the asker and
     /// this node are a quorum, no later term had a leader then (`docs/decisions/0049`).

@@ -163,7 +163,7 @@ impl Reads {
         let (number, is_strict) = (self.next_question(), self.strict);
         // Its answer may serve the earlier questions, too.
         let lease = !is_strict && !self.questions.iter().any(|question| question.is_strict);
-        let ask = Frame::ReadAsk { number, lease, term: group.vouched_term() };
+        let ask = Frame::ReadAsk { number, lease, term: group.term() };
         if !on.send_frame(leader, LinkKind::Control, &ask) {
             return false;
         }
