@@ -3,6 +3,8 @@
 //!
 //! These are cluster-wide: a follower must be able to apply what a leader admits, so they are
 //! constants of the format, not settings.
+//!
+//! A new constant needs a line in `tests/limits/stated.py`, and a case that tests it at its size.
 
 /// A key. Redis allows 512 MiB; nothing sane needs it, and keys are compared and copied often.
 pub const KEY_BYTES_MAX: usize = 64 * 1024;
@@ -11,7 +13,7 @@ pub const KEY_BYTES_MAX: usize = 64 * 1024;
 pub const VALUE_BYTES_MAX: usize = 32 * 1024 * 1024;
 /// Arguments of one command, its name included (Redis: 1 Mi).
 pub const ARGS_MAX: usize = 1024 * 1024;
-/// Bytes of one command with all its arguments.
+/// Bytes of one command with all its arguments, and of a transaction with its watched keys.
 pub const COMMAND_BYTES_MAX: usize = 40 * 1024 * 1024;
 /// Bytes of a command above these limits which are read and thrown away, so that the client hears
 /// of it and the connection goes on: as many as Redis takes for one value.

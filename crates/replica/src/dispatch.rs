@@ -37,6 +37,7 @@ impl Replica {
             return pipeline.refuse(refusal);
         }
         let kind = if call.spec.asked_for(call.args).is_write() {
+            self.local.count_arguments(call.args.len());
             let is_staged = staging::may_be_staged(self.local.machine.keyspace_mut(), call);
             if is_staged { CommandKind::Staged } else { CommandKind::Write }
         } else {
@@ -68,8 +69,8 @@ impl Replica {
         let calls = &transaction.calls;
         let is_read = |call: &OwnedCall| call.spec.asked_for(call.args.as_args()).is_read();
         let reads = transaction.watches.is_empty() && calls.iter().all(is_read);
+        let args = calls.iter().map(|call| call.args.as_args().len()).sum();
         let kind = if reads {
-            let args = calls.iter().map(|call| call.args.as_args().len()).sum();
             let is_writing = pipeline.is_writing();
             let read_cost = calls.iter().fold(ReadCost::Keys, |so_far, call| {
                 let of_call = call.args.as_args();
@@ -89,6 +90,9 @@ impl Replica {
         };
         if let Some(refusal) = self.transaction_refusal(transaction) {
             return pipeline.refuse(refusal);
+        }
+        if kind.is_write() {
+            self.local.count_arguments(args + transaction.watches.len());
         }
         if calls.iter().any(|call| makes_values(call.spec)) {
             pipeline.remakes();
@@ -187,7 +191,9 @@ impl Replica {
             return Some(Ok(Reply::err("too many commands in one transaction")));
         }
         let bytes: usize = calls.iter().map(|call| call.args.as_args().payload_bytes()).sum();
-        if bytes > COMMAND_BYTES_MAX {
+        // They go into the same entry.
+        let watched: usize = transaction.watches.iter().map(|watch| watch.key.len()).sum();
+        if bytes + watched > COMMAND_BYTES_MAX {
             return Some(Ok(Reply::err("transaction exceeds maximum allowed size")));
         }
         calls.iter().find_map(|call| {

@@ -108,11 +108,16 @@ impl Tickets {
         }
         let blocked_on = entry::check_waiting(part).ok().and_then(|(parts, command)| {
             let (spec, args) = (command.spec, parts.args(&command));
-            Some((blocked_on(spec, args)?.patience, awaited_keys(spec, args).count()))
+            let keys = awaited_keys(spec, args).count();
+            Some((blocked_on(spec, args)?.patience, args.payload_bytes(), keys))
         });
-        let Some((patience, keys)) = blocked_on else {
+        let Some((patience, bytes, keys)) = blocked_on else {
             return on.answer(waiter, Ok(Reply::NilArray));
         };
+        // Commands that came in together have all passed this check before any of them counted.
+        if let Some(refusal) = self.clients.refusal(bytes, keys) {
+            return on.answer(waiter, refusal);
+        }
         let until = patience.ends(on.now().0).map(Mono);
         // Its client may have gone. Then the waiter is just dropped.
         if !waiter.wait_under(ticket) {

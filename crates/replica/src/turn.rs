@@ -5,6 +5,7 @@
 
 use quorate_keyspace::{Budget, Spent};
 
+use crate::entry::LONG_ARGS;
 use crate::local::Local;
 
 /// A turn ends after this much: a few milliseconds of work that nobody expected, or some more of
@@ -15,7 +16,19 @@ const TURN: Spent = Spent { records: 64 * 1024, excess: 8 * 1024 };
 /// a trial, and each may be overdrawn by the copy of one value. Pub/sub has its own, too.
 pub const TURN_MAX: Spent = Spent { records: 2 * 1024 * 1024, excess: 64 * 1024 };
 
+/// Checking, encoding or bounding so many arguments takes as long as reading a record.
+const ARGS_PER_RECORD: usize = 4;
+
 impl Local {
+    /// Counts a step of a write with so many `args` on its way into an entry: it is taken in,
+    /// forwarded, or proposed. The limits of connections and batches keep shorter writes cheap.
+    #[inline]
+    pub(crate) fn count_arguments(&self, args: usize) {
+        if args > LONG_ARGS {
+            self.keyspace().count_work((args / ARGS_PER_RECORD) as u64);
+        }
+    }
+
     /// The work of this turn so far, and of what connections have handed in before it.
     pub(crate) fn spent_in_turn(&self) -> Spent {
         let mut spent = self.spent_before_swap;

@@ -64,19 +64,21 @@ impl Multi {
         self.bytes
     }
 
-    /// Queues a command; refused when the transaction grows too large.
+    /// Queues a command; refused when the transaction grows too large. Its `watched_bytes` count,
+    /// because the watched keys go into the same entry.
     pub(crate) fn queue(
         &mut self,
         spec: &'static Spec,
         of: Counted,
         args: Args<'_>,
+        watched_bytes: usize,
     ) -> Result<(), Reply> {
         if self.queued.len() >= TRANSACTION_COMMANDS_MAX {
             let text = format!("a transaction has at most {TRANSACTION_COMMANDS_MAX} commands");
             return Err(Reply::err(text));
         }
         let bytes = args.payload_bytes() + args.len() * size_of::<quorate_api::Span>();
-        if self.bytes + bytes > COMMAND_BYTES_MAX {
+        if watched_bytes + self.bytes + bytes > COMMAND_BYTES_MAX {
             let text = format!("a transaction has at most {COMMAND_BYTES_MAX} bytes");
             return Err(Reply::err(text));
         }

@@ -36,7 +36,7 @@ pub(crate) struct Work {
     pub(crate) cost: EntryCost,
     /// How many parts need a trial: scripts, and commands like them.
     pub(crate) scripts: usize,
-    /// The arguments of all commands, and their bytes.
+    /// The arguments of all commands and the watched keys, and their bytes.
     pub(crate) args: usize,
     pub(crate) bytes: usize,
     /// A command may grow the data.
@@ -84,6 +84,9 @@ impl Work {
     pub(crate) fn of(part: &Part, bytes: usize) -> Self {
         let mut work = Self { scripts: usize::from(part.is_tried()), bytes, ..Self::default() };
         part.commands().iter().for_each(|one| work.add(Self::of_command(one.spec, one.count)));
+        if let Part::Transaction { watches, .. } = part {
+            work.args += watches.len();
+        }
         if work.args > LONG_ARGS {
             work.cost = EntryCost::Long;
         }

@@ -34,6 +34,55 @@ fn what_has_happened_to_keys_is_not_told_again_after_a_restart() {
     assert_eq!(told, ["told: set after"], "{}", world.shown);
 }
 
+#[test]
+fn a_long_write_is_taken_in_and_proposed_in_different_turns() {
+    let mut world = World::new();
+    world.pass_ms(1500);
+    let cx = &mut Context::from_waker(Waker::noop());
+    world.command("MULTI");
+    for _ in 0..300 {
+        world.submit([&["DEL"][..], &["k"; 1000]].concat());
+    }
+    world.command("EXEC");
+    assert!(!world.replica.send_writes(cx).unwrap(), "heartbeats come first");
+    assert!(world.replica.end_turn(Default::default), "the node begins another turn");
+    // The write does not wait for others then.
+    world.replica.local.timestamp_wanted_ms = world.replica.keyspace().timestamp_ms() + 1;
+    assert!(world.replica.send_writes(cx).unwrap());
+    assert!(world.replica.is_turn_spent(), "making the entry counts, too");
+}
+
+#[test]
+fn a_transaction_with_very_many_watched_keys_is_long() {
+    use crate::entry::{self, EntryCost, LONG_ARGS, Work};
+    for (count, cost) in [(LONG_ARGS / 2, EntryCost::Short), (LONG_ARGS, EntryCost::Long)] {
+        let watch = || quorate_api::Watch { db: 0, key: "k".into(), revision: 0, seen: 0 };
+        let transaction = quorate_api::Transaction {
+            watches: std::iter::repeat_with(watch).take(count).collect(),
+            calls: vec![OwnedCall::new(["SET", "k", "v"]).unwrap()],
+            idempotency: None,
+        };
+        let mut part = Vec::new();
+        entry::put_transaction(&mut part, &transaction);
+        assert_eq!(Work::of_parts(&part).cost, cost);
+    }
+}
+
+#[test]
+fn blocking_commands_that_come_together_do_not_exceed_the_memory_for_them() {
+    let mut world = World::new();
+    world.pass_ms(1500);
+    // Each counts as nearly a sixteenth of that memory.
+    let words = [&["BLPOP"][..], &["k"; 16_000], &["0"]].concat();
+    for client in 0..18 {
+        world.speak_as(&format!("c{client}"));
+        world.submit(words.clone());
+    }
+    world.settle();
+    let refused = world.shown.matches("commands that wait fill the memory").count();
+    assert_eq!(refused, 2, "{}", world.shown);
+}
+
 /// Applies what it can without a lane, and returns the most entries that one step has applied.
 fn longest_step(world: &mut World) -> u64 {
     let mut longest = 0;

@@ -108,7 +108,10 @@ impl Bounds {
         for bytes in batches {
             let mut parts = Parts::bare(bytes, Vec::new());
             while let Ok(Some(part)) = parts.next() {
-                for command in part.commands().iter().filter(|_| !part.is_tried()) {
+                if part.is_tried() {
+                    continue;
+                }
+                for command in part.commands() {
                     let args = parts.args(command);
                     let grown = Sizes::GrownBy(added.saturating_add(self.growth));
                     let sizes = if are_renamed { Sizes::Unknown } else { grown };

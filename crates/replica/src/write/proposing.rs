@@ -72,6 +72,9 @@ impl Replica {
             self.writes.needs_trial || self.writes.next_has_scripts()
         };
         let waits = self.scripts.is_trying() || (has_trial && !is_applied);
+        // Heartbeats leave between taking a long write in and making its entry.
+        let waits = waits
+            || (self.is_turn_spent() && self.writes.next_work().cost == entry::EntryCost::Long);
         // Only one entry is written to the local disk at a time. Later writes become the next one.
         if waits
             || group.is_writing()
@@ -123,6 +126,7 @@ impl Replica {
         }
         self.tickets.queue.gives_way = false;
         self.eviction.note_entry();
+        self.local.count_arguments(self.writes.next_work().args);
         let batches = if goes_alone { None } else { self.writes.take_next() };
         let mut taken = batches.unwrap_or_default().behind(attempts);
         let mut entry = taken.encode(candidates.work.cost);

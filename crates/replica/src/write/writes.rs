@@ -163,6 +163,7 @@ impl Writes {
             Ok(_) if !leads => Refusal::NotLeader,
             Ok(_) if self.inbound_is_full(on.settings.max_memory_bytes) => Refusal::Busy,
             Ok((answers, work)) => {
+                on.count_arguments(work.args);
                 let forwarded = Forwarded { from, number, answers, work, parts };
                 if self.take_in(forwarded) {
                     return;

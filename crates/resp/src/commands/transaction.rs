@@ -45,7 +45,7 @@ impl Session {
         let queued = match &mut self.multi {
             // As in Redis, a transaction that will fail keeps no more commands.
             Some(multi) if multi.aborted => Ok(()),
-            Some(multi) => multi.queue(spec, of, args),
+            Some(multi) => multi.queue(spec, of, args, self.watches.bytes()),
             None => Ok(()),
         };
         if let Err(reply) = queued {
