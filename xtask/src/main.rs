@@ -53,6 +53,7 @@ cargo xtask <command>
   release [--old ...] [--new ...]      `upgrade`, and a build of every published crate: before a release
   packages [--minutes M] [--only A,B]  job queues such as Celery and BullMQ, while leaders are killed; needs Node.js
   etcd [--only A,B] [--engine E]       etcdctl, Kubernetes, Patroni, Traefik and Python's clients, while nodes are killed
+  limits [--only A,B] [--engine E]     every stated limit, on three nodes, through each protocol; see `limits --help`
   life [--minutes M]                   what applications do all day, on a small volume, on both engines
   fuzz [--seconds S] [TARGET ...]      every fuzz target (or these) under libFuzzer; needs cargo-fuzz
   instructions [--record]              counts the instructions of the hot paths, and compares them with the baseline
@@ -94,6 +95,7 @@ fn run(arguments: &[&str]) -> Outcome {
         ["torture", options @ ..] => soak::TORTURE.run(options),
         ["packages", options @ ..] => packages::run(options),
         ["etcd", options @ ..] => packages::etcd(options),
+        ["limits", options @ ..] => packages::limits(options),
         ["life", options @ ..] => soak::LIFE.run(options),
         [] | ["help" | "--help" | "-h"] => {
             println!("{USAGE}");

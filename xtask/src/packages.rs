@@ -1,4 +1,4 @@
-//! Runs programs of other projects on three nodes of this checkout, while leaders are killed.
+//! Runs clients that are not written in Rust on three optimized nodes of this checkout.
 
 use crate::command::CommandLine;
 use crate::outcome::{Outcome, Verdict};
@@ -13,6 +13,12 @@ pub(crate) fn run(options: &[&str]) -> Outcome {
 /// The clients of etcd.
 pub(crate) fn etcd(options: &[&str]) -> Outcome {
     let line = CommandLine::of(&[&["tests/etcd/run"], options].concat());
+    build_and_run(&line.variable("QUORATE_TEST_BINARY", BUILT))
+}
+
+/// Requests at every stated limit.
+pub(crate) fn limits(options: &[&str]) -> Outcome {
+    let line = CommandLine::of(&[&["tests/limits/run"], options].concat());
     build_and_run(&line.variable("QUORATE_TEST_BINARY", BUILT))
 }
 

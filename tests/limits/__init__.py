@@ -1,0 +1,1 @@
+"""Every stated limit has a test at that limit. `stated.py` is the list."""

@@ -1,0 +1,126 @@
+"""Three real nodes, and what is measured of them: processor time, memory, the term, and the longest pause of each loop."""
+
+import json
+import multiprocessing
+import resource
+import time
+from collections.abc import Sequence
+from pathlib import Path
+from typing import Any
+
+import cluster
+import kit
+
+from .limit import MIB
+from .wire import DEADLINE_SECONDS, Resp
+
+# Each node is set up as in a container of this size, and fails the case if it ever takes more.
+MEMORY_BYTES = 1024 * MIB
+CONTAINER = {"GLIBC_TUNABLES": "glibc.malloc.arena_max=1"}
+# Beyond this the kernel gives it nothing, which protects the machine.
+DATA_BYTES_MAX = 4 * MEMORY_BYTES
+ELECTION_TICKS = 12
+PROBE_SECONDS = 0.03
+PASSWORD = "a-password-for-the-tests"
+# Flags for the cases that need them. `{work}` is the nodes' directory.
+WITH_PASSWORD = ["--password-file={work}/password"]
+WITH_TLS = ["--tls=allow", "--tls-cert={work}/node.pem", "--tls-key={work}/node.key"]
+
+
+def probe(link: Resp, pid: int, longest: Any) -> None:
+    """Notes the most processor time that the loop has spent while a PING waited. Other programs don't add to that, as they do to a clock."""
+    def spent() -> float:
+        return int(Path(f"/proc/{pid}/schedstat").read_text().split()[0]) / 1e9
+    try:
+        while True:
+            link.send("PING")
+            before = spent()
+            link.read()
+            longest.value = max(longest.value, spent() - before)
+            time.sleep(PROBE_SECONDS)
+    except OSError:
+        return  # The node has ended, which the case reports.
+
+
+class Nodes:
+    def __init__(self, binary: str, work: Path, engines: Sequence[str], tick_ms: int, flags: Sequence[str]) -> None:
+        self.binary, self.work, self.all, self.probes = binary, work, list[Any](), list[Any]()
+        self.has_password = WITH_PASSWORD[0] in flags
+        (work / "password").write_text(PASSWORD)
+        if WITH_TLS[0] in flags:
+            cluster.certify(work, "node")
+        given = [f"--tick-ms={tick_ms}", "--max-memory=768mb", *(flag.format(work=work) for flag in flags)]
+        self.flags = dict(flag.split("=", 1) for flag in given)
+        self.election_seconds = ELECTION_TICKS * int(self.flags["--tick-ms"]) / 1000
+        self.engines, self.longest_pause = engines, multiprocessing.Value("d", 0)
+
+    def start(self) -> None:
+        # A node that is alone leads at once, however long its ticks are.
+        self.leader = self.add("n1", f"--engine={self.engines[0]}", "--bootstrap=true").ready(DEADLINE_SECONDS)
+        for name, engine in zip(("n2", "n3"), self.engines[1:], strict=True):
+            self.add(name, f"--engine={engine}", f"--join={self.leader.addr}")
+        kit.until("three voters", lambda: sum(member["voter"] for member in self.members()) == 3, DEADLINE_SECONDS)
+        self.follower, self.links = self.all[1], [self.resp(node.ready(DEADLINE_SECONDS)) for node in self.all]
+        self.settle()
+        self.first_terms = self.terms()
+        for node in self.all:
+            # A process of its own: a thread would wait for the interpreter, and read the counter late.
+            arguments = (self.resp(node), node.process.pid, self.longest_pause)
+            self.probes.append(multiprocessing.get_context("fork").Process(target=probe, args=arguments, daemon=True))
+            self.probes[-1].start()
+
+    def add(self, name: str, *flags: str) -> Any:
+        node = kit.Node(self.binary, name, str(self.work / name), *map("=".join, self.flags.items()), *flags, env=CONTAINER).start()
+        self.all.append(node)
+        resource.prlimit(node.process.pid, resource.RLIMIT_DATA, (DATA_BYTES_MAX, DATA_BYTES_MAX))
+        return node
+
+    def close(self) -> None:
+        for process in self.probes:
+            process.kill()
+            process.join()
+        for node in self.all:
+            node.kill()
+
+    def resp(self, node: Any, is_slow: bool = False) -> Resp:
+        link = Resp(node.port, is_slow)
+        if self.has_password:
+            link.ask("AUTH", PASSWORD)
+        return link
+
+    def get(self, node: Any, path: str) -> Any:
+        return json.loads(kit.http_("GET", node.port, path, headers={"Authorization": f"Bearer {PASSWORD}"} if self.has_password else {}).body)
+
+    def members(self) -> Any:
+        return self.get(self.leader, "/v1/cluster")["members"]
+
+    def info(self, node: Any, name: str) -> int:
+        lines = self.links[self.all.index(node)].ask("INFO").decode().split()
+        return next(int(line.split(":")[1]) for line in lines if line.startswith(f"{name}:"))
+
+    def terms(self) -> list[int]:
+        return [self.info(node, "term") for node in self.all[:3]]
+
+    def settle(self) -> None:
+        """A node answers a write when it has applied it, and so all that came before."""
+        for link in self.links:
+            link.must("DEL", "settle")
+
+    def seconds(self) -> float:
+        """The processor time of all threads of all nodes. The number is that of the process' clock, as clock_getcpuclockid makes it."""
+        return sum(time.clock_gettime(~node.process.pid << 3 | 2) for node in self.all[:3])
+
+    def peak_bytes(self) -> int:
+        states = [Path(f"/proc/{node.process.pid}/status").read_text() for node in self.all[:3]]
+        return max(int(state.split("VmHWM:")[1].split()[0]) for state in states) * 1024
+
+    def check_alive(self) -> None:
+        for node in self.all[:3]:
+            assert node.process.poll() is None, f"{node.name} has ended with {node.process.returncode}: {node.tail()}"
+
+    def check(self) -> None:
+        self.check_alive()
+        assert self.terms() == self.first_terms, f"the terms have changed from {self.first_terms} to {self.terms()}"
+        pause, peak = self.longest_pause.value, self.peak_bytes()
+        assert pause < self.election_seconds, f"a loop has worked for {pause:.2f} s without a pause, which is longer than an election"
+        assert peak <= MEMORY_BYTES, f"a node has taken {peak // MIB} MiB, and has {MEMORY_BYTES // MIB}"

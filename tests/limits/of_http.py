@@ -1,0 +1,132 @@
+"""Cases for the limits that only HTTP has."""
+
+import json
+import socket
+import time
+from http.client import HTTPResponse
+
+from . import stated
+from .fronts import to_json
+from .limit import HTTP, MIB, Refusal
+from .trial import Trial, chunks, names, pieces
+
+# A loaded machine may close a connection so much later.
+LATE_SECONDS = 10
+
+
+def seconds_until_closed(link: socket.socket, since: float) -> float:
+    try:
+        while link.recv(MIB):
+            pass
+    except ConnectionResetError:
+        pass
+    return time.monotonic() - since
+
+
+@stated.REQUEST.case("413", [HTTP])
+def a_body_of_commands_with_escapes(t: Trial, size: int) -> None:
+    body = to_json({"commands": [["SET", "k", "\0" * (size // 6 - 10)]]}).ljust(size)
+    assert json.loads(t.http().ask("POST", "/v1/commands", body))["replies"] == [{"status": "OK"}]
+
+
+@stated.REQUEST.case("413", [HTTP])
+def a_body_with_many_pairs(t: Trial, size: int) -> None:
+    count = size // 80 - 1
+    t.http().ask("POST", "/key", to_json({key.decode(): "v" * 66 for key in names(count)}).ljust(size))
+    assert t.link.ask("DBSIZE") == count
+
+
+@stated.PAIRS.case("400.*pairs")
+def many_pairs(t: Trial, size: int) -> None:
+    t.http().ask("POST", "/key", to_json({key.decode(): "v" for key in names(size)}))
+    assert t.link.ask("DBSIZE") == size
+
+
+@stated.HTTP_COMMANDS.case("400.*at most", short=True)
+def many_commands_in_a_request(t: Trial, size: int) -> None:
+    assert t.run([["INCR", "n"]] * size, transaction=True)[-1] == size
+
+
+@stated.HTTP_ARGUMENTS.case("400")
+def many_arguments_in_a_request(t: Trial, size: int) -> None:
+    assert t.ask("SADD", "s", *names(size - 2)) == size - 2
+
+
+@stated.IDEMPOTENCY_KEY.case("400.*Idempotency-Key", short=True)
+def a_long_idempotency_key(t: Trial, size: int) -> None:
+    headers = {"Idempotency-Key": str(time.monotonic_ns()).ljust(size, "k")}
+    assert len({t.http().begin("PUT", "/v1/kv/k", b"v", headers).getheader("ETag") for _ in range(2)}) == 1
+
+
+def send_head(t: Trial, head: bytes) -> None:
+    link = t.http()
+    # A longer head that arrives in one piece may still be taken. The limit is what a node holds while it waits for the rest.
+    link.socket.sendall(head[:-1] if len(head) > stated.HEAD.size else head)
+    link.answer()
+
+
+@stated.HEAD.case("431", short=True)
+def a_long_header(t: Trial, size: int) -> None:
+    send_head(t, b"GET /v1/keys HTTP/1.1\r\nHost: localhost\r\nX: ".ljust(size - 4, b"x") + b"\r\n\r\n")
+
+
+@stated.HEAD.case("414|431", short=True)
+def a_long_path(t: Trial, size: int) -> None:
+    rest = b" HTTP/1.1\r\nHost: localhost\r\n\r\n"
+    send_head(t, b"PUT /v1/kv/".ljust(size - len(rest), b"k") + rest)
+    assert t.link.ask("DBSIZE") == 1
+
+
+@stated.HEADERS.case("431", short=True)
+def many_headers(t: Trial, size: int) -> None:
+    send_head(t, b"GET /v1/keys HTTP/1.1\r\nHost: localhost\r\n" + b"X: x\r\n" * (size - 1) + b"\r\n")
+
+
+# The kernel takes some of what the node no longer reads.
+@stated.LINGER.case("closed", step=48 * MIB)
+def the_body_of_a_refused_request(t: Trial, size: int) -> None:
+    link = t.http()
+    try:
+        link.socket.sendall(b"PUT /v1/kv/k?unknown HTTP/1.1\r\nHost: localhost\r\nContent-Length: %d\r\n\r\n" % size)
+        for piece in pieces(size, MIB):
+            link.socket.sendall(bytes(piece))
+    except ConnectionError:
+        raise Refusal("closed") from None
+    assert link.socket.recv(12) == b"HTTP/1.1 400"
+
+
+@stated.LISTED_KEYS.case("400.*limit", short=True)
+def a_long_list_of_keys(t: Trial, size: int) -> None:
+    t.prepare([["SET", key, "v"] for key in names(size)])
+    assert len(json.loads(t.http().ask("GET", f"/v1/keys?limit={size}"))["keys"]) == size
+
+
+@stated.LISTED_VERSIONED.case("400.*limit")
+def a_long_list_of_versioned_keys(t: Trial, size: int) -> None:
+    t.prepare([["VKV.TXN", *(word for key in some for word in ("THEN", "PUT", key, bytes(1000)))] for some in chunks(names(size), 128)])
+    assert len(json.loads(t.http().ask("GET", f"/v1/versioned/keys?limit={size}"))["keys"]) == size
+
+
+@stated.EVENT_READERS.case(None, single=True)
+def many_readers_of_events(t: Trial, size: int) -> None:
+    def survivors(count: int) -> int:
+        """A reader that has been served twice has waited with all others."""
+        streams.extend(t.http().begin("GET", "/v1/events") for _ in range(count))
+        return sum(sum(1 for _ in zip(range(3), (line for line in stream if line.startswith(b":")), strict=False)) == 3 for stream in streams)
+    streams = list[HTTPResponse]()
+    assert survivors(size) == size
+    assert survivors(1) == size
+
+
+@stated.HEAD_TIME.case(None, single=True)
+def a_head_that_does_not_end(t: Trial, size: int) -> None:
+    started, link = time.monotonic(), t.http()
+    link.socket.sendall(b"GET /v1/keys HTTP/1.1\r\n")
+    assert size <= seconds_until_closed(link.socket, started) <= 2 * size + LATE_SECONDS
+
+
+@stated.STALL_TIME.case(None, single=True)
+def a_body_that_does_not_end(t: Trial, size: int) -> None:
+    started, link = time.monotonic(), t.http()
+    link.socket.sendall(b"PUT /v1/kv/k HTTP/1.1\r\nHost: localhost\r\nContent-Length: 2\r\n\r\nv")
+    assert size <= seconds_until_closed(link.socket, started) <= size + stated.HEAD_TIME.size + LATE_SECONDS

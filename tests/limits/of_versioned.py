@@ -1,0 +1,236 @@
+"""Cases for the limits of versioned keys, and of etcd's calls."""
+
+import itertools
+
+from . import stated
+from .fronts import Delete, Get, Op, Put, Txn, b64, check_created, to_json, watch_request
+from .limit import GRPC, HTTP, JSON, KIB, MIB, RESP
+from .trial import Trial, chunks, names, pieces, until
+from .wire import DEADLINE_SECONDS, Call, Grpc, fields, message, readable
+
+TOO_MANY = "too many operations|at most 128|nested"
+TOO_LARGE = "too large|larger than|exceeds|more than|at most|is the most"
+LEASES = itertools.count(1)
+# What a key of a lease counts besides its name and its value.
+LEASE_KEY_BYTES = 512
+
+
+@stated.KEY.case("key", short=True)
+def a_long_versioned_key(t: Trial, size: int) -> None:
+    assert t.front().txn(Txn([Put(b"k" * size), Get(b"k" * size)], absent=[b"k" * size])) == [b"v"]
+
+
+@stated.VALUE.case(TOO_LARGE, [RESP, HTTP, GRPC])
+def a_large_versioned_value(t: Trial, size: int) -> None:
+    assert t.front().txn(Txn([Put(b"k", b"v" * size), Get(b"k")])) == [b"v" * size]
+
+
+@stated.VALUE_IN_BASE64.case(TOO_LARGE, slack=KIB)
+def a_large_value_in_base64(t: Trial, size: int) -> None:
+    t.front().put(b"k", b"v" * size)
+    assert t.front().txn(Txn([Get(b"k")])) == [b"v" * size]
+
+
+@stated.REQUEST.case(TOO_LARGE, slack=8 * KIB, step=KIB)
+def a_large_versioned_transaction(t: Trial, size: int) -> None:
+    front, length = t.front(), size // 128 * 3 // 4 if t.protocol == JSON else size // 128
+    txn = Txn([Put(key, b"v" * length) for key in names(128)])
+    over = len(front.encode(txn)) - size
+    txn.then = [*txn.then[1:], Put(b"k", b"v" * (length - (over * 3 // 4 if t.protocol == JSON else over)))]
+    front.txn(txn)
+    assert front.txn(Txn([Get(names(128)[-1])])) == [b"v" * length]
+
+
+@stated.REPLY.case("reply|answer|response", slack=64 * KIB, step=KIB, far=4)
+def a_reply_of_versioned_values(t: Trial, size: int) -> None:
+    value = b"v" * (size // 128 * 3 // 4 if t.protocol == JSON else size // 128)
+    t.prepare([["VKV.PUT", "k", value]])
+    assert t.front().txn(Txn([Get(b"k")] * 128)) == [value] * 128
+
+
+@stated.REPLY.case("reply|answer", [HTTP], slack=64 * KIB, step=KIB, far=5)
+def a_reply_that_grows_sixfold_in_json(t: Trial, size: int) -> None:
+    value = bytes(size // 128 // 6)
+    t.prepare([["VKV.PUT", "k", value]])
+    assert t.front().txn(Txn([Get(b"k")] * 128)) == [value] * 128
+
+
+@stated.TXN_CONDITIONS.case(TOO_MANY, short=True)
+def many_conditions(t: Trial, size: int) -> None:
+    assert t.front().txn(Txn([Put(b"k"), Get(b"k")], absent=names(size))) == [b"v"]
+
+
+@stated.TXN_OPERATIONS.case(TOO_MANY, short=True)
+def many_operations(t: Trial, size: int) -> None:
+    front, puts = t.front(), [Put(key) for key in names(size)]
+    front.txn(Txn(puts, puts))
+    assert front.txn(Txn([Get(key) for key in names(size)])) == [b"v"] * size
+
+
+def nested(ops: list[Op], size: int) -> Txn:
+    """`size` operations in all: nested transactions, and the first of `ops`."""
+    groups, rest = divmod(size, 32)
+    return Txn([*(Txn(some) for some in chunks(ops[:31 * groups], 31)), *ops[31 * groups:][:rest]])
+
+
+@stated.TXN_TOTAL.case(TOO_MANY, short=True)
+def many_nested_operations(t: Trial, size: int) -> None:
+    t.front().txn(nested([Put(key) for key in names(size)], size))
+    assert t.front().txn(nested([Get(key) for key in names(size)], size)) == [b"v"] * (size - size // 32)
+
+
+@stated.TXN_TOTAL.case(TOO_MANY)
+def many_puts_and_deletions_of_long_keys(t: Trial, size: int) -> None:
+    """No put may be within a deletion, which invites comparing each with each."""
+    keys = names(size, 8 * KIB)
+    t.front().txn(nested([Put(key) if at % 2 else Delete(key) for at, key in enumerate(keys)], size))
+    assert t.front().txn(Txn([Get(keys[1])])) == [b"v"]
+
+
+@stated.TXN_DEPTH.case(TOO_MANY, far=8, short=True)
+def deeply_nested_transactions(t: Trial, size: int) -> None:
+    txn = Txn([Put(b"k"), Get(b"k")])
+    for _ in range(size - 1):
+        txn = Txn([txn])
+    assert t.front().txn(txn) == [b"v"]
+
+
+@stated.LONGEST_LEASE.case("TTL", short=True)
+def a_long_lease(t: Trial, size: int) -> None:
+    assert t.front().grant(next(LEASES), size) == size
+
+
+@stated.SHORTEST_LEASE.case(None, single=True, short=True)
+def a_short_lease(t: Trial, size: int) -> None:
+    assert [t.front().grant(next(LEASES), seconds) for seconds in (size - 1, size, size + 1)] == [size, size, size + 1]
+
+
+def revoke(t: Trial, size: int, weight: int) -> None:
+    """A lease whose keys count as `weight` each."""
+    lease, parts = next(LEASES), pieces(size, weight)
+    puts = [("THEN", "PUT", key, b"v" * (part - LEASE_KEY_BYTES - len(key)), "LEASE", lease)
+            for key, part in zip(names(len(parts)), parts, strict=True)]
+    t.prepare([["VKV.LEASE", "GRANT", 10000, "ID", lease],
+               *(["VKV.TXN", *itertools.chain(*some)] for some in chunks(puts, min(128, 4 * MIB // weight)))])
+    t.front().revoke(lease)
+    assert t.front().txn(Txn([Get(names(1)[0])])) == []
+
+
+@stated.LEASE_KEYS.case("too much data", slack=4 * KIB)
+def a_lease_with_large_values(t: Trial, size: int) -> None:
+    revoke(t, size, MIB)
+
+
+# The revisions of each key count, too.
+@stated.LEASE_KEYS.case("too much data", [GRPC], slack=4 * MIB)
+def a_lease_with_many_keys(t: Trial, size: int) -> None:
+    revoke(t, size, LEASE_KEY_BYTES + 64)
+
+
+def await_no_watchers(t: Trial) -> None:
+    until("the watchers of the last trial have ended", lambda: t.watchers() == 0)
+    t.start()
+
+
+@stated.WATCHERS.case("too many watch")
+def many_watchers_in_one_stream(t: Trial, size: int) -> None:
+    await_no_watchers(t)
+    link = t.grpc()
+    call = link.open("Watch/Watch")
+    for some in chunks(names(size), 1024):
+        link.send(call, b"".join(watch_request(key, b"z") for key in some))
+        for _ in some:
+            check_created(link.receive(call))
+    t.link.ask("VKV.PUT", "k", "v")
+    watchers = set[int]()
+    while len(watchers) < size:
+        response = link.receive(call)
+        watchers.update([sum(fields(response, 2))] if fields(response, 11) else [])
+
+
+@stated.WATCHED_RANGES.case("too many watch")
+def watchers_with_long_ranges(t: Trial, size: int) -> None:
+    await_no_watchers(t)
+    front = t.watching_front()
+    changes = [front.watch(b"a" * (part // 2), b"z" * (part - part // 2)) for part in pieces(size, 48 * KIB)]
+    t.link.ask("VKV.PUT", "k", "v")
+    assert all(change() for change in changes)
+
+
+def open_watches(link: Grpc, count: int) -> list[Call]:
+    calls = list[Call]()
+    for some in chunks(names(count), 256):
+        calls += [link.open("Watch/Watch") for _ in some]
+        for call, key in zip(calls[-len(some):], some, strict=True):
+            link.send(call, watch_request(key))
+        for call in calls[-len(some):]:
+            check_created(link.receive(call))
+    return calls
+
+
+@stated.CONNECTION_CALLS.case("^8 .*calls at a time")
+def many_calls_of_a_connection(t: Trial, size: int) -> None:
+    await_no_watchers(t)
+    link = t.grpc()
+    calls = open_watches(link, size)
+    t.link.ask("VKV.PUT", names(size)[-1], "v")
+    while not fields(link.receive(calls[-1]), 11):
+        pass
+
+
+@stated.CALLS.case("^8 .*calls at a time")
+def many_calls_of_a_node(t: Trial, size: int) -> None:
+    await_no_watchers(t)
+    for count in pieces(size, stated.CONNECTION_CALLS.size):
+        open_watches(t.grpc(), count)
+    assert t.watchers() == size
+
+
+@stated.SMALL_REQUEST.case(TOO_LARGE, short=True)
+def a_large_request_without_a_value(t: Trial, size: int) -> None:
+    if t.protocol == GRPC:
+        # A field that the node does not know, with a head of 5 bytes.
+        assert fields(t.grpc().ask("KV/Range", message((1, b"k"), (99, bytes(size - 8)))), 1)
+    else:
+        assert b"header" in t.http().ask("POST", "/v3/kv/range", to_json({"key": b64(b"k")}).ljust(size))
+
+
+def read_all_events(t: Trial, size: int, count: int) -> None:
+    await_no_watchers(t)
+    links = [t.grpc(is_slow=True) for _ in range(count)]
+    calls = [open_watches(link, 1)[0] for link in links]
+    parts = pieces(size // count, MIB)
+    t.link.run([["VKV.PUT", names(1)[0], b"v" * part] for part in parts])
+    assert fields(t.grpc().ask("KV/Range", message((1, names(1)[0]))), 2), "other clients go on"
+    left = dict.fromkeys(range(count), len(parts))
+    # In turns: a watcher may have to wait until the others have read.
+    while left:
+        assert any(links[at].input for at in left) or readable([links[at].socket for at in left], DEADLINE_SECONDS), "no more events come"
+        for at in [at for at in left if links[at].input or readable([links[at].socket])]:
+            links[at].take()
+            while len(calls[at].data) >= 5 + int.from_bytes(calls[at].data[1:5]):
+                left[at] -= len(fields(links[at].receive(calls[at]), 11))
+            calls[at].check()
+            if not left[at]:
+                del left[at]
+
+
+@stated.CONNECTION_EVENTS.case(None, far=3)
+def a_slow_watcher_misses_nothing(t: Trial, size: int) -> None:
+    read_all_events(t, size, 1)
+
+
+@stated.UNREAD_EVENTS.case(None, step=128 * MIB)
+def many_slow_watchers_miss_nothing(t: Trial, size: int) -> None:
+    read_all_events(t, size, 16)
+
+
+# The kernel takes up to 4 MiB for each watcher.
+@stated.HTTP_EVENTS.case("the stream has ended", slack=MIB, step=96 * MIB)
+def many_slow_watchers_over_http(t: Trial, size: int) -> None:
+    await_no_watchers(t)
+    parts = pieces(size, 16 * MIB)
+    changes = [t.watching_front(is_slow=True).watch(b"a", b"z") for _ in parts]
+    t.link.ask("VKV.PUT", "k", b"v" * parts[0])
+    until("every watcher has its change, or has ended", lambda: t.watchers() < len(parts) or size < stated.HTTP_EVENTS.size)
+    assert all(change() for change in changes)

@@ -1,0 +1,92 @@
+"""Compares the list of limits with the manual and with limits.rs, so that no limit lacks a case and no figure differs."""
+
+import re
+from collections import Counter
+from collections.abc import Callable, Iterator, Sequence
+
+from .limit import Limit, figures
+from .stated import PACES
+
+CONSTANTS = "crates/api/src/limits.rs"
+# Each page's table of limits: its heading, and the columns with figures.
+TABLES = {"GUARANTEES": ("## Limits", slice(1, 2)), "HTTP": ("## Limits", slice(1, 2)),
+          "SECURITY": ("### Clients that have not logged in", slice(1, None))}
+# Links, code, and the status that HTTP answers with.
+NO_FIGURES = re.compile(r"\[\d+\]\([^)]*\)|\]\([^)]*\)|`[^`]*`|\b503\b")
+
+Read = Callable[[str], str]
+
+
+def table(page: str, read: Read) -> dict[str, list[int]]:
+    """The figures of each row, by its first cell."""
+    heading, columns = TABLES[page]
+    section = read(f"docs/{page}.md").split(f"\n{heading}\n")[1].split("\n#")[0]
+    rows = [[cell.strip() for cell in line.strip("|").split("|")] for line in section.splitlines() if line.startswith("|")]
+    return {cells[0]: figures(NO_FIGURES.sub("", " ; ".join(cells[columns]))) for cells in rows[2:]}
+
+
+def constants(read: Read) -> dict[str, int]:
+    values: dict[str, int] = {}
+    for name, expression in re.findall(r"^pub const (\w+): \w+ =\s+([^;]+);", read(CONSTANTS), re.MULTILINE):
+        # Rust's arithmetic on integers is Python's, except for the division.
+        values[name] = eval(expression.replace("/", "//"), {"__builtins__": {}}, values)
+    return values
+
+
+def in_pages(limits: Sequence[Limit], read: Read) -> Iterator[str]:
+    tables = {page: table(page, read) for page in TABLES}
+    covered = {(page, words): Counter[int]() for page, rows in tables.items() for words in rows}
+    for limit in limits:
+        for place in limit.places:
+            if (place.page, place.words) in covered:
+                stated, terms = tables[place.page][place.words], figures(place.terms)
+                covered[place.page, place.words].update([limit.size, *terms])
+                # A row may refer to another one, or give only the end of a range.
+                is_same = not stated or (set(terms) <= set(stated) and (limit.size in stated or terms == stated))
+            else:
+                lines = [line for line in read(f"docs/{place.page}.md").splitlines() if place.words in line]
+                is_same = any(limit.size in figures(line) for line in lines)
+            if not is_same:
+                yield f"{limit.name} is {limit.figure} in stated.py, but docs/{place.page}.md does not say so at `{place.words}`"
+    for (page, words), has in covered.items():
+        if (lacking := Counter(tables[page][words]) - has) or not has:
+            yield f"docs/{page}.md: the row `{words}` has a limit that stated.py lacks: {list(lacking)}. Add it there, and give it a case"
+
+
+def in_code(limits: Sequence[Limit], read: Read) -> Iterator[str]:
+    values = constants(read)
+    named = {name: limit for limit in limits for name in limit.constants.split()}
+    for name in sorted(values.keys() - named.keys() - PACES.keys()):
+        yield f"{CONSTANTS}: {name} is not in stated.py. Add it there, and give it a case"
+    for name in sorted(PACES.keys() - values.keys()):
+        yield f"stated.py names {name}, which {CONSTANTS} lacks"
+    for name, limit in named.items():
+        if values.get(name) != limit.size:
+            yield f"{limit.name} is {limit.figure} in stated.py, but {name} is {values.get(name)}"
+
+
+def in_cases(limits: Sequence[Limit], read: Read) -> Iterator[str]:
+    for limit in limits:
+        if limit.elsewhere:
+            path, test = limit.elsewhere[0].split("::")
+            if f"fn {test}(" not in read(path):
+                yield f"{limit.name}: {path} has no test {test}"
+        elif lacking := set(limit.protocols) - {protocol for case in limit.cases for protocol in case.protocols}:
+            yield f"{limit.name} has no case for {', '.join(sorted(lacking))}"
+
+
+def differences(limits: Sequence[Limit], read: Read) -> list[str]:
+    return [*in_pages(limits, read), *in_code(limits, read), *in_cases(limits, read)]
+
+
+def overlooked(limits: Sequence[Limit], read: Read) -> Iterator[str]:
+    """Tests this check: the changes that it fails to notice."""
+    page, databases = "docs/GUARANTEES.md", "| databases | 16 |"
+    changes = [(page, databases, f"{databases}\n| tables | 3 |"), (page, databases, "| databases | 17 |"),
+               (page, databases, "| databases | 16, and 16 in a script |"), (page, databases + "\n", ""),
+               (CONSTANTS, "DATABASES: u8 = 16;", "DATABASES: u8 = 17;"), (CONSTANTS, "\npub const ", "\npub const NEW_MAX: u8 = 1;\npub const ")]
+    for path, old, new in changes:
+        if not differences(limits, lambda it: read(it).replace(old, new, 1) if it == path else read(it)):
+            yield f"pages.py does not notice `{new}` in the place of `{old}`"
+    if not differences([*limits, Limit("new", "1", ["resp"])], read):
+        yield "pages.py does not notice a limit without a case"

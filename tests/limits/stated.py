@@ -1,0 +1,164 @@
+"""The list of all stated limits. `pages.py` compares it with the manual and with limits.rs, and the `of_*.py` have the cases."""
+
+from collections.abc import Sequence
+
+from .limit import GRPC, HTTP, JSON, RESP, Limit, Place
+
+LIMITS: list[Limit] = []
+ONLY_RESP, ONLY_HTTP, ONLY_GRPC = [RESP], [HTTP], [GRPC]
+COMMANDS, ETCD, ALL = [RESP, HTTP], [GRPC, JSON], [RESP, HTTP, GRPC, JSON]
+
+
+def limit(name: str, figure: str, protocols: Sequence[str], constants: str = "", *places: Place, elsewhere: tuple[str, str] | None = None) -> Limit:
+    LIMITS.append(Limit(name, figure, protocols, constants, places, elsewhere))
+    return LIMITS[-1]
+
+
+def row(words: str, terms: str = "") -> Place:
+    return Place("GUARANTEES", words, terms)
+
+
+def http(words: str, terms: str = "") -> Place:
+    return Place("HTTP", words, terms)
+
+
+def stranger(words: str, terms: str = "") -> Place:
+    return Place("SECURITY", words, terms)
+
+
+def command(words: str) -> Place:
+    return Place("commands", words)
+
+
+# Requests and replies
+
+KEY = limit("key", "64 KiB", ALL, "KEY_BYTES_MAX", row("a key"), http("a key"))
+VALUE = limit("value", "32 MiB", [RESP, HTTP, GRPC], "VALUE_BYTES_MAX", row("a value, and any argument"), http("a value"))
+VALUE_IN_BASE64 = limit("value-in-base64", "30 MiB", [JSON], "", row("a value, and any argument"))
+REQUEST = limit("request", "40 MiB", ALL, "COMMAND_BYTES_MAX", row("a command as it is sent"), http("a JSON body"))
+ARGUMENTS = limit("arguments", "1,048,576", ONLY_RESP, "ARGS_MAX", row("arguments of a command"))
+INLINE = limit("inline", "64 KiB", ONLY_RESP, "INLINE_BYTES_MAX")
+DISCARDED = limit("discarded", "512 MiB", ONLY_RESP, "REFUSED_BYTES_MAX")
+TRANSACTION_BYTES = limit("transaction-bytes", "40 MiB", ONLY_RESP, "", row("a transaction: all arguments and watched keys", "8"))
+TRANSACTION = limit("transaction", "65,536", ONLY_RESP, "TRANSACTION_COMMANDS_MAX", row("commands in a transaction; watched keys of a connection"))
+WATCHED = limit("watched", "65,536", COMMANDS, "WATCHES_MAX", row("commands in a transaction; watched keys of a connection"))
+DATABASES = limit("databases", "16", COMMANDS, "DATABASES", row("databases"))
+REPLY = limit("reply", "256 MiB", ALL, "OUTPUT_BYTES_MAX", row("one reply"))
+DELIVERED = limit("stream-fields", "2,097,152", COMMANDS, "", row("fields and values that one `XREADGROUP`, `XCLAIM` or `XAUTOCLAIM` returns"))
+IDEMPOTENCY_KEY = limit("idempotency-key", "255", ONLY_HTTP, "IDEMPOTENCY_KEY_BYTES_MAX", row("an idempotency key"))
+IMPORT_POSITION = limit("import-position", "64 KiB", COMMANDS, "IMPORT_POSITION_BYTES_MAX")
+
+# Scripts, functions and users
+
+SCRIPT = limit("script", "48 MiB", COMMANDS, "ENTRY_BYTES_MAX", command("The writes and the reply of one script"),
+               row("writes, messages and reply of a script; on a follower, of up to 32 that it gets at the same time"))
+SCRIPT_WRITES = limit("script-writes", "1,048,576", ONLY_RESP, "ENTRY_COMMANDS_MAX")
+NESTING = limit("nesting", "32", COMMANDS, "NESTING_MAX")
+LIBRARIES = limit("libraries", "16 MiB", COMMANDS, "LIBRARIES_BYTES_MAX", row("all libraries of functions"), command("All libraries together"))
+FUNCTION_NAME = limit("function-name", "1,024", COMMANDS, "FUNCTION_NAME_BYTES_MAX", command("All libraries together"))
+USERS = limit("users", "10,000", ONLY_RESP, "USERS_MAX")
+USER_NAME = limit("user-name", "255", COMMANDS, "USER_NAME_BYTES_MAX")
+USER_RULES = limit("user-rules", "16 KiB", COMMANDS, "USER_BYTES_MAX")
+
+# Versioned keys
+
+TXN_ROW, CALLS_ROW = "a transaction on versioned keys", "calls of etcd's clients at a time"
+TXN_CONDITIONS = limit("txn-conditions", "128", ALL, "", row(TXN_ROW))
+TXN_OPERATIONS = limit("txn-operations", "128", ALL, "TXN_OPS_MAX", row(TXN_ROW))
+TXN_TOTAL = limit("txn-total", "2,048", ALL, "TXN_OPS_TOTAL_MAX", row(TXN_ROW))
+TXN_DEPTH = limit("txn-depth", "12", ALL, "TXN_DEPTH_MAX", row(TXN_ROW))
+LONGEST_LEASE = limit("longest-lease", "9,000,000,000", ALL, "LEASE_SECONDS_MAX", row("the TTL of a lease"))
+SHORTEST_LEASE = limit("shortest-lease", "2", ALL, "LEASE_SECONDS_MIN", row("the TTL of a lease", "2"))
+LEASE_KEYS = limit("lease-keys", "64 MiB", ALL, "LEASE_END_BYTES_MAX", row("the keys of a lease that go in one revision", "512"))
+WATCHERS = limit("watchers", "65,536", ONLY_GRPC, "WATCHERS_MAX", row("watchers of versioned keys"))
+WATCHED_RANGES = limit("watched-ranges", "64 MiB", [HTTP, *ETCD], "WATCHER_BYTES_MAX", row("watchers of versioned keys"))
+SMALL_REQUEST = limit("etcd-small-request", "256 KiB", ETCD, "ETCD_SMALL_REQUEST_BYTES_MAX")
+CONNECTION_CALLS = limit("etcd-connection-calls", "4096", ONLY_GRPC, "ETCD_CONNECTION_CALLS_MAX", row(CALLS_ROW))
+CALLS = limit("etcd-calls", "65,536", ONLY_GRPC, "ETCD_CALLS_MAX", row(CALLS_ROW))
+UNREAD_EVENTS = limit("etcd-unread-events", "256 MiB", ONLY_GRPC, "", row(CALLS_ROW))
+CONNECTION_EVENTS = limit("etcd-connection-events", "32 MiB", ONLY_GRPC, "", row(CALLS_ROW))
+
+# What all clients of a node share
+
+PIPELINE = limit("pipeline", "16,384", ONLY_RESP, "PIPELINE_COMMANDS_MAX", row("unanswered commands of a connection"))
+UNREAD_OF_ONE = limit("unread-of-one", "64 MiB", ONLY_RESP, "UNREAD_BYTES_EASY", row("unread replies of a connection", "1 MiB"))
+UNREAD = limit("unread", "256 MiB", [RESP, HTTP, GRPC], "UNREAD_BYTES_MAX", row("unread replies of all connections"), row(CALLS_ROW),
+               http("answers not yet read, all connections"))
+UNREAD_FREE = limit("unread-free", "64 KiB", ONLY_RESP, "UNREAD_BYTES_FREE", row("unread replies of all connections"))
+UNREAD_STALL = limit("unread-stall", "30,000", ONLY_RESP, "UNREAD_STALL_MS_MAX")
+WAITING_ANSWERS = limit("waiting-answers", "256 MiB", ONLY_RESP, "", row("answers of at least 4 KiB that wait behind those"))
+UNFINISHED = limit("unfinished", "256 MiB", [RESP, HTTP, GRPC], "PENDING_BYTES_MAX", row(CALLS_ROW),
+                   http("bodies of unfinished requests, all connections"))
+QUEUED = limit("queued", "256 MiB", ONLY_RESP, "", row("commands that are queued on a node"))
+QUEUED_WRITES = limit("queued-writes-of-a-small-node", "80 MiB", ONLY_RESP, "", row("commands that are queued on a node"))
+CONNECTIONS = limit("connections", "10,000", ONLY_RESP, "CONNECTIONS_MAX", row("connections of Redis clients"))
+OTHER_CONNECTIONS = limit("other-connections", "10,000", ONLY_HTTP, "", row("connections of all kinds"), http("connections"))
+
+# Clients that wait, cache or subscribe
+
+BLOCKING_ROW, TRACKED_ROW = "blocking commands (`BLPOP`)", "keys that a node tracks for caches"
+BLOCKED = limit("blocked", "64 MiB", ONLY_RESP, "", row(BLOCKING_ROW, "512 256"))
+BLOCKING_COMMAND = limit("blocking-command", "4 MiB", ONLY_RESP, "", row(BLOCKING_ROW, "16,000"))
+BEHIND_BLOCKED = limit("behind-blocked", "32 MiB", ONLY_RESP, "", row("bytes that a client sends after a blocking command"),
+                       command("A command stops waiting"))
+TRACKED_KEYS = limit("tracked-keys", "1,000,000", ONLY_RESP, "", row(TRACKED_ROW))
+TRACKED_BYTES = limit("tracked-bytes", "64 MiB", ONLY_RESP, "", row(TRACKED_ROW, "144"))
+TRACKED_READ = limit("tracked-read", "8192", ONLY_RESP, "", row(TRACKED_ROW))
+PREFIXES = limit("prefixes", "1024", ONLY_RESP, "", row("prefixes of `BCAST`"))
+PREFIX_BYTES = limit("prefix-bytes", "16 MiB", ONLY_RESP, "", row("prefixes of `BCAST`", "256"))
+INVALIDATIONS_OF_ONE = limit("invalidations-of-one", "4 MiB", ONLY_RESP, "", row("invalidations that wait"))
+INVALIDATIONS = limit("invalidations", "64 MiB", ONLY_RESP, "", row("invalidations that wait"))
+CHANNEL = limit("channel", "64 KiB", COMMANDS, "CHANNEL_BYTES_MAX", row("a channel's name, a pattern of channels"))
+SUBSCRIPTIONS = limit("subscriptions", "262,144", ONLY_RESP, "SUBSCRIPTIONS_MAX", row("subscriptions"))
+SUBSCRIPTION_BYTES = limit("subscription-bytes", "64 MiB", ONLY_RESP, "SUBSCRIPTION_BYTES_MAX", row("subscriptions", "256"))
+UNDELIVERED = limit("undelivered", "64 MiB", ONLY_RESP, "", row("messages that wait to be delivered", "64 MiB"),
+                    elsewhere=("crates/node/src/pubsub/tests.rs::a_message_for_which_the_queue_has_no_space_is_refused",
+                               "a client can't keep a node from delivering"))
+MESSAGES_OF_ONE = limit("messages-of-one", "32 MiB", ONLY_RESP, "SUBSCRIBER_BYTES_MAX", row("messages that wait for a subscriber"))
+MESSAGES = limit("messages", "64 MiB", ONLY_RESP, "MESSAGE_BYTES_MAX", row("messages that wait for all subscribers of a node"))
+
+# HTTP
+
+PAIRS = limit("http-pairs", "524,287", ONLY_HTTP, "", http("pairs in one `POST /key`"))
+HTTP_COMMANDS = limit("http-commands", "16,384", ONLY_HTTP, "", http("commands in one request"))
+HTTP_ARGUMENTS = limit("http-arguments", "131,072", ONLY_HTTP, "", http("commands in one request"))
+HEAD = limit("http-head", "64 KiB", ONLY_HTTP, "HTTP_HEADER_BYTES_MAX", http("a request's head"))
+HEADERS = limit("http-headers", "100", ONLY_HTTP, "", http("a request's head"))
+LINGER = limit("http-discarded", "40 MiB", ONLY_HTTP, "HTTP_LINGER_BYTES_MAX", http("A request may be refused before its body has arrived"))
+LISTED_KEYS = limit("http-listed-keys", "1000", ONLY_HTTP, "", http("keys and prefixes together"))
+LISTED_VERSIONED = limit("http-listed-versioned-keys", "10,000", ONLY_HTTP, "", http("| `limit` | 1 to"))
+EVENT_READERS = limit("http-event-readers", "1024", ONLY_HTTP, "", http("readers of `/v1/events`"))
+HTTP_EVENTS = limit("http-unread-events", "256 MiB", ONLY_HTTP, "", http("events of watches not yet read, all connections"))
+HEAD_TIME = limit("http-head-time", "10", ONLY_HTTP, "", http("a head's arrival", "20"), stranger("HTTP", "20"))
+STALL_TIME = limit("http-stall-time", "75", ONLY_HTTP, "", http("a stalled request or response"))
+IDLE_TIME = limit("http-idle-time", "620", ONLY_HTTP, "", http("a connection between two requests"),
+                  elsewhere=("crates/http/src/tests/limits.rs::a_connection_outlives_what_clients_and_balancers_keep_but_not_for_ever",
+                             "it would wait for ten minutes"))
+
+# Clients that have not logged in
+
+SILENT_ROW = "silent, or in its TLS handshake"
+STRANGER_TIME = limit("stranger-time", "60", [RESP, GRPC], "", stranger(SILENT_ROW), stranger("Redis"), stranger("etcd's", "30"))
+SILENT_IN_A_CROWD = limit("silent-in-a-crowd", "5", ONLY_RESP, "", stranger(SILENT_ROW),
+                          elsewhere=("crates/embed/src/places.rs::a_connection_that_stays_silent_loses_its_place_when_it_is_needed",
+                                     "on a loaded machine, filling a node takes longer than that"))
+HANDSHAKE = limit("handshake", "64 KiB", ONLY_RESP, "", stranger(SILENT_ROW))
+STRANGERS = limit("strangers", "2,500", ONLY_RESP)
+STRANGER_ARGUMENTS = limit("stranger-arguments", "10", ONLY_RESP, "", stranger("Redis"))
+STRANGER_ARGUMENT = limit("stranger-argument", "16 KiB", ONLY_RESP, "", stranger("Redis"))
+STRANGER_CALLS = limit("stranger-calls", "16", ONLY_GRPC, "ETCD_STRANGER_CALLS_MAX", stranger("etcd's"))
+STRANGER_REQUEST = limit("stranger-request", "8 KiB", ETCD, "ETCD_STRANGER_BYTES_MAX", stranger("etcd's"))
+
+# The cluster
+
+VOTERS = limit("voters", "7", ONLY_HTTP, "VOTERS_MAX", row("voters, members"))
+MEMBERS = limit("members", "32", ONLY_HTTP, "MEMBERS_MAX", row("voters, members"))
+NODE_NAME = limit("node-name", "64", ONLY_HTTP, "ID_BYTES_MAX", Place("CONFIGURATION", "This node's name"))
+
+# Constants of limits.rs that only set a pace: nothing is refused at them, and no client can tell where they are.
+PACES = {
+    "ENTRY_BYTES_TARGET": "where a batch is closed",
+    "OUTPUT_BYTES_PAUSE": "where a connection waits for its client; `unread-of-one` goes through it",
+    "UNREAD_PAUSE_MS_MAX": "how long it waits",
+    "LEASE_STEP_MS_MAX": "the longest step of the lease clock",
+}
