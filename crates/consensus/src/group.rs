@@ -221,9 +221,19 @@ impl Outgoing {
         self.message.entries.first().map(|entry| Index(entry.index))
     }
 
-    /// Appends its bytes. This makes the only copy of the entries for this member.
+    /// Appends its bytes.
     pub fn encode(&self, out: &mut Vec<u8>) {
         message::encode(&self.message, out);
+    }
+
+    /// Appends its bytes, up to its [tail](Self::tail).
+    pub fn encode_head(&self, out: &mut Vec<u8>) {
+        message::encode_head(&self.message, out);
+    }
+
+    /// Its last bytes, which may be many. They are shared with the log.
+    pub fn tail(&self) -> Option<&Bytes> {
+        message::tail(&self.message)
     }
 }
 

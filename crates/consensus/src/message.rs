@@ -78,6 +78,17 @@ pub(crate) fn summary(message: &Message) -> Option<Sent> {
 
 /// Appends `message` to `out`. Appends nothing for a kind that is not sent.
 pub(crate) fn encode(message: &Message, out: &mut Vec<u8>) {
+    encode_head(message, out);
+    out.extend_from_slice(tail(message).map_or(&[], Bytes::as_ref));
+}
+
+/// The bytes with which `message` ends: those of its last entry. A large entry is sent alone.
+pub(crate) fn tail(message: &Message) -> Option<&Bytes> {
+    message.entries.last().filter(|_| travels(message.get_msg_type())).map(|last| stored(last).1)
+}
+
+/// Appends `message` without its [`tail`].
+pub(crate) fn encode_head(message: &Message, out: &mut Vec<u8>) {
     let Some(tag) = tag(message.get_msg_type()) else { return };
     out.push(tag);
     for number in [
@@ -104,20 +115,22 @@ pub(crate) fn encode(message: &Message, out: &mut Vec<u8>) {
     if flags & REQUEST_SNAPSHOT != 0 {
         put_varint(out, message.request_snapshot);
     }
-    if flags & ENTRIES != 0 {
+    if let Some((last, others)) = message.get_entries().split_last() {
         put_varint(out, message.entries.len() as u64);
-        for entry in message.get_entries() {
-            encode_entry(entry, out);
+        for entry in others {
+            encode_entry_head(entry, out);
+            out.extend_from_slice(stored(entry).1);
         }
+        encode_entry_head(last, out);
     }
 }
 
-fn encode_entry(entry: &Entry, out: &mut Vec<u8>) {
+fn encode_entry_head(entry: &Entry, out: &mut Vec<u8>) {
     put_varint(out, entry.index);
     put_varint(out, entry.term);
-    let entry = to_log(entry);
-    out.push(entry.kind);
-    put_bytes(out, &entry.data);
+    let (kind, data) = stored(entry);
+    out.push(kind);
+    put_varint(out, data.len() as u64);
 }
 
 /// Reads one message; entries share the buffer of `bytes`.
@@ -198,13 +211,16 @@ pub(crate) fn from_log(entry: &LogEntry) -> Result<Entry, DecodeError> {
 
 /// An entry of raft-rs in the form for the log and for other members.
 pub(crate) fn to_log(entry: &Entry) -> LogEntry {
-    let (kind, data) = match entry.get_entry_type() {
-        EntryType::EntryNormal => (kind::NORMAL, entry.data.clone()),
-        EntryType::EntryConfChange | EntryType::EntryConfChangeV2 => {
-            (kind::CHANGE, entry.context.clone())
-        }
-    };
-    LogEntry { index: Index(entry.index), term: Term(entry.term), kind, data }
+    let (kind, data) = stored(entry);
+    LogEntry { index: Index(entry.index), term: Term(entry.term), kind, data: data.clone() }
+}
+
+/// The kind and the bytes of an entry in that form.
+fn stored(entry: &Entry) -> (u8, &Bytes) {
+    match entry.get_entry_type() {
+        EntryType::EntryNormal => (kind::NORMAL, &entry.data),
+        EntryType::EntryConfChange | EntryType::EntryConfChangeV2 => (kind::CHANGE, &entry.context),
+    }
 }
 
 #[cfg(test)]

@@ -18,6 +18,7 @@ mod incoming;
 mod link;
 mod node_info;
 mod nonce;
+mod outbox;
 mod secret;
 #[cfg(test)]
 mod tests;
@@ -57,7 +58,8 @@ pub(crate) fn decode_handshake(bytes: &bytes::Bytes) -> usize {
 
 /// How many complete frames `buffer` starts with.
 pub(crate) fn decode_frames(buffer: &mut bytes::BytesMut) -> usize {
-    std::iter::from_fn(|| frame::take(buffer).ok().flatten()).count()
+    let mut deframer = frame::Deframer::default();
+    std::iter::from_fn(|| deframer.take(buffer).ok().flatten()).count()
 }
 
 /// Decides about handshakes; the node crate implements it.
@@ -164,8 +166,20 @@ impl Peers {
         kind: FrameKind,
         write: impl FnOnce(&mut Vec<u8>),
     ) -> bool {
+        self.send_with_tail(to, link_kind, kind, write, None)
+    }
+
+    /// The same for a payload that ends with `tail`. A large one is not copied.
+    pub fn send_with_tail(
+        &self,
+        to: NodeId,
+        link_kind: LinkKind,
+        kind: FrameKind,
+        write: impl FnOnce(&mut Vec<u8>),
+        tail: Option<&bytes::Bytes>,
+    ) -> bool {
         let links = self.links.borrow();
-        links.get(&(to, link_kind)).is_some_and(|link| link.push(kind, write))
+        links.get(&(to, link_kind)).is_some_and(|link| link.push(kind, write, tail))
     }
 
     /// True when the link to `to` is connected.

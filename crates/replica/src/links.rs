@@ -30,6 +30,20 @@ pub trait Transport {
     /// Must: keep the order of the frames on one link, and return false only if the member will
     /// never get this one.
     fn send(&self, to: NodeId, link: LinkKind, kind: FrameKind, write: Payload<'_>) -> bool;
+    /// The same for a payload that ends with `tail`, which need not be copied.
+    fn send_with_tail(
+        &self,
+        to: NodeId,
+        link: LinkKind,
+        kind: FrameKind,
+        write: Payload<'_>,
+        tail: Option<&bytes::Bytes>,
+    ) -> bool {
+        self.send(to, link, kind, &|out| {
+            write(out);
+            out.extend(tail.into_iter().flatten());
+        })
+    }
     /// True when the link is connected.
     fn is_up(&self, to: NodeId, link: LinkKind) -> bool;
     /// The bytes that wait to be sent on the link.
@@ -42,6 +56,17 @@ pub type Payload<'a> = &'a dyn Fn(&mut Vec<u8>);
 impl Transport for Peers {
     fn send(&self, to: NodeId, link: LinkKind, kind: FrameKind, write: Payload<'_>) -> bool {
         self.send(to, link, kind, write)
+    }
+
+    fn send_with_tail(
+        &self,
+        to: NodeId,
+        link: LinkKind,
+        kind: FrameKind,
+        write: Payload<'_>,
+        tail: Option<&bytes::Bytes>,
+    ) -> bool {
+        self.send_with_tail(to, link, kind, write, tail)
     }
 
     fn is_up(&self, to: NodeId, link: LinkKind) -> bool {
@@ -167,9 +192,12 @@ impl Links {
     fn send_now(&self, messages: Vec<Outgoing>, group: &mut Option<Group>) {
         for message in messages {
             let link = if message.bulk { LinkKind::Bulk } else { LinkKind::Control };
-            let sent = self.send(message.to, link, FrameKind::Raft, &|out| {
+            let head = |out: &mut Vec<u8>| {
                 put_varint(out, self.group.0);
-                message.encode(out);
+                message.encode_head(out);
+            };
+            let sent = self.transport.as_ref().is_some_and(|it| {
+                it.send_with_tail(message.to, link, FrameKind::Raft, &head, message.tail())
             });
             if !sent
                 && message.bulk

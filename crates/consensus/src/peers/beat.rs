@@ -45,6 +45,11 @@ impl Beat {
         self.spoken = true;
     }
 
+    /// Lets the connection go on when all other tasks have had their turn.
+    pub(super) fn wake_later(&self, cx: &Context<'_>) {
+        self.env.tasks.wake_later(cx.waker());
+    }
+
     /// Ready when it is time to send a beat.
     ///
     /// Must: be polled after reading, so that data which have arrived count before the time that

@@ -1,7 +1,7 @@
 //! Frames: `length u32 | crc32c u32 | kind u8 | payload`, little endian; the checksum covers kind
 //! and payload (TCP's own sum misses one corruption in some ten thousand).
 
-use bytes::{Bytes, BytesMut};
+use bytes::{Buf as _, Bytes, BytesMut};
 
 use crate::codec::DecodeError;
 
@@ -10,6 +10,10 @@ pub const FRAME_BYTES_MAX: usize = 64 * 1024 * 1024;
 
 /// Bytes in front of the payload.
 pub(super) const HEADER_BYTES: usize = 9;
+
+/// A connection checks, encrypts, sends or receives so many bytes before other tasks get their
+/// turn. Heartbeats must not wait until a large entry has passed.
+pub(super) const TURN_BYTES_MAX: usize = 2 * 1024 * 1024;
 
 /// The tag of an empty frame, which only says that its sender is still there.
 const BEAT: u8 = 5;
@@ -40,25 +44,16 @@ impl FrameKind {
     }
 }
 
-/// Appends a frame; `write` appends its payload. If the payload is too large, the frame is removed
-/// again and the result is false.
-pub(super) fn put(out: &mut Vec<u8>, kind: FrameKind, write: impl FnOnce(&mut Vec<u8>)) -> bool {
-    let start = out.len();
-    out.extend_from_slice(&[0; HEADER_BYTES - 1]);
-    out.push(kind.tag());
-    write(out);
-    let payload = out.len() - start - HEADER_BYTES;
-    let Some(len) = u32::try_from(payload).ok().filter(|_| payload <= FRAME_BYTES_MAX) else {
-        out.truncate(start);
-        return false;
-    };
-    let sum = crc32c::crc32c(out.get(start + HEADER_BYTES - 1..).unwrap_or_default());
-    if let Some(header) = out.get_mut(start..start + 8) {
-        let (len_bytes, sum_bytes) = header.split_at_mut(4);
-        len_bytes.copy_from_slice(&len.to_le_bytes());
-        sum_bytes.copy_from_slice(&sum.to_le_bytes());
-    }
-    true
+/// The checksum of a frame before its payload is added.
+pub(super) fn empty_sum(kind: FrameKind) -> u32 {
+    crc32c::crc32c(&[kind.tag()])
+}
+
+/// What precedes a payload of at most [`FRAME_BYTES_MAX`].
+pub(super) fn header(kind: FrameKind, payload_bytes: usize, sum: u32) -> [u8; HEADER_BYTES] {
+    let [l0, l1, l2, l3] = u32::try_from(payload_bytes).unwrap_or(u32::MAX).to_le_bytes();
+    let [s0, s1, s2, s3] = sum.to_le_bytes();
+    [l0, l1, l2, l3, s0, s1, s2, s3, kind.tag()]
 }
 
 /// Appends a beat.
@@ -68,47 +63,77 @@ pub(super) fn put_beat(out: &mut Vec<u8>) {
     out.push(BEAT);
 }
 
-/// Removes the first frame from `buffer`, and any beats before it; `None` when it is not complete
-/// yet. Skips frames of a kind that only later versions know.
-///
-/// # Errors
-/// The data can't be trusted any more: close the connection.
-pub(super) fn take(buffer: &mut BytesMut) -> Result<Option<(FrameKind, Bytes)>, DecodeError> {
-    while let Some((tag, payload)) = take_any(buffer)? {
-        match FrameKind::from_tag(tag) {
-            Some(kind) => return Ok(Some((kind, payload))),
-            None if tag == BEAT && payload.is_empty() => {}
-            None => tracing::debug!(tag, "a frame of an unknown kind"),
-        }
-    }
-    Ok(None)
+/// Finds the frames of one connection. It checks their bytes as they arrive, so the end of a large
+/// frame takes no longer than any other piece.
+#[derive(Debug, Default)]
+pub(super) struct Deframer {
+    /// How many bytes of the first frame, from its kind on, are in `sum`.
+    checked: usize,
+    sum: u32,
 }
 
-fn take_any(buffer: &mut BytesMut) -> Result<Option<(u8, Bytes)>, DecodeError> {
-    let Some(header) = buffer.first_chunk::<HEADER_BYTES>() else { return Ok(None) };
-    let [l0, l1, l2, l3, s0, s1, s2, s3, tag] = *header;
-    let len = u32::from_le_bytes([l0, l1, l2, l3]) as usize;
-    let sum = u32::from_le_bytes([s0, s1, s2, s3]);
-    if len > FRAME_BYTES_MAX {
-        return Err(DecodeError::Range);
+impl Deframer {
+    /// Removes the first frame from `buffer`, and any beats before it; `None` when it is not
+    /// complete yet. Skips frames of a kind that only later versions know.
+    ///
+    /// # Errors
+    /// The data can't be trusted any more: close the connection.
+    pub(super) fn take(
+        &mut self,
+        buffer: &mut BytesMut,
+    ) -> Result<Option<(FrameKind, Bytes)>, DecodeError> {
+        while let Some((tag, payload)) = self.take_any(buffer)? {
+            match FrameKind::from_tag(tag) {
+                Some(kind) => return Ok(Some((kind, payload))),
+                None if tag == BEAT && payload.is_empty() => {}
+                None => tracing::debug!(tag, "a frame of an unknown kind"),
+            }
+        }
+        Ok(None)
     }
-    let whole = HEADER_BYTES + len;
-    if buffer.len() < whole {
-        buffer.reserve(whole - buffer.len());
-        return Ok(None);
+
+    fn take_any(&mut self, buffer: &mut BytesMut) -> Result<Option<(u8, Bytes)>, DecodeError> {
+        let Some(header) = buffer.first_chunk::<HEADER_BYTES>() else { return Ok(None) };
+        let [l0, l1, l2, l3, s0, s1, s2, s3, tag] = *header;
+        let len = u32::from_le_bytes([l0, l1, l2, l3]) as usize;
+        if len > FRAME_BYTES_MAX {
+            return Err(DecodeError::Range);
+        }
+        let whole = HEADER_BYTES + len;
+        let fresh = buffer.get(HEADER_BYTES - 1 + self.checked..whole.min(buffer.len()));
+        let fresh = fresh.unwrap_or_default();
+        self.sum = crc32c::crc32c_append(self.sum, fresh);
+        self.checked += fresh.len();
+        if buffer.len() < whole {
+            buffer.reserve(whole - buffer.len());
+            return Ok(None);
+        }
+        if std::mem::take(self).sum != u32::from_le_bytes([s0, s1, s2, s3]) {
+            return Err(DecodeError::Range);
+        }
+        let mut frame = buffer.split_to(whole).freeze();
+        frame.advance(HEADER_BYTES);
+        Ok(Some((tag, frame)))
     }
-    let frame = buffer.split_to(whole).freeze();
-    let body = frame.slice(HEADER_BYTES - 1..);
-    if crc32c::crc32c(&body) != sum {
-        return Err(DecodeError::Range);
-    }
-    Ok(Some((tag, body.slice(1..))))
+}
+
+/// Appends a small frame.
+#[cfg(test)]
+pub(super) fn put(out: &mut Vec<u8>, kind: FrameKind, write: impl FnOnce(&mut Vec<u8>)) -> bool {
+    let mut outbox = super::outbox::Outbox::default();
+    let is_queued = outbox.push(kind, write, None);
+    out.extend_from_slice(outbox.chunk());
+    is_queued
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
     use proptest::prelude::*;
+
+    fn take(buffer: &mut BytesMut) -> Result<Option<(FrameKind, Bytes)>, DecodeError> {
+        Deframer::default().take(buffer)
+    }
 
     #[test]
     fn the_bytes_of_a_frame_are_fixed() {
@@ -163,12 +188,15 @@ mod tests {
                 prop_assert!(put(&mut wire, FrameKind::Snapshot, |out| out.extend_from_slice(payload)));
             }
             let mut buffer = BytesMut::new();
-            let mut got = Vec::new();
+            let (mut got, mut deframer) = (Vec::new(), Deframer::default());
             for piece in wire.chunks(step) {
                 buffer.extend_from_slice(piece);
-                while let Some((kind, payload)) = take(&mut buffer).unwrap() {
+                while let Some((kind, payload)) = deframer.take(&mut buffer).unwrap() {
                     prop_assert_eq!(kind, FrameKind::Snapshot);
                     got.push(payload.to_vec());
+                }
+                if buffer.len() >= HEADER_BYTES {
+                    prop_assert_eq!(deframer.checked, buffer.len() - (HEADER_BYTES - 1));
                 }
             }
             prop_assert_eq!(got, payloads);

@@ -7,13 +7,14 @@ use std::pin::{Pin, pin};
 use std::task::{Context, Poll};
 use std::time::Duration;
 
-use bytes::BytesMut;
+use bytes::{BufMut as _, BytesMut};
 use quorate_env::mux::PEER_MAGIC;
 use quorate_env::{Env, Stream};
 use tokio::io::{AsyncReadExt, AsyncWrite, AsyncWriteExt};
 
 use super::beat::Beat;
 use super::dial::{HANDSHAKE_TIME, put_message, take_message, within};
+use super::frame::{Deframer, TURN_BYTES_MAX};
 use super::inbox::Freight;
 use super::node_info::NodeInfo;
 use super::nonce::Nonce;
@@ -136,7 +137,7 @@ async fn prove(
     Ok(None)
 }
 
-async fn read_frames(
+pub(super) async fn read_frames(
     admission: &dyn Admission,
     inbox: &Inbox,
     hello: &Hello,
@@ -148,11 +149,12 @@ async fn read_frames(
     let source = inbox.connect(from, hello.info.run, link);
     let buffer = BytesMut::with_capacity(READ_BYTES);
     let unsent = Vec::new();
-    let (freight, frame_bytes) = (Freight::Messages, 0);
-    let mut incoming = Incoming { stream, buffer, frame_bytes, freight, beat, unsent };
+    let (freight, frame_bytes, turn_bytes) = (Freight::Messages, 0, 0);
+    let mut deframer = Deframer::default();
+    let mut incoming = Incoming { stream, buffer, frame_bytes, turn_bytes, freight, beat, unsent };
     loop {
         loop {
-            match frame::take(&mut incoming.buffer) {
+            match deframer.take(&mut incoming.buffer) {
                 Ok(Some((kind, payload))) => {
                     incoming.frame_bytes = payload.len();
                     if kind == FrameKind::Snapshot {
@@ -202,6 +204,8 @@ struct Incoming {
     /// Size of the last frame. The next one is often as large, and a buffer that must grow is
     /// copied.
     frame_bytes: usize,
+    /// What was read since other tasks had their turn.
+    turn_bytes: usize,
     freight: Freight,
     beat: Beat,
     unsent: Vec<u8>,
@@ -213,10 +217,14 @@ impl Incoming {
         if inbox.poll_space(self.freight, cx).is_pending() {
             // We do not read at the moment, so the silence is not the other side's fault.
             self.beat.heard();
-        } else if let Poll::Ready(read) = self.poll_read(cx) {
+        } else if self.turn_bytes >= TURN_BYTES_MAX {
+            self.beat.wake_later(cx);
+        } else if let Poll::Ready(read) = self.poll_read(cx)? {
             self.beat.heard();
-            return Poll::Ready(read);
+            self.turn_bytes += read;
+            return Poll::Ready(Ok(read));
         }
+        self.turn_bytes = 0;
         while let Poll::Ready(due) = self.beat.poll(cx) {
             due?;
             // If an earlier beat is still unsent, that one is enough.
@@ -229,11 +237,14 @@ impl Incoming {
     }
 
     fn poll_read(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<usize>> {
-        if self.buffer.capacity() - self.buffer.len() < READ_BYTES / 4 {
+        // A large frame has the space that it needs. Growing just before its end would copy it.
+        let is_large = self.buffer.len() > READ_BYTES_MAX;
+        if !is_large && self.buffer.capacity() - self.buffer.len() < READ_BYTES / 4 {
             let frame = (self.frame_bytes + self.frame_bytes / 4).min(READ_BYTES_MAX);
             self.buffer.reserve(READ_BYTES.max(frame));
         }
-        pin!(self.stream.read_buf(&mut self.buffer)).poll(cx)
+        let mut space = (&mut self.buffer).limit(TURN_BYTES_MAX - self.turn_bytes);
+        pin!(self.stream.read_buf(&mut space)).poll(cx)
     }
 
     fn send(&mut self, cx: &mut Context<'_>) -> io::Result<()> {

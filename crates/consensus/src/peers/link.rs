@@ -8,18 +8,19 @@ use std::rc::Rc;
 use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 
+use bytes::Bytes;
 use quorate_env::{Env, Stream};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
 use super::beat::{Beat, Beats};
 use super::dial::{DialError, dial};
-use super::{Admission, Event, FrameKind, Hello, Inbox, LinkKind, Purpose, Secret, Welcome, frame};
+use super::frame::TURN_BYTES_MAX;
+use super::outbox::Outbox;
+use super::{Admission, Event, FrameKind, Hello, Inbox, LinkKind, Purpose, Secret, Welcome};
 use crate::NodeId;
 
 /// The most bytes that may be queued for a peer. Further frames are dropped, and Raft repeats them.
 const QUEUE_BYTES_MAX: usize = 256 * 1024 * 1024;
-/// When a queue is empty, its memory above this size is freed.
-const QUEUE_BYTES_KEPT: usize = 1024 * 1024;
 const BACKOFF_MIN: Duration = Duration::from_millis(20);
 const BACKOFF_MAX: Duration = Duration::from_secs(1);
 
@@ -44,8 +45,8 @@ pub(super) struct Parts {
 /// A connection to one member for one kind of traffic, opened again whenever it breaks.
 pub(super) struct Link {
     to: Target,
-    queue: RefCell<Vec<u8>>,
-    up: Cell<bool>,
+    queue: RefCell<Outbox>,
+    pub(super) up: Cell<bool>,
     closed: Cell<bool>,
     waker: RefCell<Option<Waker>>,
 }
@@ -70,7 +71,7 @@ impl Link {
     }
 
     pub(super) fn queued_bytes(&self) -> usize {
-        self.queue.borrow().len()
+        self.queue.borrow().bytes()
     }
 
     pub(super) fn close(&self) {
@@ -84,12 +85,17 @@ impl Link {
         }
     }
 
-    pub(super) fn push(&self, kind: FrameKind, write: impl FnOnce(&mut Vec<u8>)) -> bool {
+    pub(super) fn push(
+        &self,
+        kind: FrameKind,
+        write: impl FnOnce(&mut Vec<u8>),
+        tail: Option<&Bytes>,
+    ) -> bool {
         let mut queue = self.queue.borrow_mut();
-        if !self.up.get() || queue.len() > QUEUE_BYTES_MAX {
+        if !self.up.get() || queue.bytes() > QUEUE_BYTES_MAX {
             return false;
         }
-        let queued = frame::put(&mut queue, kind, write);
+        let queued = queue.push(kind, write, tail);
         drop(queue);
         self.wake();
         queued
@@ -172,8 +178,8 @@ async fn dial_once(link: &Link, parts: &Parts) -> Result<Box<dyn Stream>, DialEr
 
 /// Sends queued frames until the connection breaks. Everything that has gathered goes into one
 /// write.
-async fn pump(link: &Link, stream: Box<dyn Stream>, beat: Beat) -> io::Result<()> {
-    let mut pump = Pump { stream, beat, beats: Beats::new(), sending: Vec::new(), sent: 0 };
+pub(super) async fn pump(link: &Link, stream: Box<dyn Stream>, beat: Beat) -> io::Result<()> {
+    let mut pump = Pump { stream, beat, beats: Beats::new(), sending: Outbox::default() };
     poll_fn(|cx| {
         if link.closed.get() {
             return Poll::Ready(Ok(()));
@@ -182,13 +188,14 @@ async fn pump(link: &Link, stream: Box<dyn Stream>, beat: Beat) -> io::Result<()
         while let Poll::Ready(due) = pump.beat.poll(cx) {
             due?;
             let mut queue = link.queue.borrow_mut();
-            if pump.is_idle() && queue.is_empty() {
-                frame::put_beat(&mut queue);
+            if pump.is_idle() && queue.bytes() == 0 {
+                queue.push_beat();
             }
         }
-        while pump.send(cx)? {
+        let mut turn_bytes = TURN_BYTES_MAX;
+        while pump.send(cx, &mut turn_bytes)? {
             std::mem::swap(&mut pump.sending, &mut link.queue.borrow_mut());
-            if pump.sending.is_empty() {
+            if pump.is_idle() {
                 break;
             }
         }
@@ -203,13 +210,12 @@ struct Pump {
     stream: Box<dyn Stream>,
     beat: Beat,
     beats: Beats,
-    sending: Vec<u8>,
-    sent: usize,
+    sending: Outbox,
 }
 
 impl Pump {
     fn is_idle(&self) -> bool {
-        self.sent >= self.sending.len()
+        self.sending.bytes() == 0
     }
 
     /// Reads the acceptor's beats, which are all that it sends.
@@ -229,25 +235,28 @@ impl Pump {
         }
     }
 
-    /// Continues writing; true when everything is written.
-    fn send(&mut self, cx: &mut Context<'_>) -> io::Result<bool> {
+    /// Continues writing, with what is left of `turn_bytes`; true when everything is written.
+    fn send(&mut self, cx: &mut Context<'_>, turn_bytes: &mut usize) -> io::Result<bool> {
         while !self.is_idle() {
-            let rest = self.sending.get(self.sent..).unwrap_or_default();
+            *turn_bytes -= self.sending.check(*turn_bytes);
+            if *turn_bytes == 0 {
+                self.beat.wake_later(cx);
+                return Ok(false);
+            }
+            let rest = self.sending.chunk();
+            let rest = rest.get(..*turn_bytes).unwrap_or(rest);
             match Pin::new(&mut self.stream).poll_write(cx, rest) {
                 Poll::Ready(Ok(0)) => return Err(io::ErrorKind::WriteZero.into()),
-                Poll::Ready(Ok(n)) => self.sent += n,
+                Poll::Ready(Ok(n)) => {
+                    self.sending.advance(n);
+                    *turn_bytes -= n;
+                }
                 Poll::Ready(Err(error)) => return Err(error),
                 Poll::Pending => return Ok(false),
             }
             self.beat.spoke();
         }
         // An encrypted stream may still hold bytes that it has accepted.
-        if Pin::new(&mut self.stream).poll_flush(cx)?.is_pending() {
-            return Ok(false);
-        }
-        self.sending.clear();
-        self.sending.shrink_to(QUEUE_BYTES_KEPT);
-        self.sent = 0;
-        Ok(true)
+        Ok(Pin::new(&mut self.stream).poll_flush(cx)?.is_ready())
     }
 }

@@ -1,6 +1,8 @@
 //! Handshakes between members that can encrypt and members that can't, also with an attacker in the
 //! middle.
 
+mod large;
+
 use std::future::{Future, poll_fn};
 use std::io;
 use std::pin::Pin;

@@ -110,12 +110,18 @@ impl Work {
     }
 }
 
-/// True if the proposer has marked the entry as long. Many small commands do not make it long,
-/// because an entry is closed in time: see [`Work::is_enough`].
+/// Copying and hashing the values of a larger entry takes too long for the loop. Batches of small
+/// commands are closed well below this.
+const LONG_BYTES: usize = 8 * 1024 * 1024;
+
+/// True if the entry is very large, or the proposer has marked it as long. Many small commands do
+/// not make it long, because an entry is closed in time: see [`Work::is_enough`].
 pub(crate) fn is_long(entry: &[u8]) -> bool {
     // An argument takes two bytes at least.
     entry.len() > 2 * LONG_ARGS
-        && (entry.first() == Some(&FORMAT_LONG) || cost(entry) == EntryCost::Long)
+        && (entry.len() > LONG_BYTES
+            || entry.first() == Some(&FORMAT_LONG)
+            || cost(entry) == EntryCost::Long)
 }
 
 /// The cost in the header of `entry`.

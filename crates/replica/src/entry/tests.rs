@@ -125,6 +125,17 @@ fn what_takes_long_is_found_by_its_arguments_not_by_its_bytes() {
 }
 
 #[test]
+fn an_entry_with_a_very_large_value_is_long_without_a_mark() {
+    for (mebibytes, expected) in [(7, false), (9, true)] {
+        let mut out = Vec::new();
+        put_header(&mut out);
+        put_command(&mut out, &call(&["SET", "k", &"v".repeat(mebibytes << 20)]).as_call());
+        seal(&mut out, 7, 0);
+        assert_eq!(is_long(&out), expected);
+    }
+}
+
+#[test]
 fn an_entry_that_takes_long_says_so_and_is_one_that_versions_can_read_which_know_nothing_of_it() {
     let mut out = Vec::new();
     put_header(&mut out);

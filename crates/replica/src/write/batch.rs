@@ -192,6 +192,20 @@ impl Taken {
         entry::mark(&mut bytes, self.batch.work.cost.max(inbound).max(attempts.work.cost));
         bytes
     }
+
+    /// The same for an entry whose batches are never given back. A large batch that is alone
+    /// becomes the entry, because fresh memory for a copy costs the loop more than the copying.
+    pub(crate) fn encode_for_good(&mut self, carried: EntryCost) -> Vec<u8> {
+        let is_alone = self.attempts.parts.is_empty() && self.inbound.is_empty();
+        if self.batch.parts.len() <= SPARE_BYTES_MAX || !is_alone {
+            return self.encode(carried);
+        }
+        let mut bytes = std::mem::take(&mut self.batch.parts);
+        let header = self.encode(carried);
+        bytes.reserve_exact(header.capacity());
+        bytes.splice(..0, header);
+        bytes
+    }
 }
 
 /// An entry of ours that is appended but not applied.

@@ -129,7 +129,8 @@ impl Replica {
         self.local.count_arguments(self.writes.next_work().args);
         let batches = if goes_alone { None } else { self.writes.take_next() };
         let mut taken = batches.unwrap_or_default().behind(attempts);
-        let mut entry = taken.encode(candidates.work.cost);
+        let cost = candidates.work.cost;
+        let mut entry = if has_trial { taken.encode(cost) } else { taken.encode_for_good(cost) };
         self.seal(&mut entry);
         if has_trial {
             let input = Input { bytes: entry.into(), space, known: bounds, candidates };

@@ -250,3 +250,14 @@ fn where_an_entry_has_no_space_for_all_members_have_their_turn_next() {
         writes.give_back(taken);
     }
 }
+
+#[test]
+fn a_large_batch_becomes_its_entry_without_a_copy() {
+    let mut parts = Vec::with_capacity(2 * SPARE_BYTES_MAX);
+    parts.extend(b"abc".repeat(SPARE_BYTES_MAX / 2));
+    let address = parts.as_ptr();
+    let mut taken = Taken { batch: Batch { parts, ..Batch::default() }, ..Taken::default() };
+    let copied = taken.encode(EntryCost::ByState);
+    let moved = taken.encode_for_good(EntryCost::ByState);
+    assert!(moved == copied && moved.as_ptr() == address);
+}

@@ -1,0 +1,138 @@
+//! Frames that wait to be sent. Small ones are gathered in one buffer. A large one shares the bytes
+//! of its entry with the log and the other links, and its checksum is calculated piece by piece.
+
+use std::collections::VecDeque;
+
+use bytes::{Buf as _, Bytes};
+
+use super::frame::{self, FRAME_BYTES_MAX, FrameKind, HEADER_BYTES, TURN_BYTES_MAX};
+
+/// When an outbox is empty, its memory above this size is freed.
+const KEPT_BYTES_MAX: usize = 1024 * 1024;
+
+/// See the top of this file.
+#[derive(Debug, Default)]
+pub(super) struct Outbox {
+    /// Everything up to the end of the last large frame. No part is empty.
+    parts: VecDeque<Part>,
+    /// The frames after that.
+    last: Vec<u8>,
+    /// How much of `last` was sent.
+    sent: usize,
+    /// The unsent bytes in `parts`.
+    part_bytes: usize,
+}
+
+#[derive(Debug)]
+enum Part {
+    Ready(Bytes),
+    /// The header of a large frame, whose `sum` lacks the `unchecked` rest of the payload.
+    Header {
+        kind: FrameKind,
+        payload_bytes: usize,
+        sum: u32,
+        unchecked: [Bytes; 2],
+    },
+}
+
+impl Outbox {
+    /// The bytes that are not sent.
+    pub(super) fn bytes(&self) -> usize {
+        self.part_bytes + self.last.len() - self.sent
+    }
+
+    /// Adds a frame whose payload is what `write` appends, and then `tail`. False if that is too
+    /// large.
+    pub(super) fn push(
+        &mut self,
+        kind: FrameKind,
+        write: impl FnOnce(&mut Vec<u8>),
+        tail: Option<&Bytes>,
+    ) -> bool {
+        debug_assert_eq!(self.sent, 0, "an outbox is filled first, and then sent");
+        let start = self.last.len();
+        self.last.extend_from_slice(&frame::header(kind, 0, 0));
+        write(&mut self.last);
+        let payload_bytes = self.last.len() - start - HEADER_BYTES + tail.map_or(0, Bytes::len);
+        if payload_bytes > FRAME_BYTES_MAX {
+            self.last.truncate(start);
+            return false;
+        }
+        if payload_bytes > TURN_BYTES_MAX {
+            self.end_large(kind, start, tail.cloned().unwrap_or_default());
+            return true;
+        }
+        if let Some(tail) = tail {
+            self.last.extend_from_slice(tail);
+        }
+        let sum = crc32c::crc32c(self.last.get(start + HEADER_BYTES - 1..).unwrap_or_default());
+        if let Some(header) = self.last.get_mut(start..start + HEADER_BYTES) {
+            header.copy_from_slice(&frame::header(kind, payload_bytes, sum));
+        }
+        true
+    }
+
+    /// Makes parts of the buffer, in which a large frame begins at `start`.
+    #[cold]
+    fn end_large(&mut self, kind: FrameKind, start: usize, tail: Bytes) {
+        let written = Bytes::from(std::mem::take(&mut self.last));
+        self.part_bytes += written.len() + tail.len();
+        let unchecked = [written.slice(start + HEADER_BYTES..), tail];
+        let payload_bytes = unchecked.iter().map(Bytes::len).sum();
+        let ready = |bytes: Bytes| (!bytes.is_empty()).then_some(Part::Ready(bytes));
+        let payload = unchecked.clone().map(ready);
+        self.parts.extend(ready(written.slice(..start)));
+        let sum = frame::empty_sum(kind);
+        self.parts.push_back(Part::Header { kind, payload_bytes, sum, unchecked });
+        self.parts.extend(payload.into_iter().flatten());
+    }
+
+    /// Adds a beat.
+    pub(super) fn push_beat(&mut self) {
+        frame::put_beat(&mut self.last);
+    }
+
+    /// If a large frame is next, adds up to `bytes_max` to its checksum. Returns how many.
+    pub(super) fn check(&mut self, bytes_max: usize) -> usize {
+        let Some(first) = self.parts.front_mut() else { return 0 };
+        let Part::Header { kind, payload_bytes, sum, unchecked } = first else { return 0 };
+        let mut checked = 0;
+        for bytes in &mut *unchecked {
+            let piece = bytes.split_to(bytes.len().min(bytes_max - checked));
+            *sum = crc32c::crc32c_append(*sum, &piece);
+            checked += piece.len();
+        }
+        if unchecked.iter().all(Bytes::is_empty) {
+            let header = frame::header(*kind, *payload_bytes, *sum);
+            *first = Part::Ready(Bytes::copy_from_slice(&header));
+        }
+        checked
+    }
+
+    /// The next bytes to send; none while they wait for [`Outbox::check`].
+    pub(super) fn chunk(&self) -> &[u8] {
+        match self.parts.front() {
+            Some(Part::Ready(bytes)) => bytes,
+            Some(Part::Header { .. }) => &[],
+            None => self.last.get(self.sent..).unwrap_or_default(),
+        }
+    }
+
+    /// So many bytes of the chunk were sent.
+    pub(super) fn advance(&mut self, count: usize) {
+        if let Some(Part::Ready(bytes)) = self.parts.front_mut() {
+            bytes.advance(count);
+            self.part_bytes -= count;
+            if bytes.is_empty() {
+                self.parts.pop_front();
+            }
+            return;
+        }
+        self.sent += count;
+        if self.sent == self.last.len() {
+            self.last.clear();
+            self.last.shrink_to(KEPT_BYTES_MAX);
+            self.sent = 0;
+        }
+    }
+}
