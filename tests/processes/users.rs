@@ -1,5 +1,7 @@
 //! Users with rights of their own, on all nodes at once.
 
+mod diagnostics;
+
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use redis::{Connection, ConnectionLike as _, RedisResult, Value};

@@ -91,6 +91,15 @@ impl Access {
         }
     }
 
+    /// True when the user may hear what is said on any channel.
+    pub(crate) fn hears_all_channels(&self) -> bool {
+        match &self.who {
+            Who::Stranger => false,
+            Who::Known(known) => known.user.may_hear(b"*", true),
+            Who::Implied | Who::Unlocked => true,
+        }
+    }
+
     fn acl_version(&self) -> AclVersion {
         match &self.who {
             Who::Known(known) => known.acl_version,

@@ -8,6 +8,10 @@ use bytes::Bytes;
 use quorate_api::Reply;
 use quorate_env::Mono;
 
+use crate::access::Access;
+use crate::diagnostics::REDACTED;
+use crate::diagnostics::sight::{HIDDEN_ADDR, Kind, Sight};
+
 /// Rows that are kept by default, as in Redis.
 const ROWS_MAX: usize = 128;
 /// A new denial is compared with this many of the latest rows.
@@ -59,11 +63,24 @@ pub(crate) struct Denial {
     pub(crate) context: &'static str,
     /// The command, the key or the channel.
     pub(crate) object: Bytes,
+    /// The key is a versioned one.
+    pub(crate) is_versioned: bool,
     pub(crate) user: Bytes,
     /// The line of CLIENT LIST.
     pub(crate) client: String,
     pub(crate) at: Mono,
     pub(crate) wall_ms: u64,
+}
+
+impl Denial {
+    fn shows_object(&self, reader: &Access, sight: Sight) -> bool {
+        match self.reason {
+            Reason::Auth | Reason::Command => true,
+            Reason::Key if self.is_versioned => sight.has(Kind::VersionedKeys),
+            Reason::Key => sight.has(Kind::KeyNames) || reader.may_know(&self.object),
+            Reason::Channel => sight.has(Kind::ChannelNames) || reader.may_reach(&self.object),
+        }
+    }
 }
 
 #[derive(Debug)]
@@ -123,7 +140,8 @@ impl Denials {
         let mut rows = self.rows.borrow_mut();
         let is_same = |row: &Row| {
             let last = &row.last;
-            (last.reason, last.context) == (denial.reason, denial.context)
+            (last.reason, last.context, last.is_versioned)
+                == (denial.reason, denial.context, denial.is_versioned)
                 && (&last.object, &last.user) == (&denial.object, &denial.user)
                 && denial.at.since(last.at) <= SAME_TIME
         };
@@ -144,21 +162,28 @@ impl Denials {
         self.rows.borrow_mut().clear();
     }
 
-    /// The latest `count` rows.
-    pub(crate) fn tell(&self, count: usize, now: Mono) -> Reply {
+    /// The latest `count` rows, without the names that are hidden from `reader`.
+    pub(crate) fn tell(&self, count: usize, now: Mono, reader: &Access) -> Reply {
+        let (sight, own) = (Sight::of(reader), reader.name());
+        let name = |name: &Bytes, is_shown| Reply::bulk(if is_shown { name } else { REDACTED });
         let field = |name: &str, value: Reply| (Reply::bulk(name.as_bytes()), value);
         let text = |text: &str| Reply::bulk(text.as_bytes());
         let time = |ms: u64| Reply::Int(i64::try_from(ms).unwrap_or(i64::MAX));
         let one = |row: &Row| {
             let last = &row.last;
+            let is_own = last.user == own;
+            let client = match sight.has(Kind::Clients) {
+                true => sight.client_line(last.client.clone(), &own),
+                false => format!("addr={HIDDEN_ADDR}"),
+            };
             Reply::Map(vec![
                 field("count", Reply::Int(row.count)),
                 field("reason", text(last.reason.word())),
                 field("context", text(last.context)),
-                field("object", Reply::Bulk(last.object.clone())),
-                field("username", Reply::Bulk(last.user.clone())),
+                field("object", name(&last.object, is_own || last.shows_object(reader, sight))),
+                field("username", name(&last.user, is_own || sight.has(Kind::Users))),
                 field("age-seconds", Reply::Double(now.since(last.at).as_secs_f64())),
-                field("client-info", text(&last.client)),
+                field("client-info", text(&client)),
                 field("entry-id", Reply::Int(row.id)),
                 field("timestamp-created", time(row.created_ms)),
                 field("timestamp-last-updated", time(last.wall_ms)),
@@ -177,6 +202,7 @@ mod tests {
             reason: Reason::Key,
             context: "toplevel",
             object: object.into(),
+            is_versioned: false,
             user: Bytes::from_static(b"ann"),
             client: String::new(),
             at: Mono(Duration::from_secs(seconds)),

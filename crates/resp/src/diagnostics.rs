@@ -3,6 +3,7 @@
 
 pub(crate) mod hot_keys;
 pub(crate) mod monitors;
+pub(crate) mod sight;
 pub(crate) mod slow_log;
 pub(crate) mod spikes;
 pub(crate) mod unanswered;

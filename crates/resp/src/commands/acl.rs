@@ -219,7 +219,7 @@ impl Session {
                 None => return Reply::not_an_integer(),
             },
         };
-        self.server.denials.tell(count, self.server.env.clock.now())
+        self.server.denials.tell(count, self.server.env.clock.now(), &self.access)
     }
 
     fn dry_run(&self, args: Args<'_>) -> Result<Reply, Reply> {

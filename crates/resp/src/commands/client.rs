@@ -146,7 +146,8 @@ impl Session {
             Some(_) => return Err(Reply::syntax()),
         }
         let now = self.server.env.clock.now();
-        Ok(text(profiles.iter().map(|profile| profile.line(now) + "\n").collect()))
+        let (sight, own) = (crate::diagnostics::sight::Sight::of(&self.access), self.access.name());
+        Ok(text(profiles.iter().map(|it| sight.client_line(it.line(now), &own) + "\n").collect()))
     }
 
     fn kill(&mut self, args: Args<'_>) -> Result<Reply, Reply> {

@@ -4,6 +4,7 @@ use quorate_api::limits::UNREAD_BYTES_FREE;
 use quorate_api::{CommandId, OwnedArgs, Reply, command};
 
 use crate::diagnostics::monitors::MONITORS_MAX;
+use crate::diagnostics::sight::Sight;
 use crate::session::{Flow, Session};
 
 impl Session {
@@ -13,7 +14,8 @@ impl Session {
             return Flow::Later;
         }
         if self.feed.is_none() {
-            self.feed = self.server.diagnostics.monitors.add(&self.profile);
+            self.feed =
+                self.server.diagnostics.monitors.add(&self.profile, Sight::of(&self.access));
         }
         self.reply(match self.feed {
             Some(_) => Reply::Ok,
@@ -34,7 +36,9 @@ impl Session {
     fn move_lines(&mut self) -> bool {
         let spec = command::spec(CommandId::Monitor);
         let args = OwnedArgs::new([spec.name]);
-        if !self.access.is_known() || self.access.denial(spec, args.as_args()).is_some() {
+        let is_denied =
+            !self.access.is_known() || self.access.denial(spec, args.as_args()).is_some();
+        if is_denied || self.feed.as_ref().is_some_and(|it| it.sight != Sight::of(&self.access)) {
             // Its rights have changed.
             (self.feed, self.ending) = (None, true);
         }

@@ -5,6 +5,7 @@ use quorate_api::{Args, Reply};
 use crate::commands::{help, named, number};
 use crate::decode::integer;
 use crate::diagnostics::REDACTED;
+use crate::diagnostics::sight::{Kind, Sight};
 use crate::diagnostics::slow_log::Entry;
 use crate::error;
 use crate::session::Session;
@@ -26,13 +27,26 @@ fn count(container: &str, args: Args<'_>) -> Result<usize, Reply> {
     }
 }
 
+fn slow_entry(sight: Sight, id: u64, entry: &Entry) -> Reply {
+    let Entry { at_s, took, spec, words, addr, name } = entry;
+    let mut words: Vec<_> = words.iter().cloned().map(Reply::Bulk).collect();
+    if !sight.has_arguments_of(spec) && words.len() > 1 {
+        words.splice(1.., [Reply::bulk(REDACTED)]);
+    }
+    let name = if sight.has(Kind::Clients) { name } else { "" };
+    let [addr, name] = [sight.addr(addr), name].map(|text| Reply::bulk(text.as_bytes()));
+    let words = Reply::Array(words);
+    Reply::Array(vec![number(id), number(*at_s), number(took.as_micros()), words, addr, name])
+}
+
 impl Session {
     /// Subcommand and number of arguments are already checked.
     pub(crate) fn slowlog(&self, args: Args<'_>) -> Result<Reply, Reply> {
         let mut log = self.server.diagnostics.slow_log.borrow_mut();
         Ok(if is(args.at(1), "GET") {
             let entries = log.entries().take(count("slowlog", args)?);
-            Reply::Array(entries.map(|(id, entry)| self.slow_entry(id, entry)).collect())
+            let sight = Sight::of(&self.access);
+            Reply::Array(entries.map(|(id, entry)| slow_entry(sight, id, entry)).collect())
         } else if is(args.at(1), "LEN") {
             number(log.entries().len())
         } else if is(args.at(1), "RESET") {
@@ -41,17 +55,6 @@ impl Session {
         } else {
             help::help("SLOWLOG")
         })
-    }
-
-    /// The arguments have the keys and values of all users.
-    fn slow_entry(&self, id: u64, Entry { at_s, took, words, addr, name }: &Entry) -> Reply {
-        let mut words: Vec<_> = words.iter().cloned().map(Reply::Bulk).collect();
-        if !self.access.reads_all_keys() && words.len() > 1 {
-            words.splice(1.., [Reply::bulk(REDACTED)]);
-        }
-        let [addr, name] = [addr, name].map(|text| Reply::bulk(text.as_bytes()));
-        let words = Reply::Array(words);
-        Reply::Array(vec![number(id), number(*at_s), number(took.as_micros()), words, addr, name])
     }
 
     /// Subcommand and number of arguments are already checked.

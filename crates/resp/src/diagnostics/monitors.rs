@@ -4,8 +4,9 @@ use std::cell::RefCell;
 use std::io::Write as _;
 use std::rc::{Rc, Weak};
 
-use quorate_api::{Args, CommandId};
+use quorate_api::{Args, Spec};
 
+use super::sight::Sight;
 use super::{REDACTED, secrets_from};
 use crate::registry::Profile;
 
@@ -20,6 +21,7 @@ const LINE_BYTES_MAX: usize = 4096;
 #[derive(Debug)]
 pub(crate) struct Feed {
     profile: Rc<Profile>,
+    pub(crate) sight: Sight,
     pub(crate) lines: RefCell<Vec<u8>>,
 }
 
@@ -40,11 +42,12 @@ impl Monitors {
     }
 
     /// `None` if there are too many.
-    pub(crate) fn add(&self, profile: &Rc<Profile>) -> Option<Rc<Feed>> {
+    pub(crate) fn add(&self, profile: &Rc<Profile>, sight: Sight) -> Option<Rc<Feed>> {
         let mut feeds = self.0.borrow_mut();
         feeds.retain(|feed| feed.strong_count() > 0);
         (feeds.len() < MONITORS_MAX).then(|| {
-            let feed = Rc::new(Feed { profile: Rc::clone(profile), lines: RefCell::default() });
+            let feed =
+                Rc::new(Feed { profile: Rc::clone(profile), sight, lines: RefCell::default() });
             profile.is_monitor.set(true);
             feeds.push(Rc::downgrade(&feed));
             feed
@@ -52,14 +55,8 @@ impl Monitors {
     }
 
     /// Shows a command to all. Returns how many were closed, because they read too slowly.
-    pub(crate) fn show(
-        &self,
-        wall_us: u64,
-        client: &Profile,
-        id: CommandId,
-        args: Args<'_>,
-    ) -> u64 {
-        let (line, mut closed) = (line(wall_us, client, id, args), 0);
+    pub(crate) fn show(&self, wall_us: u64, client: &Profile, spec: &Spec, args: Args<'_>) -> u64 {
+        let mut closed = 0;
         self.0.borrow_mut().retain(|feed| {
             let Some(feed) = feed.upgrade() else { return false };
             let mut lines = feed.lines.borrow_mut();
@@ -69,7 +66,7 @@ impl Monitors {
                 closed += 1;
                 return false;
             }
-            lines.extend_from_slice(&line);
+            lines.extend_from_slice(&line(wall_us, client, (spec, args), feed.sight));
             feed.profile.wake();
             true
         });
@@ -77,10 +74,10 @@ impl Monitors {
     }
 }
 
-fn line(wall_us: u64, client: &Profile, id: CommandId, args: Args<'_>) -> Vec<u8> {
+fn line(wall_us: u64, client: &Profile, (spec, args): (&Spec, Args<'_>), sight: Sight) -> Vec<u8> {
     let (seconds, us, db) = (wall_us / 1_000_000, wall_us % 1_000_000, client.db.get());
-    let mut line = format!("+{seconds}.{us:06} [{db} {}]", client.addr).into_bytes();
-    let secrets_from = secrets_from(id, args);
+    let mut line = format!("+{seconds}.{us:06} [{db} {}]", sight.addr(&client.addr)).into_bytes();
+    let secrets_from = if sight.has_arguments_of(spec) { secrets_from(spec.id, args) } else { 1 };
     for (at, word) in args.iter_from(0).enumerate() {
         let space = LINE_BYTES_MAX.saturating_sub(line.len());
         line.extend(b" \"");

@@ -4,6 +4,7 @@ use std::collections::VecDeque;
 use std::time::Duration;
 
 use bytes::Bytes;
+use quorate_api::Spec;
 
 /// SLOWLOG GET makes its reply in one turn, whatever `slowlog-max-len` is.
 const BYTES_MAX: usize = 2 * 1024 * 1024;
@@ -14,6 +15,7 @@ pub(crate) struct Entry {
     /// Unix time.
     pub(crate) at_s: u64,
     pub(crate) took: Duration,
+    pub(crate) spec: &'static Spec,
     pub(crate) words: Vec<Bytes>,
     pub(crate) addr: String,
     pub(crate) name: String,

@@ -191,7 +191,8 @@ impl Session {
             Id::Acl => self.acl(of, args),
             Id::Script | Id::Function if is(args.at(1), "KILL") => return self.kill_script(),
             Id::Function if is(args.at(1), "STATS") => {
-                let stats = translated::function::stats(self.server.api.running_function());
+                let running = self.server.api.running_function();
+                let stats = translated::function::stats(running, self.access.reads_all_keys());
                 self.submit_translation(spec, of, args, stats);
             }
             Id::Config if config::sets_shared(args) => self.set_shared(of, args),

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use quorate_api::command::Flags;
+use quorate_api::command::{Family, Flags};
 use quorate_api::{Args, CommandId, OwnedArgs, Spec};
 use quorate_env::Mono;
 
@@ -56,7 +56,7 @@ impl Session {
         let row = subcommands::find(spec.id, args.at(1));
         if !row.map_or(spec.flags, |row| row.flags).has(Flags::ADMIN) {
             let (server, wall_us) = (&self.server, self.server.env.clock.wall_us());
-            let closed = server.diagnostics.monitors.show(wall_us, &self.profile, spec.id, args);
+            let closed = server.diagnostics.monitors.show(wall_us, &self.profile, spec, args);
             stats::add(&server.counters.cut, closed);
         }
     }
@@ -65,7 +65,9 @@ impl Session {
     pub(super) fn outline_of_transaction(&self, exec: &[u8]) -> Option<OwnedArgs> {
         let commands = self.multi.as_ref()?.commands().take(ARGUMENTS_MAX);
         let words = commands.flat_map(|(spec, args)| {
-            let key = spec.key_positions(args).next().map(|at| args.at(at));
+            // A shard channel has the position of a key, but other rights.
+            let at = spec.key_positions(args).next().filter(|_| spec.family != Family::PubSub);
+            let key = at.map(|at| args.at(at));
             [args.at(0)].into_iter().chain(key)
         });
         Some(OwnedArgs::new([exec].into_iter().chain(words)))
@@ -114,7 +116,14 @@ impl Session {
             diagnostics.spikes.borrow_mut().note(event, at_s, took);
             if slow_log.threshold.is_some_and(|threshold| took >= threshold) {
                 let name = self.profile.name.borrow().chars().take(NAME_CHARS_MAX).collect();
-                slow_log.add(Entry { at_s, took, words, addr: self.profile.addr.clone(), name });
+                slow_log.add(Entry {
+                    at_s,
+                    took,
+                    spec,
+                    words,
+                    addr: self.profile.addr.clone(),
+                    name,
+                });
             }
         }
     }

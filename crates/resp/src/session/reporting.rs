@@ -45,7 +45,9 @@ impl Session {
             Denied::AllKeys(_) => None,
         };
         if let Some((reason, object)) = row {
-            self.note_denial(reason, self.context(), object, &self.access.name());
+            let denial = self.denial(reason, self.context(), object, &self.access.name());
+            let is_versioned = spec.family == command::Family::Versioned;
+            self.server.denials.note(Denial { is_versioned, ..denial });
         }
         self.server.audit.note(Outcome::Failed, || record.by(self.profile.actor()));
     }
@@ -80,16 +82,21 @@ impl Session {
     }
 
     fn note_denial(&self, reason: Reason, context: &'static str, object: &[u8], user: &[u8]) {
+        self.server.denials.note(self.denial(reason, context, object, user));
+    }
+
+    fn denial(&self, reason: Reason, context: &'static str, object: &[u8], user: &[u8]) -> Denial {
         let clock = &self.server.env.clock;
         let at = clock.now();
-        self.server.denials.note(Denial {
+        Denial {
             reason,
             context,
             object: Bytes::copy_from_slice(object),
+            is_versioned: false,
             user: Bytes::copy_from_slice(user),
             client: self.profile.line(at),
             at,
             wall_ms: clock.wall_ms(),
-        });
+        }
     }
 }

@@ -20,7 +20,7 @@ pub(super) fn translate(args: Args<'_>) -> Result<Translation, Reply> {
             Ok(Translation { finish: Finish::FunctionDump, ..ask(CommandId::FunctionDump, &[]) })
         }
         name if is(name, "RESTORE") => restore(args),
-        name if is(name, "STATS") => Ok(stats(None)),
+        name if is(name, "STATS") => Ok(stats(None, false)),
         name if is(name, "HELP") => Err(help::help("FUNCTION")),
         _ => Err(Reply::err("FUNCTION KILL is not allowed inside a transaction")),
     }
@@ -107,7 +107,11 @@ pub(super) fn dumped(reply: Reply) -> Reply {
 }
 
 /// FUNCTION STATS, while this function runs on the node.
-pub(crate) fn stats(running: Option<Running>) -> Translation {
+pub(crate) fn stats(mut running: Option<Running>, shows_arguments: bool) -> Translation {
+    // After FCALL and the function's name come another client's keys and values.
+    if let Some(running) = running.as_mut().filter(|it| !shows_arguments && it.command.len() > 2) {
+        running.command.splice(2.., [crate::diagnostics::REDACTED.into()]);
+    }
     let finish = Finish::FunctionStats(running.map(Box::new));
     Translation { finish, ..ask(CommandId::FunctionStats, &[]) }
 }

@@ -1,0 +1,87 @@
+//! What the diagnostics may show a user of other clients' work: only what one of its own commands
+//! would tell it, too.
+
+use quorate_api::command::{self, Family};
+use quorate_api::versioned::{KeyRange, RangeRequest, Request as _};
+use quorate_api::{CommandId as Id, OwnedArgs, Spec};
+
+use crate::access::Access;
+
+/// In the place of an address, as Redis shows one that it does not know. Programs split it.
+pub(crate) const HIDDEN_ADDR: &str = "?:0";
+
+/// A kind of names or contents, of all users.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum Kind {
+    /// Keys with their values.
+    Keys,
+    KeyNames,
+    VersionedKeys,
+    /// Channels with their messages.
+    Channels,
+    ChannelNames,
+    Users,
+    /// Their addresses and names.
+    Clients,
+    Settings,
+    Functions,
+}
+
+/// The kinds that a user may see.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Sight(u16);
+
+impl Sight {
+    pub(crate) fn of(access: &Access) -> Self {
+        let may = |id, args: OwnedArgs| {
+            access.is_known() && access.denial(command::spec(id), args.as_args()).is_none()
+        };
+        let runs = |id, word| may(id, OwnedArgs::new([command::spec(id).name, word, "*"]));
+        let kinds = [
+            (Kind::Keys, access.reads_all_keys()),
+            (Kind::KeyNames, runs(Id::Scan, "0") || runs(Id::Keys, "*")),
+            (Kind::VersionedKeys, may(Id::VkvRange, RangeRequest::new(KeyRange::all()).args())),
+            (Kind::Channels, access.hears_all_channels()),
+            (Kind::ChannelNames, runs(Id::Pubsub, "CHANNELS")),
+            (Kind::Users, runs(Id::Acl, "USERS") || runs(Id::Acl, "LIST")),
+            (Kind::Clients, runs(Id::Client, "LIST")),
+            (Kind::Settings, runs(Id::Config, "GET")),
+            (Kind::Functions, runs(Id::Function, "LIST")),
+        ];
+        Self(kinds.into_iter().map(|(kind, sees)| u16::from(sees) << kind as u8).sum())
+    }
+
+    pub(crate) fn has(self, kind: Kind) -> bool {
+        self.0 & (1 << kind as u8) != 0
+    }
+
+    /// True if the arguments of another client's command may be shown. Any may be a key or a value.
+    pub(crate) fn has_arguments_of(self, spec: &Spec) -> bool {
+        self.has(Kind::Keys)
+            && match (spec.family, spec.id) {
+                (Family::Versioned, _) => self.has(Kind::VersionedKeys),
+                (Family::PubSub, _) => self.has(Kind::Channels),
+                (_, Id::Acl) => self.has(Kind::Users),
+                // CLIENT KILL may name a user.
+                (_, Id::Client | Id::Hello) => self.has(Kind::Clients) && self.has(Kind::Users),
+                (_, Id::Config) => self.has(Kind::Settings),
+                (_, Id::Function) => self.has(Kind::Functions),
+                _ => true,
+            }
+    }
+
+    /// The address of another client.
+    pub(crate) fn addr(self, addr: &str) -> &str {
+        if self.has(Kind::Clients) { addr } else { HIDDEN_ADDR }
+    }
+
+    /// A line of CLIENT LIST, for the user `own`. No field has a space.
+    pub(crate) fn client_line(self, line: String, own: &[u8]) -> String {
+        let Some((before, rest)) = line.split_once(" user=") else { return line };
+        let (user, after) = rest.split_once(' ').unwrap_or((rest, ""));
+        if self.has(Kind::Users) || user.as_bytes() == own {
+            return line;
+        }
+        format!("{before} user=(redacted) {after}")
+    }
+}
