@@ -110,3 +110,27 @@ test("another site's page can neither write, read nor frame, though the user is 
   assert.equal(await page.frames()[1].locator("#app").count(), 0);
   assert.equal(await node.run(["GET", "private"]), "hidden value");
 });
+
+test("another site's page can't tell whether a key exists", async (t) => {
+  const site = createServer((_, response) =>
+    response.setHeader("content-type", "text/html").end("<p>"),
+  );
+  await once(site.listen(8001, "127.0.0.1"), "listening");
+  t.after(() => site.close().closeAllConnections());
+  const dashboard = await openAs(t, "default", "secret");
+  await sees(card(dashboard, "State"), "Available");
+  const page = await dashboard.context().newPage();
+  await page.goto("http://127.0.0.1:8001/");
+
+  /** @param {string} key */
+  const embed = (key) =>
+    page.evaluate((data) => {
+      const object = Object.assign(document.createElement("object"), { data });
+      document.body.append(object);
+      return new Promise((end) => {
+        object.onload = () => end("load");
+        object.onerror = () => end("error");
+      });
+    }, `${node.url}v1/key?key=${key}`);
+  assert.equal(await embed("private"), await embed("absent"));
+});

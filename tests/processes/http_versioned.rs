@@ -1,5 +1,7 @@
 //! `/v1/versioned` on real nodes.
 
+mod large;
+
 use std::io::{BufRead as _, BufReader, Read as _, Write as _};
 use std::net::TcpStream;
 use std::time::Instant;

@@ -198,11 +198,39 @@ impl Reply {
     pub fn is_error(&self) -> bool {
         matches!(self, Self::Error(_))
     }
+
+    /// About what it costs to convert this, in bytes that could be copied instead. Weighing must
+    /// not take long itself, so it ends after some ten thousand parts, which weigh megabytes.
+    pub fn weight(&self) -> usize {
+        const PARTS_MAX: usize = 64 * 1024;
+        self.weigh(&mut { PARTS_MAX })
+    }
+
+    fn weigh(&self, parts_left: &mut usize) -> usize {
+        const PART_BYTES: usize = 64;
+        *parts_left -= 1;
+        let mut weigh = |part: &Self| (*parts_left > 0).then(|| part.weigh(parts_left));
+        PART_BYTES
+            + match self {
+                Self::Bulk(bytes) | Self::Verbatim(_, bytes) => bytes.len(),
+                Self::Array(items) | Self::Set(items) => items.iter().map_while(weigh).sum(),
+                Self::Map(pairs) => pairs.iter().map_while(|(_, value)| weigh(value)).sum(),
+                _ => 0,
+            }
+    }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn weighing_counts_values_at_any_depth_and_ends_early_in_a_long_list() {
+        let pair = (Reply::Nil, Reply::Bulk(vec![0; 1000].into()));
+        assert_eq!(Reply::Array(vec![Reply::Map(vec![pair])]).weight(), 1000 + 3 * 64);
+        let list = |count| Reply::Array(vec![Reply::Array(vec![Reply::Nil; count])]).weight();
+        assert_eq!([list(100_000), list(200_000)], [4 << 20; 2]);
+    }
 
     #[test]
     fn an_error_is_the_same_after_it_was_spelled() {

@@ -6,6 +6,7 @@
 //! so no operation has to allocate a future.
 
 pub mod blocks;
+pub mod browsers;
 pub mod calendar;
 pub mod cipher;
 pub mod clock;
@@ -22,6 +23,7 @@ pub mod rng;
 pub mod suite;
 pub mod tasks;
 pub mod usage;
+pub mod worker;
 
 use std::sync::Arc;
 

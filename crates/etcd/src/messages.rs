@@ -71,6 +71,12 @@ macro_rules! messages {
                 );)*
             }
 
+            fn json_bytes_at_most(&self) -> usize {
+                2 $(+ $crate::messages::field::field_bytes_at_most(
+                    $crate::messages::messages!(@name $field $($json)?), &self.$field,
+                ))*
+            }
+
             fn read_field(&mut self, name: &str, json: &serde_json::Value) -> Result<(), String> {
                 $(if $crate::messages::field::is_same_name(
                     name, $crate::messages::messages!(@name $field $($json)?),
@@ -130,6 +136,10 @@ macro_rules! enumerations {
             fn write_json(&self, out: &mut Vec<u8>) {
                 let words = [$(($number, stringify!($word))),*];
                 $crate::messages::field::write_word(self.0, &words, out);
+            }
+
+            fn json_bytes_at_most(&self) -> usize {
+                $crate::messages::field::NUMBER_BYTES_MAX $(.max(stringify!($word).len() + 2))*
             }
 
             fn read_json(json: &serde_json::Value) -> Result<Self, String> {

@@ -107,6 +107,11 @@ impl Peer {
         self.events.hold(bytes.len(), bytes)
     }
 
+    /// Counts a response while it waits to be encoded.
+    pub(crate) fn reserve(&self, bytes: usize) -> Held {
+        self.responses.hold(bytes, Bytes::new())
+    }
+
     /// Counts events while they are being encoded.
     pub(crate) fn reserve_for_events(&self, bytes: usize) -> Held {
         self.events.hold(bytes, Bytes::new())

@@ -1,6 +1,6 @@
 //! What all connections of one node share.
 
-use std::cell::{Cell, OnceCell, RefCell};
+use std::cell::{Cell, RefCell};
 use std::fmt;
 use std::future::{pending, poll_fn};
 use std::rc::Rc;
@@ -11,8 +11,9 @@ use std::time::Duration;
 use quorate_api::acl::AclVersion;
 use quorate_api::audit::Audit;
 use quorate_api::{Answer, Api, Consistency, OwnedCall, Session};
-use quorate_env::{Env, Lane, Mono};
-use tokio::sync::{Semaphore, oneshot, watch};
+use quorate_env::worker::Worker;
+use quorate_env::{Env, Mono};
+use tokio::sync::watch;
 
 use crate::login::Logins;
 use crate::messages::ResponseHeader;
@@ -22,8 +23,6 @@ use crate::stats::Stats;
 const IDLE_SESSIONS_MAX: usize = 1024;
 /// How old the term in a header may be. Asking for the status costs more than a whole call.
 const HEADER_AGE_MAX: Duration = Duration::from_millis(50);
-/// Each job on the lane makes a large message that no limit counts yet.
-const JOBS_MAX: usize = 4;
 
 /// Settings and components of a [`Server`].
 #[derive(Clone, Default)]
@@ -74,8 +73,7 @@ pub struct Server {
     shutdown: Option<watch::Receiver<bool>>,
     idle_sessions: RefCell<Vec<Box<dyn Session>>>,
     header: RefCell<Option<(Mono, ResponseHeader)>>,
-    lane: OnceCell<Box<dyn Lane>>,
-    jobs: Arc<Semaphore>,
+    worker: Worker,
 }
 
 impl fmt::Debug for Server {
@@ -105,8 +103,7 @@ impl Server {
             shutdown: options.shutdown,
             idle_sessions: RefCell::default(),
             header: RefCell::default(),
-            lane: OnceCell::new(),
-            jobs: Arc::new(Semaphore::new(JOBS_MAX)),
+            worker: Worker::default(),
         })
     }
 
@@ -155,18 +152,7 @@ impl Server {
         is_large: bool,
         work: impl FnOnce() -> T + Send + 'static,
     ) -> T {
-        if !is_large {
-            return work();
-        }
-        let permit = Arc::clone(&self.jobs).acquire_owned().await;
-        let (result, done) = oneshot::channel();
-        let lane = self.lane.get_or_init(|| self.env.tasks.lane("etcd-messages"));
-        lane.submit(Box::new(move || {
-            // If the call has ended, the result is freed where it was made.
-            drop(result.send(work()));
-            drop(permit);
-        }));
-        done.await.expect("a lane runs all its jobs")
+        if is_large { self.worker.work(&*self.env.tasks, work).await } else { work() }
     }
 
     /// Resolves when the node shuts down.

@@ -7,18 +7,16 @@ mod kv;
 mod lease;
 mod watch;
 
+use quorate_api::limits::OUTPUT_BYTES_MAX;
 use quorate_api::versioned::Request;
-use quorate_api::{Consistency, OwnedCall, Reply};
+use quorate_api::{Consistency, Error, OwnedCall};
 
 pub(crate) use self::cluster::health;
 use crate::call::{Call, LARGE_BYTES, unread};
 use crate::messages::{Message, ResponseHeader};
 use crate::method::Method;
-use crate::status::Status;
+use crate::status::{Code, Status};
 use crate::wire::Wire;
-
-/// What one part of a reply costs to convert, in bytes that could be copied instead.
-const PART_BYTES: usize = 64;
 
 /// Serves a call to its end. Long and rare calls have an allocation of their own, so that the
 /// frequent ones need no memory for them.
@@ -66,26 +64,51 @@ async fn answer<R: Request + 'static, M: Message>(
     drop(request);
     call.confine(&mut command);
     let reply = call.execute(&command).await?;
-    let (header, format) = (call.server.header(0), call.format);
-    let is_large = left_after(&reply, LARGE_BYTES).is_none();
-    let encode = move || R::parse(reply).map(|response| format.encode(&respond(response, header)));
+    let (header, weight) = (call.server.header(0), reply.weight());
+    let response = move || Ok(respond(R::parse(reply)?, header));
+    send(call, wire, Response { weight, is_of_write: command.spec.is_write() }, response).await
+}
+
+/// What is known about a response before it is made.
+#[derive(Clone, Copy)]
+struct Response {
+    /// About how many bytes it has.
+    weight: usize,
+    /// The write has taken effect, so no refusal may say that nothing was changed.
+    is_of_write: bool,
+}
+
+/// Sends a response that may be large. It is measured before it is encoded, both on a lane.
+async fn send<M: Message>(
+    call: &Call,
+    wire: &dyn Wire,
+    Response { weight, is_of_write }: Response,
+    make: impl FnOnce() -> Result<M, Status> + Send + 'static,
+) -> Result<(), Status> {
+    let admit =
+        |bytes| (is_of_write || call.peer.has_space(bytes)).then_some(()).ok_or_else(unread);
+    admit(weight)?;
+    let (format, is_large) = (call.format, weight > LARGE_BYTES);
+    let reserved = is_large.then(|| call.peer.reserve(weight.min(OUTPUT_BYTES_MAX)));
+    let encode = move || {
+        let message = make()?;
+        if is_large && format.bytes_at_most(&message) > OUTPUT_BYTES_MAX {
+            return Err(too_large(is_of_write));
+        }
+        Ok(format.encode(&message))
+    };
     let bytes = call.server.work(is_large, encode).await?;
-    // A write has taken effect, so it can't be refused any more.
-    if !command.spec.is_write() && !call.peer.has_space(bytes.len()) {
-        return Err(unread());
-    }
+    drop(reserved);
+    admit(bytes.len())?;
     wire.send(call.peer.hold(bytes))
 }
 
-/// What is left of `bytes` after `reply`; `None` as soon as they are used up.
-fn left_after(reply: &Reply, bytes: usize) -> Option<usize> {
-    let left = bytes.checked_sub(PART_BYTES)?;
-    match reply {
-        Reply::Bulk(bulk) => left.checked_sub(bulk.len()),
-        Reply::Array(items) => items.iter().try_fold(left, |left, item| left_after(item, left)),
-        Reply::Map(pairs) => pairs.iter().try_fold(left, |left, (_, item)| left_after(item, left)),
-        _ => Some(left),
+fn too_large(is_of_write: bool) -> Status {
+    let text = format!("the response would have more than {OUTPUT_BYTES_MAX} bytes");
+    if is_of_write {
+        return Error::unknown(format!("this was executed, but {text}")).into();
     }
+    Status::new(Code::ResourceExhausted, format!("{text}: ask for less at a time, with a limit"))
 }
 
 /// `header` as the field of a response about `revision`.

@@ -56,6 +56,14 @@ impl Format {
         out.into()
     }
 
+    /// What [`Format::encode`] would write, found without memory for it.
+    pub(crate) fn bytes_at_most(self, message: &impl Message) -> usize {
+        /// gRPC's prefix, or what makes a line of a stream.
+        const AROUND_BYTES: usize = 12;
+        let is_json = self != Self::Protobuf;
+        AROUND_BYTES + if is_json { message.json_bytes_at_most() } else { message.encoded_len() }
+    }
+
     /// Reads a request. Transactions need [`Format::decode_txn`].
     ///
     /// # Errors

@@ -1,12 +1,15 @@
 //! Successful answers, one function per shape.
 
 use axum::body::Body;
-use axum::http::{HeaderValue, StatusCode, header};
+use axum::http::{HeaderMap, HeaderValue, StatusCode, header};
 use axum::response::Response;
 use bytes::Bytes;
+use quorate_api::Reply;
 use serde::Serialize;
 
-use crate::client::Client;
+use crate::budget::Budget;
+use crate::client::{Client, LARGE_BYTES};
+use crate::dashboard;
 use crate::error::Problem;
 
 /// A status without a body.
@@ -29,17 +32,53 @@ pub(crate) fn content(content_type: &'static str, body: impl Into<Body>) -> Resp
     response
 }
 
+/// 200 with the bytes of a value, for a request with `headers`.
+///
+/// Over plain HTTP a browser does not say which site opens an address. It would download the
+/// bytes, whatever their other headers are, and a page sees whether its frame became a download.
+/// So such a browser gets them as text.
+pub(crate) fn value(headers: &HeaderMap, bytes: Bytes) -> Response {
+    if dashboard::is_navigation(headers) && !headers.contains_key("sec-fetch-site") {
+        return text(bytes);
+    }
+    content("application/octet-stream", bytes)
+}
+
 /// 200 with text.
 pub(crate) fn text(body: impl Into<Body>) -> Response {
     content("text/plain; charset=utf-8", body)
 }
 
-/// 200 with JSON. It counts in the memory for answers that are not sent yet.
+/// 200 with JSON that is never large. It counts in the memory for answers that are not sent yet.
+/// Keys and values need [`json_of`].
 ///
 /// # Errors
 /// There is no memory left for it.
 pub(crate) fn json(client: &Client, value: &impl Serialize) -> Result<Response, Problem> {
-    let body = serde_json::to_vec(value).map_err(|_| Problem::unexpected_reply())?;
-    let body = client.hold(Bytes::from(body))?;
+    json_within(&client.answers, value)
+}
+
+/// The same for what `shape` makes of a reply of any size. Other clients don't wait for that.
+///
+/// # Errors
+/// Those of `shape`; the answer is too large, or there is no memory left for it.
+pub(crate) async fn json_of<T: Serialize>(
+    client: &Client,
+    reply: Reply,
+    shape: impl FnOnce(Reply) -> Result<T, Problem> + Send + 'static,
+) -> Result<Response, Problem> {
+    let (weight, answers) = (reply.weight(), client.answers.clone());
+    let waiting =
+        (weight > LARGE_BYTES).then(|| client.unencoded.take_weight(weight)).transpose()?;
+    let encode = move || {
+        let _waiting = waiting;
+        json_within(&answers, &shape(reply)?)
+    };
+    client.work(weight, encode).await
+}
+
+/// As [`json`], for a job on the lane.
+pub(crate) fn json_within(answers: &Budget, value: &impl Serialize) -> Result<Response, Problem> {
+    let body = answers.hold_written(|out| Ok(serde_json::to_writer(out, value)?))?;
     Ok(content("application/json", body))
 }

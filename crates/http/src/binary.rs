@@ -2,6 +2,7 @@
 
 use std::fmt;
 
+use base64::display::Base64Display;
 use base64::prelude::{BASE64_STANDARD, Engine as _};
 use bytes::Bytes;
 use serde::de::{Error, MapAccess, Visitor};
@@ -23,8 +24,10 @@ impl Serialize for Binary {
         if let Ok(text) = str::from_utf8(&self.0) {
             return serializer.serialize_str(text);
         }
+        // In pieces, because a value whose answer is too large must take no memory.
+        let base64 = Base64Display::new(&self.0, &BASE64_STANDARD);
         let mut map = serializer.serialize_map(Some(1))?;
-        map.serialize_entry("base64", &BASE64_STANDARD.encode(&self.0))?;
+        map.serialize_entry("base64", &format_args!("{base64}"))?;
         map.end()
     }
 }

@@ -11,12 +11,13 @@ use bytes::Bytes;
 use quorate_api::acl::{AclVersion, Caller, Known, Users};
 use quorate_api::audit::{Actor, Audit, OpenRecord, Outcome, Record, Subject};
 use quorate_api::versioned::watch::{WatchRequest, Watcher};
-use quorate_api::versioned::{Changes, Request};
+use quorate_api::versioned::{Changes, Refusal, Request};
 use quorate_api::{
     AdminReply, AdminRequest, Answer, Backup, CommandId, Consistency, Error, Handle, Idempotency,
     OwnedCall, Reply, Status,
 };
 use quorate_env::net::Certificate;
+use quorate_env::worker::Worker;
 use quorate_env::{Clock, Env};
 use tokio::io::DuplexStream;
 use tokio::sync::{mpsc, watch};
@@ -30,6 +31,9 @@ use crate::pipe::Pipe;
 use crate::rights::{self, Denial, Verdict};
 use crate::{audit, idempotency};
 use quorate_api::{Figures, Histogram};
+
+/// Larger requests and answers are decoded and encoded on a lane.
+pub(crate) const LARGE_BYTES: usize = 256 * 1024;
 
 /// What handlers share.
 #[derive(Clone)]
@@ -46,7 +50,10 @@ pub(crate) struct Client {
     pub(crate) env: Option<Env>,
     certificates: Option<Certificates>,
     bodies: Budget,
-    answers: Budget,
+    pub(crate) answers: Budget,
+    /// For large replies that wait for the worker.
+    pub(crate) unencoded: Budget,
+    worker: Arc<Worker>,
     /// For the events of watches, so that slow watchers take no memory from other answers.
     pub(crate) events: Budget,
     pub(crate) audit: Audit,
@@ -129,6 +136,8 @@ impl Client {
             certificates: options.certificates.clone(),
             bodies: Budget::new(options.pending_bytes_max),
             answers: Budget::new(options.pending_bytes_max),
+            unencoded: Budget::new(options.pending_bytes_max),
+            worker: Arc::default(),
             events: Budget::new(options.pending_bytes_max),
             audit: options.audit.clone(),
             consistency: options.consistency,
@@ -232,8 +241,7 @@ impl Client {
         parts: impl IntoIterator<Item: AsRef<[u8]>>,
         consistency: Consistency,
     ) -> Result<Reply, Problem> {
-        let call = OwnedCall::new(parts).ok_or_else(Problem::unexpected_reply)?;
-        self.call(OwnedCall { db, consistency, ..call }).await
+        self.call(OwnedCall { db, consistency, ..command(parts)? }).await
     }
 
     /// Checks the right to run a command.
@@ -280,7 +288,15 @@ impl Client {
         parts: impl IntoIterator<Item: AsRef<[u8]>>,
         idempotency: Option<Idempotency>,
     ) -> Result<Reply, Problem> {
-        let call = OwnedCall::new(parts).ok_or_else(Problem::unexpected_reply)?;
+        self.write_call(command(parts)?, idempotency).await
+    }
+
+    /// The same for a [`command`].
+    pub(crate) async fn write_call(
+        &self,
+        call: OwnedCall,
+        idempotency: Option<Idempotency>,
+    ) -> Result<Reply, Problem> {
         let idempotency = idempotency.map(|key| idempotency::of_user(key, &self.caller.name()));
         self.call(OwnedCall { idempotency, ..call }).await
     }
@@ -292,7 +308,17 @@ impl Client {
         consistency: Consistency,
         idempotency: Option<Idempotency>,
     ) -> Result<R::Response, Problem> {
-        let mut call = OwnedCall { consistency, ..request.call() };
+        Ok(R::parse(self.versioned_reply(request.call(), consistency, idempotency).await?)?)
+    }
+
+    /// The same for a request whose reply may take long to parse. The reply is no error.
+    pub(crate) async fn versioned_reply(
+        &self,
+        call: OwnedCall,
+        consistency: Consistency,
+        idempotency: Option<Idempotency>,
+    ) -> Result<Reply, Problem> {
+        let mut call = OwnedCall { consistency, ..call };
         if call.spec.is_write() {
             call.idempotency =
                 idempotency.map(|key| idempotency::of_user(key, &self.caller.name()));
@@ -301,7 +327,10 @@ impl Client {
             known.user.confine(&mut call);
             Ok(())
         })?;
-        Ok(R::parse(self.execute(call).await??)?)
+        match self.execute(call).await?? {
+            Reply::Error(error) => Err(Refusal::from(error).into()),
+            reply => Ok(reply),
+        }
     }
 
     /// Checks that the caller's login is still valid.
@@ -448,12 +477,26 @@ impl Client {
     /// Order matters: call this before the write is executed, because the error says that nothing
     /// was changed.
     pub(crate) fn hold(&self, bytes: Bytes) -> Result<Bytes, Problem> {
-        self.answers.hold(bytes).ok_or_else(|| {
-            let detail = "Nothing was changed: too many answers wait for clients that read slowly. \
-                          Send it again later.";
-            Problem::new(ProblemKind::Overloaded, detail)
-        })
+        self.answers.hold(bytes)
     }
+
+    /// Does `work` on so many `bytes`: on a lane if they are many, because other clients must not
+    /// wait for it.
+    pub(crate) async fn work<T: Send + 'static>(
+        &self,
+        bytes: usize,
+        work: impl FnOnce() -> T + Send + 'static,
+    ) -> T {
+        match self.env.as_ref().filter(|_| bytes > LARGE_BYTES) {
+            Some(env) => self.worker.work(&*env.tasks, work).await,
+            None => work(),
+        }
+    }
+}
+
+/// A command of this front-end's own choice.
+pub(crate) fn command(parts: impl IntoIterator<Item: AsRef<[u8]>>) -> Result<OwnedCall, Problem> {
+    OwnedCall::new(parts).ok_or_else(Problem::unexpected_reply)
 }
 
 /// The user of a request was deleted, or has other rights than it had at the beginning.

@@ -14,15 +14,16 @@ use axum::Router;
 use axum::extract::Request;
 use axum::response::Response;
 use axum::routing::post;
-use quorate_api::{CommandId, Consistency, Reply, limits};
+use quorate_api::{CommandId, Consistency, Reply};
 
 use self::link::{Broken, Link};
 use self::output::Output;
 use self::request::{Commands, Watch};
+use crate::body::HeldBody;
 use crate::client::{Client, Through};
 use crate::error::{Problem, ProblemKind};
 use crate::peer::Peer;
-use crate::{answer, body, idempotency, json, query};
+use crate::{answer, idempotency, json, query};
 
 /// Its path.
 pub(crate) const PATH: &str = "/v1/commands";
@@ -47,10 +48,11 @@ async fn run(Through(client): Through, request: Request) -> Result<Response, Pro
         ));
     }
     let peer = head.extensions.remove::<Arc<Peer>>().ok_or_else(Problem::unexpected_reply)?;
-    // It counts in the memory for requests until its commands are answered.
-    let held = body::read(&client, body, limits::COMMAND_BYTES_MAX).await?;
-    let asked: Commands = json::parse(&held, request::EXPECTED)?;
-    asked.check()?;
+    let decode = |held: &HeldBody| {
+        let asked: Commands = json::parse(held, request::EXPECTED)?;
+        asked.check().map(|()| asked)
+    };
+    let (asked, held) = json::read_large(&client, body, decode).await?;
     let is_transaction = asked.transaction || !asked.watch.0.is_empty();
     if is_transaction {
         // Without these, the commands would run outside of the transaction, or never.
@@ -65,8 +67,12 @@ async fn run(Through(client): Through, request: Request) -> Result<Response, Pro
     if is_transaction {
         prepare(&mut link, &[b"MULTI"]).await?;
     }
-    let count = asked.commands.0.len();
-    asked.commands.0.into_iter().for_each(|command| link.send(&command.0));
+    let (count, commands) = (asked.commands.0.len(), asked.commands.0);
+    let send = move || {
+        commands.into_iter().for_each(|command| link.send(&command.0));
+        link
+    };
+    let mut link = client.work(held.bytes.len(), send).await;
     let mut output = Output::new(&client);
     if is_transaction {
         execute(&mut link, count, &mut output).await?;

@@ -80,13 +80,17 @@ const FILES: &[(&str, &str)] = files![
 ];
 
 /// The page itself, if the request for `/` is a browser's.
+pub(crate) fn page_for(headers: &HeaderMap) -> Option<Response> {
+    is_navigation(headers).then(|| file("index.html", include_str!("../web/index.html")))
+}
+
+/// True if a browser asks for something to show in a window or a frame.
 ///
 /// `text/html` alone does not show that: Java's HTTP client accepts it by default, and programs
 /// must go on getting JSON. Only browsers also name XHTML.
-pub(crate) fn page_for(headers: &HeaderMap) -> Option<Response> {
-    let accepted = headers.get(header::ACCEPT)?.to_str().ok()?;
-    let is_browser = accepted.contains("text/html") && accepted.contains("application/xhtml+xml");
-    is_browser.then(|| file("index.html", include_str!("../web/index.html")))
+pub(crate) fn is_navigation(headers: &HeaderMap) -> bool {
+    let accepted = headers.get(header::ACCEPT).and_then(|it| it.to_str().ok()).unwrap_or_default();
+    accepted.contains("text/html") && accepted.contains("application/xhtml+xml")
 }
 
 /// One route for each file. A wildcard would hide a huffleraft store named "dashboard".

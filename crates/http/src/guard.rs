@@ -21,6 +21,8 @@ pub(crate) use login::CHALLENGE;
 const OPEN_PATH: &str = "/livez";
 /// Answered without a password, too, for load balancers; but then only with yes or no.
 const PROBED_PATH: &str = "/readyz";
+/// Other sites may link to these, which are the same whatever the node holds.
+const LINKED_PATHS: [&str; 3] = ["/", "/docs/HTTP.md", "/openapi.json"];
 
 /// All guards.
 #[derive(Debug)]
@@ -54,11 +56,7 @@ impl Guard {
     pub(crate) fn check_mounted(&self, head: &Parts) -> Result<(), Problem> {
         let authority = authority::of(head)?;
         self.hosts.check(authority.as_ref())?;
-        if head.method.is_safe() {
-            Ok(())
-        } else {
-            origin::check(&head.headers, authority.as_ref())
-        }
+        check_page(head, authority.as_ref())
     }
 
     /// Allows the request and returns its user, or the reason for a refusal.
@@ -87,11 +85,21 @@ impl Guard {
         } else {
             self.login.check(&head.headers, peer)?
         };
-        // A browser adds the login of the dashboard to any page's request. Such a page could not
-        // read a backup, but it could keep the node busy with making them.
-        if !head.method.is_safe() || head.uri.path() == crate::backup::PATH {
-            origin::check(&head.headers, authority.as_ref())?;
-        }
+        check_page(head, authority.as_ref())?;
         Ok(caller)
+    }
+}
+
+/// A browser adds the login of the dashboard to any page's request. Such a page can't read an
+/// answer, but it sees how long that takes and whether it becomes a download. It could also keep
+/// the node busy with making backups.
+fn check_page(head: &Parts, authority: Option<&authority::Authority>) -> Result<(), Problem> {
+    let path = head.uri.path();
+    if !head.method.is_safe() || path == crate::backup::PATH {
+        origin::check(&head.headers, authority)
+    } else if LINKED_PATHS.contains(&path) || crate::health::is_asked(path) {
+        Ok(())
+    } else {
+        origin::check_site(&head.headers)
     }
 }

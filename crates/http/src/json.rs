@@ -10,7 +10,7 @@ use serde::Deserialize;
 use serde::de::{DeserializeOwned, Error as _, MapAccess, Visitor};
 
 use crate::body::{self, HeldBody};
-use crate::client::Client;
+use crate::client::{Client, LARGE_BYTES};
 use crate::error::{Problem, ProblemKind};
 
 /// The largest body of a request about members; it has only names and addresses.
@@ -26,7 +26,22 @@ pub(crate) async fn read<T: DeserializeOwned>(
     bytes_max: usize,
     expected: &str,
 ) -> Result<T, Problem> {
+    debug_assert!(bytes_max <= LARGE_BYTES, "a large body needs `read_large`");
     parse(&body::read(client, body, bytes_max).await?, expected)
+}
+
+/// Reads a body that may have keys and values, and gives it to `decode`. Other clients don't wait
+/// for that. The body counts in the memory for requests until the caller drops it.
+///
+/// # Errors
+/// As [`body::read`], and those of `decode`.
+pub(crate) async fn read_large<T: Send + 'static>(
+    client: &Client,
+    body: Body,
+    decode: impl FnOnce(&HeldBody) -> Result<T, Problem> + Send + 'static,
+) -> Result<(T, HeldBody), Problem> {
+    let held = body::read(client, body, limits::COMMAND_BYTES_MAX).await?;
+    client.work(held.bytes.len(), move || Ok((decode(&held)?, held))).await
 }
 
 /// The JSON in `held`; `expected` as for [`read`].

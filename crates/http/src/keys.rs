@@ -71,6 +71,17 @@ async fn list(Through(client): Through, uri: Uri) -> Result<Response, Problem> {
     ];
     let parts = parts.into_iter().chain(given.bytes("after"));
     let reply = client.read_in(db(&given)?, parts, given.consistency()?).await?;
+    let (caller, has_type) = (Arc::clone(&client), kind.is_some());
+    let shape = move |reply| {
+        let mut page = page_for(&caller, reply)?;
+        page.keys.retain(|key| !has_type || key.kind.is_some());
+        Ok(page)
+    };
+    answer::json_of(&client, reply, shape).await
+}
+
+/// What the caller may see of the reply of `KV.LIST`.
+fn page_for(client: &Client, reply: Reply) -> Result<Page, Problem> {
     let mut page = Page::of(reply).ok_or_else(Problem::unexpected_reply)?;
     // As with SCAN, every name is shown.
     for key in &mut page.keys {
@@ -79,10 +90,7 @@ async fn list(Through(client): Through, uri: Uri) -> Result<Response, Problem> {
             *key = Key { key: name, kind: None, revision: None, expires_at_ms: None, size: None };
         }
     }
-    if kind.is_some() {
-        page.keys.retain(|key| key.kind.is_some());
-    }
-    answer::json(&client, &page)
+    Ok(page)
 }
 
 async fn one(Through(client): Through, uri: Uri) -> Result<Response, Problem> {

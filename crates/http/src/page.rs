@@ -30,7 +30,7 @@ use crate::error::{Problem, ProblemKind};
 use crate::guard::Guard;
 use crate::options::Options;
 use crate::peer::Peer;
-use crate::server::FOR_BROWSERS;
+use crate::server::protect;
 use crate::{answer, dashboard};
 
 /// A connection without a request is closed after this time, or up to twice that.
@@ -85,9 +85,7 @@ impl Page {
             is_used.set(true);
             async move {
                 let mut response = self.answer(request.into_parts().0, peer, post).await;
-                for (name, value) in FOR_BROWSERS {
-                    response.headers_mut().insert(name, value);
-                }
+                protect(response.headers_mut());
                 Ok::<_, Infallible>(response)
             }
         });

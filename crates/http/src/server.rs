@@ -1,15 +1,16 @@
 //! The whole front-end: the checks, then the router.
 
 use std::fmt;
-use std::sync::Arc;
+use std::sync::{Arc, LazyLock};
 use std::time::{Duration, UNIX_EPOCH};
 
 use axum::Router;
 use axum::body::Body;
 use axum::http::request::Parts;
-use axum::http::{HeaderName, HeaderValue, Request, StatusCode, header};
+use axum::http::{HeaderMap, HeaderName, HeaderValue, Request, StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use quorate_api::{Error, Figures, Handle};
+use quorate_env::browsers;
 use tower::ServiceExt;
 use tracing::Instrument;
 
@@ -114,9 +115,7 @@ impl Server {
             // returned more.
             headers.remove(header::CONTENT_LENGTH);
         }
-        for (name, value) in FOR_BROWSERS {
-            headers.insert(name, value);
-        }
+        protect(headers);
         if let Some(date) = self.time.as_ref().and_then(|time| date(time.clock.wall_ms())) {
             headers.insert(header::DATE, date);
         }
@@ -168,15 +167,17 @@ impl Server {
     }
 }
 
-/// Keeps browsers from treating a value as a page or a script, and pages of other sites from
-/// reading it.
-pub(crate) const FOR_BROWSERS: [(HeaderName, HeaderValue); 2] = [
-    (header::X_CONTENT_TYPE_OPTIONS, HeaderValue::from_static("nosniff")),
-    (
-        HeaderName::from_static("cross-origin-resource-policy"),
-        HeaderValue::from_static("same-origin"),
-    ),
-];
+/// Adds the headers for browsers. A page keeps its own content security policy.
+pub(crate) fn protect(headers: &mut HeaderMap) {
+    static HEADERS: LazyLock<[(HeaderName, HeaderValue); browsers::HEADERS.len()]> =
+        LazyLock::new(|| {
+            browsers::HEADERS
+                .map(|(name, it)| (HeaderName::from_static(name), HeaderValue::from_static(it)))
+        });
+    for (name, value) in &*HEADERS {
+        headers.entry(name).or_insert_with(|| value.clone());
+    }
+}
 
 /// The `Date` header of an answer at `wall_ms`; `None` when the clock's year does not have four
 /// digits.

@@ -39,7 +39,7 @@ async fn read(Through(client): Through, request: Request) -> Result<Response, Pr
     let mut response = match condition::freshness(&head.headers, revision)? {
         Freshness::Failed => return Err(condition::failed(Some(revision))),
         Freshness::NotModified => answer::empty(StatusCode::NOT_MODIFIED),
-        Freshness::Send => answer::content("application/octet-stream", client.hold(value)?),
+        Freshness::Send => answer::value(&head.headers, client.hold(value)?),
     };
     let headers = response.headers_mut();
     headers.insert(header::ETAG, condition::etag(revision));

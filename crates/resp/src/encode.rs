@@ -71,20 +71,23 @@ pub fn put(out: &mut Vec<u8>, protocol: Protocol, reply: &Reply) {
             (false, true) => b":1\r\n",
             (false, false) => b":0\r\n",
         }),
-        Reply::Verbatim(Reply::BIG_NUMBER, digits) if resp3 => {
-            out.push(b'(');
-            out.extend_from_slice(digits);
-            out.extend_from_slice(b"\r\n");
-        }
         Reply::Verbatim(format, bytes) if resp3 => {
-            put_header(out, b'=', bytes.len() + 4);
-            out.extend_from_slice(format);
-            out.push(b':');
+            put_verbatim_start(out, *format, bytes.len());
             out.extend_from_slice(bytes);
             out.extend_from_slice(b"\r\n");
         }
         Reply::Verbatim(_, bytes) => put_bulk(out, bytes),
     }
+}
+
+/// Appends what precedes the `bytes` of a verbatim string or a big number in RESP3.
+pub(crate) fn put_verbatim_start(out: &mut Vec<u8>, format: [u8; 3], bytes: usize) {
+    if format == Reply::BIG_NUMBER {
+        return out.push(b'(');
+    }
+    put_header(out, b'=', bytes + 4);
+    out.extend_from_slice(&format);
+    out.push(b':');
 }
 
 /// Appends the header of a list, and nothing for other replies.

@@ -58,9 +58,14 @@ pub(crate) fn put(out: &mut Vec<u8>, word: &str, text: impl AsRef<[u8]>) {
 
 /// Appends `text` and CR LF; line ends within become spaces, as in Redis.
 pub(crate) fn put_line(out: &mut Vec<u8>, text: impl AsRef<[u8]>) {
-    let plain = |byte: &u8| if matches!(byte, b'\r' | b'\n') { b' ' } else { *byte };
-    out.extend(text.as_ref().iter().map(plain));
+    put_within_line(out, text.as_ref());
     out.extend_from_slice(b"\r\n");
+}
+
+/// The same without the CR LF.
+pub(crate) fn put_within_line(out: &mut Vec<u8>, text: &[u8]) {
+    let plain = |byte: &u8| if matches!(byte, b'\r' | b'\n') { b' ' } else { *byte };
+    out.extend(text.iter().map(plain));
 }
 
 /// Appends the error of a command.

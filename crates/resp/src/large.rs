@@ -4,9 +4,10 @@
 use std::vec::IntoIter;
 
 use bytes::{Buf as _, Bytes};
-use quorate_api::Reply;
+use quorate_api::{ErrorCode, Reply};
 
 use crate::encode::{self, Protocol};
+use crate::error;
 
 /// Longer strings are split.
 const STRING_BYTES_MAX: usize = 16 * 1024;
@@ -44,6 +45,8 @@ impl Level {
     }
 }
 
+type Append = fn(&mut Vec<u8>, &[u8]);
+
 /// See the file's head.
 #[derive(Debug)]
 pub(crate) struct LargeReply {
@@ -56,8 +59,8 @@ pub(crate) struct LargeReply {
     spent: Option<(Level, usize)>,
     /// Bytes that are sent first.
     head: Vec<u8>,
-    /// The end of a string that was begun.
-    string: Option<Bytes>,
+    /// The end of a string that was begun, and how it is appended.
+    string: Option<(Bytes, Append)>,
     /// Items of all levels that were taken.
     items: usize,
 }
@@ -85,9 +88,9 @@ impl LargeReply {
     pub(crate) fn put_next(&mut self, out: &mut Vec<u8>, bytes: usize) -> bool {
         out.append(&mut self.head);
         while out.len() < bytes {
-            if let Some(string) = &mut self.string {
+            if let Some((string, append)) = &mut self.string {
                 let count = string.len().min(bytes - out.len());
-                out.extend_from_slice(string.get(..count).unwrap_or_default());
+                append(out, string.get(..count).unwrap_or_default());
                 string.advance(count);
                 if string.is_empty() {
                     out.extend_from_slice(b"\r\n");
@@ -116,9 +119,24 @@ impl LargeReply {
                 self.levels.push((Level::Items(items.into_iter()), 0));
             }
             Reply::Map(pairs) => self.levels.push((Level::Pairs(pairs.into_iter(), None), 0)),
-            Reply::Bulk(bytes) if bytes.len() > STRING_BYTES_MAX => {
+            Reply::Verbatim(format, bytes) if self.protocol == Protocol::Resp3 => {
+                encode::put_verbatim_start(out, format, bytes.len());
+                self.string = Some((bytes, Vec::extend_from_slice));
+            }
+            Reply::Bulk(bytes) | Reply::Verbatim(_, bytes) if bytes.len() > STRING_BYTES_MAX => {
                 encode::put_header(out, b'$', bytes.len());
-                self.string = Some(bytes);
+                self.string = Some((bytes, Vec::extend_from_slice));
+            }
+            Reply::Simple(text) if text.len() > STRING_BYTES_MAX => {
+                out.push(b'+');
+                self.string = Some((text.into_owned().into(), error::put_within_line));
+            }
+            Reply::Error(failure) if failure.message.len() > STRING_BYTES_MAX => {
+                out.push(b'-');
+                if failure.code != ErrorCode::Own {
+                    out.extend_from_slice(format!("{} ", failure.code.word()).as_bytes());
+                }
+                self.string = Some((failure.message.into_owned().into(), error::put_within_line));
             }
             other => encode::put(out, self.protocol, &other),
         }
@@ -135,7 +153,16 @@ mod tests {
         let pair = |n: i64| (Reply::bulk(n.to_string().as_bytes()), Reply::Double(0.5));
         let map = Reply::Map((0..40).map(pair).chain([(Reply::Nil, long())]).collect());
         let set = Reply::Set(vec![Reply::Int(1), Reply::Array(Vec::new()), Reply::Bool(true)]);
-        let reply = Reply::Array(vec![map, set, long(), Reply::Map(Vec::new()), Reply::Ok]);
+        let text = || "1\n".repeat(STRING_BYTES_MAX);
+        let lines = Reply::Array(vec![
+            Reply::Verbatim(*b"txt", text().into()),
+            Reply::Verbatim(*b"txt", Bytes::new()),
+            Reply::Verbatim(Reply::BIG_NUMBER, text().into()),
+            Reply::Simple(text().into()),
+            Reply::err(text()),
+            Reply::error(ErrorCode::Own, text()),
+        ]);
+        let reply = Reply::Array(vec![map, set, long(), Reply::Map(Vec::new()), lines, Reply::Ok]);
         for protocol in [Protocol::Resp2, Protocol::Resp3] {
             let mut expected = Vec::new();
             encode::put(&mut expected, protocol, &reply);

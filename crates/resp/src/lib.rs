@@ -44,7 +44,8 @@ mod unread;
 pub mod value;
 mod watches;
 mod words;
-mod worker;
+
+use quorate_env::worker;
 
 pub use client::{Client, ClientError};
 pub use diagnostics::secrets_from;

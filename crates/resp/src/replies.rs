@@ -90,6 +90,8 @@ enum Slot {
     Other(Awaited),
     /// Encoded replies of the front-end.
     Local(Vec<u8>),
+    /// A large reply of the front-end, and about how many bytes it has.
+    Large(Box<LargeReply>, usize),
     /// A message that is published when all earlier commands are answered.
     Message(Box<HeldMessage>),
     /// An answer of the channels.
@@ -218,6 +220,17 @@ impl Replies {
         self.push_with(|out, protocol| encode::put_answer(out, protocol, answer));
     }
 
+    /// The same for a reply of `bytes` at most, to be encoded as the client reads it.
+    pub(crate) fn push_large(&mut self, reply: Reply, bytes: usize) {
+        if self.slots.is_empty() {
+            return self.put_large(reply, Shape::AsItIs, bytes);
+        }
+        let reply = LargeReply::new(self.protocol, reply, Shape::AsItIs);
+        self.slots.push_back(Slot::Large(Box::new(reply), bytes));
+        self.slot_bytes += bytes;
+        self.weigh();
+    }
+
     /// Queues the error that ends the connection.
     pub(crate) fn push_last(&mut self, answer: &Answer) {
         self.push(answer);
@@ -251,7 +264,9 @@ impl Replies {
                 Some(Slot::Sent(..) | Slot::Other(_)) => return Next::Answer,
                 Some(Slot::Message(_)) => return Next::Message,
                 Some(Slot::Told(_)) => return Next::Told,
-                Some(Slot::ReadEnd(_) | Slot::Invalidation(..)) => self.pass_tracking_slot(),
+                Some(Slot::ReadEnd(_) | Slot::Invalidation(..) | Slot::Large(..)) => {
+                    self.pass_rare_slot()
+                }
                 Some(Slot::Local(bytes)) => {
                     let bytes = std::mem::take(bytes);
                     self.slot_bytes -= bytes.len();
@@ -264,10 +279,15 @@ impl Replies {
     }
 
     #[inline(never)]
-    fn pass_tracking_slot(&mut self) {
+    fn pass_rare_slot(&mut self) {
         match self.slots.pop_front() {
             Some(Slot::ReadEnd(queue)) => queue.end_read(),
             Some(Slot::Invalidation(queue, invalidation)) => queue.push(invalidation),
+            Some(Slot::Large(reply, bytes)) => {
+                self.slot_bytes -= bytes;
+                self.output.put_large(*reply, bytes);
+                self.weigh();
+            }
             _ => unreachable!("the first slot is another one"),
         }
     }

@@ -197,15 +197,16 @@ async fn opened(
         return Ok(stream);
     }
     let (protocol, mut stream) = mux::sniff(stream).await?;
-    let refusal: &[u8] = match protocol {
+    let refusal = match protocol {
         Protocol::Peer => return Ok(stream),
-        Protocol::Resp => b"-ERR this port takes TLS only: turn it on in the client\r\n",
-        Protocol::Http => {
-            b"HTTP/1.1 400 Bad Request\r\ncontent-type: text/plain\r\ncontent-length: 53\r\n\
-              connection: close\r\n\r\nThis port takes HTTPS only: ask it with https://...\r\n"
-        }
+        Protocol::Resp => "-ERR this port takes TLS only: turn it on in the client\r\n".to_owned(),
+        Protocol::Http => format!(
+            "HTTP/1.1 400 Bad Request\r\ncontent-type: text/plain\r\ncontent-length: 53\r\n{}\
+             connection: close\r\n\r\nThis port takes HTTPS only: ask it with https://...\r\n",
+            quorate_env::browsers::HEADERS.map(|(name, it)| format!("{name}: {it}\r\n")).concat()
+        ),
     };
-    stream.write_all(refusal).await?;
+    stream.write_all(refusal.as_bytes()).await?;
     stream.shutdown().await?;
     Err(io::Error::new(io::ErrorKind::ConnectionRefused, "the client does not use TLS"))
 }

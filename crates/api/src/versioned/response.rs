@@ -49,6 +49,15 @@ pub struct Event {
     pub prev_kv: Option<KeyValue>,
 }
 
+impl Event {
+    /// About what it costs to encode, as [`Reply::weight`] counts.
+    pub fn weight(&self) -> usize {
+        const FIELDS_BYTES: usize = 384;
+        let kvs = [&self.kv].into_iter().chain(&self.prev_kv);
+        kvs.map(|kv| FIELDS_BYTES + kv.key.len() + kv.value.len()).sum()
+    }
+}
+
 /// Declares a response whose reply is a map of its fields.
 macro_rules! response {
     ($(#[$doc:meta])* $name:ident { $($(#[$field_doc:meta])* $field:ident: $kind:ty,)* }) => {

@@ -119,6 +119,9 @@ fn refuse_other(peer: &Peer, respond: &mut SendResponse<Held>) {
     let mut head = Response::new(());
     *head.status_mut() = StatusCode::UNSUPPORTED_MEDIA_TYPE;
     head.headers_mut().insert(header::CONTENT_TYPE, HeaderValue::from_static("text/plain"));
+    for (name, value) in quorate_env::browsers::HEADERS {
+        head.headers_mut().insert(name, HeaderValue::from_static(value));
+    }
     let body = respond.send_response(head, false);
     drop(body.and_then(|mut body| body.send_data(peer.hold(text.into()), true)));
 }

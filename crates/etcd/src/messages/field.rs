@@ -13,10 +13,16 @@ use prost::DecodeError;
 use prost::encoding::{self, DecodeContext, WireType};
 use serde_json::Value as Json;
 
+/// A number of 64 bits in quotes.
+pub(super) const NUMBER_BYTES_MAX: usize = 22;
+
 /// A request or a response.
 pub trait Message: prost::Message + Default + PartialEq + 'static {
     /// Appends the fields that are set, each with a comma after it.
     fn write_fields(&self, out: &mut Vec<u8>);
+
+    /// No fewer bytes than [`Message::to_json`] appends.
+    fn json_bytes_at_most(&self) -> usize;
 
     /// Sets a field. Names that the message does not have are ignored, as in protobuf.
     ///
@@ -53,6 +59,10 @@ pub(super) trait Value: Default + PartialEq {
     fn write_json(&self, out: &mut Vec<u8>);
     fn read_json(json: &Json) -> Result<Self, String>;
 
+    fn json_bytes_at_most(&self) -> usize {
+        NUMBER_BYTES_MAX
+    }
+
     fn merge_repeated(
         list: &mut Vec<Self>,
         wire: WireType,
@@ -75,6 +85,7 @@ pub(super) trait Field: Sized {
     fn encoded_len(&self, tag: u32) -> usize;
     fn merge(&mut self, _: WireType, _: &mut impl Buf, _: DecodeContext) -> Decoded;
     fn write_json(&self, out: &mut Vec<u8>);
+    fn json_bytes_at_most(&self) -> usize;
     fn read_json(json: &Json) -> Result<Self, String>;
 }
 
@@ -101,6 +112,10 @@ impl<T: Value> Field for T {
         Value::write_json(self, out);
     }
 
+    fn json_bytes_at_most(&self) -> usize {
+        Value::json_bytes_at_most(self)
+    }
+
     fn read_json(json: &Json) -> Result<Self, String> {
         Value::read_json(json)
     }
@@ -125,6 +140,10 @@ impl<T: Value> Field for Option<T> {
 
     fn write_json(&self, out: &mut Vec<u8>) {
         self.iter().for_each(|value| Value::write_json(value, out));
+    }
+
+    fn json_bytes_at_most(&self) -> usize {
+        self.as_ref().map_or(0, Value::json_bytes_at_most)
     }
 
     fn read_json(json: &Json) -> Result<Self, String> {
@@ -156,6 +175,10 @@ impl<T: Value> Field for Vec<T> {
             out.push(b',');
         }
         close(out, b']');
+    }
+
+    fn json_bytes_at_most(&self) -> usize {
+        2 + self.iter().map(|value| Value::json_bytes_at_most(value) + 1).sum::<usize>()
     }
 
     fn read_json(json: &Json) -> Result<Self, String> {
@@ -192,6 +215,10 @@ impl<M: Message> Value for M {
         self.to_json(out);
     }
 
+    fn json_bytes_at_most(&self) -> usize {
+        Message::json_bytes_at_most(self)
+    }
+
     fn read_json(json: &Json) -> Result<Self, String> {
         Self::from_json(json)
     }
@@ -204,6 +231,10 @@ impl Value for Bytes {
         out.push(b'"');
         out.extend_from_slice(BASE64_STANDARD.encode(self).as_bytes());
         out.push(b'"');
+    }
+
+    fn json_bytes_at_most(&self) -> usize {
+        2 + 4 * self.len().div_ceil(3)
     }
 
     fn read_json(json: &Json) -> Result<Self, String> {
@@ -219,6 +250,10 @@ impl Value for String {
 
     fn write_json(&self, out: &mut Vec<u8>) {
         write_text(self, out);
+    }
+
+    fn json_bytes_at_most(&self) -> usize {
+        2 + r"\u0000".len() * self.len()
     }
 
     fn read_json(json: &Json) -> Result<Self, String> {
@@ -290,6 +325,10 @@ pub(super) fn write_field(name: &str, field: &impl Field, out: &mut Vec<u8>) {
         field.write_json(out);
         out.push(b',');
     }
+}
+
+pub(super) fn field_bytes_at_most(name: &str, field: &impl Field) -> usize {
+    if field.is_set() { r#""":,"#.len() + name.len() + field.json_bytes_at_most() } else { 0 }
 }
 
 /// Clients write `range_end` or `rangeEnd`.

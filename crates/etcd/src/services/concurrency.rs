@@ -9,12 +9,12 @@ use quorate_api::versioned::election::{self, Observer};
 use quorate_api::versioned::lock::{self, Claim, Held, Outcome};
 use quorate_api::versioned::watch::{WatchRequest, WatchStream};
 use quorate_api::versioned::{
-    Changes, Client, DeleteRange, Failure, KeyRange, LeaseGrant, RangeRequest, Refusal,
+    Changes, Client, DeleteRange, Failure, KeyRange, KeyValue, LeaseGrant, RangeRequest, Refusal,
     Request as _, Txn,
 };
 use quorate_api::{Answer, Consistency, Error, OwnedCall};
 
-use super::{answer, at};
+use super::{Response, answer, at, send};
 use crate::call::Call;
 use crate::messages::{
     CampaignRequest, CampaignResponse, Done, LeaderKey, LeaderRequest, LeaderResponse, LockRequest,
@@ -94,8 +94,18 @@ pub(super) async fn leader(call: &Call, wire: &dyn Wire) -> Result<(), Status> {
     let LeaderRequest { name } = call.request(wire).await?;
     let reply = call.execute(&lock::holder(&name).call()).await?;
     let mut found = RangeRequest::parse(reply)?;
-    let kv = Some(found.kvs.pop().ok_or(Status::NOBODY_ELECTED)?.into());
-    call.send(wire, &LeaderResponse { header: Some(call.server.header(found.revision)), kv })
+    send_leader(call, wire, found.revision, found.kvs.pop().ok_or(Status::NOBODY_ELECTED)?).await
+}
+
+async fn send_leader(
+    call: &Call,
+    wire: &dyn Wire,
+    revision: i64,
+    leader: KeyValue,
+) -> Result<(), Status> {
+    let about = Response { weight: leader.value.len(), is_of_write: false };
+    let header = Some(call.server.header(revision));
+    send(call, wire, about, move || Ok(LeaderResponse { header, kv: Some(leader.into()) })).await
 }
 
 /// etcd says nothing while there is no candidate.
@@ -107,8 +117,7 @@ pub(super) async fn observe(call: &Call, wire: &dyn Wire) -> Result<(), Status> 
         if let Some(leader) = seen.leader {
             poll_fn(|cx| wire.poll_ready(cx)).await?;
             call.check(None)?;
-            let header = Some(call.server.header(seen.revision));
-            call.send(wire, &LeaderResponse { header, kv: Some(leader.into()) })?;
+            send_leader(call, wire, seen.revision, leader).await?;
         }
     }
 }

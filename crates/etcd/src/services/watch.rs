@@ -44,7 +44,7 @@ pub(super) async fn serve(call: &Call, wire: &dyn Wire) -> Result<(), Status> {
     };
     loop {
         let (id, revision, events) = poll_fn(|cx| watchers.poll_events(cx)).await?;
-        let weight = events.iter().map(|event| weight(event)).sum();
+        let weight = events.iter().map(|event| event.weight()).sum();
         let reserved = reserve(call, weight).await;
         // The node ends a stream whose rights change, but knows nothing about passwords.
         call.check(None).map_err(resumable)?;
@@ -225,12 +225,6 @@ impl Watchers<'_> {
         self.fragmented.remove(&id);
         WatchResponse { canceled: true, ..self.response(id, self.call.server.revision()) }
     }
-}
-
-/// About what an event costs to encode.
-fn weight(event: &versioned::Event) -> usize {
-    let kvs = [&event.kv].into_iter().chain(&event.prev_kv);
-    kvs.map(|kv| 6 * super::PART_BYTES + kv.key.len() + kv.value.len()).sum()
 }
 
 /// `events` in copies of `response`, each with at most `bytes_max` bytes of them.

@@ -23,6 +23,16 @@ fn a_transaction_is_the_same_in_protobuf_and_in_json() {
 }
 
 #[test]
+fn a_message_is_measured_without_being_written() {
+    let mut txn = Format::Protobuf.decode_txn(TXN.into()).unwrap();
+    txn.compare[0].value = Some(vec![0; 100_000].into());
+    for format in [Format::Protobuf, Format::Json, Format::JsonLines] {
+        let written = format.encode(&txn).len();
+        assert!((written..written + 200).contains(&format.bytes_at_most(&txn)), "{format:?}");
+    }
+}
+
+#[test]
 fn filters_are_read_packed_by_name_and_by_number() {
     let packed: WatchRequest =
         Format::Protobuf.decode(b"\n\t\n\x01k*\x02\x00\x010\x01"[..].into()).unwrap();

@@ -86,7 +86,7 @@ async fn string(
         link.bytes(1).await?;
     }
     let bytes = bytes.get(skipped..).unwrap_or_default();
-    let Ok(mut text) = str::from_utf8(bytes) else {
+    if !is_text(bytes).await {
         output.put(r#"{"base64":""#);
         for piece in bytes.chunks(PIECE_BYTES) {
             output.put(&BASE64_STANDARD.encode(piece));
@@ -94,20 +94,52 @@ async fn string(
         }
         output.put(r#""}"#);
         return Ok(());
-    };
+    }
     output.put("\"");
-    while !text.is_empty() {
-        let (piece, rest) = text.split_at(text.ceil_char_boundary(PIECE_BYTES));
-        output.put_escaped(piece);
+    for piece in pieces_of_text(bytes) {
+        output.put_escaped(str::from_utf8(piece).map_err(|_| Broken::Malformed)?);
         pause_after(piece.len()).await;
-        text = rest;
     }
     output.put("\"");
     Ok(())
 }
 
+async fn is_text(bytes: &[u8]) -> bool {
+    for piece in pieces_of_text(bytes) {
+        if str::from_utf8(piece).is_err() {
+            return false;
+        }
+        pause_after(piece.len()).await;
+    }
+    true
+}
+
+/// Splits `bytes` so that no character of UTF-8 is cut.
+fn pieces_of_text(mut bytes: &[u8]) -> impl Iterator<Item = &[u8]> {
+    std::iter::from_fn(move || {
+        let behind = bytes.iter().skip(PIECE_BYTES).take(3);
+        let end = PIECE_BYTES + behind.take_while(|byte| **byte & 0xc0 == 0x80).count();
+        bytes.split_off(..end.min(bytes.len())).filter(|piece| !piece.is_empty())
+    })
+}
+
 async fn pause_after(bytes: usize) {
     if bytes >= PIECE_BYTES {
         yield_now().await;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn text_is_split_between_its_characters() {
+        for shift in 0..4 {
+            let text = "a".repeat(shift) + &"\u{1f600}".repeat(PIECE_BYTES);
+            let pieces = pieces_of_text(text.as_bytes()).map(|it| str::from_utf8(it).unwrap());
+            let pieces = Vec::from_iter(pieces);
+            assert!(pieces.len() >= 4 && pieces.concat() == text);
+        }
     }
 }

@@ -10,10 +10,11 @@ use axum::http::Uri;
 use axum::response::Response;
 use axum::routing::{get, post};
 use quorate_api::status::MemberStatus;
-use quorate_api::{AdminReply, AdminRequest, Caution, limits};
+use quorate_api::{AdminReply, AdminRequest, Caution, OwnedCall};
 use serde::{Deserialize, Serialize};
 
-use crate::client::{Client, Through};
+use crate::body::HeldBody;
+use crate::client::{Client, Through, command};
 use crate::error::{Problem, ProblemKind};
 use crate::{answer, idempotency, json, member, path, query};
 
@@ -36,22 +37,26 @@ async fn set(Through(client): Through, request: Request) -> Result<Response, Pro
     let (head, body) = request.into_parts();
     query::none(&head.uri)?;
     let idempotency = idempotency::of(&head.headers)?;
-    let json::Pairs(pairs) = json::read(&client, body, limits::COMMAND_BYTES_MAX, PAIRS).await?;
+    if let (Some(call), _held) = json::read_large(&client, body, mset).await? {
+        client.write_call(call, idempotency).await?;
+    }
+    Ok(answer::done())
+}
+
+/// `None` for a body without pairs.
+fn mset(held: &HeldBody) -> Result<Option<OwnedCall>, Problem> {
+    let json::Pairs(pairs) = json::parse(held, PAIRS)?;
     for (key, value) in &pairs {
         json::check_pair(key, value)?;
     }
-    if pairs.is_empty() {
-        return Ok(answer::done());
-    }
     let arguments = pairs.iter().flat_map(|(key, value)| [key.as_str(), value.as_str()]);
-    client.write(std::iter::once("MSET").chain(arguments), idempotency).await?;
-    Ok(answer::done())
+    (!pairs.is_empty()).then(|| command(std::iter::once("MSET").chain(arguments))).transpose()
 }
 
 async fn read(Through(client): Through, uri: Uri) -> Result<Response, Problem> {
     let key = path::text(path::segment(&uri, "/key/")?)?;
-    let value = super::get(&client, &key, query::loose_consistency(&uri)?).await?;
-    answer::json(&client, &std::collections::BTreeMap::from([(key, value)]))
+    let shape = |key, value| std::collections::BTreeMap::from([(key, value)]);
+    super::get(&client, key, query::loose_consistency(&uri)?, shape).await
 }
 
 async fn delete(Through(client): Through, request: Request) -> Result<Response, Problem> {

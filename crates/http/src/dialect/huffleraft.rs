@@ -10,10 +10,10 @@ use axum::extract::Request;
 use axum::http::Uri;
 use axum::response::Response;
 use axum::routing::{get, post};
-use quorate_api::limits;
 use serde::{Deserialize, Serialize};
 
-use crate::client::{Client, Through};
+use crate::body::HeldBody;
+use crate::client::{Client, Through, command};
 use crate::error::Problem;
 use crate::{answer, idempotency, json, member, path, query};
 
@@ -40,16 +40,19 @@ async fn set(Through(client): Through, request: Request) -> Result<Response, Pro
     let (head, body) = request.into_parts();
     query::none(&head.uri)?;
     let idempotency = idempotency::of(&head.headers)?;
-    let Pair { key, val } = json::read(&client, body, limits::COMMAND_BYTES_MAX, PAIR).await?;
-    json::check_pair(&key, &val)?;
-    client.write(["SET", &key, &val], idempotency).await?;
+    let decode = |held: &HeldBody| {
+        let Pair { key, val } = json::parse(held, PAIR)?;
+        json::check_pair(&key, &val)?;
+        command(["SET", &key, &val])
+    };
+    let (call, _held) = json::read_large(&client, body, decode).await?;
+    client.write_call(call, idempotency).await?;
     Ok(answer::done())
 }
 
 async fn read(Through(client): Through, uri: Uri) -> Result<Response, Problem> {
     let key = path::text(path::third_segment(&uri)?)?;
-    let val = super::get(&client, &key, query::loose_consistency(&uri)?).await?;
-    answer::json(&client, &Pair { key, val })
+    super::get(&client, key, query::loose_consistency(&uri)?, |key, val| Pair { key, val }).await
 }
 
 async fn delete(Through(client): Through, request: Request) -> Result<Response, Problem> {

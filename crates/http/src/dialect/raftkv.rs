@@ -9,10 +9,10 @@ use axum::extract::Request;
 use axum::http::Uri;
 use axum::response::Response;
 use axum::routing::{get, post};
-use quorate_api::limits;
 use serde::{Deserialize, Serialize};
 
-use crate::client::{Client, Through};
+use crate::body::HeldBody;
+use crate::client::{Client, Through, command};
 use crate::error::Problem;
 use crate::{answer, idempotency, json, member, path, query};
 
@@ -38,17 +38,21 @@ async fn set(Through(client): Through, request: Request) -> Result<Response, Pro
     query::none(&head.uri)?;
     let key = path::segment_then_slash(&head.uri, "/keys/")?;
     let idempotency = idempotency::of(&head.headers)?;
-    let pair: Value = json::read(&client, body, limits::COMMAND_BYTES_MAX, VALUE).await?;
-    json::check_value(&pair.value)?;
-    let answer = answer::json(&client, &pair)?;
-    client.write([b"SET", key.as_slice(), pair.value.as_bytes()], idempotency).await?;
+    let answers = client.answers.clone();
+    let decode = move |held: &HeldBody| {
+        let pair: Value = json::parse(held, VALUE)?;
+        json::check_value(&pair.value)?;
+        let answer = answer::json_within(&answers, &pair)?;
+        Ok((command([b"SET", key.as_slice(), pair.value.as_bytes()])?, answer))
+    };
+    let ((call, answer), _held) = json::read_large(&client, body, decode).await?;
+    client.write_call(call, idempotency).await?;
     Ok(answer)
 }
 
 async fn read(Through(client): Through, uri: Uri) -> Result<Response, Problem> {
     let key = path::text(path::segment_then_slash(&uri, "/keys/")?)?;
-    let value = super::get(&client, &key, query::loose_consistency(&uri)?).await?;
-    answer::json(&client, &Value { value })
+    super::get(&client, key, query::loose_consistency(&uri)?, |_, value| Value { value }).await
 }
 
 #[derive(Deserialize)]

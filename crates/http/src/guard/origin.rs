@@ -1,5 +1,5 @@
-//! Pages of other sites must not write. Browsers send the origin of a request, and a page can't
-//! change it. Programs that are not browsers send neither header, and are allowed.
+//! Pages of other sites must not write or read. Browsers send the origin of a request, and a page
+//! can't change it. Programs that are not browsers send neither header, and are allowed.
 
 use axum::http::{HeaderMap, header};
 
@@ -11,11 +11,7 @@ use crate::error::{Problem, ProblemKind};
 /// # Errors
 /// The request comes from a page of another site.
 pub(super) fn check(headers: &HeaderMap, authority: Option<&Authority>) -> Result<(), Problem> {
-    for site in headers.get_all("sec-fetch-site") {
-        if !matches!(site.as_bytes(), b"same-origin" | b"none") {
-            return Err(refused());
-        }
-    }
+    check_site(headers)?;
     for origin in headers.get_all(header::ORIGIN) {
         let same = origin.to_str().ok().zip(authority).is_some_and(|(origin, own)| is(origin, own));
         if !same {
@@ -25,11 +21,21 @@ pub(super) fn check(headers: &HeaderMap, authority: Option<&Authority>) -> Resul
     Ok(())
 }
 
+/// The same for reads, which have an `Origin` only if the browser hides their answer anyway.
+///
+/// # Errors
+/// The browser says that the request comes from a page of another site.
+pub(super) fn check_site(headers: &HeaderMap) -> Result<(), Problem> {
+    let mut sites = headers.get_all("sec-fetch-site").iter();
+    let is_own = sites.all(|site| matches!(site.as_bytes(), b"same-origin" | b"none"));
+    is_own.then_some(()).ok_or_else(refused)
+}
+
 fn refused() -> Problem {
     Problem::new(
         ProblemKind::ForeignOrigin,
         "Nothing was changed: the request comes from a page of another site. Send it from a \
-         program, or from a page that this node itself serves.",
+         program or from a page that this node itself serves, or type its address yourself.",
     )
 }
 

@@ -23,6 +23,19 @@ fn a_browser_gets_the_page_and_programs_get_json() {
 }
 
 #[test]
+fn a_value_is_a_download_only_if_the_browser_says_who_opens_it() {
+    let mut world = World::new();
+    world.send("PUT /v1/kv/k", &[], b"v");
+    for (headers, kind) in [
+        (&[CHROMIUM][..], "text/plain; charset=utf-8"),
+        (&[CHROMIUM, "Sec-Fetch-Site: none"], "application/octet-stream"),
+        (&[JAVA], "application/octet-stream"),
+    ] {
+        assert_eq!(world.send("GET /v1/kv/k", headers, b"").header("content-type"), Some(kind));
+    }
+}
+
+#[test]
 #[expect(clippy::disallowed_methods, reason = "it compares the binary with the source")]
 fn every_file_of_the_page_is_served() {
     let mut world = World::new();

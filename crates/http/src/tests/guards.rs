@@ -116,6 +116,36 @@ fn our_own_pages_and_programs_write_and_anyone_reads() {
     world.send("OPTIONS /v1/kv/a", &preflight, b"").problem(405, "method-not-allowed");
 }
 
+#[test]
+fn a_page_of_another_site_gets_the_same_answer_whether_a_key_exists_or_not() {
+    let mut world = World::with(Node::new().with(b"a", b"v"), Options::new(""));
+    for header in ["Sec-Fetch-Site: cross-site", "Sec-Fetch-Site: same-site"] {
+        for path in ["/v1/kv/a", "/v1/kv/b", "/v1/keys", "/v1/versioned/keys/a", "/metrics"] {
+            world.send(&format!("GET {path}"), &[header], b"").problem(403, "foreign-origin");
+        }
+        for path in ["/", "/docs/HTTP.md", "/livez"] {
+            assert_eq!(world.send(&format!("GET {path}"), &[header], b"").status, 200, "{path}");
+        }
+    }
+    assert!(world.node.calls.is_empty());
+}
+
+#[test]
+fn no_answer_may_be_embedded_or_kept_as_a_window() {
+    let mut world = World::with(Node::new().with(b"a", b"v"), Options::new(""));
+    let lines = ["GET /v1/kv/a", "GET /v1/kv/b", "PATCH /", "GET /livez", "GET /dashboard/app.js"];
+    let mut answers = Vec::from(lines.map(|line| world.get(line)));
+    world.refusal = Some(crate::Refusal::Full);
+    answers.extend([world.get("GET /"), locked().get("GET /")]);
+    for answer in answers {
+        let header = |name| answer.header(name).unwrap_or_default();
+        assert!(header("content-security-policy").contains("frame-ancestors 'none'"), "{answer:?}");
+        assert_eq!(header("cross-origin-resource-policy"), "same-origin");
+        assert_eq!(header("cross-origin-opener-policy"), "same-origin");
+        assert_eq!(header("x-content-type-options"), "nosniff");
+    }
+}
+
 fn locked() -> World {
     let options = Options { password: Some("secret".to_owned()), ..Options::new("") };
     World::with(Node::new(), options)

@@ -95,6 +95,18 @@ fn answers_that_nobody_reads_are_bounded() {
     assert_eq!(world.get("GET /v1/kv/j").status, 200);
 }
 
+#[test]
+fn json_is_limited_by_its_own_size_and_not_by_that_of_its_values() {
+    let options = Options { pending_bytes_max: 1 << 20, ..Options::new("") };
+    let node = Node::new().with(b"fits", &vec![0; 170_000]).with(b"k", &vec![0; 180_000]);
+    let mut world = World::with(node, options);
+    assert!(world.get("GET /key/fits").json()["fits"] == "\0".repeat(170_000));
+    for line in ["GET /key/k", "GET /keys/k/", "GET /store/key/k"] {
+        world.get(line).problem(413, "too-large");
+    }
+    assert_eq!(world.get("GET /v1/kv/k").status, 200);
+}
+
 /// A clock that only the test moves, in seconds.
 #[derive(Clone, Default)]
 pub(super) struct Hands(Arc<AtomicU64>);

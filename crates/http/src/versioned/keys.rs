@@ -8,7 +8,7 @@ use bytes::Bytes;
 use quorate_api::limits;
 use quorate_api::versioned::{
     Compare, CompareOp, CompareTarget, DeleteRange, KeyRange, Op, OpResponse, Put, RangeRequest,
-    Txn,
+    Request as _, Txn,
 };
 use serde::Serialize;
 
@@ -59,14 +59,17 @@ pub(super) async fn list(Through(client): Through, uri: Uri) -> Result<Response,
         keys_only: given.is_on("keys_only")?,
         ..RangeRequest::new(range)
     };
-    let found = client.versioned(&request, given.consistency()?, None).await?;
-    let page = Page {
-        revision: Number(if request.revision > 0 { request.revision } else { found.revision }),
-        count: found.count,
-        next: found.kvs.last().filter(|_| found.more).map(|kv| Binary(kv.key.clone())),
-        keys: shapes::keys(found.kvs, request.keys_only),
+    let reply = client.versioned_reply(request.call(), given.consistency()?, None).await?;
+    let shape = move |reply| {
+        let found = RangeRequest::parse(reply)?;
+        Ok(Page {
+            revision: Number(if request.revision > 0 { request.revision } else { found.revision }),
+            count: found.count,
+            next: found.kvs.last().filter(|_| found.more).map(|kv| Binary(kv.key.clone())),
+            keys: shapes::keys(found.kvs, request.keys_only),
+        })
     };
-    answer::json(&client, &page)
+    answer::json_of(&client, reply, shape).await
 }
 
 pub(super) async fn read(Through(client): Through, request: Request) -> Result<Response, Problem> {
@@ -87,7 +90,7 @@ pub(super) async fn read(Through(client): Through, request: Request) -> Result<R
     let mut response = match condition::freshness(&head.headers, tag)? {
         Freshness::Failed => return Err(condition::failed(Some(tag))),
         Freshness::NotModified => answer::empty(StatusCode::NOT_MODIFIED),
-        Freshness::Send => answer::content("application/octet-stream", client.hold(kv.value)?),
+        Freshness::Send => answer::value(&head.headers, client.hold(kv.value)?),
     };
     let headers = response.headers_mut();
     headers.insert(header::ETAG, condition::etag(tag));

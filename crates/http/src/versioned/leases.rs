@@ -6,8 +6,9 @@ use axum::response::Response;
 use quorate_api::Consistency;
 use quorate_api::versioned::{
     LeaseGrant, LeaseKeepAlive, LeaseList, LeaseResponse, LeaseRevoke, LeaseTimeToLive, Refusal,
+    Request as _,
 };
-use serde::Deserialize;
+use serde::{Deserialize, Serialize};
 use serde_json::json;
 
 use super::shapes::Number;
@@ -23,6 +24,19 @@ use crate::{answer, json};
 struct Grant {
     ttl: Number,
     id: Option<Number>,
+}
+
+#[derive(Serialize)]
+struct Lease {
+    id: Number,
+    keys: Option<Vec<Binary>>,
+    remaining: i64,
+    ttl: i64,
+}
+
+#[derive(Serialize)]
+struct Leases {
+    leases: Vec<Number>,
 }
 
 /// The id in `/v1/versioned/leases/<id>`.
@@ -73,19 +87,22 @@ pub(super) async fn revoke(
 pub(super) async fn describe(Through(client): Through, uri: Uri) -> Result<Response, Problem> {
     let given = Parameters::of(&uri, &["keys", "consistency", "max_staleness"])?;
     let request = LeaseTimeToLive { id: id(&uri)?, keys: given.is_on("keys")? };
-    let lease = client.versioned(&request, given.consistency()?, None).await?;
-    if lease.ttl < 0 {
-        return Err(Refusal::LeaseNotFound.into());
-    }
-    let keys = request.keys.then(|| Vec::from_iter(lease.keys.into_iter().map(Binary)));
-    let (id, ttl, remaining) = (Number(lease.id), lease.granted_ttl, lease.ttl);
-    answer::json(&client, &json!({ "id": id, "ttl": ttl, "remaining": remaining, "keys": keys }))
+    let reply = client.versioned_reply(request.call(), given.consistency()?, None).await?;
+    let shape = move |reply| {
+        let lease = LeaseTimeToLive::parse(reply)?;
+        if lease.ttl < 0 {
+            return Err(Refusal::LeaseNotFound.into());
+        }
+        let keys = request.keys.then(|| Vec::from_iter(lease.keys.into_iter().map(Binary)));
+        Ok(Lease { id: Number(lease.id), keys, remaining: lease.ttl, ttl: lease.granted_ttl })
+    };
+    answer::json_of(&client, reply, shape).await
 }
 
 pub(super) async fn list(Through(client): Through, uri: Uri) -> Result<Response, Problem> {
-    let found = client.versioned(&LeaseList, query::consistency(&uri)?, None).await?;
-    answer::json(
-        &client,
-        &json!({ "leases": Vec::from_iter(found.leases.into_iter().map(Number)) }),
-    )
+    let reply = client.versioned_reply(LeaseList.call(), query::consistency(&uri)?, None).await?;
+    let shape = |reply| {
+        Ok(Leases { leases: LeaseList::parse(reply)?.leases.into_iter().map(Number).collect() })
+    };
+    answer::json_of(&client, reply, shape).await
 }

@@ -9,10 +9,13 @@ use axum::response::Response;
 use bytes::Bytes;
 use quorate_api::versioned::lock::{self, Claim, Outcome};
 use quorate_api::versioned::watch::{WatchRequest, Watcher};
-use quorate_api::versioned::{self, Changes, DeleteRange, Failure, KeyRange};
+use quorate_api::versioned::{
+    self, Changes, DeleteRange, Failure, KeyRange, RangeRequest, Request as _,
+};
 use quorate_api::{Answer, OwnedCall, limits};
 use quorate_env::Env;
 use quorate_env::tasks::Task;
+use serde::Serialize;
 use serde_json::json;
 
 use super::shapes::{Key, Number};
@@ -24,6 +27,13 @@ use crate::query::{self, Parameters};
 use crate::{answer, body, duration, path};
 
 const PREFIX: &str = "/v1/versioned/locks/";
+
+#[derive(Serialize)]
+struct Lock {
+    holder: Option<Key>,
+    revision: Number,
+    waiting: i64,
+}
 
 #[derive(Clone)]
 struct Contender {
@@ -119,8 +129,11 @@ pub(super) async fn release(
 
 pub(super) async fn describe(Through(client): Through, uri: Uri) -> Result<Response, Problem> {
     let request = lock::holder(&path::rest(&uri, PREFIX)?);
-    let mut found = client.versioned(&request, query::consistency(&uri)?, None).await?;
-    let (holder, waiting) = (found.kvs.pop().map(Key::from), (found.count - 1).max(0));
-    let revision = Number(found.revision);
-    answer::json(&client, &json!({ "revision": revision, "holder": holder, "waiting": waiting }))
+    let reply = client.versioned_reply(request.call(), query::consistency(&uri)?, None).await?;
+    let shape = |reply| {
+        let mut found = RangeRequest::parse(reply)?;
+        let (holder, waiting) = (found.kvs.pop().map(Key::from), (found.count - 1).max(0));
+        Ok(Lock { holder, revision: Number(found.revision), waiting })
+    };
+    answer::json_of(&client, reply, shape).await
 }

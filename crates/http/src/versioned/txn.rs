@@ -2,10 +2,11 @@
 
 use axum::extract::Request;
 use axum::response::Response;
-use quorate_api::limits::{self, TXN_OPS_TOTAL_MAX};
+use quorate_api::Consistency;
+use quorate_api::limits::TXN_OPS_TOTAL_MAX;
 use quorate_api::versioned::{
     Compact, Compare, CompareOp, CompareTarget, DeleteRange, Op, OpResponse, Put, RangeRequest,
-    Refusal, Txn, TxnResponse,
+    Refusal, Request as _, Txn, TxnResponse,
 };
 use serde::{Deserialize, Serialize};
 use serde_json::json;
@@ -13,9 +14,10 @@ use serde_json::json;
 use super::shapes::{self, Key, Number};
 use super::{write, written};
 use crate::binary::Binary;
+use crate::body::HeldBody;
 use crate::client::Through;
 use crate::error::{Problem, ProblemKind};
-use crate::{answer, body, json, query};
+use crate::{answer, idempotency, json, query};
 
 const EXPECTED: &str =
     r#"{"if":[{"key":"a","version":0}],"then":[{"put":{"key":"a","value":"1"}}]}"#;
@@ -194,17 +196,31 @@ fn containers(json: &[u8]) -> usize {
 pub(super) async fn run(Through(client): Through, request: Request) -> Result<Response, Problem> {
     let (head, body) = request.into_parts();
     query::none(&head.uri)?;
-    let held = body::read(&client, body, limits::COMMAND_BYTES_MAX).await?;
-    if containers(&held.bytes) > CONTAINERS_MAX {
-        return Err(Refusal::TooManyOps.into());
-    }
-    let txn = json::parse::<Transaction>(&held, EXPECTED)?.checked()?;
-    let response = write(&client, &head, &txn).await?;
-    let outcome = Outcome::of(&txn, response).ok_or_else(Problem::unexpected_reply)?;
-    answer::json(&client, &outcome).map_err(|problem| {
-        let detail = "The transaction has run, but too many answers wait for slow clients to send \
-                      its results. Read the keys, or repeat it with the same Idempotency-Key.";
-        if txn.is_read_only() { problem } else { Problem::new(ProblemKind::Unknown, detail) }
+    let decode = |held: &HeldBody| {
+        if containers(&held.bytes) > CONTAINERS_MAX {
+            return Err(Refusal::TooManyOps.into());
+        }
+        let txn = json::parse::<Transaction>(held, EXPECTED)?.checked()?;
+        Ok((txn.call(), txn))
+    };
+    let ((call, txn), _held) = json::read_large(&client, body, decode).await?;
+    let (is_read_only, idempotency) = (txn.is_read_only(), idempotency::of(&head.headers)?);
+    let reply = client.versioned_reply(call, Consistency::Linearizable, idempotency).await?;
+    let shape =
+        move |reply| Outcome::of(&txn, Txn::parse(reply)?).ok_or_else(Problem::unexpected_reply);
+    answer::json_of(&client, reply, shape).await.map_err(|problem| {
+        let detail = match problem.kind() {
+            ProblemKind::Overloaded if !is_read_only => {
+                "The transaction has run, but too many answers wait for slow clients to send its \
+                 results. Read the keys, or repeat it with the same Idempotency-Key."
+            }
+            ProblemKind::TooLarge if !is_read_only => {
+                "The transaction has run, but its results are too large for one answer. Read the \
+                 keys, a few at a time."
+            }
+            _ => return problem,
+        };
+        Problem::new(ProblemKind::Unknown, detail)
     })
 }
 

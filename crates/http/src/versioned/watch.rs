@@ -2,6 +2,7 @@
 //! on at any node.
 
 use std::convert::Infallible;
+use std::io::{self, Write};
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll};
@@ -115,7 +116,10 @@ async fn relay(
             None | Some(Notice::Created { .. }) => Ok(Bytes::from_static(COMMENT)),
             Some(Notice::Progress { revision, .. }) => Ok(progress(revision).into()),
             Some(Notice::Events { events, .. }) => {
-                client.events.hold(changes(&events).into()).ok_or_else(|| ended(NO_MEMORY))
+                let (weight, budget) =
+                    (events.iter().map(|it| it.weight()).sum(), client.events.clone());
+                let encode = move || budget.hold_written(|out| write_changes(out, &events));
+                client.work(weight, encode).await.map_err(|_| ended(NO_MEMORY))
             }
             Some(Notice::Compacted { compact_revision, .. }) => {
                 Err(event("compacted", None, &json!({ "revision": Number(compact_revision) })))
@@ -163,15 +167,18 @@ impl Change {
     }
 }
 
-fn changes(events: &[Arc<Event>]) -> Vec<u8> {
-    let mut out = Vec::new();
+fn write_changes(out: &mut impl Write, events: &[Arc<Event>]) -> io::Result<()> {
     for events in events.chunk_by(|a, b| a.kv.mod_revision == b.kv.mod_revision) {
         let revision = events.first().map_or(0, |event| event.kv.mod_revision);
         let events = events.iter().map(|event| Change::of(event)).collect();
-        let data = Revision { revision: Number(revision), events };
-        out.append(&mut event("change", Some(revision), &data));
+        write_event(
+            out,
+            "change",
+            Some(revision),
+            &Revision { revision: Number(revision), events },
+        )?;
     }
-    out
+    Ok(())
 }
 
 fn progress(revision: i64) -> Vec<u8> {
@@ -179,12 +186,24 @@ fn progress(revision: i64) -> Vec<u8> {
 }
 
 fn event(name: &str, id: Option<i64>, data: &impl Serialize) -> Vec<u8> {
-    let id = id.map(|id| format!("id: {id}\n")).unwrap_or_default();
-    let mut out = format!("{id}event: {name}\ndata: ").into_bytes();
-    // JSON in this form has no line breaks, so no key or value can end the event.
-    serde_json::to_writer(&mut out, data).expect("strings and numbers can be written");
-    out.extend_from_slice(b"\n\n");
+    let mut out = Vec::new();
+    write_event(&mut out, name, id, data).expect("strings and numbers can be written");
     out
+}
+
+fn write_event(
+    out: &mut impl Write,
+    name: &str,
+    id: Option<i64>,
+    data: &impl Serialize,
+) -> io::Result<()> {
+    if let Some(id) = id {
+        writeln!(out, "id: {id}")?;
+    }
+    write!(out, "event: {name}\ndata: ")?;
+    // JSON in this form has no line breaks, so no key or value can end the event.
+    serde_json::to_writer(&mut *out, data)?;
+    out.write_all(b"\n\n")
 }
 
 struct Chunks(mpsc::Receiver<Bytes>);

@@ -2,6 +2,7 @@
 
 pub(crate) mod set_user;
 
+use std::rc::Rc;
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -21,6 +22,8 @@ use crate::words::{is, shown};
 
 /// How often a change is tried while other clients change the same user.
 const TRIES_MAX: usize = 64;
+/// More users are listed by the worker: each may have thousands of rules.
+const LISTED_HERE_MAX: usize = 32;
 /// The default length of a generated password.
 const PASSWORD_BITS: i64 = 256;
 const PASSWORD_BITS_MAX: i64 = 4096;
@@ -46,15 +49,12 @@ impl Session {
             b"DELUSER" => return self.delete_users(of, args),
             b"GETUSER" => self.user(args.at(2)).map_or(Reply::Nil, |shown| describe(&shown.user)),
             b"LIST" => {
-                let line = |Shown { name, user }| {
-                    let line = [b"user ", name.as_ref(), b" ", &user.text()].concat();
-                    Reply::Bulk(line.into())
+                let line = |name: &Bytes, user: &User| {
+                    [b"user ", name.as_ref(), b" ", &user.text()].concat().into()
                 };
-                Reply::Array(self.users().into_iter().map(line).collect())
+                return self.list_users(of, line);
             }
-            b"USERS" => Reply::Array(
-                self.users().into_iter().map(|shown| Reply::Bulk(shown.name)).collect(),
-            ),
+            b"USERS" => return self.list_users(of, |name, _| name.clone()),
             b"WHOAMI" => Reply::Bulk(self.access.name()),
             b"CAT" | b"GENPASS" | b"LOG" if args.len() > 3 => Reply::err(format!(
                 "unknown subcommand or wrong number of arguments for '{}'. Try ACL HELP.",
@@ -84,15 +84,27 @@ impl Session {
         known.or_else(|| (name == DEFAULT_USER).then(implied))
     }
 
-    /// All of them, by name.
-    fn users(&self) -> Vec<Shown> {
-        let users = self.server.users();
-        let mut all: Vec<_> = users.iter().map(Shown::from).collect();
-        if !users.has_default() {
-            all.extend(self.user(DEFAULT_USER));
-            all.sort_by(|a, b| a.name.cmp(&b.name));
+    /// Answers with a line for each user, by name.
+    fn list_users(&mut self, of: Counted, line: fn(&Bytes, &User) -> Bytes) {
+        let (server, users) = (Rc::clone(&self.server), self.server.users());
+        let implied = (!users.has_default()).then(|| self.implied_default());
+        let are_many = users.iter().nth(LISTED_HERE_MAX).is_some();
+        let list = move || {
+            let default = Bytes::from_static(DEFAULT_USER);
+            let mut all = Vec::from_iter(users.iter().map(|known| (&known.name, &known.user)));
+            all.extend(implied.iter().map(|user| (&default, user)));
+            all.sort_by_key(|(name, _)| *name);
+            Reply::Array(
+                all.into_iter().map(|(name, user)| Reply::Bulk(line(name, user))).collect(),
+            )
+        };
+        if !are_many {
+            return self.reply(list());
         }
-        all
+        let listing = async move { Ok(server.worker.work(&*server.env.tasks, list).await) };
+        self.replies.await_told((Box::pin(listing), of, self.muted));
+        // The reply may be large, and no limit counts it while it waits.
+        self.blocked = Blocked::Answers;
     }
 
     /// Works out the new rules of a user, and submits them.

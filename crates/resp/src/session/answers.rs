@@ -26,12 +26,15 @@ impl Session {
     /// Answers the current command.
     pub(crate) fn reply(&mut self, reply: Reply) {
         // Local commands with large replies change nothing, so they can be refused.
-        let answer = if self.server.has_memory_to_answer(encode::bytes(&reply)) {
-            Ok(reply)
+        let bytes = encode::bytes(&reply);
+        if !self.server.has_memory_to_answer(bytes) {
+            self.answer(&Err(overloaded()));
+        } else if bytes < PIECE_BYTES || self.muted || reply.is_error() {
+            self.answer(&Ok(reply));
         } else {
-            Err(overloaded())
-        };
-        self.answer(&answer);
+            self.end_command();
+            self.replies.push_large(reply, bytes);
+        }
     }
 
     /// Answers the current command with a reply or a failure.
@@ -231,7 +234,13 @@ impl Session {
 
     fn send_as(&mut self, shape: Shape, of: Option<Counted>, answer: Answer, due: Due) {
         let bytes = match &answer {
-            Ok(Reply::Bulk(bytes)) => bytes.len(),
+            Ok(Reply::Bulk(bytes) | Reply::Verbatim(_, bytes)) => bytes.len(),
+            // Only a script makes such a line.
+            Ok(line @ (Reply::Simple(_) | Reply::Error(_)))
+                if encode::bytes(line) >= PIECE_BYTES =>
+            {
+                encode::bytes(line)
+            }
             Ok(reply @ (Reply::Array(_) | Reply::Map(_) | Reply::Set(_))) => {
                 self.measured_bytes.unwrap_or_else(|| encode::bytes(reply))
             }
@@ -243,12 +252,11 @@ impl Session {
                 self.count(of, &refusal);
                 return self.replies.put(&refusal);
             }
-            match answer {
-                Ok(reply) if bytes >= PIECE_BYTES => {
-                    return self.replies.put_large(reply, shape, bytes);
-                }
-                _ => self.replies.reserve(bytes),
+            if bytes >= PIECE_BYTES {
+                self.count(of, &answer);
+                return answer.into_iter().for_each(|it| self.replies.put_large(it, shape, bytes));
             }
+            self.replies.reserve(bytes);
         }
         self.count(of, &answer);
         self.replies.put(&answer);

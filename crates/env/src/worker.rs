@@ -1,0 +1,101 @@
+//! A thread for work on large requests and replies, which would keep other connections waiting.
+
+use std::fmt;
+use std::pin::Pin;
+use std::sync::{Arc, Mutex, PoisonError};
+use std::task::{Context, Poll};
+
+use tokio::sync::{OwnedSemaphorePermit, Semaphore, oneshot};
+
+use crate::tasks::{Lane, Tasks};
+
+/// Each unfinished job holds a large value that no other limit counts.
+const JOBS_MAX: usize = 4;
+
+/// The thread of one front-end, which is started for its first job.
+pub struct Worker {
+    lane: Mutex<Option<Box<dyn Lane>>>,
+    permits: Arc<Semaphore>,
+}
+
+/// The right to start one job.
+pub type Permit = OwnedSemaphorePermit;
+
+/// A place in the queue for a permit.
+pub type Queueing = Pin<Box<dyn Future<Output = Permit> + Send>>;
+
+/// The result of a job, when it is done.
+#[derive(Debug)]
+pub struct Job<T>(oneshot::Receiver<T>);
+
+impl Default for Worker {
+    fn default() -> Self {
+        Self { lane: Mutex::default(), permits: Arc::new(Semaphore::new(JOBS_MAX)) }
+    }
+}
+
+impl fmt::Debug for Worker {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "Worker({} jobs)", JOBS_MAX - self.permits.available_permits())
+    }
+}
+
+impl Worker {
+    /// `None` while the worker has all the jobs that it takes.
+    pub fn permit(&self) -> Option<Permit> {
+        Arc::clone(&self.permits).try_acquire_owned().ok()
+    }
+
+    /// Waits for a permit, behind those that have asked earlier.
+    #[expect(clippy::missing_panics_doc, reason = "nobody closes the semaphore")]
+    pub fn queue(&self) -> Queueing {
+        let permits = Arc::clone(&self.permits);
+        Box::pin(async { permits.acquire_owned().await.expect("nobody closes the semaphore") })
+    }
+
+    /// Starts `work`. Without a permit, the caller does it.
+    pub fn run<T: Send + 'static>(
+        &self,
+        tasks: &dyn Tasks,
+        permit: Option<Permit>,
+        work: impl FnOnce() -> T + Send + 'static,
+    ) -> Job<T> {
+        let (sender, receiver) = oneshot::channel();
+        // If the connection has ended, the result is freed where it was made.
+        let job = move || drop(sender.send(work()));
+        match permit {
+            None => job(),
+            Some(permit) => {
+                let mut lane = self.lane.lock().unwrap_or_else(PoisonError::into_inner);
+                lane.get_or_insert_with(|| tasks.lane("large-values")).submit(Box::new(
+                    move || {
+                        job();
+                        drop(permit);
+                    },
+                ));
+            }
+        }
+        Job(receiver)
+    }
+
+    /// Waits for a permit, and then for the result of `work`.
+    pub async fn work<T: Send + 'static>(
+        &self,
+        tasks: &dyn Tasks,
+        work: impl FnOnce() -> T + Send + 'static,
+    ) -> T {
+        let permit = self.queue().await;
+        let mut job = self.run(tasks, Some(permit), work);
+        std::future::poll_fn(|cx| job.poll(cx)).await
+    }
+}
+
+impl<T> Job<T> {
+    /// Ready when the job is done.
+    ///
+    /// # Panics
+    /// If the job has panicked.
+    pub fn poll(&mut self, cx: &mut Context<'_>) -> Poll<T> {
+        Pin::new(&mut self.0).poll(cx).map(|result| result.expect("a lane runs all its jobs"))
+    }
+}
