@@ -4,7 +4,10 @@
 //! Only these two are replicated. How keys are used ([`Usage`]) and which of them are chosen
 //! ([`Victims`]) is each node's own knowledge, and no entry depends on it.
 
+mod candidates;
 mod choice;
+#[cfg(test)]
+mod fairness;
 #[cfg(test)]
 mod tests;
 mod usage;

@@ -59,11 +59,6 @@ pub(crate) fn randomkey(on: &Reading<'_>) -> Outcome {
     Ok(Reply::Nil)
 }
 
-/// A random key of the database, expired or not.
-pub(crate) fn any_key(on: &Reading<'_>, seed: u64) -> Result<Option<Vec<u8>>, EngineError> {
-    Draw { on, chance: Chance::new(seed) }.key()
-}
-
 /// Positions in the slot index; the last one is excluded.
 #[derive(Clone, Copy)]
 struct Span {
