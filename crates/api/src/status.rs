@@ -50,6 +50,7 @@ impl Role {
 
 /// One member, as the reporting node knows it.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[expect(clippy::struct_excessive_bools, reason = "they are independent facts")]
 pub struct MemberStatus {
     /// Its number within the group; never reused.
     pub node: u64,
@@ -63,6 +64,8 @@ pub struct MemberStatus {
     pub voter: bool,
     /// True for the leader.
     pub leader: bool,
+    /// True while it is not known to have applied what was committed a few seconds ago.
+    pub is_catching_up: bool,
     /// The last log index that it certainly has on disk (for other members, only the leader knows
     /// this).
     pub matched: u64,

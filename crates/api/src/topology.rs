@@ -34,6 +34,7 @@ pub struct Group {
 
 /// A member of a group.
 #[derive(Clone, Debug, PartialEq, Eq)]
+#[expect(clippy::struct_excessive_bools, reason = "they are independent facts")]
 pub struct Member {
     /// 40 hexadecimal digits, as Redis has them: the same on every node, and never given twice.
     pub id: String,
@@ -47,6 +48,8 @@ pub struct Member {
     pub is_voter: bool,
     /// True if the node that reports can't reach it.
     pub is_down: bool,
+    /// See [`MemberStatus::is_catching_up`]. Never true of the leader.
+    pub is_catching_up: bool,
     /// The last log index that it is known to have; 0 if that is not known.
     pub offset: u64,
 }
@@ -80,6 +83,11 @@ impl Group {
 }
 
 impl Member {
+    /// True if clients may be sent to it for data.
+    pub fn has_data_to_offer(&self) -> bool {
+        !self.is_down && !self.is_catching_up
+    }
+
     fn of(status: &Status, member: &MemberStatus) -> Self {
         Self {
             id: node_id(&status.cluster, member.node),
@@ -88,6 +96,7 @@ impl Member {
             is_myself: member.node == status.node,
             is_voter: member.voter,
             is_down: member.silent_ms > 0,
+            is_catching_up: member.is_catching_up && member.node != status.last_leader,
             offset: member.matched,
         }
     }

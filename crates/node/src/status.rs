@@ -50,6 +50,9 @@ pub(crate) fn status(
     });
     if let Some(group) = replica.group() {
         status.members = describe_members(local, replica, addresses, &health.detector, group);
+        for member in &mut status.members {
+            member.is_catching_up = health.isolation.catching_up.has(replica, NodeId(member.node));
+        }
     }
     status
 }
@@ -75,6 +78,7 @@ fn describe_members(
             peer_addr,
             voter: configuration.is_voter(node),
             leader: leader == Some(node),
+            is_catching_up: false,
             matched,
             lag: if matched == 0 { 0 } else { last.0.saturating_sub(matched) },
             alive: own || replica.is_reachable(node) && known.is_none_or(|known| known.active),

@@ -1,5 +1,7 @@
 //! Lets a front-end follow the topology.
 
+pub(crate) mod catching_up;
+
 use tokio::sync::watch;
 
 use crate::node::Node;

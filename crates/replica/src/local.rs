@@ -161,6 +161,16 @@ impl Local {
         self.leavers.asked_again
     }
 
+    /// False until this node has applied all that it had before its start, and all that was written
+    /// before it became a member. Until then, keys of any age may be missing.
+    pub fn has_state(&self) -> bool {
+        let (applied, members) = (self.applied(), self.configuration());
+        // The first entry is the empty state that a cluster begins with.
+        applied > Index(1)
+            && self.group.as_ref().is_some_and(|group| applied >= group.committed_at_start())
+            && (members.is_voter(self.node) || members.learners.contains(&self.node))
+    }
+
     /// True when our control link to `node` is up.
     pub fn is_reachable(&self, node: NodeId) -> bool {
         self.links.is_up(node, LinkKind::Control)
@@ -180,6 +190,8 @@ impl Local {
     pub fn no_leader(&self) -> Error {
         let reason: Cow<'static, str> = if self.is_waiting() {
             format!("this node is in no cluster yet: {}", self.waits_for()).into()
+        } else if self.other_leader().is_some_and(|it| self.is_reachable(it)) && !self.has_state() {
+            "this node is still catching up with the leader".into()
         } else if self.leader().is_some() {
             "the leader can't be reached from this node, or has no majority".into()
         } else if let Some(why) = self.availability.refused_by_others(self.group(), self.now()) {

@@ -105,7 +105,10 @@ impl UserChanges {
 
     /// A member wants to hear when this node has applied the entry at `index`.
     pub(crate) fn asked(&mut self, from: NodeId, index: Index) {
-        self.asked.push((from, index));
+        // A member repeats its question for as long as this node is behind.
+        if !self.asked.contains(&(from, index)) {
+            self.asked.push((from, index));
+        }
     }
 
     /// A member has applied it.

@@ -103,12 +103,13 @@ impl Script {
             "release" => self.world.release(rest.parse().unwrap_or(usize::MAX)),
             "advance" => self.world.advance_ms(rest.parse().unwrap()),
             // The topology changes.
-            "follower" | "down" | "learners" | "cut-off" => {
+            "follower" | "down" | "behind" | "learners" | "cut-off" => {
                 let fake = &self.world.fake;
                 self.world.server.topology_changed();
                 match word {
                     "follower" => fake.is_follower.set(true),
                     "down" => fake.down.set(rest.parse().unwrap()),
+                    "behind" => fake.behind.set(rest.parse().unwrap()),
                     "learners" => fake.learners.set(rest.parse().unwrap()),
                     _ => fake.is_cut_off.set(rest.parse().unwrap()),
                 }
@@ -219,6 +220,7 @@ macro_rules! scripts {
 scripts! {
     acl
     auth
+    catching_up
     client
     client_kill
     client_reply

@@ -51,6 +51,9 @@ impl Driver {
         if link == LinkKind::Bulk {
             self.channels.miss(node);
         }
+        if link == LinkKind::Control {
+            self.health.isolation.catching_up.forget(node);
+        }
         self.replica.link_down(node, link);
     }
 
@@ -98,6 +101,14 @@ impl Driver {
             Frame::Publish { message } => self.channels.published(message),
             Frame::Subscriptions { is_first, counts } => {
                 self.channels.subscriptions_told(from, is_first, counts);
+            }
+            Frame::UsersAsk { index } => {
+                self.health.isolation.catching_up.asked(from, index);
+                self.replica.hear(from, frame);
+            }
+            Frame::UsersHave { index } => {
+                self.health.isolation.catching_up.answered(from, index);
+                self.replica.hear(from, frame);
             }
             frame => self.replica.hear(from, frame),
         }

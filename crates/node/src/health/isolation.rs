@@ -5,6 +5,8 @@ use quorate_consensus::{NodeId, Pace};
 use quorate_replica::Replica;
 use tokio::sync::watch;
 
+use crate::topology::catching_up::CatchingUp;
+
 /// A node is cut off after this many election timeouts without a leader. A change of leaders with a
 /// split vote takes less, and must not cost the clients their connections.
 const CUT_OFF_TIMEOUTS: u32 = 3;
@@ -19,6 +21,7 @@ pub(crate) struct Isolation {
     ticks: u32,
     is_cut_off: bool,
     last_leader: Option<NodeId>,
+    pub(crate) catching_up: CatchingUp,
     changes: watch::Sender<()>,
 }
 
@@ -70,6 +73,12 @@ impl Isolation {
     pub(crate) fn on_tick(&mut self, replica: &Replica, pace: Pace) {
         self.ticks = self.ticks.wrapping_add(1);
         self.observe(replica);
+        if self.is_cut_off {
+            self.catching_up.doubt_itself();
+        }
+        if self.catching_up.on_tick(replica, pace.election_ticks) && !self.is_cut_off {
+            self.changes.send_replace(());
+        }
         let ticks = |timeouts| pace.election_ticks.saturating_mul(timeouts);
         let beyond = self.ticks.checked_sub(ticks(CUT_OFF_TIMEOUTS));
         if !beyond.is_some_and(|beyond| beyond.is_multiple_of(ticks(REPEAT_TIMEOUTS))) {

@@ -194,6 +194,8 @@ fn read_status(reader: &mut Reader) -> Result<Status, DecodeError> {
             peer_addr: reader.text()?,
             voter: reader.bool()?,
             leader: reader.bool()?,
+            // Each node judges that for its own clients.
+            is_catching_up: false,
             alive: reader.bool()?,
             wish: if reader.bool()? { Wish::StaysLearner } else { Wish::Vote },
             matched: reader.varint()?,
@@ -222,6 +224,7 @@ mod tests {
             peer_addr: "h:2".to_owned(),
             voter: true,
             leader: false,
+            is_catching_up: false,
             matched: 900,
             lag: 4,
             alive: true,

@@ -19,6 +19,8 @@ impl Local {
             return Err(self.no_leader());
         };
         match consistency {
+            // It waits as a linearizable read does: "no such key" would not be stale, but wrong.
+            Consistency::Stale { .. } if !self.has_state() => Ok(false),
             Consistency::Stale { max_staleness: None } => Ok(true),
             Consistency::Stale { max_staleness: Some(max) } => {
                 let age = self.now().since(self.availability.led_at);

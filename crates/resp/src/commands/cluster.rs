@@ -107,14 +107,14 @@ fn info(topology: &Topology) -> Reply {
     text(format!("cluster_state:{state}\r\n{}", lines.concat()))
 }
 
-/// An entry of CLUSTER SLOTS. It must have all members that are up, because some clients forget the
-/// addresses that they began with.
+/// An entry of CLUSTER SLOTS. It must have all members that can serve, because some clients forget
+/// the addresses that they began with.
 fn slots(group: &Group) -> Reply {
     let node = |member: &Member| {
         let (host, port) = host_and_port(&member.addr);
         Reply::Array(vec![bulk(host), port_number(port), bulk(&member.id), Reply::Map(Vec::new())])
     };
-    let followers = group.followers.iter().filter(|member| !member.is_down);
+    let followers = group.followers.iter().filter(|member| member.has_data_to_offer());
     let nodes = std::iter::once(&group.leader).chain(followers).map(node);
     Reply::Array(range(group).into_iter().chain(nodes).collect())
 }
@@ -127,6 +127,11 @@ fn range(group: &Group) -> [Reply; 2] {
 fn shard(group: &Group) -> Reply {
     let node = |member: &Member| {
         let (host, port) = host_and_port(&member.addr);
+        let health = match (member.is_down, member.is_catching_up) {
+            (true, _) => "fail",
+            (false, true) => "loading",
+            (false, false) => "online",
+        };
         let fields = [
             ("id", bulk(&member.id)),
             ("port", port_number(port)),
@@ -134,7 +139,7 @@ fn shard(group: &Group) -> Reply {
             ("endpoint", bulk(host)),
             ("role", bulk(if member.id == group.leader.id { "master" } else { "replica" })),
             ("replication-offset", Reply::Int(member.offset.try_into().unwrap_or(i64::MAX))),
-            ("health", bulk(if member.is_down { "fail" } else { "online" })),
+            ("health", bulk(health)),
         ];
         Reply::Map(fields.map(|(name, value)| (bulk(name), value)).into())
     };
@@ -154,7 +159,9 @@ fn line(group: &Group, member: &Member) -> String {
         ("slave", &*group.leader.id, String::new())
     };
     let myself = if member.is_myself { "myself," } else { "" };
-    let (fail, link) = if member.is_down { (",fail", "disconnected") } else { ("", "connected") };
+    // This reply has no flag for a replica that is loading.
+    let fail = if member.has_data_to_offer() { "" } else { ",fail" };
+    let link = if member.is_down { "disconnected" } else { "connected" };
     let (id, term) = (&member.id, group.term);
     format!("{id} {host}:{port}@{peer_port} {myself}{role}{fail} {master} 0 0 {term} {link}{slots}")
 }

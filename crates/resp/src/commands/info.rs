@@ -280,7 +280,11 @@ fn replication(facts: &Facts<'_>, lines: &mut Lines) {
         lines.put("connected_slaves", others.iter().filter(|member| member.alive).count());
         for (at, member) in others.into_iter().enumerate() {
             let (host, port) = host_and_port(&member.addr);
-            let state = if member.alive { "online" } else { "offline" };
+            let state = match (member.alive, member.is_catching_up) {
+                (false, _) => "offline",
+                (true, true) => "send_bulk",
+                (true, false) => "online",
+            };
             let (offset, lag) = (member.matched, member.lag);
             lines.line(&format!(
                 "slave{at}:ip={host},port={port},state={state},offset={offset},lag={lag}"
@@ -292,8 +296,9 @@ fn replication(facts: &Facts<'_>, lines: &mut Lines) {
         lines.put("role", "slave");
         lines.put("master_host", host);
         lines.put("master_port", port);
-        lines.put("master_link_status", if leader.is_some() { "up" } else { "down" });
-        lines.put("master_sync_in_progress", 0);
+        let syncs = crate::commands::role::is_syncing(status);
+        lines.put("master_link_status", if leader.is_some() && !syncs { "up" } else { "down" });
+        lines.put("master_sync_in_progress", u8::from(syncs));
         lines.put("slave_repl_offset", status.applied);
         // Writes are forwarded to the leader.
         lines.put("slave_read_only", 0);

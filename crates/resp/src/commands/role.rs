@@ -18,6 +18,12 @@ pub(crate) fn leading(status: &Status) -> Option<&MemberStatus> {
         .filter(|_| status.leader != 0)
 }
 
+/// True if this node follows a leader, and is far behind it.
+pub(crate) fn is_syncing(status: &Status) -> bool {
+    let own = status.members.iter().find(|member| member.node == status.node);
+    status.leader != 0 && own.is_none_or(|own| own.is_catching_up)
+}
+
 fn bulk(text: &str) -> Reply {
     Reply::bulk(text.as_bytes())
 }
@@ -30,6 +36,8 @@ fn offset(index: u64) -> i64 {
 pub(crate) fn role(status: &Status) -> Reply {
     if status.role == Role::Leader {
         let others = status.members.iter().filter(|member| member.node != status.node);
+        // As in Redis, a replica is listed when it has the data.
+        let others = others.filter(|member| !member.is_catching_up);
         let replica = |member: &MemberStatus| {
             let (host, port) = host_and_port(&member.addr);
             Reply::Array(vec![bulk(host), bulk(port), bulk(&member.matched.to_string())])
@@ -42,11 +50,16 @@ pub(crate) fn role(status: &Status) -> Reply {
     }
     let leader = leading(status);
     let (host, port) = leader.map_or(("", "0"), |leader| host_and_port(&leader.addr));
+    let link = match leader {
+        _ if is_syncing(status) => "sync",
+        Some(_) => "connected",
+        None => "connect",
+    };
     Reply::Array(vec![
         bulk("slave"),
         bulk(host),
         Reply::Int(port.parse().unwrap_or_default()),
-        bulk(if leader.is_some() { "connected" } else { "connect" }),
+        bulk(link),
         Reply::Int(offset(status.applied)),
     ])
 }

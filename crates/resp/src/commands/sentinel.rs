@@ -71,7 +71,14 @@ pub(crate) fn summary(name: &str, group: &Group, is_cut_off: bool) -> String {
 /// The fields that every entry begins with, and `more`.
 fn entry(name: &str, kind: &str, member: &Member, more: &[(&str, &str)]) -> Reply {
     let (host, port) = host_and_port(&member.addr);
-    let flags = if member.is_down { &format!("s_down,{kind},disconnected") } else { kind };
+    let flags = if member.is_down {
+        &format!("s_down,{kind},disconnected")
+    } else if member.is_catching_up && kind == "slave" {
+        // Most clients look only at the flags, and not at `master-link-status`.
+        "s_down,slave"
+    } else {
+        kind
+    };
     let common =
         [("name", name), ("ip", host), ("port", port), ("runid", &member.id), ("flags", flags)];
     let pair = |(name, value): &(&str, &str)| {
@@ -94,7 +101,7 @@ fn master(name: &str, group: &Group) -> Reply {
 
 fn replica(group: &Group, member: &Member) -> Reply {
     let (host, port) = host_and_port(&group.leader.addr);
-    let is_linked = !member.is_down && !group.leader.is_down;
+    let is_linked = member.has_data_to_offer() && !group.leader.is_down;
     let more = [
         ("role-reported", "slave"),
         ("master-link-status", if is_linked { "ok" } else { "err" }),

@@ -36,10 +36,13 @@ pub(crate) fn between(name: &str, before: &Group, after: &Group) -> Vec<(Event, 
         if known.is_none() {
             events.push((Event::Sentinel, as_sentinel.clone()));
         }
-        if member.is_down != known.is_some_and(|it| it.is_down) {
-            let event = if member.is_down { Event::Down } else { Event::Up };
-            events.extend([(event, as_server), (event, as_sentinel)]);
-        }
+        let mut compare = |is_down: fn(&Member) -> bool, text| {
+            if is_down(member) != known.is_some_and(is_down) {
+                events.push((if is_down(member) { Event::Down } else { Event::Up }, text));
+            }
+        };
+        compare(|it| !it.has_data_to_offer(), as_server);
+        compare(|it| it.is_down, as_sentinel);
     }
     events
 }

@@ -34,6 +34,8 @@ pub struct Fake {
     pub is_cut_off: Cell<bool>,
     /// The member that can't be reached; 0: none.
     pub down: Cell<u64>,
+    /// The member that is catching up; 0: none.
+    pub behind: Cell<u64>,
     /// Members beyond the first three.
     pub learners: Cell<u64>,
     pub is_loading: Cell<bool>,
@@ -430,6 +432,7 @@ impl Api for FakeApi {
             voter: node <= 3,
             silent_ms: u64::from(node == self.0.down.get()),
             leader: node == if is_follower { 2 } else { 1 },
+            is_catching_up: node == self.0.behind.get(),
             matched: 41,
             lag: 1,
             alive: true,

@@ -4,6 +4,7 @@ use std::cell::{Cell, RefCell};
 use std::rc::Rc;
 use std::time::Duration;
 
+use quorate_api::{Status, Topology};
 use quorate_env::tasks::Task;
 use quorate_sim::resp::Frame;
 use quorate_sim::world::Kill;
@@ -27,6 +28,13 @@ fn addr(sim: &Sim, number: u64) -> String {
 
 impl Client {
     fn of(sim: &mut Sim, number: u64, commands: &'static [&'static [&'static str]]) -> Self {
+        let client = Self::at_once(sim, number, commands);
+        sim.run_for(Duration::from_millis(300));
+        client
+    }
+
+    /// The same, but no time passes.
+    fn at_once(sim: &mut Sim, number: u64, commands: &'static [&'static [&'static str]]) -> Self {
         let (client, addr) = (Self::default(), addr(sim, number));
         let (host, Self { heard, is_closed }) = (sim.world.add_host("a client"), client.clone());
         sim.world.start(host, move |env| -> Task {
@@ -42,7 +50,6 @@ impl Client {
                 std::future::pending::<()>().await;
             })
         });
-        sim.run_for(Duration::from_millis(300));
         client
     }
 
@@ -171,4 +178,87 @@ fn a_script_can_not_name_another_master() {
     assert!(matches!(&frame, Frame::Error(text) if text.contains("only the node")), "{frame:?}");
     sim.run_for(Duration::from_secs(1));
     assert_eq!(listener.messages(), [""; 0]);
+}
+
+/// The nodes that are running and offer member `number` as a replica, itself included.
+fn offering(sim: &Sim, number: u64) -> usize {
+    let offers = |status: &Status| {
+        let topology = Topology::of(status);
+        let mut followers = topology.groups.iter().flat_map(|group| &group.followers);
+        followers.any(|it| it.addr == addr(sim, number) && it.has_data_to_offer())
+    };
+    sim.statuses().iter().filter(|status| offers(status)).count()
+}
+
+/// Starts node `number` with a slow disk. It must be offered only when it has what `leader` has
+/// now, and no stale read may miss the key `session`.
+fn comes_without_the_data(sim: &mut Sim, leader: u64, number: u64) {
+    let (written, mut reads) = (sim.status(leader).applied, Vec::new());
+    sim.world.disk(sim.host(number)).slow(20);
+    sim.start(number);
+    for step in 0.. {
+        sim.run_for(Duration::from_millis(10));
+        let own = sim.statuses().into_iter().find(|status| status.addr == addr(sim, number));
+        let applied = own.as_ref().map_or(0, |status| status.applied);
+        assert!(applied >= written || offering(sim, number) == 0, "offered at {applied}");
+        if own.is_some() && applied < written && reads.len() < 200 {
+            reads.push(Client::at_once(sim, number, &[&["READONLY"], &["GET", "session"]]));
+        }
+        if offering(sim, number) == sim.statuses().len() && own.is_some() {
+            break;
+        }
+        assert!(step < 6000, "it is never offered");
+    }
+    sim.run_for(LET_GO);
+    let answers = Vec::from_iter(reads.iter().filter_map(|it| it.heard.borrow().get(1).cloned()));
+    assert!(!answers.is_empty() && !answers.contains(&Frame::Nil), "{answers:?}");
+}
+
+fn write_much(sim: &mut Sim, leader: u64) {
+    let value = "v".repeat(100_000);
+    for n in 0..20 {
+        assert_eq!(sim.ask(leader, &["SET", &format!("k{n}"), &value]).0, ok());
+    }
+}
+
+#[test]
+fn a_new_member_is_not_offered_and_answers_no_stale_read_before_it_has_the_data() {
+    let mut sim = Sim::with_spares(7, 3, 1);
+    let leader = sim.leader().unwrap();
+    write_much(&mut sim, leader);
+    assert_eq!(sim.ask(leader, &["SET", "session", "valid"]).0, ok());
+    let host = sim.host(4);
+    sim.cluster.enlist(host);
+    comes_without_the_data(&mut sim, leader, 4);
+}
+
+#[test]
+fn a_restarted_member_is_not_offered_and_answers_no_stale_read_before_it_has_the_data() {
+    let mut sim = Sim::new(8, 3);
+    let leader = sim.leader().unwrap();
+    let away = leader % 3 + 1;
+    write_much(&mut sim, leader);
+    assert_eq!(sim.ask(away, &["SET", "session", "valid"]).0, ok());
+    write_much(&mut sim, leader);
+    sim.stop(away, Kill::Process);
+    write_much(&mut sim, leader);
+    comes_without_the_data(&mut sim, leader, away);
+}
+
+#[test]
+fn a_member_that_falls_behind_is_not_offered_until_it_has_caught_up() {
+    let mut sim = Sim::with(9, 3, |_| (), |_, config| config.segment_bytes = 256 * 1024, |_| ());
+    let leader = sim.leader().unwrap();
+    let (stuck, sound) = (leader % 3 + 1, (leader + 1) % 3 + 1);
+    sim.until("both are offered", |sim| offering(sim, stuck) + offering(sim, sound) == 6);
+    sim.world.disk(sim.host(stuck)).fill(0);
+    write_much(&mut sim, leader);
+    sim.until("nobody offers it", |sim| {
+        assert_eq!(offering(sim, sound), 3);
+        offering(sim, stuck) == 0
+    });
+    assert!(sim.status(leader).members.iter().all(|member| member.silent_ms == 0));
+    sim.world.disk(sim.host(stuck)).repair();
+    sim.until("all offer it", |sim| offering(sim, stuck) == 3);
+    assert_eq!(sim.status(stuck).applied, sim.status(leader).applied);
 }
