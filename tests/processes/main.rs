@@ -59,6 +59,7 @@ mod members;
 mod memory;
 mod monitoring;
 mod operations;
+mod other_node;
 mod other_syncs;
 mod packages;
 mod partition;

@@ -1,6 +1,7 @@
 //! The commands that the connection answers itself, one file each.
 
 pub(crate) mod acl;
+mod adding_up;
 pub(crate) mod admin;
 mod auth;
 mod client;
@@ -48,10 +49,12 @@ impl Session {
             Id::Hello => self.greet(args),
             Id::Client => self.client(args),
             Id::Readonly => {
+                self.profile.adds_up.set(self.server.is_cluster_mode);
                 self.set_consistency(Some(Consistency::Stale { max_staleness: None }));
                 Reply::Ok
             }
             Id::Readwrite => {
+                self.profile.adds_up.set(false);
                 self.set_consistency(None);
                 Reply::Ok
             }

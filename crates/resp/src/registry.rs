@@ -2,13 +2,14 @@
 
 use std::cell::{Cell, OnceCell, RefCell};
 use std::collections::BTreeMap;
+use std::ops::Range;
 use std::rc::Rc;
 use std::task::Waker;
 
 use bytes::Bytes;
 use quorate_api::audit::Actor;
 use quorate_api::tracking::{Invalidation, Invalidations};
-use quorate_api::{Consistency, Spec, TopicCounts};
+use quorate_api::{Consistency, Reply, Spec, TopicCounts};
 use quorate_env::Mono;
 
 use crate::encode::Protocol;
@@ -44,6 +45,8 @@ pub(crate) struct Profile {
     pub(crate) db: Cell<u8>,
     /// What it has chosen for its reads; `None`: the node's default.
     pub(crate) consistency: Cell<Option<Consistency>>,
+    /// It has sent READONLY as a client of Cluster, which adds up what PUBSUB says on all nodes.
+    pub(crate) adds_up: Cell<bool>,
     /// Commands queued in MULTI; `None` outside of it.
     pub(crate) queued: Cell<Option<usize>>,
     pub(crate) watched: Cell<usize>,
@@ -89,6 +92,7 @@ impl Profile {
             library_version: RefCell::default(),
             db: Cell::new(0),
             consistency: Cell::new(None),
+            adds_up: Cell::new(false),
             queued: Cell::new(None),
             watched: Cell::new(0),
             protocol: Cell::default(),
@@ -230,14 +234,46 @@ impl Profile {
     }
 }
 
+/// The numbers of a process begin at a random place in this range, so that a number which a client
+/// takes to another node, or keeps over a restart, names nobody there. They stay below 2^53, which
+/// clients in JavaScript and Lua hold exactly.
+const FIRST_IDS: Range<u64> = 1 << 40..1 << 52;
+
 /// All connections, in the order in which they were opened.
 #[derive(Debug, Default)]
 pub(crate) struct Registry {
     profiles: RefCell<BTreeMap<u64, Rc<Profile>>>,
+    ids_after: Cell<u64>,
     last_id: Cell<u64>,
 }
 
 impl Registry {
+    /// An empty one, whose numbers begin at a place that `random` chooses.
+    pub(crate) fn new(random: u64) -> Self {
+        let registry = Self::default();
+        registry.number_after(FIRST_IDS.start + random % (FIRST_IDS.end - FIRST_IDS.start));
+        registry
+    }
+
+    /// The next connection gets the number after `id`.
+    pub(crate) fn number_after(&self, id: u64) {
+        self.ids_after.set(id);
+        self.last_id.set(id);
+    }
+
+    /// Refuses a number that another process has given. "No such client" would not be true.
+    pub(crate) fn check_id(&self, id: i64) -> Result<(), Reply> {
+        let id = u64::try_from(id).unwrap_or_default();
+        let is_own = id > self.ids_after.get() && id <= self.last_id.get();
+        if is_own || !FIRST_IDS.contains(&id) {
+            return Ok(());
+        }
+        Err(Reply::err(format!(
+            "client {id} is of another node, or of this one before it restarted; send this to the \
+             address of that client's node"
+        )))
+    }
+
     /// How many connections are open.
     pub(crate) fn len(&self) -> usize {
         self.profiles.borrow().len()

@@ -110,6 +110,8 @@ impl Server {
         }
         settings.sort_by(|a, b| a.name.cmp(&b.name));
         let run_id = random_id(&env);
+        let random = run_id.get(..16).and_then(|digits| u64::from_str_radix(digits, 16).ok());
+        let registry = Registry::new(random.unwrap_or_default());
         Rc::new_cyclic(|me| Self {
             me: Weak::clone(me),
             channels: OnceCell::new(),
@@ -119,7 +121,7 @@ impl Server {
             strangers: Strangers::default(),
             api,
             run_id,
-            registry: Registry::default(),
+            registry,
             counters: Counters::default(),
             diagnostics,
             is_unlocked: options.is_unlocked && options.password.is_some(),
@@ -148,6 +150,11 @@ impl Server {
             spare_buffers: RefCell::default(),
             env,
         })
+    }
+
+    /// Numbers the connections from 1, for tests that name them. To be called before the first one.
+    pub fn number_connections_from_one(&self) {
+        self.registry.number_after(0);
     }
 
     /// The front-end's own figures.

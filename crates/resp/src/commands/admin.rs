@@ -84,6 +84,7 @@ impl Session {
             }
         };
         let id = integer(args.at(2)).ok_or_else(Reply::not_an_integer)?;
+        self.server.registry.check_id(id)?;
         let all = self.server.registry.all();
         let waiting = all.iter().find(|it| it.id.cast_signed() == id && it.in_wait.take());
         Ok(Reply::Int(waiting.map_or(0, |profile| {

@@ -137,6 +137,7 @@ impl Session {
             Some(option) if is(option, "ID") && args.len() > 3 => {
                 let number = |id: &[u8]| integer(id).ok_or_else(|| Reply::err("Invalid client ID"));
                 let ids: Vec<i64> = args.iter_from(3).map(number).collect::<Result<_, _>>()?;
+                ids.iter().try_for_each(|id| self.server.registry.check_id(*id))?;
                 let find = |id: &i64| {
                     let found = profiles.iter().find(|profile| profile.id.cast_signed() == *id);
                     found.map(Rc::clone)
@@ -159,6 +160,7 @@ impl Session {
             };
         }
         let filter = Filter::parse(args)?;
+        filter.id.map_or(Ok(()), |id| self.server.registry.check_id(id.cast_signed()))?;
         let is_there =
             |name: &&[u8]| *name == DEFAULT_USER || self.server.users().get(name).is_some();
         if let Some(name) = filter.user.filter(|name| !is_there(name)) {

@@ -140,6 +140,7 @@ impl Session {
         self.set_consistency(None);
         self.log_in_unasked();
         drop(self.profile.name.take());
+        self.profile.adds_up.set(false);
         self.profile.no_evict.set(false);
         self.profile.no_touch.set(false);
         self.replying = Replying::On;

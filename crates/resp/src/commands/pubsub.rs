@@ -3,7 +3,7 @@
 use std::task::{Context, Poll, ready};
 
 use bytes::Bytes;
-use quorate_api::channels::{Inquiry, Telling, Told};
+use quorate_api::channels::{Channels, Inquiry, NoChannels, Telling, Told};
 use quorate_api::limits::OUTPUT_BYTES_MAX;
 use quorate_api::{
     Answer, Args, CommandId as Id, ErrorCode, Message, Reply, ReplyError, Spec, Topic, TopicCounts,
@@ -189,6 +189,7 @@ impl Session {
 
     fn inquire(&self, args: Args<'_>) -> Told {
         match Inquiry::of(args) {
+            Some(inquiry) if self.counts_at_the_master() => NoChannels.inquire(inquiry),
             Some(inquiry) => self.server.channels().inquire(inquiry),
             None if is(args.at(1), "HELP") => Told::Now(Ok(help::help("PUBSUB"))),
             None => Told::Now(Ok(Reply::err(format!(

@@ -131,7 +131,9 @@ impl Session {
                             "A client can only redirect to a single other client",
                         ));
                     }
-                    let id = u64::try_from(integer(id).ok_or_else(Reply::not_an_integer)?).ok();
+                    let id = integer(id).ok_or_else(Reply::not_an_integer)?;
+                    self.server.registry.check_id(id)?;
+                    let id = u64::try_from(id).ok();
                     let missing =
                         || Reply::err("The client ID you want redirect to does not exist");
                     let id = id.filter(|id| self.server.registry.get(*id).is_some());

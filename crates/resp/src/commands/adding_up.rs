@@ -1,0 +1,33 @@
+//! Recognizes clients that send PUBSUB to all nodes and add the answers up (`docs/decisions/0055`).
+//!
+//! Every node knows the subscribers of all. So only the master may count them for such a client.
+
+use quorate_api::topology::Group;
+
+use crate::commands::role::host_and_port;
+use crate::session::Session;
+
+/// The name of a second connection that Valkey Glide's client of Cluster has to each node.
+const GLIDE_CLUSTER: &str = "glide_management_connection";
+
+impl Session {
+    /// True if the client of this connection gets the subscribers from another node.
+    pub(crate) fn counts_at_the_master(&self) -> bool {
+        let (library, is_readonly) = (self.profile.library.borrow(), self.profile.adds_up.get());
+        // These send READONLY to all nodes but their master, which may not lead any more: without
+        // a MOVED they keep it.
+        if ["ioredis", "iovalkey"].iter().any(|name| library.starts_with(name)) {
+            return is_readonly;
+        }
+        // Glide sends no READONLY unless it reads from replicas.
+        let follows = |group: &Group| !group.leader.is_myself;
+        (is_readonly || library.starts_with("Glide") && self.has_neighbour_called(GLIDE_CLUSTER))
+            && self.server.api.topology().own_group().is_some_and(follows)
+    }
+
+    /// True if a connection of this name comes from the same host.
+    fn has_neighbour_called(&self, name: &str) -> bool {
+        let (host, all) = (host_and_port(&self.profile.addr).0, self.server.registry.all());
+        all.iter().any(|it| *it.name.borrow() == name && host_and_port(&it.addr).0 == host)
+    }
+}
