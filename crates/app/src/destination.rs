@@ -11,11 +11,18 @@ use crate::path;
 /// Standard input or output.
 pub(crate) const STANDARD: &str = "-";
 
+const LOCAL_ONLY: &str = "give a path on this machine, or - and a pipe to the program that sends \
+    it on. If this is meant as a relative path, begin it with ./";
+
 /// The argument FILE.
 pub(crate) fn name(layers: &Layers) -> Result<String, Failure> {
     layers.require(
         "file",
-        |text| if text == STANDARD { Ok(text.to_owned()) } else { path::resolve(text) },
+        |text| match text {
+            STANDARD => Ok(text.to_owned()),
+            _ if path::looks_remote(text) => Err(LOCAL_ONLY.to_owned()),
+            _ => path::resolve(text),
+        },
         "name a file, or - for the standard one",
     )
 }

@@ -51,6 +51,24 @@ fn names_a_variable(text: &str) -> bool {
     text.split('$').skip(1).any(|rest| rest.starts_with(begins))
 }
 
+/// True if `text` is how another program names a place on another machine: `nas:/srv`,
+/// `me@nas:backups`, `arn:aws:s3:::bucket`, `\\nas\share`. As a relative path, it would keep on this
+/// machine what was meant to leave it.
+pub(crate) fn looks_remote(text: &str) -> bool {
+    let first = text.split('/').next().unwrap_or_default();
+    let digits =
+        |chars: &mut dyn Iterator<Item = char>| chars.take_while(char::is_ascii_digit).count();
+    // The name of a file often has a time of day.
+    let is_in_time = |(at, _): (usize, &str)| {
+        let (before, after) = first.split_at(at);
+        digits(&mut before.chars().rev()) >= 2 && digits(&mut after.chars().skip(1)) == 2
+    };
+    let is_remote = !first.match_indices(':').all(is_in_time)
+        || first.starts_with("\\\\")
+        || first.ends_with(".amazonaws.com");
+    is_remote && !Path::new(text).is_file()
+}
+
 /// The absolute form of `path`, to be shown: a relative one means something else in another
 /// directory.
 pub(crate) fn in_full(path: &Path) -> PathBuf {
@@ -88,6 +106,15 @@ mod tests {
             assert!(why.contains("write the path in full"), "{text}: {why}");
         }
         assert!(meant("", Some("/home/a"), |_| false).is_err());
+    }
+
+    #[test]
+    fn places_on_other_machines_are_told_from_paths_with_a_colon() {
+        let remote = "nas:/srv backup@nas:/srv nas: remote:bucket arn:aws:s3:::bucket s3:/b \
+                      10.0.0.15:9000/b [::1]:/srv C:\\b \\\\nas\\share b.s3.amazonaws.com/q";
+        remote.split(' ').for_each(|text| assert!(looks_remote(text), "{text}"));
+        let local = "- b ./nas:/srv /srv/a:b b/a:b ~/a:b me@b q-2026-01-02T03:04:05+00:00.qbk";
+        local.split(' ').for_each(|text| assert!(!looks_remote(text), "{text}"));
     }
 
     #[test]

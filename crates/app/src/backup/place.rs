@@ -11,6 +11,10 @@ use crate::{path, settings};
 
 const STYLES: [(&str, Style); 2] = [("path", Style::Path), ("virtual-host", Style::VirtualHost)];
 
+const TWO_FORMS: &str = "give a path on this machine, such as /mnt/backups, or s3://BUCKET/PREFIX. \
+    Mount a directory of another machine first. If this is meant as a relative path, begin it \
+    with ./";
+
 /// A path on this machine, or in a bucket.
 #[derive(Debug)]
 pub(crate) enum Place {
@@ -100,9 +104,12 @@ pub(super) fn backups_in(destination: &dyn Destination) -> Result<Vec<(Name, Fil
 impl Place {
     /// The place in the setting `name`.
     pub(crate) fn of(layers: &Layers, name: &str) -> Result<Option<Self>, Failure> {
-        let is_url = |text: &str| text.contains("://") || text.starts_with("s3:");
-        if layers.get(name).is_some_and(|given| is_url(given.text)) {
+        let text = layers.get(name).map_or("", |given| given.text);
+        if text.starts_with(Location::SCHEME) {
             return discreetly(layers, name, |text| Location::parse(text).map(Self::S3));
+        }
+        if text.contains("://") || path::looks_remote(text) {
+            return discreetly(layers, name, |_| Err(TWO_FORMS.to_owned()));
         }
         layers.parse(name, |text| path::resolve(text).map(Self::Local))
     }

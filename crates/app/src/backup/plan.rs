@@ -66,6 +66,8 @@ mod tests {
             (&[dir, ("backup-keep", "0")], "from 1 to"),
             (&[("backup-to", "gs://abc")], "s3://BUCKET"),
             (&[("backup-to", "s3:/abc")], "s3://BUCKET"),
+            (&[("backup-to", "nas:/srv/backups")], "/mnt/backups, or s3://BUCKET"),
+            (&[("backup-to", "me:hunter2@nas:/srv")], "/mnt/backups, or s3://BUCKET"),
             (&[("backup-to", "s3://me:hunter2@abc")], "without credentials"),
             (&[s3, ("s3-endpoint", "http://me:hunter2@localhost")], "without credentials"),
             (&[s3, ("s3-region", "a/b")], "eu-west-1"),
