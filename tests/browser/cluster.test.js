@@ -1,7 +1,8 @@
 // The dashboard's view of a cluster while nodes die, join and leave.
 
 import assert from "node:assert/strict";
-import { mkdirSync, renameSync, rmSync, writeFileSync } from "node:fs";
+import { mkdtempSync, renameSync, rmSync, writeFileSync } from "node:fs";
+import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { test } from "node:test";
 import { checkLooks, open, until } from "./browser.js";
@@ -58,10 +59,10 @@ test("queues stay on the page while the cluster has no majority", async (t) => {
   const page = await open(t, `${follower.url}#/queues`, { failures: /status of 503/ });
   await page.getByRole("row", { name: "jobs list 1" }).waitFor();
   await Promise.all([leader.kill(), other.kill()]);
-  await page.getByRole("alert").waitFor();
+  await sees(page.getByRole("alert"), `no leader can be reached from ${follower.id}`);
   await page.getByRole("row", { name: "jobs list 1" }).waitFor();
   other.start();
-  await page.getByRole("alert").waitFor({ state: "detached" });
+  await until("no alert is left", async () => (await page.getByRole("alert").count()) === 0);
   await follower.run(["RPUSH", "jobs", "two"]);
   await page.getByRole("row", { name: "jobs list 2" }).waitFor();
 });
@@ -123,9 +124,10 @@ test("the buttons do what quorate member does", async (t) => {
 
 test("a backup that fails shows until one succeeds", async (t) => {
   const node = new Node(t, "n1", ["--bootstrap", "--backup-every", "2s"]);
-  const backups = join(node.directory, "backups");
+  const otherVolume = mkdtempSync("/dev/shm/quorate-browser-");
+  t.after(() => rmSync(otherVolume, { recursive: true }));
+  const backups = join(otherVolume, "backups");
   node.flags.push("--backup-to", backups);
-  mkdirSync(backups);
   const page = await open(t, (await node.start().answers("readyz")).url);
   await sees(card(page, "Backup"), / ago$/);
 
@@ -143,4 +145,31 @@ test("a backup that fails shows until one succeeds", async (t) => {
   rmSync(backups);
   renameSync(`${backups}-moved`, backups);
   await sees(card(page, "Backup"), "every 2 s");
+});
+
+test("a full store and backups beside the data show on every view", async (t) => {
+  const backups = mkdtempSync(join(tmpdir(), "quorate-browser-"));
+  const [leader, follower, other] = await startCluster(t, ["--backup-to", backups]);
+  t.after(() => rmSync(backups, { recursive: true }));
+  const page = await open(t, follower.url);
+  await sees(card(page, "State"), "Available");
+  await sees(card(page, "Backup"), "Not safe");
+
+  await leader.run(["SETRANGE", "large", 5_000_000, "v"]);
+  await other.run(["CONFIG", "SET", "maxmemory", "4mb"]);
+  await sees(card(page, "State"), "No writes");
+  const banner = page.getByRole("alert");
+  await sees(banner, `lowest max-memory, 4 MiB on ${other.id}`);
+  await sees(banner, `raise max-memory on ${other.id}`);
+  await sees(banner, "on the volume of the data");
+  await sees(card(page, "Doctor"), `4 MiB on ${other.id}`);
+  await checkLooks(page, "store-full");
+  await page.getByRole("link", { name: "Console" }).click();
+  await card(page, "Console").waitFor();
+  await sees(banner, "Writes are refused");
+
+  await leader.run(["DEL", "large"]);
+  await banner.getByText("Writes are refused").waitFor({ state: "detached" });
+  await page.getByRole("link", { name: "Cluster" }).click();
+  await sees(card(page, "State"), "Available");
 });

@@ -6,6 +6,7 @@
 
 pub mod acl;
 pub mod admin;
+pub mod alarm;
 pub mod api;
 pub mod args;
 pub mod audit;

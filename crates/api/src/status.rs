@@ -1,6 +1,7 @@
 //! A member's view of itself and its group: plain figures, which the lower crates pass up.
 
 use crate::CommandId;
+use crate::alarm::{Alarm, AlarmScope};
 
 /// The version of Redis that a node says it is.
 pub const REDIS_VERSION: &str = "7.4.0";
@@ -143,7 +144,9 @@ pub struct Status {
     /// True when a member has refused to add it. The reason is in [`Status::waits_for`], and
     /// somebody must correct it.
     pub is_refused: bool,
-    /// Why writes are refused at the moment (a full disk, or one that is too slow).
+    /// Why writes are refused or backups are not safe, here or on a member that this node hears.
+    pub alarms: Vec<Alarm>,
+    /// Why this node's own disk takes no writes: it is full, or too slow.
     pub read_only: Option<String>,
     /// The problem that keeps a member from serving, and what to do. For example, the others refuse
     /// it, or its state differs from theirs.
@@ -279,10 +282,20 @@ impl Status {
     pub fn is_over_memory(&self) -> bool {
         let max = self.max_memory_bytes;
         let used = self.engine_memory_bytes.saturating_sub(self.engine_waiting_bytes);
+        self.engine == "memory" && max > 0 && used > max && !self.can_evict()
+    }
+
+    /// True when there are keys that the policy allows to evict.
+    pub fn can_evict(&self) -> bool {
         let policy = self.eviction.policy;
         let has_victims = |(_, keys, expiring): &(u8, u64, u64)| {
-            policy.evicts() && *(if policy.is_volatile() { expiring } else { keys }) > 0
+            *(if policy.is_volatile() { expiring } else { keys }) > 0
         };
-        self.engine == "memory" && max > 0 && used > max && !self.databases.iter().any(has_victims)
+        policy.evicts() && self.databases.iter().any(has_victims)
+    }
+
+    /// The first alarm because of which writes through this node are refused.
+    pub fn refusal(&self) -> Option<&Alarm> {
+        self.alarms.iter().find(|it| it.kind.refuses_writes() && it.scope != AlarmScope::OtherNodes)
     }
 }

@@ -82,13 +82,26 @@ fn show(findings: &[Finding], output: Output, out: &mut dyn Write) -> Result<(),
             for line in table::lines(&["WHAT", "STATE", "FOUND"], &rows) {
                 writeln!(out, "{line}")?;
             }
-            for it in findings.iter().filter(|it| !it.advice.is_empty()) {
-                writeln!(out, "\n{}: {}", it.what, it.advice)?;
+            for (whats, advice) in advice_once(findings) {
+                writeln!(out, "\n{}: {advice}", whats.join(", "))?;
             }
         }
         Output::Json => writeln!(out, "{:#}", json!({ "findings": findings }))?,
     }
     Ok(())
+}
+
+/// Each advice with the names of the findings that give it.
+fn advice_once(findings: &[Finding]) -> Vec<(Vec<&str>, &str)> {
+    let mut all: Vec<(Vec<&str>, &str)> = Vec::new();
+    for it in findings.iter().filter(|it| !it.advice.is_empty()) {
+        match all.iter_mut().find(|(_, advice)| *advice == it.advice) {
+            Some((whats, _)) if whats.contains(&it.what.as_str()) => {}
+            Some((whats, _)) => whats.push(&it.what),
+            None => all.push((vec![&it.what], &it.advice)),
+        }
+    }
+    all
 }
 
 fn wall_us() -> u64 {
@@ -345,6 +358,28 @@ mod tests {
         }
         let voters = findings.iter().find(|it| it.what == "voters").unwrap();
         assert!(voters.advice.contains("quorate member replace n3"), "{voters:?}");
+    }
+
+    #[test]
+    fn sizes_have_units_and_the_same_advice_is_given_once() {
+        let first = Report { memory: (67_000_123, 64 << 20), ..report() };
+        let second = Report { id: "n2".to_owned(), ..first.clone() };
+        let mut out = Vec::new();
+        show(&cluster(&first, &[met(&first, 0), met(&second, 0)]), Output::Table, &mut out)
+            .unwrap();
+        let out = String::from_utf8(out).unwrap();
+        assert_eq!(out.matches("63.8 MiB of 64 MiB used").count(), 2, "{out}");
+        assert_eq!(out.matches("raise max-memory").count(), 1, "{out}");
+        assert!(out.contains("n1 memory, n2 memory: at the limit"), "{out}");
+    }
+
+    #[test]
+    fn an_alarm_of_a_later_version_is_wrong_and_is_shown_once() {
+        let alarms = Report::parse(&format!("{TEXT}\nalarm_new_kind:it is so\nadvice_new_kind:do"));
+        let report = Report { alarms: alarms.unwrap().alarms, ..report() };
+        let findings = cluster(&report, &[met(&report, 0), met(&report, 0)]);
+        assert_eq!(states(&findings), [("writes", State::Wrong)]);
+        assert!(findings.contains(&Finding::new("writes", State::Wrong, "it is so", "do")));
     }
 
     #[test]

@@ -162,6 +162,7 @@ async fn serve(
     let env = crate::failpoints::armed(env, &config.node.data_dir)?;
     let audit = audit.map(|log| log.open(&env, &id)).transpose();
     let audit = audit.map_err(|error| told(&error.to_string()))?;
+    let on_data_volume = config.node.backups_on_data_volume.clone();
     let server = Server::start_audited(&env, config, audit.unwrap_or_default()).await;
     let server = server.map_err(|error| {
         let failure = if is_of_settings(&error) { Failure::Settings } else { Failure::Told };
@@ -174,7 +175,8 @@ async fn serve(
         "listening on {}",
         server.addrs().join(", ")
     );
-    let scheduled = backups.map_or(Ok(()), |plan| plan.start(server.handle()));
+    let scheduled =
+        backups.map_or(Ok(()), |plan| plan.start(server.handle(), dir.clone(), on_data_volume));
     scheduled.map_err(|error| told(&format!("can't start the thread for backups: {error}")))?;
     if let Some(harness) = harness {
         harness.attach(&env, &server);

@@ -7,6 +7,7 @@ use std::time::Duration;
 use quorate_env::Env;
 use quorate_env::mux::Protocol;
 use quorate_env::real::Executor;
+use quorate_http::doctor::ReportedAlarm;
 use serde_json::json;
 
 use crate::failure::Failure;
@@ -118,7 +119,10 @@ impl View {
         ];
         let rows: Vec<Vec<String>> = self.members().into_iter().map(|it| self.row(it)).collect();
         lines.extend(table::lines(&["ID", "ADDRESS", "ROLE", "ENTRY", "BEHIND", "ALIVE"], &rows));
-        if !best.read_only.is_empty() {
+        let alarms = self.alarms();
+        lines.extend(alarms.iter().flat_map(|alarm| [String::new(), alarm.to_string()]));
+        // Older versions have no alarms.
+        if !best.read_only.is_empty() && !alarms.iter().any(|it| it.kind.starts_with("disk-")) {
             lines.push(String::new());
             lines.push(format!("{} takes no writes at the moment: {}", best.id, best.read_only));
         }
@@ -132,6 +136,10 @@ impl View {
             lines.extend([String::new(), format!("{split}. {remedy}")]);
         }
         lines
+    }
+
+    fn alarms(&self) -> Vec<&ReportedAlarm> {
+        ReportedAlarm::among(&[self.best(), &self.asked])
     }
 
     fn split(&self) -> Option<(String, &'static str)> {
@@ -179,6 +187,7 @@ impl View {
                 "id": self.asked.id, "role": self.asked.role,
                 "waits_for": Some(&self.asked.waits_for).filter(|text| !text.is_empty()),
             },
+            "alarms": self.alarms(),
             "trouble": self.trouble(),
             "other_clusters": self.split().map(|(split, _)| split),
             "not_catching_up": Some(&best.not_catching_up).filter(|text| !text.is_empty()),

@@ -4,6 +4,7 @@ use std::io::{IsTerminal as _, Write};
 use std::time::Duration;
 
 use quorate_env::Env;
+use quorate_http::doctor::ReportedAlarm;
 use serde_json::{Value, json};
 
 use crate::failure::Failure;
@@ -172,7 +173,13 @@ impl Look {
                 }
             }
         }
+        lines.extend(self.alarms().iter().map(ToString::to_string));
         lines
+    }
+
+    fn alarms(&self) -> Vec<&ReportedAlarm> {
+        let answered = self.rows.iter().filter_map(|(_, _, report)| report.as_ref().ok());
+        ReportedAlarm::among(&Vec::from_iter(answered))
     }
 
     fn json(&self) -> Value {
@@ -197,6 +204,7 @@ impl Look {
             "cluster": self.from.cluster,
             "leader": self.from.leading().map(|leader| &leader.id),
             "format": self.from.format,
+            "alarms": self.alarms(),
             "writes_per_second": self.rates.map(|rates| rates.writes),
             "reads_per_second": self.rates.map(|rates| rates.reads),
             "members": self.rows.iter().map(describe).collect::<Vec<_>>(),

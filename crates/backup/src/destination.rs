@@ -2,6 +2,7 @@
 
 use std::fmt::{Debug, Display};
 use std::io::{self, Read, Write};
+use std::path::Path;
 
 /// A file in a destination.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -31,6 +32,11 @@ pub trait Destination: Debug + Display + Send + Sync {
     /// The host and port of its server, if one was named.
     fn endpoint(&self) -> Option<&str> {
         None
+    }
+
+    /// True if it is known to be on the file system that has `path`.
+    fn is_on_volume_of(&self, _path: &Path) -> bool {
+        false
     }
 
     /// Called at the start and before each backup.

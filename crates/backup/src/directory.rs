@@ -55,6 +55,11 @@ impl Destination for Directory {
         true
     }
 
+    fn is_on_volume_of(&self, path: &Path) -> bool {
+        let device = |path| fs::metadata(path).ok().map(|found| found.dev());
+        device(self.path.as_path()).is_some_and(|own| Some(own) == device(path))
+    }
+
     /// Creates the directory until it has been found once. After an unmount, either the directory
     /// is gone or its mount point is left: in both cases backups must not go to the disk below.
     /// Device numbers are not remembered, because a file system may get another at each mount.

@@ -9,7 +9,9 @@ mod turn;
 mod work;
 
 use std::io;
+use std::path::PathBuf;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::mpsc::{self, RecvTimeoutError};
 use std::thread::{self, JoinHandle};
 use std::time::{Duration, Instant};
@@ -51,22 +53,31 @@ impl Plan {
         }
     }
 
-    /// Follows the plan on a new thread, until `node` has stopped.
+    /// Follows the plan on a new thread, until `node` has stopped. Keeps `on_data_volume` true
+    /// while the destination is on the volume of `data_dir`.
     ///
     /// # Errors
     /// The thread can't be started.
-    pub fn start(self, node: Handle) -> io::Result<()> {
+    pub fn start(
+        self,
+        node: Handle,
+        data_dir: PathBuf,
+        on_data_volume: Arc<AtomicBool>,
+    ) -> io::Result<()> {
         let record = Record::new(node)?;
+        let volume = DataVolume { data_dir, has_backups: on_data_volume };
         // Each member notes early what is mounted. A destination that hangs holds only this thread.
-        let destination = Arc::clone(&self.destination);
+        let (destination, early) = (Arc::clone(&self.destination), volume.clone());
         thread::Builder::new().name("backup-work".to_owned()).spawn(move || {
             if let Err(error) = destination.prepare() {
                 tracing::warn!("scheduled backups will fail: {error}");
             }
+            early.compare(&*destination);
         })?;
         let scheduler = Scheduler {
             plan: self,
             record,
+            volume,
             worker: None,
             pruned_for: None,
             has_seen_own_place: false,
@@ -76,9 +87,24 @@ impl Plan {
     }
 }
 
+/// The volume of the node's data.
+#[derive(Clone)]
+struct DataVolume {
+    data_dir: PathBuf,
+    has_backups: Arc<AtomicBool>,
+}
+
+impl DataVolume {
+    /// Touches the destination, so it is for a thread that may hang.
+    fn compare(&self, destination: &dyn Destination) {
+        self.has_backups.store(destination.is_on_volume_of(&self.data_dir), Ordering::Relaxed);
+    }
+}
+
 struct Scheduler {
     plan: Plan,
     record: Record,
+    volume: DataVolume,
     /// The last thread that was given work. While it hangs, this member begins nothing.
     worker: Option<JoinHandle<()>>,
     /// The backup after which retention was last applied.
@@ -222,7 +248,12 @@ impl Scheduler {
         let (plan, at_ms) = (self.plan.clone(), last.at_ms);
         let history =
             History { cluster: cluster.to_owned(), last: Some(last.clone()), ..History::default() };
-        let prune = move |it: &Progress| work::prune(&plan, &history, at_ms, it);
+        let volume = self.volume.clone();
+        let prune = move |it: &Progress| {
+            // Every member comes here after each backup, and a mount may have come since.
+            volume.compare(&*plan.destination);
+            work::prune(&plan, &history, at_ms, it)
+        };
         let outcome = self.supervise(As::AnyMember, Progress::default(), prune);
         outcome
             .map_err(|reason| format!("the backup is good, but old files stay: {reason}"))

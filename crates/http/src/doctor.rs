@@ -22,7 +22,7 @@ use quorate_api::{AdminReply, AdminRequest, Figures};
 use serde_json::json;
 
 pub use self::finding::{Finding, State};
-pub use self::report::{Member, Report};
+pub use self::report::{Member, Report, ReportedAlarm};
 use crate::client::{Client, Through};
 use crate::error::Problem;
 use crate::{answer, query};

@@ -140,6 +140,7 @@ fn checks(status: &Status) -> Vec<Check> {
     // A full disk stops writes, not reads. So it is shown, but it is no reason to send reads to
     // another node.
     let writable = match &status.read_only {
+        None if let Some(alarm) = status.refusal() => alarm.text.clone(),
         None if status.is_over_memory() => {
             "writes that grow the data are refused: the memory limit is reached".to_owned()
         }

@@ -1,6 +1,7 @@
 //! A status as JSON.
 
 use quorate_api::Status;
+use quorate_api::alarm::Alarm;
 use quorate_api::backup::BackupStatus;
 use quorate_api::status::MemberStatus;
 use serde::Serialize;
@@ -20,6 +21,7 @@ pub(crate) struct View<'a> {
     format_highest: Option<u64>,
     waits_for: Option<&'a str>,
     stopped: Option<&'a str>,
+    alarms: Vec<AlarmView<'a>>,
     read_only: Option<&'a str>,
     disk_slow: Option<&'a str>,
     trouble: Option<&'a str>,
@@ -40,6 +42,23 @@ pub(crate) struct View<'a> {
     databases: Vec<Database>,
     counters: Counters,
     backup: Option<Backup<'a>>,
+}
+
+#[derive(Debug, Serialize)]
+struct AlarmView<'a> {
+    kind: &'static str,
+    affects: &'static str,
+    scope: &'static str,
+    members: &'a [String],
+    text: &'a str,
+    advice: &'a str,
+}
+
+impl<'a> From<&'a Alarm> for AlarmView<'a> {
+    fn from(Alarm { kind, scope, members, text, advice }: &'a Alarm) -> Self {
+        let (affects, scope) = (kind.affects(), scope.as_str());
+        Self { kind: kind.as_str(), affects, scope, members, text, advice }
+    }
 }
 
 /// The scheduled backups.
@@ -268,6 +287,7 @@ impl<'a> From<&'a Status> for View<'a> {
             format_highest: Some(status.format_highest).filter(|format| *format > 0),
             waits_for: status.waits_for.as_deref(),
             stopped: status.stopped.as_deref(),
+            alarms: status.alarms.iter().map(AlarmView::from).collect(),
             read_only: status.read_only.as_deref(),
             disk_slow: status.disk_slow.as_deref(),
             trouble: status.trouble.as_deref(),

@@ -35,7 +35,15 @@ import { percentEncoded } from "./bytes.js";
  * @property {{at_ms: number, by: string, reason: string} | null} failure
  * @property {boolean} overdue
  *
+ * @typedef {object} Alarm
+ * @property {string} kind
+ * @property {"writes" | "backups"} affects
+ * @property {"cluster" | "this-node" | "other-nodes"} scope
+ * @property {string} text
+ * @property {string} advice
+ *
  * @typedef {object} NodeOnly
+ * @property {Alarm[]} alarms
  * @property {string | null} waits_for
  * @property {string | null} stopped
  * @property {string | null} read_only

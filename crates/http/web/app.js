@@ -90,14 +90,25 @@ function Banner({ status: { value: node, error, at } }) {
       </div>`;
   }
   const trouble = error?.message ?? (node && troubleOf(node));
-  return trouble ? html`<p class="banner notice warn" role="alert">${trouble}</p>` : null;
+  const alarms = (!error && node?.alarms) || [];
+  if (!trouble && alarms.length === 0) return null;
+  const tone = alarms.some((it) => it.affects === "writes") ? "bad" : "warn";
+  return html`
+    <div class="banner alarms notice ${tone}" role="alert">
+      ${trouble && html`<p>${trouble}</p>`}
+      ${alarms.map(
+        ({ kind, text, advice }) => html`
+        <p key=${kind}><b>${text[0].toUpperCase()}${text.slice(1)}.</b> To end it, ${advice}.</p>`,
+      )}
+    </div>`;
 }
 
 /** @param {NodeStatus} node */
-function troubleOf({ id, stopped, trouble, read_only, waits_for }) {
+function troubleOf({ id, stopped, trouble, read_only, alarms, waits_for }) {
   if (stopped) return `${id} has stopped: ${stopped}`;
   if (trouble) return `${id} does not serve: ${trouble}`;
-  if (read_only) return `${id} takes no writes: ${read_only}`;
+  const isTold = alarms.some((it) => it.kind.startsWith("disk-"));
+  if (read_only && !isTold) return `${id} takes no writes: ${read_only}`;
   return waits_for && `${id} is waiting: ${waits_for}`;
 }
 

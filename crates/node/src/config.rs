@@ -3,6 +3,7 @@
 
 use std::path::PathBuf;
 use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
 
 use quorate_api::backup::Schedule;
 use quorate_api::{Consistency, EvictionPolicy};
@@ -108,6 +109,9 @@ pub struct Config {
     /// The schedule of backups that its status reports on. The node itself makes none by it: that
     /// is done by `quorate serve`.
     pub backups: Option<Schedule>,
+    /// Whoever makes those backups sets this while they go to the volume of `data_dir`. The node
+    /// does not look itself, because a directory on another machine may hang.
+    pub backups_on_data_volume: Arc<AtomicBool>,
     /// Threads for the sockets and the TLS of Redis clients. With 0, the node's thread does that.
     pub io_threads: usize,
 }
@@ -195,6 +199,7 @@ impl Config {
             history_time: std::time::Duration::from_secs(60 * 60),
             history_bytes: None,
             backups: None,
+            backups_on_data_volume: Arc::default(),
             io_threads: 0,
         }
     }

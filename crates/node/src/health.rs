@@ -1,5 +1,6 @@
-//! The health of this node and of the other members: clocks, disks, links and splits.
+//! The health of this node and of the other members: clocks, disks, links, splits and alarms.
 
+pub(crate) mod alarms;
 pub(crate) mod disk;
 pub(crate) mod failure_detector;
 pub(crate) mod gossip;
@@ -7,6 +8,7 @@ pub(crate) mod isolation;
 pub(crate) mod round_trips;
 pub(crate) mod split;
 
+use crate::health::alarms::Alarms;
 use crate::health::disk::DiskWatch;
 use crate::health::failure_detector::FailureDetector;
 use crate::health::gossip::Gossip;
@@ -17,6 +19,7 @@ use crate::health::split::Split;
 /// See the module.
 #[derive(Debug, Default)]
 pub(crate) struct Health {
+    pub(crate) alarms: Alarms,
     pub(crate) gossip: Gossip,
     pub(crate) disk: DiskWatch,
     pub(crate) detector: FailureDetector,

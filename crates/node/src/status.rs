@@ -42,12 +42,8 @@ pub(crate) fn status(
     }
     status.other_clusters = health.split.other_clusters();
     status.disk_slow = health.disk.disk_trouble(replica);
-    status.backup = local.config.backups.clone().map(|schedule| {
-        let (version, record) = replica.keyspace().backups();
-        let history = History::of(&status.cluster, record);
-        let age_ms = local.backup_age.in_ms(&history, status.stamp_ms, status.uptime_ms);
-        BackupStatus::new(schedule, (version, history), age_ms)
-    });
+    status.backup = backup_status(local, replica);
+    status.alarms = health.alarms.raised().to_vec();
     if let Some(group) = replica.group() {
         status.members = describe_members(local, replica, addresses, &health.detector, group);
         for member in &mut status.members {
@@ -55,6 +51,17 @@ pub(crate) fn status(
         }
     }
     status
+}
+
+/// `None` if this node has no schedule.
+pub(crate) fn backup_status(local: &LocalNode, replica: &Replica) -> Option<BackupStatus> {
+    let schedule = local.config.backups.clone()?;
+    let (version, record) = replica.keyspace().backups();
+    let cluster = Some(local.identity.cluster).filter(|cluster| cluster.0 != 0);
+    let history = History::of(&cluster.map(|it| it.to_string()).unwrap_or_default(), record);
+    let uptime_ms = millis(replica.now().since(local.started_at));
+    let age_ms = local.backup_age.in_ms(&history, replica.keyspace().timestamp_ms(), uptime_ms);
+    Some(BackupStatus::new(schedule, (version, history), age_ms))
 }
 
 fn describe_members(

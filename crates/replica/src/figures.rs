@@ -1,6 +1,7 @@
 //! The replica's part of the status.
 
 use quorate_api::Status;
+use quorate_api::alarm::{AlarmKind, AlarmKinds};
 use quorate_api::status::Role;
 use quorate_consensus::{Group, GroupRole};
 
@@ -23,11 +24,7 @@ impl Replica {
             reads: self.reads.served,
             ..Status::default()
         };
-        let doubtful = self.divergence.trouble().map(str::to_owned);
-        let closed = || self.availability.closed_to_clients.clone();
-        status.trouble = doubtful
-            .or_else(closed)
-            .or_else(|| self.availability.refused_by_others(self.group.as_ref(), self.now()));
+        status.trouble = self.trouble();
         if self.is_leading() {
             status.clock_ahead_ms = self.timestamp.wall_ahead_ms(&*self.env.clock);
         }
@@ -39,6 +36,38 @@ impl Replica {
         self.describe_log(&mut status);
         self.describe_state(&mut status);
         status
+    }
+
+    fn trouble(&self) -> Option<String> {
+        let doubtful = self.divergence.trouble().map(str::to_owned);
+        let closed = || self.availability.closed_to_clients.clone();
+        doubtful
+            .or_else(closed)
+            .or_else(|| self.availability.refused_by_others(self.group.as_ref(), self.now()))
+    }
+
+    /// The causes for which this replica refuses writes at the moment, except the lack of a leader.
+    ///
+    /// Invariant: whatever can refuse writes for longer than a command waits is listed here.
+    pub fn refusals(&self) -> AlarmKinds {
+        let (now, patience, log) = (self.now(), self.settings.patience, self.log.borrow());
+        let is_over_memory = self.is_over_memory() && !self.can_free_memory();
+        let is_full = self.lacks_space() || self.is_short_of_space() || self.takes_no_entries();
+        let is_stalled = self.apply_queue.stalled_for(self).is_some()
+            || (log.in_flight() > 0 && log.delay() > patience);
+        // Without a threshold, writes wait instead of being refused. That is no better.
+        let threshold = Some(self.settings.busy_reply_threshold).filter(|it| !it.is_zero());
+        let is_busy = self.scripts.running_for(now) > Some(threshold.unwrap_or(patience));
+        let mut kinds = AlarmKinds::default();
+        kinds.add_if(AlarmKind::NotServing, self.trouble().is_some());
+        kinds
+            .add_if(AlarmKind::MemoryFull, is_over_memory || self.eviction.has_failed_lately(self));
+        kinds.add_if(AlarmKind::DiskFull, is_full);
+        kinds.add_if(AlarmKind::DiskStalled, is_stalled && !is_full);
+        kinds.add_if(AlarmKind::OpenFiles, log.is_short_of_files());
+        kinds.add_if(AlarmKind::ScriptBusy, is_busy);
+        kinds.add_if(AlarmKind::Importing, self.keyspace().versioned().is_importing);
+        kinds
     }
 
     /// How long writes have taken since the start.

@@ -36,6 +36,7 @@ pub enum Frame {
         max_memory_bytes: u64,
         lagging: bool,
         disk_delay_ms: u64,
+        alarms: u64,
     },
     /// An administrative request for the leader, encoded by the node.
     AdminAsk { number: u64, request: Bytes },
@@ -128,9 +129,19 @@ impl Frame {
                 head(4, &[*number, index.0, *now_ms, term.0]);
             }
             Self::TimestampRequest { timestamp_ms } => head(5, &[*timestamp_ms]),
-            &Self::Health { wall_ms, checkpoint, max_memory_bytes, lagging, disk_delay_ms } => {
+            &Self::Health {
+                wall_ms,
+                checkpoint,
+                max_memory_bytes,
+                lagging,
+                disk_delay_ms,
+                alarms,
+            } => {
                 let ((index, digest), lagging) = (checkpoint.unwrap_or_default(), lagging.into());
-                head(6, &[wall_ms, index.0, digest, max_memory_bytes, lagging, disk_delay_ms]);
+                head(
+                    6,
+                    &[wall_ms, index.0, digest, max_memory_bytes, lagging, disk_delay_ms, alarms],
+                );
             }
             Self::AdminAsk { number, .. } => head(7, &[*number]),
             Self::AdminAnswer { number, .. } => head(8, &[*number]),
@@ -205,6 +216,8 @@ impl Frame {
                     max_memory_bytes: reader.varint()?,
                     lagging: reader.bool()?,
                     disk_delay_ms: reader.varint()?,
+                    // Earlier versions do not send them.
+                    alarms: if reader.left() == 0 { 0 } else { reader.varint()? },
                 }
             }
             7 => Self::AdminAsk { number: reader.varint()?, request: reader.bytes()? },
@@ -305,6 +318,7 @@ mod tests {
                 max_memory_bytes: u64::MAX,
                 lagging: false,
                 disk_delay_ms: 0,
+                alarms: 0,
             },
             Frame::Health {
                 wall_ms: 5,
@@ -312,6 +326,7 @@ mod tests {
                 max_memory_bytes: 0,
                 lagging: true,
                 disk_delay_ms: 1 << 20,
+                alarms: 1 << 10,
             },
             Frame::AdminAsk { number: 2, request: Bytes::from_static(b"r") },
             Frame::AdminAnswer { number: 2, answer: Bytes::from_static(b"a") },
@@ -353,9 +368,12 @@ mod tests {
             max_memory_bytes: 1,
             lagging: true,
             disk_delay_ms: 9,
+            alarms: 0,
         };
         let mut out = Vec::new();
         health.encode(GroupId(1), &mut out);
+        let without_alarms = Bytes::copy_from_slice(out.strip_suffix(&[0]).unwrap());
+        assert_eq!(Frame::decode(without_alarms), Ok((GroupId(1), health.clone())));
         out.extend_from_slice(b"\x01\xff and more");
         assert_eq!(Frame::decode(out.into()), Ok((GroupId(1), health)));
         let unknown = Frame::decode(Bytes::from_static(b"\xc8\x01to come"));

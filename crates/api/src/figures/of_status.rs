@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use super::{Figures, Kind, seconds};
+use crate::alarm::AlarmKind;
 use crate::status::{Role, Status};
 
 impl Figures {
@@ -10,7 +11,7 @@ impl Figures {
     pub fn of(status: &Status, version: &str) -> Self {
         let mut figures = Self::default();
         identity(&mut figures, status, version);
-        for describe in [consensus, members, log, data, traffic, backups] {
+        for describe in [alarms, consensus, members, log, data, traffic, backups] {
             describe(&mut figures, status);
         }
         figures
@@ -36,10 +37,10 @@ fn identity(figures: &mut Figures, status: &Status, version: &str) {
         figures.labelled(&[("role", role.as_str())], u8::from(role == status.role));
     }
     figures.gauge("uptime_seconds", "Time since start.", thousandths(status.uptime_ms));
-    let read_only = u8::from(status.read_only.is_some());
+    let read_only = u8::from(status.read_only.is_some() || status.refusal().is_some());
     figures.gauge(
         "read_only",
-        "1 while writes are refused, for example because the disk is full.",
+        "1 while writes through this node are refused. quorate_alarm has the cause.",
         read_only,
     );
     figures.gauge(
@@ -47,6 +48,17 @@ fn identity(figures: &mut Figures, status: &Status, version: &str) {
         "1 while no key expires, because an import has not ended.",
         u64::from(status.holds_expiry),
     );
+}
+
+fn alarms(figures: &mut Figures, status: &Status) {
+    let help = "1 while writes are refused or backups are not safe, because of the members named.";
+    figures.begin("alarm", Kind::Gauge, help);
+    for kind in AlarmKind::ALL {
+        let alarm = status.alarms.iter().find(|alarm| alarm.kind == kind);
+        let members = alarm.map(|alarm| alarm.members.join(" ")).unwrap_or_default();
+        let labels = [("kind", kind.as_str()), ("affects", kind.affects()), ("members", &members)];
+        figures.labelled(&labels, u8::from(alarm.is_some()));
+    }
 }
 
 fn consensus(figures: &mut Figures, status: &Status) {

@@ -9,9 +9,10 @@ pub(super) const TABLE: CommandTable = CommandTable {
     name: "status",
     about: "Shows the members of a cluster and how they are",
     after: "Any member can be asked; the progress of the others is known to the leader, which is \
-        asked, too, when it can be reached. Exit code 0 when the cluster has a leader, 1 when it \
-        has none or the node can't be asked, 2 for wrong usage. Flags can also be given as \
-        environment variables (QUORATE_ADDR for --addr).",
+        asked, too, when it can be reached. Alarms say why writes are refused or backups are not \
+        safe. Exit code 0 when the cluster has a leader, 1 when it has none or the node can't be \
+        asked, 2 for wrong usage; `quorate doctor` also fails on an alarm. Flags can also be given \
+        as environment variables (QUORATE_ADDR for --addr).",
     env_prefix: "QUORATE_",
     families: &[Family {
         heading: "Options",

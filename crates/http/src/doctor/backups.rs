@@ -2,10 +2,11 @@
 
 use std::time::Duration;
 
+use quorate_api::alarm::AlarmKind;
 use quorate_api::backup::{BackupStatus, History, Schedule};
 
 use super::finding::{Finding, State};
-use super::report::Report;
+use super::report::{Report, ReportedAlarm};
 
 const WHAT: &str = "backups";
 /// The cluster format that has their record.
@@ -53,8 +54,22 @@ fn difference(id: &str, schedule: &Schedule, other: &Report) -> Option<String> {
     Some(format!("{} and {id} differ in {name}", other.id))
 }
 
+/// What the members that have `answered` know, with their `alarms` about backups.
+pub(super) fn findings(answered: &[&Report], alarms: &[&ReportedAlarm]) -> Vec<Finding> {
+    let of_record = finding(answered);
+    // Failures and delays come from the record, so a finding about it has them, and says more.
+    let has_those = of_record.as_ref().is_some_and(|finding| finding.state == State::Wrong);
+    let is_told = |it: &ReportedAlarm| {
+        has_those && (it.is(AlarmKind::BackupFailed) || it.is(AlarmKind::BackupOverdue))
+    };
+    let of_record = of_record.filter(|finding| alarms.is_empty() || finding.state != State::Well);
+    let untold = alarms.iter().filter(|alarm| !is_told(alarm));
+    let untold = untold.map(|alarm| Finding::new(WHAT, State::Wrong, &alarm.text, &alarm.advice));
+    of_record.into_iter().chain(untold).collect()
+}
+
 /// `None` if no member has a schedule.
-pub(super) fn finding(answered: &[&Report]) -> Option<Finding> {
+fn finding(answered: &[&Report]) -> Option<Finding> {
     let scheduled = answered.iter().filter_map(|report| Some((report, report.backup.as_ref()?)));
     // A member that is behind does not know of the newest backup.
     let (report, backup) = scheduled.max_by_key(|(report, _)| report.applied)?;
@@ -81,7 +96,7 @@ pub(super) fn finding(answered: &[&Report]) -> Option<Finding> {
     if let Some(failure) = &history.failure {
         let found = format!("{overdue}{} has failed: {}; {last}", failure.by, failure.reason);
         let advice = "remove the cause; the members try again by themselves";
-        return Some(Finding::new(WHAT, state, found, advice));
+        return Some(Finding::new(WHAT, State::Wrong, found, advice));
     }
     if backup.is_overdue {
         let advice = "a backup needs a majority, and must take less time than its interval; look \
@@ -104,11 +119,14 @@ mod tests {
     fn found(members: &[&str]) -> Option<(State, String)> {
         let report = |lines| Report::parse(&format!("raft_role:follower\n{lines}")).unwrap();
         let reports = Vec::from_iter(members.iter().map(report));
-        finding(&Vec::from_iter(&reports)).map(|finding| (finding.state, finding.found))
+        let reports = Vec::from_iter(&reports);
+        let mut findings = findings(&reports, &ReportedAlarm::among(&reports));
+        assert!(findings.len() <= 1, "{findings:?}");
+        findings.pop().map(|finding| (finding.state, finding.found))
     }
 
     #[test]
-    fn a_failure_is_advice_until_a_backup_is_overdue() {
+    fn unsafe_backups_are_wrong_and_settings_that_differ_get_advice() {
         let good = "backup_destination:s3://b\nbackup_last_name:f\nbackup_last_by:n2\n\
                     backup_last_place:s3://b";
         let with = |line| format!("{good}\nbackup_{line}");
@@ -119,7 +137,10 @@ mod tests {
         assert_eq!(found(&[""]), None);
         for (members, state, words) in [
             (&[good][..], State::Well, "is f in s3://b, by n2"),
-            (&[&failed], State::Advice, "n3 has failed: 403: no"),
+            (&[&failed], State::Wrong, "n3 has failed: 403: no"),
+            (&[&format!("{failed}\nalarm_backup_failed:x")], State::Wrong, "n3 has failed"),
+            (&["alarm_backup_failed:elsewhere"], State::Wrong, "elsewhere"),
+            (&[good, &format!("{good}\nalarm_backup_on_data_volume:n2")], State::Wrong, "n2"),
             (&[&overdue], State::Wrong, "overdue: n3 has failed"),
             (&[&newer, &overdue], State::Well, "is f"),
             (&[good, "node_id:n1"], State::Advice, "n1 does not have the schedule"),
@@ -129,7 +150,7 @@ mod tests {
             (&[good, &with("endpoint:h:1")], State::Advice, "differ in s3-endpoint"),
             (&[good, &with("every_ms:1")], State::Advice, "differ in backup-every"),
             (&[good, &with("max_age_ms:1")], State::Advice, "differ in backup-max-age"),
-            (&[&with("keep:1"), &failed], State::Advice, "differ in backup-keep"),
+            (&[&with("keep:1"), &failed], State::Wrong, "differ in backup-keep"),
             (&[&old], State::Advice, "format 3"),
         ] {
             let (is, text) = found(members).unwrap();

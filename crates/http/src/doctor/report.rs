@@ -1,8 +1,10 @@
 //! What a node reports about itself and its cluster. Commands read it from `INFO`.
 
+use quorate_api::alarm::{Alarm, AlarmKind};
 use quorate_api::backup::BackupStatus;
 use quorate_api::status::MemberStatus;
 use quorate_api::{Figures, Status};
+use serde::Serialize;
 
 /// The time by which keys expire may differ this much from the wall clock before it is reported.
 const TIMESTAMPS_APART_MS: u64 = 5_000;
@@ -30,6 +32,50 @@ pub struct Member {
     pub silent_ms: u64,
 }
 
+/// An alarm. The node may be of a later version, with kinds that this one does not know.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
+pub struct ReportedAlarm {
+    /// See [`AlarmKind::as_str`].
+    pub kind: String,
+    /// What is wrong.
+    pub text: String,
+    /// The way out.
+    pub advice: String,
+}
+
+impl ReportedAlarm {
+    fn of(Alarm { kind, text, advice, .. }: &Alarm) -> Self {
+        Self { kind: kind.as_str().to_owned(), text: text.clone(), advice: advice.clone() }
+    }
+
+    /// One of each kind that is in any of the `reports`, in the leader's words if possible.
+    pub fn among<'a>(reports: &[&'a Report]) -> Vec<&'a Self> {
+        let mut reports = reports.to_vec();
+        reports.sort_by_key(|report| !report.is_leaders());
+        let mut alarms = Vec::<&Self>::new();
+        for alarm in reports.into_iter().flat_map(|report| &report.alarms) {
+            if alarms.iter().all(|known| known.kind != alarm.kind) {
+                alarms.push(alarm);
+            }
+        }
+        alarms
+    }
+
+    pub(super) fn is(&self, kind: AlarmKind) -> bool {
+        self.kind == kind.as_str()
+    }
+
+    pub(super) fn is_about_backups(&self) -> bool {
+        self.kind.starts_with("backup-")
+    }
+}
+
+impl std::fmt::Display for ReportedAlarm {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        write!(f, "ALARM {}: {}. To end it, {}", self.kind, self.text, self.advice)
+    }
+}
+
 /// The cluster as one node sees it.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Report {
@@ -47,7 +93,11 @@ pub struct Report {
     pub leader: u64,
     /// The leader's address for clients; empty if none is known.
     pub leader_addr: String,
-    /// Why it refuses writes; empty if it does not.
+    /// Why writes are refused or backups are not safe. Older versions report none.
+    pub alarms: Vec<ReportedAlarm>,
+    /// It has keys that the policy allows to evict.
+    pub can_evict: bool,
+    /// Why its disk takes no writes; empty if it does.
     pub read_only: String,
     /// What it waits for while it is in no cluster.
     pub waits_for: String,
@@ -118,6 +168,8 @@ impl Report {
             term: status.term,
             leader: status.leader,
             leader_addr: leader.map(|leader| leader.addr.clone()).unwrap_or_default(),
+            alarms: status.alarms.iter().map(ReportedAlarm::of).collect(),
+            can_evict: status.can_evict(),
             read_only: text(&status.read_only),
             waits_for: text(&status.waits_for),
             stopped: text(&status.stopped),
@@ -167,6 +219,7 @@ impl Report {
                 "trouble" => value.clone_into(&mut report.trouble),
                 "other_clusters" => value.clone_into(&mut report.other_clusters),
                 "not_catching_up" => value.clone_into(&mut report.not_catching_up),
+                "can_evict" => report.can_evict = value == "1",
                 "expiry_held" => report.holds_expiry = value == "1",
                 "versioned_importing" => report.imports_versioned = value == "1",
                 "clock_ahead_ms" => report.clock_ahead_ms = value.parse().ok()?,
@@ -186,6 +239,13 @@ impl Report {
                 "reads" => report.commands.1 = value.parse().ok()?,
                 "used_memory" => report.memory.0 = value.parse().ok()?,
                 "maxmemory" => report.memory.1 = value.parse().ok()?,
+                _ if let Some(kind) = name.strip_prefix("alarm_") => {
+                    let (kind, text) = (kind.replace('_', "-"), value.to_owned());
+                    report.alarms.push(ReportedAlarm { kind, text, advice: String::new() });
+                }
+                _ if name.starts_with("advice_") => {
+                    value.clone_into(&mut report.alarms.last_mut()?.advice);
+                }
                 _ if let Some(name) = name.strip_prefix("backup_") => {
                     super::backups::parse(&mut report.backup, name, value)?;
                 }

@@ -1,11 +1,12 @@
 //! The rules of the doctor. `quorate doctor` applies them to the reports of all members, and
 //! `/v1/doctor` to what one node knows.
 
+use quorate_api::alarm::AlarmKind;
 use quorate_api::size;
 use quorate_env::Expiry;
 
 use super::finding::{Finding, State};
-use super::report::Report;
+use super::report::{Report, ReportedAlarm};
 
 /// A member's name, by how many milliseconds its wall clock is ahead of some other, and how
 /// uncertain that is.
@@ -27,7 +28,13 @@ pub fn of_cluster(from: &Report, answered: &[&Report], known: &[Clock<'_>]) -> V
                       VKV.IMPORT ABORT";
         findings.push(Finding::new("import from etcd", State::Wrong, found, advice));
     }
-    findings.extend(super::backups::finding(answered));
+    let (of_backups, of_writes): (Vec<_>, _) =
+        ReportedAlarm::among(answered).into_iter().partition(|alarm| alarm.is_about_backups());
+    // The import has its finding above, which older members can cause, too.
+    for alarm in of_writes.into_iter().filter(|alarm| !alarm.is(AlarmKind::Importing)) {
+        findings.push(Finding::new("writes", State::Wrong, &alarm.text, &alarm.advice));
+    }
+    findings.extend(super::backups::findings(answered, &of_backups));
     findings
 }
 
@@ -243,11 +250,13 @@ fn certificates_of(report: &Report) -> Vec<Finding> {
 fn limits_of(report: &Report) -> Vec<Finding> {
     let mut findings = Vec::new();
     let (used, most) = report.memory;
-    if most > 0 && used > most / 10 * 9 {
+    // A cache is meant to be at its limit, and an alarm says more than this finding.
+    let is_told = report.alarms.iter().any(|alarm| alarm.is(AlarmKind::MemoryFull));
+    if most > 0 && used > most / 10 * 9 && !report.can_evict && !is_told {
         findings.push(Finding::new(
             &format!("{} memory", report.id),
             State::Advice,
-            format!("{} of {} used", size::show(used), size::show(most)),
+            format!("{} of {} used", size::rounded(used), size::rounded(most)),
             "at the limit writes that grow the data are refused: raise max-memory on all \
              members, or delete",
         ));
@@ -283,7 +292,7 @@ const FREE_BYTES_MIN: u64 = 1 << 30;
 
 /// Whether a node's volume has enough free space.
 pub fn free_space(what: &str, free_bytes: u64) -> Finding {
-    let found = format!("{} free", size::show(free_bytes >> 20 << 20));
+    let found = format!("{} free", size::rounded(free_bytes));
     if free_bytes < FREE_BYTES_MIN {
         let advice = "a node refuses writes when its log can't grow: free some disk space";
         return Finding::new(what, State::Advice, found, advice);

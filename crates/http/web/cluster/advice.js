@@ -12,7 +12,7 @@ const TONES = { wrong: "bad", advice: "warn", ok: "good" };
 
 /** @param {Finding} finding */
 const item = ({ what, state, found, advice }) => html`
-  <li key=${what}>
+  <li>
     <span class="badge ${TONES[state]}">${state}</span>
     <b>${what}</b>
     <span class="muted">${found}</span>

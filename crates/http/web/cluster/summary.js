@@ -14,32 +14,35 @@ const Tile = ({ title, value, tone, children }) => html`
   </section>`;
 
 /** @param {import("../cluster.js").Overview} overview */
-function State({ cluster, hasLeader }) {
+function State({ node, cluster, hasLeader }) {
   const voters = cluster.members.filter((it) => it.voter);
   const alive = voters.filter((it) => it.alive).length;
-  const isWhole = cluster.members.every((it) => it.alive);
-  const [value, tone] = !hasLeader
-    ? ["No leader", "bad"]
-    : isWhole
-      ? ["Available", "good"]
-      : ["Degraded", "warn"];
+  const refusals = node.alarms.filter((it) => it.affects === "writes");
+  const isWhole = cluster.members.every((it) => it.alive) && refusals.length === 0;
+  let [value, tone] = isWhole ? ["Available", "good"] : ["Degraded", "warn"];
+  if (refusals.some((it) => it.scope === "cluster")) [value, tone] = ["No writes", "bad"];
+  if (!hasLeader) [value, tone] = ["No leader", "bad"];
   return html`<${Tile} title="State" value=${value} tone=${tone}>${alive} of ${voters.length} voters answer<//>`;
 }
 
-/** @param {{backup: import("../api.js").Backups | null, now: number}} props */
-function Backup({ backup, now }) {
-  if (!backup) return html`<${Tile} title="Backup" value=${NONE}>no schedule<//>`;
-  const { last, failure, overdue, every_ms } = backup;
+/** @type {Record<string, string>} */
+const BACKUP_ALARMS = { "backup-failed": "Failed", "backup-overdue": "Overdue" };
+
+/** @param {{node: import("../api.js").NodeStatus, now: number}} props */
+function Backup({ node: { backup, alarms }, now }) {
+  const last = backup?.last;
   const age = last && `${duration(now - last.at_ms)} ago`;
-  if (failure || overdue) {
+  const alarm = alarms.find((it) => it.affects === "backups");
+  if (alarm) {
     return html`
-      <${Tile} title="Backup" value=${failure ? "Failed" : "Overdue"} tone="bad">
-        ${age ? `last good one ${age}` : "no good one yet"}
+      <${Tile} title="Backup" value=${BACKUP_ALARMS[alarm.kind] ?? "Not safe"} tone="bad">
+        ${age ? `last good one ${age}` : backup ? "no good one yet" : "no schedule on this node"}
       <//>`;
   }
+  if (!backup) return html`<${Tile} title="Backup" value=${NONE}>no schedule<//>`;
   return html`
     <${Tile} title="Backup" value=${age ?? "None yet"}>
-      ${last && `${size(last.bytes)}, `}every ${duration(every_ms)}
+      ${last && `${size(last.bytes)}, `}every ${duration(backup.every_ms)}
     <//>`;
 }
 
@@ -49,6 +52,7 @@ export function Summary(overview) {
   const last = samples.at(-1);
   const p99 = last?.latency_p99_us;
   const limit = last?.memory_limit_bytes;
+  const isFull = node.alarms.some((it) => it.kind === "memory-full");
   return html`
     <div class="tiles">
       <${State} ...${overview} />
@@ -57,9 +61,9 @@ export function Summary(overview) {
         on ${node.id}${p99 ? `, p99 ${micros(p99)}` : ""}
       <//>
       <${Tile} title="Keys" value=${count(last?.keys)}>${node.engine.kind} engine<//>
-      <${Tile} title="Memory" value=${size(last?.memory_bytes)}>
+      <${Tile} title="Memory" value=${size(last?.memory_bytes)} tone=${isFull ? "bad" : undefined}>
         ${limit ? `of ${size(limit)}` : "no limit"}
       <//>
-      <${Backup} backup=${node.backup} now=${last?.at_ms ?? Date.now()} />
+      <${Backup} node=${node} now=${last?.at_ms ?? Date.now()} />
     </div>`;
 }

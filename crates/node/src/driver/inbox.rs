@@ -70,8 +70,16 @@ impl Driver {
             Err(error) => return tracing::warn!(from = from.0, %error, "malformed frame"),
         };
         match frame {
-            Frame::Health { wall_ms, checkpoint, max_memory_bytes, lagging, disk_delay_ms } => {
-                let told = HealthReport { wall_ms, max_memory_bytes, lagging, disk_delay_ms };
+            Frame::Health {
+                wall_ms,
+                checkpoint,
+                max_memory_bytes,
+                lagging,
+                disk_delay_ms,
+                alarms,
+            } => {
+                let told =
+                    HealthReport { wall_ms, max_memory_bytes, lagging, disk_delay_ms, alarms };
                 self.health.gossip.heard(from, told, self.local.boottime());
                 self.health.gossip.update_replica(&mut self.replica);
                 self.replica.compare_digest(from, checkpoint);

@@ -13,6 +13,7 @@ use quorate_replica::divergence::NOTING_MAX;
 use quorate_replica::effects::{Applied, Effect};
 
 use crate::driver::Driver;
+use crate::health::Health;
 use crate::mailbox::Finished;
 
 /// A longer turn yields to other tasks. After a start there may be many entries to apply, and this
@@ -121,6 +122,8 @@ impl Driver {
         self.replica.tick_state()?;
         self.volume.on_tick(&self.local, &self.replica);
         self.health.round_trips.on_tick(&self.replica);
+        let Health { alarms, gossip, isolation, .. } = &mut self.health;
+        alarms.on_tick(&self.local, &self.replica, gossip, isolation);
         self.health.gossip.exchange(&self.local, &mut self.replica, |replica| {
             self.health.disk.worst_disk_delay(replica)
         });

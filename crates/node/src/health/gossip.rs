@@ -1,5 +1,5 @@
-//! Health gossip (not Raft's heartbeat): once a second each member sends its wall clock, disk delay
-//! and state digest to all others. The reports decide who is fit to lead.
+//! Health gossip (not Raft's heartbeat): once a second each member sends its wall clock, disk
+//! delay, alarms and state digest to all others. The reports decide who is fit to lead.
 //!
 //! A node whose wall clock is far from the majority's must not lead, because its timestamps would
 //! expire keys for good. So a node asks for votes only when it knows that its clock is near those
@@ -8,6 +8,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use quorate_api::alarm::{AlarmKind, AlarmKinds};
 use quorate_consensus::peers::LinkKind;
 use quorate_consensus::{GroupRole, NodeId};
 use quorate_env::Mono;
@@ -39,6 +40,8 @@ pub(crate) struct HealthReport {
     pub(crate) lagging: bool,
     /// The time of its slowest write in the last seconds.
     pub(crate) disk_delay_ms: u64,
+    /// The [`AlarmKinds`] that it has raised.
+    pub(crate) alarms: u64,
 }
 
 /// The last report of a member.
@@ -95,6 +98,8 @@ pub(crate) struct Gossip {
     heard: BTreeMap<NodeId, LastReport>,
     next: Mono,
     clocks: Clocks,
+    /// Those that this node has raised.
+    alarms: AlarmKinds,
 }
 
 impl Gossip {
@@ -105,6 +110,23 @@ impl Gossip {
     /// Sends the next report now, not in a second.
     pub(crate) fn hurry(&mut self, now: Mono) {
         self.next = now;
+    }
+
+    /// This node's reports have these alarms from now on.
+    pub(crate) fn tell_alarms(&mut self, alarms: AlarmKinds, now: Mono) {
+        if std::mem::replace(&mut self.alarms, alarms) != alarms {
+            self.hurry(now);
+        }
+    }
+
+    /// The other members that have raised `kind`. What a silent one said last does not count.
+    pub(crate) fn raisers(&self, kind: AlarmKind, replica: &Replica) -> Vec<NodeId> {
+        let has_raised = |(node, heard): &(&NodeId, &LastReport)| {
+            AlarmKinds(heard.told.alarms).has(kind)
+                && replica.is_reachable(**node)
+                && replica.boottime().since(heard.at) < FRESH
+        };
+        self.heard.iter().filter(has_raised).map(|(node, _)| *node).collect()
     }
 
     /// The disk delay that `node` reported last.
@@ -129,6 +151,15 @@ impl Gossip {
     /// The smallest limit of all members: a follower must be able to apply what is admitted.
     pub(crate) fn smallest_memory(&self, own: u64) -> u64 {
         self.heard.values().map(|heard| heard.told.max_memory_bytes).min().unwrap_or(own).min(own)
+    }
+
+    /// The members that have that limit.
+    pub(crate) fn with_smallest_memory(&self, replica: &Replica) -> Vec<NodeId> {
+        let own = replica.own_memory_limit();
+        let smallest = self.smallest_memory(own);
+        let others = self.heard.iter().map(|(node, heard)| (*node, heard.told.max_memory_bytes));
+        let all = others.chain([(replica.node(), own)]);
+        all.filter(|(_, bytes)| *bytes == smallest).map(|(node, _)| node).collect()
     }
 
     /// True when `node` said of itself that its clock or disk makes it a bad leader.
@@ -174,6 +205,7 @@ impl Gossip {
             max_memory_bytes: replica.own_memory_limit(),
             lagging: !self.clocks.may_lead(),
             disk_delay_ms: u64::try_from(disk_delay(replica).as_millis()).unwrap_or(u64::MAX),
+            alarms: self.alarms.0,
         };
         let members = configuration.members();
         // A node that is new or behind does not know all members. But these can't ask for votes

@@ -215,6 +215,11 @@ impl Scripts {
                 on.send_frame(node, LinkKind::Control, &Frame::Trying { number });
             }
         }
-        trying.waiting.is_none().then(|| now.since(trying.since))
+        self.running_for(now)
+    }
+
+    /// How long the script that keeps writes waiting has run.
+    pub(crate) fn running_for(&self, now: Mono) -> Option<Duration> {
+        self.trying.as_ref().filter(|it| it.waiting.is_none()).map(|it| now.since(it.since))
     }
 }

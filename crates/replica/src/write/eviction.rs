@@ -67,6 +67,8 @@ pub(crate) struct Eviction {
     pub(super) admits_at: Option<u64>,
     /// Since when writes wait for eviction.
     behind_since: Option<Mono>,
+    /// When they last waited in vain.
+    failed_at: Option<Mono>,
     /// Up to when the table of uses knows the time.
     ticked_at: Option<Mono>,
     /// A lane makes a larger table of uses.
@@ -208,7 +210,16 @@ impl Eviction {
             self.behind_since = None;
             return false;
         }
-        now.since(*self.behind_since.get_or_insert(now)) < on.settings.patience / 2
+        let waits = now.since(*self.behind_since.get_or_insert(now)) < on.settings.patience / 2;
+        if !waits {
+            self.failed_at = Some(now);
+        }
+        waits
+    }
+
+    /// True if writes were refused a moment ago, because eviction did not get on.
+    pub(crate) fn has_failed_lately(&self, on: &Local) -> bool {
+        self.failed_at.is_some_and(|at| on.now().since(at) < on.settings.patience / 2)
     }
 }
 

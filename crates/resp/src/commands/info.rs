@@ -1,5 +1,6 @@
 //! INFO: the figures of the node and the front-end, in Redis' sections and one of our own.
 
+use quorate_api::alarm::Alarm;
 use quorate_api::backup::BackupStatus;
 use quorate_api::figures::{Figure, Value, seconds};
 use quorate_api::status::Role;
@@ -370,6 +371,12 @@ fn backups(lines: &mut Lines, backup: &BackupStatus) {
     }
 }
 
+fn alarm(lines: &mut Lines, Alarm { kind, text, advice, .. }: &Alarm) {
+    let kind = kind.as_str().replace('-', "_");
+    lines.put(&format!("alarm_{kind}"), text);
+    lines.put(&format!("advice_{kind}"), advice);
+}
+
 fn raft(facts: &Facts<'_>, lines: &mut Lines) {
     let status = &facts.status;
     lines.put("node_id", &status.id);
@@ -414,6 +421,10 @@ fn raft(facts: &Facts<'_>, lines: &mut Lines) {
         lines.put("versioned_importing", 1);
     }
     status.not_catching_up.iter().for_each(|why| lines.put("not_catching_up", one_line(why)));
+    if status.can_evict() {
+        lines.put("can_evict", 1);
+    }
+    status.alarms.iter().for_each(|it| alarm(lines, it));
     status.backup.iter().for_each(|backup| backups(lines, backup));
     lines.put("clock_ahead_ms", status.clock_ahead_ms);
     lines.put("waits_for", one_line(status.waits_for.as_deref().unwrap_or_default()));

@@ -1,0 +1,144 @@
+//! Alarms: the lasting causes for which writes are refused, or backups are not safe
+//! (`docs/decisions/0052`). A node raises and ends them by itself.
+
+/// The cause of an alarm. Its number is its bit in [`AlarmKinds`], which members send to each
+/// other: it never changes.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum AlarmKind {
+    /// A member reaches no leader.
+    NoLeader = 0,
+    /// A member answers no client: see [`crate::Status::trouble`].
+    NotServing = 1,
+    /// The data is beyond the memory limit, and eviction does not help.
+    MemoryFull = 2,
+    /// A member's disk is full, or too small for more data.
+    DiskFull = 3,
+    /// A member's disk does not complete its writes.
+    DiskStalled = 4,
+    /// A member can't open another file for its log.
+    OpenFiles = 5,
+    /// A script keeps all writes waiting.
+    ScriptBusy = 6,
+    /// An import from etcd has not ended.
+    Importing = 7,
+    /// The last attempt at a scheduled backup has failed.
+    BackupFailed = 8,
+    /// There was no good backup for two intervals.
+    BackupOverdue = 9,
+    /// A member keeps its backups on the volume of its data.
+    BackupOnDataVolume = 10,
+}
+
+impl AlarmKind {
+    /// Every kind.
+    pub const ALL: [Self; 11] = [
+        Self::NoLeader,
+        Self::NotServing,
+        Self::MemoryFull,
+        Self::DiskFull,
+        Self::DiskStalled,
+        Self::OpenFiles,
+        Self::ScriptBusy,
+        Self::Importing,
+        Self::BackupFailed,
+        Self::BackupOverdue,
+        Self::BackupOnDataVolume,
+    ];
+
+    /// The word for INFO, JSON, metrics and the log.
+    pub fn as_str(self) -> &'static str {
+        match self {
+            Self::NoLeader => "no-leader",
+            Self::NotServing => "not-serving",
+            Self::MemoryFull => "memory-full",
+            Self::DiskFull => "disk-full",
+            Self::DiskStalled => "disk-stalled",
+            Self::OpenFiles => "open-files",
+            Self::ScriptBusy => "script-busy",
+            Self::Importing => "importing",
+            Self::BackupFailed => "backup-failed",
+            Self::BackupOverdue => "backup-overdue",
+            Self::BackupOnDataVolume => "backup-on-data-volume",
+        }
+    }
+
+    /// True if it is about writes, false if about backups.
+    pub fn refuses_writes(self) -> bool {
+        !matches!(self, Self::BackupFailed | Self::BackupOverdue | Self::BackupOnDataVolume)
+    }
+
+    /// `writes` or `backups`.
+    pub fn affects(self) -> &'static str {
+        if self.refuses_writes() { "writes" } else { "backups" }
+    }
+}
+
+/// A set of kinds. Those of later versions are ignored.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct AlarmKinds(pub u64);
+
+impl AlarmKinds {
+    /// True if `kind` is in it.
+    pub fn has(self, kind: AlarmKind) -> bool {
+        self.0 & (1 << kind as u8) != 0
+    }
+
+    /// Adds `kind` if `is_raised`.
+    pub fn add_if(&mut self, kind: AlarmKind, is_raised: bool) {
+        self.0 |= u64::from(is_raised) << kind as u8;
+    }
+}
+
+/// Whose clients an alarm concerns.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum AlarmScope {
+    /// Those of all members, as far as the reporting node can tell.
+    Cluster,
+    /// Those of some members, among them the reporting node.
+    ThisNode,
+    /// Those of other members only.
+    OtherNodes,
+}
+
+impl AlarmScope {
+    /// The word for JSON.
+    pub fn as_str(self) -> &'static str {
+        match self {
+            Self::Cluster => "cluster",
+            Self::ThisNode => "this-node",
+            Self::OtherNodes => "other-nodes",
+        }
+    }
+}
+
+/// An alarm, as one node sees it. There is at most one of each kind.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Alarm {
+    /// Its cause.
+    pub kind: AlarmKind,
+    /// Whose clients it concerns.
+    pub scope: AlarmScope,
+    /// The names of the members where the cause is, such as those with the lowest memory limit.
+    pub members: Vec<String>,
+    /// What is wrong, in one line.
+    pub text: String,
+    /// The way out, in one line.
+    pub advice: String,
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn each_kind_has_its_documented_bit_and_a_word_of_its_own() {
+        for (bit, kind) in AlarmKind::ALL.into_iter().enumerate() {
+            let mut kinds = AlarmKinds::default();
+            kinds.add_if(kind, true);
+            assert_eq!(kinds.0, 1 << bit);
+            let same =
+                AlarmKind::ALL.iter().filter(|it| kinds.has(**it) || it.as_str() == kind.as_str());
+            assert_eq!(same.count(), 1);
+        }
+    }
+}

@@ -1,0 +1,133 @@
+//! What an alarm says: what is wrong, on which members, and the way out.
+
+use quorate_api::alarm::{Alarm, AlarmKind, AlarmScope};
+use quorate_api::backup::History;
+use quorate_api::{CommandId, command, size};
+use quorate_consensus::NodeId;
+use quorate_replica::Replica;
+
+use crate::health::gossip::Gossip;
+use crate::local::LocalNode;
+
+/// The alarm of `kind`, which the members `raisers` have raised.
+pub(super) fn alarm(
+    kind: AlarmKind,
+    scope: AlarmScope,
+    raisers: &[NodeId],
+    (local, replica, gossip): (&LocalNode, &Replica, &Gossip),
+) -> Alarm {
+    let history =
+        || History::of(&local.identity.cluster.to_string(), replica.keyspace().backups().1);
+    let failure = if kind == AlarmKind::BackupFailed { history().failure } else { None };
+    let members = match kind {
+        AlarmKind::MemoryFull => names(replica, &gossip.with_smallest_memory(replica)),
+        AlarmKind::BackupFailed => Vec::from_iter(failure.as_ref().map(|it| it.by.clone())),
+        AlarmKind::Importing | AlarmKind::BackupOverdue => Vec::new(),
+        _ => names(replica, raisers),
+    };
+    let (cause, advice) = match failure {
+        Some(failure) => (
+            format!("the last attempt, by {}, reports: {}", failure.by, failure.reason),
+            TRIED_AGAIN.to_owned(),
+        ),
+        None => cause_and_advice(kind, &members.join(", "), replica),
+    };
+    let through = match scope {
+        AlarmScope::Cluster => String::new(),
+        _ => format!(" through {}", names(replica, raisers).join(", ")),
+    };
+    let effect = match kind {
+        AlarmKind::MemoryFull | AlarmKind::DiskFull => {
+            format!("writes{through} are refused if they add data")
+        }
+        AlarmKind::Importing => "versioned keys are refused".to_owned(),
+        _ if kind.refuses_writes() => format!("writes{through} are refused"),
+        _ => "backups are not safe".to_owned(),
+    };
+    let text = format!("{effect}: {cause}").replace(['\r', '\n'], " ");
+    Alarm { kind, scope, members, text, advice }
+}
+
+const TRIED_AGAIN: &str = "remove the cause; the members try again by themselves";
+
+fn names(replica: &Replica, nodes: &[NodeId]) -> Vec<String> {
+    let name = |node: &NodeId| match replica.members().get(*node) {
+        Some(member) => member.name.clone(),
+        None => format!("node {}", node.0),
+    };
+    let mut names = Vec::from_iter(nodes.iter().map(name));
+    names.sort();
+    names
+}
+
+/// `who` names the members where the cause is.
+fn cause_and_advice(kind: AlarmKind, who: &str, replica: &Replica) -> (String, String) {
+    let plain = |cause: &str, advice: &str| (cause.to_owned(), advice.to_owned());
+    match kind {
+        AlarmKind::NoLeader => plain(
+            &format!("no leader can be reached from {who}"),
+            "bring voters back or mend the network, until a majority is reachable; if they are \
+             lost for good: quorate recover --data-dir DIR --dry-run",
+        ),
+        AlarmKind::NotServing => (
+            format!("no client is served by {who}"),
+            format!("do what `quorate status` says on {who}"),
+        ),
+        AlarmKind::MemoryFull => memory_full(who, replica),
+        AlarmKind::DiskFull => (
+            format!("the disk of {who} is full, or too small for more data"),
+            format!("free space on the volume of {who}, enlarge it, or delete data"),
+        ),
+        AlarmKind::DiskStalled => (
+            format!("the disk of {who} does not complete its writes"),
+            format!("look at the device of {who}, and at who else uses it"),
+        ),
+        AlarmKind::OpenFiles => (
+            format!("too many files are open on {who} to go on with the log"),
+            format!("close connections to {who}, or raise the limit (ulimit -Hn, LimitNOFILE)"),
+        ),
+        AlarmKind::ScriptBusy => plain(
+            &format!("a script has run for too long on {who}"),
+            "send SCRIPT KILL to any node",
+        ),
+        AlarmKind::Importing => plain(
+            "an import from etcd has not ended",
+            "wait for `quorate import`; if it was killed, run it again, or send VKV.IMPORT ABORT",
+        ),
+        AlarmKind::BackupFailed => plain("the last attempt has failed", TRIED_AGAIN),
+        AlarmKind::BackupOverdue => plain(
+            "there was no good one for two intervals",
+            if replica.format() < command::spec(CommandId::BackupRecord).format {
+                "upgrade the other members; until then, use `quorate backup create`"
+            } else {
+                "remove the cause that the members' logs name; a backup needs a majority, and \
+                 must take less time than its interval"
+            },
+        ),
+        AlarmKind::BackupOnDataVolume => plain(
+            &format!("on {who} they are on the volume of the data, and would be lost with it"),
+            "set backup-to to a directory on another volume, such as an NFS mount, or to \
+             s3://BUCKET/PREFIX",
+        ),
+    }
+}
+
+fn memory_full(who: &str, replica: &Replica) -> (String, String) {
+    let policy = replica.keyspace().eviction_policy();
+    let (eviction, or_else) = if !policy.evicts() {
+        (String::new(), "; a cache can evict instead: CONFIG SET maxmemory-policy allkeys-lru")
+    } else if replica.keyspace().can_evict() {
+        (", and eviction does not keep up".to_owned(), "; or write less at a time")
+    } else {
+        let or_else = if policy.is_volatile() { "; only keys with a TTL are evicted" } else { "" };
+        (format!(", and {} finds no key to evict", policy.name()), or_else)
+    };
+    let limit = size::rounded(replica.memory_limit());
+    (
+        format!("the data has reached the lowest max-memory, {limit} on {who}{eviction}"),
+        format!(
+            "delete keys, or raise max-memory on {who} (CONFIG SET maxmemory there lasts until a \
+             restart){or_else}"
+        ),
+    )
+}
