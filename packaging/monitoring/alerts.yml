@@ -1,13 +1,23 @@
-# Alert rules for Prometheus. Give each cluster a job of its own.
+# Alert rules for Prometheus. A cluster is a job in a namespace: give each one a job or a namespace of its own.
 groups:
   - name: quorate
     rules:
       - alert: QuorateDown
-        expr: up == 0 and on (job, instance) max_over_time(quorate_info[1d])
+        # A pod that replaces another has a new address, and may never have answered.
+        expr: up == 0 and on (job, namespace) max_over_time(quorate_info[1d])
         for: 1m
         labels: {severity: critical}
         annotations:
           summary: "Prometheus does not reach {{ $labels.instance }}."
+      - alert: QuorateAbsent
+        # A pod without an address is no target, so it has no `up`. A cluster is remembered for a day.
+        expr: >
+          group by (job, namespace) (max_over_time(quorate_info[1d]))
+          unless on (job, namespace) quorate_info
+        for: 2m
+        labels: {severity: critical}
+        annotations:
+          summary: "No node of {{ $labels.job }} reports to Prometheus any more."
       - alert: QuorateNoLeader
         expr: quorate_has_leader == 0
         for: 15s
@@ -15,10 +25,19 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} knows no leader: no writes, no linearizable reads."
       - alert: QuorateReadOnly
-        expr: quorate_read_only == 1
+        # Nodes without a leader have the alert above. Nodes before 0.4.0 have no alarms.
+        expr: >
+          max by (job, namespace, kind, members) (
+            quorate_alarm{affects="writes"} == 1 unless on (job, namespace, instance) quorate_has_leader == 0
+          )
+          or (quorate_read_only == 1 unless on (job, namespace, instance) quorate_alarm)
         labels: {severity: critical}
         annotations:
-          summary: "{{ $labels.instance }} refuses writes. `quorate doctor` says why."
+          summary: >-
+            Writes are refused.
+            {{ if eq $labels.kind "memory-full" }}Delete keys, or raise max-memory on {{ $labels.members }}.
+            {{- else if eq $labels.kind "disk-full" }}Free disk space on {{ $labels.members }}, or delete data.
+            {{- else }}`quorate doctor` says why, and what to do.{{ end }}
       - alert: QuorateMemberSilent
         expr: quorate_member_alive == 0
         for: 1m
@@ -32,7 +51,7 @@ groups:
         annotations:
           summary: "{{ $labels.member }} can't keep up with the leader."
       - alert: QuorateManyElections
-        expr: sum by (job) (increase(quorate_elections_won_total[15m])) > 3
+        expr: sum by (job, namespace) (increase(quorate_elections_won_total[15m])) > 3
         labels: {severity: warning}
         annotations:
           summary: "The leader changes often: look at disks, clocks and the network."
@@ -49,7 +68,7 @@ groups:
         annotations:
           summary: "Round trips from {{ $labels.instance }} to {{ $labels.member }} are slow."
       - alert: QuorateFailingCommands
-        expr: sum by (job, instance) (rate(quorate_redis_errors_total{code=~"CLUSTERDOWN|OOM|OVERLOADED|UNKNOWN"}[2m])) > 0
+        expr: sum by (job, namespace, instance) (rate(quorate_redis_errors_total{code=~"CLUSTERDOWN|OOM|OVERLOADED|UNKNOWN"}[2m])) > 0
         for: 5m
         labels: {severity: warning}
         annotations:
@@ -57,7 +76,7 @@ groups:
       - alert: QuorateMemoryNearLimit
         expr: >
           quorate_engine_memory_bytes / quorate_memory_limit_bytes > 0.9
-          and on (job, instance) quorate_info{engine="memory"}
+          and on (job, namespace, instance) quorate_info{engine="memory"}
           unless increase(quorate_evicted_keys_total[1h]) > 0
         for: 5m
         labels: {severity: warning}
@@ -87,15 +106,21 @@ groups:
         annotations:
           summary: "No key expires, because an import has not ended. Finish it, or send IMPORT END."
       - alert: QuorateBackupFailing
-        expr: max by (job) (quorate_backup_failing) == 1
+        expr: max by (job, namespace) (quorate_backup_failing) == 1
         for: 15m
         labels: {severity: warning}
         annotations:
           summary: "Scheduled backups of {{ $labels.job }} fail. `quorate doctor` says why."
       - alert: QuorateBackupOverdue
         # A member that is cut off does not hear of new backups.
-        expr: min by (job) (quorate_backup_overdue) == 1
+        expr: min by (job, namespace) (quorate_backup_overdue) == 1
         for: 5m
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.job }} has had no good backup for two intervals."
+      - alert: QuorateBackupOnDataVolume
+        expr: max by (job, namespace, kind, members) (quorate_alarm{kind="backup-on-data-volume"}) == 1
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "On {{ $labels.members }}, backups would be lost with the data. Set backup-to to another volume, or to S3."

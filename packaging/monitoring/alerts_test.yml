@@ -31,6 +31,22 @@ tests:
       - expr: count by (instance) (ALERTS{alertname="QuorateReadOnly", alertstate="firing"})
         eval_time: 5m
         exp_samples: [{labels: '{instance="bad"}', value: 1}]
+  # One alert for a cause that all members report, and none for backups or beside QuorateNoLeader.
+  - interval: 1m
+    input_series:
+      - {series: 'quorate_alarm{job="q", instance="a", kind="memory-full", affects="writes", members="n2"}', values: "1x5 0x5"}
+      - {series: 'quorate_alarm{job="q", instance="b", kind="memory-full", affects="writes", members="n2"}', values: "1x5 0x5"}
+      - {series: 'quorate_read_only{job="q", instance="a"}', values: "1x5 0x5"}
+      - {series: 'quorate_alarm{job="q", instance="a", kind="backup-failed", affects="backups"}', values: "1x10"}
+      - {series: 'quorate_alarm{job="q", instance="c", kind="no-leader", affects="writes"}', values: "1x10"}
+      - {series: 'quorate_has_leader{job="q", instance="c"}', values: "0x10"}
+    alert_rule_test:
+      - alertname: QuorateReadOnly
+        eval_time: 2m
+        exp_alerts:
+          - exp_labels: {severity: critical, job: q, kind: memory-full, members: n2}
+            exp_annotations: {summary: "Writes are refused. Delete keys, or raise max-memory on n2."}
+      - {alertname: QuorateReadOnly, eval_time: 8m, exp_alerts: []}
   - interval: 1m
     input_series:
       - {series: 'quorate_member_alive{job="q", instance="bad"}', values: "0x30"}
@@ -153,3 +169,35 @@ tests:
       - expr: count by (job) (ALERTS{alertname="QuorateBackupOverdue", alertstate="firing"})
         eval_time: 10m
         exp_samples: [{labels: '{job="bad"}', value: 1}]
+  - interval: 1m
+    input_series:
+      - {series: 'quorate_alarm{job="bad", kind="backup-on-data-volume", members="n1"}', values: "1x30"}
+      - {series: 'quorate_alarm{job="good", kind="backup-on-data-volume"}', values: "0x30"}
+    promql_expr_test:
+      - expr: count by (job) (ALERTS{alertname="QuorateBackupOnDataVolume", alertstate="firing"})
+        eval_time: 10m
+        exp_samples: [{labels: '{job="bad"}', value: 1}]
+  # Under Kubernetes, a job has the same name in every namespace, and a new pod has a new address.
+  - interval: 1m
+    input_series:
+      - {series: 'quorate_info{job="q", namespace="pending", instance="a"}', values: "1x10 stale"}
+      - {series: 'quorate_info{job="q", namespace="crashing", instance="b"}', values: "1x10 stale"}
+      - {series: 'up{job="q", namespace="crashing", instance="c"}', values: "_x11 0x30"}
+      - {series: 'quorate_info{job="q", namespace="good", instance="d"}', values: "1x10 stale"}
+      - {series: 'quorate_info{job="q", namespace="good", instance="e"}', values: "_x12 1x30"}
+      - {series: 'up{job="q", namespace="other", instance="b"}', values: "0x40"}
+    promql_expr_test:
+      - expr: count by (namespace) (max_over_time(ALERTS{alertname="QuorateAbsent", alertstate="firing"}[30m]))
+        eval_time: 30m
+        exp_samples: [{labels: '{namespace="pending"}', value: 1}, {labels: '{namespace="crashing"}', value: 1}]
+      - expr: count by (namespace) (ALERTS{alertname="QuorateDown", alertstate="firing"})
+        eval_time: 30m
+        exp_samples: [{labels: '{namespace="crashing"}', value: 1}]
+  - interval: 1m
+    input_series:
+      - {series: 'quorate_backup_overdue{job="q", namespace="bad", instance="a"}', values: "1x30"}
+      - {series: 'quorate_backup_overdue{job="q", namespace="good", instance="b"}', values: "0x30"}
+    promql_expr_test:
+      - expr: count by (namespace) (ALERTS{alertname="QuorateBackupOverdue", alertstate="firing"})
+        eval_time: 10m
+        exp_samples: [{labels: '{namespace="bad"}', value: 1}]

@@ -14,10 +14,9 @@ use std::time::{Duration, Instant};
 
 use crate::client::{Link, Outcome, connect};
 use crate::cluster::{Cluster, ENGINES, JoinMode};
-use crate::http;
 use crate::patience::{LONG, measured, say, until};
 use crate::sessions::Sessions;
-use crate::tool;
+use crate::{alarms, http, tool};
 
 /// Two segments of the log, and space for two more and a snapshot.
 const DISK_BYTES: u64 = 320 << 20;
@@ -155,6 +154,33 @@ fn fill_the_leader(cluster: &Cluster) -> Filler {
     filler
 }
 
+/// See [`alarms::shows`]. A log that is cut makes space, which writes to `through` take again.
+#[track_caller]
+fn shows_as_full(cluster: &Cluster, words: &str, through: usize) -> Vec<String> {
+    let value = "v".repeat(VALUE_BYTES / 4);
+    alarms::shows(cluster, "disk-full", words, || {
+        drop(cluster.try_once(through, &["SET", "large0", &value]));
+    })
+}
+
+#[test]
+fn a_majority_without_disk_space_shows_on_the_leader_that_has_some() {
+    if !can_mount() {
+        return;
+    }
+    let mut cluster = Cluster::empty(&[]);
+    cluster.add(JoinMode::Bootstrap);
+    let small = [(); 2].map(|()| cluster.add_on_disk(JoinMode::Join, DISK_BYTES));
+    cluster.wait_for_voters(3);
+    let fillers = small.map(|node| Filler::at(cluster.on_disk(node, "filler")));
+    write_until(&cluster, 0, VALUE_BYTES, |failed| !failed.is_empty());
+    let words = "writes are refused if they add data: the disk of n2, n3 is full";
+    assert_eq!(shows_as_full(&cluster, words, 0), ["cluster"; 3]);
+    drop(fillers);
+    alarms::has_ended(&cluster, "disk-full");
+    cluster.tell(0, &["SET", "after", "space again"]);
+}
+
 #[test]
 fn a_leader_without_disk_space_refuses_writes_serves_reads_and_resumes_by_itself() {
     if can_mount() {
@@ -173,9 +199,12 @@ fn refuses_serves_and_resumes(flags: &[&str]) {
     let ready = http::get(cluster.addr(0), "/readyz?verbose").unwrap();
     assert!(ready.status == 200 && ready.text().contains("full"), "{}", ready.text());
 
+    shows_as_full(&cluster, "writes are refused if they add data: the disk of n1 is full", 0);
+
     let freed = free(&cluster, filler);
     cluster.tell(0, &["SET", "after", "space again"]);
     measured("after space was freed writes went on in", &freed.elapsed());
+    alarms::has_ended(&cluster, "disk-full");
     assert_eq!(cluster.ask::<String>(0, &["GET", "after"]), "space again");
     sessions.prove(&cluster);
 }
@@ -313,6 +342,8 @@ fn stops_nobody_and_catches_up(flags: &[&str]) {
     }
     assert_eq!(cluster.ask::<String>(2, &["GET", "k19"]), "v");
     refuses_what_it_can_not_see_through(&cluster, 0);
+    let scopes = shows_as_full(&cluster, "writes through n1 are refused", 1);
+    assert_eq!(scopes, ["this-node", "other-nodes", "other-nodes"]);
     passes_to_the_leader_what_it_can_not_know(&cluster, 0);
 
     let freed = free(&cluster, filler);

@@ -14,6 +14,7 @@
     reason = "test code outside of test functions, which drives processes of this machine"
 )]
 
+mod alarms;
 mod audit;
 mod backup;
 mod bootstrap;

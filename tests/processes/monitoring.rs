@@ -99,6 +99,20 @@ fn the_manual_has_every_metric_and_dashboard_and_alerts_use_no_others() {
     assert!(manual == fresh, "docs/MONITORING.md is out of date: {advice}");
 }
 
+/// Under Kubernetes, clusters in different namespaces have the same job.
+#[test]
+fn no_alert_or_panel_mixes_namespaces() {
+    for file in ["alerts.yml", "grafana.json"] {
+        let text = fs::read_to_string(path(&format!("packaging/monitoring/{file}"))).unwrap();
+        for line in text.lines().filter(|line| !line.contains(r#""name": "namespace""#)) {
+            for job in ["(job", r#"{job=~\"$job\""#] {
+                let count = |text: &str| line.matches(text).count();
+                assert_eq!(count(job), count(&format!("{job}, namespace")), "{file}: {line}");
+            }
+        }
+    }
+}
+
 #[test]
 fn promtool_accepts_metrics_and_queries_and_each_alert_fires_when_it_should() {
     if !tool::is_there(&["promtool", "--version"]) {

@@ -322,6 +322,7 @@ fn a_node_whose_writes_do_not_get_to_the_disk_says_so_and_goes_on_when_they_do()
     let ready = http::get(cluster.addr(0), "/readyz?verbose").unwrap().text();
     assert!(ready.contains("reads only: for"), "{ready}");
     cluster.wait_for_log(0, "the engine takes no writes");
+    crate::alarms::shows(&cluster, "disk-stalled", "the disk of n1 does not complete", || ());
     assert_eq!(cluster.ask::<usize>(0, &["STRLEN", "key0"]), value.len());
     drop(strace);
     until("it takes writes", 2 * LONG, || match cluster.try_once(0, &["SET", "key", "v"]).0 {
@@ -333,6 +334,7 @@ fn a_node_whose_writes_do_not_get_to_the_disk_says_so_and_goes_on_when_they_do()
         let told = found.out.contains("has not got to the disk");
         (!told).then_some(()).ok_or_else(|| format!("{found:?}"))
     });
+    crate::alarms::has_ended(&cluster, "disk-stalled");
     assert_eq!(cluster.ask::<usize>(0, &["DBSIZE"]), written + 1);
 }
 

@@ -81,8 +81,10 @@ fn nodes_that_have_bootstrapped_alone_and_then_expect_each_other_serve_nobody_un
     for node in 0..3 {
         assert_eq!(names_the_cluster_of(&cluster, node, (node + 1) % 3), Some(1));
     }
+    crate::alarms::shows(&cluster, "not-serving", "no client is served by", || ());
     start_empty(&mut cluster, &[1, 2]);
     cluster.wait_for_voters(3);
+    crate::alarms::has_ended(&cluster, "not-serving");
     assert_eq!(cluster.ask::<String>(2, &["GET", "first"]), "n1");
     until("the split is forgotten", LONG, || {
         let others = cluster.status(0)?.text("/other_clusters");
