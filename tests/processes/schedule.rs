@@ -2,6 +2,7 @@
 
 mod faults;
 mod s3;
+mod unreliable;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
@@ -185,7 +186,7 @@ fn a_node_does_not_start_with_a_bucket_and_no_credentials() {
     let dir = tempfile::tempdir().unwrap();
     let words = ["serve", "--listen", "127.0.0.1:0", "--stop-on-eof", "--backup-to", "s3://bucket"];
     let mut serve = quorate::command(&words);
-    serve.args(["--s3-endpoint", "http://127.0.0.1:1"]).env_remove("AWS_ACCESS_KEY_ID");
+    serve.args(["--s3-endpoint", "http://127.0.0.1:1"]).env_clear().env("HOME", dir.path());
     let ended = serve.current_dir(dir.path()).output().unwrap();
     let said = String::from_utf8_lossy(&ended.stderr);
     assert!(ended.status.code() == Some(2) && said.contains("needs credentials"), "{said}");
@@ -226,8 +227,8 @@ fn over_https_wrong_credentials_fail_until_their_file_is_corrected() {
     assert!(contents(&restored(&[&[&*own], &s3[..]].concat(), &[]), 0) == contents(&cluster, 0));
 
     let mut list = quorate::command(&["backup", "list", PREFIX, "--s3-endpoint", &endpoint]);
-    list.envs([("AWS_ACCESS_KEY_ID", KEY), ("AWS_SECRET_ACCESS_KEY", SECRET)]);
-    let untrusted = list.env_remove("AWS_SESSION_TOKEN").output().unwrap();
+    list.env_clear().envs([("AWS_ACCESS_KEY_ID", KEY), ("AWS_SECRET_ACCESS_KEY", SECRET)]);
+    let untrusted = list.output().unwrap();
     assert_eq!(untrusted.status.code(), Some(1), "{untrusted:?}");
     let listed = String::from_utf8(list.args(["--s3-ca", &ca]).output().unwrap().stdout).unwrap();
     assert!(listed.contains(".qbk") && !listed.contains("by hand"), "{listed}");

@@ -5,13 +5,15 @@ mod download;
 mod input;
 mod place;
 pub(crate) mod plan;
+mod upload;
 
-use std::io::Write;
+use std::io::{self, Write};
 use std::path::Path;
+use std::sync::Arc;
 
 use quorate::NodeConfig;
 use quorate_backup::s3::Location;
-use quorate_backup::{Destination as _, File, Name};
+use quorate_backup::{File, Name};
 use quorate_env::mux::Protocol;
 use quorate_env::real::Executor;
 use quorate_offline::backup::{self, Checked, RestoreError, Verified};
@@ -20,6 +22,7 @@ use serde_json::{Value, json};
 use self::download::Source;
 use self::input::{Input, Newest};
 use self::place::{Place, failed};
+use self::upload::{Target, is_unread};
 use crate::destination::{self, STANDARD};
 use crate::failure::Failure;
 use crate::flags::{BACKUP_CREATE, BACKUP_LIST, BACKUP_RESTORE, BACKUP_VERIFY};
@@ -27,13 +30,32 @@ use crate::http::Server;
 use crate::layers::{Layer, Layers};
 use crate::login::Login;
 use crate::output::show;
-use crate::progress::{Progress, Unit};
+use crate::progress::{self, Progress, Unit};
+use crate::stop::{self, Stop};
 use crate::{advice, moment, path, settings, table, tls, tool};
 
 /// The cache of the disk engine during a restore. It can be small, because nothing is read again.
 const CACHE_BYTES: u64 = 1024 * 1024;
-/// The size of a backup is not known before it is fetched. With this guess, it may have a terabyte.
-const UPLOADED_BYTES: u64 = 256 << 30;
+/// For a user whom the node does not tell its size. With this guess, a backup may have a terabyte.
+const GUESSED_BYTES: u64 = 256 << 30;
+
+/// Shows the warnings that a node would log: a transfer may wait for S3 for minutes.
+fn show_warnings() {
+    struct Said;
+    impl Write for Said {
+        fn write(&mut self, line: &[u8]) -> io::Result<usize> {
+            progress::say(String::from_utf8_lossy(line).trim_end());
+            Ok(line.len())
+        }
+
+        fn flush(&mut self) -> io::Result<()> {
+            Ok(())
+        }
+    }
+    let lines = tracing_subscriber::fmt().without_time().with_level(false).with_target(false);
+    // It fails only if they are shown already.
+    drop(lines.with_env_filter("quorate_backup=warn").with_writer(|| Said).try_init());
+}
 
 /// True for JSON.
 fn wants_json(layers: &Layers) -> Result<bool, Failure> {
@@ -47,6 +69,7 @@ fn wants_json(layers: &Layers) -> Result<bool, Failure> {
 /// # Errors
 /// There is no backup.
 pub(crate) fn create(flags: Layer, out: &mut dyn Write) -> Result<(), Failure> {
+    show_warnings();
     let layers = tool::layers(BACKUP_CREATE, flags, Protocol::Http)?;
     let json = wants_json(&layers)?;
     let missing = || Failure::usage("name a file, or - for standard output");
@@ -56,16 +79,29 @@ pub(crate) fn create(flags: Layer, out: &mut dyn Write) -> Result<(), Failure> {
         .parse("stale", |text| settings::choice(text, &[("true", true), ("false", false)]))?;
     let (env, executor) = (tls::env(&layers)?, Executor::new()?);
     let server = executor.run(Server::first_of(&env, &addrs, Login::of(&layers)?));
-    let Server { addr, login } = server.map_err(advice::on_asking)?;
-    let source = Source { net: env.net, addr, login, stale: stale.unwrap_or(false) };
-    let fetch = |sink: &mut dyn Write| {
-        let mut progress = Progress::new();
-        let fetching = source.fetch(sink, &mut progress);
-        executor.run(fetching).map_err(Failure::other)
+    let server = server.map_err(advice::on_asking)?;
+    let Server { addr, login } = server.clone();
+    let source = Source { net: Arc::clone(&env.net), addr, login, stale: stale.unwrap_or(false) };
+    let fetch = |sink: &mut dyn Write, stop: Option<&Stop>| {
+        source.fetch(sink, &|| stop.is_some_and(Stop::is_asked)).map_err(Failure::other)
     };
+    // What is unfinished is removed before the command ends.
+    let on_signals = || stop::on_signals(false, None).map_err(failed);
     let (checked, target) = match target {
-        Place::Local(path) => (destination::write(&path, "a backup", out, fetch)?, path),
-        Place::S3(location) => (Some(upload(&layers, &location, fetch)?), location.to_string()),
+        Place::Local(path) => {
+            let stop = (path != STANDARD).then(on_signals).transpose()?;
+            let fill = |sink: &mut dyn Write| fetch(sink, stop.as_ref());
+            (destination::write(&path, "a backup", out, fill)?, path)
+        }
+        Place::S3(location) => {
+            let target = Target::of(&layers, &location)?;
+            // If the node has a problem, the request for the backup reports it.
+            let node = executor.run(server.ask(&env, "GET /v1/node", &Value::Null)).ok();
+            let bytes = node.and_then(|node| node.pointer("/engine/payload_bytes")?.as_u64());
+            let (bytes, stop) = (bytes.unwrap_or(GUESSED_BYTES), on_signals()?);
+            let checked = target.upload(bytes, stop.clone(), |sink| fetch(sink, Some(&stop)))?;
+            (Some(checked), location.to_string())
+        }
     };
     let Some(checked) = checked else { return Ok(()) };
     let Checked { header, file_bytes, raw_bytes } = checked;
@@ -80,26 +116,6 @@ pub(crate) fn create(flags: Layer, out: &mut dyn Write) -> Result<(), Failure> {
         ("bytes_restored", raw_bytes.into()),
     ];
     show(&facts, json, out)
-}
-
-/// Has `fetch` write the object at `location`, which appears only if that succeeds.
-fn upload(
-    layers: &Layers,
-    location: &Location,
-    fetch: impl FnOnce(&mut dyn Write) -> Result<Checked, Failure>,
-) -> Result<Checked, Failure> {
-    let (parent, name) = place::split(location);
-    if name.is_empty() || layers.get("file").is_some_and(|given| given.text.ends_with('/')) {
-        return Err(Failure::usage(format!("name the file, too, as in {location}/backup.qbk")));
-    }
-    let bucket = place::bucket(layers, parent)?;
-    if place::find(&bucket, name)?.is_some() {
-        return Err(failed(format!("{location} is there already; a backup replaces nothing")));
-    }
-    let mut upload = bucket.create(name, UPLOADED_BYTES).map_err(failed)?;
-    let checked = fetch(&mut upload)?;
-    upload.finish().map_err(failed)?;
-    Ok(checked)
 }
 
 /// `quorate backup list`.
@@ -155,11 +171,18 @@ fn facts(backup: &Input, verified: &Verified) -> Vec<(&'static str, Value)> {
 
 /// Reads the whole backup, and checks that it is complete.
 fn checked(backup: &Input) -> Result<Verified, Failure> {
-    let (mut input, bytes) = backup.open()?;
-    let mut progress = Progress::new();
-    let verified =
-        backup::verify(&mut *input, &mut |done| progress.show("checked", Unit::Bytes, done, bytes));
-    drop(progress);
+    let read = || {
+        let (mut input, bytes) = backup.open()?;
+        let mut progress = Progress::new();
+        let mut tell = |done| progress.show("checked", Unit::Bytes, done, bytes);
+        Ok::<_, Failure>(backup::verify(&mut *input, &mut tell))
+    };
+    let is_remote = backup.name.starts_with(Location::SCHEME);
+    let verified = match read()? {
+        // A byte that has changed on its way here must not condemn a good backup.
+        Err(RestoreError::Backup(error)) if is_remote && !is_unread(&error) => read()?,
+        verified => verified,
+    };
     verified.map_err(|error| unusable(&backup.name, &error))
 }
 
@@ -168,6 +191,7 @@ fn checked(backup: &Input) -> Result<Verified, Failure> {
 /// # Errors
 /// It is not complete.
 pub(crate) fn verify(flags: Layer, out: &mut dyn Write) -> Result<(), Failure> {
+    show_warnings();
     let layers = tool::layers(BACKUP_VERIFY, flags, Protocol::Http)?;
     let json = wants_json(&layers)?;
     let backup = Input::of(&layers, Newest::OfAll)?;
@@ -180,6 +204,7 @@ pub(crate) fn verify(flags: Layer, out: &mut dyn Write) -> Result<(), Failure> {
 /// # Errors
 /// There is no new cluster.
 pub(crate) fn restore(flags: Layer, out: &mut dyn Write) -> Result<(), Failure> {
+    show_warnings();
     let layers = tool::layers(BACKUP_RESTORE, flags, Protocol::Http)?;
     let json = wants_json(&layers)?;
     let advice = "say where the new node keeps its data";

@@ -2,17 +2,22 @@
 
 mod client;
 mod credentials;
+mod exchange;
+mod options;
+mod profile;
+mod refusal;
 mod settings;
 mod transfer;
 
 use std::io::{self, Read};
+use std::sync::Arc;
 
-use bytes::Bytes;
 use rusty_s3::Method;
 
-use self::client::{Client, Request, text_of};
-pub use self::credentials::Credentials;
-pub use self::settings::{Location, Settings, Style, endpoint, region};
+use self::client::{Client, has_size};
+use self::exchange::{Request, text_of};
+pub use self::options::{Options, Variables};
+pub use self::settings::{Encryption, Location, Settings, Style, endpoint, region};
 use self::transfer::{Download, Multipart, Uploading};
 use crate::destination::{Destination, File, Upload};
 
@@ -37,6 +42,11 @@ impl Bucket {
     pub fn new(location: Location, settings: Settings) -> Result<Self, String> {
         let endpoint = settings.endpoint.as_ref().map(|url| url.authority().to_owned());
         Ok(Self { client: Client::new(&location.bucket, settings)?, location, endpoint })
+    }
+
+    /// Ends uploads, downloads and copies as soon as `is_stopped`. What cleans up still works.
+    pub fn stop_when(&mut self, is_stopped: impl Fn() -> bool + Send + Sync + 'static) {
+        self.client.is_stopped = Arc::new(is_stopped);
     }
 
     fn key(&self, name: &str) -> String {
@@ -81,15 +91,16 @@ impl Bucket {
     fn copy(&self, file: &File, to: &str) -> io::Result<()> {
         let source = ("x-amz-copy-source", self.client.source(&self.key(&file.name)));
         if file.bytes <= COPIED_BYTES_MAX {
-            let mut request = Request::new("copy to", Method::Put, self.key(to));
-            (request.headers, request.work_bytes) = (vec![source], file.bytes);
+            let mut request = self.client.creating("copy to", Method::Put, self.key(to));
+            request.headers.push(source);
+            request.work_bytes = file.bytes;
             return self.client.send(&request).map(drop);
         }
         let mut multipart = Multipart::begin(&self.client, self.key(to))?;
         for first in (0..file.bytes.div_ceil(COPIED_BYTES_MAX)).map(|at| at * COPIED_BYTES_MAX) {
             let bytes = COPIED_BYTES_MAX.min(file.bytes - first);
             let range = ("x-amz-copy-source-range", format!("bytes={first}-{}", first + bytes - 1));
-            multipart.add(vec![source.clone(), range], Bytes::new(), bytes)?;
+            multipart.copy(vec![source.clone(), range], bytes)?;
         }
         multipart.complete()
     }
@@ -132,8 +143,8 @@ impl Destination for Bucket {
     /// S3 can't rename. The server copies the object, which appears only when it is complete.
     fn rename(&self, file: &File, to: &str) -> io::Result<()> {
         self.copy(file, to)?;
-        let head = Request::new("look at", Method::Head, self.key(to));
-        if self.client.send(&head)?.header("content-length") != Some(&file.bytes.to_string()) {
+        let head = Request::of_transfer("look at", Method::Head, self.key(to));
+        if !has_size(&self.client.send(&head)?, file.bytes) {
             self.remove(to)?;
             return Err(io::Error::other(format!("{self}: the copy {to} has another size")));
         }

@@ -3,11 +3,12 @@
 
 use std::io::{self, Read, Write};
 use std::sync::Arc;
-use std::sync::mpsc::{Receiver, SyncSender, sync_channel};
-use std::time::Duration;
+use std::sync::mpsc::{self, Receiver, RecvTimeoutError, Sender};
+use std::time::{Duration, Instant};
 
+use quorate_env::real::Executor;
 use quorate_env::{Net, Stream};
-use quorate_offline::backup::{self, Checked};
+use quorate_offline::backup::{self, BackupError, Checked};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 
 use crate::advice;
@@ -18,8 +19,15 @@ use crate::progress::{Progress, Unit};
 const PATIENCE: Duration = Duration::from_secs(60);
 const HEAD_BYTES_MAX: usize = 64 * 1024;
 const READ_BYTES: usize = 256 * 1024;
-/// How many parts may wait to be checked.
-const UNCHECKED_MAX: usize = 8;
+/// How often a command that waits for the node looks for a signal.
+const TICK: Duration = Duration::from_millis(100);
+/// So much is fetched ahead of what is written, as fast as the node sends.
+const AHEAD_BYTES: usize = 8 << 20;
+/// Beyond that, fetching slows down but goes on: a node closes a connection on which nothing moves,
+/// and notices a reader only when megabytes have left the kernel's buffers.
+const SLOW_BYTES_PER_SECOND: u32 = 128 << 10;
+/// This lasts for longer than a request to S3 is repeated.
+const AHEAD_BYTES_MAX: usize = 128 << 20;
 
 /// The node that sends the backup.
 pub(super) struct Source {
@@ -29,50 +37,106 @@ pub(super) struct Source {
     pub(super) stale: bool,
 }
 
-/// Passes the received parts to the check, which reads them like a file.
-struct Passing {
-    pieces: Receiver<Vec<u8>>,
-    piece: Vec<u8>,
-    at: usize,
+/// For how long fetching waits for the writer after a piece of `bytes`; `None` for no limit.
+fn pause(ahead_bytes: usize, bytes: usize) -> Option<Duration> {
+    let slowly = Duration::from_secs(bytes as u64) / SLOW_BYTES_PER_SECOND;
+    let pause = if ahead_bytes > AHEAD_BYTES { slowly } else { Duration::ZERO };
+    (ahead_bytes < AHEAD_BYTES_MAX).then_some(pause)
 }
 
-impl Read for Passing {
-    fn read(&mut self, buf: &mut [u8]) -> io::Result<usize> {
-        while self.at >= self.piece.len() {
-            match self.pieces.recv() {
-                Ok(piece) => (self.piece, self.at) = (piece, 0),
-                Err(_) => return Ok(0),
+/// The node's answer, which the check reads like a file. The writer gets a copy of each piece.
+struct Fetching<'a> {
+    executor: &'a Executor,
+    stream: Box<dyn Stream>,
+    /// What came with the answer's headers.
+    first: io::Cursor<Vec<u8>>,
+    pieces: Sender<Vec<u8>>,
+    /// The size of each piece that is written.
+    written: Receiver<usize>,
+    ahead_bytes: usize,
+}
+
+impl Fetching<'_> {
+    fn receive(&mut self, into: &mut [u8]) -> io::Result<usize> {
+        let bytes = Read::read(&mut self.first, into)?;
+        if bytes > 0 {
+            return Ok(bytes);
+        }
+        let reading = async { tokio::time::timeout(PATIENCE, self.stream.read(into)).await };
+        let read = self.executor.run(reading);
+        let read = read.map_err(|_| io::Error::other("the node has stopped sending"))?;
+        read.map_err(|error| io::Error::other(format!("the connection broke: {error}")))
+    }
+
+    fn wait_for_writer(&mut self, bytes: usize) -> io::Result<()> {
+        let began = Instant::now();
+        loop {
+            let pause = pause(self.ahead_bytes, bytes).map(|it| it.saturating_sub(began.elapsed()));
+            match self.written.recv_timeout(pause.unwrap_or(Duration::MAX)) {
+                Ok(written) => self.ahead_bytes -= written,
+                Err(RecvTimeoutError::Timeout) => return Ok(()),
+                Err(error) => return Err(io::Error::other(error)),
             }
         }
-        let rest = self.piece.get(self.at..).unwrap_or_default();
-        let taken = rest.len().min(buf.len());
-        buf.iter_mut().zip(rest).for_each(|(to, from)| *to = *from);
-        self.at += taken;
-        Ok(taken)
+    }
+}
+
+impl Read for Fetching<'_> {
+    fn read(&mut self, into: &mut [u8]) -> io::Result<usize> {
+        let (into, _) = into.split_at_mut(READ_BYTES.min(into.len()));
+        let bytes = self.receive(into)?;
+        self.pieces.send(into.split_at(bytes).0.to_vec()).map_err(io::Error::other)?;
+        self.ahead_bytes += bytes;
+        self.wait_for_writer(bytes).map(|()| bytes)
     }
 }
 
 impl Source {
-    /// Fetches a backup into `sink`, and checks that it is complete.
+    /// Fetches a backup into `sink`, and checks that it is complete. Another thread reads from the
+    /// node, so that a sink that stalls does not cost the connection.
     ///
     /// # Errors
     /// It is not complete, or could not be fetched; the text gives the reason.
-    pub(super) async fn fetch(
-        &self,
+    pub(super) fn fetch(
+        self,
         sink: &mut dyn Write,
-        progress: &mut Progress,
+        is_stopped: &dyn Fn() -> bool,
     ) -> Result<Checked, String> {
-        let at = |text: String| format!("{}: {text}", self.addr);
-        let (mut stream, first) = self.ask().await.map_err(at)?;
-        let (checker, pieces) = sync_channel(UNCHECKED_MAX);
-        let checking = std::thread::spawn(move || {
-            backup::check(&mut Passing { pieces, piece: Vec::new(), at: 0 })
+        let ((sender, pieces), (written, receiver)) = (mpsc::channel(), mpsc::channel());
+        // After a failure nobody waits for it. It ends with its next piece.
+        let fetching = std::thread::spawn(move || {
+            self.check(sender, receiver).map_err(|text| format!("{}: {text}", self.addr))
         });
-        let passed = pass(&mut stream, first, sink, &checker, progress).await;
-        drop(checker);
-        let checked = checking.join().map_err(|_| "the check has panicked".to_owned())?;
-        passed.map_err(at)?;
-        checked.map_err(|error| at(error.to_string()))
+        let unwritten = |error| format!("can't write the backup: {error}");
+        let (mut progress, mut bytes) = (Progress::new(), 0);
+        loop {
+            if is_stopped() {
+                return Err("stopped by a signal".to_owned());
+            }
+            let piece = match pieces.recv_timeout(TICK) {
+                Ok(piece) => piece,
+                Err(RecvTimeoutError::Timeout) => continue,
+                Err(RecvTimeoutError::Disconnected) => break,
+            };
+            sink.write_all(&piece).map_err(unwritten)?;
+            bytes += piece.len() as u64;
+            progress.show("fetched", Unit::Bytes, bytes, None);
+            // The other thread ends before the last pieces are written.
+            written.send(piece.len()).unwrap_or_default();
+        }
+        let checked = fetching.join().map_err(|_| "the check has panicked".to_owned())??;
+        sink.flush().map(|()| checked).map_err(unwritten)
+    }
+
+    fn check(&self, pieces: Sender<Vec<u8>>, written: Receiver<usize>) -> Result<Checked, String> {
+        let executor = &Executor::new().map_err(|error| error.to_string())?;
+        let (stream, first) = executor.run(self.ask())?;
+        let first = io::Cursor::new(first);
+        let mut fetching = Fetching { executor, stream, first, pieces, written, ahead_bytes: 0 };
+        backup::check(&mut fetching).map_err(|error| match error {
+            BackupError::Io(error) => error.to_string(),
+            error => error.to_string(),
+        })
     }
 
     /// Returns the connection, and the bytes that came after the answer's headers.
@@ -126,31 +190,14 @@ async fn refusal(stream: &mut Box<dyn Stream>, mut body: Vec<u8>) -> String {
     text.unwrap_or("the node makes no backup, and does not say why").to_owned()
 }
 
-async fn pass(
-    stream: &mut Box<dyn Stream>,
-    first: Vec<u8>,
-    sink: &mut dyn Write,
-    checker: &SyncSender<Vec<u8>>,
-    progress: &mut Progress,
-) -> Result<(), String> {
-    let mut piece = first;
-    let mut bytes = 0;
-    loop {
-        sink.write_all(&piece).map_err(|error| format!("can't write the backup: {error}"))?;
-        bytes += piece.len() as u64;
-        progress.show("fetched", Unit::Bytes, bytes, None);
-        if !piece.is_empty() && checker.send(piece).is_err() {
-            // The check has failed, and reports the reason itself.
-            return Ok(());
-        }
-        piece = Vec::with_capacity(READ_BYTES);
-        let more = tokio::time::timeout(PATIENCE, stream.read_buf(&mut piece)).await;
-        let more = more.map_err(|_| "the node has stopped sending".to_owned())?;
-        match more {
-            Ok(0) => break,
-            Ok(_) => {}
-            Err(error) => return Err(format!("the connection broke: {error}")),
-        }
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn fetching_slows_down_ahead_of_the_writer_and_stands_still_only_at_its_limit() {
+        assert_eq!(pause(AHEAD_BYTES, READ_BYTES), Some(Duration::ZERO));
+        assert_eq!(pause(AHEAD_BYTES + 1, READ_BYTES), Some(Duration::from_secs(2)));
+        assert_eq!(pause(AHEAD_BYTES_MAX, READ_BYTES), None);
     }
-    sink.flush().map_err(|error| format!("can't write the backup: {error}"))
 }

@@ -2,7 +2,7 @@
 
 use std::path::{Path, PathBuf};
 
-use quorate_backup::s3::{self, Bucket, Credentials, Location, Style};
+use quorate_backup::s3::{self, Bucket, Encryption, Location, Style};
 use quorate_backup::{Destination, Directory, File, Name, backups_among};
 
 use crate::failure::Failure;
@@ -33,49 +33,32 @@ fn discreetly<T>(
     parse(given.text).map(Some).map_err(refused)
 }
 
-/// The first of these variables that is set.
-fn of_variables<T>(
-    names: [&str; 2],
-    parse: fn(&str) -> Result<T, String>,
-) -> Result<Option<T>, Failure> {
-    let set = |name| Some((name, std::env::var(name).ok().filter(|text| !text.is_empty())?));
-    let Some((name, text)) = names.into_iter().find_map(set) else { return Ok(None) };
-    parse(&text).map(Some).map_err(|advice| Failure::usage(format!("{name} is wrong: {advice}")))
-}
-
 pub(super) fn style(layers: &Layers) -> Result<Option<Style>, Failure> {
     layers.parse("s3-url-style", |text| settings::choice(text, &STYLES))
 }
 
-/// The bucket at `location`, with the settings `s3-*` or the variables of AWS.
+pub(super) fn encryption(layers: &Layers) -> Result<Encryption, Failure> {
+    let words = Vec::from_iter(Encryption::ALGORITHMS.iter().map(|name| (*name, *name)));
+    let algorithm = layers.parse("s3-sse", |text| settings::choice(text, &words))?;
+    let with_key = layers.parse("s3-sse-kms-key-id", |id| Encryption::new(algorithm, Some(id)))?;
+    with_key.map_or_else(|| Encryption::new(algorithm, None).map_err(Failure::usage), Ok)
+}
+
+/// The bucket at `location`, with the settings `s3-*` or the variables and files of AWS.
 pub(super) fn bucket(layers: &Layers, location: Location) -> Result<Bucket, Failure> {
-    let endpoint = match discreetly(layers, "s3-endpoint", s3::endpoint)? {
-        None => of_variables(["AWS_ENDPOINT_URL_S3", "AWS_ENDPOINT_URL"], s3::endpoint)?,
-        given => given,
-    };
-    let region = match layers.parse("s3-region", s3::region)? {
-        None => of_variables(["AWS_REGION", "AWS_DEFAULT_REGION"], s3::region)?,
-        given => given,
-    };
-    let in_file = |text: &str| Credentials::in_file(path::resolve(text)?);
-    let credentials = layers.parse("s3-credentials-file", in_file)?;
-    let credentials =
-        credentials.or_else(|| Credentials::in_variables(|it| std::env::var(it).ok()));
-    let Some(credentials) = credentials else {
-        return Err(Failure::usage(format!(
-            "{location} needs credentials: give --s3-credentials-file, or set AWS_ACCESS_KEY_ID \
-             and AWS_SECRET_ACCESS_KEY"
-        )));
-    };
-    let settings = s3::Settings {
-        endpoint,
-        region: region.unwrap_or_else(|| "us-east-1".to_owned()),
+    let options = s3::Options {
+        endpoint: discreetly(layers, "s3-endpoint", s3::endpoint)?,
+        region: layers.parse("s3-region", s3::region)?,
         style: style(layers)?,
         ca: layers.parse("s3-ca", path::resolve)?.map(PathBuf::from),
-        credentials,
+        credentials_file: layers.parse("s3-credentials-file", path::resolve)?.map(PathBuf::from),
+        profile: layers.get("s3-profile").map(|given| given.text.to_owned()),
+        encryption: encryption(layers)?,
     };
     let named = location.to_string();
-    Bucket::new(location, settings).map_err(|why| Failure::usage(format!("{named}: {why}")))
+    let settings = options.complete(&|name| std::env::var(name).ok());
+    let bucket = settings.and_then(|settings| Bucket::new(location, settings));
+    bucket.map_err(|why| Failure::usage(format!("{named}: {why}")))
 }
 
 /// The directory and the last part of a path in a bucket.

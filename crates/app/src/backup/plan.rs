@@ -18,6 +18,7 @@ const KEPT: std::ops::RangeInclusive<u64> = 1..=100_000;
 pub(crate) fn of_node(layers: &Layers) -> Result<Option<Plan>, Failure> {
     // A typo must not wait until there is a bucket.
     place::style(layers)?;
+    place::encryption(layers)?;
     let Some(place) = Place::of(layers, "backup-to")? else {
         let names = ["backup-every", "backup-keep", "backup-max-age"];
         // A file that `--print-config` has written names the defaults, too.

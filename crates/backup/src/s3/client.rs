@@ -1,240 +1,256 @@
-//! One request to an S3 server: signed, with a time limit, and repeated a few times.
-//!
-//! The signature and the session token are in the URL, so no error may show a URL.
+//! Requests to an S3 server: signed, and repeated for as long as that can help.
 
+use std::fmt;
 use std::io::{self, ErrorKind};
-use std::time::Duration;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::{Duration, Instant};
 
-use bytes::Bytes;
-use http_body_util::{BodyExt as _, Full, Limited};
-use hyper::{HeaderMap, StatusCode};
-use hyper_util::rt::TokioIo;
-use quorate_env::real::Executor;
+use hyper::StatusCode;
+use jiff::fmt::rfc2822::DateTimeParser;
+use jiff::{SignedDuration, Timestamp};
 use quorate_tls::Connector;
 use rusty_s3::{Credentials as Keys, Method, UrlStyle};
 use url::{Position, Url};
 
-use super::{Credentials, Settings, Style};
+use super::exchange::{Answer, Exchange, Request, TICK};
+use super::refusal::{self, Cause};
+use super::settings::{Settings, Style, amazon_domain};
 
-/// The pauses before the second and the third try.
-const PAUSES: [Duration; 2] = [Duration::from_millis(250), Duration::from_secs(1)];
-/// The time for any request, and what is added for its size.
-const PATIENCE: Duration = Duration::from_secs(15);
-const SENT_BYTES_PER_SECOND: u64 = 128 << 10;
-const COPIED_BYTES_PER_SECOND: u64 = 4 << 20;
-/// How long a signature is valid. It covers a difference between the clocks.
+/// However long they take, there are this many tries if another one can help.
+const TRIES_MIN: u32 = 3;
+/// For how long after its first failure a request is repeated: any, and one of a transfer.
+const BRIEFLY: Duration = Duration::from_secs(10);
+const PERSISTENTLY: Duration = Duration::from_secs(5 * 60);
+/// The pause between tries doubles.
+const PAUSE_MIN: Duration = Duration::from_millis(250);
+const PAUSE_MAX: Duration = Duration::from_secs(15);
+/// How long a signature is valid.
 const VALID_SECONDS: u64 = 15 * 60;
-const ANSWER_BYTES_MAX: usize = 16 << 20;
-const MESSAGE_CHARS_MAX: usize = 200;
+/// Servers tolerate more than this between their clock and a signature's time.
+const SKEW_MAX: SignedDuration = SignedDuration::from_secs(60);
 
-pub(super) struct Request {
-    /// A verb, for errors.
-    action: &'static str,
-    method: Method,
-    /// Empty for the bucket itself.
-    key: String,
-    pub(super) query: Vec<(&'static str, String)>,
-    /// Names are in lower case.
-    pub(super) headers: Vec<(&'static str, String)>,
-    pub(super) body: Bytes,
-    /// The expected size of the answer.
-    pub(super) answer_bytes: u64,
-    /// What the server has to copy before it answers.
-    pub(super) work_bytes: u64,
-}
+/// Tells whether transfers must end.
+pub(super) type IsStopped = Arc<dyn Fn() -> bool + Send + Sync>;
 
-impl Request {
-    pub(super) fn new(action: &'static str, method: Method, key: String) -> Self {
-        let (query, headers, body) = (Vec::new(), Vec::new(), Bytes::new());
-        Self { action, method, key, query, headers, body, answer_bytes: 0, work_bytes: 0 }
-    }
-
-    fn patience(&self) -> Duration {
-        let sending = (self.body.len() as u64 + self.answer_bytes) / SENT_BYTES_PER_SECOND;
-        PATIENCE + Duration::from_secs(sending + self.work_bytes / COPIED_BYTES_PER_SECOND)
-    }
-}
-
-pub(super) struct Answer {
-    status: StatusCode,
-    headers: HeaderMap,
-    pub(super) body: Bytes,
-}
-
-/// The text of the element `name` in `node`.
-pub(super) fn text_of<'a>(node: roxmltree::Node<'a, '_>, name: &str) -> Option<&'a str> {
-    node.children().find(|child| child.has_tag_name(name))?.text()
-}
-
-impl Answer {
-    pub(super) fn header(&self, name: &str) -> Option<&str> {
-        self.headers.get(name)?.to_str().ok()
-    }
-
-    /// A server that works long sends blanks meanwhile.
-    pub(super) fn xml(&self) -> Option<roxmltree::Document<'_>> {
-        roxmltree::Document::parse(std::str::from_utf8(&self.body).ok()?.trim_start()).ok()
-    }
-
-    /// The text of the element `name` at the top of the body.
-    pub(super) fn text(&self, name: &str) -> Option<String> {
-        text_of(self.xml()?.root_element(), name).map(str::to_owned)
-    }
-
-    /// A copy and the completion of an upload may fail after the status 200 was sent.
-    fn is_late_error(&self, request: &Request) -> bool {
-        request.work_bytes > 0
-            && self.status.is_success()
-            && self.xml().is_none_or(|xml| xml.root_element().has_tag_name("Error"))
-    }
-
-    fn refusal(&self, keys: &Keys) -> String {
-        let said = ["Code", "Message"].into_iter().filter_map(|name| self.text(name));
-        let region = self.header("x-amz-bucket-region").filter(|_| self.status.as_u16() <= 400);
-        let region = region.map(|region| format!("the bucket's region is {region}"));
-        let mut text = Vec::from_iter(said.chain(region)).join(": ");
-        for secret in [keys.secret()].into_iter().chain(keys.token()) {
-            text = text.replace(secret, "...");
-        }
-        // A server may quote the URL, in which the token is encoded.
-        let text = text.split("X-Amz-").next().unwrap_or_default().chars();
-        let text: String = text.filter(|it| !it.is_control()).take(MESSAGE_CHARS_MAX).collect();
-        let advice = match self.status {
-            StatusCode::FORBIDDEN => "; check the credentials, their rights, and the clock",
-            _ => "",
-        };
-        format!("{} {text}", self.status.as_u16()).trim_end_matches([' ', '.']).to_owned() + advice
-    }
-}
-
-#[derive(Clone, Debug)]
-pub(super) struct Client {
+/// What the server's refusals may correct.
+struct Corrected {
+    /// It has the region, and at Amazon that region's server.
     bucket: rusty_s3::Bucket,
-    credentials: Credentials,
+    server_clock_ahead: SignedDuration,
+}
+
+/// A try that has failed.
+struct Failure {
+    cause: Cause,
+    kind: ErrorKind,
+    why: String,
+}
+
+#[derive(Clone)]
+pub(super) struct Client {
+    settings: Settings,
     /// `None` for plain HTTP.
     connector: Option<Connector>,
+    corrected: Arc<Mutex<Corrected>>,
+    pub(super) is_stopped: IsStopped,
+}
+
+impl fmt::Debug for Client {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.settings.fmt(f)
+    }
+}
+
+fn bucket(name: &str, region: &str, of: &Settings) -> Result<rusty_s3::Bucket, String> {
+    // Amazon's certificates do not cover host names with more dots.
+    let is_host = of.endpoint.is_none() && !name.contains('.');
+    let style = match of.style {
+        Some(Style::VirtualHost) => UrlStyle::VirtualHost,
+        None if is_host => UrlStyle::VirtualHost,
+        Some(Style::Path) | None => UrlStyle::Path,
+    };
+    let of_amazon = || super::endpoint(&format!("https://s3.{region}.{}", amazon_domain(region)));
+    let endpoint = of.endpoint.clone().map_or_else(of_amazon, Ok)?;
+    rusty_s3::Bucket::new(endpoint, style, name.to_owned(), region.to_owned())
+        .map_err(|_| "bucket and endpoint make no host name; use path style".to_owned())
 }
 
 impl Client {
-    pub(super) fn new(bucket: &str, settings: Settings) -> Result<Self, String> {
-        let Settings { endpoint, region, style, ca, credentials } = settings;
-        // Amazon's certificates do not cover host names with more dots.
-        let is_host = endpoint.is_none() && !bucket.contains('.');
-        let style = match style {
-            Some(Style::VirtualHost) => UrlStyle::VirtualHost,
-            None if is_host => UrlStyle::VirtualHost,
-            Some(Style::Path) | None => UrlStyle::Path,
-        };
-        let of_amazon = || super::endpoint(&format!("https://s3.{region}.amazonaws.com"));
-        let endpoint = endpoint.map_or_else(of_amazon, Ok)?;
-        let connector = match endpoint.scheme() {
-            "https" => Some(Connector::new(ca.as_deref(), None).map_err(|it| it.to_string())?),
+    pub(super) fn new(name: &str, settings: Settings) -> Result<Self, String> {
+        let (bucket, ca) = (bucket(name, &settings.region, &settings)?, settings.ca.as_deref());
+        let connector = match bucket.base_url().scheme() {
+            "https" => Some(Connector::new(ca, None).map_err(|it| it.to_string())?),
             _ if ca.is_some() => return Err("a CA needs an endpoint with https://".to_owned()),
             _ => None,
         };
-        let bucket = rusty_s3::Bucket::new(endpoint, style, bucket.to_owned(), region);
-        let bucket = bucket.map_err(|_| "bucket and endpoint make no host name; use path style")?;
-        Ok(Self { bucket, credentials, connector })
+        let corrected = Corrected { bucket, server_clock_ahead: SignedDuration::ZERO };
+        let corrected = Arc::new(Mutex::new(corrected));
+        Ok(Self { settings, connector, corrected, is_stopped: Arc::new(|| false) })
+    }
+
+    fn corrected(&self) -> MutexGuard<'_, Corrected> {
+        self.corrected.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// A request that makes a new object, or begins to. S3 refuses these headers with a part.
+    pub(super) fn creating(&self, action: &'static str, method: Method, key: String) -> Request {
+        let headers = self.settings.encryption.headers();
+        Request { headers, ..Request::of_transfer(action, method, key) }
     }
 
     /// How a copy names its source.
     pub(super) fn source(&self, key: &str) -> String {
-        let (url, base) = (self.bucket.object_url(key), self.bucket.base_url().path());
-        format!("/{}/{}", self.bucket.name(), url.path().strip_prefix(base).unwrap_or(key))
+        let bucket = &self.corrected().bucket;
+        let (url, base) = (bucket.object_url(key), bucket.base_url().path());
+        format!("/{}/{}", bucket.name(), url.path().strip_prefix(base).unwrap_or(key))
     }
 
     fn failed(&self, request: &Request, kind: ErrorKind, why: &str) -> io::Error {
-        let (Request { action, key, .. }, bucket) = (request, self.bucket.name());
-        let server = &self.bucket.base_url()[Position::BeforeHost..Position::AfterPort];
-        io::Error::new(kind, format!("can't {action} s3://{bucket}/{key} at {server}: {why}"))
+        let (Request { action, key, .. }, bucket) = (request, &self.corrected().bucket);
+        let server = &bucket.base_url()[Position::BeforeHost..Position::AfterPort];
+        let name = bucket.name();
+        io::Error::new(kind, format!("can't {action} s3://{name}/{key} at {server}: {why}"))
     }
 
     pub(super) fn unexpected(&self, request: &Request) -> io::Error {
         self.failed(request, ErrorKind::Other, "the answer is not one of S3; check the endpoint")
     }
 
-    /// Returns a successful answer. The error for the status 404 is [`ErrorKind::NotFound`].
+    /// Returns a successful answer. The error for the status 404 is [`ErrorKind::NotFound`], and
+    /// that for a missing right [`ErrorKind::PermissionDenied`].
     pub(super) fn send(&self, request: &Request) -> io::Result<Answer> {
-        let failed = |why: String| self.failed(request, ErrorKind::Other, &why);
-        let mut pauses = PAUSES.into_iter();
-        loop {
-            let keys = self.credentials.keys().map_err(failed)?;
-            let why = match self.send_once(request, &keys) {
-                Ok(answer) if answer.is_late_error(request) => answer.refusal(&keys),
-                Ok(answer) => match answer.status.as_u16() {
-                    200..300 => return Ok(answer),
-                    408 | 429 | 500 | 502..=504 => answer.refusal(&keys),
-                    404 => {
-                        let why = answer.refusal(&keys);
-                        return Err(self.failed(request, ErrorKind::NotFound, &why));
-                    }
-                    _ => return Err(failed(answer.refusal(&keys))),
-                },
-                Err(error) => error.to_string(),
-            };
-            std::thread::sleep(pauses.next().ok_or_else(|| failed(why))?);
-        }
+        self.repeat(request, || self.try_once(request))
     }
 
-    /// Uses a thread of its own, because the caller's may be inside an executor.
-    fn send_once(&self, request: &Request, keys: &Keys) -> io::Result<Answer> {
-        let (url, patience) = (self.signed(request, keys), request.patience());
-        let exchange = || {
-            let late = |_| io::Error::other(format!("no answer within {} s", patience.as_secs()));
-            let limited =
-                async { tokio::time::timeout(patience, self.exchange(request, &url)).await };
-            Executor::new()?.run(limited).map_err(late)?
-        };
-        std::thread::scope(|scope| {
-            let thread = std::thread::Builder::new().name("backup-s3".to_owned());
-            let outcome = thread.spawn_scoped(scope, exchange)?.join();
-            outcome.unwrap_or_else(|_| Err(io::Error::other("the request has panicked")))
+    /// Sends a request that makes an object of `bytes`, and can succeed only once. If its answer
+    /// is lost, only the object shows that it has.
+    pub(super) fn complete(&self, request: &Request, bytes: u64) -> io::Result<()> {
+        let head = Request::of_transfer("look at", Method::Head, request.key.clone());
+        let is_there = || self.try_once(&head).is_ok_and(|answer| has_size(&answer, bytes));
+        self.repeat(request, || match self.try_once(request) {
+            Err(failure) if !is_there() => Err(failure),
+            _ => Ok(()),
         })
     }
 
-    fn signed(&self, request: &Request, keys: &Keys) -> Url {
+    fn must_stop(&self, request: &Request) -> bool {
+        request.is_transfer && (self.is_stopped)()
+    }
+
+    /// For how long another try makes sense; `None` if it does not at all.
+    pub(super) fn patience(&self, request: &Request, cause: Cause) -> Option<Duration> {
+        let awaits_keys = request.is_transfer && self.settings.credentials.is_renewable();
+        Some(match cause {
+            Cause::Permanent => return None,
+            Cause::Transient | Cause::Unreachable if request.is_transfer => PERSISTENTLY,
+            Cause::Expired if awaits_keys => PERSISTENTLY,
+            Cause::WrongKeys if awaits_keys => BRIEFLY,
+            Cause::Transient | Cause::Doubtful => BRIEFLY,
+            Cause::Unreachable | Cause::Expired | Cause::WrongKeys => Duration::ZERO,
+        })
+    }
+
+    fn repeat<T>(&self, request: &Request, once: impl Fn() -> Result<T, Failure>) -> io::Result<T> {
+        let (mut tries, mut pause, mut first_failed) = (0, PAUSE_MIN, None);
+        while !self.must_stop(request) {
+            let Failure { cause, kind, why } = match once() {
+                Ok(done) => return Ok(done),
+                Err(_) if self.must_stop(request) => break,
+                Err(failure) => failure,
+            };
+            tries += 1;
+            let failing = first_failed.get_or_insert_with(Instant::now).elapsed();
+            let error = self.failed(request, kind, &why);
+            if self.patience(request, cause).is_none_or(|it| tries >= TRIES_MIN && failing >= it) {
+                return Err(error);
+            }
+            if request.is_transfer {
+                tracing::warn!("{error}; trying again");
+            }
+            let paused = Instant::now();
+            while paused.elapsed() < pause && !self.must_stop(request) {
+                std::thread::sleep(TICK);
+            }
+            pause = PAUSE_MAX.min(2 * pause);
+        }
+        Err(self.failed(request, ErrorKind::Other, "stopped by a signal"))
+    }
+
+    fn try_once(&self, request: &Request) -> Result<Answer, Failure> {
+        let failure = |cause, why| Failure { cause, kind: ErrorKind::Other, why };
+        // A file may be empty while a tool renews it.
+        let keys = self.settings.credentials.keys().map_err(|why| failure(Cause::Expired, why))?;
+        let exchange = Exchange {
+            request,
+            url: self.signed(request, &keys),
+            connector: self.connector.as_ref(),
+            silence: request.silence(),
+            is_stopped: &|| self.must_stop(request),
+        };
+        let answer = exchange.run().map_err(|error| match error.kind() {
+            ErrorKind::NotConnected => failure(Cause::Unreachable, error.to_string()),
+            ErrorKind::InvalidData => failure(Cause::Permanent, error.to_string()),
+            _ => failure(Cause::Transient, error.to_string()),
+        })?;
+        let Some(mut cause) = refusal::cause(request, &answer) else { return Ok(answer) };
+        if self.correct_region(&answer) || self.correct_clock(&answer) {
+            cause = Cause::Doubtful;
+        } else if matches!(cause, Cause::Expired | Cause::WrongKeys) {
+            self.settings.credentials.forget();
+        }
+        let kind = match (answer.status, cause) {
+            (StatusCode::NOT_FOUND, _) => ErrorKind::NotFound,
+            (StatusCode::FORBIDDEN, Cause::Permanent) => ErrorKind::PermissionDenied,
+            _ => ErrorKind::Other,
+        };
+        Err(Failure { cause, kind, why: refusal::text(request, &answer, &keys) })
+    }
+
+    /// Takes the region that a refusal names, but never a host: an endpoint that was set stays.
+    pub(super) fn correct_region(&self, answer: &Answer) -> bool {
+        let current = &mut self.corrected().bucket;
+        let can_help = |region: &String| match self.settings.endpoint {
+            Some(_) => !answer.status.is_redirection(),
+            None => amazon_domain(region) == amazon_domain(current.region()),
+        };
+        let region = refusal::region(answer).filter(|it| it != current.region()).filter(can_help);
+        let moved = region.and_then(|region| bucket(current.name(), &region, &self.settings).ok());
+        moved.map(|moved| *current = moved).is_some()
+    }
+
+    /// Servers have many codes for a signature that is too old or too new, but all send their time.
+    fn correct_clock(&self, answer: &Answer) -> bool {
+        let date = answer.header("date").filter(|_| matches!(answer.status.as_u16(), 400 | 403));
+        let date = date.and_then(|text| DateTimeParser::new().parse_timestamp(text).ok());
+        let ahead = date.map(|date| date.duration_since(Timestamp::now()));
+        let known = &mut self.corrected().server_clock_ahead;
+        ahead.filter(|ahead| (*ahead - *known).abs() > SKEW_MAX).map(|it| *known = it).is_some()
+    }
+
+    pub(super) fn signed(&self, request: &Request, keys: &Keys) -> Url {
         fn sorted<'a>(pairs: &'a [(&'static str, String)]) -> Vec<(&'a str, &'a str)> {
             let mut pairs = Vec::from_iter(pairs.iter().map(|(name, it)| (*name, it.as_str())));
             pairs.sort_unstable();
             pairs
         }
+        let (Corrected { bucket, server_clock_ahead }, now) =
+            (&*self.corrected(), Timestamp::now());
         rusty_s3::signing::sign(
-            &jiff::Timestamp::now(),
+            &now.checked_add(*server_clock_ahead).unwrap_or(now),
             request.method,
-            self.bucket.object_url(&request.key),
+            bucket.object_url(&request.key),
             keys.key(),
             keys.secret(),
             keys.token(),
-            self.bucket.region(),
+            bucket.region(),
             VALID_SECONDS,
             sorted(&request.query).into_iter(),
             sorted(&request.headers).into_iter(),
         )
     }
+}
 
-    async fn exchange(&self, request: &Request, url: &Url) -> io::Result<Answer> {
-        let (host, port) = (url.host_str().unwrap_or_default(), url.port_or_known_default());
-        let addr = format!("{host}:{}", port.unwrap_or_default());
-        let mut stream = quorate_env::real::env().net.connect(&addr).await?;
-        if let Some(connector) = &self.connector {
-            stream = connector.connect(&addr, stream).await?;
-        }
-        let handshake = hyper::client::conn::http1::handshake(TokioIo::new(stream)).await;
-        let (mut sender, connection) = handshake.map_err(io::Error::other)?;
-        // Its errors reach the request, too.
-        tokio::task::spawn_local(connection);
-        let mut head = hyper::Request::builder()
-            .method(request.method.to_str())
-            .uri(&url[Position::BeforePath..])
-            .header("host", &url[Position::BeforeHost..Position::AfterPort]);
-        if matches!(request.method, Method::Put | Method::Post) {
-            head = head.header("content-length", request.body.len());
-        }
-        let head = request.headers.iter().fold(head, |head, (name, it)| head.header(*name, it));
-        let whole = head.body(Full::new(request.body.clone())).map_err(io::Error::other)?;
-        let (head, body) = sender.send_request(whole).await.map_err(io::Error::other)?.into_parts();
-        let body =
-            Limited::new(body, ANSWER_BYTES_MAX).collect().await.map_err(io::Error::other)?;
-        Ok(Answer { status: head.status, headers: head.headers, body: body.to_bytes() })
-    }
+/// True if the answer to HEAD is that of an object of `bytes`.
+pub(super) fn has_size(answer: &Answer, bytes: u64) -> bool {
+    answer.header("content-length") == Some(&bytes.to_string())
 }

@@ -1,20 +1,174 @@
-//! The keys that sign requests. They come from a file or from variables, never from the network.
+//! The keys that sign requests. They come from variables, a profile or its program, never from the
+//! network.
 
+mod process;
+
+use std::collections::BTreeSet;
 use std::fmt;
+use std::fs::File;
+use std::io::ErrorKind;
 use std::path::PathBuf;
+use std::sync::{Arc, Mutex, PoisonError};
 
 use rusty_s3::Credentials as Keys;
 
-const NAMES: [&str; 3] = ["AWS_ACCESS_KEY_ID", "AWS_SECRET_ACCESS_KEY", "AWS_SESSION_TOKEN"];
+use self::process::Cached;
+use super::profile::{self, DEFAULT, Section, Sections};
+
+/// The settings with which AWS's tools fetch credentials from other servers, besides `role_arn`.
+const FETCHED: [&str; 4] =
+    ["sso_session", "sso_start_url", "login_session", "web_identity_token_file"];
+/// An error lists no more profiles than this.
+const LISTED_MAX: usize = 8;
+
+/// Whether a file has to exist.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Origin {
+    /// A setting names it for its credentials.
+    Setting,
+    /// It is where AWS's tools look.
+    Usual,
+}
+
+/// A profile, and the files that may have it.
+pub(super) struct Profile {
+    pub(super) name: String,
+    /// The strongest comes first.
+    files: Vec<(PathBuf, Origin)>,
+    /// What the files have that are pipes, and so can be read only once.
+    piped: Mutex<Vec<(PathBuf, Sections)>>,
+}
+
+/// A file as it is at present.
+pub(super) struct Loaded {
+    pub(super) path: String,
+    origin: Origin,
+    pub(super) sections: Sections,
+}
+
+/// Where the keys of a profile come from.
+enum Found {
+    Keys(Keys),
+    Program(String),
+}
+
+/// `None` if there is no access key.
+fn keys_in(section: &Section) -> Result<Option<Keys>, &'static str> {
+    let Some(key) = section.get("aws_access_key_id") else { return Ok(None) };
+    if !key.bytes().all(|byte| byte.is_ascii_graphic()) {
+        return Err("has an access key id with a blank or an unusual character");
+    }
+    let secret = section.get("aws_secret_access_key");
+    let secret = secret.ok_or("has an access key id, but no secret access key")?;
+    let names = ["aws_session_token", "aws_security_token", "Token"];
+    Ok(Some(match names.into_iter().find_map(|name| section.get(name)) {
+        Some(token) => Keys::new_with_token(key, secret, token),
+        None => Keys::new(key, secret),
+    }))
+}
+
+impl Profile {
+    pub(super) fn new(name: String, files: Vec<(PathBuf, Origin)>) -> Self {
+        Self { name, files, piped: Mutex::default() }
+    }
+
+    pub(super) fn load(&self) -> Result<Vec<Loaded>, String> {
+        let mut piped = self.piped.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut loaded = Vec::new();
+        for (file, origin) in &self.files {
+            let (path, origin) = (file.display().to_string(), *origin);
+            if let Some((_, sections)) = piped.iter().find(|(known, _)| known == file) {
+                loaded.push(Loaded { path, origin, sections: sections.clone() });
+                continue;
+            }
+            let opened = match File::open(file) {
+                Ok(opened) => opened,
+                // A service often has no home, or may not enter it.
+                Err(error) if origin == Origin::Usual && is_absent(error.kind()) => continue,
+                Err(error) => return Err(format!("{path}: {error}")),
+            };
+            let sections = profile::read(&opened).map_err(|why| format!("{path}: {why}"))?;
+            if opened.metadata().is_ok_and(|it| !it.is_file()) {
+                piped.push((file.clone(), sections.clone()));
+            }
+            loaded.push(Loaded { path, origin, sections });
+        }
+        Ok(loaded)
+    }
+
+    /// Its section in each file that has one.
+    fn within<'a>(&self, files: &'a [Loaded]) -> Vec<(&'a Loaded, &'a Section)> {
+        files.iter().filter_map(|file| Some((file, file.sections.get(&self.name)?))).collect()
+    }
+
+    /// All keys come from one file: a token never belongs to the key in another.
+    fn find(&self) -> Result<Found, String> {
+        let (files, name) = (self.load()?, &self.name);
+        let sections = self.within(&files);
+        let with = |setting: &'static str| {
+            let file = sections.iter().find(|(_, section)| section.raw(setting).is_some());
+            file.map(|(Loaded { path, .. }, _)| {
+                format!(
+                    "the profile {name} in {path} has {setting}, and Quorate asks no server for \
+                     credentials. Use another profile with the line: credential_process = aws \
+                     configure export-credentials --profile {name}"
+                )
+            })
+        };
+        for (file, section) in &sections {
+            // Keys beside a role are only for asking for it, and are another identity.
+            if let Some(refusal) = with("role_arn").filter(|_| file.origin == Origin::Usual) {
+                return Err(refusal);
+            }
+            let keys = keys_in(section).map_err(|why| format!("{} {why}", file.path))?;
+            let program = || Some(Found::Program(section.raw("credential_process")?.to_owned()));
+            if let Some(found) = keys.map(Found::Keys).or_else(program) {
+                return Ok(found);
+            }
+        }
+        let refusal = with("role_arn").or_else(|| FETCHED.into_iter().find_map(with));
+        Err(refusal.unwrap_or_else(|| self.missing(&files)))
+    }
+
+    fn missing(&self, files: &[Loaded]) -> String {
+        let paths = Vec::from_iter(self.files.iter().map(|(path, _)| path.display().to_string()));
+        let mut text = format!(
+            "no aws_access_key_id and aws_secret_access_key for the profile {} in {}",
+            self.name,
+            if paths.is_empty() { "any file".to_owned() } else { paths.join(" or ") }
+        );
+        let names = files.iter().flat_map(|file| file.sections.keys().map(String::as_str));
+        let is_other = |name: &&str| {
+            *name != self.name && !name.starts_with("services ") && !name.starts_with("sso-session")
+        };
+        let others = BTreeSet::from_iter(names.filter(is_other));
+        if !others.is_empty() {
+            let others = Vec::from_iter(others.into_iter().take(LISTED_MAX)).join(", ");
+            text += &format!("; --s3-profile chooses another: {others}");
+        } else if self.files.iter().any(|(_, origin)| *origin == Origin::Setting) {
+            text += "; it must be like ~/.aws/credentials, or the output of `aws configure \
+                     export-credentials`";
+        } else if self.name == DEFAULT {
+            text += "; give --s3-credentials-file, or set AWS_ACCESS_KEY_ID and \
+                     AWS_SECRET_ACCESS_KEY. The role of a machine or a pod needs a profile with \
+                     credential_process";
+        }
+        text
+    }
+}
+
+fn is_absent(kind: ErrorKind) -> bool {
+    matches!(kind, ErrorKind::NotFound | ErrorKind::NotADirectory | ErrorKind::PermissionDenied)
+}
 
 /// See the module.
 #[derive(Clone)]
-pub struct Credentials(Source);
+pub(super) struct Credentials(Source);
 
 #[derive(Clone)]
 enum Source {
-    /// It is read for each request, so that keys and tokens can be renewed without a restart.
-    File(PathBuf),
+    /// Its files are read for each request, so that keys can be renewed without a restart.
+    Profile(Arc<Profile>, Arc<Cached>),
     Fixed(Keys),
 }
 
@@ -24,76 +178,51 @@ impl fmt::Debug for Credentials {
     }
 }
 
-fn keys(value: impl Fn(&str) -> Option<String>) -> Option<Keys> {
-    let value = |name| Some(value(name)?.trim().to_owned()).filter(|value| !value.is_empty());
-    let [key, secret, token] = NAMES.map(value);
-    Some(match token {
-        Some(token) => Keys::new_with_token(key?, secret?, token),
-        None => Keys::new(key?, secret?),
-    })
-}
-
-/// The value of `name` in the profile `default`, or before any profile.
-fn value_in(text: &str, name: &str) -> Option<String> {
-    let mut is_default = true;
-    text.trim_start_matches('\u{feff}').lines().map(str::trim).find_map(|line| {
-        if line.starts_with('[') {
-            is_default = line == "[default]";
-        }
-        let (left, value) = line.split_once('=')?;
-        let is_meant = is_default && left.trim().eq_ignore_ascii_case(name);
-        is_meant.then(|| value.trim().trim_matches(['"', '\'']).to_owned())
-    })
-}
-
 impl Credentials {
-    /// Those in a file like `~/.aws/credentials`.
-    ///
-    /// # Errors
-    /// It has none at present.
-    pub fn in_file(path: impl Into<PathBuf>) -> Result<Self, String> {
-        let credentials = Self(Source::File(path.into()));
-        credentials.keys().map(|_| credentials)
+    /// Its program is not run yet: a failure of that must not keep a node from starting.
+    pub(super) fn of_profile(profile: Profile) -> Result<Self, String> {
+        profile.find()?;
+        Ok(Self(Source::Profile(Arc::new(profile), Arc::default())))
     }
 
-    /// Those in the usual variables; `None` if the key or its secret is missing.
-    pub fn in_variables(variable: impl Fn(&str) -> Option<String>) -> Option<Self> {
-        keys(variable).map(|keys| Self(Source::Fixed(keys)))
+    /// Those in the usual variables; `None` if there is no access key.
+    pub(super) fn in_variables(
+        variable: &dyn Fn(&str) -> Option<String>,
+    ) -> Result<Option<Self>, String> {
+        let mut section = Section::default();
+        for name in ["ACCESS_KEY_ID", "SECRET_ACCESS_KEY", "SESSION_TOKEN", "SECURITY_TOKEN"] {
+            variable(&format!("AWS_{name}")).iter().for_each(|value| section.put(name, value));
+        }
+        let wrong = |why| {
+            format!("the environment {why}: check AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY")
+        };
+        Ok(keys_in(&section).map_err(wrong)?.map(|keys| Self(Source::Fixed(keys))))
     }
 
     pub(super) fn keys(&self) -> Result<Keys, String> {
-        let path = match &self.0 {
-            Source::File(path) => path,
-            Source::Fixed(keys) => return Ok(keys.clone()),
-        };
-        let file = path.display();
-        let text = std::fs::read_to_string(path).map_err(|error| format!("{file}: {error}"))?;
-        keys(|name| value_in(&text, name)).ok_or_else(|| {
-            format!(
-                "{file} must have the lines aws_access_key_id = ... and aws_secret_access_key = \
-                 ..., at its top or under [default]"
-            )
-        })
+        match &self.0 {
+            Source::Fixed(keys) => Ok(keys.clone()),
+            Source::Profile(profile, cached) => match profile.find()? {
+                Found::Keys(keys) => Ok(keys),
+                Found::Program(command) => cached.keys(&command).map_err(|why| {
+                    format!("the credential_process of the profile {} {why}", profile.name)
+                }),
+            },
+        }
+    }
+
+    /// True if later keys may be other ones.
+    pub(super) fn is_renewable(&self) -> bool {
+        matches!(self.0, Source::Profile(..))
+    }
+
+    /// The server has refused the keys, so a program is asked again.
+    pub(super) fn forget(&self) {
+        if let Source::Profile(_, cached) = &self.0 {
+            cached.forget();
+        }
     }
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn the_default_profile_is_read_anew_each_time() {
-        let file = tempfile::NamedTempFile::new().unwrap();
-        let write = |text: &str| std::fs::write(file.path(), text).unwrap();
-        write("[other]\naws_access_key_id=no\naws_secret_access_key=hunter2\n");
-        assert!(!Credentials::in_file(file.path()).unwrap_err().contains("hunter2"));
-
-        write(
-            "[a]\naws_session_token=no\n[default]\naws_access_key_id = k\naws_secret_access_key=s=",
-        );
-        let credentials = Credentials::in_file(file.path()).unwrap();
-        assert_eq!(credentials.keys(), Ok(Keys::new("k", "s=")));
-        write("AWS_ACCESS_KEY_ID=l\r\nAWS_SECRET_ACCESS_KEY=\"t\"\r\nAWS_SESSION_TOKEN=u\r\n");
-        assert_eq!(credentials.keys(), Ok(Keys::new_with_token("l", "t", "u")));
-    }
-}
+mod tests;

@@ -5,7 +5,7 @@ use std::path::PathBuf;
 
 use url::Url;
 
-use super::Credentials;
+use super::credentials::Credentials;
 
 /// `s3://bucket/path`.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -61,19 +61,69 @@ pub enum Style {
     VirtualHost,
 }
 
-/// How a server is reached.
+/// The encryption that new objects ask the server for. Without any, the bucket's default applies.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Encryption {
+    algorithm: Option<String>,
+    kms_key_id: Option<String>,
+}
+
+impl Encryption {
+    /// The values of `x-amz-server-side-encryption`.
+    pub const ALGORITHMS: &[&str] = &["AES256", "aws:kms", "aws:kms:dsse"];
+
+    /// A key without an algorithm means `aws:kms`.
+    ///
+    /// # Errors
+    /// The key is none, or does not go with the algorithm.
+    pub fn new(algorithm: Option<&str>, kms_key_id: Option<&str>) -> Result<Self, String> {
+        if let Some(id) = kms_key_id {
+            if id.is_empty() || !id.bytes().all(|byte| byte.is_ascii_graphic()) {
+                return Err("it must be the id, the ARN or the alias of a key".to_owned());
+            }
+            if algorithm.is_some_and(|name| !name.starts_with("aws:kms")) {
+                return Err("a key needs --s3-sse aws:kms".to_owned());
+            }
+        }
+        let algorithm = algorithm.or(kms_key_id.and(Some("aws:kms"))).map(str::to_owned);
+        Ok(Self { algorithm, kms_key_id: kms_key_id.map(str::to_owned) })
+    }
+
+    pub(super) fn headers(&self) -> Vec<(&'static str, String)> {
+        let names = ["x-amz-server-side-encryption", "x-amz-server-side-encryption-aws-kms-key-id"];
+        let values = [&self.algorithm, &self.kms_key_id];
+        names.into_iter().zip(values).filter_map(|(name, it)| Some((name, it.clone()?))).collect()
+    }
+}
+
+/// How a server is reached. [`Options::complete`](super::Options::complete) makes them.
 #[derive(Clone, Debug)]
 pub struct Settings {
-    /// From [`endpoint`]; `None` for Amazon's server of the region.
-    pub endpoint: Option<Url>,
-    /// From [`region`].
-    pub region: String,
+    /// `None` for Amazon's server of the region.
+    pub(super) endpoint: Option<Url>,
+    pub(super) region: String,
     /// `None`: [`Style::VirtualHost`] at Amazon, otherwise [`Style::Path`].
-    pub style: Option<Style>,
+    pub(super) style: Option<Style>,
     /// The file with the CAs that are trusted; `None` for those of this machine.
-    pub ca: Option<PathBuf>,
-    /// What requests are signed with.
-    pub credentials: Credentials,
+    pub(super) ca: Option<PathBuf>,
+    pub(super) credentials: Credentials,
+    pub(super) encryption: Encryption,
+}
+
+/// The partitions of AWS with a domain of their own, by how the names of their regions begin.
+const DOMAINS: [(&str, &str); 6] = [
+    ("cn-", "amazonaws.com.cn"),
+    ("eusc-", "amazonaws.eu"),
+    ("us-iso-", "c2s.ic.gov"),
+    ("us-isob-", "sc2s.sgov.gov"),
+    ("us-isof-", "csp.hci.ic.gov"),
+    ("eu-isoe-", "cloud.adc-e.uk"),
+];
+
+/// How the names of Amazon's servers in `region` end.
+pub(super) fn amazon_domain(region: &str) -> &'static str {
+    let own = DOMAINS.into_iter().find(|(beginning, _)| region.starts_with(beginning));
+    own.map_or("amazonaws.com", |(_, domain)| domain)
 }
 
 /// Reads the URL of a server.

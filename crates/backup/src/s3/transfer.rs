@@ -2,16 +2,26 @@
 
 use std::io::{self, Read, Write};
 
+use base64::prelude::{BASE64_STANDARD, Engine as _};
 use bytes::{Buf as _, Bytes};
+use md5::{Digest as _, Md5};
 use rusty_s3::Method;
 
-use super::client::{Client, Request};
+use super::client::Client;
+use super::exchange::{Request, is_range};
 use crate::destination::Upload;
 
 /// S3 wants at least 5 MiB in each part but the last, and at most 10,000 parts.
 const PART_BYTES_MIN: usize = 8 << 20;
 const PART_BYTES_MAX: usize = 256 << 20;
 const PARTS_MAX: usize = 10_000;
+
+/// Gives a request its body, and the checksum with which the server refuses a damaged one.
+fn with_content(mut request: Request, body: Vec<u8>) -> Request {
+    request.headers.push(("content-md5", BASE64_STANDARD.encode(Md5::digest(&body))));
+    request.body = body.into();
+    request
+}
 
 /// A multipart upload. Dropping it before its completion aborts it.
 pub(super) struct Multipart<'a> {
@@ -31,28 +41,37 @@ pub(super) fn abort(client: &Client, key: &str, id: &str) -> io::Result<()> {
 
 impl<'a> Multipart<'a> {
     pub(super) fn begin(client: &'a Client, key: String) -> io::Result<Self> {
-        let mut request = Request::new("begin the upload of", Method::Post, key.clone());
+        let mut request = client.creating("begin the upload of", Method::Post, key.clone());
         request.query = vec![("uploads", String::new())];
         let id = client.send(&request)?.text("UploadId");
         let id = id.ok_or_else(|| client.unexpected(&request))?;
         Ok(Self { client, key, id, tags: Vec::new(), bytes: 0, is_complete: false })
     }
 
-    /// Adds `body`, or `copied_bytes` of the object that `headers` name.
-    pub(super) fn add(
+    fn part(&self) -> Request {
+        Request::of_transfer("write a part of", Method::Put, self.key.clone())
+    }
+
+    fn write(&mut self, body: Vec<u8>) -> io::Result<()> {
+        self.add(with_content(self.part(), body))
+    }
+
+    /// Adds `bytes` of the object that `headers` name.
+    pub(super) fn copy(
         &mut self,
         headers: Vec<(&'static str, String)>,
-        body: Bytes,
-        copied_bytes: u64,
+        bytes: u64,
     ) -> io::Result<()> {
+        self.add(Request { headers, work_bytes: bytes, ..self.part() })
+    }
+
+    fn add(&mut self, mut request: Request) -> io::Result<()> {
         if self.tags.len() == PARTS_MAX {
             return Err(io::Error::other(format!("{} needs over {PARTS_MAX} parts", self.key)));
         }
-        self.bytes += body.len() as u64 + copied_bytes;
-        let mut request = Request::new("write a part of", Method::Put, self.key.clone());
+        self.bytes += request.body.len() as u64 + request.work_bytes;
         let number = (self.tags.len() + 1).to_string();
         request.query = vec![("partNumber", number), ("uploadId", self.id.clone())];
-        (request.headers, request.body, request.work_bytes) = (headers, body, copied_bytes);
         let answer = self.client.send(&request)?;
         let tag = answer.text("ETag").or_else(|| answer.header("etag").map(str::to_owned));
         self.tags.push(tag.ok_or_else(|| self.client.unexpected(&request))?);
@@ -65,11 +84,13 @@ impl<'a> Multipart<'a> {
             format!("<Part><PartNumber>{number}</PartNumber><ETag>{tag}</ETag></Part>")
         });
         let parts = String::from_iter(parts);
-        let mut request = Request::new("complete the upload of", Method::Post, self.key.clone());
+        let mut request =
+            Request::of_transfer("complete the upload of", Method::Post, self.key.clone());
+        request.headers = vec![("content-type", "application/xml".to_owned())];
         request.query = vec![("uploadId", self.id.clone())];
         request.body = format!("<CompleteMultipartUpload>{parts}</CompleteMultipartUpload>").into();
         request.work_bytes = self.bytes;
-        self.client.send(&request)?;
+        self.client.complete(&request, self.bytes)?;
         self.is_complete = true;
         Ok(())
     }
@@ -80,7 +101,7 @@ impl Drop for Multipart<'_> {
         if !self.is_complete
             && let Err(error) = abort(self.client, &self.key, &self.id)
         {
-            tracing::warn!("{error}");
+            tracing::warn!("{error}; its parts stay until it is aborted");
         }
     }
 }
@@ -111,7 +132,7 @@ impl Write for Uploading<'_> {
                 Some(multipart) => multipart,
                 none => none.insert(Multipart::begin(self.client, self.key.clone())?),
             };
-            multipart.add(Vec::new(), std::mem::take(&mut self.part).into(), 0)?;
+            multipart.write(std::mem::take(&mut self.part))?;
         }
         let free_bytes = self.part_bytes - self.part.len();
         self.part.reserve_exact(free_bytes);
@@ -126,16 +147,15 @@ impl Write for Uploading<'_> {
 impl Upload for Uploading<'_> {
     fn finish(self: Box<Self>) -> io::Result<()> {
         if let Some(mut multipart) = self.multipart {
-            multipart.add(Vec::new(), self.part.into(), 0)?;
+            multipart.write(self.part)?;
             return multipart.complete();
         }
-        let mut request = Request::new("write", Method::Put, self.key);
-        request.body = self.part.into();
-        self.client.send(&request).map(drop)
+        let request = self.client.creating("write", Method::Put, self.key);
+        self.client.send(&with_content(request, self.part)).map(drop)
     }
 }
 
-/// An object that is read range by range, so that a broken connection repeats only one of them.
+/// An object that is read range by range, each beginning where the last one ended or broke.
 pub(super) struct Download {
     client: Client,
     key: String,
@@ -155,14 +175,21 @@ impl Read for Download {
         let (first, bytes) = (self.fetched_bytes, self.bytes - self.fetched_bytes);
         if self.range.is_empty() && bytes > 0 {
             let bytes = bytes.min(PART_BYTES_MIN as u64);
-            let mut request = Request::new("read", Method::Get, self.key.clone());
+            let mut request = Request::of_transfer("read", Method::Get, self.key.clone());
             request.headers = vec![("range", format!("bytes={first}-{}", first + bytes - 1))];
-            request.answer_bytes = bytes;
-            let range = self.client.send(&request)?.body;
-            if range.len() as u64 != bytes {
+            let answer = self.client.send(&request)?;
+            let (came_bytes, range) = (answer.body.len() as u64, answer.header("content-range"));
+            let is_wanted = if is_range(answer.status, &answer.headers) {
+                range.is_none_or(|range| range.starts_with(&format!("bytes {first}-")))
+                    && (1..=bytes).contains(&came_bytes)
+            } else {
+                // A server may answer with the whole object.
+                came_bytes == bytes || (first == 0 && came_bytes == self.bytes)
+            };
+            if !is_wanted {
                 return Err(self.client.unexpected(&request));
             }
-            (self.range, self.fetched_bytes) = (range, first + bytes);
+            (self.range, self.fetched_bytes) = (answer.body, first + came_bytes);
         }
         (&mut self.range).reader().read(into)
     }

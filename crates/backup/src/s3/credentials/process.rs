@@ -1,0 +1,126 @@
+//! A profile's `credential_process`: a program that prints keys, which are kept until they expire.
+//!
+//! Its command and its output may have secrets, so errors show neither. Its standard error is ours.
+
+use std::process::{Child, Command, Stdio};
+use std::sync::mpsc::{self, TryRecvError};
+use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::time::{Duration, Instant};
+
+use jiff::{SignedDuration, Timestamp};
+use rusty_s3::Credentials as Keys;
+
+use crate::s3::profile::{self, DEFAULT, Sections};
+
+const PATIENCE: Duration = Duration::from_secs(60);
+const LOOKED_AT_EVERY: Duration = Duration::from_millis(10);
+/// Keys are renewed this long before they expire, or after half of their time if that is later.
+const MARGIN: SignedDuration = SignedDuration::from_mins(5);
+
+struct Printed {
+    command: String,
+    keys: Keys,
+    /// `None` if they do not expire.
+    renewed_at: Option<Timestamp>,
+}
+
+/// What the program has printed last.
+#[derive(Default)]
+pub(super) struct Cached(Mutex<Option<Printed>>);
+
+impl Cached {
+    fn printed(&self) -> MutexGuard<'_, Option<Printed>> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    pub(super) fn forget(&self) {
+        *self.printed() = None;
+    }
+
+    /// An error continues a sentence about the program.
+    pub(super) fn keys(&self, command: &str) -> Result<Keys, String> {
+        let (mut printed, now) = (self.printed(), Timestamp::now());
+        let is_fresh = |it: &&Printed| it.renewed_at.is_none_or(|at| now < at);
+        if let Some(printed) = printed.as_ref().filter(is_fresh).filter(|it| it.command == command)
+        {
+            return Ok(printed.keys.clone());
+        }
+        let output = run(command, PATIENCE)?.remove(DEFAULT).unwrap_or_default();
+        if output.get("Version").is_some_and(|version| version != "1") {
+            return Err("prints another Version than 1".to_owned());
+        }
+        let keys = super::keys_in(&output)?.ok_or("prints no AccessKeyId and SecretAccessKey")?;
+        // With a time in an unknown form, the keys serve until the server refuses them.
+        let expires = output.get("Expiration").and_then(|text| text.parse::<Timestamp>().ok());
+        let renewed_at = expires.map(|at| at - MARGIN.min(at.duration_since(now) / 2));
+        *printed = Some(Printed { command: command.to_owned(), keys: keys.clone(), renewed_at });
+        Ok(keys)
+    }
+}
+
+/// Ends the program however its run ends.
+struct Running(Child);
+
+impl Drop for Running {
+    fn drop(&mut self) {
+        // It has usually ended by itself.
+        drop(self.0.kill());
+        drop(self.0.wait());
+    }
+}
+
+pub(super) fn run(command: &str, patience: Duration) -> Result<Sections, String> {
+    let words = words(command).ok_or("has a quote that is not closed")?;
+    let (program, arguments) = words.split_first().ok_or("is empty")?;
+    let mut command = Command::new(program);
+    command.args(arguments).stdin(Stdio::null()).stdout(Stdio::piped());
+    let unstarted = |error| format!("can't be started: {error}; give the program's full path");
+    let mut running = Running(command.spawn().map_err(unstarted)?);
+    let (output, (sender, read)) = (running.0.stdout.take(), mpsc::channel());
+    let reader = std::thread::Builder::new().name("backup-keys".to_owned());
+    reader
+        .spawn(move || drop(output.map(|it| sender.send(profile::read(it)))))
+        .map_err(unstarted)?;
+    let began = Instant::now();
+    while began.elapsed() < patience {
+        match running.0.try_wait().map_err(|error| format!("is lost: {error}"))? {
+            Some(status) if !status.success() => return Err(format!("has failed ({status})")),
+            Some(_) => match read.try_recv() {
+                Ok(read) => return read.map_err(|why| format!("prints no credentials: {why}")),
+                Err(TryRecvError::Empty) => {}
+                Err(TryRecvError::Disconnected) => return Err("prints nothing".to_owned()),
+            },
+            None => {}
+        }
+        std::thread::sleep(LOOKED_AT_EVERY);
+    }
+    Err(format!("has not ended within {} s", patience.as_secs()))
+}
+
+/// Splits as a shell does, and expands nothing. `None` if a quote is not closed.
+pub(super) fn words(command: &str) -> Option<Vec<String>> {
+    let (mut words, mut word, mut quote) = (Vec::new(), None::<String>, None);
+    let mut characters = command.chars().peekable();
+    while let Some(character) = characters.next() {
+        let literal = match (quote, character) {
+            (None, ' ' | '\t') => {
+                words.extend(word.take());
+                continue;
+            }
+            (None, '"' | '\'') => {
+                quote = Some(character);
+                None
+            }
+            (Some(open), _) if open == character => {
+                quote = None;
+                None
+            }
+            (None, '\\') => characters.next(),
+            (Some('"'), '\\') => characters.next_if(|it| matches!(it, '"' | '\\')).or(Some('\\')),
+            _ => Some(character),
+        };
+        word.get_or_insert_default().extend(literal);
+    }
+    words.extend(word);
+    quote.is_none().then_some(words)
+}

@@ -1,0 +1,236 @@
+//! One request and its answer, over a connection of their own. It may be slow, but not silent.
+
+use std::cell::Cell;
+use std::convert::Infallible;
+use std::io::{self, ErrorKind};
+use std::pin::{Pin, pin};
+use std::rc::Rc;
+use std::task::{Context, Poll};
+use std::time::{Duration, Instant};
+
+use bytes::Bytes;
+use http_body_util::BodyExt as _;
+use hyper::body::Frame;
+use hyper::{HeaderMap, StatusCode};
+use hyper_util::rt::TokioIo;
+use quorate_env::Stream;
+use quorate_env::real::Executor;
+use quorate_tls::Connector;
+use rusty_s3::Method;
+use url::{Position, Url};
+
+/// How long nothing may move in any request.
+const SILENCE: Duration = Duration::from_secs(20);
+/// The end of a body leaves the kernel's buffers unseen. This allows for their size on a slow link.
+const BUFFERED_BYTES_MAX: u64 = 4 << 20;
+const SENT_BYTES_PER_SECOND: u64 = 128 << 10;
+/// Amazon sends blanks while it copies or joins parts, but other servers are silent.
+const COPIED_BYTES_PER_SECOND: u64 = 4 << 20;
+const WORK_SECONDS_MAX: u64 = 30 * 60;
+/// Even a request that keeps moving ends.
+const DURATION_MAX: Duration = Duration::from_secs(60 * 60);
+/// How often a wait looks at its limits.
+pub(super) const TICK: Duration = Duration::from_millis(100);
+const FRAME_BYTES: usize = 64 << 10;
+const ANSWER_BYTES_MAX: usize = 16 << 20;
+
+pub(super) struct Request {
+    /// A verb, for errors.
+    pub(super) action: &'static str,
+    pub(super) method: Method,
+    /// Empty for the bucket itself.
+    pub(super) key: String,
+    pub(super) query: Vec<(&'static str, String)>,
+    /// Names are in lower case.
+    pub(super) headers: Vec<(&'static str, String)>,
+    pub(super) body: Bytes,
+    /// What the server has to copy before it answers.
+    pub(super) work_bytes: u64,
+    /// True for a step of an upload, a download or a copy, whose failure would waste the others.
+    pub(super) is_transfer: bool,
+}
+
+impl Request {
+    pub(super) fn new(action: &'static str, method: Method, key: String) -> Self {
+        let (query, headers, body) = (Vec::new(), Vec::new(), Bytes::new());
+        Self { action, method, key, query, headers, body, work_bytes: 0, is_transfer: false }
+    }
+
+    pub(super) fn of_transfer(action: &'static str, method: Method, key: String) -> Self {
+        Self { is_transfer: true, ..Self::new(action, method, key) }
+    }
+
+    pub(super) fn silence(&self) -> Duration {
+        let sending = BUFFERED_BYTES_MAX.min(self.body.len() as u64) / SENT_BYTES_PER_SECOND;
+        let working = WORK_SECONDS_MAX.min(self.work_bytes / COPIED_BYTES_PER_SECOND);
+        SILENCE + Duration::from_secs(sending + working)
+    }
+}
+
+pub(super) struct Answer {
+    pub(super) status: StatusCode,
+    pub(super) headers: HeaderMap,
+    /// Of a range, this may be only the beginning.
+    pub(super) body: Bytes,
+}
+
+/// The text of the element `name` in `node`.
+pub(super) fn text_of<'a>(node: roxmltree::Node<'a, '_>, name: &str) -> Option<&'a str> {
+    node.children().find(|child| child.has_tag_name(name))?.text()
+}
+
+/// True for an answer with a range of an object. Some servers give it the status 200.
+pub(super) fn is_range(status: StatusCode, headers: &HeaderMap) -> bool {
+    status == StatusCode::PARTIAL_CONTENT
+        || (status == StatusCode::OK && headers.contains_key("content-range"))
+}
+
+impl Answer {
+    pub(super) fn header(&self, name: &str) -> Option<&str> {
+        self.headers.get(name)?.to_str().ok()
+    }
+
+    /// A server that works long sends blanks meanwhile.
+    pub(super) fn xml(&self) -> Option<roxmltree::Document<'_>> {
+        roxmltree::Document::parse(std::str::from_utf8(&self.body).ok()?.trim_start()).ok()
+    }
+
+    /// The text of the element `name` at the top of the body.
+    pub(super) fn text(&self, name: &str) -> Option<String> {
+        text_of(self.xml()?.root_element(), name).map(str::to_owned)
+    }
+}
+
+/// See the module.
+pub(super) struct Exchange<'a> {
+    pub(super) request: &'a Request,
+    /// It has the signature and the session token, so no error may show it.
+    pub(super) url: Url,
+    /// `None` for plain HTTP.
+    pub(super) connector: Option<&'a Connector>,
+    pub(super) silence: Duration,
+    pub(super) is_stopped: &'a (dyn Fn() -> bool + Sync),
+}
+
+impl Exchange<'_> {
+    /// Uses a thread of its own, because the caller's may be inside an executor.
+    ///
+    /// # Errors
+    /// [`ErrorKind::NotConnected`] if the server was not reached, and [`ErrorKind::InvalidData`]
+    /// if its answer is too large.
+    pub(super) fn run(&self) -> io::Result<Answer> {
+        std::thread::scope(|scope| {
+            let thread = std::thread::Builder::new().name("backup-s3".to_owned());
+            let outcome = thread.spawn_scoped(scope, || Executor::new()?.run(self.ask()))?.join();
+            outcome.unwrap_or_else(|_| Err(io::Error::other("the request has panicked")))
+        })
+    }
+
+    async fn connect(&self) -> io::Result<Box<dyn Stream>> {
+        let (host, port) = (self.url.host_str(), self.url.port_or_known_default());
+        let addr = format!("{}:{}", host.unwrap_or_default(), port.unwrap_or_default());
+        let stream = quorate_env::real::env().net.connect(&addr).await?;
+        match self.connector {
+            Some(connector) => connector.connect(&addr, stream).await,
+            None => Ok(stream),
+        }
+    }
+
+    async fn ask(&self) -> io::Result<Answer> {
+        let (Self { request, url, .. }, began) = (self, Instant::now());
+        let watchdog = Watchdog { exchange: self, began, moved: Rc::new(Cell::new(began)) };
+        let stream = watchdog.watch(self.connect()).await.flatten();
+        let stream = stream.map_err(|error| io::Error::new(ErrorKind::NotConnected, error))?;
+        let handshake = hyper::client::conn::http1::handshake(TokioIo::new(stream)).await;
+        let (mut sender, connection) = handshake.map_err(broken)?;
+        // Its errors reach the request, too.
+        tokio::task::spawn_local(connection);
+        let mut head = hyper::Request::builder()
+            .method(request.method.to_str())
+            .uri(&url[Position::BeforePath..])
+            .header("host", &url[Position::BeforeHost..Position::AfterPort]);
+        if matches!(request.method, Method::Put | Method::Post) {
+            head = head.header("content-length", request.body.len());
+        }
+        let head = request.headers.iter().fold(head, |head, (name, it)| head.header(*name, it));
+        let frames = Frames { rest: request.body.clone(), moved: Rc::clone(&watchdog.moved) };
+        let sending = sender.send_request(head.body(frames).map_err(io::Error::other)?);
+        let (head, mut frames) = watchdog.watch(sending).await?.map_err(broken)?.into_parts();
+        let mut body = Vec::new();
+        loop {
+            let frame = watchdog.watch(frames.frame()).await;
+            match frame.and_then(|frame| frame.transpose().map_err(broken)) {
+                Ok(Some(frame)) => body.extend_from_slice(&frame.into_data().unwrap_or_default()),
+                Ok(None) => break,
+                // The download goes on from here, or a link that often breaks would never carry it.
+                Err(_) if is_range(head.status, &head.headers) && !body.is_empty() => break,
+                Err(error) => return Err(error),
+            }
+            if body.len() > ANSWER_BYTES_MAX {
+                let why = "the answer is too large for one of S3; check the endpoint";
+                return Err(io::Error::new(ErrorKind::InvalidData, why));
+            }
+        }
+        Ok(Answer { status: head.status, headers: head.headers, body: body.into() })
+    }
+}
+
+/// The text of hyper's errors leaves out their cause.
+fn broken(error: hyper::Error) -> io::Error {
+    match std::error::Error::source(&error) {
+        Some(cause) => io::Error::other(format!("{error}: {cause}")),
+        None => io::Error::other(error),
+    }
+}
+
+struct Watchdog<'a> {
+    exchange: &'a Exchange<'a>,
+    began: Instant,
+    moved: Rc<Cell<Instant>>,
+}
+
+impl Watchdog<'_> {
+    async fn watch<T>(&self, step: impl Future<Output = T>) -> io::Result<T> {
+        let (mut step, silence) = (pin!(step), self.exchange.silence);
+        let why = loop {
+            if (self.exchange.is_stopped)() {
+                break "stopped".to_owned();
+            }
+            if self.began.elapsed() > DURATION_MAX {
+                break format!("the request has not ended within {} s", DURATION_MAX.as_secs());
+            }
+            if let Ok(outcome) = tokio::time::timeout(TICK, &mut step).await {
+                self.moved.set(Instant::now());
+                return Ok(outcome);
+            }
+            if self.moved.get().elapsed() > silence {
+                break format!("no answer within {} s", silence.as_secs());
+            }
+        };
+        Err(io::Error::other(why))
+    }
+}
+
+/// A body that notes when the connection takes more of it.
+struct Frames {
+    rest: Bytes,
+    moved: Rc<Cell<Instant>>,
+}
+
+impl hyper::body::Body for Frames {
+    type Data = Bytes;
+    type Error = Infallible;
+
+    fn poll_frame(
+        mut self: Pin<&mut Self>,
+        _: &mut Context<'_>,
+    ) -> Poll<Option<Result<Frame<Bytes>, Infallible>>> {
+        self.moved.set(Instant::now());
+        let bytes = FRAME_BYTES.min(self.rest.len());
+        Poll::Ready((bytes > 0).then(|| Ok(Frame::data(self.rest.split_to(bytes)))))
+    }
+
+    fn is_end_stream(&self) -> bool {
+        self.rest.is_empty()
+    }
+}

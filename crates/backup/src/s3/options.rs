@@ -1,0 +1,132 @@
+//! Completes Quorate's settings for S3 from the variables and files of AWS's tools.
+
+use std::path::{Path, PathBuf};
+
+use url::Url;
+
+use super::credentials::{Credentials, Loaded, Origin, Profile};
+use super::profile::{DEFAULT, unquoted};
+use super::settings::{Encryption, Settings, Style, endpoint, region};
+
+/// Looks up a variable of the environment.
+pub type Variables<'a> = &'a dyn Fn(&str) -> Option<String>;
+
+/// What the user has told Quorate. It is stronger than variables, and those than a profile.
+#[derive(Clone, Debug, Default)]
+pub struct Options {
+    /// From [`endpoint`].
+    pub endpoint: Option<Url>,
+    /// From [`region`].
+    pub region: Option<String>,
+    /// Where requests name the bucket.
+    pub style: Option<Style>,
+    /// The file with the CAs that are trusted.
+    pub ca: Option<PathBuf>,
+    /// The file to read instead of `~/.aws/credentials`.
+    pub credentials_file: Option<PathBuf>,
+    /// The profile to use instead of `AWS_PROFILE`.
+    pub profile: Option<String>,
+    /// What new objects ask the server for.
+    pub encryption: Encryption,
+}
+
+/// A value, and where it is written.
+type Written = (String, String);
+
+/// An error does not repeat the value: a URL may have a password.
+fn parsed<T>(
+    written: Option<Written>,
+    parse: fn(&str) -> Result<T, String>,
+) -> Result<Option<T>, String> {
+    let wrong = |place, advice| format!("{place} is wrong: {advice}");
+    written.map(|(text, place)| parse(&text).map_err(|advice| wrong(place, advice))).transpose()
+}
+
+/// The first of `names` that any of `files` has in `section`.
+fn in_files(files: &[Loaded], section: &str, names: &[&str]) -> Option<Written> {
+    names.iter().find_map(|name| {
+        files.iter().find_map(|file| {
+            let text = file.sections.get(section)?.get(name)?;
+            Some((text.to_owned(), format!("{name} in {}", file.path)))
+        })
+    })
+}
+
+impl Options {
+    /// The settings that AWS's tools would use in this environment. No server is asked.
+    ///
+    /// # Errors
+    /// There are no credentials, or a value is wrong; the text gives the way out.
+    pub fn complete(self, variables: Variables<'_>) -> Result<Settings, String> {
+        // Some launchers pass on the quotes of a file with variables.
+        let variable = |name: &str| {
+            Some(unquoted(&variables(name)?).to_owned()).filter(|text| !text.is_empty())
+        };
+        let mut profile = self.profile(&variable);
+        let files = profile.load()?;
+        if self.credentials_file.is_some() && self.profile.is_none() {
+            // AWS_PROFILE may be meant for other files than this one, which may have no profiles.
+            if files.first().is_none_or(|file| !file.sections.contains_key(&profile.name)) {
+                DEFAULT.clone_into(&mut profile.name);
+            }
+        }
+        let set = |names: &[&str]| {
+            names.iter().find_map(|name| Some((variable(name)?, (*name).to_owned())))
+        };
+        let written = |names: &[&str]| in_files(&files, &profile.name, names);
+        let ignores = set(&["AWS_IGNORE_CONFIGURED_ENDPOINT_URLS"])
+            .or_else(|| written(&["ignore_configured_endpoint_urls"]))
+            .is_some_and(|(text, _)| text.eq_ignore_ascii_case("true"));
+        let services = written(&["services"]).map(|(name, _)| format!("services {name}"));
+        let url = set(&["AWS_ENDPOINT_URL_S3", "AWS_ENDPOINT_URL"])
+            .or_else(|| in_files(&files, &services?, &["s3.endpoint_url"]))
+            .or_else(|| written(&["s3.endpoint_url", "endpoint_url_s3", "endpoint_url"]));
+        let url = parsed(url.filter(|_| self.endpoint.is_none() && !ignores), endpoint)?;
+        let endpoint = self.endpoint.or(url);
+        let name = set(&["AWS_REGION", "AWS_DEFAULT_REGION"])
+            .or_else(|| written(&["region", "default_region"]));
+        let name = parsed(name.filter(|_| self.region.is_none()), region)?;
+        let region = self.region.or(name).unwrap_or_else(|| "us-east-1".to_owned());
+        let style = written(&["s3.addressing_style"]).and_then(|(text, _)| match text.as_str() {
+            "path" => Some(Style::Path),
+            "virtual" => Some(Style::VirtualHost),
+            _ => None,
+        });
+        let bundle = set(&["AWS_CA_BUNDLE"]).or_else(|| written(&["ca_bundle"]));
+        let bundle = bundle.filter(|_| endpoint.as_ref().is_none_or(|url| url.scheme() == "https"));
+        let ca = self.ca.or(bundle.map(|(path, _)| expanded(&path, &variable)));
+        let is_chosen = self.credentials_file.is_some() || self.profile.is_some();
+        let fixed = if is_chosen { Ok(None) } else { Credentials::in_variables(variables) };
+        let credentials = fixed.transpose().unwrap_or_else(|| Credentials::of_profile(profile));
+        let credentials = credentials.map_err(|why| format!("it needs credentials: {why}"))?;
+        let (style, encryption) = (self.style.or(style), self.encryption);
+        Ok(Settings { endpoint, region, style, ca, credentials, encryption })
+    }
+
+    fn profile(&self, variable: Variables<'_>) -> Profile {
+        let name = self.profile.clone();
+        let name =
+            name.or_else(|| ["AWS_PROFILE", "AWS_DEFAULT_PROFILE"].into_iter().find_map(variable));
+        let usual = |name: &str, file: &str| {
+            let in_home = || Some(Path::new(&variable("HOME")?).join(".aws").join(file));
+            let path = variable(name).map(|path| expanded(&path, variable)).or_else(in_home);
+            path.map(|path| (path, Origin::Usual))
+        };
+        let config = usual("AWS_CONFIG_FILE", "config");
+        let files = match &self.credentials_file {
+            // A node's settings must mean the same for whoever runs a command with them.
+            Some(file) => {
+                let is_meant = self.profile.is_some() || variable("AWS_CONFIG_FILE").is_some();
+                [Some((file.clone(), Origin::Setting)), config.filter(|_| is_meant)]
+            }
+            None => [usual("AWS_SHARED_CREDENTIALS_FILE", "credentials"), config],
+        };
+        let name = name.unwrap_or_else(|| DEFAULT.to_owned());
+        Profile::new(name, files.into_iter().flatten().collect())
+    }
+}
+
+fn expanded(path: &str, variable: Variables<'_>) -> PathBuf {
+    let in_home = path.strip_prefix("~/").zip(variable("HOME"));
+    in_home.map_or_else(|| path.into(), |(rest, home)| Path::new(&home).join(rest))
+}

@@ -1,0 +1,92 @@
+//! What an answer that is no success means: whether waiting can help, and what the user is told.
+
+use hyper::StatusCode;
+use rusty_s3::{Credentials as Keys, Method};
+
+use super::exchange::{Answer, Request};
+
+const MESSAGE_CHARS_MAX: usize = 200;
+
+/// The kinds of failures that are treated differently.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Cause {
+    /// The same request would get the same answer.
+    Permanent,
+    /// There is no connection. At the beginning, that is mostly a wrong setting.
+    Unreachable,
+    /// The server is busy or has failed, or the connection broke.
+    Transient,
+    /// The next try may succeed, but if several do not, waiting is useless.
+    Doubtful,
+    /// The credentials must be renewed.
+    Expired,
+    /// The server does not accept the credentials. They may be half replaced.
+    WrongKeys,
+}
+
+/// `None` for a success.
+pub(super) fn cause(request: &Request, answer: &Answer) -> Option<Cause> {
+    let status = answer.status.as_u16();
+    if answer.status.is_success() {
+        let is_content = request.headers.iter().any(|(name, _)| *name == "range");
+        // Long work may fail, or be cut off, after the status 200 was sent.
+        match answer.xml().map(|xml| xml.root_element().has_tag_name("Error")) {
+            Some(true) if !is_content => {}
+            None if request.work_bytes > 0 => return Some(Cause::Transient),
+            _ => return None,
+        }
+    }
+    Some(match (answer.text("Code").unwrap_or_default().as_str(), status) {
+        ("ExpiredToken" | "TokenRefreshRequired", _) => Cause::Expired,
+        ("InvalidAccessKeyId" | "InvalidToken" | "SignatureDoesNotMatch", _) => Cause::WrongKeys,
+        // The answer to HEAD has no code.
+        (_, 400 | 403) if matches!(request.method, Method::Head) => Cause::WrongKeys,
+        ("InternalError" | "ServiceUnavailable" | "SlowDown" | "KMS.ThrottlingException", _)
+        | ("RequestTimeout" | "IncompleteBody", _)
+        | ("OperationAborted" | "ConditionalRequestConflict", _) => Cause::Transient,
+        ("BadDigest", _) | (_, 200..300) => Cause::Doubtful,
+        // A completion whose answer was lost may still be at work.
+        ("NoSuchUpload", _) if matches!(request.method, Method::Post) => Cause::Doubtful,
+        // Not implemented, another version of HTTP, no space.
+        (_, 501 | 505 | 507) => Cause::Permanent,
+        (_, 408 | 429 | 500..600) => Cause::Transient,
+        _ => Cause::Permanent,
+    })
+}
+
+/// The region in which the server says that the bucket is.
+pub(super) fn region(answer: &Answer) -> Option<String> {
+    let header = answer.header("x-amz-bucket-region").map(str::to_owned);
+    let named = header.or_else(|| answer.text("Region"));
+    super::region(&named.filter(|_| matches!(answer.status.as_u16(), 300..=400))?).ok()
+}
+
+/// The server's words without secrets, and the way out.
+pub(super) fn text(request: &Request, answer: &Answer, keys: &Keys) -> String {
+    let said = ["Code", "Message"].into_iter().filter_map(|name| answer.text(name));
+    let mut text = Vec::from_iter(said).join(": ");
+    for secret in [keys.secret()].into_iter().chain(keys.token()) {
+        text = text.replace(secret, "...");
+    }
+    // A server may quote the URL, in which the token is encoded.
+    let text = text.split("X-Amz-").next().unwrap_or_default().chars();
+    let text: String = text.filter(|it| !it.is_control()).take(MESSAGE_CHARS_MAX).collect();
+    let text = format!("{} {text}", answer.status.as_u16());
+    let text = text.trim_end_matches([' ', '.']);
+    let is_write = matches!(request.method, Method::Put | Method::Post);
+    let advice = match (cause(request, answer), answer.status) {
+        (Some(Cause::Expired), _) => "renew the credentials",
+        (Some(Cause::WrongKeys), _) => "check the credentials",
+        (_, StatusCode::FORBIDDEN) if is_write => {
+            "check the rights of the credentials, and whether the bucket demands --s3-sse"
+        }
+        (_, StatusCode::FORBIDDEN) => "check the credentials and their rights",
+        _ if text.contains("BadDigest") => "bytes change on their way to the server",
+        (_, status) if status.is_redirection() => &match region(answer) {
+            Some(region) => format!("the bucket's region is {region}: check --s3-endpoint"),
+            None => "redirects are not followed: check --s3-endpoint".to_owned(),
+        },
+        _ => return text.to_owned(),
+    };
+    format!("{text}; {advice}")
+}
