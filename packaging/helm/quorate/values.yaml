@@ -29,6 +29,8 @@ backup:
   to: ""
   # A Secret whose key `credentials` is a file like ~/.aws/credentials.
   existingSecret: ""
+  # The profile in that file. Default: default.
+  profile: ""
   every: 1h
   keep: 24
   maxAge: ""
@@ -39,6 +41,9 @@ backup:
   urlStyle: ""
   # Whether that Secret also has the key `ca.crt`, with the CA of the endpoint's certificate.
   privateCa: false
+  # AES256, aws:kms or aws:kms:dsse, and the KMS key. Default: as the bucket is set up.
+  sse: ""
+  sseKmsKeyId: ""
 
 # Flags of `quorate serve`, such as `engine: disk` or `max-memory-policy: allkeys-lru`.
 settings: {}
