@@ -1,6 +1,4 @@
 # The image: the binary on a small Debian, not as root, with its data in /data.
-#
-# glibc on purpose: with another C library the node can't ask for huge pages, and each command takes half as long again.
 ARG BUILDER=docker.io/library/rust:1.95-bookworm
 ARG RUNTIME=docker.io/library/debian:bookworm-slim
 

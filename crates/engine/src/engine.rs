@@ -468,6 +468,13 @@ pub trait Engine: Reader + Send {
     fn reset(&mut self);
     /// Frees memory in up to `budget` small steps; true when more is left.
     fn maintain(&mut self, budget: usize) -> bool;
+    /// Moves about `bytes` of records to new allocations, beginning near the key `from`. Returns
+    /// the key for the next call, or `None` after the last record. An engine may also do nothing.
+    ///
+    /// Must: change no record and no figure of [`Engine::stats`].
+    fn defragment(&mut self, _from: &[u8], _bytes: usize) -> Option<Vec<u8>> {
+        None
+    }
     /// For the engine of a trial: calls `visitor` with each key that it has written, and the
     /// lengths of its value before the trial and now. Other engines can't tell, and return false.
     ///
@@ -626,6 +633,10 @@ impl<E: Engine + ?Sized> Engine for Box<E> {
 
     fn maintain(&mut self, budget: usize) -> bool {
         (**self).maintain(budget)
+    }
+
+    fn defragment(&mut self, from: &[u8], bytes: usize) -> Option<Vec<u8>> {
+        (**self).defragment(from, bytes)
     }
 
     fn visit_changes(&self, visitor: ChangeVisitor<'_>) -> Result<bool, EngineError> {

@@ -13,6 +13,7 @@
 //! It never touches a disk: its durability comes from the log and from snapshots.
 
 mod cells;
+mod defragment;
 mod expect;
 mod fingerprint;
 mod heads;
@@ -282,6 +283,14 @@ impl Engine for MemoryEngine {
 
     fn maintain(&mut self, budget: usize) -> bool {
         self.tree.reclaim().work(budget)
+    }
+
+    fn defragment(&mut self, from: &[u8], bytes: usize) -> Option<Vec<u8>> {
+        // Records that a view holds would then be in memory twice.
+        if Arc::strong_count(&self.views) > 1 || self.tree.reclaim().holds_nodes() {
+            return Some(from.to_vec());
+        }
+        self.tree.defragment(from, bytes)
     }
 
     fn stats(&self) -> EngineStats {

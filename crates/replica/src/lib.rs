@@ -10,6 +10,7 @@ mod apply;
 mod availability;
 mod beginning;
 mod catalog;
+mod defragmentation;
 pub mod describe;
 mod dispatch;
 pub mod divergence;

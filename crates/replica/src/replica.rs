@@ -27,6 +27,7 @@ use crate::apply::lag::Lag;
 use crate::apply::machine::Machine;
 use crate::apply::queue::ApplyQueue;
 use crate::availability::Availability;
+use crate::defragmentation::Defragmentation;
 use crate::divergence::state::{Divergence, Verdict};
 use crate::effects::Effects;
 use crate::jobs::Jobs;
@@ -64,6 +65,7 @@ pub struct Replica {
     pub(crate) tickets: Tickets,
     pub(crate) cleanup: CleanupPace,
     pub(crate) freeing: Allowance,
+    pub(crate) defragmentation: Defragmentation,
     pub(crate) limit: DataLimit,
     pub(crate) eviction: Eviction,
     pub(crate) durability: Durability,
@@ -188,6 +190,7 @@ impl Replica {
             tickets: Tickets::default(),
             cleanup: CleanupPace::new(local.keyspace().may_be_cold()),
             freeing: Allowance::for_freeing(),
+            defragmentation: Defragmentation::default(),
             limit: DataLimit::default(),
             eviction: Eviction::default(),
             durability,

@@ -54,6 +54,7 @@ impl Replica {
         self.durability.on_tick(on, &self.sender, &self.apply_queue)?;
         self.apply_queue.judge_crowd(on);
         self.scrub.on_tick(on, &mut self.durability)?;
+        self.defragmentation.on_tick(on);
         self.tick_dispute();
         Ok(())
     }

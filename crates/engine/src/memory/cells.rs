@@ -14,7 +14,7 @@ use std::ops::Range;
 
 use super::key::head;
 use super::prefetch::Region;
-use super::sizes::{CELL_VALUE_BYTES_MAX, LEAF_MAX};
+use super::sizes::{CELL_VALUE_BYTES_MAX, LEAF_MAX, allocated};
 use super::tombstone::is_gone;
 
 /// Capacities are multiples of this. With few sizes, the allocator can reuse for one leaf what
@@ -345,7 +345,7 @@ impl Cells {
 
 /// Space for `bytes` and some more.
 fn capacity_for(bytes: usize) -> usize {
-    (bytes + bytes / 16).next_multiple_of(GROWTH_BYTES)
+    allocated((bytes + bytes / 16).next_multiple_of(GROWTH_BYTES))
 }
 
 #[inline]

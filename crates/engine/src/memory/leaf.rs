@@ -267,6 +267,14 @@ impl Leaf {
         Self { prints, cells, values, ..*self }
     }
 
+    /// A copy that shares as little as it can, and the bytes that were copied for it.
+    pub(super) fn moved(&self) -> (Self, usize) {
+        let (prints, cells) = (self.prints.clone(), self.cells.copy());
+        let (values, bytes) = self.values.moved();
+        let bytes = bytes + size_of::<Node>() + cells.capacity_bytes();
+        (Self { prints, cells, values, ..*self }, bytes)
+    }
+
     /// Resident bytes of the node and its cells.
     pub(super) fn node_bytes(&self) -> u64 {
         LEAF_BYTES + self.cells.capacity_bytes() as u64

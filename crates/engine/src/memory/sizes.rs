@@ -9,5 +9,24 @@ pub(super) const LEAF_MAX: usize = 32;
 pub(super) const CELL_VALUE_BYTES_MAX: usize = 96;
 /// Children of a full inner node.
 pub(super) const INNER_MAX: usize = 128;
-/// What the allocator adds to an allocation on average: a header, and rounding up to 16 bytes.
+/// What the allocator adds to a small allocation on average.
 pub(super) const ALLOCATION_BYTES: u64 = 16;
+
+/// What an allocation of `bytes` takes with the binary's allocator. It has four sizes between one
+/// power of two and the next, and gives whole pages to anything large.
+#[inline]
+pub(super) fn allocated(bytes: usize) -> usize {
+    let step = (bytes.next_power_of_two() / 8).clamp(16, 4096);
+    (bytes + step - 1) & !(step - 1)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn allocations_are_rounded_up_to_the_sizes_of_jemalloc() {
+        let sizes = [1, 128, 129, 257, 1024, 1025, 4097, 14_337, 16_385, 1_000_000].map(allocated);
+        assert_eq!(sizes, [16, 128, 160, 320, 1024, 1280, 5120, 16_384, 20_480, 1_003_520]);
+    }
+}

@@ -401,3 +401,33 @@ fn a_read_only_copy_and_its_views_show_the_state_from_before_a_batch_that_anothe
     assert_eq!(engine.get(b"k").unwrap().as_deref(), Some(&b"new"[..]));
     assert_eq!((copy.stats().records, engine.stats().records), (1, 10_001));
 }
+
+#[test]
+fn defragmenting_moves_every_record_in_bounded_steps_and_changes_nothing() {
+    const RECORDS: u64 = 10_000;
+    const STEP_BYTES: usize = 256 * 1024;
+    let value_of = |n: u64| vec![n.to_be_bytes()[7]; [0, 50, 500, 2_000][(n % 4) as usize]];
+    let mut engine = MemoryEngine::new();
+    (0..RECORDS).for_each(|n| engine.put_copy(&key(scattered(n)), &value_of(n)).unwrap());
+    engine.write(1).unwrap();
+    let place = |engine: &MemoryEngine, n: u64| {
+        let found = engine.get(&key(scattered(n))).unwrap().unwrap();
+        assert_eq!(*found, *value_of(n));
+        found.as_ptr()
+    };
+    let before: Vec<_> = (0..RECORDS).map(|n| place(&engine, n)).collect();
+    let stats = engine.stats();
+
+    let view = engine.view();
+    assert_eq!(engine.defragment(b"", STEP_BYTES), Some(Vec::new()), "it waits for the view");
+    drop(view);
+    let (mut next, mut steps) = (Some(Vec::new()), 0);
+    while let Some(from) = next {
+        (next, steps) = (engine.defragment(&from, STEP_BYTES), steps + 1);
+    }
+    let needed = stats.payload_bytes / STEP_BYTES as u64;
+    assert!((needed * 3 / 4..=2 * needed).contains(&steps), "{steps} steps");
+    assert!((0..RECORDS).zip(before).all(|(n, before)| place(&engine, n) != before));
+    assert_eq!(engine.stats(), stats);
+    audit(&engine.tree);
+}

@@ -2,6 +2,7 @@
 
 use bytes::{Bytes, BytesMut};
 
+use super::defragment;
 use super::fingerprint::hash_of;
 use super::inner::{Inner, Split};
 use super::key::Probe;
@@ -250,6 +251,11 @@ impl Tree {
     fn remove_at(&mut self, path: Path, key: &[u8]) -> bool {
         let found = follow_sole(&mut self.root, path, key).filter(|(leaf, _)| leaf.can_spare_one());
         found.map(|(leaf, at)| leaf.remove(at, &mut self.books)).is_some()
+    }
+
+    /// See [`crate::Engine::defragment`].
+    pub(super) fn defragment(&mut self, from: &[u8], bytes: usize) -> Option<Vec<u8>> {
+        defragment::Step::new(bytes).run(&mut self.root, &Probe::new(from), &mut self.books)
     }
 
     /// Removes everything. O(1).

@@ -5,7 +5,7 @@ use bytes::{Bytes, BytesMut};
 use triomphe::Arc;
 
 use super::prefetch::Region;
-use super::sizes::{ALLOCATION_BYTES, CELL_VALUE_BYTES_MAX};
+use super::sizes::{ALLOCATION_BYTES, CELL_VALUE_BYTES_MAX, allocated};
 use crate::engine::Found;
 
 /// Longer values are kept as they were given. Copying up to this many bytes costs less than sharing
@@ -13,10 +13,13 @@ use crate::engine::Found;
 /// must be read before every change.
 pub(super) const SMALL_BYTES_MAX: usize = 1280;
 
+/// Longer values have pages of their own, so moving them would free none.
+pub(super) const MOVED_BYTES_MAX: usize = 16 * 1024;
+
 /// Bytes of a value's place in a leaf.
 const PLACE_BYTES: u64 = size_of::<Value>() as u64;
 /// Bytes of the count in front of a small value.
-const COUNT_BYTES: u64 = size_of::<usize>() as u64;
+const COUNT_BYTES: usize = size_of::<usize>();
 /// Bytes that a large value takes besides its own: the box, and what `bytes` allocates once it is
 /// shared.
 const LARGE_BYTES: u64 =
@@ -65,6 +68,17 @@ impl Value {
         match value.len() {
             0..=SMALL_BYTES_MAX => Self::Small(Arc::from(value)),
             _ => Self::as_given(Bytes::copy_from_slice(value)),
+        }
+    }
+
+    /// The same value in new allocations.
+    pub(super) fn moved(&self) -> Self {
+        match self {
+            Self::Small(bytes) => Self::copy_of(bytes),
+            Self::Large(bytes) if bytes.len() > MOVED_BYTES_MAX => {
+                Self::as_given(Bytes::clone(bytes))
+            }
+            Self::Large(bytes) => Self::as_given(Bytes::copy_from_slice(bytes)),
         }
     }
 
@@ -139,8 +153,8 @@ impl Value {
     /// can't see. So callers of `put` should pass values with a buffer of their own.
     pub(super) fn resident_bytes(&self) -> u64 {
         match self {
-            Self::Small(bytes) => bytes.len() as u64 + COUNT_BYTES + PLACE_BYTES + ALLOCATION_BYTES,
-            Self::Large(bytes) => bytes.len() as u64 + LARGE_BYTES + PLACE_BYTES + ALLOCATION_BYTES,
+            Self::Small(bytes) => allocated(bytes.len() + COUNT_BYTES) as u64 + PLACE_BYTES,
+            Self::Large(bytes) => allocated(bytes.len()) as u64 + LARGE_BYTES + PLACE_BYTES,
         }
     }
 }

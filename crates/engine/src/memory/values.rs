@@ -2,7 +2,7 @@
 //! a copy of the leaf shares.
 
 use super::sizes::LEAF_MAX;
-use super::value::Value;
+use super::value::{MOVED_BYTES_MAX, Value};
 
 /// Values for which an array makes space at a time. With few sizes, the allocator can reuse for one
 /// leaf what another one has freed.
@@ -98,6 +98,14 @@ impl Values {
         let mut array = Vec::with_capacity(capacity_for(self.array.len()));
         array.extend_from_slice(&self.array);
         Self { array, places: self.places }
+    }
+
+    /// A copy with [`Value::moved`] values, and the bytes that were copied for it.
+    pub(super) fn moved(&self) -> (Self, usize) {
+        let mut array = Vec::with_capacity(capacity_for(self.array.len()));
+        array.extend(self.array.iter().map(Value::moved));
+        let bytes = array.iter().map(Value::len).filter(|len| *len <= MOVED_BYTES_MAX).sum();
+        (Self { array, places: self.places }, bytes)
     }
 
     #[inline]

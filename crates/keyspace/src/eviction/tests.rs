@@ -42,9 +42,19 @@ fn tend(play: &mut Play, time: Duration) {
     let Some(usage) = play.keyspace.usage().cloned() else { return };
     usage.advance(time);
     let keys = play.keyspace.databases().iter().map(|row| row.keys).sum();
-    if usage.is_too_small_for(keys) {
-        play.keyspace.replace_usage(&usage, usage.grown_for(keys));
+    if !usage.fits(keys) {
+        play.keyspace.replace_usage(&usage, usage.resized_for(keys));
     }
+}
+
+#[test]
+fn the_table_of_uses_shrinks_with_the_keys_and_keeps_their_uses() {
+    let (large, hash) = (Usage::new(false).resized_for(100_000), KeyHash::of(0, b"hot"));
+    large.begin(hash);
+    assert!(large.fits(100_000) && large.fits(50_000) && !large.fits(10_000));
+    let small = large.resized_for(10);
+    assert!(small.fits(0) && !small.fits(10_000));
+    assert_eq!(small.coldness(hash), 0);
 }
 
 /// Runs `line` for `count` numbers in the place of `#`.

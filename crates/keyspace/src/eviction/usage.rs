@@ -260,16 +260,18 @@ impl Usage {
         }
     }
 
-    /// True when too many of `keys` would find their bucket full.
-    pub fn is_too_small_for(&self, keys: u64) -> bool {
-        self.cells.len() < CELLS_MAX && keys > self.cells.len() as u64 * 5 / 8
+    /// False when too many of `keys` would find their bucket full, or most cells would stay empty.
+    pub fn fits(&self, keys: u64) -> bool {
+        let cells = self.cells.len();
+        (cells == CELLS_MAX || keys <= cells as u64 * 5 / 8)
+            && (cells == CELLS_MIN || keys >= cells as u64 / 8)
     }
 
     /// The same table with space for `keys`. That takes long: not for the loop.
     #[must_use]
-    pub fn grown_for(&self, keys: u64) -> Self {
+    pub fn resized_for(&self, keys: u64) -> Self {
         let cells = usize::try_from(keys.saturating_mul(8) / 5).unwrap_or(CELLS_MAX);
-        let cells = cells.max(2 * self.cells.len()).min(CELLS_MAX).next_power_of_two();
+        let cells = cells.clamp(CELLS_MIN, CELLS_MAX).next_power_of_two();
         let grown = Self::with(self.counts, cells);
         // Order matters: which key loses its cell depends on the time.
         grown.succeed(self);

@@ -258,8 +258,8 @@ impl Eviction {
         *ticked_at = *ticked_at + passed;
         usage.advance(passed);
         let keys = on.keyspace().databases().iter().map(|row| row.keys).sum();
-        if usage.is_too_small_for(keys) && !std::mem::replace(&mut self.is_growing, true) {
-            on.read_elsewhere(move || Job::UsageGrown(Box::new(usage.grown_for(keys)), usage));
+        if !usage.fits(keys) && !std::mem::replace(&mut self.is_growing, true) {
+            on.read_elsewhere(move || Job::UsageGrown(Box::new(usage.resized_for(keys)), usage));
         }
     }
 

@@ -1,0 +1,49 @@
+//! Moves records to new allocations.
+//!
+//! An allocator can give a page back only when nothing in it is used. After many deletions, a few
+//! records keep many pages. Allocated again, they fill the gaps in fewer pages.
+
+use super::key::Probe;
+use super::node::{Books, Node, SharedNode, own};
+
+/// One step of a pass over the tree.
+pub(super) struct Step {
+    /// How many more bytes it may copy.
+    bytes_left: usize,
+    /// Freed only at the end, or each copy would take the place that the last original has left.
+    originals: Vec<SharedNode>,
+}
+
+impl Step {
+    pub(super) fn new(bytes: usize) -> Self {
+        Self { bytes_left: bytes, originals: Vec::new() }
+    }
+
+    /// Moves the leaves below `node`, from that of `from` on. Returns where the next step begins,
+    /// if some are left. Nobody else may hold a node: the figures would not count its copy.
+    pub(super) fn run(
+        &mut self,
+        node: &mut SharedNode,
+        from: &Probe<'_>,
+        books: &mut Books,
+    ) -> Option<Vec<u8>> {
+        let moved = match own(node, books) {
+            Node::Leaf(leaf) if self.bytes_left == 0 && leaf.len() > 0 => return Some(leaf.key(0)),
+            Node::Leaf(leaf) => {
+                let (moved, bytes) = leaf.moved();
+                self.bytes_left = self.bytes_left.saturating_sub(bytes);
+                Node::Leaf(moved)
+            }
+            Node::Inner(inner) => {
+                let mut places = inner.child_at(from)..inner.len();
+                let next = places.find_map(|at| self.run(inner.child_mut(at), from, books));
+                if next.is_some() {
+                    return next;
+                }
+                Node::Inner(inner.copy())
+            }
+        };
+        self.originals.push(std::mem::replace(node, SharedNode::new(moved)));
+        None
+    }
+}

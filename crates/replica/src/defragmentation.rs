@@ -1,0 +1,83 @@
+//! Moves the records of the memory engine together while the process takes much more memory than
+//! its limit (`docs/decisions/0056`).
+
+use std::time::Duration;
+
+use quorate_env::Mono;
+
+use crate::local::Local;
+
+/// The bytes that one tick copies.
+const STEP_BYTES: usize = 1024 * 1024;
+/// Beyond what it had at the start, the process may take its memory limit and this fraction of it.
+const WASTE_SHARE: u64 = 8;
+/// Buffers alone take so much.
+const WASTE_BYTES_MIN: u64 = 8 * 1024 * 1024;
+/// The pause between two looks at the process. It doubles after each pass until the waste is gone,
+/// because that may have other causes, such as the program that embeds the node.
+const PAUSE_MIN: Duration = Duration::from_secs(1);
+const PAUSE_MAX: Duration = Duration::from_secs(10 * 60);
+
+/// See the module.
+#[derive(Default)]
+pub(crate) struct Defragmentation {
+    /// The key at which the present pass goes on.
+    next: Option<Vec<u8>>,
+    look_at: Mono,
+    pause: Duration,
+    /// The least that the process has taken besides the engine.
+    besides_bytes: Option<u64>,
+}
+
+impl Defragmentation {
+    pub(crate) fn on_tick(&mut self, on: &mut Local) {
+        let now = on.now();
+        if let Some(from) = self.next.take() {
+            self.next = on.machine.keyspace_mut().engine_mut().defragment(&from, STEP_BYTES);
+            self.look_at = now + self.pause;
+        } else if now >= self.look_at && !on.keyspace().may_be_cold() {
+            self.look_at = now + PAUSE_MIN;
+            if let Some(usage) = on.env.tasks.usage() {
+                let engine_bytes = on.keyspace().engine().stats().memory_bytes;
+                self.judge(usage.resident_bytes, engine_bytes, on.settings.max_memory_bytes);
+            }
+        }
+    }
+
+    fn judge(&mut self, resident_bytes: u64, engine_bytes: u64, limit_bytes: u64) {
+        let besides = resident_bytes.saturating_sub(engine_bytes);
+        let least = self.besides_bytes.map_or(besides, |least| least.min(besides));
+        self.besides_bytes = Some(least);
+        let data_bytes = engine_bytes.max(limit_bytes);
+        let waste_bytes = (resident_bytes - least).saturating_sub(data_bytes);
+        if waste_bytes > WASTE_BYTES_MIN.max(data_bytes / WASTE_SHARE) {
+            tracing::debug!(resident_bytes, engine_bytes, "defragmenting");
+            self.next = Some(Vec::new());
+            self.pause = (2 * self.pause).clamp(PAUSE_MIN, PAUSE_MAX);
+        } else {
+            self.pause = Duration::ZERO;
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn passes_begin_when_the_waste_has_grown_and_become_rare_if_it_stays() {
+        const MIB: u64 = 1024 * 1024;
+        let mut part = Defragmentation::default();
+        let mut pause_after = |resident: u64, engine: u64| {
+            part.judge(resident * MIB, engine * MIB, 800 * MIB);
+            part.next.take().map(|_| part.pause.as_secs())
+        };
+        assert_eq!(pause_after(300, 0), None, "what was there before the data is no waste");
+        assert_eq!(pause_after(1000, 100), None, "there is memory to spare");
+        assert_eq!(pause_after(1200, 800), None);
+        let pauses = [(); 12].map(|()| pause_after(1201, 800).unwrap());
+        assert_eq!(pauses, [1, 2, 4, 8, 16, 32, 64, 128, 256, 512, 600, 600]);
+        assert_eq!(pause_after(1100, 800), None);
+        assert_eq!(pause_after(1201, 100), Some(1));
+    }
+}
