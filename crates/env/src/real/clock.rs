@@ -3,7 +3,7 @@
 use std::sync::LazyLock;
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
-use rustix::time::{ClockId, clock_gettime};
+use nix::time::{ClockId, clock_gettime};
 
 use crate::clock::{Clock, Mono, Sleep};
 
@@ -13,9 +13,9 @@ static ORIGIN: LazyLock<Instant> = LazyLock::new(Instant::now);
 /// The clock that goes on while the machine sleeps. macOS has none with this name, but there the
 /// monotonic clock does it.
 #[cfg(target_os = "linux")]
-const BOOTTIME: ClockId = ClockId::Boottime;
+const BOOTTIME: ClockId = ClockId::CLOCK_BOOTTIME;
 #[cfg(not(target_os = "linux"))]
-const BOOTTIME: ClockId = ClockId::Monotonic;
+const BOOTTIME: ClockId = ClockId::CLOCK_MONOTONIC;
 
 /// A clock set before 1970 reads as 1970.
 fn since_1970() -> Duration {
@@ -32,9 +32,8 @@ impl Clock for RealClock {
     }
 
     fn boottime(&self) -> Mono {
-        let since_boot = clock_gettime(BOOTTIME);
-        let seconds = u64::try_from(since_boot.tv_sec).unwrap_or(0);
-        Mono(Duration::new(seconds, u32::try_from(since_boot.tv_nsec).unwrap_or(0)))
+        // Through the C library, like the other two, so that a test can move all of them together.
+        Mono(clock_gettime(BOOTTIME).expect("every supported system has this clock").into())
     }
 
     fn wall_ms(&self) -> u64 {
