@@ -16,8 +16,9 @@ use sha2::Sha256;
 
 use crate::server::Options;
 
-/// etcd's clients log in again when a token is refused.
-const TOKEN_MS: u64 = 60 * 60 * 1000;
+/// The end of a new token. Some clients log in only once, because in etcd each use renews a token.
+/// Version 0.3 gives tokens an hour, and reads this field, too.
+const NEVER: [u8; 8] = u64::MAX.to_be_bytes();
 const MAC_BYTES: usize = 32;
 
 /// Checks passwords and tokens.
@@ -88,14 +89,13 @@ impl Logins {
 
     /// A token, if the password is right. A name that no user has stands for `default`, as in HTTP:
     /// etcd's tools often say `root`.
-    pub(crate) fn token(&self, users: &Users, login: (&str, &str), now_ms: u64) -> Option<String> {
+    pub(crate) fn token(&self, users: &Users, login: (&str, &str)) -> Option<String> {
         let (name, given) = (login.0.as_bytes(), digest(login.1.as_bytes()));
         let name = if users.get(name).is_some() { name } else { DEFAULT_USER };
         let mut ways = self.ways(users, name).into_iter();
         let way = ways.find(|way| way.digest.is_none_or(|digest| digest == given))?;
-        let end = now_ms.saturating_add(TOKEN_MS).to_be_bytes();
-        let mac = mac(self.keys().first()?, end, &way).finalize().into_bytes();
-        Some(BASE64_URL_SAFE_NO_PAD.encode([&end, &*mac, name].concat()))
+        let mac = mac(self.keys().first()?, NEVER, &way).finalize().into_bytes();
+        Some(BASE64_URL_SAFE_NO_PAD.encode([&NEVER, &*mac, name].concat()))
     }
 
     /// The user of a token that is valid.
@@ -147,6 +147,8 @@ mod tests {
 
     use super::*;
 
+    const YEAR_MS: u64 = 365 * 24 * 60 * 60 * 1000;
+
     fn logins(keys: &[&str]) -> Logins {
         let token_keys = keys.iter().map(|key| key.as_bytes().to_vec()).collect();
         let options = Options { password: Some("file".into()), token_keys, ..Options::default() };
@@ -161,15 +163,14 @@ mod tests {
     }
 
     #[test]
-    fn a_token_holds_on_other_nodes_until_its_time_its_password_or_its_user_ends() {
+    fn a_token_holds_on_other_nodes_until_its_password_or_its_user_ends() {
         let users = ann("on >one >two", 7);
-        assert_eq!(logins(&["key"]).token(&users, ("ann", "file"), 0), None);
-        let token = logins(&["key"]).token(&users, ("ann", "two"), 0).unwrap();
+        assert_eq!(logins(&["key"]).token(&users, ("ann", "file")), None);
+        let token = logins(&["key"]).token(&users, ("ann", "two")).unwrap();
         let user = |keys: &[&str], users: &Users, now_ms| {
             logins(keys).user_of(users, token.as_bytes(), now_ms).map(|caller| caller.name())
         };
-        assert_eq!(user(&["new", "key"], &users, TOKEN_MS - 1).unwrap(), "ann");
-        assert_eq!(user(&["key"], &users, TOKEN_MS), None);
+        assert_eq!(user(&["new", "key"], &users, 1000 * YEAR_MS).unwrap(), "ann");
         assert_eq!(user(&["new"], &users, 0), None);
         for changed in [ann("on >one", 7), ann("off >two", 7), ann("on >two", 8), Users::default()]
         {
@@ -178,12 +179,21 @@ mod tests {
     }
 
     #[test]
+    fn a_token_of_an_older_node_keeps_its_end() {
+        let (logins, users, end) = (logins(&["key"]), Users::default(), YEAR_MS.to_be_bytes());
+        let mac = mac(b"key", end, &logins.ways(&users, DEFAULT_USER)[0]).finalize().into_bytes();
+        let token = BASE64_URL_SAFE_NO_PAD.encode([&end, &*mac, DEFAULT_USER].concat());
+        assert!(logins.user_of(&users, token.as_bytes(), YEAR_MS - 1).is_some());
+        assert!(logins.user_of(&users, token.as_bytes(), YEAR_MS).is_none());
+    }
+
+    #[test]
     fn without_a_secret_nobody_else_can_make_a_token_for_the_only_member() {
         let (member, other, users) = (logins(&[]), logins(&[]), Users::default());
         for is_alone in [true, false] {
             member.is_alone.set(is_alone);
             other.is_alone.set(false);
-            let token = other.token(&users, ("root", "file"), 0).unwrap();
+            let token = other.token(&users, ("root", "file")).unwrap();
             assert_eq!(member.user_of(&users, token.as_bytes(), 0).is_none(), is_alone);
         }
     }
@@ -191,7 +201,7 @@ mod tests {
     #[test]
     fn no_byte_of_a_token_can_be_changed() {
         let (logins, users) = (logins(&["key"]), Users::default());
-        let token = logins.token(&users, ("root", "file"), 0).unwrap();
+        let token = logins.token(&users, ("root", "file")).unwrap();
         assert_eq!(logins.user_of(&users, token.as_bytes(), 0).unwrap().name(), "default");
         let bytes = BASE64_URL_SAFE_NO_PAD.decode(token).unwrap();
         for at in 0..bytes.len() {

@@ -15,8 +15,7 @@ pub(super) async fn authenticate(call: &Call, wire: &dyn Wire) -> Result<(), Sta
     if users.get(name.as_bytes()).is_none() && server.logins.anybody(&users).is_some() {
         return Err(Status::NO_LOGIN_NEEDED);
     }
-    let now_ms = server.env.clock.wall_ms();
-    let Some(token) = server.tokens().token(&users, (&name, &password), now_ms) else {
+    let Some(token) = server.tokens().token(&users, (&name, &password)) else {
         server.audit.note(Outcome::Failed, || {
             let actor = call.peer.actor(users.existing_name(name.as_bytes()));
             Record::new(Subject::Login, "password").by(actor)
