@@ -456,6 +456,7 @@ fn assemble(
     health.gossip.update_replica(&mut replica);
     let epoch = env.rng.next_u64() & !0xffff_ffff;
     replica.number_from(epoch);
+    let watchers = Watchers::new(config.history_time);
     let local = LocalNode {
         env: env.clone(),
         config,
@@ -481,7 +482,7 @@ fn assemble(
         events: Events::new(epoch),
         channels,
         tracking: Tracking::default(),
-        watchers: Watchers::default(),
+        watchers,
         lease_clock: LeaseClock::default(),
         compaction: Compaction::default(),
     })

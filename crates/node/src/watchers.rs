@@ -16,6 +16,7 @@ mod table;
 
 use std::sync::{Arc, Weak};
 use std::task::{Context, Waker};
+use std::time::Duration;
 
 use quorate_api::acl::Users;
 use quorate_api::versioned::{KeyRange, RangeRequest, Refusal, Request};
@@ -55,6 +56,10 @@ pub(crate) struct Watchers {
 }
 
 impl Watchers {
+    pub(crate) fn new(history_time: Duration) -> Self {
+        Self { table: Table::new(history_time), ..Self::default() }
+    }
+
     fn observe(&mut self, replica: &Replica) {
         let state = replica.keyspace().versioned();
         self.table.observe(Revisions { current: state.revision, compacted: state.compacted });

@@ -77,7 +77,8 @@ pub enum Notice {
         events: Vec<Arc<Event>>,
     },
     /// Everything up to `revision` has been sent, and nothing beyond it. It is never below the
-    /// start revision of a watcher that it is about.
+    /// start revision of a watcher that it is about. A quiet watcher that has not asked for it gets
+    /// it, too, a few times within the time for which history is kept.
     Progress {
         /// The watcher; `None` answers [`WatchStream::request_progress`], and is about all.
         id: Option<WatchId>,

@@ -22,6 +22,7 @@ pub struct Batch {
 #[derive(Debug)]
 pub struct Watch {
     watcher: Watcher,
+    progress_notify: bool,
     /// Why it has ended.
     end: Option<Error>,
 }
@@ -39,6 +40,7 @@ impl Versioned {
             return Err(Error::invalid("the range is empty: its end must be above its first key"));
         }
         self.on_node(move |local, timeout| async move {
+            let progress_notify = request.progress_notify;
             let mut watcher = local.watch(request).await?;
             let created = async {
                 loop {
@@ -53,7 +55,7 @@ impl Versioned {
                 local.sleep(timeout).await;
                 Err(no_leader())
             };
-            first(created, late).await.map(|()| Watch { watcher, end: None })
+            first(created, late).await.map(|()| Watch { watcher, progress_notify, end: None })
         })
         .await
     }
@@ -81,11 +83,11 @@ impl Watch {
                     let events = events.into_iter().map(Arc::unwrap_or_clone).collect();
                     return Ok(Batch { revision, events });
                 }
-                Notice::Progress { revision, .. } => {
+                Notice::Progress { revision, .. } if self.progress_notify => {
                     return Ok(Batch { revision, events: Vec::new() });
                 }
                 Notice::NoLeader => return Err(no_leader()),
-                Notice::Created { .. } => None,
+                Notice::Created { .. } | Notice::Progress { .. } => None,
                 Notice::Compacted { compact_revision: revision, .. } => {
                     Some(Refusal::Compacted { revision }.into())
                 }

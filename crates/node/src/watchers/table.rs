@@ -38,6 +38,9 @@ use super::pages::Pages;
 /// How often a quiet watcher hears of progress, if it has asked for that. With etcd's ten minutes
 /// it would often resume below the compaction.
 const PROGRESS_EVERY: Duration = Duration::from_secs(5);
+/// Other quiet watchers hear of progress so often in the time for which history is kept. Their
+/// clients resume at the last revision that they have heard of, which must not be compacted yet.
+const UNASKED_PROGRESS_TIMES: u32 = 4;
 /// The work of one turn of the loop, or of one poll, counted in events that are looked at.
 pub(super) const STEPS_MAX: usize = 8 * 1024;
 /// Moving a watcher from one state to another counts as so many.
@@ -70,11 +73,14 @@ struct Watcher {
     next: i64,
     /// Progress below this would make its client resume too early.
     floor: i64,
+    /// The revision of its last event or progress.
+    told: i64,
+    progress_notify: bool,
     prev_kv: bool,
     no_put: bool,
     no_delete: bool,
-    /// When its timer for progress rings next, if it has one.
-    progress_at: Option<Mono>,
+    /// When its timer for progress rings next.
+    progress_at: Mono,
     has_had_events: bool,
     wants_progress: bool,
     /// A pass that it has shared with others could not be read.
@@ -130,6 +136,7 @@ pub(super) struct Table {
     /// The place in `behind` from which watchers have not been told of the latest pass.
     unswept: Option<u64>,
     timers: BTreeSet<(Mono, Key)>,
+    history_time: Duration,
     /// The barrier of the watchers that were created since the last one was taken.
     gathering: Option<Barrier>,
     pub(super) pages: Pages,
@@ -145,6 +152,14 @@ pub(super) struct Table {
 }
 
 impl Table {
+    pub(super) fn new(history_time: Duration) -> Self {
+        Self { history_time, ..Self::default() }
+    }
+
+    fn progress_every(&self, progress_notify: bool) -> Duration {
+        if progress_notify { PROGRESS_EVERY } else { self.history_time / UNASKED_PROGRESS_TIMES }
+    }
+
     pub(super) fn streams(&self) -> usize {
         self.streams.len()
     }
@@ -212,6 +227,7 @@ impl Table {
         if self.watchers >= WATCHERS_MAX || self.bytes + interval.bytes() > WATCHER_BYTES_MAX {
             return Err(WatchRefusal::TooMany);
         }
+        let progress_at = now + self.progress_every(request.progress_notify);
         let stream = self.streams.get_mut(&stream_id).expect("a stream stays until it is closed");
         let id = match id {
             Some(id) if stream.watchers.contains_key(&id) => return Err(WatchRefusal::DuplicateId),
@@ -227,8 +243,7 @@ impl Table {
         self.bytes += interval.bytes();
         let start = request.start_revision.map(|start| start.max(1));
         let barrier = start.is_none().then(|| Rc::clone(self.gathering.get_or_insert_default()));
-        let progress_at = request.progress_notify.then(|| now + PROGRESS_EVERY);
-        self.timers.extend(progress_at.map(|at| (at, (stream_id, id))));
+        self.timers.insert((progress_at, (stream_id, id)));
         // A page may still have the revision, but whether a start is too old must not depend on it.
         let compact_revision = self.revisions.compacted;
         let is_compacted = start.is_some_and(|start| start < compact_revision);
@@ -238,6 +253,8 @@ impl Table {
             state: State::Starting(barrier),
             next: start.unwrap_or(0),
             floor: start.unwrap_or(0),
+            told: 0,
+            progress_notify: request.progress_notify,
             prev_kv: request.prev_kv,
             no_put: request.no_put,
             no_delete: request.no_delete,
@@ -263,9 +280,7 @@ impl Table {
             // They may have waited for this watcher.
             stream.wake();
         }
-        if let Some(at) = watcher.progress_at {
-            self.timers.remove(&(at, key));
-        }
+        self.timers.remove(&(watcher.progress_at, key));
         self.watchers -= 1;
         self.bytes -= watcher.interval.bytes();
         true
@@ -344,9 +359,11 @@ impl Table {
         for _ in 0..STEPS_MAX / WATCHER_STEPS {
             let Some(&(at, key)) = self.timers.first().filter(|(at, _)| *at <= now) else { break };
             self.timers.remove(&(at, key));
-            self.timers.insert((now + PROGRESS_EVERY, key));
+            let has_asked = self.watcher(key).is_some_and(|watcher| watcher.progress_notify);
+            let next = now + self.progress_every(has_asked);
+            self.timers.insert((next, key));
             let Some(watcher) = self.watcher(key) else { continue };
-            watcher.progress_at = Some(now + PROGRESS_EVERY);
+            watcher.progress_at = next;
             watcher.wants_progress = !std::mem::take(&mut watcher.has_had_events);
             if watcher.wants_progress && matches!(watcher.state, State::Idle) {
                 self.set_state(key, State::Due);

@@ -93,12 +93,18 @@ impl Table {
             return Some(*end);
         }
         let events = watcher.read(&self.pages, head, steps);
-        if !events.is_empty() {
+        if let Some(last) = events.last() {
+            watcher.told = last.kv.mod_revision;
             (watcher.has_had_events, watcher.wants_progress) = (true, false);
             return Some(Notice::Events { id, revision: watcher.next - 1, events });
         }
         if watcher.next > head {
-            let tells = std::mem::take(&mut watcher.wants_progress) && head >= watcher.floor;
+            let is_welcome = watcher.progress_notify || head > watcher.told.max(watcher.floor);
+            let tells =
+                std::mem::take(&mut watcher.wants_progress) && head >= watcher.floor && is_welcome;
+            if tells {
+                watcher.told = head;
+            }
             self.set_state(key, State::Idle);
             return tells.then_some(Notice::Progress { id: Some(id), revision: head });
         }

@@ -11,6 +11,8 @@ use xxhash_rust::xxh3::xxh3_64_with_seed;
 use super::*;
 use crate::watchers::page::Page;
 
+const HISTORY_TIME: Duration = Duration::from_secs(3600);
+
 #[derive(Default)]
 struct Woken(AtomicBool);
 
@@ -33,8 +35,8 @@ struct Bench {
 
 impl Bench {
     fn new() -> Self {
-        let mut bench =
-            Self { revisions: Revisions { current: 1, compacted: 0 }, ..Self::default() };
+        let (table, revisions) = (Table::new(HISTORY_TIME), Revisions { current: 1, compacted: 0 });
+        let mut bench = Self { table, revisions, ..Self::default() };
         bench.table.observe(bench.revisions);
         bench
     }
@@ -237,6 +239,28 @@ fn progress_waits_for_every_watcher_and_is_never_below_a_start() {
     assert_eq!(bench.drain(stream), []);
     bench.table.cancel((stream, id));
     assert_eq!(bench.drain(stream), [Notice::Progress { id: None, revision: 3 }]);
+}
+
+#[test]
+fn a_quiet_watcher_that_has_not_asked_hears_of_progress_before_its_revision_is_compacted() {
+    let mut bench = Bench::new();
+    let stream = bench.open();
+    let id = bench.create(stream, &prefix("q"));
+    bench.drain(stream);
+    let mut after_a_quarter = |key: Option<&str>| {
+        key.into_iter().for_each(|key| bench.put(key));
+        bench.drain(stream);
+        bench.wait(HISTORY_TIME.as_secs() / 4 - 1);
+        assert_eq!(bench.drain(stream), []);
+        bench.wait(1);
+        bench.drain(stream)
+    };
+    assert_eq!(after_a_quarter(None), [], "there is no progress");
+    assert_eq!(after_a_quarter(Some("a")), [Notice::Progress { id: Some(id), revision: 2 }]);
+    assert_eq!(after_a_quarter(None), []);
+    assert_eq!(after_a_quarter(Some("q")), [], "it is not quiet");
+    assert_eq!(after_a_quarter(None), [], "its event has told it");
+    assert_eq!(after_a_quarter(Some("a")), [Notice::Progress { id: Some(id), revision: 4 }]);
 }
 
 #[test]
