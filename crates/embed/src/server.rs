@@ -129,8 +129,10 @@ pub struct Server {
     addrs: Vec<String>,
     http_shutdown: watch::Sender<bool>,
     http_open: Rc<Cell<usize>>,
-    /// Dropping it closes the ports.
-    _listening: watch::Sender<()>,
+    /// Sending on it or dropping it closes the ports.
+    listening: watch::Sender<()>,
+    /// Dropping it ends the other tasks.
+    _serving: watch::Sender<()>,
 }
 
 impl std::fmt::Debug for Server {
@@ -323,10 +325,11 @@ impl Server {
             member.starts(node.clone());
             tasks.push(Box::pin(follow_topology(node.topology_changes(), Rc::clone(&resp))));
             tasks.extend(begin_audit(&env, &node, audit, start));
+            let _serving = watch::Sender::new(());
             for task in tasks {
-                env.tasks.spawn(Box::pin(while_held(listening.subscribe(), task)));
+                env.tasks.spawn(Box::pin(while_held(_serving.subscribe(), task)));
             }
-            Self { env, node, resp, handle, addrs, http_shutdown, http_open, _listening: listening }
+            Self { env, node, resp, handle, addrs, http_shutdown, http_open, listening, _serving }
         };
         Ok((node, server))
     }
@@ -360,6 +363,9 @@ impl Server {
             shutdown.await;
             tracing::info!("shutting down");
             self.node.drain().await;
+            // Order matters: clients dial again as soon as they are dismissed. They repeat that if
+            // the port is closed, but many programs end at an error in place of their login.
+            self.listening.send_replace(());
             self.resp.drain();
             self.http_shutdown.send_replace(true);
             self.wait_for_connections().await;
@@ -461,7 +467,7 @@ async fn follow_topology(mut changes: watch::Receiver<()>, resp: Rc<quorate_resp
     }
 }
 
-/// Runs `task` until it ends or the other end of `held` is dropped.
+/// Runs `task` until it ends, or the other end of `held` sends or is dropped.
 async fn while_held(mut held: watch::Receiver<()>, task: impl Future<Output = ()>) {
     let (mut dropped, mut task) = (pin!(held.changed()), pin!(task));
     poll_fn(|cx| match dropped.as_mut().poll(cx) {
