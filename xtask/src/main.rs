@@ -55,6 +55,7 @@ cargo xtask <command>
   etcd [--only A,B] [--engine E]       etcdctl, Kubernetes, Patroni, Traefik and Python's clients, while nodes are killed
   limits [--only A,B] [--engine E]     every stated limit, on three nodes, through each protocol; see `limits --help`
   life [--minutes M]                   what applications do all day, on a small volume, on both engines
+  month [--jumps N] [--seed S]         clients that log in once, while the clocks jump through a month; needs rq, etcdctl
   fuzz [--seconds S] [TARGET ...]      every fuzz target (or these) under libFuzzer; needs cargo-fuzz
   instructions [--record]              counts the instructions of the hot paths, and compares them with the baseline
   chart                                draws the chart of docs/PERFORMANCE.md from its table
@@ -96,6 +97,7 @@ fn run(arguments: &[&str]) -> Outcome {
         ["packages", options @ ..] => packages::run(options),
         ["etcd", options @ ..] => packages::etcd(options),
         ["limits", options @ ..] => packages::limits(options),
+        ["month", options @ ..] => packages::month(options),
         ["life", options @ ..] => soak::LIFE.run(options),
         [] | ["help" | "--help" | "-h"] => {
             println!("{USAGE}");

@@ -22,6 +22,12 @@ pub(crate) fn limits(options: &[&str]) -> Outcome {
     build_and_run(&line.variable("QUORATE_TEST_BINARY", BUILT))
 }
 
+/// Clients of both protocols, while the clocks of the nodes jump through a month.
+pub(crate) fn month(options: &[&str]) -> Outcome {
+    let line = CommandLine::of(&[&["tests/month/run"], options].concat());
+    build_and_run(&line.variable("QUORATE_TEST_BINARY", BUILT))
+}
+
 fn build_and_run(trial: &CommandLine) -> Outcome {
     let build = CommandLine::new(BUILD);
     println!("$ {build}");

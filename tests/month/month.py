@@ -1,0 +1,119 @@
+"""Clients work, all clocks of the nodes jump ahead, and now and then a node restarts. That repeats until a month has passed."""
+
+import argparse
+import importlib.util
+import os
+import random
+import signal
+import subprocess
+import sys
+import tempfile
+import time
+from pathlib import Path
+
+import etcd_users
+from cluster import Missing
+from main import ISOLATED, LOG_LINES, SKIPPED
+from nodes import DAY, MIB, Nodes
+
+# In each season, the cache is written so many times over.
+TURNOVER = 1.5
+# A season ends with a restart, of which there are four kinds.
+SEASONS_MIN, SEASON_JUMPS_MAX = 4, 20
+JUMPS_MIN = 2 * SEASONS_MIN
+
+
+def live(work: Path, binary: str, options: argparse.Namespace) -> None:
+    # They need what `main` has checked.
+    from redis_users import SEASONS, Cache, Jobs, Subscribers
+    from upkeep import Levels, Timers
+
+    chance, started = random.Random(options.seed), time.monotonic()
+    nodes = Nodes(work, binary, options.max_memory * MIB)
+    levels, timers, cache = Levels(nodes), Timers(nodes), Cache(nodes, chance)
+    jobs, subscribers, etcd = Jobs(nodes, chance), Subscribers(nodes, chance), etcd_users.EtcdUsers(nodes)
+    weights = [chance.uniform(0.2, 1.8) for _ in range(options.jumps)]
+    season_jumps = min(options.jumps // SEASONS_MIN, SEASON_JUMPS_MAX)
+    restarts = [(node, how) for node in nodes.restarted for how in (signal.SIGTERM, signal.SIGKILL)]
+    chance.shuffle(restarts)
+
+    def work_once() -> None:
+        for user in (jobs, subscribers, etcd):
+            user.work()
+
+    work_once()
+    for jump, weight in enumerate(weights):
+        season, in_season = divmod(jump, season_jumps)
+        cache.write(season, int(TURNOVER * nodes.max_memory / season_jumps))
+        seconds = 1 + int(options.days * DAY * weight / sum(weights))
+        timers.before_jump(seconds)
+        nodes.clock.jump(seconds)
+        timers.after_jump()
+        work_once()
+        levels.note()
+        if in_season == season_jumps - 1:
+            print(f"  day {nodes.clock.ahead.value / DAY:4.1f}, after {time.monotonic() - started:.0f} s, ends a season of "
+                  f"{SEASONS[season % len(SEASONS)][0]} values. Resident memory in times of the limit: {levels.check_cache()}")
+            node, how = restarts[season % len(restarts)]
+            nodes.transfer(chance.choice([node, nodes.oldest]))
+            node.restart(how)
+            nodes.wait()
+            work_once()
+    for part in (etcd, timers, levels):
+        part.finish()
+    for told in (jobs, subscribers, etcd, cache, timers):
+        print(f"  {told.summary()}")
+
+
+def inside(work: Path, binary: str, options: argparse.Namespace) -> None:
+    try:
+        live(work, binary, options)
+    except BaseException:
+        for log in sorted(work.glob("*.log")):
+            print(f"--- {log.name}", *(line[:400] for line in log.read_text(errors="replace").splitlines()[-LOG_LINES:]), sep="\n")
+        raise
+
+
+def outside(options: argparse.Namespace) -> int:
+    """Runs this program again in namespaces of its own: it reaches only loopback, and no process outlives it."""
+    if subprocess.run([*ISOLATED, "ip", "link", "set", "lo", "up"], capture_output=True).returncode:
+        raise Missing("this user can't make a network namespace")
+    if not importlib.util.find_spec("rq"):
+        raise Missing("Python's rq is not installed")
+    etcd_users.require_programs()
+    words = [f"--days={options.days}", f"--jumps={options.jumps}", f"--max-memory={options.max_memory}", f"--seed={options.seed}"]
+    print("tests/month/run", *words, flush=True)
+    with tempfile.TemporaryDirectory(prefix="quorate-month-") as temporary:
+        work = tempfile.mkdtemp(prefix="month-", dir=options.keep) if options.keep else temporary
+        again = [sys.executable, "-B", "-u", __file__, *words, "--inside", work]
+        # The shell stays, as the first process of the namespace, to reap what is killed.
+        code = subprocess.run([*ISOLATED, "sh", "-c", 'ip link set lo up && "$@"; exit $?', "-", *again]).returncode
+    print("FAILED: tests/month/run " + " ".join(words) if code else "passed")
+    return code
+
+
+def main() -> int:
+    parser = argparse.ArgumentParser(prog="tests/month/run")
+    parser.add_argument("--days", type=int, default=31)
+    parser.add_argument("--jumps", type=int, default=240, help=f"of the clocks in that time; at least {JUMPS_MIN}")
+    parser.add_argument("--max-memory", type=int, default=128, metavar="MIB")
+    parser.add_argument("--seed", type=int, default=int(os.environ.get("QUORATE_TEST_SEED", random.getrandbits(32))))
+    parser.add_argument("--keep", metavar="DIR", help="keeps data and logs there")
+    parser.add_argument("--inside", type=Path, help=argparse.SUPPRESS)
+    options, binary = parser.parse_args(), os.path.abspath(os.environ["QUORATE_TEST_BINARY"])
+    if options.jumps < JUMPS_MIN:
+        parser.error(f"--jumps must be at least {JUMPS_MIN}")
+    if not os.access(binary, os.X_OK):
+        parser.error(f"{binary} is missing: run cargo build")
+    if options.inside:
+        inside(options.inside, binary, options)
+        return 0
+    try:
+        return outside(options)
+    except Missing as missing:
+        print(f"skipped: {missing}")
+        return SKIPPED
+
+
+if __name__ == "__main__":
+    sys.exit(main())

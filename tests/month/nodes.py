@@ -1,0 +1,95 @@
+"""Three nodes with passwords and one clock that jumps."""
+
+import ctypes
+import mmap
+import signal
+import subprocess
+import time
+from pathlib import Path
+
+from cluster import DEADLINE_SECONDS, QUORATE_PORTS, Process, b64, send, until
+
+PASSWORD = "for-a-month"
+MIB, HOUR, DAY = 1 << 20, 3600, 24 * 3600
+BACKUPS_KEPT = 3
+# The first node is never restarted, so it grows as old as the run.
+ENGINES = ["memory", "memory", "disk"]
+
+
+class Clock:
+    """The time of the nodes. Clients keep that of the machine."""
+
+    def __init__(self, work: Path) -> None:
+        file, library = work / "clock", work / "clock.so"
+        subprocess.run(["cc", "-O2", "-Wall", "-Werror", "-shared", "-fPIC", "-o", library, Path(__file__).with_name("clock.c"), "-ldl"], check=True)
+        file.write_bytes(bytes(8))
+        with open(file, "r+b") as opened:
+            self.ahead = ctypes.c_int64.from_buffer(mmap.mmap(opened.fileno(), 8))
+        self.prefix = ["env", f"LD_PRELOAD={library}", f"MONTH_CLOCK={file}"]
+
+    def jump(self, seconds: int) -> None:
+        self.ahead.value += seconds
+
+    def now(self) -> float:
+        return time.time() + self.ahead.value
+
+
+class Node(Process):
+    def __init__(self, nodes: "Nodes", at: int) -> None:
+        work, name = nodes.work, f"n{at + 1}"
+        self.port, self.engine, self.data = QUORATE_PORTS[at], ENGINES[at], work / name
+        peers = ",".join(f"127.0.0.1:{port}" for port in QUORATE_PORTS)
+        # All that is timed keeps its default. The sizes are small, so that each is reached early in the month.
+        super().__init__(work, name, [
+            *nodes.clock.prefix, nodes.binary, "serve", f"--id={name}", f"--listen=127.0.0.1:{self.port}", f"--data-dir={self.data}",
+            "--bootstrap-expect=3", f"--peers={peers}", f"--password-file={work}/password", f"--cluster-secret-file={work}/secret",
+            f"--engine={self.engine}", *(["--cache-size=16mb"] if self.engine == "disk" else []), f"--max-memory={nodes.max_memory // MIB}mb",
+            "--max-memory-policy=volatile-lru", "--snapshot-log-size=64mb", f"--backup-to={nodes.backups}", f"--backup-keep={BACKUPS_KEPT}"])
+
+    def metrics(self) -> dict[str, float]:
+        text = send(self.port, "GET", "/metrics", headers={"Authorization": "Basic " + b64(f"default:{PASSWORD}")}).read().decode()
+        pairs = (line.rsplit(" ", 1) for line in text.splitlines() if line.startswith("quorate_"))
+        return {name.removeprefix("quorate_"): float(value) for name, value in pairs}
+
+    def is_ready(self) -> bool:
+        self.check()
+        return send(self.port, "GET", "/readyz").status == 200
+
+    def status(self, field: str) -> int:
+        return int(Path(f"/proc/{self.child.pid}/status").read_text().split(f"\n{field}:")[1].split()[0])
+
+    def resident(self) -> int:
+        """In bytes, without the pages of the program's file, of which a debug build has very many."""
+        return self.status("RssAnon") * 1024
+
+    def open_files(self) -> int:
+        return len(list(Path(f"/proc/{self.child.pid}/fd").iterdir()))
+
+    def restart(self, how: signal.Signals) -> None:
+        self.child.send_signal(how)
+        code = self.child.wait(DEADLINE_SECONDS)
+        assert code == (0 if how == signal.SIGTERM else -how), f"{self.name} has ended with {code}"
+        self.start()
+
+
+class Nodes:
+    def __init__(self, work: Path, binary: str, max_memory: int) -> None:
+        self.work, self.binary, self.max_memory = work, binary, max_memory
+        self.clock, self.backups = Clock(work), work / "backups"
+        self.backups.mkdir()
+        for name, text in [("password", PASSWORD), ("secret", "what all members know")]:
+            (work / name).touch(0o600)
+            (work / name).write_text(text)
+        self.all = [Node(self, at) for at in range(len(ENGINES))]
+        self.oldest, self.restarted = self.all[0], self.all[1:]
+        self.wait()
+
+    def wait(self) -> None:
+        until("all nodes are ready", lambda: all(node.is_ready() for node in self.all))
+
+    def tool(self, *words: str | Path) -> subprocess.CompletedProcess[str]:
+        return subprocess.run([self.binary, *words], text=True, capture_output=True, timeout=DEADLINE_SECONDS)
+
+    def transfer(self, to: Node) -> None:
+        words = ["member", "transfer", to.name, f"--addr=127.0.0.1:{to.port}", f"--password-file={self.work}/password"]
+        until(f"{to.name} leads", lambda: self.tool(*words).returncode == 0)

@@ -1,0 +1,96 @@
+"""What the nodes must do by themselves as time passes, and what must not grow meanwhile."""
+
+import os
+from collections import defaultdict
+from pathlib import Path
+
+from cluster import until
+from nodes import BACKUPS_KEPT, DAY, HOUR, MIB, Node, Nodes
+from redis_users import connect, persist
+
+# A full cache returns to so many times --max-memory above an empty node.
+RESIDENT_MAX = 1.3
+# By so much a level may rise: a factor, and an amount.
+SLACK = {"threads": (1.0, 2), "open files": (1.0, 4), "disk MiB": (1.25, 0), "memory MiB": (1.25, 0)}
+
+
+class Timers:
+    """Proves that the jumps reach the product: hourly and daily things happen."""
+
+    def __init__(self, nodes: Nodes) -> None:
+        self.nodes, self.client = nodes, connect(nodes.oldest.port)
+        self.backups: set[str] = set()
+        self.scrubs, self.scrubbed_at = 0.0, nodes.clock.now()
+        # When each revision was seen.
+        self.revisions: list[tuple[float, float]] = []
+
+    def before_jump(self, seconds: int) -> None:
+        persist("keys get a time to live", lambda: (self.client.set("ends", "", ex=seconds), self.client.set("stays", "", ex=seconds + HOUR)))
+        self.revisions.append((self.nodes.clock.now(), self.nodes.oldest.metrics()["versioned_revision"]))
+
+    def after_jump(self) -> None:
+        now, metrics = self.nodes.clock.now(), self.nodes.oldest.metrics
+        until("a key has expired", lambda: not persist("it is read", lambda: self.client.exists("ends")))
+        assert persist("a key is read", lambda: self.client.exists("stays")), "a key has expired early"
+        old = max((revision for at, revision in self.revisions if at < now - 1.1 * HOUR), default=0)
+        until("old history is compacted", lambda: metrics()["versioned_compacted_revision"] >= old)
+        until("this hour has its backup", lambda: metrics().get("backup_last_success_timestamp_seconds", 0) >= now // HOUR * HOUR)
+        until("old backups are removed", lambda: len(os.listdir(self.nodes.backups)) <= BACKUPS_KEPT)
+        self.backups.update(path.name for path in self.nodes.backups.glob("*.qbk"))
+        if now >= self.scrubbed_at + DAY:
+            until("this day has its scrub", lambda: metrics()["scrubs_total"] > self.scrubs)
+        if (scrubs := metrics()["scrubs_total"]) > self.scrubs:
+            self.scrubs, self.scrubbed_at = scrubs, now
+
+    def finish(self) -> None:
+        uptime = self.nodes.oldest.metrics()["uptime_seconds"]
+        assert uptime >= self.nodes.clock.ahead.value, f"the monotonic clock has counted only {uptime} s"
+        verified = self.nodes.tool("backup", "verify", self.nodes.backups / max(self.backups))
+        assert verified.returncode == 0, verified.stderr
+
+    def summary(self) -> str:
+        return f"{len(self.backups)} backups were made, and the oldest node scrubbed {self.scrubs:.0f} times"
+
+
+def disk_bytes(directory: Path) -> int:
+    return sum(path.stat().st_blocks * 512 for path in directory.rglob("*"))
+
+
+class Levels:
+    """Threads, files, disk and memory of each node."""
+
+    def __init__(self, nodes: Nodes) -> None:
+        self.nodes = nodes
+        self.empty = {node.name: node.resident() for node in nodes.all}
+        self.series: dict[tuple[str, str], list[int]] = defaultdict(list)
+
+    def note(self) -> None:
+        for node in self.nodes.all:
+            # A file may be removed while they are counted.
+            disk = until("the files are counted", lambda: disk_bytes(node.data))
+            for name, value in zip(SLACK, [node.status("Threads"), node.open_files(), disk // MIB, node.resident() // MIB], strict=True):
+                self.series[node.name, name].append(value)
+
+    def check_cache(self) -> str:
+        """The cache is full, and the memory of each node that holds it returns below the bound."""
+        def share(node: Node) -> float:
+            return (node.resident() - self.empty[node.name]) / self.nodes.max_memory
+
+        def has_returned(node: Node) -> bool:
+            if (found := share(node)) > RESIDENT_MAX:
+                raise OSError(f"it takes {found:.2f} times --max-memory")
+            return True
+
+        in_memory = [node for node in self.nodes.all if node.engine == "memory"]
+        for node in in_memory:
+            until(f"the memory of {node.name} has returned", lambda: has_returned(node))
+            assert node.metrics()["engine_memory_bytes"] > 0.8 * self.nodes.max_memory, "the cache is not full"
+        return ", ".join(f"{node.name} {share(node):.2f}" for node in in_memory)
+
+    def finish(self) -> None:
+        """Levels rise and fall. Something has grown if the last quarter of the run never comes down to the peak of the first half."""
+        for (node, name), values in self.series.items():
+            early, late = max(values[:len(values) // 2]), min(values[-(len(values) // 4):])
+            print(f"  {node} {name}: up to {early} in the first half, {late} to {max(values[-(len(values) // 4):])} in the last quarter")
+            factor, amount = SLACK[name]
+            assert late <= early * factor + amount, f"{name} of {node} grows: {values}"
