@@ -1,8 +1,9 @@
 //! `quorate export` and `redis-cli --rdb`: real servers load the files.
 
 use std::fs;
-use std::io::{Read as _, Write as _};
+use std::io::{BufRead as _, BufReader, Read as _, Write as _};
 use std::net::TcpStream;
+use std::process::{Command, Stdio};
 
 use crate::cluster::Cluster;
 use crate::import::servers::{self, Redis, assert_equal, text};
@@ -61,6 +62,90 @@ fn fields_with_a_ttl_are_written_for_the_server_that_is_named() {
     assert!(said.contains("key \"timed\" of database 0 has fields with a TTL"), "{said}");
     let names = fs::read_dir(cluster.dir()).unwrap().map(|entry| entry.unwrap().file_name());
     assert_eq!(names.filter(|name| name.to_string_lossy().starts_with("old")).count(), 0);
+}
+
+/// Whether `program` starts with the file `name`. It is told to look into every value.
+fn loads(program: &str, cluster: &Cluster, name: &str) -> bool {
+    let socket = cluster.dir().join("socket");
+    drop(fs::remove_file(&socket));
+    let mut server = Command::new(program)
+        .args(["--port", "0", "--unixsocket", &text(&socket), "--sanitize-dump-payload", "yes"])
+        .args(["--dir", &text(cluster.dir()), "--dbfilename", name, "--crash-log-enabled", "no"])
+        .stdout(Stdio::piped())
+        .spawn()
+        .unwrap();
+    let mut lines = BufReader::new(server.stdout.take().unwrap()).lines().map_while(Result::ok);
+    let is_loaded = lines.any(|line| line.contains("DB loaded from disk"));
+    // It may have ended by itself.
+    drop(server.kill());
+    server.wait().unwrap();
+    is_loaded
+}
+
+#[test]
+fn an_export_names_the_servers_that_load_its_libraries_and_entries_and_no_others() {
+    let (Some(old), Some(redis), Some(valkey)) =
+        (servers::old(), servers::newest(), Reference::Valkey.program())
+    else {
+        return;
+    };
+    let cluster = Cluster::of(1);
+    let library = |top: &str| {
+        let code = format!("#!lua name=mine\n{top}.register_function('f', function() end)");
+        ["FUNCTION", "LOAD", "REPLACE", &code].map(str::to_owned).to_vec()
+    };
+    let entry = ["XADD", "s", "1", "f", &"x".repeat(16_378)].map(str::to_owned).to_vec();
+    let newer = "if redis.REDIS_VERSION_NUM < 0x070400 then return end redis";
+    let cases = [
+        (library("server"), "any", "Valkey 8.0 to Valkey 9.1", [false, false, true]),
+        (library(newer), "any", "Redis 7.4 to Redis 8.8", [false, true, false]),
+        (
+            library("--[[\0]] redis"),
+            "any",
+            "Redis 7.0 to Redis 8.8, Valkey 8.0 to Valkey 8.1",
+            [true, true, false],
+        ),
+        (library("redis"), "any", "Redis since 7.0, and Valkey", [true, true, true]),
+        (entry.clone(), "valkey", "Valkey 9.1", [false, false, true]),
+        (entry, "redis", "Redis 8.8", [false, true, false]),
+    ];
+    for (nth, (words, target, named, expected)) in cases.into_iter().enumerate() {
+        cluster.tell(0, &["FLUSHALL"]);
+        cluster.tell(0, &Vec::from_iter(words.iter().map(String::as_str)));
+        let name = format!("{nth}.rdb");
+        let export = ["export", &file(&cluster, &name), "--for", target, "--addr", cluster.addr(0)];
+        assert_eq!(quorate::json(&export)["loads_in"], named);
+        assert_eq!(
+            [&old, &redis, &valkey].map(|it| loads(it, &cluster, &name)),
+            expected,
+            "{named}"
+        );
+    }
+}
+
+#[test]
+fn an_export_that_its_servers_would_refuse_names_the_library_or_the_key_and_leaves_no_file() {
+    let cluster = Cluster::of(1);
+    let path = file(&cluster, "refused.rdb");
+    let refused =
+        |target| quorate::refused(&["export", &path, "--for", target, "--addr", cluster.addr(0)]);
+    for (top, target, why) in
+        [("server", "redis", "uses 'server'"), ("--[[\0]] redis", "valkey", "unfinished")]
+    {
+        let code = format!("#!lua name=mine\n{top}.register_function('f', function() end)");
+        cluster.tell(0, &["FUNCTION", "LOAD", &code]);
+        let said = refused(target);
+        assert!(["name=mine", why, "FUNCTION DELETE"].iter().all(|it| said.contains(it)), "{said}");
+        cluster.tell(0, &["FUNCTION", "FLUSH"]);
+    }
+    cluster
+        .tell(0, &["HSETEX", "far", "PXAT", &(1_u64 << 48).to_string(), "FIELDS", "1", "f", "v"]);
+    assert!(refused("any").contains("key \"far\" of database 0 has a field that expires after"));
+    assert!(!fs::exists(&path).unwrap());
+
+    cluster.tell(0, &["HPEXPIREAT", "far", &((1_u64 << 48) - 1).to_string(), "FIELDS", "1", "f"]);
+    quorate::done(&["export", &path, "--addr", cluster.addr(0)]);
+    assert!(servers::newest().is_none_or(|program| loads(&program, &cluster, "refused.rdb")));
 }
 
 #[test]

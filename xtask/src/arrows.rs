@@ -48,7 +48,10 @@ const CRATES: &[Row] = &[
     row(
         "app",
         "quorate-app",
-        &["env", "api", "rdb", "node", "offline", "resp", "http", "etcd", "backup", "embed"],
+        &[
+            "env", "api", "script", "rdb", "node", "offline", "resp", "http", "etcd", "backup",
+            "embed",
+        ],
     ),
     row("sim", "quorate-sim", &["env", "engine", "api", "keyspace", "consensus", "node", "embed"]),
     // The package that people install and depend on. Its tests run real processes, with the clients

@@ -1,18 +1,21 @@
 //! `quorate export`: saves the state of a cluster as an RDB file, for Redis or Valkey.
 
+mod servers;
+
 use std::io::{self, BufReader, Read, Write};
 
 use quorate_api::backup::{Export, Target};
 use quorate_env::mux::Protocol;
-use quorate_rdb::{Cause, Item, Reader};
+use quorate_rdb::{Cause, Item, Piece, Reader};
 use quorate_resp::Value;
 
+use self::servers::Servers;
 use crate::failure::Failure;
 use crate::flags::EXPORT;
 use crate::layers::Layer;
 use crate::login::Login;
 use crate::output::{self, Output};
-use crate::progress::{Progress, Unit};
+use crate::progress::{Progress, Unit, say};
 use crate::redis::connection::{Connection, Endpoint, encoded};
 use crate::redis::halt::{Halt, Outcome};
 use crate::redis::transfer::Transfer;
@@ -22,6 +25,7 @@ use crate::{destination, settings, tls, tool};
 #[derive(Default)]
 struct Contents {
     version: String,
+    servers: Servers,
     keys: u64,
     libraries: u64,
     bytes: u64,
@@ -47,7 +51,7 @@ pub(crate) fn run(flags: Layer, out: &mut dyn Write) -> Result<(), Failure> {
         for addr in &addrs {
             match ask(&way_in.at(addr), target, consistency) {
                 Ok(mut connection) => {
-                    let received = receive(&mut connection, sink);
+                    let received = receive(&mut connection, target, sink);
                     return received.map_err(|halt| Failure::other(halt.to_string()));
                 }
                 Err(halt) => failures.push(halt.to_string()),
@@ -55,14 +59,8 @@ pub(crate) fn run(flags: Layer, out: &mut dyn Write) -> Result<(), Failure> {
         }
         Err(Failure::other(failures.join("; ")))
     })?;
-    let Some(Contents { version, keys, libraries, bytes, left_out }) = written else {
+    let Some(Contents { version, servers, keys, libraries, bytes, left_out }) = written else {
         return Ok(());
-    };
-    let loads_in = match version.as_str() {
-        "REDIS0010" if target == Target::Redis7 => "Redis 7",
-        "REDIS0010" => "Redis since 7.0, and Valkey",
-        "REDIS0012" => "Redis since 7.4; for Valkey, export again with --for valkey",
-        _ => "Valkey since 9",
     };
     let mut facts = vec![
         ("file", name.into()),
@@ -70,7 +68,7 @@ pub(crate) fn run(flags: Layer, out: &mut dyn Write) -> Result<(), Failure> {
         ("libraries", libraries.into()),
         ("bytes", bytes.into()),
         ("version", version.into()),
-        ("loads_in", loads_in.into()),
+        ("loads_in", servers.loading().into()),
     ];
     facts.extend(left_out.map(|keys| ("left_out", format!("{keys} versioned keys").into())));
     output::show(&facts, output == Output::Json, out)
@@ -101,12 +99,12 @@ fn ask(node: &Endpoint, target: Target, consistency: &str) -> Outcome<Connection
 }
 
 /// Writes the file to `sink`, and reads it on the way as a server would.
-fn receive(from: &mut Connection, sink: &mut dyn Write) -> Outcome<Contents> {
+fn receive(from: &mut Connection, target: Target, sink: &mut dyn Write) -> Outcome<Contents> {
     let addr = from.addr.clone();
     let transfer = Transfer::begin(from)?;
     let (part, progress) = (io::Cursor::default(), Progress::new());
     let mut passing = Passing { transfer, sink, part, progress, bytes: 0, halt: None };
-    let read = read(&mut passing);
+    let read = read(&mut passing, target);
     if let Some(halt) = passing.halt.take_if(|_| !is_broken_off(&read)) {
         return Err(match halt {
             Halt::Broken(why) => Halt::Failed(format!("{why}; the node's log may say why")),
@@ -114,10 +112,14 @@ fn receive(from: &mut Connection, sink: &mut dyn Write) -> Outcome<Contents> {
         });
     }
     let contents = read.map_err(|error| Halt::Failed(error.cause.to_string()).within(&addr))?;
+    if let Some(why) = contents.servers.refusal() {
+        return Err(Halt::Failed(why));
+    }
     if passing.transfer.next()?.is_some() || contents.bytes != passing.bytes {
         return Err(Halt::Failed("more has come after the end of the file".into()).within(&addr));
     }
     passing.sink.flush().map_err(|error| unwritable(&error))?;
+    contents.servers.reasons().iter().for_each(|why| say(&format!("warning: {why}")));
     Ok(contents)
 }
 
@@ -125,16 +127,31 @@ fn is_broken_off(read: &Result<Contents, quorate_rdb::Error>) -> bool {
     read.as_ref().is_err_and(|error| matches!(error.cause, Cause::BrokenOff(_)))
 }
 
-fn read(input: &mut Passing<'_>) -> Result<Contents, quorate_rdb::Error> {
+/// Ends early if no server is left that would load the file.
+fn read(input: &mut Passing<'_>, target: Target) -> Result<Contents, quorate_rdb::Error> {
     let mut reader = Reader::new(BufReader::new(input))?;
-    let mut contents = Contents { version: reader.version().to_string(), ..Contents::default() };
-    while let Some(item) = reader.next_item()? {
-        contents.keys += u64::from(matches!(item, Item::Key(_)));
-        contents.libraries += u64::from(matches!(item, Item::Library(_)));
-        if let Item::Aux { name, value } = item
-            && name == Export::LEFT_OUT.as_bytes()
-        {
-            contents.left_out = String::from_utf8_lossy(&value).parse().ok();
+    let (version, servers) = (reader.version().to_string(), Servers::of(reader.version(), target));
+    let mut contents = Contents { version, servers, ..Contents::default() };
+    while !contents.servers.are_none()
+        && let Some(item) = reader.next_item()?
+    {
+        match item {
+            Item::Key(key) => {
+                contents.keys += 1;
+                while let Some(piece) = reader.next_piece()? {
+                    if let Piece::Entries(entries) = piece {
+                        contents.servers.entries(&key, &entries);
+                    }
+                }
+            }
+            Item::Library(code) => {
+                contents.libraries += 1;
+                contents.servers.library(&code);
+            }
+            Item::Aux { name, value } if name == Export::LEFT_OUT.as_bytes() => {
+                contents.left_out = String::from_utf8_lossy(&value).parse().ok();
+            }
+            _ => {}
         }
     }
     Ok(Contents { bytes: reader.offset(), ..contents })

@@ -123,8 +123,8 @@ pub(crate) fn back_bytes(length: usize) -> usize {
     (length.max(1).ilog2() / 7 + 1) as usize
 }
 
-/// True for the lengths after which Redis 7 has a byte more than [`back_bytes`], a leading zero.
-/// Today's servers have none, and neither kind reads such a listpack of the other.
+/// True for the lengths after which servers before Redis 8.8 and Valkey 9.1 have a byte more than
+/// [`back_bytes`], a leading zero. Neither kind reads such a listpack of the other.
 pub(crate) fn is_disputed(length: usize) -> bool {
     matches!(length, 0x3fff | 0x1f_ffff | 0xfff_ffff)
 }

@@ -2,6 +2,8 @@
 
 use std::fmt;
 
+use crate::format::is_disputed;
+
 /// The type of a value.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 #[expect(missing_docs, reason = "the types of Redis")]
@@ -112,6 +114,16 @@ pub struct Entry {
     pub id: Id,
     /// Names and values, in turn.
     pub fields: Vec<Vec<u8>>,
+}
+
+impl Entry {
+    /// True if Redis 8.8 and Valkey 9.1 write one of its texts in another way than all earlier
+    /// servers. Neither kind reads it right in a file for the other.
+    #[must_use]
+    pub fn has_disputed_length(&self) -> bool {
+        // A long text has five bytes before it.
+        self.fields.iter().any(|text| is_disputed(5 + text.len()))
+    }
 }
 
 /// What XSETID sets.

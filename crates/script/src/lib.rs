@@ -24,6 +24,7 @@ mod msgpack;
 mod number;
 mod pack;
 mod pattern;
+pub mod portable;
 mod random;
 mod run;
 mod sandbox;

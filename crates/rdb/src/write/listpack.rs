@@ -12,11 +12,6 @@ pub(crate) struct Listpack {
 }
 
 impl Listpack {
-    /// True if servers disagree on how to write `text`.
-    pub(super) fn is_disputed(text: &[u8]) -> bool {
-        is_disputed(5 + text.len())
-    }
-
     pub(crate) fn number(&mut self, number: i64) {
         match (u8::try_from(number), i16::try_from(number)) {
             (Ok(small @ 0..0x80), _) => self.put(&[small], &[]),

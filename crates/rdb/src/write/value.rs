@@ -4,7 +4,10 @@ use super::listpack::Listpack;
 use super::stream::{self, GroupPart, put_id};
 use super::{Target, put_number, put_string};
 use crate::format::{UNKNOWN, form};
-use crate::piece::{Field, Group, Id, Kind, Piece};
+use crate::piece::{Entry, Field, Group, Id, Kind, Piece};
+
+/// Redis keeps the deadline of a field in 48 bits, and refuses a file with a later one.
+const REDIS_FIELD_MS_MAX: u64 = (1 << 48) - 1;
 
 /// What must be known of a value before its first piece is written.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -12,13 +15,14 @@ pub struct Outline {
     kind: Option<Kind>,
     /// Those of a stream are its entries.
     elements: u64,
-    /// The earliest deadline of a field.
+    /// The earliest and the latest deadline of a field.
     earliest_ms: Option<u64>,
+    latest_ms: Option<u64>,
     nodes: u64,
     first: Option<Id>,
     groups: u64,
     last_group: Option<Vec<u8>>,
-    /// See [`Listpack::is_disputed`].
+    /// See [`Entry::has_disputed_length`].
     is_disputed: bool,
 }
 
@@ -35,13 +39,13 @@ impl Outline {
         match piece {
             Piece::Hash(fields) => {
                 let deadlines = fields.iter().filter_map(|field| field.deadline_ms);
+                self.latest_ms = deadlines.clone().chain(self.latest_ms).max();
                 self.earliest_ms = deadlines.chain(self.earliest_ms).min();
             }
             Piece::Entries(entries) => {
                 self.nodes += stream::nodes(entries).count() as u64;
                 self.first = self.first.or(entries.first().map(|entry| entry.id));
-                let mut fields = entries.iter().flat_map(|entry| &entry.fields);
-                self.is_disputed |= fields.any(|field| Listpack::is_disputed(field));
+                self.is_disputed |= entries.iter().any(Entry::has_disputed_length);
             }
             Piece::Group(group) => {
                 if self.last_group.as_ref() != Some(&group.name) {
@@ -72,8 +76,13 @@ impl Outline {
             Target::Any | Target::Redis7 if self.earliest_ms.is_some() => {
                 Some("fields with a TTL, which Redis 7 does not have")
             }
+            Target::Redis if self.latest_ms > Some(REDIS_FIELD_MS_MAX) => Some(
+                "a field that expires after the year 10889, which only Valkey allows (HPERSIST \
+                 removes its TTL)",
+            ),
             Target::Any if self.is_disputed => Some(
-                "an entry of a length that Redis 7 and today's servers write in different ways",
+                "an entry of a length that servers before Redis 8.8 and Valkey 9.1 write in \
+                 another way than these",
             ),
             _ => None,
         }

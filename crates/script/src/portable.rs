@@ -1,0 +1,127 @@
+//! Tells whether a server would load a library, without that server: for imports and exports.
+//!
+//! A server that can't load one library of an RDB file refuses the whole file.
+
+use std::cell::Cell;
+
+use bytes::Bytes;
+use mlua::{HookTriggers, Lua, LuaOptions, StdLib, VmState};
+use quorate_api::Reply;
+use quorate_api::functions::Library;
+
+use crate::{CompiledLibraries, Halt, Host, Interpreter, Limits, LogLevel, library};
+
+/// The top level may run for so many rounds of instructions, which is more than Quorate allows.
+const ROUNDS_MAX: u32 = 1000;
+const ROUND_INSTRUCTIONS: u32 = 1_000_000;
+
+/// Runs a top level with only the names that it has in Redis or Valkey; returns why it fails.
+const LOADER: &str = r#"
+local text, is_valkey, major, minor, patch, may_log = ...
+local function unknown(_, name)
+  error("its top level uses '" .. tostring(name) .. "', which is not known there", 0)
+end
+local has_functions = false
+local api = setmetatable({
+  REDIS_VERSION = major .. "." .. minor .. "." .. patch,
+  REDIS_VERSION_NUM = major * 65536 + minor * 256 + patch,
+  LOG_DEBUG = 0, LOG_VERBOSE = 1, LOG_NOTICE = 2, LOG_WARNING = 3,
+  register_function = function() has_functions = true end,
+  log = function() assert(may_log, "its top level calls log, which ends that server") end,
+}, { __index = unknown })
+local globals = setmetatable({ redis = api, server = is_valkey and api or nil }, { __index = unknown })
+local chunk, why = loadstring(text, "@user_function")
+if not chunk then return why end
+local fine, why = pcall(setfenv(chunk, globals))
+if not fine then return (tostring(why):gsub("^loader:%d+: ", "")) end
+if not has_functions then return "it registers no function there" end
+"#;
+
+/// A release of another server, by its first two numbers.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[expect(missing_docs, reason = "their names")]
+pub enum Server {
+    Redis(u8, u8),
+    Valkey(u8, u8),
+}
+
+impl std::fmt::Display for Server {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        match self {
+            Self::Redis(major, minor) => write!(f, "Redis {major}.{minor}"),
+            Self::Valkey(major, minor) => write!(f, "Valkey {major}.{minor}"),
+        }
+    }
+}
+
+impl Server {
+    /// Why it would not load `code`, which Quorate has loaded.
+    #[must_use]
+    pub fn refusal(self, code: &[u8]) -> Option<String> {
+        let text = match library::split(code) {
+            Ok((_, text)) => text,
+            Err(error) => return Some(error.message.to_string()),
+        };
+        if code.iter().take(code.len() - text.len()).any(|byte| *byte == b'\x0c') {
+            return Some("its first line has a form feed".to_owned());
+        }
+        self.run_top_level(text).unwrap_or_else(|error| Some(error.to_string()))
+    }
+
+    fn run_top_level(self, mut text: &[u8]) -> mlua::Result<Option<String>> {
+        let (is_valkey, major, minor, patch) = match self {
+            Self::Redis(major, minor) => (false, major, minor, 0),
+            // Every Valkey gives libraries this as the version of Redis.
+            Self::Valkey(..) => (true, 7, 2, 4),
+        };
+        if self >= Self::Valkey(9, 0) {
+            // It takes the code for a string of C.
+            text = text.split(|byte| *byte == 0).next().unwrap_or_default();
+        }
+        let may_log = self != Self::Valkey(9, 1);
+        let lua = Lua::new_with(StdLib::STRING, LuaOptions::default())?;
+        lua.set_memory_limit(Limits::default().memory_bytes)?;
+        let rounds = Cell::new(0);
+        let triggers = HookTriggers::new().every_nth_instruction(ROUND_INSTRUCTIONS);
+        lua.set_hook(triggers, move |_, _| match rounds.replace(rounds.get() + 1) {
+            ..ROUNDS_MAX => Ok(VmState::Continue),
+            _ => Err(mlua::Error::runtime("its top level does not end there")),
+        })?;
+        let args = (lua.create_string(text)?, is_valkey, major, minor, patch, may_log);
+        let why: Option<mlua::LuaString> = lua.load(LOADER).set_name("=loader").call(args)?;
+        Ok(why.map(|why| why.to_string_lossy()))
+    }
+}
+
+/// What FUNCTION LOAD makes of `code` in Quorate.
+///
+/// # Errors
+/// The text of its refusal.
+pub fn load(code: &[u8]) -> Result<Library, String> {
+    let (code, compiled) = (Bytes::copy_from_slice(code), CompiledLibraries::default());
+    let mut interpreter = Interpreter::new(Limits::default());
+    match interpreter.session(|session| session.load(&code, &compiled, NoStore).0) {
+        Ok(Ok(library)) => Ok(library),
+        Ok(Err(error)) | Err(Halt::Exceeded(error)) => Err(error.message.to_string()),
+        Err(halt) => Err(format!("its top level was stopped: {halt:?}")),
+    }
+}
+
+/// The host of a top level, which can call no command.
+struct NoStore;
+
+impl Host for NoStore {
+    fn call(&mut self, _: &[Bytes]) -> Result<Reply, Halt> {
+        Err(Halt::Engine("there is no store".to_owned()))
+    }
+
+    fn go_on(&mut self) -> Result<(), Halt> {
+        Ok(())
+    }
+
+    fn seed(&self) -> u64 {
+        0
+    }
+
+    fn log(&mut self, _: LogLevel, _: &[u8]) {}
+}
