@@ -4,6 +4,7 @@ mod etcd;
 mod files;
 mod running;
 pub(crate) mod servers;
+mod verdicts;
 
 use std::fs::{self, File};
 use std::path::PathBuf;

@@ -13,6 +13,7 @@
 //! Every link, every shard and the writer has a thread that blocks. The main thread draws the
 //! progress, and ends the process at the first failure of any of them.
 
+mod again;
 mod blocks;
 mod board;
 mod commands;
@@ -29,11 +30,14 @@ mod options;
 mod pause;
 mod probes;
 mod record;
+mod refusals;
 mod replica;
 mod report;
+mod rewrite;
 mod scan;
 mod servers;
 mod sink;
+mod sketch;
 mod source;
 mod spool;
 mod survey;

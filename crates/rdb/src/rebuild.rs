@@ -22,6 +22,13 @@ impl<'a> Rebuild<'a> {
         Self { key, deadline_ms, has_begun: false }
     }
 
+    /// The same for pieces that are added to what the key holds. A group, a consumer or a pending
+    /// entry that is there already gets the new figures.
+    #[must_use]
+    pub fn onto(key: &'a [u8], deadline_ms: Option<u64>) -> Self {
+        Self { key, deadline_ms, has_begun: true }
+    }
+
     /// The command for the next piece, which answers OK. `None` for a piece that is not rebuilt.
     ///
     /// # Errors

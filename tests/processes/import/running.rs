@@ -137,8 +137,8 @@ fn the_comparison_names_every_key_that_differs_and_the_source_goes_on() {
         ("hash", "HSET hash n 2"),
         ("timed", "HPERSIST timed FIELDS 1 f"),
         ("zset", "ZINCRBY zset 1e-9 a"),
-        ("stream", "XCLAIM stream workers idle 0 3-1"),
-        ("empty", "XGROUP SETID empty readers 5-5"),
+        ("stream", "XCLAIM stream workers idle 0 4-1 FORCE"),
+        ("empty", "XGROUP CREATE empty others 5-5"),
         ("stranger", "MSET stranger 1 another 2"),
     ];
     let mut connection = connect(cluster.addr(0)).unwrap();

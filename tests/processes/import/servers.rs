@@ -190,8 +190,11 @@ fn value(connection: &mut Connection, key: &[u8]) -> String {
         _ => {
             let groups: Vec<BTreeMap<String, Value>> = parsed(read(&["XINFO", "GROUPS"], &[]));
             let groups = groups.into_iter().map(|group| {
-                let pending = read(&["XPENDING"], &[&parsed::<String>(group["name"].clone())]);
-                format!("{:?} {:?} {pending:?}", group["name"], group["last-delivered-id"])
+                let all = [&parsed::<String>(group["name"].clone()), "-", "+", "99999"];
+                let pending: Vec<(String, String, i64, i64)> = parsed(read(&["XPENDING"], &all));
+                let pending = Vec::from_iter(pending.into_iter().map(|it| (it.0, it.1, it.3)));
+                let figures = ["name", "last-delivered-id", "entries-read"].map(|it| &group[it]);
+                format!("{figures:?} {pending:?}")
             });
             format!("{:?} {:?}", Vec::from_iter(groups), read(&["XRANGE"], &["-", "+"]))
         }

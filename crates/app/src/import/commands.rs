@@ -5,13 +5,14 @@ use std::io::{self, BufRead, Read as _};
 use std::sync::atomic::Ordering::SeqCst;
 
 use quorate_api::command::Family;
-use quorate_api::limits::{ARGS_MAX, REFUSED_BYTES_MAX, VALUE_BYTES_MAX};
+use quorate_api::limits::{ARGS_MAX, DATABASES, REFUSED_BYTES_MAX, VALUE_BYTES_MAX};
 use quorate_api::{Args, OwnedArgs, Span, command};
 use quorate_rdb::Quoted;
 
 use super::blocks::{BYTES_MAX, BYTES_PER_ARG, Blocks};
 use super::record::Position;
-use super::sink::{self, Sink as _, Skip};
+use super::sink::{self, Sink, Skip};
+use super::{refusals, rewrite};
 use crate::redis::halt::{Halt, Outcome, key_name};
 
 /// The longest header or comment.
@@ -89,7 +90,7 @@ impl<R: BufRead> Commands<R> {
             let size = self.bytes.len().saturating_add(length).saturating_add(at * BYTES_PER_ARG);
             // A dump is taken apart here, so it may be as large as Redis allows.
             let name = self.spans.first().and_then(|name| self.bytes.get(..name.end as usize));
-            let fits = match name.is_some_and(|name| is(name, "RESTORE")) && at < 16 {
+            let fits = match name.is_some_and(is_restore) && at < 16 {
                 true => size <= 2 * REFUSED_BYTES_MAX,
                 false => length <= VALUE_BYTES_MAX && size <= BYTES_MAX && at < ARGS_MAX,
             };
@@ -140,12 +141,17 @@ impl<R: BufRead> Commands<R> {
     }
 }
 
-fn is(word: &[u8], name: &str) -> bool {
+pub(super) fn is(word: &[u8], name: &str) -> bool {
     word.eq_ignore_ascii_case(name.as_bytes())
 }
 
-fn number(word: &[u8]) -> Option<u64> {
+pub(super) fn number(word: &[u8]) -> Option<u64> {
     str::from_utf8(word).ok()?.parse().ok()
+}
+
+/// A server of a Redis Cluster gets the keys of a slot that moves in under the second name.
+fn is_restore(name: &[u8]) -> bool {
+    is(name, "RESTORE") || is(name, "RESTORE-ASKING")
 }
 
 /// The database of a SELECT.
@@ -162,6 +168,26 @@ pub(super) fn keys(args: Args<'_>) -> Vec<&[u8]> {
         Some(_) => args.get(2).into_iter().collect(),
         None => args.get(1).into_iter().collect(),
     }
+}
+
+/// Those of [`keys`] that it may change.
+pub(super) fn written_keys(args: Args<'_>) -> Vec<&[u8]> {
+    let uses = command::lookup(args.at(0)).map_or(&[][..], |spec| spec.uses);
+    let is_read = |nth: usize| uses.get(nth).or(uses.last()).is_some_and(|it| it.starts_with("RO"));
+    let all = keys(args).into_iter().enumerate();
+    all.filter(|(nth, _)| !is_read(*nth)).map(|(_, key)| key).collect()
+}
+
+/// The databases that a command names.
+pub(super) fn other_databases(args: Args<'_>) -> impl Iterator<Item = u64> {
+    let name = args.at(0);
+    let places = match name {
+        _ if is(name, "SWAPDB") => 1..3,
+        _ if is(name, "MOVE") => 2..3,
+        _ if is(name, "COPY") => 4..args.len(),
+        _ => 0..0,
+    };
+    places.filter_map(move |at| number(args.at(at)))
 }
 
 /// Names a command and its key in a message.
@@ -211,6 +237,9 @@ pub(super) fn meaning(
         return Ok(Meaning::Exec);
     } else if is_any(&["PING", "REPLCONF", "PUBLISH", "SPUBLISH"]) {
         return Ok(Meaning::Nothing);
+    } else if is_any(&["PFCOUNT", "PFDEBUG"]) {
+        // They change only how a HyperLogLog is written.
+        return Ok(Meaning::Nothing);
     } else if is_any(&["XCFGSET", "XIDMPRECORD"]) {
         skip.has_producers.store(true, SeqCst);
         return Ok(Meaning::Nothing);
@@ -227,68 +256,45 @@ pub(super) fn meaning(
     }
     let unfit = |why: &str| Err(Halt::Unfit(format!("{}: {why}", describe(db, args))));
     if !skip.patterns.is_empty() {
-        let keys = keys(args);
-        let kept: Vec<_> = keys.iter().copied().filter(|key| !skip.has(key)).collect();
-        if kept.is_empty() && !keys.is_empty() {
+        let written = written_keys(args);
+        if !written.is_empty() && written.iter().all(|key| skip.has(key)) {
             return Ok(Meaning::Nothing);
-        } else if kept.len() < keys.len() && !is_any(&["DEL", "UNLINK"]) {
+        } else if keys(args).iter().any(|key| skip.has(key)) && !is_any(&["DEL", "UNLINK"]) {
             return unfit("--skip leaves out only some of its keys");
         }
     }
-    let family = command::lookup(args.at(0)).map(|spec| spec.family);
+    let is_beyond = |db: u64| db >= DATABASES.into();
+    // Whatever such a database had was left out.
+    if is_any(&["FLUSHDB"]) && is_beyond(db)
+        || is_any(&["SWAPDB"]) && other_databases(args).filter(|db| is_beyond(*db)).count() == 2
+    {
+        return Ok(Meaning::Nothing);
+    }
+    let name = if is_restore(args.at(0)) { b"RESTORE" } else { args.at(0) };
+    let Some(spec) = command::lookup(name) else { return unfit("Quorate has no such command") };
     let is_for_node = matches!(
-        family,
-        Some(Family::Transaction | Family::PubSub | Family::Connection | Family::Server)
+        spec.family,
+        Family::Transaction | Family::PubSub | Family::Connection | Family::Server
     );
     if command.is_too_large {
         return unfit("it is larger than a command or a value of Quorate may be");
-    } else if family.is_none() {
-        return unfit("Quorate has no such command");
     } else if is_for_node || is_any(&["IMPORT"]) {
         return unfit("it is no write of Redis");
-    } else if is_any(&["FLUSHALL", "FUNCTION"]) {
-        return Ok(Meaning::Same);
-    } else if let Some(why) = sink::no_such_database(db, args.at(1)) {
-        return Err(Halt::Unfit(why));
+    } else if let Some(why) = refusals::of(spec, args) {
+        return unfit(&why);
+    } else if is_beyond(db) && !is_any(&["FLUSHALL", "FUNCTION", "SWAPDB"]) {
+        return unfit(&format!("Quorate has {DATABASES} databases"));
     }
-    Ok(match is_any(&["RESTORE"]) {
-        true => Meaning::Restore,
-        false => plain_stream_command(args, skip),
-    })
+    Ok(if is_restore(name) { Meaning::Restore } else { rewrite::of(args, skip) })
 }
 
-/// XADD or XTRIM without the options that the cluster would refuse, if it has any. Redis sends an
-/// approximate trim as an exact one but leaves its LIMIT in, which is an error from anybody else.
-fn plain_stream_command(args: Args<'_>, skip: &Skip) -> Meaning {
-    if !is(args.at(0), "XADD") && !is(args.at(0), "XTRIM") {
-        return Meaning::Same;
-    }
-    let (mut kept, mut at, mut is_named) = (vec![0, 1], 2, false);
-    loop {
-        let is_any = |names: &[&str]| names.iter().any(|name| is(args.at(at), name));
-        let (words, is_kept) = if is_any(&["NOMKSTREAM", "KEEPREF", "DELREF", "ACKED"]) {
-            (1, true)
-        } else if is_any(&["MAXLEN", "MINID"]) {
-            (2 + usize::from(matches!(args.at(at + 1), b"=" | b"~")), true)
-        } else if is_any(&["LIMIT"]) {
-            (2, false)
-        } else if is_any(&["IDMP", "IDMPAUTO"]) {
-            skip.has_producers.store(true, SeqCst);
-            is_named = true;
-            (2 + usize::from(is_any(&["IDMP"])), false)
-        } else {
-            break;
-        };
-        kept.extend((at..at + words).filter(|_| is_kept));
-        at += words;
-    }
-    if is_named && args.at(at) == b"*" {
-        // A repeated request has added nothing, and so got no ID. Redis passes it on all the same.
-        return Meaning::Nothing;
-    } else if kept.len() == at {
-        return Meaning::Same;
-    }
-    Meaning::Instead(OwnedArgs::new(kept.into_iter().chain(at..args.len()).map(|at| args.at(at))))
+/// Gives `sink` the value of a RESTORE.
+pub(super) fn restore(db: u64, args: Args<'_>, sink: &mut dyn Sink) -> Outcome<()> {
+    let is_absolute = args.iter_from(4).any(|word| is(word, "ABSTTL"));
+    let from_ms = if is_absolute { 0 } else { super::job::now_ms() };
+    let ttl = number(args.at(2)).filter(|ttl| *ttl > 0);
+    let deadline_ms = ttl.map(|ttl| ttl.saturating_add(from_ms));
+    sink::dump((db, args.at(1)), deadline_ms, args.at(3), sink).map(drop)
 }
 
 /// Puts `command` into `blocks`, with the position after it. `db` is the selected database.
@@ -299,24 +305,19 @@ pub(super) fn replay(
     blocks: &mut Blocks,
 ) -> Outcome<()> {
     let args = command.args;
+    // A command that needs no database may come while one is selected that Quorate lacks.
+    let known_db = if *db < DATABASES.into() { *db } else { 0 };
     match meaning(command, *db, origin, skip) {
         Ok(Meaning::Nothing) => {}
         Ok(Meaning::Select(selected)) => *db = selected,
         Ok(Meaning::Multi) => blocks.begin_transaction()?,
         Ok(Meaning::Exec) => blocks.is_in_transaction = false,
-        // A command that needs no database may come while one is selected that Quorate lacks.
-        Ok(Meaning::Same) if sink::no_such_database(*db, b"").is_some() => {
-            blocks.command(0, args)?;
-        }
-        Ok(Meaning::Same) => blocks.command(*db, args)?,
-        Ok(Meaning::Instead(other)) => blocks.command(*db, other.as_args())?,
-        Ok(Meaning::Restore) => {
-            let is_absolute = args.iter_from(4).any(|word| is(word, "ABSTTL"));
-            let from_ms = if is_absolute { 0 } else { super::job::now_ms() };
-            let ttl = number(args.at(2)).filter(|ttl| *ttl > 0);
-            let deadline_ms = ttl.map(|ttl| ttl.saturating_add(from_ms));
-            sink::dump((*db, args.at(1)), deadline_ms, args.at(3), blocks)?;
-        }
+        Ok(Meaning::Same) => blocks.command(known_db, args)?,
+        Ok(Meaning::Instead(other)) => blocks.command(known_db, other.as_args())?,
+        Ok(Meaning::Restore) => restore(*db, args, blocks).map_err(|halt| match halt {
+            Halt::Failed(why) => Halt::Spoiled(why),
+            other => other,
+        })?,
         // It stays in the stream, whatever happens to its key later.
         Err(Halt::Unfit(why)) => return Err(Halt::Spoiled(format!("{why}; {}", sink::WAY_OUT))),
         Err(halt) => return Err(halt),
@@ -358,6 +359,21 @@ mod tests {
             ("XGROUP CREATE tmp:1 g 0", "Nothing"),
             ("DEL tmp:1 k", "Same"),
             ("SWAPDB 0 1", "Same"),
+            ("SWAPDB 16 17", "Nothing"),
+            ("SWAPDB 0 16", r#""SWAPDB": it names database 16"#),
+            ("SORT k STORE tmp:1", "Nothing"),
+            ("ZUNIONSTORE tmp:1 1 k", "Nothing"),
+            ("ZUNIONSTORE k 1 tmp:1", r#""ZUNIONSTORE" of key "k" of database 2: --skip"#),
+            ("HPEXPIREAT h 9 XX GT FIELDS 1 LT", "HPEXPIREAT h 9 GT FIELDS 1 LT"),
+            ("HPEXPIREAT h 9 NX FIELDS 1 f NX", "HPEXPIREAT h 9 NX FIELDS 1 f"),
+            ("BITFIELD k SET u8 #33554431 1", "Same"),
+            ("BITFIELD k SET u8 #33554432 1", r#""BITFIELD" of key "k" of database 2: it makes"#),
+            ("GEOSEARCHSTORE a b FROMMEMBER bypolygon BYRADIUS 1 m", "Same"),
+            ("RESTORE-ASKING k 0 x", "Restore"),
+            ("SET k v IFEQ 1 XX GET PXAT 8 PXAT 9", "SET k v PXAT 9"),
+            ("SET k v NX PXAT 9", "Same"),
+            ("MSETEX 1 EX EX EX 7 XX PXAT 9", "MSETEX 1 EX EX XX PXAT 9"),
+            ("HSETEX h KEEPTTL KEEPTTL FIELDS 1 f v", "HSETEX h KEEPTTL FIELDS 1 f v"),
             ("QUIT", r#""QUIT": it is no write"#),
             ("IMPORT END", r#""IMPORT": it is no write"#),
             ("json.set k $ 1", r#""JSON.SET" of key "k" of database 2: Quorate has no such"#),

@@ -10,11 +10,11 @@ use xxhash_rust::xxh3::xxh3_64;
 use super::commands;
 use super::job::now_ms;
 use super::options::Options;
-use super::probes::{DEADLINE, Probe, Probes};
+use super::probes::{Probe, Probes, Rule};
 use super::sink::{Pieces, Sink};
 use super::survey::{Count, Findings};
 use super::target::Target;
-use crate::redis::connection::{field, items, put_command};
+use crate::redis::connection::{field, items, put_command, text};
 use crate::redis::halt::{Halt, Outcome, key_name};
 
 /// Reads that are sent at once, and about the bytes of their replies.
@@ -80,7 +80,8 @@ impl Comparison {
 
     fn flush(&mut self) -> Outcome<()> {
         let (mut commands, mut selected, mut places) = (Vec::new(), None, Vec::new());
-        let mut count = 0;
+        put_command(&mut commands, &["TIME"]);
+        let mut count = 1;
         for (_, db, probe) in &self.batch {
             if selected.replace(*db) != Some(*db) {
                 put_command(&mut commands, &["SELECT", &db.to_string()]);
@@ -90,26 +91,55 @@ impl Comparison {
             places.push(count);
             count += 1;
         }
-        let mut replies = self.target.read(&commands, count)?;
+        put_command(&mut commands, &["TIME"]);
+        let mut replies = self.target.read(&commands, count + 1)?;
+        let no_time = || Halt::Failed("the cluster does not answer TIME".to_owned());
+        let [from, to] = [replies.first(), replies.last()].map(|it| it.and_then(time_ms));
+        let during = [from.ok_or_else(no_time)?, to.ok_or_else(no_time)?];
         let settled_ms = now_ms() + CLOCKS_MS;
         for ((number, db, probe), place) in std::mem::take(&mut self.batch).into_iter().zip(places)
         {
             let reply = replies.get_mut(place).map(|reply| std::mem::replace(reply, Value::Nil));
             let found = (probe.shape)(reply.unwrap_or(Value::Nil));
-            let is_near = match (&found, &probe.expected, probe.what) {
-                (Value::Int(one @ 0..), Value::Int(other @ 0..), DEADLINE) => {
-                    one.abs_diff(*other) <= self.tolerance_ms
-                }
-                _ => false,
-            };
             let has_expired = probe.deadline_ms.is_some_and(|ms| ms <= settled_ms);
-            if found != probe.expected && !is_near && !has_expired && self.reported != number {
+            if !self.agrees(&probe, &found, during) && !has_expired && self.reported != number {
                 self.reported = number;
                 self.differences.add(difference(db, &probe, &found));
             }
         }
         self.batch_bytes = 0;
         Ok(())
+    }
+
+    /// `found` is the reply to `probe`, from between these two times of the cluster.
+    fn agrees(&self, probe: &Probe, found: &Value, [from_ms, to_ms]: [i64; 2]) -> bool {
+        let all = |agree: &dyn Fn(&Value, &Value) -> bool| {
+            let (found, expected) = (items(found), items(&probe.expected));
+            found.len() == expected.len() && found.iter().zip(expected).all(|(a, b)| agree(a, b))
+        };
+        match (probe.rule, found, &probe.expected) {
+            (Rule::Deadline, Value::Int(found @ 0..), Value::Int(expected @ 0..)) => {
+                found.abs_diff(*expected) <= self.tolerance_ms
+            }
+            (Rule::DownTo(least), Value::Int(found), Value::Int(most)) => {
+                (least.cast_signed()..=*most).contains(found)
+            }
+            (Rule::EqualOrGone, ..) => all(&|one, other| one == other || *one == Value::Int(-2)),
+            (Rule::Since, ..) => all(&|found, expected| {
+                let ([Value::Int(idle)], Value::Int(ms)) = (items(found), expected) else {
+                    return false;
+                };
+                if (*idle, *ms) == (-1, 0) {
+                    // XNACK has released it.
+                    return true;
+                }
+                // To the cluster, a time below 0 is far ahead.
+                let since = |now: i64| now.cast_unsigned().saturating_sub(ms.cast_unsigned());
+                let least = since(from_ms).saturating_sub(CLOCKS_MS);
+                (least..=since(to_ms) + CLOCKS_MS).contains(&idle.unsigned_abs())
+            }),
+            (_, found, expected) => found == expected,
+        }
     }
 
     /// Compares the numbers of keys with those of a snapshot, whose keys may have expired since.
@@ -155,6 +185,11 @@ impl Comparison {
         notes.append(&mut self.notes);
         Ok(self.compared.values().sum())
     }
+}
+
+fn time_ms(reply: &Value) -> Option<i64> {
+    let number = |at: usize| text(items(reply).get(at)?)?.parse::<i64>().ok();
+    Some(number(0)? * 1000 + number(1)? / 1000)
 }
 
 /// Says what differs, without the values: they may be secret.

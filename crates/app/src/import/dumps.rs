@@ -8,7 +8,7 @@ use quorate_rdb::Kind;
 use quorate_resp::Value;
 
 use super::board::{Board, Retries};
-use super::events::Events;
+use super::events::{Events, Keys};
 use super::job::now_ms;
 use super::record::Position;
 use super::sink::{self, Sink, Skip};
@@ -16,7 +16,9 @@ use crate::redis::connection::{Connection, Endpoint, Info, field, items, put_com
 use crate::redis::halt::{Halt, Outcome, key_name};
 
 /// Keys that are asked for at once. The server holds their dumps until they are read.
-pub(super) const PAGE_KEYS: usize = 256;
+const PAGE_KEYS: usize = 256;
+/// Keys that the server looks through at once for the few that are streams.
+const SEARCHED_KEYS: &str = "10000";
 
 /// See the top of this file.
 pub(super) struct Dumps<'a> {
@@ -100,7 +102,8 @@ impl<'a> Dumps<'a> {
         for db in self.databases()?.into_keys().filter(|db| *db >= from[0]) {
             let mut cursor = if db == from[0] { from[1] } else { 0 };
             while sink.wants(db) {
-                let (next, mut keys) = self.retry(db, |it| page(&mut it.connection, cursor))?;
+                let (next, mut keys) =
+                    self.retry(db, |it| page(&mut it.connection, cursor, &[]))?;
                 board.done.fetch_add(keys.len() as u64, SeqCst);
                 keys.retain(|key| !self.skip.takes(key));
                 self.fetch(db, &keys, sink)?;
@@ -114,8 +117,50 @@ impl<'a> Dumps<'a> {
         Ok(())
     }
 
+    /// Gives `sink` the streams, except those of which the server tells that they have no group.
+    pub(super) fn streams_with_groups(&mut self, sink: &mut dyn Sink) -> Outcome<()> {
+        let filter = ["COUNT", SEARCHED_KEYS, "TYPE", "stream"];
+        for db in self.databases()?.into_keys() {
+            let mut cursor = 0;
+            loop {
+                let (next, keys) =
+                    self.retry(db, |it| page(&mut it.connection, cursor, &filter))?;
+                for keys in keys.chunks(PAGE_KEYS) {
+                    let mut groups = self.ask_of_each(db, &["XINFO", "GROUPS"], keys)?.into_iter();
+                    let keys = keys.iter().filter(|_| groups.next() != Some(Value::Array(vec![])));
+                    let keys = Vec::from_iter(keys.filter(|key| !self.skip.has(key)).cloned());
+                    self.fetch(db, &keys, sink)?;
+                }
+                cursor = next;
+                if cursor == 0 {
+                    break;
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// Gives `sink` those of `keys` that exist and are not left out, and `gone` the others.
+    pub(super) fn fetch_all<S: Sink>(
+        &mut self,
+        keys: Keys,
+        sink: &mut S,
+        gone: impl Fn(&mut S, u64, &[u8]) -> Outcome<()>,
+    ) -> Outcome<()> {
+        let mut by_database = BTreeMap::<u64, Vec<_>>::new();
+        for (db, key) in keys.into_iter().filter(|(_, key)| !self.skip.has(key)) {
+            by_database.entry(db).or_default().push(key);
+        }
+        for (db, keys) in by_database {
+            for page in keys.chunks(PAGE_KEYS) {
+                self.fetch(db, page, sink)?.into_iter().try_for_each(|key| gone(sink, db, key))?;
+            }
+        }
+        Ok(())
+    }
+
     /// Gives `sink` those of `keys` that exist; returns the others.
-    pub(super) fn fetch<'k>(
+    fn fetch<'k>(
         &mut self,
         db: u64,
         keys: &'k [Vec<u8>],
@@ -157,23 +202,35 @@ impl<'a> Dumps<'a> {
 
     /// Keeps those of `keys` that the server lacks.
     pub(super) fn keep_missing(&mut self, db: u64, keys: &mut Vec<Vec<u8>>) -> Outcome<()> {
-        let mut commands = Vec::new();
-        keys.iter().for_each(|key| put_command(&mut commands, &[b"PTTL", key.as_slice()]));
-        let replies = self.retry(db, |it| {
-            it.connection.send(&commands)?;
-            keys.iter().map(|_| it.connection.answer()).collect::<Outcome<Vec<_>>>()
-        })?;
-        let mut replies = replies.into_iter();
+        let mut replies = self.ask_of_each(db, &["PTTL"], keys)?.into_iter();
         // Another shard's key is answered with MOVED.
         keys.retain(|_| !matches!(replies.next(), Some(Value::Int(-1..))));
         Ok(())
     }
+
+    /// The reply to `command` for each of `keys`.
+    fn ask_of_each(&mut self, db: u64, command: &[&str], keys: &[Vec<u8>]) -> Outcome<Vec<Value>> {
+        let mut commands = Vec::new();
+        for key in keys {
+            let words = command.iter().map(|word| word.as_bytes()).chain([key.as_slice()]);
+            put_command(&mut commands, &Vec::from_iter(words));
+        }
+        self.retry(db, |it| {
+            it.connection.send(&commands)?;
+            keys.iter().map(|_| it.connection.answer()).collect()
+        })
+    }
 }
 
-/// The keys at `cursor`, and the next cursor.
-pub(super) fn page(connection: &mut Connection, cursor: u64) -> Outcome<(u64, Vec<Vec<u8>>)> {
-    let reply =
-        connection.demand(&["SCAN", &cursor.to_string(), "COUNT", &PAGE_KEYS.to_string()])?;
+/// The keys at `cursor`, and the next cursor. `options` are those of SCAN.
+pub(super) fn page(
+    connection: &mut Connection,
+    cursor: u64,
+    options: &[&str],
+) -> Outcome<(u64, Vec<Vec<u8>>)> {
+    let (cursor, count) = (cursor.to_string(), PAGE_KEYS.to_string());
+    let options = if options.is_empty() { &["COUNT", &count][..] } else { options };
+    let reply = connection.demand(&[&["SCAN", &cursor], options].concat())?;
     let key = |key: &Value| if let Value::Bulk(key) = key { Some(key.to_vec()) } else { None };
     let page = match items(&reply) {
         [next, Value::Array(keys)] => {

@@ -22,15 +22,33 @@ pub(super) type Keys = BTreeSet<(u64, Vec<u8>)>;
 
 /// Keys, and their memory.
 #[derive(Debug, Default)]
-struct Names(Keys, usize);
+pub(super) struct Names(Keys, usize);
 
 impl Names {
     /// False if they have become too many.
-    fn add(&mut self, (db, key): (u64, &[u8])) -> bool {
+    pub(super) fn add(&mut self, (db, key): (u64, &[u8])) -> bool {
         if self.0.insert((db, key.to_vec())) {
             self.1 += key.len() + KEY_BYTES;
         }
         self.1 <= NAMES_BYTES_MAX
+    }
+
+    pub(super) fn remove(&mut self, (db, key): (u64, &[u8])) {
+        if self.0.remove(&(db, key.to_vec())) {
+            self.1 -= key.len() + KEY_BYTES;
+        }
+    }
+
+    pub(super) fn has(&self, (db, key): (u64, &[u8])) -> bool {
+        self.0.contains(&(db, key.to_vec()))
+    }
+
+    pub(super) fn keys(&self) -> &Keys {
+        &self.0
+    }
+
+    pub(super) fn into_keys(self) -> Keys {
+        self.0
     }
 }
 

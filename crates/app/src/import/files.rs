@@ -223,8 +223,8 @@ impl<'a> Files<'a> {
                 }
                 Ok(Meaning::Exec) => multi_at = None,
                 Ok(Meaning::Nothing) => {}
-                Ok(Meaning::Same | Meaning::Instead(_) | Meaning::Restore) => {
-                    survey.commands += 1;
+                Ok(meaning @ (Meaning::Same | Meaning::Instead(_) | Meaning::Restore)) => {
+                    survey.command(db, command.args, &meaning)?;
                     touched.get_or_insert_default().add(command.args);
                 }
                 Err(Halt::Unfit(why)) => survey.unfit(why)?,

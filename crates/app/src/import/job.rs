@@ -84,6 +84,13 @@ pub(super) fn run(options: &Options, board: &Arc<Board>) -> Outcome<Report> {
         *locked(&board.spool) = Some(spool_of(options, run));
     }
     source.prepare(&record, &mut survey)?;
+    if status.record.is_none() {
+        survey.own_libraries(&target.retry(|it| it.demand(&["FUNCTION", "LIST"]))?);
+    }
+    if source.holds_expiry() && options.merges {
+        let why = "--merge can't replay the commands of an append-only file: import an RDB file";
+        survey.problems.add(why.to_owned());
+    }
     let skipped = options.skip.count.swap(0, SeqCst);
     let free_bytes = judge_memory(&mut target, &mut survey, options, resumed.is_some())?;
     if options.checks {
@@ -217,11 +224,6 @@ fn begin(
     (step, record): (u64, &Record),
     holds_expiry: bool,
 ) -> Outcome<()> {
-    if holds_expiry && options.merges {
-        return Err(Halt::Failed(
-            "--merge can't replay the commands of an append-only file: import an RDB file".into(),
-        ));
-    }
     if let Some(old) = &status.record {
         let last = random_step();
         take_over(target, old.run, last, |_| ())?;

@@ -14,6 +14,9 @@ pub(super) enum Position {
     Snapshot { base: u64, items: u64 },
     /// The commands before `offset`; `db` is selected there.
     Commands { offset: u64, db: u64 },
+    /// The cut-over was copying keys again, of which one may be half written. Nothing goes on from
+    /// here.
+    Again,
     /// The keys before this cursor.
     Scan { db: u64, cursor: u64 },
     /// All keys, and those that the first `count` events have named.
@@ -27,7 +30,7 @@ impl Position {
             Self::Commands { offset: reached, .. } | Self::Events { count: reached } => {
                 Some(reached)
             }
-            Self::Start | Self::Snapshot { .. } | Self::Scan { .. } => None,
+            Self::Start | Self::Snapshot { .. } | Self::Again | Self::Scan { .. } => None,
         }
     }
 
@@ -36,6 +39,7 @@ impl Position {
             Self::Start => ("start", 0, 0),
             Self::Snapshot { base, items } => ("snapshot", base, items),
             Self::Commands { offset, db } => ("commands", offset, db),
+            Self::Again => ("again", 0, 0),
             Self::Scan { db, cursor } => ("scan", db, cursor),
             Self::Events { count } => ("events", count, 0),
         }
@@ -46,6 +50,7 @@ impl Position {
             "start" => Self::Start,
             "snapshot" => Self::Snapshot { base: first, items: second },
             "commands" => Self::Commands { offset: first, db: second },
+            "again" => Self::Again,
             "scan" => Self::Scan { db: first, cursor: second },
             "events" => Self::Events { count: first },
             _ => return None,
@@ -119,6 +124,7 @@ mod tests {
             Position::Start,
             Position::Snapshot { base: 1, items: 2 },
             Position::Commands { offset: 3, db: 4 },
+            Position::Again,
             Position::Scan { db: 5, cursor: u64::MAX },
             Position::Events { count: 7 },
         ];

@@ -5,10 +5,12 @@ use std::path::Path;
 use std::sync::atomic::Ordering::SeqCst;
 use std::sync::{Arc, Mutex};
 
+use super::again::Inexact;
 use super::blocks::Blocks;
 use super::board::{Board, Shard, locked};
 use super::commands::{self, Commands, Origin};
 use super::compare::Comparison;
+use super::dumps::Dumps;
 use super::files::{Part, failed};
 use super::link::Link;
 use super::options::Options;
@@ -83,6 +85,10 @@ impl<'a> Replica<'a> {
         let (offset, has_snapshot) = match position {
             Position::Commands { offset, .. } => (offset, false),
             Position::Snapshot { base, .. } => (base, true),
+            Position::Again => {
+                let why = "its cut-over has ended while keys were copied again";
+                return Err(Halt::Spoiled(why.to_owned()));
+            }
             _ => {
                 let (base, fetched_on) = link.fetch(self.board, self.follows())?;
                 connection = Some(fetched_on);
@@ -122,6 +128,18 @@ impl<'a> Replica<'a> {
         self.servers.firsts().nth(at).map_or("", |server| &server.addr)
     }
 
+    /// Copies from a paused shard what its commands have not carried over.
+    fn copy_again(&self, at: usize, inexact: Inexact, blocks: &mut Blocks) -> Outcome<()> {
+        if self.options.compared_max == 0 {
+            return Ok(());
+        }
+        let primary = locked(&self.primaries).get(at).cloned().ok_or(Halt::Elsewhere)?;
+        blocks.reach(Position::Again);
+        inexact.copy_again(&mut Dumps::open(&primary, &self.options.skip)?, blocks)?;
+        // After the end of the pause, the copies may have writes that would be replayed, too.
+        locked(&self.board.paused).as_ref().map(drop).ok_or(Halt::Elsewhere)
+    }
+
     /// Replays the commands of a shard until its spool is closed.
     fn replay(&self, at: usize, (offset, mut db): (u64, u64), blocks: &mut Blocks) -> Outcome<()> {
         let Link { spool, shard, .. } = self.link(at)?;
@@ -137,6 +155,7 @@ impl<'a> Replica<'a> {
         if let Some((_, part)) = self.snapshots.get(at).and_then(|it| locked(it).take()) {
             std::fs::remove_file(&part.path).map_err(|error| failed(&part.path, error))?;
         }
+        let mut inexact = Inexact::default();
         loop {
             let (input, offset) = (&commands.input, commands.offset);
             if !blocks.is_in_transaction
@@ -146,9 +165,14 @@ impl<'a> Replica<'a> {
                 blocks.flush()?;
             }
             match commands.next() {
-                _ if spool.is_closed() => return Ok(()),
+                _ if spool.is_closed() => {
+                    self.copy_again(at, inexact, blocks)?;
+                    blocks.reach(Position::Commands { offset, db });
+                    return Ok(());
+                }
                 Ok(Some(command)) => {
                     commands::replay(&command, &mut db, (origin, &self.options.skip), blocks)?;
+                    inexact.note(db, command.args);
                 }
                 Ok(None) => return Err(Halt::Spoiled("its spool has lost bytes".to_owned())),
                 Err(error) => return Err(error.at(offset)),
@@ -222,6 +246,11 @@ impl Source for Replica<'_> {
 
     fn compare(&self, survey: &Survey, comparison: &mut Comparison) -> Outcome<()> {
         if self.follows() {
+            if !comparison.wants_keys() {
+                let note = "with --compare 0 nothing is copied again, so the counts of deliveries \
+                            and the lag of consumer groups may be off, as on a replica";
+                comparison.notes.push(note.to_owned());
+            }
             let primaries = locked(&self.primaries);
             return scan::compare(&primaries, self.options, self.board, comparison);
         }

@@ -13,8 +13,8 @@ use quorate_resp::Value;
 use super::blocks::Blocks;
 use super::board::{Board, Shard, locked};
 use super::compare::{CLOCKS_MS, Comparison};
-use super::dumps::{self, Dumps, PAGE_KEYS};
-use super::events::{Events, Keys};
+use super::dumps::{self, Dumps};
+use super::events::Events;
 use super::job::now_ms;
 use super::options::Options;
 use super::pause::{self, Pause};
@@ -55,23 +55,13 @@ impl<'a> Scan<'a> {
         let (addr, (events, is_pausing, is_cut_over)) = (server.addr.clone(), Default::default());
         Ok(Self { options, board, addr, servers, shards, events, is_pausing, is_cut_over })
     }
+}
 
-    /// Copies `keys` as they are now.
-    fn copy_again(&self, dumps: &mut Dumps<'_>, keys: Keys, blocks: &mut Blocks) -> Outcome<()> {
-        let mut by_database = BTreeMap::<u64, Vec<_>>::new();
-        for (db, key) in keys.into_iter().filter(|(_, key)| !self.options.skip.has(key)) {
-            by_database.entry(db).or_default().push(key);
-        }
-        for (db, keys) in by_database {
-            for page in keys.chunks(PAGE_KEYS) {
-                for gone in dumps.fetch(db, page, blocks)? {
-                    if db < DATABASES.into() {
-                        blocks.command(db, OwnedArgs::new([b"DEL", gone]).as_args())?;
-                    }
-                }
-            }
-        }
-        Ok(())
+/// Removes a key that the source no longer has.
+fn delete(blocks: &mut Blocks, db: u64, key: &[u8]) -> Outcome<()> {
+    match db < DATABASES.into() {
+        true => blocks.command(db, OwnedArgs::new([b"DEL", key]).as_args()),
+        false => Ok(()),
     }
 }
 
@@ -137,7 +127,7 @@ impl Source for Scan<'_> {
         dumps.scan(from, self.board, blocks)?;
         while let Some(events) = self.events.get(at).filter(|_| !self.is_cut_over.load(SeqCst)) {
             let (started, (keys, count)) = (Instant::now(), events.take(shard));
-            self.copy_again(&mut dumps, keys, blocks)?;
+            dumps.fetch_all(keys, blocks, delete)?;
             blocks.reach(Position::Events { count });
             blocks.flush()?;
             // As long as the round took: a busy large key must not keep the source busy dumping it.
@@ -258,7 +248,7 @@ fn find_extras(db: u64, shards: &mut [Dumps<'_>], comparison: &mut Comparison) -
     loop {
         let (next, mut keys) = comparison.target.retry(|connection| {
             connection.demand(&["SELECT", &number])?;
-            dumps::page(connection, cursor)
+            dumps::page(connection, cursor, &[])
         })?;
         seen += keys.len() as u64;
         shards.iter_mut().try_for_each(|dumps| dumps.keep_missing(db, &mut keys))?;

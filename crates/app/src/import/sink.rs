@@ -67,7 +67,7 @@ impl Skip {
     }
 }
 
-pub(super) fn no_such_database(db: u64, key: &[u8]) -> Option<String> {
+fn no_such_database(db: u64, key: &[u8]) -> Option<String> {
     let why = || format!("{}: Quorate has {DATABASES} databases", key_name(db, key));
     (db >= DATABASES.into()).then(why)
 }

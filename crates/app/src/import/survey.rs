@@ -1,11 +1,17 @@
 //! Lists the data of a source and finds what can't be imported, before anything is written.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
+use quorate_api::Args;
+use quorate_api::functions::Library;
 use quorate_api::limits::LIBRARIES_BYTES_MAX;
-use quorate_rdb::{Key, Kind, Piece, Rebuild};
+use quorate_rdb::{Key, Kind, Piece, Quoted, Rebuild, libraries};
+use quorate_resp::Value;
+use quorate_script::portable;
 
+use super::commands::{self, Meaning, is};
 use super::sink::{Pieces, Sink};
+use crate::redis::connection::{field, items};
 use crate::redis::halt::{Halt, Outcome, key_name};
 
 /// How many problems are listed.
@@ -56,8 +62,9 @@ pub(super) struct Count {
 pub(super) struct Survey {
     pub(super) databases: BTreeMap<u64, Count>,
     pub(super) kinds: BTreeMap<&'static str, u64>,
-    /// The lengths of the libraries by their first lines, since every shard has them.
-    pub(super) libraries: BTreeMap<Vec<u8>, usize>,
+    /// By their names, since every shard has them.
+    pub(super) libraries: BTreeMap<Vec<u8>, Library>,
+    libraries_bytes: usize,
     pub(super) commands: u64,
     /// An estimate for the memory engine.
     pub(super) memory_bytes: u64,
@@ -65,6 +72,54 @@ pub(super) struct Survey {
     pub(super) notes: Vec<String>,
     /// A stream remembers requests of XADD IDMP.
     pub(super) has_producers: bool,
+}
+
+impl Survey {
+    /// Counts a command of an append-only file, and looks into the value or the code that it has.
+    pub(super) fn command(&mut self, db: u64, args: Args<'_>, meaning: &Meaning) -> Outcome<()> {
+        self.commands += 1;
+        // Later commands may remove what this one adds, so it is not counted.
+        let mut alone = Self::default();
+        let is_function = |name| is(args.at(0), "FUNCTION") && is(args.at(1), name);
+        if matches!(meaning, Meaning::Restore) {
+            commands::restore(db, args, &mut alone)?;
+        } else if is_function("LOAD") {
+            alone.library(args.at(args.len() - 1).to_vec())?;
+        } else if is_function("RESTORE") {
+            match libraries::read(args.at(2)) {
+                Ok(codes) => codes.into_iter().try_for_each(|code| alone.library(code))?,
+                Err(error) => alone.unfit(format!("FUNCTION RESTORE: {}", error.cause))?,
+            }
+        }
+        alone.problems.listed.into_iter().try_for_each(|why| self.unfit(why))
+    }
+
+    /// Looks at the libraries that the cluster has already, in a reply of FUNCTION LIST.
+    pub(super) fn own_libraries(&mut self, listed: &Value) {
+        let name = |of: &Value, name| match field(of, name) {
+            Value::Bulk(name) => name.to_vec(),
+            _ => Vec::new(),
+        };
+        let functions = self.libraries.values().flat_map(|library| &library.functions);
+        let functions = BTreeSet::from_iter(functions.map(|it| it.name.to_ascii_lowercase()));
+        for own in items(listed) {
+            let library = name(own, "library_name");
+            if self.libraries.contains_key(&library) {
+                continue;
+            }
+            let text = format!("the cluster has the library {} already", Quoted(&library));
+            let mut names = items(field(own, "functions")).iter().map(|it| name(it, "name"));
+            if let Some(name) = names.find(|name| functions.contains(&name.to_ascii_lowercase())) {
+                self.problems.add(format!(
+                    "{text}, and the source has its function {} in another one: send the cluster \
+                     FUNCTION DELETE",
+                    Quoted(&name)
+                ));
+            } else if self.notes.len() < LISTED_MAX {
+                self.notes.push(format!("{text}, which is not in the source's snapshot"));
+            }
+        }
+    }
 }
 
 impl Sink for Survey {
@@ -98,12 +153,21 @@ impl Sink for Survey {
     }
 
     fn library(&mut self, code: Vec<u8>) -> Outcome<()> {
-        let before: usize = self.libraries.values().sum();
-        let head = code.split(|byte| *byte == b'\n').next().unwrap_or_default();
-        self.libraries.insert(head.to_vec(), code.len());
-        if before <= LIBRARIES_BYTES_MAX
-            && self.libraries.values().sum::<usize>() > LIBRARIES_BYTES_MAX
-        {
+        let library = match portable::load(&code) {
+            Ok(library) => library,
+            Err(why) => {
+                let head = code.split(|byte| *byte == b'\n').next().unwrap_or_default();
+                return self
+                    .unfit(format!("Quorate can't load the library {}: {why}", Quoted(head)));
+            }
+        };
+        if self.libraries_bytes > LIBRARIES_BYTES_MAX {
+            return Ok(());
+        }
+        self.libraries_bytes += library.bytes();
+        let replaced = self.libraries.insert(library.name.to_vec(), library);
+        self.libraries_bytes -= replaced.map_or(0, |library| library.bytes());
+        if self.libraries_bytes > LIBRARIES_BYTES_MAX {
             self.problems.add(format!("the functions have more than {LIBRARIES_BYTES_MAX} bytes"));
         }
         Ok(())
