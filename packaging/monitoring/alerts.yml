@@ -50,6 +50,12 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.member }} can't keep up with the leader."
+      - alert: QuorateMemberNotCatchingUp
+        expr: max by (job, namespace, kind) (quorate_alarm{kind="not-catching-up"}) == 1
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "A member of {{ $labels.job }} does not catch up. `quorate status` says why, and what to do."
       - alert: QuorateManyElections
         expr: sum by (job, namespace) (increase(quorate_elections_won_total[15m])) > 3
         labels: {severity: warning}

@@ -201,3 +201,11 @@ tests:
       - expr: count by (namespace) (ALERTS{alertname="QuorateBackupOverdue", alertstate="firing"})
         eval_time: 10m
         exp_samples: [{labels: '{namespace="bad"}', value: 1}]
+  - interval: 1m
+    input_series:
+      - {series: 'quorate_alarm{job="bad", kind="not-catching-up"}', values: "1x30"}
+      - {series: 'quorate_alarm{job="good", kind="not-catching-up"}', values: "0x7 1x3 0x20"}
+    promql_expr_test:
+      - expr: count by (job) (ALERTS{alertname="QuorateMemberNotCatchingUp", alertstate="firing"})
+        eval_time: 10m
+        exp_samples: [{labels: '{job="bad"}', value: 1}]

@@ -73,6 +73,7 @@ pub(crate) fn shows(cluster: &Cluster, kind: &str, words: &str, provoke: impl Fn
     // The doctor has a fuller sentence about the record of backups.
     let (what, doctor_words) = match kind {
         "backup-overdue" => ("backups ", "overdue"),
+        "not-catching-up" => ("catching up ", words),
         "importing" => ("import from etcd ", words),
         _ => (if kind.starts_with("backup") { "backups " } else { "writes " }, words),
     };

@@ -105,20 +105,13 @@ fn status_and_doctor_say_on_every_node_that_a_member_has_too_little_memory_for_t
     let value = "v".repeat(1 << 20);
     (0..42).for_each(|key| cluster.tell(0, &["SET", &format!("key{key}"), &value]));
     let small = cluster.add_with_flags(JoinMode::Join, &["--max-memory", "1mb"]);
-    for (node, command) in (0..3).flat_map(|node| [(node, "status"), (node, "doctor")]) {
-        until(&format!("{command} at node {node} says why"), LIMIT, || {
-            let ended = quorate::run(&[command, "--addr", cluster.addr(node)]);
-            let out = Vec::from_iter(ended.out.split_whitespace()).join(" ");
-            let says = out.contains("n3 does not catch up") && out.contains("member's max-memory");
-            let fails = command == "status" || ended.code == Some(1);
-            if says && fails { Ok(()) } else { Err(format!("{ended:?}")) }
-        });
-    }
+    crate::alarms::shows(&cluster, "not-catching-up", "n3 does not catch up", || ());
+    until("it says why", LIMIT, || {
+        let status = quorate::run(&["status", "--addr", cluster.addr(small)]).out;
+        if status.contains("member's max-memory") { Ok(()) } else { Err(status) }
+    });
     cluster.recipe_mut(small).set(&["--max-memory", "200mb"]);
     cluster.restart_after_kill(small);
     cluster.wait_for_voters(3);
-    until("nobody complains any more", LIMIT, || {
-        let status = quorate::json(&["status", "--addr", cluster.addr(small)]);
-        if status["not_catching_up"].is_null() { Ok(()) } else { Err(status.to_string()) }
-    });
+    crate::alarms::has_ended(&cluster, "not-catching-up");
 }

@@ -1,5 +1,5 @@
-//! Alarms: the lasting causes for which writes are refused, or backups are not safe
-//! (`docs/decisions/0052`). A node raises and ends them by itself.
+//! Alarms: the lasting causes for which writes are refused, backups are not safe, or a member does
+//! not catch up (`docs/decisions/0052`). A node raises and ends them by itself.
 
 /// The cause of an alarm. Its number is its bit in [`AlarmKinds`], which members send to each
 /// other: it never changes.
@@ -27,11 +27,13 @@ pub enum AlarmKind {
     BackupOverdue = 9,
     /// A member keeps its backups on the volume of its data.
     BackupOnDataVolume = 10,
+    /// See [`crate::Status::not_catching_up`].
+    NotCatchingUp = 11,
 }
 
 impl AlarmKind {
     /// Every kind.
-    pub const ALL: [Self; 11] = [
+    pub const ALL: [Self; 12] = [
         Self::NoLeader,
         Self::NotServing,
         Self::MemoryFull,
@@ -43,6 +45,7 @@ impl AlarmKind {
         Self::BackupFailed,
         Self::BackupOverdue,
         Self::BackupOnDataVolume,
+        Self::NotCatchingUp,
     ];
 
     /// The word for INFO, JSON, metrics and the log.
@@ -59,17 +62,22 @@ impl AlarmKind {
             Self::BackupFailed => "backup-failed",
             Self::BackupOverdue => "backup-overdue",
             Self::BackupOnDataVolume => "backup-on-data-volume",
+            Self::NotCatchingUp => "not-catching-up",
         }
     }
 
-    /// True if it is about writes, false if about backups.
+    /// True if it is about writes.
     pub fn refuses_writes(self) -> bool {
-        !matches!(self, Self::BackupFailed | Self::BackupOverdue | Self::BackupOnDataVolume)
+        self.affects() == "writes"
     }
 
-    /// `writes` or `backups`.
+    /// `writes`, `backups` or `members`.
     pub fn affects(self) -> &'static str {
-        if self.refuses_writes() { "writes" } else { "backups" }
+        match self {
+            Self::BackupFailed | Self::BackupOverdue | Self::BackupOnDataVolume => "backups",
+            Self::NotCatchingUp => "members",
+            _ => "writes",
+        }
     }
 }
 

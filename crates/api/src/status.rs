@@ -144,7 +144,7 @@ pub struct Status {
     /// True when a member has refused to add it. The reason is in [`Status::waits_for`], and
     /// somebody must correct it.
     pub is_refused: bool,
-    /// Why writes are refused or backups are not safe, here or on a member that this node hears.
+    /// The lasting troubles of this node, and of the members that it hears.
     pub alarms: Vec<Alarm>,
     /// Why this node's own disk takes no writes: it is full, or too slow.
     pub read_only: Option<String>,

@@ -129,9 +129,6 @@ impl View {
         if let Some((apart, remedy)) = best.timestamps_apart() {
             lines.extend([String::new(), format!("{apart}. {remedy}")]);
         }
-        if !best.not_catching_up.is_empty() {
-            lines.extend([String::new(), best.not_catching_up.clone()]);
-        }
         if let Some((split, remedy)) = self.split() {
             lines.extend([String::new(), format!("{split}. {remedy}")]);
         }
@@ -190,7 +187,6 @@ impl View {
             "alarms": self.alarms(),
             "trouble": self.trouble(),
             "other_clusters": self.split().map(|(split, _)| split),
-            "not_catching_up": Some(&best.not_catching_up).filter(|text| !text.is_empty()),
             "members": self.members().into_iter().map(describe).collect::<Vec<_>>(),
         })
     }

@@ -2,7 +2,6 @@
 //! others. The command `quorate doctor` uses the same rules.
 
 mod backups;
-mod catching_up;
 mod finding;
 mod report;
 pub mod rules;

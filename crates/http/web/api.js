@@ -37,7 +37,7 @@ import { percentEncoded } from "./bytes.js";
  *
  * @typedef {object} Alarm
  * @property {string} kind
- * @property {"writes" | "backups"} affects
+ * @property {"writes" | "backups" | "members"} affects
  * @property {"cluster" | "this-node" | "other-nodes"} scope
  * @property {string} text
  * @property {string} advice

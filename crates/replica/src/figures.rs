@@ -17,7 +17,7 @@ impl Replica {
             role: self.role(),
             loading: self.is_loading(),
             stopped: self.availability.stopped.clone(),
-            not_catching_up: self.catching_up.findings(self.now()),
+            not_catching_up: self.not_catching_up(),
             leader: self.leader().map_or(0, |leader| leader.0),
             forwarded: self.writes.forwarded,
             read_rounds: self.reads.rounds,
@@ -36,6 +36,11 @@ impl Replica {
         self.describe_log(&mut status);
         self.describe_state(&mut status);
         status
+    }
+
+    /// See [`Status::not_catching_up`].
+    pub fn not_catching_up(&self) -> Option<String> {
+        self.catching_up.findings(self.now())
     }
 
     fn trouble(&self) -> Option<String> {

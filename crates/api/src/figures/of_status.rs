@@ -51,7 +51,7 @@ fn identity(figures: &mut Figures, status: &Status, version: &str) {
 }
 
 fn alarms(figures: &mut Figures, status: &Status) {
-    let help = "1 while writes are refused or backups are not safe, because of the members named.";
+    let help = "1 while there is an alarm of this kind, whose cause is on the members named.";
     figures.begin("alarm", Kind::Gauge, help);
     for kind in AlarmKind::ALL {
         let alarm = status.alarms.iter().find(|alarm| alarm.kind == kind);

@@ -109,8 +109,6 @@ pub struct Report {
     pub trouble: String,
     /// Its peers that are in other clusters; empty if there are none.
     pub other_clusters: String,
-    /// The members that can't catch up, and why; empty if there are none.
-    pub not_catching_up: String,
     /// No key expires, because an import has not ended.
     pub holds_expiry: bool,
     /// Versioned keys are refused, because an import from etcd has not ended.
@@ -176,7 +174,6 @@ impl Report {
             disk_slow: text(&status.disk_slow),
             trouble: text(&status.trouble),
             other_clusters: text(&status.other_clusters),
-            not_catching_up: text(&status.not_catching_up),
             holds_expiry: status.holds_expiry,
             imports_versioned: status.imports_versioned,
             backup: status.backup.clone(),
@@ -218,7 +215,6 @@ impl Report {
                 "disk_slow" => value.clone_into(&mut report.disk_slow),
                 "trouble" => value.clone_into(&mut report.trouble),
                 "other_clusters" => value.clone_into(&mut report.other_clusters),
-                "not_catching_up" => value.clone_into(&mut report.not_catching_up),
                 "can_evict" => report.can_evict = value == "1",
                 "expiry_held" => report.holds_expiry = value == "1",
                 "versioned_importing" => report.imports_versioned = value == "1",

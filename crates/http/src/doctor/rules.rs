@@ -15,7 +15,6 @@ pub type Clock<'a> = (&'a str, (i64, u64));
 /// The findings about the members that have `answered`, together.
 pub fn of_cluster(from: &Report, answered: &[&Report], known: &[Clock<'_>]) -> Vec<Finding> {
     let mut findings = vec![who_reaches_whom(answered), clocks(known), versions(from, answered)];
-    findings.extend(super::catching_up::finding(answered));
     if answered.iter().any(|report| report.holds_expiry) {
         let found = "no key expires, because an import has not ended";
         let advice = "finish `quorate import`; or, if it was given up or this data is from a \
@@ -28,11 +27,12 @@ pub fn of_cluster(from: &Report, answered: &[&Report], known: &[Clock<'_>]) -> V
                       VKV.IMPORT ABORT";
         findings.push(Finding::new("import from etcd", State::Wrong, found, advice));
     }
-    let (of_backups, of_writes): (Vec<_>, _) =
+    let (of_backups, others): (Vec<_>, _) =
         ReportedAlarm::among(answered).into_iter().partition(|alarm| alarm.is_about_backups());
     // The import has its finding above, which older members can cause, too.
-    for alarm in of_writes.into_iter().filter(|alarm| !alarm.is(AlarmKind::Importing)) {
-        findings.push(Finding::new("writes", State::Wrong, &alarm.text, &alarm.advice));
+    for alarm in others.into_iter().filter(|alarm| !alarm.is(AlarmKind::Importing)) {
+        let what = if alarm.is(AlarmKind::NotCatchingUp) { "catching up" } else { "writes" };
+        findings.push(Finding::new(what, State::Wrong, &alarm.text, &alarm.advice));
     }
     findings.extend(super::backups::findings(answered, &of_backups));
     findings

@@ -17,10 +17,11 @@ const Tile = ({ title, value, tone, children }) => html`
 function State({ node, cluster, hasLeader }) {
   const voters = cluster.members.filter((it) => it.voter);
   const alive = voters.filter((it) => it.alive).length;
-  const refusals = node.alarms.filter((it) => it.affects === "writes");
-  const isWhole = cluster.members.every((it) => it.alive) && refusals.length === 0;
+  const alarms = node.alarms.filter((it) => it.affects !== "backups");
+  const refuses = alarms.some((it) => it.affects === "writes" && it.scope === "cluster");
+  const isWhole = cluster.members.every((it) => it.alive) && alarms.length === 0;
   let [value, tone] = isWhole ? ["Available", "good"] : ["Degraded", "warn"];
-  if (refusals.some((it) => it.scope === "cluster")) [value, tone] = ["No writes", "bad"];
+  if (refuses) [value, tone] = ["No writes", "bad"];
   if (!hasLeader) [value, tone] = ["No leader", "bad"];
   return html`<${Tile} title="State" value=${value} tone=${tone}>${alive} of ${voters.length} voters answer<//>`;
 }

@@ -100,6 +100,7 @@ fn look(local: &LocalNode, replica: &Replica, isolation: &Isolation) -> AlarmKin
     // A node that serves nobody counts as cut off, although it may lead.
     let lacks_leader = isolation.is_cut_off() && !seen.has(AlarmKind::NotServing);
     seen.add_if(AlarmKind::NoLeader, lacks_leader);
+    seen.add_if(AlarmKind::NotCatchingUp, replica.not_catching_up().is_some());
     if let Some(backup) = backup_status(local, replica) {
         seen.add_if(AlarmKind::BackupFailed, backup.history.failure.is_some());
         seen.add_if(AlarmKind::BackupOverdue, backup.is_overdue);
@@ -109,11 +110,11 @@ fn look(local: &LocalNode, replica: &Replica, isolation: &Isolation) -> AlarmKin
     seen
 }
 
-/// True if the log has the cause. This node's copy then counts, and not that of a member which may
-/// be behind.
-fn is_replicated(kind: AlarmKind, local: &LocalNode) -> bool {
+/// True if the log or the leader tells this node of the cause. Then what another member says does
+/// not count: it may be behind.
+fn is_known_here(kind: AlarmKind, local: &LocalNode) -> bool {
     match kind {
-        AlarmKind::Importing => true,
+        AlarmKind::Importing | AlarmKind::NotCatchingUp => true,
         AlarmKind::BackupFailed | AlarmKind::BackupOverdue => local.config.backups.is_some(),
         _ => false,
     }
@@ -166,7 +167,7 @@ impl Alarms {
             let (debounce, logged) = self.kinds.entry(kind).or_default();
             own.add_if(kind, debounce.is_raised(kind, seen.has(kind), now));
             let mut raisers = Vec::from_iter(own.has(kind).then(|| replica.node()));
-            if !is_replicated(kind, local) {
+            if !is_known_here(kind, local) {
                 raisers.extend(gossip.raisers(kind, replica));
             }
             let alarm = (!raisers.is_empty()).then(|| {

@@ -420,7 +420,6 @@ fn raft(facts: &Facts<'_>, lines: &mut Lines) {
     if status.imports_versioned {
         lines.put("versioned_importing", 1);
     }
-    status.not_catching_up.iter().for_each(|why| lines.put("not_catching_up", one_line(why)));
     if status.can_evict() {
         lines.put("can_evict", 1);
     }

@@ -22,7 +22,7 @@ pub(super) fn alarm(
     let members = match kind {
         AlarmKind::MemoryFull => names(replica, &gossip.with_smallest_memory(replica)),
         AlarmKind::BackupFailed => Vec::from_iter(failure.as_ref().map(|it| it.by.clone())),
-        AlarmKind::Importing | AlarmKind::BackupOverdue => Vec::new(),
+        AlarmKind::Importing | AlarmKind::BackupOverdue | AlarmKind::NotCatchingUp => Vec::new(),
         _ => names(replica, raisers),
     };
     let (cause, advice) = match failure {
@@ -38,13 +38,14 @@ pub(super) fn alarm(
     };
     let effect = match kind {
         AlarmKind::MemoryFull | AlarmKind::DiskFull => {
-            format!("writes{through} are refused if they add data")
+            format!("writes{through} are refused if they add data: ")
         }
-        AlarmKind::Importing => "versioned keys are refused".to_owned(),
-        _ if kind.refuses_writes() => format!("writes{through} are refused"),
-        _ => "backups are not safe".to_owned(),
+        AlarmKind::Importing => "versioned keys are refused: ".to_owned(),
+        AlarmKind::NotCatchingUp => String::new(),
+        _ if kind.refuses_writes() => format!("writes{through} are refused: "),
+        _ => "backups are not safe: ".to_owned(),
     };
-    let text = format!("{effect}: {cause}").replace(['\r', '\n'], " ");
+    let text = format!("{effect}{cause}").replace(['\r', '\n'], " ");
     Alarm { kind, scope, members, text, advice }
 }
 
@@ -93,6 +94,10 @@ fn cause_and_advice(kind: AlarmKind, who: &str, replica: &Replica) -> (String, S
         AlarmKind::Importing => plain(
             "an import from etcd has not ended",
             "wait for `quorate import`; if it was killed, run it again, or send VKV.IMPORT ABORT",
+        ),
+        AlarmKind::NotCatchingUp => plain(
+            &replica.not_catching_up().unwrap_or_default(),
+            "do as it says; the leader goes on trying",
         ),
         AlarmKind::BackupFailed => plain("the last attempt has failed", TRIED_AGAIN),
         AlarmKind::BackupOverdue => plain(
