@@ -14,7 +14,7 @@ from pathlib import Path
 from typing import Any
 
 from . import pages
-from .limit import MIB, Case, Limit, Missing, Refusal
+from .limit import FLOOR_SECONDS, MIB, Case, Limit, Missing, Refusal
 from .nodes import Nodes
 from .stated import LIMITS
 from .trial import Trial, clear
@@ -23,8 +23,6 @@ HERE = Path(__file__).resolve().parent
 SKIPPED = 77
 # Twice the size may cost so many times as much. Work that grows with the square costs four times as much.
 RATIO_MAX = 2.5
-# Less processor time than this is mostly ticks and noise.
-FLOOR_SECONDS = 0.05
 # A snapshot or a merge may fall into one measurement. It does not fall into all of them.
 ROUNDS = 3
 # The leader's engine comes first.

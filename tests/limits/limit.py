@@ -7,6 +7,8 @@ from typing import Any
 
 KIB, MIB = 1024, 1024 * 1024
 RESP, HTTP, GRPC, JSON = "resp", "http", "grpc", "json"
+# Less processor time than this is mostly ticks and noise.
+FLOOR_SECONDS = 0.05
 FIGURE = re.compile(r"(?<![\w.])(\d{1,3}(?:,\d{3})+|\d+)(?: (KiB|MiB))?(?!\w)")
 
 # Its arguments are a `Trial` and a size.

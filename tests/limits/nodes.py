@@ -16,7 +16,6 @@ from .wire import DEADLINE_SECONDS, Resp
 
 # Each node is set up as in a container of this size, and fails the case if it ever takes more.
 MEMORY_BYTES = 1024 * MIB
-CONTAINER = {"GLIBC_TUNABLES": "glibc.malloc.arena_max=1"}
 # Beyond this the kernel gives it nothing, which protects the machine.
 DATA_BYTES_MAX = 4 * MEMORY_BYTES
 ELECTION_TICKS = 12
@@ -70,7 +69,7 @@ class Nodes:
             self.probes[-1].start()
 
     def add(self, name: str, *flags: str) -> Any:
-        node = kit.Node(self.binary, name, str(self.work / name), *map("=".join, self.flags.items()), *flags, env=CONTAINER).start()
+        node = kit.Node(self.binary, name, str(self.work / name), *map("=".join, self.flags.items()), *flags).start()
         self.all.append(node)
         resource.prlimit(node.process.pid, resource.RLIMIT_DATA, (DATA_BYTES_MAX, DATA_BYTES_MAX))
         return node
@@ -104,7 +103,7 @@ class Nodes:
     def settle(self) -> None:
         """A node answers a write when it has applied it, and so all that came before."""
         for link in self.links:
-            link.must("DEL", "settle")
+            kit.until("a write is answered", lambda: link("DEL", "settle") == 0, DEADLINE_SECONDS)
 
     def seconds(self) -> float:
         """The processor time of all threads of all nodes. The number is that of the process' clock, as clock_getcpuclockid makes it."""

@@ -4,7 +4,7 @@ from collections.abc import Sequence
 
 from . import stated
 from .limit import HTTP, KIB, MIB, RESP, Refusal
-from .trial import Trial, chunks, names, pieces
+from .trial import Trial, chunks, names, pieces, until
 from .wire import Command, Resp, checked
 
 # What a transaction counts for each argument besides its bytes.
@@ -131,10 +131,11 @@ def a_transaction_of_scripts(t: Trial, size: int) -> None:
 
 @stated.TRANSACTION.case("a transaction has at most")
 def a_transaction_that_wakes_clients(t: Trial, size: int) -> None:
-    waiting = [t.resp() for _ in range(size // 128)]
+    waiting = [t.resp() for _ in range(size // 32)]
     for link in waiting:
         link.send("BLPOP", "q", 0)
-    t.nodes.settle()
+    until("all wait", lambda: t.info("blocked_clients") == len(waiting))
+    t.start()
     transact(t, [["RPUSH", "q", at] for at in range(size)])
     assert len({checked(link.read())[1] for link in waiting}) == len(waiting)
 

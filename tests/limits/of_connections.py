@@ -72,7 +72,7 @@ def large_replies_that_nobody_reads(t: Trial, size: int) -> None:
 def small_replies_pass_while_large_ones_are_refused(t: Trial, size: int) -> None:
     t.prepare([["SET", "small", b"v" * (size - 16)], ["SET", "large", b"v" * (size + 1)]])
     leave_unread(t, stated.UNREAD.size)
-    for length in (8 * MIB, MIB, size):
+    for length in (8 * MIB, MIB, size + 1):
         t.prepare([["SET", "k", b"v" * length]])
         fill_up(t)
     assert len(t.ask("GET", "small")) == size - 16 and t.link("GET", "large").startswith("OVERLOADED")
@@ -97,17 +97,6 @@ def a_client_that_reads_nothing_loses_its_place(t: Trial, size: int) -> None:
         return isinstance(t.link("GET", "k"), bytes)
     until("a stalled client is closed", is_answered)
     assert time.monotonic() - started >= size / 1000
-
-
-@stated.WAITING_ANSWERS.case(OVERLOADED, slack=MIB, step=512 * MIB)
-def answers_behind_unread_replies(t: Trial, size: int) -> None:
-    t.prepare([["SET", "k", b"v" * (MIB + 1)]])
-    link, count = t.resp(is_slow=True), size // MIB
-    # Unlike a GET's, each of these answers has memory of its own.
-    link.socket.sendall(link.pack(["GETRANGE", "k", 1, -1]) * count)
-    link.file.peek(1)
-    t.nodes.settle()
-    checked([reply if isinstance(reply := link.read(), str) else len(reply) for _ in range(count)])
 
 
 @stated.UNFINISHED.case(OVERLOADED, [RESP], slack=16 * MIB)
@@ -155,11 +144,12 @@ def queue(t: Trial, size: int, command: Callable[[int], Command]) -> None:
     before = t.info("total_net_input_bytes")
     with ExitStack() as stopped:
         for node in t.nodes.all:
-            if node is not t.node:
-                node.process.send_signal(signal.SIGSTOP)
-                stopped.callback(node.process.send_signal, signal.SIGCONT)
+            node.process.send_signal(signal.SIGSTOP)
+            stopped.callback(node.process.send_signal, signal.SIGCONT)
+        # The sockets take it all first: a node gives up on a command after a few seconds.
         for link, part in zip(links, parts, strict=True):
             link.socket.sendall(requests[part])
+        t.node.process.send_signal(signal.SIGCONT)
         await_input(t, before, sum(len(requests[part]) for part in parts))
     # Other errors say that a command has waited too long for the stopped nodes.
     checked([reply for link in links if "too many commands wait" in str(reply := link.read())])

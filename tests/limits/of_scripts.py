@@ -39,7 +39,8 @@ def a_script_that_publishes(t: Trial, size: int) -> None:
     assert repeat(t, "redis.call('PUBLISH', 'c', v)", 48, -(-size // 48)) == 48
 
 
-@stated.SCRIPT_WRITES.case(TOO_MUCH, slack=1)
+# The entry has a few commands of its own, such as the one that keeps the script.
+@stated.SCRIPT_WRITES.case(TOO_MUCH, slack=8)
 def a_script_with_many_writes(t: Trial, size: int) -> None:
     assert t.ask("EVAL", f"for i = 1, {size} do redis.call('INCR', 'n') end return redis.call('GET', 'n')", 0) == b"%d" % size
 
@@ -97,7 +98,7 @@ def a_long_name_of_a_user(t: Trial, size: int) -> None:
     assert t.resp().ask("AUTH", b"u" * size, "secret") == "OK"
 
 
-@stated.USER_RULES.case("its rules", slack=64, step=8)
+@stated.USER_RULES.case("its rules", slack=64, step=8, far=32, short=True)
 def many_rules_of_a_user(t: Trial, size: int) -> None:
     # Each takes 8 bytes, with its sign and a blank.
     patterns = [b"~" + name for name in names(size // 8, 6)]

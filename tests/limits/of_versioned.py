@@ -4,7 +4,7 @@ import itertools
 
 from . import stated
 from .fronts import Delete, Get, Op, Put, Txn, b64, check_created, to_json, watch_request
-from .limit import GRPC, HTTP, JSON, KIB, MIB, RESP
+from .limit import FLOOR_SECONDS, GRPC, HTTP, JSON, KIB, MIB, RESP
 from .trial import Trial, chunks, names, pieces, until
 from .wire import DEADLINE_SECONDS, Call, Grpc, fields, message, readable
 
@@ -87,7 +87,8 @@ def many_puts_and_deletions_of_long_keys(t: Trial, size: int) -> None:
     assert t.front().txn(Txn([Get(keys[1])])) == [b"v"]
 
 
-@stated.TXN_DEPTH.case(TOO_MANY, far=8, short=True)
+# Far beyond the limit, the parser of JSON refuses first.
+@stated.TXN_DEPTH.case(f"{TOO_MANY}|recursion limit", far=8, short=True)
 def deeply_nested_transactions(t: Trial, size: int) -> None:
     txn = Txn([Put(b"k"), Get(b"k")])
     for _ in range(size - 1):
@@ -193,6 +194,17 @@ def a_large_request_without_a_value(t: Trial, size: int) -> None:
         assert fields(t.grpc().ask("KV/Range", message((1, b"k"), (99, bytes(size - 8)))), 1)
     else:
         assert b"header" in t.http().ask("POST", "/v3/kv/range", to_json({"key": b64(b"k")}).ljust(size))
+
+
+@stated.SMALL_REQUEST.case(TOO_LARGE, [JSON], short=True)
+def a_large_request_for_a_stream(t: Trial, size: int) -> None:
+    """While the node reads it, it also looks whether the client is still there."""
+    before = t.nodes.seconds()
+    t.http().ask("POST", "/v3/kv/range", to_json({"key": b64(b"k")}).ljust(min(size, stated.SMALL_REQUEST.size)))
+    usual = t.nodes.seconds() - before
+    stream = t.http().begin("POST", "/v3/watch", to_json({"create_request": {"key": b64(b"k")}}).rjust(size))
+    assert b"created" in stream.readline()
+    assert t.nodes.seconds() - before < 10 * max(usual, FLOOR_SECONDS), "it costs far more than another request of its size"
 
 
 def read_all_events(t: Trial, size: int, count: int) -> None:

@@ -37,13 +37,15 @@ VALUE = limit("value", "32 MiB", [RESP, HTTP, GRPC], "VALUE_BYTES_MAX", row("a v
 VALUE_IN_BASE64 = limit("value-in-base64", "30 MiB", [JSON], "", row("a value, and any argument"))
 REQUEST = limit("request", "40 MiB", ALL, "COMMAND_BYTES_MAX", row("a command as it is sent"), http("a JSON body"))
 ARGUMENTS = limit("arguments", "1,048,576", ONLY_RESP, "ARGS_MAX", row("arguments of a command"))
+SEARCHES = limit("searches", "1,024", COMMANDS, "", row("arguments of `INFO`, `LATENCY`, `CONFIG GET`, `CLIENT LIST`, `COMMAND INFO` and `DOCS`"))
 INLINE = limit("inline", "64 KiB", ONLY_RESP, "INLINE_BYTES_MAX")
 DISCARDED = limit("discarded", "512 MiB", ONLY_RESP, "REFUSED_BYTES_MAX")
 TRANSACTION_BYTES = limit("transaction-bytes", "40 MiB", ONLY_RESP, "", row("a transaction: all arguments and watched keys", "8"))
 TRANSACTION = limit("transaction", "65,536", ONLY_RESP, "TRANSACTION_COMMANDS_MAX", row("commands in a transaction; watched keys of a connection"))
 WATCHED = limit("watched", "65,536", COMMANDS, "WATCHES_MAX", row("commands in a transaction; watched keys of a connection"))
 DATABASES = limit("databases", "16", COMMANDS, "DATABASES", row("databases"))
-REPLY = limit("reply", "256 MiB", ALL, "OUTPUT_BYTES_MAX", row("one reply"))
+REPLY = limit("reply", "256 MiB", ALL, "OUTPUT_BYTES_MAX", row("one reply"),
+              http("one answer in JSON, which needs up to six bytes for a byte of a value"))
 DELIVERED = limit("stream-fields", "2,097,152", COMMANDS, "", row("fields and values that one `XREADGROUP`, `XCLAIM` or `XAUTOCLAIM` returns"))
 IDEMPOTENCY_KEY = limit("idempotency-key", "255", ONLY_HTTP, "IDEMPOTENCY_KEY_BYTES_MAX", row("an idempotency key"))
 IMPORT_POSITION = limit("import-position", "64 KiB", COMMANDS, "IMPORT_POSITION_BYTES_MAX")
@@ -56,9 +58,9 @@ SCRIPT_WRITES = limit("script-writes", "1,048,576", ONLY_RESP, "ENTRY_COMMANDS_M
 NESTING = limit("nesting", "32", COMMANDS, "NESTING_MAX")
 LIBRARIES = limit("libraries", "16 MiB", COMMANDS, "LIBRARIES_BYTES_MAX", row("all libraries of functions"), command("All libraries together"))
 FUNCTION_NAME = limit("function-name", "1,024", COMMANDS, "FUNCTION_NAME_BYTES_MAX", command("All libraries together"))
-USERS = limit("users", "10,000", ONLY_RESP, "USERS_MAX")
-USER_NAME = limit("user-name", "255", COMMANDS, "USER_NAME_BYTES_MAX")
-USER_RULES = limit("user-rules", "16 KiB", COMMANDS, "USER_BYTES_MAX")
+USERS = limit("users", "10,000", ONLY_RESP, "USERS_MAX", row("users"))
+USER_NAME = limit("user-name", "255", COMMANDS, "USER_NAME_BYTES_MAX", row("users"))
+USER_RULES = limit("user-rules", "16 KiB", COMMANDS, "USER_BYTES_MAX", row("users"))
 
 # Versioned keys
 
@@ -86,7 +88,9 @@ UNREAD = limit("unread", "256 MiB", [RESP, HTTP, GRPC], "UNREAD_BYTES_MAX", row(
                http("answers not yet read, all connections"))
 UNREAD_FREE = limit("unread-free", "64 KiB", ONLY_RESP, "UNREAD_BYTES_FREE", row("unread replies of all connections"))
 UNREAD_STALL = limit("unread-stall", "30,000", ONLY_RESP, "UNREAD_STALL_MS_MAX")
-WAITING_ANSWERS = limit("waiting-answers", "256 MiB", ONLY_RESP, "", row("answers of at least 4 KiB that wait behind those"))
+WAITING_ANSWERS = limit("waiting-answers", "256 MiB", ONLY_RESP, "", row("answers of at least 4 KiB that wait behind those"),
+                        elsewhere=("crates/replica/src/session/tests.rs::answers_that_nobody_takes_are_bounded_where_they_have_memory_of_their_own",
+                                   "a client can't choose how far the node reads ahead of it"))
 UNFINISHED = limit("unfinished", "256 MiB", [RESP, HTTP, GRPC], "PENDING_BYTES_MAX", row(CALLS_ROW),
                    http("bodies of unfinished requests, all connections"))
 QUEUED = limit("queued", "256 MiB", ONLY_RESP, "", row("commands that are queued on a node"))

@@ -4,9 +4,44 @@ use quorate_api::command::arity_fits;
 pub(crate) use quorate_api::command::subcommand::{
     SUBCOMMANDS, Subcommand, find, is_container, of,
 };
-use quorate_api::{Args, Reply, Spec};
+use quorate_api::limits::USER_BYTES_MAX;
+use quorate_api::{Args, CommandId as Id, Reply, Spec};
 
 use crate::error;
+
+/// The most arguments of a command that searches all settings, commands or clients for each of
+/// them. The connection answers it at once, where no budget ends it.
+const SEARCHES_MAX: usize = 1024;
+/// The most bytes of rules in one ACL SETUSER. Each is compared with the earlier ones, so the size
+/// of the result would be known too late. Twice that leaves space for repeated rules.
+const RULES_BYTES_MAX: usize = 2 * USER_BYTES_MAX;
+/// A password is kept as its digest.
+const PASSWORD_BYTES: usize = 64;
+
+/// An error if answering would keep the loop for long. `subcommand` is in capitals, or empty.
+fn check_size(id: Id, subcommand: &str, args: Args<'_>) -> Result<(), Reply> {
+    let bytes = |rule: &[u8]| match rule {
+        [b'>' | b'<', ..] => PASSWORD_BYTES,
+        _ => rule.len() + 1,
+    };
+    match (id, subcommand) {
+        (Id::Acl, "SETUSER") if args.iter_from(3).map(bytes).sum::<usize>() > RULES_BYTES_MAX => {
+            let text =
+                format!("a user and its rules have at most {USER_BYTES_MAX} bytes; use fewer");
+            Err(Reply::err(text))
+        }
+        (Id::Info | Id::Latency, _)
+        | (Id::Config, "GET")
+        | (Id::Client, "LIST")
+        | (Id::Command, "INFO" | "DOCS")
+            if args.len() > SEARCHES_MAX =>
+        {
+            let text = format!("this command has at most {SEARCHES_MAX} arguments; send several");
+            Err(Reply::err(text))
+        }
+        _ => Ok(()),
+    }
+}
 
 /// The subcommand in `args`, and an error if it is unknown or has the wrong number of arguments.
 pub(crate) fn check(
@@ -18,11 +53,14 @@ pub(crate) fn check(
     }
     // As in Redis, DEBUG parses its subcommands itself.
     let is_container = of(spec.id).next().is_some();
-    let Some(name) = args.get(1).filter(|_| is_container) else { return (None, Ok(())) };
+    let Some(name) = args.get(1).filter(|_| is_container) else {
+        return (None, check_size(spec.id, "", args));
+    };
     let Some(row) = find(spec.id, name) else {
         return (None, Err(error::unknown_subcommand(spec.name, name)));
     };
-    let fits = arity_fits(row.arity, args.len());
-    let result = if fits { Ok(()) } else { Err(error::wrong_arity(&row.full_name())) };
-    (Some(row), result)
+    if !arity_fits(row.arity, args.len()) {
+        return (Some(row), Err(error::wrong_arity(&row.full_name())));
+    }
+    (Some(row), check_size(spec.id, row.name, args))
 }
