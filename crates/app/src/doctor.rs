@@ -163,7 +163,11 @@ fn cluster(from: &Report, met: &[MemberReport]) -> Vec<Finding> {
     }
     let met = members.as_slice();
     findings.extend(met.iter().map(answers).chain(strangers));
-    let answered = Vec::from_iter(met.iter().filter_map(|met| met.report.as_ref().ok()));
+    let mut answered = Vec::from_iter(met.iter().filter_map(|met| met.report.as_ref().ok()));
+    // A new member does not know even itself as one until it has a snapshot.
+    if answered.iter().all(|report| report.node != from.node) {
+        answered.push(from);
+    }
     let clocks = met.iter().filter_map(|met| Some((met.id.as_str(), met.ahead_ms?)));
     findings.extend(rules::of_cluster(from, &answered, &Vec::from_iter(clocks)));
     findings.extend(answered.into_iter().flat_map(rules::of_member));
@@ -322,6 +326,13 @@ mod tests {
         let [only] = findings.as_slice() else { panic!("{findings:?}") };
         assert_eq!(only.state, State::Wrong);
         assert_eq!(only.found, "n4 is in no cluster, and waits: 2 of 3 nodes are there: n1, n4");
+    }
+
+    #[test]
+    fn a_member_that_knows_no_members_yet_is_judged_by_its_own_report() {
+        let report = Report { members: Vec::new(), holds_expiry: true, ..report() };
+        let findings = cluster(&report, &[]);
+        assert_eq!(states(&findings), ["voters", "clocks", "import"].map(|it| (it, State::Advice)));
     }
 
     #[test]

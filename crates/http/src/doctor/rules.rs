@@ -59,6 +59,10 @@ pub fn leader(from: &Report) -> Finding {
         Some(leader) => {
             Finding::well("leader", format!("{} leads in term {}", leader.id, from.term))
         }
+        // A new member learns the names with its first snapshot.
+        None if from.leader != 0 => {
+            Finding::well("leader", format!("node {} leads in term {}", from.leader, from.term))
+        }
         None if from.node == 0 => Finding::new(
             "leader",
             State::Wrong,
@@ -101,6 +105,12 @@ pub fn voters(from: &Report) -> Finding {
                 "bring {0} back, or replace it: quorate member replace {0} HOST:PORT",
                 silent.id
             ),
+        ),
+        (None, 0) => Finding::new(
+            "voters",
+            State::Advice,
+            format!("{} does not have the cluster's state yet, and knows no members", from.id),
+            "ask another member, too",
         ),
         (None, 1) => Finding::new(
             "voters",
