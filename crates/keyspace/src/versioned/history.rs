@@ -104,19 +104,25 @@ pub(super) fn forget(writer: &mut Writer<'_>, Compact { revision }: Compact) -> 
     Ok(Header { revision: writer.state.revision }.into_reply())
 }
 
-/// VKV.HISTORY `timestamp` `bytes`: the revision to compact to, so that all changes before that
-/// time go, and at least so many bytes. It looks at a bounded part, so it may have to be repeated.
+/// VKV.HISTORY `timestamp` `bytes`: the revision to compact to. It is the one that was current at
+/// that time, or a later one if at least so many bytes must go. A revision that was made long ago
+/// may have been current until now, and clients still list or resume at it.
+///
+/// It looks at a bounded part, so it may have to be repeated.
 pub(super) fn oldest(view: &View<'_>, args: Args<'_>) -> Outcome {
     let numbers = number::parse_u64(args.at(1)).zip(number::parse_u64(args.at(2)));
     let (before_ms, bytes) = numbers.ok_or_else(Reply::not_an_integer)?;
     let (mut target, mut freed, mut looked_at) = (view.state.compacted.max(0), 0, 0);
-    let [from, to] = [target, view.state.revision].map(|revision| layout::change(revision, 0));
+    // The changes of the compacted revision matter only for their bytes, and may be very many.
+    let (first, current) = (target + i64::from(bytes == 0), view.state.revision);
+    let [from, to] = [first, current + 1].map(|revision| layout::change(revision, 0));
     visit(view.reader, [from.as_slice(), to.as_slice()], Order::Ascending, &mut |key, record| {
-        let change = Change::decode(record)?;
-        let goes = change.timestamp_ms < before_ms || freed < bytes;
+        let (change, [revision]) = (Change::decode(record)?, layout::numbers_of_key(key)?);
+        let is_needed = freed < bytes && revision < current;
+        let goes = change.timestamp_ms < before_ms || is_needed;
         if goes {
-            let [revision] = layout::numbers_of_key(key)?;
-            (target, freed, looked_at) = (revision + 1, freed + change.bytes, looked_at + 1);
+            target = target.max(revision + i64::from(is_needed));
+            (freed, looked_at) = (freed + change.bytes, looked_at + 1);
         }
         Ok(continue_if(goes && looked_at < OLDEST_MAX))
     })?;

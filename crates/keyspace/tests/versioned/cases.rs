@@ -119,7 +119,8 @@ fn the_oldest_history_is_found_by_its_age_or_its_size() {
     let mut node = Node::in_memory();
     // The revisions 2 to 11 are made at the seconds 2 to 11.
     (0..10).for_each(|_| drop(node.run(&Put::new("k", vec![0; 10_000]))));
-    for (line, revision) in [("0 0", 0), ("5000 0", 5), ("0 25000", 6), ("9000 25000", 9)] {
+    let cases = [("0 0", 0), ("4500 0", 4), ("99000 0", 11), ("0 25000", 6), ("8500 25000", 8)];
+    for (line, revision) in cases {
         assert_eq!(node.say(&format!("VKV.HISTORY {line}")), Reply::Int(revision), "{line}");
     }
 }
