@@ -96,6 +96,11 @@ impl Table {
             return self.set_state(key, State::Due);
         }
         self.steps += 1;
+        // At once: the page may expire before the next turn when the head has reached its end.
+        if at + 1 == page.events.len() {
+            self.backlog = Backlog::None;
+            return self.move_head(page.through);
+        }
         let revision = event.revision();
         let is_interrupted = page.events.get(at + 1).is_some_and(|it| it.revision() == revision);
         self.backlog = Backlog::Page { at: at + 1, is_interrupted };

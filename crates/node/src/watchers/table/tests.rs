@@ -422,3 +422,20 @@ fn random_watchers_get_each_of_their_changes_once_and_in_order() {
         all.values_mut().for_each(|it| it.hear(&bench.history, current, &[], seed));
     }
 }
+
+#[test]
+fn a_change_that_takes_seconds_to_dispatch_reaches_all_its_watchers() {
+    let mut bench = Bench::new();
+    let (stream, count) = (bench.open(), 2 * STEPS_MAX / WATCHER_STEPS);
+    for _ in 0..count {
+        bench.create(stream, &prefix("k"));
+    }
+    bench.drain(stream);
+    bench.put("k");
+    for _ in 0..8 {
+        bench.turn();
+        bench.wait(3);
+    }
+    let notices = bench.drain(stream);
+    assert_eq!(notices.iter().filter(|it| matches!(it, Notice::Events { .. })).count(), count);
+}
