@@ -165,6 +165,11 @@ impl AsyncRead for WatchedStream {
         let read = match self.ahead.take_if(|_| buffer.remaining() > 0) {
             Some(byte) => {
                 buffer.put_slice(&[byte]);
+                // Otherwise the next check would take the next byte, and a whole body would arrive
+                // one byte at a time.
+                if buffer.remaining() > 0 {
+                    let _more = Pin::new(&mut self.stream).poll_read(cx, buffer)?;
+                }
                 Poll::Ready(Ok(()))
             }
             None => Pin::new(&mut self.stream).poll_read(cx, buffer),
