@@ -16,7 +16,7 @@ mod calls;
 mod lua;
 mod memory;
 
-use std::cell::{Cell, RefCell};
+use std::cell::{Cell, LazyCell, RefCell};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -293,6 +293,8 @@ impl Attempt<'_, '_, '_, '_> {
         let (mut begins, was_full) = (self.out.len(), self.is_full());
         self.push_bytes = 0;
         self.take_part(request, (parts, push))?;
+        // Found only once: that goes through all commands of a transaction.
+        let push_bytes = LazyCell::new(|| Work::of(push, request.encoded[1].len()).memory_bytes());
         loop {
             // Of a script, only this shows what it has pushed.
             self.carrier.note(self.out.get(begins..).unwrap_or_default());
@@ -301,7 +303,7 @@ impl Attempt<'_, '_, '_, '_> {
             };
             let Some(attempt) = self.carrier.next_attempt(has_supply) else { return Ok(()) };
             if !was_full {
-                self.push_bytes = Work::of(push, request.encoded[1].len()).memory_bytes();
+                self.push_bytes = *push_bytes;
             }
             let mut parts = Parts::bare(attempt, Vec::new());
             let part = parts.next()?.ok_or_else(|| parts.wrong("an empty attempt"))?;

@@ -105,9 +105,14 @@ impl Queue {
         attempts: &Attempts,
         found: &mut Candidates,
     ) {
+        // Each further push would pass the attempted tickets of these places again, and find none.
+        let mut exhausted = BTreeSet::new();
         while let Some(Supplied { place, count: mut left, is_sure }) = supplied.pop_front() {
             let listed = found.places.entry(place.clone()).or_default();
             found.needs_trial |= !is_sure && !listed.is_empty();
+            if exhausted.contains(place) {
+                continue;
+            }
             for (ticket, part, most) in self.free_at(place, listed.last().copied()) {
                 let is_full = found.tickets.len() + attempts.len() >= ATTEMPTS_MAX
                     || found.work.bytes + part.len() > BYTES_MAX;
@@ -130,6 +135,9 @@ impl Queue {
                 self.add_supplied(part, &mut supplied);
                 found.tickets.insert(ticket, Candidate { attempt, most });
                 left = left.saturating_sub(most);
+            }
+            if left > 0 {
+                exhausted.insert(place);
             }
         }
     }
