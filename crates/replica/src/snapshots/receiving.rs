@@ -236,8 +236,13 @@ fn report(on: &Local, (to, transfer): (NodeId, u64), refusal: String) {
 /// The most memory that a received state may take: as much as writes can make of this node's own.
 /// Beyond it the process would probably be killed, again and again, and nobody would learn why.
 fn memory_max(on: &Local) -> u64 {
-    let limit = on.own_memory_limit().max(on.keyspace().used_bytes());
-    limit.saturating_add(reserve(limit)).saturating_add(VALUE_BYTES_MAX as u64)
+    memory_max_at(on.own_memory_limit().max(on.keyspace().used_bytes()))
+}
+
+/// Members of 0.3 don't round values up, so what fits into their limit may take a quarter more here.
+fn memory_max_at(limit: u64) -> u64 {
+    let written = limit.saturating_add(reserve(limit));
+    written.saturating_add(written / 4).saturating_add(VALUE_BYTES_MAX as u64)
 }
 
 fn log_end(on: &Local) -> Index {
@@ -250,4 +255,18 @@ fn give_up(on: &Local, restored: Option<Box<Restored>>) {
     restored.keyspace.engine_mut().retire();
     // Freeing a large state takes long: not on this thread.
     on.lanes.snapshot_make.submit(Box::new(move || drop(restored)));
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_full_store_of_a_version_that_rounds_nothing_up_is_taken() {
+        let limit: u64 = 4 << 30;
+        // A value of 4 KiB and its head take the allocator's next size.
+        assert!(memory_max_at(limit) > limit / 4096 * 5120);
+        assert!(memory_max_at(limit) < limit / 2 * 3);
+        assert_eq!(memory_max_at(u64::MAX), u64::MAX);
+    }
 }
