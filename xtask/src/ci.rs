@@ -102,7 +102,7 @@ const FUZZ: &str = "cargo check --manifest-path fuzz/Cargo.toml --target-dir tar
 /// compile: that takes minutes, and is done for a release.
 const PACKAGE: &str = "cargo package --quiet --workspace --exclude quorate-sim --exclude xtask --allow-dirty --no-verify";
 /// How long all checks take.
-const DURATION: &str = "all checks and tests: about 50 minutes on 2 cores";
+const DURATION: &str = "all checks and tests: about an hour on 2 cores";
 /// The variable for how many tests of a binary run at the same time.
 const TEST_THREADS: &str = "RUST_TEST_THREADS";
 /// The steps of `--quick`, for the time between a change and its commit.
@@ -127,6 +127,9 @@ const CLIPPY: [&str; 2] = [
 ];
 /// The other clients take minutes, and programs that few machines have: `cargo xtask etcd`.
 const ETCD_CLIENTS: &str = "tests/etcd/run --only etcdctl,random_requests";
+/// The short forms of `cargo xtask limits` and `cargo xtask month`.
+const LIMITS: &str = "tests/limits/run --short";
+const MONTH: &str = "tests/month/run --jumps 8 --max-memory 64";
 /// What the tests of real processes have run.
 const BINARY: &str = "target/debug/quorate";
 
@@ -183,8 +186,10 @@ fn steps() -> Result<Vec<Step>, Box<dyn Error>> {
             "surface",
             wants("curl --version", "no curl: apt install curl", released("check_surface")),
         ),
-        ("browser", Work::Commands(vec![build_binary(), CommandLine::new("tests/browser/run")])),
-        ("etcd", Work::Commands(vec![build_binary(), CommandLine::new(ETCD_CLIENTS)])),
+        ("browser", with_binary("tests/browser/run")),
+        ("etcd", with_binary(ETCD_CLIENTS)),
+        ("limits", with_binary(LIMITS)),
+        ("month", with_binary(MONTH)),
         ("deb", command("packaging/deb/test")),
         ("container", command("packaging/container/test")),
         ("helm", command("packaging/helm/test")),
@@ -204,14 +209,14 @@ fn wants(probe: &str, reason: &'static str, work: Work) -> Work {
 
 /// A script of `tests/release`, which compares the binary with what releases have promised.
 fn released(script: &str) -> Work {
-    let check = CommandLine::new(&format!("python3 -B tests/release/{script}.py {BINARY}"));
-    let work = Work::Commands(vec![build_binary(), check]);
+    let work = with_binary(&format!("python3 -B tests/release/{script}.py {BINARY}"));
     wants("python3 --version", "no Python: apt install python3", work)
 }
 
-/// In a whole run nothing is left to build.
-fn build_binary() -> CommandLine {
-    CommandLine::new(&format!("{PROCESSES} --quiet --no-run"))
+/// A command that runs the binary. In a whole run nothing is left to build for it.
+fn with_binary(line: &str) -> Work {
+    let build = CommandLine::new(&format!("{PROCESSES} --quiet --no-run"));
+    Work::Commands(vec![build, CommandLine::new(line)])
 }
 
 fn tests(lines: &[&str]) -> Result<Work, Box<dyn Error>> {

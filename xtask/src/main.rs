@@ -62,7 +62,8 @@ cargo xtask <command>
   deny                                 licences, advisories, sources and bans of the dependencies
 
 steps of ci: fmt, arrows, tidy, python, shell, javascript, clippy, fuzz, deny, doc, package, test, xtask,
-             processes, stored, surface, browser, etcd, deb, container, helm, sim-tests, sim, instructions";
+             processes, stored, surface, browser, etcd, limits, month, deb, container, helm, sim-tests, sim,
+             instructions";
 
 fn main() -> ExitCode {
     let arguments: Vec<String> = env::args().skip(1).collect();
