@@ -265,7 +265,7 @@ impl Replies {
                 Some(Slot::Message(_)) => return Next::Message,
                 Some(Slot::Told(_)) => return Next::Told,
                 Some(Slot::ReadEnd(_) | Slot::Invalidation(..) | Slot::Large(..)) => {
-                    self.pass_rare_slot()
+                    self.pass_rare_slot();
                 }
                 Some(Slot::Local(bytes)) => {
                     let bytes = std::mem::take(bytes);
