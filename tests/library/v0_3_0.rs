@@ -206,7 +206,7 @@ fn settings_and_figures_keep_their_names_and_types() -> Outcome {
     assert_eq!((it.last_leader, it.evicted_keys, it.lazily_freed), (0_u64, 0_u64, 0_u64));
     assert_eq!((it.engine_held_bytes, it.scripts), (0_u64, 0_u64));
     assert!(!it.is_over_memory() && !it.eviction.policy.evicts() && it.script_calls.is_empty());
-    assert!(it.backup.is_none() && it.other_clusters == None::<String>);
+    assert_eq!((it.backup.is_none(), it.other_clusters), (true, None::<String>));
 
     let authority = concat!(env!("CARGO_MANIFEST_DIR"), "/crates/tls/tests/data/authority.pem");
     let connector = Connector::new(Some(authority.as_ref()), None)?;

@@ -1,5 +1,5 @@
-//! Each alarm shows on every node in `status`, `doctor`, log, metrics, alerts and what the dashboard
-//! reads, and ends with its cause. Tests of disks and splits use the same checks.
+//! Each alarm shows on every node in `status`, `doctor`, log, metrics, alerts and what the
+//! dashboard reads, and ends with its cause. Tests of disks and splits use the same checks.
 
 use std::fs;
 use std::os::unix::fs::MetadataExt as _;

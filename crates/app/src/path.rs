@@ -52,8 +52,8 @@ fn names_a_variable(text: &str) -> bool {
 }
 
 /// True if `text` is how another program names a place on another machine: `nas:/srv`,
-/// `me@nas:backups`, `arn:aws:s3:::bucket`, `\\nas\share`. As a relative path, it would keep on this
-/// machine what was meant to leave it.
+/// `me@nas:backups`, `arn:aws:s3:::bucket`, `\\nas\share`. As a relative path, it would keep on
+/// this machine what was meant to leave it.
 pub(crate) fn looks_remote(text: &str) -> bool {
     let first = text.split('/').next().unwrap_or_default();
     let digits =

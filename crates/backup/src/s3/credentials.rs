@@ -110,8 +110,8 @@ impl Profile {
             file.map(|(Loaded { path, .. }, _)| {
                 format!(
                     "the profile {name} in {path} has {setting}, and Quorate asks no server for \
-                     credentials. Use another profile with the line: credential_process = aws \
-                     configure export-credentials --profile {name}"
+                     credentials. Use another profile with the line: credential_process = env \
+                     AWS_PROFILE={name} aws configure export-credentials"
                 )
             })
         };
@@ -144,12 +144,12 @@ impl Profile {
         let others = BTreeSet::from_iter(names.filter(is_other));
         if !others.is_empty() {
             let others = Vec::from_iter(others.into_iter().take(LISTED_MAX)).join(", ");
-            text += &format!("; --s3-profile chooses another: {others}");
+            text += &format!("; the setting s3-profile chooses another: {others}");
         } else if self.files.iter().any(|(_, origin)| *origin == Origin::Setting) {
             text += "; it must be like ~/.aws/credentials, or the output of `aws configure \
                      export-credentials`";
         } else if self.name == DEFAULT {
-            text += "; give --s3-credentials-file, or set AWS_ACCESS_KEY_ID and \
+            text += "; set s3-credentials-file, or AWS_ACCESS_KEY_ID and \
                      AWS_SECRET_ACCESS_KEY. The role of a machine or a pod needs a profile with \
                      credential_process";
         }

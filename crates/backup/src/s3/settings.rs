@@ -82,7 +82,7 @@ impl Encryption {
                 return Err("it must be the id, the ARN or the alias of a key".to_owned());
             }
             if algorithm.is_some_and(|name| !name.starts_with("aws:kms")) {
-                return Err("a key needs --s3-sse aws:kms".to_owned());
+                return Err("a key needs aws:kms as s3-sse".to_owned());
             }
         }
         let algorithm = algorithm.or(kms_key_id.and(Some("aws:kms"))).map(str::to_owned);

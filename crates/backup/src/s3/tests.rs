@@ -85,7 +85,7 @@ fn a_copy_that_fails_or_breaks_after_its_status_is_repeated() {
     let answers = [(200, &*error("InternalError")), (200, "  "), (403, &error("AccessDenied"))];
     let (bucket, server) = answering(&answers);
     let error = bucket.rename(&File { name: "a".to_owned(), bytes: 1 }, "b").unwrap_err();
-    assert!(error.to_string().contains("AccessDenied") && error.to_string().contains("--s3-sse"));
+    assert!(error.to_string().contains("AccessDenied") && error.to_string().contains("s3-sse"));
     assert!(server.join().unwrap().iter().all(|request| request.starts_with("PUT")));
 }
 

@@ -32,7 +32,7 @@ const DEADLINES: [(&str, Deadlines); 5] = [
 fn dice() -> Dice {
     let given = std::env::var("QUORATE_TEST_SEED").ok().map(|seed| seed.parse().unwrap());
     let seed = given.unwrap_or_else(|| std::time::UNIX_EPOCH.elapsed().unwrap().as_secs());
-    println!("QUORATE_TEST_SEED={seed} cargo test -p quorate-keyspace --lib fairness");
+    println!("QUORATE_TEST_SEED={seed} cargo test -p quorate-keyspace fairness");
     Dice(seed)
 }
 

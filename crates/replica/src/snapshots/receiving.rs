@@ -239,7 +239,7 @@ fn memory_max(on: &Local) -> u64 {
     memory_max_at(on.own_memory_limit().max(on.keyspace().used_bytes()))
 }
 
-/// Members of 0.3 don't round values up, so what fits into their limit may take a quarter more here.
+/// Version 0.3 rounds no values up, so what fits into its limit may take a quarter more here.
 fn memory_max_at(limit: u64) -> u64 {
     let written = limit.saturating_add(reserve(limit));
     written.saturating_add(written / 4).saturating_add(VALUE_BYTES_MAX as u64)

@@ -143,11 +143,11 @@ fn what_can_not_be_used_is_refused_with_the_way_out_and_without_secrets() {
     refused(
         profile("sso"),
         &[],
-        "credential_process = aws configure export-credentials --profile sso",
+        "credential_process = env AWS_PROFILE=sso aws configure export-credentials",
     );
     refused(profile("role"), &[], "has role_arn");
     refused(profile("url"), &[], "config is wrong: it must be https://");
-    refused(profile("typo"), &IN_VARIABLES, "--s3-profile chooses another: role, sso, url");
+    refused(profile("typo"), &IN_VARIABLES, "s3-profile chooses another: role, sso, url");
     refused(Options::default(), &IN_VARIABLES[..1], "no secret access key");
     refused(home.file(format!("[1_Admin]\n{KEYS}")), &[], "chooses another: 1_Admin");
     refused(home.file("s/+="), &[], "must be like ~/.aws/credentials");
@@ -155,7 +155,7 @@ fn what_can_not_be_used_is_refused_with_the_way_out_and_without_secrets() {
     refused(home.file("export AWS_ACCESS_KEY_ID=K AWS_SECRET_ACCESS_KEY=s/+="), &[], "a blank");
     refused(home.file("Access key ID,Secret access key\nK,s/+=\nL,s/+="), &[], "one row");
     let text = Home::with("", "").key(Options::default(), &[]).unwrap_err();
-    assert!(text.contains("set AWS_ACCESS_KEY_ID"), "{text}");
+    assert!(text.contains("or AWS_ACCESS_KEY_ID"), "{text}");
 }
 
 #[test]

@@ -67,7 +67,7 @@ fn cause_and_advice(kind: AlarmKind, who: &str, replica: &Replica) -> (String, S
     match kind {
         AlarmKind::NoLeader => plain(
             &format!("no leader can be reached from {who}"),
-            "bring voters back or mend the network, until a majority is reachable; if they are \
+            "bring voters back or fix the network, until a majority is reachable; if they are \
              lost for good: quorate recover --data-dir DIR --dry-run",
         ),
         AlarmKind::NotServing => (
