@@ -12,7 +12,7 @@ ANY, MASKED = "(any)", "≈"
 def masked(text):
     """Numbers and long identifiers do not count."""
     text = re.sub(r"\b[0-9a-f]{12,}\b", "#", text)
-    return re.sub(r"\d+(\.\d+)?", "#", text)
+    return re.sub(r"\d+(\.\d+)?(e-\d+)?", "#", text)
 
 
 def merge(old, new):
