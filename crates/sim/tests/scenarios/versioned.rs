@@ -175,6 +175,11 @@ fn a_watcher_misses_nothing_when_its_node_installs_a_snapshot() {
         (0..700).for_each(|at| drop(sim.run(leader, &Put::new("k", format!("{at:0500}")))));
         if compacts {
             sim.run(leader, &Compact { revision: 600 });
+            // From a snapshot that is older than the compaction, the watcher would go on.
+            let made = sim.status(leader).snapshots_made;
+            while sim.status(leader).snapshots_made < made + 2 {
+                sim.run(leader, &Put::new("k", "v".repeat(500)));
+            }
         }
         sim.run_for(2 * SECOND);
         sim.world.wire().heal_all();
@@ -341,7 +346,7 @@ fn history_gives_way_before_a_write_is_refused() {
     const LIMIT: u64 = 8 << 20;
     let value = "v".repeat(16 << 10);
     for (engine, present, cause) in
-        [(ENGINES[0], 10, "size"), (ENGINES[1], 10, "size"), (ENGINES[0], 400, "space")]
+        [(ENGINES[0], 10, "size"), (ENGINES[1], 10, "size"), (ENGINES[0], 320, "space")]
     {
         let mut sim = cluster(1, engine, move |config| {
             without_snapshots(config);
