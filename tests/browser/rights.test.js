@@ -25,12 +25,9 @@ await node.run(
 const openAs = (t, username, password = username) =>
   open(t, node.url, { httpCredentials: { username, password }, failures: /status of 403/ });
 
-test("without a password there is no page", async (t) => {
-  const page = await open(t, `${node.url}livez`, { failures: /status of 40[14]/ });
-  assert.equal(
-    await page.evaluate(() => fetch("/", { credentials: "omit" }).then((it) => it.status)),
-    401,
-  );
+test("without a password there is no page", async () => {
+  const answer = await fetch(node.url, { headers: { accept: "text/html,application/xhtml+xml" } });
+  assert.equal(answer.status, 401);
 });
 
 test("a user without rights is told so in every view, and sees no data", async (t) => {
