@@ -520,6 +520,7 @@ impl<'a> Run<'a> {
     /// serves, the operator's orders are carried out, votes are where they should be, and removed
     /// nodes have stopped by themselves.
     fn prove_healing(&mut self) {
+        let before = live::IN_DOUBT_AND_LOST.map(|words| (words, self.world.times_said(words)));
         self.wait(LAST_REPLIES, || false);
         self.clients.stopping.set(true);
         self.wait(live::AFTER_PEACE - LAST_REPLIES, || false);
@@ -541,6 +542,10 @@ impl<'a> Run<'a> {
         let spent = self.world.now() - asked;
         self.wait(live::EVERYTHING.saturating_sub(spent), || progress.get().done);
         self.healing = Healing::new(asked, progress.get(), orders);
+        let is_excused = before.iter().all(|(words, times)| self.world.times_said(words) > *times);
+        if is_excused && self.healing.first_write.is_none() {
+            return;
+        }
         let order = office.current().filter(|_| !settled);
         self.violations.extend(live::check(self.healing, progress.get(), order.as_ref()));
         self.violations.extend(votes::check(&office.due(), &office.seen()));

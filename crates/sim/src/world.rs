@@ -535,6 +535,12 @@ impl World {
         self.shared.event(host, format_args!("{what}"));
     }
 
+    /// How often a message or a branch that has these `words` has come so far.
+    pub fn times_said(&self, words: &str) -> u64 {
+        let said = lock(&self.shared.said);
+        said.iter().filter(|(text, _)| text.contains(words)).map(|(_, times)| times).sum()
+    }
+
     /// The messages in the logs of the real code and the other counted branches, and how often each
     /// came.
     pub fn take_branches(&self) -> BTreeMap<String, u64> {
