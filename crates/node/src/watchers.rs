@@ -133,6 +133,10 @@ impl Watchers {
             None => {}
             // Without a leader, the streams hear of the outage.
             Some((Err(_), (barrier, _))) => self.failed = Some(barrier),
+            // With a full disk the leader has answered, and this node still knows no format.
+            Some((Ok(_), (barrier, Asked::Format))) if !replica.has_state() => {
+                self.failed = Some(barrier);
+            }
             Some((Ok(_), (barrier, Asked::Format))) => self.ask_for_revision(replica, barrier),
             Some((Ok(reply), (barrier, Asked::Revision))) => {
                 let revision = RangeRequest::parse(reply).map(|range| range.revision);
