@@ -151,8 +151,11 @@ fn a_full_store_names_the_lowest_limit_and_a_cache_that_evicts_is_well() {
         until("writes are refused", LONG, || must("all taken", fill(&cluster, name, 80) > 0, name));
     };
     overfill("a");
-    let scopes = shows(&cluster, "memory-full", "lowest max-memory, 4 MiB on n2", || ());
-    assert_eq!(scopes, ["cluster"; 3]);
+    // A follower learns with the leader's next report that all writes are refused.
+    until("all nodes know that it concerns the cluster", 2 * LONG, || {
+        let scopes = shows(&cluster, "memory-full", "lowest max-memory, 4 MiB on n2", || ());
+        must("scopes", scopes == ["cluster"; 3], scopes)
+    });
     assert!(metrics(&cluster, 2).contains(r#"affects="writes",members="n2"} 1"#));
     let ready = http::get(cluster.addr(2), "/readyz?verbose").unwrap().text();
     assert!(ready.contains("4 MiB on n2"), "{ready}");
